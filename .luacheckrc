@@ -3,7 +3,7 @@ std = "lua54"
 max_line_length = 120
 exclude_files = { "lua/types.lua", "lua/globals.lua" }
 files["spec"] = { std = "+busted", max_line_length = 165 }
-files["bench"] = { max_line_length = 165, read_globals = { "args", "static" } }
+files["tools/bench"] = { max_line_length = 165, read_globals = { "args", "static" } }
 files["examples"] = {
 	read_globals = { "all_of", "args", "aws", "azure", "cautious", "cloud_dns", "command", "consul", "digitalocean", "directory",
 		"flags", "fs", "gcp", "hetzner", "hosts", "http", "inherited", "inventory", "json", "kubernetes", "linode", "log",

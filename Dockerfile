@@ -24,5 +24,5 @@ COPY --from=older /usr/local/bin/ /opt/etcd.old/
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates libcares2 libcurl4 libexpat1 \
 	liblua5.4-0 libssl3 lua-cjson $([ -e /usr/local/bin/etcd ] || echo etcd-server) && rm -rf /var/lib/apt/lists/*
 COPY --from=build /out/ /
-COPY dist/entrypoint /usr/local/bin/entrypoint
+COPY tools/packaging/entrypoint /usr/local/bin/entrypoint
 ENTRYPOINT ["/usr/local/bin/entrypoint"]

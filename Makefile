@@ -23,7 +23,8 @@ override BUILD := $(patsubst $(CURDIR)/%,%,$(abspath $(BUILD)))
 
 BIN     = $(BUILD)/etcd-bootstrap
 MODULES = $(filter-out lua/types.lua lua/globals.lua,$(shell find lua -name '*.lua' | LC_ALL=C sort))
-OBJECTS = $(patsubst src/%.c,$(BUILD)/%.o,$(wildcard src/*.c)) $(BUILD)/embed.o
+SOURCES = $(wildcard src/*.c src/*/*.c)
+OBJECTS = $(patsubst src/%.c,$(BUILD)/%.o,$(SOURCES)) $(BUILD)/embed.o
 SANITIZE = -DSANITIZED -fsanitize=address,undefined -fno-sanitize-recover=all -fno-omit-frame-pointer
 
 # Everything but these compiles.
@@ -50,20 +51,20 @@ PAGES = README.md CHANGELOG.md CONTRIBUTING.md LICENSE SECURITY.md $(wildcard do
 
 lint: ## read every source with all warnings as errors, by CC
 	@$(CC) $(filter-out -MMD -MP,$(OWN_CFLAGS)) -Wno-overlength-strings $(CPPFLAGS) $(CFLAGS) -Werror -fsyntax-only \
-		$(wildcard src/*.c)
+		$(SOURCES)
 
 install: $(BIN) ## install program, manual, examples, types and completion below $(DESTDIR)$(PREFIX)
 	install -D -m 0755 $(BIN) $(DESTDIR)$(PREFIX)/bin/etcd-bootstrap
-	install -D -m 0644 dist/etcd-bootstrap.1 $(SHARE)/man/man1/etcd-bootstrap.1
-	install -D -m 0644 dist/completion.bash $(SHARE)/bash-completion/completions/etcd-bootstrap
-	install -D -m 0644 dist/completion.zsh $(ZSH)/_etcd-bootstrap
+	install -D -m 0644 tools/packaging/etcd-bootstrap.1 $(SHARE)/man/man1/etcd-bootstrap.1
+	install -D -m 0644 tools/packaging/completion.bash $(SHARE)/bash-completion/completions/etcd-bootstrap
+	install -D -m 0644 tools/packaging/completion.zsh $(ZSH)/_etcd-bootstrap
 	install -D -m 0644 -t $(SHARE)/etcd-bootstrap lua/types.lua lua/globals.lua
 	for page in $(PAGES); do install -D -m 0644 $$page $(SHARE)/doc/etcd-bootstrap/$$page || exit; done
 	sed -i 's|/usr/local/|$(PREFIX)/|g' $(SHARE)/man/man1/etcd-bootstrap.1 $(SHARE)/doc/etcd-bootstrap/docs/*.md \
 		$(SHARE)/doc/etcd-bootstrap/examples/etcd*.service $(SHARE)/doc/etcd-bootstrap/examples/*.conf
 
 deb: ## build a Debian package in $(BUILD)
-	@BUILD=$(BUILD) VERSION=$(VERSION) dist/deb
+	@BUILD=$(BUILD) VERSION=$(VERSION) tools/packaging/deb
 
 release: ## stamp RELEASE=1.2.3 into version, manual page and CHANGELOG.md
 	@tools/release "$(RELEASE)"
@@ -80,14 +81,15 @@ help: ## print this list
 $(BIN): $(OBJECTS)
 	$(CC) $(CFLAGS) $(OWN_LDFLAGS) $(LDFLAGS) -o $@ $^ $(LDLIBS)
 
-$(BUILD)/%.o: src/%.c Makefile | $(BUILD)
+$(BUILD)/%.o: src/%.c Makefile
+	@mkdir -p $(@D)
 	$(CC) $(OWN_CFLAGS) $(CPPFLAGS) $(CFLAGS) -c -o $@ $<
 
 $(BUILD)/%.o: $(BUILD)/%.c
 	$(CC) $(OWN_CFLAGS) -Wno-overlength-strings $(CPPFLAGS) $(CFLAGS) -c -o $@ $<
 
-$(BUILD)/embed.c: src/embed.lua $(MODULES) $(BUILD)/modules
-	$(LUA) src/embed.lua "$$($(LUA) -v)" $(MODULES) > $@
+$(BUILD)/embed.c: tools/embed.lua $(MODULES) $(BUILD)/modules
+	$(LUA) tools/embed.lua "$$($(LUA) -v)" $(MODULES) > $@
 
 # Changes only when a module comes or goes.
 $(BUILD)/modules: FORCE | $(BUILD)
@@ -113,16 +115,16 @@ demo: ## a cluster is founded, loses a machine and heals; BREAK=step leaves a st
 .PHONY: deps test check demo
 
 fuzz: ## run the fuzzers, TIME=60 seconds each, TARGET=json for one, TARGET=boundary RUNS=100000 for what policies return, TARGET=readers for the outputs; print the parsers' line coverage
-	@BUILD=$(BUILD) fuzz/run "$(TIME)" "$(TARGET)"
+	@BUILD=$(BUILD) tools/fuzz/run "$(TIME)" "$(TARGET)"
 
 .PHONY: fuzz
 
 bench: $(BIN) ## measure against the goals; PART=restart for one part
-	@BUILD=$(BUILD) LUA=$(LUA) bench/run $(PART)
+	@BUILD=$(BUILD) LUA=$(LUA) tools/bench/run $(PART)
 
 .PHONY: bench
 
 chaos: $(BIN) $(if $(BREAK),testbin) ## faults over real etcd while a writer writes: SEED=1 RUNS=10 SIZE=3 ETCD=PATH, KEEP=1 under supervise; BREAK=RULE off
-	@BUILD=$(BUILD) SEED=$(SEED) RUNS=$(RUNS) SIZE=$(SIZE) ETCD=$(ETCD) BREAK=$(BREAK) LOSE=$(LOSE) KEEP=$(KEEP) chaos/run
+	@BUILD=$(BUILD) SEED=$(SEED) RUNS=$(RUNS) SIZE=$(SIZE) ETCD=$(ETCD) BREAK=$(BREAK) LOSE=$(LOSE) KEEP=$(KEEP) tools/chaos/run
 
 .PHONY: chaos

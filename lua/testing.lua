@@ -1,3 +1,3 @@
 -- testing.lua - what `require "testing"` gives in `etcd-bootstrap test` and `etcd-bootstrap lua`.
 -- SPDX-License-Identifier: MIT
-return require "trial.testing"
+return require "testing.kit"

@@ -265,7 +265,7 @@
 ---@class Refusal              of the gate
 ---@field rule string
 ---@field message string       what was seen, and what to do
----@class Turn                 what is made of one look; see change/turns.lua
+---@class Turn                 what is made of one look; see cluster/reconcile.lua
 ---@field facts Facts
 ---@field plan Plan
 ---@field action string        what the permit is for: the plan's action, or `reserve` where that has to come first
@@ -291,13 +291,13 @@
 ---@field place Place          where its data is
 ---@field mode Mode
 ---@field deadline number      clock
----@field once fun(key: string, text: any): boolean  whether a text is to be said; see lib/once.lua
+---@field once fun(key: string, text: any): boolean  whether a text is to be said; see util/once.lua
 ---@field memory Memory
 ---@class Memory               what the turns of a run leave to the next ones; lost with the process
 ---@field turn integer         the number of the last look
 ---@field thorough boolean?    as the mode's, or since a quick look did not suffice
 ---@field journal Journal
----@field history Step[]       the last steps, see change/steps.lua
+---@field history Step[]       the last steps, see cluster/apply/history.lua
 ---@field held {action: string, text: string}?  what on this machine keeps it from its next step
 ---@field refused string?      what others had against the last step
 ---@field rehearsed boolean?   this machine could use what its steps prepare
@@ -307,10 +307,10 @@
 ---@field leaderless_since number?  clock since when a cluster shows no quorum
 ---@field clock_offset number? between the wall clock and the monotonic one
 ---@field roll_call RollCall
----@field machines table       look/machines.lua's
----@field calling table        look/rollcall.lua's
----@field names table          look/names.lua's
----@field silent table         look/probes.lua's
+---@field machines table       cluster/observe/discovery.lua's
+---@field calling table        cluster/observe/rollcall.lua's
+---@field names table          cluster/observe/hostnames.lua's
+---@field silent table         cluster/observe/probes.lua's
 ---@field connections Hold      over which one look after the other reads
 ---@field login table          etcd/login.lua's
 ---@field version string|false|nil  of etcd here; false: it cannot be found out
@@ -339,7 +339,7 @@
 ---@field taken integer        Unix time
 ---@field size integer?        bytes; nil: it was found, and not taken by a keeper
 
----@class Seat                 of the keeper, see keep/lease.lua
+---@class Seat                 of the keeper, see etcd/lease.lua
 ---@field name string          of this machine
 ---@field seconds integer      of the lease
 ---@field key string           below keep.prefix, as the next, in base64
@@ -422,7 +422,7 @@ function Permit:take(action) end
 ---@field default any          what it is when it is not given
 ---@field secret boolean?      no message shows its value
 
----@class Exchange             with the outside; see trial/exchanges.lua
+---@class Exchange             with the outside; see testing/exchanges.lua
 ---@field kind "http"|"etcd"|"command"|"file"|"dns"
 ---@field ask table            whom, and what
 ---@field answer table         what came; `message` and `code` where nothing did
@@ -436,7 +436,7 @@ function Permit:take(action) end
 ---@field to number
 ---@field text string
 ---@field label string?
----@class Recording            as trial/replay.lua reads it from a directory
+---@class Recording            as testing/replay.lua reads it from a directory
 ---@field format 1
 ---@field version string       of the program that made it
 ---@field verb string
@@ -622,7 +622,7 @@ function Permit:take(action) end
 ---@field headers table<string, string>?
 ---@field token_file string?
 ---@field token_variable string|string[]|nil
----@field token function?      see lua/cloud/token.lua
+---@field token function?      see lua/sdk/rest/token.lua
 ---@field header string[]?     how the token is sent, default { "Authorization", "Bearer %s" }
 ---@field select table<string, any>?  the part of the query that chooses the cluster's machines
 ---@field belongs (fun(item: table, also: table, here: table): boolean, string?)?  the same choice made here; second, why not
@@ -646,7 +646,7 @@ function Permit:take(action) end
 ---@field expires integer?     Unix time
 ---@field source string        for messages: "the environment"
 ---@field stable boolean?      they may be used beyond their end where no others come
----@class AwsRequest           see lua/aws/api/request.lua
+---@class AwsRequest           see lua/sdk/aws/api/request.lua
 ---@field service "ec2"|"autoscaling"|"elasticloadbalancing"|"sts"|"route53"|"s3"
 ---@field region string?
 ---@field action string?       "DescribeInstances"
@@ -815,7 +815,7 @@ function etcd.decimal(hex) end
 
 ---@class core.gate
 local gate = {}
---- Everything that a plan can ask for; change/actions.lua has a row for each.  policy: a policy may propose it.
+--- Everything that a plan can ask for; cluster/apply/actions.lua has a row for each.  policy: a policy may propose it.
 ---@return {name: string, member: boolean, changes: boolean, policy: boolean}[]
 function gate.actions() end
 --- Facts and plan pass every rule, or the first that refuses is named.  overrides[rule] = true skips a rule that may be skipped.

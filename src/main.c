@@ -1,5 +1,5 @@
-/* main.c - starts the interpreter and hands over to lua/cli.lua; the only file that prints a final
- * error or exits.
+/* main.c - starts the interpreter and hands over to lua/cli/main.lua; the only file that prints a
+ * final error or exits.
  *
  * `etcd-bootstrap lua FILE ARGS` runs a file as the stock interpreter would, with the primitives
  * preloaded: it waits outside of tasks and keeps package.path, so that specs see the working copy.
@@ -7,10 +7,10 @@
  * Every other verb finds modules in the binary alone; policy.lua adds the user's own.
  * SPDX-License-Identifier: MIT
  */
-#include "core.h"
-#include "embed.h"
-#include "loop.h"
-#include "memory.h"
+#include "runtime/core.h"
+#include "runtime/embed.h"
+#include "runtime/loop.h"
+#include "runtime/memory.h"
 
 #include <fcntl.h>
 #include <lualib.h>
@@ -142,7 +142,7 @@ static int load_script(lua_State *L, const struct call *c)
 	if (c->script == 1) /* with our own modules before those of the same name that lie there */
 		return luaL_loadstring(L,
 		    "table.insert(package.searchers, 2, table.remove(package.searchers)) "
-		    "require 'trial.suite' (...)");
+		    "require 'testing.suite' (...)");
 	return luaL_loadfile(L, c->argv[c->script]);
 }
 
@@ -166,11 +166,11 @@ static int give_top(lua_State *L, int status, lua_KContext ctx)
 	return 1;
 }
 
-/* require("cli").main(argv) -> exit status */
+/* require("cli.main").main(argv) -> exit status */
 static int call_cli(lua_State *L)
 {
 	lua_getglobal(L, "require");
-	lua_pushliteral(L, "cli");
+	lua_pushliteral(L, "cli.main");
 	lua_call(L, 1, 1);
 	lua_getfield(L, -1, "main");
 	lua_pushvalue(L, 1);

@@ -55,7 +55,7 @@ end
 -- The files below a directory in which that text stands, and that one, if it is there.
 local function naming(text, dir, own)
 	return output_of(("{ grep -rlsF '%s' %s --include='*.lua'; ls %s 2>/dev/null; } | "
-		.. "grep -v -e spec/world/ -e spec/oracle | sort -u"):format(text, dir, own))
+		.. "grep -v -e spec/integration/ -e spec/oracle | sort -u"):format(text, dir, own))
 end
 
 -- The specs among these files, and those that load a file beside them that is none -> set of paths
@@ -152,7 +152,7 @@ assert(run(("cp -a . %s && make -s -C %s"):format(copy, copy)), "the checkout co
 local binary = BUILD .. "/etcd-bootstrap"
 
 local COMMAND = "cd %s && LUA_PATH='lua/?.lua;;' ETCD_BOOTSTRAP=$PWD/%s BUILD=$PWD/%s timeout -k 5 %d %s lua "
-	.. "/usr/bin/busted --ignore-lua -o spec/handler.lua %s >mutate.log 2>&1 </dev/null"
+	.. "/usr/bin/busted --ignore-lua -o spec/support/handler.lua %s >mutate.log 2>&1 </dev/null"
 
 -- Whether all is well in the copy, as far as these specs see.  The one that notices a change is asked first about the
 -- next.

@@ -5,8 +5,8 @@
 -- A file gets its name when it is whole and flushed.  What a process that was killed has left behind is removed a day
 -- later.
 -- SPDX-License-Identifier: MIT
-local apart = require "lib.apart"
-local check = require "lib.check"
+local apart = require "util.fork"
+local check = require "util.check"
 local crypto = require "core.crypto"
 local fs = require "core.fs"
 local proc = require "core.proc"

@@ -10,12 +10,12 @@
 -- clear it is to remove PATH, and what stands beside it is left over.  All of this is done in a
 -- process of its own, since the storage may hang.
 -- SPDX-License-Identifier: MIT
-local apart = require "lib.apart"
-local check = require "lib.check"
+local apart = require "util.fork"
+local check = require "util.check"
 local crypto = require "core.crypto"
 local fs = require "core.fs"
-local marker = require "disk.marker"
-local mounts = require "disk.mounts"
+local marker = require "cluster.marker"
+local mounts = require "etcd.storage.mounts"
 
 local LIMIT = 1 << 20 -- bytes of a marker
 local VERSIONS = 1000 -- each founding makes two

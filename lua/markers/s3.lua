@@ -11,10 +11,10 @@
 -- marker for a founding of its own.  So before every write the store has to refuse one whose condition does not hold.
 -- That takes an object: a blank one is made first, which is no marker.
 -- SPDX-License-Identifier: MIT
-local arguments = require "aws.api.arguments"
-local check = require "lib.check"
-local marker = require "disk.marker"
-local s3 = require "aws.s3"
+local arguments = require "sdk.aws.api.arguments"
+local check = require "util.check"
+local marker = require "cluster.marker"
+local s3 = require "sdk.aws.s3"
 
 local NOBODYS <const> = { if_match = '"00000000000000000000000000000000"' } -- a condition that no object meets
 

@@ -1,7 +1,7 @@
 -- cautious.lua - decides like steady, but evicts nobody: a dead member stays listed until a person removes it.
 -- SPDX-License-Identifier: MIT
-local check = require "lib.check"
-local maker = require "decide.maker"
+local check = require "util.check"
+local maker = require "sdk.policy"
 local steady = require "policies.steady"
 
 -- The options of steady are accepted, so that only the name has to be changed in a policy file.

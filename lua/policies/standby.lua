@@ -2,9 +2,9 @@
 -- then stands by.  With gateway = "127.0.0.1:2379" `run` becomes `etcd gateway start`, which listens there and forwards
 -- to that cluster.  Pure.
 -- SPDX-License-Identifier: MIT
-local empty = require "decide.rows.empty"
-local maker = require "decide.maker"
-local plan = require "facts.plan"
+local empty = require "policies.rules.empty"
+local maker = require "sdk.policy"
+local plan = require "sdk.plan"
 
 local function listening(value)
 	if type(value) ~= "string" or not value:find ":%d+$" then

@@ -1,9 +1,9 @@
 -- steady.lua - the default policy.  Each row of the decision table is a function from facts to a plan; the first one
 -- that returns a plan wins.  The rows have the numbers of the manual.  Pure.
 -- SPDX-License-Identifier: MIT
-local check = require "lib.check"
-local later = require "lib.later"
-local maker = require "decide.maker"
+local check = require "util.check"
+local later = require "util.lazy"
+local maker = require "sdk.policy"
 
 -- The rows of a module, which is loaded when one of them may apply -> function(name) -> row
 local function of(rows, may_apply)
@@ -16,15 +16,15 @@ end
 
 local function always() return true end
 
-local data = of(later "decide.rows.data", function(f)
+local data = of(later "policies.rules.data", function(f)
 	return f.data_dir.state ~= "empty" or f.data_dir.locked or f.me.running
 end)
-local empty = of(later "decide.rows.empty", always)
-local members = of(later "decide.rows.members", function(f) return f.cluster ~= nil end)
-local founding = of(later "decide.rows.founding", always)
+local empty = of(later "policies.rules.empty", always)
+local members = of(later "policies.rules.members", function(f) return f.cluster ~= nil end)
+local founding = of(later "policies.rules.bootstrap", always)
 
 -- A machine whose etcd runs has nothing to do, but for the one that does the housekeeping, which has rows 13 and 14.
-local keeping = of(later "decide.rows.members", function(f) return f.keeps end)
+local keeping = of(later "policies.rules.members", function(f) return f.keeps end)
 
 -- Each with what it looks for, in words, which `plan --explain` prints.
 local ROWS = {

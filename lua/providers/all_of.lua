@@ -5,9 +5,9 @@
 -- The list is complete if all of them are.  A machine counts as forgotten if every one of them says that it does not
 -- know it: one that cannot tell may be the one that has it.
 -- SPDX-License-Identifier: MIT
-local check = require "lib.check"
-local inventory = require "author.inventory"
-local task = require "lib.task"
+local check = require "util.check"
+local inventory = require "sdk.inventory"
+local task = require "util.task"
 
 local function has(list, name)
 	for _, one in ipairs(list or {}) do

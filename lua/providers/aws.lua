@@ -9,13 +9,13 @@
 --
 -- All that asks AWS is loaded when somebody is asked: a machine that starts again asks nobody.
 -- SPDX-License-Identifier: MIT
-local check = require "lib.check"
-local later = require "lib.later"
-local inventory = later "author.inventory"
-local machines = later "aws.machines"
-local nearest = later "lib.nearest"
-local regions = require "aws.api.regions"
-local sealed = require "lib.sealed"
+local check = require "util.check"
+local later = require "util.lazy"
+local inventory = later "sdk.inventory"
+local machines = later "sdk.aws.machines"
+local nearest = later "util.nearest"
+local regions = require "sdk.aws.api.regions"
+local sealed = require "util.sealed"
 
 -- Options ---------------------------------------------------------------------------------------
 
@@ -70,10 +70,10 @@ end
 return setmetatable({
 	tags = maker(tag_options), asg = maker(group_options), stack = maker(stack_options),
 }, { __index = function(_, name)
-	if name == "request" then return require "aws.api.request" end
-	if name == "ingress" then return require "aws.ingress" end
-	if name == "in_service" then return require "aws.service" end
-	if name == "s3" then return sealed.of(require "aws.s3", "aws.s3") end
+	if name == "request" then return require "sdk.aws.api.request" end
+	if name == "ingress" then return require "sdk.aws.ingress" end
+	if name == "in_service" then return require "sdk.aws.lifecycle" end
+	if name == "s3" then return sealed.of(require "sdk.aws.s3", "aws.s3") end
 	local names = { "asg", "in_service", "ingress", "request", "s3", "stack", "tags" }
 	error(("aws has no %s%s"):format(tostring(name), nearest.hint(tostring(name), names)), 2)
 end })

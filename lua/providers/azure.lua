@@ -6,12 +6,12 @@
 -- Machines, their addresses and what they are doing are listed apart: all of it is asked at once.  The token is that of
 -- the machine's managed identity.
 -- SPDX-License-Identifier: MIT
-local check = require "lib.check"
-local exchange = require "cloud.exchange"
-local options = require "cloud.options"
+local check = require "util.check"
+local exchange = require "sdk.rest.exchange"
+local options = require "sdk.rest.options"
 local provider = require "providers.provider"
-local token = require "cloud.token"
-local url = require "cloud.url"
+local token = require "sdk.rest.token"
+local url = require "sdk.rest.url"
 
 local MANAGERS = {
 	AzurePublicCloud = "https://management.azure.com", AzureUSGovernmentCloud = "https://management.usgovcloudapi.net",

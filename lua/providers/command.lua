@@ -2,8 +2,8 @@
 --
 --	command { "/usr/local/bin/machines", "--json", timeout = 10 }
 -- SPDX-License-Identifier: MIT
-local check = require "lib.check"
-local inventory = require "author.inventory"
+local check = require "util.check"
+local inventory = require "sdk.inventory"
 local proc = require "core.proc"
 
 local OPTIONS = { check.word, timeout = { check.seconds, default = 10 } }

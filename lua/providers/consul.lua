@@ -5,9 +5,9 @@
 -- The service must be registered before etcd runs: by a file of the agent's, not by etcd.  A node that is not listed
 -- may have been taken out by hand, so the list never proves that a member is gone.
 -- SPDX-License-Identifier: MIT
-local check = require "lib.check"
+local check = require "util.check"
 local net = require "core.net"
-local options = require "cloud.options"
+local options = require "sdk.rest.options"
 local provider = require "providers.provider"
 
 -- The agent's URL.  Consul's own variable has no scheme as a rule, so `address` need not have one either.

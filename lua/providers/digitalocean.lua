@@ -2,8 +2,8 @@
 --
 --	digitalocean.tag "etcd"        or { "etcd", token_file = "/etc/etcd-bootstrap/token" }
 -- SPDX-License-Identifier: MIT
-local check = require "lib.check"
-local options = require "cloud.options"
+local check = require "util.check"
+local options = require "sdk.rest.options"
 local provider = require "providers.provider"
 
 -- https://docs.digitalocean.com/reference/api, "Droplets".  One that is off, or archived, is not here: it has its disk,

@@ -6,12 +6,12 @@
 --
 -- Both ask once for the instances of all zones; a group is asked for its size and its plans at the same time.
 -- SPDX-License-Identifier: MIT
-local check = require "lib.check"
-local google = require "cloud.google"
-local options = require "cloud.options"
+local check = require "util.check"
+local google = require "sdk.rest.google"
+local options = require "sdk.rest.options"
 local provider = require "providers.provider"
-local task = require "lib.task"
-local tokens = require "cloud.token"
+local task = require "util.task"
+local tokens = require "sdk.rest.token"
 
 local SCOPE = "https://www.googleapis.com/auth/compute.readonly"
 

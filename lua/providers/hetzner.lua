@@ -2,8 +2,8 @@
 --
 --	hetzner.labels { role = "etcd", stage = "prod" }
 -- SPDX-License-Identifier: MIT
-local options = require "cloud.options"
-local path = require "cloud.path"
+local options = require "sdk.rest.options"
+local path = require "sdk.rest.path"
 local provider = require "providers.provider"
 
 -- https://docs.hetzner.cloud, "Servers".  One that is off is not here: it has its disk, so its state is unknown.  One

@@ -5,12 +5,12 @@
 -- A pod that is replaced has the name of the one before.  So the list never proves that a member is gone: its volume
 -- may come back with the next pod.
 -- SPDX-License-Identifier: MIT
-local check = require "lib.check"
+local check = require "util.check"
 local fs = require "core.fs"
 local net = require "core.net"
-local options = require "cloud.options"
+local options = require "sdk.rest.options"
 local provider = require "providers.provider"
-local tokens = require "cloud.token"
+local tokens = require "sdk.rest.token"
 
 local ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount/"
 

@@ -2,9 +2,9 @@
 --
 --	linode.tag "etcd"        or { "etcd", token_file = "/etc/etcd-bootstrap/token" }
 -- SPDX-License-Identifier: MIT
-local check = require "lib.check"
+local check = require "util.check"
 local net = require "core.net"
-local options = require "cloud.options"
+local options = require "sdk.rest.options"
 local provider = require "providers.provider"
 
 -- https://techdocs.akamai.com/linode-api, "Linode instances".  One that is off, or stopped for want of payment, is not

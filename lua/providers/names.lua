@@ -10,10 +10,10 @@
 -- Each address is a machine, and its own id.  A name's IPv6 addresses count only where it has no IPv4
 -- address: nothing tells which of both families belong together.  DNS cannot tell that a machine is dead.
 -- SPDX-License-Identifier: MIT
-local check = require "lib.check"
-local inventory = require "author.inventory"
-local lookup = require "dns.lookup"
-local tasks = require "lib.task"
+local check = require "util.check"
+local inventory = require "sdk.inventory"
+local lookup = require "sdk.dns.lookup"
+local tasks = require "util.task"
 
 local function discover(o, ask)
 	local got, why, code = tasks.map(o, function(name) return lookup.addresses(name, o) end)

@@ -5,9 +5,9 @@
 -- A service is listed once its allocation runs, and not any more when that ends: the list never proves that a member is
 -- gone.
 -- SPDX-License-Identifier: MIT
-local check = require "lib.check"
+local check = require "util.check"
 local net = require "core.net"
-local options = require "cloud.options"
+local options = require "sdk.rest.options"
 local provider = require "providers.provider"
 
 local function agent()

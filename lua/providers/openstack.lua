@@ -5,9 +5,9 @@
 --
 -- Both take cloud = NAME, of clouds.yaml, and network = NAME, where a server is in several.
 -- SPDX-License-Identifier: MIT
-local check = require "lib.check"
-local keystone = require "cloud.keystone"
-local options = require "cloud.options"
+local check = require "util.check"
+local keystone = require "sdk.rest.keystone"
+local options = require "sdk.rest.options"
 local provider = require "providers.provider"
 
 -- https://docs.openstack.org/api-guide/compute/server_concepts.html.  A server that is off, shelved or in error is

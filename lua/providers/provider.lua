@@ -1,16 +1,16 @@
 -- provider.lua - provider.json { ... }: the machines of any cloud whose API speaks JSON, from a table of places and
 -- words.  docs/providers.md has every option and an example; the clouds of this directory are such tables.
 -- SPDX-License-Identifier: MIT
-local check = require "lib.check"
-local exchange = require "cloud.exchange"
+local check = require "util.check"
+local exchange = require "sdk.rest.exchange"
 local http = require "core.http"
-local inventory = require "author.inventory"
-local pages = require "web.pages"
-local path = require "cloud.path"
-local roster = require "cloud.roster"
-local task = require "lib.task"
-local token = require "cloud.token"
-local url = require "cloud.url"
+local inventory = require "sdk.inventory"
+local pages = require "util.pagination"
+local path = require "sdk.rest.path"
+local roster = require "sdk.rest.roster"
+local task = require "util.task"
+local token = require "sdk.rest.token"
+local url = require "sdk.rest.url"
 
 -- Options -----------------------------------------------------------------------------------------
 

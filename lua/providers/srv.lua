@@ -11,11 +11,11 @@
 --
 -- Without txt a machine is called as its target.  DNS cannot tell that a machine is dead.
 -- SPDX-License-Identifier: MIT
-local check = require "lib.check"
-local inventory = require "author.inventory"
-local lookup = require "dns.lookup"
-local message = require "dns.message"
-local tasks = require "lib.task"
+local check = require "util.check"
+local inventory = require "sdk.inventory"
+local lookup = require "sdk.dns.lookup"
+local message = require "sdk.dns.message"
+local tasks = require "util.task"
 
 -- etcd's own services have a second name where peers use TLS.
 local function services(o)

@@ -3,10 +3,10 @@
 --	static { "10.0.0.11", { id = "b", address = "10.0.0.12", state = "dead" }, self = "b" }
 --	static { file = "/etc/machines.json", self = "b" }      read again each turn
 -- SPDX-License-Identifier: MIT
-local apart = require "lib.apart"
-local check = require "lib.check"
+local apart = require "util.fork"
+local check = require "util.check"
 local fs = require "core.fs"
-local inventory = require "author.inventory"
+local inventory = require "sdk.inventory"
 
 local DEFAULTS = { complete = true, gone = "dead", lag = 0, source = "static" }
 

@@ -5,15 +5,15 @@
 --
 -- A machine that is off has a disk, which may be a member's: its state is unknown, and nobody evicts it.
 -- SPDX-License-Identifier: MIT
-local check = require "lib.check"
+local check = require "util.check"
 local fs = require "core.fs"
-local inventory = require "author.inventory"
+local inventory = require "sdk.inventory"
 local log = require "core.log"
 local net = require "core.net"
-local refusals = require "web.refusals"
-local selection = require "vsphere.selection"
-local soap = require "vsphere.soap"
-local survey = require "vsphere.survey"
+local refusals = require "util.login_lockout"
+local selection = require "sdk.vsphere.selection"
+local soap = require "sdk.vsphere.soap"
+local survey = require "sdk.vsphere.survey"
 local task = require "core.task"
 
 local LAG = 15 -- seconds that a vCenter may trail its hosts, by experience

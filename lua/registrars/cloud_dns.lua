@@ -10,14 +10,14 @@
 -- What is there is read first, and only what differs is written, in one change.  It names the records that it replaces,
 -- so the service refuses it where somebody else was faster, and then it is read again.
 -- SPDX-License-Identifier: MIT
-local check = require "lib.check"
-local exchange = require "cloud.exchange"
-local google = require "cloud.google"
-local pages = require "web.pages"
-local records = require "register.records"
-local tasks = require "lib.task"
-local url = require "cloud.url"
-local zone = require "register.zone"
+local check = require "util.check"
+local exchange = require "sdk.rest.exchange"
+local google = require "sdk.rest.google"
+local pages = require "util.pagination"
+local records = require "sdk.dns.records"
+local tasks = require "util.task"
+local url = require "sdk.rest.url"
+local zone = require "sdk.dns.zone"
 
 local SCOPE = "https://www.googleapis.com/auth/ndev.clouddns.readwrite"
 local AGAIN = { missing = true, conflict = true } -- what a change replaces is not there any more, or is another

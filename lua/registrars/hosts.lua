@@ -9,11 +9,11 @@
 -- The lines stand between two marks, and the rest of the file stays as it is, byte for byte.  A file that a
 -- container has mounted there cannot be replaced as a whole; then the error says so.
 -- SPDX-License-Identifier: MIT
-local check = require "lib.check"
+local check = require "util.check"
 local fs = require "core.fs"
-local records = require "register.records"
-local states = require "disk.state"
-local zone = require "register.zone"
+local records = require "sdk.dns.records"
+local states = require "etcd.storage.state"
+local zone = require "sdk.dns.zone"
 
 local function marks(name)
 	local words = "# %s of what etcd-bootstrap keeps for %s"

@@ -9,14 +9,14 @@
 --	ttl, srv, members, adopt    as for route53
 --
 -- What is there is read first, and only what differs is written, in one update that the server refuses where
--- somebody else has changed the same records meanwhile.  register/records.lua says whose records are whose.
+-- somebody else has changed the same records meanwhile.  sdk/dns/records.lua says whose records are whose.
 -- SPDX-License-Identifier: MIT
-local check = require "lib.check"
-local lookup = require "dns.lookup"
-local records = require "register.records"
-local tasks = require "lib.task"
-local update = require "dns.update"
-local zone = require "register.zone"
+local check = require "util.check"
+local lookup = require "sdk.dns.lookup"
+local records = require "sdk.dns.records"
+local tasks = require "util.task"
+local update = require "sdk.dns.update"
+local zone = require "sdk.dns.zone"
 
 -- The records of one name as sets, each with its records.  Where another zone begins, and this server keeps that one as
 -- well, it tells of its SOA: that is none of this zone.

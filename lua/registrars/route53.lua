@@ -11,15 +11,15 @@
 --	members  true: a record of its own for each member, MEMBER.NAME; or function(member) -> label
 --	adopt    true: records of these names that somebody else wrote are taken over
 --
--- What is there is read first, and only what differs is written, in one batch.  register/records.lua says
+-- What is there is read first, and only what differs is written, in one batch.  sdk/dns/records.lua says
 -- whose records are whose.
 -- SPDX-License-Identifier: MIT
-local check = require "lib.check"
-local errors = require "aws.api.errors"
-local records = require "register.records"
-local request = require "aws.api.request"
+local check = require "util.check"
+local errors = require "sdk.aws.api.errors"
+local records = require "sdk.dns.records"
+local request = require "sdk.aws.api.request"
 local xml = require "core.xml"
-local zone = require "register.zone"
+local zone = require "sdk.dns.zone"
 
 local PAGE = 100 -- record sets of one answer
 local PAGES = 50 -- answers of one reading, more than which is no order of names that we know

@@ -13,14 +13,14 @@
 -- for a machine that is gone from every list has left no other trace.  Where the credentials may not
 -- read tags, ours are those alone that are on machines that the provider lists.
 -- SPDX-License-Identifier: MIT
-local arguments = require "aws.api.arguments"
-local check = require "lib.check"
-local errors = require "aws.api.errors"
+local arguments = require "sdk.aws.api.arguments"
+local check = require "util.check"
+local errors = require "sdk.aws.api.errors"
 local etcd = require "core.etcd"
 local log = require "core.log"
 local net = require "core.net"
-local request = require "aws.api.request"
-local task = require "lib.task"
+local request = require "sdk.aws.api.request"
+local task = require "util.task"
 
 local TAG = "etcd-bootstrap/"
 local KINDS = { ip = true, instance = true }

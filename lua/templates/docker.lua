@@ -1,7 +1,7 @@
 -- docker.lua - a file for `docker run --env-file` and podman: KEY=value, without quotes, which these would keep.
 -- SPDX-License-Identifier: MIT
-local quote = require "author.quote"
-local template = require "author.template"
+local quote = require "sdk.template.quote"
+local template = require "config.template"
 
 ---@param config Config
 ---@return string|nil text, string?, Code?

@@ -1,7 +1,7 @@
 -- flags.lua - etcd's flags in one line, quoted for a shell: `eval "exec etcd $(cat FILE)"`.
 -- SPDX-License-Identifier: MIT
-local quote = require "author.quote"
-local template = require "author.template"
+local quote = require "sdk.template.quote"
+local template = require "config.template"
 
 ---@param config Config
 ---@return string|nil text, string?, Code?

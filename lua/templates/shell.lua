@@ -1,7 +1,7 @@
 -- shell.lua - a file for `. FILE` in any POSIX shell, which exports each variable with exactly its value.
 -- SPDX-License-Identifier: MIT
-local quote = require "author.quote"
-local template = require "author.template"
+local quote = require "sdk.template.quote"
+local template = require "config.template"
 
 ---@param config Config
 ---@return string|nil text, string?, Code?

@@ -1,8 +1,8 @@
 -- static-pod.lua - a Pod that the kubelet starts by itself, as /etc/kubernetes/manifests/etcd.yaml.  It has the
 -- directories of the data and the certificates from the machine, at the same paths.
 -- SPDX-License-Identifier: MIT
-local quote = require "author.quote"
-local template = require "author.template"
+local quote = require "sdk.template.quote"
+local template = require "config.template"
 
 local HEAD = [[
 apiVersion: v1

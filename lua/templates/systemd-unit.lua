@@ -1,8 +1,8 @@
 -- systemd-unit.lua - a whole unit that starts etcd with these variables, as /etc/systemd/system/etcd.service.
 -- SPDX-License-Identifier: MIT
 local drop_in = require "templates.systemd"
-local quote = require "author.quote"
-local template = require "author.template"
+local quote = require "sdk.template.quote"
+local template = require "config.template"
 
 local HEAD = [[
 [Unit]

@@ -1,7 +1,7 @@
 -- systemd.lua - a drop-in for the unit that starts etcd, as /etc/systemd/system/etcd.service.d/cluster.conf.
 -- SPDX-License-Identifier: MIT
-local quote = require "author.quote"
-local template = require "author.template"
+local quote = require "sdk.template.quote"
+local template = require "config.template"
 
 ---@param config Config
 ---@return string|nil text, string?, Code?

@@ -1,7 +1,7 @@
 -- upstart.lua - a job that starts etcd with these variables, as /etc/init/etcd.conf.
 -- SPDX-License-Identifier: MIT
-local quote = require "author.quote"
-local template = require "author.template"
+local quote = require "sdk.template.quote"
+local template = require "config.template"
 
 local HEAD = [[
 description "etcd, as etcd-bootstrap has configured it"

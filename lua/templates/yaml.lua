@@ -1,9 +1,9 @@
 -- yaml.lua - the file that `etcd --config-file` reads: etcd's own keys, those of TLS in sections of their own.
 -- A variable that etcd has no key for is refused, for etcd would pass over it without a word.
 -- SPDX-License-Identifier: MIT
-local quote = require "author.quote"
-local settings = require "etcd.settings"
-local template = require "author.template"
+local quote = require "sdk.template.quote"
+local settings = require "etcd.config_keys"
+local template = require "config.template"
 
 local NANOSECONDS = { ns = 1, us = 1e3, ["µs"] = 1e3, ms = 1e6, s = 1e9, m = 60e9, h = 3600e9 }
 

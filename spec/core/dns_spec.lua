@@ -1,10 +1,10 @@
 -- core.dns: what a name server answers, and each way of getting no answer.  A real named for the questions; a
 -- listener that misbehaves for messages over TCP.
 -- SPDX-License-Identifier: MIT
-local bind = require "spec.bind"
+local bind = require "spec.support.bind"
 local dns = require "core.dns"
-local message = require "dns.message"
-local scratch = require "spec.scratch"
+local message = require "sdk.dns.message"
+local scratch = require "spec.support.scratch"
 local task = require "core.task"
 local listener = dofile "spec/core/listener.lua"
 

@@ -39,7 +39,7 @@ def request(conn):
 
 
 class Pages(asyncio.Protocol):
-    """Pages on a plain port, without a thread for each client: bench/probe.lua has hundreds."""
+    """Pages on a plain port, without a thread for each client: tools/bench/probe.lua has hundreds."""
 
     def __init__(self, spec):
         self.spec = spec

@@ -56,26 +56,26 @@ describe("the binary", function()
 	it("finds embedded modules under their true names and lines", function()
 		local r = lua [[
 			package.path = ""
-			local task = require "lib.task"
+			local task = require "util.task"
 			print(debug.getinfo(task.map, "S").source)
 			local n = 0
-			for line in io.lines "lua/lib/task.lua" do
+			for line in io.lines "lua/util/task.lua" do
 				n = n + 1
 				if line:find "^function task.map" then break end
 			end
 			print(debug.getinfo(task.map, "S").linedefined == n)
 		]]
-		assert.equal("@lua/lib/task.lua\ntrue\n", r.stdout)
+		assert.equal("@lua/util/task.lua\ntrue\n", r.stdout)
 	end)
 
-	-- What `etcd-bootstrap help` says, and in which form it loads lua/cli.lua, with otherlua.c compiled so.
+	-- What `etcd-bootstrap help` says, and in which form it loads lua/cli/main.lua, with otherlua.c compiled so.
 	local function help_beside(defined)
 		local library = directory .. "/otherlua.so"
 		assert(os.execute(("cc -std=c11 -D_GNU_SOURCE -shared -fPIC %s -o %s spec/core/otherlua.c $(pkg-config --cflags lua5.4)")
 			:format(defined, library)))
 		local r = assert(proc.run { binary, "help",
 			env = { LD_PRELOAD = library, ASAN_OPTIONS = "verify_asan_link_order=0:detect_leaks=0" } })
-		return r.stdout, r.stderr:match "lua/cli%.lua: (%w+)"
+		return r.stdout, r.stderr:match "lua/cli/main%.lua: (%w+)"
 	end
 
 	it("loads bytecode, and the source beside another patch release of Lua", function()
@@ -88,12 +88,12 @@ describe("the binary", function()
 	it("loads neither what asks AWS nor registrars nor the diagnosis for a start", function()
 		local r = lua [[
 			package.path = ""
-			require "boot"
-			assert(require "author.load".load "examples/asg.lua")
+			require "cluster.boot"
+			assert(require "config.load".load "examples/asg.lua")
 			for name in pairs(package.loaded) do print(name .. ";") end
 		]]
 		assert.matches("policies.steady;", r.stdout, 1, true)
-		for _, module in ipairs { "aws.machines", "aws.metadata", "register.register", "registrars.route53", "diagnose", "tell.diagnosis" } do
+		for _, module in ipairs { "sdk.aws.machines", "sdk.aws.metadata", "cluster.registration", "registrars.route53", "cli.diagnose.findings", "cli.diagnose.report" } do
 			assert.is_nil(r.stdout:find(module .. ";", 1, true), module)
 		end
 	end)

@@ -3,7 +3,7 @@
 local fs = require "core.fs"
 local http = require "core.http"
 local log = require "core.log"
-local nearest = require "lib.nearest"
+local nearest = require "util.nearest"
 
 describe("an option", function()
 	local misspelt = {

@@ -1,7 +1,7 @@
 -- core.wal: the sums of a log, whatever else stands in it.
 -- SPDX-License-Identifier: MIT
 local fs = require "core.fs"
-local framed = require "spec.framed"
+local framed = require "spec.support.framed"
 local proc = require "core.proc"
 local wal = require "core.wal"
 

@@ -1,7 +1,7 @@
 -- certificates: what is told of the policy's files at the start.
 -- SPDX-License-Identifier: MIT
 local certificates = require "etcd.certificates"
-local scratch = require "spec.scratch"
+local scratch = require "spec.support.scratch"
 local listener = dofile "spec/core/listener.lua"
 
 describe("certificates", function()

@@ -1,6 +1,6 @@
 -- gateway: when a login is renewed, which member is asked, and what an answer means.
 -- SPDX-License-Identifier: MIT
-local fresh = require "spec.fresh"
+local fresh = require "spec.support.fresh"
 local json = require "core.json"
 
 local BARE <const> = { status = 401, body = json.encode { message = "etcdserver: invalid auth token" } }

@@ -5,7 +5,7 @@ local json = require "core.json"
 local log = require "core.log"
 local login = require "etcd.login"
 local members = require "etcd.members"
-local scratch = require "spec.scratch"
+local scratch = require "spec.support.scratch"
 
 describe("login", function()
 	local here, asked, answers, request

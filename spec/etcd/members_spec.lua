@@ -1,7 +1,7 @@
 -- members_spec.lua - what etcd's answers to a change mean, and how one is asked for.
 -- SPDX-License-Identifier: MIT
 
-local fresh = require "spec.fresh"
+local fresh = require "spec.support.fresh"
 local json = require "core.json"
 local members = require "etcd.members"
 local listener = dofile "spec/core/listener.lua"

@@ -1,7 +1,7 @@
 -- A snapshot as a member sends it: line after line, its own digest at the end.
 -- SPDX-License-Identifier: MIT
 local crypto = require "core.crypto"
-local fresh = require "spec.fresh"
+local fresh = require "spec.support.fresh"
 local json = require "core.json"
 
 local DATABASE <const> = ("database"):rep(128)

@@ -1,8 +1,8 @@
 -- Which etcd this machine will start: found on PATH or by exec, asked once, remembered by what the file is.
 -- SPDX-License-Identifier: MIT
 local log = require "core.log"
-local once = require "lib.once"
-local scratch = require "spec.scratch"
+local once = require "util.once"
+local scratch = require "spec.support.scratch"
 local version = require "etcd.version"
 
 describe("version.ask", function()

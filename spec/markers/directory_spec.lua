@@ -1,9 +1,9 @@
 -- Backups in a directory: whole files only, and nothing that hangs with the disk.
 -- SPDX-License-Identifier: MIT
-local fresh = require "spec.fresh"
+local fresh = require "spec.support.fresh"
 local fs = require "core.fs"
-local scratch = require "spec.scratch"
-local task = require "lib.task"
+local scratch = require "spec.support.scratch"
+local task = require "util.task"
 
 describe("a directory for backups", function()
 	local here, store
@@ -57,7 +57,7 @@ describe("a directory for backups", function()
 	it("is not waited for where its disk stops to answer in the middle of a backup", function()
 		local hurried = setmetatable({ within = function(_, ...) return task.within(0.2, ...) end }, { __index = task })
 		local hangs = fresh("markers.directory", {
-			["lib.apart"] = fresh("lib.apart", { ["lib.task"] = hurried }),
+			["util.fork"] = fresh("util.fork", { ["util.task"] = hurried }),
 			["core.fs"] = setmetatable({ append = function() io.open(here:path "hangs") end }, { __index = fs }),
 		})
 		os.execute("mkfifo " .. here:path "hangs")

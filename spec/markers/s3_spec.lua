@@ -28,14 +28,14 @@ end
 describe("markers.s3", function()
 	local loaded = {}
 	before_each(function()
-		for _, name in ipairs { "aws.s3", "markers.s3" } do loaded[name], package.loaded[name] = package.loaded[name], nil end
+		for _, name in ipairs { "sdk.aws.s3", "markers.s3" } do loaded[name], package.loaded[name] = package.loaded[name], nil end
 	end)
 	after_each(function()
-		for _, name in ipairs { "aws.s3", "markers.s3" } do package.loaded[name] = loaded[name] end
+		for _, name in ipairs { "sdk.aws.s3", "markers.s3" } do package.loaded[name] = loaded[name] end
 	end)
 
 	local function kept_in(store)
-		package.loaded["aws.s3"], package.loaded["markers.s3"] = store, nil
+		package.loaded["sdk.aws.s3"], package.loaded["markers.s3"] = store, nil
 		return require "markers.s3" { bucket = "etcd-prod", key = "m" }
 	end
 
@@ -81,7 +81,7 @@ describe("markers.s3", function()
 		local function note(what)
 			return function(o) asked[#asked + 1] = { what, o.bucket, o.key or o.prefix, o.region } end
 		end
-		package.loaded["aws.s3"] = { list = note "list", reader = note "get", write = note "put", remove = note "remove" }
+		package.loaded["sdk.aws.s3"] = { list = note "list", reader = note "get", write = note "put", remove = note "remove" }
 		local store = require "markers.s3" { bucket = "etcd-prod", prefix = "b/", region = "eu-west-1" }
 		assert.equal("s3://etcd-prod/b/", store.what)
 		store.list()
@@ -120,7 +120,7 @@ describe("markers.s3", function()
 	it("that was written by other means is not replaced on such a store, and not lost", function()
 		local store = object {}
 		local its = kept_in(store)
-		store.put { body = require "disk.marker".text(marker "x") }
+		store.put { body = require "cluster.marker".text(marker "x") }
 		assert.equal("usage", select(3, its.write(marker "a", store.tag)))
 		assert.same(marker "x", (its.read()))
 	end)

@@ -4,7 +4,7 @@
 -- Each may have been told another list of machines.
 -- SPDX-License-Identifier: MIT
 local gate = require "core.gate"
-local oracle = require "spec.oracle"
+local oracle = require "spec.oracle.search"
 local truth = require "spec.oracle.truth"
 
 local alive, copy, has_quorum, majority = truth.alive, truth.copy, truth.has_quorum, truth.majority

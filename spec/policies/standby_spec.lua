@@ -1,7 +1,7 @@
 -- The policy of machines that are never members.
 -- SPDX-License-Identifier: MIT
-local build = require "spec.build"
-local policy = require "author.load"
+local build = require "spec.support.build"
+local policy = require "config.load"
 local standby = require "policies.standby"
 
 local function facts(o)

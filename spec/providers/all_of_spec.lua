@@ -1,7 +1,7 @@
 -- Several providers at once.
 -- SPDX-License-Identifier: MIT
 local all_of = require "providers.all_of"
-local inventory = require "author.inventory"
+local inventory = require "sdk.inventory"
 local static = require "providers.static"
 
 describe("all_of", function()

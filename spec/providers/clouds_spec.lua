@@ -1,11 +1,11 @@
 -- The contract that every provider over a cloud's API keeps, whatever the API answers.
 -- SPDX-License-Identifier: MIT
 local clouds = require "spec.providers.clouds"
-local fake = require "spec.aws.fake"
-local farewell = require "web.farewell"
+local fake = require "spec.sdk.aws.fake"
+local farewell = require "util.cleanup"
 local http = require "core.http"
 local json = require "core.json"
-local scratch = require "spec.scratch"
+local scratch = require "spec.support.scratch"
 local task = require "core.task"
 
 local SECRET = "s3cr3t-t0ken"

@@ -1,10 +1,10 @@
 -- srv and names, before a real name server.
 -- SPDX-License-Identifier: MIT
-local bind = require "spec.bind"
+local bind = require "spec.support.bind"
 local dns = require "core.dns"
-local fresh = require "spec.fresh"
+local fresh = require "spec.support.fresh"
 local names = require "providers.names"
-local scratch = require "spec.scratch"
+local scratch = require "spec.support.scratch"
 local srv = require "providers.srv"
 
 local ZONE = [[
@@ -100,7 +100,7 @@ describe("machines in DNS", function()
 			asking = asking - 1
 			return answer, problem, code
 		end
-		local counted = fresh("providers.srv", { ["dns.lookup"] = fresh("dns.lookup", { ["core.dns"] = { query = query } }) })
+		local counted = fresh("providers.srv", { ["sdk.dns.lookup"] = fresh("sdk.dns.lookup", { ["core.dns"] = { query = query } }) })
 		assert(ask(counted, { domain = "example.com", service = "etcd-bootstrap", txt = true, self = "i-a" }))
 		assert.equal(2, steps)
 	end)

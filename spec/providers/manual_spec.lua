@@ -2,8 +2,8 @@
 -- SPDX-License-Identifier: MIT
 local clouds = require "spec.providers.clouds"
 local fs = require "core.fs"
-local policies = require "author.load"
-local scratch = require "spec.scratch"
+local policies = require "config.load"
+local scratch = require "spec.support.scratch"
 
 describe("docs/providers.md", function()
 	local text = assert(fs.read "docs/providers.md")

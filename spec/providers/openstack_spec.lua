@@ -1,13 +1,13 @@
 -- What is OpenStack's own: logins of both kinds, clouds.yaml, regions, parts of a cloud that are silent.
 -- SPDX-License-Identifier: MIT
 local clouds = require "spec.providers.clouds"
-local exchange = require "cloud.exchange"
+local exchange = require "sdk.rest.exchange"
 local json = require "core.json"
 local log = require "core.log"
 local openstack = require "providers.openstack"
 local served = require "spec.providers.served"
 local task = require "core.task"
-local yaml = require "cloud.yaml"
+local yaml = require "sdk.rest.yaml"
 
 local CLOUD = clouds["openstack.tags"]
 
@@ -163,7 +163,7 @@ clouds:
 	end)
 end)
 
-describe("cloud.yaml", function()
+describe("sdk.rest.yaml", function()
 	for text, why in pairs {
 		["a: &x b"] = "line 1: only plain", ["a:\n  b"] = "line 2: a key and its value expected", ["a: [1]"] = "line 1: only plain",
 		["a: |\n  text"] = "line 1: only plain", ["a: \"x\\n\""] = "line 1: only plain",

@@ -1,11 +1,11 @@
 -- provider.json as an author meets it: the example, what is wrong in a table, and the way of the questions.
 -- SPDX-License-Identifier: MIT
-local fake = require "spec.aws.fake"
+local fake = require "spec.sdk.aws.fake"
 local listener = require "spec.core.listener"
-local policies = require "author.load"
+local policies = require "config.load"
 local proc = require "core.proc"
 local provider = require "providers.provider"
-local scratch = require "spec.scratch"
+local scratch = require "spec.support.scratch"
 local task = require "core.task"
 
 describe("provider.json", function()

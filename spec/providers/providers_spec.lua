@@ -1,7 +1,7 @@
 -- The providers static and command: lists, files, programs, and their failures.
 -- SPDX-License-Identifier: MIT
 local command = require "providers.command"
-local scratch = require "spec.scratch"
+local scratch = require "spec.support.scratch"
 local static = require "providers.static"
 
 describe("providers.static", function()

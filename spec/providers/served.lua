@@ -1,4 +1,4 @@
--- served.lua - a describe whose providers ask a scripted server (spec/aws/fake.py) and see an environment of the test's.
+-- served.lua - a describe whose providers ask a scripted server (spec/sdk/aws/fake.py) and see an environment of the test's.
 --
 --	served.describe("gcp", function(s)
 --		s.server:say(...)
@@ -6,8 +6,8 @@
 --	end)
 -- SPDX-License-Identifier: MIT
 local busted = require "busted"
-local fake = require "spec.aws.fake"
-local scratch = require "spec.scratch"
+local fake = require "spec.sdk.aws.fake"
+local scratch = require "spec.support.scratch"
 local task = require "core.task"
 
 local served = {}

@@ -1,10 +1,10 @@
 -- The options of the provider vsphere; what it asks and makes of the answers is tried on a simulator
--- (spec/world/vsphere_spec.lua).
+-- (spec/integration/vsphere_spec.lua).
 -- SPDX-License-Identifier: MIT
-local fresh = require "spec.fresh"
+local fresh = require "spec.support.fresh"
 local log = require "core.log"
-local scratch = require "spec.scratch"
-local selection = require "vsphere.selection"
+local scratch = require "spec.support.scratch"
+local selection = require "sdk.vsphere.selection"
 local task = require "core.task"
 local vsphere = require "providers.vsphere"
 
@@ -51,8 +51,8 @@ describe("vsphere", function()
 	-- The provider where the survey has seen these machines, and which of them may be this one.
 	local function seeing(machines, mine, more)
 		return fresh("providers.vsphere", {
-			["vsphere.soap"] = { open = function() return { begin = function() return true end, close = next } end },
-			["vsphere.survey"] = { read = function() return { machines = machines, mine = mine, forgotten = {} } end },
+			["sdk.vsphere.soap"] = { open = function() return { begin = function() return true end, close = next } end },
+			["sdk.vsphere.survey"] = { read = function() return { machines = machines, mine = mine, forgotten = {} } end },
 		})(given(more or {}))
 	end
 
@@ -137,11 +137,11 @@ describe("vsphere", function()
 		local function provider(more, time)
 			return fresh("providers.vsphere", {
 				["core.task"] = time or task,
-				["vsphere.soap"] = { open = function()
+				["sdk.vsphere.soap"] = { open = function()
 					opened = opened + 1
 					return { begin = function() return true end, close = function() closed = closed + 1 end }
 				end },
-				["vsphere.survey"] = { read = function(session, o)
+				["sdk.vsphere.survey"] = { read = function(session, o)
 					asked = o
 					local failure = table.remove(failures, 1)
 					if failure then session.fault, session.busy = failure.fault, failure.busy end

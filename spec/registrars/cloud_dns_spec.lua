@@ -1,13 +1,13 @@
 -- Google Cloud DNS: a change that meets another zone than it was made for.
 -- SPDX-License-Identifier: MIT
-local build = require "spec.build"
-local fresh = require "spec.fresh"
+local build = require "spec.support.build"
+local fresh = require "spec.support.fresh"
 local hasty = require "spec.registrars.hasty"
 local json = require "core.json"
 local served = require "spec.providers.served"
 local task = require "core.task"
 
-local cloud_dns = fresh("registrars.cloud_dns", { ["register.zone"] = hasty })
+local cloud_dns = fresh("registrars.cloud_dns", { ["sdk.dns.zone"] = hasty })
 
 local ZONE = "/dns/v1/projects/p/managedZones/prod"
 

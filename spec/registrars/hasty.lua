@@ -1,6 +1,6 @@
 -- hasty.lua - register.zone as registrars load it, without its pauses between one try and the next.
 -- SPDX-License-Identifier: MIT
-local fresh = require "spec.fresh"
+local fresh = require "spec.support.fresh"
 local task = require "core.task"
 
-return fresh("register.zone", { ["core.task"] = setmetatable({ sleep = function() end }, { __index = task }) })
+return fresh("sdk.dns.zone", { ["core.task"] = setmetatable({ sleep = function() end }, { __index = task }) })

@@ -2,7 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local fs = require "core.fs"
 local hosts = require "registrars.hosts"
-local scratch = require "spec.scratch"
+local scratch = require "spec.support.scratch"
 
 local NAME = "etcd.example.com"
 local BEGIN = "# begin of what etcd-bootstrap keeps for etcd.example.com\n"

@@ -1,8 +1,8 @@
 -- Members in a zone of a real name server, with whatever else is in it.
 -- SPDX-License-Identifier: MIT
-local bind = require "spec.bind"
+local bind = require "spec.support.bind"
 local rfc2136 = require "registrars.rfc2136"
-local scratch = require "spec.scratch"
+local scratch = require "spec.support.scratch"
 local task = require "core.task"
 
 describe("rfc2136", function()

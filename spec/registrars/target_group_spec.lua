@@ -1,8 +1,8 @@
 -- Targets of a load balancer's group: which are registered, which leave, which are none of ours.
 -- SPDX-License-Identifier: MIT
-local answered = require "spec.aws.answered"
-local build = require "spec.build"
-local fresh = require "spec.fresh"
+local answered = require "spec.sdk.aws.answered"
+local build = require "spec.support.build"
+local fresh = require "spec.support.fresh"
 
 local balancer -- {groups, targets, tags, denied: {ACTION = true}?, calls, asked}, which stands for the service
 
@@ -19,7 +19,7 @@ local request = answered(function(o)
 	return { [o.action .. "Response"] = { [o.action .. "Result"] = ANSWERS[o.action] and ANSWERS[o.action]() or {} } }
 end)
 
-local target_group = fresh("registrars.target_group", { ["aws.api.request"] = request })
+local target_group = fresh("registrars.target_group", { ["sdk.aws.api.request"] = request })
 
 local OURS, OTHERS = "ff", "77"
 

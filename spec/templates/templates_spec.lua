@@ -3,7 +3,7 @@
 local env = require "templates.env"
 local json = require "templates.json"
 local decode = require "core.json".decode
-local template = require "author.template"
+local template = require "config.template"
 
 local function config(pairs_)
 	local c = { role = "member", state = "new", name = "a", cluster_id = "17293822569102704640", endpoints = { "http://b:1" },

@@ -1,0 +1,136 @@
+-- restore_commands.lua - the commands that make a cluster anew out of a snapshot: of its best survivor, for a person to
+-- read and to run, or of a backup, for the verb `restore`.  Old data is moved aside, and nothing is overwritten.  Pure.
+--
+-- It is etcdutl of 3.6 or later that restores, whatever etcd is to run on it.  An older etcdutl, and
+-- etcdctl, leave the members of the lost cluster in the database: etcd 3.6 panics on such a directory,
+-- and 3.7 calls the old machines.
+-- SPDX-License-Identifier: MIT
+local etcd = require "core.etcd"
+
+local restore = {}
+
+-- How much further the revisions of the new cluster are: more than were written since the snapshot.
+local BUMP = 1000000000
+
+local function word(text)
+	if text:find "^[%w_@%%+=:,./-]+$" then return text end
+	return "'" .. text:gsub("'", "'\\''") .. "'"
+end
+
+local function words(...)
+	local list = {}
+	for i, text in ipairs { ... } do list[i] = word(text) end
+	return table.concat(list, " ")
+end
+
+local function at_least(version, major, minor)
+	local first, second = (version or "3.6"):match "^(%d+)%.(%d+)"
+	first, second = tonumber(first), tonumber(second)
+	return first > major or first == major and second >= minor
+end
+
+-- How etcdctl is let in where etcd wants certificates.
+local function access(set)
+	local tls, flags = set.tls, {}
+	local function add(flag, value)
+		if value then table.insert(flags, flag .. "=" .. word(value)) end
+	end
+	add("--cacert", tls.ca)
+	add("--cert", tls.probe_cert or tls.cert)
+	add("--key", tls.probe_key or tls.key)
+	if set.scheme == "https" and (tls.auto or not tls.verify) then table.insert(flags, "--insecure-skip-tls-verify") end
+	return flags[1] and " " .. table.concat(flags, " ") or ""
+end
+
+local function initial_cluster(founders)
+	local entries = {}
+	for _, founder in ipairs(founders) do
+		for _, url in ipairs(founder.peer_urls) do table.insert(entries, founder.name .. "=" .. url) end
+	end
+	return table.concat(entries, ",")
+end
+
+-- What is in its place already goes aside, under a name of its own each time: a cluster may be lost again.
+local function aside(path, mark)
+	local to = word(path .. ".aside-" .. (mark or "")) .. (mark and "" or "$(date -u +%Y%m%dT%H%M%SZ)")
+	return ("test ! -e %s || mv -T %s %s"):format(word(path), word(path), to)
+end
+
+-- What is to be run on the machine of one founder.  A restore that failed leaves its directory behind, which the next
+-- one would refuse.
+-- o: {lost = id of the cluster that the snapshot is of, founders, etcd = the policy's, best = anything: the snapshot
+-- ends in its digest, mark = behind the names of what is moved aside; nil: the time at which it is, wal_dir}
+---@param o table
+---@param founder Founder
+---@param token string
+---@param file string  the snapshot
+---@return string[]
+function restore.on_machine(o, founder, token, file)
+	local set, dir = o.etcd, o.etcd.data_dir or "DATA_DIR"
+	local wal, suffix = o.wal_dir or set.extra.ETCD_WAL_DIR, ".restoring-" .. etcd.hex(o.lost)
+	local made, made_wal = dir .. "/member" .. suffix, wal and wal .. suffix
+	local line = ("etcdutl snapshot restore %s --name=%s --initial-cluster=%s --initial-cluster-token=%s "
+		.. "--initial-advertise-peer-urls=%s --data-dir=%s"):format(word(file), word(founder.name),
+		word(initial_cluster(o.founders)), word(token), word(table.concat(founder.peer_urls, ",")), word(made))
+	if wal then line = line .. " --wal-dir=" .. word(made_wal) end
+	line = line .. (" --bump-revision=%d --mark-compacted"):format(BUMP)
+	if not o.best then line = line .. " --skip-hash-check" end
+	local list = { "mkdir -p -m 700 " .. word(dir), "rm -rf " .. words(made, made_wal), line }
+	-- A log of its own place is the first to go and the last to come.  Cut short anywhere, this leaves no log beside the
+	-- database of another cluster: etcd would start on both, and serve the old data.  `mv -T` overwrites nothing that
+	-- holds something.
+	if wal then table.insert(list, aside(wal, o.mark)) end
+	table.insert(list, aside(dir .. "/member", o.mark))
+	table.insert(list, "mv -T " .. words(made .. "/member", dir .. "/member"))
+	if wal then table.insert(list, "mv -T " .. words(made_wal, wal)) end
+	table.insert(list, "rmdir " .. word(made))
+	-- Who is not root can give nothing away.
+	local give = "test $(id -u) != 0 || chown -R --reference=%s %s"
+	table.insert(list, give:format(word(dir), words(dir .. "/member", wal)))
+	return list
+end
+
+-- The oldest etcdutl that will do: an older one than the etcd that the snapshot is of does not know its format.
+---@param version string?
+---@return string
+function restore.tool(version)
+	local major, minor = (version or ""):match "^(%d+)%.(%d+)"
+	return at_least(version, 3, 6) and major and ("etcdutl %s.%s or later"):format(major, minor) or "etcdutl 3.6 or later"
+end
+
+-- Whether an etcdutl of this version may restore a snapshot of an etcd of that one.
+---@param have string
+---@param version string?
+---@return boolean
+function restore.fits(have, version)
+	local major, minor = restore.tool(version):match "(%d+)%.(%d+)"
+	return at_least(have, tonumber(major), tonumber(minor))
+end
+
+-- o: {lost = id, best = who is asked for the snapshot, nil: nobody can be, founders = the new members,
+-- etcd = the policy's, token = the configured one, version = etcd's}
+-- The token makes of the same addresses another cluster than the one that was lost, so that no old disk
+-- can come back; whoever works it out again for this loss gets the same.
+---@return Restoration
+function restore.commands(o)
+	local hex = etcd.hex(o.lost)
+	local set = o.etcd
+	local dir = set.data_dir or "/var/tmp/etcd"
+	local file = ("%s.%s.snapshot"):format(dir, hex)
+	local made = { token = ("%s-after-%s"):format(o.token, hex), file = file, snapshot = {}, machines = {} }
+	made.asked = o.best ~= nil
+	made.tool = restore.tool(o.version)
+	made.cluster_id = etcd.identify(o.founders, made.token)
+	if o.best then
+		table.insert(made.snapshot, ("%setcdctl --endpoints=%s%s snapshot save %s"):format(
+			at_least(o.version, 3, 4) and "" or "ETCDCTL_API=3 ", word(o.best.client_url), access(set), word(file)))
+	else
+		table.insert(made.snapshot, "cp " .. words((set.data_dir or "DATA_DIR") .. "/member/snap/db", file))
+	end
+	for i, founder in ipairs(o.founders) do
+		made.machines[i] = { name = founder.name, commands = restore.on_machine(o, founder, made.token, file) }
+	end
+	return made
+end
+
+return restore

@@ -1,0 +1,104 @@
+-- advice.lua - what a person can do about what was seen.  Pure: facts, plan -> sentences.
+-- SPDX-License-Identifier: MIT
+local facts = require "sdk.facts.clusters"
+local plans = require "sdk.plan"
+local alarms = require "cluster.report.alarms"
+
+local advice = {}
+
+-- Voters that are not seen to work.
+local function quiet(f, cluster)
+	local list = {}
+	for _, member in ipairs(facts.voters(cluster)) do
+		if facts.silent(member, f.probes) and not facts.at_my_address(member, f.me) then
+			table.insert(list, member.instance or plans.who(member))
+		end
+	end
+	table.sort(list)
+	return list
+end
+
+local function about_quorum(f, lost)
+	local n = #facts.voters(lost)
+	local silent = quiet(f, lost)
+	local needs = "a majority of its voters"
+	if n > 0 then needs = ("%d of its %s"):format(facts.majority(n), plans.count(n, "voter")) end
+	local text = ("cluster %s needs %s: start them on their data"):format(plans.hex(lost.id), needs)
+	return text .. (silent[1] and "; silent are " .. table.concat(silent, ", ") or "")
+		.. "; nothing has to be restored as long as a majority of the disks is there"
+end
+
+-- A cluster that works without some of its voters has to be mended before it loses more of them.
+local function about_ailing(f)
+	local list = {}
+	for _, member in ipairs(f.cluster and facts.voters(f.cluster) or {}) do
+		local works = facts.answered(member, f.probes, "quorum") or facts.at_my_address(member, f.me)
+		if not works then table.insert(list, plans.who(member)) end
+	end
+	if not list[1] then return nil end
+	local n = #facts.voters(f.cluster)
+	return ("see to the voters that do not answer as healthy, %s: start etcd there, or run diagnose there; they count all "
+		.. "the same, and %d of the %d voters must work. A machine that is gone for good: supervise, or a machine that "
+		.. "joins, removes its member; where there is neither, run etcdctl member remove ID"):format(table.concat(list, ", "),
+		facts.majority(n), n)
+end
+
+-- What the plan of the verb is held up by.
+local function about_plan(turn)
+	local f, plan, refusal = turn.facts, turn.plan, turn.refusal
+	if refusal then return ("the rule %s refuses, and its line says what it needs"):format(refusal.rule) end
+	if plan.action == "start" and facts.two_with_quorum(f) then
+		return "two clusters have quorum at once: find out which one the clients write to, and stop the other one by hand; "
+			.. "keep its data"
+	end
+	local stuck = plan.action == "wait" or plan.action == "fail"
+	if stuck or plan.advice then return plan.advice end
+	if plan.action == "start" and f.me.running then return nil end
+	if plan.action == "standby" then return nil end
+	return "run etcd-bootstrap run: nothing holds it back"
+end
+
+-- o: {after = what finish would do where etcd runs, lost = the cluster without quorum, pause = path}
+---@param turn Turn
+---@return string[]
+function advice.of(turn, o)
+	local f, list = turn.facts, {}
+	local function add(text)
+		if text then table.insert(list, text) end
+	end
+	if f.paused then add(("remove %s: as long as it is there nothing is changed"):format(o.pause)) end
+	if not f.inventory then
+		add(("see to the provider: the list of machines is not known (%s)"):format(f.inventory_why or "no reason was given"))
+	end
+	local mine = facts.probe_at(f, f.me.peer_urls and f.me.peer_urls[1])
+	if mine and mine.passed_over then
+		add("do not write: etcd says that it is healthy and keeps nothing; " .. (f.cluster
+			and "run diagnose on the other machines: where none of them says the same, stop this etcd and move its member "
+				.. "directory away, so that run joins anew; else restore from this etcd's snapshot"
+			or "restore the cluster from this etcd's snapshot"))
+	end
+	-- What has to be done on this machine comes first.
+	local here = f.data_dir.state == "damaged" or f.data_dir.locked or f.me.running
+	for _, text in ipairs(alarms.advice(f.clusters)) do add(text) end
+	for _, cluster in ipairs(f.clusters) do
+		local unseen = not cluster.quorum and facts.unseen(f, cluster.id)
+		if unseen then
+			add(("cluster %s may well have quorum, though it cannot be seen from here: %s"):format(plans.hex(cluster.id),
+				unseen.why))
+		end
+	end
+	local after = o.after
+	local apart = after and after.action == "wait" and after.advice -- what keeps the members apart, where it is known
+	add(apart or nil)
+	if after and after.action == "start" then add(about_ailing(f)) end
+	if o.lost and not apart and not (mine and mine.passed_over) then add(about_quorum(f, o.lost)) end
+	if here or not o.lost then add(about_plan(turn)) end
+	if after and after.action == "promote" then add "run etcd-bootstrap finish: this machine's etcd is a learner still" end
+	if after and after.action == "fail" then add(after.reason) end
+	local fine = after and after.action == "start" and "nothing: this machine's etcd runs as it should"
+		or "nothing that can be seen from here"
+	if not list[1] then add(fine) end
+	return list
+end
+
+return advice

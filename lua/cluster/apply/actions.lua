@@ -1,0 +1,88 @@
+-- actions.lua - everything that a plan can ask for, one row an action.  The gate has the same list in src/gate/gate.c,
+-- with the rules that each action must pass; spec/cluster/apply/actions_spec.lua holds the two equal.  A new action is
+-- a row here and a row there.
+--
+--	final     boolean  the run ends in it
+--	member    boolean  the plan names a member
+--	changes   boolean  it changes who the members of a cluster are
+--	rehearse  function(run, facts) -> true | nil, message   (waits) before the first step for a machine without data:
+--	          whether this machine could use what the step prepares
+--	perform   function(run, turn) -> true | nil, message    (waits) the step, as the turn's permit allows it; nil alone:
+--	          it did not go through, and the next turn may try again; a message: this machine is in its way
+-- SPDX-License-Identifier: MIT
+local etcd = require "core.etcd"
+local log = require "core.log"
+local later = require "util.lazy"
+local claims = later "etcd.storage.claims"
+local handover = later "cluster.launch.handover"
+local look = require "cluster.observe.observe"
+local marker = later "cluster.marker"
+local membership = later "cluster.apply.membership"
+local steps = require "cluster.apply.history"
+
+local function claim(run, turn)
+	return claims.claim(turn.permit, run.place)
+end
+
+-- The founding's marker, which is kept outside of the machines.
+local function reserve(run, turn)
+	local id, why, code = marker.reserve(turn.permit, run.policy.marker, turn.facts)
+	if code == "conflict" then
+		log.info(why .. "; the marker is read again")
+	elseif not id then
+		steps.refused(run, "the marker could not be reserved: " .. why, "this is tried again")
+	end
+	if not id then return nil end
+	log.info(("the marker is reserved for cluster %s"):format(etcd.hex(id)))
+	if not run.policy.finish then
+		log.warn("`run` does not confirm the marker, and until it is confirmed a loss of all machines would not be noticed: "
+			.. "run etcd-bootstrap finish after etcd's start, and set finish = true")
+	end
+	return true
+end
+
+-- What the plan rests on is looked at once more: an etcd may have started on the data since.
+local function aside(run, turn)
+	local now, seen = look.disk(run), turn.facts.data_dir
+	if now.locked or now.member_id ~= seen.member_id or now.cluster_id ~= seen.cluster_id or now.unused ~= seen.unused
+		or (now.claim ~= nil) ~= (seen.claim ~= nil) then
+		return nil, "the data has changed since it was looked at"
+	end
+	local to, why = claims.aside(turn.permit, run.place, turn.facts.now, not turn.facts.cluster and now.claim or nil)
+	if not to then return nil, why end
+	log.warn(("the data of member %s of cluster %s was moved to %s"):format(etcd.hex(seen.member_id),
+		etcd.hex(seen.cluster_id), to))
+	table.insert(run.memory.journal.asides, { path = to, why = turn.plan.reason, at = turn.facts.now })
+	return run.state:save()
+end
+
+-- Every step but the claim itself is of use only where a claim can be written after it.
+local function rehearse(run, f)
+	local ok, why = claims.rehearse(run.place)
+	if not ok then return nil, "a claim, etcd's log or its database could not be written: " .. why end
+	return handover.rehearse(run, f)
+end
+
+local function rehearse_outputs(run, f)
+	return handover.rehearse(run, f)
+end
+
+local function change(run, turn)
+	return membership.change(run, turn)
+end
+
+return {
+	claim = { rehearse = rehearse_outputs, perform = claim },
+	reserve = { rehearse = rehearse, perform = reserve },
+	new = { final = true },
+	add = { changes = true, rehearse = rehearse, perform = change },
+	remove = { member = true, changes = true, rehearse = rehearse, perform = change },
+	promote = { member = true, changes = true, rehearse = rehearse, perform = change },
+	update = { member = true, changes = true, rehearse = rehearse, perform = change },
+	leave = { member = true, changes = true, rehearse = rehearse, perform = change },
+	aside = { rehearse = rehearse, perform = aside },
+	start = { final = true },
+	standby = { final = true },
+	wait = {},
+	fail = { final = true },
+}

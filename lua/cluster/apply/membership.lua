@@ -1,0 +1,91 @@
+-- membership.lua - one change of the members of a cluster: whom to ask for it, and what is written down before.
+-- SPDX-License-Identifier: MIT
+local etcd = require "core.etcd"
+local log = require "core.log"
+local task = require "core.task"
+local claims = require "etcd.storage.claims"
+local facts = require "sdk.facts.clusters"
+local gateway = require "etcd.gateway"
+local journal = require "sdk.facts.journal"
+local members = require "etcd.members"
+local steps = require "cluster.apply.history"
+
+local membership = {}
+
+local REMOVES = { remove = true, leave = true }
+local OWN_SLOT_PAUSE = 2 -- seconds: a slot that is added again within one second gets the same id
+
+-- Where to ask for a change -> client URLs, the probe of the member that leaves | nil
+-- That one is asked last, since its etcd ends when it is no member any more.
+local function endpoints(f, plan)
+	local leaver = plan.action == "leave" and facts.answered({ id = plan.member }, f.probes, "quorum")
+	local first, last = {}, {}
+	for _, url in ipairs(f.cluster.endpoints) do
+		table.insert(leaver and leaver.client_url == url and last or first, url)
+	end
+	return table.move(last, 1, #last, #first + 1, first), leaver or nil
+end
+
+-- (waits) A leader that leaves transfers its leadership to the voter that has applied most.  Where that fails, the
+-- others elect a leader when they notice that it is gone.
+local function transfer(f, leaver, via)
+	local heir
+	for _, probe in pairs(f.probes) do
+		local other = probe.verdict == "quorum" and probe.cluster_id == f.cluster.id and probe.member_id
+			and probe.member_id ~= leaver.member_id
+		if other and (not heir or (probe.applied or 0) > (heir.applied or 0)) then heir = probe end
+	end
+	if not heir then return end
+	local ok, why = members.transfer(via, leaver.client_url, heir.member_id)
+	if ok then log.info(("member %s leads now"):format(etcd.hex(heir.member_id))) end
+	if not ok then log.warn("could not transfer leadership first: " .. why) end
+end
+
+-- A removal that timed out may be applied later, so it is on the disk before it is asked for: this machine never
+-- starts in a slot that it has asked to remove.
+local function write_down(run, cluster_id, member_id)
+	local kept = run.memory.journal
+	if not journal.asked_remove(kept, cluster_id, member_id) then
+		table.insert(kept.asked_remove, { cluster_id = cluster_id, member_id = member_id })
+	end
+	return run.state:save()
+end
+
+-- An empty disk is promised to the slot that it was just given.
+local function claim(run, f, member_id)
+	if f.data_dir.state ~= "empty" then return end
+	local ok, why = claims.joined(run.place, f.cluster.id, member_id)
+	if not ok then log.error("the claim could not be written: " .. why) end
+end
+
+-- (waits) Makes the change that the permit allows -> true | nil, message where this machine is in its way
+---@param run Run
+---@param turn Turn
+---@return true|nil, string?
+function membership.change(run, turn)
+	local f, plan = turn.facts, turn.plan
+	if REMOVES[plan.action] then
+		local ok, why = write_down(run, f.cluster.id, plan.member)
+		if not ok then return nil, "no member is removed while the journal cannot be written: " .. why end
+	end
+	local via = gateway.via(run, f.cluster)
+	local leaver
+	via.endpoints, leaver = endpoints(f, plan)
+	if leaver and leaver.leader == leaver.member_id then transfer(f, leaver, via) end
+	local done, member, code = members.change(turn.permit, plan.action, via)
+	if not done then
+		steps.note(run, plan, { ok = false, message = member })
+		steps.refused(run, ("%s did not go through (%s): %s"):format(plan.action, code, member),
+			"the list of members is read again")
+		return nil
+	end
+	steps.note(run, plan, { ok = true, member = member })
+	log.info(("%s done: member %s of cluster %s"):format(plan.action, member and etcd.hex(member) or "unknown",
+		etcd.hex(f.cluster.id)))
+	steps.event(run, "change", plan)
+	if plan.action == "add" and member then claim(run, f, member) end
+	if plan.own then task.sleep(OWN_SLOT_PAUSE) end
+	return true
+end
+
+return membership

@@ -1,0 +1,119 @@
+-- finish.lua - after etcd's start: what is still to be done until this machine's etcd is a voter of
+-- a working cluster.  Rows 3 to 5 of the decision table are told, not done: they want etcd stopped.
+-- Pure: facts -> plan.
+-- SPDX-License-Identifier: MIT
+local alive = require "sdk.facts.liveness"
+local facts = require "sdk.facts.clusters"
+local plan = require "sdk.plan"
+
+local finish = {}
+
+-- Whether this machine's etcd is in a founding that has not had quorum.  A cluster that was stopped in its first
+-- seconds says so as well; then the log tells.
+local function founding(f, probe)
+	return probe.verdict == "founding" and not f.data_dir.used
+end
+
+-- Rows 3 and 4: the working cluster is not, or no longer, this etcd's.  An etcd whose own cluster has had quorum would
+-- be started on the same data again, so it is not to be stopped for another cluster: its own may be electing a leader.
+local function out_of_place(f, probe)
+	local cluster = f.cluster
+	if not cluster then return end
+	if cluster.id ~= probe.cluster_id and not founding(f, probe) then
+		return plan.wait(("this machine's etcd runs as a member of %s, which shows no quorum, while cluster %s has quorum: "
+			.. "one of the two should not be there; find out which, and stop that one"):format(plan.hex(probe.cluster_id),
+			plan.hex(cluster.id)), { warn = true, advice = plan.to_join(f.data_dir, cluster.id) })
+	elseif cluster.id ~= probe.cluster_id then
+		return plan.of("fail", ("this machine's etcd runs as a member of %s, and cluster %s has quorum: "
+			.. "stop it, then run again"):format(plan.hex(probe.cluster_id), plan.hex(cluster.id)))
+	end
+	if cluster.strong and f.data_dir.member_id and not facts.listed(cluster, f.data_dir.member_id) then
+		return plan.of("fail", ("member %s was removed from cluster %s: stop this machine's etcd, then run again"):format(
+			plan.hex(f.data_dir.member_id), plan.hex(cluster.id)))
+	end
+end
+
+-- Row 5, as far as it shows while etcd runs: the founding waits for machines that will not come.
+local function unfinished(f, probe)
+	if not founding(f, probe) or f.cluster or facts.two_with_quorum(f) then return end
+	local gone, hopeless = alive.lost(f, probe.members, probe.cluster_id)
+	if not hopeless then return end
+	return plan.of("fail", ("the founding of %s can never finish, %d of its %d machines are gone or empty: "
+		.. "stop this machine's etcd, then run again"):format(plan.hex(probe.cluster_id), gone, #probe.members))
+end
+
+-- A learner is promoted; one that is not in sync yet is tried again.
+local function promote(f, probe)
+	local member = f.cluster and probe.member_id and facts.find(f.cluster.members, probe.member_id)
+	if not member then
+		return plan.wait("this machine's etcd is a learner, and no voter of its cluster answers")
+	end
+	return plan.of("promote", ("member %s, this machine's, is a learner and answers"):format(plan.hex(member.id)),
+		{ member = member.id })
+end
+
+-- Why this machine's etcd is not seen to run.
+local function silence(f, probe)
+	if not probe then return f.inventory_why or "its address is not known" end
+	if probe.verdict == "waiting" then return "etcd-bootstrap run still waits, and has not started it" end
+	return probe.verdict == "refused" and "connection refused" or probe.why
+end
+
+-- A voter that calls itself healthy, which etcd does after a read that a quorum has agreed to, and whose
+-- gateway gives no list: the peer port's will do.
+local function healthy_voter(f, probe)
+	local data = f.data_dir
+	if not probe.healthy or data.cluster_id and data.cluster_id ~= probe.cluster_id then return false end
+	local id = probe.member_id or data.member_id -- a list tells who answered by its address, not by a host name
+	local member = id and facts.find(probe.members or {}, id)
+	return member and member.started and not member.learner and (not data.member_id or data.member_id == id)
+end
+
+-- Where the other members look for this machine's etcd in vain, as they do when all were restarted with another port at
+-- once -> what to add to a reason, what to do
+local function sought_elsewhere(f, probe)
+	local member = facts.find(probe.members or {}, f.data_dir.member_id)
+	if not member or not facts.moved(member, f.me, f.inventory and f.inventory.resolved) then return "" end
+	return ("; the other members look for it at %s, and it is at %s"):format(table.concat(member.peer_urls, ","),
+		table.concat(f.me.peer_urls, ",")), "where most machines are not at their peer URLs any more: put their addresses, "
+			.. "etcd.peer_scheme and etcd.peer_port back to what they were, restart etcd everywhere, and change one machine "
+			.. "after the other; if the old addresses are gone for good, the cluster has to be restored, though the disks are "
+			.. "there"
+end
+
+-- The other members work, and this machine's etcd runs without them: they cannot reach each other, or its log, a copy
+-- of another time, has entries that theirs lack.
+local function apart(f, probe)
+	return plan.wait(("this machine's etcd runs, and takes no part yet in cluster %s, which has quorum"):format(
+		plan.hex(probe.cluster_id)), {
+			advice = ("see whether this machine and the other members reach each other's peer URLs, and what etcd's own lines "
+				.. "say; if this disk was put back from a snapshot of its volume, stop etcd, move %s/member away by hand, and "
+				.. "run again"):format(f.data_dir.path or "DATA_DIR") })
+end
+
+---@param f Facts
+---@return Plan  `start` says that nothing is left to do
+function finish.decide(f)
+	local probe = facts.probe_at(f, f.me.peer_urls[1])
+	local voter = probe and healthy_voter(f, probe)
+	if not probe or not voter and not facts.is_etcd(probe) then
+		return plan.wait("this machine's etcd does not answer yet: " .. silence(f, probe))
+	end
+	local wrong = out_of_place(f, probe) or unfinished(f, probe)
+	if wrong then return wrong end
+	if probe.verdict == "learner" then return promote(f, probe) end
+	if voter or probe.verdict == "quorum" then
+		return plan.of("start", ("this machine's etcd is a voter of cluster %s, which has quorum"):format(
+			plan.hex(probe.cluster_id)))
+	end
+	if probe.passed_over then
+		return plan.wait(("this machine's etcd calls itself healthy, but %s; its log was cut short, and diagnose says what "
+			.. "to do"):format(probe.why))
+	end
+	if f.cluster then return apart(f, probe) end
+	local more, advice = sought_elsewhere(f, probe)
+	return plan.wait(("this machine's etcd runs, and cluster %s has no quorum yet%s"):format(plan.hex(probe.cluster_id),
+		more), { advice = advice })
+end
+
+return finish

@@ -1,0 +1,372 @@
+-- program.lua - the program that `run` becomes at its end: checks that it is installed and that its words agree with
+-- its environment, and starts it.  It inherits our whole environment, unknown ETCD_* variables included, but no proxy.
+-- SPDX-License-Identifier: MIT
+local fs = require "core.fs"
+local log = require "core.log"
+local net = require "core.net"
+local proc = require "core.proc"
+local etcd_version = require "etcd.version"
+local later = require "util.lazy"
+local settings = later "etcd.config_keys"
+local told = require "etcd.overrides"
+local check = require "util.check"
+local farewell = require "util.cleanup"
+local config = require "cluster.launch.config"
+local guarded = require "util.guarded"
+
+local program = {}
+
+local REHEARSAL = 10 -- seconds that etcd may take to read its settings
+local EXECUTABLE = tonumber("111", 8) -- bits of a file's mode
+
+-- Whether these words start an etcd server.  Other programs may well have a flag --name that means something else.
+local function is_etcd(argv)
+	return argv[1]:match("[^/]*$"):find "etcd" and argv[2] ~= "gateway" and argv[2] ~= "grpc-proxy"
+end
+
+-- The shipped templates whose text etcd does not understand as its configuration file.
+local NO_CONFIG_FILE = {}
+for name in ("docker env flags json shell static-pod systemd systemd-unit upstart"):gmatch "%S+" do
+	NO_CONFIG_FILE[name] = true
+end
+
+-- Why etcd would not do what is decided here when it reads this configuration file alone; nil where it would.
+local function misread(policy, argv, file)
+	local found
+	for _, one in ipairs(policy.output) do found = found or one.path == file and one end
+	if not found then
+		return ("etcd would read %s and nothing else, but that file is none of the policy's outputs: "
+			.. "write it by one, or leave --config-file and ETCD_CONFIG_FILE out"):format(file)
+	elseif NO_CONFIG_FILE[found.template] then
+		return ("etcd would read its configuration from %s, which the template %s does not write for it: use the template "
+			.. "yaml"):format(file, found.template)
+	end
+	for i = 2, #argv do
+		local flag = argv[i]:match "^%-%-?([%w-]+)"
+		if flag and flag ~= "config-file" then
+			return ("exec has --%s beside --config-file, and etcd heeds no other flag then: leave it out, and set ETCD_%s in "
+				.. "etcd.extra"):format(flag, flag:upper():gsub("-", "_"))
+		end
+	end
+end
+
+-- The configuration file that etcd is told to read, by a flag or by ETCD_CONFIG_FILE; nil where there is none.
+local function config_file(argv)
+	local given = told.flag(argv, "config-file") or os.getenv "ETCD_CONFIG_FILE"
+	return given ~= "" and given or nil
+end
+
+-- The variables in our environment with which etcd would refuse our initial cluster, or run as a proxy.
+local function contradicting()
+	local names = {}
+	for _, name in ipairs(check.sorted(check.contradicts)) do
+		local value = os.getenv(name)
+		if value and value ~= "" and not (name == "ETCD_PROXY" and value == "off") then names[#names + 1] = name end
+	end
+	return names
+end
+
+-- A warning for the case that somebody else starts etcd, perhaps with the same environment; nil where none is needed.
+---@return string?
+function program.contradicted()
+	local names = contradicting()
+	if not names[1] then return nil end
+	return ("%s is set in the environment: an etcd that inherits it refuses the initial cluster that is written here, or "
+		.. "runs as a proxy; take it out of etcd's environment"):format(table.concat(names, ", "))
+end
+
+-- Why etcd would not do what is decided here; nil where it would.  etcd does not start when a flag and its variable are
+-- both set, even if the variable is empty.  With a configuration file it heeds neither flags nor variables.
+---@param policy Policy
+---@param argv string[]
+---@param env table<string, any>  the variables that we set
+---@return string?
+function program.disagrees(policy, argv, env)
+	if not is_etcd(argv) then return nil end
+	local file = config_file(argv)
+	if file then return misread(policy, argv, file) end
+	for i = 2, #argv do
+		local flag = argv[i]:match "^%-%-?([%w-]+)"
+		if flag and (flag:find "^discovery" or flag == "proxy") then
+			return ("exec has %s: with it etcd refuses the initial cluster that is set here, or runs as a proxy; leave it "
+				.. "out"):format(argv[i]:match "^[^=]*")
+		elseif flag == "wal-dir" and type(policy.exec) == "function" then
+			return "exec is a function and gives --wal-dir, and nobody calls it before the log is looked for: set ETCD_WAL_DIR "
+				.. "in etcd.extra instead"
+		end
+		local name = flag and "ETCD_" .. flag:upper():gsub("-", "_")
+		if name and (env[name] or os.getenv(name)) then
+			return ("exec has %s, and %s is %s: etcd does not start when both are set; leave one of them out"):format(
+				argv[i]:match "^[^=]*", name, env[name] and "set by this policy" or "in the environment")
+		end
+	end
+end
+
+-- With this variable, or its flag, etcd removes every other member from the cluster at each start.  A person may do so
+-- once, by hand; a policy may not.
+local FORCE = "ETCD_FORCE_NEW_CLUSTER"
+
+local function forces(argv)
+	for _, word in ipairs(argv) do
+		if word:find "^%-%-?force%-new%-cluster" then
+			return ("exec has %s: etcd would throw every other member out at each start; start it so by hand, once"):format(word)
+		end
+	end
+end
+
+local function read_words(value)
+	local wanted, _, got = check.argv(value)
+	if wanted then return nil, "a list of words, the program first, expected, got " .. (got or check.shown(value)) end
+	return value
+end
+
+-- The words of the policy's exec for this configuration -> argv | nil, message
+function program.words(policy, made)
+	local argv, why = policy.exec, nil
+	if type(argv) == "function" then
+		argv, why = guarded.read("exec", argv, read_words, guarded.pure("exec", argv, made))
+	end
+	if not argv then return nil, why end
+	why = forces(argv)
+	if why then return nil, why end
+	return argv
+end
+
+-- The words of the policy's exec before anything is known: for a configuration that is made up -> argv | nil, message
+---@param policy Policy
+---@return string[]?, string?
+function program.expected(policy)
+	return program.words(policy, config.made_up(policy, "joiner"))
+end
+
+-- Why the system would not start this file as a program; nil where it would try.
+local function unstartable(path)
+	local stat, file <close> = fs.stat(path, { follow = true }), io.open(path, "rb")
+	if stat.type ~= "file" or stat.size == 0 or stat.mode & EXECUTABLE == 0 then
+		return "is not an executable file: install it anew, or set its mode"
+	end
+	local interpreter = file and (file:read(256) or ""):match "^#!%s*(%S+)"
+	if interpreter and not fs.stat(interpreter, { follow = true }) then
+		return ("is a script for %s, which was not found: install that"):format(interpreter)
+	end
+end
+
+-- Why these words cannot start a program; nil where they can.
+---@param argv any
+---@return string?
+function program.unusable(argv)
+	if check.argv(argv) then return "what was remembered of the last start is no list of words" end
+	local path = etcd_version.path(argv[1])
+	if not path then return ("%s, which exec names, was not found: install it, or give its path"):format(argv[1]) end
+	local why = unstartable(path)
+	return why and ("%s, which exec names, %s"):format(path, why) or forces(argv)
+end
+
+-- Whether we run as the user who owns this data.  An etcd started as root would make files that etcd's own user could
+-- not write later.
+---@return boolean
+function program.may_own(data_dir)
+	local data = data_dir and fs.stat(data_dir, { follow = true })
+	return data and data.uid == proc.uid() or false
+end
+
+-- The variables that a program is started with, beside those that it inherits: what contradicts ours is emptied, which
+-- etcd takes for unset.
+local function complete(env)
+	local all = {}
+	for name, value in pairs(env) do all[name] = value end
+	if os.getenv(FORCE) then all[FORCE] = "false" end
+	for _, name in ipairs(contradicting()) do all[name] = all[name] or "" end
+	return all
+end
+
+-- The kind of processor that a binary is made for -> two bytes | nil: the file is no binary
+local function made_for(path)
+	local file <close> = io.open(path or "", "rb")
+	return (file and file:read(20) or ""):match "^\x7fELF.*(..)$"
+end
+
+-- Whether etcd would find its data without ETCD_DATA_DIR: tried with another directory, it would start all the same.
+local function names_data(argv)
+	for _, word in ipairs(argv) do
+		if word:find "^%-%-?data%-dir" then return true end
+	end
+	return config_file(argv) ~= nil
+end
+
+-- etcd's last words, by its version and its logger, where what it was told is wrong.
+local REFUSALS <const> = {
+	'failed to verify flags","error":"(.-)"}', "error verifying flags, ([^\n]*)%. See",
+	"flag provided but not defined: [^\n]*",
+	'discovery failed","error":"(.-[^\\])"', " C | etcdmain: ([^\n]*)", "panic: (un%l+ level[^\n]*)",
+}
+
+local NOWHERE <const> = "/proc/self/fdinfo" -- a directory in which nobody can make a file
+
+-- etcd looks at auth-token last, when its log is there already -> message | nil
+local function bad_token(argv, env)
+	local given = told.flag(argv, "auth-token") or env.ETCD_AUTH_TOKEN or os.getenv "ETCD_AUTH_TOKEN" or ""
+	local kind = given:match "^[^,]*"
+	if kind ~= "" and kind ~= "simple" and kind ~= "jwt" then return "auth-token: it begins with simple or jwt" end
+	for key, path in given:gmatch "(%l+%-key)=([^,]+)" do
+		if not fs.stat(path, { follow = true }) then return ("auth-token: %s: there is no file %s"):format(key, path) end
+	end
+	if kind == "jwt" and not given:find "sign%-method=" then return "auth-token: jwt needs a sign-method" end
+end
+
+-- The variables with which etcd reads its settings, and ends before it has made its log.  It listens at its own
+-- addresses, but at ports that are free, since the roll call may have those; and where it will show its metrics.
+local function for_rehearsal(env)
+	local all = complete(env)
+	local function given(name) return all[name] or os.getenv(name) or "" end
+	local function at_free_ports(name) return (given(name):gsub(":%d+%f[,\0]", ":0")) end
+	local peers, clients, metrics = at_free_ports "ETCD_LISTEN_PEER_URLS", at_free_ports "ETCD_LISTEN_CLIENT_URLS",
+		given "ETCD_LISTEN_METRICS_URLS"
+	if given "ETCD_PEER_CERT_FILE" ~= "" then peers = peers:gsub("http:", "https:") end -- or it reads none yet
+	all.ETCD_LISTEN_PEER_URLS, all.ETCD_LISTEN_CLIENT_URLS = peers, clients .. (metrics ~= "" and "," .. metrics or "")
+	all.ETCD_LISTEN_CLIENT_HTTP_URLS, all.ETCD_DATA_DIR = false, NOWHERE
+	return all
+end
+
+-- Settings by which etcd may end without a word where we read, and those with which it says why.
+local ALOUD <const> = {
+	["log-level"] = "warn", ["log-outputs"] = "stderr", ["log-format"] = "json", ["log-package-levels"] = "",
+	["enable-log-rotation"] = "false",
+}
+
+local function has_flag(argv, name)
+	for _, word in ipairs(argv) do
+		if word:match "^%-%-?([%w-]+)" == name then return true end
+	end
+end
+
+-- The same words and variables, with those settings changed that are given -> argv, env | nil: none is
+-- Of a flag that comes twice the last one counts.
+local function aloud(argv, env)
+	local words, all, given = table.move(argv, 1, #argv, 1, {}), {}, false
+	for name, value in pairs(env) do all[name] = value end
+	for name, value in pairs(ALOUD) do
+		local variable = "ETCD_" .. name:upper():gsub("-", "_")
+		local flag, set = has_flag(argv, name), (env[variable] or os.getenv(variable) or "") ~= ""
+		if flag then words[#words + 1] = ("--%s=%s"):format(name, value) elseif set then all[variable] = value end
+		given = given or flag or set
+	end
+	if given then return words, all end
+end
+
+-- (waits) What etcd says against these words and variables, or why it does not run here, as one that was cut
+-- -> message | nil
+local function verdict(argv, env)
+	local result, why, code = proc.run(table.move(argv, 1, #argv, 1, { timeout = REHEARSAL, env = env }))
+	if not result then return code ~= "timeout" and why or nil end
+	for _, pattern in ipairs(REFUSALS) do
+		why = (result.stderr .. result.stdout):match(pattern)
+		if why then return why end
+	end
+	return result.signal and ("it was ended by signal %d"):format(result.signal) or nil
+end
+
+-- (waits) Whether a binary is made for another kind of processor, which nothing here stands in for.
+local function is_foreign(name, processor)
+	if processor == made_for "/proc/self/exe" then return false end
+	local result = proc.run { name, "--version", timeout = REHEARSAL }
+	return not result or not result.stdout:find("Version", 1, true)
+end
+
+-- (waits) Why etcd itself refuses its flags and variables, those included that it inherits -> message | nil: it has
+-- nothing against them.  A script in its place may do anything before it comes to etcd, so it is not tried.
+local function refused_by_etcd(argv, env)
+	local processor = made_for(etcd_version.path(argv[1]))
+	if not is_etcd(argv) or names_data(argv) or not processor then return nil end
+	local all = for_rehearsal(env)
+	local why = bad_token(argv, env) or is_foreign(argv[1], processor) and "it is made for another kind of processor"
+		or verdict(argv, all)
+	local words, loud = aloud(argv, all)
+	if not why and words then why = verdict(words, loud) end
+	if why and (why:find(NOWHERE) or why:find "address already in use") then return nil end
+	return why and ("%s would not start: %s"):format(argv[1], (why:gsub('\\"', '"')))
+end
+
+-- Why nobody could ask this etcd how it is: without TLS it answers those alone who name a host of its list.
+local function shuts_out(argv, env)
+	local hosts = is_etcd(argv) and (told.flag(argv, "host-whitelist") or env.ETCD_HOST_WHITELIST
+		or os.getenv "ETCD_HOST_WHITELIST") or ""
+	local url = net.url((env.ETCD_ADVERTISE_CLIENT_URLS or ""):match "^[^,]*")
+	if hosts == "" or not url or url.scheme == "https" then return nil end
+	for host in hosts:gmatch "[^,]+" do
+		if host == "*" or host == url.host then return nil end
+	end
+	return ("host-whitelist is %s, and etcd would refuse all who ask for its health at %s: add that host"):format(hosts,
+		url.host)
+end
+
+-- Why the policy's exec cannot start etcd; nil where it can.  It is asked before anything is changed.  Without a
+-- configuration a function cannot be called, and nothing is said about it.
+---@param policy Policy
+---@param made Config?
+---@return string?
+function program.unfit(policy, made)
+	local argv, why = policy.exec, nil
+	if type(argv) == "function" and made then argv, why = program.words(policy, made) end
+	if why or type(argv) ~= "table" then return why end
+	return program.unusable(argv) or program.disagrees(policy, argv, made and made.env or config.variables(policy))
+		or made and (shuts_out(argv, made.env) or refused_by_etcd(argv, made.env))
+end
+
+-- Warns of settings in the environment that are lost, because etcd reads a configuration file alone.
+local function warn_of_unheeded(argv, env)
+	local file, names = is_etcd(argv) and config_file(argv), {}
+	for _, name in ipairs(file and check.sorted(settings) or {}) do
+		if not env[name] and (os.getenv(name) or "") ~= "" then names[#names + 1] = name end
+	end
+	if names[1] then
+		log.warn(("%s is set in the environment, and etcd reads %s alone: set it in etcd.extra"):format(
+			table.concat(names, ", "), file))
+	end
+end
+
+local function warn_of_overridden(env)
+	local names = {}
+	for _, name in ipairs(check.sorted(env)) do
+		local inherited = os.getenv(name)
+		if inherited and inherited ~= env[name] then names[#names + 1] = name end
+	end
+	if names[1] then
+		log.warn(("%s stood in the environment with another value, which is replaced by the one that is decided here"):format(
+			table.concat(names, ", ")))
+	end
+end
+
+-- etcd would ask the other members through these, and a proxy for the cloud's API seldom leads there.  We have asked
+-- them directly.  Nobody tells etcd beforehand who will join, so no_proxy cannot name them.
+local PROXIES <const> = { "http_proxy", "HTTP_PROXY", "https_proxy", "HTTPS_PROXY" }
+
+-- Empties them in what etcd is started with.
+local function leave_proxies_out(argv, env)
+	local names = {}
+	for _, name in ipairs(is_etcd(argv) and PROXIES or {}) do
+		if (os.getenv(name) or "") ~= "" then env[name], names[#names + 1] = "", name end
+	end
+	if names[1] then
+		log.info(("etcd is started without %s: members speak to each other directly"):format(table.concat(names, ", ")))
+	end
+end
+
+-- (waits) Replaces this process by the program, and returns only a failure: nil, message; or starts it by `start`,
+-- which returns what it has started, or the same.
+---@param argv string[]
+---@param env table<string, string>
+---@param start (fun(argv: string[], env: table<string, string>): any, string?)?
+---@return any, string?
+function program.become(argv, env, start)
+	env = complete(env)
+	warn_of_overridden(env)
+	warn_of_unheeded(argv, env)
+	leave_proxies_out(argv, env)
+	farewell.wait()
+	log.info("starts " .. table.concat(argv, " "))
+	local started, why = (start or proc.exec)(argv, env)
+	return started, why
+end
+
+return program

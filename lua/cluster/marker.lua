@@ -1,0 +1,186 @@
+-- marker.lua - the founding marker: a record of which cluster was founded, kept outside of the machines, so that it
+-- survives the loss of all of them.  Here is what it says and how it is reserved and confirmed; markers/ has the
+-- stores that keep it.
+-- SPDX-License-Identifier: MIT
+local etcd = require "core.etcd"
+local json = require "core.json"
+local check = require "util.check"
+local tasks = require "util.task"
+local guarded = require "util.guarded"
+
+local marker = {}
+
+local PATIENCE = 10 -- seconds that a store gets for one answer: a bucket may be silent
+local OVER = 1 -- seconds after which one that heeds no deadline is left alone
+
+local TRIES = 3 -- of a confirmation, others being at it as well
+
+-- The text --------------------------------------------------------------------------------------
+
+local function is_text(value)
+	return check.text(value) == nil
+end
+
+local function is_founder(who)
+	if type(who) ~= "table" or not is_text(who.name) or type(who.peer_urls) ~= "table" then return false end
+	for key in pairs(who) do
+		if key ~= "name" and key ~= "peer_urls" then return false end
+	end
+	for _, url in ipairs(who.peer_urls) do
+		if not is_text(url) then return false end
+	end
+	return #who.peer_urls > 0
+end
+
+local function is_list(list)
+	if type(list) ~= "table" then return false end
+	for _, who in ipairs(list) do
+		if not is_founder(who) then return false end
+	end
+	return #list > 0
+end
+
+local function is_id(id)
+	return type(id) == "string" and id:find "^%d+$" ~= nil and (pcall(etcd.hex, id))
+end
+
+local FIELDS = {
+	cluster_id = is_id, token = is_text, list = is_list, founder = is_text,
+	time = function(value) return math.type(value) == "integer" and value >= 0 end,
+	confirmed = function(value) return type(value) == "boolean" end,
+}
+
+-- Why a value is not a Marker; nil where it is one.
+local function not_a_marker(value)
+	if type(value) ~= "table" then return "it is not a marker" end
+	for key in pairs(value) do
+		if not FIELDS[key] then return ("it has a key %s that no marker has"):format(check.shown(key)) end
+	end
+	for key, holds in pairs(FIELDS) do
+		if not holds(value[key]) then return key .. " is missing or wrong" end
+	end
+end
+
+-- The text that stores keep: one JSON object, with ids in hex as etcd prints them.
+---@param m Marker
+---@return string
+function marker.text(m)
+	return json.encode {
+		cluster_id = etcd.hex(m.cluster_id), token = m.token, list = m.list, founder = m.founder, time = m.time,
+		confirmed = m.confirmed,
+	} .. "\n"
+end
+
+---@param text string
+---@return Marker|nil, string?, Code?
+function marker.parse(text)
+	local m, why = json.decode(text)
+	if why then return nil, why, "parse" end
+	if type(m) == "table" then
+		m.cluster_id = type(m.cluster_id) == "string" and etcd.decimal(m.cluster_id) or nil
+	end
+	why = not_a_marker(m)
+	if why then return nil, why, "parse" end
+	return m
+end
+
+-- Reading and writing ---------------------------------------------------------------------------
+
+local function until_when(seconds)
+	return { deadline = tasks.now() + seconds }
+end
+
+local function read(store, seconds)
+	local m, tag, code = tasks.within(seconds + OVER, guarded.call, "marker", store.read, until_when(seconds))
+	if m == false then return false end
+	if code == "timeout" then return nil, "the marker cannot be read: " .. tag, code end
+	if m == nil then
+		return nil, tag or "the marker's read function returned nothing; it must return false where there is no marker", code
+	end
+	local why = not_a_marker(m) or type(tag) ~= "string" and "it came without a tag, which is a text"
+	if why then return nil, "the marker's read returned no marker: " .. why, "parse" end
+	return m, tag
+end
+
+local function write(store, m, tag)
+	local new, why, code = tasks.within(PATIENCE + OVER, guarded.call, "marker", store.write, guarded.copy(m), tag,
+		until_when(PATIENCE))
+	if new == nil then return nil, why or "the marker's write returned nothing", code or "usage" end
+	if type(new) == "string" then return new end
+	return nil, "the marker's write returned no tag, which is a text: " .. check.shown(new), "parse"
+end
+
+-- (waits) What the facts say of the marker -> {marker, marker_tag, marker_unknown}
+---@param store MarkerStore
+---@param left number?  seconds that the look has for it
+function marker.look(store, left)
+	local m, tag = read(store, math.min(PATIENCE, left or PATIENCE))
+	if m == nil then return { marker_unknown = tag } end
+	return { marker = m or nil, marker_tag = m and tag or nil }
+end
+
+-- (waits) Reserves the marker for the founding that the permit allows.  It replaces only the version that the facts
+-- rested on -> cluster id | nil, message, code
+---@param permit Permit
+---@param f Facts
+function marker.reserve(permit, store, f)
+	local allowed = permit:take "reserve"
+	local tag, why, code = write(store, {
+		cluster_id = allowed.cluster_id, token = allowed.token, list = allowed.members, founder = f.me.name,
+		time = f.now, confirmed = false,
+	}, f.marker_tag)
+	if not tag then return nil, why, code end
+	return allowed.cluster_id
+end
+
+-- (waits) Makes the marker name the cluster that was restored, whichever it named before -> true | nil, message
+---@param m Marker
+function marker.replace(store, m)
+	local why, code
+	for _ = 1, TRIES do
+		local old, tag = read(store, PATIENCE)
+		if old == nil then return nil, tag end
+		if old and old.cluster_id == m.cluster_id then return true end
+		tag, why, code = write(store, m, old and tag or nil)
+		if tag then return true end
+		if code ~= "conflict" then break end
+	end
+	return nil, why
+end
+
+-- The marker of a cluster that works -> Marker | nil where not enough is known
+local function of_cluster(f)
+	local list = {}
+	for i, member in ipairs(f.cluster.members) do list[i] = { name = member.name, peer_urls = member.peer_urls } end
+	local m = {
+		cluster_id = f.cluster.id, token = f.me.token, list = list, founder = f.me.name, time = f.now, confirmed = false,
+	}
+	return not not_a_marker(m) and m or nil
+end
+
+-- (waits) Confirms the marker: this cluster has had quorum -> true | nil, message
+---@param store MarkerStore
+---@param cluster_id Id
+---@param f Facts?  of that cluster: it gets a marker where there is none, since it was founded before the policy had
+--- one, or was restored by hand
+function marker.confirm(store, cluster_id, f)
+	local why, code
+	for _ = 1, TRIES do
+		local m, tag = read(store, PATIENCE)
+		if m == nil then return nil, tag end
+		m = m or f and of_cluster(f)
+		if not m then return nil, "there is no marker" end
+		if m.cluster_id ~= cluster_id then
+			return nil, ("it names cluster %s, but cluster %s has quorum: one of the two should not exist, or the marker is "
+				.. "left over from an earlier cluster"):format(etcd.hex(m.cluster_id), etcd.hex(cluster_id))
+		end
+		if m.confirmed then return true end
+		m.confirmed = true
+		tag, why, code = write(store, m, tag)
+		if tag then return true end
+		if code ~= "conflict" then break end
+	end
+	return nil, why
+end
+
+return marker

@@ -1,0 +1,255 @@
+-- observe.lua - one look at the world: disk, provider, etcd and roll call, put together as facts.
+-- Looking changes nothing but this machine's own answer to the roll call; what failed is inside the
+-- facts as unknown, with its reason.
+-- SPDX-License-Identifier: MIT
+local http = require "core.http"
+local task = require "core.task"
+local log = require "core.log"
+local etcd_version = require "etcd.version"
+local calling = require "cluster.observe.rollcall"
+local certificates = require "etcd.certificates"
+local later = require "util.lazy"
+local conclude = later "cluster.facts.conclude"
+local datadir = require "etcd.storage.datadir"
+local alive = require "sdk.facts.liveness"
+local facts = require "sdk.facts.clusters"
+local journal = require "sdk.facts.journal"
+local login = later "etcd.login"
+local machines = require "cluster.observe.discovery"
+local marker = later "cluster.marker"
+local me = require "cluster.observe.local_node"
+local names = require "cluster.observe.hostnames"
+local oddities = later "cluster.facts.peer_urls"
+local once = require "util.once"
+local probes = require "cluster.observe.probes"
+local restart = later "cluster.observe.restart"
+local rollcall = require "sdk.facts.rollcall"
+local told = require "etcd.overrides"
+
+local look = {}
+
+local CLOCK_JUMP = 5 -- seconds between two looks by which the clock was set, and not slewed
+local HEAD_START = 0.25 -- seconds that the members get to say all that a restart needs, before the provider is asked
+local ELECTIONS = 5 -- election timeouts that a cluster which has lost its leader gets to find another
+
+-- What the turns of a run share.  `mode` says what the run is for; see lua/types.lua for both.
+---@param policy Policy
+---@param state State
+---@param mode Mode
+---@return Run  to be closed
+function look.begin(policy, state, mode)
+	local run = {
+		policy = policy, state = state, place = datadir.of(policy), mode = mode, deadline = task.now() + mode.timeout,
+		once = once.new(),
+		memory = {
+			turn = 0, thorough = mode.thorough, journal = state:journal(), history = {}, roll_call = rollcall.new(),
+			machines = machines.new(), calling = {}, names = {}, silent = {},
+			login = policy.etcd.user and login.new(policy.etcd, certificates.for_clients(policy.etcd.tls)) or {},
+			connections = http.hold(),
+		},
+	}
+	return setmetatable(run, { __close = look.stop })
+end
+
+-- The roll call is not answered, and the provider not waited for, any more.  Connections end as well: libcurl's own
+-- descriptors would reach what a run ends in.
+function look.stop(run)
+	local _ <close> = run.memory.connections
+	run.memory.connections = nil
+	calling.stop(run)
+	names.stop(run)
+	machines.stop(run)
+end
+
+-- What this machine's disk holds now -> DataDir
+function look.disk(run)
+	return datadir.read(run.place, run.state:last())
+end
+
+-- Seconds until the deadline.
+function look.left(run)
+	return run.deadline - task.now()
+end
+
+-- The marker --------------------------------------------------------------------------------------
+
+-- Only a machine without data asks for the marker, as a task of its own: shared storage that hangs
+-- must not hold up one that has data.
+local function ask_marker(run, f)
+	local state, store = f.data_dir.state, run.policy.marker
+	if not store or state ~= "empty" and state ~= "hidden" then return nil end
+	return task.spawn(marker.look, store, machines.patience(run))
+end
+
+local function marker_seen(marking)
+	local seen, why = marking:join()
+	if not seen then return nil, nil, why end
+	return seen.marker, seen.marker_tag, seen.marker_unknown
+end
+
+-- What is remembered from look to look ------------------------------------------------------------
+
+-- Times in the journal move with the wall clock when somebody sets it, so that a grace stays as long.
+local function follow_clock(memory)
+	local offset = task.time() - task.now()
+	local jump = offset - (memory.clock_offset or offset)
+	memory.clock_offset = offset
+	if math.abs(jump) < CLOCK_JUMP then return end
+	for _, dead in pairs(memory.journal.dead_since) do dead.at = dead.at + jump end
+	for id, at in pairs(memory.journal.pending_since) do memory.journal.pending_since[id] = at + jump end
+end
+
+-- Whether a cluster without quorum may be about to elect a leader: in the first seconds of what this run
+-- sees of it.
+local function electing(run, f)
+	local down, memory = false, run.memory
+	for _, probe in pairs(f.probes) do down = down or probe.verdict == "no-quorum" end
+	if f.cluster or not down then
+		memory.leaderless_since = nil
+		return false
+	end
+	memory.leaderless_since = memory.leaderless_since or task.now()
+	local timeout = tonumber(told.setting(run.policy, "election-timeout")) or 1000 -- milliseconds
+	return task.now() - memory.leaderless_since < ELECTIONS * timeout / 1000
+end
+
+local function remember(run, f)
+	local memory = run.memory
+	follow_clock(memory)
+	journal.note_dead(memory.journal, f.cluster, f.inventory, task.time())
+	journal.note_pending(memory.journal, f.cluster, f.now)
+	memory.saw_quorum = f.cluster ~= nil
+	memory.journal.seen = f.cluster and f.cluster.id or memory.journal.seen
+	memory.machines.missing, memory.probes = alive.missing(f), f.probes
+end
+
+local function tell_oddities(run, f)
+	for _, cluster in ipairs(f.clusters) do
+		for _, text in ipairs(oddities.of(cluster.members)) do
+			if run.once(text, text) then log.warn(text) end
+		end
+	end
+end
+
+-- Looking -----------------------------------------------------------------------------------------
+
+local function begin_facts(run)
+	local policy, memory = run.policy, run.memory
+	memory.turn = memory.turn + 1
+	return {
+		now = math.floor(task.time()), clock = task.now(), probes = {}, clusters = {},
+		data_dir = look.disk(run),
+		found = policy.found, roll_call = memory.roll_call, promoter = policy.finish == true,
+		turn = memory.turn, journal = memory.journal, history = memory.history, paused = run.state:paused(),
+		marker_configured = policy.marker ~= nil,
+	}
+end
+
+-- (waits) Who the machines are, and which of them this one is.
+local function identify(run, f, asking)
+	local left = machines.patience(run)
+	local member = f.data_dir.state == "member"
+	local patience = (member or run.mode.acts) and math.min(machines.PATIENCE, member and left / 2 or left) or left
+	f.inventory, f.inventory_why = machines.await(run, asking, patience)
+	local mine, problem = me.of(run, f)
+	f.me = mine
+	if problem then f.inventory, f.inventory_why = nil, problem end
+	names.lead_home(run, f)
+	if mine.peer_urls[1] and run.once("certificates", true) then
+		for _, text in ipairs(certificates.misnamed(run.policy.etcd, mine)) do log.warn(text) end
+	end
+	f.desired = run.policy.size
+	f.founding = conclude.founding(f.inventory, f.me)
+end
+
+-- (waits) Ask every address, and call the roll where nothing but empty disks may be there.  A machine that waits to
+-- join answers it too, so that nobody takes it for a member that is gone.
+local function ask(run, f)
+	local marking, saw_quorum = ask_marker(run, f), run.memory.saw_quorum
+	local founds = f.found == "rollcall" and not saw_quorum
+	local empty = f.data_dir.state == "empty" and (founds or saw_quorum)
+	if empty then calling.prepare(run, f, saw_quorum) else calling.stop(run) end
+	probes.ask(run, f, probes.targets(run, f, not calling.answers(run)))
+	if empty and founds then calling.call(run, f, probes.connection(run)) end
+	if marking then f.marker, f.marker_tag, f.marker_unknown = marker_seen(marking) end
+end
+
+-- (waits) Which machine is where, the names in peer URLs resolved.
+local function locate(run, f)
+	local resolved = names.resolve(run, names.of(f))
+	if f.inventory then f.inventory.resolved = resolved end
+	f.me.addresses = names.mine(f.me, facts.myself(f.inventory), resolved)
+	f.me.uncovered = f.data_dir.state == "member" and certificates.uncovered(run.policy.etcd, f.me) or nil
+end
+
+-- (waits) What follows from all that was seen, in this look and before.
+local function put_together(run, f)
+	probes.doubt(run, f)
+	f.data_dir = look.disk(run) -- the provider may have taken its time
+	locate(run, f)
+	conclude.facts(f)
+	tell_oddities(run, f)
+	remember(run, f)
+	f.electing = electing(run, f)
+	if f.cluster and f.data_dir.state == "empty" then calling.prepare(run, f, true) end
+	f.refused_since = calling.refused_since(run, f)
+	f.clock = task.now()
+end
+
+-- (waits) A member whose machine is in no list may be known to the provider by its id alone.  What etcd answered stays
+-- as it is; where the provider fails now, its first list stays as well, and a later look asks again.
+local function ask_by_id(run, f, asking)
+	local listed = f.inventory
+	identify(run, f, asking)
+	if not f.inventory then f.inventory, f.inventory_why = listed, nil end
+	probes.place(f)
+	put_together(run, f)
+end
+
+-- (waits) Why the next minor version of etcd, which would start here, must not start on this data yet, though the
+-- cluster works -> message | nil.  With `upgrade` supervise starts the older one, and looks for this before its turn.
+local function unready(run, f)
+	local new, cluster = etcd_version.minor(f.me.etcd_version), f.cluster
+	if f.data_dir.state ~= "member" or f.me.running or not new or not cluster then return nil end
+	if run.policy.upgrade and run.mode.start then return nil end
+	if etcd_version.minor(cluster.version) ~= new - 1 then return nil end
+	local entry = datadir.unreadable(run.place, new)
+	if entry then
+		return ("etcd 3.%d cannot read entry %d of the log here, which an older etcd wrote, and would end at once: start "
+			.. "etcd 3.%d once more, with --snapshot-count=1, before it, or let supervise do that with upgrade.from"):format(
+			new, entry, new - 1)
+	end
+	return datadir.unfit(run.place, cluster.members, new)
+end
+
+-- (waits) One look -> Facts
+---@param run Run
+---@return Facts
+function look.look(run)
+	local f, known = begin_facts(run), run.memory.machines
+	known.missing = known.missing or alive.missing(f)
+	local restarts = f.data_dir.state == "member"
+	local likely = restarts and restart.likely(run, f)
+	local asking, version = machines.ask(run, likely and HEAD_START or nil), etcd_version.ask(run)
+	-- A machine that has yet to join goes on waiting for a slow provider in its next turn.
+	local _ <close> = setmetatable({}, { __close = function()
+		if known.asking and run.mode.acts and f.data_dir.state ~= "member" then return end
+		asking:cancel()
+		known.asking = nil
+	end })
+	if not restarts or not restart.look(run, f, asking, version) then
+		f.probes, f.clusters = {}, {}
+		identify(run, f, asking)
+		ask(run, f)
+		put_together(run, f)
+		if f.inventory and machines.unasked(run) then
+			asking = machines.ask(run)
+			ask_by_id(run, f, asking)
+		end
+	end
+	f.me.etcd_version = version:join()
+	f.data_dir.unready = unready(run, f)
+	return f
+end
+
+return look

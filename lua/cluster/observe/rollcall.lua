@@ -1,0 +1,109 @@
+-- rollcall.lua - the roll call as it is held: this machine's answer on its own peer port, and the questions to the
+-- others.  What the answers mean, sdk/facts/rollcall.lua says.
+--
+-- A run remembers in memory.calling the server that answers, or why there is none where another process has its port
+-- (`taken`), and since when all others have refused connections.
+-- SPDX-License-Identifier: MIT
+local task = require "core.task"
+local etcd = require "core.etcd"
+local json = require "core.json"
+local log = require "core.log"
+local net = require "core.net"
+local serve = require "core.serve"
+local facts = require "sdk.facts.clusters"
+local identity = require "cluster.facts.identity"
+local rollcall = require "sdk.facts.rollcall"
+
+local calling = {}
+
+calling.PATIENCE = 1 -- seconds that a question may be under way
+
+-- Whether this machine answers the roll call at the moment.
+function calling.answers(run)
+	return run.memory.calling.server ~= nil
+end
+
+-- Nobody is answered from now on.
+function calling.stop(run)
+	local server = run.memory.calling.server
+	if server then server:close() end
+	run.memory.calling.server = nil
+end
+
+local function answer(run, f, asking)
+	if not calling.answers(run) then return end
+	local a = rollcall.answer(run.memory.roll_call, f.me, f.data_dir.claim, asking or {})
+	run.memory.calling.server:set("/bootstrap", json.encode {
+		name = a.name, data = a.data, ready = a.ready, counts = json.list(a.counts),
+		cluster_id = a.cluster_id and etcd.hex(a.cluster_id) or json.null,
+		claim = a.claim and etcd.hex(a.claim) or json.null,
+	})
+end
+
+-- How the peer port speaks before etcd does: where etcd would make a certificate of its own, so do we.
+local function roll_call_tls(tls)
+	if tls.peer_auto then return { auto = true } end
+	return { cert = tls.peer_cert, key = tls.peer_key, ca = tls.peer_client_auth and tls.peer_ca or nil }
+end
+
+local function start_answering(run, f)
+	if calling.answers(run) or not run.mode.acts or not f.me.peer_urls[1] then return end
+	local tls, url = run.policy.etcd.tls, net.url(identity.peer_listen(run.policy, f))
+	local secure = url.scheme == "https"
+	if secure and not (tls.verify and not tls.peer_auto) and run.once("forged roll call", true) then
+		log.warn "peers are not verified: whoever reaches this network can forge the roll call, and with it a founding"
+	end
+	local server, why, code = serve.listen {
+		address = url.host, port = url.port, bodies = {}, tls = secure and roll_call_tls(tls) or nil,
+	}
+	run.memory.calling.server, run.memory.calling.taken = server, code == "conflict" and why or nil
+	if run.once("deaf", not server and why or nil) then log.warn("cannot answer the roll call: " .. why) end
+end
+
+-- Say what holds for this list, before anybody is asked anything.  A machine that joins would found no cluster: it
+-- says that it is empty and whom it counts on, and names no list.
+function calling.prepare(run, f, joins)
+	local rc, claim = run.memory.roll_call, f.data_dir.claim
+	rollcall.about(rc, not joins and f.founding and f.founding.cluster_id or nil, claim)
+	start_answering(run, f)
+	answer(run, f)
+	if rollcall.withdraws(rc, claim) then rc.withdrawn = rc.withdrawn or task.now() end
+end
+
+-- (waits) Ask all who wait the same question that they may ask me; o: how etcd is asked, see probes.connection.
+function calling.call(run, f, o)
+	local waiting, asking = {}, {}
+	for _, probe in pairs(f.probes) do
+		if probe.verdict == "waiting" and probe.name ~= f.me.name then
+			table.insert(waiting, { key = probe.key, name = probe.name, peer_url = probe.peer_url })
+			asking[probe.name] = true
+		end
+		local claim = f.data_dir.claim
+		if claim and facts.is_etcd(probe) and probe.cluster_id == claim.cluster_id and probe.name then
+			rollcall.saw_running(run.memory.roll_call, probe.name)
+		end
+	end
+	answer(run, f, asking)
+	o.targets, o.timeout = waiting, calling.PATIENCE
+	for _, heard in ipairs(waiting[1] and etcd.ask(o) or {}) do
+		if heard.answer then rollcall.store(run.memory.roll_call, heard.answer, heard.sent, f.me) end
+	end
+	answer(run, f)
+end
+
+-- Since when everybody else refuses connections, or has begun this very founding, for found = "refused"; clock
+function calling.refused_since(run, f)
+	local all = f.founding ~= nil and facts.settled(f.inventory)
+	for _, founder in ipairs(all and f.founding.list or {}) do
+		local probe = facts.probe_at(f, founder.peer_urls[1])
+		local silent = probe and (probe.verdict == "refused" or facts.has_begun(f, probe))
+		if founder.name ~= f.me.name and not silent then all = false end
+	end
+	local known = run.memory.calling
+	local same = f.founding and known.refused_list == f.founding.cluster_id
+	known.refused_list = f.founding and f.founding.cluster_id
+	known.refused_since = all and (same and known.refused_since or task.now()) or nil
+	return known.refused_since
+end
+
+return calling

@@ -1,0 +1,308 @@
+-- registration.lua - registers the healthy members wherever the policy's registrars keep them: in DNS, at a load
+-- balancer, or anywhere else.  This file decides who is healthy, how long a registration is tried and what is
+-- reported.  A registrar compares what is registered with what is wanted, and writes the difference.
+-- SPDX-License-Identifier: MIT
+local log = require "core.log"
+local net = require "core.net"
+local task = require "core.task"
+local check = require "util.check"
+local facts = require "sdk.facts.clusters"
+local look = require "cluster.observe.observe"
+local replacing = require "cluster.replacement"
+local tasks = require "util.task"
+local guarded = require "util.guarded"
+
+local register = {}
+
+local PATIENCE = 30 -- seconds that finish keeps at it: a cloud that is silent must not hold etcd's unit up
+local LEAST = 5 -- seconds that it gets even where etcd came up at the deadline
+local AT_ONCE = 10 -- seconds on the way to etcd's start
+local PAUSE, LONGEST = 0.5, 8 -- seconds before the second try, and before any; half of them at random
+local LEAST_TRY = 2 -- seconds that a further try gets, so that it ends with a reason of its own
+local GRACE = 0.5 -- seconds that one who keeps to the deadline has to say why
+local COMPARED = 600 -- seconds after which the keeper compares anew
+local LOOKS = 3 -- at most, for changes alone: two who never agree must not go on
+
+local WORTH_ANOTHER_TRY = {
+	timeout = true, refused = true, unreachable = true, dns = true, throttled = true, http = true, parse = true,
+	io = true,
+}
+
+-- Who is healthy --------------------------------------------------------------------------------
+
+-- The address that clients use for this member: one that it advertises, else one of its machine's.
+local function address_of(member, instance)
+	for _, urls in ipairs { member.client_urls, member.peer_urls } do
+		for _, url in ipairs(urls) do
+			local host = net.url(url)
+			local address = host and net.address(host.host)
+			if address then return address end
+		end
+	end
+	for _, key in ipairs(check.address_keys) do
+		local address = instance and instance.addresses[key] and net.address(instance.addresses[key])
+		if address then return address end
+	end
+end
+
+local function member_of(f, member)
+	local instance = facts.instance(f.inventory, member.instance)
+	return {
+		id = member.id, name = member.name, instance = member.instance, address = address_of(member, instance),
+		addresses = instance and instance.addresses or {}, zone = instance and instance.zone or "",
+		state = instance and instance.state or "unknown",
+		client_urls = member.client_urls, peer_urls = member.peer_urls,
+	}
+end
+
+-- Whether this is this machine's own member, whose etcd is about to start again.  If its registration were removed
+-- now, it would stay removed where nobody runs `finish`.
+local function restarts(f, member)
+	return member.started and f.data_dir.member_id == member.id and f.data_dir.cluster_id == f.cluster.id
+end
+
+-- The voters that said themselves in this look that they have quorum, and the other voters.
+local function voters(f, before_start)
+	local healthy, silent = {}, {}
+	for _, member in ipairs(facts.voters(f.cluster)) do
+		local counts = facts.answered(member, f.probes, "quorum") or before_start and restarts(f, member)
+		table.insert(counts and healthy or silent, member_of(f, member))
+	end
+	table.sort(healthy, function(a, b) return a.name < b.name end)
+	return healthy, silent
+end
+
+-- The members to register.
+---@param policy Policy
+---@param f Facts
+---@param before_start boolean?  this machine's etcd is about to be started
+---@return Want|nil, string?, Code?
+function register.want(policy, f, before_start)
+	if not f.cluster then return nil, "no cluster with quorum is seen, so nothing is registered", "quorum" end
+	local members, silent = voters(f, before_start)
+	if #members < facts.majority(#members + #silent) then -- they would not be taken out for being out of our sight
+		return nil, ("only %d of %d voters say that they are healthy, so nothing is registered"):format(#members,
+			#members + #silent), "quorum"
+	end
+	local etcd = policy.etcd
+	return {
+		cluster_id = f.cluster.id, name = f.me.token, members = members, silent = silent,
+		instances = f.inventory and f.inventory.instances or {},
+		client_port = etcd.client_port, peer_port = etcd.peer_port,
+		client_scheme = etcd.scheme, peer_scheme = etcd.peer_scheme, held = replacing.refusal(f),
+	}
+end
+
+-- Asking the registrars -------------------------------------------------------------------------
+
+local REGISTRATION = {
+	what = { check.text, needed = true }, values = { check.texts, needed = true }, wanted = { check.texts, needed = true },
+	changed = check.boolean,
+}
+
+-- What a registrar returned -> Registration | nil, what is wrong with it, code, the field that is wrong
+local function registration(r)
+	if type(r) ~= "table" then
+		return nil, "a registration, which is a table of what, values, wanted and changed, expected, got " .. check.shown(r)
+	end
+	local made, faults = check.fields(r, REGISTRATION, true)
+	if not faults then return made end
+	return nil, "no registration: " .. check.told(faults[1]), "usage", faults[1].key
+end
+
+local function told(i, r, why, code)
+	if r == nil then
+		return { what = ("register[%d]"):format(i), ok = false, changed = false, values = {}, wanted = {}, why = why,
+			code = code }
+	end
+	return { what = r.what, ok = true, changed = r.changed == true, values = r.values, wanted = r.wanted, why = "" }
+end
+
+-- (waits) Ask every registrar, side by side, none beyond the deadline.
+---@param policy Policy
+---@param f Facts
+---@param o {deadline: number, dry: boolean?, before_start: boolean?}
+---@return Registered[]  in their order
+function register.all(policy, f, o)
+	local want, why, code = register.want(policy, f, o.before_start)
+	return tasks.map(policy.register or {}, function(registrar, i)
+		if not want then return told(i, nil, why, code) end
+		local asked = guarded.copy(want)
+		asked.dry, asked.deadline = o.dry == true, o.deadline
+		local seconds = math.max(0, o.deadline - task.now())
+		local function ask()
+			return guarded.read("register", registrar, registration, guarded.call("register", registrar, asked))
+		end
+		local function give_up()
+			task.sleep(seconds + GRACE)
+			return nil, ("no answer within %.2g s, by the function at %s"):format(seconds, guarded.where(registrar)), "timeout"
+		end
+		return told(i, tasks.race(ask, give_up))
+	end)
+end
+
+-- Telling ---------------------------------------------------------------------------------------
+
+local function words(r)
+	if r.ok then
+		return ("%s %s: %s"):format(r.what, r.changed and "is registered" or "needs no change", table.concat(r.values, ", "))
+	end
+	return r.code == "quorum" and r.why or ("%s is not registered: %s"):format(r.what, r.why)
+end
+
+-- Logs each text only once, since every try produces the same ones.
+local function tell(results, said)
+	for _, r in ipairs(results) do
+		local text = words(r)
+		if not said[text] then log[r.ok and "info" or "warn"](text) end
+		said[text] = true
+	end
+end
+
+local function all_ok(results)
+	for _, r in ipairs(results) do
+		if not r.ok then return nil, words(r) end
+	end
+	return true
+end
+
+-- Whether the registrations must be checked again, since something changed or failed -> changed, failed
+-- Between our look and our write another machine may have written what it saw later than we did; the newest look must
+-- win.
+local function unsettled(results, before_start)
+	local changed, failed = false, false
+	for _, r in ipairs(results) do
+		local may_pass = WORTH_ANOTHER_TRY[r.code] or r.code == "quorum" and not before_start
+		changed = changed or r.changed
+		failed = failed or not r.ok and may_pass or false
+	end
+	return changed, failed
+end
+
+-- What was written at the look before, and is changed again although the same is wanted -> text | nil
+local function restless(results, before)
+	local list = {}
+	for i, r in ipairs(results) do
+		local last = before and before[i]
+		local again = r.changed and last and last.changed and table.concat(r.wanted, "\n") == table.concat(last.wanted, "\n")
+		if again then table.insert(list, r.what) end
+	end
+	return list[1] and ("%s changed again right after it was written: somebody else writes it too, or its registrar "
+		.. "says `changed` where nothing differs"):format(table.concat(list, ", ")) or nil
+end
+
+-- A timeout of the last try does not explain the failure, so the reason of an earlier try is added.
+local function recall(results, heard)
+	for i, r in ipairs(results) do
+		if r.code ~= "timeout" then
+			heard[i] = not r.ok and r.why or nil
+		elseif heard[i] then
+			r.why = ("%s; before that: %s"):format(r.why, heard[i])
+		end
+	end
+end
+
+-- Doing it --------------------------------------------------------------------------------------
+
+local function pause_after(failures)
+	return math.min(LONGEST, PAUSE * 2 ^ (failures - 1)) * (1 + math.random()) / 2
+end
+
+-- (waits) Register those who are healthy, and look again until nothing is left to change or `patience`
+-- is over.  A failure is told here; it is no reason to stop an etcd that works.
+---@param run Run  thorough
+---@param f Facts
+---@return true|nil, string?
+local function settle(run, f, patience, before_start)
+	local deadline, said, heard, changes, failures = task.now() + patience, {}, {}, 0, 0
+	local before
+	while true do
+		local results = register.all(run.policy, f, { deadline = deadline, before_start = before_start })
+		recall(results, heard)
+		tell(results, said)
+		local changed, failed = unsettled(results, before_start)
+		changes, failures = changes + (changed and 1 or 0), failures + (failed and 1 or 0)
+		local again = failed or changed and changes < LOOKS
+		local pause = failed and pause_after(failures) or 0
+		if not again or task.now() + pause + LEAST_TRY >= deadline then
+			local never = changes >= LOOKS and restless(results, before)
+			if never then return nil, never end
+			return all_ok(results)
+		end
+		task.sleep(pause)
+		f, before = look.look(run), results
+	end
+end
+
+-- Warns that `run` itself registers nobody, since its etcd does not run yet.
+function register.remind(policy)
+	if policy.register and not policy.finish and not policy.on then
+		log.warn("`run` does not register the members; run `etcd-bootstrap finish` after etcd starts, and set finish = true "
+			.. "in the policy")
+	end
+end
+
+-- (waits) Registers the members for `finish`, once this machine's etcd is a voter.
+function register.finish(run, f)
+	if not run.policy.register then return true end
+	local ok, why = settle(run, f, math.min(PATIENCE, math.max(LEAST, look.left(run))))
+	if not ok then
+		log.warn(("not everything is registered (%s); etcd works, so `finish` does not fail for this: run it again, or see "
+			.. "`status`"):format(why))
+	end
+	return ok, why
+end
+
+-- (waits) Registers the members, without a second try.
+---@param run Run
+---@param f Facts
+---@return true|nil, string?  what is not registered, and why
+function register.once(run, f)
+	return all_ok(register.all(run.policy, f, { deadline = task.now() + PATIENCE }))
+end
+
+local function names(members)
+	local list = {}
+	for i, member in ipairs(members) do list[i] = ("%s %s"):format(member.id, member.address or "") end
+	return table.concat(list, ",")
+end
+
+-- (waits) What the keeper of a cluster does in each round: it registers who is healthy when that has changed, and every
+-- ten minutes.  A member that was silent in one look only stays registered.
+---@param run Run
+---@param f Facts
+---@return Registered[]|nil  what came of it; nil: nothing was to be done
+function register.keep(run, f)
+	local want = run.policy.register and register.want(run.policy, f)
+	if not want then return nil end
+	local memory, healthy = run.memory, names(want.members)
+	local before, known = memory.healthy, memory.registered
+	memory.healthy = healthy
+	if before ~= healthy or known and known.healthy == healthy and task.now() < known.again then return nil end
+	local results = register.all(run.policy, f, { deadline = task.now() + PATIENCE })
+	local changed, settled = false, all_ok(results)
+	for _, r in ipairs(results) do
+		changed = changed or r.changed
+		if run.once("registered " .. r.what, words(r)) and (r.changed or not r.ok) then
+			log[r.ok and "info" or "warn"](words(r))
+		end
+	end
+	local never = restless(results, known and known.results)
+	if run.once("restless", never) then log.warn(never) end
+	local pause = settled and not changed and COMPARED or PATIENCE
+	memory.registered = { healthy = healthy, results = results, again = task.now() + pause }
+	return results
+end
+
+-- (waits) Registers at once those who are healthy now, for policies that replace a tool which did this before etcd's
+-- start.
+---@param run Run
+---@return true|nil, string?
+function register.now(run)
+	if not run.policy.register then return nil, "the policy has no register" end
+	local watch <close> = look.begin(run.policy, run.state, { thorough = true, timeout = AT_ONCE })
+	local f = look.look(watch)
+	return settle(watch, f, math.max(0, look.left(watch)), true)
+end
+
+return register

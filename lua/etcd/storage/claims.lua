@@ -1,0 +1,159 @@
+-- claims.lua - writes the claim into the log's place (see datadir.lua), and moves data aside where a machine joins
+-- anew, which is the most drastic thing that is ever done to data.
+-- SPDX-License-Identifier: MIT
+local etcd = require "core.etcd"
+local fs = require "core.fs"
+local json = require "core.json"
+local datadir = require "etcd.storage.datadir"
+local mounts = require "etcd.storage.mounts"
+local states = require "etcd.storage.state"
+
+local claims = {}
+
+claims.ASIDES_KEPT = 10
+
+local LOG_LEAST = 64000000 -- bytes that etcd sets aside for its log at its first start (SegmentSizeBytes, 3.4 to 3.7)
+local DATABASE_LEAST = 1 << 20 -- bytes; more than an etcd needs for its database until it has joined
+
+-- Write a claim into the log's directory, durable before it returns -> true | nil, message, code
+local function promise(place, claim)
+	local text = json.encode {
+		kind = claim.kind,
+		cluster_id = etcd.hex(claim.cluster_id),
+		member_id = etcd.hex(claim.member_id),
+		token = claim.token,
+		list = claim.list,
+	}
+	local ok, why, code = fs.mkdir(place.path, { mode = "0700" })
+	if not ok then return nil, why, code end
+	local whose = states.owner_of(place.path)
+	ok, why, code = fs.mkdir(place.claim:match "^(.*)/", { mode = "0700", owner = whose })
+	if not ok then return nil, why, code end
+	return fs.write(place.claim, text .. "\n", { mode = "0600", owner = whose })
+end
+
+local function same_directory(one, other)
+	local here, there = fs.stat(one, { follow = true }), fs.stat(other, { follow = true })
+	return here ~= nil and there ~= nil and here.inode == there.inode and here.device == there.device
+end
+
+-- Whether a volume is mounted at this very path, by whatever links it is named.
+local function mounted(path)
+	local dir, name = path:match "^(.*/)" or "./", path:match "[^/]*$"
+	for at in pairs(mounts.at(fs.read("/proc/self/mountinfo", 16 << 20) or "")) do
+		if at:match "[^/]*$" == name and same_directory(at:match "^(.*/)", dir) then return true end
+	end
+	return false
+end
+
+-- Why etcd cannot create its log here -> message | nil
+function claims.unusable(place)
+	if not place.path then return nil end
+	if (place.snap .. "/"):find(place.wal .. "/", 1, true) == 1 or place.wal:match("[^/]*$"):find "^%.%.?$" then
+		return ("the WAL directory, %s, cannot be one with other files in it, since etcd removes it and makes it anew: give "
+			.. "the log a directory of its own"):format(place.wal)
+	end
+	if not mounted(place.wal) then return nil end
+	return ("%s is a mount point, and etcd cannot make its log there, since it renames a directory to that name: "
+		.. "let the WAL directory be one below the mount point, such as %s/wal"):format(place.wal, place.wal)
+end
+
+-- Whether a file could be made here, beside others of so many bytes.  It is tried in the file's directory, or where the
+-- missing directories would be made.
+local function may_write(path, room)
+	local dir = path:match "^(.*)/"
+	while dir and dir ~= "" and not fs.stat(dir, { follow = true }) do
+		path, dir = dir, dir:match "^(.*)/"
+	end
+	return fs.rehearse(path, "", { room = room })
+end
+
+-- Whether a claim could be written and etcd could make its log and its database, which may be on two disks.
+---@return true|nil, string?, Code?
+function claims.rehearse(place)
+	if not place.path then return true end
+	local ok, why, code = may_write(place.claim, LOG_LEAST)
+	if not ok or not place.wal_dir then return ok, why, code end
+	return may_write(place.database, DATABASE_LEAST)
+end
+
+-- Writes the claim for the founding that the permit allows -> true | nil, message, code
+function claims.claim(permit, place)
+	local allowed = permit:take "claim"
+	return promise(place, {
+		kind = "founding",
+		cluster_id = allowed.cluster_id,
+		member_id = allowed.member_id,
+		token = allowed.token,
+		list = allowed.members,
+	})
+end
+
+-- Writes the claim for the member that was just added for this machine -> true | nil, message, code
+function claims.joined(place, cluster_id, member_id)
+	return promise(place, { kind = "join", cluster_id = cluster_id, member_id = member_id })
+end
+
+-- Moves a claim that an earlier version wrote to where it belongs, or forgets it where it proves nothing any more.  So
+-- is one beside a log, which a crash has left there: etcd may have used the log since, and the claim would outlive it.
+-- -> true | nil, message, code
+function claims.move_claim(place)
+	if not place.path then return true end
+	if (datadir.segments(place) or {})[1] and fs.stat(place.claim) then return fs.remove(place.claim) end
+	if not fs.stat(place.earlier) then return true end
+	local dir = datadir.read(place)
+	if dir.state == "unknown" then return nil, dir.why, "io" end
+	if dir.claim and not fs.stat(place.claim) then
+		local ok, why, code = promise(place, dir.claim)
+		if not ok then return nil, why, code end
+	end
+	return fs.remove(place.earlier)
+end
+
+-- Moving aside --------------------------------------------------------------------------------
+
+-- How many directories were moved aside and still exist.
+function claims.asides(place)
+	local kept = 0
+	for _, name in ipairs(place.path and fs.list(place.path) or {}) do
+		if name:find "^member%.aside%-" then kept = kept + 1 end
+	end
+	return kept
+end
+
+-- Puts the claim back with which etcd began a log that has no entry: the log goes in one step, and the claim counts
+-- from then on.  -> new path of the log | nil, message, code
+local function begin_anew(place, claim, mark)
+	local ok, why, code = promise(place, claim)
+	if not ok then return nil, why, code end
+	local log = place.wal .. "/" .. datadir.segments(place)[1]
+	ok, why, code = fs.rename(log, log .. mark)
+	return ok and log .. mark, why, code
+end
+
+-- Rename DIR/member, inside DIR since that may be a mount point -> new path | nil, message, code.
+-- A separate log goes last: as long as it is there, the next run sees what was to be moved.
+-- Data is never deleted; when too much of it has gathered, a person has to look.
+-- claim: of data in which nothing was saved yet, and which is to begin anew.
+function claims.aside(permit, place, now, claim)
+	permit:take "aside"
+	local kept = claims.asides(place)
+	if kept >= claims.ASIDES_KEPT then
+		return nil, ("%s holds %d member.aside-* directories already: look at them and remove what is not needed")
+			:format(place.path, kept), "conflict"
+	end
+	if fs.stat(place.database) and fs.locked(place.database) ~= false then
+		return nil, place.path .. " is in use by a running etcd", "conflict"
+	end
+	local mark = ".aside-" .. os.date("!%Y%m%dT%H%M%SZ", math.floor(now))
+	if claim then return begin_anew(place, claim, mark) end
+	local ok, why, code = fs.rename(place.path .. "/member", place.path .. "/member" .. mark)
+	if ok or code == "missing" and place.wal_dir then
+		if not place.wal_dir then return place.path .. "/member" .. mark end
+		ok, why, code = fs.rename(place.wal_dir, place.wal_dir .. mark)
+		if ok then return place.wal_dir .. mark end
+	end
+	return nil, why, code
+end
+
+return claims

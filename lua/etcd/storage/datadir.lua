@@ -1,0 +1,332 @@
+-- datadir.lua - reads what this machine's disk holds: the ids in etcd's write-ahead log (see wal.lua), or the claim
+-- that lies in the log's place.  claims.lua writes there.
+--
+-- Layout (etcd 2.0 to 3.7): DIR/member/wal/*.wal, DIR/member/snap/{db,*.snap}. The claim is a file of ours,
+-- DIR/member/wal/claim.json, or WAL_DIR/claim.json with ETCD_WAL_DIR. It lies in the log's own directory because etcd
+-- replaces this directory when it creates its log: so claim and log never exist together, and a disk that is lost
+-- loses both.
+-- SPDX-License-Identifier: MIT
+local clock = require "core.task".now
+local etcd = require "core.etcd"
+local fs = require "core.fs"
+local json = require "core.json"
+local told = require "etcd.overrides"
+local later = require "util.lazy"
+local db = later "etcd.storage.database"
+local mounts = require "etcd.storage.mounts"
+local wal = later "etcd.storage.wal"
+
+local datadir = {}
+
+-- The paths of everything -> Place {path, wal, claim, earlier, snap, database, wal_dir}
+-- earlier: where versions before this one wrote the claim.  path is false where etcd's data is not visible here.
+function datadir.at(path, wal_dir)
+	if path == false then return { path = false } end
+	wal_dir = wal_dir and (wal_dir:match "^(.*[^/])/*$" or wal_dir)
+	local wal_path = wal_dir or path .. "/member/wal"
+	return {
+		path = path,
+		wal = wal_path,
+		claim = wal_path .. "/claim.json",
+		earlier = wal_dir and wal_dir .. ".claim.json" or path .. "/member/claim.json",
+		snap = path .. "/member/snap",
+		database = path .. "/member/snap/db",
+		wal_dir = wal_dir,
+	}
+end
+
+-- The paths for a policy.  A directory that only our environment names may not be that of an etcd which somebody else
+-- starts: a log in the usual place is the better witness.
+function datadir.of(policy)
+	local usual = datadir.at(policy.etcd.data_dir)
+	local given = usual.path and told.setting(policy, "wal-dir")
+	if not given then return usual end
+	local surely = policy.exec or policy.etcd.extra.ETCD_WAL_DIR
+	if not surely and wal.segments(fs.list(usual.wal) or {})[1] then return usual end
+	return datadir.at(usual.path, given)
+end
+
+-- The claim -----------------------------------------------------------------------------------
+
+local function well_formed(claim)
+	if type(claim) ~= "table" then return false end
+	local list = claim.kind == "founding" and claim.list
+	if claim.kind ~= "join" and not (type(list) == "table" and type(claim.token) == "string") then
+		return false
+	end
+	for _, who in ipairs(list or {}) do
+		if type(who) ~= "table" or type(who.name) ~= "string" or type(who.peer_urls) ~= "table" then
+			return false
+		end
+		for _, url in ipairs(who.peer_urls) do
+			if type(url) ~= "string" then return false end
+		end
+		if #who.peer_urls == 0 then return false end
+	end
+	return not list or #list > 0
+end
+
+-- The text of a claim file -> Claim | nil, message
+function datadir.parse_claim(text)
+	local claim, why = json.decode(text)
+	if why then return nil, why end
+	if not well_formed(claim) then return nil, "it is not a claim" end
+	for _, key in ipairs { "cluster_id", "member_id" } do
+		local id = type(claim[key]) == "string" and etcd.decimal(claim[key])
+		if not id then return nil, key .. " is not an id" end
+		claim[key] = id
+	end
+	return claim
+end
+
+-- Earlier versions wrote the claim beside the log's directory, where it could outlive the log.  Such a claim counts
+-- only where the log's directory does not exist: an etcd that had run would have created it.
+local function earlier_claim(place)
+	if fs.stat(place.wal) then return nil end
+	local text = fs.read(place.earlier, 1 << 20)
+	return text and datadir.parse_claim(text) or nil
+end
+
+local function read_claim(place)
+	local text, why, code = fs.read(place.claim, 1 << 20)
+	if not text then
+		if code == "missing" then return earlier_claim(place) end
+		return nil, why
+	end
+	local claim, reason = datadir.parse_claim(text)
+	if not claim then return nil, place.claim .. ": " .. reason end
+	return claim
+end
+
+-- Reading -------------------------------------------------------------------------------------
+
+-- Names of the log's segments, oldest first, and whether there is what etcd takes for a log
+-- -> string[], boolean | nil, message
+function datadir.segments(place)
+	if not place.path then return {}, false end
+	local names, why, code = fs.list(place.wal)
+	if not names and code ~= "missing" then return nil, why end
+	if not names then return {}, false end
+	local is_log = false
+	for _, name in ipairs(names) do is_log = is_log or wal.is_log(name) end
+	return wal.segments(names), is_log
+end
+
+-- Whether there is a database -> boolean | nil, message
+local function has_database(place)
+	local stat, why, code = fs.stat(place.database)
+	if not stat and code ~= "missing" then return nil, why end
+	return stat ~= nil
+end
+
+-- The last entry that the database knows of -> its index, 0 where there is no database | nil: not known
+local function applied(place)
+	if not fs.stat(place.database) then return 0 end
+	return (db.applied(place.database))
+end
+
+-- A link on the way to this path whose target is not there, as when a volume is not mounted: behind it may be data.
+-- -> its path | nil
+local function dangling(path)
+	while path and path ~= "" do
+		local stat = fs.stat(path)
+		if stat then return stat.type == "link" and not fs.stat(path, { follow = true }) and path or nil end
+		path = path:match "^(.*)/"
+	end
+end
+
+-- What shows that an etcd has run on this disk although there is no log.  etcd creates the database first, but writes
+-- nothing into it, and takes no snapshot, before it has a log.  With `begun`, what shows that the log had an entry: a
+-- claim may have been put back in the place of a log that had none.
+-- -> path | nil: nothing shows it | nil, message
+local function remains(place, database, begun)
+	local names, why, code = fs.list(place.snap)
+	if not names and code ~= "missing" then return nil, why end
+	for _, name in ipairs(names or {}) do
+		if name:find "%.snap$" then return place.snap .. "/" .. name end
+	end
+	return database and not db.blank(place.database, begun) and place.database or nil
+end
+
+-- Whether etcd was killed before it had saved anything in this log.  Where the log held more, and was cut short, the
+-- database shows it; so there must be one.
+local function unsaved(place, names)
+	local database = fs.stat(place.database)
+	if not database or database.size == 0 or names[2] or not wal.unsaved(place.wal, names) then return false end
+	local used, why = remains(place, true, true)
+	return not used and not why
+end
+
+-- What the configuration written last was to found, where that is this log's cluster and has its member -> Claim | nil
+-- The cluster's id is the hash of it, so an older memory does not pass.
+local function promised(log, last)
+	local claim = { kind = "founding", cluster_id = log.cluster_id, member_id = log.member_id,
+		list = last and last.initial_cluster, token = last and last.env.ETCD_INITIAL_CLUSTER_TOKEN }
+	if not well_formed(claim) then return nil end
+	local cluster_id, member_ids = etcd.identify(claim.list, claim.token)
+	for _, id in ipairs(cluster_id == log.cluster_id and member_ids or {}) do
+		if id == log.member_id then return claim, member_ids end
+	end
+end
+
+-- The list that this log's cluster was founded with, and that names its member -> Founder[] | nil
+-- The cluster's id is the hash of it, so entries that were cut short do not pass.
+local function founding_list(log, last)
+	local ids = {}
+	for i, founder in ipairs(log.founders) do ids[i] = founder.id end
+	if etcd.founded(ids) == log.cluster_id then return log.founders end
+	local claim, member_ids = promised(log, last)
+	if not claim then return nil end
+	local founders = {}
+	for i, founder in ipairs(claim.list) do
+		founders[i] = { id = member_ids[i], name = founder.name, peer_urls = founder.peer_urls }
+	end
+	return founders
+end
+
+-- Whether certainly no etcd has the data open.
+local function idle(place)
+	local locked, _, code = fs.locked(place.database)
+	return locked == false or code == "missing"
+end
+
+local function look_at_log(place, dir, names, last)
+	local damage = idle(place) and wal.damage(place.wal, names, place.snap, dir.applied)
+	if damage and idle(place) then return "damaged", damage end
+	local log, why, code = wal.read(place.wal, names)
+	if not log then return code and "unknown" or "damaged", why end
+	dir.claim = not dir.locked and unsaved(place, names) and promised(log, last) or nil
+	log.unused = log.unused or dir.claim ~= nil
+	local list = log.unused and founding_list(log, last) or nil
+	dir.cluster_id, dir.member_id = log.cluster_id, log.member_id
+	dir.unused, dir.founders = list ~= nil and not dir.locked, list or log.founders
+	dir.used = not log.unused or nil
+	return "member", ""
+end
+
+-- Why there is no log where etcd is told to keep it, though there is one in the usual place: a person has moved the
+-- setting, and has yet to move the log -> message | nil
+local function left_behind(place)
+	local usual = place.path .. "/member/wal"
+	if not place.wal_dir or not wal.segments(fs.list(usual) or {})[1] then return nil end
+	return ("etcd is told to keep its log in %s, which has none, and there is one in %s: if that is its latest, move it "
+		.. "there, or take ETCD_WAL_DIR or --wal-dir back"):format(place.wal, usual)
+end
+
+-- Where else an etcd of this machine has kept what clients have written to it, while this directory is empty: where
+-- ETCD_DATA_DIR in the environment says, or in a directory below, as Debian's does in /var/lib/etcd/default
+-- -> path | nil
+local function data_elsewhere(place)
+	local others = { os.getenv "ETCD_DATA_DIR" }
+	for _, name in ipairs(fs.list(place.path) or {}) do
+		if not name:find "^member" then table.insert(others, place.path .. "/" .. name) end
+	end
+	for _, other in ipairs(others) do
+		if db.written(datadir.at(other).database) then return other end
+	end
+end
+
+-- Where the volume with the data should be mounted, and is not -> its directory | nil
+local function unmounted(place)
+	local dirs = mounts.expected(fs.read("/etc/fstab", 1 << 20) or "", place.path, place.wal)
+	local mountinfo = dirs[1] and fs.read("/proc/self/mountinfo", 16 << 20)
+	return mountinfo and mounts.missing(dirs, mountinfo) or nil
+end
+
+-- -> state, why; what else there is goes into dir
+local function look(place, dir, last)
+	local stat, why, code = fs.stat(place.path, { follow = true })
+	if not stat and code ~= "missing" then return "unknown", why end
+	if stat and stat.type ~= "directory" then return "damaged", place.path .. " is not a directory" end
+	if fs.stat(place.path .. "/proxy") then
+		return "damaged", place.path .. "/proxy is there: this was a proxy of etcd 2"
+	end
+	local link = dangling(place.snap) or dangling(place.wal)
+	if link then return "unknown", link .. " is a link to what is not there: mount its volume, or remove the link" end
+	local names, is_log, database
+	names, is_log = datadir.segments(place)
+	if not names then return "unknown", is_log end
+	database, why = has_database(place)
+	if database == nil then return "unknown", why end
+	dir.locked = database and fs.locked(place.database) == true
+	dir.applied = applied(place)
+	if names[1] then return look_at_log(place, dir, names, last) end
+	if is_log then
+		return "damaged", place.wal .. " holds files that end in .wal, and none is a segment of a log: no etcd starts on it"
+	end
+	local volume = unmounted(place)
+	if volume then return "unknown", volume .. " is in /etc/fstab and is not mounted" end
+	local elsewhere = left_behind(place)
+	if elsewhere then return "unknown", elsewhere end
+	local written = fs.stat(place.claim)
+	local used, unread = remains(place, database, written ~= nil)
+	if unread then return "unknown", unread end
+	if used then
+		return "damaged", ("%s is there without a write-ahead log, which should be in %s: mount its volume or restore it; if "
+			.. "etcd keeps its log elsewhere, set ETCD_WAL_DIR in etcd.extra"):format(used, place.wal)
+	end
+	dir.claim, why = read_claim(place)
+	if why then return "damaged", why end
+	dir.claimed = dir.claim and written and written.mtime or nil
+	dir.elsewhere = data_elsewhere(place)
+	return "empty", ""
+end
+
+-- What is wrong with an intact log, on which not every etcd would start, or not for ever -> message | nil
+function datadir.doubt(place)
+	local names = datadir.segments(place)
+	if not names or not names[1] then return nil end
+	local unbegun = wal.unbegun(place.wal, names)
+	if unbegun or not idle(place) then return unbegun end
+	local known = applied(place)
+	local last = known and wal.ahead(place.wal, names, place.snap, known)
+	if not last then return nil end
+	return ("the log in %s has a snapshot at entry %d, and the database, %s, does not go as far: etcd 3.7 does not start "
+		.. "on that, and an earlier etcd does only where the log holds all that is missing; if etcd does not start and the "
+		.. "other members have quorum, move the log away by hand, and this machine joins anew"):format(
+		place.wal, last, place.database)
+end
+
+-- The last entry of the log that an etcd 3.MINOR cannot read when it starts on it -> its index | nil
+function datadir.unreadable(place, minor)
+	local names = datadir.segments(place)
+	return names and names[1] and wal.unreadable(place.wal, names, place.snap, minor) or nil
+end
+
+-- (waits) Why etcd 3.MINOR must not start on this data, although it could read the log -> message | nil
+---@param place Place
+---@param members Member[]
+---@param minor integer
+---@return string?
+function datadir.unfit(place, members, minor)
+	if minor == 6 and not datadir.unreadable(place, minor) and wal.has_old_keys(place.snap) then
+		return "etcd 3.6 does not start where clients have written by the v2 API: remove those keys from the cluster, and "
+			.. "start etcd 3.5 once more, with --snapshot-count=1"
+	end
+	return db.disowns(place.database, members, minor)
+end
+
+-- How far the log goes -> {term, index, committed} | nil, message where there is none to be read
+function datadir.extent(place)
+	local names, why = datadir.segments(place)
+	if not names then return nil, why end
+	if not names[1] then return nil, "there is no log" end
+	return wal.extent(place.wal, names)
+end
+
+-- What the disk holds -> DataDir; what cannot be read is in it as unknown, with its reason.
+-- last: the configuration written last, if known; it may tell what an etcd, killed before it had written
+-- its first entries, was to found.
+---@param place Place
+---@param last table?
+---@return DataDir
+function datadir.read(place, last)
+	local dir = { state = "hidden", why = "", unused = false, locked = false, read = clock() }
+	if place.path then
+		dir.path = place.path
+		dir.state, dir.why = look(place, dir, last)
+	end
+	return dir
+end
+
+return datadir

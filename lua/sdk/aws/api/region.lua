@@ -1,0 +1,27 @@
+-- region.lua - the region that this machine works in.
+-- SPDX-License-Identifier: MIT
+local metadata = require "sdk.aws.metadata"
+local profiles = require "sdk.aws.identity.profiles"
+local regions = require "sdk.aws.api.regions"
+local settings = require "sdk.aws.identity.settings"
+
+local region = {}
+
+-- (waits) AWS_REGION, AWS_DEFAULT_REGION, the profile, this machine's metadata.
+---@return string|nil, string?, Code?
+function region.get()
+	for _, variable in ipairs { "AWS_REGION", "AWS_DEFAULT_REGION" } do
+		local name = settings.variable(variable)
+		if name then return regions.check(name, variable) end
+	end
+	local name, where, code = settings.text "AWS_REGION"
+	if name then return regions.check(name, where) end
+	if code then return nil, where, code end
+	local document
+	document, where, code = metadata.document()
+	if document then return regions.check(document.region, "metadata") end
+	return nil, ("the AWS region is not known: AWS_REGION and AWS_DEFAULT_REGION are not set, "
+		.. "the profile %q has no region; %s"):format(profiles.name(), where), code
+end
+
+return region

@@ -1,0 +1,30 @@
+-- regions.lua - the names of AWS's regions, as somebody gives them.  Pure.
+-- SPDX-License-Identifier: MIT
+local check = require "util.check"
+
+local regions = {}
+
+-- It becomes part of a host's name.
+---@return string|nil, string?, Code?
+function regions.check(name, where)
+	if name:find "^%w[%w-]*$" then return name end
+	return nil, ("%s: %s is not the name of a region"):format(where, check.shown(name)), "usage"
+end
+
+-- For tables of options: what was expected instead, or nil, as util/check.lua has it.
+function regions.one(value)
+	if type(value) ~= "string" or not regions.check(value, "") then return "the name of a region" end
+end
+
+function regions.list(value)
+	local words, seen = "a list of regions, each once,", {}
+	if type(value) ~= "table" or #value == 0 then return words end
+	for _, name in ipairs(value) do
+		if seen[name] then return words, nil, check.shown(name) .. " twice" end
+		if regions.one(name) then return words, nil, check.shown(name) end
+		seen[name] = true
+	end
+	return nil, table.move(value, 1, #value, 1, {})
+end
+
+return regions

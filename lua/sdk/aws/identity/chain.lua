@@ -1,0 +1,143 @@
+-- chain.lua - the credentials that a profile describes: keys of its own, the output of a program, or a role that is
+-- assumed with the credentials of another profile, which may need a role itself.
+-- SPDX-License-Identifier: MIT
+local container = require "sdk.aws.identity.container"
+local instance = require "sdk.aws.identity.instance"
+local check = require "util.check"
+local keys = require "sdk.aws.identity.keys"
+local later = require "util.lazy"
+local process = later "sdk.aws.identity.process"
+local profiles = require "sdk.aws.identity.profiles"
+local settings = require "sdk.aws.identity.settings"
+local sts = later "sdk.aws.identity.sts"
+
+local chain = {}
+
+local function bad(name, fmt, ...)
+	return nil, ("credentials from the profile %q: " .. fmt):format(name, ...), "auth"
+end
+
+-- The keys in the environment -> keys | false: there are none | nil, message, code
+---@return Keys|false|nil, string?, Code?
+function chain.environment()
+	local access, secret = settings.variable "AWS_ACCESS_KEY_ID", settings.variable "AWS_SECRET_ACCESS_KEY"
+	if not access and not secret then return false end
+	if not access or not secret then
+		local given = access and "AWS_ACCESS_KEY_ID" or "AWS_SECRET_ACCESS_KEY"
+		local other = access and "AWS_SECRET_ACCESS_KEY" or "AWS_ACCESS_KEY_ID"
+		return nil, ("credentials from the environment: %s is set and %s is not"):format(given, other), "auth"
+	end
+	return keys.make("the environment", { access_key = access, secret_key = secret,
+		token = settings.variable "AWS_SECURITY_TOKEN" or settings.variable "AWS_SESSION_TOKEN" })
+end
+
+-- The keys that one of the two files has for a profile -> keys | false: none | nil, message, code
+local function of_file(found, name, file)
+	if not found then return false end
+	if not found.access_key or not found.secret_key then
+		return bad(name, "the %s file has only one of aws_access_key_id and aws_secret_access_key", file)
+	end
+	return keys.make(("the profile %q"):format(name), found)
+end
+
+-- What a profile has without a role, in the order of the AWS CLI -> keys | false: none | nil, message, code
+local function own_keys(profile, name)
+	if profile.keys then return of_file(profile.keys, name, "credentials") end
+	if profile.credential_process then
+		return process.get(profile.credential_process, ("credential_process of the profile %q"):format(name))
+	end
+	return of_file(profile.config_keys, name, "config")
+end
+
+-- What credential_source may say.
+local SOURCES = {
+	Environment = chain.environment,
+	EcsContainer = container.get,
+	Ec2InstanceMetadata = instance.get,
+}
+
+local resolve
+
+-- The credentials with which a role is assumed -> keys | nil, message, code
+local function source_of(all, name, seen)
+	local profile = all.profiles[name]
+	local from, kind = profile.source_profile, profile.credential_source
+	if from and kind then return bad(name, "source_profile and credential_source are both set") end
+	if not from and not kind then return bad(name, "role_arn needs source_profile or credential_source") end
+	if from == name then
+		local found, why, code = own_keys(profile, name)
+		if found == false then return bad(name, "it is its own source_profile and has no keys") end
+		return found, why, code
+	elseif from then
+		if not all.profiles[from] then return bad(name, "source_profile: there is no profile %q", from) end
+		local found, why, code = resolve(all, from, seen)
+		if found == false then return bad(name, "source_profile: the profile %q has no credentials", from) end
+		return found, why, code
+	end
+	if not SOURCES[kind] then
+		return bad(name, "credential_source: Environment, EcsContainer or Ec2InstanceMetadata expected")
+	end
+	local found, why, code = SOURCES[kind]()
+	if found == false then return bad(name, "credential_source: nothing from %s", kind) end
+	return found, why, code
+end
+
+-- What is wrong with a key that takes one line, as when a line that is indented below it has become a part of its
+-- value -> message | nil
+local function odd(profile)
+	for _, key in ipairs { "role_arn", "source_profile", "credential_source", "web_identity_token_file",
+		"role_session_name", "external_id", "duration_seconds" } do
+		local wanted = profile[key] and check.text(profile[key])
+		if wanted then return ("%s: %s expected, got %s"):format(key, wanted, check.shown(profile[key])) end
+	end
+end
+
+local function role(all, name, seen)
+	local profile = all.profiles[name]
+	local o = {
+		role = profile.role_arn, session = profile.role_session_name, duration = profile.duration_seconds,
+		external_id = profile.external_id, source = ("the role %s of the profile %q"):format(profile.role_arn, name),
+	}
+	if profile.mfa_serial then return bad(name, "mfa_serial: there is nobody here to type a code") end
+	local from, why, code = source_of(all, name, seen)
+	if not from then return nil, why, code end
+	return sts.assume(o, from)
+end
+
+-- -> keys | false: the profile has no credentials | nil, message, code
+-- A profile that another one names as its source_profile, and that has keys, gives those keys; its own role is not
+-- assumed.
+function resolve(all, name, seen)
+	local profile = all.profiles[name]
+	if profile[1] then return nil, profile[1], "parse" end
+	local wrong = odd(profile)
+	if wrong then return bad(name, "%s", wrong) end
+	if seen[name] then return bad(name, "its source_profile leads back to it") end
+	local is_source = next(seen) ~= nil
+	seen[name] = true
+	if is_source and (profile.keys or profile.config_keys) then return own_keys(profile, name) end
+	if profile.role_arn and profile.web_identity_token_file then
+		return sts.web_identity { role = profile.role_arn, file = profile.web_identity_token_file,
+			session = profile.role_session_name, source = ("the web identity of the profile %q"):format(name) }
+	elseif profile.role_arn then
+		return role(all, name, seen)
+	end
+	local found, why, code = own_keys(profile, name)
+	if found ~= false then return found, why, code end
+	if profile.sso_session or profile.sso_start_url then
+		return bad(name, "SSO is not supported, since nobody is here to log in; use credential_process")
+	end
+	return false
+end
+
+-- (waits) The credentials of the profile in use.
+---@return Keys|false|nil, string?, Code?
+function chain.profile()
+	local profile, all, code = profiles.current()
+	if not profile then return nil, all, code end
+	local name = profiles.name()
+	if not all.profiles[name] then return false end
+	return resolve(all, name, {})
+end
+
+return chain

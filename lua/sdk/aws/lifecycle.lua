@@ -1,0 +1,65 @@
+-- lifecycle.lua - lets new machines into service: a lifecycle hook of their Auto Scaling group holds each of them back
+-- at its launch, until its etcd is a healthy voter and the next machine may be replaced.
+--
+--	register = { aws.in_service { hook = "voter" } }
+--
+--	hook  the name of the hook, whose transition is autoscaling:EC2_INSTANCE_LAUNCHING
+--
+-- A machine that is a voter already is held back for as long as another member is not well: to let it go, or to have it
+-- terminated, could cost the majority.  One that never becomes a voter is no member to register, so nothing is said for
+-- it, and the hook ends by its own timeout.
+-- SPDX-License-Identifier: MIT
+local check = require "util.check"
+local groups = require "sdk.aws.groups"
+local task = require "util.task"
+
+local OPTIONS = { hook = { check.text, needed = true } }
+
+-- The ids of the members' machines, by region.
+local function machines(want)
+	local regions, by_region, members = {}, {}, {}
+	for _, member in ipairs(want.members) do members[member.instance or ""] = true end
+	for _, one in ipairs(want.instances) do
+		if members[one.id] and not by_region[one.region] then
+			by_region[one.region] = {}
+			table.insert(regions, one.region)
+		end
+		if members[one.id] then table.insert(by_region[one.region], one.id) end
+	end
+	return regions, by_region
+end
+
+-- (waits) One machine that the hook holds back -> true: it is let go | nil, message, code
+local function see_to(o, want, region, one)
+	local ok, why, code = groups.answer_hook {
+		group = one.group, hook = o.hook, id = one.id, region = region, deadline = want.deadline, go = not want.held,
+	}
+	if not ok then return nil, why, code end
+	if want.held then return nil, ("%s is not let into service yet: %s"):format(one.id, want.held), "quorum" end
+	return true
+end
+
+return function(given)
+	local o = check.read("aws.in_service", given, OPTIONS)
+	return function(want)
+		local regions, by_region = machines(want)
+		local done = { what = "aws.in_service", values = {}, wanted = {}, changed = false }
+		local parts, why, code = task.map(regions, function(region)
+			return groups.states { ids = by_region[region], region = region, deadline = want.deadline }
+		end)
+		if not parts then return nil, "aws.in_service: " .. why, code end
+		for i, part in ipairs(parts) do
+			for _, one in ipairs(part) do
+				local waits, ok = one.lifecycle == "Pending:Wait", nil
+				table.insert(done.wanted, one.id)
+				if waits and not want.dry then
+					ok, why, code = see_to(o, want, regions[i], one)
+					if not ok then return nil, "aws.in_service: " .. why, code end
+				end
+				if not waits or ok then table.insert(done.values, one.id) end
+				done.changed = done.changed or waits
+			end
+		end
+		return done
+	end
+end

@@ -1,0 +1,213 @@
+-- s3.lua - objects in S3: whole ones, read and written in one request, and large ones in parts.
+-- SPDX-License-Identifier: MIT
+local arguments = require "sdk.aws.api.arguments"
+local check = require "util.check"
+local farewell = require "util.cleanup"
+local query = require "sdk.aws.api.query"
+local request = require "sdk.aws.api.request"
+local task = require "core.task"
+local xml = require "core.xml"
+
+local s3 = {}
+
+local NO_TAG = ": the answer has no ETag, so it is not S3's"
+
+-- Errors which say that the version that was to be replaced is not the present one.
+local CONFLICT = { PreconditionFailed = true, ConditionalRequestConflict = true, NoSuchKey = true }
+
+local regions = {} -- bucket -> the region that it turned out to be in
+
+local function key(value)
+	if type(value) ~= "string" or value == "" then return "a string that is not empty" end
+end
+
+local GET = {
+	bucket = { arguments.bucket, needed = true }, key = { key, needed = true }, region = arguments.region,
+	deadline = arguments.deadline,
+}
+local PUT = { body = { arguments.text, needed = true }, if_match = arguments.text, if_none_match = arguments.text }
+for name, kind in pairs(GET) do PUT[name] = kind end
+
+local function ask(o, more)
+	more.service, more.bucket, more.path, more.deadline = "s3", o.bucket, "/" .. query.path(o.key), o.deadline
+	more.region = regions[o.bucket] or o.region
+	local body, response, code = request(more)
+	if body ~= nil then regions[o.bucket] = response.region end
+	return body, response, code
+end
+
+-- What an answer that is no success says.
+local function refusal(what, response)
+	return ("%s: status %d: %s: %s"):format(what, response.status, response.error.code, response.error.message)
+end
+
+-- (waits) An object and its tag.  "missing": there certainly is none of that name in the bucket, for a
+-- bucket that is there says so; no other thing that is not found counts, and no other status.
+--
+--	local text, etag = s3.get { bucket = "my-bucket", key = "etcd/marker.json" }
+--
+---@param o {bucket: string, key: string, region: string?, deadline: number?}
+---@return string|nil text, string etag_or_message, Code?
+function s3.get(o)
+	o = check.read("aws.s3.get", o, GET)
+	local body, response, code = ask(o, {
+		action = "GetObject", expect = { 404 },
+		permission = "s3:GetObject (or s3:ListBucket, without which a key that is missing is denied too)",
+	})
+	if body == nil then return nil, response, code ~= "missing" and code or "http" end
+	local what = ("s3 GetObject %s/%s"):format(o.bucket, query.path(o.key))
+	if not body then return nil, refusal(what, response), response.error.code == "NoSuchKey" and "missing" or "http" end
+	if not response.headers.etag then return nil, what .. NO_TAG, "parse" end
+	return body, response.headers.etag
+end
+
+-- The tag of the object where it already has the text that was to be written, else nil: a write whose answer was lost
+-- is sent twice, and the second one is refused.
+local function ours(o)
+	local text, etag = s3.get { bucket = o.bucket, key = o.key, region = o.region, deadline = o.deadline }
+	return text == o.body and etag or nil
+end
+
+-- (waits) Write an object -> its tag.  if_none_match = "*": only where there is none; if_match = TAG:
+-- only over that version; else "conflict".
+---@param o {bucket: string, key: string, body: string, if_match: string?, if_none_match: string?,
+--- region: string?, deadline: number?}
+---@return string|nil etag, string?, Code?
+function s3.put(o)
+	o = check.read("aws.s3.put", o, PUT)
+	local _, response, code = ask(o, {
+		action = "PutObject", method = "PUT", body = o.body, expect = { 404, 409, 412 },
+		headers = { ["if-match"] = o.if_match, ["if-none-match"] = o.if_none_match },
+	})
+	if type(response) ~= "table" then return nil, response, code end
+	local what, refused = ("s3 PutObject %s/%s"):format(o.bucket, query.path(o.key)), response.error
+	local etag = response.headers.etag
+	if not refused then return etag, not etag and what .. NO_TAG or nil, not etag and "parse" or nil end
+	etag = response.attempts > 1 and ours(o)
+	if etag then return etag end
+	return nil, refusal(what, response), CONFLICT[refused.code] and "conflict" or "http"
+end
+
+-- Large objects -----------------------------------------------------------------------------------
+
+local COMPLETION = 1200 -- seconds; S3 takes minutes to put a large object together
+local PART = 5 << 20 -- bytes; of a part that is written S3 wants as many at least
+
+-- (waits) The names of all objects that begin with a prefix -> names, without it
+---@param o {bucket: string, prefix: string, region: string?}
+---@return string[]|nil, string?, Code?
+function s3.list(o)
+	local names, token = {}, nil
+	repeat
+		local body, response, code = ask({ bucket = o.bucket, key = "", region = o.region }, {
+			action = "ListObjectsV2", permission = "s3:ListBucket",
+			query = { ["list-type"] = 2, prefix = o.prefix, ["continuation-token"] = token },
+			shape = { ListBucketResult = { NextContinuationToken = true, Contents = { { Key = true } } } },
+		})
+		if not body then return nil, response, code end
+		for _, one in ipairs(body.ListBucketResult.Contents) do names[#names + 1] = one.Key:sub(#o.prefix + 1) end
+		token = body.ListBucketResult.NextContinuationToken
+	until not token
+	return names
+end
+
+-- (waits)
+---@param o {bucket: string, key: string, region: string?}
+---@return true|nil, string?, Code?
+function s3.remove(o)
+	local body, response, code = ask(o, { action = "DeleteObject", method = "DELETE" })
+	if body == nil then return nil, response, code end
+	return true
+end
+
+-- A function that waits and returns the next part of an object; nil at its end; nil, message, code.
+---@param o {bucket: string, key: string, region: string?}
+---@return fun(): string?, string?, Code?
+function s3.reader(o)
+	local from, size = 0, nil
+	return function()
+		if from == size then return nil end
+		local body, response, code = ask(o, {
+			action = "GetObject", headers = { range = ("bytes=%d-%d"):format(from, from + PART - 1) },
+		})
+		if not body then return nil, response, code end
+		size = tonumber((response.headers["content-range"] or ""):match "/(%d+)$") or from + #body
+		from = from + #body
+		return body
+	end
+end
+
+-- (waits) Only where there is no such object yet; a store that knows no conditions is asked without.
+local function complete(o, id, tags)
+	local parts = {}
+	for i, tag in ipairs(tags) do
+		parts[i] = ("<Part><PartNumber>%d</PartNumber><ETag>%s</ETag></Part>"):format(i, xml.escape(tag))
+	end
+	local object = { bucket = o.bucket, key = o.key, region = o.region, deadline = task.now() + COMPLETION }
+	local function finish(condition)
+		return ask(object, {
+			action = "CompleteMultipartUpload", method = "POST", query = { uploadId = id }, permission = "s3:PutObject",
+			body = "<CompleteMultipartUpload>" .. table.concat(parts) .. "</CompleteMultipartUpload>", patience = COMPLETION / 2,
+			shape = { CompleteMultipartUploadResult = { ETag = true } },
+			headers = { ["if-none-match"] = condition }, expect = condition and { 409, 412, 501 },
+		})
+	end
+	local body, response, code = finish "*"
+	if body == false and response.status == 501 then body, response, code = finish() end
+	if body then return true end
+	if body == false then
+		response, code = refusal(("s3 CompleteMultipartUpload %s/%s"):format(o.bucket, o.key), response),
+			response.attempts == 1 and "conflict" or "http"
+	end
+	if code == "conflict" then return nil, response, code end
+	-- Where an answer was lost we have asked twice, and the second time there was no such upload any more.
+	local there = s3.list { bucket = o.bucket, prefix = o.key, region = o.region }
+	if there and there[1] == "" then return true end
+	return nil, response, code
+end
+
+-- (waits) The next part; it is let go before another is read -> its tag | nil: there is none | nil, message, code
+local function upload(o, id, number, read)
+	local part, why, code = read(PART)
+	if not part then return nil, why, code end
+	local body, response
+	body, response, code = ask(o, {
+		action = "UploadPart", method = "PUT", query = { partNumber = number, uploadId = id }, body = part,
+		permission = "s3:PutObject",
+	})
+	if not body then return nil, response, code end
+	if not response.headers.etag then return nil, "s3 UploadPart" .. NO_TAG, "parse" end
+	return response.headers.etag
+end
+
+-- (waits) Makes an object of the parts that `read` gives, as the function of s3.reader does; it is told how many bytes
+-- each but the last must have.  The object is there when the end has come, and not at all where `read` fails; one that
+-- is there already stays: "conflict".
+---@param o {bucket: string, key: string, region: string?}
+---@param read fun(least: integer): string?, string?, Code?
+---@return true|nil, string?, Code?
+function s3.write(o, read)
+	local body, response, code = ask(o, {
+		action = "CreateMultipartUpload", method = "POST", query = { uploads = true }, permission = "s3:PutObject",
+		shape = { InitiateMultipartUploadResult = { UploadId = true } },
+	})
+	if not body then return nil, response, code end
+	local id, done = body.InitiateMultipartUploadResult.UploadId, nil
+	local _ <close> = setmetatable({}, { __close = function()
+		if done then return end
+		farewell.task(function()
+			ask(o, { action = "AbortMultipartUpload", method = "DELETE", query = { uploadId = id } })
+		end)
+	end })
+	local tags = {}
+	while true do
+		local tag, why, kind = upload(o, id, #tags + 1, read)
+		if why then return nil, why, kind end
+		if not tag then break end
+		tags[#tags + 1] = tag
+	end
+	done, response, code = complete(o, id, tags)
+	return done, response, code
+end
+
+return s3

@@ -1,0 +1,194 @@
+-- update.lua - talking to the server that keeps a zone: signed questions, and dynamic updates (RFC 2136).
+--
+-- Both go over TCP and bear the signature of a key that the server knows (TSIG, RFC 8945), where there is
+-- one.  An update says what it was made from; where that is no longer so the server changes nothing.
+-- SPDX-License-Identifier: MIT
+local crypto = require "core.crypto"
+local dns = require "core.dns"
+local fs = require "core.fs"
+local log = require "core.log"
+local message = require "sdk.dns.message"
+local task = require "core.task"
+
+local update = {}
+
+local OPCODE_UPDATE = 5 << 11
+local FUDGE = 300 -- seconds that both clocks may differ
+local BADTIME = 18
+local ALGORITHMS = { ["hmac-sha256"] = "sha256", ["hmac-sha512"] = "sha512" }
+local REASONS = {
+	[16] = "it does not accept the signature (BADSIG): the secret in the key file is another one",
+	[17] = "it does not know the key (BADKEY)",
+	[BADTIME] = "its clock and this machine's are too far apart (BADTIME)",
+}
+
+-- Keys ------------------------------------------------------------------------------------------
+
+-- The words and signs of a text in the syntax of named.conf, one space after each, without quotes and comments.  A
+-- secret may have "//" in it: a comment begins only where a word could begin.
+local function words(text)
+	local list, at = {}, text:match "^%s*()"
+	while at <= #text do
+		local after = text:match("^/%*.-%*/()", at) or text:match("^//[^\n]*()", at) or text:match("^#[^\n]*()", at)
+		if not after then
+			list[#list + 1], after = text:match('^"?([^%s"{};]+)"?()', at)
+			if not after then list[#list + 1], after = text:match("^(.)()", at) end
+		end
+		at = text:match("^%s*()", after)
+	end
+	return table.concat(list, " ") .. " "
+end
+
+-- A key file as tsig-keygen writes it -> {name, algorithm, secret} | nil, message, code
+---@param path string
+---@return table|nil, string?, Code?
+function update.key(path)
+	local text, why, code = fs.read(path)
+	if not text then return nil, why, code end
+	local name, body = words(text):match "key (%S+) (%b{})"
+	local algorithm = body and body:match " algorithm ([%w-]+) ;"
+	local secret = body and body:match " secret ([%w+/=]+) ;"
+	if not algorithm or not secret then
+		return nil, path .. ': no key "NAME" { algorithm hmac-sha256; secret "..."; }; as tsig-keygen writes it', "parse"
+	elseif not ALGORITHMS[algorithm:lower()] then
+		return nil, ("%s: the algorithm is %s, and hmac-sha256 or hmac-sha512 is needed"):format(path, algorithm), "usage"
+	end
+	log.secret(secret)
+	secret = crypto.unbase64(secret)
+	if not secret then return nil, path .. ": the secret is not valid base64", "parse" end
+	return { name = name:lower(), algorithm = algorithm:lower(), secret = secret }
+end
+
+-- Signatures ------------------------------------------------------------------------------------
+
+local function digest(key, before, bytes, stamp)
+	local variables = message.name(key.name) .. (">I2I4"):pack(message.classes.ANY, 0) .. message.name(key.algorithm)
+		.. (">I6I2I2s2"):pack(stamp.time, stamp.fudge, stamp.error, stamp.other)
+	local all = (before and (">s2"):pack(before) or "") .. bytes .. variables
+	return crypto.hmac(key.secret, all, ALGORITHMS[key.algorithm])
+end
+
+-- The message with its signature as last record -> bytes, signature
+local function sign(bytes, key, now)
+	local stamp = { time = now, fudge = FUDGE, error = 0, other = "" }
+	local mac, id, count = digest(key, nil, bytes, stamp), bytes:sub(1, 2), (">I2"):unpack(bytes, 11)
+	local data = message.name(key.algorithm) .. (">I6I2s2"):pack(now, FUDGE, mac) .. id .. (">I2s2"):pack(0, "")
+	local record = message.name(key.name) .. (">I2I2I4s2"):pack(message.types.TSIG, message.classes.ANY, 0, data)
+	return bytes:sub(1, 10) .. (">I2"):pack(count + 1) .. bytes:sub(13) .. record, mac
+end
+
+-- The fields of a signature, which stands at the end of a message.
+local function read_stamp(bytes, record)
+	local stamp, at = {}, select(2, message.read_name(bytes, #bytes - #record.data + 1))
+	stamp.time, stamp.fudge, stamp.mac, stamp.id, stamp.error, stamp.other = (">I6I2s2I2I2s2"):unpack(bytes, at)
+	return stamp
+end
+
+-- Whether the answer is from somebody who knows the key -> true | nil, message, code, the server's time
+local function verify(bytes, m, key, mac)
+	local record = m.additional[#m.additional]
+	local fine, stamp = pcall(read_stamp, bytes, record or {})
+	if not fine or record.type ~= "TSIG" then return nil, "its answer is not signed", "auth" end
+	local unsigned = (">I2"):pack(stamp.id) .. bytes:sub(3, 10) .. (">I2"):pack(#m.additional - 1)
+		.. bytes:sub(13, record.at - 1)
+	local right = stamp.mac == digest(key, mac, unsigned, stamp)
+	local theirs = right and stamp.error == BADTIME and #stamp.other == 6 and (">I6"):unpack(stamp.other) or nil
+	if stamp.error ~= 0 then
+		return nil, REASONS[stamp.error] or ("it refuses the signature with code %d"):format(stamp.error), "auth", theirs
+	end
+	if not right then return nil, "the signature of its answer is wrong", "auth" end
+	return true
+end
+
+-- Asking ----------------------------------------------------------------------------------------
+
+local function once(server, bytes, now)
+	local key, mac = server.key, nil
+	if key then bytes, mac = sign(bytes, key, now) end
+	local answer, why, code = dns.exchange { address = server.address, port = server.port, message = bytes,
+		timeout = math.max(0.1, server.deadline - task.now()) }
+	if not answer then return nil, why, code end
+	local m
+	m, why, code = message.read(answer)
+	if not m then return nil, why, code end
+	if m.id ~= (">I2"):unpack(bytes) then return nil, "the answer is to another question", "parse" end
+	if not key then return m end
+	local fine, theirs
+	fine, why, code, theirs = verify(answer, m, key, mac)
+	if not fine and not m.additional[1] and m.code ~= 0 then why = message.reason(m.code) end -- refused before it was read
+	return fine and m, why, code, theirs
+end
+
+-- A machine that has just booted may not have set its clock yet: then the server's own counts.
+local function exchange(server, m)
+	m.id = (">I2"):unpack(crypto.random(2))
+	local bytes = message.write(m)
+	local answer, why, code, theirs = once(server, bytes, math.floor(task.time()))
+	if theirs then answer, why, code = once(server, bytes, theirs) end
+	if not answer then return nil, why, code end
+	return answer
+end
+
+---@class ZoneServer
+---@field address string
+---@field port integer
+---@field key table?        of update.key
+---@field deadline number   clock
+
+-- Whether the answer refers to the servers of a zone below this one.
+local function is_referral(m, zone)
+	local first = m.authority[1]
+	return not m.authoritative and first ~= nil and first.type == "NS" and first.name:sub(-#zone - 1) == "." .. zone
+end
+
+-- (waits) Every record of a name, as the keeper of its zone has them -> records | nil, message, code
+-- Of a name that belongs to a zone below, these are the NS records which say so.
+---@param server ZoneServer
+---@param zone string
+---@param name string
+---@return table[]|nil, string?, Code?
+function update.read(server, zone, name)
+	local m, why, code = exchange(server, { flags = 0, name = name, type = "ANY" })
+	if not m then return nil, why, code end
+	if m.code ~= 0 and m.code ~= 3 then return nil, ("%s: %s"):format(name, message.reason(m.code)), "dns" end
+	if is_referral(m, zone) then return m.authority end
+	if not m.authoritative then return nil, ("%s: this server does not keep its zone"):format(name), "dns" end
+	return m.answers
+end
+
+-- The records of one name and type, as they must still be for an update to be done.
+local function still(set)
+	if not set.records then
+		return { { name = set.name, type = set.type, class = message.classes.NONE } }
+	end
+	local list = {}
+	for i, record in ipairs(set.records) do list[i] = { name = set.name, type = set.type, data = record.data } end
+	return list
+end
+
+-- (waits) Replace sets of records, all or none -> true | nil, message, code, whether the zone was another one
+---@param server ZoneServer
+---@param zone string
+---@param before {name: string, type: string, records: table[]?}[]  what the sets were when they were read
+---@param after {name: string, type: string, ttl: integer, values: string[]}[]  what they become; no value: they go
+---@return true|nil, string?, Code?, boolean?
+function update.write(server, zone, before, after)
+	local m = { flags = OPCODE_UPDATE, name = zone, type = "SOA", answers = {}, authority = {} }
+	for _, set in ipairs(before) do
+		for _, record in ipairs(still(set)) do table.insert(m.answers, record) end
+	end
+	for _, set in ipairs(after) do
+		table.insert(m.authority, { name = set.name, type = set.type, class = message.classes.ANY })
+		for _, value in ipairs(set.values) do
+			table.insert(m.authority, { name = set.name, type = set.type, ttl = set.ttl, data = message.data(set.type, value) })
+		end
+	end
+	local answer, why, code = exchange(server, m)
+	if not answer then return nil, why, code end
+	if answer.code == 0 then return true end
+	local changed = answer.code == 7 or answer.code == 8
+	if changed then return nil, "somebody else has changed the same records meanwhile", "conflict", true end
+	return nil, "the update: " .. message.reason(answer.code), (answer.code == 5 or answer.code == 9) and "denied" or "dns"
+end
+
+return update

@@ -1,0 +1,358 @@
+-- clusters.lua - combines what was seen: it groups the answers by cluster, matches members with machines by name and by
+-- parsed address, and says what follows for a machine.  Pure.
+-- SPDX-License-Identifier: MIT
+local net = require "core.net"
+
+local facts = {}
+
+local ETCD = { quorum = true, learner = true, ["no-quorum"] = true, founding = true }
+
+-- Helpers -------------------------------------------------------------------------------------
+
+function facts.majority(n)
+	return n // 2 + 1
+end
+
+-- An etcd answered there, in whatever condition.
+function facts.is_etcd(probe)
+	return ETCD[probe.verdict] == true
+end
+
+local function host(url)
+	local parsed = url and net.url(url)
+	return parsed and parsed.host
+end
+
+local function has_url(urls, url)
+	for _, candidate in ipairs(urls) do
+		if net.same(candidate, url) then return true end
+	end
+	return false
+end
+
+local function contains(list, value)
+	for _, one in ipairs(list or {}) do
+		if one == value then return true end
+	end
+	return false
+end
+
+-- Whether two hosts are the same machine; `resolved` has the addresses of host names.
+local function same_place(one, other, resolved)
+	if not one or not other then return false end
+	local here, there = resolved and resolved[one], resolved and resolved[other]
+	if one == other or contains(here, other) or contains(there, one) then return true end
+	for _, address in ipairs(here or {}) do
+		if contains(there, address) then return true end
+	end
+	return false
+end
+
+-- Whether an address of an instance, or of a probe, is one of the member's.
+local function at_address(there, member, resolved)
+	for _, url in ipairs(member.peer_urls) do
+		local its = host(url)
+		if same_place(its, host(there.peer_url), resolved) then return true end
+		for _, address in pairs(there.addresses or {}) do
+			if same_place(its, address, resolved) then return true end
+		end
+	end
+	return false
+end
+
+facts.at_address = at_address
+
+-- The list ------------------------------------------------------------------------------------
+
+local function fingerprint(inventory)
+	local lines = { tostring(inventory.desired) }
+	for _, instance in ipairs(inventory.instances) do
+		table.insert(lines, instance.id .. "\0" .. instance.state)
+	end
+	for _, name in ipairs(inventory.forgotten or {}) do
+		table.insert(lines, name .. "\0forgotten")
+	end
+	return table.concat(lines, "\n")
+end
+
+-- Notes when this list was read, and since when it has been the same.  Of a read that took long, its beginning counts
+-- for the last read, and its end for the first.  `memory` lasts for the run.
+function facts.track(memory, inventory, began, ended)
+	local print = fingerprint(inventory)
+	if memory.fingerprint ~= print then
+		memory.fingerprint, memory.since = print, ended
+	end
+	inventory.read = began
+	inventory.same_since = inventory.lag == 0 and began or memory.since
+	return inventory
+end
+
+function facts.settled(inventory)
+	return inventory.read - inventory.same_since >= inventory.lag
+end
+
+-- The facts as they will be once the list has been the same for long enough.
+function facts.once_settled(f)
+	local inventory = setmetatable({ lag = -math.huge }, { __index = f.inventory })
+	return setmetatable({ inventory = inventory }, { __index = f })
+end
+
+-- The listed machine with this id.
+function facts.instance(inventory, id)
+	for _, instance in ipairs(inventory and inventory.instances or {}) do
+		if instance.id == id then return instance end
+	end
+end
+
+function facts.myself(inventory)
+	return inventory and facts.instance(inventory, inventory.self)
+end
+
+-- Whether a machine takes part in a founding.
+function facts.counts_in(instance)
+	return instance.state == "booting" or instance.state == "live"
+end
+
+-- The founding list: every booting or live instance, sorted bytewise by name -> Founder[]
+function facts.founders(inventory)
+	local list = {}
+	for _, instance in ipairs(inventory.instances) do
+		if facts.counts_in(instance) and instance.peer_url then
+			table.insert(list, { name = instance.etcd_name, peer_urls = { instance.peer_url } })
+		end
+	end
+	table.sort(list, function(a, b) return a.name < b.name end)
+	return list
+end
+
+-- Clusters ------------------------------------------------------------------------------------
+
+local function knows_more(probe, other)
+	return not other or (probe.applied or -1) > (other.applied or -1)
+end
+
+-- Every witness tells of the same alarms; each is noted once.
+local function note_alarms(cluster, alarms)
+	for _, alarm in ipairs(alarms or {}) do
+		local known = false
+		for _, one in ipairs(cluster.alarms) do
+			known = known or one.alarm == alarm.alarm and one.member_id == alarm.member_id
+		end
+		if not known then table.insert(cluster.alarms, alarm) end
+	end
+end
+
+local function by_kind(a, b)
+	if a.alarm ~= b.alarm then return a.alarm < b.alarm end
+	return (a.member_id or "") < (b.member_id or "")
+end
+
+-- Every cluster that was seen, those with quorum first, then by id -> Cluster[]
+-- `me`: this machine, whose own answer never counts for "strong".
+function facts.clusters(probes, me)
+	local by_id, clusters = {}, {}
+	local function group(probe)
+		local cluster = by_id[probe.cluster_id]
+		if not cluster then
+			cluster = { id = probe.cluster_id, quorum = false, witnesses = {}, lists = {}, endpoints = {}, members = {},
+				alarms = {} }
+			by_id[probe.cluster_id] = cluster
+			table.insert(clusters, cluster)
+		end
+		return cluster
+	end
+	local keys = {}
+	for key in pairs(probes) do table.insert(keys, key) end
+	table.sort(keys)
+	local best = {}
+	for _, key in ipairs(keys) do
+		local probe = probes[key]
+		if probe.cluster_id then
+			local cluster = group(probe)
+			table.insert(cluster.witnesses, key)
+			note_alarms(cluster, probe.alarms)
+			local quorum = probe.verdict == "quorum"
+			if quorum then
+				cluster.quorum = true
+				cluster.leader = cluster.leader or probe.leader
+				cluster.version = cluster.version or probe.cluster_version
+				cluster.api = cluster.api or probe.api
+				table.insert(cluster.lists, probe.members)
+				-- The leader first: in etcd 3.4 a follower forwards a promotion without the login that came with it.
+				local leads = probe.member_id ~= nil and probe.member_id == probe.leader
+				table.insert(cluster.endpoints, leads and 1 or #cluster.endpoints + 1, probe.client_url)
+			end
+			local known = best[cluster.id]
+			local better = known and known.quorum and not quorum
+			if probe.members and not better
+				and (quorum and not (known and known.quorum) or knows_more(probe, known and known.probe)) then
+				best[cluster.id] = { probe = probe, quorum = quorum }
+				cluster.members = probe.members
+			end
+		end
+	end
+	for _, cluster in ipairs(clusters) do
+		cluster.strong = facts.strong(cluster, probes, me)
+		table.sort(cluster.alarms, by_kind)
+	end
+	table.sort(clusters, function(a, b)
+		if a.quorum ~= b.quorum then return a.quorum end
+		return a.id < b.id
+	end)
+	return clusters
+end
+
+-- Whether a majority of the cluster's voters, not counting this machine, said themselves that they have quorum.
+function facts.strong(cluster, probes, me)
+	local voters, witnesses = 0, 0
+	local said = {}
+	for _, probe in pairs(probes) do
+		if probe.verdict == "quorum" and probe.cluster_id == cluster.id and probe.member_id then
+			said[probe.member_id] = true
+		end
+	end
+	for _, member in ipairs(cluster.members) do
+		if not member.learner then
+			voters = voters + 1
+			local mine = facts.is_mine(member, me)
+			if said[member.id] and not mine then witnesses = witnesses + 1 end
+		end
+	end
+	return witnesses >= facts.majority(voters)
+end
+
+-- U: the one cluster with quorum; nil where there is none, or two.
+function facts.one_quorum(clusters)
+	local first, second = clusters[1], clusters[2]
+	if first and first.quorum and not (second and second.quorum) then return first end
+end
+
+-- Two cluster ids, each with quorum.
+function facts.two_with_quorum(f)
+	local first, second = f.clusters[1], f.clusters[2]
+	return first ~= nil and first.quorum and second ~= nil and second.quorum
+end
+
+-- An etcd of this cluster that may work although this cannot be seen from here -> its probe: it says that it is
+-- healthy, or it asks for a login before it says more.
+function facts.unseen(f, cluster_id)
+	for _, probe in pairs(f.probes) do
+		if probe.cluster_id == cluster_id and probe.verdict == "unknown" and (probe.healthy or probe.login) then
+			return probe
+		end
+	end
+end
+
+function facts.voters(cluster)
+	local list = {}
+	for _, member in ipairs(cluster.members) do
+		if not member.learner then table.insert(list, member) end
+	end
+	return list
+end
+
+-- Whether any of the lists that the members gave contains the member.
+function facts.listed(cluster, id)
+	for _, members in ipairs(cluster.lists) do
+		if facts.find(members, id) then return true end
+	end
+	return facts.find(cluster.members, id) ~= nil
+end
+
+-- Members -------------------------------------------------------------------------------------
+
+-- Whether a member is this machine's: it has this machine's peer URL, its name, or the id in its claim.
+function facts.is_mine(member, me, claim)
+	if me.name and member.name == me.name then return true end
+	if claim and claim.member_id == member.id then return true end
+	for _, url in ipairs(me.peer_urls or {}) do
+		if has_url(member.peer_urls, url) then return true end
+	end
+	return false
+end
+
+function facts.at_my_address(member, me)
+	for _, url in ipairs(me.peer_urls or {}) do
+		if not has_url(member.peer_urls, url) then return false end
+	end
+	return me.peer_urls ~= nil and me.peer_urls[1] ~= nil
+end
+
+-- Whether a host is this machine.  A name that cannot be resolved counts as this machine, since nothing else is known
+-- of it.
+local function is_here(host_, me, resolved)
+	local there = resolved and resolved[host_]
+	if contains(me.addresses, host_) then return true end
+	if not there then return not net.address(host_) end
+	for _, address in ipairs(there) do
+		if contains(me.addresses, address) then return true end
+	end
+	return false
+end
+
+-- Whether this machine's own member has no peer URL that leads to this machine.
+function facts.moved(member, me, resolved)
+	if not (me.peer_urls and me.peer_urls[1]) or facts.at_my_address(member, me) then return false end
+	for _, text in ipairs(member.peer_urls) do
+		local its = net.url(text)
+		for _, mine in ipairs(its and me.peer_urls or {}) do
+			local own = net.url(mine)
+			local alike = own.scheme == its.scheme and own.port == its.port
+			if alike and is_here(its.host, me, resolved) then return false end
+		end
+	end
+	return true
+end
+
+-- Whether a host name in the member's peer URLs resolves to this machine, and to no other that is listed.
+function facts.named_here(member, f)
+	local resolved, mine = f.inventory.resolved or {}, false
+	for _, url in ipairs(member.peer_urls) do
+		for _, address in ipairs(resolved[host(url) or ""] or {}) do
+			mine = mine or contains(f.me.addresses, address)
+		end
+	end
+	for _, instance in ipairs(mine and f.inventory.instances or {}) do
+		local other = instance.id ~= f.inventory.self and instance.state ~= "dead"
+		if other and at_address(instance, member, resolved) then return false end
+	end
+	return mine
+end
+
+function facts.find(members, id)
+	for _, member in ipairs(members) do
+		if member.id == id then return member end
+	end
+end
+
+-- Whether no etcd answers as this member.  Another process at its address does not count.
+function facts.silent(member, probes)
+	for _, probe in pairs(probes) do
+		if probe.member_id == member.id and facts.is_etcd(probe) then return false end
+	end
+	return true
+end
+
+-- The probe in which this member itself answered, where its verdict is the given one.
+function facts.answered(member, probes, verdict)
+	for _, probe in pairs(probes) do
+		if probe.member_id == member.id and probe.verdict == verdict then return probe end
+	end
+end
+
+-- The probe of this peer URL.
+function facts.probe_at(f, peer_url)
+	for _, probe in pairs(f.probes) do
+		if probe.peer_url == peer_url then return probe end
+	end
+end
+
+-- Whether this is an etcd of the founding that this machine would begin as well, which has not had quorum yet and in
+-- which this machine has never started.  With found = "refused" it counts like a refused connection.
+function facts.has_begun(f, probe)
+	if probe.verdict ~= "founding" or not f.founding or probe.cluster_id ~= f.founding.cluster_id then return false end
+	local mine = facts.find(probe.members or {}, f.founding.member_id)
+	return mine and not mine.started or probe.members ~= nil and #probe.members == 0
+end
+
+return facts

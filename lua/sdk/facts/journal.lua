@@ -1,0 +1,52 @@
+-- journal.lua - what this machine remembers between runs about the members that it saw: since when their machines are
+-- dead, since when a learner has not started, and whose removal was asked for.  It helps, but proves nothing.  Pure;
+-- etcd/storage/state.lua keeps it on the disk.
+-- SPDX-License-Identifier: MIT
+local alive = require "sdk.facts.liveness"
+
+local journal = {}
+
+-- An empty journal.
+---@return Journal
+function journal.new()
+	return { dead_since = {}, pending_since = {}, asked_remove = {}, clusters = {}, asides = {} }
+end
+
+-- Notes since when each member's machine is dead.  A list that proves nothing yet, as the first one of a run, does not
+-- make a machine live again.
+function journal.note_dead(kept, cluster, inventory, now)
+	if not cluster or not inventory then return end
+	local seen = {}
+	for _, member in ipairs(cluster.members) do
+		local how = alive.dead(member, inventory, cluster)
+		local known = kept.dead_since[member.id]
+		if how and (not known or known.word ~= (how == "word") or known.at > now) then
+			local since = how == "word" and alive.dead_since(member, inventory) or 0
+			known = { at = since > 0 and since or now, word = how == "word" }
+		end
+		seen[member.id] = (how or not alive.may_live(member, inventory)) and known or nil
+	end
+	kept.dead_since = seen
+end
+
+-- Notes since when each learner that never started is a member.
+function journal.note_pending(kept, cluster, now)
+	if not cluster then return end
+	local seen = {}
+	for _, member in ipairs(cluster.members) do
+		if member.learner and not member.started then
+			local known = kept.pending_since[member.id]
+			seen[member.id] = known and known <= now and known or now
+		end
+	end
+	kept.pending_since = seen
+end
+
+function journal.asked_remove(kept, cluster_id, member_id)
+	for _, asked in ipairs(kept.asked_remove) do
+		if asked.cluster_id == cluster_id and asked.member_id == member_id then return true end
+	end
+	return false
+end
+
+return journal

@@ -1,0 +1,319 @@
+-- inventory.lua - `inventory { instances = {...} }` checks the list of machines that a provider returns.  One with a
+-- fault is refused as a whole, with nil, message, "parse" ("conflict": it is complete and lacks this machine), and the
+-- inventory is unknown.  A dead machine may have the name or the address of a living one, since both are used
+-- again.
+-- SPDX-License-Identifier: MIT
+local json = require "core.json"
+local net = require "core.net"
+local check = require "util.check"
+
+local inventory = {}
+
+local function bad(fmt, ...)
+	return nil, fmt:format(...), "parse"
+end
+
+-- What may be written ---------------------------------------------------------------------------
+
+local LONGEST = 1024 -- bytes of an id, a name, a zone
+
+-- A text of one line that JSON and a log can hold.
+local function line(value)
+	if type(value) ~= "string" or #value > LONGEST or not utf8.len(value) or value:find "%c" then
+		return "a string of one line without control characters"
+	end
+end
+
+local function lines(value)
+	if type(value) ~= "table" then return "a list of names" end
+	for key, one in pairs(value) do
+		local place = math.type(key) == "integer" and key >= 1 and key <= #value
+		if not place then return "a list of names", nil, "the key " .. check.shown(key) end
+		if line(one) then return "a list of names", nil, check.shown(one) .. " in it" end
+	end
+	return nil, table.move(value, 1, #value, 1, {})
+end
+
+local LATEST = 253402300799 -- Unix time of the end of the year 9999; whoever counts milliseconds is beyond it
+
+local function time(value)
+	if check.seconds_or_none(value) or value > LATEST then return "a Unix time, in seconds," end
+end
+
+local function ip_address(value)
+	local parsed = type(value) == "string" and net.address(value)
+	if not parsed then return "an IP address (a host name goes into addresses.hostname)" end
+	return nil, parsed
+end
+
+local function host_name(value)
+	local url = type(value) == "string" and net.url("http://" .. value .. ":1")
+	if not url or url.host == "" then return "a host name" end
+	return nil, url.host
+end
+
+local function tags(value)
+	local words, out = "texts by name", {}
+	if type(value) ~= "table" then return words end
+	for key, one in pairs(value) do
+		if type(key) ~= "string" or type(one) == "table" or type(one) == "function" then
+			return words, nil, ("%s = %s"):format(check.shown(key), check.shown(one))
+		end
+		out[key] = one
+	end
+	return nil, out
+end
+
+-- false: see check_self.
+local function self(value)
+	if value ~= false then return line(value) end
+end
+
+inventory.desired = check.whole(0, 1000000, "a whole number of machines")
+
+local INVENTORY = {
+	self = self, instances = { check.table, needed = true }, desired = inventory.desired, forgotten = lines, why = line,
+	complete = { check.boolean, default = false }, gone = { check.one_of("dead", "unknown"), default = "unknown" },
+	lag = { check.seconds_or_none, default = 0 }, source = { line, default = "inventory" },
+}
+local INSTANCE = {
+	id = line, name = line, address = ip_address, addresses = check.table, tags = tags, why = line,
+	zone = { line, default = "" }, region = { line, default = "" },
+	launched = { time, default = 0 }, since = { time, default = 0 },
+	state = { check.one_of("booting", "live", "leaving", "dead", "unknown"), default = "live" },
+}
+local ADDRESSES = {
+	private_v4 = ip_address, private_v6 = ip_address, public_v4 = ip_address, public_v6 = ip_address,
+	hostname = host_name,
+}
+
+-- A copy of a table as its fields have it -> copy | nil, message, code; the message begins with `what`
+local function read(what, t, fields)
+	if type(t) ~= "table" then return bad("%sa table expected, got %s", what, check.shown(t)) end
+	local made, faults = check.fields(t, fields)
+	if faults then return bad("%s%s", what, check.told(faults[1])) end
+	return made
+end
+
+-- The machines ----------------------------------------------------------------------------------
+
+-- How a message begins that is about one machine: with its id, name or address, else with its place in the list.
+local function named(i, t)
+	local name = type(t) == "table" and (t.id or t.name or t.address)
+	return ("instance %s: "):format(not name and i or line(name) and check.shown(name) or name)
+end
+
+-- A copy of one instance with every field filled in.  `address` becomes addresses.private_v4 or private_v6.
+local function instance(i, t)
+	local what = named(i, t)
+	local made, why = read(what, t, INSTANCE)
+	if not made then return bad("%s", why) end
+	made.addresses, why = read(what .. "addresses: ", made.addresses or {}, ADDRESSES)
+	if not made.addresses then return bad("%s", why) end
+	if made.address then made.addresses[made.address:find ":" and "private_v6" or "private_v4"] = made.address end
+	made.id = made.id or made.name or t.address or ""
+	if made.id == "" then return bad("%sit has no id, no name and no address", what) end
+	made.name, made.tags, made.address = made.name or made.id, made.tags or {}, nil
+	return made
+end
+
+-- Names and addresses are used again in other networks and zones.  A machine that is listed only because it may be a
+-- member's, as `why` tells, leaves both to the others.  This machine keeps its own; where it has yet to be found by an
+-- address, all do.
+local function give_way(instances, mine)
+	local names, taken, outside, known = {}, {}, {}, false
+	local function note(one)
+		names[one.name] = true
+		for _, address in pairs(one.addresses) do taken[address] = true end
+	end
+	for _, one in ipairs(instances) do known = known or one.id == mine end
+	for _, one in ipairs(known and instances or {}) do
+		local goes = one.why and one.id ~= mine and (one.state == "leaving" or one.state == "unknown")
+		if goes then table.insert(outside, one) elseif one.state ~= "dead" then note(one) end
+	end
+	for _, one in ipairs(outside) do
+		if names[one.name] then one.name = one.id end
+		for key, address in pairs(one.addresses) do
+			if taken[address] then one.addresses[key] = nil end
+		end
+		note(one)
+	end
+end
+
+-- No two machines with one id; no two that may be alive with one name or one address.
+local function check_twins(instances)
+	local ids, names, taken = {}, {}, {}
+	for _, one in ipairs(instances) do
+		if ids[one.id] then return bad("two instances have the id %q", one.id) end
+		ids[one.id] = true
+		if one.state ~= "dead" then
+			if names[one.name] then
+				return bad("instances %s and %s have the same name, %q", names[one.name], one.id, one.name)
+			end
+			names[one.name] = one.id
+			for _, address in pairs(one.addresses) do
+				if taken[address] and taken[address] ~= one.id then
+					return bad("instances %s and %s have the same address, %s", taken[address], one.id,
+						address)
+				end
+				taken[address] = one.id
+			end
+		end
+	end
+	return true
+end
+
+-- The id of the one living instance that has an address of a local interface.
+local function find_self(instances)
+	local here, found = {}, {}
+	local local_addresses, why, code = net.interfaces()
+	if not local_addresses then return nil, why, code end
+	for _, address in ipairs(local_addresses) do
+		here[address] = not net.inside(address, "127.0.0.0/8") and address ~= "::1" or nil
+	end
+	for _, one in ipairs(instances) do
+		for _, address in pairs(one.addresses) do
+			if one.state ~= "dead" and here[address] and found[#found] ~= one.id then
+				found[#found + 1] = one.id
+			end
+		end
+	end
+	if #found == 1 then return found[1] end
+	if #found > 1 then
+		return bad("more than one instance has an address of this machine (%s); give `self`",
+			table.concat(found, ", "))
+	end
+	return nil, "no instance has an address of this machine (127.x does not count); give `self`", "conflict"
+end
+
+-- The ids of a list as far as a message can hold them.
+local function listed(instances)
+	local ids = {}
+	for i = 1, math.min(#instances, 5) do ids[i] = instances[i].id end
+	local more = #instances - #ids
+	return ids[1] and table.concat(ids, ", ") .. (more > 0 and (" and %d more"):format(more) or "") or "no machines"
+end
+
+-- By an id, or by an address of a machine that lives.  `false`: this machine need not be one of them, since the
+-- list is a part of another.
+local function check_self(id, instances)
+	if id == nil then return find_self(instances) end
+	if id == false then return find_self(instances) or false end
+	for _, one in ipairs(instances) do
+		if one.id == id then return id end
+	end
+	local at = type(id) == "string" and net.address(id)
+	for _, one in ipairs(at and instances or {}) do
+		for _, address in pairs(one.state ~= "dead" and one.addresses or {}) do
+			if address == at then return one.id end
+		end
+	end
+	local why = ("this machine, %s, is not in the list, which has %s"):format(check.shown(id), listed(instances))
+	return nil, why, "conflict"
+end
+
+-- The instances of a list, checked and sorted by id.
+---@param list table
+---@param self_id string?  this machine, where it is known
+---@return Instance[]|nil, string?, Code?
+function inventory.instances(list, self_id)
+	if type(list) ~= "table" then return bad("instances: a list expected, got a %s", type(list)) end
+	local out = {}
+	for i, t in ipairs(list) do
+		local one, why = instance(i, t)
+		if not one then return bad("%s", why) end
+		out[i] = one
+	end
+	for key in pairs(list) do
+		if math.type(key) ~= "integer" or key < 1 or key > #out then
+			return bad("instances: a list expected, got the key %s", check.shown(key))
+		end
+	end
+	table.sort(out, function(a, b) return a.id < b.id end) -- so that a fault has the same words each time
+	give_way(out, self_id)
+	local fine, why = check_twins(out)
+	if not fine then return bad("%s", why) end
+	return out
+end
+
+-- How many of them are not dead: what a list without a desired size means by itself.
+---@param instances Instance[]
+---@return integer
+function inventory.count(instances)
+	local n = 0
+	for _, one in ipairs(instances) do
+		if one.state ~= "dead" then n = n + 1 end
+	end
+	return n
+end
+
+---@param t table  as in types.lua; `self` may be left to the local interfaces
+---@return Inventory|nil, string?, Code?
+function inventory.make(t)
+	local made, why = read("", t, INVENTORY)
+	if not made then return bad("%s", why) end
+	made.instances, why = inventory.instances(made.instances, made.self or nil)
+	if not made.instances then return bad("%s", why) end
+	local code
+	made.self, why, code = check_self(made.self, made.instances)
+	-- An empty list is more likely a wrong answer than one without this machine.
+	if made.self == nil then return nil, why, made.complete and made.instances[1] and code or "parse" end
+	made.self = made.self or nil
+	return made
+end
+
+-- This machine as the policy has it, for a provider: in a part of another list it need not be.
+---@param given string?
+---@param ask Ask?
+---@return string|false|nil
+function inventory.own(given, ask)
+	if given == nil and ask and ask.part then return false end
+	return given
+end
+
+-- What a provider's function returned, whoever made it -> Inventory | nil, message, code
+---@param value any  plain, see guarded.plain
+function inventory.read(value)
+	if type(value) ~= "table" or value.instances == nil then
+		return bad("an inventory expected, got %s: return inventory { instances = { { id =, address = }, ... }, "
+			.. "complete = true }", check.shown(value))
+	end
+	local made, why, code = inventory.make(value)
+	if not made then return nil, why, code end
+	if not made.self then return bad("this machine is not in the list (self is false, which is for a part of a list)") end
+	return made
+end
+
+-- Removes the keys whose value is null.
+local function filled(t)
+	for key, value in pairs(t) do
+		if value == json.null then t[key] = nil end
+	end
+end
+
+-- Reads an inventory from JSON.  Keys that are missing there are taken from the defaults.
+---@param text string
+---@param defaults table
+---@return Inventory|nil, string?, Code?
+function inventory.decode(text, defaults)
+	local t, why = json.decode(text)
+	if t == nil then return bad("%s", why) end
+	if type(t) ~= "table" then return bad("a JSON object expected") end
+	filled(t)
+	if type(t.instances) ~= "table" then return bad("the list `instances` is missing") end
+	for _, one in ipairs(t.instances) do
+		if type(one) == "table" then filled(one) end
+		if type(one) == "table" and type(one.addresses) == "table" then filled(one.addresses) end
+	end
+	for key, value in pairs(defaults) do
+		if t[key] == nil then t[key] = value end
+	end
+	return inventory.make(t)
+end
+
+return setmetatable(inventory, {
+	__call = function(_, t)
+		if type(t) ~= "table" then error("inventory: a table expected, as in inventory { instances = { ... } }", 2) end
+		return inventory.make(t)
+	end,
+})

@@ -1,0 +1,187 @@
+-- exchange.lua - one question to a service that speaks JSON, until it is answered: with a token that is read again
+-- where it was refused, and asked again after random pauses, for a few seconds, where the refusal may pass.  Then
+-- whoever asked tells why, and asks again in its next turn.
+-- SPDX-License-Identifier: MIT
+local check = require "util.check"
+local date = require "util.date"
+local http = require "core.http"
+local json = require "core.json"
+local path = require "sdk.rest.path"
+local remote = require "util.remote_errors"
+local task = require "core.task"
+
+local exchange = {}
+
+local DEADLINE = 60 -- seconds, unless told otherwise
+local CONNECT = 5 -- seconds for a connection
+local TIMEOUT = 30 -- seconds for one attempt, unless told otherwise
+local PAUSE, LONGEST = 0.2, 20 -- seconds of the first pause at most, and of any
+local PATIENCE = 8 -- seconds for which a refusal that may pass is not told
+local LIMIT = 64 << 20 -- bytes of an answer
+
+-- Failures of the network, and statuses, that may pass.
+local PASSES = { timeout = true, refused = true, unreachable = true, dns = true, http = true, parse = true }
+local BUSY = { [408] = true, [500] = true, [502] = true, [503] = true, [504] = true, [509] = true }
+
+local CODES = { [401] = "auth", [403] = "denied", [404] = "missing", [409] = "conflict", [412] = "conflict" }
+
+---@class cloud.Question
+---@field what string          who is asked, for messages: "hetzner"
+---@field url string
+---@field method string?
+---@field headers table<string, string>?
+---@field body table|string?   a table is sent as JSON
+---@field token (fun(refused: cloud.Held?, deadline: number): cloud.Held|nil, string?, Code?)?  see token.lua
+---@field header string[]?     how the token is sent; { "Authorization", "Bearer %s" }
+---@field deadline number?     clock
+---@field timeout number?      seconds of one attempt
+---@field pause number?        seconds of the first pause at most
+---@field busy table<integer, boolean>?  further statuses that pass
+---@field quiet {till: number?, why: string?}?  kept between questions: until when the service wants to hear nothing
+---@field direct boolean?      no proxy: the question is to this machine's metadata
+---@field once boolean?        it is sent once and never again: it changes something, or nobody may be there to answer
+---@field text boolean?        the answer is text, not JSON
+---@field ca string?           file with the authorities to trust
+
+-- What a refusal says in words: services put them in different places.
+local function words(t)
+	if type(t) ~= "table" then return nil end
+	for _, key in ipairs { "message", "error_description", "detail", "error" } do
+		if type(t[key]) == "string" then return t[key] end
+	end
+	for _, key in ipairs(check.sorted(t)) do
+		local found = words(t[key])
+		if found then return found end
+	end
+end
+
+local function send(q, held, deadline)
+	local headers, body = {}, q.body
+	for name, value in pairs(q.headers or {}) do headers[name] = value end
+	if type(body) == "table" then body, headers["Content-Type"] = json.encode(body), "application/json" end
+	if held then
+		local name, form = table.unpack(q.header or { "Authorization", "Bearer %s" })
+		headers[name] = form:format(held.text)
+	end
+	local patience = q.timeout or TIMEOUT
+	return http.request {
+		url = q.url, method = q.method, headers = headers, body = body, keep = not q.once, proxy = not q.direct,
+		limit = LIMIT, tls = q.ca and { ca = q.ca } or nil, connect_timeout = math.min(CONNECT, patience),
+		timeout = math.max(0.001, math.min(patience, deadline - task.now())),
+	}
+end
+
+-- Too much was asked.  Google says so with 403, OpenStack with 413.
+local function is_throttled(status, body, headers)
+	local text = status == 403 and body:lower() or ""
+	return status == 429 or status == 413 and headers["retry-after"] ~= nil
+		or text:find "quotaexceeded" ~= nil or text:find "ratelimitexceeded" ~= nil
+end
+
+-- A refusal -> {message, code, retry}
+local function refusal(q, response, name, held)
+	local status, body = response.status, response.body
+	local said = remote.excerpt(words(json.decode(body)) or body)
+	local message = ("%s: status %d%s"):format(name, status, said ~= "" and ": " .. said or "")
+	if status // 100 == 3 then
+		message = ("%s: status %d redirects to %s, which is not followed"):format(name, status,
+			remote.excerpt(response.headers.location or "nowhere"))
+	elseif held and CODES[status] then
+		message = ("%s; the token is from %s"):format(message, held.where)
+	end
+	if is_throttled(status, body, response.headers) then
+		return { message = message, code = "throttled", retry = true, response = response }
+	end
+	local busy = BUSY[status] or q.busy and q.busy[status]
+	return { message = message, code = CODES[status] or "http", retry = busy, response = response }
+end
+
+-- One attempt -> {answer, response} | {message, code, retry, response}
+local function attempt(q, held, name, deadline)
+	local response, why, code = send(q, held, deadline)
+	if not response then
+		local proxy = PASSES[code] and not q.direct and remote.proxy(q.url)
+		why = ("%s: %s%s"):format(name, why, proxy and (" (%s)"):format(proxy) or "")
+		return { message = why, code = code, retry = PASSES[code] }
+	end
+	if response.status // 100 ~= 2 then return refusal(q, response, name, held) end
+	if q.text then return { answer = response.body, response = response } end
+	local answer, wrong = json.decode(response.body)
+	if type(answer) == "table" then return { answer = answer, response = response } end
+	why = ("%s: the answer is not a JSON object or list%s: %s"):format(name, wrong and ", " .. wrong or "",
+		remote.excerpt(response.body))
+	return { message = why, code = "parse", retry = true }
+end
+
+-- Seconds to wait before the next attempt: never less than the service asks for.
+local function pause(q, verdict, retries)
+	local own = math.random() * math.min(LONGEST, (q.pause or PAUSE) * 2 ^ retries)
+	local headers = verdict.response and verdict.response.headers or {}
+	local at = date.http(headers["retry-after"] or "")
+	local now = date.http(headers.date or "") or task.time() -- the service's: our clock may not be set yet
+	local seconds = at and at - now or tonumber(headers["retry-after"]) or 0
+	if q.quiet and seconds > 0 then q.quiet.till, q.quiet.why = task.now() + seconds, verdict.message end
+	return math.max(own, seconds)
+end
+
+-- The path of a question, for messages -> text | nil: the address is wrong, and any part of it may be a password
+local function path_of(url)
+	local host, place = url:match "^https?://([^/?#]+)([^?#]*)"
+	local fine = host and not host:find "%s" and not place:find "[%s@]" and not url:find "#"
+	return fine and place or nil
+end
+
+-- (waits) -> the decoded answer, the response | nil, message, code, the response of a refusal
+---@param q cloud.Question
+---@return any|nil, table|string, Code?, table?
+function exchange.ask(q)
+	local deadline = q.deadline or task.now() + DEADLINE
+	local last = math.min(deadline, task.now() + PATIENCE) -- of the attempts
+	local place = path_of(q.url)
+	if not place then return nil, q.what .. ": its address is not a URL such as https://HOST:PORT", "usage" end
+	local name = ("%s %s %s"):format(q.what, q.method or "GET", place)
+	local retries, renewed, held, heard = 0, false, nil, nil
+	local quiet = q.quiet and q.quiet.till or 0
+	if quiet >= last then return nil, q.quiet.why, "throttled" end
+	if quiet > task.now() then task.sleep(quiet - task.now()) end
+	while true do
+		local why, code
+		if q.token and not held then held, why, code = q.token(nil, deadline) end
+		if why then return nil, ("%s: %s"):format(q.what, why), code end
+		local verdict = attempt(q, held, name, deadline)
+		if verdict.answer then return verdict.answer, verdict.response end
+		local message = verdict.message
+		if verdict.code == "timeout" and heard then message = ("%s; before that: %s"):format(message, heard) end
+		heard = verdict.response and verdict.message or heard
+		local fresh = verdict.code == "auth" and held and not renewed and q.token(held, deadline)
+		if fresh then
+			held, renewed = fresh, true
+		else
+			local wait = verdict.retry and not q.once and pause(q, verdict, retries)
+			if not wait or task.now() + wait >= last then return nil, message, verdict.code, verdict.response end
+			retries = retries + 1
+			task.sleep(wait)
+		end
+	end
+end
+
+-- (waits) What this machine's metadata say: a text, or of JSON the value at `field`.
+---@param what string  for messages
+---@param o {url: string, headers: table<string, string>?, field: string?, busy: table<integer, boolean>?}
+---@param deadline number
+---@param once boolean?  this may be a machine of another cloud, which has none
+---@return string|nil, string?, Code?
+function exchange.metadata(what, o, deadline, once)
+	local answer, why, code = exchange.ask {
+		what = what .. " metadata", url = o.url, headers = o.headers, busy = o.busy, direct = true, text = not o.field,
+		timeout = 2, deadline = deadline, once = once,
+	}
+	if not answer then
+		return nil, why .. "; only a machine of this cloud has metadata, elsewhere give self = ID or ADDRESS", code
+	end
+	local value = o.field and path.get(answer, o.field) or not o.field and answer:match "^%s*(.-)%s*$"
+	if path.text(value) then return path.text(value) end
+	return nil, ("%s metadata: there is nothing %s"):format(what, o.field and "at " .. o.field or "in the answer"), "parse"
+end
+
+return exchange

@@ -1,0 +1,128 @@
+-- google.lua - who this machine is on Google Cloud, and tokens for its APIs: from the metadata, or by the key of a
+-- service account that GOOGLE_APPLICATION_CREDENTIALS names.
+-- SPDX-License-Identifier: MIT
+local crypto = require "core.crypto"
+local exchange = require "sdk.rest.exchange"
+local fs = require "core.fs"
+local json = require "core.json"
+local log = require "core.log"
+local task = require "core.task"
+local token = require "sdk.rest.token"
+local url = require "sdk.rest.url"
+
+local google = {}
+
+local FLAVOR = { ["Metadata-Flavor"] = "Google" }
+local VARIABLE = "GOOGLE_APPLICATION_CREDENTIALS"
+local GRANT = "urn:ietf:params:oauth:grant-type:jwt-bearer" -- RFC 7523
+
+-- The metadata ------------------------------------------------------------------------------------
+
+-- By address: metadata.google.internal needs a resolver that knows it.
+local function metadata(path, deadline, once)
+	local host = os.getenv "GCE_METADATA_HOST"
+	host = host and host ~= "" and host or "169.254.169.254"
+	local answer, response, code = exchange.ask {
+		what = "google metadata", url = "http://" .. host .. "/computeMetadata/v1/" .. path, headers = FLAVOR, direct = true,
+		timeout = 2, deadline = deadline, once = once,
+	}
+	if not answer then return nil, response, code end
+	if response.headers["metadata-flavor"] ~= "Google" then
+		return nil, ("google metadata: what answers at %s is not Google's metadata service"):format(host), "parse"
+	end
+	return answer
+end
+
+local function tail(text)
+	return type(text) == "string" and text:match "[^/]+$" or nil
+end
+
+-- (waits) This machine: project, self (its id), name, zone, and the path of the managed instance group that made it;
+-- whether it is being preempted, and whether it stops in a moment to start again on another host.
+---@param deadline number
+---@param once boolean?  this may be a machine of another cloud
+---@return {project: string, self: string, name: string, zone: string, group: string?, preempted: boolean,
+--- moved: boolean}|nil, string?, Code?
+function google.machine(deadline, once)
+	local all, why, code = metadata("?recursive=true&alt=json", deadline, once)
+	if not all then
+		return nil, why .. "; only a machine of Google Compute Engine has metadata, elsewhere give project and self", code
+	end
+	local instance, project = all.instance, all.project
+	if type(instance) ~= "table" or type(project) ~= "table" or not instance.id or not project.projectId then
+		return nil, "google metadata: no instance.id and project.projectId in the answer", "parse"
+	end
+	local group = type(instance.attributes) == "table" and instance.attributes["created-by"] or ""
+	return {
+		preempted = instance.preempted == "TRUE", moved = instance.maintenanceEvent == "TERMINATE_ON_HOST_MAINTENANCE",
+		project = project.projectId, self = type(instance.id) == "number" and ("%d"):format(instance.id) or instance.id,
+		name = instance.name, zone = tail(instance.zone), group = group:match "projects/.+/instanceGroupManagers/.+$",
+	}
+end
+
+-- Tokens ------------------------------------------------------------------------------------------
+
+local function base64url(text)
+	return (crypto.base64(text):gsub("=+$", ""):gsub("+", "-"):gsub("/", "_"))
+end
+
+-- What the file says that the variable names -> credentials | nil, message, code
+local function credentials(path)
+	local text, why, code = fs.read(path)
+	if not text then return nil, VARIABLE .. ": " .. why, code end
+	local found = json.decode(text)
+	local kind = type(found) == "table" and found.type
+	if kind ~= "service_account" then
+		return nil, ("%s: %s has credentials of the kind %s, and etcd-bootstrap takes those of a service_account; on a "
+			.. "machine of Google's, unset the variable and give the machine a service account"):format(VARIABLE, path,
+			tostring(kind)), "auth"
+	end
+	for _, key in ipairs { "client_email", "private_key", "token_uri" } do
+		if type(found[key]) ~= "string" then return nil, ("%s: %s has no %s"):format(VARIABLE, path, key), "parse" end
+	end
+	log.secret(found.private_key)
+	return found
+end
+
+-- (waits) A token for a key: RFC 7523, as Google's "OAuth 2.0 for server to server applications" has it.
+local function by_key(path, scope, deadline)
+	local key, why, code = credentials(path)
+	if not key then return nil, why, code end
+	local now = math.floor(task.time())
+	local claims = { iss = key.client_email, scope = scope, aud = key.token_uri, iat = now, exp = now + 3600 }
+	local text = base64url(json.encode { alg = "RS256", typ = "JWT", kid = key.private_key_id }) .. "."
+		.. base64url(json.encode(claims))
+	local signature
+	signature, why, code = crypto.sign(key.private_key, text)
+	if not signature then return nil, ("%s: %s: private_key: %s"):format(VARIABLE, path, why), code end
+	log.secret(base64url(signature)) -- who has it gets a token, too
+	local answer
+	answer, why, code = exchange.ask {
+		what = "google token", url = key.token_uri, method = "POST", deadline = deadline,
+		headers = { ["Content-Type"] = "application/x-www-form-urlencoded" },
+		body = ("grant_type=%s&assertion=%s.%s"):format(url.encode(GRANT), text, base64url(signature)),
+	}
+	if not answer then return nil, ("%s; the key is from %s (%s)"):format(why, path, VARIABLE), code end
+	return answer, ("%s (%s)"):format(path, VARIABLE)
+end
+
+-- A token for this scope, as cloud.token gives it.  That of the metadata has the scopes of the machine.
+---@param scope string
+function google.token(scope)
+	return token.new(function(deadline)
+		local path = os.getenv(VARIABLE)
+		local answer, where, code
+		if path and path ~= "" then
+			answer, where, code = by_key(path, scope, deadline)
+		else
+			answer, where, code = metadata("instance/service-accounts/default/token", deadline)
+			if code == "missing" then where = where .. ": this machine has no service account" end
+			where = answer and "this machine's service account" or where
+		end
+		if not answer then return nil, where, code end
+		if type(answer.access_token) ~= "string" then return nil, "google token: no access_token in the answer", "parse" end
+		return answer.access_token, where
+	end)
+end
+
+return google

@@ -1,0 +1,68 @@
+-- gone.lua - what became of members whose machines do not run, or are not among those that are looked for: all of
+-- the server's machines are searched by name, by address, and by the uuid that a member's name may hold.  Who is
+-- not found is forgotten; no machine is taken for dead because it is off or has lost its marks.
+-- SPDX-License-Identifier: MIT
+local net = require "core.net"
+local properties = require "sdk.vsphere.properties"
+local selection = require "sdk.vsphere.selection"
+
+local gone = {}
+
+local PATHS = { "name", "config.uuid", "guest.ipAddress", "guest.net" }
+local UUID = ("%x"):rep(8) .. "%-" .. (("%x"):rep(4) .. "%-"):rep(3) .. ("%x"):rep(12)
+
+-- What a member's machine may be known by.
+local function marks_of(member)
+	local marks = { member.name, member.name:lower():match(UUID) }
+	for _, url in ipairs(member.peer_urls or {}) do
+		local parsed = net.url(url)
+		marks[#marks + 1] = parsed and parsed.host
+	end
+	return marks
+end
+
+-- What a machine is known by: its uuid, its name, and its addresses on every network, but for this machine's: it may
+-- have got them from one that is gone.
+local function marks_in(values, plan, is_mine)
+	local marks, other = { (values["config.uuid"] or ""):lower() }, selection.of_others(plan, values)
+	-- One of that name in another environment is another group's.
+	if not other then table.insert(marks, values.name or "") end
+	if is_mine or not other and plan.self and values.name == plan.self then return marks end
+	table.insert(marks, values["guest.ipAddress"] or "")
+	for _, nic in ipairs(type(values["guest.net"]) == "table" and values["guest.net"].GuestNicInfo or {}) do
+		for _, address in ipairs(nic.ipAddress) do table.insert(marks, net.address(address) or address) end
+	end
+	return marks
+end
+
+-- (waits) o: from (all machines), missing (of the provider's ask), plan (what is looked for), self (this machine's
+-- reference, where there is one and only one)
+-- -> {known: string[] references, forgotten: string[] names} | nil, message, code, fault
+function gone.find(session, o)
+	local found, by_mark, names = { known = {}, forgotten = {} }, {}, {}
+	for _, member in ipairs(o.missing) do
+		names[member.name] = member.name ~= "" or nil
+		for _, mark in ipairs(marks_of(member)) do by_mark[mark] = member.name end
+	end
+	by_mark[""] = nil
+	if not next(by_mark) then return found end
+	local unread = false
+	local paths = table.move(selection.paths(o.plan), 1, 100, #PATHS + 1, { table.unpack(PATHS) })
+	local fine, why, code, fault = properties.read(session, {
+		from = o.from, paths = paths, lists = true, each = function(id, values)
+			-- Its host or its datastore is silent, and it may be any of them.
+			unread = unread or (values["config.uuid"] or "") == ""
+			local matters = false
+			for _, mark in ipairs(marks_in(values, o.plan, id == o.self)) do
+				if by_mark[mark] then matters, names[by_mark[mark]] = true, nil end
+			end
+			if matters then found.known[#found.known + 1] = id end
+		end,
+	})
+	if not fine then return nil, why, code, fault end
+	for name in pairs(unread and {} or names) do table.insert(found.forgotten, name) end
+	table.sort(found.forgotten)
+	return found
+end
+
+return gone

@@ -1,0 +1,117 @@
+-- survey.lua - asks a server for the machines that matter: those that are looked for, this one, and those of
+-- members whose machines are missing.  What makes a machine one of them is read of all, the rest of those alone.
+-- SPDX-License-Identifier: MIT
+local check = require "util.check"
+local gone = require "sdk.vsphere.gone"
+local machine = require "sdk.vsphere.machine"
+local net = require "core.net"
+local own = require "sdk.vsphere.own"
+local properties = require "sdk.vsphere.properties"
+local selection = require "sdk.vsphere.selection"
+local tags = require "sdk.vsphere.tags"
+local tasks = require "util.task"
+local xml = require "core.xml"
+
+local survey = {}
+
+local FEW = 100 -- machines of one answer, where each comes with its whole extra configuration
+
+-- All machines below the folder that an inventory path such as "/DC1/vm/etcd" leads to.
+local function below(session, path)
+	local body = "<inventoryPath>" .. xml.escape(path) .. "</inventoryPath>"
+	local answer, why, code = session:call("searchIndex", "FindByInventoryPath", body, { returnval = true })
+	if not answer then return nil, why, code end
+	if answer.returnval then return properties.below(session, answer.returnval) end
+	return nil, ("%s: there is no folder %q, or %s may not see it"):format(session.o.url, path, session.o.user), "missing"
+end
+
+-- References of the machines that are looked for, as a set.
+local function choose(session, o, from, bearers)
+	local chosen, refused, answered = {}, false, false
+	local fine, why, code, fault = properties.read(session, {
+		from = from, paths = selection.paths(o), lists = o.unkeyed, page = o.unkeyed and FEW, each = function(id, values)
+			if selection.refused(o, values) then refused = true else answered = true end
+			chosen[id] = not selection.unfit(o, values) and (not bearers or bearers[id]) or nil
+		end,
+	})
+	local unkeyed = fault == "InvalidProperty" or refused and not answered -- one alone may have no configuration
+	if o.unkeyed or not unkeyed then return fine and chosen, why, code end
+	o.unkeyed = true
+	return choose(session, o, from, bearers)
+end
+
+-- References of what may be this machine, by uuid or address: a uuid may have been copied with its machine.
+local function find_self(session, given)
+	local found, address = {}, given and net.address(given)
+	local texts = given and { address or given:match "^%x[%x-]+%x$" } or own.read()
+	for _, text in ipairs(texts) do
+		local method = address and "FindAllByIp" or "FindAllByUuid"
+		local body = (address and "<ip>%s</ip><vmSearch>true</vmSearch>"
+			or "<uuid>%s</uuid><vmSearch>true</vmSearch><instanceUuid>false</instanceUuid>"):format(xml.escape(text))
+		local answer, why, code = session:call("searchIndex", method, body, { returnval = { true } })
+		if not answer then return nil, why, code end
+		table.move(answer.returnval, 1, #answer.returnval, #found + 1, found)
+	end
+	return found
+end
+
+-- What is known of these machines, as `inventory {}` takes it, by reference; templates are none.
+local function describe(session, o, ids, chosen)
+	local found, paths = {}, selection.paths(o)
+	if not ids[1] then return found end
+	table.move(machine.paths, 1, #machine.paths, #paths + 1, paths)
+	local fine, why, code = properties.read(session, {
+		from = properties.these(ids), paths = paths, lists = true, each = function(id, values)
+			local other = not chosen[id] and (selection.unfit(o, values) or "is in another folder, or lacks a tag") or nil
+			found[id] = values["config.template"] ~= "true" and machine.instance(id, values, o.network, other) or nil
+		end,
+	})
+	return fine and found, why, code
+end
+
+-- References of all that are to be described.  A copy of this machine's uuid does not matter where one is chosen.
+local function relevant(chosen, mine, known)
+	local all, listed = {}, false
+	for id in pairs(chosen) do all[id] = true end
+	for _, id in ipairs(mine) do listed = listed or chosen[id] end
+	for _, id in ipairs(listed and {} or mine) do all[id] = true end
+	for _, id in ipairs(known) do all[id] = true end
+	return check.sorted(all)
+end
+
+-- (waits) o: options (values of the extra configuration by key), name (a pattern), folder, tags, network, self;
+-- unkeyed is set where the server turns out to know no paths with a key.
+-- -> {machines: table<string, table>, mine: string[], forgotten: string[]} | nil, message, code
+---@param missing Member[]
+function survey.read(session, o, missing)
+	local got, why, code = tasks.all(
+		function() return properties.below(session, session.content.rootFolder) end,
+		function()
+			if o.folder then return below(session, o.folder) end
+			return false
+		end,
+		function()
+			if o.tags then return tags.bearers(session, o.tags) end
+			return false
+		end,
+		function() return find_self(session, o.self) end)
+	if not got then return nil, why, code end
+	local all, folder, bearers, mine = table.unpack(got)
+	got, why, code = tasks.all(
+		function() return choose(session, o, folder or all, bearers) end,
+		function()
+			return gone.find(session, { from = all, missing = missing, plan = o, self = not mine[2] and mine[1] or nil })
+		end)
+	if not got then return nil, why, code end
+	local chosen, lost = table.unpack(got)
+	local machines
+	machines, why, code = describe(session, o, relevant(chosen, mine, lost.known), chosen)
+	if not machines then return nil, why, code end
+	if not next(machines) then
+		return nil, ("%s: no virtual machine matches, or %s may not see them")
+			:format(session.o.url, session.o.user), "missing"
+	end
+	return { machines = machines, mine = mine, forgotten = lost.forgotten }
+end
+
+return survey

@@ -1,0 +1,105 @@
+-- tags.lua - the objects that bear tags of vSphere's.  SOAP does not know them: the Automation API does, by JSON,
+-- with a session of its own.
+-- SPDX-License-Identifier: MIT
+local crypto = require "core.crypto"
+local farewell = require "util.cleanup"
+local json = require "core.json"
+local log = require "core.log"
+local tasks = require "util.task"
+
+local tags = {}
+
+local API = "/rest/com/vmware/cis/"
+local AT_ONCE = 8 -- questions
+
+local CODES = { [401] = "auth", [403] = "denied", [404] = "missing", [429] = "throttled" }
+
+-- -> the answer's value | nil, message, code
+local function ask(rest, method, path, body)
+	local url = rest.base .. API .. path
+	local response, why, code = rest.session:request {
+		url = url, method = method, body = body, timeout = rest.timeout, headers = {
+			Authorization = rest.login, ["vmware-api-session-id"] = rest.id,
+			["Content-Type"] = body and "application/json",
+		},
+	}
+	if not response then return nil, why, code end
+	local answer = response.status == 200 and json.decode(response.body)
+	if not answer then
+		return nil, ("%s %s: status %d"):format(method, url, response.status), CODES[response.status] or "http"
+	end
+	return answer.value
+end
+
+-- The id of what has this name among those of a kind.
+local function by_name(rest, kind, ids, name)
+	local found, why, code = tasks.map(ids, function(id)
+		return ask(rest, "GET", "tagging/" .. kind .. "/id:" .. id)
+	end, AT_ONCE)
+	if not found then return nil, why, code end
+	for i, one in ipairs(found) do
+		if one.name == name then return ids[i] end
+	end
+	return nil, ("%s: there is no %s %q"):format(rest.base, kind, name), "missing"
+end
+
+local function find_tag(rest, category, name)
+	local ids, why, code = ask(rest, "GET", "tagging/category")
+	if not ids then return nil, why, code end
+	local id
+	id, why, code = by_name(rest, "category", ids, category)
+	if not id then return nil, why, code end
+	ids, why, code = ask(rest, "POST", "tagging/tag/id:" .. id .. "?~action=list-tags-for-category", "{}")
+	if not ids then return nil, why, code end
+	return by_name(rest, "tag", ids, name)
+end
+
+-- The references of all that have a tag, as a set.
+local function attached(rest, id)
+	local body = json.encode { tag_ids = json.list { id } }
+	local list, why, code = ask(rest, "POST", "tagging/tag-association?~action=list-attached-objects-on-tags", body)
+	if not list then return nil, why, code end
+	local set = {}
+	for _, one in ipairs(list) do
+		for _, object in ipairs(one.object_ids) do set[object.id] = true end
+	end
+	return set
+end
+
+local function open(session)
+	local rest = {
+		session = session, base = session.o.url:match "^https?://[^/]+",
+		login = "Basic " .. crypto.base64(session.o.user .. ":" .. session.o.login),
+	}
+	log.secret(rest.login:sub(7))
+	local id, why, code = ask(rest, "POST", "session")
+	if not id then return nil, why, code end
+	rest.id, rest.login = id, nil
+	log.secret(id)
+	return setmetatable(rest, { __close = function()
+		farewell.task(function()
+			rest.timeout = 5
+			ask(rest, "DELETE", "session")
+		end)
+	end })
+end
+
+-- (waits) Who has all of these tags -> a set of references | nil, message, code
+---@param wanted table<string, string>  name by category
+function tags.bearers(session, wanted)
+	local rest <close>, why, code = open(session)
+	if not rest then return nil, why, code end
+	local all -- those who have the tags up to here
+	for category, name in pairs(wanted) do
+		local id, set
+		id, why, code = find_tag(rest, category, name)
+		if not id then return nil, why, code end
+		set, why, code = attached(rest, id)
+		if not set then return nil, why, code end
+		for ref in pairs(set) do set[ref] = not all or all[ref] end
+		all = set
+	end
+	return all
+end
+
+return tags

@@ -1,0 +1,96 @@
+-- exit_reasons.lua - why etcd has ended, by its exit status and its last lines, and what is to be done about it.  Pure.
+--
+-- The words are those of etcd 3.4.23, 3.5.35, 3.6.16 and 3.7.3, seen in runs; where a version says it in another way,
+-- both stand here.  Most failures of a start are called "discovery failed", with the cause in the field `error`.
+-- SPDX-License-Identifier: MIT
+local endings = {}
+
+-- The first row that fits: what it is called, the exit status (nil: any), what to do, and the words.
+--	again   it is started again after a pause
+--	person  nothing on this machine changes it, but a person
+local ENDINGS = {
+	{ "removed", 0, "again", "the member has been permanently removed from the cluster",
+		"data-dir used by this member must be removed" },
+	{ "removed", 2, "again", "failed to find local ID in cluster members" }, -- 3.4, asked at the wrong moment
+	{ "disk-full", nil, "again", "no space left on device" },
+	{ "port", 1, "again", "address already in use", "cannot assign requested address" },
+	{ "flag", nil, "person", "flag provided but not defined", "invalid value [^\n]- for flag", "failed to verify flags",
+		"error verifying flags", "conflicting environment variable", "should be at least %d+ times" },
+	{ "certificate", 1, "person", "failed to find any PEM data", "TLS key/cert %(", "tls: private key does not match",
+		"listener failed[^\n]-no such file or directory", "no such file or directory[^\n]-listener failed",
+		"KeyFile and CertFile must both be present", "open [^\n]-%.pem: ", "open [^\n]-%.crt: ", "open [^\n]-%.key: " },
+	{ "permission", nil, "person", "failed to list data directory", "cannot access data directory",
+		"/[^%s\"]*: permission denied", "bind: permission denied" },
+	{ "version", nil, "person", "panic: not implemented", "unmarshal should never fail",
+		"server version is lower than determined cluster version", "version \\?\"[%d.]+\\?\" is not supported",
+		"incompatible with current running cluster" },
+	{ "version", nil, "person", "disallowed v2 WAL", "disallowed custom content in v2store", "illegal v2store content",
+		advice = "this is left of the v2 API, which etcd 3.6 has no more: install etcd 3.5 here, and before a newer one "
+			.. "comes, take --enable-v2 out on all machines, and remove the keys that clients have written by that API" },
+	{ "data", nil, "person", "walpb: crc mismatch", "max entry size limit exceeded", "cannot use none as id",
+		"failed to open database", "panic: freepages", "Page expected to be", "fatal error: fault", "SIGBUS",
+		"failed to recover v3 backend from snapshot", "tocommit%(%d+%) is out of range" },
+	{ "members", 1, "again", "member count is unequal", "PeerURLs: no match found", "couldn't find local name",
+		"has already been bootstrapped" },
+}
+
+local ADVICE = {
+	removed = "the members are asked whether that is so",
+	["disk-full"] = "make room on its disk",
+	port = "another process has its address",
+	flag = "correct exec, etcd.extra or the environment",
+	certificate = "see to the files of etcd.tls",
+	permission = "give the data directory to the user that runs etcd",
+	version = "this etcd cannot run on this data, or in this cluster: install the version that ran here, or the minor "
+		.. "version after it",
+	data = "the data is damaged, and is left as it is: move DATA_DIR/member away by hand, and where the others have "
+		.. "quorum this machine joins anew",
+	members = "the list of members is made anew",
+}
+
+-- All that an ending may be called; the first three are for those that no row fits.
+endings.CLASSES = { "crash", "killed", "ended" }
+for name in pairs(ADVICE) do table.insert(endings.CLASSES, name) end
+
+-- The line with the words, as far as a person reads it.
+local function line_with(text, from)
+	local line = text:sub(1, from):match "[^\n]*$" .. text:sub(from + 1):match "^[^\n]*"
+	local cause = line:match '"error":"(.-[^\\])"' or line:match '"msg":"(.-[^\\])"' or line
+	cause = cause:gsub("%s+", " ")
+	return #cause > 300 and cause:sub(1, 300) .. "..." or cause
+end
+
+local function last_line(text)
+	local line = text:match "([^\n]+)\n*$"
+	return line and ("its last line was \"%s\""):format(line_with(line, 1)) or "it said nothing"
+end
+
+-- What the first line of a panic says, before the trace.
+local function panic(text)
+	local at = text:find "panic: " or text:find "fatal error: "
+	return at and line_with(text, at)
+end
+
+-- What keeps an etcd from starting shows at its start.  One that has worked is started once more, whatever its last
+-- lines say: among them are those of requests that failed.
+---@param how {status: integer?, signal: integer?}
+---@param text string  its last lines
+---@param worked boolean?  it was a voter with quorum
+---@return {class: string, answer: "again"|"person", why: string}
+function endings.read(how, text, worked)
+	local ended = how.signal and "signal " .. how.signal or "status " .. how.status
+	for _, row in ipairs(ENDINGS) do
+		local fits = not how.signal and (not row[2] or row[2] == how.status) and not (worked and row[3] == "person")
+		for i = 4, fits and #row or 0 do
+			local at = text:find(row[i])
+			if at then
+				return { class = row[1], answer = row[3], why = ("etcd ended with %s: %s; %s"):format(ended, line_with(text, at),
+					row.advice or ADVICE[row[1]]) }
+			end
+		end
+	end
+	return { class = how.signal == 9 and "killed" or how.status == 0 and "ended" or "crash", answer = "again",
+		why = ("etcd ended with %s: %s"):format(ended, panic(text) or last_line(text)) }
+end
+
+return endings

@@ -1,0 +1,289 @@
+-- maintenance.lua - the rounds of a machine whose etcd runs.  Every machine looks, and sees that its own etcd is a
+-- voter. One of them, on the leader's machine, does the housekeeping: by the policy's decide, with the rows and the
+-- gate that machines which join have.  Whatever fails here, a healthy etcd runs on.
+--
+-- Kept is what supervise.lua knows of this machine.  A job is a function of Kept and of the facts of the round; it may
+-- take as long as it likes, is not begun anew before it has ended, and tells itself what went wrong.
+-- SPDX-License-Identifier: MIT
+local gateway = require "etcd.gateway"
+local log = require "core.log"
+local task = require "core.task"
+local actions = require "cluster.apply.actions"
+local alive = require "sdk.facts.liveness"
+local backup = require "backup.backup"
+local certificates = require "etcd.certificates"
+local empty = require "policies.rules.empty"
+local facts = require "sdk.facts.clusters"
+local finish = require "cluster.finish"
+local lease = require "etcd.lease"
+local leave = require "cluster.leave"
+local look = require "cluster.observe.observe"
+local marker = require "cluster.marker"
+local notice = require "supervisor.termination"
+local plan = require "sdk.plan"
+local policies = require "config.load"
+local program = require "cluster.launch.program"
+local register = require "cluster.registration"
+local tasks = require "util.task"
+local turns = require "cluster.reconcile"
+local upgrade = require "supervisor.upgrade"
+
+local house = {}
+
+local PATIENCE = 60 -- seconds that one look may take
+local UNANSWERED = 10 -- seconds after which etcd has applied a change that was asked for, or never will
+local DAY = 86400
+local BEFOREHAND <const> = "backup before a removal" -- the name of a job
+
+-- Jobs -------------------------------------------------------------------------------------------
+
+-- The founding's marker learns that its cluster works.
+local function confirm(kept, f)
+	if not kept.policy.marker or kept.confirmed == f.cluster.id then return end
+	local ok, why = marker.confirm(kept.policy.marker, f.cluster.id, f)
+	if ok then kept.confirmed = f.cluster.id end
+	if kept.run.once("marker", not ok and why or nil) then log.warn("the marker is not confirmed: " .. why) end
+end
+
+local function registrations(kept, f)
+	kept.registered = register.keep(kept.run, f) or kept.registered
+end
+
+-- Certificates expire while etcd runs: a day after its start, and then once a day, it is told again which ones will.
+local function look_at_certificates(kept)
+	if kept.certificates_due and task.now() >= kept.certificates_due then
+		certificates.tell(kept.policy.etcd, task.time())
+		kept.certificates_due = nil
+	end
+	kept.certificates_due = kept.certificates_due or task.now() + DAY
+end
+
+-- What the keeper does in each round, beside the members.
+house.jobs = { confirm = confirm, registrations = registrations, backup = backup.on_schedule }
+
+-- What every machine does in each round.
+house.chores = { certificates = look_at_certificates, notice = notice.see, upgrade = upgrade.see }
+
+local function begin(kept, jobs, f)
+	for name, job in pairs(jobs) do
+		if not kept.jobs[name] then
+			kept.jobs[name] = task.spawn(function()
+				local _ <close> = setmetatable({}, { __close = function(_, fault)
+					kept.jobs[name] = nil
+					if kept.once("job " .. name, fault) then log.error(("%s failed: %s"):format(name, fault)) end
+				end })
+				job(kept, f)
+			end)
+		end
+	end
+end
+
+-- The seat ---------------------------------------------------------------------------------------
+
+-- A machine whose etcd does not lead takes a seat that has been free for long: the leader's supervisor may be gone.
+local function may_take(seat, leads)
+	seat.free_since = seat.free_since or task.now()
+	return leads or task.now() - seat.free_since > 2 * seat.seconds
+end
+
+-- Whether this member's machine is dead for the provider, and silent: it need not be waited for until its lease ends.
+local function is_gone(f, name)
+	for _, member in ipairs(f.cluster.members) do
+		if member.name == name then
+			return alive.dead(member, f.inventory, f.cluster) ~= nil and facts.silent(member, f.probes)
+		end
+	end
+	return false
+end
+
+-- (waits) Takes, keeps or gives up the seat -> anything | nil, message: what is in the way
+local function see_to_seat(kept, f, mine)
+	local seat, cluster, willing = kept.seat, f.cluster, kept.policy.keep.house
+	local via, leads = gateway.via(kept.run, cluster), cluster.leader == mine
+	seat.name = f.me.name or ""
+	if seat.id then
+		if willing and (leads or cluster.leader == seat.leader) then return lease.renew(seat, via) end
+		log.info("this machine no longer does the housekeeping: "
+			.. (willing and "its etcd does not lead any more" or "keep.house is false"))
+		lease.leave(seat, via)
+		return true
+	end
+	local asked, holder = lease.look(seat, via)
+	if not asked then return nil, holder end
+	if holder and willing and leads and is_gone(f, holder) then
+		lease.resign({ key = seat.key, name = holder }, via)
+		holder = nil
+	end
+	if holder then seat.free_since = nil end
+	if holder or not willing or not may_take(seat, leads) then return true end
+	local taken, why = lease.take(seat, via)
+	if taken then
+		seat.leader, seat.free_since = cluster.leader, nil
+		log.info "this machine does the housekeeping now"
+	end
+	return taken, why
+end
+
+-- (waits) Sees to the seat, until it is cancelled.
+---@param kept Kept
+function house.sit(kept)
+	while true do
+		local f = kept.facts
+		local mine = f.me.running and f.me.running.member_id
+		if f.cluster and mine and f.me.running.cluster_id == f.cluster.id then
+			local ok, why = tasks.within(kept.seat.seconds, see_to_seat, kept, f, mine)
+			local again = ok == nil and kept.seat.failed -- one failure may be an election
+			kept.seat.failed = ok == nil
+			if kept.run.once("seat", again and why or nil) then
+				log.warn("whether this machine does the housekeeping is not known: " .. why)
+			end
+		end
+		task.sleep(math.min(kept.seat.seconds / 3, kept.policy.keep.interval))
+	end
+end
+
+-- (waits) Leaves everything that this machine did for the others to the next.
+---@param kept Kept
+function house.leave(kept)
+	local cluster = kept.facts.cluster
+	if kept.seat.id and cluster then lease.leave(kept.seat, gateway.via(kept.run, cluster)) end
+end
+
+-- The round --------------------------------------------------------------------------------------
+
+local BY_KEEPER <const> = { promote = true, remove = true, wait = true }
+
+-- What is to be done on a machine whose etcd runs: first what concerns itself, then, for the keeper, what the policy
+-- says.
+local function propose(kept, f)
+	local going = notice.due(kept) and leave.decide(f)
+	if going and going.action == "leave" then return going end
+	local own = finish.decide(f)
+	if own.action ~= "start" then return own end
+	local rivals = empty.row_7_rivals(f)
+	if rivals then return plan.wait(rivals.reason, { warn = true }) end
+	f.keeps = lease.held(kept.seat) or nil
+	if not f.keeps then return own end
+	local wanted, why = policies.decide(kept.policy, f)
+	if not wanted then return plan.of("start", own.reason .. "; but " .. why, { warn = true }) end
+	return BY_KEEPER[wanted.action] and not wanted.own and wanted or own
+end
+
+-- The run whose turns the rounds are.  It does not answer the roll call: the port is etcd's.
+---@param kept Kept
+---@return Run
+function house.begin(kept)
+	return look.begin(kept.policy, kept.store, {
+		thorough = true, timeout = PATIENCE, overrides = kept.options.overrides, noted = kept.noted,
+		unkept = kept.unkept, words = program.expected, propose = function(f) return propose(kept, f) end,
+	})
+end
+
+-- Whether what an earlier keeper had begun, and never said to be done, may still come true -> for whom
+local function begun_before(kept, cluster, begun, member)
+	if not begun or begun.member == member or not facts.find(cluster.members, begun.member) then
+		kept.seat.before = nil
+		return nil
+	end
+	local before = kept.seat.before
+	if not before or before.member ~= begun.member then
+		before = { member = begun.member, at = task.now() }
+		kept.seat.before = before
+	end
+	return task.now() - before.at < UNANSWERED and begun.member or nil
+end
+
+-- Whether the backup before the removal of this member was taken, or has failed.  The rounds go on meanwhile.
+local function backed_up(kept, f, member)
+	local set = kept.policy.backup
+	if not set or not set.before_change then return true end
+	if kept.backed_up_for ~= member then
+		kept.backed_up_for = member
+		log.info(("a backup is taken before member %s is removed"):format(plan.hex(member)))
+		begin(kept, { [BEFOREHAND] = backup.before_removal }, f)
+	end
+	return not kept.jobs[BEFOREHAND]
+end
+
+-- (waits) A change that the keeper is about to make is written down where nobody else can, and what it rests on is
+-- looked at once more -> Turn | nil, why not; nil alone: others have made it, or it is not its time yet
+local function intend(kept, turn)
+	local seat, wanted, via = kept.seat, turn.plan, gateway.via(kept.run, turn.facts.cluster)
+	local begun, why = lease.begun(seat, via)
+	if begun == nil then return nil, why end
+	local other = begun_before(kept, turn.facts.cluster, begun, wanted.member)
+	if other then
+		return nil, ("a change of member %s that an earlier keeper requested may still take effect"):format(plan.hex(other))
+	end
+	if wanted.action == "remove" and not backed_up(kept, turn.facts, wanted.member) then return nil end
+	local mine
+	mine, why = lease.intend(seat, via, wanted)
+	if not mine then return nil, why or "another machine does the housekeeping now" end
+	kept.run.deadline = task.now() + PATIENCE
+	local again = turns.take(kept.run)
+	local same = again and again.permit and again.plan.action == wanted.action and again.plan.member == wanted.member
+	if same and lease.held(seat) then return again end
+	lease.intend(seat, via, nil) -- the next keeper would wait for what nobody has asked for
+	return nil, not (again and again.plan.action == "start") and "a second look led to another plan" or nil
+end
+
+-- (waits) The step that a turn allows -> whether it was made
+local function step(kept, turn)
+	if not turn.facts.keeps or not turn.permit or not actions[turn.action].changes then
+		return turns.step(kept.run, turn)
+	end
+	local again, why = intend(kept, turn)
+	if kept.run.once("intent", why) then log.warn(("%s is put off: %s"):format(turn.action, why)) end
+	if not again or not turns.step(kept.run, again) then return nil end
+	lease.intend(kept.seat, gateway.via(kept.run, again.facts.cluster), nil)
+	return true
+end
+
+-- Once a day a line says that all is well; what is not says so itself.
+local function reassure(kept, f)
+	local voters, wanted = #facts.voters(f.cluster), f.desired or 0
+	if voters < wanted or kept.reassured and task.now() < kept.reassured + DAY then return end
+	kept.reassured = task.now()
+	log.info(("cluster %s is healthy: %s, %d wanted"):format(plan.hex(f.cluster.id), plan.count(voters, "voter"), wanted))
+end
+
+-- A provider that does not say who the machines are harms no etcd, but then no dead member is removed either.  One
+-- failure alone is no news.
+local function tell_of_provider(kept, f)
+	local why = f.inventory_why
+	local first = kept.once("machines", why and "unknown" or nil)
+	if kept.once("machines still", why and not first and "unknown" or nil) then
+		log.warn(("who the machines are is unknown, so no dead member is removed: %s"):format(why))
+	end
+end
+
+-- (waits) One round -> its turn, and whether the next may come at once
+---@param kept Kept
+---@return Turn, boolean?
+function house.round(kept)
+	local run, began = kept.run, task.now()
+	run.deadline = began + PATIENCE
+	local turn = assert(turns.take(run))
+	kept.seen(turn, task.now() - began)
+	turns.tell(run, turn)
+	local f = turn.facts
+	tell_of_provider(kept, f)
+	local stepped = step(kept, turn)
+	begin(kept, house.chores, f)
+	if f.keeps and f.cluster then
+		begin(kept, house.jobs, f)
+		if turn.plan.action == "start" then reassure(kept, f) end
+	end
+	run.state:save()
+	return turn, stepped
+end
+
+-- Nothing that a round has begun goes on.
+---@param kept Kept
+function house.stop(kept)
+	for _, job in pairs(kept.jobs) do job:cancel() end
+	kept.backed_up_for = nil -- that backup may have been cut off
+	if kept.run then look.stop(kept.run) end
+end
+
+return house

@@ -1,0 +1,117 @@
+-- metrics.lua - what is counted of a kept machine, as Prometheus reads it (text format 0.0.4).  Pure.
+--
+-- A row: the name behind `etcd_bootstrap_`, its type, what it means, and a function of Kept that returns a number or a
+-- list of {value, label = text}; nothing: there is no such sample yet.
+-- SPDX-License-Identifier: MIT
+local endings = require "supervisor.exit_reasons"
+local gate = require "core.gate"
+
+local metrics = {}
+
+local STATES <const> = { "boot", "start", "run", "pause", "stop", "person" }
+local MACHINES <const> = { "booting", "live", "leaving", "dead", "unknown" }
+
+local RULES <const>, CHANGES <const> = {}, {}
+for i, rule in ipairs(gate.rules()) do RULES[i] = rule.name end
+for _, action in ipairs(gate.actions()) do CHANGES[#CHANGES + 1] = action.changes and action.name or nil end
+
+-- Counts by one label.  Each of `names` is there from the beginning, with 0: of a counter that appears with its first
+-- event Prometheus sees no increase.
+local function by(label, names, counts, result)
+	local list, all = {}, {}
+	for _, name in ipairs(names) do all[name] = 0 end
+	for name, n in pairs(counts) do all[name] = n end
+	for name, n in pairs(all) do list[#list + 1] = { n, [label] = name, result = result } end
+	return list
+end
+
+local function members(kept)
+	local cluster, voters = kept.facts and kept.facts.cluster, 0
+	if not cluster then return end
+	for _, member in ipairs(cluster.members) do voters = voters + (member.learner and 0 or 1) end
+	return { { voters, kind = "voter" }, { #cluster.members - voters, kind = "learner" } }
+end
+
+local function instances(kept)
+	local inventory, list = kept.facts and kept.facts.inventory, {}
+	if not inventory then return end
+	for i, state in ipairs(MACHINES) do
+		list[i] = { 0, state = state }
+		for _, one in ipairs(inventory.instances) do
+			if one.state == state then list[i][1] = list[i][1] + 1 end
+		end
+	end
+	return list
+end
+
+local function registered(kept)
+	local list = {}
+	for i, one in ipairs(kept.registered or {}) do list[i] = { one.ok and 1 or 0, what = one.what } end
+	return list
+end
+
+metrics.rows = {
+	{ "info", "gauge", "The program's version.", function(kept) return { { 1, version = kept.version } } end },
+	{ "state", "gauge", "1 for the state that the supervisor is in.", function(kept)
+		local list = {}
+		for i, state in ipairs(STATES) do list[i] = { kept.state == state and 1 or 0, state = state } end
+		return list
+	end },
+	{ "child_restarts_total", "counter", "Ends of etcd that nobody asked for, by their cause.",
+		function(kept) return by("class", endings.CLASSES, kept.counts.restarts) end },
+	{ "turns_total", "counter", "Looks at the machines and the members.", function(kept) return kept.counts.turns end },
+	{ "changes_total", "counter", "Changes of the membership that this machine asked for.", function(kept)
+		local done = by("action", CHANGES, kept.counts.done, "done")
+		local failed = by("action", CHANGES, kept.counts.failed, "failed")
+		return table.move(failed, 1, #failed, #done + 1, done)
+	end },
+	{ "refusals_total", "counter", "Steps that a safety rule refused.",
+		function(kept) return by("rule", RULES, kept.counts.refusals) end },
+	{ "members", "gauge", "Members of the cluster.", members },
+	{ "instances", "gauge", "Machines that the provider lists.", instances },
+	{ "keeper", "gauge", "1 where this machine does the housekeeping.",
+		function(kept) return kept.keeps() and 1 or 0 end },
+	{ "last_backup_timestamp_seconds", "gauge", "When the cluster was last backed up.",
+		function(kept) return kept.seat.backup and kept.seat.backup.taken end },
+	{ "last_backup_bytes", "gauge", "Size of the last backup.",
+		function(kept) return kept.seat.backup and kept.seat.backup.size end },
+	{ "backup_failures_total", "counter", "Backups that could not be taken.",
+		function(kept) return kept.policy.backup and (kept.counts.backup_failures or 0) end },
+	{ "registration_current", "gauge", "1 where the healthy members are registered.", registered },
+	{ "look_seconds", "summary", "How long looks took.", function(kept)
+		return { { kept.counts.seconds, suffix = "_sum" }, { kept.counts.looks, suffix = "_count" } }
+	end },
+}
+
+local function escaped(text)
+	return (text:gsub("[\\\"\n]", { ["\\"] = "\\\\", ["\""] = "\\\"", ["\n"] = "\\n" }))
+end
+
+local function sample(name, one)
+	local labels = {}
+	for key, value in pairs(one) do
+		if key ~= 1 and key ~= "suffix" then labels[#labels + 1] = ("%s=\"%s\""):format(key, escaped(value)) end
+	end
+	table.sort(labels)
+	local set = labels[1] and "{" .. table.concat(labels, ",") .. "}" or ""
+	return ("%s%s%s %.14g"):format(name, one.suffix or "", set, one[1])
+end
+
+---@param kept Kept
+---@return string
+function metrics.text(kept)
+	local lines = {}
+	for _, row in ipairs(metrics.rows) do
+		local name, value, samples = "etcd_bootstrap_" .. row[1], row[4](kept), {}
+		if type(value) ~= "table" then value = { value and { value } } end
+		for i, one in ipairs(value) do samples[i] = sample(name, one) end
+		table.sort(samples)
+		if samples[1] then
+			lines[#lines + 1] = ("# HELP %s %s\n# TYPE %s %s"):format(name, row[3], name, row[2])
+			table.move(samples, 1, #samples, #lines + 1, lines)
+		end
+	end
+	return table.concat(lines, "\n") .. "\n"
+end
+
+return metrics

@@ -1,0 +1,154 @@
+-- explain.lua - how a plan came about: the rows of the decision table that were asked, and the rules of the gate,
+-- each with what it had before it.  `plan --explain` prints it before the plan, and `--log-level debug` logs it.
+-- SPDX-License-Identifier: MIT
+local exchanges = require "testing.exchanges"
+local facts = require "sdk.facts.clusters"
+local gate = require "core.gate"
+local plans = require "sdk.plan"
+local steady = require "policies.steady"
+local turns = require "cluster.reconcile"
+
+local explain = {}
+
+-- What each rule looks at ---------------------------------------------------------------------------
+
+local function list(f)
+	local inventory = f.inventory
+	if not inventory then return "the list of machines is unknown" end
+	return ("a list of %s, %s, %s"):format(plans.count(#inventory.instances, "machine"),
+		inventory.complete and "complete" or "not complete", facts.settled(inventory) and "settled" or "not settled")
+end
+
+local function states(f)
+	local counts, words = {}, {}
+	for _, one in ipairs(f.inventory and f.inventory.instances or {}) do
+		counts[one.state] = (counts[one.state] or 0) + 1
+	end
+	for _, state in ipairs { "booting", "live", "leaving", "dead", "unknown" } do
+		if counts[state] then words[#words + 1] = counts[state] .. " " .. state end
+	end
+	return words[1] and "machines: " .. table.concat(words, ", ") or "no machine is known"
+end
+
+local function clusters(f)
+	local words = {}
+	for i, one in ipairs(f.clusters) do
+		words[i] = ("cluster %s %s quorum"):format(plans.hex(one.id), one.quorum and "with" or "without")
+	end
+	return words[1] and table.concat(words, ", ") or "no cluster is seen"
+end
+
+local function versions(f)
+	return ("etcd %s here, cluster version %s"):format(f.me.etcd_version or "of unknown version",
+		f.cluster and f.cluster.version or "unknown")
+end
+
+local function roll_call(f)
+	local words = {}
+	for name, heard in pairs(f.roll_call.heard) do
+		local last = heard.last
+		local what = last and (last.ready and "is ready" or "is empty") or "was heard before"
+		words[#words + 1] = ("%s %s"):format(name, what)
+	end
+	table.sort(words)
+	return words[1] and table.concat(words, ", ") or "no other machine has answered the roll call"
+end
+
+local function claim(f)
+	local known = f.data_dir.claim
+	return known and ("a claim to a place in cluster %s"):format(plans.hex(known.cluster_id)) or "no claim on this disk"
+end
+
+local function marker(f)
+	if not f.marker_configured then return "no marker is configured" end
+	if f.marker_unknown then return "the marker cannot be read" end
+	if not f.marker then return "nobody has reserved the marker" end
+	return ("the marker names cluster %s"):format(plans.hex(f.marker.cluster_id))
+end
+
+local function disk(f)
+	local data = f.data_dir
+	if data.state ~= "member" then return "data directory: " .. data.state end
+	return ("data of member %s of cluster %s"):format(plans.hex(data.member_id), plans.hex(data.cluster_id))
+end
+
+local function voters(f)
+	if not f.cluster then return "no cluster with quorum" end
+	local all, working = facts.voters(f.cluster), 0
+	for _, one in ipairs(all) do working = working + (facts.answered(one, f.probes, "quorum") and 1 or 0) end
+	return ("%s, of which %d say that they work"):format(plans.count(#all, "voter"), working)
+end
+
+local function whose(f, plan)
+	local member = plan.member and f.cluster and facts.find(f.cluster.members, plan.member)
+	if not member then return "no member is named" end
+	return ("%s; %s"):format(plans.who(member), list(f))
+end
+
+local function unstarted(f)
+	local n = 0
+	for _, one in ipairs(f.cluster and f.cluster.members or {}) do
+		if one.learner or not one.started then n = n + 1 end
+	end
+	return ("%s unstarted or a learner"):format(plans.count(n, "member"))
+end
+
+-- By the names of the gate's rules.
+explain.seen = {
+	paused = function(f) return f.paused and "the file pause is there" or "there is no file pause" end,
+	version = versions, ["one-at-a-time"] = clusters, rivals = clusters, ["incomplete-list"] = list,
+	["desired-size"] = function(f)
+		return ("%s; %s wanted"):format(states(f), f.desired or "an unknown number")
+	end,
+	leaving = states, ["roll-call"] = roll_call, claim = claim, marker = marker,
+	amnesia = function(f) return ("%s; %s"):format(disk(f), claim(f)) end,
+	["data-dir"] = disk, ["not-proven-dead"] = whose,
+	["quorum-after"] = voters, pending = unstarted,
+}
+
+-- The words -----------------------------------------------------------------------------------------
+
+-- A line for each rule that this action has to pass, up to the one that refuses.
+---@param turn Turn
+---@param overrides table<string, boolean>
+---@return string[]
+function explain.gate(turn, overrides)
+	local lines, refusal = {}, turn.refusal
+	for _, rule in ipairs(gate.rules()) do
+		if rule.actions[turn.action] then
+			local refuses = refusal and refusal.rule == rule.name
+			local word = refuses and "refuses" or overrides[rule.name] and "is overridden" or "allows it"
+			lines[#lines + 1] = ("rule %s for %s: %s: %s"):format(rule.name, turn.action,
+				explain.seen[rule.name](turn.facts, turn.plan), word)
+			if refuses then return lines end
+		end
+	end
+	return lines[1] and lines or { ("no rule of the gate concerns %s"):format(turn.action) }
+end
+
+--- Says from now on how each plan comes about.
+---@param say fun(lines: string[])  gets the lines of one judgement
+function explain.start(say)
+	local lines, decided
+	for _, row in ipairs(steady.rows) do
+		exchanges.after(row, 2, function(results)
+			local plan = results[1]
+			decided = plan and plan.action or decided
+			lines[#lines + 1] = ("row %d: %s: %s"):format(row[1], row[3], plan and "yes: " .. plan.action or "no")
+		end)
+	end
+	exchanges.before(turns, "judge", function(real)
+		return function(mode, f)
+			lines, decided = {}, nil
+			local turn, why, code = real(mode, f)
+			if turn and decided ~= turn.plan.action then
+				lines[#lines + 1] = ("the policy's own rule: %s"):format(turn.plan.action)
+			end
+			table.move(turn and explain.gate(turn, mode.overrides or {}) or {}, 1, 100, #lines + 1, lines)
+			say(lines)
+			return turn, why, code
+		end
+	end)
+end
+
+return explain

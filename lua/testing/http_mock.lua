@@ -1,0 +1,91 @@
+-- http_mock.lua - answers that a test has written for http.request.  A real server on this machine gives them, so that
+-- one that is late, cut or no HTTP at all is taken as in a run.
+-- SPDX-License-Identifier: MIT
+local check = require "util.check"
+local http = require "core.http"
+local nearest = require "util.nearest"
+local serve = require "core.serve"
+local task = require "core.task"
+
+local script = {}
+
+local request = http.request -- the real one
+local PATIENCE = 10 -- seconds that http.request waits unless told otherwise
+local FIRST, LAST = 20000, 32000 -- ports that the system gives to nobody by itself
+
+local ANSWER = {
+	status = { check.whole(100, 599), default = 200 }, headers = { check.table, default = {} },
+	cut = check.whole(0, math.maxinteger, "a number of bytes"), delay = { check.seconds_or_none, default = 0 },
+	body = { function(value) if type(value) ~= "string" then return "a text" end end, default = "" },
+}
+
+-- The bytes of an answer, as many as the test lets through.
+local function bytes_of(answer)
+	local lines = { ("HTTP/1.1 %d As Written"):format(answer.status), "Connection: close" }
+	local headers = { ["Content-Length"] = #answer.body }
+	for name, value in pairs(answer.headers) do headers[name] = value end
+	for _, name in ipairs(check.sorted(headers)) do lines[#lines + 1] = ("%s: %s"):format(name, headers[name]) end
+	local text = table.concat(lines, "\r\n") .. "\r\n\r\n" .. answer.body
+	return text:sub(1, answer.cut or #text)
+end
+
+local function listen()
+	for _ = 1, 100 do
+		local port = math.random(FIRST, LAST)
+		local server, why, code = serve.listen { address = "127.0.0.1", port = port, bodies = {}, whole = true }
+		if server then return server, port end
+		if code ~= "conflict" then error(why, 0) end
+	end
+	error("no port is free on 127.0.0.1", 0)
+end
+
+-- Each answer of a list once, the last one again and again.
+local function next_answer(answers, key, calls)
+	local given = answers[key]
+	if given == nil then
+		error(("testing.http has no answer for %s%s"):format(key, nearest.hint(key, check.sorted(answers))), 0)
+	end
+	if type(given) == "string" then given = { body = given } end
+	if given[1] then given = given[math.min(calls[key] or 1, #given)] end
+	return check.read("testing.http: " .. key, type(given) == "string" and { body = given } or given, ANSWER)
+end
+
+--- Answers http.request with what stands here from now on, until script.stop; nobody else is asked.
+---@param answers table<string, any>  by "METHOD URL": a body, an answer, or a list of them, one for each call
+---@return {calls: table[]}  each call as it was made, in order
+function script.start(answers)
+	for key in pairs(answers) do
+		if not tostring(key):find "^%u+ %a+://" then
+			error(("testing.http: a method and a URL expected, as \"GET https://cloud.example/machines\", got %s"):format(
+				check.shown(key)), 2)
+		end
+	end
+	script.stop()
+	local recorder, counts, server, port = { calls = {} }, {}, listen()
+	script.server = server
+	http.request = function(o)
+		local method = o.method or o.body and "POST" or "GET"
+		local key = ("%s %s"):format(method, tostring(o.url))
+		local call, here, n = { method = method }, {}, #recorder.calls + 1
+		for name, value in pairs(o) do call[name], here[name] = value, value end
+		recorder.calls[n], counts[key] = call, (counts[key] or 0) + 1
+		local answer, timeout = next_answer(answers, key, counts), o.timeout or PATIENCE
+		task.sleep(math.min(answer.delay, timeout))
+		if answer.delay >= timeout then return nil, ("%s: no answer within %g s"):format(o.url, timeout), "timeout" end
+		server:set("/" .. n, bytes_of(answer))
+		here.url, here.proxy = ("http://127.0.0.1:%d/%d"):format(port, n), false
+		local response, why, code = request(here)
+		why = why and why:gsub(here.url:gsub("%p", "%%%0"), (o.url:gsub("%%", "%%%%"))) or nil
+		return response, why, code
+	end
+	return recorder
+end
+
+-- http.request asks the network again.
+function script.stop()
+	http.request = request
+	if script.server then script.server:close() end
+	script.server = nil
+end
+
+return script

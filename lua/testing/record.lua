@@ -1,0 +1,226 @@
+-- record.lua - what a verb saw, decided and exchanged, written into a directory while it works: `--record DIR`.
+--
+--	recording.json   what was called, when, and how it ended
+--	policy/          the Lua and template files that the policy is made of
+--	turns.jsonl      a line for each look: the facts, the plan, what the gate said
+--	exchanges.jsonl  a line for each exchange with the outside
+--
+-- Nothing of it holds a secret (util/secrets.lua).  It is written when a look is judged: by then those who asked for a
+-- token have said that it is one.
+-- SPDX-License-Identifier: MIT
+local diagnosis = require "cli.diagnose.report"
+local exchanges = require "testing.exchanges"
+local fs = require "core.fs"
+local json = require "core.json"
+local log = require "core.log"
+local look = require "cluster.observe.observe"
+local modules = require "config.modules"
+local proc = require "core.proc"
+local register = require "cluster.registration"
+local report = require "cluster.report.plan"
+local secrets = require "util.secrets"
+local source = require "util.source"
+local template = require "config.template"
+local turns = require "cluster.reconcile"
+
+local record = {}
+
+local read_file = fs.read -- which is not recorded
+
+record.most = 32 << 20 -- bytes of turns.jsonl, and of exchanges.jsonl
+record.first = 4 << 20 -- bytes of their beginning that stay
+
+-- Files of lines ----------------------------------------------------------------------------------
+
+-- The first lines of a text, of about n bytes together, and its last.
+local function ends(text, first, last)
+	local head = text:find("\n", first) or #text
+	local tail = text:find("\n", math.max(head, #text - last)) or #text
+	return text:sub(1, head), text:sub(tail + 1)
+end
+
+-- Adds lines to a file.  Where it would grow too long, the oldest go, but for the first.
+local function append(path, lines)
+	if not lines[1] then return end
+	lines[#lines + 1] = ""
+	local text, stat = table.concat(lines, "\n"), fs.stat(path)
+	if not stat then
+		assert(fs.write(path, text, { mode = "0600" }))
+		return
+	elseif stat.size + #text > record.most then
+		local head, tail = ends(assert(read_file(path, 2 * record.most)), record.first, record.most // 2)
+		assert(fs.write(path, head .. tail, { mode = "0600" }))
+	end
+	local file <close> = assert(io.open(path, "a"))
+	assert(file:write(text))
+end
+
+-- What is written ---------------------------------------------------------------------------------
+
+-- A line of exchanges.jsonl.
+local function told(exchange)
+	local answer = exchange.answer
+	answer.body = answer.body and secrets.body(answer.body)
+	return json.encode {
+		turn = exchange.turn, kind = exchange.kind, ask = secrets.tree(exchange.ask), answer = secrets.tree(answer),
+		began = exchange.began, ended = exchange.ended,
+	}
+end
+
+-- A name in policy/ for a file: as below the directory in which it was found, else its last part.
+local function kept_name(path, taken)
+	local name = path:match "[^/]*$"
+	for _, dir in ipairs(modules.dirs) do
+		local below = path:sub(1, #dir + 1) == dir .. "/" and path:sub(#dir + 2) or ""
+		if #below > #name and not below:find("..", 1, true) then name = below end
+	end
+	while taken[name] do name = "other/" .. name end
+	taken[name] = path
+	return "policy/" .. name
+end
+
+-- What a file said, without secrets.  One that is neither Lua, a template, JSON nor XML may be a secret as a whole.
+local function without_secrets(path, file)
+	if source.texts[path] or file.template then return secrets.source(file.text) end
+	return secrets.body(file.text)
+end
+
+local function write(self, name, text)
+	assert(fs.mkdir((self.dir .. "/" .. name):match "^(.*)/", { mode = "0700" }))
+	assert(fs.write(self.dir .. "/" .. name, text, { mode = "0600" }))
+end
+
+-- recording.json and policy/, first when there is a turn, and once more at the end.
+local function write_about(self, status)
+	local about, taken, policy = self.about, {}, self.about.path
+	about.files, about.exit, about.ended = json.list {}, status, status and os.time() or nil
+	for path, file in pairs(self.files) do
+		local text = without_secrets(path, file)
+		if text then
+			local name = kept_name(path, taken)
+			table.insert(about.files, { file = name, path = path })
+			if path == policy then about.policy = name end
+			write(self, name, text)
+		end
+	end
+	local seen = secrets.tree(about, secrets.ours)
+	write(self, "recording.json", json.encode(seen) .. "\n")
+end
+
+local function flush(self)
+	local lines = {}
+	for i, one in ipairs(self.exchanges) do lines[i] = told(one) end
+	self.exchanges = {}
+	append(self.dir .. "/exchanges.jsonl", lines)
+end
+
+-- A recording that cannot be written is told once, and never in the way of what it records.
+local function try(self, f, ...)
+	if self.broken then return end
+	local fine, why = pcall(f, self, ...)
+	if fine then return end
+	self.broken = true
+	log.warn(("the recording in %s ends here: %s"):format(self.dir, why))
+end
+
+-- A line of turns.jsonl.  `facts` is their text already: they are written as the policy gets them, and change later.
+local function turn_over(self, facts, f, turn, why)
+	local refusal = turn and turn.refusal
+	local line = json.encode {
+		turn = f.turn, clock = f.clock, now = f.now, plan = turn and secrets.tree(turn.plan) or json.null,
+		rule = refusal and refusal.rule or json.null,
+		message = refusal and secrets.text(refusal.message) or why and secrets.text(why) or json.null,
+	}
+	append(self.dir .. "/turns.jsonl", { ('{"facts":%s,%s'):format(facts, line:sub(2)) })
+	flush(self)
+	if not self.begun then write_about(self) end
+	self.begun = true
+end
+
+-- Listening ---------------------------------------------------------------------------------------
+
+-- What the policy is made of, and what it reads of this machine.
+local function while_reading(self)
+	local finding = exchanges.during { { template, "find" } }
+	local about = self.about
+	local seen = { stat = about.stats, list = about.lists, getenv = about.environment }
+	exchanges.local_reads(function(what, key, value)
+		local answers = seen[what] or self.files
+		answers[key] = what == "read" and { text = value, template = finding() } or value
+	end)
+end
+
+local function while_looking(self)
+	exchanges.after(look, "begin", function(_, _, state) self.about.last = state:last() end)
+	exchanges.before(look, "look", function(real)
+		return function(run)
+			self.turn = run.memory.turn + 1
+			self.unjudged = real(run)
+			return self.unjudged
+		end
+	end)
+	exchanges.before(turns, "judge", function(real)
+		return function(mode, f)
+			local fine, facts = pcall(report.facts_json, f)
+			self.unjudged = nil
+			local turn, why, code = real(mode, f)
+			try(self, function() turn_over(self, fine and facts or error(facts, 0), f, turn, why) end)
+			return turn, why, code
+		end
+	end)
+	exchanges.after(register, "all", function(results) self.about.registered = results[1] end)
+	for _, name in ipairs { "text", "json" } do
+		exchanges.after(diagnosis, name, function(_, d)
+			local found = {}
+			for key, value in pairs(d) do found[key] = value end
+			found.turn, found.facts, found.registered = nil, nil, nil
+			found.marker, found.marker_unknown = d.facts.marker, d.facts.marker_unknown
+			self.about.diagnosis = found
+		end)
+	end
+end
+
+local function finish(self, status)
+	local f = self.unjudged
+	self.unjudged = nil
+	if f then try(self, function() turn_over(self, report.facts_json(f), f) end) end
+	try(self, flush)
+	try(self, write_about, status)
+end
+
+-- JSON has lists and objects, and nothing that is both: so what follows -- has the keys "1", "2" ...
+local function args_of(args)
+	local object = {}
+	for i, word in ipairs(secrets.words(args)) do object[tostring(i)] = word end
+	for key, value in pairs(args) do
+		if type(key) == "string" then object[key] = secrets.named(key) and secrets.MARK or value end
+	end
+	return object
+end
+
+--- Records what the verb does from now on -> a function that ends the recording with the exit status | nil, message
+---@param dir string  is made; it must be empty
+---@param verb string
+---@param options table  of the command line
+---@return (fun(status: integer))|nil, string?
+function record.start(dir, verb, options)
+	local made, why = fs.mkdir(dir, { mode = "0700" })
+	local names = made and fs.list(dir)
+	if not names then return nil, why or dir .. " cannot be read" end
+	if names[1] then return nil, ("%s is not empty; each recording has a directory of its own"):format(dir) end
+	local self = { dir = dir, turn = 1, exchanges = {}, files = {}, about = {
+		format = 1, version = proc.version(), verb = verb, path = options.policy, args = args_of(options.args),
+		search = json.list(options.path), overrides = options.overrides, environment = {}, stats = {}, lists = {},
+		began = os.time(),
+	} }
+	exchanges.watch(function(exchange)
+		exchange.turn = self.turn
+		self.exchanges[#self.exchanges + 1] = exchange
+	end)
+	exchanges.after(log, "secret", secrets.forget)
+	while_reading(self)
+	while_looking(self)
+	return function(status) finish(self, status) end
+end
+
+return record

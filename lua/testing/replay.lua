@@ -1,0 +1,185 @@
+-- replay.lua - what a recording (testing/record.lua) tells, judged once more: `--replay DIR`.  The verbs of boot.lua
+-- run as they always do; what they would see of this machine, the network and the time is what the recording has of
+-- its last look. Nobody is asked anything.
+-- SPDX-License-Identifier: MIT
+local certificates = require "etcd.certificates"
+local diagnosis = require "cli.diagnose.report"
+local exchanges = require "testing.exchanges"
+local fs = require "core.fs"
+local handover = require "cluster.launch.handover"
+local json = require "core.json"
+local look = require "cluster.observe.observe"
+local register = require "cluster.registration"
+local sandbox = require "config.sandbox"
+local task = require "core.task"
+local turns = require "cluster.reconcile"
+
+local replay = {}
+
+local MOST <const> = 64 << 20 -- bytes of a file of a recording
+local SILENT <const> = "this is a replay, which asks nobody"
+
+-- Reading -----------------------------------------------------------------------------------------
+
+-- What was printed as [secret] then is printed so again.
+local function decoded(text)
+	return json.decode((text:gsub("%*%*%*", "[secret]")))
+end
+
+-- The looks of a recording; a last line that was cut when the program was killed is left out.
+local function turns_of(text)
+	local list = {}
+	for line in text:gmatch "([^\n]+)\n" do
+		local turn = decoded(line)
+		if type(turn) == "table" and type(turn.facts) == "table" then list[#list + 1] = turn end
+		for _, key in ipairs { "plan", "rule", "message" } do
+			if turn and turn[key] == json.null then turn[key] = nil end
+		end
+	end
+	return list
+end
+
+-- The arguments of the policy, and which of them followed --.
+local function args_of(object)
+	local args = {}
+	for key, value in pairs(object) do args[math.tointeger(tonumber(key)) or key] = value end
+	return args
+end
+
+--- What lies in a recording's directory.
+---@param dir string
+---@return Recording|nil, string?
+function replay.read(dir)
+	local text, why = fs.read(dir .. "/recording.json", MOST)
+	local about = text and decoded(text)
+	if not text then return nil, ("%s is no recording: %s"):format(dir, why) end
+	if type(about) ~= "table" or about.format ~= 1 or type(about.files) ~= "table" or type(about.args) ~= "table" then
+		return nil, ("%s/recording.json is none that this version can read"):format(dir)
+	end
+	about.turns = turns_of(fs.read(dir .. "/turns.jsonl", MOST) or "")
+	if not about.turns[1] then
+		return nil, ("there is nothing to replay in %s: %s ended with %s before it had looked at anything"):format(dir,
+			about.verb, about.exit or "a signal")
+	end
+	about.args, about.texts = args_of(about.args), {}
+	for _, one in ipairs(about.files) do
+		if ("/" .. one.file .. "/"):find("/../", 1, true) then return nil, ("%s: %s lies outside"):format(dir, one.file) end
+		about.texts[one.path], why = fs.read(dir .. "/" .. one.file)
+		if not about.texts[one.path] then return nil, why end
+	end
+	return about
+end
+
+-- Answering ---------------------------------------------------------------------------------------
+
+local function instead(module, name, f)
+	exchanges.before(module, name, function() return f end)
+end
+
+-- What the policy reads of this machine is what it read then.  A policy that is given reads what there is now, and
+-- nothing but that is there for anybody else.
+local function files(recording, given)
+	local known = given and { read = {}, stat = {}, list = {}, getenv = {} } or {
+		read = recording.texts, stat = recording.stats, list = recording.lists, getenv = recording.environment,
+	}
+	local function note(what, key, value) known[what][key] = value end
+	local computing = given and exchanges.local_reads(note) or function() return false end
+	for _, name in ipairs { "read", "stat", "list" } do
+		exchanges.before(fs, name, function(real)
+			return function(path, o)
+				local found = known[name][exchanges.key(path, o)]
+				if found ~= nil then return found end
+				if computing() then return real(path, o) end
+				return nil, ("%s: %s"):format(path, SILENT), "missing"
+			end
+		end)
+	end
+	if not given then instead(os, "getenv", function(name) return known.getenv[name] end) end
+end
+
+-- The time is that of the look.
+local function clocks(now)
+	instead(task, "time", function() return now end)
+	exchanges.before(os, "time", function(real) return function(t) return t and real(t) or now end end)
+	exchanges.before(os, "date", function(real) return function(format, t) return real(format, t or now) end end)
+end
+
+-- What the verbs see.
+local function world(recording, last)
+	exchanges.before(look, "begin", function(real)
+		return function(policy, state, mode)
+			state.memory.config = recording.last
+			mode.clock = function() return last.clock end
+			local run = real(policy, state, mode)
+			run.deadline = task.now() -- nothing comes of looking again
+			return run
+		end
+	end)
+	instead(look, "look", function()
+		last.facts.quick = nil
+		return last.facts
+	end)
+	instead(certificates, "tell", function() return false end)
+	instead(handover, "lacking", function()
+		return recording.verb == "plan" and recording.exit == 1 and "the machine lacked something then" or nil
+	end)
+	instead(register, "all", function() return recording.registered or {} end)
+	for _, name in ipairs { "text", "json" } do
+		exchanges.before(diagnosis, name, function(real)
+			return function(d)
+				local found = recording.diagnosis
+				if not found then return real(d) end
+				found.turn, found.facts, found.registered = d.turn, d.facts, recording.registered or {}
+				d.facts.marker, d.facts.marker_unknown = found.marker, found.marker_unknown
+				return real(found)
+			end
+		end)
+	end
+end
+
+--- Has the verb that follows see what was recorded.  Without a policy in the options it is the recorded one, with its
+--- arguments.
+---@param dir string
+---@param options table  of the command line; is completed
+---@param verb string
+---@return true|nil, string?
+function replay.start(dir, options, verb)
+	local recording, why = replay.read(dir)
+	if not recording then return nil, why end
+	local last, given = recording.turns[#recording.turns], options.policy ~= nil
+	if verb ~= "plan" and last.facts.quick and not last.facts.inventory then
+		return nil, ("%s does not tell how the cluster was, since a restart on intact data asks for little: replay it with "
+			.. "plan, or record %s on the machine"):format(dir, verb)
+	end
+	exchanges.silence(SILENT)
+	files(recording, given)
+	clocks(last.now)
+	world(recording, last)
+	for key, value in pairs(recording.args) do
+		if options.args[key] == nil then options.args[key] = value end
+	end
+	for rule in pairs(recording.overrides) do options.overrides[rule] = true end
+	if given then
+		instead(sandbox, "unread", function() return {} end) -- the arguments were another policy's
+		return true
+	end
+	options.policy, options.path = recording.path, recording.search
+	return true
+end
+
+--- What a policy makes of each look of a recording, with the gate's word.
+---@param recording Recording
+---@param decide fun(f: Facts): Plan?, string?
+---@return Turn[]
+function replay.judge(recording, decide)
+	local list = {}
+	for i, turn in ipairs(recording.turns) do
+		local mode = { propose = decide, overrides = recording.overrides, clock = function() return turn.clock end }
+		local judged, why = turns.judge(mode, turn.facts)
+		if not judged then error(("look %d: %s"):format(turn.turn, why), 0) end
+		list[i] = judged
+	end
+	return list
+end
+
+return replay

@@ -1,0 +1,82 @@
+-- suite.lua - `etcd-bootstrap test [FILE|DIR ...] [-- BUSTED OPTIONS]`: busted runs people's specs, in which the free
+-- names of a policy file and `testing` are there.  Its exit status is ours.
+-- SPDX-License-Identifier: MIT
+local fs = require "core.fs"
+local log = require "core.log"
+local modules = require "config.modules"
+local sandbox = require "config.sandbox"
+local testing = require "testing.kit"
+
+local HELP = [[
+usage: etcd-bootstrap test [--path DIR] [FILE|DIR ...] [-- BUSTED OPTIONS]
+
+Runs the specs of policies with busted: these files, the *_spec.lua below these directories, or those below spec/, or
+those that lie here.
+]]
+
+local function complain(message)
+	log.error("test: " .. message)
+	os.exit(2, true)
+end
+
+-- The specs of whoever names none.
+local function specs_here()
+	local dir = fs.stat("spec", { follow = true })
+	if dir and dir.type == "directory" then return { "spec" } end
+	local list = {}
+	for _, name in ipairs(fs.list "." or {}) do
+		if name:find "_spec%.lua$" then list[#list + 1] = name end
+	end
+	if not list[1] then complain "there is neither a directory spec nor a file NAME_spec.lua here" end
+	return list
+end
+
+-- Words of the command line -> files, --path directories, options of busted
+local function parse(words)
+	local files, dirs, i = {}, {}, 1
+	while words[i] and words[i] ~= "--" do
+		local dir = words[i]:match "^%-%-path=(.+)$"
+		if words[i] == "--help" or words[i] == "-h" then
+			io.stdout:write(HELP)
+			os.exit(0, true)
+		elseif words[i] == "--path" and words[i + 1] then
+			i = i + 1
+			dir = words[i]
+		end
+		if not dir and words[i]:find "^%-" then
+			complain(("unknown option %s; options of busted follow --"):format(words[i]))
+		elseif not dir and not fs.stat(words[i]) then
+			complain(("there is no file %s"):format(words[i]))
+		end
+		table.insert(dir and dirs or files, dir or words[i])
+		i = i + 1
+	end
+	return files[1] and files or specs_here(), dirs, table.move(words, i + 1, #words, 1, {})
+end
+
+-- What busted loads before any spec.
+local function prepare()
+	local busted = require "busted"
+	busted.subscribe({ "test", "end" }, function()
+		testing.forget()
+		return nil, true
+	end)
+	_G.testing = testing
+	setmetatable(_G, { __index = function(_, name) return sandbox.find(name) end })
+end
+
+return function(...)
+	local files, dirs, options = parse { ... }
+	modules.setup { path = dirs, policy = files[1] }
+	modules.libraries.testing = "testing.kit"
+	modules.offer()
+	local found, runner = pcall(require, "busted.runner")
+	if not found then
+		log.error "test: busted is missing: apt-get install lua-busted, or luarocks --lua-version 5.4 install busted"
+		os.exit(1, true)
+	end
+	package.preload["trial.prepare"] = prepare
+	arg = { [0] = "etcd-bootstrap test", "--ignore-lua", "--helper=trial.prepare" } -- luacheck: ignore
+	for _, list in ipairs { options, files } do table.move(list, 1, #list, #arg + 1, arg) end
+	runner { standalone = false }
+end

@@ -1,0 +1,29 @@
+-- fork.lua - calls a function in a process of its own, for what reads or writes a disk that may be another machine's:
+-- where its server is gone, whoever touches it is held up, and that is only the other process then.
+-- SPDX-License-Identifier: MIT
+local proc = require "core.proc"
+local task = require "util.task"
+
+local apart = {}
+
+local run = proc.run -- a recording has what is asked here, and not how
+local PATIENCE = 10 -- seconds
+local LIMIT = 64 << 20 -- bytes of what is returned
+
+-- (waits) f's results, or nil, message, code
+---@param path string  where it reads or writes, for the message
+---@param f fun(...: any): any, any, any  it does not wait, and returns up to three texts, numbers or booleans
+---@return any, any, any
+function apart.call(path, f, ...)
+	local args = table.pack(...)
+	local ran, why, code = task.within(PATIENCE, run, { function()
+		local first, second, third = f(table.unpack(args, 1, args.n))
+		return ("return %q, %q, %q"):format(first, second, third)
+	end, limit = LIMIT })
+	if code == "timeout" then return nil, ("%s does not answer: see to its server or its disk"):format(path), code end
+	if not ran then return nil, why, code end
+	if ran.status ~= 0 then error(("the process that asks %s has failed: %s"):format(path, ran.stderr), 0) end
+	return load(ran.stdout, "=apart", "t", {})()
+end
+
+return apart

@@ -1,0 +1,81 @@
+-- What `diagnose` finds out beyond a look: the marker, the log, and how a lost cluster is restored.
+-- SPDX-License-Identifier: MIT
+local build = require "spec.support.build"
+local fresh = require "spec.support.fresh"
+
+describe("diagnose", function()
+	local f, run, place
+
+	before_each(function()
+		f = build.facts("c", "abc")
+		place = { path = "/d", wal_dir = "/wal" }
+		run = { policy = { state_dir = "/state", etcd = { data_dir = "/d", extra = {}, tls = {}, scheme = "http" } }, place = place }
+	end)
+
+	-- Everything that is found, where the survivors are these, the furthest first.
+	local function examined(survivors)
+		local disk = { extent = function(at) return at == place and { index = 7 } end, asides = function() return 2 end, doubt = function() return "doubt" end }
+		local module = fresh("cli.diagnose.findings", { ["etcd.storage.claims"] = disk, ["etcd.storage.datadir"] = disk, ["cli.diagnose.survivors"] = {
+			lost = function() return survivors and { id = "255", members = build.members "ab", name = "" } or nil end,
+			rank = function() return survivors end,
+		} })
+		return module.examine(run, { facts = f, plan = { action = "wait", reason = "" } }, {})
+	end
+
+	it("has no cluster to restore where none is lost, or a leader may be being elected", function()
+		local d = examined()
+		assert.same({ nil, nil, 2, "/state/pause" }, { d.lost, d.restore, d.asides, d.pause })
+		assert.equal("doubt", d.advice[#d.advice])
+		f.electing = true
+		assert.is_nil(examined({}).lost)
+	end)
+
+	it("has the commands for the listed machines, from the survivor that has come furthest", function()
+		f.founding = { list = build.founders "cd" }
+		local d = examined { { name = "a", revision = 7, client_url = build.client "a" } }
+		assert.same({ "c", "d" }, { d.restore.machines[1].name, d.restore.machines[2].name })
+		assert.matches("etcdctl --endpoints=" .. build.client "a" .. " snapshot save /d.ff.snapshot", d.restore.snapshot[1], 1, true)
+		assert.equal("t-after-ff", d.restore.token)
+		assert.matches("--wal-dir=/wal.restoring-ff", d.restore.machines[1].commands[3], 1, true)
+		f.me.token = nil
+		assert.equal("etcd-cluster-after-ff", examined({}).restore.token)
+	end)
+
+	it("has those for the members that were, where the machines are not known, and copies a database where nobody answers", function()
+		local d = examined { { name = "a", why = "refused" } }
+		assert.same({ "a", "b" }, { d.restore.machines[1].name, d.restore.machines[2].name })
+		assert.matches("^cp /d/member/snap/db ", d.restore.snapshot[1])
+	end)
+
+	it("copies the database where etcd wants a login, which it gives nobody without quorum", function()
+		run.policy.etcd.user = "root"
+		assert.matches("^cp /d/member/snap/db ", examined({ { name = "a", revision = 7, client_url = build.client "a" } }).restore.snapshot[1])
+	end)
+
+	it("has the tools of the etcd that the lost cluster ran, where this machine's is not known", function()
+		f.me.etcd_version = nil
+		f.probes = { a = build.etcd("a", "no-quorum", {}, "255"), b = build.etcd("b", "quorum", {}, "16") }
+		f.probes.a.version, f.probes.b.version = "3.7.1", "3.8.0"
+		assert.equal("etcdutl 3.7 or later", examined({}).restore.tool)
+	end)
+
+	it("reads the log of a member, and asks finish where its etcd runs", function()
+		assert.same({ nil, nil }, { examined().log, examined().after })
+		f.data_dir.state, f.data_dir.cluster_id, f.data_dir.member_id = "member", build.CLUSTER, build.id "c"
+		f.me.running = { cluster_id = build.CLUSTER, member_id = build.id "c" }
+		local d = examined()
+		assert.same({ { index = 7 }, "string" }, { d.log, type(d.after.action) })
+	end)
+
+	it("asks for the marker, which a look does only where it could matter", function()
+		run.policy.marker = { read = function() return false end, write = next }
+		examined()
+		assert.is_nil(f.marker_unknown)
+		run.policy.marker.read = function() return nil, "no route" end
+		examined()
+		assert.equal("no route", f.marker_unknown)
+		f.marker, f.marker_unknown = { cluster_id = "255" }, nil
+		examined()
+		assert.is_nil(f.marker_unknown)
+	end)
+end)

@@ -1,0 +1,125 @@
+-- What diagnose found, as a person reads it and as a program does.
+-- SPDX-License-Identifier: MIT
+local build = require "spec.support.build"
+local diagnosis = require "cli.diagnose.report"
+local json = require "core.json"
+local overview = require "cluster.report.status"
+
+-- What was found on machine a of three, with more fields of the diagnosis and of its facts.
+local function found(more, facts)
+	local f = build.with(build.facts("a", "abc"), facts)
+	f.data_dir = build.with({ state = "empty", path = "/d", why = "", unused = false, locked = false }, facts and facts.data_dir)
+	local turn = { facts = f, plan = { action = "wait", reason = "b is silent", row = 19 }, action = "wait" }
+	return build.with({ facts = f, turn = turn, asides = 0, advice = { "start b" }, survivors = {}, pause = "pause: /x" }, more)
+end
+
+local function says(d, ...)
+	local text = diagnosis.text(d)
+	for _, words in ipairs { ... } do assert.truthy(text:find(words, 1, true), words .. " is not in\n" .. text) end
+	return text
+end
+
+local LOST <const> = {
+	lost = { id = "255" }, survivors = {
+		{ name = "b", revision = 7, applied = "9", term = "2", member_id = "102", client_url = build.client "b" },
+		{ name = "c", why = "no answer" }, { name = "a", why = "etcd is off", mine = true, log = { index = 5, term = 1 } },
+	},
+	restore = { file = "/snap", tool = "etcdutl 3.6 or later", token = "t", cluster_id = "254", asked = true, snapshot = { "save it" },
+		machines = { { name = "a", commands = { "restore it" } } } },
+}
+
+describe("cli.diagnose.report", function()
+	it("says who this machine is, what is on its disk, and what run would do", function()
+		assert.equal([[
+machine  a, peer http://127.0.7.1:2380, client http://127.0.7.1:2379, etcd 3.4.23, which runs
+data     /d: empty
+marker   none is configured
+pause    no
+
+]] .. overview.text(build.facts("a", "abc")) .. [[
+
+run would now (row 19 of the decision table):
+  wait: b is silent
+
+what to do:
+  start b
+]], diagnosis.text(found(nil, { me = build.with(build.facts("a", "a").me, { client_urls = { build.client "a" }, running = {} }) })))
+		local own = found()
+		own.turn.plan.row, own.facts.me = nil, { name = "a", peer_urls = {}, client_urls = {} }
+		says(own, "machine  a, etcd of unknown version\n", "(a rule of the policy's own)")
+		says(found({ log = { index = 5, term = 2, committed = "4" } }, { marker_configured = true, paused = true,
+			marker = { cluster_id = "255", confirmed = true, founder = "b" }, data_dir = { state = "member", member_id = "10", cluster_id = "255" } }),
+			"data     /d: member a of cluster ff", "up to entry 5 of term 2, and is known to be committed up to entry 4",
+			"cluster ff, founded, by b", "pause    pause: /x")
+	end)
+
+	it("says what finish would do where etcd runs, and what a killed or an earlier run has left", function()
+		local d = found({ after = { action = "promote", reason = "this member is a learner" }, asides = 2 },
+			{ data_dir = { claim = { kind = "join", cluster_id = "255", member_id = "10" }, locked = true } })
+		d.facts.journal = { asked_remove = { { member_id = "11", cluster_id = "255" } }, asides = { { path = "/d/member.aside-1" } }, clusters = { "254" } }
+		says(d, "finish would now:\n  promote: this member is a learner\n", [[
+data     /d: empty, in use
+claim    join, as member a of cluster ff
+asides   2, of at most 10
+marker   none is configured
+pause    no
+journal  asked to remove member b of cluster ff
+journal  moved data to /d/member.aside-1
+journal  was started for cluster fe
+]])
+	end)
+
+	it("tells a lost cluster's members, and every step of its restoration", function()
+		says(found(LOST), [[
+
+the members that are left of cluster ff, the one that has come furthest first:
+  b: revision 7, applied to entry 9 of term 2
+  c: cannot be asked, run etcd-bootstrap diagnose there: no answer
+  a: cannot be asked: etcd is off; its log goes up to entry 5 of term 1, and is known to be committed up to entry 0
+
+only if a majority of the disks is lost for good: restore the cluster from a snapshot; what was written last may be missing
+  1. on b, or any machine that reaches it, take a snapshot of the member that has come furthest:
+    save it
+  2. stop etcd on every machine, and let none start again on its old data
+  3. copy /snap to each of these machines, and run there, with etcdutl 3.6 or later whatever etcd it runs:
+  on a:
+    restore it
+  4. start etcd everywhere as always: it is cluster fe
+  An older etcdutl]])
+		says(found(LOST, { marker_configured = true }), "4. remove the marker, which names the lost cluster; then start etcd")
+	end)
+
+	it("has a snapshot made of a stopped etcd's database where no etcd answers, and no commands where no machine is known", function()
+		local stopped = { survivors = { { name = "a", why = "etcd is off", mine = true } } }
+		says(found(build.with({ lost = LOST.lost, restore = build.with(LOST.restore, { asked = false }) }, stopped)),
+			"1. on the machine whose log goes furthest, start etcd once more, stop it, and copy the database:\n    save it\n")
+		says(found(build.with(LOST, { restore = build.with(LOST.restore, { asked = false }) })),
+			"1. on b, whose member has come furthest, stop etcd and copy the database (without quorum nobody can log in):\n    save it\n")
+		assert.matches("the machines are not known; see to the list of machines first\n$", says(found(build.with({ lost = LOST.lost }, stopped))))
+	end)
+
+	it("has the cluster restored, whatever the disks hold, where an etcd keeps nothing of what is written", function()
+		local probes = { ["i-b"] = build.probe("b", "no-quorum") }
+		says(found(LOST, { probes = probes }), "\nonly if a majority of the disks is lost for good: restore")
+		probes["i-b"].passed_over = true
+		says(found(LOST, { probes = probes }), "\nrestore the cluster from a snapshot")
+	end)
+
+	it("is the same for programs", function()
+		local o = json.decode(diagnosis.json(found(build.with({ log = { index = 5, term = 2, committed = "4" } }, LOST),
+			{ marker_configured = true, marker = { cluster_id = "255", confirmed = false, founder = "b" },
+				data_dir = { state = "member", member_id = "10", cluster_id = "255" } })))
+		assert.same({ "ff", 19, { "start b" } }, { o.lost, o.row, o.advice })
+		assert.same({ asides = 0, claim = json.null, cluster_id = "ff", locked = false, log = { committed = "4", index = 5, term = 2 },
+			member_id = "a", path = "/d", state = "member", unused = false, why = "" }, o.data_dir)
+		assert.same({ cluster_id = "ff", configured = true, confirmed = false, unknown = json.null }, o.marker)
+		assert.same({ cluster_id = "fe", file = "/snap", machines = { { name = "a", commands = { "restore it" } } }, snapshot = { "save it" },
+			token = "t" }, o.restore)
+		assert.same({ applied = "9", client_url = build.client "b", log = json.null, member = "66", name = "b", revision = 7, term = "2", why = "" },
+			o.survivors[1])
+		assert.same({ true, "etcd is off", { committed = json.null, index = 5, term = 1 } }, { o.survivors[3].me, o.survivors[3].why, o.survivors[3].log })
+		o = json.decode(diagnosis.json(found(nil, { data_dir = { claim = { kind = "join", cluster_id = "255", member_id = "10" } } })))
+		assert.same({ json.null, json.null, {}, json.null }, { o.lost, o.restore, o.survivors, o.data_dir.member_id })
+		assert.same({ cluster_id = "ff", kind = "join", member_id = "a" }, o.data_dir.claim)
+	end)
+end)

@@ -1,0 +1,314 @@
+-- The command line: verbs, options, exit statuses, and what the examples say.
+-- SPDX-License-Identifier: MIT
+local framed = require "spec.support.framed"
+local fs = require "core.fs"
+local gate = require "core.gate"
+local json = require "core.json"
+local modules = require "config.modules"
+local proc = require "core.proc"
+local scratch = require "spec.support.scratch"
+local task = require "core.task"
+
+local BINARY = os.getenv "ETCD_BOOTSTRAP" or "build/etcd-bootstrap"
+local GOOD = "return { discover = static { '127.0.0.2', self = '127.0.0.2' } }"
+
+describe("the command line", function()
+	local here
+
+	before_each(function() here = scratch.new() end)
+	after_each(function() here:remove() end)
+
+	local function call(...)
+		return assert(proc.run { BINARY, timeout = 20, ... })
+	end
+
+	local function policy(text) return here:write("p.lua", text or GOOD) end
+
+	it("renders the outputs in check and in plan, so that what run would refuse is known", function()
+		local rest = "discover = static { '127.0.0.2', self = '127.0.0.2' }, timeout = 0, interval = 0.01, etcd = { data_dir = '"
+			.. here:path "data" .. "', client_port = 1, peer_port = 2, version = '3.5.0', %s }"
+		for _, case in ipairs {
+			{ "output = { ['/x'] = function(c) return c.no.such end }, ", "output /x: template (.*/p.lua:1) failed: " },
+			{ "output = { ['/x'] = function() fs.write('/x', '') end }, ", "fs.write is out of reach of template" },
+			{ "output = { ['/x'] = function() return 7 end }, ", "a text expected, got 7" },
+			{ "exec = function() return { 1 } end, ", "exec .*a list of words, the program first, expected, got 1 as word 1" },
+			{ "", "ETCD_X contains", "extra = { ETCD_X = 'a b' }" },
+		} do
+			local text = ("return { %s%s }"):format(case[1], rest:format(case[3] or ""))
+			local r = call("check", policy(text))
+			assert.equal(2, r.status)
+			assert.truthy(r.stderr:find(case[2]:gsub("%(%.%*", "%%(.*"):gsub("1%) f", "1%%) f")), r.stderr)
+			r = call("plan", policy(text))
+			assert.truthy(r.stdout:find("^claim: "), r.stdout)
+			assert.equal(1, r.status)
+			assert.truthy(r.stderr:find(case[2]:gsub("%(%.%*", "%%(.*"):gsub("1%) f", "1%%) f")), r.stderr)
+		end
+	end)
+
+	it("warns of what --set gives and nothing reads", function()
+		local r = call("check", policy("local x = args.name\n" .. GOOD), "--set", "nmae=a")
+		assert.equal(0, r.status)
+		assert.truthy(r.stderr:find("warn: --set nmae: nothing in the policy reads args.nmae; did you mean name?", 1, true), r.stderr)
+	end)
+
+	local refused = {
+		{ {}, "usage: etcd%-bootstrap VERB" },
+		{ { "rnu" }, "unknown verb rnu; did you mean run%?" },
+		{ { "uninstall", "P" }, "unknown verb uninstall" },
+		{ { "check" }, "a policy file is missing" },
+		{ { "check", "P", "P" }, "one policy file expected" },
+		{ { "check", "--jsno", "P" }, "unknown option %-%-jsno; did you mean %-%-json%?" },
+		{ { "run", "--recrod", "x", "P" }, "unknown option %-%-recrod; did you mean %-%-record%?" },
+		{ { "check", "P", "--timeout" }, "%-%-timeout: a value is missing" },
+		{ { "check", "P", "--timeout", "-3" }, "%-%-timeout: %-3: seconds expected" },
+		{ { "check", "P", "--timeout=soon" }, "%-%-timeout: soon: seconds expected" },
+		{ { "check", "P", "--timeout=nan" }, "seconds expected" },
+		{ { "check", "P", "--json=1" }, "%-%-json takes no value" },
+		{ { "check", "P", "--set", "x" }, "%-%-set: x: K=V expected" },
+		{ { "check", "P", "--output", "=env" }, "%-%-output: =env: PATH or PATH=TEMPLATE expected" },
+		{ { "check", "P", "--output", "/x=evn" }, ": %-%-output /x: no template \"evn\"; did you mean env%?" },
+		{ { "check", "P", "--log-level", "inof" }, "did you mean info%?" },
+		{ { "check", "P", "--log-format", "xml" }, "%-%-log%-format: xml: expected text, json or journald\n" },
+		{ { "check", "P", "--override", "rol-call" }, "no rule rol%-call; did you mean roll%-call%?" },
+		{ { "check", "P", "--override", "rivals" }, "the rule rivals has no override" },
+		{ { "check", "P", "--override", "data-dir" }, "the rule data%-dir has no override" },
+		{ { "check", "P", "--override", "amnesia" }, "the rule amnesia has no override" },
+		{ { "check", "/nonexistent/p.lua" }, "/nonexistent/p.lua" },
+		{ { "check", "P", "--path=" }, "%-%-path: a directory expected" },
+		{ { "check", "P", "--trace=" }, "%-%-trace: a file expected" },
+		{ { "restore", "P", "latest", "--token", "a b" }, '%-%-token: "a b": a word of letters, digits, dots and hyphens expected' },
+		{ { "restore", "P", "latest", "P", "--token", "x" }, "one policy file expected" },
+		{ { "backup", "P", "--token", "x" }, "%-%-token is for restore" },
+		{ { "run", "P", "--gate" }, "%-%-gate is for finish" },
+		{ { "status", "P", "--explain" }, "%-%-explain is for plan" },
+		{ { "run", "P", "--facts" }, "%-%-facts is for plan" },
+		{ { "supervise", "P", "--no-exec" }, "leave %-%-no%-exec out" },
+		{ { "--json", "test" }, "unknown verb %-%-json" },
+		{ { "version", "x" }, "takes no arguments" },
+	}
+	for _, case in ipairs(refused) do
+		it("ends with 2 for " .. table.concat(case[1], " "), function()
+			local argv = {}
+			for i, word in ipairs(case[1]) do argv[i] = word == "P" and policy() or word end
+			local result = call(table.unpack(argv))
+			assert.equal(2, result.status)
+			assert.equal("", result.stdout)
+			assert.truthy(result.stderr:find(case[2]), result.stderr)
+		end)
+	end
+
+	it("names file, line and key of what is wrong in a policy", function()
+		for _, verb in ipairs { "check", "run", "plan", "status", "render", "supervise" } do
+			local result = call(verb, policy "return {\n\tdiscovr = 1 }")
+			assert.equal(2, result.status)
+			assert.equal("", result.stdout)
+			assert.equal(("etcd-bootstrap: error: %s:2: discovr: unknown key; did you mean discover?\n"):format(here:path "p.lua"),
+				result.stderr)
+		end
+	end)
+
+	it("checks a policy, options before and after it, all given to it", function()
+		local path = policy [[
+			assert(args[1] == "--json" and args[2] == "y" and #args == 2 and args.k == "a=b" and args.l == "")
+			return { discover = static { "127.0.0.2" } }
+		]]
+		local result = call("check", "--set", "k=a=b", "--timeout=1.5", path, "--json", "--set=l=", "--override", "roll-call",
+			"--override=paused", "--output", "-=json", "--output", "/x", "--no-exec", "--", "--json", "y")
+		assert.same({ 0, path .. ": ok\n", "" }, { result.status, result.stdout, result.stderr })
+	end)
+
+	it("prints help on stdout, and names every verb and option there", function()
+		local help = call "help"
+		assert.same({ 0, "" }, { help.status, help.stderr })
+		assert.equal(help.stdout, call "--help".stdout)
+		assert.equal(help.stdout, call("run", "--help").stdout)
+		for word in ([[run plan status check modules lua version help --timeout --output --json --override --no-exec --path --set
+			--log-level --log-format]]):gmatch "%S+" do
+			assert.truthy(help.stdout:find("\n  " .. word, 1, true), word)
+		end
+		local waivable = help.stdout:match "\nRULE: (%S+)\n$"
+		for _, rule in ipairs(gate.rules()) do
+			assert.equal(rule.override, ("|" .. waivable .. "|"):find("|" .. rule.name .. "|", 1, true) ~= nil, rule.name)
+		end
+	end)
+
+	it("ends a run after the seconds that --timeout gives, whatever the policy says", function()
+		local r = call("run", policy("return { discover = static { '127.0.0.2', '127.0.0.3', self = '127.0.0.2' }, etcd = { data_dir = '"
+			.. here:path "data" .. "', client_port = 1, peer_port = 2, version = '3.5.0' } }"), "--timeout", "0")
+		assert.equal(3, r.status, r.stderr)
+	end)
+
+	it("founds as a user who is not root, in a directory of another group or of root, and goes on with its own outputs", function()
+		if proc.uid() ~= 0 then pending "only root becomes another user" end
+		assert(proc.run { "sh", "-ec", 'cp "$0" "$1/program"; chmod 711 "$1"; chmod 755 "$1/program"', BINARY, here.dir })
+		local mine = { uid = 1234, gid = 1235 }
+		local function founds(data, owner, more)
+			assert(fs.mkdir(data, { mode = "0770", owner = owner }))
+			assert(fs.mkdir(data .. ".state", { mode = "0700", owner = mine }))
+			assert(fs.write(data .. ".state/outputs.json", "[]", { mode = "0600", owner = mine }))
+			local text = (", timeout = 5, interval = 0.01, etcd = { data_dir = %q, version = '3.5' }%s }"):format(data, more or "")
+			return assert(proc.run { "setpriv", "--reuid=1234", "--regid=1235", "--clear-groups", here:path "program", "run",
+				policy((GOOD:gsub(" }$", (text:gsub("%%", "%%%%"))))), timeout = 20 })
+		end
+		for name, owner in pairs { mine = { uid = 1234, gid = 0 }, ["as by fsGroup"] = { uid = 0, gid = 1235 } } do
+			local r = founds(here:path(name:gsub(" ", "-")), owner)
+			assert.equal(0, r.status, r.stderr)
+			assert.truthy(r.stdout:find("ETCD_INITIAL_CLUSTER_STATE=new", 1, true))
+			assert.is_nil(r.stderr:find("another user", 1, true))
+		end
+		assert.matches("cannot make the directory /not%-mine: .*; make it for this user, or name another as state_dir",
+			founds(here:path "other", mine, ", state_dir = '/not-mine'").stderr)
+	end)
+
+	it("ends with 1 where stdout cannot be written, but for a reader that has enough", function()
+		local function to(where)
+			return assert(proc.run { "bash", "-c", ('"$0" render "$1" %s'):format(where), BINARY, policy(), timeout = 20 })
+		end
+		local r = to ">/dev/full"
+		assert.equal(1, r.status)
+		assert.truthy(r.stderr:find("stdout cannot be written: No space left on device", 1, true), r.stderr)
+		r = to "| true; exit ${PIPESTATUS[0]}"
+		assert.same({ 0, "" }, { r.status, r.stderr })
+	end)
+
+	it("prints a version", function()
+		local result = call "version"
+		assert.equal(0, result.status)
+		assert.truthy(result.stdout:find "^etcd%-bootstrap %d+%.%d+%.%d+\n$")
+	end)
+
+	it("renders the outputs of a machine that is made up", function()
+		local path = policy [[return { discover = static { "127.0.0.2", self = "127.0.0.2" }, output = { ["-"] = "json",
+			["/x/env"] = "env", ["/x/role"] = function(c) return c.role .. " " .. (c.state or "") end },
+			etcd = { name = "m1", data_dir = args.dir } }]]
+		local function render(...) return call("render", path, "--set", "dir=" .. here:path "data", ...) end
+		local r = render()
+		assert.same({ 0, "" }, { r.status, r.stderr })
+		assert.matches("^== %-\n{.-}\n== /x/env\nETCD_NAME=m1\n.*ETCD_INITIAL_CLUSTER_STATE=new\n.*== /x/role\nmember new\n$", r.stdout)
+		for as, text in pairs { founder = "member new", joiner = "member existing", restarted = "member existing", standby = "standby " } do
+			r = render("--json", "--as", as)
+			assert.equal(1, select(2, r.stdout:gsub("\n", "")))
+			local made = assert(json.decode(r.stdout)).outputs
+			assert.equal(text, made["/x/role"])
+			assert.equal(as == "standby", made["/x/env"] == "")
+		end
+		assert.equal(2, render("--as", "leader").status)
+		assert.is_nil(fs.stat(here:path "data"))
+		assert.is_nil(fs.stat(here:path "data.state"))
+	end)
+
+	it("ends with 2 in every verb where a text template or a setting can never be written", function()
+		local file = here:write("x.conf", "a\n{{ETCD_NMAE}}\n")
+		local text = "return { discover = static { '127.0.0.2', self = '127.0.0.2' }, output = { ['%s'] = %s }, timeout = 0, etcd = "
+			.. "{ data_dir = '" .. here:path "data" .. "', client_port = 1, peer_port = 2, version = '3.5.0', extra = { ETCD_X = '%s' } } }"
+		for _, case in ipairs {
+			{ ("%q"):format(file), "", "x.conf:2: {{ETCD_NMAE}} is not set; did you mean ETCD_NAME?" },
+			{ "template.text '{{ETCD_PEER_CERT_FILE}}'", "", "text:1: {{ETCD_PEER_CERT_FILE}} is not set" },
+			{ "template.text '{{ETCD_X'", "", "{{ is not closed" },
+			{ "'env'", "\\xFF", "ETCD_X" }, { "'env'", "\\0", "ETCD_X" }, { "'shell'", "' .. ('x'):rep(131072) .. '", "ETCD_X" },
+		} do
+			local path = policy(text:format(here:path "out", case[1], case[2]))
+			for _, verb in ipairs { "check", "run", "plan", "render" } do
+				local r = call(verb, path)
+				assert.equal(2, r.status, r.stderr)
+				assert.truthy(r.stderr:find(case[3], 1, true) and r.stderr:find(path, 1, true), r.stderr)
+			end
+		end
+		assert.is_nil(fs.stat(here:path "out"))
+	end)
+
+	it("keeps no intact data from starting for the sake of a template, and says so in check", function()
+		local int, frame = framed.int, framed.frame
+		here:write("data/member/wal/0000000000000000-0000000000000000.wal",
+			(framed.sealed(frame(4, "") .. frame(1, int(1, 1) .. int(2, 5)) .. frame(5, "") .. frame(2, int(1, 0) .. int(2, 2) .. int(3, 3)), 0)))
+		local path = policy(("return { discover = static { '127.0.0.2', self = '127.0.0.2' }, output = { [%q] = template.text '{{ETCD_NMAE}}' }, "
+			.. "timeout = 0, etcd = { data_dir = %q, client_port = 1, peer_port = 2, version = '3.5.0' } }"):format(here:path "out", here:path "data"))
+		for _, verb in ipairs { "check", "render" } do assert.equal(2, call(verb, path).status) end
+		local r = call("plan", path)
+		assert.matches("^start: ", r.stdout)
+		assert.matches("{{ETCD_NMAE}} is not set.*; this machine's data is intact, so etcd starts all the same", r.stderr)
+	end)
+
+	it("lists the modules and which file wins", function()
+		local mine = here:write("providers/static.lua", "return 1")
+		here:write("policies/own.lua", "return 1")
+		local result = call("modules", "--path", here.dir)
+		assert.equal(0, result.status)
+		assert.truthy(result.stdout:find("providers.static%s+" .. mine:gsub("%p", "%%%0") .. "\n"), result.stdout)
+		assert.truthy(result.stdout:find("policies.own%s+/"))
+		assert.truthy(result.stdout:find("policies.steady%s+%(binary%)\n"))
+	end)
+
+	it("prints settings for editors, which are JSON", function()
+		local r = call("modules", "--luarc")
+		assert.same({ 0, "Lua 5.4" }, { r.status, assert(json.decode(r.stdout))["runtime.version"] })
+	end)
+
+	it("knows every module that may be replaced", function()
+		local found = {}
+		for _, kind in ipairs(modules.kinds) do
+			for _, file in ipairs(fs.list("lua/" .. kind) or {}) do
+				if file:find "%.lua$" then found[#found + 1] = kind .. "." .. file:gsub("%.lua$", "") end
+			end
+		end
+		table.sort(found)
+		assert.same(found, modules.shipped)
+	end)
+
+	for name, number in pairs { TERM = 15, INT = 2, HUP = 1 } do
+		it("ends with 128 + n on " .. name .. " and lets go of what it held", function()
+			local path = policy [[
+				return {
+					discover = function()
+						local mine <close> = setmetatable({}, { __close = function() fs.write(args.dir .. "/closed", "") end })
+						fs.write(args.dir .. "/asked", "")
+						task.sleep(3600)
+					end,
+					etcd = { data_dir = args.dir .. "/data", version = "3.4.23" },
+				}
+			]]
+			-- `nohup make test &` has its children ignore two of them.
+			local child = assert(proc.spawn { "env", "--default-signal", BINARY, "run", path, "--set", "dir=" .. here.dir, stderr = "null" })
+			while not fs.stat(here:path "asked") do task.sleep(0.01) end
+			assert(child:kill(name))
+			assert.equal(128 + number, child:wait().status)
+			assert.truthy(fs.stat(here:path "closed"))
+		end)
+	end
+end)
+
+describe("examples", function()
+	local NEEDED = { ["etcd-discovery.lua"] = { "--", "-environment-file=/x", "-etcd-client-schema=http", "-etcd-peer-scheme=http" } }
+
+	local function loads(file)
+		it(file .. " loads and is short", function()
+			local path = "examples/" .. file
+			local result = assert(proc.run { BINARY, "check", path, timeout = 20, table.unpack(NEEDED[file] or {}) })
+			assert.same({ 0, path .. ": ok\n", "" }, { result.status, result.stdout, result.stderr })
+			local text = assert(fs.read(path))
+			local _, lines = text:gsub("\n", "")
+			assert.truthy(lines <= (text:find "^%-%- In place of" and 102 or 25), lines .. " lines")
+		end)
+	end
+
+	for _, file in ipairs(assert(fs.list "examples")) do
+		if file:find "%.lua$" and not file:find "_spec%.lua$" then loads(file) end
+	end
+
+	it("own-rule.lua evicts nobody in working hours but this machine's own slot", function()
+		local policies = require "config.load"
+		local p = assert(policies.load "examples/own-rule.lua")
+		local steady, proposed = require "policies.steady", nil
+		local real = steady.decide
+		steady.decide = function() return proposed end
+		local function action(hour, plan)
+			proposed = plan
+			return assert(policies.decide(p, { now = 1700006400 + hour * 3600 })).action
+		end
+		local evict = { action = "remove", reason = "dead", member = "7" }
+		local own = { action = "remove", reason = "mine", member = "7", own = true }
+		local got = { action(6, evict), action(7, evict), action(18, evict), action(19, evict), action(12, own) }
+		steady.decide = real
+		assert.same({ "remove", "wait", "wait", "remove", "remove" }, got)
+	end)
+end)

@@ -1,0 +1,101 @@
+-- Where a row of the decision table waits or fails, it says what a person can do.
+-- SPDX-License-Identifier: MIT
+local build = require "spec.support.build"
+local conclude = require "cluster.facts.conclude"
+local steady = require "policies.steady"
+
+-- Machine d beside a cluster of these members, of which those named in `quiet` do not answer.
+local function beside(names, more, quiet)
+	local f = build.facts("d", "abcd")
+	for name in names:gmatch "%l" do
+		local silent = quiet and quiet:find(name, 1, true)
+		f.probes["i-" .. name] = silent and build.probe(name, "unknown", { why = "no answer" })
+			or build.etcd(name, "quorum", build.members(names, more))
+	end
+	return f
+end
+
+local function with(f, more)
+	return build.with(f, more)
+end
+
+local function data(state, more)
+	return build.with({ state = state, why = "", unused = false, locked = false, path = "/data" }, more)
+end
+
+local function without_quorum(more)
+	local f = build.facts("d", "abcd")
+	f.probes["i-a"] = build.etcd("a", "no-quorum", build.members "abc")
+	return with(f, more)
+end
+
+local function rivals()
+	local f = beside "a"
+	f.probes["i-b"] = build.etcd("b", "quorum", build.members "b", "255")
+	return f
+end
+
+local cases = {
+	{ "a lock that nobody answers for", with(build.facts("d", "abcd"), { data_dir = data("member", { locked = true,
+		cluster_id = build.CLUSTER, member_id = "1" }) }), "find the process that has /data/member/snap/db open" },
+	{ "an etcd elsewhere on this machine", with(build.facts("d", "abcd"), { probes = { d = build.etcd("d", "quorum", {}) },
+		data_dir = data "empty" }), "where somebody has removed that, take a backup before anything else" },
+	{ "damaged data", with(build.facts("d", "abcd"), { data_dir = data "damaged" }), "move /data/member away by hand" },
+	{ "damaged data, and no quorum", with(build.facts("d", "abcd"), { data_dir = data "damaged" }),
+		"this disk cannot be restored from" },
+	{ "a cluster without quorum, which may be being restored", without_quorum(), "if it is being restored from a backup, restore this machine, too" },
+	{ "another cluster's data", with(beside "abc", { data_dir = data("member", { cluster_id = "255", member_id = "1" }) }),
+		"mount the right volume, or move /data/member away by hand" },
+	{ "the data of a cluster that was lost, and restored without this machine", with(beside "abc", { journal = { clusters = { "255" } },
+		data_dir = data("member", { cluster_id = "255", member_id = "1" }) }), "stop etcd here, move /data/member away by hand, and run again" },
+	{ "data that cannot be read", with(build.facts("d", "abcd"), { data_dir = data "unknown" }), "its owner, its mode, its mount" },
+	{ "a marker that names the cluster from whose snapshot this one was restored", with(beside "abc", { marker = { cluster_id = "255",
+		confirmed = true } }), "if it was restored, remove the marker; else find out" },
+	{ "two clusters", rivals(), "stop the other one by hand; keep its data" },
+	{ "a machine that is leaving", with(build.facts("d", "abc"), { inventory = build.inventory("d", "abcd", { d = "leaving" }) }),
+		"unless the provider is wrong about this machine" },
+	{ "a slot of mine, and too few voters to confirm it", with(beside("abd", nil, "bd"), { desired = 3 }),
+		"bring back the voters that are silent" },
+	{ "a voter that is silent", with(beside("abc", nil, "b"), { desired = 4 }), "repair i-b, or have the provider terminate it" },
+	{ "a voter that is silent where there is no room", beside("abc", nil, "b"), "repair i-b, or have the provider terminate it" },
+	{ "a learner before me", with(beside("abc", { c = { learner = true } }), { desired = 4 }),
+		"run etcd-bootstrap finish on the machine of c (67)" },
+	{ "a member that never started", with(beside("abc", { c = { name = "", started = false } }, "c"), { desired = 4 }),
+		"see why a nameless member at http://127.0.7.3:2380 (67) does not start" },
+	{ "enough members", beside "abc", "nothing, unless more members are wanted" },
+	{ "a learner alone", with(build.facts("d", "abcd"), { probes = { a = build.etcd("a", "learner") } }), "start the voters of that cluster" },
+	{ "a cluster that may be electing a leader", without_quorum { electing = true }, "look again in some seconds" },
+	{ "a cluster that wants a login", with(build.facts("d", "abcd"), { probes = { a = build.probe("a", "unknown", { code = "auth",
+		why = "login needed" }) } }), "see to a: the reason names the file, login or port" },
+	{ "a marker that cannot be read", with(build.facts("d", "abcd"), { marker_unknown = "denied" }), "see to the marker's storage" },
+	{ "a cluster that was founded before", with(build.facts("d", "abcd"), { marker = { cluster_id = "255", confirmed = true,
+		list = build.founders "x" } }), "if they are gone for good, remove the marker" },
+	{ "a claim for a list with a machine that may be gone", with(build.facts("a", "abc"), {
+		inventory = build.inventory("a", "abc", nil, { gone = "unknown" }),
+		roll_call = { heard = { b = { proof = {} } }, withdrawn = 1 },
+		data_dir = data("empty", { claim = { kind = "founding", cluster_id = "255", member_id = "1", list = build.founders "abx" } }),
+	}), "if x will never run again, remove claim.json" },
+	{ "founders that do not answer", build.facts("a", "abc"), "with the same list of machines, on b, c" },
+	{ "founders that refuse connections", with(build.facts("a", "abc"), { probes = { b = build.probe("b", "refused") } }),
+		"on b, c; where etcd runs already, it has other ports than this policy" },
+	{ "founders, where there was a cluster before", with(build.facts("a", "abc"), { journal = with(build.journal(), { clusters = { "255" } }) }),
+		"this machine was in cluster ff before: start those of its members that still have their data, and if none has, "
+			.. "restore a backup" },
+}
+
+describe("the decision table advises", function()
+	for _, case in ipairs(cases) do
+		it("for " .. case[1], function()
+			local plan = steady.decide(conclude.facts(case[2]))
+			assert.truthy((plan.advice or ""):find(case[3], 1, true), ("%s: %s: %s"):format(plan.action, plan.reason, plan.advice))
+		end)
+	end
+
+	it("to set the size where nobody says it", function()
+		local f = conclude.facts(beside "abc")
+		f.desired = nil
+		assert.truthy(steady.decide(f).advice:find("set size in the policy", 1, true))
+		f.inventory, f.inventory_why = nil, "this machine is not in the list"
+		assert.equal("how many members are wanted is not known: this machine is not in the list", steady.decide(f).reason)
+	end)
+end)

@@ -1,0 +1,164 @@
+-- What `status` prints, in the contract's shapes.
+-- SPDX-License-Identifier: MIT
+local build = require "spec.support.build"
+local json = require "core.json"
+local log = require "core.log"
+local overview = require "cluster.report.status"
+
+local function facts(t)
+	return build.with({ me = {}, probes = {}, clusters = {}, data_dir = { state = "empty" } }, t)
+end
+
+local SEEN = {
+	desired = 3, me = { id = "a" },
+	inventory = { self = "a", complete = true, instances = {
+		{ id = "a", name = "a", state = "live", zone = "z1", addresses = { private_v4 = "127.0.0.2" }, member = "255" },
+		{ id = "b", name = "b", state = "dead", zone = "", addresses = {} },
+	} },
+	probes = {
+		a = { key = "a", peer_url = "http://127.0.0.2:2380", verdict = "quorum", why = "", cluster_id = "17293822569102704640", version = "3.4.23" },
+		["http://127.0.0.9:2380"] = { peer_url = "http://127.0.0.9:2380", verdict = "unknown", why = "connecting timed out" },
+	},
+	clusters = { { id = "17293822569102704640", leader = "255", quorum = true, version = "3.4.0", alarms = {}, members = {
+		{ id = "255", name = "a", peer_urls = { "http://127.0.0.2:2380" }, client_urls = { "http://127.0.0.2:2379" },
+			learner = false, started = true, instance = "a" },
+		{ id = "16", name = "", peer_urls = { "http://127.0.0.9:2380" }, client_urls = {}, learner = true, started = false },
+	} } },
+}
+
+local REGISTERED = {
+	{ what = "dns", ok = true, changed = false, values = { "1", "2" }, wanted = { "1", "2" }, why = "" },
+	{ what = "lb", ok = true, changed = true, values = {}, wanted = { "3" }, why = "" },
+	{ what = "register[3]", ok = false, changed = false, values = {}, wanted = {}, why = "no\nanswer", code = "timeout" },
+}
+
+describe("overview", function()
+	it("shows no secret that somebody echoed, and nothing that a terminal would act on", function()
+		log.secret "hush-of-overview"
+		local why = "no: hush-of-overview \27[31m at http://u:p@h/"
+		local f = facts { inventory_why = why, probes = { x = { peer_url = "http://x:2380", verdict = "unknown", why = why } } }
+		local registered = { { what = "a", ok = false, values = {}, wanted = {}, why = why } }
+		for _, text in ipairs { overview.text(f, registered), overview.json(f, registered) } do
+			assert.is_nil(text:find("hush", 1, true), text)
+			assert.is_nil(text:find("u:p@", 1, true), text)
+			assert.is_nil(text:find("\27", 1, true), text)
+		end
+	end)
+end)
+
+describe("overview.json", function()
+	it("has the shape of the contract", function()
+		assert.equal('{"clusters":[{"id":"f000000000000000","leader":"ff","members":['
+			.. '{"client_urls":["http://127.0.0.2:2379"],"id":"ff","instance":"a","learner":false,"name":"a","peer_urls":["http://127.0.0.2:2380"],"started":true},'
+			.. '{"client_urls":[],"id":"10","instance":null,"learner":true,"name":"","peer_urls":["http://127.0.0.9:2380"],"started":false}'
+			.. '],"quorum":true,"version":"3.4.23"}],"complete":true,"desired":3,"instances":['
+			.. '{"addresses":{"private_v4":"127.0.0.2"},"id":"a","member":"ff","name":"a","probe":"quorum","state":"live","why":"","zone":"z1"},'
+			.. '{"addresses":{},"id":"b","member":null,"name":"b","probe":"unknown","state":"dead","why":"was not asked","zone":""}'
+			.. '],"registrations":[],"self":"a"}\n', overview.json(facts(SEEN)))
+	end)
+
+	it("says which machine has which member while no cluster has quorum, and changes no facts", function()
+		local f = build.facts("a", "ab", { b = "dead" })
+		f.clusters = { { id = "1", alarms = {}, members = build.members "ab" } }
+		local seen = json.decode(overview.json(f))
+		assert.same({ "i-a", "i-b" }, { seen.clusters[1].members[1].instance, seen.clusters[1].members[2].instance })
+		assert.equal(seen.clusters[1].members[1].id, seen.instances[1].member)
+		assert.is_nil(f.inventory.instances[1].member)
+	end)
+
+	it("says which machine has which member where two clusters have quorum, by the one that its etcd names", function()
+		local f = build.facts("a", "abc")
+		for i, names in ipairs { "ab", "bc" } do
+			f.clusters[i] = { id = tostring(i), quorum = true, alarms = {}, members = build.members(names) }
+		end
+		f.clusters[2].members[1].id = "4095"
+		for name, id in pairs { a = "1", b = "2", c = "2" } do
+			f.probes["i-" .. name] = build.probe(name, "quorum", { cluster_id = id })
+		end
+		local seen = json.decode(overview.json(f))
+		assert.same({ "65", "fff", "67" }, { seen.instances[1].member, seen.instances[2].member, seen.instances[3].member })
+		assert.same({ "i-a", "i-c" }, { seen.clusters[1].members[1].instance, seen.clusters[2].members[2].instance })
+	end)
+
+	it("names the oldest etcd of a cluster, and else what the cluster works as", function()
+		local cluster = { id = "1", version = "3.5.0" }
+		local function of(...)
+			local probes = {}
+			for i, version in ipairs { ... } do probes[i] = { cluster_id = "1", version = version } end
+			return overview.version({ probes = probes }, cluster)
+		end
+		assert.same({ "3.5.9", "3.5.0" }, { of("3.5.10", "3.5.9", "3.6.1"), of() })
+	end)
+
+	it("has [] and null where nothing is known", function()
+		assert.equal('{"clusters":[],"complete":false,"desired":null,"instances":[],"registrations":[],"self":null}\n',
+			overview.json(facts()))
+		assert.equal("a", json.decode(overview.json(facts { me = { id = "a" } })).self)
+	end)
+
+	it("has an object for each registrar", function()
+		assert.same({
+			{ changed = false, ok = true, values = { "1", "2" }, wanted = { "1", "2" }, what = "dns", why = "" },
+			{ changed = true, ok = true, values = {}, wanted = { "3" }, what = "lb", why = "" },
+			{ changed = false, ok = false, values = {}, wanted = {}, what = "register[3]", why = "no answer" },
+		}, json.decode(overview.json(facts(), REGISTERED)).registrations)
+		assert.truthy(overview.json(facts(), REGISTERED):find('"values":[],"wanted":["3"]', 1, true))
+	end)
+end)
+
+describe("overview.text", function()
+	it("is a table of the machines and lines for the clusters", function()
+		assert.equal([[
+INSTANCE  STATE  ADDRESS                PROBE    MEMBER  WHY
+a (me)    live   127.0.0.2              quorum   ff
+b         dead   -                      unknown  -       was not asked
+-         -      http://127.0.0.9:2380  unknown  -       connecting timed out
+
+cluster f000000000000000: quorum, 2 members, leader ff, version 3.4.23
+  ff  a  voter  http://127.0.0.2:2380
+  10  -  learner, not started  http://127.0.0.9:2380
+]], overview.text(facts(SEEN)))
+	end)
+
+	it("names the alarms that etcd has raised, and their members", function()
+		local cluster = setmetatable({ alarms = {
+			{ alarm = "CORRUPT", member_id = "255" }, { alarm = "CORRUPT" }, { alarm = "NOSPACE", member_id = "7" }, { alarm = "NEW" },
+		} }, { __index = SEEN.clusters[1] })
+		local f = facts(setmetatable({ clusters = { cluster } }, { __index = SEEN }))
+		local text = overview.text(f)
+		assert.truthy(text:find([[
+  alarm CORRUPT of a (ff): its data differs from what the other members hold, and etcd takes no writes
+  alarm CORRUPT of no member in particular: its data differs from what the other members hold, and etcd takes no writes
+  alarm NOSPACE of member 7, which is no longer listed: its database has reached its quota, and etcd takes no writes that would add to it
+  alarm NEW of no member in particular: etcd's manual says what it means
+]], 1, true), text)
+		assert.same({ { alarm = "CORRUPT", member = "ff" }, { alarm = "CORRUPT", member = json.null },
+			{ alarm = "NOSPACE", member = "7" }, { alarm = "NEW", member = json.null } },
+			json.decode(overview.json(f)).clusters[1].alarms)
+	end)
+
+	it("says of a cluster without quorum whether that is certain", function()
+		local function line(probe)
+			return overview.text(facts { clusters = { { id = "255", quorum = false, alarms = {}, members = {} } }, probes = { probe } })
+		end
+		local seen = { cluster_id = "255", verdict = "no-quorum", peer_url = "http://x:2380" }
+		assert.matches("cluster ff: no quorum, 0 members, leader unknown, version unknown", line(seen), 1, true)
+		seen.verdict, seen.login = "unknown", true
+		assert.matches("cluster ff: whether it has quorum cannot be seen, 0 members", line(seen), 1, true)
+	end)
+
+	it("says why the machines are not known", function()
+		local text = overview.text(facts { inventory_why = "static: m.json is cut" })
+		assert.equal("the machines are not known: static: m.json is cut", text:match "^[^\n]*")
+		assert.truthy(text:find("no cluster is seen\n$"))
+	end)
+
+	it("says what is registered, what will be, and what is not known", function()
+		assert.truthy(overview.text(facts(), REGISTERED):find([[
+
+dns: 1, 2
+lb: nothing; finish will make it 3
+register[3]: not known: no answer
+]], 1, true))
+	end)
+end)

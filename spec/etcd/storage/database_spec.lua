@@ -1,0 +1,122 @@
+-- etcd's database: what was applied to it, as real etcds leave it, and files that are none.
+-- SPDX-License-Identifier: MIT
+local bolt = require "spec.support.bolt"
+local database = require "etcd.storage.database"
+local fs = require "core.fs"
+local proc = require "core.proc"
+
+local PAGE <const> = bolt.PAGE
+local header, full, meta, leaf_page, inline = bolt.header, bolt.full, bolt.meta, bolt.leaf_page, bolt.inline
+
+local INDEX <const> = { { "consistent_index", string.pack(">i8", 0x0102030405060708) }, { "term", "x" } }
+
+describe("database", function()
+	local path
+	before_each(function() path = os.tmpname() end)
+	after_each(function() os.remove(path) end)
+
+	-- Thousands of files are written, and none has to outlive a power cut.
+	local function applied(...)
+		os.remove(path) -- a file that replaces its content is flushed to the disk
+		local file <close> = assert(io.open(path, "wb"))
+		assert(file:write(...))
+		file:flush()
+		return database.applied(path)
+	end
+
+	it("finds the index in a bucket that stands in a leaf", function()
+		assert.equal(0x0102030405060708, applied(meta(0, 3, 5), meta(1, 9, 4), full "", leaf_page(3, { { "key", "" }, { "meta", inline(INDEX), true } })))
+	end)
+
+	it("is blank with buckets at most, and nothing in them", function()
+		local function blank(...)
+			assert(fs.write(path, table.concat { ... }))
+			return database.blank(path)
+		end
+		local function of(...) return meta(0, 3, 5), meta(1, 3, 4), full "", ... end
+		assert.is_true(blank "")
+		assert.is_true(blank(of(leaf_page(3, {}))))
+		assert.is_true(blank(of(leaf_page(3, { { "cluster", inline {}, true }, { "members", string.pack("<i8i8", 4, 0), true } }), leaf_page(4, {}))))
+		assert.is_false(blank(of(leaf_page(3, { { "cluster", inline {}, true }, { "members", inline { { "1", "{}" } }, true } }))))
+		assert.is_false(blank(of(leaf_page(3, { { "members", string.pack("<i8i8", 4, 0), true } }), leaf_page(4, { { "1", "{}" } }))))
+		assert.is_false(blank(of(leaf_page(3, { { "members", string.pack("<i8i8", 9, 0), true } }))))
+		for revision, first in pairs { [1] = true, [2] = false } do
+			assert.is_false(blank(of(leaf_page(3, { { "auth", inline { { "authRevision", string.pack(">i8", revision) } }, true } }))))
+			assert.equal(first, database.blank(path, true))
+		end
+		assert.is_false(blank(of(full(header(3, 1, 1)))))
+		assert.is_false(blank(of(full(header(3, 2, 65535)))))
+		assert.is_false(blank "x")
+		assert.is_false(blank(("\0"):rep(4 * PAGE)))
+		os.remove(path)
+		assert.is_false(database.blank(path))
+	end)
+
+	it("goes down branches, to a bucket of its own pages", function()
+		local branch = full(header(3, 1, 3) .. string.pack("<I4I4i8I4I4i8I4I4i8", 48, 1, 9, 33, 4, 4, 21, 1, 9) .. "ametan")
+		assert.equal(0x0102030405060708, applied(meta(0, 9, 4), meta(1, 3, 5), full "", branch, leaf_page(4, { { "meta", string.pack("<i8i8", 5, 0), true } }),
+			leaf_page(5, INDEX)))
+	end)
+
+	it("says 0 where nothing was applied yet", function()
+		assert.equal(0, applied(meta(0, 3, 1), meta(1, 3, 0), full "", leaf_page(3, {})))
+		for _, had in ipairs { {}, { { "", "" } } } do
+			assert.equal(0, applied(meta(0, 3, 1), meta(1, 3, 0), full "", leaf_page(3, { { "meta", inline(had), true } })))
+		end
+	end)
+
+	it("reads the other meta page where one was not written whole", function()
+		local broken = meta(1, 9, 6):sub(1, 40) .. "x" .. meta(1, 9, 6):sub(42)
+		assert.equal(0x0102030405060708, applied(meta(0, 3, 5), broken, full "", leaf_page(3, { { "meta", inline(INDEX), true } })))
+		assert.equal(0x0102030405060708, applied(broken, meta(1, 3, 5), full "", leaf_page(3, { { "meta", inline(INDEX), true } })))
+	end)
+
+	it("takes no page for a meta page whose magic number or version is another, though its sum is right", function()
+		for _, other in ipairs { { 1, 2 }, { 0xed0cdaed, 3 } } do
+			assert.is_nil(applied(meta(0, 3, 5, table.unpack(other)), full "", full "", leaf_page(3, {})))
+		end
+		assert.equal(0, applied(meta(0, 3, 5, 0xed0cdaed, 2), full "", full "", leaf_page(3, {})))
+	end)
+
+	it("does not know what is no database, and never raises", function()
+		local whole = meta(0, 3, 5) .. meta(1, 3, 4) .. full "" .. leaf_page(3, { { "key", "" }, { "meta", inline(INDEX), true } })
+		for _, text in ipairs { "", "x", full "", meta(0, 3, 5), meta(0, -3, 5), meta(0, 3, 5) .. full(header(1, 2, 65535)) } do
+			local index, why = applied(text)
+			assert.is_nil(index)
+			assert.equal(path .. ": this is not a readable database of etcd", why)
+		end
+		for _ = 1, 2000 do
+			local at = 3 * PAGE + math.random(1, 200)
+			local index = applied(whole:sub(1, at - 1) .. string.char(math.random(0, 255)) .. whole:sub(at + 1))
+			assert.is_true(index == nil or math.type(index) == "integer")
+		end
+		os.remove(path)
+		assert.is_nil(database.applied(path))
+		assert(fs.write(path, ""))
+	end)
+
+	for version, etcd in pairs { ["3.4"] = "etcd", ["3.5"] = "etcd-3.5", ["3.6"] = "etcd-3.6", ["3.7"] = "etcd-3.7" } do
+		it("agrees with etcd " .. version, function()
+			local asked = proc.run { etcd, "--version", timeout = 20 }
+			if not asked or asked.status ~= 0 then pending("no " .. etcd .. " here") end
+			local cluster, task = require "spec.integration.cluster", require "core.task"
+			local dir, net = path .. ".data", "http://127.8." .. proc.pid() % 250 .. ".1"
+			local child = assert(proc.spawn { etcd, "--name", "a", "--data-dir", dir, "--listen-peer-urls", net .. ":2380",
+				"--initial-advertise-peer-urls", net .. ":2380", "--listen-client-urls", net .. ":2379", "--advertise-client-urls", net .. ":2379",
+				"--initial-cluster", "a=" .. net .. ":2380", "--logger=zap", stdout = "null", stderr = "null" })
+			local deadline = task.now() + 60
+			local status, index
+			repeat -- what is applied is written within a tenth of a second
+				task.sleep(0.05)
+				for i = 1, 3 do cluster.put(net .. ":2379", "k" .. i, ("v"):rep(3000)) end
+				status = cluster.call(net .. ":2379", "/v3/maintenance/status", {})
+				task.sleep(0.3)
+				index = database.applied(dir .. "/member/snap/db")
+			until status and index == tonumber(status.raftAppliedIndex) or task.now() > deadline
+			child:kill "KILL"
+			child:wait()
+			proc.run { "rm", "-rf", dir }
+			assert.equal(tonumber(status and status.raftAppliedIndex), index)
+		end)
+	end
+end)

@@ -1,0 +1,114 @@
+-- kept.lua - what the specs of `supervise` share: machines of a world that are supervised, and what these say.
+-- SPDX-License-Identifier: MIT
+local assert = require "luassert"
+local fs = require "core.fs"
+local http = require "core.http"
+local json = require "core.json"
+local proc = require "core.proc"
+local world = require "spec.integration.world"
+
+local kept = {}
+
+-- Starts a supervisor on a machine, whose pages are at its own address.  more, etcd: fields of its policy, as a world
+-- takes them.
+function kept.keep(w, name, more, etcd)
+	local set = { keep = ("{ interval = 0.5, lease = 2, stop_timeout = 20, restart = { 0.2, 2 }, listen = %q }"):format(
+		w:address(name) .. ":2382") }
+	for key, value in pairs(more or {}) do set[key] = value end
+	return w:boot(name, { verb = "supervise", policy = set, etcd = etcd })
+end
+
+function kept.get(w, name, path)
+	return http.request { url = ("http://%s:2382%s"):format(w:address(name), path), timeout = 20 }
+end
+
+function kept.status(w, name)
+	local response = kept.get(w, name, "/status")
+	return response and json.decode(response.body)
+end
+
+-- Waits until a machine says that only a person can help -> what it says
+function kept.person(w, name)
+	return world.wait(function()
+		local said = kept.status(w, name)
+		return said and said.supervise.state == "person" and said.supervise.person
+	end, 20, name .. " needs a person")
+end
+
+function kept.ready(w, name)
+	local response = kept.get(w, name, "/readyz")
+	return response and response.status == 200, response and response.body
+end
+
+function kept.founded(w, names, more)
+	local list = {}
+	for name in names:gmatch "%S+" do list[#list + 1] = name end
+	w:list(list)
+	for _, name in ipairs(list) do kept.keep(w, name, more) end
+	local id = w:converge(names)
+	for _, name in ipairs(list) do
+		world.wait(function() return kept.ready(w, name) end, 20, name .. " is ready")
+	end
+	return id
+end
+
+-- The etcd that a supervisor has as its child -> process id
+function kept.child(w, name)
+	local pid = w.machines[name].run.pid
+	local text = world.read(("/proc/%d/task/%d/children"):format(pid, pid)) or ""
+	return tonumber(text:match "%d+")
+end
+
+function kept.kill(pid, signal) assert(proc.run { "kill", "-" .. signal, tostring(pid), timeout = 5 }) end
+
+-- How many etcds run in this world.
+function kept.running(w)
+	local n = 0
+	for _, pid in ipairs(fs.list "/proc") do
+		local environ = pid:find "^%d+$" and world.read("/proc/" .. pid .. "/environ") or ""
+		local name = world.read("/proc/" .. pid .. "/comm") or ""
+		if environ:find(w.root, 1, true) and name == world.etcd .. "\n" then n = n + 1 end
+	end
+	return n
+end
+
+function kept.stop_all(w, names)
+	for name in names:gmatch "%S+" do w.machines[name].run:kill "TERM" end
+	for name in names:gmatch "%S+" do assert.equal(0, w.machines[name].run:exit(30), name) end
+end
+
+-- Machines whose supervisors say that they do the housekeeping.
+function kept.keepers(w, names)
+	local list = {}
+	for name in names:gmatch "%S+" do
+		local said = kept.status(w, name)
+		if said and said.supervise.keeper then list[#list + 1] = name end
+	end
+	return list
+end
+
+function kept.keeper(w, names)
+	return world.wait(function()
+		local list = kept.keepers(w, names)
+		return #list == 1 and list[1]
+	end, 20, "one of " .. names .. " does the housekeeping")
+end
+
+-- Waits until one of these machines has said the plain text -> which
+function kept.says(w, names, text)
+	return world.wait(function()
+		for _, name in ipairs(names) do
+			if w.machines[name].run:log():find(text, 1, true) then return name end
+		end
+	end, 20, ("one of %s says: %s"):format(table.concat(names, " "), text))
+end
+
+function kept.others(names, but)
+	local list = {}
+	for name in names:gmatch "%S+" do
+		if name ~= but then list[#list + 1] = name end
+	end
+	return list
+end
+
+return kept

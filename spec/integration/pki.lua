@@ -1,0 +1,37 @@
+-- pki.lua - a certificate authority for one test, made by openssl.
+-- SPDX-License-Identifier: MIT
+
+local net = require "core.net"
+local world = require "spec.integration.world"
+
+local pki = {}
+
+local curve = { "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "2" }
+
+local function request(argv)
+	table.move(curve, 1, #curve, #argv + 1, argv)
+	world.succeed("openssl", "req", "-x509", table.unpack(argv))
+end
+
+--- A certificate authority in a directory: ca.crt, ca.key.
+function pki.authority(dir)
+	world.succeed("mkdir", "-p", dir)
+	request { "-keyout", dir .. "/ca.key", "-out", dir .. "/ca.crt", "-subj", "/CN=" .. dir:match "[^/]+$" }
+	return dir
+end
+
+--- A certificate for these addresses and host names: NAME.crt, NAME.key in the authority's directory.
+--- usage: its extended key usage, where it is to have one.
+function pki.issue(dir, name, addresses, usage)
+	local names = {}
+	for i, address in ipairs(addresses) do
+		names[i] = (net.address(address) and "IP:" or "DNS:") .. address
+	end
+	local words = { "-CA", dir .. "/ca.crt", "-CAkey", dir .. "/ca.key", "-subj", "/O=" .. name,
+		"-keyout", dir .. "/" .. name .. ".key", "-out", dir .. "/" .. name .. ".crt",
+		"-addext", "basicConstraints=CA:FALSE", "-addext", "subjectAltName=" .. table.concat(names, ",") }
+	if usage then table.move({ "-addext", "extendedKeyUsage=" .. usage }, 1, 2, #words + 1, words) end
+	request(words)
+end
+
+return pki

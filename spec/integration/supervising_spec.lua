@@ -1,0 +1,211 @@
+-- supervising_spec.lua - K1, K3, K12: one machine's etcd, kept by `supervise`, and the keeper's seat.
+-- SPDX-License-Identifier: MIT
+local assert = require "luassert"
+local gateway = require "etcd.gateway"
+local kept = require "spec.integration.kept"
+local lease = require "etcd.lease"
+local proc = require "core.proc"
+local world = require "spec.integration.world"
+
+describe("supervise", function()
+	world.it("K1 starts a killed etcd again, and does not loop for what only a person can change", function(w)
+		local id = kept.founded(w, "a")
+		local first = kept.child(w, "a")
+		kept.kill(first, "KILL")
+		w.machines.a.run:says "etcd ended with signal 9"
+		world.wait(function() local now = kept.child(w, "a") return now and now ~= first end, 20, "another etcd runs")
+		assert.equal(id, w:converge "a")
+		world.wait(function() return kept.ready(w, "a") end, 20, "a is ready")
+		assert.equal(1, kept.status(w, "a").supervise.restarts)
+		kept.stop_all(w, "a")
+
+		local none = w.root .. "/none.pem"
+		kept.keep(w, "a", nil, { scheme = '"https"', tls = ("{ cert = %q, key = %q }"):format(none, none) })
+		assert.matches("none%.pem: no such file or directory; see to the files of etcd%.tls", kept.person(w, "a"))
+		kept.stop_all(w, "a")
+
+		kept.keep(w, "a", { exec = ("{ %q, \"--no-such-flag\" }"):format(world.etcd) })
+		assert.matches("flag provided but not defined: %-no%-such%-flag; correct exec", kept.person(w, "a"))
+		assert.is_false((kept.ready(w, "a")))
+		local path = w.machines.a.dir .. "/policy.lua"
+		world.write(path, (world.read(path):gsub(', "%-%-no%-such%-flag"', "")))
+		w.machines.a.run:kill "HUP"
+		assert.equal(id, w:converge "a")
+		world.wait(function() return kept.ready(w, "a") end, 20, "a is ready")
+		kept.stop_all(w, "a")
+	end)
+
+	world.it("K1 tells a port that is taken, and starts when it is free", function(w)
+		w:list { "a" }
+		-- The first shows before etcd is started, the second when it ends.
+		for _, case in ipairs { { "2380", "port 2380: Address already in use; this is tried again" }, { "2379", "another process has its address" } } do
+			local other = w:fault("a", "blackhole", w:address "a", case[1])
+			kept.keep(w, "a")
+			w.machines.a.run:says(case[2])
+			other:kill "KILL"
+			w:converge "a"
+			kept.stop_all(w, "a")
+		end
+	end)
+
+	world.it("K1 a database that is damaged is left as it is, until a person has moved it", function(w)
+		kept.founded(w, "a b c")
+		w:must_put("a", "k", "v")
+		kept.stop_all(w, "b")
+		local db = w.machines.b.data .. "/member/snap/db"
+		local file <close> = assert(io.open(db, "r+b"))
+		assert(file:write(("x"):rep(8192)))
+		file:close()
+		kept.keep(w, "b")
+		kept.person(w, "b")
+		assert.is_true(w:exists("b", "data/member/snap/db"))
+		assert.same({}, w:asides "b")
+		kept.stop_all(w, "a b c")
+	end)
+
+	world.it("an etcd whose cluster has no quorum is not stopped because another cluster works", function(w)
+		local id = kept.founded(w, "a b")
+		local first = kept.child(w, "a")
+		w:process("c", { world.etcd, "--logger=zap", "--name=c", "--data-dir", w:machine("c").data, "--initial-cluster", "c=" .. w:peer "c",
+			"--initial-advertise-peer-urls", w:peer "c", "--listen-peer-urls", w:peer "c", "--listen-client-urls", w:client "c",
+			"--advertise-client-urls", w:client "c" })
+		world.wait(function() return w:health "c" end, 20, "c works by itself")
+		kept.stop_all(w, "b")
+		w:list { "a", "b", "c" }
+		w.machines.a.run:says "one of the two should not be there"
+		kept.keep(w, "b")
+		assert.equal(id, w:converge "a b")
+		assert.equal(first, kept.child(w, "a"))
+		w:stop "c"
+		kept.stop_all(w, "a b")
+	end)
+
+	world.it("K3 as process 1 it passes the signal on, and leaves no zombie", function(w)
+		if assert(proc.run { "unshare", "-pf", "--mount-proc", "true", timeout = 10 }).status ~= 0 then pending "no rights to unshare" end
+		w:list { "a" }
+		local exec = "{ \"sh\", \"-c\", \"(sleep 0.1 & sleep 0.2 & true); exec $0 --logger=zap\", %q }"
+		local run = w:boot("a", { verb = "supervise", wrap = { "unshare", "-pf", "--kill-child", "--mount-proc" },
+			policy = { keep = "{ interval = 0.5, listen = false }", exec = exec:format(world.etcd) } })
+		w:converge "a"
+		world.wait(function()
+			local all = assert(proc.run { "ps", "-eo", "stat,args", timeout = 5 }).stdout
+			return not all:find "\nZ[^\n]*sleep"
+		end, 5, "no zombie is left")
+		local inner = world.read(("/proc/%d/task/%d/children"):format(run.pid, run.pid)):match "%d+"
+		kept.kill(inner, "TERM")
+		assert.equal(0, run:exit(20))
+	end)
+
+	local READERS = [[
+import socket, sys
+def ask(path, slow=False):
+	s = socket.create_connection((sys.argv[1], 2382))
+	s.sendall(b"GET " + path + b" HTTP/1.1\r\nHost: x\r\n\r\n")
+	if slow: return s
+	text = b""
+	while piece := s.recv(65536): text += piece
+	return text
+sleepers = [ask(b"/", True) for _ in range(20)]
+print(sum(ask(b"/status").startswith(b"HTTP/1.1 200") for _ in range(2000)))
+]]
+	local PARSER = [[
+import sys
+from prometheus_client.parser import text_string_to_metric_families as parse
+for family in parse(sys.stdin.read()):
+    for one in family.samples: print(family.type, one.name, *sorted(one.labels.values()), int(one.value))
+]]
+
+	world.it("K12 many looks and thousands of readers change neither its memory nor its etcd", function(w)
+		kept.founded(w, "a", { keep = ("{ interval = 0.02, lease = 2, listen = %q }"):format(w:address "a" .. ":2382") })
+		local pid = w.machines.a.run.pid
+		local function memory() return tonumber(world.read(("/proc/%d/status"):format(pid)):match "VmRSS:%s+(%d+)") end
+		local function turns() return tonumber(kept.get(w, "a", "/metrics").body:match "_turns_total (%d+)") end
+		world.wait(function() return turns() > 50 end, 30, "fifty looks")
+		local before, first = memory(), turns()
+		local read = assert(proc.run { "python3", "-c", READERS, w:address "a", timeout = 60 })
+		assert.equal("2000\n", read.stdout, read.stderr)
+		world.wait(function() return turns() > first + 100 end, 60, "a hundred more")
+		assert.truthy(memory() - before < 1024, ("%d kB, then %d"):format(before, memory()))
+		w:must_put("a", "k", "v")
+		assert.is_true((kept.ready(w, "a")))
+		local page = kept.get(w, "a", "/")
+		assert.matches("^text/html", page.headers["content-type"])
+		assert.truthy(#page.body < 60000)
+		assert.falsy(page.body:find "<script" or page.body:find "src=" or page.body:find "href=")
+
+		local metrics = kept.get(w, "a", "/metrics").body
+		local parsed = assert(proc.run { "sh", "-c", "printf %s \"$1\" | /usr/bin/python3 -c \"$0\"", PARSER, metrics, timeout = 20 })
+		if parsed.stderr:find "No module named" then pending "no prometheus_client here" end
+		assert.equal(0, parsed.status, parsed.stderr)
+		for _, line in ipairs { "gauge etcd_bootstrap_state run 1", "gauge etcd_bootstrap_members voter 1",
+			"gauge etcd_bootstrap_keeper 1", "summary etcd_bootstrap_look_seconds_count " } do
+			assert.truthy(parsed.stdout:find(line, 1, true), line .. " in\n" .. parsed.stdout)
+		end
+		kept.stop_all(w, "a")
+	end)
+
+	if os.getenv "VERSIONS" == "all" then
+		world.it("K12 a day of looks leaves its memory as it was", function(w)
+			w:list { "a" }
+			w:ends("a", { verb = "check", policy = { keep = ("{ interval = 30, listen = %q }"):format(w:address "a" .. ":2382") } })
+			local run = w:process("a", { world.binary, "lua", "spec/integration/day.lua", w.machines.a.dir .. "/policy.lua" })
+			assert.equal(0, run:exit(300))
+			local memory = {}
+			for hour, looks, kb in run:stdout():gmatch "(%d+)\t(%d+)\t(%d+)\n" do
+				assert.truthy(tonumber(looks) > 100 * hour, looks)
+				memory[#memory + 1] = tonumber(kb)
+			end
+			assert.equal(24, #memory)
+			assert.truthy(memory[24] - memory[2] < 512, table.concat(memory, " "))
+		end)
+	end
+
+	world.it("one machine has the keeper's seat, and etcd refuses what an earlier keeper wants", function(w)
+		w:list { "a" }
+		w:boot "a"
+		w:converge "a"
+		local via = { endpoints = { w:client "a" }, api = "/v3" }
+		local one, other = lease.new { lease = 2, prefix = "/x/" }, lease.new { lease = 2, prefix = "/x/" }
+		one.name, other.name = "one", "other"
+		assert.is_true(lease.take(one, via))
+		assert.is_false(lease.take(other, via))
+		assert.same({ true, "one" }, { lease.look(other, via) })
+		assert.is_nil(other.backup)
+		assert.is_true(lease.tell(one, via, { taken = 1700000000, size = 20512 }))
+		lease.look(other, via)
+		assert.same({ taken = 1700000000, size = 20512 }, other.backup)
+		assert.is_true(lease.intend(one, via, { action = "remove", member = "7" }))
+		assert.same({ action = "remove", member = "7", by = "one" }, lease.begun(other, via))
+		world.wait(function() return lease.take(other, via) end, 20, "the seat is free")
+		assert.is_false(lease.held(one))
+		assert.is_false(lease.tell(one, via, { taken = 1 }))
+		lease.look(one, via)
+		assert.same({ "other", { taken = 1700000000, size = 20512 } }, { one.holder, one.backup })
+		assert.is_false(lease.intend(one, via, { action = "remove", member = "8" }))
+		assert.equal("7", lease.begun(other, via).member)
+		assert.is_true(lease.renew(other, via))
+		assert.is_true(lease.intend(other, via, nil))
+		assert.is_false(lease.begun(other, via))
+		lease.leave(other, via)
+		assert.is_false(lease.held(other))
+		assert.is_false(lease.intend(other, via, { action = "remove", member = "9" }))
+		assert.is_false(lease.begun(one, via))
+		assert.is_true(lease.take(one, via))
+
+		-- An etcd without room refuses the seat, which nobody takes for lost or for somebody else's.
+		local full = { alarm = "NOSPACE", memberID = w:members("a").by.a.id }
+		local function alarm(action)
+			full.action = action
+			assert(gateway.call(via, "/maintenance/alarm", full))
+		end
+		alarm "ACTIVATE"
+		assert.is_true(lease.renew(one, via))
+		lease.leave(one, via)
+		local taken, why = lease.take(one, via)
+		assert.is_nil(taken)
+		assert.matches("database space exceeded", why)
+		alarm "DEACTIVATE"
+		assert.is_true(lease.take(one, via))
+		w:stop "a"
+	end)
+end)

@@ -1,0 +1,121 @@
+-- systemd_spec.lua - examples/etcd-supervised.service under a real systemd, with VERSIONS=all.
+-- SPDX-License-Identifier: MIT
+local assert = require "luassert"
+local kept = require "spec.integration.kept"
+local proc = require "core.proc"
+local world = require "spec.integration.world"
+
+local UNIT = world.read "examples/etcd-supervised.service"
+
+-- What differs from the unit: where its lines go, and how long a test waits for it.
+local DROP_IN = [[
+[Service]
+StandardError=append:%s
+RestartSec=0.2
+WatchdogSec=3
+TimeoutAbortSec=1
+]]
+
+-- A machine `a` whose systemd has the unit -> functions that run systemctl, and write the policy
+local function machine(w)
+	local dir, address = w:machine "a".dir, w:address "a"
+	world.succeed("mkdir", "-p", dir .. "/units/etcd.service.d")
+	world.write(dir .. "/units/etcd.service", UNIT)
+	local etcd = world.succeed("sh", "-c", "command -v " .. world.etcd):gsub("%s+$", "")
+	local run = w:process("a", { "spec/integration/systemd.sh", dir, world.binary, etcd })
+	world.write(dir .. "/units/etcd.service.d/test.conf", DROP_IN:format(run.err))
+
+	local function systemctl(...)
+		return assert(proc.run { "nsenter", "-t", (world.read(dir .. "/pid"):gsub("%s", "")), "-m", "-p", "-r", "systemctl", timeout = 20, ... })
+	end
+	world.wait(function()
+		if run.done and run.done.status == 125 then pending(run:log():match "[^\n]+") end
+		return world.read(dir .. "/pid") and systemctl("is-active", "basic.target").status == 0
+	end, 30, "systemd is there")
+	return systemctl, function(more)
+		world.write(dir .. "/etc/etcd-bootstrap.lua", ([[return {
+			discover = static { { id = "a", address = %q }, self = "a" }, output = { ["/run/etcd/etcd.env"] = "env" },
+			exec = { %q, "--logger=zap" }, interval = 0.2,
+			keep = { interval = 0.5, lease = 2, listen = "%s:2382", stop_timeout = 2 }, %s
+		}]]):format(address, "/usr/local/bin/" .. etcd:match "[^/]+$", address, more or ""))
+	end
+end
+
+-- A property of the unit.
+local function show(systemctl, name)
+	return (systemctl("show", "etcd", "--value", "-p", name).stdout:gsub("\n$", ""))
+end
+
+-- The processes of the unit's group, by their names.  Their ids are aligned.
+local function processes(systemctl)
+	local names = {}
+	for name in systemctl("status", "etcd", "--no-pager").stdout:gmatch "[├└]─ *%d+ \"?([^%s\"]+)" do
+		names[#names + 1] = name:match "[^/]+$"
+	end
+	table.sort(names)
+	return table.concat(names, " ")
+end
+
+describe("under systemd", function()
+	if os.getenv "VERSIONS" ~= "all" then return end
+
+	world.it("the unit starts when etcd is a voter, is reloaded, and stops in order", function(w)
+		local systemctl, policy = machine(w)
+		policy()
+		local started = systemctl("start", "etcd")
+		assert.same({ 0, "" }, { started.status, started.stderr })
+		assert.is_true((kept.ready(w, "a")))
+		assert.equal("active", show(systemctl, "ActiveState"))
+		assert.matches("^run", show(systemctl, "StatusText"))
+		assert.matches("^etcd%S* etcd%-bootstrap$", processes(systemctl))
+		local id, main = w:converge "a", show(systemctl, "MainPID")
+
+		policy "no_such_key = 1"
+		assert.equal(0, systemctl("reload", "etcd").status)
+		w.machines.a.run:says "the policy stays as it was: "
+		policy "etcd = { extra = { ETCD_SNAPSHOT_COUNT = \"1000\" } }"
+		assert.equal(0, systemctl("reload", "etcd").status)
+		w.machines.a.run:says "the policy was read again"
+		world.wait(function() return show(systemctl, "ActiveState") == "active" end, 10, "the unit is active again")
+		assert.equal(main, show(systemctl, "MainPID"))
+		assert.equal(id, w:converge "a")
+
+		assert.equal(0, systemctl("stop", "etcd").status)
+		assert.same({ "inactive", "success", "0", "" }, { show(systemctl, "ActiveState"), show(systemctl, "Result"),
+			show(systemctl, "ExecMainStatus"), processes(systemctl) })
+		w:stop "a"
+	end)
+
+	world.it("a supervisor that is killed, or hangs, is started again, with one etcd and the same data", function(w)
+		local systemctl, policy = machine(w)
+		policy()
+		assert.equal(0, systemctl("start", "etcd").status)
+		local before = w:members("a").ids
+		for n, signal in ipairs { "KILL", "STOP" } do
+			assert.equal(0, systemctl("kill", "--kill-who=main", "--signal=" .. signal, "etcd").status)
+			world.wait(function()
+				return show(systemctl, "NRestarts") == tostring(n) and show(systemctl, "ActiveState") == "active"
+			end, 60, "the unit is active again after " .. signal)
+			assert.matches("^etcd%S* etcd%-bootstrap$", processes(systemctl))
+			assert.equal(before, w:members("a").ids)
+		end
+		assert.equal(0, systemctl("stop", "etcd").status)
+		w:stop "a"
+	end)
+
+	world.it("an etcd that does not end is killed in time; a policy that is wrong is not tried again", function(w)
+		local systemctl, policy = machine(w)
+		policy()
+		assert.equal(0, systemctl("start", "etcd").status)
+		assert.equal(0, systemctl("kill", "--kill-who=all", "--signal=STOP", "etcd").status)
+		assert.equal(0, systemctl("kill", "--kill-who=main", "--signal=CONT", "etcd").status)
+		assert.equal(0, systemctl("stop", "etcd").status)
+		w.machines.a.run:says "etcd has not ended in time, and is killed"
+		assert.same({ "137", "" }, { show(systemctl, "ExecMainStatus"), processes(systemctl) })
+
+		policy "no_such_key = 1"
+		assert.not_equal(0, systemctl("start", "etcd").status)
+		assert.same({ "failed", "2", "0" }, { show(systemctl, "ActiveState"), show(systemctl, "ExecMainStatus"), show(systemctl, "NRestarts") })
+		w:stop "a"
+	end)
+end)

@@ -1,0 +1,42 @@
+-- What is wrong with a request to AWS, by its author.
+-- SPDX-License-Identifier: MIT
+local arguments = require "sdk.aws.api.arguments"
+
+describe("sdk.aws.api.arguments", function()
+	local EC2, ROUTE53 = { service = "ec2", action = "DescribeTags" }, { service = "route53", shape = { A = true } }
+	local bugs = {
+		{ false, "a table of options expected" }, { {}, "service: one of autoscaling ec2 .* expected, got nothing" },
+		{ { service = "ec3" }, "service: one of autoscaling ec2 .* expected, got \"ec3\"" }, { { service = "ec2" }, "action: a string such as" },
+		{ EC2, "unknown option parms; did you mean params%?", parms = {} }, { EC2, "unknown option regoin; did you mean region%?", regoin = "x" },
+		{ EC2, "region: the name of a region expected, got 5", region = 5 }, { EC2, "region: .*, got \"a.b/\"", region = "a.b/" },
+		{ EC2, "action: .* got \"A B\"", action = "A B" }, { EC2, "params: a table by name", params = "x" }, { EC2, "params: a table by name", params = { "x" } },
+		{ EC2, "params: a: a string", params = { a = print } }, { EC2, "shape: a shape", shape = "x" }, { EC2, "shape: a shape", shape = { A = 1 } },
+		{ EC2, "deadline: a time", deadline = "x" }, { EC2, "path: nothing %(it is for route53 and s3%) expected, got \"/x\"", path = "/x" },
+		{ EC2, "bucket: nothing %(it is for s3%)", bucket = "b" }, { { service = "s3" }, "bucket: the name of a bucket", bucket = 7 },
+		{ ROUTE53, "bucket: nothing", bucket = "b" }, { ROUTE53, "params: nothing", params = {} },
+		{ ROUTE53, "method: a string such as \"GET\"", method = "get it" }, { ROUTE53, "query: a table", query = { a = {} } }, { ROUTE53, "body: a string", body = {} },
+		{ ROUTE53, "headers: a table", headers = "x" }, { ROUTE53, "headers: .* of one line", headers = { ["x-a"] = "b\r\nEvil: 1" } },
+		{ ROUTE53, "headers: ", headers = { ["x-a:"] = "b" } }, { ROUTE53, "expect: a list of statuses", expect = 404 }, { ROUTE53, "expect: ", expect = { "404" } },
+		{ { service = "route53" }, "shape: a shape as xml.decode takes it" }, { ROUTE53, "path: an encoded path .* got 5", path = 5 },
+	}
+	for i, case in ipairs(bugs) do
+		it(("names what is wrong (%d)"):format(i), function()
+			local o = case[1] and {}
+			for _, from in ipairs(o and { case[1], case } or {}) do
+				for name, value in pairs(from) do if type(name) == "string" then o[name] = value end end
+			end
+			assert.matches("^aws.request: .*" .. case[2], arguments.problem(o))
+		end)
+	end
+
+	it("has nothing against what each service takes", function()
+		for _, o in ipairs {
+			{ service = "ec2", action = "DescribeTags", region = "eu-west-1", params = { Filter = { { Name = "key", Value = { "k" } } }, DryRun = false },
+				deadline = 7, patience = 1, permission = "ec2:DescribeTags", headers = { ["x-a"] = "b" }, expect = { 400, 404 }, shape = { A = true } },
+			{ service = "route53", method = "POST", path = "/2013-04-01/a%20b", query = { name = "a", maxitems = 1, all = true }, body = "", shape = { A = {} } },
+			{ service = "s3", bucket = "my-bucket.1", path = "/k" },
+		} do
+			assert.is_nil(arguments.problem(o))
+		end
+	end)
+end)

@@ -1,0 +1,37 @@
+-- The texts that a plan's reasons consist of, and what of this run a plan refers to.
+-- SPDX-License-Identifier: MIT
+local build = require "spec.support.build"
+local plan = require "sdk.plan"
+
+describe("plan", function()
+	it("names a member by its name, else by its address, and counts in words", function()
+		assert.equal("c (67)", plan.who(build.member "c"))
+		assert.equal("a nameless member at http://127.0.7.3:2380 (67)", plan.who(build.member("c", { name = "" })))
+		assert.equal("a nameless member (67)", plan.who(build.member("c", { name = "", peer_urls = {} })))
+		assert.same({ "0 voters", "1 voter", "2 voters" }, { plan.count(0, "voter"), plan.count(1, "voter"), plan.count(2, "voter") })
+		assert.equal("a, b", plan.names { { instance = "a" }, { instance = "b" } })
+	end)
+
+	it("is an action, its reason, and what else is given", function()
+		assert.same({ action = "add", reason = "r" }, plan.of("add", "r"))
+		assert.same({ action = "wait", reason = "r", warn = true }, plan.wait("r", { warn = true }))
+	end)
+
+	it("finds the last step with this action and member", function()
+		local f = { history = { { action = "add", ok = false }, { action = "add", ok = true }, { action = "remove", member = "1" } } }
+		assert.equal(f.history[2], plan.tried(f, "add"))
+		assert.equal(f.history[3], plan.tried(f, "remove", "1"))
+		assert.is_nil(plan.tried(f, "remove", "2"))
+		assert.is_nil(plan.tried(f, "promote", "1"))
+	end)
+
+	it("waits for the other machines that may live and show no etcd", function()
+		local f = build.facts("a", "abcdef", { d = "dead" })
+		for name in ("ade"):gmatch "%l" do f.probes["i-" .. name] = build.probe(name, "unknown", { why = "no route" }) end
+		f.probes["i-b"] = build.etcd("b", "founding")
+		f.probes["i-c"] = build.probe("c", "waiting")
+		assert.same({ { instance = "i-c", why = "waits as well; its disk is empty" }, { instance = "i-e", why = "no route" } }, plan.silent(f))
+		f.inventory = nil
+		assert.same({}, plan.silent(f))
+	end)
+end)

@@ -1,0 +1,61 @@
+-- The secret that opens a service: where it is read, how often, and what is done with one that was refused.
+-- SPDX-License-Identifier: MIT
+local log = require "core.log"
+local scratch = require "spec.support.scratch"
+local token = require "sdk.rest.token"
+
+describe("sdk.rest.token", function()
+	local here, getenv, environment
+	before_each(function()
+		here, getenv, environment = scratch.new(), os.getenv, {}
+		os.getenv = function(name) return environment[name] end -- luacheck: ignore 122
+	end)
+	after_each(function()
+		os.getenv = getenv -- luacheck: ignore 122
+		here:remove()
+	end)
+
+	it("is read once, and again when it was refused", function()
+		local reads, deadlines = 0, {}
+		local get = token.new(function(deadline)
+			reads, deadlines[#deadlines + 1] = reads + 1, deadline
+			return "token-" .. reads, "there"
+		end)
+		local first = get(nil, 10)
+		assert.same({ text = "token-1", where = "there" }, first)
+		assert.equal(first, get(nil, 20))
+		local second = get(first, 30)
+		assert.equal("token-2", second.text)
+		assert.equal("[secret] [secret]", log.redact "token-1 token-2")
+		assert.equal(second, get(first, 40)) -- by another who had the old one
+		assert.same({ 10, 30 }, deadlines)
+	end)
+
+	it("is one word, or none", function()
+		for _, text in ipairs { "", "a b", "a\n", "a\0" } do
+			assert.same({ nil, "the token from there must be one word, and is not", "parse" }, { token.new(function() return text, "there" end)() })
+		end
+		assert.same({ nil, "no", "denied" }, { token.new(function() return nil, "no", "denied" end)() })
+	end)
+
+	it("is in a file, or in the first variable that is set", function()
+		environment = { A = "", B = "b", C = "c" }
+		assert.same({ "b", "the variable B" }, { token.find { variables = { "A", "B", "C" } } })
+		local path = here:write("token", " secret\n")
+		assert.same({ "secret", "the file " .. path }, { token.find { file = path, variables = { "B" } } })
+		assert.equal("missing", (select(3, token.find { file = here:path "none", variables = { "B" } })))
+		assert.same({ nil, "no token: give token_file = PATH, or set A or D", "auth" }, { token.find { variables = { "A", "D" } } })
+	end)
+
+	it("is not shown again for a while after it was refused, until it is another one", function()
+		environment = { A = "old" }
+		local get = token.given { variables = { "A" } }
+		local held = assert(get())
+		local again, why, code = get(held)
+		assert.same({ nil, "auth" }, { again, code })
+		assert.matches("the token from the variable A was refused", why)
+		assert.is_nil((get()))
+		environment.A = "new"
+		assert.equal("new", get().text)
+	end)
+end)

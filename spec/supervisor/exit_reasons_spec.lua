@@ -1,0 +1,82 @@
+-- What etcd's last lines mean: lines as etcd 3.4 to 3.7 wrote them.
+-- SPDX-License-Identifier: MIT
+local endings = require "supervisor.exit_reasons"
+
+local function fatal(cause)
+	return ('{"level":"fatal","ts":"2026-12-18T15:48:38Z","caller":"etcdmain/etcd.go:271","msg":"discovery failed","error":"%s",'
+		.. '"stacktrace":"main.main"}\n'):format(cause)
+end
+
+local CASES = {
+	{ 0, '{"level":"warn","msg":"server error","error":"the member has been permanently removed from the cluster"}\n'
+		.. '{"level":"warn","msg":"data-dir used by this member must be removed"}\n', "removed", "again" },
+	{ 2, "panic: failed to find local ID in cluster members\n\ngoroutine 9 [running]:\n", "removed", "again" },
+	{ 1, fatal "listen tcp 127.0.0.1:2380: bind: address already in use", "port", "again" },
+	{ 2, "flag provided but not defined: -x\nUsage:\n\n  etcd [flags]\n", "flag", "person" },
+	{ 2, 'invalid value "abc" for flag -election-timeout: parse error\nUsage:\n', "flag", "person" },
+	{ 1, fatal "open /etc/etcd/a.pem: no such file or directory", "certificate", "person" },
+	{ 1, fatal "open /etc/etcd/a.key: permission denied", "certificate", "person" },
+	{ 1, fatal "tls: failed to find any PEM data in certificate input", "certificate", "person" },
+	{ 1, fatal "cannot access data directory: open /d: permission denied", "permission", "person" },
+	{ 1, fatal "walpb: crc mismatch", "data", "person" },
+	{ 2, "panic: tocommit(9) is out of range [lastIndex(3)]. Was the raft log corrupted, truncated, or lost?\n\ngoroutine 1 [running]:\n",
+		"data", "person" },
+	{ 2, "panic: freepages: failed to get all reachable pages\n\ngoroutine 70 [running]:\n", "data", "person" },
+	{ 1, '{"level":"panic","msg":"failed to preallocate space when creating a new WAL","error":"no space left on device"}\n', "disk-full",
+		"again" },
+	{ 2, "panic: not implemented\n\ngoroutine 1 [running]:\n", "version", "person" },
+	{ 2, "panic: illegal v2store content [recovered]\n\tpanic: illegal v2store content\n\ngoroutine 1 [running]:\n", "version", "person" },
+	{ 1, fatal "detected disallowed custom content in v2store for stage --v2-deprecation=write-only", "version", "person" },
+	{ 1, fatal "error validating peerURLs {ClusterID:1}: member count is unequal", "members", "again" },
+	{ 2, "SIGQUIT: quit\nPC=0x4\n", "crash", "again" },
+	{ 3, "", "crash", "again" },
+	{ 0, "", "ended", "again" },
+}
+
+describe("endings", function()
+	for _, case in ipairs(CASES) do
+		it(("status %d, %s: %s, %s"):format(case[1], case[2]:match '"error":"([^"]*)' or case[2]:match "^[^\n]*", case[3], case[4]), function()
+			local read = endings.read({ status = case[1] }, '{"level":"info","msg":"starting"}\n' .. case[2])
+			assert.same({ case[3], case[4] }, { read.class, read.answer })
+			assert.matches("^etcd ended with status " .. case[1] .. ": .", read.why)
+			assert.falsy(read.why:find "\n" or read.why:find "; nil$")
+			assert.truthy((" " .. table.concat(endings.CLASSES, " ") .. " "):find((" %s "):format(read.class), 1, true))
+		end)
+	end
+
+	it("tells what to do about the v2 API", function()
+		for _, words in ipairs { "panic: detected disallowed v2 WAL for stage", "panic: illegal v2store content" } do
+			assert.matches("take --enable-v2 out on all machines", endings.read({ status = 2 }, words .. "\n").why, 1, true)
+		end
+	end)
+
+	it("heeds no words where a signal ended it", function()
+		local read = endings.read({ signal = 9 }, "flag provided but not defined: -x\n")
+		assert.same({ "killed", "again" }, { read.class, read.answer })
+		assert.equal('etcd ended with signal 9: its last line was "flag provided but not defined: -x"', read.why)
+		assert.equal("crash", endings.read({ signal = 11 }, "").class)
+	end)
+
+	it("takes no request that failed for the cause", function()
+		local request = '{"level":"warn","msg":"failed to apply request","error":"auth: permission denied"}\n'
+		assert.equal("crash", endings.read({ status = 2 }, request .. "fatal error: runtime: out of memory\n").class)
+	end)
+
+	it("tells how a crash began, in one line that a person reads to its end", function()
+		for text, why in pairs {
+			["panic: a\tb\n\ngoroutine 1 [running]:\nmain.main()\n"] = "panic: a b", ["fatal error: x\n\ngoroutine 1 [running]:\n"] = "fatal error: x",
+			["panic: " .. ("x"):rep(400)] = "panic: " .. ("x"):rep(293) .. "...",
+		} do
+			assert.equal("etcd ended with status 2: " .. why, endings.read({ status = 2 }, text).why)
+		end
+	end)
+
+	it("sends for nobody when etcd has worked: what keeps it from starting shows at its next start", function()
+		for _, case in ipairs(CASES) do assert.equal("again", endings.read({ status = case[1] }, case[2], true).answer) end
+	end)
+
+	it("tells the cause, and not the place in the program", function()
+		assert.equal("etcd ended with status 1: listen tcp 127.0.0.1:2380: bind: address already in use; another process has its address",
+			endings.read({ status = 1 }, CASES[3][2]).why)
+	end)
+end)

@@ -1,0 +1,445 @@
+-- The rounds of a kept machine: who may do what, and what comes before a change of the membership.
+-- SPDX-License-Identifier: MIT
+local build = require "spec.support.build"
+local fresh = require "spec.support.fresh"
+local log = require "core.log"
+local once = require "util.once"
+local scratch = require "spec.support.scratch"
+local task = require "core.task"
+
+-- A house on machine a, whose parts note in `did` what they are asked; `says` holds what they answer.
+local function house(says)
+	local did, seat = {}, { seconds = 2 }
+	local members = build.members "abc"
+	local function look()
+		local f = build.facts("a", "abc", { c = "dead" })
+		f.cluster = { id = build.CLUSTER, quorum = true, leader = build.id "a", members = members, endpoints = {}, lists = {}, witnesses = {} }
+		f.clusters, f.me.running = { f.cluster, says.rival }, { member_id = build.id "a" }
+		f.desired = says.desired or f.desired
+		f.inventory_why = table.remove(says.silence or {}, 1) or nil
+		f.data_dir = { state = "member", cluster_id = build.CLUSTER, member_id = build.id "a" }
+		f.probes = { ["i-a"] = build.etcd("a", says.mine or "quorum", members), ["i-b"] = build.etcd("b", "quorum", members) }
+		return f
+	end
+	local run = { once = once.new(), memory = {}, policy = { keep = { house = true } } }
+	run.state = { save = function() run.saved = true end }
+	local kept = { run = run, seat = seat, jobs = {}, once = once.new(), policy = run.policy, options = {}, seen = function() end, notice = says.notice }
+	local made = fresh("supervisor.maintenance", {
+		["cluster.observe.observe"] = { begin = function(_, _, mode) run.mode = mode return run end, stop = function() end },
+		["etcd.lease"] = {
+			held = function() return says.keeper end,
+			begun = function()
+				run.deadline = 0 -- the first look has taken all its time
+				return says.begun or false
+			end,
+			intend = function(_, _, intent)
+				did[#did + 1] = intent and "intend " .. intent.member or "done"
+				return says.fenced ~= true
+			end,
+		},
+		["etcd.gateway"] = { via = function() return {} end },
+		["config.load"] = { decide = function(_, f)
+			did[#did + 1] = f.keeps and "decide" or "decide, though it does not do the housekeeping"
+			return table.remove(says.plans, 1), says.fault
+		end },
+		["cluster.reconcile"] = {
+			take = function()
+				assert(run.deadline > task.now(), "a look that has no time")
+				local f = look()
+				local plan = run.mode.propose(f)
+				return { facts = f, plan = plan, action = plan.action, permit = not says.refused and {} or nil }
+			end,
+			tell = function(_, turn) kept.told = turn end,
+			step = function(_, turn)
+				if not turn.permit or not turn.plan.member then return nil end
+				did[#did + 1] = turn.action .. " " .. turn.plan.member
+				return true
+			end,
+		},
+		["backup.backup"] = {
+			on_schedule = function() end,
+			before_removal = function()
+				did[#did + 1] = "backup"
+				says.backup()
+			end,
+		},
+		["etcd.certificates"] = { tell = function() did[#did + 1] = "certificates" end },
+		["cluster.registration"] = { keep = function()
+			did[#did + 1] = "register"
+			return says.registered
+		end },
+	})
+	made.begin(kept)
+	made.jobs.confirm = nil
+	return made, kept, did
+end
+
+local function remove(name, more) return build.with({ action = "remove", member = build.id(name), reason = "it is dead" }, more) end
+
+describe("the house", function()
+	local said, info, warn
+
+	before_each(function()
+		said, info, warn = {}, log.info, log.warn
+		log.info, log.warn = function() end, function(text) said[#said + 1] = text end
+	end)
+	after_each(function()
+		log.info, log.warn = info, warn
+		scratch.new():remove()
+	end)
+
+	local function round(says)
+		local made, kept, did = house(says)
+		local turn, stepped = made.round(kept)
+		task.sleep(0.001) -- the jobs
+		return did, turn, stepped, kept
+	end
+
+	it("is nobody's without the seat: the policy is not even asked", function()
+		local did, turn = round {}
+		assert.same({ {}, "start" }, { did, turn.plan.action })
+	end)
+
+	it("has every machine tell what it sees, remember it, and do its chores", function()
+		local made, kept, did = house {}
+		local seconds
+		made.chores, kept.seen = { notice = function() did[#did + 1] = "notice" end }, function(_, n) seconds = n end
+		local turn = made.round(kept)
+		task.sleep(0.001) -- the jobs
+		assert.same({ { "notice" }, true, true }, { did, seconds < 60, kept.run.saved })
+		assert.equal(turn, kept.told)
+	end)
+
+	it("writes down whom it removes, looks again, and removes then", function()
+		local did, _, stepped = round { keeper = true, plans = { remove "c", remove "c" } }
+		assert.same({ "decide", "intend 103", "decide", "remove 103", "done", "register" }, did)
+		assert.is_true(stepped)
+	end)
+
+	it("takes one backup before it removes a member, and goes its rounds meanwhile", function()
+		local plans, taken = {}, task.event()
+		for i = 1, 5 do plans[i] = remove "c" end
+		local made, kept, did = house { keeper = true, plans = plans, backup = function() taken:wait() end }
+		local function did_after_round()
+			made.round(kept)
+			task.sleep(0.001) -- the jobs
+			return table.concat(did, ", ")
+		end
+		kept.policy.backup = { before_change = true }
+		assert.equal("decide, backup, register", did_after_round())
+		assert.equal("decide, backup, register, decide, register", did_after_round())
+		taken:set()
+		task.sleep(0.001)
+		assert.matches("decide, intend 103, decide, remove 103, done, register$", did_after_round())
+	end)
+
+	it("takes it anew where a reload has cut it off", function()
+		local made, kept, did = house { keeper = true, plans = { remove "c", remove "c" }, backup = function() task.event():wait() end }
+		kept.policy.backup = { before_change = true }
+		for _ = 1, 2 do
+			made.round(kept)
+			task.sleep(0.001) -- the jobs
+			made.stop(kept)
+			task.sleep(0.001)
+		end
+		assert.equal("decide, backup, register, decide, backup, register", table.concat(did, ", "))
+	end)
+
+	it("takes none before it promotes one, nor where the policy wants none", function()
+		for action, before_change in pairs { remove = false, promote = true } do
+			local plan = remove("c", { action = action })
+			local made, kept, did = house { keeper = true, plans = { plan, plan } }
+			kept.policy.backup = { before_change = before_change }
+			made.round(kept)
+			task.sleep(0.001) -- the jobs
+			assert.equal("decide, intend 103, decide, " .. action .. " 103, done, register", table.concat(did, ", "))
+		end
+	end)
+
+	for what, says in pairs {
+		["etcd knows a later keeper"] = { keeper = true, fenced = true, plans = { remove "c" } },
+		["the second look shows another"] = { keeper = true, plans = { remove "c", remove "b" } },
+		["an earlier keeper's change may still come"] = { keeper = true, begun = { member = build.id "b" }, plans = { remove "c" } },
+	} do
+		it("removes nobody where " .. what, function()
+			local did, _, stepped = round(says)
+			for _, one in ipairs(did) do assert.falsy(one:find "^remove") end
+			assert.is_nil(stepped)
+			assert.matches("^remove is put off: ", said[1])
+		end)
+	end
+
+	it("waits ten seconds for a change that an earlier keeper had begun, and as long for the next one", function()
+		local says = { keeper = true, begun = { member = build.id "b" }, plans = {} }
+		local made, kept, did = house(says)
+		local function removes()
+			says.plans = { remove "c", remove "c" }
+			made.round(kept)
+			task.sleep(0.001) -- the jobs
+			return (table.concat(did, " "):find "remove") ~= nil
+		end
+		assert.is_false(removes())
+		kept.seat.before.at = kept.seat.before.at - 11
+		assert.is_true(removes())
+		says.begun = nil
+		removes()
+		for i in ipairs(did) do did[i] = nil end
+		says.begun = { member = build.id "b" }
+		assert.is_false(removes())
+	end)
+
+	it("writes nothing down for a removal that a safety rule refuses", function()
+		local did, _, stepped = round { keeper = true, refused = true, plans = { remove "c" } }
+		assert.same({ { "decide", "register" }, nil }, { did, stepped })
+	end)
+
+	it("takes back what it wrote where a second look shows another, or that others have done it, which is no warning", function()
+		for _, second in ipairs { remove "b", { action = "start", reason = "" } } do
+			said = {}
+			local did = round { keeper = true, plans = { remove "c", second } }
+			assert.same({ "decide", "intend 103", "decide", "done" }, table.move(did, 1, 4, 1, {}))
+			assert.equal(second.action == "start" and 0 or 1, #said)
+		end
+	end)
+
+	it("finishes what an earlier keeper had begun, and heeds no intent about one that is gone", function()
+		for _, begun in ipairs { build.id "c", "999" } do
+			local did = round { keeper = true, begun = { member = begun }, plans = { remove "c", remove "c" } }
+			assert.equal("remove 103", did[4])
+		end
+	end)
+
+	it("takes from a policy no other step than those of a keeper", function()
+		for _, plan in ipairs { remove("a", { own = true }), { action = "aside", reason = "" }, { action = "standby", reason = "" },
+			{ action = "add", reason = "" } } do
+			local did, turn = round { keeper = true, plans = { plan } }
+			assert.same({ { "decide", "register" }, "start" }, { did, turn.plan.action })
+		end
+	end)
+
+	it("knows who is registered until it hears otherwise", function()
+		local start = { action = "start", reason = "" }
+		local says = { keeper = true, plans = { start, start }, registered = { { what = "dns" } } }
+		local made, kept = house(says)
+		for _ = 1, 2 do
+			made.round(kept)
+			task.sleep(0.001) -- the jobs
+			assert.same({ { what = "dns" } }, kept.registered)
+			says.registered = nil
+		end
+	end)
+
+	it("says once a day that all is well", function()
+		local start = { action = "start", reason = "" }
+		local says = { keeper = true, plans = { start, start, start, start }, desired = 4 }
+		local made, kept = house(says)
+		local lines = scratch.logged(function()
+			made.round(kept) -- a voter is missing
+			says.desired = 3
+			made.round(kept)
+			made.round(kept)
+			kept.reassured = kept.reassured - 86401
+			made.round(kept)
+			task.sleep(0.001) -- the jobs
+		end)
+		assert.equal(2, #lines)
+		assert.matches("^info: cluster %x+ is healthy: 3 voters, 3 wanted$", lines[1])
+	end)
+
+	it("says once that the provider does not know the machines any more, unless it does at the next look", function()
+		local made, kept = house { silence = { "timed out", false, "denied (1)", "denied (2)", "denied (3)", false, "denied", "denied" } }
+		for _ = 1, 8 do made.round(kept) end
+		task.sleep(0.001) -- the jobs
+		local what = "who the machines are is unknown, so no dead member is removed: "
+		assert.same({ what .. "denied (2)", what .. "denied" }, said)
+	end)
+
+	it("looks at the certificates once a day, since they expire while etcd runs", function()
+		local made, kept, did = house {}
+		for _, due in ipairs { false, 100, -1 } do
+			kept.certificates_due = due and task.now() + due or nil
+			made.round(kept)
+			task.sleep(0.001) -- the jobs
+			did[#did + 1] = kept.certificates_due > task.now() + 86300 and "a day later" or "soon"
+		end
+		assert.equal("a day later, soon, certificates, a day later", table.concat(did, ", "))
+	end)
+
+	it("harms no etcd where the policy fails, and says so", function()
+		local _, turn = round { keeper = true, plans = {}, fault = "decide failed: oh" }
+		assert.same({ "start", true }, { turn.plan.action, turn.plan.warn })
+		assert.matches("is a voter of cluster .*; but decide failed: oh$", turn.plan.reason)
+	end)
+
+	it("promotes this machine's member, and has it leave before the machine ends, without the seat", function()
+		for action, says in pairs { promote = { mine = "learner" }, leave = { notice = { since = 0 } } } do
+			local did, _, stepped = round(says)
+			assert.same({ { action .. " 101" }, true }, { did, stepped })
+		end
+	end)
+
+	it("waits for a person where two clusters have quorum, and looks at all machines for that", function()
+		local did, turn, _, kept = round { keeper = true, rival = { id = "8", quorum = true, witnesses = {} } }
+		assert.same({ {}, "wait", true }, { did, turn.plan.action, turn.plan.warn })
+		assert.is_true(kept.run.mode.thorough)
+	end)
+
+	it("removes a member all the same where the backup before it fails", function()
+		local plans = { remove "c", remove "c", remove "c" }
+		local made, kept, did = house { keeper = true, plans = plans, backup = function() error "oh" end }
+		kept.policy.backup = { before_change = true }
+		local lines = scratch.logged(function()
+			for _ = 1, 2 do
+				made.round(kept)
+				task.sleep(0.001) -- the jobs
+			end
+		end)
+		assert.matches("error: backup before a removal failed: .*oh\n", table.concat(lines, "\n") .. "\n")
+		assert.matches("remove 103, done, register$", table.concat(did, ", "))
+	end)
+
+	it("sees to its own etcd first", function()
+		local did, turn = round { keeper = true, mine = "no-quorum" }
+		assert.same({ {}, "wait" }, { did, turn.plan.action })
+	end)
+end)
+
+describe("the seat of the housekeeping", function()
+	local made, kept, did, says, said, slept
+
+	before_each(function()
+		did, says = {}, {}
+		local function noted(name)
+			return function(seat)
+				did[#did + 1] = name
+				if says.denied then return nil, says.denied end
+				seat.id = name ~= "leave" and "1" or nil
+				return true
+			end
+		end
+		made = fresh("supervisor.maintenance", {
+			["etcd.lease"] = { take = noted "take", renew = noted "renew", leave = noted "leave", resign = function(seat)
+				did[#did + 1] = "resign for " .. seat.name
+			end, look = function()
+				did[#did + 1] = "look"
+				kept.facts = says.meanwhile or kept.facts
+				if says.silent and says.silent(#did) then return nil, "no answer" end
+				return true, says.holder
+			end },
+			["etcd.gateway"] = { via = function() return {} end },
+			["core.task"] = setmetatable({ sleep = function(seconds)
+				slept = seconds
+				return task.sleep(seconds)
+			end }, { __index = task }),
+			["cluster.marker"] = { confirm = function(_, id)
+				did[#did + 1] = "confirm " .. id
+				return says.confirmed, "it is denied"
+			end },
+		})
+		local policy = { keep = { house = true, interval = 10 }, marker = {} }
+		kept = { policy = policy, run = { once = once.new(), memory = {}, policy = policy }, seat = { seconds = 0.02 }, facts = {
+			me = { name = "a", running = { member_id = "101", cluster_id = "7" } }, cluster = { id = "7", leader = "101", members = {} },
+		} }
+	end)
+
+	-- What is done until that many steps are.
+	local function sit(steps)
+		local sitting, last = task.spawn(made.sit, kept), task.now() + 10
+		said = scratch.logged(function()
+			while #did < steps and task.now() < last do task.sleep(0.002) end
+		end)
+		sitting:cancel()
+		return table.concat(did, " ", 1, math.min(steps, #did))
+	end
+
+	it("is taken by the leader's machine at once, and kept", function()
+		assert.equal("look take renew renew", sit(4))
+		assert.same({ "a", kept.seat.seconds / 3 }, { kept.seat.name, slept })
+		kept.facts.cluster.leader, kept.seat.leader, did = "102", "102", {} -- it had taken it while that one led
+		assert.equal("renew renew", sit(2))
+	end)
+
+	it("is left to who has it, and by who does not want it", function()
+		says.holder = { name = "b" }
+		assert.equal("look look look", sit(3))
+		says.holder, kept.policy.keep.house, did = nil, false, {}
+		assert.equal("look look look", sit(3))
+	end)
+
+	it("is taken at once from a machine that is dead and silent, and from no other", function()
+		local f = build.facts("a", "abc", { b = "dead" })
+		f.cluster = { id = "7", leader = build.id "a", members = build.members "abc" }
+		f.me.running, kept.facts = { member_id = build.id "a", cluster_id = "7" }, f
+		for _, holder in ipairs { "c", "nobody" } do
+			says.holder, did = holder, {}
+			assert.equal("look look", sit(2))
+		end
+		says.holder, did = "b", {}
+		assert.equal("look resign for b take", sit(3))
+		kept.seat.id, did, says.meanwhile = nil, {}, { me = f.me } -- a round that saw no cluster has ended
+		assert.equal("look resign for b take", sit(3))
+		kept.facts, says.meanwhile = f, nil
+		f.probes["i-b"], kept.seat.id, did = build.etcd("b", "quorum", f.cluster.members), nil, {}
+		assert.equal("look look", sit(2))
+	end)
+
+	it("is looked at in each round", function()
+		kept.policy.keep.interval = 0.001
+		sit(1)
+		assert.equal(0.001, slept)
+	end)
+
+	it("is taken by another machine only after it was free for long", function()
+		kept.facts.cluster.leader = "102"
+		assert.equal("look look look", sit(3))
+		local last = task.now() + 10
+		while did[#did] ~= "take" and task.now() < last do sit(#did + 1) end
+		assert.equal("take", did[#did])
+	end)
+
+	it("is nobody's whose etcd is in no working cluster", function()
+		local fine = kept.facts
+		local looks = { { me = {} }, { me = {}, cluster = fine.cluster }, { me = { running = { member_id = "101", cluster_id = "8" } }, cluster = fine.cluster } }
+		kept.facts = nil
+		setmetatable(kept, { __index = function(_, key) return key == "facts" and (table.remove(looks, 1) or fine) or nil end })
+		sit(1)
+		assert.same({}, looks)
+	end)
+
+	it("is asked for in vain twice before anybody is warned: once may be an election", function()
+		says.holder, says.silent = "b", function(n) return n % 2 == 1 end
+		sit(5)
+		assert.same({}, said)
+		says.silent = function() return true end
+		sit(#did + 4)
+		assert.same({ "warn: whether this machine does the housekeeping is not known: no answer" }, said)
+		says = { denied = "no role" }
+		sit(#did + 4)
+		assert.same({ "warn: whether this machine does the housekeeping is not known: no role" }, said)
+	end)
+
+	it("is given up where etcd leads no more, or nobody wants it here, and at the end", function()
+		kept.seat.id, kept.policy.keep.house = "1", false
+		assert.equal("leave look", sit(2))
+		assert.matches("no longer does the housekeeping: keep.house is false$", said[1])
+		did, kept.policy.keep.house = {}, true
+		kept.seat.id, kept.seat.leader, kept.facts.cluster.leader = "1", "101", "102"
+		assert.equal("leave look", sit(2))
+		assert.matches("no longer does the housekeeping: its etcd does not lead any more$", said[1])
+		did = {}
+		made.leave(kept)
+		assert.same({}, did)
+		kept.seat.id = "1"
+		made.leave(kept)
+		assert.same({ "leave" }, did)
+	end)
+
+	it("has the founding's marker confirmed once, and again after a failure", function()
+		local function confirm() return scratch.logged(made.jobs.confirm, kept, kept.facts)[1] end
+		assert.equal("warn: the marker is not confirmed: it is denied", confirm())
+		says.confirmed = true
+		assert.is_nil(confirm())
+		assert.is_nil(confirm())
+		assert.same({ "confirm 7", "confirm 7" }, did)
+	end)
+end)

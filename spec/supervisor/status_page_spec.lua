@@ -1,0 +1,124 @@
+-- The page for people, as it reads: one line of a table or a sentence after the other, colours in brackets.
+-- SPDX-License-Identifier: MIT
+local build = require "spec.support.build"
+local page = require "supervisor.status_page"
+
+local ENDS <const> = { h1 = true, h2 = true, p = true, li = true, tr = true, title = true, text = true, svg = true }
+
+local function shown(html)
+	local text = html:gsub("<style>.-</style>", ""):gsub("</t[dh]><t[dh]>", " | "):gsub("<path.-/>", "- ")
+		:gsub("<%l+ class=(%l+)>", "[%1] "):gsub("<circle cx=(%d+) .- fill=(%l+).-/>", "%2 circle at %1\n")
+		:gsub("</(%w+)>", function(tag) return ENDS[tag] and "\n" or "" end):gsub("<[^>]*>", "")
+	return (text:gsub(" +", " "):gsub("[ \n]*\n *", "\n"):sub(2))
+end
+
+-- Machine a, whose etcd leads; b's is out of touch, c's a learner, and d is dead.
+local function kept(more)
+	local f = build.facts("a", "abcd", { d = "dead" })
+	local members = build.members("abc", { c = { learner = true, name = "" } })
+	f.cluster = { id = "255", leader = build.id "a", members = members, version = "3.4.0" }
+	build.with(f.inventory.instances[1], { member = build.id "a", zone = "z" })
+	members[1].instance = "i-a"
+	f.probes = { ["i-a"] = build.etcd("a", "quorum", members), ["i-b"] = build.etcd("b", "no-quorum", members),
+		["i-c"] = build.etcd("c", "learner", members) }
+	return build.with({
+		state = "run", since = 1e9, facts = f, events = {}, turn = { facts = f, plan = { action = "start", reason = "all is well" } },
+		seat = {}, keeps = function() return true end, policy = { keep = { interval = 10 } },
+	}, more)
+end
+
+local CLUSTER <const> = [=[
+[dim] Cluster ff, version 3.4.0
+[wide] [good] current circle at 65
+a
+leader
+- [bad] none circle at 195
+b
+voter, no-quorum
+- [wait] none circle at 325
+no name
+learner
+Members
+[wide] member | name | role | machine | peer URL
+65 | a | leader | i-a | http://127.0.7.1:2380
+66 | b | voter | - | http://127.0.7.2:2380
+67 | | learner | - | http://127.0.7.3:2380
+Machines
+[wide] machine | state | zone | member | its etcd
+i-a [dim] (this one) | live | z | 65 | [good] quorum
+i-b | live | | - | [bad] no-quorum
+i-c | live | | - | [wait] learner
+i-d | dead | | - | [dim] was not asked
+]=]
+
+describe("the page", function()
+	it("shows the cluster, its members and the machines", function()
+		assert.equal([=[
+a: run
+[box] a
+[good] run [dim] since 2001-09-09 01:46:40 UTC
+This machine&apos;s etcd is a voter, and its cluster has quorum.
+[dim] This machine does the housekeeping.
+[dim] Last backup: none
+]=] .. CLUSTER, shown(page.html(kept())))
+	end)
+
+	it("says what is waited for, what is refused, and what was done", function()
+		local plan = { action = "wait", reason = "b is silent", waiting_for = {
+			{ instance = "i-b", why = "no answer" }, { instance = "i-c", why = "an error" } } }
+		local made = kept { turn = { plan = plan, refusal = { rule = "paused", message = "a person says so" } },
+			keeps = function() return false end, seat = { holder = "c", backup = { taken = 1e9 } },
+			events = { { at = 1e9, text = "first" }, { at = 1e9 + 1, text = "last" } },
+			registered = { { what = "dns", ok = true, values = { "1", "2" } }, { what = "lb", ok = false, why = "denied" } } }
+		assert.equal([=[
+a: run
+[box] a
+[wait] run [dim] since 2001-09-09 01:46:40 UTC
+no quorum
+[bad] refused: a person says so [paused]
+i-b: no answer
+i-c: an error
+[dim] c does the housekeeping.
+[dim] Last backup: 2001-09-09 01:46:40 UTC
+]=] .. CLUSTER .. [=[
+Registrations
+[wide] where | state | what
+dns | [good] current | 1, 2
+lb | [bad] failed | denied
+Last events
+[wide] when | what
+2001-09-09 01:46:41 UTC | last
+2001-09-09 01:46:40 UTC | first
+]=], shown(page.html(made, "no quorum")))
+		assert.matches("\n[wait] wait: b is silent\n[bad] refused: a person", shown(page.html(made)), 1, true)
+	end)
+
+	it("has something to say before the first look, and where a person is needed", function()
+		local made = kept { turn = false, facts = false, person = "correct exec", keeps = function() return false end, state = "person" }
+		assert.equal([=[
+etcd: person
+[box] etcd
+[bad] person [dim] since 2001-09-09 01:46:40 UTC
+correct exec
+[dim] Who does the housekeeping is not known.
+[dim] Last backup: none
+]=], shown(page.html(made, "correct exec")))
+	end)
+
+	it("says why the machines are not known", function()
+		local made = kept()
+		made.facts.inventory, made.facts.inventory_why = nil, "no answer"
+		assert.matches("Machines\n[bad] The machines are not known: no answer\n", shown(page.html(made)), 1, true)
+	end)
+
+	it("draws nine members and lists sixty rows at most", function()
+		local made, members = kept(), {}
+		for i = 1, 62 do members[i] = build.member("a", { id = tostring(i) }) end
+		made.facts.cluster.members = members
+		local html = page.html(made)
+		assert.same({ 9, true }, { select(2, html:gsub("<circle", "")), html:find("width=1170 height=96 viewBox='0 0 1170 96'", 1, true) ~= nil })
+		assert.matches("\n3c | a | voter | - | http://127.0.7.1:2380\n[dim] and 2 more\n", shown(html), 1, true)
+		members[62], members[61] = nil, nil
+		assert.falsy(shown(page.html(made)):find(" more\n", 1, true))
+	end)
+end)

@@ -1,0 +1,262 @@
+-- When a machine's etcd is replaced by the next minor version, what holds that back, and which of the two is started.
+-- SPDX-License-Identifier: MIT
+local bolt = require "spec.support.bolt"
+local disowns = require "etcd.storage.database".disowns
+local build = require "spec.support.build"
+local fresh = require "spec.support.fresh"
+local log = require "core.log"
+local once = require "util.once"
+local plan = require "sdk.plan"
+local scratch = require "spec.support.scratch"
+local task = require "core.task"
+
+-- Machine b of a cluster whose etcds are all 3.5, and which wants 3.6.  `says` is what the others answer; what is done
+-- is noted in `did`.
+local function machine(says)
+	local did, f, memory = {}, build.facts("b", "abc"), {}
+	local members = build.members "abc"
+	f.me.etcd_version, f.me.running = "3.6.4", { member_id = build.id "b" }
+	f.cluster = { id = build.CLUSTER, leader = build.id "a", members = members, alarms = {}, version = "3.5.0" }
+	for name in ("abc"):gmatch "%l" do
+		f.probes["i-" .. name] = build.with(build.etcd(name, "quorum", members), { version = "3.5.21" })
+	end
+	local kept = {
+		state = "run", facts = f, once = once.new(), turn = { plan = { action = "start" } }, words = { argv = { "etcd-3.5" } },
+		run = { place = { database = "/nowhere" }, policy = { keep = {} } },
+		policy = { upgrade = { from = "etcd-3.5" }, backup = {}, keep = {}, etcd = { extra = {} } },
+		store = {
+			remember = function(_, key, value) memory[key] = value end, recall = function(_, key) return memory[key] end,
+			save = function() did[#did + 1] = "save" end,
+		},
+	}
+	local function note(what, answer)
+		return function()
+			did[#did + 1] = what
+			if says[what] ~= nil then return table.unpack(says[what], 1, 3) end
+			return answer
+		end
+	end
+	local upgrade = fresh("supervisor.upgrade", {
+		["etcd.storage.datadir"] = { unreadable = function() return says.unreadable end,
+			unfit = function(place, ...) return disowns(place.database, ...) end },
+		["etcd.gateway"] = { via = function() return {} end },
+		["backup.backup"] = { take = function(...)
+			if says.meanwhile then says.meanwhile(f) end
+			return note("backup", "a backup")(...)
+		end },
+		["etcd.lease"] = {
+			new = function(_, name) return { name = "", seat = name } end, take = note("take", true), leave = note "leave",
+			resign = function(seat)
+				says.resigned = (says.resigned or "") .. seat.name
+				if seat.name == "d" then says.take = nil end
+			end,
+			look = function(seat)
+				if not says.look then return true, "c" end
+				seat.holder = says.look[2]
+				return table.unpack(says.look, 1, 3)
+			end, held = function() return not says.late end,
+		},
+	})
+	return upgrade, kept, f, did
+end
+
+describe("an upgrade", function()
+	local said, info, warn
+
+	before_each(function()
+		said, info, warn = {}, log.info, log.warn
+		log.info = function(text) said[#said + 1] = text end
+		log.warn = log.info
+	end)
+	after_each(function() log.info, log.warn = info, warn end)
+
+	it("begins with this machine's turn and a backup, and gives the turn to the next when the newer etcd answers", function()
+		local upgrade, kept, f, did = machine {}
+		upgrade.see(kept, f)
+		assert.same({ { "take", "backup", "save" }, true }, { did, kept.switch })
+		upgrade.see(kept, f)
+		assert.equal(3, #did, "once")
+		assert.same({ "etcd", "--name=b" }, upgrade.choose(kept, { "etcd", "--name=b" }))
+		f.probes["i-b"].version = "3.6.4"
+		upgrade.see(kept, f)
+		upgrade.see(kept, f)
+		assert.same({ "leave" }, table.move(did, 5, 9, 1, {}))
+		assert.same({ "this machine's etcd was upgraded to 3.6.4" }, said)
+		assert.is_nil(kept.switch)
+	end)
+
+	local function change(key, value) return function(_, f) f[key] = value end end
+	local function of(name, more) return function(_, f) build.with(f.probes["i-" .. name], more) end end
+	for what, case in pairs {
+		["nobody knows the newer etcd's version"] = { function(_, f) f.me.etcd_version = "4.0.0" end, "the newer etcd is not known" },
+		["no cluster answers"] = { change "cluster", "no cluster with quorum answers" },
+		["a person has paused it"] = { change("paused", true), "the file pause" },
+		["etcd has an alarm"] = { function(_, f) f.cluster.alarms[1] = { alarm = "NOSPACE" } end, "the alarm NOSPACE" },
+		["nobody keeps backups"] = { function(kept) kept.policy.backup = nil end, "no key backup" },
+		["the cluster is two versions behind"] = { function(_, f) f.cluster.version = "3.4.0" end, "works as version 3.4.0" },
+		["a member is a learner"] = { function(_, f) f.cluster.members[3].learner = true end, "c is still a learner" },
+		["a voter is silent"] = { of("c", { verdict = "no-quorum" }), "c does not answer as a healthy voter" },
+		["the cluster goes back"] = { of("a", { downgrading = true }), "on its way to an older version" },
+		["a member is two versions behind"] = { of("a", { version = "3.4.23" }), "a runs etcd 3.4.23" },
+		["a member is ahead"] = { of("a", { version = "3.7.0" }), "a runs etcd 3.7.0" },
+		["this machine's etcd leads, and others are behind"] = { function(_, f) f.cluster.leader = build.id "b" end, "whose etcd leads" },
+	} do
+		it("waits where " .. what, function()
+			local upgrade, kept, f, did = machine {}
+			case[1](kept, f)
+			upgrade.see(kept, f)
+			assert.same({ {}, nil }, { did, kept.switch })
+			assert.matches("is not upgraded yet: .*" .. case[2], said[1])
+		end)
+	end
+
+	it("is the leader's when all others have the newer etcd", function()
+		local upgrade, kept, f = machine {}
+		f.cluster.leader = build.id "b"
+		for name in ("ac"):gmatch "%l" do f.probes["i-" .. name].version = "3.6.4" end
+		upgrade.see(kept, f)
+		assert.is_true(kept.switch)
+	end)
+
+	it("is nobody's who has no voter, or whose policy wants none", function()
+		for _, case in ipairs { function(kept) kept.state = "start" end, function(kept) kept.policy.upgrade = nil end,
+			function(_, f) f.me.running = nil end, of("b", { verdict = "learner" }) } do
+			local upgrade, kept, f, did = machine {}
+			case(kept, f)
+			upgrade.see(kept, f)
+			assert.same({ {}, {} }, { did, said })
+		end
+	end)
+
+	it("is not held up by the turn that this machine had when its supervisor was killed", function()
+		local says = { take = { false } }
+		local upgrade, kept, f = machine(says)
+		upgrade.see(kept, f)
+		upgrade.see(kept, f)
+		assert.equal("b", says.resigned)
+	end)
+
+	it("is not held up by the turn whose backup a reload has cut off", function()
+		local says = { meanwhile = function() task.event():wait() end }
+		local upgrade, kept, f = machine(says)
+		local cut = task.spawn(upgrade.see, kept, f)
+		task.sleep(0.001)
+		cut:cancel()
+		says.meanwhile = nil
+		upgrade.see(kept, f)
+		assert.same({ "bb", true }, { says.resigned, kept.switch })
+	end)
+
+	it("waits for the machine that has its turn, and says so once", function()
+		local upgrade, kept, f, did = machine { take = { false } }
+		upgrade.see(kept, f)
+		upgrade.see(kept, f)
+		assert.same({ { "take", "take" }, nil }, { did, kept.switch })
+		assert.same({ "this machine's etcd is not upgraded yet: another machine has its turn" }, said)
+	end)
+
+	it("does not wait for a machine that had its turn when it was replaced", function()
+		local says = { take = { false }, look = { true, "d" } }
+		local upgrade, kept, f = machine(says)
+		upgrade.see(kept, f)
+		assert.same({ "bd", true }, { says.resigned, kept.switch })
+		assert.is_nil(upgrade.under_way(kept.run, f.cluster))
+	end)
+
+	for what, case in pairs {
+		["there is no backup"] = { { backup = { nil, "the disk is full" } }, "the disk is full" },
+		["its turn is over"] = { { late = true }, "its turn is over" },
+		["something has happened meanwhile"] = { { meanwhile = function(f) f.paused = true end }, "the file pause" },
+	} do
+		it(("gives the turn back where %s after all"):format(what), function()
+			local upgrade, kept, f, did = machine(case[1])
+			upgrade.see(kept, f)
+			assert.same({ { "take", "backup", "leave" }, nil }, { did, kept.switch })
+			assert.matches(case[2], said[1], 1, true)
+		end)
+	end
+
+	it("has the older etcd take a snapshot first where the newer one could not read the log", function()
+		local says = { unreadable = 7 }
+		local upgrade, kept, f, did = machine(says)
+		upgrade.see(kept, f)
+		assert.same({ { "take", "backup" }, true }, { did, kept.switch })
+		local argv, env = upgrade.choose(kept, { "etcd", "--name=b" }, { ETCD_SNAPSHOT_COUNT = "9", ETCD_NAME = "b" })
+		assert.same({ "etcd-3.5", "--name=b", "--snapshot-count=1" }, argv)
+		assert.same({ ETCD_SNAPSHOT_COUNT = false, ETCD_NAME = "b" }, env)
+		kept.snapshot = "wanted"
+		assert.is_false(select(2, upgrade.choose(kept, { "etcd" }, {})).ETCD_SNAPSHOT_COUNT, "which it might inherit")
+		upgrade.see(kept, f)
+		assert.matches("etcd 3.6 cannot read entry 7 of the log", said[#said], 1, true)
+		assert.is_nil(kept.switch)
+		says.unreadable = nil
+		upgrade.see(kept, f)
+		assert.same({ { "take", "backup", "save" }, true }, { did, kept.switch })
+		f.probes["i-b"].version, kept.switch = "3.6.4", nil
+		upgrade.see(kept, f)
+		assert.is_nil(kept.snapshot, "the next upgrade may want one")
+	end)
+
+	it("waits where the newer etcd would take a living member for removed", function()
+		local here, upgrade, kept, f = scratch.new(), machine {}
+		local function database(id)
+			local noted = { "members_removed", bolt.inline { { plan.hex(id), "removed" } }, true }
+			kept.run.place.database = here:write("db", bolt.meta(0, 3, 5) .. bolt.meta(1, 3, 4) .. bolt.full "" .. bolt.leaf_page(3, { noted }))
+		end
+		database(build.id "c")
+		upgrade.see(kept, f)
+		assert.matches("etcd 3.6 would take c for removed", said[1], 1, true)
+		database "999"
+		upgrade.see(kept, f)
+		assert.is_true(kept.switch)
+		here:remove()
+	end)
+
+	it("waits where etcd serves the v2 API, by which questions for its health would end the newer one", function()
+		local upgrade, kept, f = machine {}
+		kept.policy.etcd.extra.ETCD_ENABLE_V2 = "true"
+		upgrade.see(kept, f)
+		assert.matches("etcd runs with --enable-v2, ", said[1], 1, true)
+		kept.policy.etcd.extra.ETCD_ENABLE_V2 = "false"
+		upgrade.see(kept, f)
+		assert.is_true(kept.switch)
+	end)
+
+	it("starts the older etcd until the cluster is of the newer version, is founded, or had the newer one here before", function()
+		local upgrade, kept, f = machine {}
+		local function started() return table.concat(upgrade.choose(kept, { "etcd", "-x" }), " ") end
+		assert.equal("etcd-3.5 -x", started())
+		assert.same({ "starts etcd-3.5 until the cluster can be upgraded" }, said)
+		f.cluster = nil
+		assert.equal("etcd-3.5 -x", started())
+		kept.turn.plan.action = "new"
+		assert.equal("etcd -x", started())
+		kept.turn.plan.action = "start"
+		assert.equal("etcd -x", started(), "as before")
+		upgrade, kept, f = machine {}
+		f.cluster.version = "3.6.0"
+		assert.equal("etcd -x", started())
+		kept.policy.upgrade = nil
+		assert.equal("etcd -x", started())
+	end)
+
+	it("goes on with the newer etcd where the older one has ended because its cluster is newer", function()
+		local upgrade, kept, f = machine {}
+		assert.is_false(upgrade.outdated(kept, "crash"))
+		assert.is_true(upgrade.outdated(kept, "version"))
+		f.cluster = nil
+		assert.same({ "etcd" }, upgrade.choose(kept, { "etcd" }))
+		kept.words.argv[1] = "etcd"
+		assert.is_false(upgrade.outdated(kept, "version"))
+	end)
+
+	it("is under way where somebody has the turn, or nobody can tell", function()
+		local function under_way(...)
+			local upgrade, kept, f = machine { look = table.pack(...) }
+			return upgrade.under_way(kept.run, f.cluster)
+		end
+		assert.is_nil(under_way(true))
+		assert.equal("c is getting another etcd", under_way(true, "c"))
+		assert.matches("is unknown: no answer", under_way(nil, "no answer"))
+	end)
+end)

@@ -1,0 +1,110 @@
+-- What `plan --explain` says of the rows and of the rules that a plan has passed.
+-- SPDX-License-Identifier: MIT
+local build = require "spec.support.build"
+local exchanges = require "testing.exchanges"
+local explain = require "testing.explain"
+local steady = require "policies.steady"
+local turns = require "cluster.reconcile"
+
+-- What was seen when this machine, a, was to found a cluster, or to change one.
+local function founding(more)
+	local f = build.facts("a", "abc", { c = "booting" })
+	f.marker_configured = true
+	return build.with(f, more)
+end
+
+local function changing(more)
+	local f = build.facts("a", "abc")
+	local cluster = { id = build.CLUSTER, quorum = true, version = "3.4.0", members = build.members("abc", { c = { learner = true } }) }
+	f.cluster, f.clusters, f.probes = cluster, { cluster }, { a = build.etcd("a", "quorum", cluster.members) }
+	return build.with(f, more)
+end
+
+local CLAIM <const> = { cluster_id = "255", member_id = "101" }
+
+describe("the rules of the gate are explained", function()
+	local cases = {
+		{ "up to the one that refuses", founding(), { action = "claim" }, [[
+rule paused for claim: there is no file pause: allows it
+rule rivals for claim: no cluster is seen: allows it
+rule incomplete-list for claim: a list of 3 machines, complete, settled: allows it
+rule desired-size for claim: machines: 1 booting, 2 live; 3 wanted: allows it
+rule leaving for claim: machines: 1 booting, 2 live: allows it
+rule roll-call for claim: no other machine has answered the roll call: refuses]], refuses = "roll-call" },
+		{ "for a founding", founding { paused = true, marker = CLAIM, data_dir = { state = "empty", claim = CLAIM },
+			roll_call = { heard = { c = { last = build.blank "c" }, b = { last = build.answer "b" }, d = {} } } }, { action = "new" }, [[
+rule paused for new: the file pause is there: is overridden
+rule rivals for new: no cluster is seen: allows it
+rule incomplete-list for new: a list of 3 machines, complete, settled: allows it
+rule desired-size for new: machines: 1 booting, 2 live; 3 wanted: allows it
+rule leaving for new: machines: 1 booting, 2 live: allows it
+rule roll-call for new: b is ready, c is empty, d was heard before: allows it
+rule marker for new: the marker names cluster ff: allows it
+rule data-dir for new: data directory: empty: allows it]], overrides = { paused = true } },
+		{ "where nothing is known", founding { inventory = false, desired = false, marker_unknown = "no route" }, { action = "reserve" }, [[
+rule paused for reserve: there is no file pause: allows it
+rule rivals for reserve: no cluster is seen: allows it
+rule incomplete-list for reserve: the list of machines is unknown: allows it
+rule desired-size for reserve: no machine is known; an unknown number wanted: allows it
+rule leaving for reserve: no machine is known: allows it
+rule roll-call for reserve: no other machine has answered the roll call: allows it
+rule marker for reserve: the marker cannot be read: allows it
+rule data-dir for reserve: data directory: empty: allows it]] },
+		{ "for a removal", changing(), { action = "remove", member = build.id "c" }, [[
+rule paused for remove: there is no file pause: allows it
+rule version for remove: etcd 3.4.23 here, cluster version 3.4.0: allows it
+rule one-at-a-time for remove: cluster 7ce66c50e2840001 with quorum: allows it
+rule rivals for remove: cluster 7ce66c50e2840001 with quorum: allows it
+rule incomplete-list for remove: a list of 3 machines, complete, settled: allows it
+rule not-proven-dead for remove: c (67); a list of 3 machines, complete, settled: allows it
+rule quorum-after for remove: 2 voters, of which 1 say that they work: allows it]] },
+		{ "for an addition", changing(), { action = "add" }, [[
+rule paused for add: there is no file pause: allows it
+rule version for add: etcd 3.4.23 here, cluster version 3.4.0: allows it
+rule one-at-a-time for add: cluster 7ce66c50e2840001 with quorum: allows it
+rule rivals for add: cluster 7ce66c50e2840001 with quorum: allows it
+rule quorum-after for add: 2 voters, of which 1 say that they work: allows it
+rule pending for add: 1 member unstarted or a learner: allows it]] },
+		{ "for a promotion, where no cluster works", changing { cluster = false }, { action = "promote", member = "5" }, [[
+rule paused for promote: there is no file pause: allows it
+rule version for promote: etcd 3.4.23 here, cluster version unknown: allows it
+rule one-at-a-time for promote: cluster 7ce66c50e2840001 with quorum: allows it
+rule rivals for promote: cluster 7ce66c50e2840001 with quorum: allows it
+rule not-proven-dead for promote: no member is named: allows it
+rule quorum-after for promote: no cluster with quorum: allows it]] },
+		{ "for a start", changing { data_dir = { state = "member", cluster_id = "255", member_id = "101", claim = CLAIM } }, { action = "start" }, [[
+rule version for start: etcd 3.4.23 here, cluster version 3.4.0: allows it
+rule amnesia for start: data of member 65 of cluster ff; a claim to a place in cluster ff: allows it
+rule data-dir for start: data of member 65 of cluster ff: allows it]] },
+		{ "where none is asked", changing(), { action = "wait" }, "no rule of the gate concerns wait" },
+	}
+	for _, case in ipairs(cases) do
+		it(case[1], function()
+			local turn = { facts = case[2], plan = case[3], action = case[3].action, refusal = case.refuses and { rule = case.refuses } }
+			assert.equal(case[4], table.concat(explain.gate(turn, case.overrides or {}), "\n"))
+		end)
+	end
+end)
+
+describe("a plan is explained", function()
+	local function lines_of(propose)
+		local said
+		explain.start(function(lines) said = lines end)
+		local fine, why = pcall(turns.judge, { propose = propose, overrides = {} }, founding())
+		exchanges.restore()
+		assert(fine, why)
+		return said
+	end
+
+	it("by the rows that were asked, up to the one that decides, and then by the rules", function()
+		local lines = lines_of(steady.decide)
+		assert.equal("no rule of the gate concerns wait", table.remove(lines))
+		assert.matches("^row %d+: .*: yes: wait$", table.remove(lines))
+		for _, line in ipairs(lines) do assert.matches("^row %d+: .*: no$", line) end
+	end)
+
+	it("by the policy's own rule where no row has decided so", function()
+		assert.same({ "the policy's own rule: wait", "no rule of the gate concerns wait" },
+			lines_of(function() return { action = "wait", reason = "no" } end))
+	end)
+end)

@@ -1,0 +1,262 @@
+/* clusters.c - what follows from a view, computed again from the raw answers: the one cluster
+ * with quorum, which member each machine answers as, and who may vote.
+ *
+ * Every function here, in hosts.c and in liveness.c prefers "not proven": what is missing is
+ * unknown, and what is unknown neither founds a cluster nor removes a member.
+ * SPDX-License-Identifier: MIT
+ */
+#include "gate/view.h"
+
+#include <string.h>
+
+bool seen_holds(const struct texts *t, const char *s)
+{
+	for (size_t i = 0; i < t->n; i++)
+		if (!strcmp(t->at[i], s))
+			return true;
+	return false;
+}
+
+const struct member *seen_member(const struct members *list, uint64_t id)
+{
+	for (size_t i = 0; i < list->n; i++)
+		if (list->at[i].id == id)
+			return &list->at[i];
+	return NULL;
+}
+
+const struct instance *seen_named(const struct view *v, const char *name)
+{
+	for (size_t i = 0; i < v->inventory.n; i++)
+		if (v->inventory.at[i].name && !strcmp(v->inventory.at[i].name, name))
+			return &v->inventory.at[i];
+	return NULL;
+}
+
+size_t seen_majority(size_t n)
+{
+	return n / 2 + 1;
+}
+
+/* The clusters ---------------------------------------------------------------------------------*/
+
+static bool witness(const struct view *v, const struct probe *p)
+{
+	return p->verdict == QUORUM && p->cluster == v->u;
+}
+
+/* Which of two members has applied more entries; the key decides a tie, so that the same facts
+ * always give the same answer. */
+static bool knows_more(const struct probe *p, const struct probe *than)
+{
+	return p->applied != than->applied ? p->applied > than->applied
+					   : strcmp(p->key, than->key) < 0;
+}
+
+void seen_clusters(struct view *v)
+{
+	static const struct members nobody;
+	const struct probe *best = NULL;
+
+	for (size_t i = 0; i < v->nprobes; i++) {
+		const struct probe *p = &v->probes[i];
+		if (p->verdict != QUORUM || (v->nquorum && p->cluster == v->ids[0]) ||
+		    v->nquorum == 2)
+			continue;
+		v->ids[v->nquorum++] = p->cluster;
+	}
+	v->u = v->nquorum == 1 ? v->ids[0] : 0;
+	for (size_t i = 0; v->u && i < v->nprobes; i++) {
+		const struct probe *p = &v->probes[i];
+		if (witness(v, p) && p->list.n && (!best || knows_more(p, best)))
+			best = p;
+	}
+	v->roster = best ? &best->list : &nobody;
+}
+
+size_t seen_listings(const struct view *v, uint64_t id, size_t *lists)
+{
+	size_t n = 0;
+
+	*lists = 0;
+	for (size_t i = 0; v->u && i < v->nprobes; i++) {
+		const struct probe *p = &v->probes[i];
+		if (!witness(v, p) || !p->list.n)
+			continue;
+		++*lists;
+		n += seen_member(&p->list, id) != NULL;
+	}
+	return n;
+}
+
+const struct member *seen_without_quorum(
+    const struct view *v, uint64_t cluster, uint64_t id, bool founding_too)
+{
+	for (size_t i = 0; cluster && i < v->nprobes; i++) {
+		const struct probe *p = &v->probes[i];
+		if (p->cluster != cluster ||
+		    (p->verdict != NO_QUORUM && !(founding_too && p->verdict == FOUNDING)))
+			continue;
+		const struct member *m = seen_member(&p->list, id);
+		if (m)
+			return m;
+	}
+	return NULL;
+}
+
+/* An etcd of that founding which was killed right after it made its log: it lists nobody yet.  It
+ * holds no entry, and neither does this disk, so the two cannot outvote a majority that does. */
+static bool founding_blank(const struct view *v, uint64_t cluster)
+{
+	for (size_t i = 0; i < v->nprobes; i++) {
+		const struct probe *p = &v->probes[i];
+		if (p->verdict == FOUNDING && p->cluster == cluster && !p->list.n)
+			return true;
+	}
+	return false;
+}
+
+/* An empty disk that was promised to a founding which has begun elsewhere.  A slot that has started
+ * is no such promise: its disk was emptied by hand. */
+bool seen_resumes(const struct view *v)
+{
+	const struct claim *c = &v->data.claim;
+
+	if (v->data.state != DATA_EMPTY || !c->given || !c->founding || v->nquorum)
+		return false;
+	const struct member *m = seen_without_quorum(v, c->cluster, c->member, true);
+	return m ? !m->started : founding_blank(v, c->cluster);
+}
+
+/* The members ----------------------------------------------------------------------------------*/
+
+bool seen_as(const struct view *v, const struct member *m, enum verdict verdict)
+{
+	for (size_t i = 0; i < v->nprobes; i++) {
+		const struct probe *p = &v->probes[i];
+		if (p->verdict == verdict && p->cluster == v->u && p->member == m->id && m->id)
+			return true;
+	}
+	return false;
+}
+
+/* An etcd of the cluster at the member's address that does not say who it is may be the member. */
+bool seen_answers(const struct view *v, const struct member *m)
+{
+	for (size_t i = 0; i < v->nprobes; i++) {
+		const struct probe *p = &v->probes[i];
+		if (p->verdict < FOUNDING || (p->cluster && p->cluster != v->u))
+			continue;
+		if (p->member ? p->member == m->id : seen_any_place(v, &m->urls, p->url))
+			return true;
+	}
+	return false;
+}
+
+bool seen_silent(const struct view *v, const struct member *m)
+{
+	bool asked = false;
+
+	for (size_t i = 0; i < v->nprobes; i++)
+		asked = asked || seen_any_place(v, &m->urls, v->probes[i].url);
+	return asked && !seen_answers(v, m);
+}
+
+bool seen_known(const struct view *v, const struct member *m)
+{
+	if (*m->name && (seen_named(v, m->name) || !seen_answers(v, m)))
+		return seen_named(v, m->name);
+	for (size_t i = 0; i < v->inventory.n; i++)
+		if (seen_lives_at(v, &v->inventory.at[i], &m->urls))
+			return true;
+	return false;
+}
+
+size_t seen_known_voters(const struct view *v)
+{
+	size_t n = 0;
+
+	for (size_t i = 0; i < v->roster->n; i++)
+		n += !v->roster->at[i].learner && seen_known(v, &v->roster->at[i]);
+	return n;
+}
+
+const char *seen_name(const struct member *m)
+{
+	return *m->name ? m->name : m->urls.n ? m->urls.at[0] : "nameless";
+}
+
+bool seen_mine(const struct view *v, const struct member *m)
+{
+	const struct claim *c = &v->data.claim;
+
+	return seen_at_mine(v, m) || (*m->name && v->me.name && !strcmp(m->name, v->me.name)) ||
+	       (c->given && c->cluster == v->u && c->member == m->id);
+}
+
+bool seen_myself(const struct view *v, const struct founder *f)
+{
+	return v->me.name && !strcmp(f->name, v->me.name);
+}
+
+size_t seen_voters(const struct members *list)
+{
+	size_t n = 0;
+
+	for (size_t i = 0; i < list->n; i++)
+		n += !list->at[i].learner;
+	return n;
+}
+
+size_t seen_votes(const struct view *v, const struct members *list, uint64_t except)
+{
+	size_t n = 0;
+
+	for (size_t i = 0; i < list->n; i++) {
+		const struct member *m = &list->at[i];
+		n += !m->learner && m->id != except && seen_as(v, m, QUORUM);
+	}
+	return n;
+}
+
+/* Must hold for the list of every member that has quorum: a list that is out of date could have a
+ * smaller majority. */
+bool seen_strong(const struct view *v)
+{
+	for (size_t i = 0; v->u && i < v->nprobes; i++) {
+		const struct members *list = &v->probes[i].list;
+		size_t votes = 0;
+		if (!witness(v, &v->probes[i]) || !list->n)
+			continue;
+		for (size_t j = 0; j < list->n; j++) {
+			const struct member *m = &list->at[j];
+			votes += !m->learner && !seen_mine(v, m) && m->id != v->data.member &&
+				 seen_as(v, m, QUORUM);
+		}
+		if (votes < seen_majority(seen_voters(list)))
+			return false;
+	}
+	return v->roster->n;
+}
+
+/* The machines ---------------------------------------------------------------------------------*/
+
+bool seen_settled(const struct view *v)
+{
+	const struct inventory *in = &v->inventory;
+
+	return in->given && in->read - in->same_since >= in->lag;
+}
+
+bool seen_fresh(const struct view *v)
+{
+	return v->inventory.given && v->clock - v->inventory.read <= FRESH;
+}
+
+const struct heard *seen_heard(const struct view *v, const char *name)
+{
+	for (size_t i = 0; i < v->roll_call.n; i++)
+		if (!strcmp(v->roll_call.at[i].name, name))
+			return &v->roll_call.at[i];
+	return NULL;
+}

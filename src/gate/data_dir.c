@@ -1,0 +1,400 @@
+/* data_dir.c - the rules about this machine's own disk: amnesia, data-dir.
+ * SPDX-License-Identifier: MIT
+ */
+#include "gate/rules.h"
+
+#include <string.h>
+
+static bool empty_start(const struct view *v, const struct plan *p)
+{
+	return p->action == START && (v->data.state == DATA_EMPTY || v->data.state == DATA_HIDDEN);
+}
+
+static bool asked_to_remove(const struct view *v, uint64_t cluster, uint64_t member)
+{
+	for (size_t i = 0; i < v->nasked; i++)
+		if (v->asked_remove[i].cluster == cluster && v->asked_remove[i].member == member)
+			return true;
+	return false;
+}
+
+static const struct member *mine_in(const struct view *v, const struct members *list, bool named)
+{
+	for (size_t i = 0; i < list->n; i++)
+		if (seen_at_mine(v, &list->at[i]))
+			return &list->at[i];
+	for (size_t i = 0; named && i < list->n; i++)
+		if (seen_mine(v, &list->at[i]) || seen_named_here(v, &list->at[i]))
+			return &list->at[i];
+	return NULL;
+}
+
+/* The member that etcd would become on this machine, where it has no data or its data cannot be
+ * seen. */
+const struct member *rule_slot(const struct view *v, uint64_t *cluster)
+{
+	bool hidden = v->data.state == DATA_HIDDEN;
+
+	*cluster = v->u;
+	if (v->nquorum)
+		return mine_in(v, v->roster, hidden);
+	for (size_t i = 0; i < v->nprobes; i++) {
+		const struct probe *q = &v->probes[i];
+		if (q->verdict != NO_QUORUM && !(hidden && q->verdict == FOUNDING))
+			continue;
+		const struct member *m = mine_in(v, &q->list, hidden);
+		*cluster = q->cluster;
+		if (m && (hidden || (!m->learner && !m->started)))
+			return m;
+	}
+	return NULL;
+}
+
+static bool added_here(const struct view *v, uint64_t id)
+{
+	for (size_t i = 0; i < v->nadded; i++)
+		if (v->added[i] == id)
+			return true;
+	return false;
+}
+
+bool rule_amnesia(const struct view *v, const struct plan *p, struct why *why)
+{
+	uint64_t cluster;
+	const struct claim *c = &v->data.claim;
+
+	if (!empty_start(v, p))
+		return true;
+	const struct member *m = rule_slot(v, &cluster);
+	if (!m)
+		return true;
+	if (v->data.state == DATA_HIDDEN) {
+		if (m->started || added_here(v, m->id))
+			return true;
+	} else if (c->given && c->cluster == cluster && c->member == m->id && !m->started) {
+		return true;
+	}
+	if (v->me.running && v->me.member == m->id)
+		return rule_no(why,
+		    "this disk has no data of member %" PRIx64 " of cluster %" PRIx64
+		    ", whose etcd runs here: if somebody has removed the data, it is lost when "
+		    "this etcd ends; take a backup first, then restart one machine after the other",
+		    m->id, cluster);
+	return rule_no(why,
+	    "nothing on this disk says that it never ran as member %" PRIx64 " of cluster %" PRIx64
+	    ", so it may have lost what that member had promised to its cluster; remove that "
+	    "member and add this machine again",
+	    m->id, cluster);
+}
+
+/* The URL of an etcd that answers as this disk's member while no etcd runs on this machine.  One
+ * of the two disks is then a copy of the other, and both would vote as one member. */
+static const char *twin(const struct view *v)
+{
+	for (size_t i = 0; !v->me.running && i < v->nprobes; i++) {
+		const struct probe *p = &v->probes[i];
+		if (p->verdict >= FOUNDING && p->cluster == v->data.cluster && p->member &&
+		    p->member == v->data.member)
+			return p->url;
+	}
+	return NULL;
+}
+
+static bool runs_on_data(const struct view *v, struct why *why)
+{
+	const char *url = twin(v);
+
+	if (url)
+		return rule_no(why,
+		    "an etcd at %s answers as member %" PRIx64 " of cluster %" PRIx64
+		    ", and the data on this machine is that member's as well: one disk is a copy "
+		    "of the other; move the copy away by hand",
+		    url, v->data.member, v->data.cluster);
+	if (v->me.running && v->me.member &&
+	    (v->me.cluster != v->data.cluster || v->me.member != v->data.member))
+		return rule_no(why,
+		    "an etcd runs on this machine as member %" PRIx64 " of cluster %" PRIx64
+		    ", but the data directory holds another member's data; stop that etcd",
+		    v->me.member, v->me.cluster);
+	return true;
+}
+
+static bool start_with_data(const struct view *v, struct why *why)
+{
+	size_t lists;
+
+	if (!runs_on_data(v, why))
+		return false;
+	if (!v->u)
+		return true;
+	if (v->u == v->data.cluster) {
+		if (!seen_listings(v, v->data.member, &lists) && seen_strong(v))
+			return rule_no(why,
+			    "member %" PRIx64 " was removed from cluster %" PRIx64
+			    "; its data must be "
+			    "moved aside before this machine joins again",
+			    v->data.member, v->u);
+		return true;
+	}
+	for (size_t i = 0; i < v->nown; i++)
+		if (v->own_clusters[i] == v->data.cluster)
+			return true;
+	return rule_no(why,
+	    "the data on this machine belongs to cluster %" PRIx64
+	    ", but the cluster that answers is %" PRIx64
+	    "; if the data came with a volume of another machine, move it away by hand",
+	    v->data.cluster, v->u);
+}
+
+static bool start_without_data(const struct view *v, struct why *why)
+{
+	uint64_t cluster;
+	size_t lists = 0;
+	const struct member *m = rule_slot(v, &cluster);
+
+	if (v->me.running && (v->data.state == DATA_EMPTY || !m || v->me.member != m->id))
+		return rule_no(why,
+		    "an etcd already runs on this machine, but it has no data in this "
+		    "directory; stop it, or correct the path of the data directory");
+	if (!m)
+		return rule_no(why,
+		    "the data directory is empty and no cluster lists this machine's address; "
+		    "it must be added first");
+	if (v->u && (seen_listings(v, m->id, &lists) < lists))
+		return rule_no(why,
+		    "not every member of the cluster lists %" PRIx64
+		    " yet; the members are read again",
+		    m->id);
+	if (asked_to_remove(v, cluster, m->id))
+		return rule_no(why,
+		    "this machine asked to remove member %" PRIx64
+		    ", and that may still happen; this machine must be added again",
+		    m->id);
+	if (m->learner && v->data.claim.given && v->now - v->data.claimed >= PROMISED)
+		return rule_no(why,
+		    "member %" PRIx64
+		    " was added for this machine so long ago that others may be removing it; this "
+		    "machine must be added again",
+		    m->id);
+	return true;
+}
+
+static bool disk_starts(const struct view *v, struct why *why)
+{
+	switch (v->data.state) {
+	case DATA_MEMBER:
+		return start_with_data(v, why);
+	case DATA_EMPTY:
+	case DATA_HIDDEN:
+		return start_without_data(v, why);
+	default:
+		return rule_no(why,
+		    "the data directory is damaged or cannot be read (%s); repair it, or move it "
+		    "away by hand",
+		    v->data.why);
+	}
+}
+
+static bool disk_founds(const struct view *v, const struct plan *p, struct why *why)
+{
+	const struct claim *c = &v->data.claim;
+
+	if (v->data.state == DATA_HIDDEN && p->action == NEW && v->found_refused)
+		return true;
+	if (v->data.state != DATA_EMPTY)
+		return rule_no(why,
+		    "the data directory is not known to be empty%s%s; a cluster is founded on "
+		    "empty disks only",
+		    *v->data.why ? ": " : "", v->data.why);
+	if (v->me.running)
+		return rule_no(why, "an etcd already runs on this machine; stop it");
+	if (p->action == CLAIM || (p->reserve && v->found_refused))
+		return v->founding.given ? true
+					 : rule_no(why, "there is no founding list that this disk "
+							"could be claimed for; check the provider");
+	if (!c->given || !c->founding || !c->list.n)
+		return rule_no(why, "this disk has not been claimed yet; the claim must be written "
+				    "before etcd starts");
+	if (!seen_resumes(v) && c->cluster != v->founding.cluster)
+		return rule_no(why,
+		    "the claim on this disk is for cluster %" PRIx64
+		    ", but the present list would found cluster %" PRIx64
+		    "; the disk must be claimed again first",
+		    c->cluster, v->founding.cluster);
+	return true;
+}
+
+/* Whether this founder, as asked in this run, is empty and not promised to cluster c.  One that the
+ * list merely lacks is gone: an unused log holds nothing that could be lost, and a new founding
+ * asks every listed machine. */
+static bool elsewhere(const struct view *v, const struct founder *f, uint64_t c)
+{
+	const char *name = seen_asked_as(v, f);
+	const struct heard *h = seen_heard(v, name);
+	bool said = false;
+
+	if (!seen_alive(v, f->name, &f->urls))
+		return true;
+	if (h && h->last) {
+		if (!h->last->empty || h->last->claim == c)
+			return false;
+		said = true;
+	}
+	for (size_t i = 0; i < v->nprobes; i++) {
+		const struct probe *q = &v->probes[i];
+		if (!f->urls.n || !seen_same_place(v, q->url, f->urls.at[0]) ||
+		    q->verdict < WAITING)
+			continue;
+		if (q->verdict > WAITING || !q->answer || !q->answer->empty ||
+		    q->answer->claim == c)
+			return false;
+		said = said || !strcmp(q->answer->name, name);
+	}
+	return said;
+}
+
+static bool cannot_finish(const struct view *v, struct why *why)
+{
+	const struct founders *list = &v->data.founders;
+	size_t lost = 0, need = list->n - seen_majority(list->n) + 1;
+
+	/* Nothing was ever saved in this log: the disk goes back to its claim. */
+	if (v->data.unused && v->data.claim.given)
+		return true;
+	for (size_t i = 0; i < list->n; i++)
+		lost +=
+		    !seen_myself(v, &list->at[i]) && elsewhere(v, &list->at[i], v->data.cluster);
+	if (!v->data.unused || !list->n || lost < need)
+		return rule_no(why,
+		    "the founding %" PRIx64
+		    " may still finish: only %zu of its machines are known to be gone or promised "
+		    "to another cluster, and %zu would have to be; start etcd on this data",
+		    v->data.cluster, lost, need);
+	return true;
+}
+
+static bool disk_obsolete(const struct view *v, struct why *why)
+{
+	size_t lists;
+
+	if (v->data.state != DATA_MEMBER)
+		return rule_no(
+		    why, "the data directory holds no readable data that could be moved aside");
+	if (v->me.running || v->data.locked)
+		return rule_no(why, "an etcd is using the data; stop it and read the data again");
+	if (v->nquorum == 2)
+		return rule_no(why,
+		    "two clusters have quorum at once, %" PRIx64 " and %" PRIx64
+		    "; stop the one that should not exist, by hand",
+		    v->ids[0], v->ids[1]);
+	if (!v->nquorum)
+		return cannot_finish(v, why);
+	if (v->u != v->data.cluster)
+		return v->data.unused ? true
+				      : rule_no(why,
+					    "the data of cluster %" PRIx64
+					    " has been used and cluster %" PRIx64
+					    " answers; a person must decide which is right",
+					    v->data.cluster, v->u);
+	if (seen_listings(v, v->data.member, &lists) || !lists || !seen_strong(v))
+		return rule_no(why,
+		    "a majority of cluster %" PRIx64
+		    ", not counting this machine, must say that member %" PRIx64
+		    " is no longer listed before its data is moved aside; start etcd on this data",
+		    v->u, v->data.member);
+	return true;
+}
+
+/* etcd before 3.5.31 and 3.6.12 turns a learner into a voter when its URL is updated. */
+static bool address_mine(const struct view *v, const struct plan *p, struct why *why)
+{
+	const struct member *m = seen_member(v->roster, p->member);
+
+	if (v->data.state != DATA_MEMBER || v->data.cluster != v->u ||
+	    v->data.member != p->member || !m)
+		return rule_no(why,
+		    "this machine's data is not that of member %" PRIx64
+		    ", so this machine may not change that member's address",
+		    p->member);
+	if (m->learner)
+		return rule_no(why,
+		    "member %" PRIx64 " is a learner, and an update could make a voter of it; "
+		    "remove it and add it again",
+		    p->member);
+	if (seen_here(v, m))
+		return rule_no(why,
+		    "member %" PRIx64 " is listed at %s, which is this machine, or may be, as the "
+		    "name cannot be resolved; to move it from a name to an "
+		    "address, or back, use etcdctl member update",
+		    p->member, m->urls.at[0]);
+	if (v->me.uncovered)
+		return rule_no(why,
+		    "%s; the other members would not talk to this machine there, so its address "
+		    "stays %s",
+		    v->me.uncovered, m->urls.n ? m->urls.at[0] : "unknown");
+	return runs_on_data(v, why);
+}
+
+/* The member that leaves must be this machine's own: by its data, or, where the data cannot be
+ * seen, by the etcd that answers on this machine. */
+static bool leaves_itself(const struct view *v, const struct plan *p, struct why *why)
+{
+	const struct member *m = seen_member(v->roster, p->member);
+	bool seen = v->data.state == DATA_MEMBER;
+	bool hidden = v->data.state == DATA_HIDDEN && v->me.running;
+	uint64_t cluster = seen ? v->data.cluster : v->me.cluster;
+	size_t lists;
+
+	if (!m || (!seen && !hidden) || cluster != v->u ||
+	    (seen ? v->data.member : v->me.member) != m->id)
+		return rule_no(why,
+		    "member %" PRIx64
+		    " is not this machine's member by its data, or by the etcd that runs here; "
+		    "remove the member of another machine by hand",
+		    p->member);
+	if (seen && !runs_on_data(v, why))
+		return false;
+	if (seen_listings(v, m->id, &lists) < lists)
+		return rule_no(why,
+		    "not every member of the cluster lists %" PRIx64
+		    " yet; the members are read again",
+		    m->id);
+	if (!m->learner && seen_voters(v->roster) == 1)
+		return rule_no(why,
+		    "member %" PRIx64
+		    " is the only voter, and has the only data of cluster %" PRIx64
+		    "; add another voter first, or stop etcd and keep the data",
+		    m->id, v->u);
+	return true;
+}
+
+/* Whether no other process holds the lock of the database.  It may be an etcd that starts, hangs
+ * or stops, or a tool; a second etcd would wait for the lock forever. */
+static bool disk_free(const struct view *v, struct why *why)
+{
+	if (!v->data.locked || v->me.running)
+		return true;
+	return rule_no(why,
+	    "another process holds the lock of the database in the data directory, and no etcd "
+	    "answers on this machine's own ports; wait until it answers or ends, or stop it");
+}
+
+bool rule_data_dir(const struct view *v, const struct plan *p, struct why *why)
+{
+	bool begins = p->action == START || p->action == NEW || p->action == CLAIM;
+
+	if (begins && !disk_free(v, why))
+		return false;
+	switch ((int)p->action) {
+	case START:
+		return disk_starts(v, why);
+	case ASIDE:
+		return disk_obsolete(v, why);
+	case UPDATE:
+		return address_mine(v, p, why);
+	case LEAVE:
+		return leaves_itself(v, p, why);
+	default:
+		return disk_founds(v, p, why);
+	}
+}

@@ -1,0 +1,221 @@
+/* liveness.c - whether the machine of a member, or of a founder, is proven to be gone, by the
+ * provider's list: a machine that is merely not listed may be there under another name.
+ * SPDX-License-Identifier: MIT
+ */
+#include "gate/view.h"
+
+#include <string.h>
+#include <strings.h>
+
+const char *seen_incomplete(const struct view *v)
+{
+	const struct inventory *in = &v->inventory;
+	bool me = false;
+
+	if (!in->given)
+		return in->why;
+	if (!in->complete)
+		return "the provider does not call it complete";
+	for (size_t i = 0; i < in->n; i++) {
+		const struct instance *a = &in->at[i];
+		me = me || (v->me.id && in->self && !strcmp(in->self, v->me.id) &&
+			       !strcmp(a->id, v->me.id));
+		if ((a->state == BOOTING || a->state == LIVE) && (!a->url || !a->name))
+			return "a machine that should run has no address yet";
+	}
+	return me ? NULL : "this machine is not in it";
+}
+
+/* A provider that was asked for a machine by id and does not know it may be the wrong one to ask
+ * (another region, another account), unless it knows a majority of the others. */
+static bool forgotten(const struct view *v, const char *name)
+{
+	return *name && seen_holds(&v->inventory.forgotten, name) &&
+	       seen_known_voters(v) >= seen_majority(seen_voters(v->roster));
+}
+
+/* Whether it proves that a machine is gone when no machine of this name is listed. */
+static bool absence_counts(const struct view *v, const char *name)
+{
+	return (v->inventory.exhaustive || forgotten(v, name)) && !seen_incomplete(v) &&
+	       seen_settled(v);
+}
+
+const char *seen_alive(const struct view *v, const char *name, const struct texts *urls)
+{
+	const struct inventory *in = &v->inventory;
+	bool listed = false, placed = false;
+
+	if (!in->given)
+		return in->why;
+	for (size_t i = 0; i < in->n; i++) {
+		const struct instance *a = &in->at[i];
+		bool named = *name && a->name && !strcmp(a->name, name);
+		if (named && a->state != DEAD)
+			return "the provider lists its machine, but not as terminated";
+		listed = listed || named;
+		placed = placed || seen_lives_at(v, a, urls);
+	}
+	if (listed)
+		return NULL;
+	for (size_t i = 0; i < in->n; i++)
+		if (in->at[i].state != DEAD && seen_lives_at(v, &in->at[i], urls))
+			return "a machine that is not terminated has its address";
+	if (!*name && placed && seen_settled(v))
+		return NULL;
+	if (!absence_counts(v, name))
+		return "the provider's list is not settled and exhaustive, so that absence says "
+		       "nothing";
+	return NULL;
+}
+
+/* Whether the only sign that the machine is gone is that it is not listed. */
+static bool merely_absent(const struct view *v, const struct who *who)
+{
+	if (*who->name)
+		return !seen_named(v, who->name) && !forgotten(v, who->name);
+	for (size_t i = 0; i < v->inventory.n; i++)
+		if (seen_lives_at(v, &v->inventory.at[i], who->urls))
+			return false;
+	return true;
+}
+
+/* Whether a member of that name is called as the machine is, by anything that the provider says of
+ * it; of its host name the first part is enough. */
+static bool called(const struct instance *in, const char *name)
+{
+	size_t n = strlen(name);
+
+	if (!n)
+		return false;
+	if (!strcmp(in->id, name) || (in->name && !strcmp(in->name, name)) ||
+	    (in->title && !strcmp(in->title, name)))
+		return true;
+	for (size_t i = 0; i < in->addresses.n; i++) {
+		const char *a = in->addresses.at[i];
+		if (!strncasecmp(a, name, n) && (!a[n] || (a[n] == '.' && seen_is_name(a))))
+			return true;
+	}
+	return false;
+}
+
+/* Whether the machine is called as a member is, is at its address, or answers as it. */
+static bool fits(const struct view *v, const struct instance *in, const struct who *who)
+{
+	if (called(in, who->name) || seen_lives_at(v, in, who->urls))
+		return true;
+	for (size_t i = 0; who->id && i < v->nprobes; i++)
+		if (v->probes[i].member == who->id && !strcmp(v->probes[i].key, in->id))
+			return true;
+	return false;
+}
+
+/* A member runs on one machine: where several fit it, it accounts for none of them. */
+static bool is_of(const struct view *v, const struct instance *in, const struct who *who)
+{
+	const struct inventory *list = &v->inventory;
+
+	if (!fits(v, in, who))
+		return false;
+	for (size_t i = 0; i < list->n; i++)
+		if (&list->at[i] != in && list->at[i].state != DEAD && fits(v, &list->at[i], who))
+			return false;
+	return true;
+}
+
+static bool of_another(const struct view *v, const struct instance *in, const struct who *who)
+{
+	for (size_t i = 0; !who->others && i < v->roster->n; i++) {
+		const struct member *m = &v->roster->at[i];
+		const struct who other = { v->u, m->id, m->name, &m->urls, m->started, NULL };
+		if (m->id != who->id && is_of(v, in, &other))
+			return true;
+	}
+	for (size_t i = 0; who->others && i < who->others->n; i++) {
+		const struct founder *f = &who->others->at[i];
+		const struct who other = { who->cluster, 0, f->name, &f->urls, false, who->others };
+		if (strcmp(f->name, who->name) != 0 && is_of(v, in, &other))
+			return true;
+	}
+	return false;
+}
+
+/* Whether it says itself that it is another member, or that its disk is empty: one that is promised
+ * to this cluster may be a member that has never started. */
+static bool says_another(const struct view *v, const struct instance *in, const struct who *who)
+{
+	for (size_t i = 0; i < v->nprobes; i++) {
+		const struct probe *p = &v->probes[i];
+		if (strcmp(p->key, in->id) != 0)
+			continue;
+		if (p->verdict == WAITING)
+			return p->answer && p->answer->empty &&
+			       (who->started || p->answer->claim != who->cluster);
+		return p->verdict >= FOUNDING && !who->others && p->cluster == v->u && v->u &&
+		       p->member && p->member != who->id;
+	}
+	return false;
+}
+
+/* Whether this machine is that member, or may be, by what its disk holds. */
+static bool may_be_me(const struct view *v, const struct who *who)
+{
+	if (v->data.state == DATA_MEMBER)
+		return v->data.cluster == who->cluster && v->data.member == who->id;
+	return v->data.state != DATA_EMPTY && v->data.state != DATA_HIDDEN;
+}
+
+const struct instance *seen_stranger(const struct view *v, const struct who *who)
+{
+	const struct inventory *list = &v->inventory;
+
+	for (size_t i = 0; i < list->n && merely_absent(v, who); i++) {
+		const struct instance *in = &list->at[i];
+		bool me = v->me.id && !strcmp(in->id, v->me.id);
+		if (in->state == DEAD || (me && !may_be_me(v, who)))
+			continue;
+		bool other = of_another(v, in, who) && !called(in, who->name);
+		if (me || (!other && !says_another(v, in, who)))
+			return in;
+	}
+	return NULL;
+}
+
+bool seen_younger(const struct view *v, const struct member *m)
+{
+	const struct inventory *in = &v->inventory;
+	double read = v->now - (v->clock - in->read);
+
+	if (*m->name && seen_named(v, m->name))
+		return false;
+	for (size_t i = 0; !*m->name && i < in->n; i++)
+		if (seen_lives_at(v, &in->at[i], &m->urls))
+			return false;
+	for (size_t i = 0; i < v->nabsent; i++)
+		if (v->absent[i].member == m->id)
+			return v->absent[i].at > read - in->lag;
+	return true;
+}
+
+const struct instance *seen_stranger_to(const struct view *v, const struct member *m)
+{
+	return seen_stranger(v, &(struct who){ v->u, m->id, m->name, &m->urls, m->started, NULL });
+}
+
+const char *seen_asked_as(const struct view *v, const struct founder *f)
+{
+	const struct inventory *in = &v->inventory;
+	const char *name = NULL;
+
+	for (size_t i = 0; in->given && i < in->n; i++) {
+		const struct instance *a = &in->at[i];
+		if (a->name && !strcmp(a->name, f->name))
+			return f->name;
+		if (a->state == DEAD || !seen_lives_at(v, a, &f->urls))
+			continue;
+		if (name)
+			return f->name;
+		name = a->name;
+	}
+	return name && absence_counts(v, f->name) ? name : f->name;
+}

@@ -1,0 +1,183 @@
+/* membership.c - the rules about the cluster's members: not-proven-dead, quorum-after, pending.
+ * SPDX-License-Identifier: MIT
+ */
+#include "gate/rules.h"
+
+#include <string.h>
+
+/* A member may be this machine's own only if its name is not that of another machine that is
+ * alive. */
+static bool name_free(const struct view *v, const struct member *m)
+{
+	if (!*m->name || (v->me.name && !strcmp(m->name, v->me.name)))
+		return true;
+	static const struct texts nowhere;
+	return !seen_alive(v, m->name, &nowhere) && !seen_stranger_to(v, m);
+}
+
+/* Whether a member that has this machine's name, or the id in its claim, is at the address of
+ * another listed machine. */
+static bool others_address(const struct view *v, const struct member *m)
+{
+	for (size_t i = 0; i < v->inventory.n; i++) {
+		const struct instance *in = &v->inventory.at[i];
+		if (in->state != DEAD && in->url && m->urls.n &&
+		    strcmp(in->id, v->me.id ? v->me.id : "") != 0 &&
+		    seen_same_place(v, in->url, m->urls.at[0]))
+			return true;
+	}
+	return false;
+}
+
+/* Whether the member is this machine's learner and its address has changed: it is removed, and
+ * added again at the new one. */
+static bool moved_learner(const struct view *v, const struct member *m)
+{
+	return v->data.cluster == v->u && v->data.member == m->id && m->learner && !v->me.running &&
+	       !v->data.locked && !seen_at_mine(v, m) && !seen_here(v, m) && !v->me.uncovered &&
+	       !seen_answers(v, m);
+}
+
+static bool own_slot(const struct view *v, const struct member *m)
+{
+	if (v->data.state == DATA_MEMBER)
+		return moved_learner(v, m);
+	if (v->data.state != DATA_EMPTY && (v->data.state != DATA_HIDDEN || m->started))
+		return false;
+	if (v->me.running || v->data.locked)
+		return false;
+	if (!(seen_mine(v, m) || seen_named_here(v, m)) || !seen_strong(v) || !name_free(v, m))
+		return false;
+	return seen_at_mine(v, m) ? !seen_answers(v, m)
+				  : seen_silent(v, m) && !others_address(v, m);
+}
+
+static bool idle_learner(const struct view *v, const struct member *m)
+{
+	for (size_t i = 0; i < v->npending; i++)
+		if (v->pending[i].member == m->id)
+			return m->learner && !m->started && seen_silent(v, m) &&
+			       v->now - v->pending[i].at >= UNSTARTED;
+	return false;
+}
+
+/* Another member that advertises one of its peer URLs. */
+static const struct member *twin(const struct members *list, const struct member *m)
+{
+	for (size_t i = 0; i < list->n; i++)
+		for (size_t j = 0; list->at[i].id != m->id && j < m->urls.n; j++)
+			if (seen_holds(&list->at[i].urls, m->urls.at[j]))
+				return &list->at[i];
+	return NULL;
+}
+
+/* Where two members advertise one peer URL, a person has to say which of them still exists. */
+static bool unshared(const struct view *v, const struct member *m, struct why *why)
+{
+	const struct member *other = twin(v->roster, m);
+
+	return !other || rule_no(why,
+			     "members %" PRIx64 " (%s) and %" PRIx64
+			     " (%s) have the same peer URL; remove the one that no longer exists "
+			     "with etcdctl member remove",
+			     m->id, seen_name(m), other->id, seen_name(other));
+}
+
+bool rule_not_proven_dead(const struct view *v, const struct plan *p, struct why *why)
+{
+	const struct member *m = seen_member(v->roster, p->member);
+	size_t lists;
+
+	if (p->action != REMOVE)
+		return !m || unshared(v, m, why);
+	if (!m)
+		return rule_no(why,
+		    "no cluster with quorum lists member %" PRIx64 "; the members are read again",
+		    p->member);
+	if (!unshared(v, m, why))
+		return false;
+	if (seen_listings(v, m->id, &lists) < lists)
+		return rule_no(why,
+		    "not every member of the cluster lists %" PRIx64
+		    " (%s) yet; the members are read again",
+		    m->id, seen_name(m));
+	if (own_slot(v, m) || idle_learner(v, m))
+		return true;
+	const char *alive = seen_alive(v, m->name, &m->urls);
+	if (alive)
+		return rule_no(why,
+		    "member %" PRIx64 " (%s) is not proven dead: %s; wait until the provider calls "
+		    "its machine terminated, or remove the member by hand",
+		    m->id, seen_name(m), alive);
+	if (!seen_silent(v, m))
+		return rule_no(why,
+		    "member %" PRIx64 " (%s) is dead according to the provider, but it answers, or "
+		    "was not asked; check which machines the provider selects",
+		    m->id, seen_name(m));
+	if (v->inventory.lag > 0 && seen_younger(v, m))
+		return rule_no(why,
+		    "member %" PRIx64
+		    " (%s) is not proven dead: the provider's list lacks its machine, but may be "
+		    "older than the member; the list is read again",
+		    m->id, seen_name(m));
+	const struct instance *in = seen_stranger_to(v, m);
+	if (in)
+		return rule_no(why,
+		    "member %" PRIx64
+		    " (%s) is not proven dead: no listed machine has its name or address, but "
+		    "machine %s may be this member, since it belongs to no other member by name or "
+		    "address and answers neither as another member nor as an empty machine; start "
+		    "etcd-bootstrap there, or take it off the list",
+		    m->id, seen_name(m), in->id);
+	return true;
+}
+
+/* The rule must hold for the list of every member that has quorum: a list that is out of date
+ * could have fewer voters, and so a smaller majority. */
+bool rule_quorum_after(const struct view *v, const struct plan *p, struct why *why)
+{
+	if (!v->u || !v->roster->n)
+		return rule_no(
+		    why, "no cluster with quorum answers; bring a majority of its members back");
+	for (size_t i = 0; i < v->nprobes; i++) {
+		const struct members *list = &v->probes[i].list;
+		const struct member *m = seen_member(list, p->member);
+		if (v->probes[i].verdict != QUORUM || v->probes[i].cluster != v->u || !list->n)
+			continue;
+		if (p->action == PROMOTE && (!m || !m->learner))
+			return rule_no(why,
+			    "%s does not list %" PRIx64 " as a learner; the members are read again",
+			    v->probes[i].key, p->member);
+		size_t after = seen_voters(list), up = seen_votes(v, list, p->member);
+		after -= p->action & (REMOVE | LEAVE) && m && !m->learner;
+		after += p->action == PROMOTE || (p->action == ADD && !p->learner);
+		up += p->action == PROMOTE && seen_as(v, m, LEARNER);
+		if (up < seen_majority(after))
+			return rule_no(why,
+			    "only %zu voter%s of cluster %" PRIx64
+			    " would work of the %zu after this change, and %zu are needed; bring "
+			    "voters back first%s",
+			    up, up == 1 ? "" : "s", v->u, after, seen_majority(after),
+			    p->action == ADD ? ", or add a learner" : "");
+	}
+	return true;
+}
+
+bool rule_pending(const struct view *v, const struct plan *p, struct why *why)
+{
+	for (size_t i = 0; i < v->nprobes; i++) {
+		const struct members *list = &v->probes[i].list;
+		if (v->probes[i].verdict != QUORUM || v->probes[i].cluster != v->u)
+			continue;
+		for (size_t j = 0; j < list->n; j++) {
+			const struct member *m = &list->at[j];
+			if (m->id != p->member && (!m->started || m->learner))
+				return rule_no(why,
+				    "member %" PRIx64 " (%s) %s; wait until it is a voter", m->id,
+				    seen_name(m),
+				    m->learner ? "is still a learner"
+					       : "was added and has not started yet");
+		}
+	}
+	return true;
+}

@@ -1,0 +1,59 @@
+/* rules.h - the rules between a plan and its permit: private to the files gate*.c.
+ * SPDX-License-Identifier: MIT
+ */
+#ifndef EB_GATERULES_H
+#define EB_GATERULES_H
+
+#include "gate/view.h"
+
+enum action {
+	CLAIM = 1 << 0,
+	NEW = 1 << 1,
+	ADD = 1 << 2,
+	REMOVE = 1 << 3,
+	PROMOTE = 1 << 4,
+	UPDATE = 1 << 5,
+	ASIDE = 1 << 6,
+	START = 1 << 7,
+	STANDBY = 1 << 8,
+	WAIT = 1 << 9,
+	FAIL = 1 << 10,
+	LEAVE = 1 << 11, /* this machine's own member goes, by a person's wish and no policy's */
+	CHANGES = ADD | REMOVE | PROMOTE | UPDATE | LEAVE,
+};
+
+struct plan {
+	enum action action; /* one of them */
+	uint64_t member;    /* whom it is done to, 0 where that is nobody in particular */
+	bool learner;       /* of ADD: the newcomer has no vote yet */
+	bool reserve;       /* of NEW: its marker alone, before all else */
+};
+
+struct why {
+	char text[1024]; /* a sentence: what was seen, and what to do next */
+};
+
+/* rules.c, bootstrap.c, data_dir.c, membership.c: the rules.  Each is a pure function of view
+ * and plan: true, or false and why, a sentence that says what was seen and what to do next. */
+bool rule_paused(const struct view *v, const struct plan *p, struct why *why);
+bool rule_version(const struct view *v, const struct plan *p, struct why *why);
+bool rule_one_at_a_time(const struct view *v, const struct plan *p, struct why *why);
+bool rule_rivals(const struct view *v, const struct plan *p, struct why *why);
+bool rule_incomplete_list(const struct view *v, const struct plan *p, struct why *why);
+bool rule_desired_size(const struct view *v, const struct plan *p, struct why *why);
+bool rule_leaving(const struct view *v, const struct plan *p, struct why *why);
+bool rule_roll_call(const struct view *v, const struct plan *p, struct why *why);
+bool rule_claim(const struct view *v, const struct plan *p, struct why *why);
+bool rule_marker(const struct view *v, const struct plan *p, struct why *why);
+bool rule_amnesia(const struct view *v, const struct plan *p, struct why *why);
+bool rule_data_dir(const struct view *v, const struct plan *p, struct why *why);
+bool rule_not_proven_dead(const struct view *v, const struct plan *p, struct why *why);
+bool rule_quorum_after(const struct view *v, const struct plan *p, struct why *why);
+bool rule_pending(const struct view *v, const struct plan *p, struct why *why);
+/* A rule's no: keeps the sentence and returns false. */
+bool rule_no(struct why *why, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+
+/* data_dir.c: the slot that an etcd without data, or with data that cannot be seen, would take. */
+const struct member *rule_slot(const struct view *v, uint64_t *cluster);
+
+#endif

@@ -1,0 +1,304 @@
+/* view.h - what the gate sees: the facts as C reads them, without opinions.
+ *
+ * Texts are borrowed from the Lua tables, or from copies in the view's anchor.  An id that was not
+ * given is 0, and what is missing is unknown.  Times are seconds on the monotonic clock, except
+ * where the wall clock is named.
+ * SPDX-License-Identifier: MIT
+ */
+#ifndef EB_GATEVIEW_H
+#define EB_GATEVIEW_H
+
+#include <inttypes.h>
+#include <lua.h>
+#include <stdbool.h>
+#include <stddef.h>
+
+struct texts {
+	const char **at;
+	size_t n;
+};
+
+struct member {            /* of a cluster, as one of its lists has it */
+	uint64_t id;       /* as etcd computed it */
+	const char *name;  /* "" before its first start */
+	struct texts urls; /* its peer URLs, canonical */
+	bool learner;      /* it has no vote */
+	bool started;      /* it has published client URLs, so it has run */
+};
+
+struct members {
+	struct member *at;
+	size_t n;
+};
+
+struct founder {           /* of a founding list: a member before there is a cluster */
+	const char *name;  /* of the member that it becomes */
+	struct texts urls; /* its peer URLs, canonical */
+};
+
+struct founders {
+	struct founder *at;
+	size_t n;
+};
+
+struct answer {              /* of a machine that waits, to the roll call */
+	const char *name;    /* of the member that it would be */
+	bool empty;          /* its data directory is */
+	bool ready;          /* it has claimed the founding and is not withdrawing */
+	uint64_t cluster;    /* that its list of machines would found */
+	uint64_t claim;      /* the cluster that its disk is promised to */
+	struct texts counts; /* names of those whom it counts on */
+};
+
+enum verdict { UNKNOWN, REFUSED, WAITING, FOUNDING, NO_QUORUM, LEARNER, QUORUM };
+
+struct probe {                       /* what answered at one address */
+	const char *key;             /* id of the listed machine there, else the peer URL */
+	const char *url;             /* the peer URL that was asked */
+	const char *version;         /* of the etcd there, NULL when not said */
+	const char *cluster_version; /* of its cluster, NULL when not said */
+	enum verdict verdict;        /* what it is */
+	bool downgrading;            /* its cluster is on its way to an older version */
+	uint64_t cluster, member;    /* ids that it says of itself */
+	double sent;                 /* when it was asked */
+	double applied;              /* index of the last entry that it has applied, -1: not said */
+	struct members list;         /* of members, as it gave it */
+	struct answer *answer;       /* to the roll call, NULL without one */
+};
+
+enum state { ODD, BOOTING, LIVE, LEAVING, DEAD };
+
+struct instance {               /* a machine of the provider's list */
+	const char *id;         /* the provider's */
+	const char *name;       /* of the member that it would be, or NULL */
+	const char *url;        /* the peer URL that it would have, or NULL */
+	const char *title;      /* what the provider calls it, or NULL */
+	struct texts addresses; /* all of them, host names too */
+	enum state state;       /* ODD: a word that is not known */
+};
+
+struct place {                  /* what a host name stands for; one without an entry is not known */
+	const char *host;       /* as it stands in a URL */
+	struct texts addresses; /* that it was resolved to */
+};
+
+struct inventory {              /* the provider's list */
+	bool given;             /* it was read */
+	bool complete;          /* the provider says that nothing is missing */
+	bool exhaustive;        /* who is not in it is gone */
+	struct place *places;   /* host names, resolved */
+	size_t nplaces;         /* how many */
+	struct texts forgotten; /* names asked for by id that the provider does not know any more */
+	const char *self;       /* id of this machine, or NULL */
+	const char *why;        /* it was not read */
+	double lag;             /* seconds by which the provider may trail the truth */
+	double read;            /* when it was read */
+	double same_since;      /* when it was first read as it is now */
+	struct instance *at;    /* the machines */
+	size_t n;               /* how many */
+};
+
+struct heard {            /* of one machine, in this run's roll call */
+	const char *name; /* of the machine's member */
+	struct answer
+	    *empty;          /* the first for the present list that did not count on this machine */
+	struct answer *last; /* the last */
+	struct answer *
+	    proof; /* one that was asked for after this machine withdrew, and did not count on it */
+	double proof_sent; /* when it was asked for */
+};
+
+struct claim {                /* what an empty disk is promised to become */
+	bool given;           /* there is one */
+	bool founding;        /* of a cluster that is being founded; else of one that was joined */
+	uint64_t cluster;     /* id of that cluster */
+	uint64_t member;      /* id of the member */
+	struct founders list; /* of a founding: all of them */
+};
+
+enum data { DATA_UNKNOWN, DATA_EMPTY, DATA_MEMBER, DATA_DAMAGED, DATA_HIDDEN };
+
+struct removal { /* that this machine has asked for, whatever came of it */
+	uint64_t cluster, member;
+};
+
+struct since {           /* a member that has not started, or whose machine is not listed */
+	uint64_t member; /* its id */
+	double at;       /* when it was first seen so, on the wall clock */
+};
+
+struct view {
+	double now;                       /* on the wall clock */
+	double clock;                     /* on the monotonic clock */
+	struct {                          /* this machine */
+		const char *id;           /* the provider's, or NULL */
+		const char *name;         /* of the member that it is or would be, or NULL */
+		const char *version;      /* of the etcd that would be started, or NULL */
+		struct texts urls;        /* its peer URLs, canonical */
+		struct texts addresses;   /* all of this machine's */
+		const char *uncovered;    /* why its certificate would not do at these URLs */
+		bool running;             /* an etcd answers on its own ports */
+		uint64_t cluster, member; /* of that etcd */
+	} me;
+	struct inventory inventory;       /* who the machines are */
+	struct probe *probes;             /* one for each address that was asked */
+	size_t nprobes;                   /* how many */
+	struct {                          /* this machine's disk */
+		enum data state;          /* what the data directory holds */
+		const char *why;          /* more about it, for messages */
+		uint64_t cluster, member; /* that the data is of */
+		bool unused;              /* the log holds its founding and nothing else */
+		bool locked;              /* some process has the database open */
+		struct founders founders; /* of the founding in the log */
+		struct claim claim;       /* what a disk is promised to that has saved nothing */
+		double claimed;           /* when that was written, on the wall clock */
+		const char *unready;      /* why a newer etcd must not start on it yet, or NULL */
+	} data;
+	struct {                          /* what the machines would found now */
+		bool given;               /* the list allows one */
+		uint64_t cluster, member; /* ids that etcd would compute from it */
+		struct founders list;     /* who would found */
+	} founding;
+	struct {                      /* what is remembered outside of the machines */
+		bool configured;      /* the policy names one */
+		bool given;           /* it exists */
+		bool confirmed;       /* its cluster has had quorum */
+		const char *unknown;  /* why it could not be read, or NULL */
+		uint64_t cluster;     /* that it remembers */
+		struct founders list; /* who founded it */
+	} marker;
+	struct {                     /* what this run has heard */
+		uint64_t cluster;    /* that its answers are for */
+		bool withdrawn;      /* this machine takes its claim back */
+		double withdrawn_at; /* since when */
+		struct heard *at;    /* the other machines */
+		size_t n;            /* how many */
+	} roll_call;
+	struct removal *asked_remove; /* removals that this machine has asked for */
+	size_t nasked;                /* how many */
+	uint64_t *own_clusters;       /* that this machine has been started for */
+	size_t nown;                  /* how many */
+	struct since *pending;        /* members that have not started */
+	size_t npending;              /* how many */
+	struct since *absent;         /* members whose machines the list lacks */
+	size_t nabsent;               /* how many */
+	uint64_t *added;              /* members that this run has added */
+	size_t nadded;                /* how many */
+	bool found_refused;    /* the policy founds by refused connections, not by roll call */
+	bool refused;          /* all other machines refuse connections */
+	double refused_since;  /* since when */
+	bool has_desired;      /* the provider or the policy says how many machines are wanted */
+	double desired;        /* how many */
+	bool paused;           /* the file `pause` exists */
+	bool roll_call_waived; /* the rule roll-call is overridden */
+	double changed_at;     /* when the last permit for a change was taken, -1e9: never */
+
+	/* what follows from the above, see clusters.c */
+	uint64_t u;                   /* the one cluster id with quorum, 0 where none or two */
+	size_t nquorum;               /* ids with quorum */
+	uint64_t ids[2];              /* the first two of them */
+	const struct members *roster; /* of the witness of u that has applied most */
+};
+
+/* Seconds that the rules and the decision table share; Lua reads them by gate.seconds(). */
+#define FRESH 10      /* that a list of machines may be old when a cluster is founded on it */
+#define REFUSING 30   /* that all others refuse connections, for found = "refused" */
+#define UNSTARTED 900 /* that a learner may take until its first start; then anybody removes it */
+#define PROMISED 450  /* after which it is not started any more, since a removal may come late */
+
+/* view.c: read the facts at index 1 of an otherwise disposable stack; raises on a caller's
+ * bug.  What the view borrows is kept by the facts and by the table at index `anchor`. */
+void view_read(lua_State *L, struct view *v, int anchor);
+/* A decimal id out of a text; false when it is none. */
+bool view_id(const char *s, uint64_t *id);
+
+/* clusters.c */
+/* Fill in what follows from the facts: u to roster. */
+void seen_clusters(struct view *v);
+/* The member with this id, or NULL. */
+const struct member *seen_member(const struct members *list, uint64_t id);
+/* The machine whose member has, or would have, this name, or NULL. */
+const struct instance *seen_named(const struct view *v, const char *name);
+/* How many of the lists of u's quorum witnesses hold the member, and how many lists there are. */
+size_t seen_listings(const struct view *v, uint64_t id, size_t *lists);
+/* Whether something of cluster u that may be the member answers. */
+bool seen_answers(const struct view *v, const struct member *m);
+/* Whether the member was asked and does not answer. */
+bool seen_silent(const struct view *v, const struct member *m);
+/* Whether the member itself answered so. */
+bool seen_as(const struct view *v, const struct member *m, enum verdict verdict);
+/* Whether the provider's list has its machine, in any state. */
+bool seen_known(const struct view *v, const struct member *m);
+/* How many of u's voters the provider's list knows, in any state. */
+size_t seen_known_voters(const struct view *v);
+/* Whether the member is this machine's: by address, name or claim. */
+bool seen_mine(const struct view *v, const struct member *m);
+/* Whether a majority of u's voters, without this machine, answered for itself. */
+bool seen_strong(const struct view *v);
+/* Whether the provider's list has been the same for as long as it may trail the truth. */
+bool seen_settled(const struct view *v);
+/* Whether the list was read in the last FRESH seconds. */
+bool seen_fresh(const struct view *v);
+/* What the roll call has heard of the machine with this name, or NULL. */
+const struct heard *seen_heard(const struct view *v, const char *name);
+/* The list of a founding or quorumless etcd of this cluster that holds this member. */
+const struct member *seen_without_quorum(
+    const struct view *v, uint64_t cluster, uint64_t id, bool founding_too);
+/* Whether this empty disk is promised to a founding that has begun elsewhere. */
+bool seen_resumes(const struct view *v);
+/* Whether the founder is this machine. */
+bool seen_myself(const struct view *v, const struct founder *f);
+/* What a person calls it: its name, else its address. */
+const char *seen_name(const struct member *m);
+/* How many members have a vote. */
+size_t seen_voters(const struct members *list);
+/* How many voters, but for `except`, answered `quorum` themselves. */
+size_t seen_votes(const struct view *v, const struct members *list, uint64_t except);
+/* The least majority of n. */
+size_t seen_majority(size_t n);
+/* Whether the text is one of them. */
+bool seen_holds(const struct texts *t, const char *s);
+
+/* hosts.c */
+/* Whether two URLs, or bare addresses, are of one host, names resolved. */
+bool seen_same_place(const struct view *v, const char *url, const char *other);
+/* Whether one of these URLs is of the same host as that URL. */
+bool seen_any_place(const struct view *v, const struct texts *urls, const char *url);
+/* Whether one of these URLs is of that machine. */
+bool seen_lives_at(const struct view *v, const struct instance *in, const struct texts *urls);
+/* Whether the host of a URL, or a bare host, is a name and no address. */
+bool seen_is_name(const char *url);
+/* Whether the member has one of this machine's peer URLs. */
+bool seen_at_mine(const struct view *v, const struct member *m);
+/* Whether one of the member's URLs, as this machine's own are written, is of this machine: no other
+ * is proven of a name that cannot be resolved. */
+bool seen_here(const struct view *v, const struct member *m);
+/* Whether a name in one of the member's URLs stands for an address of this machine. */
+bool seen_named_here(const struct view *v, const struct member *m);
+
+/* liveness.c */
+struct who {                           /* a member or a founder, whose machine is looked for */
+	uint64_t cluster, id;          /* its own */
+	const char *name;              /* "" where it has none */
+	const struct texts *urls;      /* its peer URLs */
+	bool started;                  /* it has run */
+	const struct founders *others; /* of its founding; members: NULL, since all of u count */
+};
+
+/* NULL when complete, else what is missing. */
+const char *seen_incomplete(const struct view *v);
+/* NULL when the machine of this name and address is dead, or absent from a list that proves it;
+ * else why that is not proven.  Absence wants seen_stranger as well. */
+const char *seen_alive(const struct view *v, const char *name, const struct texts *urls);
+/* A listed machine that may be this one, which is known to be gone only because the list lacks it:
+ * it is neither this machine nor another member's, and no empty one.  NULL where there is none. */
+const struct instance *seen_stranger(const struct view *v, const struct who *who);
+const struct instance *seen_stranger_to(const struct view *v, const struct member *m);
+/* Whether the list of machines lacks the member's, and may be older than the member: a provider's
+ * list may be true of `lag` seconds before it was read. */
+bool seen_younger(const struct view *v, const struct member *m);
+/* The name of the machine that speaks for a founder: its own, or, when the list proves that no
+ * machine has that name any more, of the one at its address. It is the same one, or came after. */
+const char *seen_asked_as(const struct view *v, const struct founder *f);
+
+#endif

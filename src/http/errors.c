@@ -1,0 +1,240 @@
+/* errors.c - what went wrong with a transfer, in words for a person and as a code.
+ *
+ * libcurl's result alone says too little: "could not connect" is also what a full table of
+ * descriptors gives, and one broken handshake looks like another.  The system's own error number,
+ * the times at which the steps were reached and OpenSSL's text tell the causes apart.
+ * SPDX-License-Identifier: MIT
+ */
+#include "crypto/crypto.h"
+#include "http/http.h"
+#include "runtime/core.h"
+
+#include <errno.h>
+#include <openssl/err.h>
+#include <openssl/sslerr.h>
+#include <openssl/x509_vfy.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+void http_redact(const char *url, char *out, size_t n)
+{
+	const char *host = strstr(url, "://");
+	size_t authority = host ? strcspn(host + 3, "/?#") : 0;
+	const char *at = host ? memrchr(host + 3, '@', authority) : NULL;
+
+	const char *rest = at ? at + 1 : host ? host + 3 : url;
+
+	snprintf(out, n, "%.*s%.*s", host ? (int)(host + 3 - url) : 0, url,
+	    (int)strcspn(rest, "?#"), rest);
+}
+
+static const char *explain_connect(const struct transfer *t, char *why, size_t n)
+{
+	switch (t->os_errno) {
+	case ECONNREFUSED:
+		fit(why, n, "connection refused");
+		return "refused";
+	case EHOSTUNREACH:
+	case ENETUNREACH:
+		fit(why, n, "no route to the host");
+		return "unreachable";
+	case EMFILE:
+	case ENFILE:
+	case ENOBUFS:
+	case ENOMEM:
+		fit(why, n, "could not open a connection: %s", strerror((int)t->os_errno));
+		return "io";
+	case ETIMEDOUT:
+		fit(why, n, "no connection: %s", strerror(ETIMEDOUT));
+		return "timeout";
+	case 0:
+		fit(why, n, "no connection: %s", *t->error ? t->error : "cause unknown");
+		return "unreachable";
+	default:
+		fit(why, n, "no connection: %s", strerror((int)t->os_errno));
+		return "unreachable";
+	}
+}
+
+/* Whether the handshake of TLS was done. */
+static bool secured(const struct transfer *t)
+{
+	curl_off_t at = 0;
+
+	curl_easy_getinfo(t->easy, CURLINFO_APPCONNECT_TIME_T, &at);
+	return at != 0;
+}
+
+static const char *explain_timeout(const struct transfer *t, char *why, size_t n)
+{
+	curl_off_t total = 0;
+	char *scheme = NULL, limit[32];
+
+	curl_easy_getinfo(t->easy, CURLINFO_TOTAL_TIME_T, &total);
+	curl_easy_getinfo(t->easy, CURLINFO_SCHEME, &scheme);
+	double s = (double)total / 1e6;
+	snprintf(limit, sizeof limit, s < 1 ? "%.1g s" : "%.0f s", s); /* not to change each time */
+	if (!t->connected && !t->sockets)
+		fit(why, n, "the host name was not resolved within %s", limit);
+	else if (!t->connected)
+		fit(why, n, "no connection within %s", limit);
+	else if (scheme && strcasecmp(scheme, "https") == 0 && !secured(t))
+		fit(why, n, "connected, but no TLS handshake within %s", limit);
+	else if (t->head.n)
+		fit(why, n, "connected, but the answer was not complete within %s", limit);
+	else
+		fit(why, n, "connected, but no answer within %s", limit);
+	return "timeout";
+}
+
+/* OpenSSL's error, of which libcurl's message gives the number ("error:0A00010B:..."), else 0. */
+static unsigned long openssl_error(const struct transfer *t)
+{
+	for (const char *s = t->error; (s = strstr(s, "error:"));) {
+		s += strlen("error:");
+		if (strspn(s, "0123456789ABCDEF") == 8)
+			return strtoul(s, NULL, 16);
+	}
+	return 0;
+}
+
+/* What says most: OpenSSL's reason, or libcurl's message. */
+static const char *reason(const struct transfer *t)
+{
+	unsigned long error = openssl_error(t);
+
+	return error ? crypto_reason(error) : *t->error ? t->error : curl_easy_strerror(t->result);
+}
+
+/* A broken handshake, or a connection that broke when the server had seen our certificate. */
+static const char *explain_tls(const struct transfer *t, char *why, size_t n)
+{
+	const char *text = reason(t);
+
+	if (strstr(text, "wrong version number") || strstr(text, "packet length too long") ||
+	    strstr(text, "http request"))
+		fit(why, n, "this port does not speak TLS (is it a plain HTTP port?): %s", text);
+	else if (strstr(text, "alert") &&
+		 (strstr(text, "certificate") || strstr(text, "unknown ca") ||
+		     strstr(text, "handshake failure")))
+		fit(why, n, "the server refused %s: TLS %s",
+		    t->tls->cert ? "our client certificate" : "us without a client certificate",
+		    text);
+	else if (strstr(text, "alert"))
+		fit(why, n, "the server ended TLS: %s", text);
+	else if (strstr(text, "SYSCALL") || strstr(text, "reset by peer") ||
+		 strstr(text, "unexpected eof")) /* now this, now that */
+		fit(why, n,
+		    "the server ended the connection at the TLS handshake (no TLS on this port?)");
+	else
+		fit(why, n, "the TLS handshake failed (no TLS on this port?): %s", text);
+	return "tls";
+}
+
+static const char *explain_verify(const struct transfer *t, char *why, size_t n)
+{
+	long verified = X509_V_OK;
+
+	curl_easy_getinfo(t->easy, CURLINFO_SSL_VERIFYRESULT, &verified);
+	if (*t->thumbprint)
+		fit(why, n,
+		    "the server's certificate has the SHA-256 thumbprint %s, not the one expected",
+		    t->thumbprint);
+	else if (verified != X509_V_OK && verified != X509_V_ERR_UNSPECIFIED)
+		fit(why, n, "the server's certificate is not trusted (%s): %s",
+		    t->tls->ca ? t->tls->ca : "the system's authorities",
+		    X509_verify_cert_error_string(verified));
+	else
+		fit(why, n, "the server's certificate is for another name: %s", reason(t));
+	return "tls";
+}
+
+static const char *explain_file(const struct transfer *t, char *why, size_t n)
+{
+	if (t->result == CURLE_SSL_CACERT_BADFILE)
+		fit(why, n, "cannot use the authorities' certificates in %s",
+		    t->tls->ca ? t->tls->ca : "the system's directory");
+	else
+		fit(why, n, "cannot use the certificate %s with the key %s: %s",
+		    t->tls->cert ? t->tls->cert : "(none)", t->tls->key ? t->tls->key : "(none)",
+		    reason(t));
+	return "tls";
+}
+
+/* What may be behind a connection that ended before there was an answer.  A client certificate is
+ * refused after the handshake is done for us; etcd looks up its names, and drops a peer that comes
+ * from elsewhere, without a word. */
+static const char *suspicion(const struct transfer *t)
+{
+	if (!secured(t))
+		return " (is this a TLS port?)";
+	if (!t->tls->cert)
+		return " (is a client certificate missing?)";
+	return " (did the server refuse our client certificate? a peer's must be for the address "
+	       "that it comes from)";
+}
+
+static const char *explain_broken(const struct transfer *t, char *why, size_t n)
+{
+	unsigned long error = openssl_error(t);
+	bool tls = ERR_GET_LIB(error) == ERR_LIB_SSL;
+	/* The server ended without the farewell of TLS, which newer libraries tell. */
+	bool ended =
+	    tls && secured(t) && ERR_GET_REASON(error) == SSL_R_UNEXPECTED_EOF_WHILE_READING;
+
+	if (tls && !ended)
+		return explain_tls(t, why, n);
+	if (t->result == CURLE_GOT_NOTHING || (ended && !t->head.n))
+		fit(why, n, "the connection was closed without an answer%s", suspicion(t));
+	else if (t->result == CURLE_PARTIAL_FILE || ended)
+		fit(why, n, "the answer was cut off after %zu bytes", t->body.n);
+	else if (strstr(t->error, "reset by peer") || strstr(t->error, "getpeername"))
+		fit(why, n, "the connection was reset%s", suspicion(t));
+	else
+		fit(why, n, "the connection broke: %s", reason(t));
+	return "http";
+}
+
+const char *http_explain(const struct transfer *t, char *why, size_t n)
+{
+	if (t->overflow) {
+		fit(why, n, "the answer is larger than %zu bytes", t->limit);
+		return "http";
+	}
+	switch (t->result) {
+	case CURLE_COULDNT_CONNECT:
+		return explain_connect(t, why, n);
+	case CURLE_OPERATION_TIMEDOUT:
+		return explain_timeout(t, why, n);
+	case CURLE_COULDNT_RESOLVE_HOST:
+	case CURLE_COULDNT_RESOLVE_PROXY:
+		fit(why, n, "%s", reason(t));
+		return "dns";
+	case CURLE_PEER_FAILED_VERIFICATION:
+		return explain_verify(t, why, n);
+	case CURLE_SSL_CERTPROBLEM:
+	case CURLE_SSL_CACERT_BADFILE:
+		return explain_file(t, why, n);
+	case CURLE_SSL_CONNECT_ERROR:
+		return explain_tls(t, why, n);
+	case CURLE_URL_MALFORMAT:
+		fit(why, n, "this is not a URL");
+		return "usage";
+	case CURLE_UNSUPPORTED_PROTOCOL:
+		if (!t->sockets) {
+			fit(why, n, "only http and https are supported");
+			return "usage";
+		} /* fallthrough */
+	case CURLE_WEIRD_SERVER_REPLY:
+		fit(why, n, "the answer is not HTTP (is this a TLS port?)");
+		return "http";
+	case CURLE_OUT_OF_MEMORY:
+	case CURLE_WRITE_ERROR:
+		fit(why, n, "out of memory");
+		return "io";
+	default:
+		return explain_broken(t, why, n);
+	}
+}

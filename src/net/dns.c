@@ -1,0 +1,297 @@
+/* dns.c - core.dns: questions to name servers, asked by c-ares on the loop.
+ *
+ * c-ares knows resolv.conf, asks the next server when one is silent, and asks again over TCP when
+ * an answer was cut.  What a message says is read in lua/sdk/dns/message.lua: c-ares 1.18 has no
+ * parser that shows the whole of one.
+ *
+ * Each question has a channel of its own, so that nothing is left when it ends, and no answer comes
+ * from a cache.  The library is loaded with this module and not with the program: most runs never
+ * ask for DNS records.
+ * SPDX-License-Identifier: MIT
+ */
+#include "net/dns.h"
+
+#include "runtime/core.h"
+#include "runtime/loop.h"
+
+#include <ares.h>
+#include <dlfcn.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/epoll.h>
+
+#define QUERY "core.dns.query"
+#define LIBRARY "libcares.so.2"
+#define TRY                                                                                        \
+	1000 /* milliseconds that a server gets at first; each round over all of them doubles it   \
+	      */
+#define UDP 1232 /* bytes of an answer that pass everywhere in one piece */
+#define CLASS_IN 1
+
+#if ARES_VERSION >= 0x011c00 /* 1.28 has records of its own, and deprecates ares_query() */
+#define ASKING(each) each(ares_query_dnsrec) each(ares_dns_write) each(ares_free_string)
+#else
+#define ASKING(each) each(ares_query)
+#endif
+#define FUNCTIONS(each)                                                                            \
+	ASKING(each)                                                                               \
+	each(ares_destroy) each(ares_init_options) each(ares_library_init) each(ares_process_fd)   \
+	    each(ares_set_servers_ports_csv) each(ares_strerror) each(ares_timeout)
+#define MEMBER(name) __typeof__(name) *(name);
+#define ENTRY(name) { #name, &cares.name },
+
+static struct {
+	void *loaded;
+	FUNCTIONS(MEMBER)
+} cares;
+
+struct query {
+	struct op op;
+	struct timer timer;
+	struct ares_channeldata *channel;
+	struct socket *sockets;
+	double deadline;
+	int status;
+	unsigned char *answer;
+	size_t n;
+};
+
+struct socket {
+	struct watch watch;
+	struct query *query;
+	struct socket *next;
+};
+
+static void load(lua_State *L)
+{
+	const struct {
+		const char *name;
+		void *to;
+	} entries[] = { FUNCTIONS(ENTRY) };
+
+	if (cares.loaded)
+		return;
+	void *library = dlopen(LIBRARY, RTLD_NOW | RTLD_LOCAL);
+	if (!library)
+		luaL_error(L, "DNS needs c-ares, which cannot be loaded: %s", dlerror());
+	for (size_t i = 0; i < sizeof entries / sizeof *entries; i++) {
+		void *function = dlsym(library, entries[i].name);
+
+		if (!function)
+			luaL_error(L, "c-ares has no %s", entries[i].name);
+		memcpy(entries[i].to, &function, sizeof function);
+	}
+	if (cares.ares_library_init(ARES_LIB_INIT_ALL) != ARES_SUCCESS)
+		luaL_error(L, "c-ares cannot be initialised");
+	cares.loaded = library;
+}
+
+/* What c-ares wants of the loop. */
+
+/* Set the timer to whatever comes first, c-ares' next step or the deadline. */
+static void arm(struct query *q)
+{
+	struct timeval tv;
+	double due = q->deadline;
+
+	if (q->op.done)
+		return;
+	if (cares.ares_timeout(q->channel, NULL, &tv)) {
+		double next = loop_now() + (double)tv.tv_sec + (double)tv.tv_usec / 1e6;
+
+		due = next < due ? next : due;
+	}
+	loop_set(&q->timer, due);
+}
+
+static void timer_fired(struct timer *t)
+{
+	struct query *q = (struct query *)((char *)t - offsetof(struct query, timer));
+
+	if (loop_now() >= q->deadline) {
+		q->status = ARES_ETIMEOUT;
+		loop_done(&q->op);
+		return;
+	}
+	cares.ares_process_fd(q->channel, ARES_SOCKET_BAD, ARES_SOCKET_BAD);
+	arm(q);
+}
+
+/* c-ares may close the socket meanwhile, and w is freed then. */
+static void socket_ready(struct watch *w, uint32_t events)
+{
+	struct query *q = ((struct socket *)w)->query;
+	int fd = w->fd;
+	bool broken = events & (EPOLLERR | EPOLLHUP);
+
+	cares.ares_process_fd(q->channel, broken || events & EPOLLIN ? fd : ARES_SOCKET_BAD,
+	    events & EPOLLOUT ? fd : ARES_SOCKET_BAD);
+	arm(q);
+}
+
+/* A socket that cannot be watched is one that is silent: the deadline ends it. */
+static void want_socket(void *user, ares_socket_t fd, int readable, int writable)
+{
+	struct query *q = user;
+	struct socket **at = &q->sockets, *s;
+	uint32_t events = (readable ? EPOLLIN : 0u) | (writable ? EPOLLOUT : 0u);
+
+	while (*at && (*at)->watch.fd != fd)
+		at = &(*at)->next;
+	if (!(s = *at)) {
+		if (!events || !(s = calloc(1, sizeof *s)))
+			return;
+		*s = (struct socket){ .watch.ready = socket_ready, .query = q };
+		*at = s;
+	}
+	loop_watch(&s->watch, fd, events);
+	s->watch.fd = fd;
+	if (!events) {
+		*at = s->next;
+		free(s);
+	}
+}
+
+/* The question. */
+
+static void answered(struct query *q, int status, const unsigned char *answer, size_t n)
+{
+	if (q->op.done)
+		return; /* the channel is being destroyed */
+	q->status = status;
+	if (n && (q->answer = malloc(n))) {
+		memcpy(q->answer, answer, n);
+		q->n = n;
+	}
+	loop_unset(&q->timer);
+	loop_done(&q->op);
+}
+
+#if ARES_VERSION >= 0x011c00
+static void got_record(
+    void *user, ares_status_t status, size_t timeouts, const ares_dns_record_t *r)
+{
+	unsigned char *answer = NULL;
+	size_t n = 0;
+
+	(void)timeouts;
+	if (r && cares.ares_dns_write(r, &answer, &n) != ARES_SUCCESS)
+		n = 0;
+	answered(user, (int)status, answer, n);
+	cares.ares_free_string(answer);
+}
+
+static void ask(struct query *q, const char *name, int type)
+{
+	cares.ares_query_dnsrec(
+	    q->channel, name, ARES_CLASS_IN, (ares_dns_rec_type_t)type, got_record, q, NULL);
+}
+#else
+static void got_bytes(void *user, int status, int timeouts, unsigned char *answer, int n)
+{
+	(void)timeouts;
+	answered(user, status, answer, answer && n > 0 ? (size_t)n : 0);
+}
+
+static void ask(struct query *q, const char *name, int type)
+{
+	cares.ares_query(q->channel, name, CLASS_IN, type, got_bytes, q);
+}
+#endif
+
+/* That there is no such name, or nothing of this type, is an answer like any other. */
+static int push_answer(lua_State *L, struct op *op)
+{
+	const struct query *q = (struct query *)op;
+
+	if (q->n && (q->status == ARES_SUCCESS || q->status == ARES_ENODATA ||
+			q->status == ARES_ENOTFOUND)) {
+		lua_pushlstring(L, (const char *)q->answer, q->n);
+		return 1;
+	}
+	if (q->status == ARES_ETIMEOUT)
+		return fail(L, "timeout", "no name server answered in time");
+	if (q->status == ARES_EBADNAME)
+		return fail(L, "usage", "this is no name that DNS can have");
+	if (q->status ==
+	    ARES_ECONNREFUSED) /* which c-ares 1.18 also says of SERVFAIL and REFUSED */
+		return fail(
+		    L, "dns", "no name server answered: each refused, failed or is not there");
+	return fail(L, "dns", "%s", cares.ares_strerror(q->status));
+}
+
+static int query_gc(lua_State *L)
+{
+	struct query *q = luaL_checkudata(L, 1, QUERY);
+
+	q->op.done = true;
+	loop_unset(&q->timer);
+	if (q->channel)
+		cares.ares_destroy(q->channel);
+	free(q->answer);
+	q->channel = NULL;
+	q->answer = NULL;
+	return 0;
+}
+
+static struct query *new_query(lua_State *L)
+{
+	struct query *q = lua_newuserdatauv(L, sizeof *q, 0);
+	struct ares_options options = { .flags = ARES_FLAG_EDNS, .timeout = TRY, .ednspsz = UDP };
+
+	*q = (struct query){ .op.push = push_answer, .timer.fired = timer_fired };
+	luaL_setmetatable(L, QUERY);
+	lua_toclose(L, -1);
+	options.sock_state_cb = want_socket;
+	options.sock_state_cb_data = q;
+	int status = cares.ares_init_options(&q->channel, &options,
+	    ARES_OPT_FLAGS | ARES_OPT_TIMEOUTMS | ARES_OPT_EDNSPSZ | ARES_OPT_SOCK_STATE_CB);
+	if (status != ARES_SUCCESS)
+		luaL_error(L, "c-ares: %s", cares.ares_strerror(status));
+	return q;
+}
+
+/* dns.query{name=, type=, server=, timeout=} -> message | nil, message, code   (waits) */
+static int dns_query(lua_State *L)
+{
+	static const char *const names[] = { "name", "type", "server", "timeout", NULL };
+
+	no_effect(L, "dns.query");
+	luaL_checktype(L, 1, LUA_TTABLE);
+	option_names(L, 1, "dns.query", names);
+	lua_settop(L, 1);
+	const char *name = option_text(L, 1, "name"), *server = option_text(L, 1, "server");
+	double type = option_number(L, 1, "type", 0), timeout = option_number(L, 1, "timeout", 5);
+	luaL_argcheck(L, name, 1, "name is missing");
+	luaL_argcheck(
+	    L, type >= 1 && type <= 65535, 1, "type must be the number of a type of record");
+	luaL_argcheck(L, timeout < 1e9, 1, "timeout is out of range");
+
+	struct query *q = new_query(L);
+	if (server && cares.ares_set_servers_ports_csv(q->channel, server) != ARES_SUCCESS)
+		return luaL_error(L, "dns.query: server must be ADDRESS or ADDRESS:PORT");
+	q->deadline = loop_now() + timeout;
+	ask(q, name, (int)type);
+	arm(q);
+	return loop_wait(L, &q->op);
+}
+
+int luaopen_core_dns(lua_State *L)
+{
+	static const luaL_Reg meta[] = {
+		{ "__close", query_gc },
+		{ "__gc", query_gc },
+		{ NULL, NULL },
+	};
+	static const luaL_Reg functions[] = {
+		{ "exchange", dns_exchange },
+		{ "query", dns_query },
+		{ NULL, NULL },
+	};
+
+	load(L);
+	new_type(L, QUERY, meta, NULL);
+	dns_exchange_type(L);
+	luaL_newlib(L, functions);
+	return 1;
+}

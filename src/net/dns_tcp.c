@@ -1,0 +1,174 @@
+/* dns_tcp.c - dns.exchange: one message to a name server over TCP, and the one that it answers.
+ *
+ * c-ares sends questions only, and makes them itself; an update is signed as it stands.
+ * SPDX-License-Identifier: MIT
+ */
+#include "net/dns.h"
+
+#include "runtime/core.h"
+#include "runtime/loop.h"
+
+#include <arpa/inet.h>
+#include <errno.h>
+#include <string.h>
+#include <sys/epoll.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#define EXCHANGE "core.dns.exchange"
+
+struct exchange {
+	struct op op;
+	struct timer timer;
+	struct watch watch;
+	int fd, error;
+	const unsigned char *out; /* the message after its length, kept alive by the user value */
+	size_t sent, n, got;
+	unsigned char in[2 + 65535];
+};
+
+static void end(struct exchange *x, int error)
+{
+	x->error = error;
+	loop_unset(&x->timer);
+	loop_watch(&x->watch, x->fd, 0);
+	loop_done(&x->op);
+}
+
+static void timer_fired(struct timer *t)
+{
+	end((struct exchange *)((char *)t - offsetof(struct exchange, timer)), ETIMEDOUT);
+}
+
+/* The length of the answer, with the two bytes that say it. */
+static size_t expected(const struct exchange *x)
+{
+	return x->got < 2 ? 2 : 2 + ((size_t)x->in[0] << 8 | x->in[1]);
+}
+
+static void socket_ready(struct watch *w, uint32_t events)
+{
+	struct exchange *x = (struct exchange *)((char *)w - offsetof(struct exchange, watch));
+	bool sending = x->sent < x->n;
+	ssize_t n = sending ? send(x->fd, x->out + x->sent, x->n - x->sent, MSG_NOSIGNAL)
+			    : recv(x->fd, x->in + x->got, expected(x) - x->got, 0);
+
+	(void)events;
+	if (n < 0 && (errno == EAGAIN || errno == EINTR))
+		return;
+	if (n < 0 || (!sending && n == 0)) {
+		end(x, n < 0 ? errno : ECONNRESET);
+		return;
+	}
+	*(sending ? &x->sent : &x->got) += (size_t)n;
+	if (sending && x->sent == x->n && !loop_watch(&x->watch, x->fd, EPOLLIN))
+		end(x, errno);
+	else if (!sending && x->got > 2 && x->got == expected(x))
+		end(x, 0);
+}
+
+static int push_answer(lua_State *L, struct op *op)
+{
+	const struct exchange *x = (struct exchange *)op;
+	const char *code = x->error == ETIMEDOUT                                 ? "timeout"
+			   : x->error == ECONNREFUSED                            ? "refused"
+			   : x->error == EHOSTUNREACH || x->error == ENETUNREACH ? "unreachable"
+										 : "io";
+
+	if (x->error == ETIMEDOUT)
+		return fail(L, code, "the name server did not answer in time");
+	if (x->error)
+		return fail(L, code, "the name server: %s", strerror(x->error));
+	lua_pushlstring(L, (const char *)x->in + 2, x->got - 2);
+	return 1;
+}
+
+static int exchange_gc(lua_State *L)
+{
+	struct exchange *x = luaL_checkudata(L, 1, EXCHANGE);
+
+	loop_unset(&x->timer);
+	loop_watch(&x->watch, x->fd, 0);
+	if (x->fd >= 0)
+		close(x->fd);
+	x->fd = -1;
+	return 0;
+}
+
+/* Whether the connection is made, or on its way; else errno tells. */
+static bool dial(struct exchange *x, const char *address, in_port_t port)
+{
+	struct sockaddr_in v4 = { .sin_family = AF_INET, .sin_port = htons(port) };
+	struct sockaddr_in6 v6 = { .sin6_family = AF_INET6, .sin6_port = htons(port) };
+	bool is_v4 = inet_pton(AF_INET, address, &v4.sin_addr) == 1;
+	const struct sockaddr *to = is_v4 ? (struct sockaddr *)&v4 : (struct sockaddr *)&v6;
+
+	if (!is_v4 && inet_pton(AF_INET6, address, &v6.sin6_addr) != 1) {
+		errno = EINVAL;
+		return false;
+	}
+	x->fd = socket(to->sa_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+	return x->fd >= 0 &&
+	       (connect(x->fd, to, is_v4 ? sizeof v4 : sizeof v6) == 0 || errno == EINPROGRESS) &&
+	       loop_watch(&x->watch, x->fd, EPOLLOUT);
+}
+
+/* Push the message at index i with its length before it, and let x send that. */
+static void frame(lua_State *L, struct exchange *x, int i)
+{
+	size_t n;
+	luaL_Buffer b;
+
+	lua_tolstring(L, i, &n);
+	luaL_argcheck(L, n > 0 && n <= 65535, 1, "message must have 1 to 65535 bytes");
+	luaL_buffinit(L, &b);
+	luaL_addchar(&b, (char)(n >> 8));
+	luaL_addchar(&b, (char)(n & 0xff));
+	lua_pushvalue(L, i);
+	luaL_addvalue(&b);
+	luaL_pushresult(&b);
+	x->out = (const unsigned char *)lua_tolstring(L, -1, &x->n);
+}
+
+/* dns.exchange{address=, port=, message=, timeout=} -> message | nil, message, code   (waits) */
+int dns_exchange(lua_State *L)
+{
+	static const char *const names[] = { "address", "port", "message", "timeout", NULL };
+
+	no_effect(L, "dns.exchange");
+	luaL_checktype(L, 1, LUA_TTABLE);
+	option_names(L, 1, "dns.exchange", names);
+	lua_settop(L, 1);
+	const char *address = option_text(L, 1, "address"), *message = option_text(L, 1, "message");
+	double port = option_number(L, 1, "port", 53), timeout = option_number(L, 1, "timeout", 5);
+	luaL_argcheck(L, address && message, 1, "address and message are needed");
+	luaL_argcheck(L, port >= 1 && port <= 65535, 1, "port is out of range");
+	luaL_argcheck(L, timeout < 1e9, 1, "timeout is out of range");
+
+	struct exchange *x = lua_newuserdatauv(L, sizeof *x, 1);
+	memset(x, 0, offsetof(struct exchange, in));
+	x->fd = -1;
+	x->op.push = push_answer;
+	x->timer.fired = timer_fired;
+	x->watch.ready = socket_ready;
+	luaL_setmetatable(L, EXCHANGE);
+	frame(L, x, 3);
+	lua_setiuservalue(L, -2, 1);
+	lua_toclose(L, -1);
+	if (!dial(x, address, (in_port_t)port))
+		end(x, errno);
+	else if (!loop_set(&x->timer, loop_now() + timeout))
+		return luaL_error(L, "out of memory");
+	return loop_wait(L, &x->op);
+}
+
+void dns_exchange_type(lua_State *L)
+{
+	static const luaL_Reg meta[] = {
+		{ "__close", exchange_gc },
+		{ "__gc", exchange_gc },
+		{ NULL, NULL },
+	};
+
+	new_type(L, EXCHANGE, meta, NULL);
+}

@@ -1,0 +1,100 @@
+/* core.c - failures, types, and what only computes, as core.h describes them.
+ * SPDX-License-Identifier: MIT
+ */
+#include "runtime/core.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+void vfit(char *out, size_t n, const char *fmt, va_list ap)
+{
+	int length = vsnprintf(out, n, fmt, ap);
+	size_t end = n - 4;
+
+	if (length < 0 || (size_t)length < n)
+		return;
+	while (end && out[end] != ' ')
+		end--;
+	if (!end) /* one long word: after a whole character of it */
+		for (end = n - 4; end && ((unsigned char)out[end] & 0xc0) == 0x80; end--)
+			;
+	memcpy(out + end, "...", 4);
+}
+
+void fit(char *out, size_t n, const char *fmt, ...)
+{
+	va_list ap;
+
+	va_start(ap, fmt);
+	vfit(out, n, fmt, ap);
+	va_end(ap);
+}
+
+int fail(lua_State *L, const char *code, const char *fmt, ...)
+{
+	char message[1024];
+	va_list ap;
+
+	va_start(ap, fmt);
+	vfit(message, sizeof message, fmt, ap);
+	va_end(ap);
+	luaL_pushfail(L);
+	lua_pushstring(L, message);
+	lua_pushstring(L, code);
+	return 3;
+}
+
+static int text_of(lua_State *L)
+{
+	luaL_tolstring(L, 1, NULL);
+	return 1;
+}
+
+const char *raised_text(lua_State *L)
+{
+	int type = lua_type(L, -1);
+
+	if (type == LUA_TSTRING || type == LUA_TNUMBER)
+		return lua_tostring(L, -1);
+	if (!lua_checkstack(L, 4))
+		return "a value was raised as an error; raise a string";
+	lua_pushcfunction(L, text_of);
+	lua_pushvalue(L, -2);
+	if (lua_pcall(L, 1, 1, 0) == LUA_OK)
+		return lua_tostring(L, -1);
+	lua_pop(L, 1);
+	return type == LUA_TTABLE ? "a table was raised as an error; raise a string"
+				  : "a value was raised as an error; raise a string";
+}
+
+void new_type(lua_State *L, const char *name, const luaL_Reg *meta, const luaL_Reg *methods)
+{
+	luaL_newmetatable(L, name);
+	luaL_setfuncs(L, meta, 0);
+	if (methods) {
+		lua_newtable(L);
+		luaL_setfuncs(L, methods, 0);
+		lua_setfield(L, -2, "__index");
+	}
+	lua_pop(L, 1);
+}
+
+static const char *computes;
+
+const char *computing(const char *what)
+{
+	const char *before = computes;
+
+	computes = what;
+	return before;
+}
+
+void no_effect(lua_State *L, const char *function)
+{
+	if (computes)
+		luaL_error(L,
+		    "%s is out of reach of %s, which only computes and may read local files: "
+		    "discover, register and on may do input and output",
+		    function, computes);
+}

@@ -1,0 +1,102 @@
+-- embed.lua - prints Lua files as a C table: lua5.4 tools/embed.lua "$(lua5.4 -v)" lua/FILE.lua ...
+-- Each is there as bytecode and as source.  The bytecode keeps the lines of the source, so that a message
+-- names the same place whichever of the two was loaded.
+-- SPDX-License-Identifier: MIT
+
+local function escaped(bytes)
+	return (bytes:gsub('[%c"\\?\128-\255]', function(c)
+		return c == "\n" and "\\n" or ("\\%03o"):format(c:byte())
+	end))
+end
+
+-- All bytes are one array: the linker lets literals that end alike share their end, and whoever read one of them would
+-- bring the pages of another into memory.
+local function print_array(name, bytes)
+	print(("static const char %s[] ="):format(name))
+	for i = 1, #bytes, 64 do print('\t"' .. escaped(bytes:sub(i, i + 63)) .. '"') end
+	print ";"
+end
+
+-- The bytecode without the names of variables, which are a third of what a start would read, and of which only the
+-- message of a fault in lua/ makes use.  It is read as string.dump writes it.
+local function unnamed(code)
+	local at, kept, parts = 33, 1, {} -- a header of 32 bytes comes first
+
+	local function number()
+		local n, byte = 0, 0
+		while byte < 128 do
+			byte, at = code:byte(at), at + 1
+			n = n << 7 | byte & 127
+		end
+		return n
+	end
+	local function skip(bytes) at = at + bytes end
+	local function each(part)
+		for _ = 1, number() do part() end
+	end
+	local function text() skip(math.max(number() - 1, 0)) end
+	local function constant()
+		local kind = code:byte(at) & 15
+		skip(1)
+		if kind == 3 then skip(8) elseif kind == 4 then text() end
+	end
+	local function line() return number(), number() end
+	local function variable() return text(), line() end
+
+	local function body()
+		text() -- the name of the chunk
+		line() -- the first and the last
+		skip(3)
+		skip(4 * number()) -- instructions
+		each(constant)
+		skip(3 * number()) -- upvalues
+		each(body)
+		skip(number()) -- lines of the instructions
+		each(line)
+		table.insert(parts, code:sub(kept, at - 1) .. "\128") -- no variable
+		each(variable)
+		kept = at
+		local upvalues = number()
+		table.insert(parts, code:sub(kept, at - 1) .. ("\128"):rep(upvalues)) -- none has a name
+		for _ = 1, upvalues do text() end
+		kept = at
+	end
+	body()
+	local made = table.concat(parts) .. code:sub(kept)
+	assert(string.dump(assert(load(made, "", "b"))) == made, "this Lua writes bytecode of another form")
+	return made
+end
+
+-- The source without comments and indentation, where the same bytecode comes of it, lines included; else as it is.
+local function lean(source, chunk, code)
+	local text = ("\n" .. source):gsub("\n[ \t]*%-%-[^\n]*", "\n"):gsub("\n[ \t]+", "\n"):sub(2)
+	local loaded = load(text, chunk, "t")
+	return loaded and string.dump(loaded) == code and text or source
+end
+
+local function read(path)
+	local file <close> = assert(io.open(path, "rb"))
+	return file:read "a"
+end
+
+local files = table.move(arg, 2, #arg, 1, {})
+
+print('#include "runtime/embed.h"\n')
+print(('const char *const embedded_by = "%s";\n'):format(escaped(arg[1])))
+local codes, sources = {}, {}
+for i, path in ipairs(files) do
+	local source = read(path)
+	local code = string.dump(assert(load(source, "@" .. path, "t")))
+	sources[i], codes[i] = lean(source, "@" .. path, code), unnamed(code)
+end
+local code, source = 0, 0
+for _, one in ipairs(codes) do source = source + #one end
+print_array("bytes", table.concat(codes) .. table.concat(sources))
+print "const struct embedded embedded[] = {"
+for i, path in ipairs(files) do
+	local module = path:gsub("^lua/", ""):gsub("%.lua$", ""):gsub("/", ".")
+	print(('\t{ %d, "%s", "@%s", bytes + %d, %d, bytes + %d, %d },'):format(#module, module, path, source, #sources[i],
+		code, #codes[i]))
+	code, source = code + #codes[i], source + #sources[i]
+end
+print("\t{ 0 },\n};")

@@ -1,0 +1,20 @@
+/* claim.c - fuzzes the text of a claim; what must hold of it stands in claim.lua.
+ * SPDX-License-Identifier: MIT
+ */
+#include "datadir.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
+{
+	static bool ready;
+	lua_State *L = datadir_state("etcd/storage/datadir", "parse_claim");
+
+	if (!ready) {
+		ready = true;
+		MUST(luaL_dofile(L, "tools/fuzz/claim.lua") == LUA_OK);
+		lua_setglobal(L, "check");
+	}
+	lua_getglobal(L, "check");
+	lua_pushlstring(L, (const char *)data, n);
+	fuzz_call(L, 1);
+	return 0;
+}
