@@ -1,0 +1,21 @@
+-- The compatibility rule for stored JSON documents: no `format` field means format 1, readers ignore unknown keys, and
+-- a newer format is refused. See docs/reference/formats.md.
+-- SPDX-License-Identifier: MIT
+local format = {}
+
+---Checks that this version can read a decoded document. Call it before validating the other fields. A document that
+---fails is not damaged: the caller must not overwrite, rename or delete it.
+---@param document any  anything but a table passes, and is left to the caller's validation
+---@param name string  the file or key, for the error message
+---@param supported integer?  the newest format that the caller reads; default 1
+---@return true? ok, string? message, Code? code
+function format.check(document, name, supported)
+	supported = supported or 1
+	if type(document) ~= "table" or document.format == nil then return true end
+	local number = math.type(document.format) and math.tointeger(document.format)
+	if number and number >= 1 and number <= supported then return true end
+	return nil, ("%s has %s, but this version of etcd-bootstrap supports up to format %d; upgrade etcd-bootstrap"):format(
+		name, number and "format " .. number or "an unknown format", supported), "parse"
+end
+
+return format
