@@ -5,7 +5,6 @@ local json = require "core.json"
 local log = require "core.log"
 local task = require "core.task"
 local later = require "util.lazy"
-local backups = later "cli.backups"
 local boot = later "cluster.boot"
 local sandbox = require "config.sandbox"
 local check = require "util.check"
@@ -277,7 +276,7 @@ end
 local VERBS = {
 	run = told_by(boot, "run"), plan = told_by(boot, "plan"), status = told_by(boot, "status"),
 	finish = told_by(boot, "finish"), leave = told_by(boot, "leave"), diagnose = told_by(boot, "diagnose"),
-	backup = told_by(backups, "backup"), restore = told_by(backups, "restore"),
+	backup = told_by(later "cli.commands.backup", "backup"), restore = told_by(later "cli.commands.restore", "restore"),
 }
 
 function VERBS.supervise(options)

@@ -6,7 +6,7 @@
 -- cannot read.  Of these it reads none that are older than a snapshot, so the older etcd is had to take one first.
 -- SPDX-License-Identifier: MIT
 local log = require "core.log"
-local backup = require "backup.backup"
+local backup = require "backup.take"
 local datadir = require "etcd.storage.datadir"
 local facts = require "sdk.facts.clusters"
 local gateway = require "etcd.gateway"

@@ -24,7 +24,7 @@ describe("restore", function()
 	local function closed(t) return setmetatable(t, { __close = function() end }) end
 
 	local function restore(backup, more)
-		local backups = fresh("cli.backups", {
+		local backups = fresh("cli.commands.restore", {
 			["cluster.boot"] = { begin = function(_, _, _, mode)
 				assert.is_true(mode.thorough)
 				return closed(run)
@@ -181,7 +181,7 @@ describe("backup", function()
 	-- What is said and printed, with a cluster that is there when its leader is elected; how: what the verb was begun with.
 	local function backup(policy, cluster, taken, clusters)
 		local f, how, printed, status, stdout = { electing = true }, {}, {}, nil, io.stdout
-		local backups = fresh("cli.backups", {
+		local backups = fresh("cli.commands.backup", {
 			["cluster.boot"] = { begin = function(_, _, state, mode)
 				how = { state, mode.thorough }
 				return setmetatable({ policy = { etcd = { tls = {} } }, memory = {} }, { __close = function() end })
@@ -191,7 +191,7 @@ describe("backup", function()
 			["core.task"] = { sleep = function()
 				f = { cluster = cluster, clusters = clusters or { cluster }, left = true, electing = not cluster }
 			end },
-			["backup.backup"] = { take = function() return table.unpack(taken, 1, 2) end },
+			["backup.take"] = { take = function() return table.unpack(taken, 1, 2) end },
 		})
 		rawset(io, "stdout", { write = function(_, ...) printed = { ... } end })
 		local said = scratch.logged(function() status = backups.backup(policy, {}) end)

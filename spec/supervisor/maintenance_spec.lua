@@ -56,7 +56,7 @@ local function house(says)
 				return true
 			end,
 		},
-		["backup.backup"] = {
+		["backup.schedule"] = {
 			on_schedule = function() end,
 			before_removal = function()
 				did[#did + 1] = "backup"

@@ -40,7 +40,7 @@ local function machine(says)
 		["etcd.storage.datadir"] = { unreadable = function() return says.unreadable end,
 			unfit = function(place, ...) return disowns(place.database, ...) end },
 		["etcd.gateway"] = { via = function() return {} end },
-		["backup.backup"] = { take = function(...)
+		["backup.take"] = { take = function(...)
 			if says.meanwhile then says.meanwhile(f) end
 			return note("backup", "a backup")(...)
 		end },

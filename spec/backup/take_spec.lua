@@ -4,19 +4,17 @@ local build = require "spec.support.build"
 local crypto = require "core.crypto"
 local fresh = require "spec.support.fresh"
 local json = require "core.json"
-local once = require "util.once"
 local scratch = require "spec.support.scratch"
 local stored = require "spec.support.stored"
-local task = require "core.task"
 
 describe("a backup", function()
-	local backup, to, via, status, asked, told, f, kept, pause
+	local backup, to, via, status, asked, f, pause
 
 	before_each(function()
-		to, asked, told = stored.place {}, {}, {}
+		to, asked = stored.place {}, {}
 		via = { endpoints = { "leader", "follower" }, api = "/v3" }
 		status = { leader = { leader = "1", header = { revision = "9" } }, follower = { leader = "1", header = { revision = "8" }, version = "3.5.21" } }
-		backup = fresh("backup.backup", {
+		backup = fresh("backup.take", {
 			["etcd.gateway"] = { via = function() return via end, call = function(one)
 				local name = one.endpoints[1]
 				asked[#asked + 1] = name
@@ -29,17 +27,14 @@ describe("a backup", function()
 					{ __close = function() end })
 			end },
 			["util.task"] = setmetatable({ sleep = function(seconds) pause(seconds) end }, { __index = require "util.task" }),
-			["etcd.lease"] = { tell = function(_, _, last) told[#told + 1] = last return true end },
 		})
 		f = { cluster = { id = "255", members = build.members "ab" } }
-		kept = { policy = { backup = { to = to, keep = 2, every = 1000, before_change = true } }, seat = {}, counts = {},
-			run = { once = once.new(), memory = { journal = { clusters = { "255" } } } } }
 	end)
 
 	local function quietly(name, ...) return select(2, scratch.logged(backup[name], ...)) end
 	local function names()
 		local list = {}
-		for _, one in ipairs(backup.list(to)) do list[#list + 1] = one.cluster_id .. " " .. one.revision .. (one.whole and "" or " cut") end
+		for _, one in ipairs(require "cluster.backups".list(to)) do list[#list + 1] = one.cluster_id .. " " .. one.revision .. (one.whole and "" or " cut") end
 		return list
 	end
 
@@ -113,69 +108,6 @@ describe("a backup", function()
 			return files
 		end
 		assert.same({ "ff 9", "ff 10", "ff 7", "ff 8" }, names())
-	end)
-
-	it("is taken when the last one is old enough, whoever has taken that", function()
-		quietly("on_schedule", kept, f)
-		assert.same({ 1, #stored.TEXT }, { #told, told[1].size })
-		assert.is_true(kept.backup_due > task.now() + 990)
-		quietly("on_schedule", kept, f)
-		assert.equal(1, #asked)
-		kept.backup_due = nil
-		quietly("on_schedule", kept, f)
-		assert.same({ 1, told[1].taken }, { #asked, told[2].taken })
-		assert.is_true(kept.backup_due > task.now() + 990)
-	end)
-
-	it("does not wait for the time of one that was taken while a clock was ahead", function()
-		for ahead, taken in pairs { [7200] = 1, [60] = 0 } do
-			local name = ("ff-%020d-%s"):format(9, os.date("!%Y%m%dT%H%M%SZ", os.time() + ahead))
-			asked, kept.backup_due = {}, nil
-			kept.policy.backup.to = stored.place {}
-			kept.policy.backup.to.files[name .. ".db"], kept.policy.backup.to.files[name .. ".json"] = "", ""
-			quietly("on_schedule", kept, f)
-			assert.equal(taken, #asked, ahead)
-			assert.is_true(kept.backup_due <= task.now() + 1000)
-		end
-	end)
-
-	it("is due by the time of the last one, of which every machine is told once", function()
-		local at = os.time() - 400
-		local name = ("ff-%020d-%s"):format(9, os.date("!%Y%m%dT%H%M%SZ", at))
-		to.files[name .. ".db"], to.files[name .. ".json"] = "", ""
-		for _ = 1, 2 do
-			quietly("on_schedule", kept, f)
-			assert.near(task.now() + 600, kept.backup_due, 60)
-			kept.seat.backup, kept.backup_due = told[1], nil
-		end
-		assert.same({ { { taken = at } }, {} }, { told, asked })
-	end)
-
-	it("is none where the policy wants none", function()
-		kept.policy.backup = nil
-		quietly("on_schedule", kept, f)
-		assert.same({ {}, nil }, { asked, kept.backup_due })
-	end)
-
-	it("is tried again soon where it could not be taken, and counted", function()
-		status = {}
-		quietly("on_schedule", kept, f)
-		assert.equal(1, kept.counts.backup_failures)
-		assert.is_true(kept.backup_due > task.now() + 290 and kept.backup_due <= task.now() + 300)
-	end)
-
-	it("warns where there are only backups of another cluster, which may have been lost", function()
-		kept.policy.backup.to = stored.place { "ee 9 1" }
-		local said = table.concat(scratch.logged(backup.on_schedule, kept, f), "\n")
-		assert.matches("has no backup of cluster ff yet, and " .. stored.name "ee 9 1" .. " of another one", said, 1, true)
-		kept.run.memory.journal.clusters[2], kept.run.once, kept.backup_due = "238", once.new(), nil
-		kept.policy.backup.to = stored.place { "ee 9 1" }
-		assert.falsy(table.concat(scratch.logged(backup.on_schedule, kept, f), "\n"):find("of another one", 1, true))
-	end)
-
-	it("before a removal is given up by nobody who has it", function()
-		assert.falsy(table.concat(scratch.logged(backup.before_removal, kept, f)):find "warn: ")
-		assert.equal(1, #told)
 	end)
 
 	it("is none that only looks like one", function()

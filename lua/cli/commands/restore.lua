@@ -1,6 +1,4 @@
--- backups.lua - the stories of `backup` and `restore`, which a person calls.  A restore makes the data of one machine
--- of a new cluster out of a backup.  Called on each machine with the same words, it makes the same cluster.  It never
--- starts etcd.
+-- restore.lua - the `restore` command.
 -- SPDX-License-Identifier: MIT
 local crypto = require "core.crypto"
 local etcd = require "core.etcd"
@@ -9,11 +7,9 @@ local json = require "core.json"
 local log = require "core.log"
 local proc = require "core.proc"
 local task = require "core.task"
-local backup = require "backup.backup"
+local backup = require "cluster.backups"
 local boot = require "cluster.boot"
-local empty_rows = require "policies.rules.empty"
 local facts = require "sdk.facts.clusters"
-local gateway = require "etcd.gateway"
 local look = require "cluster.observe.observe"
 local minor = require "etcd.version".minor
 local marker = require "cluster.marker"
@@ -22,7 +18,7 @@ local states = require "etcd.storage.state"
 
 local backups = {}
 
-local DONE, FAILED, USAGE, DEADLINE, REFUSED, RIVALS = 0, 1, 2, 3, 4, 5
+local DONE, FAILED, USAGE, REFUSED = 0, 1, 2, 4
 
 local PATIENCE = 3600 -- seconds that etcdutl gets
 local SHOWN = 5 -- backups that a message names
@@ -45,25 +41,6 @@ end
 
 local NO_PLACE <const> = "%s: the key backup is missing, which says where backups are: "
 	.. "backup = { to = directory { path = \"/mnt/backups\" } }"
-
--- (waits) One backup now, whose name is the result.
----@return integer exit status
-function backups.backup(policy, options)
-	if not policy.backup then return ended(USAGE, NO_PLACE, policy.path) end
-	local state = states.open(policy.state_dir, { readonly = true })
-	local run <close> = boot.begin(policy, options, state, { thorough = true })
-	local f = look_around(run)
-	if facts.two_with_quorum(f) then
-		return ended(RIVALS, "no backup was taken: %s", empty_rows.row_7_rivals(f).reason)
-	elseif not f.cluster then
-		return ended(DEADLINE, "no backup was taken: no cluster with quorum answers, and what a member without it holds may "
-			.. "be old; diagnose says what to do")
-	end
-	local name, why = backup.take(policy.backup, gateway.via(run, f.cluster), f.cluster)
-	if not name then return ended(FAILED, "%s", why) end
-	io.stdout:write(name, ".db\n")
-	return DONE
-end
 
 -- Which backup --------------------------------------------------------------------------------------
 
