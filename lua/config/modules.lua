@@ -14,6 +14,7 @@ local later = require "util.lazy"
 local nearest = later "util.nearest"
 local sealed = require "util.sealed"
 local source = require "util.source"
+local textfile = require "util.textfile"
 
 local modules = {
 	kinds = { "providers", "policies", "registrars", "markers", "templates" },
@@ -128,9 +129,9 @@ function modules.source(path)
 	fine, why, code = trusted(path, stat)
 	if not fine then return nil, why, code end
 	local text
-	text, why, code = fs.read(path)
+	text, why, code = textfile.read(path)
 	if not text then return nil, why, code end
-	text = text:gsub("^\xEF\xBB\xBF", ""):gsub("^#[^\n]*", "")
+	text = text:gsub("^#[^\n]*", "")
 	source.texts[path] = text
 	return text
 end

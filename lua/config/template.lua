@@ -3,13 +3,13 @@
 -- the value quoted for a shell.  Besides ETCD_* a text may name role, state, name, cluster_id and endpoints.
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
-local fs = require "core.fs"
 local check = require "util.check"
 local modules = require "config.modules"
 local later = require "util.lazy"
 local nearest = later "util.nearest"
 local quote = later "sdk.template.quote"
 local guarded = require "util.guarded"
+local textfile = require "util.textfile"
 
 local template = { quote = quote }
 
@@ -179,7 +179,7 @@ function template.text(text, path)
 end
 
 local function from_file(path)
-	local text, why, code = fs.read(path)
+	local text, why, code = textfile.read(path)
 	if not text then return nil, why, code end
 	return compile(text, path)
 end

@@ -2,11 +2,11 @@
 -- and again when etcd no longer knows it.  All members accept the same token, so one is enough for the cluster and
 -- the run.
 -- SPDX-License-Identifier: MIT
-local fs = require "core.fs"
 local http = require "core.http"
 local json = require "core.json"
 local log = require "core.log"
 local task = require "core.task"
+local textfile = require "util.textfile"
 
 local login = {}
 
@@ -31,7 +31,7 @@ function login.wanted(text)
 end
 
 local function password(l)
-	local text, why, code = fs.read(l.file, PASSWORD_MOST)
+	local text, why, code = textfile.read(l.file, PASSWORD_MOST)
 	if not text then return nil, "etcd.password_file: " .. why, code end
 	text = text:gsub("[\r\n]+$", "")
 	if text == "" then return nil, ("etcd.password_file: %s is empty"):format(l.file), "parse" end

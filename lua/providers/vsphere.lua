@@ -6,7 +6,6 @@
 -- A machine that is off has a disk, which may be a member's: its state is unknown, and nobody evicts it.
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
-local fs = require "core.fs"
 local inventory = require "sdk.inventory"
 local log = require "core.log"
 local net = require "core.net"
@@ -15,6 +14,7 @@ local selection = require "sdk.vsphere.selection"
 local soap = require "sdk.vsphere.soap"
 local survey = require "sdk.vsphere.survey"
 local task = require "core.task"
+local textfile = require "sdk.textfile"
 
 local LAG = 15 -- seconds that a vCenter may trail its hosts, by experience
 local PATIENCE = 8 -- seconds for which a failure that may pass is not told
@@ -159,7 +159,7 @@ local function password_of(o)
 		if o.password then return o.password end
 		return nil, "no password for " .. o.user .. ": neither password nor password_file is set", "auth"
 	end
-	local text, why, code = fs.read(o.password_file)
+	local text, why, code = textfile.read(o.password_file)
 	return text and text:gsub("\r?\n$", ""), why, code
 end
 

@@ -5,10 +5,10 @@
 -- SPDX-License-Identifier: MIT
 local crypto = require "core.crypto"
 local dns = require "core.dns"
-local fs = require "core.fs"
 local log = require "core.log"
 local message = require "sdk.dns.message"
 local task = require "core.task"
+local textfile = require "util.textfile"
 
 local update = {}
 
@@ -43,7 +43,7 @@ end
 ---@param path string
 ---@return table|nil, string?, Code?
 function update.key(path)
-	local text, why, code = fs.read(path)
+	local text, why, code = textfile.read(path)
 	if not text then return nil, why, code end
 	local name, body = words(text):match "key (%S+) (%b{})"
 	local algorithm = body and body:match " algorithm ([%w-]+) ;"

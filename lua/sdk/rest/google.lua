@@ -3,10 +3,10 @@
 -- SPDX-License-Identifier: MIT
 local crypto = require "core.crypto"
 local exchange = require "sdk.rest.exchange"
-local fs = require "core.fs"
 local json = require "core.json"
 local log = require "core.log"
 local task = require "core.task"
+local textfile = require "util.textfile"
 local token = require "sdk.rest.token"
 local url = require "sdk.rest.url"
 
@@ -68,7 +68,7 @@ end
 
 -- What the file says that the variable names -> credentials | nil, message, code
 local function credentials(path)
-	local text, why, code = fs.read(path)
+	local text, why, code = textfile.read(path)
 	if not text then return nil, VARIABLE .. ": " .. why, code end
 	local found = json.decode(text)
 	local kind = type(found) == "table" and found.type

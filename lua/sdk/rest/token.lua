@@ -1,10 +1,10 @@
 -- token.lua - the secret that opens a service, from where a person put it or from a service that hands them out.  It
 -- is remembered for the process, and read again when it was refused.
 -- SPDX-License-Identifier: MIT
-local fs = require "core.fs"
 local log = require "core.log"
 local refusals = require "util.login_lockout"
 local task = require "util.task"
+local textfile = require "util.textfile"
 
 local token = {}
 
@@ -40,7 +40,7 @@ end
 ---@param o {file: string?, variables: string[]?}
 function token.find(o)
 	if o.file then
-		local text, why, code = fs.read(o.file, LONGEST)
+		local text, why, code = textfile.read(o.file, LONGEST)
 		if not text then return nil, "no token: " .. why, code end
 		return text:match "^%s*(.-)%s*$", "the file " .. o.file
 	end

@@ -1,11 +1,11 @@
 -- container.lua - the credentials of a container, from the service that ECS and EKS offer to it.
 -- SPDX-License-Identifier: MIT
-local fs = require "core.fs"
 local http = require "core.http"
 local keys = require "sdk.aws.identity.keys"
 local log = require "core.log"
 local net = require "core.net"
 local settings = require "sdk.aws.identity.settings"
+local textfile = require "util.textfile"
 
 local container = {}
 
@@ -62,7 +62,7 @@ local function authorization()
 	local text = settings.variable "AWS_CONTAINER_AUTHORIZATION_TOKEN"
 	if path then
 		local why, code
-		text, why, code = fs.read(path, 1 << 16)
+		text, why, code = textfile.read(path, 1 << 16)
 		if not text then return bad(why, code) end
 		text = text:gsub("\r?\n$", "")
 	end

@@ -11,6 +11,7 @@ local check = require "util.check"
 local fs = require "core.fs"
 local log = require "core.log"
 local proc = require "core.proc"
+local textfile = require "util.textfile"
 
 local profiles = {}
 
@@ -145,7 +146,7 @@ local function hide(text)
 end
 
 local function text_of(path)
-	local text, why, code = fs.read(path, LIMIT)
+	local text, why, code = textfile.read(path, LIMIT)
 	if text then return text end
 	if code == "missing" or path == "/dev/null" then return "" end
 	return nil, why, code

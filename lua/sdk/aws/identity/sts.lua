@@ -1,9 +1,9 @@
 -- sts.lua - assumes a role at the Security Token Service of the region, which returns temporary credentials.
 -- SPDX-License-Identifier: MIT
 local exchange = require "sdk.aws.api.exchange"
-local fs = require "core.fs"
 local keys = require "sdk.aws.identity.keys"
 local log = require "core.log"
+local textfile = require "util.textfile"
 
 local sts = {}
 
@@ -42,7 +42,7 @@ function sts.assume(o, from)
 end
 
 local function token_of(o)
-	local text, why, code = fs.read(o.file, TOKEN_MOST)
+	local text, why, code = textfile.read(o.file, TOKEN_MOST)
 	text = text and text:gsub("%s+$", "")
 	if text and text ~= "" then
 		log.secret(text)
