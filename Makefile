@@ -28,7 +28,7 @@ OBJECTS = $(patsubst src/%.c,$(BUILD)/%.o,$(SOURCES)) $(BUILD)/embed.o
 SANITIZE = -DSANITIZED -fsanitize=address,undefined -fno-sanitize-recover=all -fno-omit-frame-pointer
 
 # Everything but these compiles.
-ifneq ($(filter-out deps test check demo deb release help clean,$(or $(MAKECMDGOALS),all)),)
+ifneq ($(filter-out deps test test-all check demo deb release help clean,$(or $(MAKECMDGOALS),all)),)
 ifeq ($(shell command -v pkg-config),)
 $(error pkg-config is missing: tools/deps build installs what compiling needs)
 endif
@@ -103,8 +103,11 @@ $(BUILD):
 deps: ## install what is missing on this machine (tools/deps GROUP...)
 	@tools/deps all
 
-test: ## build and run every spec; ends with one line
-	@BUILD=$(BUILD) tools/test
+test: ## run the unit specs and the main integration specs on real etcd
+	@BUILD=$(BUILD) SUITE=main tools/test
+
+test-all: ## run every spec; SUITE=rest leaves out those of `make test`
+	@BUILD=$(BUILD) SUITE=$(SUITE) tools/test
 
 check: ## formatting, lints, analysers, house rules
 	@tools/check
@@ -112,7 +115,7 @@ check: ## formatting, lints, analysers, house rules
 demo: ## a cluster is founded, loses a machine and heals; BREAK=step leaves a step out
 	@BUILD=$(BUILD) BREAK=$(BREAK) tools/demo
 
-.PHONY: deps test check demo
+.PHONY: deps test test-all check demo
 
 fuzz: ## run the fuzzers, TIME=60 seconds each, TARGET=json for one, TARGET=boundary RUNS=100000 for what policies return, TARGET=readers for the outputs; print the parsers' line coverage
 	@BUILD=$(BUILD) tools/fuzz/run "$(TIME)" "$(TARGET)"

@@ -1,10 +1,8 @@
--- image_spec.lua - the container image is built on a Debian that is made here, and keeps its etcd, with VERSIONS=all.
+-- image_spec.lua - the container image is built on a Debian that is made here, and keeps its etcd.
 -- SPDX-License-Identifier: MIT
 local proc = require "core.proc"
 
 describe("the container image", function()
-	if os.getenv "VERSIONS" ~= "all" then return end
-
 	it("is built, checks an installed example, and supervises its etcd as process 1", function()
 		local result = assert(proc.run { "tools/image", timeout = 850 })
 		if result.status == 125 then pending(result.stderr:match "[^\n]+") end

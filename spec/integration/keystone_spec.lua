@@ -1,4 +1,4 @@
--- keystone_spec.lua - the logins of openstack.tags {} before OpenStack's own identity service, with VERSIONS=all.
+-- keystone_spec.lua - the logins of openstack.tags {} before OpenStack's own identity service.
 -- SPDX-License-Identifier: MIT
 
 local assert = require "luassert"
@@ -59,7 +59,6 @@ local function logins(w)
 end
 
 describe("openstack's identity service", function()
-	if os.getenv "VERSIONS" ~= "all" then return end
 	if not world.read(PYTHON) then return pending "no keystone (tools/python/install keystone)" end
 	world.it("takes our logins", logins)
 end)

@@ -1,5 +1,5 @@
 -- monitoring_spec.lua - examples/alerts.yaml and examples/grafana.json, on what a kept machine tells: each metric that they
--- name is there, and with VERSIONS=all Prometheus answers each question that they ask.
+-- name is there, and Prometheus answers each question that they ask.
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
 local http = require "core.http"
@@ -44,8 +44,6 @@ describe("monitoring", function()
 		assert.truthy(seen > 20)
 		kept.stop_all(w, "a")
 	end)
-
-	if os.getenv "VERSIONS" ~= "all" then return end
 
 	world.it("Prometheus takes the rules, and answers what the panel asks", function(w)
 		if proc.run { "promtool", "--version", timeout = 20 } == nil then pending "no promtool (tools/deps prometheus)" end

@@ -144,21 +144,19 @@ for family in parse(sys.stdin.read()):
 		kept.stop_all(w, "a")
 	end)
 
-	if os.getenv "VERSIONS" == "all" then
-		world.it("K12 a day of looks leaves its memory as it was", function(w)
-			w:list { "a" }
-			w:ends("a", { verb = "check", policy = { keep = ("{ interval = 30, listen = %q }"):format(w:address "a" .. ":2382") } })
-			local run = w:process("a", { world.binary, "lua", "spec/integration/day.lua", w.machines.a.dir .. "/policy.lua" })
-			assert.equal(0, run:exit(300))
-			local memory = {}
-			for hour, looks, kb in run:stdout():gmatch "(%d+)\t(%d+)\t(%d+)\n" do
-				assert.truthy(tonumber(looks) > 100 * hour, looks)
-				memory[#memory + 1] = tonumber(kb)
-			end
-			assert.equal(24, #memory)
-			assert.truthy(memory[24] - memory[2] < 512, table.concat(memory, " "))
-		end)
-	end
+	world.it("K12 a day of looks leaves its memory as it was", function(w)
+		w:list { "a" }
+		w:ends("a", { verb = "check", policy = { keep = ("{ interval = 30, listen = %q }"):format(w:address "a" .. ":2382") } })
+		local run = w:process("a", { world.binary, "lua", "spec/integration/day.lua", w.machines.a.dir .. "/policy.lua" })
+		assert.equal(0, run:exit(300))
+		local memory = {}
+		for hour, looks, kb in run:stdout():gmatch "(%d+)\t(%d+)\t(%d+)\n" do
+			assert.truthy(tonumber(looks) > 100 * hour, looks)
+			memory[#memory + 1] = tonumber(kb)
+		end
+		assert.equal(24, #memory)
+		assert.truthy(memory[24] - memory[2] < 512, table.concat(memory, " "))
+	end)
 
 	world.it("one machine has the keeper's seat, and etcd refuses what an earlier keeper wants", function(w)
 		w:list { "a" }

@@ -1,4 +1,4 @@
--- systemd_spec.lua - examples/etcd-supervised.service under a real systemd, with VERSIONS=all.
+-- systemd_spec.lua - examples/etcd-supervised.service under a real systemd.
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
 local kept = require "spec.integration.kept"
@@ -57,8 +57,6 @@ local function processes(systemctl)
 end
 
 describe("under systemd", function()
-	if os.getenv "VERSIONS" ~= "all" then return end
-
 	world.it("the unit starts when etcd is a voter, is reloaded, and stops in order", function(w)
 		local systemctl, policy = machine(w)
 		policy()

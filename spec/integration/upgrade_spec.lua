@@ -1,5 +1,5 @@
 -- upgrade_spec.lua - K9: a kept cluster goes from one minor version of etcd to the next, while it is written to; and
--- with VERSIONS=all back to the one before.
+-- back to the one before.
 -- SPDX-License-Identifier: MIT
 local busted = require "busted"
 local assert = require "luassert"
@@ -222,8 +222,6 @@ describe("an upgrade", function()
 		w:converge "a b"
 		w:stop "b"
 	end)
-
-	if os.getenv "VERSIONS" ~= "all" then return end
 
 	-- 3.5 replays the log of a 3.4 to which nobody has written, and takes the members that were added last for removed.
 	world.it("waits where etcd 3.5 has noted a living member as removed, which 3.6 would believe", function(w)
