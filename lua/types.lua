@@ -1022,6 +1022,8 @@ function proc.run(o) end
 ---@param env table<string,string|false>?  added to the environment
 ---@return nil, string, Code
 function proc.exec(argv, env) end
+--- Ignores USR1, USR2, ALRM, VTALRM, PROF, IO, PWR and the real-time signals. Children do not inherit this.
+function proc.ignore_stray_signals() end
 --- Tells the service manager, as sd_notify(3) does: "READY=1\nSTATUS=well".  false: there is none that wants to know.
 ---@param text string
 ---@return boolean|nil, string?, Code?

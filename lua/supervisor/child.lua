@@ -1,5 +1,6 @@
 -- child.lua - etcd as our child: started so that it neither waits for us nor outlives us, and watched until it ends.
 -- SPDX-License-Identifier: MIT
+local log = require "core.log"
 local proc = require "core.proc"
 local task = require "core.task"
 
@@ -18,6 +19,7 @@ function child.start(argv, env)
 	local o = table.move(argv, 1, #argv, 1, { kept = true, stdout = "memory", stderr = "memory", env = {} })
 	for name, value in pairs(env) do o.env[name] = value end
 	for _, name in ipairs(OURS) do o.env[name] = false end
+	log.info("starts " .. table.concat(argv, " "))
 	return proc.spawn(o)
 end
 

@@ -507,6 +507,7 @@ end
 ---@param load fun(options: table): Policy?, string?  reads the policy again
 ---@return integer exit status
 function supervise.run(policy, options, load)
+	proc.ignore_stray_signals()
 	adopt(policy)
 	local store <close>, unkept = boot.memory_for(policy)
 	if not store then

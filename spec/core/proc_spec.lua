@@ -282,7 +282,7 @@ subprocess.run(sys.argv[2:], env=dict(os.environ, NOTIFY_SOCKET=name), stdout=su
 sys.stdout.write(s.recv(99).decode())' ]] .. ("%s %s lua %s"):format(name, listener.binary(), file))
 			assert.equal("READY=1\nSTATUS=well", said)
 		end
-		assert.matches("no path and no abstract name", stdout("NOTIFY_SOCKET=x " .. listener.binary() .. " lua " .. file))
+		assert.matches("must be a path or an @name: x", stdout("NOTIFY_SOCKET=x " .. listener.binary() .. " lua " .. file))
 	end)
 
 	it("tells the user whose rights it has", function()

@@ -13,6 +13,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
+#include <signal.h>
 #include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
@@ -74,6 +75,33 @@ void proc_tail(lua_State *L, const struct memory *m)
 	luaL_pushresultsize(&b, n > 0 ? (size_t)n : 0);
 }
 
+static void discard(int signo)
+{
+	(void)signo;
+}
+
+/* Uses an empty handler because exec resets it, whereas children would inherit SIG_IGN. */
+static void ignore(int signo)
+{
+	struct sigaction before, action = { .sa_handler = discard, .sa_flags = SA_RESTART };
+
+	if (sigaction(signo, NULL, &before) == 0 && before.sa_handler == SIG_DFL)
+		sigaction(signo, &action, NULL);
+}
+
+/* proc.ignore_stray_signals() */
+int proc_ignore_stray_signals(lua_State *L)
+{
+	static const int stray[] = { SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGPROF, SIGIO, SIGPWR };
+
+	no_effect(L, "proc.ignore_stray_signals");
+	for (size_t i = 0; i < sizeof stray / sizeof *stray; i++)
+		ignore(stray[i]);
+	for (int signo = SIGRTMIN; signo <= SIGRTMAX; signo++)
+		ignore(signo);
+	return 0;
+}
+
 /* proc.notify(text) -> boolean | nil, message, code
  * The protocol of sd_notify(3): one datagram to the socket that NOTIFY_SOCKET names, a path or,
  * with
@@ -91,7 +119,7 @@ int proc_notify(lua_State *L)
 	}
 	length = strlen(name);
 	if ((*name != '/' && *name != '@') || length >= sizeof to.sun_path)
-		return fail(L, "usage", "NOTIFY_SOCKET is no path and no abstract name: %s", name);
+		return fail(L, "usage", "NOTIFY_SOCKET must be a path or an @name: %s", name);
 	memcpy(to.sun_path, name, length);
 	if (*name == '@')
 		to.sun_path[0] = '\0';
@@ -102,8 +130,7 @@ int proc_notify(lua_State *L)
 	if (fd >= 0)
 		close(fd);
 	if (!sent)
-		return fail(
-		    L, "io", "cannot tell the service manager at %s: %s", name, strerror(error));
+		return fail(L, "io", "cannot notify systemd at %s: %s", name, strerror(error));
 	lua_pushboolean(L, 1);
 	return 1;
 }

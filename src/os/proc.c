@@ -502,6 +502,7 @@ int luaopen_core_proc(lua_State *L)
 	};
 	static const luaL_Reg functions[] = {
 		{ "exec", proc_exec },
+		{ "ignore_stray_signals", proc_ignore_stray_signals },
 		{ "notify", proc_notify },
 		{ "pid", proc_pid },
 		{ "run", proc_run },

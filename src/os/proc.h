@@ -43,6 +43,8 @@ bool proc_pass(struct memory *m);
 void proc_tail(lua_State *L, const struct memory *m);
 /* proc.exec */
 int proc_exec(lua_State *L);
+/* proc.ignore_stray_signals */
+int proc_ignore_stray_signals(lua_State *L);
 /* proc.notify */
 int proc_notify(lua_State *L);
 

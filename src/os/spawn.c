@@ -187,9 +187,14 @@ int proc_exec(lua_State *L)
 	sigemptyset(&none);
 	loop_restore_child();
 	sigprocmask(SIG_SETMASK, &none, &before);
-	execvpe(argv[0], argv, env);
+	/* Checked after the handlers are gone, so a later signal takes its default action. */
+	bool interrupted = loop_signal_pending();
+	if (!interrupted)
+		execvpe(argv[0], argv, env);
 	int error = errno;
 	sigprocmask(SIG_SETMASK, &before, NULL);
 	loop_catch_again();
+	if (interrupted)
+		return fail(L, "cancelled", "cannot start %s: interrupted by a signal", argv[0]);
 	return proc_failed(L, argv[0], error);
 }

@@ -403,6 +403,11 @@ void loop_restore_child(void)
 	setrlimit(RLIMIT_NOFILE, &loop.files);
 }
 
+bool loop_signal_pending(void)
+{
+	return signals[HUP].came || signals[INT].came || signals[TERM].came;
+}
+
 void loop_catch_again(void)
 {
 	for (size_t i = 0; i < SIGNALS; i++)

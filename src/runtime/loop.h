@@ -79,6 +79,9 @@ void loop_on_child(void (*reap)(void));
 void loop_restore_child(void);
 void loop_catch_again(void);
 
+/* Whether a HUP, INT or TERM was caught that task.signal() has not returned yet. */
+bool loop_signal_pending(void);
+
 /* Run the function and its n arguments on top of L's stack as the first task until it ends;
  * leaves its results, returns LUA_OK or an error status with the message. */
 int loop_run(lua_State *L, int n);

@@ -5,6 +5,7 @@ local fs = require "core.fs"
 local log = require "core.log"
 local net = require "core.net"
 local proc = require "core.proc"
+local task = require "core.task"
 local etcd_version = require "etcd.version"
 local later = require "util.lazy"
 local settings = later "etcd.config_keys"
@@ -364,9 +365,13 @@ function program.become(argv, env, start)
 	warn_of_unheeded(argv, env)
 	leave_proxies_out(argv, env)
 	farewell.wait()
+	if start then return start(argv, env) end -- logs the command itself: during an upgrade it picks another binary
 	log.info("starts " .. table.concat(argv, " "))
-	local started, why = (start or proc.exec)(argv, env)
-	return started, why
+	while true do
+		local started, why, code = proc.exec(argv, env)
+		if code ~= "cancelled" then return started, why end
+		task.sleep(0.01) -- a signal is pending, and its handler cancels this task
+	end
 end
 
 return program
