@@ -58,19 +58,21 @@ local function public(value)
 	return nil, { address = url.host, port = url.port }
 end
 
--- The first pause before etcd is started again, and the longest.
-local function pauses(value)
-	local first, most = type(value) == "table" and value[1], type(value) == "table" and value[2]
-	local fine = not check.seconds(first) and not check.seconds(most) and first <= most and #value == 2
-	if not fine then return "two numbers of seconds, the first pause and the longest, as { 1, 60 }," end
+-- The initial and the maximum delay before etcd is restarted.
+local function backoff(value)
+	local pair = type(value) == "table" and #value == 2 and value or {}
+	local _, first = check.seconds(pair[1])
+	local _, most = check.seconds(pair[2])
+	if first and most and first <= most then return nil, { first, most } end
+	return "the initial and maximum backoff, such as { \"1s\", \"1m\" },"
 end
 
 local KEEP = {
 	interval = { check.seconds, default = 10 }, house = { check.boolean, default = true },
-	lease = { check.whole(2, 3600, "whole seconds, 2 or more,"), default = 30 },
+	lease = { check.whole_seconds(2, 3600), default = 30 },
 	prefix = { check.text, default = "/etcd-bootstrap/" },
 	listen = { public, default = { address = "127.0.0.1", port = 2382 } },
-	stop_timeout = { check.seconds, default = 90 }, restart = { pauses, default = { 1, 60 } },
+	stop_timeout = { check.seconds, default = 90 }, restart = { backoff, default = { 1, 60 } },
 	person = { check.one_of("wait", "exit"), default = "wait" },
 }
 

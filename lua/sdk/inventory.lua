@@ -37,7 +37,7 @@ end
 local LATEST = 253402300799 -- Unix time of the end of the year 9999; whoever counts milliseconds is beyond it
 
 local function time(value)
-	if check.seconds_or_none(value) or value > LATEST then return "a Unix time, in seconds," end
+	if check.number(value) or value < 0 or value > LATEST then return "a Unix time, in seconds," end
 end
 
 local function ip_address(value)

@@ -10,6 +10,7 @@
 --
 --	local o = check.read("cloud", given, { zone = { check.text, needed = true }, port = { check.port, default = 443 } })
 -- SPDX-License-Identifier: MIT
+local duration = require "util.duration"
 local log = require "core.log"
 local later = require "util.lazy"
 local nearest = later "util.nearest"
@@ -153,12 +154,23 @@ function check.number(value)
 	if not math.type(value) or value ~= value then return "a number" end
 end
 
+-- Durations are seconds, or strings such as "1h30m". These checks return the value in seconds.
 function check.seconds(value)
-	if not number(value) or value <= 0 then return "seconds, more than 0," end
+	value = duration.seconds(value)
+	if not number(value) or value <= 0 then return "a positive duration, such as 30 or \"10m\"," end
+	return nil, value
 end
 
 function check.seconds_or_none(value)
-	if not number(value) or value < 0 then return "seconds, 0 or more," end
+	value = duration.seconds(value)
+	if not number(value) or value < 0 then return "a duration, such as 0, 30 or \"10m\"," end
+	return nil, value
+end
+
+---@return function
+function check.whole_seconds(least, most)
+	local whole = check.whole(least, most, ("a duration of %d to %d whole seconds"):format(least, most))
+	return function(value) return whole(duration.seconds(value)) end
 end
 
 function check.version(value)

@@ -88,7 +88,7 @@ describe("the binary", function()
 	it("loads neither what asks AWS nor registrars nor the diagnosis for a start", function()
 		local r = lua [[
 			package.path = ""
-			require "cluster.boot"
+			require "cli.commands.run"
 			assert(require "config.load".load "examples/asg.lua")
 			for name in pairs(package.loaded) do print(name .. ";") end
 		]]

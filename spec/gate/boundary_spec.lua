@@ -1,7 +1,6 @@
 -- Whatever a policy's functions return, intact data starts and every verb ends with a status.
 -- SPDX-License-Identifier: MIT
 local boundary = require "spec.support.boundary"
-local boot = require "cluster.boot"
 local fs = require "core.fs"
 local load_policy = require "config.load"
 local proc = require "core.proc"
@@ -26,7 +25,7 @@ describe("the boundary to a policy's functions", function()
 			words = argv
 			return nil, "noted"
 		end
-		local lines, status = scratch.logged(boot[verb or "run"], p, { timeout = 0 })
+		local lines, status = scratch.logged(require("cli.commands." .. (verb or "run")), p, { timeout = 0 })
 		proc.exec = exec
 		return words, table.concat(lines, "\n"), status
 	end
@@ -49,7 +48,7 @@ describe("the boundary to a policy's functions", function()
 		{ "local l = inventory(LIST) table.remove(l.instances, 1) return l", "p.lua:%d+%): this machine, \"a\", is not in the list" },
 		{ "LIST.desired = '3' return LIST", "p.lua:%d+%): desired: a whole number of machines expected, got \"3\"" },
 		{ "LIST.complete = 1 return LIST", "p.lua:%d+%): complete: true or false expected, got 1" },
-		{ "LIST.lag = 0/0 return LIST", "p.lua:%d+%): lag: seconds, 0 or more, expected" },
+		{ "LIST.lag = 0/0 return LIST", "p.lua:%d+%): lag: a duration, .* expected" },
 		{ "LIST.instances[1].tags = { x = {} } return LIST", "p.lua:%d+%): instance a: tags: .* got \"x\" = a table" },
 		{ "LIST.instances[1].zone = '\\xff' return LIST", "p.lua:%d+%): instance a: zone: a string of one line .* got \"\\255\"" },
 		{ "LIST.me = LIST return LIST", "p.lua:%d+%) returned a table nested too deeply" },

@@ -2,7 +2,6 @@
 -- etcd.  One process: a log as etcd writes it, a memory of an earlier start, a program in etcd's place that is
 -- only noted, and random values from every function that a user writes.  Repeatable by its seed.
 -- SPDX-License-Identifier: MIT
-local boot = require "cluster.boot"
 local framed = require "spec.support.framed"
 local fs = require "core.fs"
 local json = require "core.json"
@@ -194,7 +193,7 @@ function boundary.run(runs, seed)
 		local verb = i == 0 and "run" or one_of(VERBS)
 		if i == 0 then p, spoils = policy, "nothing" end
 		if random(3) == 1 then os.remove(dir .. "/etcd.env") end
-		local ran, fine, status = quietly(boot[verb], p, { timeout = 0 })
+		local ran, fine, status = quietly(require("cli.commands." .. verb), p, { timeout = 0 })
 		local what = ("seed %d, run %d: %s with %s spoilt: "):format(seed, i, verb, spoils)
 		if verb == "run" then
 			if not ran then error(what .. "etcd was not started: " .. tostring(status), 0) end

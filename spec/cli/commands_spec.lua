@@ -6,7 +6,7 @@ local json = require "core.json"
 local log = require "core.log"
 local task = require "core.task"
 
-describe("boot", function()
+describe("commands", function()
 	local did, says, said, clock, out
 
 	local function note(what, ...)
@@ -44,7 +44,7 @@ describe("boot", function()
 			clock = clock + 30
 		end,
 	}
-	local boot = fresh("cluster.boot", {
+	local fakes = {
 		["core.task"] = setmetatable({ now = function() return clock end, sleep = function(s) clock = clock + s end }, { __index = task }),
 		["cluster.observe.observe"] = look, ["cluster.reconcile"] = turns,
 		["config.load"] = policies,
@@ -77,7 +77,10 @@ describe("boot", function()
 			return {}
 		end },
 		["cli.diagnose.report"] = { json = function() return "{}\n" end, text = function() return "found\n" end },
-	})
+	}
+	for _, name in ipairs { "cluster.boot", "cli.survey" } do fakes[name] = fresh(name, fakes) end
+	local boot = {}
+	for name in ("run finish leave plan status diagnose"):gmatch "%l+" do boot[name] = fresh("cli.commands." .. name, fakes) end
 
 	local levels, kept = { "info", "warn", "error" }, {}
 

@@ -1,0 +1,18 @@
+-- diagnose.lua - the `diagnose` command: explains what is wrong and how to recover.
+-- SPDX-License-Identifier: MIT
+local diagnosis = require "cli.diagnose.report"
+local findings = require "cli.diagnose.findings"
+local reconcile = require "cluster.reconcile"
+local survey = require "cli.survey"
+
+---@param policy Policy
+---@param options cli.Options
+---@return integer status
+return function(policy, options)
+	local run, f, registered, status = survey(policy, options, { await_election = true })
+	local turn, why = reconcile.judge(run.mode, f)
+	turn = turn or { facts = f, plan = { action = "fail", reason = why }, action = "fail" }
+	local found = findings.examine(run, turn, registered)
+	io.stdout:write(options.json and diagnosis.json(found) or diagnosis.text(found))
+	return status
+end

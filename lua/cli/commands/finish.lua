@@ -1,0 +1,48 @@
+-- finish.lua - the `finish` command: waits for etcd, promotes it, confirms the marker and registers the members.
+-- It takes no lock, because `run` may still hold it.
+-- SPDX-License-Identifier: MIT
+local boot = require "cluster.boot"
+local exit = require "cluster.exit"
+local finish = require "cluster.finish"
+local log = require "core.log"
+local observe = require "cluster.observe.observe"
+local reconcile = require "cluster.reconcile"
+local replacement = require "cluster.replacement"
+local lazy = require "util.lazy"
+local marker = lazy "cluster.marker"
+local registration = lazy "cluster.registration"
+local upgrade = lazy "supervisor.upgrade"
+
+-- A failure is only a warning: a service manager would stop a healthy etcd if `finish` failed.
+local function confirm(policy, f)
+	if not policy.marker or not f.cluster then return end
+	local ok, why = marker.confirm(policy.marker, f.cluster.id, f)
+	if not ok then log.warn("the marker is not confirmed: " .. why) end
+end
+
+-- Waits until the next node can be replaced, no upgrade is in progress and the members are registered.
+local function wait_for_others(own)
+	local function propose(f)
+		local plan = replacement.decide(f)
+		if plan.action ~= "start" then return plan end
+		local why = upgrade.under_way(own, f.cluster) or select(2, registration.once(own, f))
+		return why and { action = "wait", reason = "the next machine must not be replaced: " .. why } or plan
+	end
+	local run <close> = observe.begin(own.policy, own.state, { thorough = true, timeout = observe.left(own), propose = propose })
+	local turn, why, code = reconcile.settle(run)
+	if not turn then return exit.failed(why, code) end
+	return turn.final and turn.plan.action == "start" and exit.OK or exit.give_up(run, turn)
+end
+
+---@param policy Policy
+---@param options cli.Options
+---@return integer status
+return function(policy, options)
+	local run <close> = boot.begin_readonly(policy, options, { thorough = true, propose = finish.decide })
+	local turn, why, code = reconcile.settle(run)
+	if not turn then return exit.failed(why, code) end
+	if not turn.final or turn.plan.action ~= "start" then return exit.give_up(run, turn) end
+	confirm(policy, turn.facts)
+	registration.finish(run, turn.facts)
+	return options.gate and wait_for_others(run) or exit.OK
+end

@@ -1,0 +1,50 @@
+-- run.lua - the `run` command: reconciles until the plan is final, writes the configuration and executes etcd.
+-- SPDX-License-Identifier: MIT
+local boot = require "cluster.boot"
+local exit = require "cluster.exit"
+local observe = require "cluster.observe.observe"
+local reconcile = require "cluster.reconcile"
+local task = require "core.task"
+local lazy = require "util.lazy"
+local roll_call_client = lazy "cluster.observe.rollcall"
+local rollcall = lazy "sdk.facts.rollcall"
+
+local ROLL_CALL_GRACE = 10 -- seconds
+
+-- Reconciles for a run that does not start etcd. The caller may wait for all initial members before starting any, so
+-- each serves the roll call until its peers know that it is ready.
+local function settle_together(run)
+	local turn, why, code = reconcile.settle(run)
+	local ready = task.now()
+	local last = ready + math.min(ROLL_CALL_GRACE, observe.left(run))
+	while turn and turn.final and turn.action == "new" and task.now() < last
+		and rollcall.unheard(turn.facts, task.now() < ready + roll_call_client.PATIENCE) do
+		task.sleep(ROLL_CALL_GRACE / 20)
+		turn, why, code = reconcile.settle(run)
+	end
+	return turn, why, code
+end
+
+---@param policy Policy
+---@param options cli.Options
+---@return integer status
+return function(policy, options)
+	local state <close>, state_error = boot.memory_for(policy)
+	if not state then return exit.failed(state_error) end
+	local run <close>, status = boot.enter(policy, options, state, { unkept = state_error })
+	if not run then return status end
+	local settle = policy.exec and not options.no_exec and reconcile.settle or settle_together
+	while true do
+		local turn, why, code = settle(run)
+		if not turn then return exit.failed(why, code) end
+		if not turn.final or turn.plan.action == "fail" then return exit.give_up(run, turn) end
+		local done
+		done, why, code = boot.hand_over(run, turn)
+		if done then return exit.OK end
+		if code ~= "missing" then return exit.failed(why) end
+		turn = { facts = turn.facts, plan = { action = "wait", reason = why }, action = "wait" }
+		reconcile.tell(run, turn)
+		if observe.left(run) <= 0 then return exit.give_up(run, turn) end
+		reconcile.pause(run)
+	end
+end

@@ -1,0 +1,13 @@
+-- supervise.lua - the `supervise` command: runs etcd as a child process and maintains the cluster.
+-- SPDX-License-Identifier: MIT
+local exit = require "cluster.exit"
+local policy_file = require "cli.policy_file"
+local supervise = require "supervisor.supervise"
+
+---@param policy Policy
+---@param options cli.Options
+---@return integer status
+return function(policy, options)
+	if options.no_exec then return exit.usage "supervise always starts etcd; use run --no-exec instead" end
+	return supervise.run(policy, options, policy_file.load)
+end

@@ -1,0 +1,235 @@
+-- definitions.lua - the table of commands, options and exit statuses. The parser, the help, the man page, the
+-- completions and docs/reference/commands.md all derive from it; run `make docs` after a change.
+-- SPDX-License-Identifier: MIT
+local values = require "cli.values"
+
+---A command. cli/commands/NAME.lua returns its `function(policy, options)`, which returns the exit status.
+---@class cli.Command
+---@field name string
+---@field summary string
+---@field description string
+---@field policy? "load"|"strict"|"path"  takes POLICY; "strict" tolerates no broken template, "path" does not load it
+---@field operands? cli.Operand[]  positional arguments after POLICY
+---@field options? string  space-separated names, besides the common options
+---@field synopsis? string  replaces the generated argument list
+---@field example string
+
+---@class cli.Operand
+---@field key string  field of cli.Options
+---@field label string  as shown in the help
+---@field required? boolean
+---@field choices? fun(): string[]  offered by completions
+
+---An option. Its value is stored under its name, with "_" for "-", unless `store` is given.
+---@class cli.Option
+---@field name string
+---@field help string
+---@field value? string  placeholder; absent for a switch
+---@field choices? fun(): string[]
+---@field parse? fun(text: string): any, string?  returns the value, or nil and a message
+---@field store? fun(options: cli.Options, value: any)
+---@field anywhere? boolean  accepted by every command, so that scripts can pass the same options to all
+
+local definitions = { DEFAULT_POLICY = "/etc/etcd-bootstrap.lua" }
+
+local function list(...)
+	local words = { ... }
+	return function() return words end
+end
+
+---@return string[]
+function definitions.command_names()
+	local names = {}
+	for i, command in ipairs(definitions.commands) do names[i] = command.name end
+	return names
+end
+
+---@type cli.Command[]
+definitions.commands = {
+	{
+		name = "run", summary = "bootstrap or join the cluster, then start etcd",
+		description = "Discovers the cluster, changes its membership if needed, writes etcd's configuration and "
+			.. "executes the policy's `exec` command. A node with intact data starts even if its peers are unreachable.",
+		policy = "load", options = "timeout output no-exec override record trace",
+		example = "run --timeout 10m",
+	},
+	{
+		name = "supervise", summary = "run etcd as a child process and maintain the cluster",
+		description = "Starts as `run` does, then restarts etcd when it exits, maintains membership and takes backups. "
+			.. "SIGHUP reloads the policy; SIGTERM stops etcd.",
+		policy = "load", options = "timeout output override record trace",
+		example = "supervise --log-format journald",
+	},
+	{
+		name = "finish", summary = "wait for the local etcd, then promote and register it",
+		description = "Run it after etcd has started, for example as ExecStartPost. It promotes the local learner, "
+			.. "confirms the marker and registers the healthy members. `supervise` does this itself.",
+		policy = "load", options = "timeout gate override record trace",
+		example = "finish --gate --timeout 15m",
+	},
+	{
+		name = "status", summary = "show members, instances and registrations",
+		description = "Exits with status 0 if one cluster has quorum, 3 if none has, 5 on split brain, "
+			.. "and 1 if no node could be discovered.",
+		policy = "load", options = "json timeout record replay trace",
+		example = "status --json",
+	},
+	{
+		name = "plan", summary = "show what run would do next, and why",
+		description = "Changes nothing. Exits with status 0 if `run` would proceed, 3 if it would wait, "
+			.. "and 4 if a safety rule would refuse.",
+		policy = "load", options = "explain facts json timeout output override record replay trace",
+		example = "plan --explain",
+	},
+	{
+		name = "diagnose", summary = "explain what is wrong and how to recover",
+		description = "Changes nothing. Prints the recovery commands if quorum or data is lost. Exits as `status` does.",
+		policy = "load", options = "json timeout override record replay trace",
+		example = "diagnose --record /tmp/incident",
+	},
+	{
+		name = "leave", summary = "remove this node's member from the cluster",
+		description = "Works whether or not the local etcd is running. The data directory is kept.",
+		policy = "load", options = "timeout override record trace",
+		example = "leave",
+	},
+	{
+		name = "backup", summary = "take, list or verify backups",
+		description = "Writes a snapshot to the policy's `backup.to` store and prints its name.",
+		policy = "load", options = "list verify json timeout",
+		example = "backup --list",
+	},
+	{
+		name = "restore", summary = "rebuild this node's data directory from a backup",
+		description = "Stop etcd everywhere, then run it on every node with the same backup and the same `--token`.",
+		policy = "load", options = "token aside owner timeout",
+		operands = { { key = "backup", label = "NAME|latest|FILE", choices = list "latest" } },
+		example = "restore latest --token recovery-1",
+	},
+	{
+		name = "check", summary = "validate a policy offline",
+		description = "Loads the policy and renders its outputs for a sample node. Errors name the file, line and key.",
+		policy = "strict", options = "output",
+		example = "check policy.lua",
+	},
+	{
+		name = "render", summary = "print the outputs for a sample node",
+		description = "Sends no requests and writes no files.",
+		policy = "strict", options = "as output json",
+		example = "render --as joiner --output -=yaml",
+	},
+	{
+		name = "modules", summary = "list the editable scripts and where each is loaded from",
+		description = "A script in the module path or beside the policy overrides the built-in one of the same name.",
+		policy = "path", options = "luarc",
+		example = "modules policy.lua",
+	},
+	{
+		name = "test", summary = "run a policy's specs with busted",
+		description = "Runs `spec/`, or the `*_spec.lua` files of the current directory, unless files are given.",
+		synopsis = "[FILE|DIR...] [-- BUSTED_OPTION...]",
+		example = "test policy_spec.lua -- --filter=eviction",
+	},
+	{
+		name = "lua", summary = "run a Lua file, or open an interactive prompt",
+		description = "The prompt has the libraries of a policy file. With `--replay` it also has the recorded facts.",
+		synopsis = "[FILE [ARG...] | --replay DIR [POLICY]]", options = "replay path",
+		operands = { { key = "policy", label = "[POLICY]" } },
+		example = "lua --replay /tmp/incident",
+	},
+	{
+		name = "version", summary = "print the version",
+		description = "`--version` does the same.",
+		example = "version",
+	},
+	{
+		name = "help", summary = "list the commands, or describe one",
+		description = "`COMMAND --help` does the same as `help COMMAND`.",
+		operands = { { key = "topic", label = "[COMMAND]", choices = definitions.command_names } },
+		example = "help restore",
+	},
+}
+
+---@type cli.Option[]
+definitions.options = {
+	{ name = "timeout", value = "DURATION", parse = values.duration, anywhere = true,
+		help = "give up after this long, such as 90s or 10m; overrides the policy's `timeout`" },
+	{ name = "output", value = "PATH[=TEMPLATE]", parse = values.output, store = values.into "output", anywhere = true,
+		help = "use this output instead of the policy's; `-` is stdout; repeatable" },
+	{ name = "no-exec", anywhere = true, help = "write the configuration but do not start etcd" },
+	{ name = "override", value = "RULE", choices = values.overridable_rules, parse = values.rule,
+		store = values.into "overrides", anywhere = true, help = "disable a safety rule, risking data loss; repeatable" },
+	{ name = "json", anywhere = true, help = "print one JSON object" },
+	{ name = "explain", help = "also print the result of each decision rule and safety rule" },
+	{ name = "facts", help = "print the policy's input as JSON instead of the plan" },
+	{ name = "record", value = "DIR", help = "save requests, responses and decisions to DIR, with secrets redacted" },
+	{ name = "replay", value = "DIR",
+		help = "read a recording instead of the network; POLICY defaults to the recorded one" },
+	{ name = "trace", value = "FILE", help = "write an SVG timeline of requests, changes and waits" },
+	{ name = "gate", help = "also wait until it is safe to replace the next node" },
+	{ name = "list", help = "list the stored backups instead of taking one" },
+	{ name = "verify", value = "NAME", help = "check the integrity of a stored backup instead of taking one" },
+	{ name = "token", value = "TOKEN", parse = values.token,
+		help = "cluster token for the restored cluster; use the same new value on every node" },
+	{ name = "aside", help = "move existing data to `member.aside-TIME` first" },
+	{ name = "owner", value = "USER[:GROUP]",
+		help = "owner of the restored files, if the data directory does not exist" },
+	{ name = "as", value = "ROLE", choices = list("founder", "joiner", "restarted", "standby"), anywhere = true,
+		help = "role of the sample node; the default, `founder`, is an initial member" },
+	{ name = "luarc", anywhere = true, help = "print a `.luarc.json` for completion in editors" },
+	{ name = "set", value = "KEY=VALUE", parse = values.assignment, store = values.into "args", anywhere = true,
+		help = "set `args.KEY` in the policy; repeatable" },
+	{ name = "path", value = "DIR", store = function(options, dir) table.insert(options.path, dir) end, anywhere = true,
+		help = "search DIR first for Lua modules; repeatable" },
+	{ name = "log-level", value = "LEVEL", choices = list("debug", "info", "warn", "error"), anywhere = true,
+		help = "lowest level to log; the default is `info`" },
+	{ name = "log-format", value = "FORMAT", choices = list("text", "json", "journald"), anywhere = true,
+		help = "format of the log on stderr" },
+	{ name = "help", anywhere = true, help = "describe the command" },
+}
+
+-- The options of every command that takes a policy.
+definitions.common = "set path log-level log-format help"
+
+definitions.exit_statuses = {
+	{ "0", "success; once `run` has executed etcd, the status is etcd's" },
+	{ "1", "failure, such as an unwritable file, a busy port or a missing program" },
+	{ "2", "invalid command line or policy" },
+	{ "3", "timed out while waiting" },
+	{ "4", "refused by a safety rule, or manual intervention is required" },
+	{ "5", "split brain: two clusters have quorum" },
+	{ "111", "out of memory or file descriptors" },
+	{ "128+n", "terminated by signal n" },
+}
+
+local function find(entries, name)
+	for _, entry in ipairs(entries) do
+		if entry.name == name then return entry end
+	end
+end
+
+---@param name string
+---@return cli.Command?
+function definitions.command(name) return find(definitions.commands, name) end
+
+---@param name string  without the leading dashes
+---@return cli.Option?
+function definitions.option(name) return find(definitions.options, name) end
+
+---@param names? string  space-separated
+---@return cli.Option[]
+function definitions.options_named(names)
+	local options = {}
+	for name in (names or ""):gmatch "%S+" do options[#options + 1] = assert(definitions.option(name), name) end
+	return options
+end
+
+---Returns whether the option is one of the command's own.
+---@param command cli.Command
+---@param name string
+---@return boolean
+function definitions.takes(command, name)
+	return find(definitions.options_named(command.options), name) ~= nil
+end
+
+return definitions

@@ -1,0 +1,83 @@
+-- help.lua - formats cli/definitions.lua as help text.
+-- SPDX-License-Identifier: MIT
+local definitions = require "cli.definitions"
+
+local help = {}
+
+local WIDTH = 80
+
+help.POLICY = ("POLICY defaults to `$ETCD_BOOTSTRAP_POLICY`, then `%s`. "
+	.. "Arguments after `--` reach the policy as `args[1]`, `args[2]` and so on."):format(definitions.DEFAULT_POLICY)
+
+-- Wraps the text after the prefix, with a hanging indent.
+local function wrap(text, prefix)
+	prefix = prefix or ""
+	local lines = {}
+	for word in text:gsub("`", "'"):gmatch "%S+" do
+		local line = lines[#lines]
+		if line and #prefix + #line + #word < WIDTH then lines[#lines] = line .. " " .. word else lines[#lines + 1] = word end
+	end
+	return prefix .. table.concat(lines, "\n" .. (" "):rep(#prefix)) .. "\n"
+end
+
+local function section(title, rows)
+	local width, lines = 0, {}
+	for _, row in ipairs(rows) do width = math.max(width, #row[1]) end
+	for i, row in ipairs(rows) do lines[i] = wrap(row[2], "  " .. row[1] .. (" "):rep(width - #row[1] + 2)) end
+	return rows[1] and ("\n%s:\n%s"):format(title, table.concat(lines)) or ""
+end
+
+---Returns a row of label and description for each option.
+---@param options cli.Option[]
+---@return string[][]
+function help.option_rows(options)
+	local rows = {}
+	for i, option in ipairs(options) do
+		local choices = option.choices and (" (%s: %s)"):format(option.value, table.concat(option.choices(), ", "))
+		rows[i] = { "--" .. option.name .. (option.value and " " .. option.value or ""), option.help .. (choices or "") }
+	end
+	return rows
+end
+
+---Returns the command's name with its arguments.
+---@param command cli.Command
+---@return string
+function help.synopsis(command)
+	if command.synopsis then return command.name .. " " .. command.synopsis end
+	local words = { command.name, command.policy and "[POLICY]" }
+	for _, operand in ipairs(command.operands or {}) do words[#words + 1] = operand.label end
+	if command.options or command.policy then words[#words + 1] = "[OPTIONS]" end
+	return table.concat(words, " ")
+end
+
+---Returns the command's summary and description as one paragraph.
+---@param command cli.Command
+---@return string
+function help.purpose(command)
+	return command.summary:gsub("^%l", string.upper) .. ". " .. command.description
+end
+
+---@param command cli.Command
+---@return string
+function help.command(command)
+	local common = command.policy and definitions.common
+	return ("usage: etcd-bootstrap %s\n\n"):format(help.synopsis(command))
+		.. wrap(help.purpose(command))
+		.. (command.policy and "\n" .. wrap(help.POLICY) or "")
+		.. section("Options", help.option_rows(definitions.options_named(command.options)))
+		.. section("Common options", help.option_rows(definitions.options_named(common)))
+		.. ("\nExample:\n  etcd-bootstrap %s\n"):format(command.example)
+end
+
+---@return string
+function help.overview()
+	local commands = {}
+	for i, command in ipairs(definitions.commands) do commands[i] = { command.name, command.summary } end
+	return "usage: etcd-bootstrap COMMAND [POLICY] [OPTIONS] [-- ARG...]\n\n" .. wrap(help.POLICY)
+		.. section("Commands", commands)
+		.. section("Common options", help.option_rows(definitions.options_named(definitions.common)))
+		.. section("Exit status", definitions.exit_statuses)
+		.. "\nRun 'etcd-bootstrap help COMMAND' for a command's options and an example.\n"
+end
+
+return help

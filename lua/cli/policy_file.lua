@@ -1,0 +1,50 @@
+-- policy_file.lua - finds and loads the policy that a command runs with.
+-- SPDX-License-Identifier: MIT
+local datadir = require "etcd.storage.datadir"
+local definitions = require "cli.definitions"
+local fs = require "core.fs"
+local lazy = require "util.lazy"
+local handover = lazy "cluster.launch.handover"
+local log = require "core.log"
+local policies = require "config.load"
+local sandbox = require "config.sandbox"
+local template = require "config.template"
+
+local policy_file = {}
+
+---Returns the path to use when POLICY is omitted. A path from the environment is returned even if it does not exist:
+---falling back to another policy could act on another cluster.
+---@return string?, string?
+function policy_file.default()
+	local path = os.getenv "ETCD_BOOTSTRAP_POLICY"
+	if path and path ~= "" then return path end
+	if fs.stat(definitions.DEFAULT_POLICY) then return definitions.DEFAULT_POLICY end
+	return nil, "no policy file: pass its path, set ETCD_BOOTSTRAP_POLICY, or create " .. definitions.DEFAULT_POLICY
+end
+
+local function has_text_template(policy)
+	for _, output in ipairs(policy.output) do
+		if template.unfillable(output.template, {}) then return true end
+	end
+	return false
+end
+
+---Loads `options.policy`. A broken text template must not stop a node with intact data, so on such a node it is only
+---logged, unless the mode is "strict".
+---@param options cli.Options
+---@param mode? string
+---@return Policy?, string?
+function policy_file.load(options, mode)
+	local policy, why = policies.load(options.policy, options)
+	if not policy then return nil, why end
+	local broken = has_text_template(policy) and handover.unfillable(policy)
+	if broken then
+		broken = options.policy .. ": " .. broken
+		if mode == "strict" or datadir.read(datadir.of(policy)).state ~= "member" then return nil, broken end
+		log.error(broken .. "; the data directory is intact, so etcd can still start")
+	end
+	for _, text in ipairs(sandbox.unread()) do log.warn(text) end
+	return policy
+end
+
+return policy_file

@@ -1,0 +1,30 @@
+-- survey.lua - the read-only view of the cluster that `status` and `diagnose` print.
+-- SPDX-License-Identifier: MIT
+local boot = require "cluster.boot"
+local exit = require "cluster.exit"
+local observe = require "cluster.observe.observe"
+local registration = require "cluster.registration"
+local task = require "core.task"
+
+local REGISTRAR_TIMEOUT = 5 -- seconds
+
+---@param policy Policy
+---@param options cli.Options
+---@param mode? {await_election: boolean}  probe again while a leader election may be in progress
+---@return Run, Facts, table[] registrations, integer status
+return function(policy, options, mode)
+	local run = boot.begin_readonly(policy, options, { thorough = true })
+	local f = observe.look(run)
+	while mode and mode.await_election and f.electing and observe.left(run) > 0 do
+		task.sleep(0.5)
+		f = observe.look(run)
+	end
+	local registered = registration.all(policy, f, {
+		dry = true, deadline = task.now() + REGISTRAR_TIMEOUT,
+	})
+	local status = f.cluster and exit.OK or f.clusters[2] and f.clusters[2].quorum and exit.SPLIT_BRAIN or exit.TIMEOUT
+	if not f.inventory and next(f.probes) == nil then
+		status = exit.failed(f.inventory_why or "there is nobody to ask: no machine and no member is known")
+	end
+	return run, f, registered, status
+end

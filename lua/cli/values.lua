@@ -1,0 +1,85 @@
+-- values.lua - parsers for option values. Each returns the value, or nil and a message.
+-- SPDX-License-Identifier: MIT
+local duration = require "util.duration"
+local gate = require "core.gate"
+local lazy = require "util.lazy"
+local nearest = lazy "util.nearest"
+
+local values = {}
+
+---@alias cli.Entry {key: string, value: any}
+
+---@param text string
+---@return number? seconds, string?
+function values.duration(text)
+	local seconds = tonumber(text) or duration.parse(text)
+	if seconds and seconds >= 0 and seconds < math.huge then return seconds end
+	return nil, text .. ": seconds or a duration expected, such as 90, 500ms or 1h30m"
+end
+
+---@param text string
+---@return cli.Entry?, string?
+function values.output(text)
+	local path, template = text:match "^(.+)=([^=]+)$"
+	path = path or text
+	if path:find "^=" or path:find "=$" then return nil, text .. ": PATH or PATH=TEMPLATE expected" end
+	return { key = path, value = template or "env" }
+end
+
+---@param text string
+---@return cli.Entry?, string?
+function values.assignment(text)
+	local key, value = text:match "^([^=]+)=(.*)$"
+	if not key then return nil, text .. ": KEY=VALUE expected" end
+	return { key = key, value = value }
+end
+
+---@param text string
+---@return string?, string?
+function values.token(text)
+	if text:find "^[%w._-]+$" then return text end
+	return nil, ("%q: use only letters, digits, dots, hyphens and underscores"):format(text)
+end
+
+---@return string[]
+function values.overridable_rules()
+	local names = {}
+	for _, rule in ipairs(gate.rules()) do
+		if rule.override then names[#names + 1] = rule.name end
+	end
+	return names
+end
+
+---@param name string
+---@return cli.Entry?, string?
+function values.rule(name)
+	for _, rule in ipairs(gate.rules()) do
+		if rule.name == name and rule.override then return { key = name, value = true } end
+		if rule.name == name then return nil, ("safety rule %s cannot be overridden"):format(name) end
+	end
+	return nil, ("unknown safety rule %s%s"):format(name, nearest.hint(name, values.overridable_rules()))
+end
+
+---@param text string
+---@param choices string[]
+---@return string?, string?
+function values.choice(text, choices)
+	for _, choice in ipairs(choices) do
+		if text == choice then return text end
+	end
+	local expected = table.concat(choices, ", "):gsub(", ([^,]*)$", " or %1")
+	local hint = nearest.name(text, choices) and nearest.hint(text, choices) or ""
+	return nil, ("%s: expected %s%s"):format(text, expected, hint)
+end
+
+---Returns a function that collects the entries of a repeatable option in `options[field]`.
+---@param field string
+---@return fun(options: cli.Options, entry: cli.Entry)
+function values.into(field)
+	return function(options, entry)
+		options[field] = options[field] or {}
+		options[field][entry.key] = entry.value
+	end
+end
+
+return values
