@@ -51,4 +51,4 @@ function backups.backup(policy, options)
 	return DONE
 end
 
-return backups
+return backups.backup

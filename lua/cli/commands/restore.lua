@@ -310,4 +310,4 @@ function backups.restore(policy, options)
 	return DONE
 end
 
-return backups
+return backups.restore
