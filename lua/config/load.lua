@@ -88,6 +88,9 @@ local OUTPUT = {
 	template = { check.text_or_function, default = "env" }, mode = check.mode, owner = check.text, reload = check.argv,
 }
 
+-- The fields of each table of a policy, by its path. docs/reference/policy.md must list them all.
+policy.schema = { [""] = KEYS, etcd = ETCD, ["etcd.tls"] = TLS, keep = KEEP, backup = BACKUP, upgrade = UPGRADE }
+
 -- Faults ------------------------------------------------------------------------------------------
 
 local FAULTS = {} -- the metatable of what is raised here, which no file of the user's can raise

@@ -28,7 +28,8 @@ local function wait_for_others(own)
 		local why = upgrade.under_way(own, f.cluster) or select(2, registration.once(own, f))
 		return why and { action = "wait", reason = "the next machine must not be replaced: " .. why } or plan
 	end
-	local run <close> = observe.begin(own.policy, own.state, { thorough = true, timeout = observe.left(own), propose = propose })
+	local run <close> = observe.begin(own.policy, own.state,
+		{ thorough = true, timeout = observe.left(own), propose = propose })
 	local turn, why, code = reconcile.settle(run)
 	if not turn then return exit.failed(why, code) end
 	return turn.final and turn.plan.action == "start" and exit.OK or exit.give_up(run, turn)
