@@ -154,8 +154,6 @@ net = {}
 options = {}
 ---@type core.task
 task = {}
----@alias Template fun(config: Config): string?, string?, Code?
----@alias Quote fun(value: string): string?, string?, Code?
 
 ---@class template
 ---@field lines fun(keys: string[], head: string?): Template

@@ -988,6 +988,21 @@ function fs.locked(path) end
 local Lock = {}
 function Lock:close() end
 
+---@class core.embed
+local embed = {}
+--- Compiles a module that is built into the binary; returns a message if there is none.
+---@param name string
+---@return function|string chunk, string? path
+function embed.load(name) end
+--- Returns the names of the built-in modules that start with `prefix`.
+---@param prefix string
+---@return string[]
+function embed.names(prefix) end
+--- Returns a module's source. Only editable scripts keep their comments and indentation.
+---@param name string
+---@return string?
+function embed.source(name) end
+
 ---@class core.wal
 local wal = {}
 --- How far the segments of a log, oldest first, are sound: to that byte of that segment.  With `why`, a record there keeps every etcd from 3.4 to 3.7 from starting; what etcd repairs itself is no reason.

@@ -70,21 +70,73 @@ static int load_embedded(lua_State *L, const struct embedded *e)
 	return luaL_loadbufferx(L, e->source, e->source_size, e->chunk, "t");
 }
 
-/* package.searchers entry for what lua/ held when this was built */
-static int find_embedded(lua_State *L)
+/* The file of the module that the first argument names, or NULL. */
+static const struct embedded *lookup(lua_State *L)
 {
 	size_t length;
 	const char *name = luaL_checklstring(L, 1, &length);
 
 	for (const struct embedded *e = embedded; e->module; e++) {
-		if (e->length != length || strcmp(e->module, name) != 0)
-			continue;
-		if (load_embedded(L, e) != LUA_OK)
-			return lua_error(L);
-		lua_pushstring(L, e->chunk + 1);
-		return 2;
+		if (e->length == length && strcmp(e->module, name) == 0)
+			return e;
 	}
-	lua_pushfstring(L, "no embedded module '%s'", name);
+	return NULL;
+}
+
+/* embed.load(name) -> chunk, path | message   (also an entry of package.searchers) */
+static int embed_load(lua_State *L)
+{
+	const struct embedded *e = lookup(L);
+
+	if (!e) {
+		lua_pushfstring(L, "no embedded module '%s'", lua_tostring(L, 1));
+		return 1;
+	}
+	if (load_embedded(L, e) != LUA_OK)
+		return lua_error(L);
+	lua_pushstring(L, e->chunk + 1);
+	return 2;
+}
+
+/* embed.source(name) -> text | nil */
+static int embed_source(lua_State *L)
+{
+	const struct embedded *e = lookup(L);
+
+	if (e)
+		lua_pushlstring(L, e->source, e->source_size);
+	else
+		lua_pushnil(L);
+	return 1;
+}
+
+/* embed.names(prefix) -> names */
+static int embed_names(lua_State *L)
+{
+	size_t length;
+	const char *prefix = luaL_checklstring(L, 1, &length);
+	lua_Integer n = 0;
+
+	lua_newtable(L);
+	for (const struct embedded *e = embedded; e->module; e++) {
+		if (strncmp(e->module, prefix, length) == 0) {
+			lua_pushstring(L, e->module);
+			lua_rawseti(L, -2, ++n);
+		}
+	}
+	return 1;
+}
+
+static int luaopen_core_embed(lua_State *L)
+{
+	static const luaL_Reg functions[] = {
+		{ "load", embed_load },
+		{ "names", embed_names },
+		{ "source", embed_source },
+		{ NULL, NULL },
+	};
+
+	luaL_newlib(L, functions);
 	return 1;
 }
 
@@ -103,7 +155,7 @@ static void set_searchers(lua_State *L, bool stock)
 		lua_pushnil(L);
 		lua_rawseti(L, -2, i);
 	}
-	lua_pushcfunction(L, find_embedded);
+	lua_pushcfunction(L, embed_load);
 	lua_rawseti(L, -2, stock ? 5 : 2);
 	lua_pop(L, 2);
 }
@@ -116,6 +168,8 @@ static int set_up(lua_State *L)
 	lua_gc(L, LUA_GCINC, PAUSE, 0, 0); /* most runs end before: what they load is none */
 	luaL_getsubtable(L, LUA_REGISTRYINDEX, LUA_PRELOAD_TABLE);
 	luaL_setfuncs(L, modules, 0);
+	lua_pushcfunction(L, luaopen_core_embed);
+	lua_setfield(L, -2, "core.embed");
 	set_searchers(L, c->script > 0);
 	luaL_requiref(L, "core.task", luaopen_core_task, 0); /* the loop: made first, freed last */
 	return 0;
@@ -142,7 +196,10 @@ static int load_script(lua_State *L, const struct call *c)
 	if (c->script == 1) /* with our own modules before those of the same name that lie there */
 		return luaL_loadstring(L,
 		    "table.insert(package.searchers, 2, table.remove(package.searchers)) "
-		    "require 'testing.suite' (...)");
+		    "require 'config.searcher' require 'testing.suite' (...)");
+	if (luaL_dostring(L, "local path = package.path package.path = '' "
+			     "require 'config.searcher' package.path = path"))
+		return LUA_ERRRUN;
 	return luaL_loadfile(L, c->argv[c->script]);
 }
 

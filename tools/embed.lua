@@ -79,6 +79,9 @@ local function read(path)
 	return file:read "a"
 end
 
+-- `etcd-bootstrap export` writes these byte for byte.
+local EDITABLE = { markers = true, policies = true, providers = true, registrars = true, templates = true }
+
 local files = table.move(arg, 2, #arg, 1, {})
 
 print('#include "runtime/embed.h"\n')
@@ -87,7 +90,8 @@ local codes, sources = {}, {}
 for i, path in ipairs(files) do
 	local source = read(path)
 	local code = string.dump(assert(load(source, "@" .. path, "t")))
-	sources[i], codes[i] = lean(source, "@" .. path, code), unnamed(code)
+	sources[i] = EDITABLE[path:match "^lua/(%l+)/"] and source or lean(source, "@" .. path, code)
+	codes[i] = unnamed(code)
 end
 local code, source = 0, 0
 for _, one in ipairs(codes) do source = source + #one end

@@ -1,52 +1,46 @@
--- modules.lua - finds Lua files.  The program's own modules (boot, gate, facts ...) come from the binary alone, and the
--- user's files cannot reach them.  What these files can require: the libraries, the modules that may be replaced, both
--- read-only, and other files of the user's.
--- providers.*, policies.*, registrars.*, markers.*, templates.* and the user's own modules are looked for in
+-- Loads scripts: providers.*, policies.*, registrars.*, markers.*, templates.* and the user's own modules.
+-- The search order is
 --
 --	--path DIR, ETCD_BOOTSTRAP_PATH, /etc/etcd-bootstrap, the policy's directory, the binary
 --
--- in this order.  A file found there sees the same names as a policy file.
+-- Every script runs in the sandbox, built-in or not. It can require libraries and other scripts, but not the engine.
 -- SPDX-License-Identifier: MIT
+local embed = require "core.embed"
 local fs = require "core.fs"
+local libraries = require "config.libraries"
 local log = require "core.log"
 local proc = require "core.proc"
 local later = require "util.lazy"
 local nearest = later "util.nearest"
 local sealed = require "util.sealed"
+local shipped = require "config.shipped"
 local source = require "util.source"
+local stdlib = require "config.stdlib"
 local textfile = require "util.textfile"
 
 local modules = {
-	kinds = { "providers", "policies", "registrars", "markers", "templates" },
-	shipped = { -- in the binary; a spec compares it with lua/
-		"markers.directory", "markers.file", "markers.s3", "policies.cautious", "policies.standby", "policies.steady",
-		"providers.all_of", "providers.aws", "providers.azure", "providers.command", "providers.consul",
-		"providers.digitalocean", "providers.gcp", "providers.hetzner", "providers.kubernetes",
-		"providers.linode", "providers.names", "providers.nomad", "providers.openstack", "providers.provider",
-		"providers.srv", "providers.static", "providers.vsphere", "registrars.cloud_dns", "registrars.hosts",
-		"registrars.rfc2136", "registrars.route53", "registrars.target_group", "templates.docker",
-		"templates.env", "templates.flags", "templates.json", "templates.shell", "templates.static-pod",
-		"templates.systemd", "templates.systemd-unit", "templates.upstart", "templates.yaml",
-	},
-	libraries = { -- what a policy file calls by a short name
-		task = "util.task", log = "core.log", http = "core.http", json = "core.json", net = "core.net",
-		xml = "core.xml", fs = "core.fs", inventory = "sdk.inventory", template = "config.template",
-		flags = "config.flags", ids = "etcd.ids", inherited = "config.inherited", options = "sdk.options",
-	},
-	foreign = { cjson = true, ["cjson.safe"] = true, string = true, table = true, math = true, utf8 = true },
+	libraries = libraries.globals,
 	dirs = {}, -- searched in order
-	env = nil, -- what files of the user's see; set by policy.lua
+	env = nil, -- the policy file's environment; set by config/load.lua
 }
 
--- lua-cjson itself, for policies that bring code which uses it.
-for _, name in ipairs { "cjson", "cjson.safe" } do
-	package.preload[name] = function()
-		return assert(package.loadlib("liblua5.4-cjson.so.0", "luaopen_" .. name:gsub("%.", "_")))()
-	end
-end
-
-local loaded = {} -- modules from files of the user's, by name
+local loaded = {} -- by name
+local paths = {} -- of the loaded modules that came from files
+local stale = false -- the search path has changed since they were loaded
 local LOADING = {}
+
+-- Returns the loaded scripts that a new search path leaves valid: the built-in ones, unless one of them may hold, or
+-- now needs, an override.
+local function reusable()
+	local kept = {}
+	for name, value in pairs(loaded) do
+		if shipped.names[name] then
+			if paths[name] or modules.find(name) then return {} end
+			kept[name] = value
+		end
+	end
+	return kept
+end
 
 -- Forgets the modules that were loaded, and sets the directories to search.
 ---@param o {path: string[]?, policy: string?}  --path options; the policy file
@@ -57,23 +51,16 @@ function modules.setup(o)
 	end
 	dirs[#dirs + 1] = "/etc/etcd-bootstrap"
 	if o.policy then dirs[#dirs + 1] = o.policy:match "^(.*)/[^/]*$" or "." end
-	modules.dirs, modules.policy, source.texts, loaded = dirs, o.policy, {}, {}
+	modules.dirs, modules.policy, source.texts = dirs, o.policy, {}
+	stale = true
 end
 
-local function replaceable(name)
-	local kind = name:match "^(%l+)%."
-	for _, known in ipairs(modules.kinds) do
-		if kind == known then return true end
+-- Returns "providers" for providers.NAME, and so on; nil for nested helpers and other modules.
+local function kind_of(name)
+	local kind = name:match "^(%l+)%.[^.]+$"
+	for _, known in ipairs(shipped.kinds) do
+		if kind == known then return kind end
 	end
-	return false
-end
-
--- Whether the binary brings this replaceable module.
-local function shipped(name)
-	for _, known in ipairs(modules.shipped) do
-		if name == known then return true end
-	end
-	return false
 end
 
 -- The name of a module's file below one of the directories; false for a name with other characters.
@@ -100,7 +87,7 @@ end
 
 ---@return boolean
 function modules.exists(name)
-	return modules.find(name) ~= nil or shipped(name)
+	return modules.find(name) ~= nil or shipped.names[name] == true
 end
 
 -- Whether the file may be run.  Root refuses one that everybody may write.
@@ -141,41 +128,69 @@ local function callable(value)
 	return type(value) == "function" or type(value) == "table" and meta and rawget(meta, "__call") ~= nil
 end
 
--- Why a replaceable module may not have returned this value, in words; nil where it may.
-local function wrong_kind(name, value)
-	local wanted
-	if name:find "^templates%." then
-		wanted = type(value) ~= "function" and "a function (a template)"
-	elseif shipped(name) and callable(require(name)) then
-		wanted = not callable(value) and "a maker, which is a function or a table that can be called"
-	elseif replaceable(name) then
-		wanted = type(value) ~= "function" and type(value) ~= "table" and "a maker, or a table of makers"
-	end
-	return wanted and ("it is %s and must return %s; it returned %s"):format(
-		shipped(name) and "in the place of the built-in " .. name or "the module " .. name, wanted,
-		type(value) == "boolean" and "nothing" or "a " .. type(value))
+-- The `require` of shipped scripts and their overrides. A library wins over a user's file of the same name here, so
+-- that an unrelated json.lua beside the policy cannot break a provider.
+local function script_require(name)
+	if type(name) ~= "string" then error("require: a module name expected", 2) end
+	local library = libraries.get(name)
+	if library then return library end
+	if debug.getinfo(2, "S").source:find "^@lua/" and not shipped.names[name] then return require(name) end -- UNCONVERTED
+	return modules.require(name)
 end
 
--- A user's maker that refuses to return nothing: a marker that it made so would be missing without a word.
-local function strict(name, path, maker)
-	if not replaceable(name) or name:find "^templates%." or type(maker) ~= "function" then return maker end
-	return function(...)
-		local made = table.pack(maker(...))
-		if made[1] == nil then error(path .. ": its maker returned nothing", 2) end
-		return table.unpack(made, 1, made.n)
-	end
+local script_env = stdlib.environment({ require = script_require }, function(_, name)
+	if debug.getinfo(2, "S").source:find "^@lua/" and _G[name] then return _G[name] end -- UNCONVERTED
+	local ok, value = pcall(function() return (modules.env or _G)[name] end)
+	if ok then return value end
+	error(type(value) == "string" and value:gsub("^%S*config/modules%.lua:%d+: ", "") or value, 2)
+end)
+
+local function run_builtin(name)
+	local chunk = embed.load(name)
+	debug.setupvalue(chunk, 1, script_env)
+	return chunk(name)
 end
 
-local function run(name, path)
+-- Returns what a script should have returned instead of this value; nil if the value is acceptable.
+local function expected_result(name, value)
+	local kind = kind_of(name)
+	if kind == "templates" then return type(value) ~= "function" and "a function (a template)" or nil end
+	if not kind then
+		local expected = shipped.names[name] and type(run_builtin(name))
+		return expected and expected ~= type(value) and "a " .. expected or nil
+	end
+	if callable(value) then return nil end
+	if shipped.names[name] and callable(run_builtin(name)) then return "a constructor (a function or callable table)" end
+	return type(value) ~= "table" and "a constructor, or a table of constructors" or nil
+end
+
+-- Makes a constructor that returns nil an error: `marker = file { ... }` would otherwise silently mean no marker.
+local function strict(path, constructor)
+	return source.transparent(function(...)
+		local results = table.pack(pcall(constructor, ...))
+		local first = results[2]
+		-- error(message, 2) in the constructor points at pcall, which has no position.
+		if not results[1] then error(first, type(first) == "string" and not first:find "^[^\n]-:%d+: " and 2 or 0) end
+		if first == nil then error(path .. ": the constructor returned nothing", 2) end
+		return table.unpack(results, 2, results.n)
+	end)
+end
+
+local function run_file(name, path)
 	local text, why = modules.source(path)
 	if not text then error(why, 0) end
-	local chunk, broken = load(text, "@" .. path, "t", modules.env or _G)
+	local chunk, broken = load(text, "@" .. path, "t", shipped.names[name] and script_env or modules.env or _G)
 	if not chunk then error(broken, 0) end
 	local value = chunk(name, path)
 	if value == nil then value = true end
-	local wrong = wrong_kind(name, value)
-	if wrong then error(("%s: %s"):format(path, wrong), 0) end
-	return strict(name, path, value)
+	local expected = expected_result(name, value)
+	if expected then
+		error(("%s: %s %s must return %s; it returned %s"):format(path,
+			shipped.names[name] and "an override of the built-in" or "the module", name, expected,
+			type(value) == "boolean" and "nothing" or "a " .. type(value)), 0)
+	end
+	local kind = kind_of(name)
+	return kind and kind ~= "templates" and type(value) == "function" and strict(path, value) or value
 end
 
 local function unknown(name)
@@ -183,52 +198,27 @@ local function unknown(name)
 	for _, row in ipairs(modules.list()) do
 		known[#known + 1] = row.name
 	end
-	for library in pairs(modules.libraries) do known[#known + 1] = library end
-	return ("no module %q in %s or in the binary%s")
+	for library in pairs(libraries.globals) do known[#known + 1] = library end
+	for library in pairs(libraries.modules) do known[#known + 1] = library end
+	return ("no module %q in %s or in the public API%s")
 		:format(name, table.concat(modules.dirs, ", "), nearest.hint(name, known))
 end
 
--- A replaceable module as the program uses it: the user's file, or our own.
+-- Returns a script: the user's file if there is one, otherwise the built-in. Raises if it cannot be loaded.
 function modules.require(name)
+	if stale then loaded, paths, stale = reusable(), {}, false end
 	if loaded[name] == LOADING then
-		error(("module %q requires itself, perhaps by way of others"):format(name), 2)
+		error(("module %q requires itself, directly or indirectly"):format(name), 2)
 	elseif loaded[name] ~= nil then
 		return loaded[name]
 	end
 	local path = modules.find(name)
-	if not path then
-		if not shipped(name) then error(unknown(name), 2) end
-		return require(name)
-	end
-	loaded[name] = LOADING
-	local fine, value = pcall(run, name, path)
+	if not path and not shipped.names[name] then error(unknown(name), 2) end
+	loaded[name], paths[name] = LOADING, path
+	local fine, value = pcall(path and run_file or run_builtin, name, path)
 	loaded[name] = fine and value or nil
 	if not fine then error(value, 0) end
 	return value
-end
-
--- Functions of the libraries that policies do not get, each with what a message says of it.  math.randomseed is among
--- them: machines with the same random numbers pause for the same time, and get into each other's way again.
-local WATCHES = "policies cannot call it"
-modules.hidden = {
-	task = { guard = WATCHES, pure = WATCHES, signal = WATCHES, pending = WATCHES },
-	http = { open = "call http.request", lead = "write the address into the URL" }, fs = { append = "call fs.write" },
-	inventory = { read = WATCHES, desired = WATCHES, make = "call inventory { ... }" },
-	log = { setup = "the options --log-level and --log-format set it for the whole program" },
-	math = { randomseed = "Lua seeds its random numbers by itself, on each machine another way" },
-	os = {
-		exit = "a policy file ends with an error, and a plan is returned", execute = "use command { ... }",
-		remove = "use fs.remove", rename = "use fs.rename", tmpname = "use fs.write, which needs no temporary file",
-		setlocale = "it would change the locale of the whole program",
-	},
-}
-
-local function library(name)
-	local path = modules.find(name)
-	if path and path ~= modules.policy then
-		error(("%q is a library of etcd-bootstrap, and the file %s has its name: rename the file"):format(name, path), 3)
-	end
-	return sealed.of(require(modules.libraries[name] or name), name, modules.hidden[name])
 end
 
 -- Counts the calls of our makers while a policy file is run.  Calls that are known to fail are left out when it is run
@@ -249,10 +239,14 @@ local no_function, no_marker = instead_of(next), instead_of {
 
 -- The `require` of the user's files.
 function modules.reach(name)
-	if type(name) ~= "string" then error("require: the name of a module expected", 2) end
-	if modules.libraries[name] or modules.foreign[name] then return library(name) end
-	if shipped(name) and not modules.find(name) then
-		return sealed.of(require(name), name:match "[^.]*$", nil, name:find "^markers" and no_marker or no_function)
+	if type(name) ~= "string" then error("require: a module name expected", 2) end
+	local library, path = libraries.get(name), modules.find(name)
+	if library and path and path ~= modules.policy then
+		error(("%q is a library of etcd-bootstrap, and the file %s has the same name; rename the file"):format(name, path), 2)
+	elseif library then
+		return library
+	elseif shipped.names[name] and not path then
+		return sealed.of(modules.require(name), name:match "[^.]*$", nil, name:find "^markers" and no_marker or no_function)
 	end
 	return modules.require(name)
 end
@@ -264,13 +258,16 @@ function modules.offer()
 	end)
 end
 
--- Lua files of those kinds in one directory.
-local function files_in(dir, found)
-	for _, kind in ipairs(modules.kinds) do
-		for _, file in ipairs(fs.list(dir .. "/" .. kind) or {}) do
-			local stem = file:match "^([%w_-]+)%.lua$"
-			local name = stem and kind .. "." .. stem
-			if name and not found[name] then found[name] = dir .. "/" .. kind .. "/" .. file end
+local MAX_DEPTH = 4 -- also ends a symlink loop
+
+-- Adds the scripts below a directory to `found`, by name.
+local function scan(dir, prefix, found, depth)
+	for _, file in ipairs(fs.list(dir) or {}) do
+		local stem, path = file:match "^([%w_-]+)%.lua$", dir .. "/" .. file
+		if stem then
+			found[prefix .. stem] = found[prefix .. stem] or path
+		elseif file:find "^[%w_-]+$" and depth < MAX_DEPTH then
+			scan(path, prefix .. file .. ".", found, depth + 1)
 		end
 	end
 end
@@ -280,9 +277,9 @@ end
 function modules.list()
 	local found, rows = {}, {}
 	for _, dir in ipairs(modules.dirs) do
-		files_in(dir, found)
+		for _, kind in ipairs(shipped.kinds) do scan(dir .. "/" .. kind, kind .. ".", found, 1) end
 	end
-	for _, name in ipairs(modules.shipped) do
+	for name in pairs(shipped.names) do
 		found[name] = found[name] or "(binary)"
 	end
 	for name, file in pairs(found) do

@@ -5,16 +5,10 @@
 local modules = require "config.modules"
 local later = require "util.lazy"
 local nearest = later "util.nearest"
-local sealed = require "util.sealed"
 local source = require "util.source"
+local stdlib = require "config.stdlib"
 
 local sandbox = {}
-
-local STANDARD = {
-	"assert", "error", "ipairs", "next", "pairs", "pcall", "rawequal", "rawget", "rawlen", "rawset", "select", "tonumber",
-	"tostring", "type",
-}
-local LIBRARIES = { "math", "string", "table", "utf8" }
 
 local INSTEAD = {
 	print = "stdout is for results; use log.info", io = "use fs.read and fs.write",
@@ -27,7 +21,7 @@ local function known_names(seen)
 	for name in pairs(seen) do names[#names + 1] = name end
 	for name in pairs(modules.libraries) do names[#names + 1] = name end
 	for _, row in ipairs(modules.list()) do
-		local kind, name = row.name:match "^(%l+)%.(.+)$"
+		local kind, name = row.name:match "^(%l+)%.([^.]+)$"
 		if kind ~= "templates" then names[#names + 1] = name end
 	end
 	return names
@@ -57,43 +51,14 @@ function sandbox.find(name)
 	return found and modules.reach(found) or nil
 end
 
-local function resolve(seen, name)
+local function resolve(globals, name)
 	local found, why = sandbox.find(name)
-	if found ~= nil then return found end
-	local hint = INSTEAD[name] and "; " .. INSTEAD[name] or nearest.hint(name, known_names(seen))
-	error(why or ("unknown name %q%s"):format(name, hint), 3)
-end
-
-local function refuse(_, name)
-	error(("global %q is assigned; write `local %s`"):format(tostring(name), tostring(name)), 2)
-end
-
-local own = setmetatable({}, { __mode = "k" }) -- metatables that the user's code has set
-
--- A policy gets the metatables that it has set itself, and none of ours: by those it could change the program.
-local function get_metatable(value)
-	if type(value) == "string" then return sealed.of(getmetatable "", "the metatable of strings") end
-	local meta = type(value) == "table" and debug.getmetatable(value) or nil
-	if meta and own[meta] then return getmetatable(value) end
-end
-
--- __gc is refused: the garbage collector would call it outside of every call that is watched.
-local function set_metatable(t, meta)
-	if type(meta) == "table" and rawget(meta, "__gc") ~= nil then
-		error("__gc is not for policies: it would run when nobody watches; use a <close> variable", 2)
+	if found == nil then
+		local hint = INSTEAD[name] and "; " .. INSTEAD[name] or nearest.hint(name, known_names(globals))
+		error(why or ("unknown name %q%s"):format(name, hint), 2)
 	end
-	local before = type(t) == "table" and debug.getmetatable(t)
-	if before and rawget(before, "__metatable") ~= nil then error("cannot change a protected metatable", 2) end
-	if type(meta) == "table" then own[meta] = true end
-	return setmetatable(t, meta)
-end
-
--- Lua's xpcall calls the handler where the error was raised.  That may be inside the watchdog, which stops a loop by an
--- error, and cannot stop one in the handler then.  So here the handler is called afterwards.
-local function call_with_handler(f, handler, ...)
-	local results = table.pack(pcall(f, ...))
-	if results[1] then return table.unpack(results, 1, results.n) end
-	return false, handler(results[2])
+	globals[name] = found
+	return found
 end
 
 -- The policy's `args`.  Which names it has read is noted, for sandbox.unread.
@@ -132,27 +97,11 @@ function sandbox.unread()
 	return messages
 end
 
--- The environment of a policy file and of the user's modules.  The table stays empty: Lua calls __newindex only for a
--- field that is not there, and every assignment is to be refused.
+-- The environment of a policy file and of the user's modules.
 ---@param args table  what follows -- and what --set gave
 ---@return table
 function sandbox.make(args)
-	local env, seen = {}, { require = modules.reach, args = noted(args) }
-	seen.getmetatable, seen.setmetatable, seen.xpcall = get_metatable, set_metatable, call_with_handler
-	for _, name in ipairs(STANDARD) do seen[name] = _G[name] end
-	for _, name in ipairs(LIBRARIES) do seen[name] = sealed.of(_G[name], name, modules.hidden[name]) end
-	seen._G = env
-	seen.os = sealed.of({
-		clock = os.clock, date = os.date, difftime = os.difftime, time = os.time,
-		getenv = function(name) return os.getenv(name) end, -- which testing.env may have replaced
-	}, "os", modules.hidden.os)
-	return setmetatable(env, {
-		__index = function(_, name)
-			if seen[name] == nil then seen[name] = resolve(seen, name) end
-			return seen[name]
-		end,
-		__newindex = refuse, __metatable = false,
-	})
+	return stdlib.environment({ require = modules.reach, args = noted(args) }, resolve)
 end
 
 return sandbox

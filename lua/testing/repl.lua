@@ -71,6 +71,7 @@ return function(options)
 	modules.setup { path = options.path, policy = "./" }
 	modules.libraries.testing = "testing.kit"
 	modules.offer()
+	require "config.searcher"
 	local start = {
 		facts = testing.facts { me = "a", machines = { a = "live", b = "live", c = "live" } },
 		policy = { decide = modules.require "policies.steady".decide },

@@ -16,7 +16,8 @@ local function reader(value, name, hidden, instead)
 		local field = rawget(value, key)
 		if field == nil and type(index) == "function" then return index(value, key) end
 		if field == nil and index then field = index[key] end
-		return sealed.of(field, ("%s.%s"):format(name, tostring(key)), nil, instead)
+		if type(field) ~= "table" then return field end
+		return twins[field] or sealed.of(field, ("%s.%s"):format(name, tostring(key)), nil, instead)
 	end, meta and meta.__call
 end
 

@@ -61,12 +61,24 @@ function source.where(f, key)
 	return place(info, key, info.linedefined, info.lastlinedefined)
 end
 
+local wrappers = setmetatable({}, { __mode = "k" })
+
+-- Marks a function that wraps another in pcall, so that source.caller looks past both frames.
+---@param f function
+---@return function f
+function source.transparent(f)
+	wrappers[f] = true
+	return f
+end
+
 -- The place of the call at this level of the stack; with a key, the line of the call that sets this key.  nil where the
 -- place is not known, as in a C function.
 ---@param level integer  1 is the function that asks
 ---@param key any?
 ---@return string?
 function source.caller(level, key)
+	local outer = debug.getinfo(level + 2, "f")
+	if outer and wrappers[outer.func] then level = level + 2 end
 	local info = debug.getinfo(level + 1, "Sl")
 	if info and info.currentline > 0 then return place(info, key, info.currentline) end
 end

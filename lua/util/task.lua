@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 
 local core = require "core.task"
+local backoff = require "util.backoff"
 local check = require "util.check"
 
 local task = setmetatable({}, { __index = core })
@@ -103,16 +104,15 @@ local RETRY = {
 ---@return any ...  of the last call
 function task.retry(o, f)
 	o = check.read("task.retry", o, RETRY)
-	local most = o.base
+	o.cap = math.max(o.cap, o.base)
 
-	while true do
+	for failures = 1, math.maxinteger do
 		local r = table.pack(f())
-		local pause = o.random() * most
+		local pause = backoff.delay(failures, o)
 		if r[1] ~= nil or o.when and not o.when(r[3]) or core.now() + pause >= o.deadline then
 			return table.unpack(r, 1, r.n)
 		end
 		core.sleep(pause)
-		most = math.min(2 * most, o.cap)
 	end
 end
 

@@ -54,8 +54,8 @@ describe("policy", function()
 	end)
 
 	local wrong = {
-		{ "x = 1", ":1: .*global \"x\" is assigned" },
-		{ "string = 1", ":1: .*global \"string\" is assigned" },
+		{ "x = 1", ":1: .*cannot assign global \"x\"" },
+		{ "string = 1", ":1: .*cannot assign global \"string\"" },
 		{ "return", "returns a table, this one returned nothing" },
 		{ "return 7", "returns a table, this one returned 7" },
 		{ "return {", ":1: .*near <eof>$" },

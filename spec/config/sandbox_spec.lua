@@ -113,7 +113,7 @@ describe("a policy file", function()
 		end
 		for name in pairs(modules.libraries) do look(env[name], name) end
 		for _, row in ipairs(modules.list()) do
-			if not row.name:find "^templates" then look(env[row.name:match "[^.]+$"], row.name) end
+			if not row.name:find "^templates" and not row.name:find "%..*%." then look(env[row.name:match "[^.]+$"], row.name) end
 			look(env.require(row.name), "require " .. row.name)
 		end
 		for _, name in ipairs { "string", "table", "math", "utf8", "os", "args", "cjson" } do
@@ -175,7 +175,7 @@ describe("a policy file", function()
 	end)
 
 	for text, wanted in pairs {
-		["print 'x'"] = 'unknown name "print"; stdout is for results; use log.info', ["x = 1"] = 'global "x" is assigned; write `local x`',
+		["print 'x'"] = 'unknown name "print"; stdout is for results; use log.info', ["x = 1"] = 'cannot assign global "x"; declare it with `local x`',
 		["local x = staitc {}"] = 'unknown name "staitc"; did you mean static?',
 		["local x = tonubmer '1'"] = 'unknown name "tonubmer"; did you mean tonumber?',
 	} do
@@ -220,13 +220,13 @@ describe("a policy file", function()
 	end
 
 	local replaced = {
-		{ "providers/static", "return 7", "in the place of the built-in providers.static and must return a maker" },
+		{ "providers/static", "return 7", "the built-in providers.static must return a constructor" },
 		{ "providers/static", "return {}", "it returned a table" }, { "providers/static", "", "it returned nothing" },
 		{ "policies/steady", "return 'x'", "the built-in policies.steady" },
 		{ "policies/steady", "return function() return function() end end", "policies.steady, has no function decide" },
 		{ "policies/steady", "return setmetatable({ decide = 1 }, { __call = error })", "has no function decide: 1" },
-		{ "templates/env", "return {}", "in the place of the built-in templates.env and must return a function (a template)" },
-		{ "registrars/mine", "return 7", "the module registrars.mine and must return a maker, or a table of makers" },
+		{ "templates/env", "return {}", "the built-in templates.env must return a function (a template)" },
+		{ "registrars/mine", "return 7", "the module registrars.mine must return a constructor, or a table of constructors" },
 	}
 	for _, case in ipairs(replaced) do
 		it(("names file and kind of %s.lua: %s"):format(case[1], case[2]), function()
@@ -242,7 +242,7 @@ describe("a policy file", function()
 		local path = here:write("markers/file.lua", "return function() end")
 		local _, why, code = load("local marker = file { path = '/m' }" .. REST)
 		assert.equal("usage", code)
-		assert.truthy(why:find(path .. ": its maker returned nothing", 1, true), why)
+		assert.truthy(why:find(path .. ": the constructor returned nothing", 1, true), why)
 	end)
 
 	-- What only computes ------------------------------------------------------------------------

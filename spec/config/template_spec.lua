@@ -132,9 +132,9 @@ describe("template", function()
 	end)
 
 	local wrong = {
-		{ "a\n{{ETCD_NAME", "x.conf:2: {{ is not closed by }} in its line; " }, { "{{ETCD_NAME}", ":1: {{ is not closed" },
-		{ "{{ETCD_NAME\n}}", ":1: {{ is not closed" }, { "{{}}", ":1: {{}} is no name" }, { "{{a b}}", ":1: {{a b}} is no name" },
-		{ "{{ETCD_NAME|}}", "is no name" }, { "{{ETCD_NAME|bash}}", ":1: {{ETCD_NAME|bash}}: unknown quoting bash" },
+		{ "a\n{{ETCD_NAME", "x.conf:2: {{ is not closed by }} on the same line; " }, { "{{ETCD_NAME}", ":1: {{ is not closed" },
+		{ "{{ETCD_NAME\n}}", ":1: {{ is not closed" }, { "{{}}", ":1: {{}} is not a valid placeholder" }, { "{{a b}}", ":1: {{a b}} is not a valid placeholder" },
+		{ "{{ETCD_NAME|}}", "is not a valid placeholder" }, { "{{ETCD_NAME|bash}}", ":1: {{ETCD_NAME|bash}}: unknown quoting bash" },
 		{ "{{ETCD_NAME|yml}}", "did you mean yaml?" },
 	}
 	for _, case in ipairs(wrong) do

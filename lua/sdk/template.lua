@@ -1,0 +1,102 @@
+-- sdk.template: building blocks for output templates, which turn a node's etcd configuration into a file.
+-- SPDX-License-Identifier: MIT
+local lazy = require "util.lazy"
+local quote = lazy "sdk.template.quote"
+local text_template = lazy "sdk.template.text"
+
+---@alias Template fun(config: Config): string?, string?, Code?
+
+---Quotes a value as one word, or returns nil and the reason if the format cannot represent it.
+---@alias Quote fun(value: string): string?, string?, Code?
+
+---@class sdk.template
+---@field quote {sh: Quote, docker: Quote, systemd: Quote, upstart: Quote, yaml: Quote}
+local template = { quote = quote }
+
+---Returns the variables that a text template can use.
+---@param config Config
+---@return table<string, string>
+function template.values(config)
+	return text_template.values(config)
+end
+
+---Compiles a text with {{NAME}} and {{NAME|QUOTING}} placeholders. Raises on a syntax error.
+---@param text string
+---@param path string?  for messages
+---@return Template
+function template.text(text, path)
+	local compiled, message = text_template.compile(text, path or "text")
+	if not compiled then error(message, 2) end
+	return compiled
+end
+
+---Returns the value if systemd, Docker and shells all read it unquoted in the same way.
+---@param key string  for messages
+---@param value string
+---@return string? value, string? message, Code? code
+function template.plain(key, value)
+	local byte = value:match "[^%w_@%%+=:,./%[%]-]"
+	if byte then
+		return nil, ("%s contains %q, which needs quoting; use the shell, systemd or docker template"):format(key, byte),
+			"usage"
+	end
+	local _, message, code = quote.docker(key .. "=" .. value)
+	if message then return nil, ("%s: %s"):format(key, message), code end
+	return value
+end
+
+---Concatenates format(key, value) over the ETCD_* variables, in order. An error is prefixed with its key.
+---@param config Config
+---@param format fun(key: string, value: string): string?, string?, Code?
+---@return string? text, string? message, Code? code
+function template.each(config, format)
+	local lines = {}
+	for i, pair in ipairs(config.pairs) do
+		local line, message, code = format(pair[1], pair[2])
+		if not line then return nil, ("%s: %s"):format(pair[1], message), code end
+		lines[i] = line
+	end
+	return table.concat(lines)
+end
+
+---Returns the policy's `exec` command (default: etcd) with each argument passed through `format`.
+---@param config Config
+---@param format fun(argument: string, index: integer): string?, string?, Code?
+---@return string[]? arguments, string? message, Code? code
+function template.exec(config, format)
+	if config.exec_why then return nil, config.exec_why, "usage" end
+	local arguments = {}
+	for i, argument in ipairs(config.exec or { "etcd" }) do
+		local quoted, message, code = format(argument, i)
+		if not quoted then return nil, "exec: " .. message, code end
+		arguments[i] = quoted
+	end
+	return arguments
+end
+
+---Returns the ETCD_INITIAL_CLUSTER_TOKEN line when bootstrapping, otherwise "". etcd derives the cluster ID from the
+---token, so without this line the ID would not match the node's claim.
+---@param config Config
+---@return string
+function template.founding(config)
+	local token = config.state == "new" and config.env.ETCD_INITIAL_CLUSTER_TOKEN
+	return token and "ETCD_INITIAL_CLUSTER_TOKEN=" .. token .. "\n" or ""
+end
+
+---Returns a template that writes KEY=value for each of `keys` that is set, followed by template.founding.
+---@param keys string[]
+---@param header string?  written first, unless no key is set
+---@return Template
+function template.lines(keys, header)
+	return function(config)
+		local lines = {}
+		for _, key in ipairs(keys) do
+			local value, message, code = template.plain(key, config.env[key] or "")
+			if not value then return nil, message, code end
+			if value ~= "" then lines[#lines + 1] = key .. "=" .. value .. "\n" end
+		end
+		return (lines[1] and header or "") .. table.concat(lines) .. template.founding(config)
+	end
+end
+
+return template
