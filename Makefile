@@ -6,7 +6,7 @@ BUILD    = build
 PREFIX   = /usr/local
 CFLAGS  ?= -O2 -g
 LUA      = lua5.4
-PKGS     = openssl lua5.4
+PKGS     = openssl lua5.4 libzstd
 LOADED   = libcurl expat libcares lua5.4-cjson
 
 WARNINGS = -Wall -Wextra -Wshadow -Wconversion -Wstrict-prototypes -Wmissing-prototypes \

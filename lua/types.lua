@@ -901,6 +901,9 @@ function dns.exchange(o) end
 local crypto = {}
 ---@return string digest  raw bytes
 function crypto.sha1(s) end
+--- For Content-MD5 only.  Fails if OpenSSL has no provider for MD5.
+---@return string|nil, string?, Code?
+function crypto.md5(s) end
 ---@return string digest
 function crypto.sha256(s) end
 --- SHA-256 of what comes in parts.
@@ -944,6 +947,7 @@ local fs = {}
 ---@return string|nil, string?, Code?
 function fs.read(path, limit) end
 --- Atomic: temporary file beside it, fsync, rename, fsync of the directory.  o = {mode=0644 octal string "0644", owner="user[:group]" or {uid=,gid=}}; default mode 0644.
+--- With o.inherit, root gives the file the owner of its directory, as fs.append and fs.lock always do.
 ---@return true|nil, string?, Code?
 function fs.write(path, data, o) end
 --- Whether write would go well, as far as can be told: all of it but the last step, and nothing is left behind.
@@ -1002,6 +1006,38 @@ function embed.names(prefix) end
 ---@param name string
 ---@return string?
 function embed.source(name) end
+
+---@class core.pipe
+local pipe = {}
+--- Creates a non-blocking pipe.  The second result is its path, for `stdin` or `stdout` of proc.spawn.
+---@return Pipe|nil, string, Code?
+function pipe.open() end
+---@class Pipe
+local Pipe = {}
+--- Returns the bytes that are ready, "" if there are none yet, and nil once every writer has closed.
+---@return string|nil, string?, Code?
+function Pipe:read() end
+--- Writes as much as fits, skipping the first `offset` bytes, and returns the new offset.
+---@return integer|nil, string?, Code?
+function Pipe:write(bytes, offset) end
+--- (waits) Until the pipe is ready.
+---@param direction "read"|"write"
+---@return true|nil, string?, Code?
+function Pipe:wait(direction) end
+--- Closes this process's write end.
+function Pipe:shutdown() end
+
+---@class core.zstd
+local zstd = {}
+---@return ZstdCodec
+function zstd.compressor() end
+---@return ZstdCodec
+function zstd.decompressor() end
+---@class ZstdCodec
+local ZstdCodec = {}
+--- Consumes input after `offset` bytes; nil ends the input.  Returns up to 128 KiB, the new offset and whether the frame is complete, or nil, message, code.
+---@return string|nil, any, any
+function ZstdCodec:step(input, offset) end
 
 ---@class core.wal
 local wal = {}

@@ -47,12 +47,14 @@ static const luaL_Reg modules[] = {
 	{ "core.json", luaopen_core_json },
 	{ "core.log", luaopen_core_log },
 	{ "core.net", luaopen_core_net },
+	{ "core.pipe", luaopen_core_pipe },
 	{ "core.proc", luaopen_core_proc },
 	{ "core.serve", luaopen_core_serve },
 	{ "core.sigv4", luaopen_core_sigv4 },
 	{ "core.task", luaopen_core_task },
 	{ "core.wal", luaopen_core_wal },
 	{ "core.xml", luaopen_core_xml },
+	{ "core.zstd", luaopen_core_zstd },
 	{ NULL, NULL },
 };
 

@@ -43,6 +43,19 @@ static int push_digest(lua_State *L, const char *name)
 	return 1;
 }
 
+/* crypto.md5(s) -> digest | nil, message, code   for Content-MD5; a FIPS-only OpenSSL has none */
+static int crypto_md5(lua_State *L)
+{
+	unsigned char digest[EVP_MAX_MD_SIZE];
+	size_t n, length = 0;
+	const char *s = luaL_checklstring(L, 1, &n);
+
+	if (!EVP_Q_digest(NULL, "MD5", "-fips", s, n, digest, &length))
+		return fail(L, "missing", "this system's OpenSSL does not provide MD5");
+	lua_pushlstring(L, (char *)digest, length);
+	return 1;
+}
+
 /* crypto.sha1(s) -> digest */
 static int crypto_sha1(lua_State *L)
 {
@@ -442,6 +455,7 @@ int luaopen_core_crypto(lua_State *L)
 		{ "hex", crypto_hex },
 		{ "hmac", crypto_hmac },
 		{ "matches", crypto_matches },
+		{ "md5", crypto_md5 },
 		{ "random", crypto_random },
 		{ "sha1", crypto_sha1 },
 		{ "sha256", crypto_sha256 },

@@ -143,9 +143,25 @@ static bool resolve(char path[PATH_MAX], struct trouble *t)
 	return stuck(t, "its link", ELOOP);
 }
 
-/* chown first: it takes set-id bits away. */
-static bool give(int fd, const struct access *a, struct trouble *t)
+void disk_inherit(int fd, const char *path)
 {
+	char parent[PATH_MAX];
+	struct stat file, dir;
+
+	if (geteuid() != 0 || fstat(fd, &file) != 0)
+		return;
+	/* The directory's owner must not gain a file of root's by linking or moving it here. */
+	if (!S_ISDIR(file.st_mode) && (file.st_size != 0 || file.st_nlink != 1))
+		return;
+	if (parent_of(path, parent) && stat(parent, &dir) == 0 && dir.st_uid != 0)
+		(void)!fchown(fd, dir.st_uid, dir.st_gid);
+}
+
+/* chown first: it takes set-id bits away. */
+static bool give(int fd, const char *path, const struct access *a, struct trouble *t)
+{
+	if (a->inherit)
+		disk_inherit(fd, path);
 	if ((a->uid != (uid_t)-1 || a->gid != (gid_t)-1) && fchown(fd, a->uid, a->gid) != 0)
 		return stuck(t, "owner", errno);
 	return fchmod(fd, a->mode) == 0 || stuck(t, "mode", errno);
@@ -221,7 +237,7 @@ static bool place(const char *target, const char *data, size_t n, const struct a
 	if (fd < 0)
 		return stuck(t, "temporary file", errno);
 	int lock = fcntl(fd, F_DUPFD_CLOEXEC, 0); /* holds the lock until the file has its name */
-	bool ok = give(fd, a, t) && fill(fd, data, n, t) && has_room(fd, a->room, t);
+	bool ok = give(fd, target, a, t) && fill(fd, data, n, t) && has_room(fd, a->room, t);
 	if (close(fd) != 0 && ok && errno != EINTR)
 		ok = stuck(t, "close", errno);
 	if (ok && way == FRESH)
@@ -321,7 +337,7 @@ static bool make_directory(const char *path, const struct access *a, struct trou
 	if (mkdir(path, 0700) != 0)
 		return stuck(t, "make", errno);
 	int fd = disk_open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW);
-	bool ok = fd >= 0 ? give(fd, a, t) : stuck(t, "open", errno);
+	bool ok = fd >= 0 ? give(fd, path, a, t) : stuck(t, "open", errno);
 	if (fd >= 0)
 		close(fd);
 	if (!ok)
@@ -348,7 +364,7 @@ static bool ensure_directory(const char *path, const struct access *a, struct tr
 
 bool disk_mkdir(const char *path, const struct access *a, struct trouble *t)
 {
-	static const struct access parent = { 0755, (uid_t)-1, (gid_t)-1, 0 };
+	const struct access parent = { 0755, (uid_t)-1, (gid_t)-1, 0, a->inherit };
 	char part[PATH_MAX];
 	size_t n = strlen(path);
 
@@ -388,6 +404,7 @@ bool disk_append(const char *path, const char *data, size_t n, struct trouble *t
 
 	if (fd < 0)
 		return stuck(t, "open", errno);
+	disk_inherit(fd, path);
 	bool ok = fill(fd, data, n, t);
 	close(fd);
 	return ok;

@@ -13,7 +13,8 @@ struct access {
 	mode_t mode;
 	uid_t uid; /* -1: as it comes */
 	gid_t gid;
-	off_t room; /* bytes that the file system must have free in a rehearsal */
+	off_t room;   /* bytes that the file system must have free in a rehearsal */
+	bool inherit; /* apply disk_inherit before uid and gid */
 };
 
 /* What went wrong, kept until no resource is held any more. */
@@ -24,6 +25,10 @@ struct trouble {
 
 /* open(2), never inherited by children and never a controlling terminal; a new file is 0600. */
 int disk_open(const char *path, int flags);
+
+/* If root has just created path, open as fd, give it the owner of its directory.  Best effort: NFS
+ * may squash root, and a container may lack CAP_CHOWN. */
+void disk_inherit(int fd, const char *path);
 
 /* Put a file with these bytes in the place of path, or of what path links to. */
 bool disk_write(

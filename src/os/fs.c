@@ -156,7 +156,7 @@ static void check_mode(lua_State *L, int arg, struct access *a)
 /* 0, or the results of fail pushed: an owner that this machine does not know. */
 static int check_access(lua_State *L, int arg, struct access *a)
 {
-	static const char *const names[] = { "mode", "owner", "room", NULL };
+	static const char *const names[] = { "inherit", "mode", "owner", "room", NULL };
 	static const char *const ids[] = { "uid", "gid", NULL };
 	char copy[256];
 	int results = 0;
@@ -166,6 +166,7 @@ static int check_access(lua_State *L, int arg, struct access *a)
 	luaL_checktype(L, arg, LUA_TTABLE);
 	option_names(L, arg, "fs", names);
 	check_mode(L, arg, a);
+	a->inherit = option_flag(L, arg, "inherit", false);
 	a->room = (off_t)option_number(L, arg, "room", 0);
 	if (lua_getfield(L, arg, "owner") == LUA_TTABLE) {
 		option_names(L, -1, "owner", ids);
@@ -263,7 +264,7 @@ static int put_file(lua_State *L, const char *verb,
 {
 	size_t n;
 	const char *path = check_path(L, 1), *data = luaL_checklstring(L, 2, &n);
-	struct access a = { 0644, (uid_t)-1, (gid_t)-1, 0 };
+	struct access a = { 0644, (uid_t)-1, (gid_t)-1, 0, false };
 	struct trouble t = { 0 };
 	int failed = check_access(L, 3, &a);
 
@@ -309,7 +310,7 @@ static int fs_create(lua_State *L)
 static int fs_mkdir(lua_State *L)
 {
 	const char *path = check_path(L, 1);
-	struct access a = { 0755, (uid_t)-1, (gid_t)-1, 0 };
+	struct access a = { 0755, (uid_t)-1, (gid_t)-1, 0, false };
 	struct trouble t = { 0 };
 	int failed = check_access(L, 2, &a);
 
@@ -433,7 +434,7 @@ static int fs_stat(lua_State *L)
 static int fs_fits(lua_State *L)
 {
 	const char *path = check_path(L, 1);
-	struct access a = { 0644, (uid_t)-1, (gid_t)-1, 0 };
+	struct access a = { 0644, (uid_t)-1, (gid_t)-1, 0, false };
 	int failed = check_access(L, 2, &a);
 	struct stat st;
 
@@ -455,8 +456,10 @@ static int fs_lock(lua_State *L)
 
 	no_effect(L, "fs.lock");
 	f->fd = disk_open(path, O_RDWR | O_CREAT | O_NONBLOCK | O_NOFOLLOW);
-	if (f->fd >= 0 && lock_file(f->fd, LOCK_EX))
+	if (f->fd >= 0 && lock_file(f->fd, LOCK_EX)) {
+		disk_inherit(f->fd, path);
 		return 1;
+	}
 	int error = errno;
 	if (f->fd >= 0)
 		close(f->fd);

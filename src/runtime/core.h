@@ -53,11 +53,13 @@ int luaopen_core_http(lua_State *L);
 int luaopen_core_json(lua_State *L);
 int luaopen_core_log(lua_State *L);
 int luaopen_core_net(lua_State *L);
+int luaopen_core_pipe(lua_State *L);
 int luaopen_core_proc(lua_State *L);
 int luaopen_core_serve(lua_State *L);
 int luaopen_core_sigv4(lua_State *L);
 int luaopen_core_task(lua_State *L);
 int luaopen_core_wal(lua_State *L);
 int luaopen_core_xml(lua_State *L);
+int luaopen_core_zstd(lua_State *L);
 
 #endif

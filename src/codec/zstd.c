@@ -1,0 +1,106 @@
+/* zstd.c - core.zstd: streaming Zstandard compression with libzstd.
+ *
+ * A step returns at most one block, so memory stays bounded whatever the compression ratio.
+ * SPDX-License-Identifier: MIT
+ */
+#include "runtime/core.h"
+
+#include <zstd.h>
+
+#define CODEC "core.zstd"
+
+/* One of the two is set until the codec is closed. */
+struct codec {
+	ZSTD_CCtx *compressor;
+	ZSTD_DCtx *decompressor;
+	char block[ZSTD_BLOCKSIZE_MAX];
+};
+
+static struct codec *push_codec(lua_State *L)
+{
+	struct codec *c = lua_newuserdatauv(L, sizeof *c, 0);
+
+	c->compressor = NULL;
+	c->decompressor = NULL;
+	luaL_setmetatable(L, CODEC);
+	return c;
+}
+
+static int codec_gc(lua_State *L)
+{
+	struct codec *c = luaL_checkudata(L, 1, CODEC);
+
+	ZSTD_freeCCtx(c->compressor);
+	ZSTD_freeDCtx(c->decompressor);
+	c->compressor = NULL;
+	c->decompressor = NULL;
+	return 0;
+}
+
+/* zstd.compressor() -> ZstdCodec */
+static int zstd_compressor(lua_State *L)
+{
+	struct codec *c = push_codec(L);
+
+	c->compressor = ZSTD_createCCtx();
+	if (!c->compressor)
+		return luaL_error(L, "out of memory");
+	ZSTD_CCtx_setParameter(c->compressor, ZSTD_c_checksumFlag, 1);
+	return 1;
+}
+
+/* zstd.decompressor() -> ZstdCodec */
+static int zstd_decompressor(lua_State *L)
+{
+	struct codec *c = push_codec(L);
+
+	c->decompressor = ZSTD_createDCtx();
+	return c->decompressor ? 1 : luaL_error(L, "out of memory");
+}
+
+/* codec:step(input | nil at the end, offset) -> output, new offset, whether the frame is complete
+ *   | nil, message, code */
+static int codec_step(lua_State *L)
+{
+	struct codec *c = luaL_checkudata(L, 1, CODEC);
+	bool end = lua_isnil(L, 2);
+	size_t size;
+	const char *input = luaL_optlstring(L, 2, "", &size);
+	lua_Integer offset = luaL_checkinteger(L, 3);
+
+	luaL_argcheck(L, c->compressor || c->decompressor, 1, "the codec is closed");
+	luaL_argcheck(L, offset >= 0 && (size_t)offset <= size, 3, "offset out of range");
+	ZSTD_inBuffer in = { input, size, (size_t)offset };
+	ZSTD_outBuffer out = { c->block, sizeof c->block, 0 };
+	ZSTD_EndDirective mode = end ? ZSTD_e_end : ZSTD_e_continue;
+	size_t left = c->compressor ? ZSTD_compressStream2(c->compressor, &out, &in, mode)
+				    : ZSTD_decompressStream(c->decompressor, &out, &in);
+	if (ZSTD_isError(left))
+		return fail(L, "parse", "zstd: %s", ZSTD_getErrorName(left));
+	lua_pushlstring(L, c->block, out.pos);
+	lua_pushinteger(L, (lua_Integer)in.pos);
+	lua_pushboolean(L, left == 0 && (end || c->decompressor));
+	return 3;
+}
+
+int luaopen_core_zstd(lua_State *L)
+{
+	static const luaL_Reg meta[] = {
+		{ "__close", codec_gc },
+		{ "__gc", codec_gc },
+		{ NULL, NULL },
+	};
+	static const luaL_Reg methods[] = {
+		{ "step", codec_step },
+		{ NULL, NULL },
+	};
+	static const luaL_Reg functions[] = {
+		{ "compressor", zstd_compressor },
+		{ "decompressor", zstd_decompressor },
+		{ NULL, NULL },
+	};
+
+	new_type(L, CODEC, meta, methods);
+	luaL_newlib(L, functions);
+	return 1;
+}

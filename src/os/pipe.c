@@ -1,0 +1,157 @@
+/* pipe.c - core.pipe: a non-blocking pipe, for streaming to or from a child process.
+ *
+ * The child gets its end by path, as proc.spawn's stdin or stdout.  Opening that path makes a new
+ * file description, so the child's end blocks while ours does not.
+ * SPDX-License-Identifier: MIT
+ */
+#include "runtime/core.h"
+#include "runtime/loop.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+#include <sys/epoll.h>
+#include <unistd.h>
+
+#define PIPE "core.pipe"
+#define CAPACITY (256 << 10)
+
+enum end { READ, WRITE };
+
+struct pipe {
+	struct watch watch; /* first: wake casts it back */
+	struct op op;
+	int fd[2]; /* -1 when closed */
+};
+
+static void wake(struct watch *w, uint32_t events)
+{
+	(void)events;
+	if (w->events)
+		loop_watch(w, w->fd, 0);
+	loop_done(&((struct pipe *)w)->op);
+}
+
+static void close_end(struct pipe *p, enum end end)
+{
+	if (p->fd[end] < 0)
+		return;
+	wake(&p->watch, 0);
+	close(p->fd[end]);
+	p->fd[end] = -1;
+}
+
+static struct pipe *check_open(lua_State *L, enum end end)
+{
+	struct pipe *p = luaL_checkudata(L, 1, PIPE);
+
+	luaL_argcheck(L, p->fd[end] >= 0, 1, "the pipe is closed");
+	return p;
+}
+
+static int push_ready(lua_State *L, struct op *op)
+{
+	(void)op;
+	lua_pushboolean(L, true);
+	return 1;
+}
+
+static int pipe_gc(lua_State *L)
+{
+	struct pipe *p = luaL_checkudata(L, 1, PIPE);
+
+	close_end(p, READ);
+	close_end(p, WRITE);
+	return 0;
+}
+
+/* pipe.open() -> Pipe, path | nil, message, code */
+static int pipe_open(lua_State *L)
+{
+	struct pipe *p = lua_newuserdatauv(L, sizeof *p, 0);
+
+	*p = (struct pipe){ .watch.ready = wake, .op.push = push_ready, .fd = { -1, -1 } };
+	luaL_setmetatable(L, PIPE);
+	if (pipe2(p->fd, O_CLOEXEC | O_NONBLOCK) != 0)
+		return fail(L, "io", "cannot create a pipe: %s", strerror(errno));
+	fcntl(p->fd[READ], F_SETPIPE_SZ, CAPACITY); /* if refused, the default is only slower */
+	lua_pushfstring(L, "/proc/self/fd/%d", p->fd[READ]);
+	return 2;
+}
+
+/* pipe:read() -> bytes, "" if none are ready | nil at the end | nil, message, code */
+static int pipe_read(lua_State *L)
+{
+	const struct pipe *p = check_open(L, READ);
+	char bytes[64 << 10];
+	ssize_t n = read(p->fd[READ], bytes, sizeof bytes);
+
+	if (n < 0 && errno != EAGAIN)
+		return fail(L, "io", "cannot read from a pipe: %s", strerror(errno));
+	if (n == 0)
+		lua_pushnil(L);
+	else
+		lua_pushlstring(L, bytes, n > 0 ? (size_t)n : 0);
+	return 1;
+}
+
+/* pipe:write(bytes, offset) -> new offset | nil, message, code */
+static int pipe_write(lua_State *L)
+{
+	const struct pipe *p = check_open(L, WRITE);
+	size_t size;
+	const char *bytes = luaL_checklstring(L, 2, &size);
+	lua_Integer offset = luaL_checkinteger(L, 3);
+
+	luaL_argcheck(L, offset >= 0 && (size_t)offset <= size, 3, "offset out of range");
+	ssize_t n = write(p->fd[WRITE], bytes + offset, size - (size_t)offset);
+	if (n < 0 && errno != EAGAIN)
+		return fail(L, "io", "cannot write to a pipe: %s", strerror(errno));
+	lua_pushinteger(L, offset + (n > 0 ? n : 0));
+	return 1;
+}
+
+/* pipe:wait("read"|"write") -> true | nil, message, code   (waits; one task at a time) */
+static int pipe_wait(lua_State *L)
+{
+	static const char *const names[] = { "read", "write", NULL };
+	enum end end = luaL_checkoption(L, 2, NULL, names) ? WRITE : READ;
+	struct pipe *p = check_open(L, end);
+
+	wake(&p->watch, 0); /* a cancelled wait may still watch the other end */
+	if (!loop_watch(&p->watch, p->fd[end], end == READ ? EPOLLIN : EPOLLOUT))
+		return fail(L, "io", "cannot wait for a pipe: %s", strerror(errno));
+	p->op.done = false;
+	return loop_wait(L, &p->op);
+}
+
+/* pipe:shutdown()   closes this process's write end */
+static int pipe_shutdown(lua_State *L)
+{
+	close_end(luaL_checkudata(L, 1, PIPE), WRITE);
+	return 0;
+}
+
+int luaopen_core_pipe(lua_State *L)
+{
+	static const luaL_Reg meta[] = {
+		{ "__close", pipe_gc },
+		{ "__gc", pipe_gc },
+		{ NULL, NULL },
+	};
+	static const luaL_Reg methods[] = {
+		{ "read", pipe_read },
+		{ "shutdown", pipe_shutdown },
+		{ "wait", pipe_wait },
+		{ "write", pipe_write },
+		{ NULL, NULL },
+	};
+	static const luaL_Reg functions[] = {
+		{ "open", pipe_open },
+		{ NULL, NULL },
+	};
+
+	new_type(L, PIPE, meta, methods);
+	luaL_newlib(L, functions);
+	return 1;
+}
