@@ -9,7 +9,6 @@ local gateway = require "etcd.gateway"
 local log = require "core.log"
 local task = require "core.task"
 local actions = require "cluster.apply.actions"
-local alive = require "sdk.facts.liveness"
 local backup = require "backup.schedule"
 local certificates = require "etcd.certificates"
 local empty = require "policies.rules.empty"
@@ -24,7 +23,6 @@ local plan = require "sdk.plan"
 local policies = require "config.load"
 local program = require "cluster.launch.program"
 local register = require "cluster.registration"
-local tasks = require "util.task"
 local turns = require "cluster.reconcile"
 local upgrade = require "supervisor.upgrade"
 
@@ -76,77 +74,6 @@ local function begin(kept, jobs, f)
 			end)
 		end
 	end
-end
-
--- The seat ---------------------------------------------------------------------------------------
-
--- A machine whose etcd does not lead takes a seat that has been free for long: the leader's supervisor may be gone.
-local function may_take(seat, leads)
-	seat.free_since = seat.free_since or task.now()
-	return leads or task.now() - seat.free_since > 2 * seat.seconds
-end
-
--- Whether this member's machine is dead for the provider, and silent: it need not be waited for until its lease ends.
-local function is_gone(f, name)
-	for _, member in ipairs(f.cluster.members) do
-		if member.name == name then
-			return alive.dead(member, f.inventory, f.cluster) ~= nil and facts.silent(member, f.probes)
-		end
-	end
-	return false
-end
-
--- (waits) Takes, keeps or gives up the seat -> anything | nil, message: what is in the way
-local function see_to_seat(kept, f, mine)
-	local seat, cluster, willing = kept.seat, f.cluster, kept.policy.keep.house
-	local via, leads = gateway.via(kept.run, cluster), cluster.leader == mine
-	seat.name = f.me.name or ""
-	if seat.id then
-		if willing and (leads or cluster.leader == seat.leader) then return lease.renew(seat, via) end
-		log.info("this machine no longer does the housekeeping: "
-			.. (willing and "its etcd does not lead any more" or "keep.house is false"))
-		lease.leave(seat, via)
-		return true
-	end
-	local asked, holder = lease.look(seat, via)
-	if not asked then return nil, holder end
-	if holder and willing and leads and is_gone(f, holder) then
-		lease.resign({ key = seat.key, name = holder }, via)
-		holder = nil
-	end
-	if holder then seat.free_since = nil end
-	if holder or not willing or not may_take(seat, leads) then return true end
-	local taken, why = lease.take(seat, via)
-	if taken then
-		seat.leader, seat.free_since = cluster.leader, nil
-		log.info "this machine does the housekeeping now"
-	end
-	return taken, why
-end
-
--- (waits) Sees to the seat, until it is cancelled.
----@param kept Kept
-function house.sit(kept)
-	while true do
-		local f = kept.facts
-		local mine = f.me.running and f.me.running.member_id
-		if f.cluster and mine and f.me.running.cluster_id == f.cluster.id then
-			local ok, why = tasks.within(kept.seat.seconds, see_to_seat, kept, f, mine)
-			local again = ok == nil and kept.seat.failed -- one failure may be an election
-			kept.seat.failed = ok == nil
-			if kept.run.once("seat", again and why or nil) then
-				log.warn("whether this machine does the housekeeping is not known: " .. why)
-			end
-		end
-		task.sleep(math.min(kept.seat.seconds / 3, kept.policy.keep.interval))
-	end
-end
-
--- (waits) Leaves everything that this machine did for the others to the next.
----@param kept Kept
-function house.leave(kept)
-	local cluster = kept.facts.cluster
-	if kept.seat.id and cluster then lease.leave(kept.seat, gateway.via(kept.run, cluster)) end
 end
 
 -- The round --------------------------------------------------------------------------------------

@@ -70,10 +70,10 @@ describe("under systemd", function()
 
 		policy "no_such_key = 1"
 		assert.equal(0, systemctl("reload", "etcd").status)
-		w.machines.a.run:says "the policy stays as it was: "
+		w.machines.a.run:says "keeping the current policy: "
 		policy "etcd = { extra = { ETCD_SNAPSHOT_COUNT = \"1000\" } }"
 		assert.equal(0, systemctl("reload", "etcd").status)
-		w.machines.a.run:says "the policy was read again"
+		w.machines.a.run:says "policy reloaded"
 		world.wait(function() return show(systemctl, "ActiveState") == "active" end, 10, "the unit is active again")
 		assert.equal(main, show(systemctl, "MainPID"))
 		assert.equal(id, w:converge "a")
@@ -108,7 +108,7 @@ describe("under systemd", function()
 		assert.equal(0, systemctl("kill", "--kill-who=all", "--signal=STOP", "etcd").status)
 		assert.equal(0, systemctl("kill", "--kill-who=main", "--signal=CONT", "etcd").status)
 		assert.equal(0, systemctl("stop", "etcd").status)
-		w.machines.a.run:says "etcd has not ended in time, and is killed"
+		w.machines.a.run:says "sending SIGKILL"
 		assert.same({ "137", "" }, { show(systemctl, "ExecMainStatus"), processes(systemctl) })
 
 		policy "no_such_key = 1"

@@ -129,7 +129,7 @@ describe("an upgrade", function()
 		kept(w, "a", 2)
 		runs(w, "a", 2)
 		reload(w, "a", 3)
-		w.machines.a.run:says "etcd is started anew, to take a snapshot before it is upgraded"
+		w.machines.a.run:says "to force a Raft snapshot before the upgrade"
 		runs(w, "a", 3)
 		w:must_work "a"
 		w:stop "a"

@@ -71,13 +71,20 @@ local function machine(says)
 				return child.how, child.tail
 			end,
 		},
-		["supervisor.maintenance"] = {
-			begin = function() return { rounds = true } end, stop = function() m.at_work = false end, leave = function() m.left = not m.sits end,
-			sit = function()
+		-- false: loaded again, so that it sees the fakes
+		["supervisor.machine"] = false, ["supervisor.reload"] = false, ["supervisor.states.boot"] = false,
+		["supervisor.states.intervention"] = false, ["supervisor.states.restart"] = false,
+		["supervisor.states.running"] = false, ["supervisor.states.stop"] = false,
+		["supervisor.coordinator"] = {
+			resign = function() m.left = not m.sits end,
+			campaign = function()
 				local _ <close> = setmetatable({}, { __close = function() m.sits = false end })
 				m.sits = true
 				task.event():wait()
 			end,
+		},
+		["supervisor.maintenance"] = {
+			begin = function() return { rounds = true } end, stop = function() m.at_work = false end,
 			round = function(kept)
 				m.at_work = assert(kept.run.rounds)
 				if says.error then error(says.error) end
@@ -177,7 +184,7 @@ describe("supervise", function()
 		m.options.signal "TERM"
 		ends(m, 137, "boot start run stop")
 		assert.equal(7, m.kept.since, "it has been stopping since then")
-		assert.falsy(table.concat(said, "\n"):find("the policy stays", 1, true))
+		assert.falsy(table.concat(said, "\n"):find("reload failed", 1, true))
 	end)
 
 	it("starts an etcd that crashed again", function()
@@ -189,7 +196,7 @@ describe("supervise", function()
 		assert.same({ 2, { crash = 1 } }, { m.started, m.kept.counts.restarts })
 		local events = {}
 		for i, one in ipairs(m.kept.events) do events[i] = one.text end
-		assert.same({ "etcd was started", "etcd ended with status 2: panic: something", "etcd was started" }, events)
+		assert.same({ "etcd started", "etcd ended with status 2: panic: something", "etcd started" }, events)
 		m.options.signal "TERM"
 		ends(m, 0, "boot start run pause boot start run stop")
 	end)
@@ -200,7 +207,7 @@ describe("supervise", function()
 			m.comes_to "run"
 			m.child:finish({ status = 2 }, "panic: something\n")
 			m.comes_to "pause"
-			pauses[i] = said[#said]:match "this is tried again in ([%d.]+) s"
+			pauses[i] = said[#said]:match "retrying in ([%d.]+) s"
 			assert.is_true(tonumber(pauses[i]) >= most / 2 and tonumber(pauses[i]) <= most, pauses[i])
 		end
 		m.comes_to "run"
@@ -216,7 +223,7 @@ describe("supervise", function()
 			if i == 3 then m.kept.started = m.kept.started - 600 end
 			m.child:finish({ status = 2 }, "panic: something\n")
 			m.comes_to "pause"
-			assert.is_true(tonumber(said[#said]:match "again in ([%d.]+) s") <= most)
+			assert.is_true(tonumber(said[#said]:match "retrying in ([%d.]+) s") <= most)
 		end
 		m.options.signal "TERM"
 		m.work:join()
@@ -289,10 +296,10 @@ describe("supervise", function()
 		m.comes_to "pause"
 		says.calling = {}
 		says.turn = { final = true, plan = { action = "fail", reason = "an etcd answers" }, facts = { me = { running = {} }, data_dir = {} } }
-		while not (said[#said] or ""):find "^warn: an etcd answers; this is tried again in " do task.sleep(0.001) end
+		while not (said[#said] or ""):find "^warn: an etcd answers; retrying in " do task.sleep(0.001) end
 		says.turn = nil
 		m.comes_to "run"
-		assert.truthy(table.concat(said, "\n"):find("port 2380: Address already in use; this is tried again in", 1, true))
+		assert.truthy(table.concat(said, "\n"):find("port 2380: Address already in use; retrying in", 1, true))
 		m.options.signal "TERM"
 		assert.equal(0, (m.work:join()))
 	end)
@@ -305,7 +312,7 @@ describe("supervise", function()
 		assert.equal(0, m.started)
 		says.turn = nil
 		m.comes_to "run"
-		assert.equal(1, select(2, table.concat(said, "\n"):gsub("it is left alone", "")))
+		assert.equal(1, select(2, table.concat(said, "\n"):gsub("an unsupervised etcd", "")))
 		m.options.signal "TERM"
 		ends(m, 0, "boot start run stop")
 	end)
@@ -390,7 +397,7 @@ describe("supervise", function()
 		local m = machine { ends = ending }
 		m.comes_to "person"
 		assert.matches("flag provided but not defined: %-x", m.kept.person)
-		assert.matches("^error: .*; this is looked at again every half minute$", said[#said])
+		assert.matches("^error: .*; waiting for an operator, rechecking every 30 s$", said[#said])
 		assert.equal(m.kept.person, m.kept.events[#m.kept.events].text)
 		while (m.slept["30.0"] or 0) < 3 do task.sleep(0.001) end
 		assert.equal(1, m.started)
@@ -433,7 +440,7 @@ describe("supervise", function()
 		local m = machine { round = { plan = { action = "fail", reason = "member 7 was removed" }, facts = { me = {} } } }
 		m.comes_to "person"
 		assert.same({ "TERM" }, m.signals)
-		assert.equal("warn: member 7 was removed; etcd is stopped, and its data is read again", said[1])
+		assert.equal("warn: member 7 was removed; stopping etcd to recheck its data directory", said[1])
 		m.comes_to "stop"
 		m.comes_to "person"
 		assert.matches("^boot start stop boot start person start stop boot start person", table.concat(m.states, " "))
@@ -467,7 +474,7 @@ describe("supervise", function()
 		m.kept.switch = nil
 		m.comes_to "run"
 		assert.same({ { "TERM" }, 2 }, { m.signals, m.started })
-		assert.equal("info: etcd is stopped, and the newer one is started on its data", said[1])
+		assert.equal("info: restarting etcd with the new version", said[1])
 		m.options.signal "TERM"
 		ends(m, 0, "boot start run stop boot start run stop")
 	end)
@@ -483,7 +490,7 @@ describe("supervise", function()
 		m.child:finish({ status = 2 }, "panic: something\n")
 		m.comes_to "run"
 		assert.same({ 2, { "etcd" } }, { m.started, m.kept.words.argv })
-		assert.matches("cannot start /none/etcd: see to upgrade.from; starts etcd meanwhile", table.concat(said, "\n"), 1, true)
+		assert.matches("cannot start /none/etcd; check upgrade.from; falling back to etcd", table.concat(said, "\n"), 1, true)
 		m.options.signal "TERM"
 		ends(m, 0, "boot start run pause boot start run stop")
 	end)
@@ -532,7 +539,7 @@ describe("supervise", function()
 				inventory = { self = "a", instances = { { id = "a", state = state } } } } }
 			m.child:finish({ status = 2 }, "panic: of any kind\n")
 			ends(m, 0, "boot start run pause boot")
-			assert.matches("the provider calls it " .. state, said[#said])
+			assert.matches("the provider reports the instance as " .. state, said[#said])
 		end
 	end)
 
@@ -562,7 +569,7 @@ describe("supervise", function()
 			m.child:finish({ status = 0 }, "the member has been permanently removed from the cluster\n")
 			if not leaving then
 				m.comes_to "person"
-				assert.matches("member 7, this machine's, was removed", m.kept.person)
+				assert.matches("local member 7 was removed", m.kept.person)
 				m.options.signal "HUP" -- the person has seen to it
 				m.comes_to "run"
 				m.options.signal "TERM"
@@ -640,7 +647,7 @@ describe("supervise", function()
 		while m.kept.counts.turns < turns + 6 do task.sleep(0.001) end -- its network may be down
 		says.turn.facts.cluster = {}
 		ends(m, 0, "boot start run pause boot")
-		assert.matches("the provider lists it no more", said[#said])
+		assert.matches("the provider no longer lists", said[#said])
 	end)
 
 	it("harms no etcd when a look fails", function()
@@ -688,7 +695,7 @@ describe("supervise", function()
 		m.comes_to "start"
 		m.comes_to "run"
 		assert.same({ policy, nil }, { m.kept.policy, m.kept.backup_due })
-		assert.truthy(table.concat(said, "\n"):find("the policy stays as it was: wrong.lua:1: no", 1, true))
+		assert.truthy(table.concat(said, "\n"):find("keeping the current policy: wrong.lua:1: no", 1, true))
 		says.policy = { path = "/none", etcd = policy.etcd, keep = policy.keep }
 		m.kept.confirmed = "7"
 		m.options.signal "HUP"
@@ -701,7 +708,7 @@ describe("supervise", function()
 		m.comes_to "start"
 		m.comes_to "run"
 		assert.equal("/none", m.kept.policy.etcd.data_dir)
-		assert.truthy(table.concat(said, "\n"):find("etcd.data_dir take a new start of supervise", 1, true))
+		assert.truthy(table.concat(said, "\n"):find("etcd.data_dir requires a restart", 1, true))
 		assert.same({ 1, {}, 3 }, { m.started, m.signals, m.reloads })
 		m.options.signal "TERM"
 		assert.equal(0, (m.work:join()))

@@ -1,0 +1,179 @@
+-- boot.lua - the state "boot": does what `run` does, without a deadline, and starts etcd as a child process.
+-- SPDX-License-Identifier: MIT
+local log = require "core.log"
+local task = require "core.task"
+local certificates = require "etcd.certificates"
+local children = require "supervisor.child"
+local endpoints = require "supervisor.endpoints"
+local exit_reasons = require "supervisor.exit_reasons"
+local facts = require "sdk.facts.clusters"
+local history = require "supervisor.history"
+local intervention = require "supervisor.states.intervention"
+local machine = require "supervisor.machine"
+local plan = require "sdk.plan"
+local reconcile = require "cluster.reconcile"
+local startup = require "cluster.boot"
+local tasks = require "util.task"
+local termination = require "supervisor.termination"
+local upgrade = require "supervisor.upgrade"
+
+local boot = {}
+
+local PASS_TIMEOUT = 300 -- seconds
+local NOTICE_TIMEOUT = 2 -- seconds
+local ABSENCE_GRACE = 60 -- seconds; long, because nothing restarts a supervisor that exited with status 0
+
+local function start_etcd(node, argv, env)
+	local command, command_env = upgrade.choose(node, argv, env)
+	local child, message = children.start(command, command_env)
+	if not child and command ~= argv then
+		log.error(("%s; check upgrade.from; falling back to %s"):format(message, argv[1]))
+		command = argv
+		child, message = children.start(command, env)
+	end
+	if not child then return nil, message end
+	node.child, node.started, node.killed = child, task.now(), false
+	node.words = { argv = command, env = env }
+	history.event(node, "etcd started")
+	task.spawn(function()
+		local result, tail = children.watch(child)
+		machine.send(node, "exited", exit_reasons.read(result, tail, node.state == "run"), child)
+	end)
+	return true
+end
+
+-- Returns why a node whose member was removed should not rejoin, or nil.
+local function retirement_reason(node, f)
+	if f.data_dir.state == "member" then return nil end
+	if termination.due(node) then return "the instance is being terminated" end
+	local own = facts.myself(f.inventory)
+	if own and (own.state == "leaving" or own.state == "dead") then
+		return "the provider reports the instance as " .. own.state
+	end
+	local absent, last = node.run.memory.machines.absent, node.run.memory.machines.last
+	local grace = math.max(ABSENCE_GRACE, last and last.lag or 0)
+	-- If no cluster is reachable, a network failure may be why this node cannot find itself in the list.
+	if absent and f.cluster and task.now() - absent >= grace then return "the provider no longer lists the instance" end
+end
+
+-- With data_dir = false, a removed member's data cannot be moved aside. Every restart on it would add a member entry
+-- that never starts. Returns the message for the operator, or nil.
+local function stale_hidden_data(node, f)
+	local id, cluster = node.left, f.cluster
+	if f.data_dir.state ~= "hidden" or not id or not cluster or not cluster.strong then return nil end
+	if facts.listed(cluster, id) then return nil end
+	return ("local member %s was removed from the cluster, but with data_dir = false its data cannot be moved aside; "
+		.. "move it manually, then reload to rejoin"):format(plan.hex(id))
+end
+
+local function port_conflict(run, turn)
+	return turn.facts.me.running and turn.plan.action == "fail" and turn.plan.reason or run.memory.calling.taken
+end
+
+-- Carries out a final plan. Returns an event, or nil to keep reconciling.
+local function launch(node, turn)
+	local run = node.run
+	if turn.plan.action == "fail" then return "failed", turn.plan.reason end
+	if turn.facts.me.running then
+		if run.once("occupied", true) then
+			log.warn "an unsupervised etcd is using this node's data directory or ports; waiting for it to exit"
+		end
+		return nil
+	end
+	if turn.plan.action == "standby" and not run.once("standby", turn.plan.reason) then return nil end
+	local ok, message, code = startup.hand_over(run, turn)
+	if not ok and code ~= "missing" then return "broken", message end
+	if not ok and run.once("missing", message) then log.warn(tostring(message)) end
+	return node.child and "started" or nil
+end
+
+-- A termination notice may be withdrawn while etcd is down. An empty node is released at once: it has no member to
+-- remove, and holding it would block a bootstrap.
+local function check_termination(node, f)
+	local own, empty = facts.myself(f.inventory), f.data_dir.state == "empty"
+	if not node.notice and not (empty and own and own.state == "leaving") then return end
+	tasks.within(NOTICE_TIMEOUT, termination.see, node, f)
+	if empty and termination.due(node) then termination.finish(node) end
+end
+
+-- Returns the event that ends this state after a reconcile pass, or nil.
+local function outcome(node, turn)
+	local stale = stale_hidden_data(node, turn.facts)
+	local retired = (stale or node.removed) and retirement_reason(node, turn.facts)
+	if retired and termination.returned(node, turn.facts) then
+		node.removed = nil -- the provider's list may lag behind its notice
+		return "retry"
+	end
+	if retired then return "retired", retired end
+	if stale then return "stale_data", stale end
+	local conflict = port_conflict(node.run, turn)
+	if conflict then return "port_in_use", conflict end
+	if turn.final then return launch(node, turn) end
+end
+
+---@param node Supervisor
+---@return string event, string? detail
+function boot.work(node)
+	local run, _, tls_error = startup.enter(node.policy, node.options, node.store, {
+		unkept = node.unkept, noted = node.noted, start = function(argv, env) return start_etcd(node, argv, env) end,
+	})
+	if tls_error then return "bad_tls", tls_error end
+	if not run then return "broken", "cannot start etcd on this node" end
+	node.run = run
+	while true do
+		local began = task.now()
+		run.deadline = began + PASS_TIMEOUT
+		local turn, message = reconcile.next(run)
+		if not turn then return "failed", message end
+		node.seen(turn, task.now() - began)
+		endpoints.tell(node)
+		check_termination(node, turn.facts)
+		local event, detail = outcome(node, turn)
+		if event then return event, detail end
+		local stepped = not turn.final and reconcile.step(run, turn)
+		if stepped and turn.action == "aside" then node.removed = true end
+		if not stepped then reconcile.pause(run) end
+	end
+end
+
+---@param node Supervisor
+---@param message string
+function boot.on_failed(node, message)
+	local run = assert(node.run)
+	intervention.request(node, message, function()
+		run.deadline = task.now() + PASS_TIMEOUT
+		local turn = reconcile.next(run)
+		return turn and turn.plan.action ~= "fail"
+	end)
+end
+
+---@param node Supervisor
+---@param message string
+function boot.on_bad_tls(node, message)
+	intervention.request(node, message, function() return not certificates.tell(node.policy.etcd, task.time(), true) end)
+end
+
+---Waits for a reload, since only the operator knows when hidden data is gone.
+---@param node Supervisor
+---@param message string
+function boot.on_stale_data(node, message)
+	node.left = nil
+	intervention.request(node, message, function() return false end)
+end
+
+---@param node Supervisor
+---@param reason string
+function boot.on_retired(node, reason)
+	termination.finish(node)
+	log.info(("the local member was removed and %s; exiting"):format(reason))
+	machine.exit(node, 0)
+end
+
+---@param node Supervisor
+---@param message string
+function boot.on_broken(node, message)
+	log.error(message)
+	machine.exit(node, 1)
+end
+
+return boot

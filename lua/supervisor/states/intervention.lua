@@ -1,0 +1,85 @@
+-- intervention.lua - the state "person": waits for an operator to fix a problem that retrying cannot.
+-- SPDX-License-Identifier: MIT
+local fs = require "core.fs"
+local log = require "core.log"
+local task = require "core.task"
+local etcd_version = require "etcd.version"
+local history = require "supervisor.history"
+local machine = require "supervisor.machine"
+local stop = require "supervisor.states.stop"
+local termination = require "supervisor.termination"
+
+local intervention = {}
+
+local CHECK_INTERVAL = 30 -- seconds
+local EXIT_INTERVENTION = 4
+
+-- Returns a string that changes when the file is modified or replaced.
+local function fingerprint(path)
+	local stat = fs.stat(path, { follow = true })
+	return stat and ("%s %d %d %d %d %.6f"):format(path, stat.size, stat.inode, stat.mode, stat.uid, stat.mtime) or path
+end
+
+-- Fingerprints the policy, the binary, the data directory, and every path in etcd's arguments and environment.
+local function fingerprint_inputs(node)
+	local command, data_dir, lines = node.words, node.policy.etcd.data_dir, {}
+	local paths = { node.policy.path, etcd_version.path(command.argv[1]) }
+	if data_dir then
+		for suffix in ("/ /member /member/wal /member/snap /member/snap/db"):gmatch "%S+" do
+			paths[#paths + 1] = data_dir .. suffix
+		end
+	end
+	for _, value in pairs(command.env) do paths[#paths + 1] = value:match "^/.*" end
+	for _, argument in ipairs(command.argv) do paths[#paths + 1] = argument:match "^/.*" or argument:match "=(/.*)" end
+	for i, path in ipairs(paths) do lines[i] = fingerprint(path) end
+	return table.concat(lines, "\n")
+end
+
+---Returns a function that reports whether a file that etcd was started with has changed since this call.
+---@param node Supervisor
+---@return fun(): boolean
+function intervention.watch_inputs(node)
+	local before = fingerprint_inputs(node)
+	return function() return fingerprint_inputs(node) ~= before end
+end
+
+local function exit(node)
+	machine.exit(node, EXIT_INTERVENTION)
+end
+
+---Reports a problem and waits until `fixed` returns true or the policy changes. Exits if keep.person is "exit".
+---@param node Supervisor
+---@param message string
+---@param fixed fun(): boolean?
+function intervention.request(node, message, fixed)
+	history.event(node, message)
+	if node.policy.keep.person == "wait" then
+		log.error(("%s; waiting for an operator, rechecking every %d s"):format(message, CHECK_INTERVAL))
+		node.person = message
+		return machine.enter(node, "person", fixed)
+	end
+	log.error(message)
+	if node.child then stop.etcd(node, exit) else exit(node) end
+end
+
+-- The operator's fix may be to terminate this instance, so its lifecycle hook must not hold that up.
+local function allow_termination(node)
+	if not node.facts then return end
+	termination.see(node, node.facts)
+	if termination.due(node) and not node.child then termination.finish(node) end
+end
+
+---@param node Supervisor
+---@param fixed fun(): boolean?
+---@return string event
+function intervention.work(node, fixed)
+	local path = node.policy.path
+	local before = fingerprint(path)
+	repeat
+		task.sleep(CHECK_INTERVAL)
+		allow_termination(node)
+	until fingerprint(path) ~= before or fixed()
+	return "fixed"
+end
+
+return intervention

@@ -1,0 +1,77 @@
+-- running.lua - the states "start" and "run": reconcile passes beside a running etcd.
+-- SPDX-License-Identifier: MIT
+local log = require "core.log"
+local task = require "core.task"
+local coordinator = require "supervisor.coordinator"
+local endpoints = require "supervisor.endpoints"
+local intervention = require "supervisor.states.intervention"
+local machine = require "supervisor.machine"
+local maintenance = require "supervisor.maintenance"
+local reconcile = require "cluster.reconcile"
+local stop = require "supervisor.states.stop"
+local tasks = require "util.task"
+
+local running = {}
+
+local PASS_TIMEOUT = 300 -- seconds
+
+-- Runs passes until one yields an event. A failed pass is logged and never stops etcd.
+local function loop(node, sleep, event_for)
+	while true do
+		local turn, result = tasks.within(PASS_TIMEOUT, maintenance.round, node)
+		if node.once("round", not turn and result or nil) then log.error("cluster check failed: " .. result) end
+		endpoints.tell(node)
+		if turn and turn.plan.action == "fail" then return "misplaced", turn.plan.reason end
+		local event = event_for(turn)
+		if event then return event end
+		if not turn or not result then sleep() end
+	end
+end
+
+---The worker of "start": returns when the local etcd is a voter with quorum.
+---@param node Supervisor
+---@return string event, string? detail
+function running.until_healthy(node)
+	node.run = maintenance.begin(node)
+	return loop(node, function() reconcile.pause(node.run) end,
+		function(turn) return turn and turn.healthy and "healthy" end)
+end
+
+---The worker of "run".
+---@param node Supervisor
+---@return string event, string? detail
+function running.maintain(node)
+	local election = task.spawn(coordinator.campaign, node)
+	local _ <close> = setmetatable({}, { __close = function() election:cancel() end })
+	return loop(node, function() task.sleep(node.policy.keep.interval * (0.9 + 0.2 * math.random())) end,
+		function() return node.switch and "upgrade" end)
+end
+
+---@param node Supervisor
+function running.on_healthy(node)
+	node.misplaced = nil
+	machine.enter(node, "run")
+end
+
+---Handles an etcd that is not a member of the working cluster. Its data can only be read reliably once it is stopped.
+---The same result twice needs an operator, but is retried later: the provider or the peers may have been unreachable.
+---@param node Supervisor
+---@param reason string
+function running.on_misplaced(node, reason)
+	if node.misplaced == reason then
+		node.misplaced = nil
+		return intervention.request(node, reason, function() return true end)
+	end
+	log.warn(reason .. "; stopping etcd to recheck its data directory")
+	node.misplaced = reason
+	stop.etcd(node, machine.resume)
+end
+
+---@param node Supervisor
+function running.on_upgrade(node)
+	log.info(node.snapshot == "wanted" and "restarting etcd to force a Raft snapshot before the upgrade"
+		or "restarting etcd with the new version")
+	stop.etcd(node, machine.resume)
+end
+
+return running

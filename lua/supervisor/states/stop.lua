@@ -1,0 +1,72 @@
+-- stop.lua - the state "stop": stops etcd for a restart, or for good on SIGTERM and SIGINT.
+-- SPDX-License-Identifier: MIT
+local log = require "core.log"
+local coordinator = require "supervisor.coordinator"
+local endpoints = require "supervisor.endpoints"
+local history = require "supervisor.history"
+local machine = require "supervisor.machine"
+local task = require "core.task"
+
+local stop = {}
+
+local SECOND_SIGNAL_TIMEOUT = 5 -- seconds
+local EXIT_KILLED = 137
+
+---Signals etcd, kills it after keep.stop_timeout, and calls `after` once it has exited.
+---@param node Supervisor
+---@param after fun(node: Supervisor)
+---@param signal string?  default "TERM"
+function stop.etcd(node, after, signal)
+	node.after_stop = after
+	node.child:kill(signal or "TERM")
+	machine.enter(node, "stop", node.policy.keep.stop_timeout)
+end
+
+---@param seconds number
+---@return string event
+function stop.work(_, seconds)
+	task.sleep(seconds)
+	return "timeout"
+end
+
+local function exit(node)
+	log.info "etcd stopped; exiting"
+	machine.exit(node, node.killed and EXIT_KILLED or 0)
+end
+
+---Handles SIGTERM and SIGINT: releases the coordinator lease, stops etcd and exits.
+---@param node Supervisor
+---@param signal string
+function stop.shut_down(node, signal)
+	if not node.child then return machine.exit(node, 0) end
+	endpoints.stopping(node)
+	node.worker:cancel() -- or it would acquire the lease again
+	coordinator.resign(node)
+	node.exiting = true
+	local text = ("received SIG%s; stopping etcd"):format(signal)
+	log.info(text)
+	history.event(node, text)
+	stop.etcd(node, exit, signal)
+end
+
+---Handles a signal while etcd is stopping: a restart becomes a shutdown, and a shutdown gets a shorter timeout.
+---@param node Supervisor
+function stop.hurry(node)
+	machine.enter(node, "stop", node.exiting and SECOND_SIGNAL_TIMEOUT or node.policy.keep.stop_timeout)
+	node.exiting, node.after_stop = true, exit
+end
+
+---@param node Supervisor
+function stop.kill(node)
+	log.error "etcd did not stop in time (keep.stop_timeout); sending SIGKILL"
+	node.killed = true
+	node.child:kill "KILL"
+end
+
+---@param node Supervisor
+function stop.on_exit(node)
+	node.child = nil
+	node.after_stop(node)
+end
+
+return stop
