@@ -12,7 +12,7 @@
 local check = require "util.check"
 local later = require "util.lazy"
 local inventory = later "sdk.inventory"
-local machines = later "sdk.aws.machines"
+local machines = later "providers.aws.discovery"
 local nearest = later "util.nearest"
 local regions = require "sdk.aws.api.regions"
 local sealed = require "util.sealed"
@@ -71,8 +71,8 @@ return setmetatable({
 	tags = maker(tag_options), asg = maker(group_options), stack = maker(stack_options),
 }, { __index = function(_, name)
 	if name == "request" then return require "sdk.aws.api.request" end
-	if name == "ingress" then return require "sdk.aws.ingress" end
-	if name == "in_service" then return require "sdk.aws.lifecycle" end
+	if name == "ingress" then return require "registrars.aws.ingress" end
+	if name == "in_service" then return require "registrars.aws.in_service" end
 	if name == "s3" then return sealed.of(require "sdk.aws.s3", "aws.s3") end
 	local names = { "asg", "in_service", "ingress", "request", "s3", "stack", "tags" }
 	error(("aws has no %s%s"):format(tostring(name), nearest.hint(tostring(name), names)), 2)

@@ -93,7 +93,7 @@ describe("the binary", function()
 			for name in pairs(package.loaded) do print(name .. ";") end
 		]]
 		assert.matches("policies.steady;", r.stdout, 1, true)
-		for _, module in ipairs { "sdk.aws.machines", "sdk.aws.metadata", "cluster.registration", "registrars.route53", "cli.diagnose.findings", "cli.diagnose.report" } do
+		for _, module in ipairs { "providers.aws.discovery", "sdk.aws.metadata", "cluster.registration", "registrars.route53", "cli.diagnose.findings", "cli.diagnose.report" } do
 			assert.is_nil(r.stdout:find(module .. ";", 1, true), module)
 		end
 	end)

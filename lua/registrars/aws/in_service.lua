@@ -1,4 +1,4 @@
--- lifecycle.lua - lets new machines into service: a lifecycle hook of their Auto Scaling group holds each of them back
+-- in_service.lua - lets new machines into service: a lifecycle hook of their Auto Scaling group holds each of them back
 -- at its launch, until its etcd is a healthy voter and the next machine may be replaced.
 --
 --	register = { aws.in_service { hook = "voter" } }

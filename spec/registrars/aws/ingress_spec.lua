@@ -52,7 +52,7 @@ local request = answered(function(o)
 	return { [o.action .. "Response"] = answer }
 end)
 
-local ingress = fresh("sdk.aws.ingress", { ["sdk.aws.api.request"] = request,
+local ingress = fresh("registrars.aws.ingress", { ["sdk.aws.api.request"] = request,
 		["sdk.aws.instances"] = fresh("sdk.aws.instances", { ["sdk.aws.api.request"] = request }),
 	["util.task"] = setmetatable({ sleep = function() end }, { __index = require "util.task" }) })
 

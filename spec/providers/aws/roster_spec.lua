@@ -3,7 +3,7 @@
 local build = require "spec.support.build"
 local groups = require "sdk.aws.groups"
 local inventory = require "sdk.inventory"
-local roster = require "sdk.aws.roster"
+local roster = require "providers.aws.roster"
 
 local function id(name)
 	return ("i-%08x"):format(name:byte())

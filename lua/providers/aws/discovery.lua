@@ -1,4 +1,4 @@
--- machines.lua - asks AWS for the machines of a group, or for those that bear some tags.
+-- discovery.lua - asks AWS for the machines of a group, or for those that bear some tags.
 --
 -- Everything that does not need another's answer is asked at once.  EC2 says who lives; the group, who
 -- belongs to it.  A list that one of them contradicts is not complete.
@@ -9,7 +9,7 @@ local http = require "core.http"
 local instances = require "sdk.aws.instances"
 local metadata = require "sdk.aws.metadata"
 local region = require "sdk.aws.api.region"
-local roster = require "sdk.aws.roster"
+local roster = require "providers.aws.roster"
 local tasks = require "util.task"
 
 local GROUP = "aws:autoscaling:groupName" -- the tag that every machine of a group bears

@@ -14,7 +14,7 @@ package.loaded["sdk.aws.api.request"] = function(o)
 	end
 	return { DescribeAutoScalingInstancesResponse = { DescribeAutoScalingInstancesResult = { AutoScalingInstances = { member = list } } } }
 end
-local in_service = require "sdk.aws.lifecycle"
+local in_service = require "registrars.aws.in_service"
 
 -- Healthy members on i-1, i-2 and i-3, the last in another region; i-4 is no member.
 local function want(more)
