@@ -1,0 +1,109 @@
+-- Checks the dependencies of lua/: layers point one way, there are no cycles, and editable scripts use only what a
+-- user's file can. Prints each violation, and exits with status 1 if there is any.
+--
+--	lua5.4 tools/layers.lua
+-- SPDX-License-Identifier: MIT
+
+---@param words string
+---@return table<string, true>
+local function set_of(words)
+	local set = {}
+	for word in words:gmatch "%S+" do set[word] = true end
+	return set
+end
+
+-- A package may require itself and packages of a lower layer.
+local LAYERS = {
+	util = 1, etcd = 2, sdk = 3, config = 4, cluster = 5, backup = 6, supervisor = 7, testing = 7, cli = 8,
+}
+local EDITABLE = set_of "markers policies providers registrars templates"
+local ANNOTATIONS = set_of "lua/globals.lua lua/types.lua"
+
+-- The part of the sandbox that shipped scripts may use, besides lua/sdk/*.lua.
+local LIBRARIES = set_of "fs http ids json log net task xml"
+local GLOBALS = set_of [[assert error getmetatable ipairs math next os pairs pcall rawequal rawget rawlen rawset require
+	select setmetatable string table tonumber tostring type utf8 xpcall]]
+
+local violations = 0
+
+local function report(path, format, ...)
+	print(path .. ": " .. format:format(...))
+	violations = violations + 1
+end
+
+---Returns the modules that a file requires by a literal name, eagerly or through util.lazy.
+---@param path string
+---@return string[]
+local function requires_of(path)
+	local file <close> = assert(io.open(path))
+	local code, names = ("\n" .. file:read "a"):gsub("%s%-%-[^\n]*", ""), {}
+	for loader, name in code:gmatch "%f[.%w_](%l+)%s*%(?%s*[\"'%[]+([%w_.-]*%w)[\"'%]]" do
+		if loader == "require" or loader == "lazy" or loader == "later" then names[#names + 1] = name end
+	end
+	return names
+end
+
+local function package_of(name)
+	return name:match "^[^.]+"
+end
+
+---@type table<string, {path: string, requires: string[]}>
+local modules = {}
+local sorted = {}
+for path in assert(io.popen "find lua -name '*.lua' | LC_ALL=C sort"):lines() do
+	if not ANNOTATIONS[path] then
+		local name = path:match "^lua/(.*)%.lua$":gsub("/", ".")
+		modules[name], sorted[#sorted + 1] = { path = path, requires = requires_of(path) }, name
+	end
+end
+
+local function check_script(module)
+	for _, name in ipairs(module.requires) do
+		local public = LIBRARIES[name] or modules[name] and (name:find "^sdk%.[^.]+$" or EDITABLE[package_of(name)])
+		if not public then report(module.path, "requires %s, which is not in the public API", name) end
+	end
+	local listing = assert(io.popen(("luac5.4 -p -l '%s'"):format(module.path)))
+	for line, global in listing:read "a":gmatch '%[(%d+)%]%s+[GS]ETTABUP[^\n]-; _ENV "([%w_]+)"' do
+		if not GLOBALS[global] then report(module.path .. ":" .. line, "uses the global %s", global) end
+	end
+	if not listing:close() then report(module.path, "luac5.4 failed") end
+end
+
+local function check_engine(module, own)
+	for _, name in ipairs(module.requires) do
+		local other = package_of(name)
+		if EDITABLE[other] then
+			report(module.path, "requires the editable script %s; load it with config.modules", name)
+		elseif not modules[name] then
+			if other ~= "core" and other ~= "busted" then report(module.path, "requires %s, which does not exist", name) end
+		elseif other ~= own and (LAYERS[other] or 0) >= LAYERS[own] then
+			report(module.path, "requires %s, but %s is not below %s", name, other, own)
+		end
+	end
+end
+
+local visited, stack, position = {}, {}, {}
+
+local function check_cycles(name)
+	if position[name] then
+		report(modules[name].path, "dependency cycle: %s -> %s", table.concat(stack, " -> ", position[name]), name)
+	elseif modules[name] and not visited[name] then
+		table.insert(stack, name)
+		visited[name], position[name] = true, #stack
+		for _, other in ipairs(modules[name].requires) do check_cycles(other) end
+		position[table.remove(stack)] = nil
+	end
+end
+
+for _, name in ipairs(sorted) do
+	local module, own = modules[name], package_of(name)
+	if EDITABLE[own] then
+		check_script(module)
+	elseif LAYERS[own] then
+		check_engine(module, own)
+	else
+		report(module.path, "%s has no layer; add it to tools/layers.lua", own)
+	end
+	check_cycles(name)
+end
+os.exit(violations == 0)
