@@ -2,6 +2,7 @@
 -- balancer, or anywhere else.  This file decides who is healthy, how long a registration is tried and what is
 -- reported.  A registrar compares what is registered with what is wanted, and writes the difference.
 -- SPDX-License-Identifier: MIT
+local backoff = require "util.backoff"
 local log = require "core.log"
 local net = require "core.net"
 local task = require "core.task"
@@ -205,7 +206,7 @@ end
 -- Doing it --------------------------------------------------------------------------------------
 
 local function pause_after(failures)
-	return math.min(LONGEST, PAUSE * 2 ^ (failures - 1)) * (1 + math.random()) / 2
+	return backoff.delay(failures, { base = PAUSE, cap = LONGEST, jitter = 0.5 })
 end
 
 -- (waits) Register those who are healthy, and look again until nothing is left to change or `patience`

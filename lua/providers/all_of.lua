@@ -5,9 +5,9 @@
 -- The list is complete if all of them are.  A machine counts as forgotten if every one of them says that it does not
 -- know it: one that cannot tell may be the one that has it.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local inventory = require "sdk.inventory"
-local task = require "util.task"
+local options = require "sdk.options"
+local task = require "task"
 
 local function has(list, name)
 	for _, one in ipairs(list or {}) do
@@ -99,9 +99,9 @@ end
 return setmetatable({}, { __call = function(_, providers)
 	if type(providers) ~= "table" or #providers == 0 then error("all_of: a list of providers expected", 2) end
 	for key, one in pairs(providers) do
-		if math.type(key) ~= "integer" or check.func(one) then
+		if math.type(key) ~= "integer" or options.func(one) then
 			error(("all_of: a list of providers, such as gcp.mig(), expected, got %s = %s"):format(tostring(key),
-				check.shown(one)), 2)
+				options.shown(one)), 2)
 		end
 	end
 	return function(ask) return discover(providers, ask or {}) end

@@ -7,30 +7,70 @@
 --
 -- public = true, for a group or a stack: its regions reach each other by public addresses alone.
 --
--- All that asks AWS is loaded when somebody is asked: a machine that starts again asks nobody.
+-- This file maps states. providers.aws.discovery queries AWS, and providers.aws.roster merges the responses.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
-local later = require "util.lazy"
-local inventory = later "sdk.inventory"
-local machines = later "providers.aws.discovery"
-local nearest = later "util.nearest"
-local regions = require "sdk.aws.api.regions"
-local sealed = require "util.sealed"
+local aws = require "sdk.aws"
+local options = require "sdk.options"
+
+-- States ----------------------------------------------------------------------------------------
+
+-- Only a dead instance's member is evicted. A stopped instance keeps its disk and may return.
+local EC2_STATES = {
+	pending = "booting",
+	running = "live",
+	stopping = "unknown",
+	stopped = "unknown",
+	["shutting-down"] = "leaving",
+	terminated = "dead",
+}
+
+-- Auto Scaling lifecycle states, by the part before the colon of "Pending:Wait". None maps to dead, because they apply
+-- only while EC2 reports the instance as running. Warmed instances belong to the warm pool, not to the group.
+local LIFECYCLE_STATES = {
+	Pending = "booting",
+	InService = "live",
+	Standby = "unknown",
+	Terminating = "leaving",
+	Terminated = "leaving",
+	Detaching = "leaving",
+	Detached = "leaving",
+	Warmed = "leaving",
+}
+
+local states = {}
+
+---Maps an EC2 instance state.
+---@param ec2_state string?
+---@return string
+function states.instance(ec2_state)
+	return EC2_STATES[ec2_state] or "unknown"
+end
+
+---Refines the result of states.instance for an instance that was selected by its Auto Scaling group.
+---@param state string
+---@param lifecycle string?  nil if the group no longer lists the instance
+---@return string
+function states.group(state, lifecycle)
+	if state ~= "booting" and state ~= "live" then return state end
+	if not lifecycle then return "leaving" end
+	local mapped = LIFECYCLE_STATES[lifecycle:match "^%a+"] or "unknown"
+	return mapped == "live" and state or mapped
+end
 
 -- Options ---------------------------------------------------------------------------------------
 
-local GROUP_OPTIONS = { name = check.text, region = regions.one, regions = regions.list, public = check.boolean }
-local STACK_OPTIONS = { name = check.text, regions = regions.list, public = check.boolean }
+local GROUP_OPTIONS = { name = options.text, region = aws.region, regions = aws.regions, public = options.boolean }
+local STACK_OPTIONS = { name = options.text, regions = aws.regions, public = options.boolean }
 
 local function group_options(given)
-	local o = check.read("aws.asg", given == nil and {} or given, GROUP_OPTIONS, 3)
+	local o = options.read("aws.asg", given == nil and {} or given, GROUP_OPTIONS, 3)
 	if o.region and o.regions then error("aws.asg: region or regions, not both", 3) end
 	if not o.name and (o.region or o.regions) then error("aws.asg: name the group as well as the region", 3) end
 	return { what = "aws.asg", name = o.name, regions = o.regions or o.region and { o.region }, public = o.public }
 end
 
 local function stack_options(given)
-	local o = check.read("aws.stack", given == nil and {} or given, STACK_OPTIONS, 3)
+	local o = options.read("aws.stack", given == nil and {} or given, STACK_OPTIONS, 3)
 	local tags = { ["aws:cloudformation:stack-name"] = o.name }
 	return { what = "aws.stack", stack = o.name or true, tags = tags, regions = o.regions, public = o.public }
 end
@@ -39,10 +79,10 @@ local function tag(value, key)
 	if key == "" or type(value) ~= "string" then return "the value of a tag, as in role = \"etcd\"," end
 end
 
-local TAG_OPTIONS = { regions = regions.list, ["*"] = tag }
+local TAG_OPTIONS = { regions = aws.regions, ["*"] = tag }
 
 local function tag_options(given)
-	local tags = check.read("aws.tags", given, TAG_OPTIONS, 3)
+	local tags = options.read("aws.tags", given, TAG_OPTIONS, 3)
 	local where = tags.regions
 	tags.regions = nil
 	if next(tags) == nil then error("aws.tags: one tag at least expected, as in role = \"etcd\"", 3) end
@@ -52,15 +92,16 @@ end
 -- The makers ------------------------------------------------------------------------------------
 
 -- Called, so that a maker which was not is told from a provider.
-local function maker(options)
+local function maker(read_options)
 	return setmetatable({}, { __call = function(_, given)
-		local o = options(given)
+		local o = read_options(given)
+		o.states = states
 		return function(ask)
 			ask = ask or {}
-			local found, why, code = machines(o, {
+			local found, why, code = require "providers.aws.discovery"(o, {
 				missing = ask.missing or {}, deadline = ask.deadline, part = ask.part })
 			if not found then return nil, why, code end
-			found, why, code = inventory.make(found)
+			found, why, code = require "sdk.inventory".make(found)
 			if not found then return nil, ("%s: %s"):format(o.what, why), code end
 			return found
 		end
@@ -69,11 +110,10 @@ end
 
 return setmetatable({
 	tags = maker(tag_options), asg = maker(group_options), stack = maker(stack_options),
+	request = aws.request, s3 = aws.s3, states = states,
 }, { __index = function(_, name)
-	if name == "request" then return require "sdk.aws.api.request" end
 	if name == "ingress" then return require "registrars.aws.ingress" end
 	if name == "in_service" then return require "registrars.aws.in_service" end
-	if name == "s3" then return sealed.of(require "sdk.aws.s3", "aws.s3") end
-	local names = { "asg", "in_service", "ingress", "request", "s3", "stack", "tags" }
-	error(("aws has no %s%s"):format(tostring(name), nearest.hint(tostring(name), names)), 2)
+	local names = { "asg", "in_service", "ingress", "request", "s3", "stack", "states", "tags" }
+	error(("aws has no %s%s"):format(tostring(name), options.suggest(tostring(name), names)), 2)
 end })

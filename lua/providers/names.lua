@@ -10,13 +10,13 @@
 -- Each address is a machine, and its own id.  A name's IPv6 addresses count only where it has no IPv4
 -- address: nothing tells which of both families belong together.  DNS cannot tell that a machine is dead.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local dns = require "sdk.dns"
 local inventory = require "sdk.inventory"
-local lookup = require "sdk.dns.lookup"
-local tasks = require "util.task"
+local options = require "sdk.options"
+local task = require "task"
 
 local function discover(o, ask)
-	local got, why, code = tasks.map(o, function(name) return lookup.addresses(name, o) end)
+	local got, why, code = task.map(o, function(name) return dns.addresses(name, o) end)
 	if not got then return nil, why, code end
 	local instances, seen, lost, sets = {}, {}, nil, {}
 	for i, one in ipairs(got) do
@@ -29,16 +29,16 @@ local function discover(o, ask)
 	end
 	if not instances[1] then return nil, lost, "missing" end
 	return inventory.make { instances = instances, self = inventory.own(o.self, ask), desired = o.desired,
-		complete = not lost, why = lost, gone = "unknown", lag = lookup.lag(table.unpack(sets)), source = "names" }
+		complete = not lost, why = lost, gone = "unknown", lag = dns.lag(table.unpack(sets)), source = "names" }
 end
 
 local OPTIONS = {
-	check.text, desired = inventory.desired, server = lookup.check_server, timeout = check.seconds, self = check.text,
+	options.text, desired = inventory.desired, server = dns.server, timeout = options.seconds, self = options.text,
 }
 
 return setmetatable({}, {
 	__call = function(_, given)
-		local o = check.read("names", given, OPTIONS)
+		local o = options.read("names", given, OPTIONS)
 		if not o[1] then error("names: no host name is given", 2) end
 		return function(ask)
 			local list, why, code = discover(o, ask)

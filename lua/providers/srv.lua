@@ -11,11 +11,10 @@
 --
 -- Without txt a machine is called as its target.  DNS cannot tell that a machine is dead.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
+local dns = require "sdk.dns"
 local inventory = require "sdk.inventory"
-local lookup = require "sdk.dns.lookup"
-local message = require "sdk.dns.message"
-local tasks = require "util.task"
+local options = require "sdk.options"
+local task = require "task"
 
 -- etcd's own services have a second name where peers use TLS.
 local function services(o)
@@ -27,7 +26,7 @@ end
 -- The targets, each once, and the records -> list, records | nil, message, code
 local function targets(o)
 	local names = services(o)
-	local got, why, code = tasks.map(names, function(name) return lookup.records(name, "SRV", o, "the SRV records") end)
+	local got, why, code = task.map(names, function(name) return dns.lookup(name, "SRV", o, "the SRV records") end)
 	if not got then return nil, why, code end
 	local list, seen, records = {}, {}, {}
 	for _, some in ipairs(got) do
@@ -46,16 +45,16 @@ end
 -- What TXT records call a machine.
 local function name_in(records)
 	for _, record in ipairs(records) do
-		local name = message.text(record.value):match "^name=(.+)$"
+		local name = dns.unquote(record.value):match "^name=(.+)$"
 		if name then return name end
 	end
 end
 
 -- (waits) A target -> {instance, records, lost: why it is not known where it is} | nil, message, code
 local function machine(target, o)
-	local got, why, code = tasks.all(function() return lookup.addresses(target, o) end, function()
+	local got, why, code = task.all(function() return dns.addresses(target, o) end, function()
 		if not o.txt then return {} end
-		return lookup.records(target, "TXT", o)
+		return dns.lookup(target, "TXT", o)
 	end)
 	if not got then return nil, why, code end
 	local at, name = got[1], name_in(got[2])
@@ -72,24 +71,24 @@ local function discover(o, ask)
 	local list, records, code = targets(o)
 	if not list then return nil, records, code end
 	local machines, why
-	machines, why, code = tasks.map(list, function(target) return machine(target, o) end)
+	machines, why, code = task.map(list, function(target) return machine(target, o) end)
 	if not machines then return nil, why, code end
 	local instances, lost, sets = {}, nil, { records }
 	for i, one in ipairs(machines) do
 		instances[i], lost, sets[i + 1] = one.instance, lost or one.lost, one.records
 	end
 	return inventory.make { instances = instances, self = inventory.own(o.self, ask), desired = o.desired,
-		complete = not lost, why = lost, gone = "unknown", lag = lookup.lag(table.unpack(sets)), source = "srv" }
+		complete = not lost, why = lost, gone = "unknown", lag = dns.lag(table.unpack(sets)), source = "srv" }
 end
 
 local OPTIONS = {
-	domain = { check.text, needed = true }, service = { check.text, default = "etcd-server" }, txt = check.boolean,
-	desired = inventory.desired, server = lookup.check_server, timeout = check.seconds, self = check.text,
+	domain = { options.text, needed = true }, service = { options.text, default = "etcd-server" }, txt = options.boolean,
+	desired = inventory.desired, server = dns.server, timeout = options.seconds, self = options.text,
 }
 
 return setmetatable({}, {
 	__call = function(_, given)
-		local o = check.read("srv", given, OPTIONS)
+		local o = options.read("srv", given, OPTIONS)
 		return function(ask)
 			local list, why, code = discover(o, ask)
 			if not list then return nil, ("srv %s: %s"):format(o.domain, why), code end

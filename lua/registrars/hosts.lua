@@ -9,11 +9,10 @@
 -- The lines stand between two marks, and the rest of the file stays as it is, byte for byte.  A file that a
 -- container has mounted there cannot be replaced as a whole; then the error says so.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
-local fs = require "core.fs"
-local records = require "sdk.dns.records"
-local states = require "etcd.storage.state"
-local zone = require "sdk.dns.zone"
+local dns = require "sdk.dns"
+local fs = require "fs"
+local options = require "sdk.options"
+local subprocess = require "sdk.subprocess"
 
 local function marks(name)
 	local words = "# %s of what etcd-bootstrap keeps for %s"
@@ -52,7 +51,7 @@ end
 local function find_other(text, names)
 	for line in text:gmatch "[^\n]+" do
 		for word in line:gsub("#.*", ""):gmatch "%s(%S+)" do
-			if names[records.name(word)] then return line, records.name(word) end
+			if names[dns.normalize(word)] then return line, dns.normalize(word) end
 		end
 	end
 end
@@ -90,11 +89,12 @@ local function read(path)
 	local stat
 	stat, why, code = fs.stat(path, { follow = true })
 	if not stat then return nil, why, code end
-	return text, { mode = ("%04o"):format(stat.mode & 511), owner = states.owner_of(path) }
+	local owner = subprocess.uid() == 0 and { uid = stat.uid, gid = stat.gid } or nil -- only root can set it
+	return text, { mode = ("%04o"):format(stat.mode & 511), owner = owner }
 end
 
 local function settle(o, want)
-	local wanted, why, code = records.wanted(o, want)
+	local wanted, why, code = dns.member_records(o, want)
 	if not wanted then return nil, why, code end
 	local text, as, plan
 	text, as, code = read(o.path)
@@ -110,14 +110,13 @@ local function settle(o, want)
 	return { what = "hosts " .. o.name, values = plan.values, wanted = plan.wanted, changed = plan.changed }
 end
 
-local OPTIONS = {
-	path = { check.text, default = "/etc/hosts" }, name = { zone.name, needed = true }, members = zone.members,
-}
+local SHARED = dns.zone_options {}
+local OPTIONS = { path = { options.text, default = "/etc/hosts" }, name = SHARED.name, members = SHARED.members }
 
 return setmetatable({}, {
 	__call = function(_, given)
-		local o = check.read("hosts", given, OPTIONS)
-		o.name, o.ttl = records.name(o.name), 0
+		local o = options.read("hosts", given, OPTIONS)
+		o.name, o.ttl = dns.normalize(o.name), 0
 		return function(want)
 			local done, why, code = settle(o, want)
 			if done then return done end

@@ -11,12 +11,9 @@
 -- What is there is read first, and only what differs is written, in one update that the server refuses where
 -- somebody else has changed the same records meanwhile.  sdk/dns/records.lua says whose records are whose.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
-local lookup = require "sdk.dns.lookup"
-local records = require "sdk.dns.records"
-local tasks = require "util.task"
-local update = require "sdk.dns.update"
-local zone = require "sdk.dns.zone"
+local dns = require "sdk.dns"
+local options = require "sdk.options"
+local task = require "task"
 
 -- The records of one name as sets, each with its records.  Where another zone begins, and this server keeps that one as
 -- well, it tells of its SOA: that is none of this zone.
@@ -65,7 +62,7 @@ end
 local function read(server, in_zone, names)
 	local asked = table.move(names, 1, #names, 1, {})
 	for _, name in ipairs(wildcards(in_zone, names)) do table.insert(asked, name) end
-	local got, why, code = tasks.map(asked, function(name) return update.read(server, in_zone, name) end)
+	local got, why, code = task.map(asked, server.read)
 	if not got then return nil, why, code end
 	local all, made_up = {}, {}
 	for i = #names + 1, #asked do made_up[content(asked[i], got[i])] = true end
@@ -76,7 +73,7 @@ local function read(server, in_zone, names)
 	return all
 end
 
-local function write(server, in_zone, changes, seen)
+local function write(server, changes, seen)
 	local before, after, at = {}, {}, {}
 	for _, set in ipairs(seen) do at[set.type .. " " .. set.name] = set end
 	for i, change in ipairs(changes) do
@@ -84,35 +81,32 @@ local function write(server, in_zone, changes, seen)
 		before[i] = at[set.type .. " " .. set.name] or { name = set.name, type = set.type }
 		after[i] = change.action == "DELETE" and { name = set.name, type = set.type, values = {} } or set
 	end
-	return update.write(server, in_zone, before, after)
+	return server.write(before, after)
 end
 
 local function settle(o, want)
-	local server = { deadline = want.deadline }
-	server.address, server.port = lookup.server(o.server)
-	if o.key_file then
-		local key, why, code = update.key(o.key_file)
-		if not key then return nil, why, code end
-		server.key = key
-	end
-	return zone.settle({
+	local server, why, code = dns.primary {
+		server = o.server, zone = o.zone, key_file = o.key_file, deadline = want.deadline,
+	}
+	if not server then return nil, why, code end
+	return dns.reconcile({
 		read = function(names) return read(server, o.zone, names) end,
-		write = function(changes, seen) return write(server, o.zone, changes, seen) end,
+		write = function(changes, seen) return write(server, changes, seen) end,
 	}, "rfc2136 " .. o.name, o, want)
 end
 
-local OPTIONS = zone.options {
-	server = { lookup.check_server, needed = true }, key_file = check.text,
+local OPTIONS = dns.zone_options {
+	server = { dns.server, needed = true }, key_file = options.text,
 	zone = { function(value)
-		if zone.name(value) then return "a zone's name" end
-		return nil, records.name(value)
+		if dns.hostname(value) then return "a zone's name" end
+		return nil, dns.normalize(value)
 	end, needed = true },
 }
 
 -- The name as it stands in the zone.
 local function read_options(given)
-	local o = check.read("rfc2136", given, OPTIONS, 3)
-	o.name = records.name(o.name)
+	local o = options.read("rfc2136", given, OPTIONS, 3)
+	o.name = dns.normalize(o.name)
 	if not o.name:find(".", 1, true) then o.name = o.name .. "." .. o.zone end
 	if ("." .. o.name):sub(-#o.zone - 1) ~= "." .. o.zone then
 		error(("rfc2136: name: %s is not in the zone %s"):format(o.name, o.zone), 3)

@@ -14,12 +14,10 @@
 -- What is there is read first, and only what differs is written, in one batch.  sdk/dns/records.lua says
 -- whose records are whose.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
-local errors = require "sdk.aws.api.errors"
-local records = require "sdk.dns.records"
-local request = require "sdk.aws.api.request"
-local xml = require "core.xml"
-local zone = require "sdk.dns.zone"
+local aws = require "sdk.aws"
+local dns = require "sdk.dns"
+local options = require "sdk.options"
+local xml = require "xml"
 
 local PAGE = 100 -- record sets of one answer
 local PAGES = 50 -- answers of one reading, more than which is no order of names that we know
@@ -29,8 +27,8 @@ local PAGES = 50 -- answers of one reading, more than which is no order of names
 local function ask(call, o)
 	o.service, o.deadline = "route53", call.deadline
 	o.path = "/2013-04-01/hostedzone/" .. call.o.zone .. (o.path or "")
-	local t, why, code, response = request(o)
-	if not t then return nil, why, errors.lasting(code, response) end
+	local t, why, code, response = aws.request(o)
+	if not t then return nil, why, aws.error_code(code, response) end
 	return t
 end
 
@@ -42,12 +40,13 @@ end
 
 -- The id of the zone that has this name -> id | nil, message, code
 local function zone_of(name, deadline)
-	local t, why, code, response = request { service = "route53", deadline = deadline, action = "ListHostedZonesByName",
+	local t, why, code, response = aws.request { service = "route53", deadline = deadline,
+		action = "ListHostedZonesByName",
 		path = "/2013-04-01/hostedzonesbyname", query = { dnsname = name }, shape = ZONES }
-	if not t then return nil, why, errors.lasting(code, response) end
+	if not t then return nil, why, aws.error_code(code, response) end
 	local answer, found = t.ListHostedZonesByNameResponse, {}
 	for _, one in ipairs(answer.HostedZones and answer.HostedZones.HostedZone or {}) do
-		if records.name(one.Name or "") == name then table.insert(found, bare(one.Id or "")) end
+		if dns.normalize(one.Name or "") == name then table.insert(found, bare(one.Id or "")) end
 	end
 	if #found == 1 then return found[1] end
 	if not found[1] then return nil, "there is no zone of this name", "missing" end
@@ -56,13 +55,13 @@ end
 
 -- The name with all its labels -> name | nil, message, code
 local function full_name(call)
-	if not call.o.relative and call.o.name:find(".", 1, true) then return records.name(call.o.name) end
+	if not call.o.relative and call.o.name:find(".", 1, true) then return dns.normalize(call.o.name) end
 	local t, why, code = ask(call, { action = "GetHostedZone",
 		shape = { GetHostedZoneResponse = { HostedZone = { Name = true } } } })
 	if not t then return nil, why, code end
 	local hosted = t.GetHostedZoneResponse.HostedZone
 	if not hosted or not hosted.Name then return nil, "the zone's answer has no name", "parse" end
-	return records.name(call.o.name .. "." .. hosted.Name)
+	return dns.normalize(call.o.name .. "." .. hosted.Name)
 end
 
 local SETS = { ListResourceRecordSetsResponse = {
@@ -74,7 +73,7 @@ local SETS = { ListResourceRecordSetsResponse = {
 } }
 
 local function set_of(t)
-	local set = { name = records.name(t.Name), raw = t.Name, type = t.Type, values = {} }
+	local set = { name = dns.normalize(t.Name), raw = t.Name, type = t.Type, values = {} }
 	set.ttl = math.tointeger(tonumber(t.TTL))
 	local list = t.ResourceRecords and t.ResourceRecords.ResourceRecord or {}
 	for i, record in ipairs(list) do set.values[i] = record.Value end
@@ -135,7 +134,7 @@ local function read(call, names)
 		local sets, rest, code = page(call, from or { first .. "." })
 		if not sets then return nil, rest, code end
 		table.move(sets, 1, #sets, #found + 1, found)
-		local last = rest and records.name(rest[1])
+		local last = rest and dns.normalize(rest[1])
 		for name in pairs(open) do
 			local begun = name == first or passed(first, name)
 			if begun and (not last or passed(name, last)) then open[name] = nil end
@@ -195,7 +194,7 @@ local function settle(call, want)
 	name, why, code = full_name(call)
 	if not name then return nil, why, code end
 	local o = setmetatable({ name = name }, { __index = call.o })
-	return zone.settle({
+	return dns.reconcile({
 		read = function(names) return read(call, names) end,
 		write = function(changes) return write(call, changes) end,
 	}, "route53 " .. name, o, want)
@@ -203,10 +202,10 @@ end
 
 -- The maker -------------------------------------------------------------------------------------
 
-local OPTIONS = zone.options {
-	relative = check.boolean,
+local OPTIONS = dns.zone_options {
+	relative = options.boolean,
 	zone = { function(value)
-		local name = not zone.name(value) and records.name(value)
+		local name = not dns.hostname(value) and dns.normalize(value)
 		if name and name:find(".", 1, true) then return nil, name end
 		if type(value) ~= "string" or not bare(value):find "^%w+$" then return "the id or the name of a hosted zone" end
 		return nil, bare(value)
@@ -214,7 +213,7 @@ local OPTIONS = zone.options {
 }
 
 local function make(_, given)
-	local o = check.read("route53", given, OPTIONS)
+	local o = options.read("route53", given, OPTIONS)
 	return function(want)
 		local done, why, code = settle({ o = o, deadline = want.deadline }, want)
 		if done then return done end

@@ -13,14 +13,12 @@
 -- for a machine that is gone from every list has left no other trace.  Where the credentials may not
 -- read tags, ours are those alone that are on machines that the provider lists.
 -- SPDX-License-Identifier: MIT
-local arguments = require "sdk.aws.api.arguments"
-local check = require "util.check"
-local errors = require "sdk.aws.api.errors"
-local etcd = require "core.etcd"
-local log = require "core.log"
-local net = require "core.net"
-local request = require "sdk.aws.api.request"
-local task = require "util.task"
+local aws = require "sdk.aws"
+local hex = require "ids".hex
+local log = require "log"
+local net = require "net"
+local options = require "sdk.options"
+local task = require "task"
 
 local TAG = "etcd-bootstrap/"
 local KINDS = { ip = true, instance = true }
@@ -73,7 +71,7 @@ end
 local function compare(o, want, targets, tags)
 	local wanted, staying, code = members_of(o.kind, want)
 	if not wanted then return nil, staying, code end
-	local cluster, listed = etcd.hex(want.cluster_id), listed_ids(want.instances)
+	local cluster, listed = hex(want.cluster_id), listed_ids(want.instances)
 	local plan = { register = {}, deregister = {}, tag = {}, untag = {}, values = {}, wanted = {} }
 	local function is_tagged(id) return tags ~= nil and tags[tag_of(id, o.port)] == cluster end
 	local there, remaining = {}, {}
@@ -106,11 +104,11 @@ end
 -- Requests --------------------------------------------------------------------------------------
 
 local function ask(call, action, params, shape)
-	local t, why, code, response = request {
+	local t, why, code, response = aws.request {
 		service = "elasticloadbalancing", action = action, params = params, region = call.o.region,
 		deadline = call.deadline, shape = { [action .. "Response"] = { [action .. "Result"] = shape or {} } },
 	}
-	if not t then return nil, why, errors.lasting(code, response) end
+	if not t then return nil, why, aws.error_code(code, response) end
 	local result = t[action .. "Response"][action .. "Result"]
 	if not result then return nil, ("%s: the answer has no result"):format(action), "parse" end
 	return result
@@ -190,7 +188,7 @@ end
 -- Makes the changes in an order in which an interruption never leaves a target of ours without its tag.
 local function change(call, group, plan, want)
 	local keys, tags, arn = {}, {}, group.arn
-	for i, id in ipairs(plan.tag) do tags[i] = { Key = tag_of(id, call.o.port), Value = etcd.hex(want.cluster_id) } end
+	for i, id in ipairs(plan.tag) do tags[i] = { Key = tag_of(id, call.o.port), Value = hex(want.cluster_id) } end
 	for i, id in ipairs(plan.untag) do keys[i] = tag_of(id, call.o.port) end
 	local steps = {
 		{ plan.tag, mark, "AddTags", { ResourceArns = { arn }, Tags = tags } },
@@ -230,12 +228,12 @@ end
 -- The maker -------------------------------------------------------------------------------------
 
 local OPTIONS = {
-	name = check.text, arn = check.text, region = arguments.region, port = check.port, outside_vpc = check.boolean,
-	adopt = check.boolean,
+	name = options.text, arn = options.text, region = aws.region, port = options.port, outside_vpc = options.boolean,
+	adopt = options.boolean,
 }
 
 local function make(_, given)
-	local o = check.read("target_group", given, OPTIONS)
+	local o = options.read("target_group", given, OPTIONS)
 	if (o.name == nil) == (o.arn == nil) then error("target_group: either name or arn is needed", 2) end
 	return function(want)
 		local mine = { name = o.name, arn = o.arn, port = o.port or want.client_port, region = o.region,

@@ -44,4 +44,8 @@ function subprocess.call(path, f, ...)
 	return fork.call(path, f, ...)
 end
 
+---Returns the ID of the user that this process and its children run as.
+---@type fun(): integer
+subprocess.uid = proc.uid
+
 return subprocess

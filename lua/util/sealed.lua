@@ -28,7 +28,7 @@ end
 ---@param instead (fun(): any)?  what a call returns without being made; nil: it is made
 ---@return T
 function sealed.of(value, name, hidden, instead)
-	if type(value) ~= "table" then return value end
+	if type(value) ~= "table" or made[value] then return value end
 	if twins[value] then return twins[value] end
 	local twin, meta = {}, { __metatable = false }
 	local call

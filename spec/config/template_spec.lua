@@ -77,6 +77,7 @@ describe("template", function()
 		here:write("templates/env", "text")
 		assert.equal("ETCD_NAME=a\n", template.render("env", CONFIG))
 		here:write("templates/env.lua", "return function() return 'mine' end")
+		modules.setup { path = { here.dir } }
 		assert.equal("mine", template.render("env", CONFIG))
 	end)
 

@@ -92,8 +92,8 @@ describe("the binary", function()
 			assert(require "config.load".load "examples/asg.lua")
 			for name in pairs(package.loaded) do print(name .. ";") end
 		]]
-		assert.matches("policies.steady;", r.stdout, 1, true)
-		for _, module in ipairs { "providers.aws.discovery", "sdk.aws.metadata", "cluster.registration", "registrars.route53", "cli.diagnose.findings", "cli.diagnose.report" } do
+		assert.matches("sdk.aws;", r.stdout, 1, true)
+		for _, module in ipairs { "sdk.aws.instances", "sdk.aws.metadata", "cluster.registration", "sdk.dns", "cli.diagnose.findings", "cli.diagnose.report" } do
 			assert.is_nil(r.stdout:find(module .. ";", 1, true), module)
 		end
 	end)

@@ -19,7 +19,7 @@ local request = answered(function(o)
 	return { [o.action .. "Response"] = { [o.action .. "Result"] = ANSWERS[o.action] and ANSWERS[o.action]() or {} } }
 end)
 
-local target_group = fresh("registrars.target_group", { ["sdk.aws.api.request"] = request })
+local target_group = fresh("registrars.target_group", { ["sdk.aws"] = fresh("sdk.aws", { ["sdk.aws.api.request"] = request }) })
 
 local OURS, OTHERS = "ff", "77"
 

@@ -1,9 +1,8 @@
 -- roster.lua - combines what EC2 and Auto Scaling said into one list of machines, and decides whether this list is
 -- complete.  Pure.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
-local groups = require "sdk.aws.groups"
-local instances = require "sdk.aws.instances"
+local aws = require "sdk.aws"
+local options = require "sdk.options"
 
 local roster = {}
 
@@ -33,9 +32,9 @@ local function belongs(part, machine)
 end
 
 -- The state of a machine that belongs to the selection, or that EC2 took for one of it.
-local function state_in(part, machine)
+local function state_in(part, machine, states)
 	if not part.group then return machine.state end
-	return groups.state(machine.state, part.group.lifecycle[machine.id])
+	return states.group(machine.state, part.group.lifecycle[machine.id])
 end
 
 -- Why a machine that runs is not selected, as a part of a sentence.
@@ -45,7 +44,7 @@ local function why_leaving(part, machine, regions)
 		if word then return ("is %s in the group %s"):format(word, part.name) end
 		return ("is not in the group %s of %s"):format(part.name, part.region)
 	end
-	for _, key in ipairs(check.sorted(part.tags or {})) do
+	for _, key in ipairs(options.sorted(part.tags or {})) do
 		local has, wanted = machine.tags[key], part.tags[key]
 		if not has then return ("has no tag %s = %q"):format(key, wanted) end
 		if has ~= wanted then return ("has the tag %s = %q, and %q is asked for"):format(key, has, wanted) end
@@ -54,7 +53,7 @@ local function why_leaving(part, machine, regions)
 end
 
 -- Adds a region's machines -> what shows that some are missing, nil when nothing does
-local function add(list, part, regions)
+local function add(list, part, regions, states)
 	local doubt
 	local function take(machine, state)
 		if list.by_id[machine.id] then return end
@@ -63,14 +62,14 @@ local function add(list, part, regions)
 		machine.state, list.by_id[machine.id] = state, machine
 		table.insert(list.instances, machine)
 	end
-	for _, machine in ipairs(part.selected) do take(machine, state_in(part, machine)) end
+	for _, machine in ipairs(part.selected) do take(machine, state_in(part, machine, states)) end
 	for _, machine in ipairs(part.known) do
 		if belongs(part, machine) then
 			-- A dead one may have been let go already.
 			if not list.by_id[machine.id] and machine.state ~= "dead" then
 				doubt = machine.id .. " belongs to them, and EC2 does not select it yet"
 			end
-			take(machine, state_in(part, machine))
+			take(machine, state_in(part, machine, states))
 		else -- It lives elsewhere: no founding counts it in, and none goes on without it.
 			take(machine, machine.state == "dead" and "dead" or "leaving")
 		end
@@ -106,7 +105,7 @@ local function forgotten(missing, ids, by_id)
 	local names, asked = {}, {}
 	for _, id in ipairs(ids) do asked[id] = true end
 	for _, member in ipairs(missing) do
-		local id = instances.id_in(member.name)
+		local id = aws.instance_id(member.name)
 		if asked[id] and not by_id[id] then table.insert(names, member.name) end
 	end
 	table.sort(names)
@@ -119,7 +118,7 @@ end
 function roster.ids(missing)
 	local ids, seen = {}, {}
 	for _, member in ipairs(missing) do
-		local id = instances.id_in(member.name)
+		local id = aws.instance_id(member.name)
 		if id and not seen[id] and #ids < VALUES then
 			table.insert(ids, id)
 			seen[id] = true
@@ -129,7 +128,7 @@ function roster.ids(missing)
 end
 
 -- What inventory {} takes.  o.ids: those that every region was asked for, of the members missing.
----@param o {self: string, parts: aws.Part[], missing: Member[], ids: string[], source: string}
+---@param o {self: string, parts: aws.Part[], missing: Member[], ids: string[], source: string, states: table}
 ---@return table
 function roster.of(o)
 	local list, doubt = { instances = {}, by_id = {} }, nil
@@ -137,7 +136,7 @@ function roster.of(o)
 	for _, part in ipairs(o.parts) do
 		if part.group or part.tags then table.insert(regions, part.region) end
 	end
-	for _, part in ipairs(o.parts) do doubt = add(list, part, regions) or doubt end
+	for _, part in ipairs(o.parts) do doubt = add(list, part, regions, o.states) or doubt end
 	doubt = doubt or without_address(list.instances)
 	return {
 		self = o.self, instances = list.instances, desired = desired(o.parts), complete = not doubt, why = doubt,

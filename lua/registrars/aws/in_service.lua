@@ -9,11 +9,11 @@
 -- terminated, could cost the majority.  One that never becomes a voter is no member to register, so nothing is said for
 -- it, and the hook ends by its own timeout.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
-local groups = require "sdk.aws.groups"
-local task = require "util.task"
+local aws = require "sdk.aws"
+local options = require "sdk.options"
+local task = require "task"
 
-local OPTIONS = { hook = { check.text, needed = true } }
+local OPTIONS = { hook = { options.text, needed = true } }
 
 -- The ids of the members' machines, by region.
 local function machines(want)
@@ -31,8 +31,8 @@ end
 
 -- (waits) One machine that the hook holds back -> true: it is let go | nil, message, code
 local function see_to(o, want, region, one)
-	local ok, why, code = groups.answer_hook {
-		group = one.group, hook = o.hook, id = one.id, region = region, deadline = want.deadline, go = not want.held,
+	local ok, why, code = aws.lifecycle_action {
+		group = one.group, hook = o.hook, id = one.id, region = region, deadline = want.deadline, complete = not want.held,
 	}
 	if not ok then return nil, why, code end
 	if want.held then return nil, ("%s is not let into service yet: %s"):format(one.id, want.held), "quorum" end
@@ -40,12 +40,12 @@ local function see_to(o, want, region, one)
 end
 
 return function(given)
-	local o = check.read("aws.in_service", given, OPTIONS)
+	local o = options.read("aws.in_service", given, OPTIONS)
 	return function(want)
 		local regions, by_region = machines(want)
 		local done = { what = "aws.in_service", values = {}, wanted = {}, changed = false }
 		local parts, why, code = task.map(regions, function(region)
-			return groups.states { ids = by_region[region], region = region, deadline = want.deadline }
+			return aws.lifecycle_states { ids = by_region[region], region = region, deadline = want.deadline }
 		end)
 		if not parts then return nil, "aws.in_service: " .. why, code end
 		for i, part in ipairs(parts) do

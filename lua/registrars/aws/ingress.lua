@@ -14,13 +14,9 @@
 -- the `discover` of a policy calls this function too, with its list of machines, if `ask.acts` is set: then it lets in
 -- this machine alone.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
-local errors = require "sdk.aws.api.errors"
-local instances = require "sdk.aws.instances"
-local pages = require "util.pagination"
-local regions = require "sdk.aws.api.regions"
-local request = require "sdk.aws.api.request"
-local task = require "util.task"
+local aws = require "sdk.aws"
+local options = require "sdk.options"
+local task = require "task"
 
 local PAGE = 1000 -- groups, the most that EC2 takes
 local TRIES = 3 -- of a change, other machines being at it as well
@@ -93,10 +89,10 @@ local function group_of(o, region, t)
 end
 
 local function groups_in(o, region, deadline)
-	return pages.read("ec2:DescribeSecurityGroups in " .. region, function(token)
-		local answer, why, code = request {
+	return aws.pages("ec2:DescribeSecurityGroups in " .. region, function(token)
+		local answer, why, code = aws.request {
 			service = "ec2", region = region, action = "DescribeSecurityGroups", shape = SHAPE, deadline = deadline,
-			params = { Filter = instances.tagged(o.tags), MaxResults = PAGE, NextToken = token },
+			params = { Filter = aws.tag_filters(o.tags), MaxResults = PAGE, NextToken = token },
 		}
 		if not answer then return nil, why, code end
 		local body, list = answer.DescribeSecurityGroupsResponse, {}
@@ -111,11 +107,9 @@ local function outdated(rule, list, deadline)
 	for _, one in ipairs(list) do
 		if one.id == rule.id and one.state ~= "dead" then return true end
 	end
-	local found, why, code = instances.find {
-		filters = instances.by_id { rule.id }, region = rule.region, deadline = deadline,
-	}
+	local found, why, code = aws.instances { ids = { rule.id }, region = rule.region, deadline = deadline }
 	if not found then return nil, why, code end
-	return not found[1] or found[1].state == "dead"
+	return not found[1] or found[1].state == "terminated"
 end
 
 local OTHERS = { ["InvalidPermission.Duplicate"] = true, ["InvalidPermission.NotFound"] = true }
@@ -125,14 +119,14 @@ local function change(o, group, action, rules, deadline)
 	if not rules[1] then return true end
 	local ranges = {}
 	for i, rule in ipairs(rules) do ranges[i] = { CidrIp = rule.cidr, Description = rule.description } end
-	local answer, why, code, response = request {
+	local answer, why, code, response = aws.request {
 		service = "ec2", region = group.region, action = action, deadline = deadline, params = {
 			GroupId = group.id,
 			IpPermissions = { { IpProtocol = "tcp", FromPort = o.ports[1], ToPort = o.ports[2], IpRanges = ranges } },
 		},
 	}
 	if answer then return true end
-	return nil, why, errors.lasting(code, response), response and response.error and OTHERS[response.error.code]
+	return nil, why, aws.error_code(code, response), response and response.error and OTHERS[response.error.code]
 end
 
 -- Doing it --------------------------------------------------------------------------------------
@@ -185,17 +179,17 @@ end
 
 local function ports(value)
 	local first, last = type(value) == "table" and value[1], type(value) == "table" and value[2]
-	if check.port(first) or check.port(last) or first > last then
+	if options.port(first) or options.port(last) or first > last then
 		return "the first and the last port, as { 2379, 2380 },"
 	end
 end
 
 local OPTIONS = {
-	tags = { tags, needed = true }, regions = { regions.list, needed = true }, ports = { ports, default = { 2379, 2380 } },
+	tags = { tags, needed = true }, regions = { aws.regions, needed = true }, ports = { ports, default = { 2379, 2380 } },
 }
 
 local function make(_, given)
-	local o, opened, at = check.read("aws.ingress", given, OPTIONS), nil, nil
+	local o, opened, at = options.read("aws.ingress", given, OPTIONS), nil, nil
 	return function(want)
 		local machines, why, code = visitors(want.instances, not want.members and want.self or nil)
 		if not machines then return nil, "aws.ingress: " .. why, code end

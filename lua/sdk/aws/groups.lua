@@ -18,30 +18,6 @@ local OWN = { DescribeAutoScalingInstancesResponse = { DescribeAutoScalingInstan
 	AutoScalingInstances = { member = { { InstanceId = true, AutoScalingGroupName = true, LifecycleState = true } } },
 } } }
 
--- States -----------------------------------------------------------------------------------------
-
--- The word before the colon decides, as in "Pending:Wait". Warmed machines belong to the group's warm pool and not to
--- the group.
-local LIFECYCLE = {
-	Pending = "booting", InService = "live",
-	Terminating = "leaving", Terminated = "leaving", Detaching = "leaving", Detached = "leaving", Warmed = "leaving",
-}
-
--- The state of a machine, from EC2's `state` and the group's `lifecycle` (nil where the group does not have the
--- machine). As long as EC2 says that a machine runs, nothing that the group says makes it dead, and a lifecycle that
--- is unknown, or one like Standby, does not make it live.
----@param state string
----@param lifecycle string?
----@return string
-function groups.state(state, lifecycle)
-	if state ~= "booting" and state ~= "live" then return state end
-	if not lifecycle then return "leaving" end
-	local said = LIFECYCLE[lifecycle:match "^%a+"] or "unknown"
-	return said == "live" and state or said
-end
-
--- Calls ------------------------------------------------------------------------------------------
-
 local function members(set)
 	return set and set.member or {}
 end

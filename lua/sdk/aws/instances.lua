@@ -23,10 +23,6 @@ local SHAPE = { DescribeInstancesResponse = {
 } }
 instances.shape = SHAPE
 
--- The state of a machine that is stopped, or in a state that is not known here, is "unknown": its disk may still
--- exist.
-local STATES = { pending = "booting", running = "live", ["shutting-down"] = "leaving", terminated = "dead" }
-
 -- What is asked ---------------------------------------------------------------------------------
 
 -- In the value of a filter * and ? are wildcards, but a tag may contain them literally.
@@ -113,7 +109,7 @@ local function since(reason)
 	return (zone == "GMT" or zone == "UTC") and date.parse(day .. "T" .. time .. "Z") or 0
 end
 
--- A machine of the answer -> as inventory {} takes it
+-- A machine of the answer -> as inventory {} takes it, but with EC2's own state
 ---@param machine table
 ---@param region string
 ---@param near string?  the only region whose private addresses are reached from here; names are public ones then
@@ -127,7 +123,7 @@ function instances.of(machine, region, near)
 		id = machine.instanceId, name = machine.instanceId, addresses = addresses(machine, region, near),
 		zone = machine.placement and machine.placement.availabilityZone, region = region,
 		launched = date.parse(machine.launchTime or "") or 0, since = since(machine.reason), tags = tags,
-		state = STATES[machine.instanceState and machine.instanceState.name] or "unknown",
+		state = machine.instanceState and machine.instanceState.name,
 	}
 end
 

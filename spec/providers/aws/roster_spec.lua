@@ -3,6 +3,7 @@
 local build = require "spec.support.build"
 local groups = require "sdk.aws.groups"
 local inventory = require "sdk.inventory"
+local mapping = require "providers.aws".states
 local roster = require "providers.aws.roster"
 
 local function id(name)
@@ -39,7 +40,7 @@ end
 local function seen(o)
 	local missing = {}
 	for i, name in ipairs(o.missing or {}) do missing[i] = member(name) end
-	return roster.of { self = id "a", missing = missing, ids = roster.ids(missing), source = "spec",
+	return roster.of { states = mapping, self = id "a", missing = missing, ids = roster.ids(missing), source = "spec",
 		parts = o.parts or { { region = "here", selected = machines(o.selected or ""), known = machines(o.known or "", o.known_more),
 			group = o.group, tags = o.tags } } }
 end
@@ -67,13 +68,13 @@ describe("a machine's state", function()
 	}
 	for _, row in ipairs(rows) do
 		it(("is %s: %s for EC2, %s for its group"):format(row[3], row[1], row[2] or "not there"), function()
-			assert.equal(row[3], groups.state(row[1], row[2]))
+			assert.equal(row[3], mapping.group(row[1], row[2]))
 		end)
 	end
 
 	it("is EC2's word where the machine does not run", function()
 		for _, state in ipairs { "dead", "leaving", "unknown" } do
-			for _, row in ipairs(rows) do assert.equal(state, groups.state(state, row[2])) end
+			for _, row in ipairs(rows) do assert.equal(state, mapping.group(state, row[2])) end
 		end
 	end)
 end)
@@ -166,7 +167,7 @@ describe("a list of machines", function()
 		for i = 1, 201 do missing[i] = member(("i-%08x"):format(0x1000 + i)) end
 		local ids = roster.ids(missing)
 		assert.equal(200, #ids)
-		local list = roster.of { self = id "a", missing = missing, ids = ids, source = "spec", parts = { { selected = machines "a", known = {} } } }
+		local list = roster.of { states = mapping, self = id "a", missing = missing, ids = ids, source = "spec", parts = { { selected = machines "a", known = {} } } }
 		assert.equal(200, #list.forgotten)
 	end)
 

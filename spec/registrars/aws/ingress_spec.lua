@@ -52,9 +52,11 @@ local request = answered(function(o)
 	return { [o.action .. "Response"] = answer }
 end)
 
-local ingress = fresh("registrars.aws.ingress", { ["sdk.aws.api.request"] = request,
-		["sdk.aws.instances"] = fresh("sdk.aws.instances", { ["sdk.aws.api.request"] = request }),
-	["util.task"] = setmetatable({ sleep = function() end }, { __index = require "util.task" }) })
+local ingress = fresh("registrars.aws.ingress", {
+	["sdk.aws"] = fresh("sdk.aws", { ["sdk.aws.api.request"] = request,
+		["sdk.aws.instances"] = fresh("sdk.aws.instances", { ["sdk.aws.api.request"] = request }) }),
+	task = setmetatable({ sleep = function() end }, { __index = require "util.task" }),
+})
 
 local A, B = { id = "i-a", region = "west", cidr = "192.0.2.1/32" }, { id = "i-b", region = "east", cidr = "192.0.2.2/32" }
 

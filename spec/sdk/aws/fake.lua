@@ -80,7 +80,7 @@ end
 -- A module of lua/aws as a new process has it, that remembers nothing.
 function fake.fresh(...)
 	for name in pairs(package.loaded) do
-		if name:find "^aws%." then package.loaded[name] = nil end
+		if name:find "^sdk%.aws%." then package.loaded[name] = nil end
 	end
 	local modules = {}
 	for i, name in ipairs { ... } do modules[i] = require(name) end

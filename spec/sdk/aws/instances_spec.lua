@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local answered = require "spec.sdk.aws.answered"
 local fresh = require "spec.support.fresh"
+local mapped = require "providers.aws".states.instance
 local instances = require "sdk.aws.instances"
 local inventory = require "sdk.inventory"
 local xml = require "core.xml"
@@ -119,6 +120,7 @@ describe("DescribeInstances", function()
 	it("tells of every machine, in whatever state", function()
 		local list, token = read(BODY)
 		assert.equal("more", token)
+		for _, one in ipairs(list) do one.state = mapped(one.state) end
 		local made = assert(inventory.make { self = "i-0a0000000000000a1", instances = list }).instances
 		assert.same({
 			id = "i-0a0000000000000a1", name = "i-0a0000000000000a1", zone = "eu-west-1c", region = "eu-west-1", state = "live",
@@ -136,13 +138,13 @@ describe("DescribeInstances", function()
 	}
 	for word, state in pairs(states) do
 		it(("makes %s of %q"):format(state, word), function()
-			assert.equal(state, instances.of({ instanceId = "i", instanceState = { name = word } }, "r").state)
+			assert.equal(state, mapped(instances.of({ instanceId = "i", instanceState = { name = word } }, "r").state))
 		end)
 	end
 
 	it("makes unknown of a machine without a state", function()
-		assert.equal("unknown", instances.of({ instanceId = "i" }, "r").state)
-		assert.equal("unknown", instances.of({ instanceId = "i", instanceState = {} }, "r").state)
+		assert.equal("unknown", mapped(instances.of({ instanceId = "i" }, "r").state))
+		assert.equal("unknown", mapped(instances.of({ instanceId = "i", instanceState = {} }, "r").state))
 	end)
 
 	it("knows since when only where the reason says so", function()

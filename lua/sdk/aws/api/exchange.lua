@@ -3,6 +3,7 @@
 -- random pauses until the deadline as long as the error may pass.
 -- SPDX-License-Identifier: MIT
 local arguments = require "sdk.aws.api.arguments"
+local backoff = require "util.backoff"
 local clock = require "sdk.aws.api.clock"
 local endpoints = require "sdk.aws.api.endpoints"
 local errors = require "sdk.aws.api.errors"
@@ -193,8 +194,7 @@ end
 
 -- Seconds to wait before the next attempt.
 local function pause(call, verdict)
-	local most = math.min(CAP, BASE[verdict.retry] * 2 ^ call.retries)
-	local own = math.random() * most
+	local own = backoff.delay(call.retries + 1, { base = BASE[verdict.retry], cap = CAP })
 	local headers = verdict.response and verdict.response.headers or {}
 	local milliseconds = tonumber(headers["x-amz-retry-after"])
 	if milliseconds then return math.max(own, math.min(milliseconds / 1000, own + OVER)) end
