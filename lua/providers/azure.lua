@@ -1,67 +1,45 @@
--- azure.lua - the virtual machines of this machine's own scale set in Azure, of either kind, or those that bear tags.
+-- Discovers Azure virtual machines by scale set or by tags, using this VM's managed identity.
 --
---	azure.vmss()
---	azure.tags { role = "etcd", stage = "prod" }     machines of the subscription that have all of them
---
--- Machines, their addresses and what they are doing are listed apart: all of it is asked at once.  The token is that of
--- the machine's managed identity.
+--	azure.vmss()                                     this VM's scale set, uniform or flexible
+--	azure.tags { role = "etcd", stage = "prod" }     VMs in the subscription with all of these tags
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
-local exchange = require "sdk.rest.exchange"
-local options = require "sdk.rest.options"
+local options = require "sdk.options"
 local provider = require "providers.provider"
-local token = require "sdk.rest.token"
-local url = require "sdk.rest.url"
+local rest = require "sdk.rest"
 
 local MANAGERS = {
-	AzurePublicCloud = "https://management.azure.com", AzureUSGovernmentCloud = "https://management.usgovcloudapi.net",
-	AzureChinaCloud = "https://management.chinacloudapi.cn",
+	azurepubliccloud = "https://management.azure.com", azureusgovernmentcloud = "https://management.usgovcloudapi.net",
+	azurechinacloud = "https://management.chinacloudapi.cn",
 }
-local PASSES = { [404] = true, [410] = true } -- while the metadata service is updated or starts, for up to 70 s
 
 local COMPUTE = "/providers/Microsoft.Compute/virtualMachines"
 local NETWORK = "/providers/Microsoft.Network/networkInterfaces"
 local VERSION = "2023-09-01"
 
--- The power states of an instance view, and two words for what is done to a machine as a whole.  One that is stopped or
--- deallocated is not here: it keeps its disk, so its state is unknown.
+-- Power or provisioning state to instance state.  Any other is "unknown": a stopped or deallocated VM still has its
+-- disk.
 local STATES = { running = "live", starting = "booting", creating = "booting", deleting = "leaving" }
 
 -- This machine ------------------------------------------------------------------------------------
 
-local function metadata(path, deadline)
-	local host = os.getenv "AZURE_POD_IDENTITY_AUTHORITY_HOST" or "http://169.254.169.254"
-	return exchange.ask {
-		what = "azure metadata", url = host .. "/metadata/" .. path, headers = { Metadata = "true" }, direct = true,
-		busy = PASSES, timeout = 5, deadline = deadline,
-	}
-end
-
 -- Where it is, and what of it the questions need.
 local function here_of(o, deadline)
-	local answer, why, code = metadata("instance?api-version=2021-02-01", deadline)
-	if not answer then return nil, why, code end
-	local compute = answer.compute
-	if type(compute) ~= "table" or type(compute.subscriptionId) ~= "string" then
-		return nil, "azure metadata: no compute.subscriptionId in the answer", "parse"
-	end
+	local compute, why, code = rest.azure_instance(deadline)
+	if not compute then return nil, why, code end
 	return {
 		subscription = compute.subscriptionId, group = compute.resourceGroupName, set = compute.vmScaleSetName,
 		self = o.self or compute.vmId, resource = compute.resourceId or "",
-		manager = MANAGERS[compute.azEnvironment] or MANAGERS.AzurePublicCloud,
+		manager = MANAGERS[tostring(compute.azEnvironment):lower()] or MANAGERS.azurepubliccloud,
 	}
 end
 
 -- The token is for one service: the manager of the cloud that this machine is in.
 local function identity(o, known)
-	return token.new(function(deadline)
-		local client = o.client_id and "&client_id=" .. url.encode(o.client_id) or ""
-		local answer, why, code = metadata(("identity/oauth2/token?api-version=2018-02-01&resource=%s%s"):format(
-			url.encode(known.manager .. "/"), client), deadline)
-		if not answer then return nil, why .. "; the machine needs a managed identity", code end
-		if type(answer.access_token) ~= "string" then return nil, "azure metadata: no access_token in the answer", "parse" end
-		return answer.access_token, "this machine's managed identity"
-	end)
+	local source
+	return function(...)
+		source = source or rest.azure_token { resource = known.manager .. "/", client_id = o.client_id }
+		return source(...)
+	end
 end
 
 -- Machines ----------------------------------------------------------------------------------------
@@ -86,18 +64,39 @@ local function interface_owner(interface)
 	return type(machine) == "table" and machine.id
 end
 
--- The address of this version on the machine's first interface.
+local function primary_first(list)
+	local sorted = {}
+	for _, entry in ipairs(list or {}) do
+		table.insert(sorted, rest.get(entry, "properties.primary") == true and 1 or #sorted + 1, entry)
+	end
+	return sorted
+end
+
+-- Returns a function that finds a VM's address of this IP version, preferring the primary NIC and IP configuration.
 local function address(version)
 	return function(item, also)
-		local interfaces = by_machine(also, "interfaces", interface_owner)[item.id:lower()] or {}
-		table.sort(interfaces, function(a, b) return a.properties.primary == true and b.properties.primary ~= true end)
-		for _, interface in ipairs(interfaces) do
-			for _, one in ipairs(interface.properties.ipConfigurations or {}) do
-				local its = one.properties or {}
-				if (its.privateIPAddressVersion or "IPv4") == version then return its.privateIPAddress end
+		for _, nic in ipairs(primary_first(by_machine(also, "interfaces", interface_owner)[item.id:lower()])) do
+			for _, configuration in ipairs(primary_first(rest.get(nic, "properties.ipConfigurations"))) do
+				local ip = configuration.properties or {}
+				if (ip.privateIPAddressVersion or "IPv4") == version then return ip.privateIPAddress end
 			end
 		end
 	end
+end
+
+-- Fetches the primary NICs that are outside the scale set's resource group.  Returns a message if one is unreadable.
+local function fetch_other_nics(vms, also, fetch)
+	local nics, listed, failure = by_machine(also, "interfaces", interface_owner), {}, nil
+	for _, nic in ipairs(also.interfaces) do listed[tostring(nic.id):lower()] = true end
+	for _, vm in ipairs(vms) do
+		local id = rest.get(primary_first(rest.get(vm, "properties.networkProfile.networkInterfaces")), "1.id")
+		if type(id) == "string" and id:find "^/" and not listed[id:lower()] then
+			local nic, message, code = fetch { path = rest.encode(id, "/"), query = { ["api-version"] = VERSION } }
+			nics[vm.id:lower()] = nic and { nic } or nics[vm.id:lower()]
+			if not nic and code ~= "missing" then failure = ("cannot read the NIC of %s: %s"):format(vm.name, message) end
+		end
+	end
+	return failure
 end
 
 local function state(item, also)
@@ -116,9 +115,9 @@ end
 
 local function cloud(o, what, here)
 	local known = {}
-	local made = options.over(o, {
+	local made = rest.configure(o, {
 		what = what, endpoint = function(seen) return seen.manager end,
-		token = o.token_file and token.given { file = o.token_file } or identity(o, known),
+		token = o.token_file and rest.token { file = o.token_file } or identity(o, known),
 		here = function(deadline)
 			local seen, why, code = here_of(o, deadline)
 			if seen then seen, why, code = here(seen) end
@@ -137,7 +136,7 @@ end
 -- A scale set is uniform, with machines of its own kind, or flexible, with ordinary ones.
 local function set_here(here)
 	if not here.set or here.set == "" then
-		return nil, "azure.vmss: this machine is in no scale set; select by azure.tags", "missing"
+		return nil, "azure.vmss: this VM is not in a scale set; use azure.tags instead", "missing"
 	end
 	local group = ("/subscriptions/%s/resourceGroups/%s"):format(here.subscription, here.group)
 	local own = ("%s/providers/Microsoft.Compute/virtualMachineScaleSets/%s"):format(group, here.set)
@@ -153,10 +152,11 @@ local function set_here(here)
 end
 
 local function vmss(given)
-	local o = options.read("azure.vmss", given == nil and {} or given, { client_id = check.text })
+	local o = rest.options("azure.vmss", given == nil and {} or given, { client_id = options.text })
 	local made = cloud(o, "azure.vmss", set_here)
 	made.path, made.query = "{machines}", { ["api-version"] = VERSION }
 	made.select = { ["$filter"] = "{filter}", ["$expand"] = "instanceView" }
+	made.details = fetch_other_nics
 	made.desired = o.desired or function(also) return also.set.sku and also.set.sku.capacity end
 	made.also = {
 		set = { path = "{own}", query = { ["api-version"] = VERSION } },
@@ -174,10 +174,10 @@ local function folded(tags)
 end
 
 local function tags_of(given)
-	local o, tags = options.read("azure.tags", given, { client_id = check.text }, true)
+	local o, tags = rest.label_options("azure.tags", given, { client_id = options.text })
 	local made = cloud(o, "azure.tags", function(here) return here end)
 	made.path, made.query = "/subscriptions/{subscription}" .. COMPUTE, { ["api-version"] = VERSION }
-	made.belongs = options.labelled(folded(tags), function(item) return folded(item.tags) end, "tag")
+	made.belongs = rest.has_labels(folded(tags), function(item) return folded(item.tags) end, "tag")
 	made.also = {
 		views = { path = made.path, query = { ["api-version"] = VERSION, statusOnly = "true" }, items = "value",
 			next = "nextLink" },
@@ -187,4 +187,4 @@ local function tags_of(given)
 	return provider.json(made)
 end
 
-return options.makers("azure", { vmss = vmss, tags = tags_of })
+return rest.constructors("azure", { vmss = vmss, tags = tags_of })

@@ -1,31 +1,28 @@
--- consul.lua - the nodes that Consul's catalogue has for a service.
+-- Discovers the nodes that provide a service in the Consul catalog.
 --
---	consul.service "etcd"          or { "etcd", tag = "prod", address = "http://10.0.0.1:8500" }
+--	consul.service "etcd"
+--	consul.service { "etcd", tag = "prod", address = "http://10.0.0.1:8500" }
 --
--- The service must be registered before etcd runs: by a file of the agent's, not by etcd.  A node that is not listed
--- may have been taken out by hand, so the list never proves that a member is gone.
+-- Register the service in the agent's configuration, so that it is listed before etcd starts.  A missing node never
+-- causes an eviction: it may only have been deregistered.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
-local net = require "core.net"
-local options = require "sdk.rest.options"
+local options = require "sdk.options"
 local provider = require "providers.provider"
+local rest = require "sdk.rest"
+
+local TRUE = { ["1"] = true, t = true, ["true"] = true }
 
 -- The agent's URL.  Consul's own variable has no scheme as a rule, so `address` need not have one either.
 local function agent(given)
 	local address = given or os.getenv "CONSUL_HTTP_ADDR"
 	if not address or address == "" then return "http://127.0.0.1:8500" end
 	if address:find "^https?://" then return address end
-	return (os.getenv "CONSUL_HTTP_SSL" == "true" and "https://" or "http://") .. address
+	return (TRUE[(os.getenv "CONSUL_HTTP_SSL" or ""):lower()] and "https://" or "http://") .. address
 end
 
 -- The service's own address, where it has one, else the node's.
-local function address(family)
-	return function(entry)
-		local own = entry.Service.Address
-		local text = own ~= "" and own or entry.Node.Address
-		local canonical, its = net.address(text)
-		return its == family and canonical or nil
-	end
+local function address(kind)
+	return function(entry) return rest.addresses(rest.text(entry.Service.Address) or entry.Node.Address)[kind] end
 end
 
 -- Whether the node answers the others.  The checks of the service itself fail as long as etcd does not run.
@@ -36,23 +33,41 @@ local function state(entry)
 	return "live"
 end
 
+-- Consul returns status 200 for a stale list and for one that ACLs filtered; only the headers show it.
+local function entries(body, here, headers)
+	if body[1] == nil and next(body) then return nil end
+	if headers["x-consul-knownleader"] == "false" then return body, "Consul has no leader, so its catalog may be stale" end
+	if headers["x-consul-results-filtered-by-acls"] == "true" then
+		return body, ("Consul ACLs hide some nodes; grant service:read and node:read to %s"):format(here.token)
+	end
+	if body[1] or here.part then return body end
+	return body, ("service %s is not registered, or %s lacks service:read or node:read"):format(here.service, here.token)
+end
+
 local function service(given)
-	local o = options.read("consul.service", type(given) == "string" and { given } or given,
-		{ check.text, tag = check.text, address = check.text, datacenter = check.text })
-	if not o[1] then error("consul.service: the name of a service expected", 2) end
-	o.ca = o.ca or options.variable "CONSUL_CACERT"
-	local variables = (os.getenv "CONSUL_HTTP_TOKEN" or "") ~= "" and "CONSUL_HTTP_TOKEN" or nil -- many have none
-	return provider.json(options.over(o, {
+	local o = rest.options("consul.service", type(given) == "string" and { given } or given,
+		{ options.text, tag = options.text, address = options.text, datacenter = options.text })
+	if not o[1] then error("consul.service: a service name is required", 2) end
+	o.ca = o.ca or rest.getenv "CONSUL_CACERT"
+	o.token_file = o.token_file or rest.getenv "CONSUL_HTTP_TOKEN_FILE"
+	local variable = rest.getenv "CONSUL_HTTP_TOKEN" and "CONSUL_HTTP_TOKEN" -- a token is optional
+	local origin = o.token_file or variable
+	local token = origin and "the token from " .. origin or "the agent's default token"
+	return provider.json(rest.configure(o, {
 		what = "consul.service", endpoint = function() return agent(o.address) end,
-		token_variable = variables, header = { "X-Consul-Token", "%s" },
-		path = "/v1/health/service/{service}", query = { tag = o.tag, dc = o.datacenter },
-		here = function() return { service = o[1] } end,
+		token_variable = variable, header = { "X-Consul-Token", "%s" },
+		tls = { ca = o.ca, cert = rest.getenv "CONSUL_CLIENT_CERT", key = rest.getenv "CONSUL_CLIENT_KEY" },
+		path = "/v1/health/service/{service}", items = entries,
+		query = {
+			tag = o.tag, dc = o.datacenter, ns = rest.getenv "CONSUL_NAMESPACE", partition = rest.getenv "CONSUL_PARTITION",
+		},
+		here = function(_, part) return { service = o[1], token = token, part = part } end,
 		machine = {
-			id = "Node.Node", name = "Node.Node", state = state, zone = "Node.Datacenter", private_v4 = address(4),
-			private_v6 = address(6),
+			id = "Node.Node", name = "Node.Node", state = state, zone = "Node.Datacenter",
+			private_v4 = address "private_v4", private_v6 = address "private_v6", hostname = address "hostname",
 		},
 		gone = "unknown", lag = 5,
 	}))
 end
 
-return options.makers("consul", { service = service })
+return rest.constructors("consul", { service = service })

@@ -1,22 +1,28 @@
--- digitalocean.lua - the droplets that bear a tag.
+-- Discovers the DigitalOcean droplets that have a tag.
 --
---	digitalocean.tag "etcd"        or { "etcd", token_file = "/etc/etcd-bootstrap/token" }
+--	digitalocean.tag "etcd"
+--	digitalocean.tag { "etcd", token_file = "/etc/etcd-bootstrap/token" }
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
-local options = require "sdk.rest.options"
+local options = require "sdk.options"
 local provider = require "providers.provider"
+local rest = require "sdk.rest"
 
--- https://docs.digitalocean.com/reference/api, "Droplets".  One that is off, or archived, is not here: it has its disk,
--- so its state is unknown.
+-- Droplet status (https://docs.digitalocean.com/reference/api) to instance state.  Any other status is "unknown": a
+-- droplet that is off or archived still has its disk.
 local STATES = { new = "booting", active = "live" }
 
 local function tag(given)
-	local o = options.read("digitalocean.tag", type(given) == "string" and { given } or given, { check.text })
-	if not o[1] then error("digitalocean.tag: the name of a tag expected", 2) end
-	return provider.json(options.over(o, {
-		what = "digitalocean.tag", endpoint = "https://api.digitalocean.com", token_variable = "DIGITALOCEAN_TOKEN",
+	local o = rest.options("digitalocean.tag", type(given) == "string" and { given } or given, { options.text })
+	if not o[1] then error("digitalocean.tag: a tag name is required", 2) end
+	local has_tag = rest.has_tags({ o[1] }, function(droplet) return droplet.tags end)
+	return provider.json(rest.configure(o, {
+		what = "digitalocean.tag", endpoint = "https://api.digitalocean.com",
+		token_variable = { "DIGITALOCEAN_TOKEN", "DIGITALOCEAN_ACCESS_TOKEN" },
 		path = "/v2/droplets", query = { per_page = 200 }, select = { tag_name = o[1] }, items = "droplets",
 		next = "links.pages.next", states = STATES, gone = "dead",
+		-- GPU droplets are listed only for type=gpus, which cannot be combined with tag_name.
+		search = { {}, { type = "gpus" } },
+		belongs = function(droplet, _, _, selected) return selected or has_tag(droplet) end,
 		self = { url = "http://169.254.169.254/metadata/v1/id" },
 		machine = {
 			id = "id", name = "name", state = "status", zone = "region.slug", region = "region.slug",
@@ -26,4 +32,4 @@ local function tag(given)
 	}))
 end
 
-return options.makers("digitalocean", { tag = tag })
+return rest.constructors("digitalocean", { tag = tag })

@@ -1,22 +1,18 @@
--- gcp.lua - the machines of a managed instance group of Google Compute Engine, or those that bear some labels.
+-- Discovers Google Compute Engine instances by managed instance group or by labels.
 --
---	gcp.mig()                                              this machine's own group
---	gcp.mig { name = "etcd", region = "europe-west1" }     or zone =
---	gcp.labels { environment = "prod", role = "etcd" }     machines of the project that have all of them
---
--- Both ask once for the instances of all zones; a group is asked for its size and its plans at the same time.
+--	gcp.mig()                                              this instance's group
+--	gcp.mig { name = "etcd", region = "europe-west1" }     or zone = ...
+--	gcp.labels { environment = "prod", role = "etcd" }     instances in the project with all of these labels
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
-local google = require "sdk.rest.google"
-local options = require "sdk.rest.options"
+local options = require "sdk.options"
 local provider = require "providers.provider"
-local task = require "util.task"
-local tokens = require "sdk.rest.token"
+local rest = require "sdk.rest"
+local task = require "task"
 
 local SCOPE = "https://www.googleapis.com/auth/compute.readonly"
 
--- Of an instance: https://cloud.google.com/compute/docs/instances/instance-lifecycle.  TERMINATED is not here: it means
--- stopped, so that the disk is there and the state unknown.  One that was deleted is not listed any more.
+-- Status (https://cloud.google.com/compute/docs/instances/instance-lifecycle) to instance state.  Any other status is
+-- "unknown".  That includes TERMINATED, which means stopped; a deleted instance is not listed.
 local STATES = { PROVISIONING = "booting", STAGING = "booting", RUNNING = "live", DEPROVISIONING = "leaving" }
 
 -- What a group is about to do with one; `false`: nothing that matters here.  Another word makes the state unknown.
@@ -38,14 +34,14 @@ local function instances(answer)
 	if answer.kind ~= "compute#instanceAggregatedList" then return nil end
 	local list, doubt = {}, nil
 	local whole = type(answer.warning) == "table" and answer.warning.code
-	if PARTIAL[whole] then doubt = ("a part of Google's answer is missing (%s)"):format(whole) end
-	for _, zone in ipairs(check.sorted(answer.items or {})) do
+	if PARTIAL[whole] then doubt = ("Compute Engine returned a partial instance list (%s)"):format(whole) end
+	for _, zone in ipairs(options.sorted(answer.items or {})) do
 		local part = answer.items[zone]
 		table.move(part.instances or {}, 1, #(part.instances or {}), #list + 1, list)
 		local warning = part.warning and part.warning.code
-		if warning and warning ~= "NO_RESULTS_ON_PAGE" then doubt = ("%s did not answer (%s)"):format(zone, warning) end
+		if warning and warning ~= "NO_RESULTS_ON_PAGE" then doubt = ("cannot list %s (%s)"):format(zone, warning) end
 	end
-	for _, zone in ipairs(answer.unreachables or {}) do doubt = zone .. " did not answer" end
+	for _, zone in ipairs(answer.unreachables or {}) do doubt = zone .. " is unreachable" end
 	return list, doubt
 end
 
@@ -56,7 +52,7 @@ local function here_of(o, token)
 		if o.self and o.project then return { project = o.project } end
 		local foreign = part and o.project ~= nil -- it may be
 		local got, why, code = task.all(function()
-			local machine, problem, kind = google.machine(deadline, foreign)
+			local machine, problem, kind = rest.google_instance(deadline, { once = foreign })
 			if not machine and foreign then return { project = o.project } end
 			return machine, problem, kind
 		end, function() return token(nil, deadline) end)
@@ -68,8 +64,8 @@ local function here_of(o, token)
 end
 
 local function cloud(o, what)
-	local token = o.token_file and tokens.given { file = o.token_file } or google.token(SCOPE)
-	return options.over(o, {
+	local token = o.token_file and rest.token { file = o.token_file } or rest.google_token(SCOPE)
+	return rest.configure(o, {
 		what = what, endpoint = "https://compute.googleapis.com", token = token, here = here_of(o, token),
 		path = "/compute/v1/projects/{project}/aggregated/instances", items = instances, next = "nextPageToken",
 		page = "pageToken", query = { maxResults = 500, returnPartialSuccess = true }, states = STATES, gone = "dead",
@@ -87,10 +83,10 @@ end
 -- Machines with all of these labels ---------------------------------------------------------------
 
 local function labels_of(given)
-	local o, labels = options.read("gcp.labels", given, { project = check.text }, true)
+	local o, labels = rest.label_options("gcp.labels", given, { project = options.text })
 	local filter = {}
-	for i, name in ipairs(check.sorted(labels)) do
-		if (name .. labels[name]):find '["\\()]' then error("gcp.labels: " .. name .. ": no label has such a value", 2) end
+	for i, name in ipairs(options.sorted(labels)) do
+		if (name .. labels[name]):find '["\\()]' then error("gcp.labels: " .. name .. ": invalid label character", 2) end
 		filter[i] = ('(labels.%s = "%s")'):format(name, labels[name])
 	end
 	local made = cloud(o, "gcp.labels")
@@ -136,12 +132,12 @@ local function group_of(o, ask)
 		if not here then return nil, why, code end
 		if o.name then
 			local zone = o.zone or here.zone
-			if not o.region and not zone then return nil, "gcp.mig: give the zone or the region of the group", "usage" end
+			if not o.region and not zone then return nil, "gcp.mig: set the zone or region of the group", "usage" end
 			local place = o.region and "regions/" .. o.region or "zones/" .. zone
 			here.group = ("projects/%s/%s/instanceGroupManagers/%s"):format(here.project, place, o.name)
 		end
 		if not here.group then
-			return nil, "gcp.mig: no managed instance group made this machine; name one, or select by gcp.labels", "missing"
+			return nil, "gcp.mig: this instance is not in a managed instance group; set name, or use gcp.labels", "missing"
 		end
 		-- Names begin with the group's own unless somebody chose them; those are found by asking for all.
 		here.base = not o.name and here.name:match "^(.+)%-%w%w%w%w$" or tail(here.group)
@@ -150,10 +146,10 @@ local function group_of(o, ask)
 end
 
 local function mig(given)
-	local o = options.read("gcp.mig", given == nil and {} or given,
-		{ name = check.text, zone = check.text, region = check.text, project = check.text })
-	if o.zone and o.region then error("gcp.mig: zone or region, not both", 2) end
-	if not o.name and (o.zone or o.region) then error("gcp.mig: name the group as well as its zone or region", 2) end
+	local o = rest.options("gcp.mig", given == nil and {} or given,
+		{ name = options.text, zone = options.text, region = options.text, project = options.text })
+	if o.zone and o.region then error("gcp.mig: set zone or region, not both", 2) end
+	if not o.name and (o.zone or o.region) then error("gcp.mig: name is required with zone or region", 2) end
 	local made = cloud(o, "gcp.mig")
 	made.here, made.belongs, made.expected = group_of(o, made.here), belongs, expected
 	made.states, made.machine.state = nil, state
@@ -167,4 +163,4 @@ local function mig(given)
 	return provider.json(made)
 end
 
-return options.makers("gcp", { labels = labels_of, mig = mig })
+return rest.constructors("gcp", { labels = labels_of, mig = mig })

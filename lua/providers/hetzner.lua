@@ -1,13 +1,12 @@
--- hetzner.lua - the servers of a project of Hetzner Cloud that bear all of some labels.
+-- Discovers the Hetzner Cloud servers that have all of the given labels.
 --
 --	hetzner.labels { role = "etcd", stage = "prod" }
 -- SPDX-License-Identifier: MIT
-local options = require "sdk.rest.options"
-local path = require "sdk.rest.path"
 local provider = require "providers.provider"
+local rest = require "sdk.rest"
 
--- https://docs.hetzner.cloud, "Servers".  One that is off is not here: it has its disk, so its state is unknown.  One
--- that is being rebuilt will come back without what was on its disk.
+-- Server status (https://docs.hetzner.cloud) to instance state.  Any other status is "unknown": a server that is off
+-- still has its disk.  A rebuild erases the disk.
 local STATES = {
 	initializing = "booting", starting = "booting", rebuilding = "booting", running = "live", migrating = "live",
 	deleting = "leaving",
@@ -15,16 +14,25 @@ local STATES = {
 
 -- A server has a network of its own for IPv6, "2001:db8:1::/64", and there the first address, unless told otherwise.
 local function public_v6(server)
-	local network = type(server.public_net) == "table" and path.get(server.public_net, "ipv6.ip")
+	local network = type(server.public_net) == "table" and rest.get(server.public_net, "ipv6.ip")
 	local first = type(network) == "string" and network:match "^(.+::)/64$"
 	return first and first .. "1" or nil
+end
+
+-- Before July 2026 the location was nested in `datacenter`.
+local function location(server)
+	return rest.get(server, "location.name") or rest.get(server, "datacenter.location.name")
+end
+
+local function zone(server)
+	return rest.get(server, "location.name") or rest.get(server, "datacenter.name")
 end
 
 -- A comma would begin another condition, which other machines may fulfil.
 local function selector(labels)
 	local words = {}
 	for name, value in pairs(labels) do
-		if (name .. value):find "[^%w._/-]" then error("hetzner.labels: " .. name .. ": no label has such a value", 3) end
+		if (name .. value):find "[^%w._/-]" then error("hetzner.labels: " .. name .. ": invalid label character", 3) end
 		words[#words + 1] = name .. "=" .. value
 	end
 	table.sort(words)
@@ -32,18 +40,18 @@ local function selector(labels)
 end
 
 local function labels_of(given)
-	local o, labels = options.read("hetzner.labels", given, nil, true)
-	return provider.json(options.over(o, {
+	local o, labels = rest.label_options("hetzner.labels", given)
+	return provider.json(rest.configure(o, {
 		what = "hetzner.labels", endpoint = "https://api.hetzner.cloud", token_variable = "HCLOUD_TOKEN",
 		path = "/v1/servers", query = { per_page = 50 }, select = { label_selector = selector(labels) }, items = "servers",
 		next = "meta.pagination.next_page", page = "page", states = STATES, gone = "dead",
 		self = { url = "http://169.254.169.254/hetzner/v1/metadata/instance-id" },
 		machine = {
-			id = "id", name = "name", state = "status", zone = "datacenter.name", region = "datacenter.location.name",
+			id = "id", name = "name", state = "status", zone = zone, region = location,
 			private_v4 = "private_net.1.ip", public_v4 = "public_net.ipv4.ip", public_v6 = public_v6,
 			launched = "created", tags = "labels",
 		},
 	}))
 end
 
-return options.makers("hetzner", { labels = labels_of })
+return rest.constructors("hetzner", { labels = labels_of })

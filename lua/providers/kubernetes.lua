@@ -1,16 +1,14 @@
--- kubernetes.lua - the pods behind a headless service, as a rule those of a StatefulSet.
+-- Discovers the pods behind a headless Kubernetes Service, usually those of one or more StatefulSets.
 --
---	kubernetes.endpoints { service = "etcd" }     namespace = the pod's own
+--	kubernetes.endpoints { service = "etcd" }     in this pod's namespace
 --
--- A pod that is replaced has the name of the one before.  So the list never proves that a member is gone: its volume
--- may come back with the next pod.
+-- A missing pod never causes an eviction: its replacement has the same name and may have the same volume.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
-local fs = require "core.fs"
-local net = require "core.net"
-local options = require "sdk.rest.options"
+local fs = require "fs"
+local net = require "net"
+local options = require "sdk.options"
 local provider = require "providers.provider"
-local tokens = require "sdk.rest.token"
+local rest = require "sdk.rest"
 
 local ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount/"
 
@@ -23,7 +21,7 @@ end
 -- For seconds after its start an API server refuses every token, and it locks nobody out: one that was refused is shown
 -- again in the next turn.
 local function token_of(path)
-	return path and tokens.new(function() return tokens.find { file = path } end)
+	return path and rest.token { file = path, lockout = false }
 end
 
 -- The endpoints in a list of slices; each slice is of one family of addresses.
@@ -48,45 +46,58 @@ local function state(pod)
 	return type(pod.conditions) == "table" and pod.conditions.terminating == true and "leaving" or "live"
 end
 
--- The StatefulSet whose pods the service is for, if any.
-local function set_of(also, here)
-	for _, set in ipairs(also.sets or {}) do
-		if set.spec.serviceName == here.service then return set end
+local function selects(service, set)
+	local selector = rest.get(service, "spec.selector") or {}
+	local labels = rest.get(set, "spec.template.metadata.labels") or {}
+	for name, value in pairs(selector) do
+		if labels[name] ~= value then return false end
 	end
+	return next(selector) ~= nil
+end
+
+-- Returns the StatefulSets behind the Service.  There may be several, such as one per zone.
+local function sets_of(also, here)
+	local sets = {}
+	for _, set in ipairs(also.sets or {}) do
+		if set.spec.serviceName == here.service or selects(also.service, set) then table.insert(sets, set) end
+	end
+	return sets
 end
 
 local function replicas(also, here)
-	local set = set_of(also, here)
-	return set and set.spec.replicas
+	local total
+	for _, set in ipairs(sets_of(also, here)) do total = (total or 0) + (set.spec.replicas or 1) end
+	return total
 end
 
--- What keeps the pods of a new cluster from finding each other.
+-- Returns the setting that keeps the pods of a new cluster from finding each other, if there is one.
 local function doubt(also, here)
 	if also.service and also.service.spec.publishNotReadyAddresses ~= true then
-		return ("the service %s needs publishNotReadyAddresses: true, since no pod is ready before etcd runs in all of them")
+		return ("the service %s needs publishNotReadyAddresses: true, because no pod is ready until etcd has quorum")
 			:format(here.service)
 	end
-	local set = set_of(also, here)
-	if set and set.spec.replicas ~= 1 and set.spec.podManagementPolicy ~= "Parallel" then
-		return ("the StatefulSet %s needs podManagementPolicy: Parallel, since its second pod is not started before the "
-			.. "first is ready"):format(set.metadata.name)
+	for _, set in ipairs(sets_of(also, here)) do
+		if (set.spec.replicas or 1) > 1 and set.spec.podManagementPolicy ~= "Parallel" then
+			return ("the StatefulSet %s needs podManagementPolicy: Parallel, because all pods must start before any is ready")
+				:format(set.metadata.name)
+		end
 	end
 end
 
 local function endpoints(given)
-	local o = options.read("kubernetes.endpoints", given,
-		{ service = check.text, namespace = check.text, domain = check.text })
-	if not o.service then error("kubernetes.endpoints: service = NAME is needed", 2) end
+	local o = rest.options("kubernetes.endpoints", given,
+		{ service = options.text, namespace = options.text, domain = options.text })
+	if not o.service then error("kubernetes.endpoints: the service option is required", 2) end
 	local domain = o.domain or "cluster.local"
 	local token = ACCOUNT .. "token"
 	if o.endpoint and not fs.stat(token) then token = nil end -- `kubectl proxy` needs none
 	o.token_file, o.ca = o.token_file or token, o.ca or not o.endpoint and ACCOUNT .. "ca.crt" or nil
-	return provider.json(options.over(o, {
+	return provider.json(rest.configure(o, {
 		what = "kubernetes.endpoints", endpoint = endpoint, token = token_of(o.token_file),
 		here = function()
 			local namespace, why, code = o.namespace, nil, nil
 			if not namespace then namespace, why, code = fs.read(ACCOUNT .. "namespace") end
-			if not namespace then return nil, "kubernetes.endpoints: give namespace = NAME: " .. why, code end
+			if not namespace then return nil, "kubernetes.endpoints: " .. why .. "; set namespace = NAME", code end
 			return { service = o.service, namespace = namespace:match "^%s*(.-)%s*$" }
 		end,
 		path = "/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices", items = pods, next = "metadata.continue",
@@ -108,4 +119,4 @@ local function endpoints(given)
 	}))
 end
 
-return options.makers("kubernetes", { endpoints = endpoints })
+return rest.constructors("kubernetes", { endpoints = endpoints })

@@ -1,15 +1,15 @@
--- linode.lua - the Linodes of an account that bear a tag.
+-- Discovers the Linodes that have a tag.
 --
---	linode.tag "etcd"        or { "etcd", token_file = "/etc/etcd-bootstrap/token" }
+--	linode.tag "etcd"
+--	linode.tag { "etcd", token_file = "/etc/etcd-bootstrap/token" }
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
-local net = require "core.net"
-local options = require "sdk.rest.options"
+local net = require "net"
+local options = require "sdk.options"
 local provider = require "providers.provider"
+local rest = require "sdk.rest"
 
--- https://techdocs.akamai.com/linode-api, "Linode instances".  One that is off, or stopped for want of payment, is not
--- here: it has its disk, so its state is unknown.  One that is rebuilt or restored will come back without what was on
--- its disk.
+-- Linode status (https://techdocs.akamai.com/linode-api) to instance state.  Any other status is "unknown": a Linode
+-- that is offline or suspended still has its disk.  A rebuild or restore replaces the disk.
 local STATES = {
 	running = "live", rebooting = "live", migrating = "live", cloning = "live", provisioning = "booting",
 	booting = "booting", rebuilding = "booting", restoring = "booting", deleting = "leaving",
@@ -26,13 +26,13 @@ local function address(private)
 end
 
 local function tag(given)
-	local o = options.read("linode.tag", type(given) == "string" and { given } or given, { check.text })
-	if not o[1] then error("linode.tag: the name of a tag expected", 2) end
-	return provider.json(options.over(o, {
+	local o = rest.options("linode.tag", type(given) == "string" and { given } or given, { options.text })
+	if not o[1] then error("linode.tag: a tag name is required", 2) end
+	return provider.json(rest.configure(o, {
 		what = "linode.tag", endpoint = "https://api.linode.com", token_variable = { "LINODE_TOKEN", "LINODE_CLI_TOKEN" },
 		path = "/v4/linode/instances", query = { page_size = 500 }, items = "data", page = "page",
 		next = function(answer) return answer.page < answer.pages and answer.page + 1 or nil end,
-		belongs = options.tagged({ o[1] }, function(linode) return linode.tags end), states = STATES, gone = "dead",
+		belongs = rest.has_tags({ o[1] }, function(linode) return linode.tags end), states = STATES, gone = "dead",
 		machine = {
 			id = "id", name = "label", state = "status", region = "region", zone = "region", tags = "tags",
 			private_v4 = address(true), public_v4 = address(false),
@@ -40,4 +40,4 @@ local function tag(given)
 	}))
 end
 
-return options.makers("linode", { tag = tag })
+return rest.constructors("linode", { tag = tag })

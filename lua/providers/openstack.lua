@@ -1,40 +1,44 @@
--- openstack.lua - the servers of an OpenStack project that have some metadata, or tags.
+-- Discovers the servers of an OpenStack project by metadata or by tags.
 --
 --	openstack.metadata { role = "etcd", stage = "prod" }
 --	openstack.tags { "etcd", "prod" }
 --
--- Both take cloud = NAME, of clouds.yaml, and network = NAME, where a server is in several.
+-- Both accept cloud = NAME (an entry of clouds.yaml) and network = NAME (for servers on several networks).
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
-local keystone = require "sdk.rest.keystone"
-local options = require "sdk.rest.options"
+local options = require "sdk.options"
 local provider = require "providers.provider"
+local rest = require "sdk.rest"
 
--- https://docs.openstack.org/api-guide/compute/server_concepts.html.  A server that is off, shelved or in error is
--- not here: it has its disk, so its state is unknown.  One that is being rebuilt will come back without what was on its
--- disk.
+-- Server status (https://docs.openstack.org/api-guide/compute/server_concepts.html) to instance state.  Any other
+-- status is "unknown": a server that is off, shelved or in error still has its disk.  A rebuild erases the disk.
+-- Nova normally omits deleted and soft-deleted servers.
 local STATES = {
 	ACTIVE = "live", PASSWORD = "live", REBOOT = "live", HARD_REBOOT = "live", MIGRATING = "live", VERIFY_RESIZE = "live",
 	BUILD = "booting", REBUILD = "booting", SOFT_DELETED = "leaving", DELETED = "dead",
 }
 
--- From this version on the servers of a part of the cloud that is silent are told, and not left out.
+-- Since this microversion Nova lists a stub for each server in an unreachable cell, but only on the first page and only
+-- if the request has no limit, marker, sort key or filter.  Do not add a query.
 local VERSION = "compute 2.69"
+local NEXT_PAGE = "servers_links[rel=next].href"
 
-local function servers(answer)
-	if type(answer.servers) ~= "table" then return nil end
-	for _, server in ipairs(answer.servers) do
+local function servers(body)
+	if type(body.servers) ~= "table" then return nil end
+	local list, incomplete = {}, nil
+	for _, server in ipairs(body.servers) do
 		if server.status == "UNKNOWN" and not server.addresses then
-			return answer.servers, "a part of the cloud is silent, and of its servers only the ids are known"
+			incomplete = ("the Nova cell of server %s is unreachable"):format(server.id)
+		else
+			table.insert(list, server)
 		end
 	end
-	return answer.servers
+	return list, incomplete, rest.get(body, NEXT_PAGE) and "Nova omits unreachable cells from a list of several pages"
 end
 
 -- The first address of this kind in the network, or in any.
 local function address(network, version, kind)
 	return function(server)
-		for _, name in ipairs(check.sorted(type(server.addresses) == "table" and server.addresses or {})) do
+		for _, name in ipairs(options.sorted(type(server.addresses) == "table" and server.addresses or {})) do
 			for _, one in ipairs((not network or name == network) and server.addresses[name] or {}) do
 				if one.version == version and (one["OS-EXT-IPS:type"] or "fixed") == kind then return one.addr end
 			end
@@ -43,16 +47,16 @@ local function address(network, version, kind)
 end
 
 local function cloud(o, what, belongs)
-	local session = keystone.session(o)
-	return provider.json(options.over(o, {
+	local session = rest.openstack_session(o)
+	return provider.json(rest.configure(o, {
 		what = what, endpoint = "{compute}", token = session.token, header = { "X-Auth-Token", "%s" },
 		headers = { ["OpenStack-API-Version"] = VERSION },
 		here = function(deadline)
 			local held, why, code = session.token(nil, deadline)
 			if not held then return nil, why, code end
-			return { compute = session.compute, ca = session.ca }
+			return { compute = session.compute, ca = session.ca, tls = session.tls }
 		end,
-		path = "/servers/detail", query = { limit = 1000 }, items = servers, next = "servers_links[rel=next].href",
+		path = "/servers/detail", items = servers, next = NEXT_PAGE,
 		belongs = belongs, states = STATES, gone = "dead",
 		self = { url = "http://169.254.169.254/openstack/latest/meta_data.json", field = "uuid" },
 		machine = {
@@ -63,19 +67,19 @@ local function cloud(o, what, belongs)
 	}))
 end
 
-local METADATA = { cloud = check.text, network = check.text }
-local TAGS = { check.text, cloud = check.text, network = check.text }
+local METADATA = { cloud = options.text, network = options.text }
+local TAGS = { options.text, cloud = options.text, network = options.text }
 
 local function metadata(given)
-	local o, wanted = options.read("openstack.metadata", given, METADATA, true)
+	local o, wanted = rest.label_options("openstack.metadata", given, METADATA)
 	local function of(server) return server.metadata end
-	return cloud(o, "openstack.metadata", options.labelled(wanted, of, "metadata"))
+	return cloud(o, "openstack.metadata", rest.has_labels(wanted, of, "metadata"))
 end
 
 local function tags(given)
-	local o = options.read("openstack.tags", given, TAGS)
-	if not o[1] then error("openstack.tags: one tag at least expected, such as \"etcd\"", 2) end
-	return cloud(o, "openstack.tags", options.tagged(o, function(server) return server.tags end))
+	local o = rest.options("openstack.tags", given, TAGS)
+	if not o[1] then error("openstack.tags: at least one tag is required, such as \"etcd\"", 2) end
+	return cloud(o, "openstack.tags", rest.has_tags(o, function(server) return server.tags end))
 end
 
-return options.makers("openstack", { metadata = metadata, tags = tags })
+return rest.constructors("openstack", { metadata = metadata, tags = tags })

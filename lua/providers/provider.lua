@@ -1,31 +1,28 @@
--- provider.lua - provider.json { ... }: the machines of any cloud whose API speaks JSON, from a table of places and
--- words.  docs/providers.md has every option and an example; the clouds of this directory are such tables.
+-- provider.json { ... } builds a provider from a description of a JSON API.  Most cloud providers in this directory
+-- use it; docs/reference/providers.md lists the keys.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
-local exchange = require "sdk.rest.exchange"
-local http = require "core.http"
+local http = require "http"
 local inventory = require "sdk.inventory"
-local pages = require "util.pagination"
-local path = require "sdk.rest.path"
-local roster = require "sdk.rest.roster"
-local task = require "util.task"
-local token = require "sdk.rest.token"
-local url = require "sdk.rest.url"
+local options = require "sdk.options"
+local rest = require "sdk.rest"
+local task = require "task"
 
 -- Options -----------------------------------------------------------------------------------------
 
 local function place(value)
-	if type(value) ~= "function" and not (type(value) == "string" and pcall(path.get, {}, value)) then
-		return "a place in the answer such as \"meta.next\", or a function"
+	if type(value) ~= "function" and not (type(value) == "string" and pcall(rest.get, {}, value)) then
+		return "a JSON path such as \"meta.next\", or a function"
 	end
 end
 
 local function size(value)
-	if type(value) ~= "function" and check.size(value) then return "a whole number of machines, or a function" end
+	if type(value) ~= "function" and options.size(value) then return "a positive integer or a function" end
 end
 
 local function variables(value)
-	if type(value) ~= "string" and (type(value) ~= "table" or check.texts(value)) then return "the name of a variable" end
+	if type(value) ~= "string" and (type(value) ~= "table" or options.texts(value)) then
+		return "an environment variable name"
+	end
 end
 
 local function self_of(value)
@@ -34,39 +31,43 @@ end
 
 -- What one question may say.
 local ASKING = {
-	path = check.text, method = check.text, query = check.table, body = check.table, items = place, next = place,
-	page = check.text, optional = check.boolean,
+	path = options.text, method = options.text, query = options.table, body = options.table, items = place, next = place,
+	page = options.text, optional = options.boolean,
 }
 
 local OPTIONS = {
-	what = check.text, endpoint = { check.text_or_function, needed = true }, headers = check.table, header = check.table,
-	token = check.func, token_file = check.text, token_variable = variables, select = check.table,
-	machine = { check.table, needed = true }, states = check.table, self = self_of, here = check.func, also = check.table,
-	belongs = check.func, expected = check.func, doubt = check.func, desired = size,
-	gone = check.one_of("dead", "unknown"), lag = check.seconds_or_none, timeout = check.seconds,
-	pause = check.seconds_or_none, ca = check.text, busy = check.table,
+	what = options.text, endpoint = { options.text_or_function, needed = true }, headers = options.table,
+	header = options.table, token = options.func, token_file = options.text, token_variable = variables,
+	select = options.table, machine = { options.table, needed = true }, states = options.table, self = self_of,
+	here = options.func, also = options.table, belongs = options.func, expected = options.func, doubt = options.func,
+	desired = size, gone = options.one_of("dead", "unknown"), lag = options.seconds_or_none, timeout = options.seconds,
+	pause = options.seconds_or_none, ca = options.text, tls = options.table, busy = options.table,
+	search = options.table, details = options.func,
 }
 for key, kind in pairs(ASKING) do OPTIONS[key] = kind end
-OPTIONS.path = { check.text, needed = true }
+OPTIONS.path = { options.text, needed = true }
 
-local MACHINE = { tags = place, state = place, launched = place }
-for _, key in ipairs { "id", "name", "zone", "region", table.unpack(check.address_keys) } do MACHINE[key] = place end
+local MACHINE = {
+	id = place, name = place, state = place, zone = place, region = place, tags = place, launched = place,
+	private_v4 = place, private_v6 = place, public_v4 = place, public_v6 = place, hostname = place,
+}
 
 local STATES = { booting = true, live = true, leaving = true, dead = true, unknown = true }
 
 -- What is wrong in the tables of the options, nil when nothing is.
 local function problem(o)
 	for name, question in pairs(o.also or {}) do
-		local wrong = check.options("provider.json: also." .. tostring(name), question, ASKING)
+		local _, wrong = options.validate("provider.json: also." .. tostring(name), question, ASKING)
 		if wrong then return wrong end
 	end
 	for word, state in pairs(o.states or {}) do
 		if not STATES[state] then
 			return ("provider.json: states.%s: booting, live, leaving, dead or unknown expected, got %s"):format(tostring(word),
-				check.shown(state))
+				options.shown(state))
 		end
 	end
-	return check.options("provider.json: machine", o.machine, MACHINE)
+	local _, wrong = options.validate("provider.json: machine", o.machine, MACHINE)
+	return wrong
 end
 
 -- Asking ------------------------------------------------------------------------------------------
@@ -74,16 +75,16 @@ end
 -- One question of a look: what all of them share, and its own.
 local function ask(call, address, o)
 	local said = call.o
-	return exchange.ask {
+	return rest.request {
 		what = said.what, url = address, method = o.method, body = o.body, headers = said.headers, token = said.token,
 		header = said.header, deadline = call.deadline, timeout = said.timeout, pause = said.pause, busy = said.busy,
-		ca = said.ca or call.here.ca, quiet = said.quiet,
+		ca = said.ca or call.here.ca, tls = said.tls or call.here.tls, quiet = said.quiet,
 	}
 end
 
-local function items_of(q, answer, here)
-	if type(q.items) == "function" then return q.items(answer, here) end
-	local list = path.get(answer, q.items or "")
+local function items_of(q, answer, here, headers)
+	if type(q.items) == "function" then return q.items(answer, here, headers) end
+	local list = rest.get(answer, q.items or "")
 	if type(list) ~= "table" or list[1] == nil and next(list) ~= nil then return nil end
 	return list
 end
@@ -94,28 +95,26 @@ local function next_of(q, answer)
 	if type(q.next) == "function" then
 		following = q.next(answer)
 	elseif q.next then
-		following = path.get(answer, q.next)
+		following = rest.get(answer, q.next)
 	end
 	return following and tostring(following)
 end
 
--- (waits) The items of all pages, and what shows that one was not whole -> list, doubt | nil, message, code
-local function read(call, q, selected)
-	local doubt
-	local base = url.base(call.o.endpoint, call.here)
-	local all, why, code = pages.read(call.o.what, function(following)
-		local answer, wrong, kind = ask(call, url.of(base, q, call.here, selected, following), q)
-		if not answer then return nil, wrong, kind end
-		local list, more = items_of(q, answer, call.here)
-		if not list then
-			return nil, ("%s %s: there is no list of machines in the answer%s"):format(call.o.what, url.fill(q.path, call.here),
-				type(q.items) == "string" and " at " .. q.items or ""), "parse"
+-- Returns the items of all pages.  What `items` reports about a page is stored in `listing`.
+local function read(call, q, query, listing)
+	return rest.pages(call.o.what, function(next_page)
+		local url = rest.url(call.o.endpoint, q, { values = call.here, query = query, next = next_page })
+		local body, response, code = ask(call, url, q)
+		if not body then return nil, response, code end
+		local items, incomplete, inconclusive = items_of(q, body, call.here, response.headers)
+		if not items then
+			local path = rest.url("", { path = q.path }, { values = call.here })
+			return nil, ("%s %s: the response has no instance list%s")
+				:format(call.o.what, path, type(q.items) == "string" and " at " .. q.items or ""), "parse"
 		end
-		doubt = doubt or more
-		return list, next_of(q, answer)
+		listing.incomplete, listing.inconclusive = listing.incomplete or incomplete, listing.inconclusive or inconclusive
+		return items, next_of(q, body)
 	end)
-	if not all then return nil, why, code end
-	return all, doubt
 end
 
 -- (waits) The answer to a further question: without `items` it is the answer itself; false where it is optional, and we
@@ -123,9 +122,9 @@ end
 local function learn(call, q)
 	local answer, why, code
 	if q.items then
-		answer, why, code = read(call, q)
+		answer, why, code = read(call, q, nil, {})
 	else
-		answer, why, code = ask(call, url.of(url.base(call.o.endpoint, call.here), q, call.here), q)
+		answer, why, code = ask(call, rest.url(call.o.endpoint, q, { values = call.here }), q)
 	end
 	if not answer and q.optional and (code == "denied" or code == "missing") then return false end
 	return answer, why, code
@@ -133,7 +132,7 @@ end
 
 -- (waits) The answers to the further questions, by name.
 local function further(call)
-	local names, also = check.sorted(call.o.also or {}), {}
+	local names, also = options.sorted(call.o.also or {}), {}
 	local answers, why, code = task.map(names, function(name) return learn(call, call.o.also[name]) end)
 	if not answers then return nil, why, code end
 	for i, name in ipairs(names) do also[name] = answers[i] end
@@ -144,35 +143,53 @@ end
 local function myself(call)
 	local mine = call.here.self or call.o.self or false
 	if type(mine) ~= "table" then return mine end
-	local id, why, code = exchange.metadata(call.o.what, mine, call.deadline, call.part)
+	local id, why, code = rest.metadata(call.o.what, mine, call.deadline, { once = call.part })
 	if not id and call.part then return false end -- it may be another cloud's
 	return id, why, code
 end
 
 -- A look ------------------------------------------------------------------------------------------
 
--- (waits) All that one look asks, side by side -> {chosen, all, seen, doubt}, see roster.of | nil, message, code
+-- Returns every instance of the account, selected or not.
+local function search(call, listing)
+	local all = {}
+	for _, query in ipairs(call.o.search or { {} }) do
+		local items, message, code = read(call, call.o, query, listing)
+		if not items then return nil, message, code end
+		table.move(items, 1, #items, #all + 1, all)
+	end
+	return all
+end
+
+-- Sends the requests of one discovery, concurrently if possible, and returns a rest.Listing.
 local function look(call)
-	local o, doubt = call.o, nil
-	local function list(selected)
-		local items, more, code = read(call, o, selected)
-		if items then doubt = doubt or more end
-		return items, more, code
+	local o, listing = call.o, { here = call.here, missing = call.missing }
+	local results, message, code = task.all(
+		function() return myself(call) end,
+		function() return read(call, o, o.select, listing) end,
+		function() return further(call) end,
+		function()
+			if o.always_search or o.select and o.gone == "dead" and call.missing[1] then return search(call, listing) end
+			return false
+		end)
+	if not results then return nil, message, code end
+	listing.self, listing.selected, listing.also = results[1] or nil, results[2], results[3]
+	listing.all = results[4] or nil
+	local incomplete = o.details and o.details(listing.selected, listing.also, function(q) return learn(call, q) end)
+	listing.incomplete = listing.incomplete or incomplete
+	if o.select and not listing.all and rest.needs_search(o, listing) then
+		listing.all, message, code = search(call, listing)
+		if not listing.all then return nil, message, code end
 	end
-	local function search()
-		if o.select and o.gone == "dead" and call.missing[1] then return list() end
-		return false
+	return listing
+end
+
+local function count_belonging(instances)
+	local count = 0
+	for _, instance in ipairs(instances) do
+		if not instance.why then count = count + 1 end
 	end
-	local got, why, code = task.all(function() return myself(call) end, function() return list(o.select) end,
-		function() return further(call) end, search)
-	if not got then return nil, why, code end
-	local seen = { self = got[1] or nil, also = got[3], here = call.here, missing = call.missing }
-	local chosen, all = got[2], got[4] or nil
-	if o.select and not all and roster.lacks(o, chosen, seen) then
-		all, why, code = list()
-		if not all then return nil, why, code end
-	end
-	return { chosen = chosen, all = all, seen = seen, doubt = doubt }
+	return count
 end
 
 local function discover(o, asked)
@@ -187,28 +204,32 @@ local function discover(o, asked)
 	got, why, code = look(call)
 	if code == "conflict" then code = "http" end -- or it would say that the list lacks this machine
 	if not got then return nil, why, code end
-	list, why = roster.of(o, got.chosen, got.all, got.seen, got.doubt)
+	list, why = rest.inventory(o, got)
 	if not list then return nil, ("%s: %s"):format(o.what, why), "parse" end
 	list.self = inventory.own(list.self, asked)
-	list, why, code = inventory.make(list)
-	if not list then return nil, ("%s: %s"):format(o.what, why), code end
+	list, why, code = inventory(list)
+	if not list then
+		return nil, ("%s: %s%s"):format(o.what, why, got.incomplete and "; " .. got.incomplete or ""), code
+	end
+	-- An instance that only `search` finds would otherwise drop out again as soon as its member is not missing.
+	o.always_search = o.search and count_belonging(list.instances) > #got.selected
 	return list
 end
 
 -- The maker ---------------------------------------------------------------------------------------
 
 -- A provider of the machines that this API lists.
----@param options provider.json
+---@param given provider.json
 ---@return fun(ask: Ask): Inventory|nil, string?, Code?
-local function json(options)
-	local o = check.read("provider.json", options, OPTIONS)
+local function json(given)
+	local o = options.read("provider.json", given, OPTIONS)
 	local wrong = problem(o)
 	if wrong then error(wrong, 2) end
 	o.quiet = {}
 	local host = type(o.endpoint) == "string" and o.endpoint:match "^%a+://([^/]*)" or ""
 	o.what = o.what or host:gsub("^.*@", ""):match "^[^:]+" or "provider.json"
 	local names = type(o.token_variable) == "string" and { o.token_variable } or o.token_variable
-	if not o.token and (o.token_file or names) then o.token = token.given { file = o.token_file, variables = names } end
+	if not o.token and (o.token_file or names) then o.token = rest.token { file = o.token_file, variables = names } end
 	return function(asked) return discover(o, asked or {}) end
 end
 

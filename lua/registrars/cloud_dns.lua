@@ -1,22 +1,18 @@
--- cloud_dns.lua - the healthy members in a zone of Google Cloud DNS:
+-- Publishes the healthy members in a Google Cloud DNS zone.
 --
 --	register = { cloud_dns { zone = "prod", name = "etcd.prod.example.com" } }
 --
---	zone     the name of the managed zone
---	name     A and AAAA records of all members stand here; a bare label is completed by the zone's own name
---	project  whose zone it is; default this machine's
+--	zone     name of the managed zone
+--	name     name of the A and AAAA records; a single label is relative to the zone
+--	project  project of the zone; default: this instance's
 --	ttl, srv, members, adopt    as for route53
 --
--- What is there is read first, and only what differs is written, in one change.  It names the records that it replaces,
--- so the service refuses it where somebody else was faster, and then it is read again.
+-- Each change lists the records it replaces, so a concurrent update makes it fail and the zone is read again.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
-local exchange = require "sdk.rest.exchange"
-local google = require "sdk.rest.google"
-local pages = require "util.pagination"
+local options = require "sdk.options"
 local records = require "sdk.dns.records"
-local tasks = require "util.task"
-local url = require "sdk.rest.url"
+local rest = require "sdk.rest"
+local task = require "task"
 local zone = require "sdk.dns.zone"
 
 local SCOPE = "https://www.googleapis.com/auth/ndev.clouddns.readwrite"
@@ -24,9 +20,9 @@ local AGAIN = { missing = true, conflict = true } -- what a change replaces is n
 
 local function ask(call, path, o)
 	o.what, o.token, o.deadline, o.pause = "cloud_dns", call.o.token, call.deadline, call.o.pause
-	o.url = ("%s/dns/v1/projects/%s/managedZones/%s%s"):format(call.o.endpoint, url.encode(call.project),
-		url.encode(call.o.zone), path)
-	return exchange.ask(o)
+	o.url = ("%s/dns/v1/projects/%s/managedZones/%s%s"):format(call.o.endpoint, rest.encode(call.project),
+		rest.encode(call.o.zone), path)
+	return rest.request(o)
 end
 
 -- Reading -----------------------------------------------------------------------------------------
@@ -40,11 +36,13 @@ end
 
 -- Every record set of a name.
 local function read_name(call, name)
-	local all, why, code = pages.read("cloud_dns", function(token)
-		local answer, wrong, kind = ask(call, "/rrsets" .. url.query({ { name = name .. ".", pageToken = token } }, {}), {})
+	local all, why, code = rest.pages("cloud_dns", function(token)
+		local path = rest.url("", { path = "/rrsets", query = { name = name .. ".", pageToken = token } })
+		local answer, wrong, kind = ask(call, path, {})
 		if not answer then return nil, wrong, kind end
-		if type(answer.rrsets) ~= "table" then return nil, "cloud_dns: the answer has no list of record sets", "parse" end
-		return answer.rrsets, answer.nextPageToken
+		local rrsets = answer.rrsets or {} -- Google APIs may omit an empty list
+		if type(rrsets) ~= "table" then return nil, "cloud_dns: rrsets in the response is not a list", "parse" end
+		return rrsets, answer.nextPageToken
 	end)
 	if not all then return nil, why, code end
 	local sets = {}
@@ -53,7 +51,7 @@ local function read_name(call, name)
 end
 
 local function read(call, names)
-	local lists, why, code = tasks.map(names, function(name) return read_name(call, name) end)
+	local lists, why, code = task.map(names, function(name) return read_name(call, name) end)
 	if not lists then return nil, why, code end
 	local all = {}
 	for _, list in ipairs(lists) do table.move(list, 1, #list, #all + 1, all) end
@@ -85,14 +83,14 @@ local function full_name(call)
 	if call.o.name:find(".", 1, true) then return records.name(call.o.name) end
 	local answer, why, code = ask(call, "", {})
 	if not answer then return nil, why, code end
-	if type(answer.dnsName) ~= "string" then return nil, "cloud_dns: the zone's answer has no dnsName", "parse" end
+	if type(answer.dnsName) ~= "string" then return nil, "cloud_dns: the managed zone response has no dnsName", "parse" end
 	return records.name(call.o.name .. "." .. answer.dnsName)
 end
 
 local function settle(o, want)
 	local call = { o = o, deadline = want.deadline, project = o.project }
 	if not call.project then
-		local machine, wrong, kind = google.machine(want.deadline)
+		local machine, wrong, kind = rest.google_instance(want.deadline)
 		if not machine then return nil, wrong, kind end
 		call.project = machine.project
 	end
@@ -107,13 +105,13 @@ end
 -- The maker ---------------------------------------------------------------------------------------
 
 local OPTIONS = zone.options {
-	zone = { check.text, needed = true }, project = check.text, pause = check.seconds_or_none,
-	endpoint = { check.text, default = "https://dns.googleapis.com" },
+	zone = { options.text, needed = true }, project = options.text, pause = options.seconds_or_none,
+	endpoint = { options.text, default = "https://dns.googleapis.com" },
 }
 
 return setmetatable({}, { __call = function(_, given)
-	local o = check.read("cloud_dns", given, OPTIONS)
-	o.token = google.token(SCOPE)
+	local o = options.read("cloud_dns", given, OPTIONS)
+	o.token = rest.google_token(SCOPE)
 	return function(want)
 		local done, why, code = settle(o, want)
 		if done then return done end

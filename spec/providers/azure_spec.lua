@@ -38,7 +38,7 @@ served.describe("azure", function(s)
 			return azure.vmss(o)
 		end)
 		assert.equal("http", code)
-		assert.truthy(why:find("status 400: Identity not found; the machine needs a managed identity", 1, true), why)
+		assert.truthy(why:find("status 400: Identity not found; check that this VM has a managed identity", 1, true), why)
 		local path = s.server:paths()[2]
 		assert.truthy(path:find("resource=https%3A%2F%2Fmanagement.chinacloudapi.cn%2F&client_id=id-1", 1, true), path)
 	end)
@@ -50,14 +50,14 @@ served.describe("azure", function(s)
 			s.server:say { path = "/metadata/instance", answers = { { status = status }, { body = '{"compute":{"subscriptionId":"s"}}' } } }
 			local _, why = look(azure.vmss)
 			math.random = random -- luacheck: ignore
-			assert.equal("azure.vmss: this machine is in no scale set; select by azure.tags", why)
+			assert.equal("azure.vmss: this VM is not in a scale set; use azure.tags instead", why)
 		end)
 	end
 
 	it("does not take somebody else's metadata for Azure's", function()
 		for _, body in ipairs { "{}", '{"compute":{"subscriptionId":7}}', '{"compute":"x"}' } do
 			s.server:say { answers = { { body = body } } }
-			assert.same({ nil, "azure metadata: no compute.subscriptionId in the answer", "parse" }, { look(azure.vmss) })
+			assert.same({ nil, "azure metadata: the response has no compute.subscriptionId", "parse" }, { look(azure.vmss) })
 		end
 	end)
 
@@ -107,6 +107,34 @@ served.describe("azure", function(s)
 	it("says that the machine is in no set", function()
 		say { vmScaleSetName = "" }
 		local _, why, code = look(azure.vmss)
-		assert.same({ "azure.vmss: this machine is in no scale set; select by azure.tags", "missing" }, { why, code })
+		assert.same({ "azure.vmss: this VM is not in a scale set; use azure.tags instead", "missing" }, { why, code })
+	end)
+
+	it("recognises a sovereign cloud in any letter case", function()
+		say({ azEnvironment = "AZUREUSGOVERNMENTCLOUD" }, { answers = { { status = 400 } } })
+		look(azure.vmss)
+		assert.matches("management.usgovcloudapi.net", s.server:paths()[2], 1, true)
+	end)
+
+	it("prefers the primary IP configuration", function()
+		local nic = { properties = { virtualMachine = { id = "/vm/v_0" }, ipConfigurations = {
+			{ properties = { privateIPAddress = "10.99.0.8", primary = false } }, { properties = { privateIPAddress = "10.99.0.1", primary = true } } } } }
+		assert.equal("10.99.0.1", tagged({ nic }, view "PowerState/running").addresses.private_v4)
+	end)
+
+	it("reads a NIC in another resource group, or reports why it cannot", function()
+		local cloud, id = clouds["azure.vmss"], "/subscriptions/s/resourceGroups/net/providers/Microsoft.Network/networkInterfaces/nic0"
+		local page = json.decode(cloud.page { machine })
+		page.value[1].properties.networkProfile = { networkInterfaces = { { id = id } } }
+		local function discover(response)
+			s.server:say({ path = cloud.list .. "?", answers = { { body = json.encode(page) } } },
+				{ path = id .. "?api-version=", answers = { response } }, table.unpack(cloud.others {}))
+			return assert(look(azure.vmss))
+		end
+		local list = discover { body = json.encode { id = id, properties = { ipConfigurations = { { properties = { privateIPAddress = "10.99.0.1" } } } } } }
+		assert.same({ true, "10.99.0.1" }, { list.complete, list.instances[1].addresses.private_v4 })
+		list = discover { status = 403 }
+		assert.is_false(list.complete)
+		assert.matches("v_0.*nic0: status 403", list.why)
 	end)
 end)

@@ -37,13 +37,13 @@ clouds["hetzner.labels"] = {
 		o.role = "etcd"
 		return require "providers.hetzner".labels(o)
 	end,
-	token = "HCLOUD_TOKEN", place = "nbg1/nbg1-dc3", dated = true, list = "/v1/servers", proves = true,
+	token = "HCLOUD_TOKEN", place = "nbg1/nbg1", dated = true, list = "/v1/servers", proves = true,
 	page = function(machines, following)
 		return json.encode { meta = { pagination = { next_page = following or json.null } },
 			servers = each(machines, function(one)
 				return { id = math.tointeger(one.id), name = one.name, status = one.word or "running", labels = { role = "etcd" },
 					private_net = json.list { one.address and { ip = one.address } }, public_net = { ipv4 = json.null },
-					datacenter = { name = "nbg1-dc3", location = { name = "nbg1" } }, created = "2026-03-01T12:00:00+00:00" }
+					location = { name = "nbg1", network_zone = "eu-central" }, created = "2026-03-01T12:00:00+00:00" }
 			end) }
 	end,
 	words = { running = "live", initializing = "booting", starting = "booting", stopping = "unknown", off = "unknown",
@@ -60,7 +60,7 @@ clouds["digitalocean.tag"] = {
 		local links = following and { pages = { next = "https://api.digitalocean.com/v2/droplets?tag_name=etcd&page=" .. following } }
 		return json.encode { links = links or { pages = {} }, meta = { total = #machines },
 			droplets = each(machines, function(one)
-				return { id = math.tointeger(one.id), name = one.name, status = one.word or "active", tags = json.list { "etcd" },
+				return { id = math.tointeger(one.id), name = one.name, status = one.word or "active", tags = json.list { one.role or "etcd" },
 					created_at = "2026-03-01T12:00:00Z", region = { slug = "ams3" },
 					networks = { v6 = json.list {}, v4 = json.list(one.address and { { type = "public", ip_address = "192.0.2." .. one.id },
 						{ type = "private", ip_address = one.address } } or {}) } }
@@ -256,7 +256,7 @@ local function openstack(make)
 		end,
 		page = function(machines, following)
 			return json.encode { servers_links = following and json.list { { rel = "next",
-				href = "http://nova.invalid/compute/servers/detail?limit=1000&marker=" .. following } } or nil,
+				href = "http://nova.invalid/compute/servers/detail?marker=" .. following } } or nil,
 				servers = each(machines, function(one)
 					return { id = one.id, name = one.name, status = one.word or "ACTIVE", created = "2026-03-01T12:00:00Z",
 						metadata = { role = one.role or "etcd" }, tags = json.list { one.role or "etcd" }, ["OS-EXT-AZ:availability_zone"] = "nova",

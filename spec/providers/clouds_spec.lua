@@ -223,7 +223,7 @@ with_token["does not insist on a token that was refused, and names where it is f
 	local asked = listed(cloud)
 	_, why, code = look(ask)
 	assert.equal("auth", code)
-	assert.truthy(why:find("was refused; it is not tried again for 15 minutes", 1, true), why)
+	assert.truthy(why:find "was rejected; .*15 minutes", why)
 	assert.equal(asked, listed(cloud))
 end
 
@@ -232,7 +232,13 @@ contract["opens the service with the token of token_file, and with another where
 	local ask = provider(cloud, { token_file = here:write("secret", "old\n") })
 	say(cloud, ok(cloud, three))
 	assert(look(ask))
-	here:write("secret", "new\n")
+	local send = http.request
+	finally(function() http.request = send end)
+	http.request = function(o) -- the file is replaced while the rejected request is in flight
+		local response, message, code = send(o)
+		if response and response.status == 401 then here:write("secret", "new\n") end
+		return response, message, code
+	end
 	if cloud.single then
 		say(cloud, { status = 401 }, ok(cloud, { three[1], three[2] }))
 	else
@@ -245,6 +251,22 @@ contract["opens the service with the token of token_file, and with another where
 		if request.path:sub(1, #opens) == opens then last = json.encode(request.headers) .. request.body end
 	end
 	assert.truthy(last:find("new\"", 1, true), last)
+end
+
+with_token["picks up a rotated token_file when the old token gets status 403"] = function(cloud)
+	local ask = provider(cloud, { token_file = here:write("secret", "revoked-token\n") })
+	say(cloud, ok(cloud, three))
+	assert(look(ask))
+	here:write("secret", "rotated-token\n")
+	server:say({ with = "revoked-token", answers = { { status = 403 } } }, { path = cloud.list, answers = { { body = cloud.page(three) } } })
+	assert.equal(3, #assert(look(ask)).instances)
+end
+
+with_token["does not lock out a token that only lacked a permission"] = function(cloud)
+	say(cloud, { status = 403 }, ok(cloud, three))
+	local ask = provider(cloud)
+	assert.equal("denied", select(3, look(ask)))
+	assert.equal(3, #assert(look(ask)).instances)
 end
 
 with_token["names the token that may not do this"] = function(cloud)

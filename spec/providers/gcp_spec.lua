@@ -69,8 +69,8 @@ served.describe("gcp", function(s)
 		local others = MIG.others {}
 		others[1].answers[1].body = others[1].answers[1].body:gsub("created%-by", "x")
 		s.server:say(table.unpack(others))
-		assert.same({ nil, "gcp.mig: no managed instance group made this machine; name one, or select by gcp.labels", "missing" }, { look("mig", {}) })
-		assert.same({ nil, "gcp.mig: give the zone or the region of the group", "usage" }, { look("mig", { name = "db", project = "p", self = "1" }) })
+		assert.same({ nil, "gcp.mig: this instance is not in a managed instance group; set name, or use gcp.labels", "missing" }, { look("mig", {}) })
+		assert.same({ nil, "gcp.mig: set the zone or region of the group", "usage" }, { look("mig", { name = "db", project = "p", self = "1" }) })
 	end)
 
 	it("lists another cloud's part without Google's metadata, where the project is known", function()
@@ -92,7 +92,7 @@ served.describe("gcp", function(s)
 	it("waits for a machine that the group has named and not made", function()
 		say({ machine(1), machine(2, { action = "CREATING" }) }, { machine(1) })
 		local inventory = assert(look("mig", {}))
-		assert.same({ false, "etcd-a002 belongs to them, and is not listed yet", 2 },
+		assert.same({ false, "etcd-a002 is in the group but not yet in the instance list", 2 },
 			{ inventory.complete, inventory.why, inventory.desired })
 	end)
 
@@ -131,11 +131,11 @@ served.describe("gcp", function(s)
 		body.items["zones/europe-west1-c"].warning.code = "UNREACHABLE"
 		say({ machine(1) }, { machine(1) }, nil, { body = json.encode(body) })
 		local inventory = assert(look("labels", { role = "etcd", environment = "prod" }))
-		assert.same({ false, "zones/europe-west1-c did not answer (UNREACHABLE)" }, { inventory.complete, inventory.why })
+		assert.same({ false, "cannot list zones/europe-west1-c (UNREACHABLE)" }, { inventory.complete, inventory.why })
 		body.items["zones/europe-west1-c"], body.unreachables = nil, { "zones/us-east1-b" }
 		say({ machine(1) }, { machine(1) }, nil, { body = json.encode(body) })
 		inventory = assert(look("labels", { role = "etcd", environment = "prod" }))
-		assert.same({ false, "zones/us-east1-b did not answer" }, { inventory.complete, inventory.why })
+		assert.same({ false, "zones/us-east1-b is unreachable" }, { inventory.complete, inventory.why })
 		assert.truthy(s.server:paths()[3]:find("filter=%28labels.environment%20%3D%20%22prod%22%29%20%28labels.role%20%3D%20%22etcd%22%29"
 			.. "&maxResults=500&returnPartialSuccess=true", 1, true), s.server:paths()[3])
 	end)
@@ -157,7 +157,7 @@ served.describe("gcp", function(s)
 		s.server:say({ path = MIG.list, answers = { { status = 401, body = "{}" } } }, table.unpack(MIG.others {}))
 		local _, why, code = look("labels", { role = "etcd" })
 		assert.equal("auth", code)
-		assert.truthy(why:find("the token is from this machine's service account", 1, true), why)
+		assert.truthy(why:find("the token is from this instance's service account", 1, true), why)
 	end)
 
 	it("asks later where too much was asked", function()
@@ -196,7 +196,7 @@ served.describe("gcp", function(s)
 		end)
 
 		for _, case in ipairs {
-			{ { type = "external_account" }, "has credentials of the kind external_account", "auth" },
+			{ { type = "external_account" }, "has unsupported credential type external_account", "auth" },
 			{ { type = "service_account" }, "has no client_email", "parse" },
 			{ { type = "service_account", client_email = "a", private_key = "x", token_uri = "http://x" }, "private_key: no private key", "parse" },
 		} do
@@ -211,11 +211,11 @@ served.describe("gcp", function(s)
 
 	for what, case in pairs {
 		["zone or region, not both"] = { "mig", { name = "a", zone = "b", region = "c" } },
-		["name the group as well"] = { "mig", { zone = "b" } },
+		["name is required"] = { "mig", { zone = "b" } },
 		["unknown option nmae; did you mean name?"] = { "mig", { nmae = "a" } },
-		["one label at least expected"] = { "labels", { project = "p" } },
-		["no label has such a value"] = { "labels", { role = 'a") OR (a' } },
-		["the value of a label, as in role = \"etcd\""] = { "labels", { role = 7 } },
+		["at least one label is required"] = { "labels", { project = "p" } },
+		["invalid label character"] = { "labels", { role = 'a") OR (a' } },
+		["a string label value, as in role = \"etcd\""] = { "labels", { role = 7 } },
 	} do
 		it("says what is wrong in the policy: " .. what, function()
 			local fine, why = pcall(function()

@@ -32,7 +32,7 @@ served.describe("kubernetes", function(s)
 			s.server:say({ path = CLOUD.list, answers = { { body = body } } }, table.unpack(CLOUD.others(machines)))
 			local _, why, code = s:look(make)
 			assert.equal("parse", code)
-			assert.matches("there is no list of machines in the answer", why)
+			assert.matches("the response has no instance list", why)
 		end
 	end)
 
@@ -102,11 +102,39 @@ served.describe("kubernetes", function(s)
 	end)
 
 	it("says what a policy lacks", function()
-		assert.has_error(function() kubernetes.endpoints {} end, "kubernetes.endpoints: service = NAME is needed")
+		assert.has_error(function() kubernetes.endpoints {} end, "kubernetes.endpoints: the service option is required")
 		local _, why = s:look(function(o)
 			o.service, o.token_file = "etcd", "/nonexistent/token"
 			return kubernetes.endpoints(o)
 		end)
-		assert.truthy(why:find("give namespace = NAME", 1, true), why)
+		assert.truthy(why:find("set namespace = NAME", 1, true), why)
+	end)
+
+	describe("with several StatefulSets", function()
+		local function discover(...)
+			local rules, sets = CLOUD.others(machines), {}
+			for i, spec in ipairs { ... } do sets[i] = { metadata = { name = "zone-" .. i }, spec = spec } end
+			rules[1].answers = { { body = '{"spec":{"publishNotReadyAddresses":true,"selector":{"app":"etcd"}}}' } }
+			rules[2].answers = { { body = json.encode { items = sets } } }
+			s.server:say({ path = CLOUD.list, answers = { { body = CLOUD.page(machines) } } }, table.unpack(rules))
+			return assert(s:look(make))
+		end
+		local single = { serviceName = "etcd", replicas = 1 }
+
+		it("adds up their replicas", function()
+			local list = discover(single, { serviceName = "etcd", replicas = 2, podManagementPolicy = "Parallel" }, { serviceName = "etcd", replicas = 0 })
+			assert.same({ 3, true }, { list.desired, list.complete })
+		end)
+
+		it("counts a set that the Service selects under another serviceName", function()
+			local function labelled(app) return { serviceName = "other", replicas = 1, template = { metadata = { labels = { app = app } } } } end
+			assert.equal(2, discover(single, labelled "etcd", labelled "web").desired)
+		end)
+
+		it("checks the podManagementPolicy of each", function()
+			local list = discover(single, { serviceName = "etcd", replicas = 2, podManagementPolicy = "OrderedReady" })
+			assert.is_false(list.complete)
+			assert.matches("zone%-2 needs podManagementPolicy", list.why)
+		end)
 	end)
 end)

@@ -73,14 +73,6 @@ clouds:
 		assert.equal(1, #s.server:asked())
 	end)
 
-	it("does not call a list complete of which a part of the cloud is silent", function()
-		say(nil, '{"servers":[{"id":"1","name":"a","status":"ACTIVE","tags":["etcd"],"addresses":{"n":[{"addr":"10.99.0.1",'
-			.. '"version":4}]}},{"id":"9","status":"UNKNOWN"}]}')
-		local inventory = assert(s:look(make, CLOUD.environment(s.host)))
-		assert.same({ "1 live", false, "a part of the cloud is silent, and of its servers only the ids are known" },
-			{ served.states(inventory), inventory.complete, inventory.why })
-	end)
-
 	it("has a server's addresses of the network that the policy names, and a floating one of any", function()
 		say(nil, json.encode { servers = json.list { { id = "1", name = "a", status = "ACTIVE", tags = json.list { "etcd" }, addresses = {
 			admin = json.list { { addr = "10.1.0.1", version = 4 }, { addr = "192.0.2.1", version = 4, ["OS-EXT-IPS:type"] = "floating" } },
@@ -109,7 +101,7 @@ clouds:
 	end)
 
 	it("says what a policy lacks", function()
-		assert.error_matches(function() openstack.tags {} end, "openstack.tags: one tag at least expected")
+		assert.error_matches(function() openstack.tags {} end, "openstack.tags: at least one tag is required")
 	end)
 
 	it("logs in with a token of a file, and hides it", function()

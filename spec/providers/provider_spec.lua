@@ -47,7 +47,7 @@ describe("provider.json", function()
 		local list = assert(policy.discover { deadline = task.now() + 5, missing = { { name = "web" }, { name = "c" } } })
 		local found = {}
 		for i, one in ipairs(list.instances) do found[i] = ("%s %s %s"):format(one.name, one.state, one.why or one.addresses.private_v4) end
-		assert.same({ "a live 10.99.0.7", "web leaving is not selected by tag etcd", "b unknown 10.99.0.9" }, found)
+		assert.same({ "a live 10.99.0.7", "web leaving does not match the selector tag etcd", "b unknown 10.99.0.9" }, found)
 		assert.same({ "7", true, { "c" } }, { list.self, list.complete, list.forgotten })
 	end)
 
@@ -63,7 +63,7 @@ describe("provider.json", function()
 		assert.error_matches(function()
 			local ask = require "providers.hetzner".labels { role = "etcd,stage!=prod" }
 			return ask
-		end, "^hetzner.labels: role: no label has such a value")
+		end, "^hetzner.labels: role: invalid label character")
 	end)
 
 	it("of Consul takes the agent's address with a scheme or without", function()
@@ -128,7 +128,7 @@ describe("provider.json", function()
 	it("says where the answer should have had a list", function()
 		server:say { path = "/list", answers = { { body = '{"of":{"a":1}}' } } }
 		local o = { endpoint = server.url, path = "/list", items = "of", self = "a", machine = { name = "name" }, what = "ours" }
-		assert.same({ nil, "ours /list: there is no list of machines in the answer at of", "parse" }, { provider.json(o) {} })
+		assert.same({ nil, "ours /list: the response has no instance list at of", "parse" }, { provider.json(o) {} })
 	end)
 
 	it("asks the API through the environment's proxy, and the metadata never", function()
@@ -156,7 +156,7 @@ describe("provider.json", function()
 		server:say { path = "/list", answers = { { body = body:format("7", "7") } } }
 		local _, why, code = ask { deadline = task.now() + 5 }
 		assert.equal("parse", code)
-		assert.truthy(why:find("two machines have the id 7, one at 10.99.0.1 and one at 10.99.0.2", 1, true), why)
+		assert.truthy(why:find("duplicate instance ID 7, at 10.99.0.1 and 10.99.0.2", 1, true), why)
 	end)
 
 	it("knows a member by an id in its name, where neither name nor address fit", function()
@@ -231,7 +231,7 @@ describe("provider.json", function()
 		assert.equal(2, #server:asked()) -- the metadata once, or each look would wait for them
 		local _, why, code = ask { deadline = task.now() + 5 }
 		assert.equal("missing", code)
-		assert.truthy(why:find("only a machine of this cloud has metadata, elsewhere give self = ID or ADDRESS", 1, true), why)
+		assert.truthy(why:find("if this node runs outside that cloud, set self to its ID or address", 1, true), why)
 	end)
 
 	local whole = { endpoint = "http://x", path = "/", machine = {} }
@@ -240,12 +240,12 @@ describe("provider.json", function()
 		["path: a string of one line that is not empty expected, got nothing"] = { path = false },
 		["machine: a table expected, got nothing"] = { machine = false },
 		["self: an id, an address, or { url = ... } expected, got 7"] = { self = 7 },
-		["token_variable: the name of a variable expected"] = { token_variable = { 7 } },
-		["desired: a whole number of machines, or a function expected, got 1.5"] = { desired = 1.5 },
+		["token_variable: an environment variable name expected"] = { token_variable = { 7 } },
+		["desired: a positive integer or a function expected, got 1.5"] = { desired = 1.5 },
 		["unknown option itmes; did you mean items?"] = { itmes = "a" },
 		["machine: unknown option adress"] = { machine = { adress = "a" } },
 		["states.on: booting, live, leaving, dead or unknown expected, got \"up\""] = { states = { on = "up" } },
-		["next: a place in the answer such as \"meta.next\", or a function expected, got \"a..b\""] = { next = "a..b" },
+		["next: a JSON path such as \"meta.next\", or a function expected, got \"a..b\""] = { next = "a..b" },
 		["also.x: unknown option pth; did you mean path?"] = { also = { x = { pth = "/" } } },
 		["gone: \"dead\" or \"unknown\" expected"] = { gone = "alive" },
 	} do

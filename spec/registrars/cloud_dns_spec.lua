@@ -18,7 +18,8 @@ served.describe("cloud_dns", function(s)
 	local function settle(o, sets, ...)
 		s:environment { GCE_METADATA_HOST = s.host }
 		s.server:say({ path = ZONE .. "/changes", answers = { ... } }, { path = ZONE .. "/rrsets", answers = { { body = json.encode {
-			rrsets = json.list(sets) } } } }, { path = ZONE, answers = { { body = '{"dnsName":"Example.com."}' } } },
+			kind = "dns#resourceRecordSetsListResponse", rrsets = sets[1] and sets } } } },
+			{ path = ZONE, answers = { { body = '{"dnsName":"Example.com."}' } } },
 			{ path = "/computeMetadata/v1/?recursive", answers = { { headers = { ["Metadata-Flavor"] = "Google" },
 				body = '{"instance":{"id":1},"project":{"projectId":"p"}}' } } },
 			{ path = "/computeMetadata", answers = { { headers = { ["Metadata-Flavor"] = "Google" }, body = '{"access_token":"t"}' } } })
@@ -84,6 +85,11 @@ served.describe("cloud_dns", function(s)
 		local _, why, code = register { status = 403, body = '{"error":{"message":"Required permission dns.changes.create"}}' }
 		assert.equal("denied", code)
 		assert.truthy(why:find("cloud_dns etcd.example.com in the zone prod: cloud_dns POST", 1, true), why)
-		assert.truthy(why:find("Required permission dns.changes.create; the token is from this machine's service account", 1, true), why)
+		assert.truthy(why:find("Required permission dns.changes.create; the token is from this instance's service account", 1, true), why)
+	end)
+
+	it("accepts an empty listing that omits rrsets", function()
+		assert.same({ "10.0.0.1" }, assert(settle({}, {}, { body = "{}" })).values)
+		assert.equal(1, changes())
 	end)
 end)

@@ -2,6 +2,7 @@
 -- where it was refused, and asked again after random pauses, for a few seconds, where the refusal may pass.  Then
 -- whoever asked tells why, and asks again in its next turn.
 -- SPDX-License-Identifier: MIT
+local backoff = require "util.backoff"
 local check = require "util.check"
 local date = require "util.date"
 local http = require "core.http"
@@ -24,24 +25,6 @@ local PASSES = { timeout = true, refused = true, unreachable = true, dns = true,
 local BUSY = { [408] = true, [500] = true, [502] = true, [503] = true, [504] = true, [509] = true }
 
 local CODES = { [401] = "auth", [403] = "denied", [404] = "missing", [409] = "conflict", [412] = "conflict" }
-
----@class cloud.Question
----@field what string          who is asked, for messages: "hetzner"
----@field url string
----@field method string?
----@field headers table<string, string>?
----@field body table|string?   a table is sent as JSON
----@field token (fun(refused: cloud.Held?, deadline: number): cloud.Held|nil, string?, Code?)?  see token.lua
----@field header string[]?     how the token is sent; { "Authorization", "Bearer %s" }
----@field deadline number?     clock
----@field timeout number?      seconds of one attempt
----@field pause number?        seconds of the first pause at most
----@field busy table<integer, boolean>?  further statuses that pass
----@field quiet {till: number?, why: string?}?  kept between questions: until when the service wants to hear nothing
----@field direct boolean?      no proxy: the question is to this machine's metadata
----@field once boolean?        it is sent once and never again: it changes something, or nobody may be there to answer
----@field text boolean?        the answer is text, not JSON
----@field ca string?           file with the authorities to trust
 
 -- What a refusal says in words: services put them in different places.
 local function words(t)
@@ -66,7 +49,7 @@ local function send(q, held, deadline)
 	local patience = q.timeout or TIMEOUT
 	return http.request {
 		url = q.url, method = q.method, headers = headers, body = body, keep = not q.once, proxy = not q.direct,
-		limit = LIMIT, tls = q.ca and { ca = q.ca } or nil, connect_timeout = math.min(CONNECT, patience),
+		limit = LIMIT, tls = q.tls or q.ca and { ca = q.ca } or nil, connect_timeout = math.min(CONNECT, patience),
 		timeout = math.max(0.001, math.min(patience, deadline - task.now())),
 	}
 end
@@ -85,7 +68,7 @@ local function refusal(q, response, name, held)
 	local message = ("%s: status %d%s"):format(name, status, said ~= "" and ": " .. said or "")
 	if status // 100 == 3 then
 		message = ("%s: status %d redirects to %s, which is not followed"):format(name, status,
-			remote.excerpt(response.headers.location or "nowhere"))
+			remote.excerpt(response.headers.location or "(no Location header)"))
 	elseif held and CODES[status] then
 		message = ("%s; the token is from %s"):format(message, held.where)
 	end
@@ -108,14 +91,14 @@ local function attempt(q, held, name, deadline)
 	if q.text then return { answer = response.body, response = response } end
 	local answer, wrong = json.decode(response.body)
 	if type(answer) == "table" then return { answer = answer, response = response } end
-	why = ("%s: the answer is not a JSON object or list%s: %s"):format(name, wrong and ", " .. wrong or "",
+	why = ("%s: the response is not a JSON object or array%s: %s"):format(name, wrong and ", " .. wrong or "",
 		remote.excerpt(response.body))
 	return { message = why, code = "parse", retry = true }
 end
 
 -- Seconds to wait before the next attempt: never less than the service asks for.
 local function pause(q, verdict, retries)
-	local own = math.random() * math.min(LONGEST, (q.pause or PAUSE) * 2 ^ retries)
+	local own = backoff.delay(retries + 1, { base = q.pause or PAUSE, cap = LONGEST })
 	local headers = verdict.response and verdict.response.headers or {}
 	local at = date.http(headers["retry-after"] or "")
 	local now = date.http(headers.date or "") or task.time() -- the service's: our clock may not be set yet
@@ -132,13 +115,13 @@ local function path_of(url)
 end
 
 -- (waits) -> the decoded answer, the response | nil, message, code, the response of a refusal
----@param q cloud.Question
----@return any|nil, table|string, Code?, table?
+---@param q rest.Request
+---@return any, any, Code?, table?
 function exchange.ask(q)
 	local deadline = q.deadline or task.now() + DEADLINE
 	local last = math.min(deadline, task.now() + PATIENCE) -- of the attempts
 	local place = path_of(q.url)
-	if not place then return nil, q.what .. ": its address is not a URL such as https://HOST:PORT", "usage" end
+	if not place then return nil, q.what .. ": invalid endpoint; expected a URL such as https://HOST:PORT", "usage" end
 	local name = ("%s %s %s"):format(q.what, q.method or "GET", place)
 	local retries, renewed, held, heard = 0, false, nil, nil
 	local quiet = q.quiet and q.quiet.till or 0
@@ -151,9 +134,13 @@ function exchange.ask(q)
 		local verdict = attempt(q, held, name, deadline)
 		if verdict.answer then return verdict.answer, verdict.response end
 		local message = verdict.message
-		if verdict.code == "timeout" and heard then message = ("%s; before that: %s"):format(message, heard) end
+		if verdict.code == "timeout" and heard then message = ("%s; previous error: %s"):format(message, heard) end
 		heard = verdict.response and verdict.message or heard
 		local fresh = verdict.code == "auth" and held and not renewed and q.token(held, deadline)
+		if verdict.code == "denied" and held and not renewed then -- Consul and Nomad return 403 for a revoked token
+			local current = q.token(nil, deadline)
+			fresh = current and current.text ~= held.text and current
+		end
 		if fresh then
 			held, renewed = fresh, true
 		else
@@ -177,11 +164,11 @@ function exchange.metadata(what, o, deadline, once)
 		timeout = 2, deadline = deadline, once = once,
 	}
 	if not answer then
-		return nil, why .. "; only a machine of this cloud has metadata, elsewhere give self = ID or ADDRESS", code
+		return nil, why .. "; if this node runs outside that cloud, set self to its ID or address", code
 	end
 	local value = o.field and path.get(answer, o.field) or not o.field and answer:match "^%s*(.-)%s*$"
 	if path.text(value) then return path.text(value) end
-	return nil, ("%s metadata: there is nothing %s"):format(what, o.field and "at " .. o.field or "in the answer"), "parse"
+	return nil, ("%s metadata: the response %s"):format(what, o.field and "has no " .. o.field or "is empty"), "parse"
 end
 
 return exchange

@@ -28,7 +28,7 @@ local function metadata(path, deadline, once)
 	}
 	if not answer then return nil, response, code end
 	if response.headers["metadata-flavor"] ~= "Google" then
-		return nil, ("google metadata: what answers at %s is not Google's metadata service"):format(host), "parse"
+		return nil, ("google metadata: the server at %s is not Google's metadata service"):format(host), "parse"
 	end
 	return answer
 end
@@ -46,11 +46,11 @@ end
 function google.machine(deadline, once)
 	local all, why, code = metadata("?recursive=true&alt=json", deadline, once)
 	if not all then
-		return nil, why .. "; only a machine of Google Compute Engine has metadata, elsewhere give project and self", code
+		return nil, why .. "; if this node runs outside Compute Engine, set project and self", code
 	end
 	local instance, project = all.instance, all.project
 	if type(instance) ~= "table" or type(project) ~= "table" or not instance.id or not project.projectId then
-		return nil, "google metadata: no instance.id and project.projectId in the answer", "parse"
+		return nil, "google metadata: the response lacks instance.id or project.projectId", "parse"
 	end
 	local group = type(instance.attributes) == "table" and instance.attributes["created-by"] or ""
 	return {
@@ -73,8 +73,8 @@ local function credentials(path)
 	local found = json.decode(text)
 	local kind = type(found) == "table" and found.type
 	if kind ~= "service_account" then
-		return nil, ("%s: %s has credentials of the kind %s, and etcd-bootstrap takes those of a service_account; on a "
-			.. "machine of Google's, unset the variable and give the machine a service account"):format(VARIABLE, path,
+		return nil, ("%s: %s has unsupported credential type %s; use a service_account key, or on "
+			.. "Compute Engine unset the variable and attach a service account to the instance"):format(VARIABLE, path,
 			tostring(kind)), "auth"
 	end
 	for _, key in ipairs { "client_email", "private_key", "token_uri" } do
@@ -116,11 +116,11 @@ function google.token(scope)
 			answer, where, code = by_key(path, scope, deadline)
 		else
 			answer, where, code = metadata("instance/service-accounts/default/token", deadline)
-			if code == "missing" then where = where .. ": this machine has no service account" end
-			where = answer and "this machine's service account" or where
+			if code == "missing" then where = where .. ": this instance has no service account" end
+			where = answer and "this instance's service account" or where
 		end
 		if not answer then return nil, where, code end
-		if type(answer.access_token) ~= "string" then return nil, "google token: no access_token in the answer", "parse" end
+		if type(answer.access_token) ~= "string" then return nil, "google token: no access_token in the response", "parse" end
 		return answer.access_token, where
 	end)
 end

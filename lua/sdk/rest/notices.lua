@@ -1,8 +1,8 @@
 -- notices.lua - whether this machine is about to end, as the metadata of Google Cloud and of Azure say.
 -- SPDX-License-Identifier: MIT
 local date = require "util.date"
-local exchange = require "sdk.rest.exchange"
 local google = require "sdk.rest.google"
+local imds = require "sdk.rest.azure"
 local json = require "core.json"
 local task = require "core.task"
 
@@ -10,21 +10,17 @@ local notices = {}
 
 local PATIENCE = 10 -- seconds
 
--- (waits) A machine that moves to another host comes back with its disks: it has no `at`.
+-- (waits) Neither notice has an `at`: by default the instance is only stopped, and keeps its disks.
 ---@return Notice|nil, string?, Code?
 function notices.google()
 	local here, why, code = google.machine(task.now() + PATIENCE)
 	if not here then return nil, why, code end
-	if here.preempted then return { at = task.time(), why = "Google Cloud preempts it" } end
-	if here.moved then return { why = "Google Cloud starts it anew on another host" } end
+	if here.preempted then return { why = "Compute Engine preemption notice" } end
+	if here.moved then return { why = "Compute Engine host maintenance will stop this instance" } end
 end
 
 local function azure(path, body)
-	local host = os.getenv "AZURE_POD_IDENTITY_AUTHORITY_HOST" or "http://169.254.169.254"
-	return exchange.ask {
-		what = "azure metadata", url = ("%s/metadata/%s"):format(host, path), headers = { Metadata = "true" }, body = body,
-		method = body and "POST", text = body ~= nil, direct = true, timeout = 5, deadline = task.now() + PATIENCE,
-	}
+	return imds.metadata(path, task.now() + PATIENCE, body)
 end
 
 local EVENTS <const> = "scheduledevents?api-version=2020-07-01"
@@ -50,12 +46,15 @@ function notices.azure()
 	here, why, code = azure "instance/compute?api-version=2021-02-01"
 	if not here then return nil, why, code end
 	for _, event in ipairs(events) do
-		local words = ("Azure has scheduled it (%s)"):format(tostring(event.EventType))
-		if concerns(event, here.name) and ENDS[event.EventType] then
-			return { at = date.http(tostring(event.NotBefore)) or task.time(), why = words, done = function()
-				return azure(EVENTS, { StartRequests = json.list { { EventId = event.EventId } } })
-			end }
-		elseif concerns(event, here.name) and COMES_BACK[event.EventType] then
+		local words = "Azure scheduled event: " .. tostring(event.EventType)
+		local keeps_disk = COMES_BACK[event.EventType]
+			or event.EventType == "Preempt" and here.evictionPolicy == "Deallocate"
+		if concerns(event, here.name) and ENDS[event.EventType] and not keeps_disk then
+			local function approve() return azure(EVENTS, { StartRequests = json.list { { EventId = event.EventId } } }) end
+			-- An approval releases every VM of the event, and the others may not have left the cluster yet.
+			return { at = date.http(tostring(event.NotBefore)) or task.time(), why = words,
+				done = #event.Resources == 1 and approve or nil }
+		elseif concerns(event, here.name) and keeps_disk then
 			mild = { why = words }
 		end
 	end

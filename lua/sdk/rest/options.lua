@@ -20,7 +20,7 @@ local COMMON = {
 -- What stands beside the options is a label: a name, and a text as its value.
 local function label(value, key)
 	if key ~= "" and type(value) == "string" and not value:find "%c" then return end
-	return "the value of a label, as in role = \"etcd\","
+	return "a string label value, as in role = \"etcd\","
 end
 
 -- The options and the labels; what is wrong is raised where the policy calls the maker.
@@ -39,7 +39,7 @@ function options.read(what, given, own, labelled)
 		if not fields[key] then labels[key] = value end
 	end
 	for key in pairs(labels) do o[key] = nil end
-	if labelled and not next(labels) then error(what .. ": one label at least expected, such as role = \"etcd\"", 3) end
+	if labelled and not next(labels) then error(what .. ": at least one label is required, such as role = \"etcd\"", 3) end
 	return o, labels
 end
 
@@ -55,7 +55,7 @@ function options.labelled(labels, of, word)
 			if value == nil and name == labels[name] then return false, ("has no %s %s"):format(word, name) end
 			if value == nil then return false, ("has no %s %s = %q"):format(word, name, labels[name]) end
 			if value ~= labels[name] then
-				return false, ("has the %s %s = %q, and %q is asked for"):format(word, name, tostring(value), labels[name])
+				return false, ("has the %s %s = %q instead of %q"):format(word, name, tostring(value), labels[name])
 			end
 		end
 		return true

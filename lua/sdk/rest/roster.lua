@@ -3,6 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
 local date = require "util.date"
+local member_name = require "util.member_name"
 local net = require "core.net"
 local path = require "sdk.rest.path"
 
@@ -10,15 +11,7 @@ local roster = {}
 
 local text = path.text
 local ADDRESSES = { "private_v4", "private_v6", "public_v4", "public_v6", "hostname" }
-local OWN_ID = 6 -- characters of an id that no name holds by chance
 local OWN = { booting = "booting", live = "live", leaving = "leaving", dead = "dead", unknown = "unknown" }
-
--- What was read, as functions of a table get it.
----@class cloud.Seen
----@field here table<string, any>   what was known first
----@field also table<string, any>   the answers to the further questions
----@field self string?              id, name or address of this machine
----@field missing Member[]          members without a machine
 
 -- One machine -------------------------------------------------------------------------------------
 
@@ -48,7 +41,7 @@ end
 local function machine(o, item, seen)
 	local function get(key) return value_of(item, o.machine[key], seen) end
 	local id = text(get "id") or text(get "name")
-	if not id then return nil, "it lists a machine without an id" end
+	if not id then return nil, "the API returned an instance without an ID or name" end
 	local launched = get "launched"
 	local one = {
 		id = id, name = text(get "name") or id, zone = text(get "zone"), region = text(get "region"), addresses = {},
@@ -76,7 +69,9 @@ end
 -- Whether this machine may be the member's: it has its name, its id is in it, or it is at its address.
 local function is_member(one, member)
 	if member.name ~= "" and (member.name == one.name or member.name == one.id) then return true end
-	if #one.id >= OWN_ID and member.name:find("%f[%w]" .. one.id:gsub("%W", "%%%0") .. "%f[%W]") then return true end
+	local instance = { has_address = next(one.addresses) ~= nil }
+	if member_name.contains(member.name, one.id, instance) then return true end
+	if not instance.has_address and member_name.contains(member.name, one.name, instance) then return true end
 	for _, url in ipairs(member.peer_urls or {}) do
 		local parsed = net.url(url)
 		if parsed and has_address(one, parsed.host) then return true end
@@ -98,7 +93,7 @@ local function why_not(o, why)
 	if why then return why end
 	local words = {}
 	for _, key in ipairs(check.sorted(o.select or {})) do words[#words + 1] = key .. " " .. tostring(o.select[key]) end
-	return "is not selected by " .. table.concat(words, ", ")
+	return "does not match the selector " .. table.concat(words, ", ")
 end
 
 -- The same machine once more: Kubernetes lists one by each of its addresses, and a page may repeat what the page before
@@ -106,7 +101,7 @@ end
 local function complete(known, one)
 	for key, address in pairs(one.addresses) do
 		if (known.addresses[key] or address) ~= address then
-			return nil, ("two machines have the id %s, one at %s and one at %s"):format(one.id, known.addresses[key], address)
+			return nil, ("duplicate instance ID %s, at %s and %s"):format(one.id, known.addresses[key], address)
 		end
 		known.addresses[key] = address
 	end
@@ -120,7 +115,7 @@ local function add(o, list, items, seen, selected)
 		local one, why = machine(o, item, seen)
 		if not one then return nil, why end
 		local belongs = selected
-		if o.belongs then belongs, why = o.belongs(item, seen.also, seen.here) end
+		if o.belongs then belongs, why = o.belongs(item, seen.also, seen.here, selected) end
 		local known = list.by_id[one.id]
 		if not selected then list.met[one.id] = true end
 		if known and belongs then
@@ -145,7 +140,7 @@ end
 local function doubt_of(o, list, seen)
 	local names = names_of(list)
 	for _, name in ipairs(o.expected and o.expected(seen.also, seen.here) or {}) do
-		if not names[name] then return name .. " belongs to them, and is not listed yet" end
+		if not names[name] then return name .. " is in the group but not yet in the instance list" end
 	end
 	for _, one in ipairs(list.instances) do
 		local runs = one.state == "booting" or one.state == "live"
@@ -158,7 +153,7 @@ end
 local function missed(list, count)
 	for i = 1, count do
 		local one = list.instances[i]
-		if not list.met[one.id] then return one.name .. " is selected, and is not in the list of all machines" end
+		if not list.met[one.id] then return one.name .. " matches the selector but is missing from the full list" end
 	end
 end
 
@@ -192,7 +187,7 @@ end
 ---@param o table            as in provider.json
 ---@param chosen table[]     items that the selection gave
 ---@param all table[]?       every machine's, where they were asked for
----@param seen cloud.Seen
+---@param seen rest.Listing
 ---@param doubt string?      what shows that an answer was not whole
 ---@return table|nil, string?
 function roster.of(o, chosen, all, seen, doubt)
@@ -204,12 +199,16 @@ function roster.of(o, chosen, all, seen, doubt)
 	doubt = doubt or all and missed(list, count) or doubt_of(o, list, seen)
 	local mine -- the first, since another network may have a machine of this name or address
 	for _, one in ipairs(list.instances) do mine = mine or is(one, seen.self) and one.id or nil end
+	local deleted = o.gone == "dead" and (all or not o.select) and forgotten(list, seen, mine) or nil
+	if not doubt and seen.inconclusive and deleted and deleted[1] then
+		doubt = ("cannot confirm that the instance of %s was deleted: %s"):format(deleted[1], seen.inconclusive)
+	end
+	if deleted and (seen.incomplete or seen.inconclusive) then deleted = {} end
 	local desired = o.desired
 	if type(desired) == "function" then desired = math.tointeger(desired(seen.also, seen.here)) end
 	return {
 		self = mine or seen.self, instances = list.instances, desired = desired, complete = not doubt, why = doubt,
-		gone = "unknown", forgotten = o.gone == "dead" and (all or not o.select) and forgotten(list, seen, mine) or nil,
-		lag = o.lag or 15, source = o.what,
+		gone = "unknown", forgotten = deleted, lag = o.lag or 15, source = o.what,
 	}
 end
 

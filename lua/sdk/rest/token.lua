@@ -1,5 +1,4 @@
--- token.lua - the secret that opens a service, from where a person put it or from a service that hands them out.  It
--- is remembered for the process, and read again when it was refused.
+-- token.lua - token sources: a file, an environment variable, or a login whose token is cached until it is rejected.
 -- SPDX-License-Identifier: MIT
 local log = require "core.log"
 local refusals = require "util.login_lockout"
@@ -10,24 +9,24 @@ local token = {}
 
 local LONGEST = 64 << 10 -- bytes
 
----@class cloud.Held
----@field text string
----@field where string  where it came from, for messages
+local function accept(text, where, code)
+	if not text then return nil, where, code end
+	if text == "" or text:find "[%s%c]" then
+		return nil, ("the token from %s is empty or contains whitespace"):format(where), "parse"
+	end
+	log.secret(text)
+	return { text = text, where = where }
+end
 
 -- A function that gives the token: of what it gave, `refused` is no good any more.
 ---@param read fun(deadline: number): string|nil, string, Code?  (waits) text and where it is from | nil, message, code
----@return fun(refused: cloud.Held?, deadline: number): cloud.Held|nil, string?, Code?
+---@return rest.TokenSource
 function token.new(read)
 	local held, last
 	local fetch = task.shared(function()
-		local text, where, code = read(last)
-		if not text then return nil, where, code end
-		if text == "" or text:find "[%s%c]" then
-			return nil, ("the token from %s must be one word, and is not"):format(where), "parse"
-		end
-		log.secret(text)
-		held = { text = text, where = where }
-		return held
+		local message, code
+		held, message, code = accept(read(last))
+		return held, message, code
 	end)
 	return function(refused, deadline)
 		if held and held ~= refused then return held end
@@ -48,24 +47,27 @@ function token.find(o)
 		local text = os.getenv(name)
 		if text and text ~= "" then return text, "the variable " .. name end
 	end
-	return nil, ("no token: give token_file = PATH, or set %s"):format(table.concat(o.variables, " or ")), "auth"
+	return nil, ("no token: set token_file, or the environment variable %s")
+		:format(table.concat(o.variables, " or ")), "auth"
 end
 
--- What a person wrote down.  One that was refused is left alone for a while: services lock out who insists.
----@param o {file: string?, variables: string[]?}
+---Returns a token source for a file or environment variable.  It is read on every call, because a server may answer
+---a superseded token with 403 or a filtered list instead of 401.
+---@param o {file: string?, variables: string[]?, lockout: boolean?}
+---@return rest.TokenSource
 function token.given(o)
-	local refused = {}
-	local get = token.new(function()
-		local text, where, code = token.find(o)
-		if not text then return nil, where, code end
-		local why = refusals.of(refused, text)
-		if why then return nil, why, "auth" end
-		return text, where
-	end)
-	return function(held, deadline)
-		local why = held and ("the token from %s was refused; %s"):format(held.where, refusals.WORDS)
-		if held then refusals.note(refused, held.text, why) end
-		return get(held, deadline)
+	local rejections, current = {}, nil
+	return function(rejected)
+		if rejected and o.lockout ~= false then
+			refusals.note(rejections, rejected.text,
+				("the token from %s was rejected; %s"):format(rejected.where, refusals.WORDS))
+		end
+		local latest, message, code = accept(token.find(o))
+		current = latest or current -- the file may be missing or empty while it is being replaced
+		if not current then return nil, message, code end
+		message = refusals.of(rejections, current.text)
+		if message then return nil, message, "auth" end
+		return current
 	end
 end
 

@@ -13,15 +13,9 @@ url.encode = encoded
 local function filled(text, here, encode)
 	return (text:gsub("{([%w_]+)}", function(word)
 		local value = here[word]
-		if value == nil then error(("%s: there is no value for {%s}"):format(text, word), 0) end
+		if value == nil then error(("%s: undefined placeholder {%s}"):format(text, word), 0) end
 		return encode and encoded(tostring(value), "/") or tostring(value)
 	end))
-end
-
--- A path with its words filled in.
----@return string
-function url.fill(path, here)
-	return filled(path, here, true)
 end
 
 -- The beginning of every address of a service.

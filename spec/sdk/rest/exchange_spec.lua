@@ -92,13 +92,13 @@ describe("sdk.rest.exchange", function()
 
 	it("takes nothing but JSON for an answer, and says so", function()
 		answers = { { body = "7" }, { body = "<html>" } }
-		assert.same({ "spec GET /x: the answer is not a JSON object or list: 7", "parse" }, failure(ask { once = true }))
-		assert.matches("^spec GET /x: the answer is not a JSON object or list, .+: <html>$", failure(ask { once = true })[1])
+		assert.same({ "spec GET /x: the response is not a JSON object or array: 7", "parse" }, failure(ask { once = true }))
+		assert.matches("^spec GET /x: the response is not a JSON object or array, .+: <html>$", failure(ask { once = true })[1])
 	end)
 
 	it("tells what was refused before the service fell silent", function()
 		answers = { { status = 503, body = "slowly" }, { code = "timeout", takes = 60 } }
-		assert.same({ "spec GET /x: no connection; before that: spec GET /x: status 503: slowly", "timeout" }, failure(ask()))
+		assert.same({ "spec GET /x: no connection; previous error: spec GET /x: status 503: slowly", "timeout" }, failure(ask()))
 	end)
 
 	it("names the proxy where there is no connection", function()
@@ -112,7 +112,7 @@ describe("sdk.rest.exchange", function()
 
 	it("asks nobody, and shows nothing, where the address is none: any part of it may be a password", function()
 		for _, url in ipairs { "h/x", "https://h/x@y", "https://h h/x", "https://h/x y", "https://h/x#y" } do
-			assert.same({ "spec: its address is not a URL such as https://HOST:PORT", "usage" }, failure(ask { url = url }))
+			assert.same({ "spec: invalid endpoint; expected a URL such as https://HOST:PORT", "usage" }, failure(ask { url = url }))
 		end
 		assert.same({}, asked)
 	end)
@@ -169,10 +169,22 @@ describe("sdk.rest.exchange", function()
 		local function metadata(field) return exchange.metadata("spec", { url = "http://m/id", field = field }, clock + 5) end
 		answers = { { body = " i-1\n" }, { body = '{"a":{"id":6543210987654321987}}' }, { body = "" }, { body = "{}" }, { status = 404 } }
 		assert.same({ "i-1", "6543210987654321987" }, { metadata(), metadata "a.id" })
-		assert.same({ "spec metadata: there is nothing in the answer", "parse" }, failure(metadata()))
-		assert.same({ "spec metadata: there is nothing at a.id", "parse" }, failure(metadata "a.id"))
-		assert.same({ "spec metadata GET /id: status 404; only a machine of this cloud has metadata, elsewhere give self = ID or ADDRESS", "missing" },
+		assert.same({ "spec metadata: the response is empty", "parse" }, failure(metadata()))
+		assert.same({ "spec metadata: the response has no a.id", "parse" }, failure(metadata "a.id"))
+		assert.same({ "spec metadata GET /id: status 404; if this node runs outside that cloud, set self to its ID or address", "missing" },
 			failure(metadata()))
 		assert.same({ 2, false }, { asked[1].timeout, asked[1].proxy })
+	end)
+
+	it("retries after status 403 only if the token has changed, and does not report it as rejected", function()
+		local function token(rejected)
+			assert.is_nil(rejected)
+			return { text = asked[1] and "new" or "old", where = "there" }
+		end
+		answers = { { status = 403 } }
+		assert(ask { token = token })
+		assert.equal("Bearer new", asked[2].headers.Authorization)
+		answers = { { status = 403 } }
+		assert.same({ "denied", 3 }, { (select(3, ask { token = token })), #asked })
 	end)
 end)

@@ -40,7 +40,7 @@ describe("sdk.rest.google", function()
 		for _, all in ipairs { {}, { instance = { id = 1 } }, { project = { projectId = "p" } }, { instance = {}, project = { projectId = "p" } },
 			{ instance = { id = 1 }, project = {} } } do
 			answer = all
-			assert.same({ nil, "google metadata: no instance.id and project.projectId in the answer", "parse" }, { google.machine(1) })
+			assert.same({ nil, "google metadata: the response lacks instance.id or project.projectId", "parse" }, { google.machine(1) })
 		end
 	end)
 
@@ -59,12 +59,12 @@ describe("sdk.rest.google", function()
 	it("gets a token of the machine's service account, if that has one", function()
 		environment.GOOGLE_APPLICATION_CREDENTIALS = ""
 		answer = { access_token = "by-machine" }
-		assert.same({ text = "by-machine", where = "this machine's service account" }, google.token "scope"(nil, 1))
+		assert.same({ text = "by-machine", where = "this instance's service account" }, google.token "scope"(nil, 1))
 		assert.equal("http://169.254.169.254/computeMetadata/v1/instance/service-accounts/default/token", asked[1].url)
 		answer = {}
-		assert.same({ nil, "google token: no access_token in the answer", "parse" }, { google.token "scope"(nil, 1) })
+		assert.same({ nil, "google token: no access_token in the response", "parse" }, { google.token "scope"(nil, 1) })
 		answer = nil
-		assert.same({ nil, "status 404: this machine has no service account", "missing" }, { google.token "scope"(nil, 1) })
+		assert.same({ nil, "status 404: this instance has no service account", "missing" }, { google.token "scope"(nil, 1) })
 	end)
 
 	it("gets a token by the key of a service account, and shows no part of the key", function()

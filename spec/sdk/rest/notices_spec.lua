@@ -5,7 +5,7 @@ local notices = require "sdk.rest.notices"
 local served = require "spec.providers.served"
 
 served.describe("sdk.rest.notices", function(s)
-	it("are of Google a preemption, which ends it, and a move, which does not", function()
+	it("keep the member of a Google instance that is preempted or restarted, since its disk survives", function()
 		local function look(instance)
 			instance.id = 1
 			s.server:say { path = "/computeMetadata/v1/?recursive=true", answers = { { headers = { ["Metadata-Flavor"] = "Google" },
@@ -14,15 +14,18 @@ served.describe("sdk.rest.notices", function(s)
 			return notices.google()
 		end
 		assert.is_nil(look { preempted = "FALSE", maintenanceEvent = "NONE" })
-		assert.is_number(look { preempted = "TRUE" }.at)
-		assert.same({ why = "Google Cloud starts it anew on another host" }, look { maintenanceEvent = "TERMINATE_ON_HOST_MAINTENANCE" })
+		assert.same({ why = "Compute Engine preemption notice" }, look { preempted = "TRUE" })
+		assert.same({ why = "Compute Engine host maintenance will stop this instance" }, look { maintenanceEvent = "TERMINATE_ON_HOST_MAINTENANCE" })
 	end)
+
+	local eviction_policy
+	before_each(function() eviction_policy = "Delete" end)
 
 	-- A notice of Azure's, where these events are scheduled.
 	local function azure(...)
 		s.server:say({ method = "POST", path = "/metadata/scheduledevents", answers = { { body = "" } } },
 			{ path = "/metadata/scheduledevents", answers = { { body = json.encode { Events = json.list { ... } } } } },
-			{ path = "/metadata/instance/compute", answers = { { body = '{"name":"me"}' } } })
+			{ path = "/metadata/instance/compute", answers = { { body = json.encode { name = "me", evictionPolicy = eviction_policy } } } })
 		s:environment { AZURE_POD_IDENTITY_AUTHORITY_HOST = s.server.url }
 		return notices.azure()
 	end
@@ -46,8 +49,20 @@ served.describe("sdk.rest.notices", function(s)
 	end)
 
 	it("of Azure are acknowledged by their number", function()
-		assert(azure(event("Reboot", "me"), event("Terminate", "me")).done())
+		local own = event("Terminate", "me")
+		own.Resources = { "me" }
+		assert(azure(event("Reboot", "me"), own).done())
 		local asked = s.server:asked()
 		assert.same({ StartRequests = { { EventId = "E-Terminate" } } }, json.decode(asked[#asked].body))
+	end)
+
+	it("do not approve an Azure event that names another VM", function()
+		assert.is_nil(azure(event("Terminate", "me")).done)
+	end)
+
+	it("keep the member of an Azure Spot VM that is only deallocated", function()
+		eviction_policy = "Deallocate"
+		assert.is_nil(azure(event("Preempt", "me")).at)
+		assert.is_number(azure(event("Terminate", "me")).at)
 	end)
 end)

@@ -11,8 +11,8 @@ describe("sdk.rest.options", function()
 	end)
 
 	for why, given in pairs {
-		["one label at least expected"] = { zone = "z" }, ["role: the value of a label, as in role = \"etcd\", expected, got 7"] = { role = 7 },
-		["role: the value of a label"] = { role = "a\nb" }, ["endpoint: a URL such as"] = { role = "etcd", endpoint = "10.0.0.1" },
+		["at least one label is required"] = { zone = "z" }, ["role: a string label value, as in role = \"etcd\", expected, got 7"] = { role = 7 },
+		["role: a string label value"] = { role = "a\nb" }, ["endpoint: a URL such as"] = { role = "etcd", endpoint = "10.0.0.1" },
 		["endpoint: a URL such as \"https://10.0.0.1:8443\" expected, got 7"] = { role = "etcd", endpoint = 7 },
 	} do
 		it("says what is wrong: " .. why, function()
@@ -30,7 +30,7 @@ describe("sdk.rest.options", function()
 		local belongs = options.labelled({ role = "etcd", stage = "prod" }, function(item) return item.labels end, "label")
 		for why, labels in pairs {
 			["has no label role = \"etcd\""] = false, ["has no label stage = \"prod\""] = { role = "etcd" },
-			["has the label stage = \"test\", and \"prod\" is asked for"] = { role = "etcd", stage = "test" },
+			["has the label stage = \"test\" instead of \"prod\""] = { role = "etcd", stage = "test" },
 		} do
 			assert.same({ false, why }, { belongs { labels = labels } })
 		end

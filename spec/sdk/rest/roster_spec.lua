@@ -45,7 +45,7 @@ describe("sdk.rest.roster", function()
 			seen { self = "10.0.0.3", missing = { { name = "n1" }, { name = "n2" }, { name = "x", peer_urls = { "http://10.0.0.4:2380" } },
 				{ name = "gone" }, { name = "away" } } }))
 		assert.same({ "1 live, 2 leaving, 3 leaving, 4 leaving", "3", { "away", "gone" } }, { states(list), list.self, list.forgotten })
-		assert.equal("is not selected by tag etcd", list.instances[2].why)
+		assert.equal("does not match the selector tag etcd", list.instances[2].why)
 	end)
 
 	for what, case in pairs {
@@ -87,8 +87,8 @@ describe("sdk.rest.roster", function()
 			return { list.complete, list.why }
 		end
 		assert.same({ true }, look { item(1), item(2), item(3) })
-		assert.same({ false, "n2 is selected, and is not in the list of all machines" }, look { item(1), item(3) })
-		assert.same({ false, "n1 is selected, and is not in the list of all machines" }, look {})
+		assert.same({ false, "n2 matches the selector but is missing from the full list" }, look { item(1), item(3) })
+		assert.same({ false, "n1 matches the selector but is missing from the full list" }, look {})
 	end)
 
 	it("takes no short number in a member's name for a machine's id", function()
@@ -114,7 +114,7 @@ describe("sdk.rest.roster", function()
 		assert.is_nil(why({}, { item(1) }))
 		assert.equal("n1 has no address yet", why({}, { item(1, { ip = "" }) }))
 		assert.is_nil(why({}, { item(1, { ip = "", state = "off" }) }))
-		assert.equal("n2 belongs to them, and is not listed yet", why({ expected = function() return { "n1", "n2" } end }, { item(1) }))
+		assert.equal("n2 is in the group but not yet in the instance list", why({ expected = function() return { "n1", "n2" } end }, { item(1) }))
 		assert.equal("it is cut", why({}, { item(1) }, "it is cut"))
 		assert.equal("a zone is silent", why({ doubt = function() return "a zone is silent" end }, { item(1) }))
 		assert.is_false(roster.of(given(), { item(1, { ip = "" }) }, nil, seen()).complete)
@@ -124,9 +124,9 @@ describe("sdk.rest.roster", function()
 		local twice = given { machine = { id = "id", private_v4 = "ip", private_v6 = "ip6" } }
 		local list = assert(roster.of(twice, { item(1), { id = 1, ip6 = "fd00::1" } }, nil, seen()))
 		assert.same({ 1, { private_v4 = "10.0.0.1", private_v6 = "fd00::1" } }, { #list.instances, list.instances[1].addresses })
-		assert.same({ nil, "two machines have the id 1, one at 10.0.0.1 and one at 10.0.0.9" },
+		assert.same({ nil, "duplicate instance ID 1, at 10.0.0.1 and 10.0.0.9" },
 			{ roster.of(twice, { item(1), item(1, { ip = "10.0.0.9" }) }, nil, seen()) })
-		assert.same({ nil, "it lists a machine without an id" }, { roster.of(twice, { {} }, nil, seen()) })
+		assert.same({ nil, "the API returned an instance without an ID or name" }, { roster.of(twice, { {} }, nil, seen()) })
 	end)
 
 	it("knows whether all have to be asked for", function()
@@ -137,5 +137,11 @@ describe("sdk.rest.roster", function()
 		assert.is_true(roster.lacks(given { expected = expected }, { item(1) }, seen { self = "n1" }))
 		assert.is_false(roster.lacks(given { expected = expected }, { item(1), item(2) }, seen { self = "n1" }))
 		assert.is_false(roster.lacks(given(), { {} }, seen { self = "n1" })) -- what is wrong with the list is told later
+	end)
+
+	it("finds a stopped instance without an address by a short ID or name inside the member name", function()
+		local missing = { { name = "etcd-7" }, { name = "etcd-n7" }, { name = "etcd-n70" } }
+		local list = assert(roster.of(given { gone = "dead" }, { item(7, { ip = "", state = "off" }) }, nil, seen { missing = missing }))
+		assert.same({ "etcd-n70" }, list.forgotten)
 	end)
 end)

@@ -33,7 +33,7 @@ describe("sdk.rest.token", function()
 
 	it("is one word, or none", function()
 		for _, text in ipairs { "", "a b", "a\n", "a\0" } do
-			assert.same({ nil, "the token from there must be one word, and is not", "parse" }, { token.new(function() return text, "there" end)() })
+			assert.same({ nil, "the token from there is empty or contains whitespace", "parse" }, { token.new(function() return text, "there" end)() })
 		end
 		assert.same({ nil, "no", "denied" }, { token.new(function() return nil, "no", "denied" end)() })
 	end)
@@ -44,7 +44,7 @@ describe("sdk.rest.token", function()
 		local path = here:write("token", " secret\n")
 		assert.same({ "secret", "the file " .. path }, { token.find { file = path, variables = { "B" } } })
 		assert.equal("missing", (select(3, token.find { file = here:path "none", variables = { "B" } })))
-		assert.same({ nil, "no token: give token_file = PATH, or set A or D", "auth" }, { token.find { variables = { "A", "D" } } })
+		assert.same({ nil, "no token: set token_file, or the environment variable A or D", "auth" }, { token.find { variables = { "A", "D" } } })
 	end)
 
 	it("is not shown again for a while after it was refused, until it is another one", function()
@@ -53,9 +53,18 @@ describe("sdk.rest.token", function()
 		local held = assert(get())
 		local again, why, code = get(held)
 		assert.same({ nil, "auth" }, { again, code })
-		assert.matches("the token from the variable A was refused", why)
+		assert.matches("the token from the variable A was rejected", why)
 		assert.is_nil((get()))
 		environment.A = "new"
 		assert.equal("new", get().text)
+	end)
+
+	it("follows its file, and keeps the last token while the file is empty", function()
+		local get = token.given { file = here:write("token", "first-token") }
+		assert.equal("first-token", get().text)
+		here:write("token", "")
+		assert.equal("first-token", get().text)
+		here:write("token", "second-token")
+		assert.equal("second-token", get().text)
 	end)
 end)

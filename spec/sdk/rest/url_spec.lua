@@ -6,9 +6,8 @@ describe("the address of a question", function()
 	local q = { path = "/v1/{project}/list", query = { a = "x y", b = "{project}" }, page = "token" }
 
 	it("has the words that are known, encoded", function()
-		assert.equal("/v1/p%20q/list", url.fill(q.path, { project = "p q" }))
 		assert.equal("http://h/x/v1/p%20q/list?a=x%20y&b=p%20q", url.of(url.base("http://h/x/", {}), q, { project = "p q" }))
-		assert.has_error(function() url.of("http://h", q, {}) end, "/v1/{project}/list: there is no value for {project}")
+		assert.has_error(function() url.of("http://h", q, {}) end, "/v1/{project}/list: undefined placeholder {project}")
 	end)
 
 	it("of the next page stays with the service that has the token", function()
