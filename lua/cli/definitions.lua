@@ -69,8 +69,9 @@ definitions.commands = {
 	},
 	{
 		name = "status", summary = "show members, instances and registrations",
-		description = "Exits with status 0 if one cluster has quorum, 3 if none has, 5 on split brain, "
-			.. "and 1 if no node could be discovered.",
+		description = "Lists each member's role, health, version, database size, alarms and Raft lag, in entries "
+			.. "behind the most advanced member. Exits with status 0 if one cluster has quorum, 3 if none has, "
+			.. "5 on split brain, and 1 if no node could be discovered.",
 		policy = "load", options = "json timeout record replay trace",
 		example = "status --json",
 	},
@@ -86,6 +87,19 @@ definitions.commands = {
 		description = "Changes nothing. Prints the recovery commands if quorum or data is lost. Exits as `status` does.",
 		policy = "load", options = "json timeout override record replay trace",
 		example = "diagnose --record /tmp/incident",
+	},
+	{
+		name = "pause", summary = "stop this node from changing the cluster",
+		description = "Creates the file `pause` in the state directory. This node then does not bootstrap, change "
+			.. "membership or upgrade; etcd keeps running and still restarts. To freeze the cluster, pause every node.",
+		policy = "load",
+		example = "pause",
+	},
+	{
+		name = "resume", summary = "let a paused node change the cluster again",
+		description = "Removes the pause file. Does nothing if the node is not paused.",
+		policy = "load",
+		example = "resume",
 	},
 	{
 		name = "leave", summary = "remove this node's member from the cluster",

@@ -11,10 +11,16 @@
 
 #define ETCD_ID 21 /* room of a decimal id */
 
+/* Shown by `status`; no decision depends on it. */
+struct etcd_usage {
+	lua_Integer db_size, raft_index; /* not positive if unknown */
+};
+
 struct etcd_status {
 	char cluster_id[ETCD_ID], member_id[ETCD_ID], leader[ETCD_ID]; /* "" when not said */
 	char version[32];
 	lua_Integer applied; /* -1 when not said */
+	struct etcd_usage usage;
 	bool learner;
 };
 

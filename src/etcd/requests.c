@@ -366,6 +366,7 @@ static void read_condition(lua_State *L, struct line *l)
 	if (x->status == 200 &&
 	    etcd_read_status(L, x->body.s, x->body.n, &status, why, sizeof why)) {
 		alarm = lua_rawlen(L, -1) > 0;
+		t->status.usage = status.usage;
 		keep_alarms(L, t);
 	}
 	if (alarm && t->excusable && *status.leader)

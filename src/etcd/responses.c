@@ -337,24 +337,38 @@ static bool push_alarms(lua_State *L)
 	return ok;
 }
 
+/* Read a 64-bit counter, as -1 if it is absent or too large. Return false if it is malformed. */
+static bool get_counter(lua_State *L, const char *key, lua_Integer *out)
+{
+	char digits[ETCD_ID] = "";
+
+	*out = -1;
+	if (!get_id(L, key, 10, digits))
+		return false;
+	if (lua_stringtonumber(L, digits)) {
+		*out = lua_isinteger(L, -1) ? lua_tointeger(L, -1) : -1;
+		lua_pop(L, 1);
+	}
+	return true;
+}
+
 bool etcd_read_status(
     lua_State *L, const char *body, size_t length, struct etcd_status *status, char *why, size_t n)
 {
 	int top = lua_gettop(L);
 	luaL_checkstack(L, 20, NULL);
 	bool ok = decode(L, body, length, why, n);
-	char applied[ETCD_ID] = "";
 
 	status->applied = -1;
 	if (ok && !(read_header(L, status) && *status->cluster_id && *status->member_id &&
 		      get_text(L, "version", status->version, sizeof status->version) &&
 		      get_id(L, "leader", 10, status->leader) &&
 		      get_flag(L, "isLearner", &status->learner) &&
-		      get_id(L, "raftAppliedIndex", 10, applied)))
+		      get_counter(L, "raftAppliedIndex", &status->applied)))
 		ok = bad(why, n, "it is not etcd's status");
-	if (ok && *applied && lua_stringtonumber(L, applied)) {
-		status->applied = lua_isinteger(L, -1) ? lua_tointeger(L, -1) : -1;
-		lua_pop(L, 1);
+	if (ok) {
+		get_counter(L, "dbSize", &status->usage.db_size);
+		get_counter(L, "raftIndex", &status->usage.raft_index);
 	}
 	if (ok && !push_alarms(L))
 		ok = bad(why, n, "its errors are not a list of strings");

@@ -86,6 +86,14 @@ static void set(lua_State *L, const char *key, const char *value)
 	lua_setfield(L, -2, key);
 }
 
+static void set_positive(lua_State *L, const char *key, lua_Integer value)
+{
+	if (value <= 0)
+		return;
+	lua_pushinteger(L, value);
+	lua_setfield(L, -2, key);
+}
+
 static void set_flag(lua_State *L, const char *key, bool value)
 {
 	if (!value)
@@ -136,6 +144,8 @@ static void report_probe(lua_State *L, struct target *t)
 	set(L, "cluster_version", t->decided ? t->cluster_version : NULL);
 	set_flag(L, "downgrading", t->downgrading);
 	set(L, "api", t->api);
+	set_positive(L, "db_size", t->status.usage.db_size);
+	set_positive(L, "raft_index", t->status.usage.raft_index);
 	if (*t->status.version && t->status.applied >= 0) {
 		lua_pushinteger(L, t->status.applied);
 		lua_setfield(L, -2, "applied");

@@ -486,6 +486,13 @@ static int proc_version(lua_State *L)
 	return 2;
 }
 
+/* proc.isatty(fd) -> boolean */
+static int proc_isatty(lua_State *L)
+{
+	lua_pushboolean(L, isatty((int)luaL_checkinteger(L, 1)));
+	return 1;
+}
+
 int luaopen_core_proc(lua_State *L)
 {
 	static const luaL_Reg meta[] = {
@@ -503,6 +510,7 @@ int luaopen_core_proc(lua_State *L)
 	static const luaL_Reg functions[] = {
 		{ "exec", proc_exec },
 		{ "ignore_stray_signals", proc_ignore_stray_signals },
+		{ "isatty", proc_isatty },
 		{ "notify", proc_notify },
 		{ "pid", proc_pid },
 		{ "run", proc_run },

@@ -355,11 +355,25 @@ static int log_redact(lua_State *L)
 	return 1;
 }
 
+/* log.escape(text) -> string */
+static int log_escape(lua_State *L)
+{
+	size_t n;
+	const char *text = luaL_checklstring(L, 1, &n);
+	luaL_Buffer b;
+
+	luaL_buffinit(L, &b);
+	add_harmless(&b, text, n, false);
+	luaL_pushresult(&b);
+	return 1;
+}
+
 int luaopen_core_log(lua_State *L)
 {
 	static const luaL_Reg functions[] = {
 		{ "debug", log_debug },
 		{ "error", log_error },
+		{ "escape", log_escape },
 		{ "info", log_info },
 		{ "redact", log_redact },
 		{ "secret", log_secret },

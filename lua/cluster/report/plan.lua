@@ -26,9 +26,9 @@ function report.clean(text)
 	return utf8.len(text) and text or (text:gsub("[\x80-\xff]", "?"))
 end
 
--- A text without secrets and without line breaks.
+-- Returns the text as one line that is safe for a terminal, with secrets redacted.
 function report.one_line(text)
-	return (log.redact(text):gsub("[%s%c]+", " "))
+	return log.escape((log.redact(text):gsub("[%s%c]+", " ")))
 end
 
 -- plan ------------------------------------------------------------------------------------------
@@ -60,7 +60,7 @@ function report.plan_text(turn, made)
 	local text = table.concat(report.telling(turn), "\n") .. "\n"
 	if not made then return text end
 	local env, why = template.render("env", made)
-	return text .. (env or ("no configuration: %s\n"):format(why))
+	return text .. (env or ("cannot render the configuration: %s\n"):format(report.one_line(why)))
 end
 
 -- The cluster that a plan is about.

@@ -8,6 +8,8 @@ local facts = require "sdk.facts.clusters"
 local guarded = require "util.guarded"
 local plans = require "sdk.plan"
 local alarms = require "cluster.report.alarms"
+local member_status = require "cluster.report.members"
+local terminal = require "util.terminal"
 local report = require "cluster.report.plan"
 
 local hex, one_line, or_null = report.hex, report.one_line, report.or_null
@@ -51,8 +53,11 @@ function overview.version(f, cluster)
 	return oldest or cluster.version
 end
 
-local function member_row(member)
+local function member_row(status)
+	local member = status.member
 	return {
+		role = status.role, health = status.health, version = or_null(status.version), db_size = or_null(status.db_size),
+		raft_lag = or_null(status.raft_lag), alarms = list(status.alarms),
 		client_urls = list(member.client_urls), id = hex(member.id),
 		instance = or_null(member.instance), learner = member.learner == true, name = member.name,
 		peer_urls = list(member.peer_urls), started = member.started == true,
@@ -61,7 +66,7 @@ end
 
 local function cluster_row(f, cluster)
 	local members = {}
-	for i, member in ipairs(cluster.members) do members[i] = member_row(member) end
+	for i, status in ipairs(member_status.of(f, cluster)) do members[i] = member_row(status) end
 	local raised = {}
 	for i, one in ipairs(cluster.alarms) do raised[i] = { alarm = one.alarm, member = hex(one.member_id) } end
 	return {
@@ -76,7 +81,7 @@ local function instance_row(f, instance)
 	return {
 		addresses = instance.addresses, id = instance.id, member = hex(instance.member),
 		name = instance.name, probe = probe and probe.verdict or "unknown", state = instance.state,
-		why = probe and report.clean(probe.why) or "was not asked", zone = instance.zone,
+		why = probe and report.clean(probe.why) or "not probed", zone = instance.zone,
 	}
 end
 
@@ -105,7 +110,7 @@ function overview.object(f, registered)
 	return {
 		clusters = json.list(clusters), complete = inventory ~= nil and inventory.complete,
 		desired = or_null(f.desired), instances = json.list(rows(f)), registrations = json.list(registrations),
-		self = or_null(inventory and inventory.self or f.me.id),
+		self = or_null(inventory and inventory.self or f.me.id), paused = f.paused == true,
 	}
 end
 
@@ -116,20 +121,6 @@ function overview.json(f, registered)
 	return json.encode(overview.object(f, registered)) .. "\n"
 end
 
--- Rows of equally many cells as lines with aligned columns.
-local function columns(cells)
-	local widths, lines = {}, {}
-	for _, row in ipairs(cells) do
-		for i, cell in ipairs(row) do widths[i] = math.max(widths[i] or 0, #cell) end
-	end
-	for n, row in ipairs(cells) do
-		local parts = {}
-		for i, cell in ipairs(row) do parts[i] = cell .. (" "):rep(widths[i] - #cell) end
-		lines[n] = table.concat(parts, "  "):gsub(" +$", "")
-	end
-	return lines
-end
-
 local function any_address(addresses)
 	for _, key in ipairs(check.address_keys) do
 		if addresses[key] then return addresses[key] end
@@ -138,8 +129,8 @@ local function any_address(addresses)
 end
 
 -- One row for each machine, then one for each further address that was asked.
-local function table_of(f)
-	local cells = { { "INSTANCE", "STATE", "ADDRESS", "PROBE", "MEMBER", "WHY" } }
+local function instance_table(f)
+	local cells = { { "INSTANCE", "STATE", "ADDRESS", "PROBE", "MEMBER", "DETAIL" } }
 	local mine = f.inventory and f.inventory.self
 	for _, row in ipairs(rows(f)) do
 		cells[#cells + 1] = {
@@ -158,47 +149,62 @@ local function table_of(f)
 			}
 		end
 	end
-	return columns(cells)
+	return cells
 end
 
-local function cluster_line(f, cluster)
-	local without = facts.unseen(f, cluster.id) and "whether it has quorum cannot be seen" or "no quorum"
-	return ("cluster %s: %s, %s, leader %s, version %s"):format(etcd.hex(cluster.id),
-		cluster.quorum and "quorum" or without, plans.count(#cluster.members, "member"),
-		cluster.leader and etcd.hex(cluster.leader) or "unknown", overview.version(f, cluster) or "unknown")
+local function cluster_line(f, cluster, paint)
+	local quorum = cluster.quorum and paint("quorum", "green")
+		or facts.unseen(f, cluster.id) and paint("quorum unknown", "yellow") or paint("no quorum", "red")
+	return ("cluster %s: %s, %s, leader %s, version %s"):format(etcd.hex(cluster.id), quorum,
+		plans.count(#cluster.members, "member"), cluster.leader and etcd.hex(cluster.leader) or "unknown",
+		one_line(overview.version(f, cluster) or "unknown"))
 end
 
-local function member_line(member)
-	local what = member.learner and "learner" or "voter"
-	if not member.started then what = what .. ", not started" end
-	return ("  %s  %s  %s  %s"):format(etcd.hex(member.id), member.name ~= "" and member.name or "-", what,
-		table.concat(member.peer_urls[1] and member.peer_urls or { "no usable peer URL" }, ","))
+local HEALTH_COLOURS = { healthy = "green", unhealthy = "red", unreachable = "red" }
+
+local function member_table(f, cluster)
+	local cells = { { "MEMBER", "NAME", "ROLE", "HEALTH", "VERSION", "DB SIZE", "RAFT LAG", "ALARMS", "PEER URLS" } }
+	for _, status in ipairs(member_status.of(f, cluster)) do
+		local member = status.member
+		cells[#cells + 1] = {
+			etcd.hex(member.id), member.name ~= "" and member.name or "-", status.role,
+			{ text = status.health, colour = HEALTH_COLOURS[status.health] or "yellow" }, status.version or "-",
+			status.db_size and member_status.size(status.db_size) or "-", tostring(status.raft_lag or "-"),
+			status.alarms[1] and { text = table.concat(status.alarms, ","), colour = "red" } or "-",
+			member.peer_urls[1] and table.concat(member.peer_urls, ",") or "no usable peer URL",
+		}
+	end
+	return cells
 end
 
 local function registration_line(one)
-	if not one.ok then return ("%s: not known: %s"):format(one.what, one_line(one.why)) end
+	if not one.ok then return ("%s: lookup failed: %s"):format(one.what, one.why) end
 	local values = one.values[1] and table.concat(one.values, ", ") or "nothing"
 	if not one.changed then return ("%s: %s"):format(one.what, values) end
-	return ("%s: %s; finish will make it %s"):format(one.what, values, table.concat(one.wanted, ", "))
+	return ("%s: %s; out of date, should be %s"):format(one.what, values, table.concat(one.wanted, ", "))
 end
 
 ---@param f Facts
 ---@param registered Registered[]?
+---@param paint terminal.Paint?
 ---@return string
-function overview.text(f, registered)
-	f = shown(f)
-	local lines = table_of(f)
+function overview.text(f, registered, paint)
+	f, paint = shown(f), paint or terminal.plain
+	local lines = terminal.columns(instance_table(f), paint)
+	local function add(line, colour) lines[#lines + 1] = paint(line, colour) end
 	if not f.inventory then
-		table.insert(lines, 1, "the machines are not known: " .. one_line(f.inventory_why or "no reason was given"))
+		table.insert(lines, 1, paint("discovery failed: " .. one_line(f.inventory_why or "unknown error"), "red"))
 	end
-	lines[#lines + 1] = ""
+	add ""
 	for _, cluster in ipairs(f.clusters) do
-		lines[#lines + 1] = cluster_line(f, cluster)
-		for _, member in ipairs(cluster.members) do lines[#lines + 1] = member_line(member) end
-		for _, alarm in ipairs(cluster.alarms) do lines[#lines + 1] = "  " .. one_line(alarms.line(cluster, alarm)) end
+		add(cluster_line(f, cluster, paint))
+		for _, line in ipairs(terminal.columns(member_table(f, cluster), paint)) do add("  " .. line) end
+		for _, alarm in ipairs(cluster.alarms) do add("  " .. one_line(alarms.line(cluster, alarm)), "red") end
 	end
-	if not f.clusters[1] then lines[#lines + 1] = "no cluster is seen" end
-	for _, one in ipairs(registered or {}) do lines[#lines + 1] = registration_line(one) end
+	if not f.clusters[1] then add("no cluster found", "red") end
+	if facts.two_with_quorum(f) then add("split brain: two clusters have quorum; run etcd-bootstrap diagnose", "red") end
+	for _, one in ipairs(registered or {}) do add(one_line(registration_line(one))) end
+	if f.paused then add("paused: this node makes no membership changes; to undo, run etcd-bootstrap resume", "yellow") end
 	return table.concat(lines, "\n") .. "\n"
 end
 

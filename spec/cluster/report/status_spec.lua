@@ -16,7 +16,8 @@ local SEEN = {
 		{ id = "b", name = "b", state = "dead", zone = "", addresses = {} },
 	} },
 	probes = {
-		a = { key = "a", peer_url = "http://127.0.0.2:2380", verdict = "quorum", why = "", cluster_id = "17293822569102704640", version = "3.4.23" },
+		a = { key = "a", peer_url = "http://127.0.0.2:2380", verdict = "quorum", why = "", cluster_id = "17293822569102704640", version = "3.4.23",
+			db_size = 20480, applied = 9 },
 		["http://127.0.0.9:2380"] = { peer_url = "http://127.0.0.9:2380", verdict = "unknown", why = "connecting timed out" },
 	},
 	clusters = { { id = "17293822569102704640", leader = "255", quorum = true, version = "3.4.0", alarms = {}, members = {
@@ -33,6 +34,25 @@ local REGISTERED = {
 }
 
 describe("overview", function()
+	it("escapes control characters in every field", function()
+		local odd = "x\27[2J\r\nforged\a\u{9b}\u{202e}\xff"
+		local f = require "util.guarded".copy(facts(SEEN))
+		local cluster, instance = f.clusters[1], f.inventory.instances[2]
+		f.cluster, cluster.alarms = cluster, { { alarm = odd, member_id = "255" } }
+		cluster.members[1].name, cluster.members[2].peer_urls[1], f.probes.a.version, f.probes.a.why = odd, odd, odd, odd
+		instance.id, instance.addresses.hostname = odd, odd
+		local text = overview.text(f, { { what = odd, ok = true, changed = true, values = { odd }, wanted = { odd } } })
+		assert.not_matches("[^\n -~]", text)
+		assert.not_matches("\nforged", text)
+		assert.matches("x\\x1b[2J\\x0d\\x0aforged", text, 1, true)
+	end)
+
+	it("keeps its layout in colour", function()
+		local text = overview.text(facts(SEEN), {}, require "util.terminal".coloured)
+		assert.matches("\27[32mhealthy\27[0m", text, 1, true)
+		assert.equal(overview.text(facts(SEEN)), (text:gsub("\27%[%d+m", "")))
+	end)
+
 	it("shows no secret that somebody echoed, and nothing that a terminal would act on", function()
 		log.secret "hush-of-overview"
 		local why = "no: hush-of-overview \27[31m at http://u:p@h/"
@@ -49,12 +69,14 @@ end)
 describe("overview.json", function()
 	it("has the shape of the contract", function()
 		assert.equal('{"clusters":[{"id":"f000000000000000","leader":"ff","members":['
-			.. '{"client_urls":["http://127.0.0.2:2379"],"id":"ff","instance":"a","learner":false,"name":"a","peer_urls":["http://127.0.0.2:2380"],"started":true},'
-			.. '{"client_urls":[],"id":"10","instance":null,"learner":true,"name":"","peer_urls":["http://127.0.0.9:2380"],"started":false}'
+			.. '{"alarms":[],"client_urls":["http://127.0.0.2:2379"],"db_size":20480,"health":"healthy","id":"ff",'
+			.. '"instance":"a","learner":false,"name":"a","peer_urls":["http://127.0.0.2:2380"],"raft_lag":0,"role":"leader","started":true,"version":"3.4.23"},'
+			.. '{"alarms":[],"client_urls":[],"db_size":null,"health":"unstarted","id":"10",'
+			.. '"instance":null,"learner":true,"name":"","peer_urls":["http://127.0.0.9:2380"],"raft_lag":null,"role":"learner","started":false,"version":null}'
 			.. '],"quorum":true,"version":"3.4.23"}],"complete":true,"desired":3,"instances":['
 			.. '{"addresses":{"private_v4":"127.0.0.2"},"id":"a","member":"ff","name":"a","probe":"quorum","state":"live","why":"","zone":"z1"},'
-			.. '{"addresses":{},"id":"b","member":null,"name":"b","probe":"unknown","state":"dead","why":"was not asked","zone":""}'
-			.. '],"registrations":[],"self":"a"}\n', overview.json(facts(SEEN)))
+			.. '{"addresses":{},"id":"b","member":null,"name":"b","probe":"unknown","state":"dead","why":"not probed","zone":""}'
+			.. '],"paused":false,"registrations":[],"self":"a"}\n', overview.json(facts(SEEN)))
 	end)
 
 	it("says which machine has which member while no cluster has quorum, and changes no facts", function()
@@ -91,7 +113,7 @@ describe("overview.json", function()
 	end)
 
 	it("has [] and null where nothing is known", function()
-		assert.equal('{"clusters":[],"complete":false,"desired":null,"instances":[],"registrations":[],"self":null}\n',
+		assert.equal('{"clusters":[],"complete":false,"desired":null,"instances":[],"paused":false,"registrations":[],"self":null}\n',
 			overview.json(facts()))
 		assert.equal("a", json.decode(overview.json(facts { me = { id = "a" } })).self)
 	end)
@@ -109,14 +131,15 @@ end)
 describe("overview.text", function()
 	it("is a table of the machines and lines for the clusters", function()
 		assert.equal([[
-INSTANCE  STATE  ADDRESS                PROBE    MEMBER  WHY
+INSTANCE  STATE  ADDRESS                PROBE    MEMBER  DETAIL
 a (me)    live   127.0.0.2              quorum   ff
-b         dead   -                      unknown  -       was not asked
+b         dead   -                      unknown  -       not probed
 -         -      http://127.0.0.9:2380  unknown  -       connecting timed out
 
 cluster f000000000000000: quorum, 2 members, leader ff, version 3.4.23
-  ff  a  voter  http://127.0.0.2:2380
-  10  -  learner, not started  http://127.0.0.9:2380
+  MEMBER  NAME  ROLE     HEALTH     VERSION  DB SIZE  RAFT LAG  ALARMS  PEER URLS
+  ff      a     leader   healthy    3.4.23   20 kB    0         -       http://127.0.0.2:2380
+  10      -     learner  unstarted  -        -        -         -       http://127.0.0.9:2380
 ]], overview.text(facts(SEEN)))
 	end)
 
@@ -144,21 +167,21 @@ cluster f000000000000000: quorum, 2 members, leader ff, version 3.4.23
 		local seen = { cluster_id = "255", verdict = "no-quorum", peer_url = "http://x:2380" }
 		assert.matches("cluster ff: no quorum, 0 members, leader unknown, version unknown", line(seen), 1, true)
 		seen.verdict, seen.login = "unknown", true
-		assert.matches("cluster ff: whether it has quorum cannot be seen, 0 members", line(seen), 1, true)
+		assert.matches("cluster ff: quorum unknown, 0 members", line(seen), 1, true)
 	end)
 
-	it("says why the machines are not known", function()
+	it("says why discovery failed", function()
 		local text = overview.text(facts { inventory_why = "static: m.json is cut" })
-		assert.equal("the machines are not known: static: m.json is cut", text:match "^[^\n]*")
-		assert.truthy(text:find("no cluster is seen\n$"))
+		assert.equal("discovery failed: static: m.json is cut", text:match "^[^\n]*")
+		assert.truthy(text:find("no cluster found\n$"))
 	end)
 
 	it("says what is registered, what will be, and what is not known", function()
 		assert.truthy(overview.text(facts(), REGISTERED):find([[
 
 dns: 1, 2
-lb: nothing; finish will make it 3
-register[3]: not known: no answer
+lb: nothing; out of date, should be 3
+register[3]: lookup failed: no answer
 ]], 1, true))
 	end)
 end)
