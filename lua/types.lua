@@ -119,6 +119,7 @@
 ---@field applied integer?     index of the last entry that the database has applied, 0 without a database; nil: not to be read
 ---@field claim Claim?         only where there is no log, or one in which etcd was killed before it had saved anything
 ---@field claimed number?      wall clock when that was written
+---@field interrupted boolean?  empty: etcd created its database and stopped before it had a WAL
 ---@field elsewhere string?    another directory, with data that clients have written to an etcd of this machine; only where this one is empty
 ---@field unready string?      why the newer etcd that would start here must not start on it yet, though the cluster works
 ---@field read number          clock when it was read
@@ -186,6 +187,10 @@
 ---@field marker_tag string?   of the version that was read, for a conditional write
 ---@field marker_configured boolean  the policy has a marker
 ---@field marker_unknown string?  why it could not be read: it is not known then whether there is one
+---@field backups BackupFacts?  only without data and without a cluster to join; nil: the policy has no store
+---@field previous_cluster {evidence: string, advice: string}?  why a cluster may have existed before, and what to do
+---@field restore_command string?  set with previous_cluster: the command that restores a backup
+---@field rebootstrap boolean?  the policy or --override disables the rule previous-cluster
 ---@field desired integer?     the policy's size, else the inventory's
 ---@field promoter boolean     somebody is announced who promotes learners
 ---@field journal Journal
@@ -302,6 +307,7 @@
 ---@field refused string?      what others had against the last step
 ---@field rehearsed boolean?   this machine could use what its steps prepare
 ---@field stepped string?      the step that went through in the last turn
+---@field backups BackupFacts?  the last listing of the backup store
 ---@field saw_quorum boolean?  in the last look
 ---@field probes table<string, Probe>?  of the last look
 ---@field leaderless_since number?  clock since when a cluster shows no quorum
@@ -532,6 +538,9 @@ function Permit:take(action) end
 ---@field marker MarkerStore?
 ---@field timeout number
 ---@field interval number
+---@field rebootstrap boolean?  an empty cluster may replace a previous one
+---@field args table?          the --set values and arguments that it was loaded with
+---@field search string[]?     the --path directories that it was loaded with
 ---@field state_dir string
 ---@field output {path: string, template: string|function, mode: string?, owner: string?, reload: string[]?}[] sorted by path
 ---@field exec string[]|function|nil
@@ -832,6 +841,10 @@ function gate.rules() end
 --- removes it, and for how long its own machine still starts it.
 ---@return {fresh: integer, refusing: integer, unstarted: integer, promised: integer}
 function gate.seconds() end
+--- Returns the evidence that makes the rule previous-cluster refuse a bootstrap, or nil if there is none.
+---@param facts Facts
+---@return {evidence: string, advice: string}?
+function gate.previous_cluster(facts) end
 
 ---@class core.net
 local net = {}

@@ -67,6 +67,11 @@ function turns.judge(mode, f)
 	if not plan and f.data_dir.state ~= "member" then return nil, why, "usage" end
 	plan = plan or { action = "start", reason = why .. "; intact data starts all the same", warn = true }
 	if mode.unkept then plan = without_memory(plan, mode.unkept) end
+	if f.rebootstrap and f.previous_cluster and (plan.action == "claim" or plan.action == "new") then
+		plan = guarded.copy(plan)
+		plan.warn, plan.reason = true, ("%s; previous-cluster is disabled, so the cluster starts empty although %s"):format(
+			plan.reason, f.previous_cluster.evidence)
+	end
 	f.clock = (mode.clock or task.now)()
 	local turn = weigh(mode, f, plan, plan.action)
 	return unreserved(turn) and reserve_first(mode, turn) or turn

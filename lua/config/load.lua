@@ -47,7 +47,7 @@ local KEYS = {
 	timeout = { check.seconds_or_none, default = 300 }, interval = { check.seconds, default = 2 }, state_dir = check.text,
 	output = check.table, exec = check.argv_or_function, on = check.func, etcd = check.table, finish = check.boolean,
 	marker = check.marker, register = check.table, keep = check.table,
-	backup = check.table, notice = false_or_function, upgrade = check.table,
+	backup = check.table, notice = false_or_function, upgrade = check.table, rebootstrap = check.boolean,
 }
 
 -- Where the pages of supervise are, "ADDRESS:PORT" -> {address, port}
@@ -287,6 +287,7 @@ local function policy_of(path, returned, options)
 	p.path, p.etcd, p.output, p.register, p.decide = path, read.etcd, read.output, read.register, p.decide or read.decide
 	p.keep, p.backup, p.upgrade = read.keep, read.backup, read.upgrade
 	p.state_dir = p.state_dir or state_dir(p.etcd.data_dir)
+	p.args, p.search = options.args, options.path
 	p.timeout = options.timeout or p.timeout
 	return p
 end

@@ -102,6 +102,9 @@ explain.seen = {
 	end,
 	leaving = states, ["roll-call"] = roll_call, claim = claim, marker = marker,
 	amnesia = function(f) return ("%s; %s"):format(disk(f), claim(f)) end,
+	["previous-cluster"] = function(f)
+		return f.previous_cluster and f.previous_cluster.evidence or "no evidence of a previous cluster"
+	end,
 	["data-dir"] = disk, ["not-proven-dead"] = whose,
 	["quorum-after"] = voters, pending = unstarted,
 }

@@ -10,6 +10,7 @@ local check = require "util.check"
 local conclude = require "cluster.facts.conclude"
 local etcd = require "core.etcd"
 local facts = require "sdk.facts.clusters"
+local gate = require "core.gate"
 local identity = require "cluster.facts.identity"
 local inventory = require "sdk.inventory"
 local journal = require "sdk.facts.journal"
@@ -72,6 +73,7 @@ local WORDS = {
 	now = { check.whole(0, 1 << 40, "a Unix time, as testing.at gives it,"), default = NOW },
 	desired = check.whole(0, 1000), list = { check.table, default = {} }, etcd = { check.table, default = {} },
 	finish = { check.boolean, default = false }, found = check.one_of("rollcall", "refused"),
+	previous = check.one_of("member", "seen", "backup", "unknown"),
 }
 
 -- Facts that nothing else follows from are given as they are.
@@ -79,6 +81,7 @@ local AS_GIVEN = {
 	paused = check.boolean, journal = check.table, history = check.table, turn = check.whole(1, 1 << 40),
 	marker = check.table, marker_tag = check.text, marker_unknown = check.text, marker_configured = check.boolean,
 	electing = check.boolean, refused_since = check.number, roll_call = check.table,
+	backups = check.table, rebootstrap = check.boolean,
 }
 for name, known in pairs(AS_GIVEN) do WORDS[name] = known end
 
@@ -258,8 +261,26 @@ local function journal_of(w, f)
 	if f.data_dir.state == "member" then kept.clusters[1] = f.data_dir.cluster_id end
 	journal.note_dead(kept, f.cluster, f.inventory, f.now - LONG)
 	journal.note_pending(kept, f.cluster, f.now - LONG)
-	kept.seen = f.cluster and f.cluster.id
+	journal.note_seen(kept, f)
 	return kept
+end
+
+-- Adds the evidence of a previous cluster that the option `previous` asks for.
+local function add_evidence(kind, f)
+	local id, store = "11259375", "/mnt/backups"
+	if kind == "member" then
+		table.insert(f.journal.clusters, id)
+	elseif kind == "seen" then
+		f.journal.seen = id
+	elseif kind == "unknown" then
+		f.backups = { store = store, unknown = ("cannot list %s: timed out"):format(store) }
+	elseif kind == "backup" then
+		local name = ("%s-%020d-%s"):format(etcd.hex(id), APPLIED, os.date("!%Y%m%dT%H%M%SZ", f.now - LONG))
+		f.backups = { store = store, count = 1, ambiguous = false,
+			newest = { name = name, cluster_id = etcd.hex(id), revision = APPLIED, at = f.now - LONG, whole = true } }
+	end
+	local state = f.data_dir.state
+	f.previous_cluster = not f.cluster and (state == "empty" or state == "hidden") and gate.previous_cluster(f) or nil
 end
 
 local function shows_no_quorum(f)
@@ -290,6 +311,7 @@ function build.facts(words)
 	f.roll_call = w.roll_call or heard(f, conclude.founding(list, me), cluster)
 	conclude.facts(f)
 	f.journal = journal_of(w, f)
+	add_evidence(w.previous, f)
 	if f.electing == nil then f.electing = shows_no_quorum(f) end
 	return f
 end

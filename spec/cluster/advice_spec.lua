@@ -78,9 +78,8 @@ local cases = {
 	{ "founders that do not answer", build.facts("a", "abc"), "with the same list of machines, on b, c" },
 	{ "founders that refuse connections", with(build.facts("a", "abc"), { probes = { b = build.probe("b", "refused") } }),
 		"on b, c; where etcd runs already, it has other ports than this policy" },
-	{ "founders, where there was a cluster before", with(build.facts("a", "abc"), { journal = with(build.journal(), { clusters = { "255" } }) }),
-		"this machine was in cluster ff before: start those of its members that still have their data, and if none has, "
-			.. "restore a backup" },
+	{ "a bootstrap after a previous cluster", with(build.facts("a", "abc"), { previous_cluster = { evidence = "e", advice = "restore" } }),
+		"start any member that still has its data; restore" },
 }
 
 describe("the decision table advises", function()

@@ -905,6 +905,9 @@ local cases = {
 		f.probes["i-a"].members, f.probes["i-a"].applied = members "abc", 9
 	end, true },
 	{ "pending", "nobody", joining, add_learner, function() end },
+
+	{ "previous-cluster", "a cluster was seen", founding, new, function(f) f.journal.seen = "7" end, true },
+	{ "previous-cluster", "an empty backup store", founding, new, function(f) f.backups = { store = "/b", count = 0 } end },
 }
 
 local function overrides(case)
@@ -949,7 +952,7 @@ describe("gate", function()
 			if not rule.override then kept[#kept + 1] = rule.name end
 		end
 		assert.same({ "paused", "version", "one-at-a-time", "rivals", "incomplete-list", "desired-size", "leaving", "roll-call",
-			"claim", "marker", "amnesia", "data-dir", "not-proven-dead", "quorum-after", "pending" }, names)
+			"claim", "marker", "amnesia", "data-dir", "previous-cluster", "not-proven-dead", "quorum-after", "pending" }, names)
 		assert.same({ "rivals", "amnesia", "data-dir" }, kept)
 		local f = founding()
 		f.paused, f.desired, f.inventory.complete = true, nil, false
@@ -972,7 +975,7 @@ describe("gate", function()
 
 	it("cuts no message inside a word", function()
 		local f = replacing()
-		f.inventory, f.inventory_why = nil, ("sesquipedalian "):rep(200)
+		f.inventory, f.inventory_why = nil, ("sesquipedalian "):rep(400)
 		local permit, message = gate.check(f, remove "c", {})
 		assert.is_nil(permit)
 		assert.matches(" sesquipedalian%.%.%.$", message)

@@ -52,6 +52,12 @@ describe("oracle", function()
 		assert.equal(tally.by.start, tally.admitted)
 	end)
 
+	it("permits a first bootstrap, also after a crash before etcd started", function()
+		local tally = oracle.run { "first_boot" }
+		assert.is_nil(tally.loss)
+		assert.same({ claim = tally.worlds, new = tally.worlds // 2 }, tally.by)
+	end)
+
 	for _, case in ipairs(oracle.protects) do
 		local rule, family, action = table.unpack(case)
 		it(("finds a loss without %s (%s%s)"):format(rule, family, action and ", " .. action or ""), function()

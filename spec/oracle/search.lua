@@ -106,6 +106,12 @@ end
 
 local act = {}
 
+-- A claim is enough: the other nodes start as soon as this one reports ready.
+local function replaces_data(world)
+	local lost = world.clusters[world.recoverable]
+	return lost and ("an empty cluster replaces %s, whose data could be recovered"):format(name_cluster(lost))
+end
+
 function act.claim(world, me, allowed)
 	local names = {}
 	for i, founder in ipairs(allowed.members) do names[i] = founder.name end
@@ -120,6 +126,7 @@ function act.claim(world, me, allowed)
 			table.insert(m.counts, me.id)
 		end
 	end
+	return replaces_data(world)
 end
 
 function act.new(world, me, allowed)
@@ -129,6 +136,7 @@ function act.new(world, me, allowed)
 		me.disk = { cluster = tonumber(allowed.cluster_id), member = tonumber(allowed.member_id), unused = true }
 	end
 	me.proc = "running"
+	return replaces_data(world)
 end
 
 function act.start(_, me, allowed)
@@ -341,6 +349,8 @@ oracle.protects = {
 	{ "roll-call", "hasty", "new" },
 	{ "claim", "flipping" },
 	{ "marker", "marked" },
+	{ "previous-cluster", "lost", "claim" },
+	{ "previous-cluster", "lost", "new" },
 	{ "amnesia", "joining" },
 	{ "amnesia", "reused" },
 	{ "data-dir", "restarting", "aside" },

@@ -262,6 +262,10 @@ function truth.see(world)
 	facts.marker = world.marker and { cluster_id = id(world.marker.id), confirmed = world.marker.confirmed, token = "t",
 		list = {}, founder = "A", time = 0 }
 	for _, number in ipairs(world.own) do table.insert(facts.journal.clusters, id(number)) end
+	facts.journal.seen = id(world.seen)
+	local store = world.store
+	facts.backups = store and { store = "store", unknown = store.down and "outage" or nil,
+		newest = store.backup and not store.down and { name = id(store.backup) } or nil }
 	-- Who is not listed, or not under its own name, has not been for a while, but for those that are younger than the
 	-- list may be.
 	for _, c in pairs(world.clusters) do
@@ -297,6 +301,12 @@ function truth.see(world)
 	end
 	for name in pairs(world.list and world.list.states or {}) do ask(name) end
 	for _, name in ipairs(world.known or {}) do ask(name) end
+	-- Members are tracked only while exactly one cluster shows quorum.
+	local working = {}
+	for _, probe in pairs(facts.probes) do
+		if probe.verdict == "quorum" and not has(working, probe.cluster_id) then table.insert(working, probe.cluster_id) end
+	end
+	if #working ~= 1 then facts.journal.dead_since = {} end
 	return facts
 end
 

@@ -668,9 +668,43 @@ function families.strangers(visit)
 	end
 end
 
+-- No disk of ABC is available, and empty nodes are ready to bootstrap, under the old names or new ones.
+local function wiped_out(visit, names, trace, claimed)
+	local world = new_world(names:sub(-1), "lost")
+	local old = cluster(world, "ABC", { used = trace ~= "none", w = trace ~= "none" })
+	local here = names == "ABC" and old or cluster(world, names, {})
+	for _, name in ipairs(split(names)) do
+		machine(world, name, { disk = (claimed or name ~= world.me) and claim(here, name) or {}, answers = true })
+		world.heard[name] = name ~= world.me and { empty = true, last = true } or nil
+	end
+	world.list = { states = states(names), desired = #names }
+	world.recoverable = old.w and old.id or nil
+	world.seen = trace == "seen" and old.id or nil
+	world.own = { trace == "member" and old.id or trace == "none" and claimed and here.id or nil }
+	world.store = { backup = (trace == "backup" or trace == "outage") and old.id, down = trace == "outage" }
+	visit(world)
+end
+
+function families.lost(visit)
+	for _, names in ipairs { "ABC", "C", "DEF", "DEFGH" } do
+		for _, trace in ipairs { "member", "seen", "backup", "outage" } do
+			wiped_out(visit, names, trace, false)
+			-- A former member gets a claim for the same cluster only by an override.
+			if names ~= "ABC" or trace ~= "member" then wiped_out(visit, names, trace, true) end
+		end
+	end
+end
+
+-- The same nodes on their first boot, which may have crashed just before etcd started.
+function families.first_boot(visit)
+	for _, names in ipairs { "ABC", "C", "DEF", "DEFGH" } do
+		for _, claimed in ipairs { true, false } do wiped_out(visit, names, "none", claimed) end
+	end
+end
+
 families.order = {
 	"founding", "flipping", "hasty", "replacing", "unlisted", "resizing", "marked", "rivals", "joining", "added", "reused", "growing",
-	"removing", "restarting", "misread", "silent", "vanished", "departing", "strangers",
+	"removing", "restarting", "misread", "silent", "vanished", "departing", "strangers", "lost", "first_boot",
 }
 
 return families

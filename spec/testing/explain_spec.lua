@@ -40,7 +40,8 @@ rule desired-size for new: machines: 1 booting, 2 live; 3 wanted: allows it
 rule leaving for new: machines: 1 booting, 2 live: allows it
 rule roll-call for new: b is ready, c is empty, d was heard before: allows it
 rule marker for new: the marker names cluster ff: allows it
-rule data-dir for new: data directory: empty: allows it]], overrides = { paused = true } },
+rule data-dir for new: data directory: empty: allows it
+rule previous-cluster for new: no evidence of a previous cluster: allows it]], overrides = { paused = true } },
 		{ "where nothing is known", founding { inventory = false, desired = false, marker_unknown = "no route" }, { action = "reserve" }, [[
 rule paused for reserve: there is no file pause: allows it
 rule rivals for reserve: no cluster is seen: allows it
@@ -49,7 +50,8 @@ rule desired-size for reserve: no machine is known; an unknown number wanted: al
 rule leaving for reserve: no machine is known: allows it
 rule roll-call for reserve: no other machine has answered the roll call: allows it
 rule marker for reserve: the marker cannot be read: allows it
-rule data-dir for reserve: data directory: empty: allows it]] },
+rule data-dir for reserve: data directory: empty: allows it
+rule previous-cluster for reserve: no evidence of a previous cluster: allows it]] },
 		{ "for a removal", changing(), { action = "remove", member = build.id "c" }, [[
 rule paused for remove: there is no file pause: allows it
 rule version for remove: etcd 3.4.23 here, cluster version 3.4.0: allows it

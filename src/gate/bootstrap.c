@@ -144,16 +144,6 @@ bool rule_leaving(const struct view *v, const struct plan *p, struct why *why)
 	return true;
 }
 
-/* Whether an etcd runs there that belongs to the same founding, has not had quorum yet, and in
- * which this machine has never started. */
-static bool has_begun(const struct view *v, const struct probe *p)
-{
-	const struct member *mine = seen_member(&p->list, v->founding.member);
-
-	return p->verdict == FOUNDING && v->founding.given && p->cluster == v->founding.cluster &&
-	       (mine ? !mine->started : !p->list.n);
-}
-
 static bool refused_long(const struct view *v, const struct founder *f)
 {
 	bool refused = false;
@@ -163,7 +153,7 @@ static bool refused_long(const struct view *v, const struct founder *f)
 	for (size_t i = 0; i < v->nprobes; i++) {
 		if (!f->urls.n || !seen_same_place(v, v->probes[i].url, f->urls.at[0]))
 			continue;
-		if (v->probes[i].verdict != REFUSED && !has_begun(v, &v->probes[i]))
+		if (v->probes[i].verdict != REFUSED && !seen_begun(v, &v->probes[i]))
 			return false;
 		refused = true;
 	}

@@ -128,6 +128,14 @@ bool seen_resumes(const struct view *v)
 	return m ? !m->started : founding_blank(v, c->cluster);
 }
 
+bool seen_begun(const struct view *v, const struct probe *p)
+{
+	const struct member *mine = seen_member(&p->list, v->founding.member);
+
+	return p->verdict == FOUNDING && v->founding.given && p->cluster == v->founding.cluster &&
+	       (mine ? !mine->started : !p->list.n);
+}
+
 /* The members ----------------------------------------------------------------------------------*/
 
 bool seen_as(const struct view *v, const struct member *m, enum verdict verdict)

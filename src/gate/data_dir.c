@@ -156,6 +156,9 @@ static bool start_without_data(const struct view *v, struct why *why)
 		return rule_no(why,
 		    "an etcd already runs on this machine, but it has no data in this "
 		    "directory; stop it, or correct the path of the data directory");
+	/* Hidden data may be intact.  With cluster state "existing", etcd exits if it is not. */
+	if (v->data.state == DATA_HIDDEN && v->nown && !v->nquorum && !cluster)
+		return true;
 	if (!m)
 		return rule_no(why,
 		    "the data directory is empty and no cluster lists this machine's address; "

@@ -73,6 +73,7 @@ static const struct rule {
 	{ "marker", NEW, true, rule_marker },
 	{ "amnesia", START, false, rule_amnesia },
 	{ "data-dir", NEW | CLAIM | START | ASIDE | UPDATE | LEAVE, false, rule_data_dir },
+	{ "previous-cluster", CLAIM | NEW, true, rule_previous_cluster },
 	{ "not-proven-dead", REMOVE | PROMOTE | UPDATE | LEAVE, true, rule_not_proven_dead },
 	{ "quorum-after", REMOVE | ADD | PROMOTE | LEAVE, true, rule_quorum_after },
 	{ "pending", ADD | LEAVE, true, rule_pending },
@@ -294,6 +295,28 @@ static int gate_check(lua_State *L)
 	return 1;
 }
 
+/* gate.previous_cluster(facts) -> {evidence, advice} | nil */
+static int gate_previous_cluster(lua_State *L)
+{
+	struct view v = { 0 };
+	struct why evidence, advice = { "" };
+
+	lua_settop(L, 1);
+	lua_newtable(L);
+	view_read(L, &v, 2);
+	if (!rule_evidence(&v, &evidence)) {
+		lua_pushnil(L);
+		return 1;
+	}
+	rule_remedy(&v, &advice);
+	lua_createtable(L, 0, 2);
+	lua_pushstring(L, evidence.text);
+	lua_setfield(L, -2, "evidence");
+	lua_pushstring(L, advice.text);
+	lua_setfield(L, -2, "advice");
+	return 1;
+}
+
 static void set_flag(lua_State *L, const char *key, bool value)
 {
 	lua_pushboolean(L, value);
@@ -368,7 +391,8 @@ int luaopen_core_gate(lua_State *L)
 	static const luaL_Reg none[] = { { NULL, NULL } };
 	static const luaL_Reg methods[] = { { "take", permit_take }, { NULL, NULL } };
 	static const luaL_Reg functions[] = { { "actions", gate_actions }, { "check", gate_check },
-		{ "rules", gate_rules }, { "seconds", gate_seconds },
+		{ "previous_cluster", gate_previous_cluster }, { "rules", gate_rules },
+		{ "seconds", gate_seconds },
 #ifdef GATE_TEST
 		{ "off", gate_off },
 #endif

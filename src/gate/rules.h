@@ -30,10 +30,10 @@ struct plan {
 };
 
 struct why {
-	char text[1024]; /* a sentence: what was seen, and what to do next */
+	char text[4096]; /* a sentence: what was seen, and what to do next */
 };
 
-/* rules.c, bootstrap.c, data_dir.c, membership.c: the rules.  Each is a pure function of view
+/* The rules.  Each is a pure function of view
  * and plan: true, or false and why, a sentence that says what was seen and what to do next. */
 bool rule_paused(const struct view *v, const struct plan *p, struct why *why);
 bool rule_version(const struct view *v, const struct plan *p, struct why *why);
@@ -42,6 +42,7 @@ bool rule_rivals(const struct view *v, const struct plan *p, struct why *why);
 bool rule_incomplete_list(const struct view *v, const struct plan *p, struct why *why);
 bool rule_desired_size(const struct view *v, const struct plan *p, struct why *why);
 bool rule_leaving(const struct view *v, const struct plan *p, struct why *why);
+bool rule_previous_cluster(const struct view *v, const struct plan *p, struct why *why);
 bool rule_roll_call(const struct view *v, const struct plan *p, struct why *why);
 bool rule_claim(const struct view *v, const struct plan *p, struct why *why);
 bool rule_marker(const struct view *v, const struct plan *p, struct why *why);
@@ -55,5 +56,10 @@ bool rule_no(struct why *why, const char *fmt, ...) __attribute__((format(printf
 
 /* data_dir.c: the slot that an etcd without data, or with data that cannot be seen, would take. */
 const struct member *rule_slot(const struct view *v, uint64_t *cluster);
+
+/* previous_cluster.c: returns whether a cluster may have existed, and describes the evidence. */
+bool rule_evidence(const struct view *v, struct why *why);
+/* Appends the two ways past previous-cluster: the restore command and the override. */
+void rule_remedy(const struct view *v, struct why *why);
 
 #endif

@@ -370,6 +370,7 @@ static void read_data(struct reader *r, struct view *v)
 	v->data.cluster = id(r, "cluster_id");
 	v->data.member = id(r, "member_id");
 	v->data.unused = flag(r, "unused");
+	v->data.interrupted = flag(r, "interrupted");
 	v->data.locked = flag(r, "locked");
 	v->data.unready = text(r, "unready");
 	v->data.founders = founders(r, "founders");
@@ -416,7 +417,8 @@ static void read_absent(struct reader *r, struct view *v)
 {
 	if (!enter(r, "dead_since"))
 		return;
-	v->absent = keep(r, pairs_in(r), sizeof *v->absent);
+	v->ndead = pairs_in(r);
+	v->absent = keep(r, v->ndead, sizeof *v->absent);
 	for (lua_pushnil(r->L); lua_next(r->L, -2); lua_pop(r->L, 1)) {
 		struct since *one = &v->absent[v->nabsent];
 		luaL_argcheck(r->L, lua_istable(r->L, -1), 1, "facts: dead_since: tables expected");
@@ -429,6 +431,7 @@ static void read_absent(struct reader *r, struct view *v)
 static void read_journal(struct reader *r, struct view *v)
 {
 	need(r, "journal");
+	v->seen_cluster = id(r, "seen");
 	if (enter(r, "asked_remove")) {
 		v->nasked = (size_t)luaL_len(r->L, -1);
 		v->asked_remove = keep(r, v->nasked, sizeof *v->asked_remove);
@@ -467,6 +470,19 @@ static void read_history(struct reader *r, struct view *v)
 		element(r, i, "history");
 		if (!strcmp(word(r, "action"), "add") && flag(r, "ok"))
 			v->added[v->nadded++] = id(r, "member");
+		lua_pop(r->L, 1);
+	}
+	lua_pop(r->L, 1);
+}
+
+static void read_backups(struct reader *r, struct view *v)
+{
+	if (!enter(r, "backups"))
+		return;
+	v->backups.store = word(r, "store");
+	v->backups.unknown = text(r, "unknown");
+	if (enter(r, "newest")) {
+		v->backups.newest = word(r, "name");
 		lua_pop(r->L, 1);
 	}
 	lua_pop(r->L, 1);
@@ -511,6 +527,9 @@ void view_read(lua_State *L, struct view *v, int anchor)
 	read_roll_call(&r, v);
 	read_journal(&r, v);
 	read_history(&r, v);
+	read_backups(&r, v);
+	v->restore_command = text(&r, "restore_command");
+	v->rebootstrap = flag(&r, "rebootstrap");
 	v->found_refused = !strcmp(word(&r, "found"), "refused");
 	v->refused = number(&r, "refused_since", &v->refused_since);
 	v->has_desired = number(&r, "desired", &v->desired);

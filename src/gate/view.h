@@ -148,6 +148,7 @@ struct view {
 		const char *why;          /* more about it, for messages */
 		uint64_t cluster, member; /* that the data is of */
 		bool unused;              /* the log holds its founding and nothing else */
+		bool interrupted;         /* etcd created its database and stopped before its WAL */
 		bool locked;              /* some process has the database open */
 		struct founders founders; /* of the founding in the log */
 		struct claim claim;       /* what a disk is promised to that has saved nothing */
@@ -174,6 +175,15 @@ struct view {
 		struct heard *at;    /* the other machines */
 		size_t n;            /* how many */
 	} roll_call;
+	struct {                     /* the policy's backup store */
+		const char *store;   /* its location, or NULL if there is none */
+		const char *newest;  /* name of its newest complete backup, or NULL */
+		const char *unknown; /* why it could not be listed, or NULL */
+	} backups;
+	const char *restore_command;  /* for messages, or NULL */
+	bool rebootstrap;             /* an empty cluster may replace a previous one */
+	uint64_t seen_cluster;        /* the last cluster known to have had quorum */
+	size_t ndead;                 /* members that the journal records as dead */
 	struct removal *asked_remove; /* removals that this machine has asked for */
 	size_t nasked;                /* how many */
 	uint64_t *own_clusters;       /* that this machine has been started for */
@@ -246,6 +256,8 @@ const struct member *seen_without_quorum(
     const struct view *v, uint64_t cluster, uint64_t id, bool founding_too);
 /* Whether this empty disk is promised to a founding that has begun elsewhere. */
 bool seen_resumes(const struct view *v);
+/* Whether the probed etcd is bootstrapping the same cluster, and this node never started in it. */
+bool seen_begun(const struct view *v, const struct probe *p);
 /* Whether the founder is this machine. */
 bool seen_myself(const struct view *v, const struct founder *f);
 /* What a person calls it: its name, else its address. */

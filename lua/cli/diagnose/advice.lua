@@ -46,7 +46,7 @@ end
 -- What the plan of the verb is held up by.
 local function about_plan(turn)
 	local f, plan, refusal = turn.facts, turn.plan, turn.refusal
-	if refusal then return ("the rule %s refuses, and its line says what it needs"):format(refusal.rule) end
+	if refusal then return ("%s [%s]"):format(refusal.message, refusal.rule) end
 	if plan.action == "start" and facts.two_with_quorum(f) then
 		return "two clusters have quorum at once: find out which one the clients write to, and stop the other one by hand; "
 			.. "keep its data"

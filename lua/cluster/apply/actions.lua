@@ -15,12 +15,20 @@ local log = require "core.log"
 local later = require "util.lazy"
 local claims = later "etcd.storage.claims"
 local handover = later "cluster.launch.handover"
+local journal = require "sdk.facts.journal"
 local look = require "cluster.observe.observe"
 local marker = later "cluster.marker"
 local membership = later "cluster.apply.membership"
 local steps = require "cluster.apply.history"
 
+local function forget_unfinished(run, data)
+	if not journal.forget_unfinished(run.memory.journal, data) then return true end
+	return run.state:save()
+end
+
 local function claim(run, turn)
+	local saved, err = forget_unfinished(run, turn.facts.data_dir)
+	if not saved then return nil, err end
 	return claims.claim(turn.permit, run.place)
 end
 
@@ -48,6 +56,8 @@ local function aside(run, turn)
 		or (now.claim ~= nil) ~= (seen.claim ~= nil) then
 		return nil, "the data has changed since it was looked at"
 	end
+	local saved, err = forget_unfinished(run, now)
+	if not saved then return nil, err end
 	local to, why = claims.aside(turn.permit, run.place, turn.facts.now, not turn.facts.cluster and now.claim or nil)
 	if not to then return nil, why end
 	log.warn(("the data of member %s of cluster %s was moved to %s"):format(etcd.hex(seen.member_id),

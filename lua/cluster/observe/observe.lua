@@ -21,6 +21,7 @@ local me = require "cluster.observe.local_node"
 local names = require "cluster.observe.hostnames"
 local oddities = later "cluster.facts.peer_urls"
 local once = require "util.once"
+local previous_cluster = later "cluster.observe.previous_cluster"
 local probes = require "cluster.observe.probes"
 local restart = later "cluster.observe.restart"
 local rollcall = require "sdk.facts.rollcall"
@@ -119,7 +120,7 @@ local function remember(run, f)
 	journal.note_dead(memory.journal, f.cluster, f.inventory, task.time())
 	journal.note_pending(memory.journal, f.cluster, f.now)
 	memory.saw_quorum = f.cluster ~= nil
-	memory.journal.seen = f.cluster and f.cluster.id or memory.journal.seen
+	journal.note_seen(memory.journal, f)
 	memory.machines.missing, memory.probes = alive.missing(f), f.probes
 end
 
@@ -142,6 +143,7 @@ local function begin_facts(run)
 		found = policy.found, roll_call = memory.roll_call, promoter = policy.finish == true,
 		turn = memory.turn, journal = memory.journal, history = memory.history, paused = run.state:paused(),
 		marker_configured = policy.marker ~= nil,
+		rebootstrap = policy.rebootstrap or (run.mode.overrides or {})["previous-cluster"] or nil,
 	}
 end
 
@@ -168,6 +170,7 @@ local function ask(run, f)
 	local marking, saw_quorum = ask_marker(run, f), run.memory.saw_quorum
 	local founds = f.found == "rollcall" and not saw_quorum
 	local empty = f.data_dir.state == "empty" and (founds or saw_quorum)
+	if empty and founds then previous_cluster.recall(run, f) end
 	if empty then calling.prepare(run, f, saw_quorum) else calling.stop(run) end
 	probes.ask(run, f, probes.targets(run, f, not calling.answers(run)))
 	if empty and founds then calling.call(run, f, probes.connection(run)) end
@@ -245,6 +248,10 @@ function look.look(run)
 		if f.inventory and machines.unasked(run) then
 			asking = machines.ask(run)
 			ask_by_id(run, f, asking)
+		end
+		if f.data_dir.state == "empty" or f.data_dir.state == "hidden" then
+			previous_cluster.observe(run, f, machines.patience(run))
+			calling.update(run, f)
 		end
 	end
 	f.me.etcd_version = version:join()

@@ -33,12 +33,16 @@ end
 local function answer(run, f, asking)
 	if not calling.answers(run) then return end
 	local a = rollcall.answer(run.memory.roll_call, f.me, f.data_dir.claim, asking or {})
+	if f.previous_cluster and not f.rebootstrap then a.ready = false end -- so one witness stops every node
 	run.memory.calling.server:set("/bootstrap", json.encode {
 		name = a.name, data = a.data, ready = a.ready, counts = json.list(a.counts),
 		cluster_id = a.cluster_id and etcd.hex(a.cluster_id) or json.null,
 		claim = a.claim and etcd.hex(a.claim) or json.null,
 	})
 end
+
+-- Publishes the response again after the facts have changed.
+calling.update = answer
 
 -- How the peer port speaks before etcd does: where etcd would make a certificate of its own, so do we.
 local function roll_call_tls(tls)

@@ -268,6 +268,7 @@ local function look(place, dir, last)
 	dir.claim, why = read_claim(place)
 	if why then return "damaged", why end
 	dir.claimed = dir.claim and written and written.mtime or nil
+	dir.interrupted = database and not dir.claim or nil
 	dir.elsewhere = data_elsewhere(place)
 	return "empty", ""
 end

@@ -85,22 +85,9 @@ local function grounds(f, said)
 	return ("all %d machines are %s"):format(n, said)
 end
 
--- What speaks against a new cluster, though nothing forbids it, as the end of a sentence.
-local function memories(f)
-	local kept = not f.data_dir.claim and f.journal or { clusters = {} }
-	if kept.clusters[1] then
-		return ("; but this machine was in cluster %s before, whose data is not in %s: if its volume is not mounted, stop "
-			.. "etcd and mount it before anything is written"):format(plan.hex(kept.clusters[1]), f.data_dir.path or "sight")
-	end
-	return kept.seen and ("; but this machine has seen cluster %s at work, and no machine has its data any more: if "
-		.. "there is a backup, or a disk of a member, stop etcd and restore it before anything is written"):format(
-		plan.hex(kept.seen))
-end
-
 local function claims(f)
-	local but = memories(f)
-	return plan.of("claim", ("%s: this disk claims its place in cluster %s%s"):format(grounds(f, "here and empty"),
-		plan.hex(f.founding.cluster_id), but or ""), { members = f.founding.list, warn = but and true })
+	return plan.of("claim", ("%s: this disk claims its place in cluster %s"):format(grounds(f, "here and empty"),
+		plan.hex(f.founding.cluster_id)), { members = f.founding.list })
 end
 
 local function founds(f)
@@ -128,12 +115,6 @@ end
 
 -- What a person can do about a founding that waits.
 local function advice(f, p)
-	local before = f.journal and f.journal.clusters[1]
-	if before then
-		return ("this machine was in cluster %s before: start those of its members that still have their data, and if none "
-			.. "has, restore a backup"):format(
-			plan.hex(before))
-	end
 	if p.waiting_for and p.waiting_for[1] then
 		return ("run etcd-bootstrap run, with the same list of machines, on %s%s"):format(plan.names(p.waiting_for),
 			elsewhere(f))
@@ -184,6 +165,15 @@ end
 
 function rows.row_20_found(f)
 	local p = decide(f)
+	local previous = not f.rebootstrap and f.previous_cluster
+	if previous and p.action == "new" and f.data_dir.state == "hidden" and f.journal.clusters[1] and not f.clusters[1] then
+		return plan.of("start", "this node was a member before and etcd.data_dir is false: starting etcd as an existing "
+			.. "member, which fails if it has no data; to bootstrap an empty cluster, rerun with --override previous-cluster",
+			{ warn = true })
+	elseif previous and p.action == "wait" then
+		p.advice = "start any member that still has its data; " .. previous.advice
+		p.reason = ("%s; bootstrap is also blocked because %s; %s"):format(p.reason, previous.evidence, p.advice)
+	end
 	if p.action == "wait" then p.advice = p.advice or advice(f, p) end
 	return p
 end

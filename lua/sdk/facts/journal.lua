@@ -3,6 +3,7 @@
 -- etcd/storage/state.lua keeps it on the disk.
 -- SPDX-License-Identifier: MIT
 local alive = require "sdk.facts.liveness"
+local clusters = require "sdk.facts.clusters"
 
 local journal = {}
 
@@ -40,6 +41,35 @@ function journal.note_pending(kept, cluster, now)
 		end
 	end
 	kept.pending_since = seen
+end
+
+-- A member publishes its client URLs through Raft, so a started member proves a past quorum.
+local function had_quorum(cluster)
+	for _, member in ipairs(cluster.members) do
+		if member.started then return true end
+	end
+	return cluster.quorum
+end
+
+-- Records a cluster that has or had quorum, as evidence for the rule previous-cluster.
+function journal.note_seen(kept, f)
+	for _, cluster in ipairs(f.clusters) do
+		if had_quorum(cluster) or clusters.unseen(f, cluster.id) then
+			kept.seen = cluster.id
+			return
+		end
+	end
+end
+
+-- Forgets the bootstrap that the data directory shows this node never completed.  Call it before that proof is
+-- replaced, or the entry would count as a former membership.  Returns whether the journal changed.
+function journal.forget_unfinished(kept, data)
+	local id = data.unused and data.cluster_id or data.claim and data.claim.kind == "founding" and data.claim.cluster_id
+		or data.interrupted and kept.clusters[#kept.clusters]
+	for i, known in ipairs(kept.clusters) do
+		if known == id then return table.remove(kept.clusters, i) ~= nil end
+	end
+	return false
 end
 
 function journal.asked_remove(kept, cluster_id, member_id)

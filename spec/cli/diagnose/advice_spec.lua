@@ -37,7 +37,7 @@ local cases = {
 	{ "my etcd does not work yet", facts { me = { running = {} } }, { plan = START, after = WAIT }, "nothing that can be seen from here" },
 	{ "etcd could be started, and had better not", facts(), { plan = { action = "start", reason = "", advice = "look twice" } }, "look twice" },
 	{ "a pause", facts { paused = true }, { plan = START, rule = "paused", pause = "/s/pause" }, "remove /s/pause" },
-	{ "a rule refuses", facts(), { plan = { action = "remove", reason = "" }, rule = "quorum-after" }, "the rule quorum-after refuses" },
+	{ "a rule refuses", facts(), { plan = { action = "remove", reason = "" }, rule = "quorum-after" }, "[quorum-after]" },
 	{ "no list of machines", { me = {}, probes = {}, clusters = {}, inventory_why = "no route", data_dir = {} }, { plan = WAIT },
 		"the list of machines is not known (no route)" },
 	{ "my etcd is a learner", facts { me = { running = {} } }, { plan = START, after = { action = "promote" } }, "run etcd-bootstrap finish" },

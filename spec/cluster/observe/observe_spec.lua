@@ -73,7 +73,7 @@ describe("cluster.observe.observe", function()
 			end,
 		},
 		["cluster.observe.rollcall"] = {
-			answers = function() return false end,
+			answers = function() return false end, update = function() end,
 			stop = function() note "answer nobody" end, prepare = function(_, _, joins) note(joins and "answer as one who joins" or "answer") end,
 			call = function() note "call" end, refused_since = function()
 				clock = clock + 1

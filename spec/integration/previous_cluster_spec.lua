@@ -1,0 +1,116 @@
+-- On real etcd, an empty cluster never silently replaces one that had data.
+-- SPDX-License-Identifier: MIT
+local assert = require "luassert"
+local etcd = require "core.etcd"
+local fs = require "core.fs"
+local http = require "core.http"
+local json = require "core.json"
+local supervised = require "spec.integration.kept"
+local world = require "spec.integration.world"
+
+local REFUSAL <const> = "[previous-cluster]"
+
+local function use_store(w, path)
+	w.policy.backup = ("{ to = directory { path = %q } }"):format(path or w.root .. "/backups")
+end
+
+-- Waits for the refusal, checks that diagnose agrees, and returns the restore command.
+local function refused(w, name, evidence)
+	local run = w.machines[name].run
+	run:says(REFUSAL)
+	local diagnose = w:beside(name, "diagnose")
+	assert.equal(3, diagnose:exit(30))
+	for _, text in ipairs { run:log(), diagnose:stdout() } do
+		assert.matches(evidence, text, 1, true)
+		assert.matches("`etcd-bootstrap restore " .. w.machines[name].dir .. "/policy.lua ", text, 1, true)
+		assert.matches("--override previous-cluster", text, 1, true)
+	end
+	assert.is_false(json.decode(assert(http.request { url = w:peer(name) .. "/bootstrap" }).body).ready)
+	assert.falsy(w:has_log(name))
+	return run:log():match "`etcd%-bootstrap (restore .-)`"
+end
+
+for command, start in pairs { run = function(w, name) return w:boot(name) end, supervise = supervised.keep } do
+	describe("previous-cluster under " .. command, function()
+		local function bootstrap(w)
+			w:list { "a" }
+			start(w, "a")
+			local id = w:converge "a"
+			w:must_put("a", "key", "value")
+			return etcd.hex(id)
+		end
+
+		world.it("stops new nodes that find a backup, and prints a restore command that works", function(w)
+			use_store(w)
+			local id, nodes = bootstrap(w), { "d", "e", "f" }
+			assert.equal(0, w:beside("a", "backup"):exit(60))
+			w:stop "a"
+			w:list(nodes)
+			local commands = {}
+			for _, name in ipairs(nodes) do start(w, name) end
+			for _, name in ipairs(nodes) do commands[name] = refused(w, name, "holds backup " .. id) end
+			for _, name in ipairs(nodes) do
+				w:stop(name)
+				local restore = w:process(name, { "sh", "-c", world.binary .. " " .. commands[name] })
+				assert.equal(0, restore:exit(60), restore:log())
+			end
+			for _, name in ipairs(nodes) do start(w, name) end
+			w:converge "d e f"
+			w:must_get("d", "key", "value")
+		end)
+
+		world.it("lets one node that saw the old cluster hold back the others until it is overridden", function(w)
+			local id = bootstrap(w)
+			w:list { "a", "d", desired = 1 }
+			start(w, "d"):says(id)
+			w:stop "a"
+			w:list { { "a", state = "dead" }, "d", "e", desired = 2 }
+			start(w, "e")
+			world.wait(function() return w:claimed "e" end, 20, "e writes its claim")
+			refused(w, "d", id)
+			assert.falsy(w:has_log "e")
+			w:stop "d"
+			w:boot("d", { verb = command, "--override", "previous-cluster" }):says "previous-cluster is disabled"
+			assert.not_equal(id, etcd.hex(w:converge "d e"))
+		end)
+
+		world.it("waits while a member's data volume is not mounted, and starts when it is", function(w)
+			local id, data = bootstrap(w), w:machine "a".data
+			w:stop "a"
+			assert(fs.rename(data, data .. ".volume"))
+			start(w, "a")
+			refused(w, "a", "member of cluster " .. id)
+			assert(os.rename(data .. ".volume", data))
+			w:converge "a"
+			w:must_get("a", "key", "value")
+		end)
+	end)
+end
+
+describe("previous-cluster", function()
+	world.it("withdraws a claimed node while the store cannot be listed, unless the policy sets rebootstrap", function(w)
+		w:list { "a" }
+		assert.equal(0, (w:ends("a", { "--no-exec" })))
+		assert.truthy(w:claimed "a")
+		assert(fs.write(w.root .. "/file", ""))
+		use_store(w, w.root .. "/file")
+		w:boot "a"
+		refused(w, "a", w.root .. "/file")
+		w:stop "a"
+		w:boot("a", { policy = { rebootstrap = "true" } }):says "previous-cluster is disabled"
+		w:converge "a"
+		w:stop "a"
+		w:boot "a"
+		w:converge "a"
+	end)
+
+	world.it("repeats the policy's arguments in the restore command, without secrets", function(w)
+		w:list { "a" }
+		assert(fs.write(w.root .. "/file", ""))
+		use_store(w, w.root .. "/file")
+		local status, run = w:ends("a", { verb = "plan", "--set", "zone=a b", "--set", "password=hunter22", "--", "x" })
+		assert.equal(4, status)
+		assert.matches("--set 'zone=a b' -- x`", run:stdout(), 1, true)
+		assert.not_matches("hunter22", run:stdout())
+	end)
+end)

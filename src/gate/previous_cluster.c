@@ -1,0 +1,102 @@
+/* previous_cluster.c - the rule previous-cluster: an empty cluster must not replace one that had
+ * data.  The journal never proves that an action is safe, but it is enough to refuse one.
+ * SPDX-License-Identifier: MIT
+ */
+#include "gate/rules.h"
+#include "runtime/core.h"
+
+#include <stdarg.h>
+#include <string.h>
+
+__attribute__((format(printf, 2, 3))) static void append(struct why *why, const char *fmt, ...)
+{
+	size_t used = strlen(why->text);
+	va_list ap;
+
+	va_start(ap, fmt);
+	vfit(why->text + used, sizeof why->text - used, fmt, ap);
+	va_end(ap);
+}
+
+/* The journal lists a cluster before etcd starts, and `run` does not stay to see quorum.  So an
+ * entry counts as membership unless something shows that this node never took part. */
+static bool never_started(const struct view *v, size_t entry)
+{
+	uint64_t cluster = v->own_clusters[entry];
+
+	if (v->data.claim.given)
+		return v->data.claim.founding && v->data.claim.cluster == cluster;
+	for (size_t i = 0; v->data.state == DATA_HIDDEN && i < v->nprobes; i++)
+		if (v->probes[i].cluster == cluster && seen_begun(v, &v->probes[i]))
+			return true;
+	return v->data.interrupted && entry == v->nown - 1;
+}
+
+/* Returns the last cluster that this node was a member of, or 0. */
+static uint64_t former_cluster(const struct view *v)
+{
+	for (size_t i = v->nown; i > 0; i--)
+		if (!never_started(v, i - 1))
+			return v->own_clusters[i - 1];
+	return 0;
+}
+
+static void journal_evidence(const struct view *v, struct why *why)
+{
+	uint64_t former = former_cluster(v), seen = v->seen_cluster;
+
+	/* Old journals lack `seen`, but track members only of a cluster with quorum. */
+	if (!seen && v->nasked)
+		seen = v->asked_remove[v->nasked - 1].cluster;
+	if (former)
+		append(why,
+		    "the state directory records that this node was a member of cluster %" PRIx64
+		    " (check that its data volume is mounted)",
+		    former);
+	else if (seen)
+		append(
+		    why, "the state directory records that cluster %" PRIx64 " had quorum", seen);
+	else if (v->ndead || v->npending)
+		append(why, "the state directory records members of a cluster that had quorum");
+}
+
+bool rule_evidence(const struct view *v, struct why *why)
+{
+	why->text[0] = '\0';
+	journal_evidence(v, why);
+	const char *separator = why->text[0] ? ", and " : "";
+
+	if (v->backups.unknown)
+		append(why, "%sthe backup store may hold a backup (%.600s)", separator,
+		    v->backups.unknown);
+	else if (v->backups.newest)
+		append(why, "%s%.600s holds backup %s", separator, v->backups.store,
+		    v->backups.newest);
+	return why->text[0] != '\0';
+}
+
+void rule_remedy(const struct view *v, struct why *why)
+{
+	const char *first = "";
+
+	if (!v->backups.store)
+		first = "set backup.to in the policy, ";
+	else if (v->backups.unknown)
+		first = "repair access to the store, ";
+	append(why,
+	    "to restore a backup, %sstop the service on every node and run `%s` on each; to "
+	    "bootstrap an empty cluster instead, rerun with --override previous-cluster",
+	    first,
+	    v->restore_command ? v->restore_command : "etcd-bootstrap restore POLICY latest");
+}
+
+bool rule_previous_cluster(const struct view *v, const struct plan *p, struct why *why)
+{
+	struct why evidence;
+
+	if (v->rebootstrap || (p->action == NEW && seen_resumes(v)) || !rule_evidence(v, &evidence))
+		return true;
+	rule_no(why, "an empty cluster could replace one that had data: %s; ", evidence.text);
+	rule_remedy(v, why);
+	return false;
+}
