@@ -69,7 +69,8 @@ local function take_operands(command, options, words)
 	end
 	for i, operand in ipairs(operands) do
 		if operand.required and not words[i] then
-			return nil, ("missing %s; see etcd-bootstrap help %s"):format(operand.label, command.name)
+			local choices = operand.list_choices and (" (%s)"):format(table.concat(operand.choices(), ", ")) or ""
+			return nil, ("missing %s%s; see etcd-bootstrap help %s"):format(operand.label, choices, command.name)
 		end
 		options[operand.key] = words[i]
 	end

@@ -19,6 +19,7 @@ local values = require "cli.values"
 ---@field label string  as shown in the help
 ---@field required? boolean
 ---@field choices? fun(): string[]  offered by completions
+---@field list_choices? boolean  also list them in the help
 
 ---An option. Its value is stored under its name, with "_" for "-", unless `store` is given.
 ---@class cli.Option
@@ -121,6 +122,13 @@ definitions.commands = {
 		example = "restore latest --token recovery-1",
 	},
 	{
+		name = "init", summary = "print a production policy to start from",
+		description = "The policy enables mutual TLS and hourly backups.",
+		operands = { { key = "provider", label = "PROVIDER", required = true,
+			choices = function() return require "cli.starter_policies".providers() end, list_choices = true } },
+		example = "init aws > /etc/etcd-bootstrap.lua",
+	},
+	{
 		name = "check", summary = "validate a policy offline",
 		description = "Loads the policy and renders its outputs for a sample node. Errors name the file, line and key.",
 		policy = "strict", options = "output",
@@ -141,8 +149,8 @@ definitions.commands = {
 	{
 		name = "test", summary = "run a policy's specs with busted",
 		description = "Runs `spec/`, or the `*_spec.lua` files of the current directory, unless files are given.",
-		synopsis = "[FILE|DIR...] [-- BUSTED_OPTION...]",
-		example = "test policy_spec.lua -- --filter=eviction",
+		synopsis = "[FILE|DIR...] [-- BUSTED_OPTION...]", options = "path",
+		example = "test -- --filter=eviction",
 	},
 	{
 		name = "lua", summary = "run a Lua file, or open an interactive prompt",

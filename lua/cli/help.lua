@@ -6,6 +6,7 @@ local help = {}
 
 local WIDTH = 80
 
+help.SYNOPSIS = "COMMAND [POLICY] [OPTIONS] [-- ARG...]"
 help.POLICY = ("POLICY defaults to `$ETCD_BOOTSTRAP_POLICY`, then `%s`. "
 	.. "Arguments after `--` reach the policy as `args[1]`, `args[2]` and so on."):format(definitions.DEFAULT_POLICY)
 
@@ -54,7 +55,13 @@ end
 ---@param command cli.Command
 ---@return string
 function help.purpose(command)
-	return command.summary:gsub("^%l", string.upper) .. ". " .. command.description
+	local text = command.summary:gsub("^%l", string.upper) .. ". " .. command.description
+	for _, operand in ipairs(command.operands or {}) do
+		if operand.list_choices then
+			text = ("%s %s is one of %s."):format(text, operand.label, table.concat(operand.choices(), ", "))
+		end
+	end
+	return text
 end
 
 ---@param command cli.Command
@@ -73,7 +80,7 @@ end
 function help.overview()
 	local commands = {}
 	for i, command in ipairs(definitions.commands) do commands[i] = { command.name, command.summary } end
-	return "usage: etcd-bootstrap COMMAND [POLICY] [OPTIONS] [-- ARG...]\n\n" .. wrap(help.POLICY)
+	return ("usage: etcd-bootstrap %s\n\n"):format(help.SYNOPSIS) .. wrap(help.POLICY)
 		.. section("Commands", commands)
 		.. section("Common options", help.option_rows(definitions.options_named(definitions.common)))
 		.. section("Exit status", definitions.exit_statuses)

@@ -1,34 +1,60 @@
-# bash completion for etcd-bootstrap.  Verbs, options and their values are read from `etcd-bootstrap help`,
-# so that this file need not know them.
+# Completion for etcd-bootstrap. Generated from lua/cli/definitions.lua by make docs. Do not edit.
 # SPDX-License-Identifier: MIT
 
-# The words that may follow an option: `a|b|c` behind its name in the help text, or behind RULE.
-_etcd_bootstrap_values() {
-	local name=$1
-	[ "$name" != --override ] || name=RULE:
-	sed -nE "s/^ *$name ([a-z-]+(\|[a-z-]+)+).*/\1/p" <<<"$2" | tr '|' ' '
-}
-
 _etcd_bootstrap() {
-	local current=${COMP_WORDS[COMP_CWORD]} previous=${COMP_WORDS[COMP_CWORD - 1]} help words=
-	help=$("${COMP_WORDS[0]/#\~/$HOME}" help 2>/dev/null) || return
-	COMPREPLY=()
-	if [ "$COMP_CWORD" = 1 ]; then
-		words=$(sed -nE 's/^  ([a-z]+) .*/\1/p' <<<"$help")
-	elif [[ $current == -* ]]; then
-		words=$(sed -nE 's/^ +(--[a-z-]+).*/\1/p' <<<"$help")
-	elif [[ $previous == --* ]]; then
-		words=$(_etcd_bootstrap_values "$previous" "$help")
-	fi
-	if [ -n "$words" ]; then
-		mapfile -t COMPREPLY < <(compgen -W "$words" -- "$current")
-	elif [ "$previous" = --path ] || [ "$previous" = --record ] || [ "$previous" = --replay ]; then
-		compopt -o filenames
-		mapfile -t COMPREPLY < <(compgen -d -- "$current")
-	else
-		compopt -o filenames
-		mapfile -t COMPREPLY < <(compgen -f -X '!*.lua' -- "$current"; compgen -d -- "$current")
-	fi
+	local verb=${COMP_WORDS[1]} previous=${COMP_WORDS[COMP_CWORD - 1]} current=${COMP_WORDS[COMP_CWORD]} offers kind
+	# bash splits --name=value into three words.
+	[ "$previous" != = ] || previous=${COMP_WORDS[COMP_CWORD - 2]}
+	[ "$current" != = ] || current=
+	case "$verb,$previous,$current" in
+	*,--timeout,*) offers='' kind='' ;;
+	*,--output,*) offers='' kind='file' ;;
+	*,--override,*) offers='paused version one-at-a-time incomplete-list desired-size leaving roll-call claim marker previous-cluster not-proven-dead quorum-after pending' kind='' ;;
+	*,--record,*) offers='' kind='directory' ;;
+	*,--replay,*) offers='' kind='directory' ;;
+	*,--trace,*) offers='' kind='file' ;;
+	*,--verify,*) offers='' kind='' ;;
+	*,--token,*) offers='' kind='' ;;
+	*,--owner,*) offers='' kind='' ;;
+	*,--as,*) offers='founder joiner restarted standby' kind='' ;;
+	*,--set,*) offers='' kind='' ;;
+	*,--path,*) offers='' kind='directory' ;;
+	*,--log-level,*) offers='debug info warn error' kind='' ;;
+	*,--log-format,*) offers='text json journald' kind='' ;;
+	run,*,-*) offers='--timeout --output --no-exec --override --record --trace --set --path --log-level --log-format --help' kind='' ;;
+	supervise,*,-*) offers='--timeout --output --override --record --trace --set --path --log-level --log-format --help' kind='' ;;
+	finish,*,-*) offers='--timeout --gate --override --record --trace --set --path --log-level --log-format --help' kind='' ;;
+	status,*,-*) offers='--json --timeout --record --replay --trace --set --path --log-level --log-format --help' kind='' ;;
+	plan,*,-*) offers='--explain --facts --json --timeout --output --override --record --replay --trace --set --path --log-level --log-format --help' kind='' ;;
+	diagnose,*,-*) offers='--json --timeout --override --record --replay --trace --set --path --log-level --log-format --help' kind='' ;;
+	pause,*,-*) offers='--set --path --log-level --log-format --help' kind='' ;;
+	resume,*,-*) offers='--set --path --log-level --log-format --help' kind='' ;;
+	leave,*,-*) offers='--timeout --override --record --trace --set --path --log-level --log-format --help' kind='' ;;
+	backup,*,-*) offers='--list --verify --json --timeout --set --path --log-level --log-format --help' kind='' ;;
+	restore,*,-*) offers='--token --aside --owner --timeout --set --path --log-level --log-format --help' kind='' ;;
+	restore,*) offers='latest' kind='file' ;;
+	init,*,-*) offers='--help' kind='' ;;
+	init,*) offers='aws azure consul digitalocean gcp hetzner kubernetes openstack srv static vsphere' kind='' ;;
+	check,*,-*) offers='--output --set --path --log-level --log-format --help' kind='' ;;
+	render,*,-*) offers='--as --output --json --set --path --log-level --log-format --help' kind='' ;;
+	modules,*,-*) offers='--luarc --set --path --log-level --log-format --help' kind='' ;;
+	test,*,-*) offers='--path --help' kind='' ;;
+	lua,*,-*) offers='--replay --path --help' kind='' ;;
+	version,*,-*) offers='--help' kind='' ;;
+	help,*,-*) offers='--help' kind='' ;;
+	help,*) offers='run supervise finish status plan diagnose pause resume leave backup restore init check render modules test lua version help' kind='' ;;
+	*) offers='' kind='lua' ;;
+	esac
+	[ "$COMP_CWORD" != 1 ] || offers='run supervise finish status plan diagnose pause resume leave backup restore init check render modules test lua version help' kind=''
+	[ -z "$kind" ] || compopt -o filenames
+	mapfile -t COMPREPLY < <(
+		compgen -W "$offers" -- "$current"
+		case $kind in
+		file) compgen -f -- "$current" ;;
+		directory) compgen -d -- "$current" ;;
+		lua) compgen -f -X '!*.lua' -- "$current"; compgen -d -- "$current" ;;
+		esac
+	)
 }
 
 complete -F _etcd_bootstrap etcd-bootstrap

@@ -1,29 +1,79 @@
 #compdef etcd-bootstrap
-# zsh completion for etcd-bootstrap.  Verbs, options and their values are read from `etcd-bootstrap help`,
-# so that this file need not know them.
+# Completion for etcd-bootstrap. Generated from lua/cli/definitions.lua by make docs. Do not edit.
 # SPDX-License-Identifier: MIT
 
 _etcd-bootstrap() {
-	local help previous=$words[CURRENT-1]
-	local -a found
-	help="$(_call_program help $words[1] help 2>/dev/null)" || return 1
+	local verb=$words[2] previous=$words[CURRENT-1] current=$words[CURRENT] offers kind
+	local -a described=(
+		'run:bootstrap or join the cluster, then start etcd'
+		'supervise:run etcd as a child process and maintain the cluster'
+		'finish:wait for the local etcd, then promote and register it'
+		'status:show members, instances and registrations'
+		'plan:show what run would do next, and why'
+		'diagnose:explain what is wrong and how to recover'
+		'pause:stop this node from changing the cluster'
+		'resume:let a paused node change the cluster again'
+		'leave:remove this node'\''s member from the cluster'
+		'backup:take, list or verify backups'
+		'restore:rebuild this node'\''s data directory from a backup'
+		'init:print a production policy to start from'
+		'check:validate a policy offline'
+		'render:print the outputs for a sample node'
+		'modules:list the editable scripts and where each is loaded from'
+		'test:run a policy'\''s specs with busted'
+		'lua:run a Lua file, or open an interactive prompt'
+		'version:print the version'
+		'help:list the commands, or describe one'
+	)
 	if (( CURRENT == 2 )); then
-		found=(${(f)"$(sed -nE 's/^  ([a-z]+) [A-Z]* *(.*)/\1:\2/p' <<<$help)"})
-		_describe -t verbs verb found
-	elif [[ $words[CURRENT] == -* ]]; then
-		found=(${(f)"$(sed -nE 's/^ +(--[a-z-]+).*/\1/p' <<<$help)"})
-		compadd -- $found
-	else
-		[[ $previous != --override ]] || previous=RULE:
-		found=(${(s:|:)"$(sed -nE "s/^ *$previous ([a-z-]+(\|[a-z-]+)+).*/\1/p" <<<$help)"})
-		if [[ -n $found ]]; then
-			compadd -- $found
-		elif [[ $previous == --(path|record|replay) ]]; then
-			_directories
-		else
-			_files -g '*.lua'
-		fi
+		_describe -t commands command described
+		return
 	fi
+	case "$verb,$previous,$current" in
+	*,--timeout,*) offers='' kind='' ;;
+	*,--output,*) offers='' kind='file' ;;
+	*,--override,*) offers='paused version one-at-a-time incomplete-list desired-size leaving roll-call claim marker previous-cluster not-proven-dead quorum-after pending' kind='' ;;
+	*,--record,*) offers='' kind='directory' ;;
+	*,--replay,*) offers='' kind='directory' ;;
+	*,--trace,*) offers='' kind='file' ;;
+	*,--verify,*) offers='' kind='' ;;
+	*,--token,*) offers='' kind='' ;;
+	*,--owner,*) offers='' kind='' ;;
+	*,--as,*) offers='founder joiner restarted standby' kind='' ;;
+	*,--set,*) offers='' kind='' ;;
+	*,--path,*) offers='' kind='directory' ;;
+	*,--log-level,*) offers='debug info warn error' kind='' ;;
+	*,--log-format,*) offers='text json journald' kind='' ;;
+	run,*,-*) offers='--timeout --output --no-exec --override --record --trace --set --path --log-level --log-format --help' kind='' ;;
+	supervise,*,-*) offers='--timeout --output --override --record --trace --set --path --log-level --log-format --help' kind='' ;;
+	finish,*,-*) offers='--timeout --gate --override --record --trace --set --path --log-level --log-format --help' kind='' ;;
+	status,*,-*) offers='--json --timeout --record --replay --trace --set --path --log-level --log-format --help' kind='' ;;
+	plan,*,-*) offers='--explain --facts --json --timeout --output --override --record --replay --trace --set --path --log-level --log-format --help' kind='' ;;
+	diagnose,*,-*) offers='--json --timeout --override --record --replay --trace --set --path --log-level --log-format --help' kind='' ;;
+	pause,*,-*) offers='--set --path --log-level --log-format --help' kind='' ;;
+	resume,*,-*) offers='--set --path --log-level --log-format --help' kind='' ;;
+	leave,*,-*) offers='--timeout --override --record --trace --set --path --log-level --log-format --help' kind='' ;;
+	backup,*,-*) offers='--list --verify --json --timeout --set --path --log-level --log-format --help' kind='' ;;
+	restore,*,-*) offers='--token --aside --owner --timeout --set --path --log-level --log-format --help' kind='' ;;
+	restore,*) offers='latest' kind='file' ;;
+	init,*,-*) offers='--help' kind='' ;;
+	init,*) offers='aws azure consul digitalocean gcp hetzner kubernetes openstack srv static vsphere' kind='' ;;
+	check,*,-*) offers='--output --set --path --log-level --log-format --help' kind='' ;;
+	render,*,-*) offers='--as --output --json --set --path --log-level --log-format --help' kind='' ;;
+	modules,*,-*) offers='--luarc --set --path --log-level --log-format --help' kind='' ;;
+	test,*,-*) offers='--path --help' kind='' ;;
+	lua,*,-*) offers='--replay --path --help' kind='' ;;
+	version,*,-*) offers='--help' kind='' ;;
+	help,*,-*) offers='--help' kind='' ;;
+	help,*) offers='run supervise finish status plan diagnose pause resume leave backup restore init check render modules test lua version help' kind='' ;;
+	*) offers='' kind='lua' ;;
+	esac
+	[[ -z $offers ]] || compadd -- ${=offers}
+	case $kind in
+	file) _files ;;
+	directory) _directories ;;
+	lua) _files -g '*.lua' ;;
+	esac
 }
 
 _etcd-bootstrap "$@"

@@ -1,0 +1,123 @@
+-- starter_policies.lua - the production policies that `init` prints.
+-- SPDX-License-Identifier: MIT
+local check = require "util.check"
+
+local starters = {}
+
+local TEMPLATE = [[
+-- etcd-bootstrap policy for $title, with mutual TLS and hourly backups.
+-- Edit it, install it as /etc/etcd-bootstrap.lua on every node, and validate it
+-- with `etcd-bootstrap check`. Run `etcd-bootstrap supervise` as the service.
+local pki = "/etc/etcd/pki/"
+
+return {
+	-- $comment
+	discover = $discover,$size
+
+	etcd = {
+		data_dir = $data_dir,$etcd
+		scheme = "https",
+		peer_scheme = "https",
+		-- Certificates must allow both server and client authentication, and cover
+		-- $subject and 127.0.0.1.
+		tls = {
+			ca = pki .. "ca.crt",
+			cert = pki .. "server.crt",
+			key = pki .. "server.key",
+			client_auth = true,
+			peer_ca = pki .. "ca.crt",
+			peer_cert = pki .. "peer.crt",
+			peer_key = pki .. "peer.key",
+			peer_client_auth = true,
+		},
+	},
+	exec = { "etcd" },$keep
+
+	-- $store_comment
+	backup = { to = $store, every = "1h", keep = 48 },
+}
+]]
+
+local DEFAULTS = {
+	size = "", etcd = "", keep = "", data_dir = '"/var/lib/etcd"', subject = "the node's address",
+	store_comment = "Mount storage here that all nodes share and that outlives them.",
+	store = 'directory { path = "/mnt/etcd-backups" }',
+}
+
+-- For providers that do not know the desired size.
+local SIZE = "\n\tsize = 3, -- bootstrap waits for this many nodes"
+
+local PROVIDERS = {
+	aws = {
+		title = "AWS", discover = "aws.asg()",
+		comment = "This instance's Auto Scaling group. Its desired capacity is the cluster size.",
+		store_comment = "The instance role must be able to list, read, write and delete under this prefix.",
+		store = 's3 { bucket = "example-etcd-backups", prefix = "prod/" }',
+	},
+	azure = {
+		title = "Azure", discover = "azure.vmss()",
+		comment = "This VM's scale set. Its managed identity needs the Reader role.",
+	},
+	consul = {
+		title = "Consul", discover = 'consul.service { "etcd" }', size = SIZE,
+		comment = "The instances of this service. Reads CONSUL_HTTP_ADDR and CONSUL_HTTP_TOKEN.",
+	},
+	digitalocean = {
+		title = "DigitalOcean", discover = 'digitalocean.tag "etcd"', size = SIZE,
+		comment = "The Droplets with this tag. Reads DIGITALOCEAN_TOKEN.",
+	},
+	gcp = {
+		title = "Google Cloud", discover = "gcp.mig()",
+		comment = "This VM's managed instance group. Its service account needs roles/compute.viewer.",
+	},
+	hetzner = {
+		title = "Hetzner Cloud", discover = 'hetzner.labels { role = "etcd" }', size = SIZE,
+		comment = "The servers with these labels. Reads HCLOUD_TOKEN.",
+	},
+	kubernetes = {
+		title = "Kubernetes", discover = 'kubernetes.endpoints { service = "etcd" }',
+		comment = "The StatefulSet's headless Service. See examples/kubernetes.yaml for the manifests.",
+		data_dir = '"/data/etcd"', subject = "the pod's DNS name",
+		etcd = ' -- mount the persistent volume at /data\n\t\taddress = "hostname",\n\t\tlisten = "any",',
+		keep = '\n\tkeep = { listen = "0.0.0.0:2382" }, -- serves /readyz to the kubelet',
+	},
+	openstack = {
+		title = "OpenStack", discover = 'openstack.metadata { role = "etcd" }', size = SIZE,
+		comment = "The project's servers with this metadata. Reads OS_* or clouds.yaml.",
+	},
+	srv = {
+		title = "DNS discovery", discover = 'srv { domain = "example.com", desired = 3 }',
+		comment = "The targets of this domain's etcd SRV records.",
+	},
+	static = {
+		title = "a fixed list of nodes", discover = 'static { "10.0.0.11", "10.0.0.12", "10.0.0.13" }',
+		comment = "All nodes, this one included. Use three or five.",
+	},
+	vsphere = {
+		title = "vSphere",
+		comment = "The VMs whose extraConfig has this tags_environment and tags_role.",
+		discover = [[
+vsphere {
+		server = "vcenter.example.com",
+		ca = pki .. "vcenter-ca.crt",
+		user = "etcd@vsphere.local", -- read-only access is enough
+		password_file = "/etc/etcd/vsphere-password",
+		environment = "prod",
+		role = "etcd",
+		desired = 3,
+	}]],
+	},
+}
+
+---@return string[]
+function starters.providers()
+	return check.sorted(PROVIDERS)
+end
+
+---@param provider string  one of starters.providers()
+---@return string
+function starters.render(provider)
+	return (TEMPLATE:gsub("%$([%l_]+)", function(name) return PROVIDERS[provider][name] or DEFAULTS[name] end))
+end
+
+return starters

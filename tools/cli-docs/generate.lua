@@ -1,0 +1,20 @@
+-- generate.lua - writes the command reference, the man page and the completions from lua/cli/definitions.lua.
+-- Usage: make docs. With --check it writes nothing, and fails if a file is out of date.
+-- SPDX-License-Identifier: MIT
+local completions = dofile "tools/cli-docs/completions.lua"
+local fs = require "core.fs"
+local pages = dofile "tools/cli-docs/pages.lua"
+
+local MAN_PAGE = "tools/packaging/etcd-bootstrap.1"
+
+for path, text in pairs {
+	["docs/reference/commands.md"] = pages.markdown(),
+	[MAN_PAGE] = pages.man(assert(fs.read(MAN_PAGE)):match "\n%.Dd ([^\n]+)"), -- tools/release sets the date
+	["tools/packaging/completion.bash"] = completions.bash(),
+	["tools/packaging/completion.zsh"] = completions.zsh(),
+} do
+	if fs.read(path) ~= text then
+		assert(arg[1] ~= "--check", path .. " is out of date; run make docs")
+		assert(fs.write(path, text, { mode = "0644" }))
+	end
+end
