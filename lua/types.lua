@@ -354,7 +354,8 @@
 ---@field revision string?     at which the key was made, by which etcd tells an older keeper from this one
 ---@field till number?         clock until which it is surely held
 ---@field holder string?       name of the machine that was seen to have it
----@field backup LastBackup?   as the keeper says
+---@field backup LastBackup?   the newest that this node knows of
+---@field published LastBackup?  the last one that this node wrote to the key
 ---@field leader Id?           who led when this machine took it
 ---@field free_since number?   clock since when nobody has it
 ---@field failed boolean?     the last question about it failed
@@ -385,6 +386,8 @@
 ---@field turn_to_upgrade Seat?  which one machine has while it starts the newer one
 ---@field switch boolean?      etcd is to be stopped, and the newer one started
 ---@field snapshot "wanted"|"taken"|nil  the older etcd is started once more before that, to take one
+---@field state_dir_error string?  why the state directory is unusable
+---@field backups_listed number?  clock when the backup store was last listed
 ---@field backup_due number?   clock when a backup is to be thought of again
 ---@field certificates_due number?  clock when they are to be looked at again
 ---@field confirmed Id?        the cluster that the marker is known to name
@@ -551,7 +554,7 @@ function Permit:take(action) end
 ---@field notice (fun(): Notice?, string?, Code?)|false|nil  nil: the provider's own
 ---@field backup {to: BackupStore, every: number, keep: integer, before_change: boolean}?
 ---@field etcd PolicyEtcd
----@class PolicyKeep           of supervise; see docs/keeping.md
+---@class PolicyKeep           of supervise; see docs/reference/supervisor.md
 ---@field interval number      seconds, as those of the others
 ---@field house boolean
 ---@field lease integer

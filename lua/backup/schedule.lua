@@ -1,4 +1,4 @@
--- schedule.lua - decides when the supervisor takes a backup.
+-- schedule.lua - decides when the supervisor takes a backup, and tracks the newest one.
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
 local log = require "core.log"
@@ -10,75 +10,112 @@ local task = require "util.task"
 
 local schedule = {}
 
-local RETRY = 300 -- seconds after which one that failed is tried again, at most
-local SKEW = 300 -- seconds by which the clocks of two machines may differ
-local PATIENCE = 600 -- seconds that the removal of a member waits for the backup before it
+local RETRY = 300 -- the longest wait after a failure, in seconds
+local CLOCK_SKEW = 300 -- seconds tolerated between nodes
+local REMOVAL_TIMEOUT = 600 -- seconds that a member removal waits for its backup
+local LIST_EVERY = 6 -- times keep.interval
 
--- (waits) Every machine shows when the last backup was taken.
-local function tell(kept, f, last)
-	local _, why = lease.tell(kept.seat, gateway.via(kept.run, f.cluster), last)
-	if kept.run.once("told", why) then log.warn("the other machines do not know of the last backup: " .. why) end
+-- Shares the newest backup with the other nodes through the coordinator key. etcd refuses writes under an alarm.
+local function publish(node, f)
+	local seat = node.seat
+	if not f.keeps or f.cluster.alarms[1] or not seat.backup or seat.backup == seat.published then return end
+	local _, message = lease.tell(seat, gateway.via(node.run, f.cluster), seat.backup)
+	if node.run.once("told", message) then log.warn("cannot record the last backup time in etcd: " .. message) end
 end
 
--- (waits) A failure is told and counted, and stops nothing.
-local function take(kept, f)
-	local name, made = backup.take(kept.policy.backup, gateway.via(kept.run, f.cluster), f.cluster)
+local function count_failure(node)
+	node.counts.backup_failures = (node.counts.backup_failures or 0) + 1
+end
+
+local function take(node, f)
+	local name, result = backup.take(node.policy.backup, gateway.via(node.run, f.cluster), f.cluster)
 	if name then
-		tell(kept, f, { taken = made.taken, size = made.size })
+		lease.learn(node.seat, { taken = result.taken, size = result.size, name = name })
+		publish(node, f)
 	else
-		kept.counts.backup_failures = (kept.counts.backup_failures or 0) + 1
+		count_failure(node)
 	end
-	if kept.run.once("backup", not name and made or nil) then log.warn(made) end
+	if node.run.once("backup", not name and result or nil) then log.warn(tostring(result)) end
 	return name
 end
 
--- Where all machines are replaced at once, they may found an empty cluster in the place of the one that was lost.
-local function doubt(kept, f, other)
-	for _, id in ipairs(kept.run.memory.journal.clusters) do
+-- If all nodes were replaced at once, they may have bootstrapped an empty cluster in place of the lost one.
+local function warn_of_other_cluster(node, f, other)
+	for _, id in ipairs(node.run.memory.journal.clusters) do
 		if etcd.hex(id) == other.cluster_id then return end
 	end
-	if not kept.run.once("another's", other.name) then return end
-	log.warn(("%s has no backup of cluster %s yet, and %s of another one: if that one was lost, and this one founded in "
-		.. "its place, stop etcd on all machines and restore that backup"):format(kept.policy.backup.to.what,
+	if not node.run.once("other cluster", other.name) then return end
+	log.warn(("%s has no backup of cluster %s, but has %s from another cluster; if this cluster replaced that one by "
+		.. "mistake, stop etcd on all nodes and restore that backup"):format(node.policy.backup.to.what,
 		etcd.hex(f.cluster.id), other.name))
 end
 
--- (waits) The newest of this cluster that is whole -> Stored?
-local function newest(kept, f)
-	local list, why = backups.list(kept.policy.backup.to)
-	if kept.run.once("backups", why) then log.warn(why) end
+-- Lists the store. Returns the newest complete backup of this cluster, or nil and the newest of any other.
+local function find_newest(node, f)
+	node.backups_listed = task.now()
+	local list, message = backups.list(node.policy.backup.to)
+	if node.run.once("backups", message) then log.warn(tostring(message)) end
+	if not list then return nil end
 	local other
-	for i = #(list or {}), 1, -1 do
-		if list[i].whole and list[i].cluster_id == etcd.hex(f.cluster.id) then return list[i] end
-		other = other or list[i].whole and list[i] or nil
+	for i = #list, 1, -1 do
+		local entry = list[i]
+		if entry.whole and entry.cluster_id == etcd.hex(f.cluster.id) then
+			lease.learn(node.seat, { taken = entry.at, name = entry.name })
+			return entry
+		end
+		other = other or entry.whole and entry or nil
 	end
-	if other then doubt(kept, f, other) end
+	return nil, other
 end
 
--- (waits) Takes a backup when the last one, whoever has taken it, is old enough.
----@param kept Kept
+---Takes a backup if the newest one in the store is older than backup.every.
+---@param node Kept
 ---@param f Facts
-function schedule.on_schedule(kept, f)
-	local set = kept.policy.backup
-	if not set or task.now() < (kept.backup_due or 0) then return end
-	kept.backup_due = task.now() + math.min(RETRY, set.every)
-	local last = newest(kept, f)
-	local age = last and task.time() - last.at or set.every
-	-- One from the future was taken by a clock that was ahead, and would have the next wait for that time.
-	if age > -SKEW and age < set.every then
-		kept.backup_due = task.now() + set.every - math.max(0, age)
-		if not kept.seat.backup or kept.seat.backup.taken ~= last.at then tell(kept, f, { taken = last.at }) end
-	elseif take(kept, f) then
-		kept.backup_due = task.now() + set.every
+---@param delay number?  extra seconds, to let another node go first
+function schedule.on_schedule(node, f, delay)
+	local options, began = node.policy.backup, task.now()
+	if not options or began < (node.backup_due or 0) then return end
+	local every = options.every + (delay or 0)
+	node.backup_due = began + math.min(RETRY, every)
+	local last, other = find_newest(node, f)
+	if other then warn_of_other_cluster(node, f, other) end
+	local age = last and task.time() - last.at or every
+	-- A backup dated in the future must not postpone the next one until then.
+	if age <= -CLOCK_SKEW or age >= every then
+		if not take(node, f) then return end
+		age = 0
 	end
+	publish(node, f)
+	-- A reload in the meantime may have changed backup.every.
+	if node.policy.backup == options then node.backup_due = began + every - math.max(0, age) end
 end
 
--- (waits) Takes the backup for which the removal of a member waits.
----@param kept Kept
+---Keeps this node's view of the newest backup current, including manual backups, and stores it for `restore latest`.
+---@param node Kept
 ---@param f Facts
-function schedule.before_removal(kept, f)
-	local _, why, code = task.within(PATIENCE, take, kept, f)
-	if code == "timeout" then log.warn(("the backup before a removal takes too long, and is given up: %s"):format(why)) end
+function schedule.track(node, f)
+	if not node.policy.backup or not f.cluster then return end
+	local seat, cluster_id = node.seat, etcd.hex(f.cluster.id)
+	if seat.backup and seat.backup.name and seat.backup.name:match "^%x+" ~= cluster_id then seat.backup = nil end
+	local known = node.store:recall "last_backup"
+	if known and known.cluster_id == cluster_id then lease.learn(seat, known) end
+	local informed = seat.holder and not seat.failed and not f.keeps and not f.cluster.alarms[1] -- by the coordinator
+	local fresh = node.backups_listed and task.now() - node.backups_listed < LIST_EVERY * node.policy.keep.interval
+	if not informed and not fresh then find_newest(node, f) end
+	local last = seat.backup
+	if not last then return end
+	node.store:remember("last_backup", { cluster_id = cluster_id, taken = last.taken, name = last.name, size = last.size })
+	publish(node, f)
+end
+
+---Takes the backup that precedes a member removal.
+---@param node Kept
+---@param f Facts
+function schedule.before_removal(node, f)
+	local _, _, code = task.within(REMOVAL_TIMEOUT, take, node, f)
+	if code ~= "timeout" then return end
+	count_failure(node)
+	log.warn(("the backup before a member removal timed out after %d s; continuing without it"):format(REMOVAL_TIMEOUT))
 end
 
 return schedule

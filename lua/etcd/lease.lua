@@ -8,10 +8,12 @@
 local crypto = require "core.crypto"
 local json = require "core.json"
 local task = require "core.task"
+local format = require "util.format"
 local gateway = require "etcd.gateway"
 
 local lease = {}
 
+local CLOCK_SKEW = 300 -- seconds tolerated between nodes
 local MARGIN = 0.2 -- of a lease's time, by which it is taken for lost earlier than etcd does
 
 -- etcd before 3.6 refuses a word that it does not know here, later ones drop it, and a comparison that lacks its target
@@ -63,21 +65,38 @@ local function count(value)
 	return math.type(value) == "integer" and value >= 0 and value < 1 << 48 and value or nil
 end
 
--- What a keeper has written of the last backup -> LastBackup?
-local function backup_of(value)
-	local last = type(value.backup) == "table" and value.backup or {}
-	return count(last.taken) and { taken = last.taken, size = count(last.size) }
+-- Notes a backup unless a newer one is known. One dated in the future is always replaced.
+---@param seat Seat
+---@param last any  a LastBackup, not yet validated
+function lease.learn(seat, last)
+	if type(last) ~= "table" or not count(last.taken) then return end
+	local known, size = seat.backup, count(last.size)
+	if known and known.taken == last.taken and (known.size or not size) then return end
+	if known and known.taken > last.taken and known.taken < task.time() + CLOCK_SKEW then return end
+	local name = type(last.name) == "string" and last.name:match "^[%w.-]+$" or nil
+	seat.backup = { taken = last.taken, size = size, name = name }
+end
+
+-- (waits) Reads one of our keys. Returns its value, or false if it does not exist, and its lease ID.
+local function read(via, key)
+	local range, why, code = gateway.call(via, "/kv/range", { key = key })
+	if not range then return nil, why, code end
+	local value = value_of(range)
+	if not value then return false end
+	local ok
+	ok, why, code = format.check(value, "etcd key " .. crypto.unbase64(key))
+	if not ok then return nil, why, code end
+	return value, range.kvs[1].lease
 end
 
 -- (waits) Who has the seat -> true, name; nobody: true | nil, message, code
 ---@param seat Seat
 ---@param via Via
 function lease.look(seat, via)
-	local range, why, code = gateway.call(via, "/kv/range", { key = seat.key })
-	if not range then return nil, why, code end
-	local value = value_of(range)
+	local value, why, code = read(via, seat.key)
+	if value == nil then return nil, why, code end
 	seat.holder = value and (type(value.name) == "string" and value.name or "unknown") or nil
-	seat.backup = value and backup_of(value) or seat.backup
+	lease.learn(seat, value and value.backup)
 	return true, seat.holder
 end
 
@@ -127,9 +146,8 @@ end
 ---@param seat Seat
 ---@param via Via
 function lease.resign(seat, via)
-	local range = gateway.call(via, "/kv/range", { key = seat.key })
-	local value = value_of(range)
-	if value and value.name == seat.name then gateway.call(via, "/lease/revoke", { ID = range.kvs[1].lease }) end
+	local value, id = read(via, seat.key)
+	if value and value.name == seat.name then gateway.call(via, "/lease/revoke", { ID = id }) end
 end
 
 -- (waits) A change of keys that etcd allows only to the machine that has the seat -> whether | nil, message, code
@@ -148,7 +166,9 @@ end
 ---@param last LastBackup
 function lease.tell(seat, via, last)
 	seat.backup = last
-	return fenced(seat, via, put(seat.key, { name = seat.name, backup = last }, seat.id))
+	local ok, why, code = fenced(seat, via, put(seat.key, { name = seat.name, backup = last }, seat.id))
+	if ok then seat.published = last end
+	return ok, why, code
 end
 
 -- (waits) Writes down what is about to be done; nil: it is done -> whether | nil, message, code
@@ -165,9 +185,9 @@ end
 ---@param seat Seat
 ---@param via Via
 function lease.begun(seat, via)
-	local range, why, code = gateway.call(via, "/kv/range", { key = seat.intent })
-	if not range then return nil, why, code end
-	return value_of(range) or false
+	local value, why, code = read(via, seat.intent)
+	if value == nil then return nil, why, code end
+	return value
 end
 
 return lease

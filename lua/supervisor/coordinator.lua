@@ -74,6 +74,20 @@ function coordinator.campaign(node)
 	end
 end
 
+---Returns nil unless this node should take backups although it cannot get the lease, as under NOSPACE. Otherwise
+---returns how many seconds late it should take them: followers act only if the leader's node does not.
+---@param node Kept
+---@param f Facts
+---@return number?
+function coordinator.stand_in_delay(node, f)
+	if not node.seat.failed or not node.policy.keep.house or not f.cluster or not f.me.running then return nil end
+	for _, alarm in ipairs(f.cluster.alarms) do
+		if alarm.alarm == "CORRUPT" then return nil end -- backups of corrupt data would displace good ones
+	end
+	if f.cluster.leader == f.me.running.member_id then return 0 end
+	return may_acquire(node.seat, false) and 2 * node.seat.seconds or nil
+end
+
 ---Releases the lease, so that the next coordinator need not wait for it to expire.
 ---@param node Kept
 function coordinator.resign(node)

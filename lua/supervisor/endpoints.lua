@@ -63,6 +63,7 @@ local function status(kept)
 	said.supervise = {
 		state = kept.state, since = math.floor(kept.since), restarts = restarts, keeper = kept.keeps(),
 		last_backup = backup and backup.taken or json.null, person = kept.person and report.clean(kept.person) or json.null,
+		state_dir_error = kept.state_dir_error and report.clean(kept.state_dir_error),
 	}
 	return json.encode(said) .. "\n"
 end

@@ -9,6 +9,7 @@ local maintenance = require "supervisor.maintenance"
 ---@class SupervisorState
 ---@field work fun(node: Supervisor, detail: any): string?, any  returns an event and its detail
 ---@field on table<string, fun(node: Supervisor, detail: any)>  handlers by event; other events are dropped
+---@field name? fun(node: Supervisor): string  its public name, if that differs from its key
 
 ---@class Supervisor : Kept
 ---@field states table<string, SupervisorState>
@@ -24,6 +25,8 @@ local maintenance = require "supervisor.maintenance"
 ---@field failures integer  consecutive failures, for the restart backoff
 ---@field removed boolean?  this node's data was moved aside because its member was removed
 ---@field misplaced string?  why etcd was last stopped as not belonging to the cluster
+---@field leave_requested boolean?  `leave` asked etcd to remove this node's member
+---@field presence Lock?  tells commands that a supervisor is running
 ---@field noted fun(step: Step)  counts a membership change or refusal
 ---@field seen fun(turn: Turn, seconds: number)  records a reconcile pass
 
@@ -45,8 +48,9 @@ end
 ---@param detail any  passed to the worker
 function machine.enter(node, state, detail)
 	if node.worker then node.worker:cancel() end
-	maintenance.stop(node)
+	maintenance.stop(node, { keep_backups = state == "start" or state == "run" })
 	node.current = node.states[state]
+	if node.current.name then state = node.current.name(node) end
 	if state ~= node.state then node.since = task.time() end
 	if state ~= "person" then node.person = nil end
 	node.state = state

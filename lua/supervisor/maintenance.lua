@@ -11,6 +11,7 @@ local task = require "core.task"
 local actions = require "cluster.apply.actions"
 local backup = require "backup.schedule"
 local certificates = require "etcd.certificates"
+local coordinator = require "supervisor.coordinator"
 local empty = require "policies.rules.empty"
 local facts = require "sdk.facts.clusters"
 local finish = require "cluster.finish"
@@ -32,6 +33,7 @@ local PATIENCE = 60 -- seconds that one look may take
 local UNANSWERED = 10 -- seconds after which etcd has applied a change that was asked for, or never will
 local DAY = 86400
 local BEFOREHAND <const> = "backup before a removal" -- the name of a job
+local BACKUPS <const> = { backup = true, [BEFOREHAND] = true }
 
 -- Jobs -------------------------------------------------------------------------------------------
 
@@ -60,7 +62,9 @@ end
 house.jobs = { confirm = confirm, registrations = registrations, backup = backup.on_schedule }
 
 -- What every machine does in each round.
-house.chores = { certificates = look_at_certificates, notice = notice.see, upgrade = upgrade.see }
+house.chores = {
+	certificates = look_at_certificates, notice = notice.see, upgrade = upgrade.see, ["backup tracking"] = backup.track,
+}
 
 local function begin(kept, jobs, f)
 	for name, job in pairs(jobs) do
@@ -201,15 +205,33 @@ function house.round(kept)
 		begin(kept, house.jobs, f)
 		if turn.plan.action == "start" then reassure(kept, f) end
 	end
+	local delay = coordinator.stand_in_delay(kept, f)
+	if delay then begin(kept, { backup = function() backup.on_schedule(kept, f, delay) end }, f) end
 	run.state:save()
 	return turn, stepped
 end
 
--- Nothing that a round has begun goes on.
+-- Cancels the backups in progress, which are then due again.
 ---@param kept Kept
-function house.stop(kept)
-	for _, job in pairs(kept.jobs) do job:cancel() end
-	kept.backed_up_for = nil -- that backup may have been cut off
+function house.cancel_backups(kept)
+	for name in pairs(BACKUPS) do
+		if kept.jobs[name] then kept.jobs[name]:cancel() end
+		kept.jobs[name] = nil
+	end
+	kept.backup_due, kept.backed_up_for = nil, nil
+end
+
+-- Cancels the jobs. Backups are kept across a reload, or frequent reloads would never let one finish.
+---@param kept Kept
+---@param o {keep_backups: boolean?}?
+function house.stop(kept, o)
+	for name, job in pairs(kept.jobs) do
+		if not BACKUPS[name] then
+			job:cancel()
+			kept.jobs[name] = nil -- a task that is cancelled before its first step does not do this itself
+		end
+	end
+	if not (o and o.keep_backups) then house.cancel_backups(kept) end
 	if kept.run then look.stop(kept.run) end
 end
 

@@ -44,6 +44,16 @@ local function instances(kept)
 	return list
 end
 
+-- Includes clusters without quorum, whose members still report their alarms.
+local function alarms(kept)
+	local clusters, active = kept.facts and kept.facts.clusters or {}, {}
+	if not clusters[1] then return end
+	for _, cluster in ipairs(clusters) do
+		for _, alarm in ipairs(cluster.alarms) do active[alarm.alarm] = 1 end
+	end
+	return by("type", { "NOSPACE", "CORRUPT" }, active)
+end
+
 local function registered(kept)
 	local list = {}
 	for i, one in ipairs(kept.registered or {}) do list[i] = { one.ok and 1 or 0, what = one.what } end
@@ -69,6 +79,11 @@ metrics.rows = {
 		function(kept) return by("rule", RULES, kept.counts.refusals) end },
 	{ "members", "gauge", "Members of the cluster.", members },
 	{ "instances", "gauge", "Machines that the provider lists.", instances },
+	{ "alarm", "gauge", "Whether an etcd alarm of this type is active on any member.", alarms },
+	{ "paused", "gauge", "Whether changes are paused on this node.",
+		function(kept) return kept.facts and kept.facts.paused and 1 or 0 end },
+	{ "state_dir_usable", "gauge", "Whether the supervisor can lock and write its state directory.",
+		function(kept) return kept.state_dir_error and 0 or 1 end },
 	{ "keeper", "gauge", "1 where this machine does the housekeeping.",
 		function(kept) return kept.keeps() and 1 or 0 end },
 	{ "last_backup_timestamp_seconds", "gauge", "When the cluster was last backed up.",

@@ -3,6 +3,7 @@
 local log = require "core.log"
 local endpoints = require "supervisor.endpoints"
 local machine = require "supervisor.machine"
+local maintenance = require "supervisor.maintenance"
 
 local reload = {}
 
@@ -14,6 +15,10 @@ function reload.with_defaults(policy)
 	return policy
 end
 
+local function store_name(policy)
+	return policy.backup and policy.backup.to.what
+end
+
 local function load_policy(node)
 	node.backup_due = nil
 	local policy, message = node.load(node.options)
@@ -22,6 +27,7 @@ local function load_policy(node)
 		policy, message = nil, "changing state_dir or etcd.data_dir requires a restart"
 	end
 	if not policy then return log.error("reload failed, keeping the current policy: " .. message) end
+	if store_name(policy) ~= store_name(old) then maintenance.cancel_backups(node) end
 	node.policy, node.certificates_due, node.confirmed = reload.with_defaults(policy), 0, nil
 	log.info "policy reloaded"
 end

@@ -1,10 +1,10 @@
 -- supervise.lua - the supervisor's entry point and its table of states and events.
 -- SPDX-License-Identifier: MIT
-local log = require "core.log"
 local proc = require "core.proc"
 local task = require "core.task"
 local boot = require "supervisor.states.boot"
 local endpoints = require "supervisor.endpoints"
+local exit = require "cluster.exit"
 local history = require "supervisor.history"
 local intervention = require "supervisor.states.intervention"
 local lease = require "etcd.lease"
@@ -13,23 +13,27 @@ local once = require "util.once"
 local reload = require "supervisor.reload"
 local restart = require "supervisor.states.restart"
 local running = require "supervisor.states.running"
-local startup = require "cluster.boot"
+local state_dir = require "supervisor.state_dir"
 local stop = require "supervisor.states.stop"
+local suspended = require "supervisor.states.suspended"
 
 local supervise = {}
 
--- Handlers that apply unless a state has its own.
-local DEFAULTS = { term = stop.shut_down, hup = reload.on_signal, exited = restart.on_exit }
+-- Handlers that apply unless a state has its own, or drops the event with `false`.
+local DEFAULTS = {
+	term = stop.shut_down, hup = reload.on_signal, exited = restart.on_exit, retry = machine.resume,
+	takeover = suspended.begin,
+}
 
 ---@return SupervisorState
-local function state(work, on)
-	return { work = work, on = setmetatable(on, { __index = DEFAULTS }) }
+local function state(work, on, name)
+	return { work = work, on = setmetatable(on, { __index = DEFAULTS }), name = name }
 end
 
 local STATES = {
 	-- etcd is not running yet: the node waits, joins or bootstraps.
 	boot = state(boot.work, {
-		started = machine.resume, retry = machine.resume, port_in_use = restart.later, failed = boot.on_failed,
+		started = machine.resume, port_in_use = restart.later, failed = boot.on_failed,
 		bad_tls = boot.on_bad_tls, stale_data = boot.on_stale_data, retired = boot.on_retired, broken = boot.on_broken,
 	}),
 	-- etcd is running, but is not yet a voter with quorum.
@@ -37,11 +41,18 @@ local STATES = {
 	-- etcd has been a voter with quorum since it started.
 	run = state(running.maintain, { misplaced = running.on_misplaced, upgrade = running.on_upgrade }),
 	-- Restart backoff.
-	pause = state(restart.work, { retry = machine.resume }),
+	pause = state(restart.work, {}),
 	-- etcd was signalled and has not exited yet.
-	stop = state(stop.work, { timeout = stop.kill, exited = stop.on_exit, term = stop.hurry, hup = reload.in_place }),
+	stop = state(stop.work, {
+		timeout = stop.kill, exited = stop.on_exit, term = stop.hurry, hup = reload.in_place, takeover = false,
+	}),
 	-- Manual intervention is required.
 	person = state(intervention.work, { fixed = reload.and_resume, broken = machine.resume }),
+	-- A command such as `leave` has taken the node over.
+	suspended = state(suspended.work, {
+		stop_etcd = suspended.on_stop_etcd, dismissed = suspended.on_dismissed, released = suspended.on_released,
+		exited = suspended.on_exit, hup = reload.in_place, takeover = false,
+	}, suspended.name),
 }
 
 ---Runs etcd as a child process, restarts it when it exits, and maintains the cluster.
@@ -52,25 +63,24 @@ local STATES = {
 function supervise.run(policy, options, load)
 	proc.ignore_stray_signals()
 	reload.with_defaults(policy)
-	local store <close>, unkept = startup.memory_for(policy)
-	if not store then
-		log.error(unkept)
-		return 1
-	end
 	local node = {
-		policy = policy, options = options, load = load, store = store, unkept = unkept, version = proc.version(),
+		policy = policy, options = options, load = load, version = proc.version(),
 		states = STATES, since = task.time(), queue = {}, wakeup = task.event(), failures = 0,
 		events = {}, jobs = {}, once = once.new(), seat = lease.new(policy.keep),
 		counts = { restarts = {}, refusals = {}, done = {}, failed = {}, turns = 0, looks = 0, seconds = 0 },
 	}
+	local ok, message = state_dir.acquire(node)
+	if not ok then return exit.failed(message) end
 	function node.noted(step) history.step(node, step) end
 	function node.seen(turn, seconds) history.pass(node, turn, seconds) end
 	function node.keeps() return lease.held(node.seat) end
 	function options.signal(name) machine.send(node, name == "HUP" and "hup" or "term", name) end
-	local watchdog = task.spawn(endpoints.watchdog, node)
+	local watchdog, listener = task.spawn(endpoints.watchdog, node), task.spawn(suspended.listen, node)
 	local status = machine.run(node)
 	watchdog:cancel()
+	listener:cancel()
 	if node.server then node.server:close() end
+	state_dir.close(node)
 	return status
 end
 

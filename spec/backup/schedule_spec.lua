@@ -13,7 +13,10 @@ describe("a scheduled backup", function()
 		to, asked, told, failing = stored.place {}, {}, {}, false
 		backup = fresh("backup.schedule", {
 			["etcd.gateway"] = { via = function() return {} end },
-			["etcd.lease"] = { tell = function(_, _, last) told[#told + 1] = last return true end },
+			["etcd.lease"] = { learn = require "etcd.lease".learn, tell = function(seat, _, last)
+				told[#told + 1], seat.published = last, last
+				return true
+			end },
 			["backup.take"] = { take = function(set)
 				if failing then return nil, "timed out", "timeout" end
 				local now = os.time()
@@ -22,7 +25,7 @@ describe("a scheduled backup", function()
 				return name, { taken = now, size = #stored.TEXT }
 			end },
 		})
-		f = { cluster = { id = "255" } }
+		f = { keeps = true, cluster = { id = "255", alarms = {} } }
 		kept = { policy = { backup = { to = to, keep = 2, every = 1000, before_change = true } }, seat = {}, counts = {},
 			run = { once = once.new(), memory = { journal = { clusters = { "255" } } } } }
 	end)
@@ -35,7 +38,7 @@ describe("a scheduled backup", function()
 		assert.is_true(kept.backup_due > task.now() + 990)
 		quietly("on_schedule", kept, f)
 		assert.equal(1, #asked)
-		kept.backup_due = nil
+		kept.backup_due, kept.seat = nil, {} -- another coordinator
 		quietly("on_schedule", kept, f)
 		assert.same({ 1, told[1].taken }, { #asked, told[2].taken })
 		assert.is_true(kept.backup_due > task.now() + 990)
@@ -62,7 +65,7 @@ describe("a scheduled backup", function()
 			assert.near(task.now() + 600, kept.backup_due, 60)
 			kept.seat.backup, kept.backup_due = told[1], nil
 		end
-		assert.same({ { { taken = at } }, {} }, { told, asked })
+		assert.same({ { { taken = at, name = name } }, {} }, { told, asked })
 	end)
 
 	it("is none where the policy wants none", function()
@@ -81,10 +84,10 @@ describe("a scheduled backup", function()
 	it("warns where there are only backups of another cluster, which may have been lost", function()
 		kept.policy.backup.to = stored.place { "ee 9 1" }
 		local said = table.concat(scratch.logged(backup.on_schedule, kept, f), "\n")
-		assert.matches("has no backup of cluster ff yet, and " .. stored.name "ee 9 1" .. " of another one", said, 1, true)
+		assert.matches("has no backup of cluster ff, but has " .. stored.name "ee 9 1" .. " from another cluster", said, 1, true)
 		kept.run.memory.journal.clusters[2], kept.run.once, kept.backup_due = "238", once.new(), nil
 		kept.policy.backup.to = stored.place { "ee 9 1" }
-		assert.falsy(table.concat(scratch.logged(backup.on_schedule, kept, f), "\n"):find("of another one", 1, true))
+		assert.falsy(table.concat(scratch.logged(backup.on_schedule, kept, f), "\n"):find("from another cluster", 1, true))
 	end)
 
 	it("before a removal is given up by nobody who has it", function()

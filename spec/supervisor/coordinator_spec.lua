@@ -81,6 +81,23 @@ describe("the coordinator lease", function()
 		assert.equal("look look", sit(2))
 	end)
 
+	it("is not needed for backups if etcd refuses it: the leader's node goes first, and none under CORRUPT", function()
+		local f = kept.facts
+		local function delay() return made.stand_in_delay(kept, f) end
+		f.cluster.alarms, kept.seat.seconds = { { alarm = "NOSPACE" } }, 30
+		assert.is_nil(delay())
+		kept.seat.failed = true
+		assert.equal(0, delay())
+		f.cluster.leader = "102"
+		assert.is_nil(delay())
+		kept.seat.free_since = task.now() - 61
+		assert.equal(60, delay())
+		kept.policy.keep.house = false
+		assert.is_nil(delay())
+		kept.policy.keep.house, f.cluster.alarms[2] = true, { alarm = "CORRUPT" }
+		assert.is_nil(delay())
+	end)
+
 	it("is looked at in each round", function()
 		kept.policy.keep.interval = 0.001
 		sit(1)

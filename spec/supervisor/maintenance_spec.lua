@@ -133,7 +133,21 @@ describe("the house", function()
 		assert.matches("decide, intend 103, decide, remove 103, done, register$", did_after_round())
 	end)
 
-	it("takes it anew where a reload has cut it off", function()
+	it("lets a backup run on through a reload, and makes a cancelled one due again", function()
+		local made, kept = house { keeper = true, plans = {}, fault = "" }
+		made.jobs.backup = function()
+			kept.backup_due = math.huge
+			task.event():wait()
+		end
+		made.round(kept)
+		while not kept.backup_due do task.sleep(0.001) end
+		made.stop(kept, { keep_backups = true })
+		assert.same({ "backup", math.huge }, { next(kept.jobs), kept.backup_due })
+		made.stop(kept)
+		assert.same({ {} }, { kept.jobs, kept.backup_due })
+	end)
+
+	it("takes it anew where a restart has cut it off", function()
 		local made, kept, did = house { keeper = true, plans = { remove "c", remove "c" }, backup = function() task.event():wait() end }
 		kept.policy.backup = { before_change = true }
 		for _ = 1, 2 do

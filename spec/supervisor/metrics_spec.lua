@@ -7,6 +7,7 @@ local metrics = require "supervisor.metrics"
 local function machine(more)
 	local f = build.facts("a", "abcd", { d = "dead" })
 	f.cluster = { members = build.members("abc", { c = { learner = true } }) }
+	f.clusters, f.paused = { { alarms = { { alarm = "NOSPACE" }, { alarm = "NOSPACE" } } } }, true
 	return build.with({
 		version = "0.1.0", state = "run", facts = f, seat = { backup = { taken = 1700000000, size = 20512 } }, policy = { backup = {} },
 		keeps = function() return true end, registered = { { what = "dns", ok = true }, { what = "lb", ok = false } },
@@ -38,6 +39,9 @@ members{kind="learner"} 1
 members{kind="voter"} 2
 instances{state="dead"} 1
 instances{state="live"} 3
+alarm{type="NOSPACE"} 1
+paused 1
+state_dir_usable 1
 keeper 1
 last_backup_timestamp_seconds 1700000000
 last_backup_bytes 20512
@@ -59,7 +63,7 @@ look_seconds_sum 0.5]], samples(metrics.text(machine())))
 
 	it("say nothing of what is not known or not wanted", function()
 		local text = metrics.text(machine { facts = false, seat = {}, policy = {}, registered = false, state = "boot" })
-		for _, name in ipairs { "members", "instances", "last_backup", "backup_failures", "registration" } do
+		for _, name in ipairs { "alarm", "members", "instances", "last_backup", "backup_failures", "registration" } do
 			assert.falsy(text:find("etcd_bootstrap_" .. name, 1, true), name)
 		end
 	end)

@@ -29,11 +29,15 @@ local function machine(says)
 		return child
 	end
 	local supervise = fresh("supervisor.supervise", {
-		["cluster.boot"] = {
-			memory_for = function()
-				if says.locked then return nil, says.locked end
-				return setmetatable({}, { __close = function() end })
+		["supervisor.state_dir"] = {
+			acquire = function(node)
+				node.store = {}
+				return not says.locked, says.locked
 			end,
+			check = function() end, close = function() end,
+		},
+		["supervisor.states.suspended"] = { listen = function() end },
+		["cluster.boot"] = {
 			enter = function(_, _, _, mode)
 				if says.broken then return nil, 1, says.broken end
 				m.at_work = true

@@ -5,6 +5,7 @@ local task = require "core.task"
 local certificates = require "etcd.certificates"
 local children = require "supervisor.child"
 local endpoints = require "supervisor.endpoints"
+local exit = require "cluster.exit"
 local exit_reasons = require "supervisor.exit_reasons"
 local facts = require "sdk.facts.clusters"
 local history = require "supervisor.history"
@@ -13,6 +14,7 @@ local machine = require "supervisor.machine"
 local plan = require "sdk.plan"
 local reconcile = require "cluster.reconcile"
 local startup = require "cluster.boot"
+local state_dir = require "supervisor.state_dir"
 local tasks = require "util.task"
 local termination = require "supervisor.termination"
 local upgrade = require "supervisor.upgrade"
@@ -99,6 +101,7 @@ end
 -- Returns the event that ends this state after a reconcile pass, or nil.
 local function outcome(node, turn)
 	local stale = stale_hidden_data(node, turn.facts)
+	if node.leave_requested and (stale or turn.action == "aside") then return "retired", "leave had requested it" end
 	local retired = (stale or node.removed) and retirement_reason(node, turn.facts)
 	if retired and termination.returned(node, turn.facts) then
 		node.removed = nil -- the provider's list may lag behind its notice
@@ -126,6 +129,7 @@ function boot.work(node)
 		local turn, message = reconcile.next(run)
 		if not turn then return "failed", message end
 		node.seen(turn, task.now() - began)
+		if state_dir.check(node) then return "retry" end
 		endpoints.tell(node)
 		check_termination(node, turn.facts)
 		local event, detail = outcome(node, turn)
@@ -166,14 +170,14 @@ end
 function boot.on_retired(node, reason)
 	termination.finish(node)
 	log.info(("the local member was removed and %s; exiting"):format(reason))
-	machine.exit(node, 0)
+	machine.exit(node, exit.OK)
 end
 
 ---@param node Supervisor
 ---@param message string
 function boot.on_broken(node, message)
 	log.error(message)
-	machine.exit(node, 1)
+	machine.exit(node, exit.FAILED)
 end
 
 return boot

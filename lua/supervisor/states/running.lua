@@ -8,6 +8,7 @@ local intervention = require "supervisor.states.intervention"
 local machine = require "supervisor.machine"
 local maintenance = require "supervisor.maintenance"
 local reconcile = require "cluster.reconcile"
+local state_dir = require "supervisor.state_dir"
 local stop = require "supervisor.states.stop"
 local tasks = require "util.task"
 
@@ -20,6 +21,7 @@ local function loop(node, sleep, event_for)
 	while true do
 		local turn, result = tasks.within(PASS_TIMEOUT, maintenance.round, node)
 		if node.once("round", not turn and result or nil) then log.error("cluster check failed: " .. result) end
+		if state_dir.check(node) then return "retry" end
 		endpoints.tell(node)
 		if turn and turn.plan.action == "fail" then return "misplaced", turn.plan.reason end
 		local event = event_for(turn)

@@ -1,0 +1,128 @@
+-- suspended.lua - the state in which a command has taken the node over; see takeover.lua.
+-- SPDX-License-Identifier: MIT
+local log = require "core.log"
+local task = require "core.task"
+local boot = require "cluster.boot"
+local coordinator = require "supervisor.coordinator"
+local endpoints = require "supervisor.endpoints"
+local exit = require "cluster.exit"
+local finish = require "cluster.finish"
+local history = require "supervisor.history"
+local machine = require "supervisor.machine"
+local reconcile = require "cluster.reconcile"
+local restart = require "supervisor.states.restart"
+local state_dir = require "supervisor.state_dir"
+local stop = require "supervisor.states.stop"
+local takeover = require "supervisor.takeover"
+
+local suspended = {}
+
+local IDLE_POLL, ACTIVE_POLL, PROBE_TIMEOUT = 1, 0.1, 60 -- seconds
+
+local function announce(node, text)
+	log.info(text)
+	history.event(node, text)
+end
+
+local function enter(node)
+	machine.enter(node, "suspended")
+end
+
+---Sends the event "takeover" while a request is pending. Runs until it is cancelled.
+---@param node Supervisor
+function suspended.listen(node)
+	while true do
+		task.sleep(IDLE_POLL)
+		local request, message = takeover.pending(node.policy.state_dir)
+		if node.once("takeover", message) then log.warn(tostring(message)) end
+		if request then machine.send(node, "takeover", request.command) end
+	end
+end
+
+---@param node Supervisor
+---@param command string
+function suspended.begin(node, command)
+	node.worker:cancel() -- or it would acquire the lease again
+	coordinator.resign(node)
+	announce(node, ("supervisor suspended while etcd-bootstrap %s runs"):format(command))
+	enter(node)
+end
+
+---Returns the public name of this state. Monitoring should not see a change while etcd keeps serving.
+---@param node Supervisor
+---@return string
+function suspended.name(node)
+	return not node.child and "pause" or node.state == "run" and "run" or "start"
+end
+
+-- Keeps /readyz and the metrics current, without acting on what it sees.
+local function observe(node)
+	local run <close> = boot.begin(node.policy, {}, node.store, { thorough = true, propose = finish.decide })
+	while node.child do
+		task.sleep(node.policy.keep.interval)
+		local began = task.now()
+		run.deadline = began + PROBE_TIMEOUT
+		node.seen(assert((reconcile.take(run))), task.now() - began)
+		endpoints.tell(node)
+	end
+end
+
+---@param node Supervisor
+---@return string event, TakeoverRequest?
+function suspended.work(node)
+	local dir = node.policy.state_dir
+	state_dir.release(node)
+	local observer = task.spawn(observe, node)
+	local _ <close> = setmetatable({}, { __close = function() observer:cancel() end })
+	while true do
+		local request = takeover.pending(dir)
+		if request then
+			if request.action ~= "suspend" and node.child then return "stop_etcd", request end
+			if request.action == "exit" then return "dismissed", request end
+			takeover.acknowledge(dir)
+		elseif not takeover.active(dir) then
+			local ok, message = state_dir.acquire(node)
+			if node.once("resume", message) then log.warn("cannot resume supervising yet: " .. message) end
+			if ok then return "released" end
+		end
+		task.sleep(ACTIVE_POLL)
+	end
+end
+
+---@param node Supervisor
+---@param request TakeoverRequest
+function suspended.on_stop_etcd(node, request)
+	announce(node, "stopping etcd for etcd-bootstrap " .. request.command)
+	stop.etcd(node, enter)
+end
+
+---@param node Supervisor
+---@param request TakeoverRequest
+function suspended.on_dismissed(node, request)
+	log.info(("etcd-bootstrap %s has finished; exiting"):format(request.command))
+	machine.exit(node, exit.OK)
+end
+
+---Handles an exit of etcd, which is not restarted until the command has finished.
+---@param node Supervisor
+---@param reason {class: string, why: string}
+function suspended.on_exit(node, reason)
+	restart.record_exit(node, reason.class)
+	announce(node, reason.class == "removed" and "etcd exited because its member was removed" or reason.why)
+	enter(node)
+end
+
+---Resumes. An interrupted `leave` may have requested the removal already; if that takes effect, the node must not
+---rejoin.
+---@param node Supervisor
+function suspended.on_released(node)
+	local own = node.facts and node.facts.data_dir.member_id or node.member
+	node.leave_requested = false
+	for _, removal in ipairs(node.store:journal().asked_remove) do
+		if removal.member_id == own then node.leave_requested = true end
+	end
+	announce(node, "supervisor resumed")
+	machine.resume(node)
+end
+
+return suspended

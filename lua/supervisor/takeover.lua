@@ -1,0 +1,145 @@
+-- takeover.lua - lets a command such as `leave` take the node over from a running supervisor.
+--
+-- The supervisor suspends its work and releases the state directory, so the command runs exactly as it would alone.
+-- They communicate through files in that directory, whose permissions are the access control:
+--
+--	supervisor.lock  held by the supervisor for as long as it runs
+--	takeover.lock    held by the command; the supervisor resumes when it is released, even by SIGKILL
+--	takeover.json    the command's request; the supervisor removes it once it has complied
+-- SPDX-License-Identifier: MIT
+local fs = require "core.fs"
+local json = require "core.json"
+local log = require "core.log"
+local task = require "core.task"
+local format = require "util.format"
+local states = require "etcd.storage.state"
+
+local takeover = {}
+
+local SUPERVISOR_LOCK, COMMAND_LOCK, REQUEST = "/supervisor.lock", "/takeover.lock", "/takeover.json"
+local ACTIONS = { suspend = true, ["stop-etcd"] = true, exit = true }
+local RESPONSE_TIMEOUT = 15 -- seconds, in addition to keep.stop_timeout
+local POLL_INTERVAL = 0.05
+
+---@class TakeoverRequest
+---@field command string  the command's name, for the log
+---@field action "suspend"|"stop-etcd"|"exit"
+
+---@class Takeover
+---@field state State  the locked state directory
+---@field supervised boolean  whether a supervisor was running
+---@field package policy Policy
+---@field package command string
+---@field package lock Lock?
+local Takeover = {}
+Takeover.__index = Takeover
+
+-- Sends a request, and waits until the supervisor has complied or exited.
+local function request(self, action)
+	if not self.supervised then return true end
+	local dir, timeout = self.policy.state_dir, self.policy.keep.stop_timeout + RESPONSE_TIMEOUT
+	local ok, message, code = fs.write(dir .. REQUEST, json.encode { command = self.command, action = action },
+		{ mode = "0600", owner = states.owner_of(dir) })
+	if not ok then return nil, message, code end
+	local deadline = task.now() + timeout
+	while fs.stat(dir .. REQUEST) and fs.locked(dir .. SUPERVISOR_LOCK) do
+		if task.now() > deadline then
+			return nil, ("the supervisor did not respond to the %s request within %g s; check its log"):format(action,
+				timeout), "timeout"
+		end
+		task.sleep(POLL_INTERVAL)
+	end
+	return true
+end
+
+---Has the supervisor stop its etcd until the takeover ends. Does nothing without a supervisor.
+---@return true?, string?, Code?
+function Takeover:stop_etcd()
+	return request(self, "stop-etcd")
+end
+
+---Has the supervisor stop its etcd and exit with status 0. Does nothing without a supervisor.
+---@return true?, string?, Code?
+function Takeover:stop_supervisor()
+	return request(self, "exit")
+end
+
+---Returns the node to the supervisor, which rereads the state directory and starts etcd if it is not running.
+function Takeover:close()
+	if self.state then self.state:close() end
+	if not self.lock then return end
+	fs.remove(self.policy.state_dir .. REQUEST)
+	self.lock:close()
+	self.lock = nil
+end
+
+Takeover.__close = Takeover.close
+
+local function suspend_supervisor(self)
+	local lock, message, code = fs.lock(self.policy.state_dir .. COMMAND_LOCK)
+	if code == "conflict" then message = "another command has suspended the supervisor; wait for it to finish" end
+	if not lock then return nil, message, code end
+	self.lock = lock
+	log.info "suspending the supervisor on this node"
+	return request(self, "suspend")
+end
+
+---Locks the state directory for a command, first suspending the supervisor if one is running. etcd keeps running.
+---@param policy Policy
+---@param command string
+---@return Takeover? takeover  to be closed
+---@return string?, Code?
+function takeover.begin(policy, command)
+	local supervised = fs.locked(policy.state_dir .. SUPERVISOR_LOCK) == true
+	local self = setmetatable({ policy = policy, command = command, supervised = supervised }, Takeover)
+	local _ <close> = setmetatable({}, { __close = function()
+		if not self.state then self:close() end
+	end })
+	if supervised then
+		local ok, message, code = suspend_supervisor(self)
+		if not ok then return nil, message, code end
+	end
+	local state, message, code = states.open(policy.state_dir)
+	if not state then return nil, message, code end
+	self.state = state
+	return self
+end
+
+---Announces a supervisor, for as long as the returned lock is held.
+---@param dir string  the state directory
+---@return Lock?, string?, Code?
+function takeover.offer(dir)
+	-- Created here so that it belongs to the service user, even if root runs the command.
+	local _ <close> = fs.lock(dir .. COMMAND_LOCK)
+	return fs.lock(dir .. SUPERVISOR_LOCK)
+end
+
+---Returns whether a command holds the node, or is waiting for it.
+---@param dir string
+---@return boolean
+function takeover.active(dir)
+	return fs.locked(dir .. COMMAND_LOCK) == true
+end
+
+---Returns the pending request, if any. One left behind by a killed command is removed.
+---@param dir string
+---@return TakeoverRequest?, string? message
+function takeover.pending(dir)
+	local text = fs.read(dir .. REQUEST)
+	if not text then return nil end
+	if not takeover.active(dir) then return takeover.acknowledge(dir) end
+	local decoded = json.decode(text)
+	local ok, message = format.check(decoded, dir .. REQUEST)
+	if ok and type(decoded) == "table" and ACTIONS[decoded.action] and type(decoded.command) == "string" then
+		return decoded
+	end
+	return nil, message or "ignoring an invalid request in " .. dir .. REQUEST
+end
+
+---Tells the command that its request has been carried out.
+---@param dir string
+function takeover.acknowledge(dir)
+	fs.remove(dir .. REQUEST)
+end
+
+return takeover
