@@ -1,22 +1,28 @@
-# CFLAGS, CPPFLAGS, LDFLAGS and DESTDIR belong to packagers; what the program itself needs stands
-# in the OWN_ variables.  PKGS are linked; LOADED are loaded by the program when it first needs them.
+# CFLAGS, CPPFLAGS, LDFLAGS and DESTDIR are left to packagers. Required flags are in the OWN_ variables.
 
 VERSION  = 0.1.0
 BUILD    = build
 PREFIX   = /usr/local
 CFLAGS  ?= -O2 -g
-LUA      = lua5.4
-PKGS     = openssl lua5.4 libzstd
-LOADED   = libcurl expat libcares lua5.4-cjson
+
+# Distributions name Lua 5.4 differently. Only Debian ships lua-cjson as a library; elsewhere the module is linked.
+first_found = $(shell for name in $(1); do { $(2); } >/dev/null 2>&1 && echo $$name && break; done)
+LUA_NAMES = lua5.4 lua-5.4 lua54 lua
+LUA      := $(call first_found,$(LUA_NAMES),$$name -v | grep '^Lua 5\.4')
+LUA_PKG  := $(call first_found,$(LUA_NAMES),pkg-config "$$name >= 5.4" "$$name < 5.5")
+CJSON_LIBS = $(shell pkg-config --silence-errors --libs lua5.4-cjson || \
+               $(or $(LUA),true) -e 'print(package.searchpath("cjson", package.cpath) or "")')
+PKGS       = $(or $(LUA_PKG),lua5.4) libcurl openssl libxml-2.0 libcares yaml-0.1 libzstd
+PKG_CFLAGS = $(shell pkg-config --cflags $(PKGS))
 
 WARNINGS = -Wall -Wextra -Wshadow -Wconversion -Wstrict-prototypes -Wmissing-prototypes \
            -Wwrite-strings -Wundef -Wvla
 HARDEN   = -fstack-protector-strong -D_FORTIFY_SOURCE=2 -Wformat -Werror=format-security
 DEFINES  =
 OWN_CFLAGS  = -std=c11 -D_GNU_SOURCE -DVERSION='"$(VERSION)"' $(DEFINES) $(WARNINGS) $(HARDEN) \
-              -fPIE -MMD -MP -Isrc $(shell pkg-config --cflags $(PKGS) $(LOADED))
-OWN_LDFLAGS = -pie -Wl,-z,relro -Wl,-z,now -Wl,--as-needed -Wl,--export-dynamic-symbol=_gnutls_global_init_skip
-LDLIBS      = $(shell pkg-config --libs $(PKGS))
+              -fPIE -MMD -MP -Isrc $(PKG_CFLAGS)
+OWN_LDFLAGS = -pie -Wl,-z,relro -Wl,-z,now -Wl,--as-needed
+LDLIBS      = $(CJSON_LIBS) $(shell pkg-config --libs $(PKGS))
 
 # The lists of headers that gcc writes name each object as it was made: one name for each, whoever builds.
 override BUILD := $(patsubst $(CURDIR)/%,%,$(abspath $(BUILD)))
@@ -25,14 +31,7 @@ BIN     = $(BUILD)/etcd-bootstrap
 MODULES = $(filter-out lua/types.lua lua/globals.lua,$(shell find lua -name '*.lua' | LC_ALL=C sort))
 SOURCES = $(wildcard src/*.c src/*/*.c)
 OBJECTS = $(patsubst src/%.c,$(BUILD)/%.o,$(SOURCES)) $(BUILD)/embed.o
-SANITIZE = -DSANITIZED -fsanitize=address,undefined -fno-sanitize-recover=all -fno-omit-frame-pointer
-
-# Everything but these compiles.
-ifneq ($(filter-out deps test test-all check demo deb release help clean,$(or $(MAKECMDGOALS),all)),)
-ifeq ($(shell command -v pkg-config),)
-$(error pkg-config is missing: tools/deps build installs what compiling needs)
-endif
-endif
+SANITIZE = -fsanitize=address,undefined -fno-sanitize-recover=all -fno-omit-frame-pointer
 
 all: $(BIN) ## build build/etcd-bootstrap
 
@@ -75,8 +74,17 @@ clean: ## remove what was built
 help: ## print this list
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' Makefile | expand -t 12
 
-.PHONY: all asan testbin lint install deb release clean help FORCE
+.PHONY: all asan testbin lint install deb release clean help prerequisites FORCE
 .DELETE_ON_ERROR:
+
+MISSING = $(strip $(shell for name in $(firstword $(CC)) pkg-config; do command -v $$name >/dev/null || echo $$name; done; \
+	for name in $(PKGS); do pkg-config $$name 2>/dev/null || echo $$name; done) \
+	$(if $(LUA),,lua5.4) $(if $(CJSON_LIBS),,lua-cjson))
+
+prerequisites:
+	$(if $(MISSING),$(error missing: $(sort $(MISSING)); on Debian run tools/deps build, otherwise see docs/guides/install.md))
+
+lint $(OBJECTS) $(BUILD)/embed.c: | prerequisites
 
 $(BIN): $(OBJECTS)
 	$(CC) $(CFLAGS) $(OWN_LDFLAGS) $(LDFLAGS) -o $@ $^ $(LDLIBS)

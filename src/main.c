@@ -10,22 +10,18 @@
 #include "runtime/core.h"
 #include "runtime/embed.h"
 #include "runtime/loop.h"
-#include "runtime/memory.h"
 
 #include <fcntl.h>
 #include <lualib.h>
 #include <malloc.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/mman.h>
 #include <unistd.h>
 
 #define FAILED 1
-#define REFUSED 111            /* the system refused something basic */
-#define FIRST_MEMORY (1 << 20) /* bytes */
-#define PAUSE 1000             /* percent to which memory grows before garbage is looked for */
+#define REFUSED 111 /* the system refused something basic */
+#define PAUSE 1000  /* percent to which memory grows before garbage is looked for */
 
 /* Read where the library has it: a copy in here would have the length of another release's. */
 #pragma weak lua_ident
@@ -38,6 +34,8 @@ struct call {
 };
 
 static const luaL_Reg modules[] = {
+	{ "cjson", luaopen_cjson },
+	{ "cjson.safe", luaopen_cjson_safe },
 	{ "core.crypto", luaopen_core_crypto },
 	{ "core.dns", luaopen_core_dns },
 	{ "core.etcd", luaopen_core_etcd },
@@ -45,6 +43,7 @@ static const luaL_Reg modules[] = {
 	{ "core.gate", luaopen_core_gate },
 	{ "core.http", luaopen_core_http },
 	{ "core.json", luaopen_core_json },
+	{ "core.libraries", luaopen_core_libraries },
 	{ "core.log", luaopen_core_log },
 	{ "core.net", luaopen_core_net },
 	{ "core.pipe", luaopen_core_pipe },
@@ -271,20 +270,6 @@ static int complain(const char *message, int status)
 	return status;
 }
 
-/* The first memory, which every run fills, comes from the kernel at once, and what follows in large
- * parts: page by page it takes half a millisecond more.  A kernel before 5.14 gives pages one by
- * one all the same. */
-static void take_memory(void)
-{
-	mallopt(M_TOP_PAD, FIRST_MEMORY);
-	char *first = malloc(1), *end = sbrk(0);
-	uintptr_t page = ((uintptr_t)first + 4095) & ~(uintptr_t)4095, n = (uintptr_t)end - page;
-
-	if (n / 2 < FIRST_MEMORY) /* or this is another malloc, of a sanitizer's */
-		madvise((void *)page, n, MADV_POPULATE_WRITE);
-	free(first);
-}
-
 static int call(lua_State *L, lua_CFunction f, struct call *c)
 {
 	lua_pushcfunction(L, f);
@@ -302,17 +287,13 @@ int main(int argc, char **argv)
 		c.script = 1;
 	else if (argc > 2 && strcmp(argv[1], "lua") == 0 && strncmp(argv[2], "--", 2) != 0)
 		c.script = 2;
-	/* or glibc keeps more and more of what large parts of a file had taken up */
+#ifdef __GLIBC__
+	/* With its adaptive threshold, glibc never releases the buffers of a backup. */
 	mallopt(M_MMAP_THRESHOLD, 1 << 18);
-	take_memory();
+#endif
 	lua_State *L = open_standard() ? luaL_newstate() : NULL;
 	if (!L)
 		return complain("no memory or no descriptor left", REFUSED);
-#ifndef SANITIZED /* or nobody would see what is wrong with a block */
-	/* Of the small blocks that malloc has given until now, Lua gives back none before the end
-	 * but the registry's first array, whose 32 bytes fill their class. */
-	lua_setallocf(L, memory_give, NULL);
-#endif
 	int code = REFUSED;
 	int status = call(L, set_up, &c);
 	if (status == LUA_OK) {

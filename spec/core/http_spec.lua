@@ -190,6 +190,38 @@ describe("http.request", function()
 		end
 	end)
 
+	it("parses each CA file once during a hold, however many connections are made", function()
+		local script, trace = directory .. "/connections.lua", directory .. "/trace"
+		assert(fs.write(script, [[
+			local http = require "core.http"
+			local _ <close> = http.hold()
+			for i = 1, 6 do
+				for _, ca in ipairs(arg) do
+					assert(http.request { url = "https://127.44.6.20:8443/", tls = { ca = ca }, keep = i % 2 == 0 })
+				end
+			end
+		]]))
+		local r = assert(proc.run { "strace", "-o", trace, "-e", "trace=/^open", listener.binary(), "lua", script,
+			directory .. "/ours.crt", directory .. "/server.crt", env = { ASAN_OPTIONS = "detect_leaks=0" } })
+		assert.equal(0, r.status, r.stderr)
+		for _, name in ipairs { "ours%.crt", "server%.crt" } do
+			assert.equal(1, select(2, fs.read(trace):gsub(name, "")), name)
+		end
+	end)
+
+	it("uses a CA file that was replaced during a hold", function()
+		listener.certificates(directory, "unrelated", {})
+		local _ <close> = http.hold()
+		local ca = directory .. "/rotated.crt"
+		for _, keep in ipairs { true, false } do
+			for _, name in ipairs { "ours", "unrelated", "ours" } do
+				assert(fs.write(ca, assert(fs.read(("%s/%s.crt"):format(directory, name)))))
+				local r, _, code = http.request { url = "https://127.44.6.20:8443/", tls = { ca = ca }, keep = keep }
+				assert.equal(name == "ours" and 200 or "tls", r and r.status or code)
+			end
+		end
+	end)
+
 	it("suspects a refused certificate where a server ends a connection behind the handshake", function()
 		for port, how in pairs { [8444] = "reset", [8445] = "closed without an answer" } do
 			local tls = { verify = false }

@@ -98,17 +98,6 @@ describe("the binary", function()
 		end
 	end)
 
-	it("loads libcurl for a transfer, and not to check a policy", function()
-		local function maps_libcurl(...)
-			local r = assert(proc.run { env = { LD_DEBUG = "files" }, binary, ... })
-			return r.stderr:find("libcurl.so", 1, true) ~= nil
-		end
-		assert.is_false(maps_libcurl "version")
-		assert.is_false(maps_libcurl("check", "examples/static.lua"))
-		assert(fs.write(directory .. "/ask.lua", "require 'core.http'.request { url = 'http://127.0.0.1:1/' }"))
-		assert.is_true(maps_libcurl("lua", directory .. "/ask.lua"))
-	end)
-
 	it("prefers the working copy when a file is run, and nothing but itself otherwise", function()
 		assert(fs.write(directory .. "/task.lua", "return 'working copy'"))
 		local path = { LUA_PATH = directory .. "/?.lua", LUA_PATH_5_4 = directory .. "/?.lua" }

@@ -1,20 +1,18 @@
-/* xml.c - core.xml: expat reads, and a shape says what of it becomes Lua values.
+/* xml.c - core.xml: decodes XML with libxml2's SAX parser. A shape selects the elements to return.
  *
- * expat's callbacks only write down which named elements they met; tables are made from that once
- * the whole document was read and found well-formed.  So half a document never becomes half an
- * answer, and Lua, which leaves by a jump when memory ends, never runs within expat's frames.
+ * The callbacks only record the selected elements. Tables are built after the whole document has
+ * been found well-formed, so a truncated response yields no result and a Lua error never unwinds
+ * through libxml2. Element names are interned in the parser's dictionary and compared as pointers.
  *
- * Answers of services need no DTD, so a DOCTYPE is an error, and with it go all entities but the
- * five.  The text is UTF-8, whatever it says of itself.
- *
- * expat is loaded for the first document and not with the program: most runs never meet XML.
+ * A DOCTYPE is an error, which rules out external and custom entities. Input is always UTF-8,
+ * whatever encoding it declares.
  * SPDX-License-Identifier: MIT
  */
 #include "codec/utf8.h"
 #include "runtime/core.h"
 
-#include <dlfcn.h>
-#include <expat.h>
+#include <libxml/parser.h>
+#include <libxml/parserInternals.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -24,24 +22,8 @@
 #define DEPTH 64
 #define FIELDS 64 /* names that one element of a shape may have: bits of `seen` */
 
-#define NAMESPACE '\n' /* stands between an element's namespace and its name */
-
-#define FUNCTIONS(each)                                                                            \
-	each(XML_ErrorString) each(XML_GetErrorCode) each(XML_Parse) each(XML_ParserCreateNS)      \
-	    each(XML_ParserFree) each(XML_SetCharacterDataHandler) each(XML_SetElementHandler)     \
-		each(XML_SetStartDoctypeDeclHandler) each(XML_SetUserData) each(XML_StopParser)
-#define MEMBER(name) __typeof__(name) *(name);
-#define ENTRY(name) { #name, &expat.name },
-
-static struct {
-	void *loaded;
-	FUNCTIONS(MEMBER)
-	/* expat 2.8 calls it deprecated, for one that the releases before it lack */
-	XML_Index (*byte_index)(XML_Parser);
-} expat;
-
 struct node { /* of a shape */
-	const char *name;
+	const xmlChar *name;
 	int key; /* index of the name on the stack */
 	bool list, text;
 	bool either; /* an element, or a text where it has no element of the shape */
@@ -63,7 +45,7 @@ struct frame { /* an open element */
 };
 
 struct reader {
-	XML_Parser parser;
+	xmlParserCtxt *parser;
 	struct record *records;
 	size_t filled, room;
 	char *text;
@@ -75,34 +57,14 @@ struct reader {
 	long byte;
 };
 
-static void load(lua_State *L)
-{
-	const struct {
-		const char *name;
-		void *to;
-	} entries[] = { FUNCTIONS(ENTRY){ "XML_GetCurrentByteIndex", &expat.byte_index } };
-
-	if (expat.loaded)
-		return;
-	void *library = dlopen("libexpat.so.1", RTLD_LAZY | RTLD_LOCAL);
-	if (!library)
-		luaL_error(L, "XML needs libexpat, which cannot be loaded: %s", dlerror());
-	for (size_t i = 0; i < sizeof entries / sizeof *entries; i++) {
-		void *function = dlsym(library, entries[i].name);
-
-		if (!function)
-			luaL_error(L, "libexpat has no %s", entries[i].name);
-		memcpy(entries[i].to, &function, sizeof function);
-	}
-	expat.loaded = library;
-}
-
 static int reader_gc(lua_State *L)
 {
 	struct reader *r = luaL_checkudata(L, 1, READER);
 
-	if (r->parser)
-		expat.XML_ParserFree(r->parser);
+	if (r->parser) {
+		xmlFreeDoc(r->parser->myDoc);
+		xmlFreeParserCtxt(r->parser);
+	}
 	free(r->records);
 	free(r->text);
 	*r = (struct reader){ 0 };
@@ -121,8 +83,8 @@ static void refuse(struct reader *r, const char *format, const void *name)
 	for (char *p = r->wrong; *p; p++)
 		if (*p < ' ' || *p > '~')
 			*p = '?';
-	r->byte = (long)expat.byte_index(r->parser);
-	expat.XML_StopParser(r->parser, XML_FALSE);
+	r->byte = xmlByteConsumed(r->parser);
+	xmlStopParser(r->parser);
 }
 
 /* Make room for n things, of which there are `*room` already; NULL when out of memory. */
@@ -139,10 +101,10 @@ static void *larger(struct reader *r, void *list, size_t n, size_t *room, size_t
 	return new;
 }
 
-static const struct node *find(const struct node *node, const char *name)
+static const struct node *find(const struct node *node, const xmlChar *name)
 {
 	for (size_t i = 0; i < node->n; i++)
-		if (strcmp(node->fields[i].name, name) == 0)
+		if (node->fields[i].name == name)
 			return &node->fields[i];
 	return NULL;
 }
@@ -168,16 +130,15 @@ static void begin(struct reader *r, const struct node *node)
 	r->frames[++r->depth] = (struct frame){ .node = node, .record = r->filled++ };
 }
 
-static void element_began(void *user, const char *name, const char **attributes)
+static void element_began(void *user, const xmlChar *name, const xmlChar *prefix,
+    const xmlChar *uri, int namespaces, const xmlChar **namespace, int attributes, int defaulted,
+    const xmlChar **attribute)
 {
 	struct reader *r = user;
 	const struct node *within = r->frames[r->depth].node;
-	const char *space = strrchr(name, NAMESPACE);
 
-	(void)attributes;
-	if (*r->wrong)
-		return;
-	name = space ? space + 1 : name;
+	(void)prefix, (void)uri, (void)namespaces, (void)namespace;
+	(void)attributes, (void)defaulted, (void)attribute;
 	if (r->depth + r->unnamed == DEPTH) {
 		refuse(r, "nested too deep%s", "");
 		return;
@@ -193,11 +154,12 @@ static void element_began(void *user, const char *name, const char **attributes)
 		r->unnamed++;
 }
 
-static void element_ended(void *user, const char *name)
+static void element_ended(
+    void *user, const xmlChar *name, const xmlChar *prefix, const xmlChar *uri)
 {
 	struct reader *r = user;
 
-	(void)name;
+	(void)name, (void)prefix, (void)uri;
 	if (*r->wrong)
 		return;
 	if (r->unnamed) {
@@ -215,9 +177,10 @@ static void element_ended(void *user, const char *name)
 		record->at += frame->node->fields[i].list || frame->seen >> i & 1;
 }
 
-static void text_came(void *user, const char *s, int n)
+static void text_came(void *user, const xmlChar *s, int n)
 {
 	struct reader *r = user;
+
 	const struct node *node = r->frames[r->depth].node;
 
 	if (*r->wrong || r->unnamed || !(node->text || node->either))
@@ -233,10 +196,25 @@ static void text_came(void *user, const char *s, int n)
 }
 
 static void doctype_came(
-    void *user, const char *name, const char *system_id, const char *public_id, int internal)
+    void *user, const xmlChar *name, const xmlChar *public_id, const xmlChar *system_id)
 {
-	(void)name, (void)system_id, (void)public_id, (void)internal;
+	(void)name, (void)public_id, (void)system_id;
 	refuse(user, "a DOCTYPE%s", "");
+}
+
+#if LIBXML_VERSION >= 21200
+static void error_came(void *user, const xmlError *error)
+#else
+static void error_came(void *user, xmlError *error)
+#endif
+{
+	struct reader *r = user;
+
+	/* Namespace names are not used, so they need not be valid URIs. */
+	if (error->level < XML_ERR_ERROR || error->code == XML_WAR_NS_URI || *r->wrong)
+		return;
+	r->starved = r->starved || error->code == XML_ERR_NO_MEMORY;
+	refuse(r, "%s", error->message ? error->message : "cause unknown");
 }
 
 /* NULL, or what a first look finds: nothing below has to guess the encoding. */
@@ -255,17 +233,25 @@ static const char *look(const char *text, size_t n, size_t *at)
 	return n < INT_MAX ? NULL : "it is too long";
 }
 
-static void read_document(struct reader *r, const char *text, size_t n)
+static void read_document(struct reader *r)
 {
-	expat.XML_SetUserData(r->parser, r);
-	expat.XML_SetElementHandler(r->parser, element_began, element_ended);
-	expat.XML_SetCharacterDataHandler(r->parser, text_came);
-	expat.XML_SetStartDoctypeDeclHandler(r->parser, doctype_came);
-	if (expat.XML_Parse(r->parser, text, (int)n, XML_TRUE) == XML_STATUS_OK)
-		return;
-	enum XML_Error error = expat.XML_GetErrorCode(r->parser);
-	r->starved = r->starved || error == XML_ERROR_NO_MEMORY;
-	refuse(r, "%s", expat.XML_ErrorString(error));
+	static const xmlSAXHandler handler = {
+		.initialized = XML_SAX2_MAGIC,
+		.startElementNs = element_began,
+		.endElementNs = element_ended,
+		.characters = text_came,
+		.ignorableWhitespace = text_came,
+		.internalSubset = doctype_came,
+		.serror = error_came,
+	};
+
+	*r->parser->sax = handler;
+	r->parser->userData = r;
+	/* HUGE lifts the 10 MB limits: the caller bounds the size, and DEPTH the nesting. */
+	xmlCtxtUseOptions(r->parser, XML_PARSE_NONET | XML_PARSE_IGNORE_ENC | XML_PARSE_HUGE);
+	xmlParseDocument(r->parser);
+	if (!r->parser->wellFormed && !*r->wrong)
+		refuse(r, "not well-formed%s", "");
 }
 
 /* The shape. */
@@ -310,6 +296,8 @@ static void read_shape(lua_State *L, struct reader *r, struct node *node, int sh
 /* Names, shapes and nodes stay on the stack. */
 static void read_fields(lua_State *L, struct reader *r, struct node *node, int shape, int depth)
 {
+	size_t length;
+
 	luaL_checkstack(L, 10, NULL);
 	if (depth == DEPTH)
 		luaL_error(L, "the shape is nested too deep, or within itself");
@@ -328,9 +316,13 @@ static void read_fields(lua_State *L, struct reader *r, struct node *node, int s
 		}
 		if (lua_type(L, key) != LUA_TSTRING)
 			luaL_error(L, "a shape is true, a table of shapes by name, or { shape }");
-		const char *name = lua_tostring(L, key);
+		const char *name = lua_tolstring(L, key, &length);
+		if (length > INT_MAX / 2)
+			luaL_error(L, "a name of the shape is too long");
 		field->key = key;
-		field->name = name; /* its key stays on the stack */
+		field->name = xmlDictLookup(r->parser->dict, (const xmlChar *)name, (int)length);
+		if (!field->name)
+			luaL_error(L, "out of memory");
 		read_shape(L, r, field++, key + 1, depth + 1);
 		luaL_checkstack(L, 10, NULL);
 		lua_pushvalue(L, key);
@@ -401,18 +393,17 @@ static int xml_decode(lua_State *L)
 	luaL_checktype(L, 2, LUA_TTABLE);
 	luaL_argcheck(L, lua_rawlen(L, 2) == 0, 2, "the shape has no name for the document");
 	lua_settop(L, 2);
-	load(L);
 	struct reader *r = lua_newuserdatauv(L, sizeof *r, 0);
 	*r = (struct reader){ .frames = { { .node = &root } } };
 	luaL_setmetatable(L, READER);
 	lua_toclose(L, 3);
 	const char *wrong = look(text, n, &at);
-	if (!wrong && !(r->parser = expat.XML_ParserCreateNS("UTF-8", NAMESPACE)))
+	if (!wrong && !(r->parser = xmlCreateMemoryParserCtxt(text + at, (int)(n - at))))
 		return luaL_error(L, "out of memory");
 	if (wrong)
 		return fail(L, "parse", "bad XML at byte %zu: %s", at + 1, wrong);
 	read_fields(L, r, &root, 2, 0);
-	read_document(r, text + at, n - at);
+	read_document(r);
 	if (r->starved)
 		return luaL_error(L, "out of memory");
 	if (*r->wrong)
@@ -464,6 +455,7 @@ int luaopen_core_xml(lua_State *L)
 		{ NULL, NULL },
 	};
 
+	xmlInitParser();
 	new_type(L, READER, meta, NULL);
 	luaL_newlib(L, functions);
 	return 1;

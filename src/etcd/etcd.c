@@ -140,7 +140,6 @@ static void leave_out(lua_State *L)
 
 static int start(lua_State *L, enum kind kind)
 {
-	http_load(L);
 	luaL_checktype(L, OPTIONS, LUA_TTABLE);
 	lua_settop(L, OPTIONS);
 	luaL_checkstack(L, 40, NULL);

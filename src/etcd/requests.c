@@ -107,7 +107,9 @@ void etcd_send(struct line *l, enum question question)
 	if (!x->easy) {
 		/* what only reads may be sent again, where a kept connection has died */
 		*x = (struct transfer){
-			.limit = BODY_MAX, .finished = line_finished, .keep = p->kind == PROBE
+			.limit = BODY_MAX,
+			.finished = line_finished,
+			.reuse = p->kind == PROBE ? REUSE_ANY : REUSE_OWN,
 		};
 		bool peer = l == &t->peer;
 		if (!http_begin(x, url, peer ? &p->peer_tls : &p->tls) ||

@@ -258,7 +258,6 @@ static struct request *make_request(lua_State *L, const char *function, const ch
 		"connect_timeout", "limit", "tls", "proxy", "keep", NULL };
 
 	no_effect(L, function);
-	http_load(L);
 	luaL_checktype(L, 1, LUA_TTABLE);
 	option_names(L, 1, function, names);
 	lua_settop(L, 1);
@@ -274,11 +273,13 @@ static struct request *make_request(lua_State *L, const char *function, const ch
 	double limit = option_number(L, 1, "limit", (double)HTTP_LIMIT);
 	luaL_argcheck(L, limit >= 1 && limit < 1e12, 1, "limit is out of range");
 	t->limit = (size_t)limit;
-	t->keep = option_flag(L, 1, "keep", false);
+	t->reuse = option_flag(L, 1, "keep", false) ? REUSE_ANY : REUSE_NONE;
 	if (!http_begin(t, url, &r->tls))
 		luaL_error(L, "out of memory");
 	http_deadline(
 	    t, option_number(L, 1, "connect_timeout", 2), option_number(L, 1, "timeout", 10));
+	/* A supervisor holds its pools for months, and the addresses of cloud APIs change. */
+	curl_easy_setopt(t->easy, CURLOPT_DNS_CACHE_TIMEOUT, t->reuse == REUSE_ANY ? 60L : 0L);
 	set_method(L, 1, t->easy);
 	set_headers(L, 1, t);
 	if (option_flag(L, 1, "proxy", false))
@@ -347,12 +348,10 @@ static int stream_read(lua_State *L)
  * until it is closed. */
 static int http_keep(lua_State *L)
 {
-	http_load(L);
 	bool *held = lua_newuserdatauv(L, sizeof *held, 0);
-	*held = false;
+	*held = true;
 	luaL_setmetatable(L, HOLD);
-	if (!(*held = http_hold()))
-		return luaL_error(L, "out of memory");
+	http_hold();
 	return 1;
 }
 
@@ -360,7 +359,6 @@ static int http_keep(lua_State *L)
  * address, whatever the name stands for; certificates are still for the name. */
 static int lead_to(lua_State *L)
 {
-	http_load(L);
 	if (!http_lead(
 		luaL_checkstring(L, 1), (long)luaL_checkinteger(L, 2), luaL_checkstring(L, 3)))
 		return luaL_error(L, "out of memory");

@@ -22,7 +22,16 @@ struct tls { /* file names borrowed until http_end; NULL: default */
 	bool insecure;          /* do not verify */
 };
 
+/* libcurl repeats a request if a reused connection turns out to be dead, so a request that changes
+ * something must get a new one. */
+enum reuse {
+	REUSE_OWN,  /* a new connection, which stays open for http_again */
+	REUSE_NONE, /* a new connection, for one request */
+	REUSE_ANY,  /* any idle connection */
+};
+
 struct transfer {
+	struct pool *pool;
 	CURL *easy;
 	struct curl_slist *headers;
 	const struct tls *tls;
@@ -36,16 +45,13 @@ struct transfer {
 	bool connected;       /* TCP is; libcurl tells only when TLS is too */
 	bool headed;          /* the empty line after the head has come */
 	bool added, overflow;
-	bool paused; /* a stream that waits for its reader */
-	bool keep;   /* reuse connections, and leave this one to the next; set before http_begin */
+	bool paused;      /* a stream that waits for its reader */
+	enum reuse reuse; /* set before http_begin */
 	char error[CURL_ERROR_SIZE];
 	char thumbprint[3 * 32]; /* SHA-256 of a certificate that was not the one expected */
 	void (*finished)(struct transfer *t); /* never calls Lua */
 	void (*came)(struct transfer *t); /* of a stream: something is in body; never calls Lua */
 };
-
-/* Load libcurl, which comes before all else here; raises where there is none. */
-void http_load(lua_State *L);
 
 /* Make the easy handle of a zeroed transfer with this program's defaults; url is copied.  Returns
  * false when out of memory.  The caller may set more options, then calls http_start. */
@@ -84,15 +90,11 @@ void http_redact(const char *url, char *out, size_t n);
  * its name, and no other. */
 void http_pin(struct transfer *t);
 
-/* trust.c: trust the authorities in a file, whose name is borrowed, and no others. */
-void http_trust(CURL *easy, const char *path);
-
 /* Read the Tls at o[key]; what it borrows stays on the stack.  Raises when it is none. */
 void http_tls(lua_State *L, int o, const char *key, struct tls *tls);
 
-/* Let kept connections live beyond the last transfer, until as many releases; false when out of
- * memory. */
-bool http_hold(void);
+/* Keeps idle connections and parsed CA files until the matching http_release. */
+void http_hold(void);
 void http_release(void);
 
 /* How many more may be begun before connections have to wait for each other. */

@@ -5,8 +5,7 @@
  * parser that shows the whole of one.
  *
  * Each question has a channel of its own, so that nothing is left when it ends, and no answer comes
- * from a cache.  The library is loaded with this module and not with the program: most runs never
- * ask for DNS records.
+ * from a cache.
  * SPDX-License-Identifier: MIT
  */
 #include "net/dns.h"
@@ -15,35 +14,16 @@
 #include "runtime/loop.h"
 
 #include <ares.h>
-#include <dlfcn.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
 
 #define QUERY "core.dns.query"
-#define LIBRARY "libcares.so.2"
 #define TRY                                                                                        \
 	1000 /* milliseconds that a server gets at first; each round over all of them doubles it   \
 	      */
 #define UDP 1232 /* bytes of an answer that pass everywhere in one piece */
 #define CLASS_IN 1
-
-#if ARES_VERSION >= 0x011c00 /* 1.28 has records of its own, and deprecates ares_query() */
-#define ASKING(each) each(ares_query_dnsrec) each(ares_dns_write) each(ares_free_string)
-#else
-#define ASKING(each) each(ares_query)
-#endif
-#define FUNCTIONS(each)                                                                            \
-	ASKING(each)                                                                               \
-	each(ares_destroy) each(ares_init_options) each(ares_library_init) each(ares_process_fd)   \
-	    each(ares_set_servers_ports_csv) each(ares_strerror) each(ares_timeout)
-#define MEMBER(name) __typeof__(name) *(name);
-#define ENTRY(name) { #name, &cares.name },
-
-static struct {
-	void *loaded;
-	FUNCTIONS(MEMBER)
-} cares;
 
 struct query {
 	struct op op;
@@ -62,30 +42,6 @@ struct socket {
 	struct socket *next;
 };
 
-static void load(lua_State *L)
-{
-	const struct {
-		const char *name;
-		void *to;
-	} entries[] = { FUNCTIONS(ENTRY) };
-
-	if (cares.loaded)
-		return;
-	void *library = dlopen(LIBRARY, RTLD_NOW | RTLD_LOCAL);
-	if (!library)
-		luaL_error(L, "DNS needs c-ares, which cannot be loaded: %s", dlerror());
-	for (size_t i = 0; i < sizeof entries / sizeof *entries; i++) {
-		void *function = dlsym(library, entries[i].name);
-
-		if (!function)
-			luaL_error(L, "c-ares has no %s", entries[i].name);
-		memcpy(entries[i].to, &function, sizeof function);
-	}
-	if (cares.ares_library_init(ARES_LIB_INIT_ALL) != ARES_SUCCESS)
-		luaL_error(L, "c-ares cannot be initialised");
-	cares.loaded = library;
-}
-
 /* What c-ares wants of the loop. */
 
 /* Set the timer to whatever comes first, c-ares' next step or the deadline. */
@@ -96,7 +52,7 @@ static void arm(struct query *q)
 
 	if (q->op.done)
 		return;
-	if (cares.ares_timeout(q->channel, NULL, &tv)) {
+	if (ares_timeout(q->channel, NULL, &tv)) {
 		double next = loop_now() + (double)tv.tv_sec + (double)tv.tv_usec / 1e6;
 
 		due = next < due ? next : due;
@@ -113,7 +69,7 @@ static void timer_fired(struct timer *t)
 		loop_done(&q->op);
 		return;
 	}
-	cares.ares_process_fd(q->channel, ARES_SOCKET_BAD, ARES_SOCKET_BAD);
+	ares_process_fd(q->channel, ARES_SOCKET_BAD, ARES_SOCKET_BAD);
 	arm(q);
 }
 
@@ -124,7 +80,7 @@ static void socket_ready(struct watch *w, uint32_t events)
 	int fd = w->fd;
 	bool broken = events & (EPOLLERR | EPOLLHUP);
 
-	cares.ares_process_fd(q->channel, broken || events & EPOLLIN ? fd : ARES_SOCKET_BAD,
+	ares_process_fd(q->channel, broken || events & EPOLLIN ? fd : ARES_SOCKET_BAD,
 	    events & EPOLLOUT ? fd : ARES_SOCKET_BAD);
 	arm(q);
 }
@@ -167,7 +123,7 @@ static void answered(struct query *q, int status, const unsigned char *answer, s
 	loop_done(&q->op);
 }
 
-#if ARES_VERSION >= 0x011c00
+#if ARES_VERSION >= 0x011c00 /* 1.28 deprecates ares_query() */
 static void got_record(
     void *user, ares_status_t status, size_t timeouts, const ares_dns_record_t *r)
 {
@@ -175,15 +131,15 @@ static void got_record(
 	size_t n = 0;
 
 	(void)timeouts;
-	if (r && cares.ares_dns_write(r, &answer, &n) != ARES_SUCCESS)
+	if (r && ares_dns_write(r, &answer, &n) != ARES_SUCCESS)
 		n = 0;
 	answered(user, (int)status, answer, n);
-	cares.ares_free_string(answer);
+	ares_free_string(answer);
 }
 
 static void ask(struct query *q, const char *name, int type)
 {
-	cares.ares_query_dnsrec(
+	ares_query_dnsrec(
 	    q->channel, name, ARES_CLASS_IN, (ares_dns_rec_type_t)type, got_record, q, NULL);
 }
 #else
@@ -195,7 +151,7 @@ static void got_bytes(void *user, int status, int timeouts, unsigned char *answe
 
 static void ask(struct query *q, const char *name, int type)
 {
-	cares.ares_query(q->channel, name, CLASS_IN, type, got_bytes, q);
+	ares_query(q->channel, name, CLASS_IN, type, got_bytes, q);
 }
 #endif
 
@@ -217,7 +173,7 @@ static int push_answer(lua_State *L, struct op *op)
 	    ARES_ECONNREFUSED) /* which c-ares 1.18 also says of SERVFAIL and REFUSED */
 		return fail(
 		    L, "dns", "no name server answered: each refused, failed or is not there");
-	return fail(L, "dns", "%s", cares.ares_strerror(q->status));
+	return fail(L, "dns", "%s", ares_strerror(q->status));
 }
 
 static int query_gc(lua_State *L)
@@ -227,7 +183,7 @@ static int query_gc(lua_State *L)
 	q->op.done = true;
 	loop_unset(&q->timer);
 	if (q->channel)
-		cares.ares_destroy(q->channel);
+		ares_destroy(q->channel);
 	free(q->answer);
 	q->channel = NULL;
 	q->answer = NULL;
@@ -244,10 +200,10 @@ static struct query *new_query(lua_State *L)
 	lua_toclose(L, -1);
 	options.sock_state_cb = want_socket;
 	options.sock_state_cb_data = q;
-	int status = cares.ares_init_options(&q->channel, &options,
+	int status = ares_init_options(&q->channel, &options,
 	    ARES_OPT_FLAGS | ARES_OPT_TIMEOUTMS | ARES_OPT_EDNSPSZ | ARES_OPT_SOCK_STATE_CB);
 	if (status != ARES_SUCCESS)
-		luaL_error(L, "c-ares: %s", cares.ares_strerror(status));
+		luaL_error(L, "c-ares: %s", ares_strerror(status));
 	return q;
 }
 
@@ -268,7 +224,7 @@ static int dns_query(lua_State *L)
 	luaL_argcheck(L, timeout < 1e9, 1, "timeout is out of range");
 
 	struct query *q = new_query(L);
-	if (server && cares.ares_set_servers_ports_csv(q->channel, server) != ARES_SUCCESS)
+	if (server && ares_set_servers_ports_csv(q->channel, server) != ARES_SUCCESS)
 		return luaL_error(L, "dns.query: server must be ADDRESS or ADDRESS:PORT");
 	q->deadline = loop_now() + timeout;
 	ask(q, name, (int)type);
@@ -289,7 +245,8 @@ int luaopen_core_dns(lua_State *L)
 		{ NULL, NULL },
 	};
 
-	load(L);
+	if (ares_library_init(ARES_LIB_INIT_ALL) != ARES_SUCCESS)
+		return luaL_error(L, "cannot initialize c-ares");
 	new_type(L, QUERY, meta, NULL);
 	dns_exchange_type(L);
 	luaL_newlib(L, functions);

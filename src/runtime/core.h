@@ -51,6 +51,7 @@ int luaopen_core_fs(lua_State *L);
 int luaopen_core_gate(lua_State *L);
 int luaopen_core_http(lua_State *L);
 int luaopen_core_json(lua_State *L);
+int luaopen_core_libraries(lua_State *L);
 int luaopen_core_log(lua_State *L);
 int luaopen_core_net(lua_State *L);
 int luaopen_core_pipe(lua_State *L);
@@ -61,5 +62,9 @@ int luaopen_core_task(lua_State *L);
 int luaopen_core_wal(lua_State *L);
 int luaopen_core_xml(lua_State *L);
 int luaopen_core_zstd(lua_State *L);
+
+/* lua-cjson has no header upstream. */
+int luaopen_cjson(lua_State *L);
+int luaopen_cjson_safe(lua_State *L);
 
 #endif

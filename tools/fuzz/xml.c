@@ -159,30 +159,11 @@ static bool is_rest(const char *text, size_t n)
 	return ok;
 }
 
-/* The document behind its declaration: libxml2 alone refuses a version of XML that does not exist,
- * and no answer depends on it. */
-static const char *behind_declaration(const char *text, size_t *n)
-{
-	static const char mark[] = "\xef\xbb\xbf", start[] = "<?xml";
-	const char *at = text;
-
-	if (*n >= 3 && memcmp(at, mark, 3) == 0)
-		at += 3;
-	size_t left = *n - (size_t)(at - text);
-	if (left < 6 || memcmp(at, start, 5) != 0 || (unsigned char)at[5] > ' ')
-		return text;
-	at = (const char *)memmem(at, left, "?>", 2) + 2;
-	*n -= (size_t)(at - text);
-	return at;
-}
-
 static void check_value(int at, const char *text, size_t n)
 {
 	int options =
 	    XML_PARSE_NONET | XML_PARSE_NOERROR | XML_PARSE_NOWARNING | XML_PARSE_IGNORE_ENC;
-	size_t left = n;
-	const char *rest = behind_declaration(text, &left);
-	xmlDoc *doc = xmlReadMemory(rest, (int)left, NULL, NULL, options);
+	xmlDoc *doc = xmlReadMemory(text, (int)n, NULL, NULL, options);
 
 	MUST(doc);
 	lua_getglobal(L, "shape");

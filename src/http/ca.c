@@ -1,0 +1,55 @@
+/* ca.c - finds the host's CA store at run time, so that one binary works on every distribution.
+ * SPDX-License-Identifier: MIT
+ */
+#include "http/ca.h"
+
+#include <curl/curl.h>
+#include <dirent.h>
+#include <fnmatch.h>
+#include <stdbool.h>
+#include <unistd.h>
+
+/* A distribution's directory precedes its bundle, which OpenSSL would parse in full. */
+static const struct ca_store locations[] = {
+	/* RHEL, Fedora, Amazon Linux */
+	{ .directory = "/etc/pki/ca-trust/extracted/pem/directory-hash" },
+	{ .file = "/etc/pki/tls/certs/ca-bundle.crt" },
+	{ .file = "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem" },
+	/* Debian, Ubuntu, Flatcar, Alpine, SUSE */
+	{ .directory = "/etc/ssl/certs" },
+	{ .file = "/etc/ssl/certs/ca-certificates.crt" },
+	{ .file = "/etc/ssl/cert.pem" },
+	{ .file = "/etc/ssl/ca-bundle.pem" },
+};
+
+static bool has_hashed_names(const char *path)
+{
+	DIR *directory = opendir(path);
+	bool found = false;
+
+	if (!directory)
+		return false;
+	for (const struct dirent *entry; !found && (entry = readdir(directory));)
+		found = fnmatch("????????.0", entry->d_name, 0) == 0;
+	closedir(directory);
+	return found;
+}
+
+static bool exists(const struct ca_store *store)
+{
+	return store->file ? access(store->file, R_OK) == 0 : has_hashed_names(store->directory);
+}
+
+struct ca_store ca_system_store(void)
+{
+	static const struct ca_store *found;
+
+	for (size_t i = 0; !found && i < sizeof locations / sizeof *locations; i++)
+		if (exists(&locations[i]))
+			found = &locations[i];
+	if (found)
+		return *found;
+
+	const curl_version_info_data *curl = curl_version_info(CURLVERSION_NOW);
+	return (struct ca_store){ .file = curl->cainfo, .directory = curl->capath };
+}

@@ -1,0 +1,15 @@
+/* ca.h - locations of CA certificates.
+ * SPDX-License-Identifier: MIT
+ */
+#ifndef EB_CA_H
+#define EB_CA_H
+
+struct ca_store {
+	const char *file;      /* a PEM bundle, or NULL */
+	const char *directory; /* in the layout of `openssl rehash`, or NULL */
+};
+
+/* Returns the host's CA store, or libcurl's built-in default if no known location exists. */
+struct ca_store ca_system_store(void);
+
+#endif

@@ -1,0 +1,20 @@
+/* pool.h - connection pools, for transfer.c.
+ * SPDX-License-Identifier: MIT
+ */
+#ifndef EB_POOL_H
+#define EB_POOL_H
+
+#include <curl/curl.h>
+#include <stdbool.h>
+
+/* Returns a reference to the pool for ca_file, which may be NULL; NULL when out of memory.
+ * A persistent pool outlives its references for as long as an http_hold is in effect. */
+struct pool *pool_acquire(const char *ca_file, bool persistent);
+
+/* Drops a reference. */
+void pool_release(struct pool *p);
+
+/* Returns the multi handle, which the pool owns. */
+CURLM *pool_multi(const struct pool *p);
+
+#endif

@@ -1,0 +1,79 @@
+/* libraries.c - core.libraries: the linked libraries, for `version --json`.
+ * SPDX-License-Identifier: MIT
+ */
+#include "runtime/core.h"
+
+#include <ares.h>
+#include <curl/curl.h>
+#include <libxml/parser.h>
+#include <openssl/crypto.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <yaml.h>
+#include <zstd.h>
+#ifdef __GLIBC__
+#include <gnu/libc-version.h>
+#endif
+
+/* Prevents a copy relocation, which would fix the string's length at that of one release. */
+#pragma weak lua_ident
+
+/* A NULL version leaves the library out. */
+static void add(lua_State *L, const char *name, const char *version)
+{
+	lua_pushstring(L, version);
+	lua_setfield(L, -2, name);
+}
+
+static void add_lua(lua_State *L)
+{
+	char version[16];
+
+	if (sscanf(lua_ident, "$LuaVersion: Lua %15s", version) == 1)
+		add(L, "lua", version);
+	luaL_requiref(L, "cjson", luaopen_cjson, 0);
+	lua_getfield(L, -1, "_VERSION");
+	lua_setfield(L, -3, "lua-cjson");
+	lua_pop(L, 1);
+}
+
+static void add_libxml2(lua_State *L)
+{
+	int number = (int)strtol(xmlParserVersion, NULL, 10);
+
+	lua_pushfstring(L, "%d.%d.%d", number / 10000, number / 100 % 100, number % 100);
+	lua_setfield(L, -2, "libxml2");
+}
+
+/* libraries.versions() -> {name = version} */
+static int libraries_versions(lua_State *L)
+{
+	const curl_version_info_data *curl = curl_version_info(CURLVERSION_NOW);
+
+	lua_newtable(L);
+	add(L, "c-ares", ares_version(NULL));
+	add(L, "libcurl", curl->version);
+	add(L, "libyaml", yaml_get_version_string());
+	add(L, "libzstd", ZSTD_versionString());
+	add(L, "nghttp2", curl->nghttp2_version);
+	add(L, "openssl", OpenSSL_version(OPENSSL_VERSION_STRING));
+	add_libxml2(L);
+	add_lua(L);
+#if defined(__GLIBC__)
+	add(L, "glibc", gnu_get_libc_version());
+#elif defined(MUSL_VERSION) /* from the static build: musl does not report its version */
+	add(L, "musl", MUSL_VERSION);
+#endif
+	return 1;
+}
+
+int luaopen_core_libraries(lua_State *L)
+{
+	static const luaL_Reg functions[] = {
+		{ "versions", libraries_versions },
+		{ NULL, NULL },
+	};
+
+	luaL_newlib(L, functions);
+	return 1;
+}
