@@ -886,6 +886,12 @@ function json.encode(value) end
 --- Marks a table as a list and returns it.
 function json.list(t) end
 
+---@class core.libraries
+local libraries = {}
+--- Returns the version of each linked library, by name.
+---@return table<string, string>
+function libraries.versions() end
+
 ---@alias Shape true|table<string, Shape>|Shape[]  the text of an element; an element, with the fields that are wanted; { shape }: it repeats; { true, name = shape }: an element with such fields, or the text of one that has none of them
 ---@class core.xml
 local xml = {}

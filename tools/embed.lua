@@ -9,10 +9,8 @@ local function escaped(bytes)
 	end))
 end
 
--- All bytes are one array: the linker lets literals that end alike share their end, and whoever read one of them would
--- bring the pages of another into memory.
 local function print_array(name, bytes)
-	print(("static const char %s[] ="):format(name))
+	print(('static const char %s[] = ""'):format(name))
 	for i = 1, #bytes, 64 do print('\t"' .. escaped(bytes:sub(i, i + 63)) .. '"') end
 	print ";"
 end
@@ -86,21 +84,18 @@ local files = table.move(arg, 2, #arg, 1, {})
 
 print('#include "runtime/embed.h"\n')
 print(('const char *const embedded_by = "%s";\n'):format(escaped(arg[1])))
-local codes, sources = {}, {}
+local rows = {}
 for i, path in ipairs(files) do
+	local name = path:match "^lua/.*" or path:match ".*/(lua/.*)" -- the static build adds files from outside the tree
 	local source = read(path)
-	local code = string.dump(assert(load(source, "@" .. path, "t")))
-	sources[i] = EDITABLE[path:match "^lua/(%l+)/"] and source or lean(source, "@" .. path, code)
-	codes[i] = unnamed(code)
+	local code = string.dump(assert(load(source, "@" .. name, "t")))
+	if not EDITABLE[path:match "^lua/(%l+)/"] then source = lean(source, "@" .. name, code) end
+	code = unnamed(code)
+	print_array("source_" .. i, source)
+	print_array("code_" .. i, code)
+	local module = name:match "^lua/(.*)%.lua$":gsub("/", ".")
+	rows[i] = ('\t{ %d, "%s", "@%s", source_%d, %d, code_%d, %d },'):format(#module, module, name, i, #source, i, #code)
 end
-local code, source = 0, 0
-for _, one in ipairs(codes) do source = source + #one end
-print_array("bytes", table.concat(codes) .. table.concat(sources))
 print "const struct embedded embedded[] = {"
-for i, path in ipairs(files) do
-	local module = path:gsub("^lua/", ""):gsub("%.lua$", ""):gsub("/", ".")
-	print(('\t{ %d, "%s", "@%s", bytes + %d, %d, bytes + %d, %d },'):format(#module, module, path, source, #sources[i],
-		code, #codes[i]))
-	code, source = code + #codes[i], source + #sources[i]
-end
+print(table.concat(rows, "\n"))
 print("\t{ 0 },\n};")

@@ -23,12 +23,6 @@ for _, name in ipairs(embed.names "sdk.") do
 	if name:find "^sdk%.[^.]+$" then libraries.modules[name] = name end
 end
 
-for _, name in ipairs { "cjson", "cjson.safe" } do
-	package.preload[name] = function()
-		return assert(package.loadlib("liblua5.4-cjson.so.0", "luaopen_" .. name:gsub("%.", "_")))()
-	end
-end
-
 local INTERNAL = "it is internal"
 
 ---Functions that scripts cannot call, by library, with the advice that the error gives.

@@ -24,6 +24,15 @@ describe("the binary", function()
 		assert.equal(0, r.status)
 	end)
 
+	it("lists the linked libraries with version --json", function()
+		local report = assert(require "core.json".decode(proc.run({ binary, "version", "--json" }).stdout))
+		assert.equal(proc.version(), report.version)
+		for name in ("c-ares libcurl libxml2 libyaml libzstd lua lua-cjson nghttp2 openssl"):gmatch "%S+" do
+			assert.matches("^%d+%.%d+%.%d+", report.libraries[name] or name)
+		end
+		assert.matches("^%d+%.%d+", report.libraries.glibc or report.libraries.musl)
+	end)
+
 	it("gives a file its arguments, and ends with 0", function()
 		local r = lua("print(arg[0], arg[1], #arg, arg[-1], ...)", "a b", "c")
 		assert.equal(directory .. "/script.lua\ta b\t2\tlua\ta b\tc\n", r.stdout)
@@ -78,7 +87,7 @@ describe("the binary", function()
 		return r.stdout, r.stderr:match "lua/cli/main%.lua: (%w+)"
 	end
 
-	it("loads bytecode, and the source beside another patch release of Lua", function()
+	it("loads bytecode, and the source beside another patch release of Lua #dynamic", function()
 		local usual, form = help_beside ""
 		assert.equal("bytecode", form)
 		local other, fallen_back = help_beside "-DRELEASE='\"5.4.99\"'"

@@ -1,8 +1,15 @@
 -- version.lua - the `version` command: reached only with options; src/main.c handles the plain form.
 -- SPDX-License-Identifier: MIT
 local exit = require "cluster.exit"
+local json = require "core.json"
+local libraries = require "core.libraries"
+local proc = require "core.proc"
 
+---@param options {json: boolean?}
 ---@return integer status
-return function()
-	return exit.usage "version takes no arguments"
+return function(_, options)
+	local version = proc.version()
+	local report = options.json and json.encode { version = version, libraries = libraries.versions() }
+	print(report or "etcd-bootstrap " .. version)
+	return exit.OK
 end
