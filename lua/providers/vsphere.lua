@@ -1,28 +1,28 @@
--- vsphere.lua - the machines are virtual machines of a vCenter, or of an ESXi host that has none.
+-- Discovers virtual machines in a vCenter or on a standalone ESXi host.
 --
 --	vsphere { server = "vc.example.com", user = "etcd@vsphere.local", password_file = "/etc/vsphere.password",
 --		environment = "prod", role = "etcd", desired = 3 }
---
--- A machine that is off has a disk, which may be a member's: its state is unknown, and nobody evicts it.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local inventory = require "sdk.inventory"
-local log = require "core.log"
-local net = require "core.net"
-local refusals = require "util.login_lockout"
-local selection = require "sdk.vsphere.selection"
-local soap = require "sdk.vsphere.soap"
-local survey = require "sdk.vsphere.survey"
-local task = require "core.task"
-local textfile = require "sdk.textfile"
+local log = require "log"
+local net = require "net"
+local options = require "sdk.options"
+local vsphere = require "sdk.vsphere"
 
-local LAG = 15 -- seconds that a vCenter may trail its hosts, by experience
-local PATIENCE = 8 -- seconds for which a failure that may pass is not told
+local LAG = 15 -- seconds by which a vCenter may trail its hosts
 
--- Failures that may pass.
-local PASSES = {
-	timeout = true, refused = true, unreachable = true, dns = true, http = true, parse = true, throttled = true,
-}
+-- Power state to instance state.  A VM that is off still has its disk, so its member is never evicted.  If such VMs
+-- never come back in your environment, map poweredOff to "dead".
+local STATES = { poweredOn = "live", poweredOff = "unknown", suspended = "unknown" }
+
+---@param vm vsphere.VM
+local function state_of(vm)
+	if vm.connection_state ~= "connected" then return "unknown" end -- the power state may be stale
+	local state = STATES[vm.power_state] or "unknown"
+	if state ~= "live" then return state end
+	if vm.mismatch then return "leaving" end
+	return (vm.addresses.private_v4 or vm.addresses.private_v6) and "live" or "booting" -- until VMware Tools start
+end
 
 -- Options ---------------------------------------------------------------------------------------
 
@@ -44,9 +44,9 @@ local function thumbprint(value)
 end
 
 local function by_name(value)
-	if type(value) ~= "table" then return "a table of texts by name" end
+	if type(value) ~= "table" then return "a table of strings with string keys" end
 	for key, one in pairs(value) do
-		if check.text(key) or check.text(one) then return "a table of texts by name" end
+		if options.text(key) or options.text(one) then return "a table of strings with string keys" end
 	end
 end
 
@@ -58,37 +58,31 @@ local function keys(value)
 	return wrong
 end
 
-local function pattern(value)
-	local wrong = check.text(value)
-	if wrong then return wrong end
-	return nil, selection.pattern(value)
-end
-
 local OPTIONS = {
-	server = server, endpoint = endpoint, user = { check.text, needed = true }, password = { check.text, secret = true },
-	password_file = check.text, environment = check.text, role = check.text, keys = { keys, default = {} },
-	tags = by_name, folder = check.text, name = pattern, network = check.text, ca = check.text, thumbprint = thumbprint,
-	insecure = check.boolean, desired = check.size, timeout = { check.seconds, default = 30 },
-	pause = { check.seconds_or_none, default = 0.2 }, self = check.text,
+	server = server, endpoint = endpoint, user = { options.text, needed = true },
+	password = { options.text, secret = true }, password_file = options.text,
+	ca = options.text, thumbprint = thumbprint, insecure = options.boolean,
+	environment = options.text, role = options.text, keys = { keys, default = {} },
+	tags = by_name, folder = options.text, name = options.text, network = options.text,
+	desired = options.size, self = options.text, timeout = options.seconds, pause = options.seconds_or_none,
 }
 
 -- The options as those who ask want them.
 local function read(given)
-	local o = check.read("vsphere", given, OPTIONS, 3)
-	if not (o.server or o.endpoint) then error("vsphere: server expected, or endpoint in its place", 3) end
-	if o.password and o.password_file then error("vsphere: password or password_file expected, not both", 3) end
+	local o = options.read("vsphere", given, OPTIONS, 3)
+	if not (o.server or o.endpoint) then error("vsphere: server or endpoint is required", 3) end
+	if o.password and o.password_file then error("vsphere: set password or password_file, not both", 3) end
 	if o.insecure and (o.ca or o.thumbprint) then
-		error("vsphere: insecure expected, or ca and thumbprint, not both", 3)
+		error("vsphere: insecure cannot be combined with ca or thumbprint", 3)
 	end
-	o.options, o.refused = {}, {}
+	o.extra_config = {}
 	for _, name in ipairs { "environment", "role" } do
-		if o[name] then o.options[o.keys[name] or "tags_" .. name] = o[name] end
+		if o[name] then o.extra_config[o.keys[name] or "tags_" .. name] = o[name] end
 	end
-	if not (next(o.options) or o.tags or o.folder or o.name) then
-		error("vsphere: environment, role, tags, folder or name expected, which says what the machines have in common", 3)
+	if not (next(o.extra_config) or o.tags or o.folder or o.name) then
+		error("vsphere: a selector is required: environment, role, tags, folder or name", 3)
 	end
 	o.url = (o.endpoint or o.server):gsub("/+$", ""):gsub("^(https?://[^/]+)$", "%1/sdk")
-	o.tls = { ca = o.ca, verify = not o.insecure }
 	return o
 end
 
@@ -106,7 +100,7 @@ end
 -- be another provider's.
 local function self_of(seen, given, part)
 	local called
-	for _, ref in ipairs(given and check.sorted(seen.machines) or {}) do
+	for _, ref in ipairs(given and options.sorted(seen.machines) or {}) do
 		local one = seen.machines[ref]
 		-- One that is looked for goes before one that is not: another network may have the same address.
 		if is(one, given) and (not called or called.why and not one.why) then called = one end
@@ -123,7 +117,7 @@ end
 local function tell_apart(seen)
 	local mine, taken, others = {}, {}, {}
 	for _, ref in ipairs(seen.mine) do mine[ref] = true end
-	for _, ref in ipairs(check.sorted(seen.machines)) do
+	for _, ref in ipairs(options.sorted(seen.machines)) do
 		local one = seen.machines[ref]
 		if one.why and not mine[ref] then table.insert(others, ref) else taken[one.id] = true end
 	end
@@ -135,10 +129,17 @@ local function tell_apart(seen)
 end
 
 -- What `inventory {}` takes.
-local function list_of(o, seen, part)
+---@param result vsphere.Result
+local function list_of(o, result, part)
+	local seen = { machines = {}, mine = result.own }
+	for ref, vm in pairs(result.vms) do
+		seen.machines[ref] = {
+			id = vm.name, addresses = vm.addresses, state = state_of(vm), why = vm.mismatch, tags = { uuid = vm.uuid },
+		}
+	end
 	local instances, hosts, doubt = {}, {}, nil
 	tell_apart(seen)
-	for i, ref in ipairs(check.sorted(seen.machines)) do
+	for i, ref in ipairs(options.sorted(seen.machines)) do
 		local one = seen.machines[ref]
 		local host = one.addresses.hostname
 		if host and hosts[host] then one.addresses.hostname, hosts[host].hostname = nil, nil end -- an image's own name
@@ -146,89 +147,36 @@ local function list_of(o, seen, part)
 		if one.state == "booting" then doubt = one.id .. " has no address yet" end
 		instances[i] = one
 	end
+	if result.unreadable[1] then
+		doubt = ("cannot read the configuration of VM %s, which may be an etcd node; repair or unregister it, or exclude it "
+			.. "with folder or name"):format(result.unreadable[1])
+	end
+	-- Only a member in `forgotten` counts as dead: no VM on the whole server has its name, UUID or address.
 	return {
 		self = self_of(seen, o.self, part), instances = instances, desired = o.desired, complete = not doubt, why = doubt,
-		gone = "unknown", forgotten = seen.forgotten, lag = LAG, source = "vsphere",
+		gone = "unknown", forgotten = result.deleted, lag = LAG, source = "vsphere",
 	}
 end
 
--- Asking ----------------------------------------------------------------------------------------
-
-local function password_of(o)
-	if not o.password_file then
-		if o.password then return o.password end
-		return nil, "no password for " .. o.user .. ": neither password nor password_file is set", "auth"
-	end
-	local text, why, code = textfile.read(o.password_file)
-	return text and text:gsub("\r?\n$", ""), why, code
-end
-
--- One look -> seen | nil, message, code, fault, seconds that the server wants to be left alone.  The session is that of
--- the look before, and kept for the next one; it ends when a look fails, or is not waited for any more.
-local function look(o, missing)
-	local session = o.session and not o.session.closed and o.session or soap.open(o)
-	o.session = nil
-	local _ <close> = setmetatable({}, { __close = function()
-		if o.session ~= session then session:close() end
-	end })
-	local seen, why, code = session:begin()
-	if seen then seen, why, code = survey.read(session, o, missing) end
-	if seen then o.session = session end
-	return seen, why, code, session.fault, session.busy
-end
-
--- A password that was refused is left alone for a while: a few tries lock the account.
-local function ask(o, missing)
-	local password, why, code = password_of(o)
-	if not password then return nil, why, code end
-	local refusal = refusals.of(o.refused, password)
-	if refusal then return nil, refusal, "auth" end
-	log.secret(password)
-	local seen, fault, busy
-	o.login = password
-	seen, why, code, fault, busy = look(o, missing)
-	-- The session was ended from outside, or a machine was removed meanwhile.
-	if not seen and (fault == "NotAuthenticated" or fault == "ManagedObjectNotFound") then
-		seen, why, code, fault, busy = look(o, missing)
-	end
-	if fault == "InvalidLogin" then refusals.note(o.refused, password, why) end
-	return seen, why, code, busy
-end
-
--- The same until it succeeds, for as long as the failure may pass and nobody needs to hear of it.
-local function insist(o, missing, deadline)
-	local most = o.pause
-	while true do
-		local seen, why, code, busy = ask(o, missing)
-		local pause = math.max(math.random() * most, busy or 0)
-		if seen or not PASSES[code] or task.now() + pause >= deadline then return seen, why, code end
-		task.sleep(pause)
-		most = 2 * most
-	end
-end
-
--- Once for each run, which looks many times.
-local function warn(o)
-	if o.warned then return end
-	o.warned = true
+local function warn_if_insecure(o)
 	if o.insecure then
-		log.warn(("vsphere: insecure = true: whoever answers as %s gets the password; give ca or thumbprint instead")
-			:format(o.url))
+		log.warn(("vsphere: insecure = true: the certificate of %s is not verified, so the password can be intercepted; "
+			.. "set ca or thumbprint instead"):format(o.url))
 	elseif o.url:find "^http:" then
-		log.warn(("vsphere: the password crosses the network to %s in clear text"):format(o.url))
+		log.warn(("vsphere: sending the password to %s in clear text; use https"):format(o.url))
 	end
-end
-
-local function discover(o, given)
-	warn(o)
-	local deadline = math.min(given.deadline or math.huge, task.now() + PATIENCE)
-	local list
-	local seen, why, code = insist(o, given.missing or {}, deadline)
-	if seen then list, why, code = inventory.make(list_of(o, seen, given.part)) end
-	return list, why and "vsphere: " .. why, code
 end
 
 return setmetatable({}, { __call = function(_, given)
 	local o = read(given)
-	return function(question) return discover(o, question or {}) end
+	local find, warned = vsphere.finder(o, o), false
+	return function(ask)
+		ask = ask or {}
+		if not warned then warn_if_insecure(o) end
+		warned = true
+		local list
+		local result, message, code = find(ask.missing, ask.deadline)
+		if result then list, message, code = inventory(list_of(o, result, ask.part)) end
+		return list, message and "vsphere: " .. message, code
+	end
 end })

@@ -1,6 +1,7 @@
 -- The options of the provider vsphere; what it asks and makes of the answers is tried on a simulator
 -- (spec/integration/vsphere_spec.lua).
 -- SPDX-License-Identifier: MIT
+local build = require "spec.support.build"
 local fresh = require "spec.support.fresh"
 local log = require "core.log"
 local scratch = require "spec.support.scratch"
@@ -17,12 +18,12 @@ describe("vsphere", function()
 
 	for words, more in pairs {
 		["unknown option rol; did you mean role?"] = { rol = "x" }, ["server: HOST or HOST:PORT expected"] = { server = "https://vc" },
-		["server expected, or endpoint"] = { server = false }, ["user: a string of one line"] = { user = false },
-		["password or password_file expected, not both"] = { password_file = "/x" },
-		["insecure expected, or ca and thumbprint, not both"] = { insecure = true, ca = "/x" },
-		["which says what the machines have in common"] = { role = false },
+		["server or endpoint is required"] = { server = false }, ["user: a string of one line"] = { user = false },
+		["set password or password_file, not both"] = { password_file = "/x" },
+		["insecure cannot be combined with ca or thumbprint"] = { insecure = true, ca = "/x" },
+		["a selector is required"] = { role = false },
 		["thumbprint: a SHA-1 or SHA-256 thumbprint"] = { thumbprint = "AA:BB" }, ["keys: { environment = KEY"] = { keys = { stage = "x" } },
-		["tags: a table of texts by name expected"] = { tags = { "x" } }, ["desired: a whole number"] = { desired = 0 },
+		["tags: a table of strings with string keys expected"] = { tags = { "x" } }, ["desired: a whole number"] = { desired = 0 },
 		["endpoint: a URL"] = { server = false, endpoint = "https://me:pass@vc" },
 	} do
 		it("says " .. words, function()
@@ -48,18 +49,32 @@ describe("vsphere", function()
 		assert.matches("/nowhere", why)
 	end)
 
-	-- The provider where the survey has seen these machines, and which of them may be this one.
-	local function seeing(machines, mine, more)
-		return fresh("providers.vsphere", {
-			["sdk.vsphere.soap"] = { open = function() return { begin = function() return true end, close = next } end },
-			["sdk.vsphere.survey"] = { read = function() return { machines = machines, mine = mine, forgotten = {} } end },
-		})(given(more or {}))
+	-- A running VM; `fields` override its properties.
+	local function vm(name, addresses, fields)
+		return build.with({ name = name, uuid = "", addresses = addresses, power_state = "poweredOn", connection_state = "connected" }, fields or {})
 	end
+
+	-- The provider for a search that finds these VMs, of which `own` may be this node.
+	local function seeing(vms, own, more)
+		local function find() return { vms = vms, own = own, deleted = {}, unreadable = {} } end
+		return fresh("providers.vsphere", { ["sdk.vsphere"] = { finder = function() return find end } })(given(more or {}))
+	end
+
+	it("maps power and connection states to instance states", function()
+		for _, case in ipairs {
+			{ {}, "live" }, { { power_state = "poweredOff" }, "unknown" }, { { power_state = "suspended" }, "unknown" },
+			{ { connection_state = "orphaned" }, "unknown" }, { { addresses = { hostname = "a" } }, "booting" },
+			{ { mismatch = "has no role" }, "leaving" }, { { mismatch = "has no role", power_state = "poweredOff" }, "unknown" },
+		} do
+			local instance = assert(seeing({ v = vm("a", { private_v4 = "10.0.0.1" }, case[1]) }, { "v" }) {}).instances[1]
+			assert.same({ case[2], case[1].mismatch }, { instance.state, instance.why })
+		end
+	end)
 
 	it("knows this machine by its uuid, or by what the policy calls it where there is a copy or another cloud's machine", function()
 		local machines = {
-			["vm-1"] = { id = "etcd-1", addresses = { private_v4 = "198.51.100.1" }, state = "live", tags = { uuid = "42-ab" } },
-			["vm-2"] = { id = "etcd-2", addresses = { private_v6 = "2001:db8::2" }, state = "live", tags = {} },
+			["vm-1"] = vm("etcd-1", { private_v4 = "198.51.100.1" }, { uuid = "42-ab" }),
+			["vm-2"] = vm("etcd-2", { private_v6 = "2001:db8::2" }),
 		}
 		assert.equal("etcd-2", assert(seeing(machines, { "vm-2" }) {}).self)
 		for self, id in pairs { ["etcd-2"] = "etcd-2", ["198.51.100.1"] = "etcd-1", ["2001:DB8:0::2"] = "etcd-2", ["42-AB"] = "etcd-1" } do
@@ -73,38 +88,38 @@ describe("vsphere", function()
 
 	it("is the machine that is looked for, and not one of another network that has its address", function()
 		local machines = {
-			["vm-1"] = { id = "web", addresses = { private_v4 = "10.0.0.1" }, state = "leaving", why = "is in another folder", tags = {} },
-			["vm-2"] = { id = "etcd", addresses = { private_v4 = "10.0.0.1" }, state = "live", tags = {} },
+			["vm-1"] = vm("web", { private_v4 = "10.0.0.1" }, { mismatch = "is in another folder" }),
+			["vm-2"] = vm("etcd", { private_v4 = "10.0.0.1" }),
 		}
 		assert.equal("etcd", assert(seeing(machines, { "vm-1", "vm-2" }, { self = "10.0.0.1" }) {}).self)
 	end)
 
 	it("has no complete list while a machine has no address", function()
 		local machines = {}
-		for i = 1, 2 do machines["vm-" .. i] = { id = "etcd-" .. i, addresses = {}, state = "live", tags = {} } end
+		for i = 1, 2 do machines["vm-" .. i] = vm("etcd-" .. i, { private_v4 = "10.0.0." .. i }) end
 		assert.is_true(assert(seeing(machines, { "vm-1" }) {}).complete)
-		machines["vm-2"].state = "booting"
+		machines["vm-2"].addresses = {}
 		local list = assert(seeing(machines, { "vm-1" }) {})
 		assert.same({ false, "etcd-2 has no address yet" }, { list.complete, list.why })
 	end)
 
 	it("warns once of a password that others could read", function()
-		local ask = seeing({ v = { id = "a", addresses = {}, state = "live", tags = {} } }, { "v" }, { insecure = true })
+		local ask = seeing({ v = vm("a", {}) }, { "v" }, { insecure = true })
 		local lines = scratch.logged(function()
 			ask {}
 			ask {}
 		end)
 		assert.equal(1, #lines)
-		assert.matches("^warn: vsphere: insecure = true: whoever answers as https://vc.example.com/sdk gets the password", lines[1])
+		assert.matches("^warn: vsphere: insecure = true: .*https://vc.example.com/sdk is not verified", lines[1])
 	end)
 
 	it("tells a machine of another folder from the one that has its name here", function()
 		local machines = {
-			["vm-1"] = { id = "etcd-1", addresses = { private_v4 = "10.0.0.1" }, state = "leaving", why = "is in another folder", tags = {} },
-			["vm-2"] = { id = "etcd-1", addresses = {}, state = "unknown", tags = {} },
-			["vm-3"] = { id = "etcd-3", addresses = { private_v4 = "10.0.0.3" }, state = "live", tags = {} },
-			["vm-4"] = { id = "web", addresses = {}, state = "leaving", why = "is in another folder", tags = {} },
-			["vm-5"] = { id = "web", addresses = {}, state = "leaving", why = "is in another folder", tags = {} },
+			["vm-1"] = vm("etcd-1", { private_v4 = "10.0.0.1" }, { mismatch = "is in another folder" }),
+			["vm-2"] = vm("etcd-1", {}, { power_state = "poweredOff" }),
+			["vm-3"] = vm("etcd-3", { private_v4 = "10.0.0.3" }),
+			["vm-4"] = vm("web", {}, { mismatch = "is in another folder" }),
+			["vm-5"] = vm("web", {}, { mismatch = "is in another folder" }),
 		}
 		local list, found = assert(seeing(machines, { "vm-3" }) {}), {}
 		for i, one in ipairs(list.instances) do found[i] = one.name .. " " .. one.state end
@@ -114,7 +129,7 @@ describe("vsphere", function()
 	it("calls this machine by its name, though another folder has one that is called so", function()
 		local machines = {}
 		for i = 1, 2 do
-			machines["vm-" .. i] = { id = "etcd", addresses = { private_v4 = "10.0.0." .. i }, state = "leaving", why = "is in another folder", tags = {} }
+			machines["vm-" .. i] = vm("etcd", { private_v4 = "10.0.0." .. i }, { mismatch = "is in another folder" })
 		end
 		local list = assert(seeing(machines, { "vm-2" }) {})
 		assert.same({ "etcd", "10.0.0.2", "vm-1" }, { list.self, list.instances[1].addresses.private_v4, list.instances[2].id })
@@ -123,7 +138,7 @@ describe("vsphere", function()
 	it("has no host name for machines that all have that of their image", function()
 		local machines = {}
 		for i, hostname in ipairs { "image", "mine", "image" } do
-			machines["vm-" .. i] = { id = "etcd-" .. i, addresses = { private_v4 = "10.0.0." .. i, hostname = hostname }, state = "live", tags = {} }
+			machines["vm-" .. i] = vm("etcd-" .. i, { private_v4 = "10.0.0." .. i, hostname = hostname })
 		end
 		local found = {}
 		for i, one in ipairs(assert(seeing(machines, { "vm-1" }) {}).instances) do found[i] = one.addresses.hostname or "none" end
@@ -135,7 +150,7 @@ describe("vsphere", function()
 
 		-- The provider where each look fails as the next of `failures` says, { code, fault, busy }, and succeeds after them.
 		local function provider(more, time)
-			return fresh("providers.vsphere", {
+			local sdk = fresh("sdk.vsphere", {
 				["core.task"] = time or task,
 				["sdk.vsphere.soap"] = { open = function()
 					opened = opened + 1
@@ -146,9 +161,10 @@ describe("vsphere", function()
 					local failure = table.remove(failures, 1)
 					if failure then session.fault, session.busy = failure.fault, failure.busy end
 					if failure then return nil, "no", failure.code end
-					return { machines = { v = { id = "a", addresses = { private_v4 = "10.0.0.1" }, state = "live", tags = {} } }, mine = { "v" }, forgotten = {} }
+					return { vms = { v = vm("a", { private_v4 = "10.0.0.1" }) }, own = { "v" }, deleted = {}, unreadable = {} }
 				end },
-			})(given(more))
+			})
+			return fresh("providers.vsphere", { ["sdk.vsphere"] = sdk })(given(more))
 		end
 
 		before_each(function()
@@ -231,7 +247,7 @@ describe("vsphere", function()
 		for endpoint, url in pairs { ["http://vc"] = "http://vc/sdk", ["http://vc/"] = "http://vc/sdk", ["http://vc/other/"] = "http://vc/other" } do
 			it("asks at " .. url .. " where the policy says " .. endpoint .. ", and warns that the password is seen on the way", function()
 				local lines = scratch.logged(function() assert(provider { server = false, endpoint = endpoint } {}) end)
-				assert.same({ "warn: vsphere: the password crosses the network to " .. url .. " in clear text" }, lines)
+				assert.same({ "warn: vsphere: sending the password to " .. url .. " in clear text; use https" }, lines)
 			end)
 		end
 	end)

@@ -2,13 +2,14 @@
 -- the server's machines are searched by name, by address, and by the uuid that a member's name may hold.  Who is
 -- not found is forgotten; no machine is taken for dead because it is off or has lost its marks.
 -- SPDX-License-Identifier: MIT
+local member_name = require "util.member_name"
 local net = require "core.net"
 local properties = require "sdk.vsphere.properties"
 local selection = require "sdk.vsphere.selection"
 
 local gone = {}
 
-local PATHS = { "name", "config.uuid", "guest.ipAddress", "guest.net" }
+local PATHS = { "name", "config.uuid", "config.template", "runtime.powerState", "guest.ipAddress", "guest.net" }
 local UUID = ("%x"):rep(8) .. "%-" .. (("%x"):rep(4) .. "%-"):rep(3) .. ("%x"):rep(12)
 
 -- What a member's machine may be known by.
@@ -35,6 +36,17 @@ local function marks_in(values, plan, is_mine)
 	return marks
 end
 
+-- Returns whether the member's name or host name was derived from this VM's name.  A member name with a UUID belongs to
+-- that VM alone, and not to a replacement of the same name.
+local function named_after(member, values)
+	if not values.name or values["config.template"] == "true" or member.name:lower():find(UUID) then return false end
+	local vm = { has_address = values["runtime.powerState"] == "poweredOn" and (values["guest.ipAddress"] or "") ~= "" }
+	for _, url in ipairs(member.peer_urls or {}) do
+		if url:lower():match "//(%a[^.:]*)" == values.name:lower() then return true end
+	end
+	return member_name.contains(member.name, values.name, vm)
+end
+
 -- (waits) o: from (all machines), missing (of the provider's ask), plan (what is looked for), self (this machine's
 -- reference, where there is one and only one)
 -- -> {known: string[] references, forgotten: string[] names} | nil, message, code, fault
@@ -42,7 +54,10 @@ function gone.find(session, o)
 	local found, by_mark, names = { known = {}, forgotten = {} }, {}, {}
 	for _, member in ipairs(o.missing) do
 		names[member.name] = member.name ~= "" or nil
-		for _, mark in ipairs(marks_of(member)) do by_mark[mark] = member.name end
+		for _, mark in ipairs(marks_of(member)) do
+			by_mark[mark] = by_mark[mark] or {}
+			table.insert(by_mark[mark], member.name)
+		end
 	end
 	by_mark[""] = nil
 	if not next(by_mark) then return found end
@@ -52,9 +67,14 @@ function gone.find(session, o)
 		from = o.from, paths = paths, lists = true, each = function(id, values)
 			-- Its host or its datastore is silent, and it may be any of them.
 			unread = unread or (values["config.uuid"] or "") == ""
+			for _, path in ipairs(PATHS) do unread = unread or values[path] == false end
 			local matters = false
+			local is_self = id == o.self or values.name == o.plan.self
+			for _, member in ipairs((is_self or selection.of_others(o.plan, values)) and {} or o.missing) do
+				if named_after(member, values) then matters, names[member.name] = true, nil end
+			end
 			for _, mark in ipairs(marks_in(values, o.plan, id == o.self)) do
-				if by_mark[mark] then matters, names[by_mark[mark]] = true, nil end
+				for _, name in ipairs(by_mark[mark] or {}) do matters, names[name] = true, nil end
 			end
 			if matters then found.known[#found.known + 1] = id end
 		end,

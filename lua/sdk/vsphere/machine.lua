@@ -72,32 +72,20 @@ function machine.addresses(values, network)
 	return found
 end
 
--- States ----------------------------------------------------------------------------------------
-
--- One that is off has its disk, and so has one whose host is silent; and a machine that runs can be asked for
--- its address only once VMware Tools run in it.
-local function state(values, addresses)
-	if (values["runtime.connectionState"] or "connected") ~= "connected" then return "unknown" end
-	if values["runtime.powerState"] ~= "poweredOn" then return "unknown" end
-	return next(addresses) and "live" or "booting"
-end
-
--- As `inventory {}` takes it.  People know a machine by its name, which is its id as well; its uuid is among the
--- tags.  other: why the machine is not one of those that are looked for, nil where it is.
----@param id string  the reference
+---Describes a VM from its properties.
+---@param id string  managed object ID
 ---@param network string?
----@return table
-function machine.instance(id, values, network, other)
-	local addresses = machine.addresses(values, network)
-	local made = {
-		id = values.name or id, addresses = addresses, state = state(values, addresses),
-		tags = { uuid = (values["config.uuid"] or ""):lower() },
-	}
-	made.why = other
-	if other and made.state ~= "unknown" then made.state = "leaving" end
-	local host = values["guest.hostName"]
+---@param mismatch string?
+---@return vsphere.VM
+function machine.describe(id, values, network, mismatch)
+	local addresses, host = machine.addresses(values, network), values["guest.hostName"]
 	if host and not host:find "^localhost" and net.url("http://" .. host .. ":1") then addresses.hostname = host end
-	return made
+	local connection = values["runtime.connectionState"]
+	return {
+		name = values.name or id, uuid = (values["config.uuid"] or ""):lower(), addresses = addresses, mismatch = mismatch,
+		power_state = values["runtime.powerState"] or nil,
+		connection_state = connection == nil and "connected" or connection or nil,
+	}
 end
 
 return machine

@@ -8,6 +8,9 @@ local properties = {}
 local PAGE = 500 -- machines of one answer; the server may give fewer
 local PAGES = 10000 -- after so many something is wrong
 
+-- Only an attribute, which xml.decode does not return, tells this fault from a missing privilege.
+local EXPIRED = "<[%w:]*fault%s[^<>]*type=[\"'][%w:]*NotAuthenticated[\"']"
+
 local NIC = {
 	network = true, macAddress = true, deviceConfigId = true, ipAddress = { true },
 	ipConfig = { ipAddress = { { ipAddress = true, state = true } } },
@@ -26,10 +29,11 @@ local ONE = '<objectSet><obj type="VirtualMachine">%s</obj><skip>false</skip></o
 
 -- All machines below a folder, as `from` of a read -> text | nil, message, code, fault.  The server keeps the view up
 -- to date for as long as the session lasts.
-function properties.below(session, folder)
+---@param kind string?  managed object type of the container; default "Folder"
+function properties.below(session, folder, kind)
 	if session.views[folder] then return session.views[folder] end
-	local body = ('<container type="Folder">%s</container><type>VirtualMachine</type><recursive>true</recursive>')
-		:format(xml.escape(folder))
+	local body = ('<container type="%s">%s</container><type>VirtualMachine</type><recursive>true</recursive>')
+		:format(kind or "Folder", xml.escape(folder))
 	local answer, why, code, fault = session:call("viewManager", "CreateContainerView", body, { returnval = true })
 	if not answer then return nil, why, code, fault end
 	session.views[folder] = VIEW:format(xml.escape(answer.returnval))
@@ -50,7 +54,7 @@ local function refused(session, id, path, privilege)
 		:format(session.o.url, session.o.user, privilege, path, id), "denied"
 end
 
--- (waits) Calls each(id, values by path) for every machine; a path that the server does not know is false
+-- (waits) Calls each(id, values by path) for every machine; a path that the server cannot read is false
 -- -> true | nil, message, code, fault
 -- o: from, paths, each, lists (some of the properties are lists), page (machines of one answer)
 ---@param o {from: string, paths: string[], each: fun(id: string, values: table), lists: boolean?, page: integer?}
@@ -63,13 +67,18 @@ function properties.read(session, o)
 	} } } }
 	local method, body = "RetrievePropertiesEx", SPEC:format(table.concat(parts), o.from, o.page or PAGE)
 	for _ = 1, PAGES do
-		local answer, why, code, fault = session:call("propertyCollector", method, body, shape)
-		if not answer then return nil, why, code, fault end
-		local page = answer.returnval or { objects = {} }
+		local answer, response, code, fault = session:call("propertyCollector", method, body, shape)
+		if not answer then return nil, response, code, fault end
+		local page, expired = answer.returnval or { objects = {} }, nil
 		for _, object in ipairs(page.objects) do
 			local values = {}
 			for _, one in ipairs(object.propSet) do values[one.name] = one.val end
 			for _, one in ipairs(object.missingSet) do
+				if expired == nil then expired = response.body:find(EXPIRED) ~= nil end
+				if expired then
+					session.fault = "NotAuthenticated"
+					return nil, session.o.url .. ": the session has expired", "auth", session.fault
+				end
 				local denied = one.fault and one.fault.fault and one.fault.fault.privilegeId
 				if denied then return refused(session, object.obj, one.path, denied) end
 				values[one.path] = false
@@ -79,7 +88,7 @@ function properties.read(session, o)
 		if not page.token then return true end
 		method, body = "ContinueRetrievePropertiesEx", "<token>" .. xml.escape(page.token) .. "</token>"
 	end
-	return nil, ("%s: the list of machines has no end"):format(session.o.url), "parse"
+	return nil, ("%s: VM listing exceeded %d pages"):format(session.o.url, PAGES), "parse"
 end
 
 return properties

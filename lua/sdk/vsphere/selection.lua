@@ -46,9 +46,11 @@ function selection.unfit(o, values)
 	for _, key in ipairs(check.sorted(o.options)) do
 		local has, wanted = option(values, key), o.options[key]
 		if not has then return ("has no %s = %q"):format(key, wanted) end
-		if has ~= wanted then return ("has %s = %q, and %q is asked for"):format(key, has, wanted) end
+		if has ~= wanted then return ("has %s = %q instead of %q"):format(key, has, wanted) end
 	end
-	if o.name and not (values.name or ""):find(o.name) then return ("is called %q"):format(values.name or "") end
+	if o.name and not (values.name or ""):find(o.name) then
+		return ("has the non-matching name %q"):format(values.name or "")
+	end
 end
 
 -- Whether a machine bears the marks of another group: one without any may have lost them.
@@ -58,6 +60,17 @@ function selection.of_others(o, values)
 		if (option(values, key) or wanted) ~= wanted then return true end
 	end
 	return false
+end
+
+---Returns "fault" or "offline" if the VM may match although its properties do not show it, otherwise nil.
+---"offline" means that vCenter has at best a cached configuration.
+---@return "fault"|"offline"|nil
+function selection.uncertain(o, values)
+	if selection.of_others(o, values) or o.name and values.name and not values.name:find(o.name) then return nil end
+	if o.name and not values.name or values[WHOLE] == false or selection.refused(o, values) then return "fault" end
+	local connection = values["runtime.connectionState"]
+	if connection == "inaccessible" or connection == "invalid" then return "fault" end
+	return connection ~= nil and connection ~= "connected" and "offline" or nil
 end
 
 -- The Lua pattern that a name as a shell has it, with * and ?, stands for; what begins with ^ is one already.

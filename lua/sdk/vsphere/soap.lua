@@ -46,7 +46,7 @@ local function privileges(denied)
 	for _, entity in ipairs(denied.missingPrivileges) do
 		table.move(entity.privilegeIds, 1, #entity.privilegeIds, #names + 1, names)
 	end
-	return names[1] and table.concat(names, ", ") or "that it needs"
+	return names[1] and table.concat(names, ", ") or "required for this call"
 end
 
 -- What a fault means -> nil, message, code, its name.  An unknown one stays wrong when it is asked again.
@@ -54,9 +54,9 @@ local function explain(session, method, fault)
 	local name, detail = next(fault.detail or {})
 	name = name and name:gsub("Fault$", "")
 	session.fault = name
-	local why = fault.faultstring ~= "" and fault.faultstring or name or "a fault without a reason"
+	local why = fault.faultstring ~= "" and fault.faultstring or name or "unspecified SOAP fault"
 	if name == "InvalidLogin" then
-		why = ("%s is not let in with this password, or the account is locked"):format(session.o.user)
+		why = ("%s cannot log in: incorrect password or locked account"):format(session.o.user)
 	elseif name == "NoPermission" then
 		why = ("%s lacks the privilege %s"):format(session.o.user, privileges(detail))
 	end
@@ -92,11 +92,11 @@ function Session:request(request)
 	if again then self.pinned = true end
 	local seen = problem and problem:match "thumbprint ([%x:]+)"
 	if not seen then return again, problem, kind end
-	return nil, ("%s; its SHA-256 thumbprint is %s%s; if the server itself shows the same, give that as `thumbprint`")
-		:format(why, seen, o.thumbprint and ", not the one that was given" or ""), code
+	return nil, ("%s; its SHA-256 thumbprint is %s%s; verify it on the server and set thumbprint, or set ca")
+		:format(why, seen, o.thumbprint and ", which differs from the configured one" or ""), code
 end
 
--- (waits) Calls a method of an object -> what the shape names of its answer | nil, message, code, fault
+-- (waits) Calls a method of an object -> what the shape names of its answer, the response | nil, message, code, fault
 ---@param this string|{type: string, id: string}  one of the server's own objects by name, or a reference
 ---@param method string
 ---@param body string?  XML; the order of its elements matters
@@ -121,7 +121,7 @@ function Session:call(this, method, body, shape, timeout)
 	if response.status ~= 200 or not inner[name] then
 		return stranger(self, method, response, why or "no " .. name)
 	end
-	return inner[name], response.headers
+	return inner[name], response
 end
 
 -- Sessions --------------------------------------------------------------------------------------
@@ -140,15 +140,15 @@ end
 local function login(session)
 	local body = ("<userName>%s</userName><password>%s</password>")
 		:format(xml.escape(session.o.user), xml.escape(session.o.login))
-	local answer, headers, code, fault = session:call("sessionManager", "Login", body)
+	local answer, response, code, fault = session:call("sessionManager", "Login", body)
 	if fault == "ManagedObjectNotFound" and session.content == VCENTER then
 		local fine
-		fine, headers, code = learn(session)
+		fine, response, code = learn(session)
 		if fine then return login(session) end
 	end
-	if not answer then return nil, headers, code, fault end
-	session.cookie = (headers["set-cookie"] or ""):match "vmware_soap_session=[^;]*"
-	if not session.cookie then return nil, session.o.url .. ": Login: the answer has no session", "parse" end
+	if not answer then return nil, response, code, fault end
+	session.cookie = (response.headers["set-cookie"] or ""):match "vmware_soap_session=[^;]*"
+	if not session.cookie then return nil, session.o.url .. ": Login: no session cookie received", "parse" end
 	log.secret(session.cookie:match '=\"?([^\"]*)')
 	return true
 end
@@ -157,7 +157,7 @@ local function logout(session)
 	if not session.cookie then return end
 	local out, why, _, fault = session:call("sessionManager", "Logout", nil, nil, PARTING)
 	if not out and fault ~= "NotAuthenticated" then
-		log.warn("the session stays open until the server ends it: " .. why)
+		log.warn("vsphere: logout failed; the session stays open until it expires: " .. why)
 	end
 end
 

@@ -19,23 +19,34 @@ local FEW = 100 -- machines of one answer, where each comes with its whole extra
 -- All machines below the folder that an inventory path such as "/DC1/vm/etcd" leads to.
 local function below(session, path)
 	local body = "<inventoryPath>" .. xml.escape(path) .. "</inventoryPath>"
-	local answer, why, code = session:call("searchIndex", "FindByInventoryPath", body, { returnval = true })
-	if not answer then return nil, why, code end
-	if answer.returnval then return properties.below(session, answer.returnval) end
-	return nil, ("%s: there is no folder %q, or %s may not see it"):format(session.o.url, path, session.o.user), "missing"
+	local answer, response, code = session:call("searchIndex", "FindByInventoryPath", body, { returnval = true })
+	if not answer then return nil, response, code end
+	if not answer.returnval then
+		return nil, ("%s: folder %q does not exist or is not visible to %s"):format(session.o.url, path, session.o.user),
+			"missing"
+	end
+	-- The path may lead to a datacenter or a cluster.  The type is an attribute, which xml.decode does not return.
+	return properties.below(session, answer.returnval, response.body:match "returnval[^<>]-%stype=[\"'](%w+)")
 end
 
--- References of the machines that are looked for, as a set.
+-- Returns { chosen, uncertain }: the set of VMs that match, and selection.uncertain of the others, by reference.
 local function choose(session, o, from, bearers)
-	local chosen, refused, answered = {}, false, false
+	local chosen, uncertain, refused, answered = {}, {}, false, false
+	local paths = selection.paths(o)
+	if next(o.options) then table.insert(paths, "runtime.connectionState") end
 	local fine, why, code, fault = properties.read(session, {
-		from = from, paths = selection.paths(o), lists = o.unkeyed, page = o.unkeyed and FEW, each = function(id, values)
-			if selection.refused(o, values) then refused = true else answered = true end
-			chosen[id] = not selection.unfit(o, values) and (not bearers or bearers[id]) or nil
+		from = from, paths = paths, lists = o.unkeyed, page = o.unkeyed and FEW, each = function(id, values)
+			if selection.refused(o, values) then
+				refused = true
+			elseif (values["runtime.connectionState"] or "connected") == "connected" then
+				answered = true
+			end
+			if bearers and not bearers[id] then return end
+			if selection.unfit(o, values) then uncertain[id] = selection.uncertain(o, values) else chosen[id] = true end
 		end,
 	})
 	local unkeyed = fault == "InvalidProperty" or refused and not answered -- one alone may have no configuration
-	if o.unkeyed or not unkeyed then return fine and chosen, why, code end
+	if o.unkeyed or not unkeyed then return fine and { chosen = chosen, uncertain = uncertain }, why, code end
 	o.unkeyed = true
 	return choose(session, o, from, bearers)
 end
@@ -55,15 +66,16 @@ local function find_self(session, given)
 	return found
 end
 
--- What is known of these machines, as `inventory {}` takes it, by reference; templates are none.
+-- What is known of these machines, as vsphere.VM, by reference; templates are none.
 local function describe(session, o, ids, chosen)
 	local found, paths = {}, selection.paths(o)
 	if not ids[1] then return found end
 	table.move(machine.paths, 1, #machine.paths, #paths + 1, paths)
 	local fine, why, code = properties.read(session, {
 		from = properties.these(ids), paths = paths, lists = true, each = function(id, values)
-			local other = not chosen[id] and (selection.unfit(o, values) or "is in another folder, or lacks a tag") or nil
-			found[id] = values["config.template"] ~= "true" and machine.instance(id, values, o.network, other) or nil
+			local other = not chosen[id]
+				and (selection.unfit(o, values) or "is outside the selected folder or lacks a required tag") or nil
+			found[id] = values["config.template"] ~= "true" and machine.describe(id, values, o.network, other) or nil
 		end,
 	})
 	return fine and found, why, code
@@ -81,7 +93,7 @@ end
 
 -- (waits) o: options (values of the extra configuration by key), name (a pattern), folder, tags, network, self;
 -- unkeyed is set where the server turns out to know no paths with a key.
--- -> {machines: table<string, table>, mine: string[], forgotten: string[]} | nil, message, code
+-- -> vsphere.Result | nil, message, code
 ---@param missing Member[]
 function survey.read(session, o, missing)
 	local got, why, code = tasks.all(
@@ -103,15 +115,25 @@ function survey.read(session, o, missing)
 			return gone.find(session, { from = all, missing = missing, plan = o, self = not mine[2] and mine[1] or nil })
 		end)
 	if not got then return nil, why, code end
-	local chosen, lost = table.unpack(got)
-	local machines
-	machines, why, code = describe(session, o, relevant(chosen, mine, lost.known), chosen)
-	if not machines then return nil, why, code end
-	if not next(machines) then
-		return nil, ("%s: no virtual machine matches, or %s may not see them")
+	local scan, lost = table.unpack(got)
+	got, why, code = tasks.all(
+		function() return describe(session, o, relevant(scan.chosen, mine, lost.known), scan.chosen) end,
+		function() return describe(session, o, check.sorted(scan.uncertain), scan.chosen) end)
+	if not got then return nil, why, code end
+	local vms, unreadable = got[1], {}
+	for id, vm in pairs(got[2]) do
+		if scan.uncertain[id] == "fault" or scan.uncertain[id] and vm.uuid == "" then
+			table.insert(unreadable, vm.name)
+			-- An unreadable role is not a removed role: this node must not conclude that it should leave.
+			if vms[id] then vms[id].connection_state, vms[id].mismatch = nil, "has an unreadable configuration" end
+		end
+	end
+	table.sort(unreadable)
+	if not next(vms) then
+		return nil, ("%s: no VM matches; check the selector and the permissions of %s")
 			:format(session.o.url, session.o.user), "missing"
 	end
-	return { machines = machines, mine = mine, forgotten = lost.forgotten }
+	return { vms = vms, own = mine, deleted = lost.forgotten, unreadable = unreadable }
 end
 
 return survey

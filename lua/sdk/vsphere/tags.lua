@@ -9,14 +9,21 @@ local tasks = require "util.task"
 
 local tags = {}
 
-local API = "/rest/com/vmware/cis/"
+-- /rest exists since 6.5 and is deprecated; /api, since 7.0 U2, is used if the server no longer has it.
+local REST = {
+	session = "/rest/com/vmware/cis/session", tagging = "/rest/com/vmware/cis/tagging/", id = "/id:", action = "?~action=",
+}
+local API = { session = "/api/session", tagging = "/api/cis/tagging/", id = "/", action = "?action=" }
+
 local AT_ONCE = 8 -- questions
 
-local CODES = { [401] = "auth", [403] = "denied", [404] = "missing", [429] = "throttled" }
+local CODES = {
+	[401] = "auth", [403] = "denied", [404] = "missing", [410] = "missing", [501] = "missing", [429] = "throttled",
+}
 
 -- -> the answer's value | nil, message, code
 local function ask(rest, method, path, body)
-	local url = rest.base .. API .. path
+	local url = rest.base .. (path == "session" and rest.api.session or rest.api.tagging .. path)
 	local response, why, code = rest.session:request {
 		url = url, method = method, body = body, timeout = rest.timeout, headers = {
 			Authorization = rest.login, ["vmware-api-session-id"] = rest.id,
@@ -24,32 +31,36 @@ local function ask(rest, method, path, body)
 		},
 	}
 	if not response then return nil, why, code end
-	local answer = response.status == 200 and json.decode(response.body)
+	local answer = response.status // 100 == 2 and json.decode(response.body)
+	if rest.api == REST then answer = type(answer) == "table" and answer.value end
 	if not answer then
 		return nil, ("%s %s: status %d"):format(method, url, response.status), CODES[response.status] or "http"
 	end
-	return answer.value
+	return answer
 end
 
 -- The id of what has this name among those of a kind.
 local function by_name(rest, kind, ids, name)
 	local found, why, code = tasks.map(ids, function(id)
-		return ask(rest, "GET", "tagging/" .. kind .. "/id:" .. id)
+		return ask(rest, "GET", kind .. rest.api.id .. id)
 	end, AT_ONCE)
 	if not found then return nil, why, code end
 	for i, one in ipairs(found) do
 		if one.name == name then return ids[i] end
 	end
-	return nil, ("%s: there is no %s %q"):format(rest.base, kind, name), "missing"
+	return nil, ("%s: %s %q not found; check its name, and that the user has a global Read-only permission")
+		:format(rest.base, kind, name), "missing"
 end
 
 local function find_tag(rest, category, name)
-	local ids, why, code = ask(rest, "GET", "tagging/category")
+	local ids, why, code = ask(rest, "GET", "category")
 	if not ids then return nil, why, code end
 	local id
 	id, why, code = by_name(rest, "category", ids, category)
 	if not id then return nil, why, code end
-	ids, why, code = ask(rest, "POST", "tagging/tag/id:" .. id .. "?~action=list-tags-for-category", "{}")
+	local path, body = "tag", json.encode { category_id = id }
+	if rest.api == REST then path, body = "tag/id:" .. id, "{}" end
+	ids, why, code = ask(rest, "POST", path .. rest.api.action .. "list-tags-for-category", body)
 	if not ids then return nil, why, code end
 	return by_name(rest, "tag", ids, name)
 end
@@ -57,7 +68,8 @@ end
 -- The references of all that have a tag, as a set.
 local function attached(rest, id)
 	local body = json.encode { tag_ids = json.list { id } }
-	local list, why, code = ask(rest, "POST", "tagging/tag-association?~action=list-attached-objects-on-tags", body)
+	local path = "tag-association" .. rest.api.action .. "list-attached-objects-on-tags"
+	local list, why, code = ask(rest, "POST", path, body)
 	if not list then return nil, why, code end
 	local set = {}
 	for _, one in ipairs(list) do
@@ -68,11 +80,15 @@ end
 
 local function open(session)
 	local rest = {
-		session = session, base = session.o.url:match "^https?://[^/]+",
+		session = session, api = REST, base = session.o.url:match "^https?://[^/]+",
 		login = "Basic " .. crypto.base64(session.o.user .. ":" .. session.o.login),
 	}
 	log.secret(rest.login:sub(7))
 	local id, why, code = ask(rest, "POST", "session")
+	if code == "missing" then
+		rest.api = API
+		id, why, code = ask(rest, "POST", "session")
+	end
 	if not id then return nil, why, code end
 	rest.id, rest.login = id, nil
 	log.secret(id)

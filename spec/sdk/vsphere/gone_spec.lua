@@ -70,4 +70,16 @@ describe("gone.find", function()
 		web['config.extraConfig["role"]'] = role "etcd"
 		assert.same({ "v" }, find({ v = web }, { name = "a" }).known)
 	end)
+
+	it("finds a VM by the host name in a peer URL, and every member that shares an address", function()
+		local url = { "http://X.example.com:2380" }
+		assert.same({}, find({ v = other }, { name = "a", peer_urls = url }).forgotten)
+		url = { "http://10.0.0.1:2380" }
+		local vm = { name = "x", ["config.uuid"] = "1", ["guest.ipAddress"] = "10.0.0.1" }
+		assert.same({}, find({ v = vm }, { name = "a", peer_urls = url }, { name = "b", peer_urls = url }).forgotten)
+	end)
+
+	it("does not take a replacement of the same name for a member named with a UUID", function()
+		assert.same({ "x-" .. UUID }, find({ v = other }, { name = "x-" .. UUID }).forgotten)
+	end)
 end)

@@ -33,27 +33,18 @@ describe("machine.addresses", function()
 	end
 end)
 
-describe("machine.instance", function()
-	local ON = { ["runtime.powerState"] = "poweredOn", ["guest.ipAddress"] = "10.0.0.7" }
-	for _, case in ipairs {
-		{ {}, nil, "live" }, { { ["runtime.powerState"] = "poweredOff" }, nil, "unknown" },
-		{ { ["runtime.powerState"] = "suspended" }, nil, "unknown" }, { { ["runtime.connectionState"] = "orphaned" }, nil, "unknown" },
-		{ { ["runtime.connectionState"] = "connected" }, nil, "live" }, { { ["guest.ipAddress"] = false }, nil, "booting" },
-		{ {}, "has no role", "leaving" }, { { ["runtime.powerState"] = "poweredOff" }, "has no role", "unknown" },
-	} do
-		local what = next(case[1])
-		it(("is %s where %s%s"):format(case[3], what and what .. " is " .. tostring(case[1][what]) or "it runs", case[2] and " and it " .. case[2] or ""), function()
-			local one = machine.instance("vm-1", setmetatable(case[1], { __index = ON }), nil, case[2])
-			assert.same({ "vm-1", case[3], case[2] }, { one.id, one.state, one.why })
-		end)
-	end
+describe("machine.describe", function()
+	it("has no power or connection state if the server cannot read it", function()
+		local vm = machine.describe("vm-1", { ["runtime.powerState"] = false, ["runtime.connectionState"] = false }, nil, "has no role")
+		assert.same({ name = "vm-1", uuid = "", addresses = {}, mismatch = "has no role" }, vm)
+	end)
 
-	it("has its uuid among its tags", function()
-		assert.equal("4200aa", machine.instance("vm-1", { ["config.uuid"] = "4200AA" }).tags.uuid)
+	it("has a lower-case UUID", function()
+		assert.equal("4200aa", machine.describe("vm-1", { ["config.uuid"] = "4200AA" }).uuid)
 	end)
 
 	it("has a host name, unless that is every machine's", function()
-		local function name(text) return machine.instance("vm-1", { ["guest.hostName"] = text }).addresses.hostname end
+		local function name(text) return machine.describe("vm-1", { ["guest.hostName"] = text }).addresses.hostname end
 		assert.same({ "a.example.com" }, { name "a.example.com", name "localhost.localdomain", name "(none)", name "" })
 	end)
 end)

@@ -13,7 +13,7 @@ describe("sdk.vsphere.properties", function()
 			asked[#asked + 1] = { object = object, method = method, body = body }
 			local text = answers[2] and table.remove(answers, 1) or answers[1]
 			if not text then return nil, "no", "http", "Fault" end
-			return assert(xml.decode("<R>" .. text .. "</R>", { R = shape })).R
+			return assert(xml.decode("<R>" .. text .. "</R>", { R = shape })).R, { body = text }
 		end }
 	end)
 
@@ -71,7 +71,7 @@ describe("sdk.vsphere.properties", function()
 		assert.same({ ["vm-1"] = { name = "a" }, ["vm-2"] = { name = "b" } }, read {})
 		assert.same({ "ContinueRetrievePropertiesEx", "<token>t&amp;1</token>" }, { asked[2].method, asked[2].body })
 		answers = { page "again" }
-		assert.same({ nil, "https://vc/sdk: the list of machines has no end", "parse" }, { read {} })
+		assert.same({ nil, "https://vc/sdk: VM listing exceeded 10000 pages", "parse" }, { read {} })
 		answers = { "" } -- there is no machine
 		assert.same({}, read {})
 	end)

@@ -25,9 +25,9 @@ describe("selection", function()
 		for _, case in ipairs {
 			{ keyed, { [ROLE] = { value = "etcd" }, [STAGE] = { value = "prod" } }, nil },
 			{ keyed, { [ROLE] = { value = "etcd" } }, 'has no stage = "prod"' },
-			{ keyed, { [ROLE] = { value = "web" } }, 'has role = "web", and "etcd" is asked for' },
+			{ keyed, { [ROLE] = { value = "web" } }, 'has role = "web" instead of "etcd"' },
 			{ unkeyed, whole { role = "etcd", stage = "prod", x = "y" }, nil }, { unkeyed, whole { role = "etcd" }, 'has no stage = "prod"' },
-			{ { options = {}, name = "^etcd" }, { name = "web" }, 'is called "web"' },
+			{ { options = {}, name = "^etcd" }, { name = "web" }, 'has the non-matching name "web"' },
 		} do
 			assert.equal(case[3], (selection.unfit(case[1], case[2])))
 		end

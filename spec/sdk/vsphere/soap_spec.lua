@@ -69,7 +69,7 @@ describe("a vSphere session", function()
 
 	it("says that it stays open, unless the server has ended it", function()
 		for name, lines in pairs { NotAuthenticated = {},
-			RequestCanceled = { "warn: the session stays open until the server ends it: https://vc/sdk: Logout: no" } } do
+			RequestCanceled = { "warn: vsphere: logout failed; the session stays open until it expires: https://vc/sdk: Logout: no" } } do
 			says.Logout = fault(name)
 			local session = open()
 			assert.is_true(session:begin())
@@ -104,17 +104,17 @@ describe("a vSphere session", function()
 	end)
 
 	for what, case in pairs {
-		["a password that is wrong"] = { fault "InvalidLogin", "auth", "u is not let in with this password" },
+		["a password that is wrong"] = { fault "InvalidLogin", "auth", "u cannot log in" },
 		["a privilege that is missing"] = { fault("NoPermission", "<privilegeId>System.View</privilegeId>"), "denied", "lacks the privilege System.View" },
 		["two privileges that are missing"] = { fault("NoPermission", "<privilegeId>System.View</privilegeId><missingPrivileges><privilegeIds>Global.Tag"
 			.. "</privilegeIds><privilegeIds>System.Read</privilegeIds></missingPrivileges>"), "denied", "lacks the privilege System.View, Global.Tag, System.Read" },
-		["a privilege without a name"] = { fault "NoPermission", "denied", "lacks the privilege that it needs" },
+		["a privilege without a name"] = { fault "NoPermission", "denied", "lacks the privilege required for this call" },
 		["too many sessions"] = { fault "TooManyConcurrentLogins", "throttled", "Login: no" },
 		["a host that is silent"] = { fault "HostNotReachable", "http", "Login: no" },
 		["a host that does not answer the vCenter"] = { fault "HostCommunication", "http", "Login: no" },
 		["a request that was called off"] = { fault "RequestCanceled", "http", "Login: no" },
 		["a fault without words"] = { body "<Fault><faultstring/><detail><NotSupportedFault/></detail></Fault>", "usage", "Login: NotSupported" },
-		["a fault that is not known"] = { body "<Fault><faultstring/></Fault>", "usage", "a fault without a reason" },
+		["a fault that is not known"] = { body "<Fault><faultstring/></Fault>", "usage", "unspecified SOAP fault" },
 		["a page instead of an answer"] = { "<html>busy</html>", "parse", "status 200: <html>busy</html>" },
 		["another answer"] = { body "<Other/>", "parse", "(no LoginResponse)" },
 		["a server that boots"] = { { status = 503, headers = {}, body = "wait" }, "http", "status 503: wait" },
@@ -145,7 +145,7 @@ describe("a vSphere session", function()
 	it("takes a certificate that nobody vouches for only where it was named", function()
 		says.tls = true
 		local session = open()
-		assert.matches("its SHA%-256 thumbprint is AB:CD; if the server itself shows", select(2, session:begin()))
+		assert.matches("its SHA%-256 thumbprint is AB:CD; verify it on the server", select(2, session:begin()))
 		session:close()
 		session = open { thumbprint = "AB:CD" }
 		assert.is_true(session:begin())

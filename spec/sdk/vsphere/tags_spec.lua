@@ -64,7 +64,8 @@ describe("sdk.vsphere.tags", function()
 
 	it("are not known where there is no such tag or category, or no answer", function()
 		local code, why = bearers { role = "none" }
-		assert.same({ "missing", 'https://vc.example.com: there is no tag "none"' }, { code, why })
+		assert.equal("missing", code)
+		assert.matches('https://vc.example.com: tag "none" not found', why, 1, true)
 		assert.equal("missing", (bearers { rank = "etcd" }))
 		for what in pairs(answers) do
 			local before = answers[what]
@@ -72,5 +73,24 @@ describe("sdk.vsphere.tags", function()
 			assert.equal("denied", (bearers { role = "etcd", stage = "prod" }), what)
 			answers[what] = before
 		end
+	end)
+
+	it("are read from /api if the server has no /rest", function()
+		local responses = {
+			["GET category"] = { "c1" }, ["GET category/c1"] = { name = "role" }, ["GET tag/t1"] = { name = "etcd" },
+			['POST tag?action=list-tags-for-category{"category_id":"c1"}'] = { "t1" },
+			['POST tag-association?action=list-attached-objects-on-tags{"tag_ids":["t1"]}'] = objects "vm-7",
+		}
+		function session.request(_, o)
+			if o.url == "https://vc.example.com/api/session" then
+				open = o.method == "POST"
+				return open and { status = 201, body = '"s3ssion"' } or { status = 204, body = "" }
+			end
+			local path = o.url:match "/api/cis/tagging/(.+)"
+			if not path then return { status = 404, body = "" } end
+			assert.equal("s3ssion", o.headers["vmware-api-session-id"])
+			return { status = 200, body = json.encode(responses[o.method .. " " .. path .. (o.body or "")]) }
+		end
+		assert.same({ ["vm-7"] = true }, bearers { role = "etcd" })
 	end)
 end)
