@@ -9,11 +9,10 @@
 --
 -- Each change lists the records it replaces, so a concurrent update makes it fail and the zone is read again.
 -- SPDX-License-Identifier: MIT
+local dns = require "sdk.dns"
 local options = require "sdk.options"
-local records = require "sdk.dns.records"
 local rest = require "sdk.rest"
 local task = require "task"
-local zone = require "sdk.dns.zone"
 
 local SCOPE = "https://www.googleapis.com/auth/ndev.clouddns.readwrite"
 local AGAIN = { missing = true, conflict = true } -- what a change replaces is not there any more, or is another
@@ -28,7 +27,7 @@ end
 -- Reading -----------------------------------------------------------------------------------------
 
 local function set_of(rrset)
-	local set = { name = records.name(rrset.name), type = rrset.type, ttl = rrset.ttl, values = rrset.rrdatas or {} }
+	local set = { name = dns.normalize(rrset.name), type = rrset.type, ttl = rrset.ttl, values = rrset.rrdatas or {} }
 	set.rrset = { name = rrset.name, type = rrset.type, ttl = rrset.ttl, rrdatas = rrset.rrdatas }
 	if rrset.routingPolicy or not set.values[1] then set.special = "one with a routing policy" end
 	return set
@@ -80,11 +79,11 @@ end
 
 -- The name with all its labels -> name | nil, message, code
 local function full_name(call)
-	if call.o.name:find(".", 1, true) then return records.name(call.o.name) end
+	if call.o.name:find(".", 1, true) then return dns.normalize(call.o.name) end
 	local answer, why, code = ask(call, "", {})
 	if not answer then return nil, why, code end
 	if type(answer.dnsName) ~= "string" then return nil, "cloud_dns: the managed zone response has no dnsName", "parse" end
-	return records.name(call.o.name .. "." .. answer.dnsName)
+	return dns.normalize(call.o.name .. "." .. answer.dnsName)
 end
 
 local function settle(o, want)
@@ -96,7 +95,7 @@ local function settle(o, want)
 	end
 	local name, why, code = full_name(call)
 	if not name then return nil, why, code end
-	return zone.settle({
+	return dns.reconcile({
 		read = function(names) return read(call, names) end,
 		write = function(changes, seen) return write(call, changes, seen) end,
 	}, "cloud_dns " .. name, setmetatable({ name = name }, { __index = o }), want)
@@ -104,7 +103,7 @@ end
 
 -- The maker ---------------------------------------------------------------------------------------
 
-local OPTIONS = zone.options {
+local OPTIONS = dns.zone_options {
 	zone = { options.text, needed = true }, project = options.text, pause = options.seconds_or_none,
 	endpoint = { options.text, default = "https://dns.googleapis.com" },
 }
