@@ -197,7 +197,7 @@ static int load_script(lua_State *L, const struct call *c)
 	if (c->script == 1) /* with our own modules before those of the same name that lie there */
 		return luaL_loadstring(L,
 		    "table.insert(package.searchers, 2, table.remove(package.searchers)) "
-		    "require 'config.searcher' require 'testing.suite' (...)");
+		    "require 'config.searcher' require 'cli.commands.test' (...)");
 	if (luaL_dostring(L, "local path = package.path package.path = '' "
 			     "require 'config.searcher' package.path = path"))
 		return LUA_ERRRUN;
