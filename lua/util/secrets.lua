@@ -97,7 +97,7 @@ local function pair(open, name, between)
 end
 
 local function hidden(text)
-	text = of_form(log.redact(text):gsub("%[secret%]", MARK))
+	text = of_form(text:gsub("%[secret%]", MARK))
 	if text:find "[=:]" then text = without_values(text) end
 	if text:find("<", 1, true) then
 		text = text:gsub("<([%w_:.-]+)([^<>]*)>[^<]+<", element)
@@ -112,18 +112,14 @@ local texts, count = {}, 0 -- what is the same in each turn is read once
 ---@param text string
 ---@return string
 function secrets.text(text)
+	text = log.redact(text) -- before the cache, since any request can add a secret
 	local known = texts[text]
 	if known then return known end
 	local made = hidden(text)
 	if #text > 256 then return made end
-	if count > 5000 then secrets.forget() end
+	if count > 5000 then texts, count = {}, 0 end
 	texts[text], count = made, count + 1
 	return made
-end
-
---- What was found harmless may hold a secret that has become known since.
-function secrets.forget()
-	texts, count = {}, 0
 end
 
 -- A cloud's tag, or a header, may be an object of its name and its value.

@@ -46,7 +46,6 @@ describe("secrets", function()
 		local text = "what became known later: Kn0wn-L4ter"
 		assert.equal(text, secrets.text(text))
 		log.secret "Kn0wn-L4ter"
-		secrets.forget()
 		assert.equal("what became known later: ***", secrets.text(text))
 	end)
 

@@ -2,6 +2,7 @@
  * SPDX-License-Identifier: MIT
  */
 #include "http/http.h"
+#include "http/credentials.h"
 #include "http/sigv4.h"
 #include "runtime/core.h"
 #include "runtime/loop.h"
@@ -141,6 +142,7 @@ static void add_line(lua_State *L, struct transfer *t, const char *name)
 		luaL_error(L, "a header must be one line, or a list of lines");
 		return;
 	}
+	credentials_register(L, name, value);
 	/* libcurl sends an empty value only when asked with a semicolon */
 	lua_pushfstring(L, *value ? "%s: %s" : "%s;", name, value);
 	if (!http_header(t, lua_tostring(L, -1)))

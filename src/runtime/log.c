@@ -8,6 +8,7 @@
  * Secrets are kept as keys of a table in the registry, which the end of the Lua state frees.
  * SPDX-License-Identifier: MIT
  */
+#include "runtime/log.h"
 #include "codec/utf8.h"
 #include "runtime/core.h"
 
@@ -22,6 +23,7 @@
 
 #define MOMENT 2000    /* milliseconds */
 #define SECRET_LEAST 4 /* shorter ones would blot out half of all text */
+#define RECENT_MAX 512 /* recent secrets in each of two generations */
 #define BLANK " \t\r\n\v\f"
 
 enum level { DEBUG, INFO, WARN, ERROR };
@@ -38,7 +40,9 @@ static const char *const secret_names[] = { "authorization", "aws_secret_access_
 static struct log {
 	enum level level;
 	enum format format;
-	char secrets; /* its address is the key of the table of secrets */
+	char secrets;       /* its address is the key of the table of secrets */
+	char recent, older; /* likewise, for the generations of log_recent_secret */
+	int recent_count;
 } log_state = { .level = INFO };
 
 static void mark(char *hidden, const char *text, const char *from, const char *to)
@@ -47,9 +51,20 @@ static void mark(char *hidden, const char *text, const char *from, const char *t
 		memset(hidden + (from - text), 1, (size_t)(to - from));
 }
 
-static void mark_secrets(lua_State *L, char *hidden, const char *text, const char *end)
+static void push_secrets(lua_State *L, const char *key)
 {
-	lua_rawgetp(L, LUA_REGISTRYINDEX, &log_state.secrets);
+	if (lua_rawgetp(L, LUA_REGISTRYINDEX, key) == LUA_TTABLE)
+		return;
+	lua_pop(L, 1);
+	lua_newtable(L);
+	lua_pushvalue(L, -1);
+	lua_rawsetp(L, LUA_REGISTRYINDEX, key);
+}
+
+static void mark_secrets(
+    lua_State *L, char *hidden, const char *text, const char *end, const char *key)
+{
+	push_secrets(L, key);
 	for (lua_pushnil(L); lua_next(L, -2); lua_pop(L, 1)) {
 		size_t n;
 		const char *secret = lua_tolstring(L, -2, &n), *p = text;
@@ -136,7 +151,9 @@ static void push_redacted(lua_State *L, const char *text, size_t n)
 	luaL_Buffer b;
 
 	memset(hidden, 0, n + 1);
-	mark_secrets(L, hidden, text, end);
+	mark_secrets(L, hidden, text, end, &log_state.secrets);
+	mark_secrets(L, hidden, text, end, &log_state.recent);
+	mark_secrets(L, hidden, text, end, &log_state.older);
 	mark_userinfo(hidden, text, end);
 	mark_login(hidden, text, end);
 	for (const char *const *name = secret_names; *name; name++)
@@ -323,12 +340,9 @@ static int log_error(lua_State *L)
 	return log_message(L, ERROR);
 }
 
-/* log.secret(value) */
-static int log_secret(lua_State *L)
+/* Add a secret to the table under key. Return whether it is new there. */
+static bool add_secret(lua_State *L, const char *key, const char *s, size_t n)
 {
-	size_t n;
-	const char *s = luaL_checklstring(L, 1, &n);
-
 	/* Read from a file it ends in a newline, which is not there where it is used. */
 	while (n > 0 && s[n - 1] && strchr(BLANK, s[n - 1]))
 		n--;
@@ -337,11 +351,37 @@ static int log_secret(lua_State *L)
 		n--;
 	}
 	if (n < SECRET_LEAST)
-		return 0;
-	lua_rawgetp(L, LUA_REGISTRYINDEX, &log_state.secrets);
+		return false;
+	luaL_checkstack(L, 4, NULL);
+	push_secrets(L, key);
 	lua_pushlstring(L, s, n);
+	lua_pushvalue(L, -1);
+	bool added = lua_rawget(L, -3) == LUA_TNIL;
+	lua_pop(L, 1);
 	lua_pushboolean(L, true);
 	lua_rawset(L, -3);
+	lua_pop(L, 1);
+	return added;
+}
+
+void log_recent_secret(lua_State *L, const char *secret, size_t n)
+{
+	if (!add_secret(L, &log_state.recent, secret, n) || ++log_state.recent_count < RECENT_MAX)
+		return;
+	push_secrets(L, &log_state.recent);
+	lua_rawsetp(L, LUA_REGISTRYINDEX, &log_state.older);
+	lua_pushnil(L);
+	lua_rawsetp(L, LUA_REGISTRYINDEX, &log_state.recent);
+	log_state.recent_count = 0;
+}
+
+/* log.secret(value) */
+static int log_secret(lua_State *L)
+{
+	size_t n;
+	const char *secret = luaL_checklstring(L, 1, &n);
+
+	add_secret(L, &log_state.secrets, secret, n);
 	return 0;
 }
 
@@ -382,8 +422,6 @@ int luaopen_core_log(lua_State *L)
 		{ NULL, NULL },
 	};
 
-	lua_newtable(L);
-	lua_rawsetp(L, LUA_REGISTRYINDEX, &log_state.secrets);
 	luaL_newlib(L, functions);
 	return 1;
 }
