@@ -68,6 +68,11 @@ deb: ## build a Debian package in $(BUILD)
 release: ## stamp RELEASE=1.2.3 into version, manual page and CHANGELOG.md
 	@tools/release "$(RELEASE)"
 
+docs: $(BIN) ## regenerate the command reference, man page and completions
+	$(BIN) lua tools/cli-docs/generate.lua
+
+.PHONY: docs
+
 clean: ## remove what was built
 	rm -rf $(BUILD)
 

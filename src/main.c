@@ -285,7 +285,7 @@ int main(int argc, char **argv)
 		return puts("etcd-bootstrap " VERSION) < 0 || fflush(stdout) != 0;
 	if (argc > 1 && strcmp(argv[1], "test") == 0)
 		c.script = 1;
-	else if (argc > 2 && strcmp(argv[1], "lua") == 0 && strncmp(argv[2], "--", 2) != 0)
+	else if (argc > 2 && strcmp(argv[1], "lua") == 0 && argv[2][0] != '-')
 		c.script = 2;
 #ifdef __GLIBC__
 	/* With its adaptive threshold, glibc never releases the buffers of a backup. */

@@ -161,8 +161,9 @@ definitions.commands = {
 	},
 	{
 		name = "version", summary = "print the version",
-		description = "`--version` does the same.",
-		example = "version",
+		description = "With `--json`, it also prints the versions of the linked libraries.",
+		options = "json",
+		example = "version --json",
 	},
 	{
 		name = "help", summary = "list the commands, or describe one",

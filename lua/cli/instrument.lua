@@ -9,6 +9,7 @@ local proc = require "core.proc"
 local record = later "testing.record"
 local replay = later "testing.replay"
 local report = require "cluster.report.plan"
+local terminal = require "util.terminal"
 local trace = require "testing.trace"
 
 -- Verbs that may end because there is no recording.  The others may be on their way to start etcd on intact data.
@@ -19,7 +20,7 @@ local function explained()
 	local lines = {}
 	explain.start(function(said) lines = said end)
 	exchanges.before(report, "plan_text", function(real)
-		return function(...) return table.concat(lines, "\n") .. "\n" .. real(...) end
+		return function(...) return terminal.escape_lines(table.concat(lines, "\n")) .. "\n" .. real(...) end
 	end)
 end
 
@@ -44,19 +45,20 @@ end
 ---@return (fun(status: integer))|nil, string?  to be called at the end
 return function(verb, options)
 	local ends = {}
+	local diagnosis = verb == "diagnose" and require "cli.diagnose.report" or nil
 	if options.replay and options.record then return nil, "--record and --replay exclude each other" end
 	if options.explain and options.json then
 		return nil, "--explain is for people, and --json for programs: leave one out"
 	end
 	if options.replay then
-		local fine, why = replay.start(options.replay, options, verb)
+		local fine, why = replay.start(options.replay, options, verb, diagnosis)
 		if not fine then return nil, why end
 	end
 	if options.log_level == "debug" then debugged() end
 	if options.facts then facts_alone() elseif options.explain then explained() end
 	if options.trace then ends[1] = trace.start(options.trace, ("etcd-bootstrap %s %s"):format(verb, options.policy)) end
 	if options.record then
-		local over, why = record.start(options.record, verb, options)
+		local over, why = record.start(options.record, verb, options, diagnosis)
 		if not over and WATCHES[verb] then return nil, why end
 		if not over then log.warn(("%s goes on and is not recorded: %s"):format(verb, why)) end
 		ends[#ends + 1] = over

@@ -8,7 +8,6 @@
 -- Nothing of it holds a secret (util/secrets.lua).  It is written when a look is judged: by then those who asked for a
 -- token have said that it is one.
 -- SPDX-License-Identifier: MIT
-local diagnosis = require "cli.diagnose.report"
 local exchanges = require "testing.exchanges"
 local fs = require "core.fs"
 local json = require "core.json"
@@ -150,7 +149,7 @@ local function while_reading(self)
 	end)
 end
 
-local function while_looking(self)
+local function while_looking(self, diagnosis)
 	exchanges.after(look, "begin", function(_, _, state) self.about.last = state:last() end)
 	exchanges.before(look, "look", function(real)
 		return function(run)
@@ -169,7 +168,7 @@ local function while_looking(self)
 		end
 	end)
 	exchanges.after(register, "all", function(results) self.about.registered = results[1] end)
-	for _, name in ipairs { "text", "json" } do
+	for _, name in ipairs(diagnosis and { "text", "json" } or {}) do
 		exchanges.after(diagnosis, name, function(_, d)
 			local found = {}
 			for key, value in pairs(d) do found[key] = value end
@@ -202,8 +201,9 @@ end
 ---@param dir string  is made; it must be empty
 ---@param verb string
 ---@param options table  of the command line
+---@param diagnosis table?  the module that prints a diagnosis, for `diagnose`
 ---@return (fun(status: integer))|nil, string?
-function record.start(dir, verb, options)
+function record.start(dir, verb, options, diagnosis)
 	local made, why = fs.mkdir(dir, { mode = "0700" })
 	local names = made and fs.list(dir)
 	if not names then return nil, why or dir .. " cannot be read" end
@@ -217,9 +217,8 @@ function record.start(dir, verb, options)
 		exchange.turn = self.turn
 		self.exchanges[#self.exchanges + 1] = exchange
 	end)
-	exchanges.after(log, "secret", secrets.forget)
 	while_reading(self)
-	while_looking(self)
+	while_looking(self, diagnosis)
 	return function(status) finish(self, status) end
 end
 

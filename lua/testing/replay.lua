@@ -1,10 +1,10 @@
--- replay.lua - what a recording (testing/record.lua) tells, judged once more: `--replay DIR`.  The verbs of boot.lua
+-- replay.lua - what a recording (testing/record.lua) tells, judged once more: `--replay DIR`.  The commands
 -- run as they always do; what they would see of this machine, the network and the time is what the recording has of
 -- its last look. Nobody is asked anything.
 -- SPDX-License-Identifier: MIT
 local certificates = require "etcd.certificates"
-local diagnosis = require "cli.diagnose.report"
 local exchanges = require "testing.exchanges"
+local format = require "util.format"
 local fs = require "core.fs"
 local handover = require "cluster.launch.handover"
 local json = require "core.json"
@@ -12,6 +12,7 @@ local look = require "cluster.observe.observe"
 local register = require "cluster.registration"
 local sandbox = require "config.sandbox"
 local task = require "core.task"
+local textfile = require "util.textfile"
 local turns = require "cluster.reconcile"
 
 local replay = {}
@@ -33,7 +34,7 @@ local function turns_of(text)
 		local turn = decoded(line)
 		if type(turn) == "table" and type(turn.facts) == "table" then list[#list + 1] = turn end
 		for _, key in ipairs { "plan", "rule", "message" } do
-			if turn and turn[key] == json.null then turn[key] = nil end
+			if type(turn) == "table" and turn[key] == json.null then turn[key] = nil end
 		end
 	end
 	return list
@@ -46,17 +47,38 @@ local function args_of(object)
 	return args
 end
 
+-- Returns the first field of recording.json that is missing or has the wrong type.
+local function invalid_field(about)
+	for _, key in ipairs { "files", "args", "overrides", "search", "environment", "stats", "lists" } do
+		if type(about[key]) ~= "table" then return key end
+	end
+	for _, one in ipairs(about.files) do
+		if type(one) ~= "table" or type(one.file) ~= "string" or type(one.path) ~= "string" then return "files" end
+	end
+	return type(about.path) ~= "string" and "path" or nil
+end
+
+local function read_manifest(path)
+	local text, why = textfile.read(path, MOST)
+	if not text then return nil, "cannot read the recording: " .. why end
+	local about, malformed = decoded(text)
+	if type(about) ~= "table" then return nil, ("%s is corrupt: %s"):format(path, malformed or "not a JSON object") end
+	local supported, newer = format.check(about, path)
+	if not supported then return nil, newer end
+	local field = invalid_field(about)
+	if field then return nil, ("%s is corrupt: missing or invalid field %s"):format(path, field) end
+	return about
+end
+
 --- What lies in a recording's directory.
 ---@param dir string
 ---@return Recording|nil, string?
 function replay.read(dir)
-	local text, why = fs.read(dir .. "/recording.json", MOST)
-	local about = text and decoded(text)
-	if not text then return nil, ("%s is no recording: %s"):format(dir, why) end
-	if type(about) ~= "table" or about.format ~= 1 or type(about.files) ~= "table" or type(about.args) ~= "table" then
-		return nil, ("%s/recording.json is none that this version can read"):format(dir)
-	end
-	about.turns = turns_of(fs.read(dir .. "/turns.jsonl", MOST) or "")
+	local about, why = read_manifest(dir .. "/recording.json")
+	if not about then return nil, why end
+	local lines, unreadable, code = textfile.read(dir .. "/turns.jsonl", MOST)
+	if not lines and code ~= "missing" then return nil, unreadable end
+	about.turns = turns_of(lines or "")
 	if not about.turns[1] then
 		return nil, ("there is nothing to replay in %s: %s ended with %s before it had looked at anything"):format(dir,
 			about.verb, about.exit or "a signal")
@@ -101,11 +123,11 @@ end
 local function clocks(now)
 	instead(task, "time", function() return now end)
 	exchanges.before(os, "time", function(real) return function(t) return t and real(t) or now end end)
-	exchanges.before(os, "date", function(real) return function(format, t) return real(format, t or now) end end)
+	exchanges.before(os, "date", function(real) return function(pattern, t) return real(pattern, t or now) end end)
 end
 
 -- What the verbs see.
-local function world(recording, last)
+local function world(recording, last, diagnosis)
 	exchanges.before(look, "begin", function(real)
 		return function(policy, state, mode)
 			state.memory.config = recording.last
@@ -124,7 +146,7 @@ local function world(recording, last)
 		return recording.verb == "plan" and recording.exit == 1 and "the machine lacked something then" or nil
 	end)
 	instead(register, "all", function() return recording.registered or {} end)
-	for _, name in ipairs { "text", "json" } do
+	for _, name in ipairs(diagnosis and { "text", "json" } or {}) do
 		exchanges.before(diagnosis, name, function(real)
 			return function(d)
 				local found = recording.diagnosis
@@ -142,8 +164,9 @@ end
 ---@param dir string
 ---@param options table  of the command line; is completed
 ---@param verb string
+---@param diagnosis table?  the module that prints a diagnosis, for `diagnose`
 ---@return true|nil, string?
-function replay.start(dir, options, verb)
+function replay.start(dir, options, verb, diagnosis)
 	local recording, why = replay.read(dir)
 	if not recording then return nil, why end
 	local last, given = recording.turns[#recording.turns], options.policy ~= nil
@@ -154,7 +177,7 @@ function replay.start(dir, options, verb)
 	exchanges.silence(SILENT)
 	files(recording, given)
 	clocks(last.now)
-	world(recording, last)
+	world(recording, last, diagnosis)
 	for key, value in pairs(recording.args) do
 		if options.args[key] == nil then options.args[key] = value end
 	end

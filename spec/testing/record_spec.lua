@@ -187,12 +187,28 @@ describe("a recording", function()
 		end
 	end)
 
-	it("of another version is refused", function()
+	it("is format 1 without a format field, and may have unknown keys", function()
+		local original = recorded()
+		local manifest, lines = here:path "r/recording.json", here:path "r/turns.jsonl"
+		assert(fs.write(manifest, (fs.read(manifest):gsub('"format":1', '"future":[1]'))))
+		assert(fs.write(lines, (fs.read(lines):gsub('"facts":{', '"future":1,"facts":{"future":{},'))))
+		local replayed = call("plan", "--replay", here:path "r")
+		assert.same({ original.status, original.stdout }, { replayed.status, replayed.stdout })
+	end)
+
+	it("is refused by name if its format is newer or it is corrupt", function()
 		recorded()
 		local path = here:path "r/recording.json"
-		for _, text in ipairs { "7", (fs.read(path):gsub('"format":1', '"format":2')) } do
+		local valid = fs.read(path)
+		for text, reason in pairs {
+			['{"format":2}'] = "has format 2", ["7"] = "is corrupt", [valid:sub(1, 40)] = "is corrupt",
+			[valid:gsub('"overrides"', '"x"')] = "is corrupt: missing or invalid field overrides",
+			[valid:gsub('"file"', '"x"')] = "is corrupt: missing or invalid field files",
+		} do
 			assert(fs.write(path, text))
-			assert.same({ nil, path .. " is none that this version can read" }, { replay.read(here:path "r") })
+			local result = call("plan", "--replay", here:path "r")
+			assert.equal(2, result.status)
+			assert.matches(path .. " " .. reason, result.stderr, 1, true)
 		end
 	end)
 
@@ -254,9 +270,9 @@ describe("a recording", function()
 	end)
 
 	local wrong = {
-		{ { "plan", "--replay", "/nowhere" }, "/nowhere is no recording" }, { { "run", "--replay", "/x" }, "--replay is for" },
+		{ { "plan", "--replay", "/nowhere" }, "/nowhere/recording.json" }, { { "run", "--replay", "/x" }, "--replay is for" },
 		{ { "check", "x.lua", "--record", "/x" }, "--record is for" }, { { "plan", "x.lua", "--record", "/usr" }, "/usr is not empty" },
-		{ { "plan", "--replay=" }, "the directory of a recording expected" },
+		{ { "plan", "--replay=" }, "--replay: missing DIR" },
 		{ { "plan", "--replay", "/x", "--record", "/y" }, "exclude each other" }, { { "plan", "x.lua", "--explain", "--json" }, "leave one out" },
 	}
 	for _, case in ipairs(wrong) do

@@ -40,7 +40,7 @@ _etcd_bootstrap() {
 	modules,*,-*) offers='--luarc --set --path --log-level --log-format --help' kind='' ;;
 	test,*,-*) offers='--path --help' kind='' ;;
 	lua,*,-*) offers='--replay --path --help' kind='' ;;
-	version,*,-*) offers='--help' kind='' ;;
+	version,*,-*) offers='--json --help' kind='' ;;
 	help,*,-*) offers='--help' kind='' ;;
 	help,*) offers='run supervise finish status plan diagnose pause resume leave backup restore init check render modules test lua version help' kind='' ;;
 	*) offers='' kind='lua' ;;

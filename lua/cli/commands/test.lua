@@ -1,18 +1,13 @@
--- suite.lua - `etcd-bootstrap test [FILE|DIR ...] [-- BUSTED OPTIONS]`: busted runs people's specs, in which the free
--- names of a policy file and `testing` are there.  Its exit status is ours.
+-- test.lua - the `test` command: runs specs with busted, with a policy's globals and `testing` in scope.
+-- src/main.c calls it directly with the raw arguments, because busted must run outside the event loop.
 -- SPDX-License-Identifier: MIT
+local definitions = require "cli.definitions"
 local fs = require "core.fs"
+local help = require "cli.help"
 local log = require "core.log"
 local modules = require "config.modules"
 local sandbox = require "config.sandbox"
 local testing = require "testing.kit"
-
-local HELP = [[
-usage: etcd-bootstrap test [--path DIR] [FILE|DIR ...] [-- BUSTED OPTIONS]
-
-Runs the specs of policies with busted: these files, the *_spec.lua below these directories, or those below spec/, or
-those that lie here.
-]]
 
 local function complain(message)
 	log.error("test: " .. message)
@@ -37,7 +32,7 @@ local function parse(words)
 	while words[i] and words[i] ~= "--" do
 		local dir = words[i]:match "^%-%-path=(.+)$"
 		if words[i] == "--help" or words[i] == "-h" then
-			io.stdout:write(HELP)
+			io.stdout:write(help.command(definitions.command "test"))
 			os.exit(0, true)
 		elseif words[i] == "--path" and words[i + 1] then
 			i = i + 1

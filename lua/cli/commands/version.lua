@@ -1,4 +1,4 @@
--- version.lua - the `version` command: reached only with options; src/main.c handles the plain form.
+-- version.lua - the `version` command: reached only with unsupported options; src/main.c prints the version.
 -- SPDX-License-Identifier: MIT
 local exit = require "cluster.exit"
 local json = require "core.json"

@@ -73,7 +73,7 @@ describe("etcd-bootstrap test", function()
 
 	it("tells how it is used", function()
 		local r = call { "--help" }
-		assert.same({ 0, true }, { r.status, r.stdout:find("BUSTED OPTIONS", 1, true) ~= nil })
+		assert.same({ 0, true }, { r.status, r.stdout:find("BUSTED_OPTION", 1, true) ~= nil })
 	end)
 
 	it("forgets scripted answers after each test", function()
