@@ -59,7 +59,7 @@ function rest.pages(what, fetch) return pagination.read(what, fetch) end
 
 ---Reads a string from an instance metadata service: the whole body, or `field` of a JSON body.
 ---@param what string
----@param source {url: string, headers: table<string, string>?, field: string?}
+---@param source {url: string, headers: table<string, string>?, field: string?, busy: table<integer, boolean>?}
 ---@param deadline number
 ---@param o {once: boolean?}?  once: do not retry, since this node may run in another cloud
 ---@return string?, string?, Code?
@@ -130,11 +130,9 @@ function rest.azure_instance(deadline) return azure.instance(deadline) end
 function rest.openstack_session(o) return keystone.session(o) end
 
 ---Validates a provider's options: those common to all clouds, and `own`.  Raises at the line of the policy.
----@param what string  the constructor's name
----@param given any
----@param own table?  fields as for options.read
----@return table options
-function rest.options(what, given, own) return options.read(what, given, own) end
+---`what` is the constructor's name, and `own` a schema as for options.read.
+---@type fun(what: string, given: any, own: table?): table
+rest.options = options.read
 
 ---Like rest.options, but every other key is a label, and at least one is required.
 ---@param what string

@@ -52,15 +52,6 @@ local function objects(path)
 	return by
 end
 
--- What kubectl has left out of an object, since it does not know the field -> the field | nil
-local function left_out(given, known, path)
-	if type(given) ~= "table" then return given ~= (known or false) and not path:find "%.image$" and path or nil end
-	for key, value in pairs(given) do
-		local field = left_out(value, type(known) == "table" and known[key], path .. "." .. key)
-		if field then return field end
-	end
-end
-
 -- The volumes of a pod are directories of its machine, by the names at which they are mounted.
 local function below(dir, text)
 	return (text:gsub("%f[%w/]/(%l+)/", function(volume) return fs.stat(dir .. "/" .. volume) and ("%s/%s/"):format(dir, volume) end))
@@ -137,21 +128,6 @@ busted.describe("a cloud's API", function()
 			end))
 			w:converge(names)
 			for _, name in ipairs(pods) do w:stop(name) end
-		end)
-	end
-
-	if os.getenv "VERSIONS" == "all" then
-		world.it("is known to kubectl in every field of the examples' pods", function(w)
-			local pod = w.root .. "/pod.yaml"
-			world.write(pod, (world.succeed(world.binary, "render", "examples/static-pod.lua"):gsub("^==[^\n]*\n", "")))
-			for path, kind in pairs { [pod] = "Pod", ["examples/kubernetes.yaml"] = "StatefulSet", ["examples/kubernetes-init.yaml"] = "StatefulSet" } do
-				local object, alone = objects(path)[kind], w.root .. "/object.json"
-				world.write(alone, json.encode(object))
-				local read = proc.run { "kubectl", "set", "image", "--local", "-f", alone, "*=other", "-o", "json", timeout = 60 }
-				if not read then busted.pending "no kubectl here" end
-				assert.equal(0, read.status, read.stderr)
-				assert.is_nil(left_out(object, json.decode(read.stdout), kind))
-			end
 		end)
 	end
 

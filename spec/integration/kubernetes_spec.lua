@@ -1,0 +1,94 @@
+-- The Kubernetes provider and the example manifests against a real API server and its controllers.
+-- The spec stands in for the scheduler and the kubelet, so no pod runs.
+-- SPDX-License-Identifier: MIT
+local isolated = require "spec.integration.isolated"
+local json = require "core.json"
+local kubernetes = require "providers.kubernetes"
+local served = require "spec.providers.served"
+local world = require "spec.integration.world"
+
+local URL, ADMIN, MERGE = "https://127.0.0.1:6443", "admin-token", "application/merge-patch+json"
+local CORE, SETS = "/api/v1/namespaces/db/", "/apis/apps/v1/namespaces/db/statefulsets"
+
+-- Starts the control plane.  Returns an administrator's client and the CA certificate.
+local function start(w)
+	local key, ca = w.root .. "/sa.key", w.root .. "/certs/apiserver.crt"
+	world.succeed("openssl", "genrsa", "-out", key, "2048")
+	world.write(w.root .. "/tokens.csv", ADMIN .. ",admin,1,system:masters\n")
+	w:process("storage", { isolated.cache .. "/bin/etcd-3.5", "--data-dir", w.root .. "/etcd", "--unsafe-no-fsync" })
+	w:process("apiserver", { "kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--cert-dir=" .. w.root .. "/certs",
+		"--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none",
+		"--service-cluster-ip-range=10.96.0.0/24", "--token-auth-file=" .. w.root .. "/tokens.csv", "--authorization-mode=RBAC",
+		"--service-account-key-file=" .. key, "--service-account-signing-key-file=" .. key, "--service-account-issuer=" .. URL })
+	local api = isolated.client(URL, { Authorization = "Bearer " .. ADMIN }, { ca = ca })
+	world.wait(function() return api("GET", "/readyz") end, 40, "the API server is ready", 0.3)
+	world.write(w.root .. "/kubeconfig", assert(json.encode {
+		apiVersion = "v1", kind = "Config", ["current-context"] = "test", users = { { name = "test", user = { token = ADMIN } } },
+		clusters = { { name = "test", cluster = { server = URL, ["certificate-authority"] = ca } } },
+		contexts = { { name = "test", context = { cluster = "test", user = "test" } } },
+	}))
+	w:process("controllers", { "kube-controller-manager", "--kubeconfig", w.root .. "/kubeconfig", "--leader-elect=false",
+		"--secure-port=0", "--controllers=statefulset,endpointslice,serviceaccount" })
+	assert(api("POST", "/api/v1/namespaces", { metadata = { name = "db" } }))
+	assert(api("POST", "/api/v1/nodes", { metadata = { name = "node", labels = { ["topology.kubernetes.io/zone"] = "a" } } }))
+	return api, ca
+end
+
+-- Creates the objects of a manifest.  An unknown field is an error.
+local function create(api, manifest, query)
+	for document in ("\n" .. manifest .. "\n---"):gmatch "(.-)\n%-%-%-" do
+		local version, kind = document:match '\napiVersion: "?([%w./]+)', document:match '\nkind: "?(%a+)'
+		local path = ("/%s/%s/namespaces/%s/%ss?fieldValidation=Strict%s")
+			:format(version == "v1" and "api" or "apis", version, document:match 'namespace: "?([%w-]+)' or "db", kind:lower(), query or "")
+		assert(api("POST", path, document, "application/yaml"))
+	end
+end
+
+local function run_pod(api, name, address)
+	local path = CORE .. "pods/" .. name
+	world.wait(function() return api("POST", path .. "/binding", { metadata = { name = name }, target = { name = "node" } }) end, 30, name .. " exists")
+	assert(api("PATCH", path .. "/status", { status = { phase = "Running", podIP = address, podIPs = { { ip = address } } } }, MERGE))
+end
+
+describe("kubernetes.endpoints with a real API server", function()
+	isolated.it("kubernetes", "follows the pods of the example, with the example's role", function(w)
+		local api, ca = start(w)
+		world.wait(function() return api("GET", "/api/v1/namespaces/kube-system/serviceaccounts/default") and api("GET", CORE .. "serviceaccounts/default") end,
+			30, "the controllers run", 0.2)
+		create(api, world.succeed(world.binary, "render", "examples/static-pod.lua"):gsub("^==[^\n]*\n", ""), "&dryRun=All")
+		create(api, world.read "examples/kubernetes-init.yaml", "&dryRun=All")
+		create(api, world.read "examples/kubernetes.yaml")
+		world.write(w.root .. "/token", assert(api("POST", CORE .. "serviceaccounts/etcd/token", '{"spec":{}}')).status.token)
+		local discover = kubernetes.endpoints { service = "etcd", namespace = "db", self = "etcd-0", endpoint = URL, ca = ca, token_file = w.root .. "/token" }
+		local function await(states)
+			return world.wait(function()
+				local list, message = discover {}
+				return list and served.states(list) == states and list, message or served.states(list)
+			end, 30, states, 0.2)
+		end
+
+		run_pod(api, "etcd-0", "10.1.0.1")
+		local list = await "etcd-0 live" -- pending pods are not listed
+		assert.same({ 3, true, "a", { private_v4 = "10.1.0.1", hostname = "etcd-0.etcd.db.svc.cluster.local" } },
+			{ list.desired, list.complete, list.instances[1].zone, list.instances[1].addresses })
+
+		run_pod(api, "etcd-1", "10.1.0.2")
+		assert(api("DELETE", CORE .. "pods/etcd-1"))
+		await "etcd-0 live, etcd-1 leaving"
+		assert(api("DELETE", CORE .. "pods/etcd-1?gracePeriodSeconds=0"))
+		run_pod(api, "etcd-1", "10.1.0.9")
+		assert.equal("10.1.0.9", await "etcd-0 live, etcd-1 live".instances[2].addresses.private_v4)
+
+		-- A second set, which the API lists first.
+		local spec = assert(api("GET", SETS .. "/etcd")).spec
+		spec.replicas, spec.podManagementPolicy = 1, nil
+		assert(api("POST", SETS, { metadata = { name = "another" }, spec = spec }))
+		run_pod(api, "another-0", "10.1.0.4")
+		list = await "another-0 live, etcd-0 live, etcd-1 live"
+		assert.same({ 4, true }, { list.desired, list.complete })
+		assert(api("PATCH", SETS .. "/another", { spec = { replicas = 2 } }, MERGE))
+		list = assert(discover {})
+		assert.same({ 5, false }, { list.desired, list.complete })
+		assert.matches("another needs podManagementPolicy", list.why)
+	end)
+end)
