@@ -1,5 +1,5 @@
-# Three members of an etcd cluster in Kubernetes, in etcd's own image.  An init container, with the image of the
-# Dockerfile, finds or founds the cluster and writes the file that etcd reads.
+# A three-member etcd cluster in etcd's own image.  An init container, built from the Dockerfile, joins or bootstraps
+# the cluster and writes etcd's configuration file.
 #
 #	kubectl apply -f kubernetes-init.yaml
 apiVersion: v1
@@ -23,7 +23,7 @@ metadata:
   name: etcd
 spec:
   clusterIP: None
-  publishNotReadyAddresses: true     # no pod is ready before all have found each other
+  publishNotReadyAddresses: true     # no pod is ready until etcd has quorum
   selector:
     app: etcd
   ports:
@@ -39,7 +39,7 @@ metadata:
 spec:
   serviceName: etcd
   replicas: 3
-  podManagementPolicy: Parallel      # the second pod does not wait until the first is ready
+  podManagementPolicy: Parallel      # all pods must start before any is ready
   selector:
     matchLabels:
       app: etcd

@@ -1,4 +1,4 @@
-# Three members of an etcd cluster in Kubernetes, kept.  The image is that of the Dockerfile: etcd and etcd-bootstrap.
+# A three-member etcd cluster under `etcd-bootstrap supervise`.  Build the image from the Dockerfile.
 #
 #	kubectl apply -f kubernetes.yaml
 apiVersion: v1
@@ -20,7 +20,7 @@ metadata:
   name: etcd
 spec:
   clusterIP: None
-  publishNotReadyAddresses: true     # no pod is ready before all have found each other
+  publishNotReadyAddresses: true     # no pod is ready until etcd has quorum
   selector:
     app: etcd
   ports:
@@ -36,7 +36,7 @@ metadata:
 spec:
   serviceName: etcd
   replicas: 3
-  podManagementPolicy: Parallel      # the second pod does not wait until the first is ready
+  podManagementPolicy: Parallel      # all pods must start before any is ready
   selector:
     matchLabels:
       app: etcd

@@ -1,5 +1,5 @@
--- Machines of a cloud that etcd-bootstrap does not know, by a table of places and words: Vultr's, with the tag etcd.
--- docs/providers.md explains every line.
+-- A provider for a cloud without built-in support: Vultr instances tagged "etcd".
+-- docs/reference/providers.md describes the keys.
 return {
 	discover = provider.json {
 		endpoint = args.endpoint or "https://api.vultr.com", token_variable = "VULTR_API_KEY",
@@ -7,7 +7,7 @@ return {
 		items = "instances", next = "meta.links.next", page = "cursor",
 		machine = { id = "id", name = "label", state = "power_status", private_v4 = "internal_ip", region = "region" },
 		states = { running = "live", stopped = "unknown" },
-		gone = "dead", self = args.self, -- else it is found by its address
+		gone = "dead", self = args.self, -- default: the instance with a local address
 	},
 	size = 3,
 	output = { ["/run/etcd.env"] = "env" },

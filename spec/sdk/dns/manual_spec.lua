@@ -50,6 +50,6 @@ describe("docs/dns.md", function()
 				count = count + 1
 			end
 		end
-		assert.equal(4, count)
+		assert.equal(2, count)
 	end)
 end)

@@ -1,0 +1,47 @@
+-- The provider pages: every example loads, and every provider is in the table of what was tested.
+-- SPDX-License-Identifier: MIT
+local clouds = require "spec.providers.clouds"
+local fs = require "core.fs"
+local inventory = require "sdk.inventory"
+local policies = require "config.load"
+local scratch = require "spec.support.scratch"
+
+-- Returns the policies in a page: whole blocks, one per line of other blocks, and inline constructor calls.
+local function examples(text)
+	local list = {}
+	for block in text:gmatch "```lua\n(.-)```" do
+		if block:find "^return" then
+			table.insert(list, block)
+		else
+			for line in block:gmatch "[^\n]+" do
+				table.insert(list, ("return { exec = { 'etcd' }, %s %s\n}"):format(line:find "^discover" and "" or "discover = static { '10.0.0.1' },", line))
+			end
+		end
+	end
+	for call in text:gmatch "`([%l.]+ [{\"][^}`][^`]*)`" do table.insert(list, "return { discover = " .. call .. " }") end
+	return list
+end
+
+describe("the provider documentation", function()
+	for page, least in pairs { ["reference/providers"] = 20, ["guides/vsphere"] = 2, ["guides/kubernetes"] = 1, ["guides/docker"] = 1 } do
+		it("has examples that load: " .. page, function()
+			local dir, sources = scratch.new(), examples(assert(fs.read("docs/" .. page .. ".md")))
+			finally(function() dir:remove() end)
+			assert.is_true(#sources >= least, #sources)
+			for _, source in ipairs(sources) do
+				local policy, message = policies.load(dir:write("policy.lua", source))
+				assert(policy, source .. "\n" .. tostring(message))
+			end
+		end)
+	end
+
+	local reference = assert(fs.read "docs/reference/providers.md")
+
+	it("says what each provider was tested against", function()
+		for name in pairs(clouds) do assert.matches("`" .. name .. "`", reference:match "Tested against.-\n\n", 1, true) end
+	end)
+
+	it("shows a valid inventory", function()
+		assert.equal("a", assert(inventory.decode(reference:match "```json\n(.-)```", {})).self)
+	end)
+end)
