@@ -22,7 +22,8 @@ FROM ${BASE}
 COPY --from=etcd /usr/local/bin/ /usr/local/bin/
 COPY --from=older /usr/local/bin/ /opt/etcd.old/
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates libcares2 libcurl4 libxml2 \
-	liblua5.4-0 libssl3 lua-cjson $([ -e /usr/local/bin/etcd ] || echo etcd-server) && rm -rf /var/lib/apt/lists/*
+	liblua5.4-0 libssl3 libyaml-0-2 libzstd1 lua-cjson \
+	$([ -e /usr/local/bin/etcd ] || echo etcd-server) && rm -rf /var/lib/apt/lists/*
 COPY --from=build /out/ /
 COPY tools/packaging/entrypoint /usr/local/bin/entrypoint
 ENTRYPOINT ["/usr/local/bin/entrypoint"]

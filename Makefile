@@ -24,31 +24,32 @@ OWN_CFLAGS  = -std=c11 -D_GNU_SOURCE -DVERSION='"$(VERSION)"' $(DEFINES) $(WARNI
 OWN_LDFLAGS = -pie -Wl,-z,relro -Wl,-z,now -Wl,--as-needed
 LDLIBS      = $(CJSON_LIBS) $(shell pkg-config --libs $(PKGS))
 
-# The lists of headers that gcc writes name each object as it was made: one name for each, whoever builds.
+# Dependency files name objects by path, so BUILD must always be spelled the same way.
 override BUILD := $(patsubst $(CURDIR)/%,%,$(abspath $(BUILD)))
 
 BIN     = $(BUILD)/etcd-bootstrap
-MODULES = $(filter-out lua/types.lua lua/globals.lua,$(shell find lua -name '*.lua' | LC_ALL=C sort))
+MODULES = $(filter-out lua/types.lua lua/globals.lua,$(shell find lua -name '*.lua' | LC_ALL=C sort)) $(BUNDLED)
 SOURCES = $(wildcard src/*.c src/*/*.c)
 OBJECTS = $(patsubst src/%.c,$(BUILD)/%.o,$(SOURCES)) $(BUILD)/embed.o
 SANITIZE = -fsanitize=address,undefined -fno-sanitize-recover=all -fno-omit-frame-pointer
 
 all: $(BIN) ## build build/etcd-bootstrap
 
-asan: ## build build/asan/etcd-bootstrap, which stops at the first invalid access or undefined act
+asan: ## build build/asan/etcd-bootstrap with AddressSanitizer and UBSan
 	+@$(MAKE) --no-print-directory BUILD=$(BUILD)/asan HARDEN= \
 		CFLAGS='-O1 -g $(SANITIZE)' LDFLAGS='$(SANITIZE)'
 
 testbin: ## build build/test/etcd-bootstrap, the only build whose gate rules can be switched off
 	+@$(MAKE) --no-print-directory BUILD=$(BUILD)/test DEFINES=-DGATE_TEST
 
-# The pages keep their places to each other, so that their links lead on; what names the program names it
-# where it is installed.
+# Pages keep their relative paths, so that their links work.
 SHARE = $(DESTDIR)$(PREFIX)/share
 ZSH   = $(SHARE)/zsh/site-functions
-PAGES = README.md CHANGELOG.md CONTRIBUTING.md LICENSE SECURITY.md $(wildcard docs/*.md examples/*)
+UNIT  = $(DESTDIR)$(PREFIX)/lib/systemd/system/etcd-bootstrap.service
+PAGES = README.md CHANGELOG.md CONTRIBUTING.md LICENSE SECURITY.md \
+        $(shell find docs examples -name '.*' -prune -o -type f ! -name '*.tfstate*' ! -name '*.tfvars' -print)
 
-lint: ## read every source with all warnings as errors, by CC
+lint: ## check the C sources with CC, treating warnings as errors
 	@$(CC) $(filter-out -MMD -MP,$(OWN_CFLAGS)) -Wno-overlength-strings $(CPPFLAGS) $(CFLAGS) -Werror -fsyntax-only \
 		$(SOURCES)
 
@@ -58,12 +59,30 @@ install: $(BIN) ## install program, manual, examples, types and completion below
 	install -D -m 0644 tools/packaging/completion.bash $(SHARE)/bash-completion/completions/etcd-bootstrap
 	install -D -m 0644 tools/packaging/completion.zsh $(ZSH)/_etcd-bootstrap
 	install -D -m 0644 -t $(SHARE)/etcd-bootstrap lua/types.lua lua/globals.lua
-	for page in $(PAGES); do install -D -m 0644 $$page $(SHARE)/doc/etcd-bootstrap/$$page || exit; done
-	sed -i 's|/usr/local/|$(PREFIX)/|g' $(SHARE)/man/man1/etcd-bootstrap.1 $(SHARE)/doc/etcd-bootstrap/docs/*.md \
-		$(SHARE)/doc/etcd-bootstrap/examples/etcd*.service $(SHARE)/doc/etcd-bootstrap/examples/*.conf
+	install -D -m 0644 tools/packaging/etcd-bootstrap.service $(UNIT)
+	install -D -m 0644 tools/packaging/sysusers.conf $(DESTDIR)$(PREFIX)/lib/sysusers.d/etcd-bootstrap.conf
+	@for page in $(PAGES); do install -D -m 0644 $$page $(SHARE)/doc/etcd-bootstrap/$$page || exit; done
+	sed -i 's|/usr/local/|$(PREFIX)/|g' $(UNIT) $(SHARE)/man/man1/etcd-bootstrap.1 \
+		$(SHARE)/doc/etcd-bootstrap/examples/*.service $(SHARE)/doc/etcd-bootstrap/examples/*.conf
 
-deb: ## build a Debian package in $(BUILD)
-	@BUILD=$(BUILD) VERSION=$(VERSION) tools/packaging/deb
+ARCH   = $(shell uname -m)
+STATIC = $(BUILD)/static$(addprefix -,$(filter-out x86_64,$(ARCH)))
+
+static: ## build build/static/etcd-bootstrap, which runs on any Linux; ARCH=aarch64 for build/static-aarch64
+	+@tools/static/build $(ARCH) $(STATIC)
+
+deb: ## package the static binary for Debian and Ubuntu, in build/dist; likewise rpm and tar
+deb rpm tar: static
+	@VERSION=$(VERSION) tools/packaging/package $(STATIC) $(ARCH) $(BUILD)/dist $@
+
+dist: ## build the tarballs, debs and rpms of both architectures, and SHA256SUMS, in build/dist
+	@tools/deps --check static
+	rm -rf $(BUILD)/dist
+	+@$(MAKE) --no-print-directory dist-x86_64 dist-aarch64
+	cd $(BUILD)/dist && sha256sum etcd-bootstrap* >SHA256SUMS
+
+dist-%: FORCE
+	+@$(MAKE) --no-print-directory ARCH=$* tar deb rpm
 
 release: ## stamp RELEASE=1.2.3 into version, manual page and CHANGELOG.md
 	@tools/release "$(RELEASE)"
@@ -73,13 +92,13 @@ docs: $(BIN) ## regenerate the command reference, man page and completions
 
 .PHONY: docs
 
-clean: ## remove what was built
+clean: ## remove the build directory
 	rm -rf $(BUILD)
 
 help: ## print this list
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' Makefile | expand -t 12
 
-.PHONY: all asan testbin lint install deb release clean help prerequisites FORCE
+.PHONY: all asan testbin lint install static deb rpm tar dist release clean help prerequisites FORCE
 .DELETE_ON_ERROR:
 
 MISSING = $(strip $(shell for name in $(firstword $(CC)) pkg-config; do command -v $$name >/dev/null || echo $$name; done; \
@@ -102,9 +121,9 @@ $(BUILD)/%.o: $(BUILD)/%.c
 	$(CC) $(OWN_CFLAGS) -Wno-overlength-strings $(CPPFLAGS) $(CFLAGS) -c -o $@ $<
 
 $(BUILD)/embed.c: tools/embed.lua $(MODULES) $(BUILD)/modules
-	$(LUA) tools/embed.lua "$$($(LUA) -v)" $(MODULES) > $@
+	@$(LUA) tools/embed.lua "$$($(LUA) -v)" $(MODULES) > $@
 
-# Changes only when a module comes or goes.
+# Changes only when a module is added or removed.
 $(BUILD)/modules: FORCE | $(BUILD)
 	@echo '$(MODULES)' | cmp -s - $@ || echo '$(MODULES)' > $@
 
@@ -135,10 +154,13 @@ fuzz: ## run the fuzzers, TIME=60 seconds each, TARGET=json for one, TARGET=boun
 
 .PHONY: fuzz
 
-bench: $(BIN) ## measure against the goals; PART=restart for one part
+bench: $(BIN) ## run the benchmarks; PART=start for one of them
 	@BUILD=$(BUILD) LUA=$(LUA) tools/bench/run $(PART)
 
-.PHONY: bench
+bench-static: static ## run the benchmarks on the static binary, for which the start-up and memory goals are set
+	@BUILD=$(STATIC) LUA=$(LUA) tools/bench/run $(PART)
+
+.PHONY: bench bench-static
 
 chaos: $(BIN) $(if $(BREAK),testbin) ## faults over real etcd while a writer writes: SEED=1 RUNS=10 SIZE=3 ETCD=PATH, KEEP=1 under supervise; BREAK=RULE off
 	@BUILD=$(BUILD) SEED=$(SEED) RUNS=$(RUNS) SIZE=$(SIZE) ETCD=$(ETCD) BREAK=$(BREAK) LOSE=$(LOSE) KEEP=$(KEEP) tools/chaos/run

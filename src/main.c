@@ -169,6 +169,8 @@ static int set_up(lua_State *L)
 	lua_gc(L, LUA_GCINC, PAUSE, 0, 0); /* most runs end before: what they load is none */
 	luaL_getsubtable(L, LUA_REGISTRYINDEX, LUA_PRELOAD_TABLE);
 	luaL_setfuncs(L, modules, 0);
+	if (c->script)
+		luaL_setfuncs(L, busted_modules, 0);
 	lua_pushcfunction(L, luaopen_core_embed);
 	lua_setfield(L, -2, "core.embed");
 	set_searchers(L, c->script > 0);
@@ -256,12 +258,10 @@ static int run(lua_State *L)
 /* Descriptors 0 to 2 are open from here on: no file of ours is taken for one of them. */
 static bool open_standard(void)
 {
-	int fd;
-
-	do
-		fd = open("/dev/null", O_RDWR | O_CLOEXEC);
-	while (fd >= 0 && fd <= STDERR_FILENO);
-	return fd >= 0 && close(fd) == 0;
+	for (int fd = 0; fd <= STDERR_FILENO; fd++)
+		if (fcntl(fd, F_GETFD) < 0 && open("/dev/null", O_RDWR | O_CLOEXEC) != fd)
+			return false;
+	return true;
 }
 
 static int complain(const char *message, int status)

@@ -1,11 +1,11 @@
--- systemd_spec.lua - examples/etcd-supervised.service under a real systemd.
+-- systemd_spec.lua - the packaged unit and examples/etcd-supervised.service under a real systemd.
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
 local kept = require "spec.integration.kept"
 local proc = require "core.proc"
 local world = require "spec.integration.world"
 
-local UNIT = world.read "examples/etcd-supervised.service"
+local PACKAGED = "tools/packaging/etcd-bootstrap.service"
 
 -- What differs from the unit: where its lines go, and how long a test waits for it.
 local DROP_IN = [[
@@ -17,10 +17,10 @@ TimeoutAbortSec=1
 ]]
 
 -- A machine `a` whose systemd has the unit -> functions that run systemctl, and write the policy
-local function machine(w)
+local function machine(w, unit)
 	local dir, address = w:machine "a".dir, w:address "a"
 	world.succeed("mkdir", "-p", dir .. "/units/etcd.service.d")
-	world.write(dir .. "/units/etcd.service", UNIT)
+	world.write(dir .. "/units/etcd.service", world.read(unit or PACKAGED))
 	local etcd = world.succeed("sh", "-c", "command -v " .. world.etcd):gsub("%s+$", "")
 	local run = w:process("a", { "spec/integration/systemd.sh", dir, world.binary, etcd })
 	world.write(dir .. "/units/etcd.service.d/test.conf", DROP_IN:format(run.err))
@@ -57,6 +57,36 @@ local function processes(systemctl)
 end
 
 describe("under systemd", function()
+	world.it("the example unit starts and stops", function(w)
+		local systemctl, policy = machine(w, "examples/etcd-supervised.service")
+		policy()
+		assert.equal(0, systemctl("start", "etcd").status)
+		assert.is_true((kept.ready(w, "a")))
+		assert.equal(0, systemctl("stop", "etcd").status)
+		assert.equal("success", show(systemctl, "Result"))
+		w:stop "a"
+	end)
+
+	world.it("the packaged unit runs a minimal policy in a sandbox that does not bind-mount the data directory", function(w)
+		local systemctl = machine(w)
+		local dir, address = w:machine "a".dir, w:address "a"
+		world.succeed("sh", "-c", 'cp "$(command -v "$0")" "$1"', world.etcd, dir .. "/usr/local/bin/etcd")
+		world.write(dir .. "/etc/etcd-bootstrap.lua", ([[return {
+			discover = static { %q, self = %q }, keep = { listen = "%s:2382" },
+		}]]):format(address, address, address))
+		assert.equal(0, systemctl("enable", "--now", "etcd").status)
+		assert.is_true((kept.ready(w, "a")))
+		local process = ("/proc/%s/root/proc/%s/"):format(world.read(dir .. "/pid"):match "%d+", show(systemctl, "MainPID"))
+		local status, mounts = world.read(process .. "status"), world.read(process .. "mountinfo")
+		for _, line in ipairs { "\nUid:\t[1-9]", "\nCapBnd:\t0+\n", "\nNoNewPrivs:\t1", "\nSeccomp:\t2" } do
+			assert.matches(line, status)
+		end
+		assert.matches(" /etc ro,", mounts)
+		assert.is_nil(mounts:find(" /var/lib/etcd ", 1, true))
+		assert.equal(0, systemctl("stop", "etcd").status)
+		w:stop "a"
+	end)
+
 	world.it("the unit starts when etcd is a voter, is reloaded, and stops in order", function(w)
 		local systemctl, policy = machine(w)
 		policy()

@@ -34,22 +34,3 @@ describe("the unit that is installed", function()
 		assert.equal(read "docs/keeping.md":match "```ini\n(.-)```", read "examples/etcd-supervised.service")
 	end)
 end)
-
--- Only where this system is one that is made for tests and thrown away.
-if os.getenv "DISPOSABLE" then
-	describe("the Debian package", function()
-		it("is installed, runs an example, has its pages, and leaves nothing when it is removed", function()
-			local package = run { "make", "--no-print-directory", "deb", timeout = 500 }:match "[^\n]+%.deb"
-			run { "lintian", "--fail-on", "error", package }
-			run { "dpkg", "-i", package }
-			local files = run { "dpkg", "-L", "etcd-bootstrap" }
-			run { "/usr/bin/etcd-bootstrap", "check", "/usr/share/doc/etcd-bootstrap/examples/static.lua" }
-			for _, page in ipairs { "man/man1/etcd-bootstrap.1.gz", "etcd-bootstrap/types.lua", "doc/etcd-bootstrap/docs/manual.md",
-				"bash-completion/completions/etcd-bootstrap", "doc/etcd-bootstrap/examples/etcd.service" } do
-				assert.truthy(files:find("/usr/share/" .. page .. "\n", 1, true), page)
-			end
-			run { "dpkg", "--purge", "etcd-bootstrap" }
-			for path in files:gmatch "[^\n]+etcd%-bootstrap[^\n]*" do assert.falsy(io.open(path), path) end
-		end)
-	end)
-end

@@ -67,4 +67,7 @@ int luaopen_core_zstd(lua_State *L);
 int luaopen_cjson(lua_State *L);
 int luaopen_cjson_safe(lua_State *L);
 
+/* Preloaded modules for busted; empty unless the binary is static. */
+extern const luaL_Reg busted_modules[];
+
 #endif

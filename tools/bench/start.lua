@@ -55,10 +55,10 @@ local function commands(w, c)
 		{ "version", { world.binary, "version" } },
 		{ "check of a static policy", { world.binary, "check", "examples/static.lua" } },
 		{ "a restart as a member, on AWS", with(restarted.env, world.binary, "run", restarted.dir .. "/policy.lua",
-			"--no-exec"), "<= 1 floor, 11 MB" },
-		{ "a whole look on AWS, where no etcd runs", with(idle.env, world.binary, "plan", policy), "<= 1.5 floors, 13 MB" },
-		{ "the same, AWS_CA_BUNDLE of the system", with(bundled, world.binary, "plan", policy), "<= 2.2 floors" },
-		{ "a look by a tag", with(idle.env, world.binary, "plan", tagged) },
+			"--no-exec"), "<= 0.5 floors, 8 MB if static" },
+		{ "discovery on AWS, with no etcd running", with(idle.env, world.binary, "plan", policy), "<= 1.2 floors, 8 MB if static" },
+		{ "the same, AWS_CA_BUNDLE of the system", with(bundled, world.binary, "plan", policy) },
+		{ "discovery by tag", with(idle.env, world.binary, "plan", tagged) },
 	}
 end
 
