@@ -1,4 +1,4 @@
-# alerts.yaml - rules for Prometheus, for machines under `etcd-bootstrap supervise`; see docs/keeping.md
+# alerts.yaml - Prometheus alerting rules for `etcd-bootstrap supervise`; see docs/reference/metrics.md
 groups:
   - name: etcd-bootstrap
     rules:
@@ -7,44 +7,56 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "etcd on {{ $labels.instance }} waits for a person; /readyz there says what to do"
+          summary: "etcd on {{ $labels.instance }} needs manual intervention; see /readyz on that node"
+      - alert: EtcdAlarmActive
+        expr: max by (job, type) (etcd_bootstrap_alarm) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "etcd has a {{ $labels.type }} alarm and rejects writes; run etcd-bootstrap diagnose"
+      - alert: EtcdStateDirUnusable
+        expr: etcd_bootstrap_state_dir_usable == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot use its state directory, so it cannot remove dead members; see /status"
       - alert: EtcdKeepsEnding
         expr: sum by (instance) (increase(etcd_bootstrap_child_restarts_total[30m])) > 3
         labels: { severity: warning }
         annotations:
-          summary: "etcd on {{ $labels.instance }} ended {{ $value }} times in half an hour"
+          summary: "etcd on {{ $labels.instance }} exited {{ $value | humanize }} times in 30 minutes"
       - alert: EtcdNotServing
         expr: etcd_bootstrap_state{state="run"} == 0
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "etcd on {{ $labels.instance }} has been no voter with quorum for ten minutes"
+          summary: "etcd on {{ $labels.instance }} has not become a healthy voter for 10 minutes"
       - alert: EtcdHouseNotKept
         expr: sum(etcd_bootstrap_keeper) == 0
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "no machine does the housekeeping: dead members are not removed, and nobody is registered"
+          summary: "the cluster has no coordinator: dead members are not removed and registrations are not updated"
       - alert: EtcdChangeRefused
         expr: increase(etcd_bootstrap_refusals_total[30m]) > 0
         for: 1h
         labels: { severity: info }
         annotations:
-          summary: "the rule {{ $labels.rule }} holds a change of the cluster back on {{ $labels.instance }}"
+          summary: "safety rule {{ $labels.rule }} is blocking a change on {{ $labels.instance }}"
       - alert: EtcdNotRegistered
         expr: etcd_bootstrap_registration_current == 0
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.what }} does not show the healthy members"
+          summary: "cannot register the healthy members in {{ $labels.what }}"
       - alert: EtcdBackupOld
         expr: time() - max(etcd_bootstrap_last_backup_timestamp_seconds) > 3 * 3600
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "the last backup of etcd is {{ $value | humanizeDuration }} old"
+          summary: "the last etcd backup is {{ $value | humanizeDuration }} old"
       - alert: EtcdBackupFails
         expr: sum(increase(etcd_bootstrap_backup_failures_total[1h])) > 1
         labels: { severity: warning }
         annotations:
-          summary: "backups of etcd fail; the log of the machine that does the housekeeping says why"
+          summary: "etcd backups are failing; see the supervisor's log on the leader's node"

@@ -20,15 +20,15 @@ local function out_of_place(f, probe)
 	local cluster = f.cluster
 	if not cluster then return end
 	if cluster.id ~= probe.cluster_id and not founding(f, probe) then
-		return plan.wait(("this machine's etcd runs as a member of %s, which shows no quorum, while cluster %s has quorum: "
-			.. "one of the two should not be there; find out which, and stop that one"):format(plan.hex(probe.cluster_id),
+		return plan.wait(("possible split brain: local etcd belongs to cluster %s, which has no quorum, while cluster %s "
+			.. "has quorum; decide which one to keep and stop the other"):format(plan.hex(probe.cluster_id),
 			plan.hex(cluster.id)), { warn = true, advice = plan.to_join(f.data_dir, cluster.id) })
 	elseif cluster.id ~= probe.cluster_id then
-		return plan.of("fail", ("this machine's etcd runs as a member of %s, and cluster %s has quorum: "
-			.. "stop it, then run again"):format(plan.hex(probe.cluster_id), plan.hex(cluster.id)))
+		return plan.of("fail", ("local etcd belongs to cluster %s, but cluster %s has quorum; restart the "
+			.. "service to join it"):format(plan.hex(probe.cluster_id), plan.hex(cluster.id)))
 	end
 	if cluster.strong and f.data_dir.member_id and not facts.listed(cluster, f.data_dir.member_id) then
-		return plan.of("fail", ("member %s was removed from cluster %s: stop this machine's etcd, then run again"):format(
+		return plan.of("fail", ("member %s was removed from cluster %s; restart the service to rejoin"):format(
 			plan.hex(f.data_dir.member_id), plan.hex(cluster.id)))
 	end
 end
@@ -38,24 +38,24 @@ local function unfinished(f, probe)
 	if not founding(f, probe) or f.cluster or facts.two_with_quorum(f) then return end
 	local gone, hopeless = alive.lost(f, probe.members, probe.cluster_id)
 	if not hopeless then return end
-	return plan.of("fail", ("the founding of %s can never finish, %d of its %d machines are gone or empty: "
-		.. "stop this machine's etcd, then run again"):format(plan.hex(probe.cluster_id), gone, #probe.members))
+	return plan.of("fail", ("the bootstrap of cluster %s cannot complete: %d of its %d initial members are gone or "
+		.. "empty; restart the service"):format(plan.hex(probe.cluster_id), gone, #probe.members))
 end
 
 -- A learner is promoted; one that is not in sync yet is tried again.
 local function promote(f, probe)
 	local member = f.cluster and probe.member_id and facts.find(f.cluster.members, probe.member_id)
 	if not member then
-		return plan.wait("this machine's etcd is a learner, and no voter of its cluster answers")
+		return plan.wait("local etcd is a learner, and no voter of its cluster is reachable")
 	end
-	return plan.of("promote", ("member %s, this machine's, is a learner and answers"):format(plan.hex(member.id)),
+	return plan.of("promote", ("local member %s is a running learner"):format(plan.hex(member.id)),
 		{ member = member.id })
 end
 
 -- Why this machine's etcd is not seen to run.
 local function silence(f, probe)
-	if not probe then return f.inventory_why or "its address is not known" end
-	if probe.verdict == "waiting" then return "etcd-bootstrap run still waits, and has not started it" end
+	if not probe then return f.inventory_why or "this node's address is unknown" end
+	if probe.verdict == "waiting" then return "etcd-bootstrap run has not started it yet" end
 	return probe.verdict == "refused" and "connection refused" or probe.why
 end
 
@@ -74,21 +74,19 @@ end
 local function sought_elsewhere(f, probe)
 	local member = facts.find(probe.members or {}, f.data_dir.member_id)
 	if not member or not facts.moved(member, f.me, f.inventory and f.inventory.resolved) then return "" end
-	return ("; the other members look for it at %s, and it is at %s"):format(table.concat(member.peer_urls, ","),
-		table.concat(f.me.peer_urls, ",")), "where most machines are not at their peer URLs any more: put their addresses, "
-			.. "etcd.peer_scheme and etcd.peer_port back to what they were, restart etcd everywhere, and change one machine "
-			.. "after the other; if the old addresses are gone for good, the cluster has to be restored, though the disks are "
-			.. "there"
+	return ("; its registered peer URL is %s, but it now uses %s"):format(table.concat(member.peer_urls, ","),
+		table.concat(f.me.peer_urls, ",")), "if most peer URLs changed at once, revert the addresses, etcd.peer_scheme and "
+			.. "etcd.peer_port, restart etcd on all nodes, then change one node at a time; if the old addresses are gone, the "
+			.. "cluster must be restored"
 end
 
 -- The other members work, and this machine's etcd runs without them: they cannot reach each other, or its log, a copy
 -- of another time, has entries that theirs lack.
 local function apart(f, probe)
-	return plan.wait(("this machine's etcd runs, and takes no part yet in cluster %s, which has quorum"):format(
+	return plan.wait(("local etcd is running but has not yet connected to cluster %s, which has quorum"):format(
 		plan.hex(probe.cluster_id)), {
-			advice = ("see whether this machine and the other members reach each other's peer URLs, and what etcd's own lines "
-				.. "say; if this disk was put back from a snapshot of its volume, stop etcd, move %s/member away by hand, and "
-				.. "run again"):format(f.data_dir.path or "DATA_DIR") })
+			advice = ("check etcd's log and connectivity between the peer URLs; if this disk was restored from a volume "
+				.. "snapshot, stop the service, move %s/member aside and start it again"):format(f.data_dir.path or "DATA_DIR") })
 end
 
 ---@param f Facts
@@ -97,22 +95,22 @@ function finish.decide(f)
 	local probe = facts.probe_at(f, f.me.peer_urls[1])
 	local voter = probe and healthy_voter(f, probe)
 	if not probe or not voter and not facts.is_etcd(probe) then
-		return plan.wait("this machine's etcd does not answer yet: " .. silence(f, probe))
+		return plan.wait("local etcd is not responding yet: " .. silence(f, probe))
 	end
 	local wrong = out_of_place(f, probe) or unfinished(f, probe)
 	if wrong then return wrong end
 	if probe.verdict == "learner" then return promote(f, probe) end
 	if voter or probe.verdict == "quorum" then
-		return plan.of("start", ("this machine's etcd is a voter of cluster %s, which has quorum"):format(
+		return plan.of("start", ("local etcd is a voter of cluster %s, which has quorum"):format(
 			plan.hex(probe.cluster_id)))
 	end
 	if probe.passed_over then
-		return plan.wait(("this machine's etcd calls itself healthy, but %s; its log was cut short, and diagnose says what "
-			.. "to do"):format(probe.why))
+		return plan.wait(("local etcd reports healthy, but %s; its WAL was truncated; run "
+			.. "etcd-bootstrap diagnose"):format(probe.why))
 	end
 	if f.cluster then return apart(f, probe) end
 	local more, advice = sought_elsewhere(f, probe)
-	return plan.wait(("this machine's etcd runs, and cluster %s has no quorum yet%s"):format(plan.hex(probe.cluster_id),
+	return plan.wait(("local etcd is running, but cluster %s has no quorum yet%s"):format(plan.hex(probe.cluster_id),
 		more), { advice = advice })
 end
 

@@ -20,18 +20,18 @@ end
 local function unreadable(f)
 	local state = f.data_dir.state
 	if state ~= "damaged" and state ~= "unknown" then return end
-	return plan.of("fail", ("which member this machine is cannot be read from %s: %s; find its id with status and remove "
-		.. "it with etcdctl member remove"):format(f.data_dir.path, f.data_dir.why))
+	return plan.of("fail", ("cannot read the member ID from %s: %s; find it with etcd-bootstrap status and run etcdctl "
+		.. "member remove"):format(f.data_dir.path, f.data_dir.why))
 end
 
 local function no_quorum(f)
 	if f.cluster then return end
-	return plan.wait("no cluster with quorum answers, and only its quorum can let a member go; "
-		.. "diagnose tells what is missing", { waiting_for = plan.silent(f) })
+	return plan.wait("cannot leave: no cluster with quorum is reachable; start etcd on this node if it is stopped, or "
+		.. "run etcd-bootstrap diagnose", { waiting_for = plan.silent(f) })
 end
 
 local function gone(cluster)
-	return plan.of("standby", ("cluster %s lists no member of this machine"):format(plan.hex(cluster.id)))
+	return plan.of("standby", ("this node is not a member of cluster %s"):format(plan.hex(cluster.id)))
 end
 
 -- A lost disk, or one that was only promised a slot: the slot at this machine's address goes, as in row 12.
@@ -41,10 +41,10 @@ local function without_data(f)
 	for _, member in ipairs(f.cluster.members) do
 		if facts.is_mine(member, f.me, f.data_dir.claim) then
 			if f.data_dir.state == "hidden" then
-				return plan.of("fail", ("with data_dir = false only a running etcd says which member this machine is: "
-					.. "start it, or remove %s with etcdctl"):format(plan.who(member)))
+				return plan.of("fail", ("with data_dir = false, etcd must be running to identify the local member; start it, or "
+					.. "remove %s with etcdctl"):format(plan.who(member)))
 			end
-			return plan.of("remove", ("%s is this machine's, which has no data of it"):format(plan.who(member)),
+			return plan.of("remove", ("%s belongs to this node, whose data directory is empty"):format(plan.who(member)),
 				{ member = member.id, own = true })
 		end
 	end
@@ -53,7 +53,8 @@ end
 
 local function elsewhere(f, cluster_id)
 	if f.cluster.id == cluster_id then return end
-	return plan.of("fail", ("this machine is a member of cluster %s, and cluster %s has quorum: see diagnose"):format(
+	return plan.of("fail", ("this node belongs to cluster %s, but cluster %s has quorum; run "
+		.. "etcd-bootstrap diagnose"):format(
 		plan.hex(cluster_id), plan.hex(f.cluster.id)))
 end
 
@@ -68,11 +69,11 @@ function leave.decide(f)
 	if stop then return stop end
 	local cluster = f.cluster
 	if facts.listed(cluster, member_id) then
-		return plan.of("leave", ("member %s, this machine's, is to leave cluster %s"):format(
+		return plan.of("leave", ("removing local member %s from cluster %s"):format(
 			plan.hex(member_id), plan.hex(cluster.id)), { member = member_id, own = true })
 	end
 	if cluster.strong then return gone(cluster) end
-	return plan.wait(("a majority of cluster %s must say itself that it lists member %s no more"):format(
+	return plan.wait(("waiting for a majority of cluster %s to confirm the removal of member %s"):format(
 		plan.hex(cluster.id), plan.hex(member_id)))
 end
 

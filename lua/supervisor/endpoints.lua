@@ -29,7 +29,7 @@ function public.unready(kept)
 	if runs and turn and turn.healthy then return nil end
 	if kept.person then return kept.person end
 	if last and turn and turn.healthy then return last.text end -- which came after that look
-	return turn and turn.plan.reason or "nothing was looked at yet"
+	return turn and turn.plan.reason or "the first cluster check has not finished"
 end
 
 -- The same for who reads one line alone: with what is in the way, a safety rule, this machine, or the others.
@@ -74,7 +74,7 @@ local function open(kept)
 	if kept.server or not where then return end
 	local why
 	kept.server, why = serve.listen { address = where.address, port = where.port, bodies = {}, web = true }
-	if kept.once("listen", why) then log.warn(why .. "; nobody can see how this machine is: set keep.listen") end
+	if kept.once("listen", why) then log.warn(why .. "; health checks and metrics are unavailable; check keep.listen") end
 end
 
 local function notify(kept, text)
@@ -84,7 +84,7 @@ end
 
 -- What systemctl status shows.
 local function headline(kept, unready)
-	local what = kept.keeps() and "run, does the housekeeping" or kept.state
+	local what = kept.keeps() and "run, coordinator" or kept.state
 	return (("%s%s"):format(what, unready and ": " .. unready or ""):gsub("%c+", " "))
 end
 
@@ -109,7 +109,8 @@ end
 ---@param kept Kept
 function public.tell(kept)
 	local fine, why = pcall(show, kept)
-	if kept.once("shown", not fine and why or nil) then log.error("the pages cannot be made: " .. tostring(why)) end
+	if kept.once("shown", not fine and why or nil) then log.error("cannot update the "
+		.. "HTTP endpoints: " .. tostring(why)) end
 end
 
 -- The policy is read anew; READY follows by the next tell.

@@ -25,8 +25,8 @@ local ENDINGS = {
 		"server version is lower than determined cluster version", "version \\?\"[%d.]+\\?\" is not supported",
 		"incompatible with current running cluster" },
 	{ "version", nil, "person", "disallowed v2 WAL", "disallowed custom content in v2store", "illegal v2store content",
-		advice = "this is left of the v2 API, which etcd 3.6 has no more: install etcd 3.5 here, and before a newer one "
-			.. "comes, take --enable-v2 out on all machines, and remove the keys that clients have written by that API" },
+		advice = "the data has v2 API content, which etcd 3.6 does not support: reinstall etcd 3.5, delete the v2 keys and "
+			.. "remove --enable-v2 on all nodes before upgrading" },
 	{ "data", nil, "person", "walpb: crc mismatch", "max entry size limit exceeded", "cannot use none as id",
 		"failed to open database", "panic: freepages", "Page expected to be", "fatal error: fault", "SIGBUS",
 		"failed to recover v3 backend from snapshot", "tocommit%(%d+%) is out of range" },
@@ -35,17 +35,17 @@ local ENDINGS = {
 }
 
 local ADVICE = {
-	removed = "the members are asked whether that is so",
-	["disk-full"] = "make room on its disk",
-	port = "another process has its address",
-	flag = "correct exec, etcd.extra or the environment",
-	certificate = "see to the files of etcd.tls",
-	permission = "give the data directory to the user that runs etcd",
-	version = "this etcd cannot run on this data, or in this cluster: install the version that ran here, or the minor "
-		.. "version after it",
-	data = "the data is damaged, and is left as it is: move DATA_DIR/member away by hand, and where the others have "
-		.. "quorum this machine joins anew",
-	members = "the list of members is made anew",
+	removed = "confirming the removal with the other members",
+	["disk-full"] = "free up disk space",
+	port = "check that the listen address is local and its port is free",
+	flag = "fix exec, etcd.extra or the ETCD_* environment variables",
+	certificate = "check the certificate and key files in etcd.tls",
+	permission = "check that the user running etcd owns the data directory",
+	version = "this etcd version is incompatible with the data or the cluster: install the version that last ran here, "
+		.. "or the next minor version",
+	data = "the data is damaged and was left untouched: if the other members have quorum, move DATA_DIR/member aside "
+		.. "and this node will rejoin",
+	members = "the member list changed during startup and will be read again",
 }
 
 -- All that an ending may be called; the first three are for those that no row fits.
@@ -62,7 +62,7 @@ end
 
 local function last_line(text)
 	local line = text:match "([^\n]+)\n*$"
-	return line and ("its last line was \"%s\""):format(line_with(line, 1)) or "it said nothing"
+	return line and ("last log line: \"%s\""):format(line_with(line, 1)) or "no output"
 end
 
 -- What the first line of a panic says, before the trace.
@@ -84,13 +84,13 @@ function endings.read(how, text, worked)
 		for i = 4, fits and #row or 0 do
 			local at = text:find(row[i])
 			if at then
-				return { class = row[1], answer = row[3], why = ("etcd ended with %s: %s; %s"):format(ended, line_with(text, at),
+				return { class = row[1], answer = row[3], why = ("etcd exited with %s: %s; %s"):format(ended, line_with(text, at),
 					row.advice or ADVICE[row[1]]) }
 			end
 		end
 	end
 	return { class = how.signal == 9 and "killed" or how.status == 0 and "ended" or "crash", answer = "again",
-		why = ("etcd ended with %s: %s"):format(ended, panic(text) or last_line(text)) }
+		why = ("etcd exited with %s: %s"):format(ended, panic(text) or last_line(text)) }
 end
 
 return endings

@@ -42,7 +42,7 @@ local function confirm(kept, f)
 	if not kept.policy.marker or kept.confirmed == f.cluster.id then return end
 	local ok, why = marker.confirm(kept.policy.marker, f.cluster.id, f)
 	if ok then kept.confirmed = f.cluster.id end
-	if kept.run.once("marker", not ok and why or nil) then log.warn("the marker is not confirmed: " .. why) end
+	if kept.run.once("marker", not ok and why or nil) then log.warn("cannot confirm the marker: " .. why) end
 end
 
 local function registrations(kept, f)
@@ -130,7 +130,7 @@ local function backed_up(kept, f, member)
 	if not set or not set.before_change then return true end
 	if kept.backed_up_for ~= member then
 		kept.backed_up_for = member
-		log.info(("a backup is taken before member %s is removed"):format(plan.hex(member)))
+		log.info(("taking a backup before removing member %s"):format(plan.hex(member)))
 		begin(kept, { [BEFOREHAND] = backup.before_removal }, f)
 	end
 	return not kept.jobs[BEFOREHAND]
@@ -144,18 +144,18 @@ local function intend(kept, turn)
 	if begun == nil then return nil, why end
 	local other = begun_before(kept, turn.facts.cluster, begun, wanted.member)
 	if other then
-		return nil, ("a change of member %s that an earlier keeper requested may still take effect"):format(plan.hex(other))
+		return nil, ("the previous coordinator's change to member %s may still take effect"):format(plan.hex(other))
 	end
 	if wanted.action == "remove" and not backed_up(kept, turn.facts, wanted.member) then return nil end
 	local mine
 	mine, why = lease.intend(seat, via, wanted)
-	if not mine then return nil, why or "another machine does the housekeeping now" end
+	if not mine then return nil, why or "this node lost the coordinator lease" end
 	kept.run.deadline = task.now() + PATIENCE
 	local again = turns.take(kept.run)
 	local same = again and again.permit and again.plan.action == wanted.action and again.plan.member == wanted.member
 	if same and lease.held(seat) then return again end
 	lease.intend(seat, via, nil) -- the next keeper would wait for what nobody has asked for
-	return nil, not (again and again.plan.action == "start") and "a second look led to another plan" or nil
+	return nil, not (again and again.plan.action == "start") and "the cluster state changed during the final check" or nil
 end
 
 -- (waits) The step that a turn allows -> whether it was made
@@ -164,7 +164,7 @@ local function step(kept, turn)
 		return turns.step(kept.run, turn)
 	end
 	local again, why = intend(kept, turn)
-	if kept.run.once("intent", why) then log.warn(("%s is put off: %s"):format(turn.action, why)) end
+	if kept.run.once("intent", why) then log.warn(("member %s postponed: %s"):format(turn.action, why)) end
 	if not again or not turns.step(kept.run, again) then return nil end
 	lease.intend(kept.seat, gateway.via(kept.run, again.facts.cluster), nil)
 	return true
@@ -175,7 +175,7 @@ local function reassure(kept, f)
 	local voters, wanted = #facts.voters(f.cluster), f.desired or 0
 	if voters < wanted or kept.reassured and task.now() < kept.reassured + DAY then return end
 	kept.reassured = task.now()
-	log.info(("cluster %s is healthy: %s, %d wanted"):format(plan.hex(f.cluster.id), plan.count(voters, "voter"), wanted))
+	log.info(("cluster %s is healthy: %s, %d desired"):format(plan.hex(f.cluster.id), plan.count(voters, "voter"), wanted))
 end
 
 -- A provider that does not say who the machines are harms no etcd, but then no dead member is removed either.  One
@@ -184,7 +184,7 @@ local function tell_of_provider(kept, f)
 	local why = f.inventory_why
 	local first = kept.once("machines", why and "unknown" or nil)
 	if kept.once("machines still", why and not first and "unknown" or nil) then
-		log.warn(("who the machines are is unknown, so no dead member is removed: %s"):format(why))
+		log.warn(("discovery failed, so dead members cannot be removed: %s"):format(why))
 	end
 end
 

@@ -61,39 +61,39 @@ local function registered(kept)
 end
 
 metrics.rows = {
-	{ "info", "gauge", "The program's version.", function(kept) return { { 1, version = kept.version } } end },
-	{ "state", "gauge", "1 for the state that the supervisor is in.", function(kept)
+	{ "info", "gauge", "The etcd-bootstrap version.", function(kept) return { { 1, version = kept.version } } end },
+	{ "state", "gauge", "1 for the supervisor's current state.", function(kept)
 		local list = {}
 		for i, state in ipairs(STATES) do list[i] = { kept.state == state and 1 or 0, state = state } end
 		return list
 	end },
-	{ "child_restarts_total", "counter", "Ends of etcd that nobody asked for, by their cause.",
+	{ "child_restarts_total", "counter", "Unexpected exits of etcd, by cause.",
 		function(kept) return by("class", endings.CLASSES, kept.counts.restarts) end },
-	{ "turns_total", "counter", "Looks at the machines and the members.", function(kept) return kept.counts.turns end },
-	{ "changes_total", "counter", "Changes of the membership that this machine asked for.", function(kept)
+	{ "turns_total", "counter", "Completed reconcile passes.", function(kept) return kept.counts.turns end },
+	{ "changes_total", "counter", "Membership changes requested by this node.", function(kept)
 		local done = by("action", CHANGES, kept.counts.done, "done")
 		local failed = by("action", CHANGES, kept.counts.failed, "failed")
 		return table.move(failed, 1, #failed, #done + 1, done)
 	end },
-	{ "refusals_total", "counter", "Steps that a safety rule refused.",
+	{ "refusals_total", "counter", "Actions refused by a safety rule.",
 		function(kept) return by("rule", RULES, kept.counts.refusals) end },
-	{ "members", "gauge", "Members of the cluster.", members },
-	{ "instances", "gauge", "Machines that the provider lists.", instances },
+	{ "members", "gauge", "Cluster members, by kind.", members },
+	{ "instances", "gauge", "Instances listed by the provider, by state.", instances },
 	{ "alarm", "gauge", "Whether an etcd alarm of this type is active on any member.", alarms },
 	{ "paused", "gauge", "Whether changes are paused on this node.",
 		function(kept) return kept.facts and kept.facts.paused and 1 or 0 end },
 	{ "state_dir_usable", "gauge", "Whether the supervisor can lock and write its state directory.",
 		function(kept) return kept.state_dir_error and 0 or 1 end },
-	{ "keeper", "gauge", "1 where this machine does the housekeeping.",
+	{ "keeper", "gauge", "Whether this node is the coordinator.",
 		function(kept) return kept.keeps() and 1 or 0 end },
-	{ "last_backup_timestamp_seconds", "gauge", "When the cluster was last backed up.",
+	{ "last_backup_timestamp_seconds", "gauge", "Unix time of the cluster's last backup.",
 		function(kept) return kept.seat.backup and kept.seat.backup.taken end },
-	{ "last_backup_bytes", "gauge", "Size of the last backup.",
+	{ "last_backup_bytes", "gauge", "Size of the last backup in bytes.",
 		function(kept) return kept.seat.backup and kept.seat.backup.size end },
-	{ "backup_failures_total", "counter", "Backups that could not be taken.",
+	{ "backup_failures_total", "counter", "Failed backup attempts on this node.",
 		function(kept) return kept.policy.backup and (kept.counts.backup_failures or 0) end },
-	{ "registration_current", "gauge", "1 where the healthy members are registered.", registered },
-	{ "look_seconds", "summary", "How long looks took.", function(kept)
+	{ "registration_current", "gauge", "Whether the last update of this registrar succeeded.", registered },
+	{ "look_seconds", "summary", "Time spent on discovery and member probes.", function(kept)
 		return { { kept.counts.seconds, suffix = "_sum" }, { kept.counts.looks, suffix = "_count" } }
 	end },
 }

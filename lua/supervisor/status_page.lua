@@ -3,6 +3,8 @@
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
 local xml = require "core.xml"
+local alarms = require "cluster.report.alarms"
+local member_status = require "cluster.report.members"
 local overview = require "cluster.report.status"
 local report = require "cluster.report.plan"
 
@@ -21,6 +23,7 @@ h1{font-size:1.3rem;margin:0}h2{font-size:1rem;margin:2rem 0 .5rem}p{margin:.3re
 .wide{overflow-x:auto}table{border-collapse:collapse;width:100%}th{text-align:left;font-weight:600;color:var(--d)}
 td,th{padding:.35rem .8rem .35rem 0;border-bottom:1px solid var(--l);vertical-align:top}
 td{font-variant-numeric:tabular-nums;max-width:24rem;overflow-wrap:break-word}
+svg{display:block}th,.wide+.wide td{white-space:nowrap}
 svg text{fill:var(--t);font:13px system-ui,sans-serif;text-anchor:middle}svg .dim{fill:var(--d);font-size:11px}
 ]]
 
@@ -48,35 +51,24 @@ end
 
 local COLOUR <const> = { quorum = "good", learner = "wait", founding = "wait", waiting = "wait", ["no-quorum"] = "bad" }
 
--- Who is there: a member's own answer, and the machine's state for the provider.
-local function seen_of(f, member)
-	for _, probe in pairs(f.probes) do
-		if probe.member_id == member.id then return probe.verdict end
-	end
-	return "silent"
-end
-
-local function role_of(f, member)
-	if member.id == f.cluster.leader then return "leader" end
-	return member.learner and "learner" or "voter"
-end
+local HEALTH <const> = { healthy = "good", unstarted = "wait", unknown = "wait" }
 
 local WIDTH <const>, HEIGHT <const>, MOST <const> = 130, 96, 9
 
 -- A circle for each member, its colour what it answered, the leader's filled.
-local function drawing(f)
-	local members, parts = f.cluster.members, {}
-	for i, member in ipairs(members) do
+local function drawing(members)
+	local parts = {}
+	for i, one in ipairs(members) do
 		if i > MOST then break end
-		local x, verdict, role = (i - 0.5) * WIDTH, seen_of(f, member), role_of(f, member)
+		local x, member, role = (i - 0.5) * WIDTH, one.member, one.role
 		if i > 1 then
 			parts[#parts + 1] = ("<path d='M%d 30h%d' stroke='var(--l)' stroke-width=2 />"):format(x - WIDTH + 20, WIDTH - 40)
 		end
 		parts[#parts + 1] = ("<g class=%s><circle cx=%d cy=30 r=18 stroke=currentColor stroke-width=3 fill=%s /></g>"):format(
-			COLOUR[verdict] or "bad", x, role == "leader" and "currentColor" or "none")
+			HEALTH[one.health] or "bad", x, role == "leader" and "currentColor" or "none")
 		parts[#parts + 1] = ("<text x=%d y=68>%s</text><text class=dim x=%d y=84>%s</text>"):format(x,
-			text((member.name ~= "" and member.name or "no name"):sub(1, 16)), x,
-			text(role .. ((verdict == "quorum" or verdict == role) and "" or ", " .. verdict)))
+			text((member.name ~= "" and member.name or "unnamed"):sub(1, 16)), x,
+			text(role .. (one.health == "healthy" and "" or ", " .. one.health)))
 	end
 	local width = math.min(#members, MOST) * WIDTH
 	return ("<div class=wide><svg role=img aria-label='the members' width=%d height=%d viewBox='0 0 %d %d'>%s</svg></div>")
@@ -89,24 +81,41 @@ local function machines(f)
 	local rows, mine = {}, f.inventory and f.inventory.self
 	for i, one in ipairs(f.inventory and f.inventory.instances or {}) do
 		local probe = f.probes[one.id]
-		local verdict = probe and probe.verdict or "was not asked"
+		local verdict = probe and probe.verdict or "not probed"
 		rows[i] = {
-			text(one.id) .. (one.id == mine and " <span class=dim>(this one)</span>" or ""), text(one.state), text(one.zone),
+			text(one.id) .. (one.id == mine and " <span class=dim>(this node)</span>" or ""), text(one.state), text(one.zone),
 			hex(one.member), ("<span class=%s>%s</span>"):format(COLOUR[verdict] or "dim", text(verdict)),
 		}
 	end
-	if rows[1] then return grid({ "machine", "state", "zone", "member", "its etcd" }, rows) end
-	return ("<p class=bad>The machines are not known: %s</p>"):format(text(f.inventory_why or "nobody has said"))
+	if rows[1] then return grid({ "Instance", "State", "Zone", "Member", "Probe" }, rows) end
+	return ("<p class=bad>Discovery failed: %s</p>"):format(text(f.inventory_why or "no result"))
 end
 
-local function members(f)
+local function members(statuses)
 	local rows = {}
-	for i, one in ipairs(f.cluster.members) do
+	for i, one in ipairs(statuses) do
+		local member = one.member
 		rows[i] = {
-			hex(one.id), text(one.name), role_of(f, one), text(one.instance or "-"), text(table.concat(one.peer_urls, ", ")),
+			text(member.name), hex(member.id), one.role,
+			("<span class=%s>%s</span>"):format(HEALTH[one.health] or "bad", one.health), text(one.version or "-"),
+			one.db_size and member_status.size(one.db_size) or "-", one.raft_lag or "-",
+			one.alarms[1] and ("<span class=bad>%s</span>"):format(text(table.concat(one.alarms, ", "))) or "-",
+			text(table.concat(member.peer_urls, ", ")),
 		}
 	end
-	return grid({ "member", "name", "role", "machine", "peer URL" }, rows)
+	return grid({ "Name", "ID", "Role", "Health", "Version", "DB size", "Raft lag", "Alarms", "Peer URL" }, rows)
+end
+
+-- Also for a cluster without quorum, which is when the page is needed most.
+local function cluster_section(f, cluster)
+	local statuses = member_status.of(f, cluster)
+	local parts = { ("<h2>Cluster %s</h2><p class=%s>Version %s, %s</p>"):format(hex(cluster.id),
+		cluster.quorum and "dim" or "bad", text(overview.version(f, cluster) or "unknown"),
+		cluster.quorum and "has quorum" or "no quorum seen") }
+	for _, alarm in ipairs(cluster.alarms) do
+		parts[#parts + 1] = ("<p class=bad>%s</p>"):format(text(alarms.line(cluster, alarm)))
+	end
+	return table.concat(parts) .. drawing(statuses) .. members(statuses)
 end
 
 local function registrations(kept)
@@ -115,7 +124,7 @@ local function registrations(kept)
 		rows[i] = { text(one.what), one.ok and "<span class=good>current</span>" or "<span class=bad>failed</span>",
 			text(one.ok and table.concat(one.values, ", ") or one.why) }
 	end
-	return rows[1] and "<h2>Registrations</h2>" .. grid({ "where", "state", "what" }, rows) or ""
+	return rows[1] and "<h2>Registrations</h2>" .. grid({ "Registrar", "State", "Details" }, rows) or ""
 end
 
 -- What is done or waited for beside a healthy etcd, and why.
@@ -137,26 +146,30 @@ end
 local function events(kept)
 	local rows = {}
 	for i = #kept.events, 1, -1 do rows[#rows + 1] = { time(kept.events[i].at), text(kept.events[i].text) } end
-	return rows[1] and "<h2>Last events</h2>" .. grid({ "when", "what" }, rows) or ""
+	return rows[1] and "<h2>Recent events</h2>" .. grid({ "Time", "Event" }, rows) or ""
 end
+
+local LABEL <const> = {
+	boot = "preparing to start etcd", start = "starting", run = "running", pause = "waiting to restart etcd",
+	stop = "stopping", person = "manual intervention required",
+}
 
 local function summary(kept, unready)
 	local f = kept.facts
-	local cluster = f and f.cluster
 	local parts = {
 		("<h1>%s</h1>"):format(text(f and f.me.name or "etcd")),
 		("<p><span class=%s>%s</span> <span class=dim>since %s</span></p>"):format(
-			not unready and "good" or kept.person and "bad" or "wait", text(kept.state), time(kept.since)),
-		("<p>%s</p>"):format(text(unready or "This machine's etcd is a voter, and its cluster has quorum.")),
+			not unready and "good" or kept.person and "bad" or "wait", LABEL[kept.state], time(kept.since)),
+		("<p>%s</p>"):format(text(unready or "Local etcd is a voter, and the cluster has quorum.")),
 		plans(kept, unready), kept.turn and waits(kept.turn.plan) or "",
-		("<p class=dim>%s</p>"):format(kept.keeps() and "This machine does the housekeeping."
-			or kept.seat.holder and text(kept.seat.holder) .. " does the housekeeping."
-			or "Who does the housekeeping is not known."),
+		("<p class=dim>Coordinator: %s</p>"):format(kept.keeps() and "this node" or text(kept.seat.holder or "none known")),
 		("<p class=dim>Last backup: %s</p>"):format(kept.seat.backup and time(kept.seat.backup.taken) or "none"),
 	}
-	if cluster then
-		parts[#parts + 1] = ("<p class=dim>Cluster %s, version %s</p>"):format(hex(cluster.id),
-			text(overview.version(f, cluster) or "unknown"))
+	if f and f.paused then
+		parts[#parts + 1] = "<p class=wait>Changes are paused on this node. Run etcd-bootstrap resume to continue.</p>"
+	end
+	if kept.state_dir_error then
+		parts[#parts + 1] = ("<p class=bad>The state directory is unusable: %s</p>"):format(text(kept.state_dir_error))
 	end
 	return "<div class=box>" .. table.concat(parts, "\n") .. "</div>"
 end
@@ -169,13 +182,11 @@ function page.html(kept, unready)
 	local parts = {
 		"<!doctype html><html lang=en><meta charset=utf-8><meta name=viewport content='width=device-width'>",
 		("<meta http-equiv=refresh content=%d><title>%s: %s</title><style>%s</style>"):format(
-			math.max(5, math.ceil(kept.policy.keep.interval)), text(f and f.me.name or "etcd"), text(kept.state), STYLE),
+			math.max(5, math.ceil(kept.policy.keep.interval)), text(f and f.me.name or "etcd"), LABEL[kept.state], STYLE),
 		summary(kept, unready),
 	}
-	if f and f.cluster then
-		parts[#parts + 1] = drawing(f) .. "<h2>Members</h2>" .. members(f)
-	end
-	if f then parts[#parts + 1] = "<h2>Machines</h2>" .. machines(f) end
+	for _, cluster in ipairs(f and f.clusters or {}) do parts[#parts + 1] = cluster_section(f, cluster) end
+	if f then parts[#parts + 1] = "<h2>Instances</h2>" .. machines(f) end
 	parts[#parts + 1] = registrations(kept) .. events(kept)
 	return table.concat(parts, "\n") .. "\n"
 end

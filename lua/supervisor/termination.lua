@@ -38,7 +38,7 @@ local function read(value)
 	local fine = type(value) == "table" and type(value.why) == "string" and (value.at == nil or math.type(value.at))
 		and (value.done == nil or type(value.done) == "function")
 	if fine then return value end
-	return nil, "a notice expected, as { at = UNIX TIME, why = \"it is replaced\" }"
+	return nil, "expected nil or a table such as { at = UNIX_TIME, why = \"node drained\" }"
 end
 
 -- Whether this machine's member is to leave now.
@@ -58,8 +58,8 @@ local function hand_over(kept, f, mine)
 				local via = gateway.via(kept.run, f.cluster)
 				via.endpoints = { via.endpoints[1] } -- the leader's
 				local ok, why = gateway.call(via, "/maintenance/transfer-leadership", { targetID = member.id })
-				if ok then log.info(("the leadership was handed to %s"):format(member.name)) end
-				if not ok then log.warn("the leadership could not be handed over: " .. why) end
+				if ok then log.info(("transferred leadership to %s"):format(member.name)) end
+				if not ok then log.warn("leadership transfer failed: " .. why) end
 				return ok ~= nil
 			end
 		end
@@ -73,7 +73,7 @@ function notice.finish(kept)
 	if not told or not told.done or told.finished then return end
 	told.finished = true
 	local ok, why = task.within(FAREWELL, guarded.call, "notice.done", told.done)
-	if not ok and why then log.warn("could not tell the provider that this machine may be terminated now: " .. why) end
+	if not ok and why then log.warn("cannot acknowledge the termination notice: " .. why) end
 end
 
 -- (waits) A machine that is only put away waits until it is needed again -> whether it is
@@ -99,10 +99,10 @@ function notice.see(kept, f)
 	local told, why
 	if ask then told, why = task.within(PATIENCE, guarded.call, "notice", ask) end
 	if told then told, why = guarded.read("notice", ask, read, told) end
-	if kept.once("notice", why) then log.warn("whether this machine is about to end is not known: " .. why) end
+	if kept.once("notice", why) then log.warn("cannot check for a termination notice: " .. why) end
 	if why then return end
-	if kept.once("told", told and told.why) then log.warn("this machine is about to end: " .. told.why) end
-	if before and not told then log.info "this machine will not be terminated after all" end
+	if kept.once("told", told and told.why) then log.warn("termination notice received: " .. told.why) end
+	if before and not told then log.info "the termination notice was withdrawn" end
 	if before and told and before.returns ~= told.returns then before = nil end -- it is terminated where it was put away
 	if told then
 		local near = told.at and told.at - task.time() < AHEAD
@@ -119,7 +119,7 @@ function notice.see(kept, f)
 	local held, problem
 	if told.busy and not told.finished then held, problem = told.busy() end
 	if kept.once("held", not held and problem or nil) then
-		log.warn("the end of this machine could not be delayed: " .. problem)
+		log.warn("cannot delay the termination of this instance: " .. problem)
 	end
 end
 

@@ -49,7 +49,7 @@ function upgrade.choose(kept, argv, env)
 		remember(kept, f.me.etcd_version)
 		return argv, env
 	end
-	log.info(("starts %s until the cluster can be upgraded"):format(set.from))
+	log.info(("upgrade pending: using %s (upgrade.from) for now"):format(set.from))
 	argv = table.move(argv, 2, #argv, 2, { set.from })
 	if kept.snapshot ~= "wanted" then return argv, env end
 	kept.snapshot = "taken"
@@ -70,40 +70,40 @@ local function of_members(f, new)
 	for _, member in ipairs(f.cluster.members) do
 		local probe = said[member.id]
 		if member.learner then return ("%s is still a learner"):format(member.name) end
-		if not probe then return ("%s does not answer as a healthy voter"):format(member.name) end
-		if probe.downgrading then return "the cluster is on its way to an older version" end
+		if not probe then return ("%s is unhealthy or unreachable"):format(member.name) end
+		if probe.downgrading then return "a cluster downgrade is in progress" end
 		local version = minor(probe.version)
 		if version ~= new and version ~= new - 1 then
 			return ("%s runs etcd %s, and a minor version cannot be skipped"):format(member.name, probe.version or "unknown")
 		end
 		if version ~= new and member.id ~= mine then behind = behind + 1 end
 	end
-	if f.cluster.leader == mine and behind > 0 then return "the machine whose etcd leads is upgraded last" end
+	if f.cluster.leader == mine and behind > 0 then return "the leader is upgraded last" end
 end
 
 -- (waits) Why this machine's etcd is not to be upgraded now -> message | nil
 local function refusal(kept, f)
 	local new, place = minor(f.me.etcd_version), kept.run.place
-	if not new then return "the version of the newer etcd is not known" end
-	if not f.cluster or not f.me.running then return "no cluster with quorum answers" end
-	if f.paused then return "the file pause in the state directory holds it back" end
-	if f.cluster.alarms[1] then return ("etcd has raised the alarm %s"):format(f.cluster.alarms[1].alarm) end
-	if not kept.policy.backup then return "the policy has no key backup, and there has to be one before" end
+	if not new then return "cannot determine the version of the new etcd binary; set etcd.version" end
+	if not f.cluster or not f.me.running then return "no cluster with quorum is reachable" end
+	if f.paused then return "this node is paused; run etcd-bootstrap resume" end
+	if f.cluster.alarms[1] then return ("alarm %s is active"):format(f.cluster.alarms[1].alarm) end
+	if not kept.policy.backup then return "an upgrade requires a backup; set backup in the policy" end
 	if minor(f.cluster.version) ~= new - 1 then
-		return ("the cluster works as version %s, and a minor version cannot be skipped"):format(
+		return ("the cluster version is %s, and a minor version cannot be skipped"):format(
 			f.cluster.version or "unknown")
 	end
 	local why = of_members(f, new)
 	if why then return why end
 	local entry = kept.snapshot == "taken" and datadir.unreadable(place, new)
 	if entry then
-		return ("etcd 3.%d cannot read entry %d of the log, which an older etcd wrote, and etcd took no snapshot when it was "
-			.. "started with --snapshot-count=1; let its configuration have a low snapshot-count for a while"):format(new, entry)
+		return ("etcd 3.%d cannot read WAL entry %d, written by an older version, and --snapshot-count=1 did not force a "
+			.. "snapshot; temporarily set a low snapshot-count in etcd's configuration file"):format(new, entry)
 	end
 	local why_not = datadir.unfit(place, f.cluster.members, new)
 	if why_not or new ~= 6 or not told.on(kept.policy, "enable-v2") then return why_not end
-	return "etcd runs with --enable-v2, and then each question for its health ends every etcd 3.6 of the cluster: remove "
-		.. "what clients have written by the v2 API, and take --enable-v2 out on all machines"
+	return "etcd runs with --enable-v2, whose health checks crash etcd 3.6 members; delete the v2 keys and remove "
+		.. "--enable-v2 on all nodes"
 end
 
 -- (waits) Whoever was upgraded lets the next one begin.
@@ -112,7 +112,7 @@ local function give_way(kept, f, version)
 	if not seat or not f.cluster then return end
 	kept.turn_to_upgrade = nil
 	lease.leave(seat, gateway.via(kept.run, f.cluster))
-	log.info(("this machine's etcd was upgraded to %s"):format(version))
+	log.info(("local etcd upgraded to %s"):format(version))
 end
 
 -- It bears the name of this machine's member, by which others see whether that still is one.
@@ -148,7 +148,7 @@ end
 -- (waits) Takes a backup -> why this machine may not go on after it | nil
 local function back_up(kept, f, via, seat)
 	local name, why = backup.take(kept.policy.backup, via, f.cluster)
-	return not name and why or refusal(kept, kept.facts) or not lease.held(seat) and "its turn is over" or nil
+	return not name and why or refusal(kept, kept.facts) or not lease.held(seat) and "the upgrade lease expired" or nil
 end
 
 -- (waits) Takes this machine's turn, and a backup -> whether it may go on
@@ -157,10 +157,10 @@ local function take_turn(kept, f)
 	local via, seat = gateway.via(kept.run, f.cluster), new_seat(kept, f)
 	kept.once("turns", nil) -- where a reload cuts this off, the turn is given up as after a supervisor that was killed
 	local taken, why = take(seat, via, f.cluster.members)
-	if taken then why = back_up(kept, f, via, seat) else why = why or "another machine has its turn" end
+	if taken then why = back_up(kept, f, via, seat) else why = why or "another node is upgrading" end
 	kept.once("turns", true)
 	if kept.once("turn", why) then
-		log[taken and "warn" or "info"]("this machine's etcd is not upgraded yet: " .. why)
+		log[taken and "warn" or "info"]("waiting to upgrade etcd: " .. why)
 	end
 	if not why then kept.turn_to_upgrade = seat elseif taken then lease.leave(seat, via) end
 	return not why
@@ -180,7 +180,7 @@ function upgrade.see(kept, f)
 		return give_way(kept, f, mine.version)
 	end
 	local why = refusal(kept, f)
-	if kept.once("upgrade", why) then log.info("this machine's etcd is not upgraded yet: " .. why) end
+	if kept.once("upgrade", why) then log.info("waiting to upgrade etcd: " .. why) end
 	if why or not take_turn(kept, f) then return end
 	if datadir.unreadable(kept.run.place, minor(f.me.etcd_version)) then
 		kept.snapshot = "wanted"
@@ -196,8 +196,8 @@ end
 ---@return string?
 function upgrade.under_way(run, cluster)
 	local asked, name = holder(lease.new(run.policy.keep, SEAT), gateway.via(run, cluster), cluster.members)
-	if not asked then return "whether a machine is getting another etcd is unknown: " .. name end
-	return name and name .. " is getting another etcd" or nil
+	if not asked then return "cannot check for an upgrade in progress: " .. name end
+	return name and name .. " is upgrading etcd" or nil
 end
 
 -- Whether the older etcd has ended because its cluster is newer by now; then the newer one is next.

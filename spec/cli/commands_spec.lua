@@ -78,7 +78,7 @@ describe("commands", function()
 		end },
 		["cli.diagnose.report"] = { json = function() return "{}\n" end, text = function() return "found\n" end },
 	}
-	for _, name in ipairs { "cluster.boot", "cli.survey" } do fakes[name] = fresh(name, fakes) end
+	for _, name in ipairs { "cluster.boot", "cli.survey", "supervisor.takeover" } do fakes[name] = fresh(name, fakes) end
 	local boot = {}
 	for name in ("run finish leave plan status diagnose"):gmatch "%l+" do boot[name] = fresh("cli.commands." .. name, fakes) end
 
@@ -252,12 +252,12 @@ describe("commands", function()
 		says.turns = { turn "standby" }
 		assert.equal(0, verb "leave")
 		assert.same({ "lock", "close run", "close state" }, did)
-		assert.truthy(said[1]:find("out of the cluster; run would join again", 1, true))
+		assert.truthy(said[1]:find("left the cluster; disable the service, or its next start will rejoin", 1, true))
 		assert.is_true(says.mode.thorough)
 		says.turns = { turn "standby" }
 		says.turns[1][1].facts.data_dir = { state = "member", path = "/data" }
 		verb "leave"
-		assert.truthy(said[2]:find("its data stays in /data, where the next run moves it aside; run would", 1, true))
+		assert.truthy(said[2]:find("its data remains in /data; disable", 1, true))
 		says.turns = { turn "fail" }
 		assert.equal(4, verb "leave")
 		says.turns = { turn("leave", nil, "quorum-after") }

@@ -89,8 +89,8 @@ describe("finish", function()
 
 	it("says that its cluster works without this machine's etcd, and what may keep them apart", function()
 		local plan = finish.decide(seen({ a = "no-quorum", b = "quorum", c = "quorum" }, ABC))
-		assert.same({ "wait", "this machine's etcd runs, and takes no part yet in cluster 64, which has quorum" }, { plan.action, plan.reason })
-		assert.matches("put back from a snapshot of its volume, stop etcd, move DATA_DIR/member away", plan.advice, 1, true)
+		assert.same({ "wait", "local etcd is running but has not yet connected to cluster 64, which has quorum" }, { plan.action, plan.reason })
+		assert.matches("volume snapshot, stop the service, move DATA_DIR/member aside", plan.advice, 1, true)
 	end)
 
 	it("says where the other members look for this machine's etcd in vain", function()
@@ -99,18 +99,18 @@ describe("finish", function()
 		f.me = { name = "a", peer_urls = { "https://127.9.0.1:2380" }, addresses = { "127.9.0.1" } }
 		f.probes.a.peer_url = f.me.peer_urls[1]
 		local plan = finish.decide(f)
-		assert.matches("; the other members look for it at http://127.9.0.1:2380, and it is at https://127.9.0.1:2380", plan.reason, 1, true)
-		assert.matches("one machine after the other; if the old addresses are gone for good, the cluster has to be restored", plan.advice)
+		assert.matches("; its registered peer URL is http://127.9.0.1:2380, but it now uses https://127.9.0.1:2380", plan.reason, 1, true)
+		assert.matches("one node at a time; if the old addresses are gone, the cluster must be restored", plan.advice)
 	end)
 
 	it("says why no etcd is seen here", function()
-		local function why(f) return finish.decide(f).reason:match "^this machine's etcd does not answer yet: (.*)" end
+		local function why(f) return finish.decide(f).reason:match "^local etcd is not responding yet: (.*)" end
 		assert.equal("connection refused", why(seen({ a = "refused" }, ABC)))
 		assert.equal("no route", why(seen({ a = "unknown" }, ABC)))
 		local f = seen({}, ABC)
 		assert.equal("nobody said", why(f))
 		f.inventory_why = nil
-		assert.equal("its address is not known", why(f))
+		assert.equal("this node's address is unknown", why(f))
 	end)
 
 	it("warns of another cluster with quorum, which a person has to look at", function()
@@ -122,6 +122,6 @@ describe("finish", function()
 	it("says that run still waits beside it", function()
 		local f = seen({ a = "waiting", b = "waiting" }, ABC)
 		f.probes.a.why = ""
-		assert.equal("this machine's etcd does not answer yet: etcd-bootstrap run still waits, and has not started it", finish.decide(f).reason)
+		assert.equal("local etcd is not responding yet: etcd-bootstrap run has not started it yet", finish.decide(f).reason)
 	end)
 end)

@@ -57,7 +57,7 @@ describe("register.want", function()
 		local want = assert(register.want(policy, f))
 		assert.equal("a b d", names(want))
 		assert.same({ 1, "c" }, { #want.silent, want.silent[1].name })
-		assert.matches("^c %(3%) does not answer", want.held)
+		assert.matches("^c %(3%) is unhealthy", want.held)
 		assert.same({
 			id = "1", name = "a", instance = "a", address = "127.0.0.1", zone = "z1", state = "live",
 			addresses = { private_v4 = "10.0.0.1", hostname = "a.internal" },

@@ -21,34 +21,34 @@ local function words(change) return { words = change } end
 local function after(change) return { facts = change } end
 
 local cases = {
-	{ "three healthy voters, as wanted", "abc", {}, "start", "may be replaced" },
-	{ "five of them", "abcde", {}, "start", "may be replaced" },
+	{ "three healthy voters, as wanted", "abc", {}, "start", "ready to replace" },
+	{ "five of them", "abcde", {}, "start", "ready to replace" },
 	{ "a machine that is held back in its launch", "abc", words(function(w) w.machines.c = "booting" end), "start" },
-	{ "a voter that is silent", "abc", words(function(w) w.answers.c = "refused" end), "wait", "c %(.+%) does not answer" },
+	{ "a voter that is silent", "abc", words(function(w) w.answers.c = "refused" end), "wait", "c %(.+%) is unhealthy" },
 	{ "a machine that its group takes away", "abc", words(function(w) w.machines.b = "leaving" end), "wait", "b .+ leaving" },
 	{ "a dead machine whose member is still there", "abc",
-		words(function(w) w.machines.b, w.answers.b = "dead", nil end), "wait", "b .+ does not answer" },
-	{ "a learner", "abc", after(function(f) f.cluster.members[3].learner = true end), "wait", "is a learner" },
+		words(function(w) w.machines.b, w.answers.b = "dead", nil end), "wait", "b .+ is unhealthy" },
+	{ "a learner", "abc", after(function(f) f.cluster.members[3].learner = true end), "wait", "is still a learner" },
 	{ "an alarm", "abc", after(function(f) f.cluster.alarms = { { alarm = "NOSPACE" } } end), "wait", "NOSPACE" },
-	{ "a downgrade", "abc", after(function(f) f.probes.b.downgrading = true end), "wait", "older version" },
+	{ "a downgrade", "abc", after(function(f) f.probes.b.downgrading = true end), "wait", "downgrade is in progress" },
 	{ "a cluster that does not yet work as the version that all its members have", "abc", after(function(f)
 		f.cluster.version = "3.5.0"
 		for _, probe in pairs(f.probes) do probe.version = "3.6.1" end
-	end), "wait", "works as version 3%.5%.0 as yet" },
+	end), "wait", "version is still 3%.5%.0" },
 	{ "a member that still has the older version", "abc", after(function(f)
 		f.cluster.version = "3.5.0"
 		for _, probe in pairs(f.probes) do probe.version = "3.6.1" end
 		f.probes.c.version = "3.5.9"
 	end), "start" },
-	{ "a member of no listed machine", "abc", after(function(f) f.cluster.members[2].instance = nil end), "wait", "no machine" },
-	{ "a cluster that is to grow", "abc", words(function(w) w.desired = 5 end), "wait", "has 3 members, and 5 are wanted" },
-	{ "a cluster that is to shrink", "abcde", words(function(w) w.desired = 3 end), "wait", "has 5 members, and 3 are wanted; etcd%-bootstrap leave takes" },
+	{ "a member of no listed machine", "abc", after(function(f) f.cluster.members[2].instance = nil end), "wait", "no instance" },
+	{ "a cluster that is to grow", "abc", words(function(w) w.desired = 5 end), "wait", "has 3 members, but the desired size is 5" },
+	{ "a cluster that is to shrink", "abcde", words(function(w) w.desired = 3 end), "wait", "has 5 members, but the desired size is 3; run etcd%-bootstrap leave" },
 	{ "a list that is unknown", "abc",
-		after(function(f) f.inventory, f.inventory_why = nil, "no answer" end), "wait", "unknown: no answer" },
+		after(function(f) f.inventory, f.inventory_why = nil, "no answer" end), "wait", "discovery failed: no answer" },
 	{ "a size that nobody knows", "abc", after(function(f) f.desired = nil end), "fail", "set size" },
-	{ "a cluster of one", "a", {}, "fail", "no majority without one" },
-	{ "a cluster of two", "ab", {}, "fail", "no majority without one" },
-	{ "an etcd here that does not run", "abc", words(function(w) w.answers.a = "refused" end), "wait", "does not answer yet" },
+	{ "a cluster of one", "a", {}, "fail", "loses quorum when one" },
+	{ "a cluster of two", "ab", {}, "fail", "loses quorum when one" },
+	{ "an etcd here that does not run", "abc", words(function(w) w.answers.a = "refused" end), "wait", "is not responding yet" },
 }
 
 describe("the next machine", function()

@@ -68,7 +68,7 @@ describe("core.proc", function()
 				seconds = seconds * 2
 				local r, message, code = proc.run(sh("sleep 1000 & echo $! > " .. directory .. "/pid; wait", { timeout = seconds }))
 				assert.same({ nil, "timeout" }, { r, code })
-				assert.matches("^sh did not end in time", message)
+				assert.matches("^sh timed out", message)
 			until (fs.read(directory .. "/pid") or ""):find "\n"
 			local pid = fs.read(directory .. "/pid"):match "%d+"
 			listener.until_true("the end of the grandchild", function()
@@ -133,7 +133,7 @@ describe("core.proc", function()
 			local first = child:wait()
 			assert.equal(child.pid .. "\n", first.stdout)
 			assert.same(first, task.spawn(child.wait, child):join())
-			assert.same({ nil, "the process has ended", "missing" }, { child:kill() })
+			assert.same({ nil, "the process has exited", "missing" }, { child:kill() })
 		end)
 
 		it("kills by name and by number", function()

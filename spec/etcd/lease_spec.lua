@@ -44,6 +44,29 @@ local function etcd()
 	return self
 end
 
+describe("the coordinator key", function()
+	it("may have unknown fields, but a newer format is refused by name and left alone", function()
+		local server = etcd()
+		local lease = fresh("etcd.lease", { ["etcd.gateway"] = server })
+		local seat = lease.new { lease = 30, prefix = "/p/" }
+		seat.name = "a"
+		server.keys[seat.key] = { value = crypto.base64 '{"name":"a","extra":1}', lease = 1 }
+		assert.same({ true, "a" }, { lease.look(seat, {}) })
+		server.keys[seat.key].value = crypto.base64 '{"name":"a","format":2}'
+		assert.matches("/p/keeper has format 2", (select(2, lease.look(seat, {}))))
+		lease.resign(seat, {})
+		assert.truthy(server.keys[seat.key])
+	end)
+
+	it("replaces the known backup only by a newer one, unless that is dated in the future", function()
+		for known, expected in pairs { [10] = 20, [30] = 30, [os.time() + 7200] = 20 } do
+			local seat = { backup = { taken = known } }
+			require "etcd.lease".learn(seat, { taken = 20 })
+			assert.equal(expected, seat.backup.taken)
+		end
+	end)
+end)
+
 describe("a seat", function()
 	local server, lease, a, b
 

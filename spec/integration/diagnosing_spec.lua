@@ -227,9 +227,9 @@ describe("diagnosing", function()
 		local _, text
 		world.wait(function()
 			_, text = diagnose(w, "c")
-			return text:find("takes no part yet in cluster", 1, true)
+			return text:find("has not yet connected to cluster", 1, true)
 		end, 10, "c is told apart from the others", 0.5)
-		has(text, "if this disk was put back from a snapshot of its volume, stop etcd, move " .. w.machines.c.data .. "/member away by hand")
+		has(text, "if this disk was restored from a volume snapshot, stop the service, move " .. w.machines.c.data .. "/member aside")
 		_, text = diagnose(w, "a")
 		has(text, "see to the voters that do not answer as healthy, c (")
 		w:stop "c"

@@ -43,7 +43,7 @@ describe("hanging", function()
 		local found = w:beside("a", "diagnose")
 		assert.equal(3, found:exit(60))
 		if claims_health() then
-			has(told:log(), "this machine's etcd calls itself healthy, but its database has applied entry ")
+			has(told:log(), "local etcd reports healthy, but its database has applied entry ")
 			has(seen:stdout(), "new writes are silently ignored")
 			has(found:stdout(), "do not write: etcd says that it is healthy and keeps nothing")
 			has(found:stdout(), "etcdutl snapshot restore")

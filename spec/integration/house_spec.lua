@@ -38,7 +38,7 @@ describe("the house", function()
 			told = told + select(2, w.machines[name].run:log():gsub("remove done: member", ""))
 		end
 		assert.equal(1, told)
-		assert.matches("this machine does the housekeeping now.*remove done: member", w.machines[remover].run:log())
+		assert.matches("is now the coordinator.*remove done: member", w.machines[remover].run:log())
 
 		local keeper = kept.keeper(w, table.concat(living, " "))
 		local left = kept.others(table.concat(living, " "), keeper)
@@ -97,7 +97,7 @@ describe("the house", function()
 		local leaving = w:members("a").by.c.id
 		world.wait(function() return cluster.remove(w:client "a", leaving) end, 20, "c is removed")
 		assert.equal(0, w.machines.c.run:exit(30))
-		w.machines.c.run:says "the provider calls it leaving"
+		w.machines.c.run:says "the provider reports the instance as leaving"
 		kept.stop_all(w, "a b")
 	end)
 end)

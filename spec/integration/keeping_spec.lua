@@ -119,7 +119,7 @@ describe("keeping", function()
 		w.machines.a.run:says "starts etcd"
 		local run = w:beside("a", "finish", { "--timeout", "5" })
 		assert.equal(3, run:exit(30))
-		assert.is_truthy(run:log():find("error: gave up after 5 s: this machine's etcd runs, and cluster %x+ has no quorum yet\n"), run:log())
+		assert.is_truthy(run:log():find("error: gave up after 5 s: local etcd is running, but cluster %x+ has no quorum yet\n"), run:log())
 		w:boot_all "b c"
 		w:converge "a b c"
 	end)

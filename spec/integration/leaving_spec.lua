@@ -75,7 +75,7 @@ describe("leaving", function()
 		w:stop "a"
 		code, log = leave(w, "c", { "--timeout", "1.5" })
 		assert.equal(3, code, log)
-		assert.is_truthy(log:find("wait: no cluster with quorum answers", 1, true), log)
+		assert.is_truthy(log:find("wait: cannot leave: no cluster with quorum", 1, true), log)
 		w:boot_all "a b"
 		w:converge "a b c"
 	end)
@@ -86,7 +86,7 @@ describe("leaving", function()
 		w:stop "b"
 		local code, log = leave(w, "b", hidden)
 		assert.equal(4, code, log)
-		assert.is_truthy(log:find("only a running etcd says which member this machine is", 1, true), log)
+		assert.is_truthy(log:find("etcd must be running to identify the local member", 1, true), log)
 		w:boot "b"
 		w:converge "a b c"
 		hidden[2] = "20"

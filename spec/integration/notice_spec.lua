@@ -40,7 +40,7 @@ describe("a notice", function()
 		world.write(file, "86400")
 		world.wait(function() return w:leader "a b c" ~= first end, 30, "another leads")
 		assert(os.remove(file))
-		w.machines[first].run:says "this machine will not be terminated after all"
+		w.machines[first].run:says "termination notice was withdrawn"
 		assert.equal(members, w:members("a").ids)
 		assert.is_false(w:exists(first, "done"))
 		w:stop(first) -- a plain stop

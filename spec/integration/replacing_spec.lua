@@ -8,12 +8,12 @@ describe("finish --gate", function()
 		w:founded "a b c"
 		local asked = w:beside("a", "finish", { "--gate" })
 		assert.equal(0, asked:exit(30), asked:log())
-		assert.matches("the next machine may be replaced", asked:log(), 1, true)
+		assert.matches("ready to replace the next node", asked:log(), 1, true)
 		w:stop "b"
 		asked = w:beside("a", "finish", { "--gate", "--timeout", "0" })
 		assert.equal(3, asked:exit(30), asked:log())
 		asked = w:beside("a", "finish", { "--gate" })
-		asked:says "does not answer as a healthy voter"
+		asked:says "is unhealthy or unreachable"
 		assert.is_nil(asked.done)
 		w:boot "b"
 		assert.equal(0, asked:exit(60), asked:log())
@@ -23,6 +23,6 @@ describe("finish --gate", function()
 		w:founded "a"
 		local asked = w:beside("a", "finish", { "--gate" })
 		assert.equal(4, asked:exit(30), asked:log())
-		assert.matches("a cluster of 1 has no majority without one of them", asked:log(), 1, true)
+		assert.matches("a cluster of 1 loses quorum", asked:log(), 1, true)
 	end)
 end)

@@ -12,7 +12,7 @@ describe("supervise", function()
 		local id = kept.founded(w, "a")
 		local first = kept.child(w, "a")
 		kept.kill(first, "KILL")
-		w.machines.a.run:says "etcd ended with signal 9"
+		w.machines.a.run:says "etcd exited with signal 9"
 		world.wait(function() local now = kept.child(w, "a") return now and now ~= first end, 20, "another etcd runs")
 		assert.equal(id, w:converge "a")
 		world.wait(function() return kept.ready(w, "a") end, 20, "a is ready")
@@ -21,7 +21,7 @@ describe("supervise", function()
 
 		local none = w.root .. "/none.pem"
 		kept.keep(w, "a", nil, { scheme = '"https"', tls = ("{ cert = %q, key = %q }"):format(none, none) })
-		assert.matches("none%.pem: no such file or directory; see to the files of etcd%.tls", kept.person(w, "a"))
+		assert.matches("none%.pem: no such file or directory; check the certificate and key files in etcd%.tls", kept.person(w, "a"))
 		kept.stop_all(w, "a")
 
 		kept.keep(w, "a", { exec = ("{ %q, \"--no-such-flag\" }"):format(world.etcd) })
@@ -38,7 +38,7 @@ describe("supervise", function()
 	world.it("K1 tells a port that is taken, and starts when it is free", function(w)
 		w:list { "a" }
 		-- The first shows before etcd is started, the second when it ends.
-		for _, case in ipairs { { "2380", "port 2380: Address already in use; this is tried again" }, { "2379", "another process has its address" } } do
+		for _, case in ipairs { { "2380", "port 2380: Address already in use; this is tried again" }, { "2379", "its port is free" } } do
 			local other = w:fault("a", "blackhole", w:address "a", case[1])
 			kept.keep(w, "a")
 			w.machines.a.run:says(case[2])
@@ -72,7 +72,7 @@ describe("supervise", function()
 		world.wait(function() return w:health "c" end, 20, "c works by itself")
 		kept.stop_all(w, "b")
 		w:list { "a", "b", "c" }
-		w.machines.a.run:says "one of the two should not be there"
+		w.machines.a.run:says "possible split brain: local etcd"
 		kept.keep(w, "b")
 		assert.equal(id, w:converge "a b")
 		assert.equal(first, kept.child(w, "a"))

@@ -119,7 +119,7 @@ describe("an upgrade", function()
 		w:list { "a" }
 		kept(w, "a", 1)
 		reload(w, "a", 3, 1)
-		w.machines.a.run:says "the cluster works as version 3.4.0, and a minor version cannot be skipped"
+		w.machines.a.run:says "the cluster version is 3.4.0, and a minor version cannot be skipped"
 		w:must_work "a"
 		-- Its supervisor was killed as it had its turn, which would last for ten minutes.
 		local seat = lease.new({ lease = 600, prefix = "/etcd-bootstrap/" }, "upgrade")
@@ -142,7 +142,7 @@ describe("an upgrade", function()
 		assert.equal(201, http.request { url = w:client "a" .. "/v2/keys/old", method = "PUT", body = "value=1", timeout = 20,
 			headers = { ["Content-Type"] = "application/x-www-form-urlencoded" } }.status)
 		reload(w, "a", 3)
-		w.machines.a.run:says "etcd runs with --enable-v2, and then each question for its health ends every etcd 3.6"
+		w.machines.a.run:says "etcd runs with --enable-v2, whose health checks crash etcd 3.6"
 		w:stop "a"
 		kept(w, "a", 3)
 		w.machines.a.run:says "etcd 3.6 does not start where clients have written by the v2 API"
@@ -163,7 +163,7 @@ describe("an upgrade", function()
 		reload(w, "a", 2)
 		runs(w, "a", 2)
 		reload(w, "a", 3)
-		w.machines.a.run:says "etcd 3.6 cannot read entry"
+		w.machines.a.run:says "etcd 3.6 cannot read WAL entry"
 		assert.equal("3.5", version(w, "a"))
 		w:must_work "a"
 		w:stop "a"

@@ -5,7 +5,6 @@ local fresh = require "spec.support.fresh"
 local json = require "core.json"
 local log = require "core.log"
 local once = require "util.once"
-local proc = require "core.proc"
 local scratch = require "spec.support.scratch"
 local task = require "core.task"
 
@@ -51,11 +50,11 @@ describe("public", function()
 		public.tell(kept)
 		public.tell(kept)
 		for _, path in ipairs { "/livez", "/readyz" } do assert.same({ body = "ok\n", type = "text/plain; charset=utf-8" }, pages[path]) end
-		assert.same({ "STATUS=run, does the housekeeping", "READY=1" }, told)
+		assert.same({ "STATUS=run, coordinator", "READY=1" }, told)
 		kept.turn.healthy, kept.turn.plan = false, { action = "wait", reason = "cluster x has no\nquorum yet" }
 		public.tell(kept)
 		assert.same({ "cluster x has no quorum yet\n", "503 Service Unavailable" }, { pages["/readyz"].body, pages["/readyz"].status })
-		assert.equal("STATUS=run, does the housekeeping: cluster x has no quorum yet", told[3])
+		assert.equal("STATUS=run, coordinator: cluster x has no quorum yet", told[3])
 	end)
 
 	it("tells the service manager of a reload, after which it is ready anew and may listen elsewhere, and of its end", function()
@@ -83,7 +82,7 @@ describe("public", function()
 		f.probes["i-a"], f.probes["i-c"] = nil, build.with(build.etcd("c", "learner", members), { applied = 1000 })
 		public.tell(kept)
 		f.probes["i-a"] = mine
-		assert.same({ "STATUS=run, does the housekeeping: all is well" }, told)
+		assert.same({ "STATUS=run, coordinator: all is well" }, told)
 		f.probes["i-a"].applied = 900
 		public.tell(kept)
 		assert.equal("READY=1", told[2])
@@ -136,7 +135,7 @@ describe("public", function()
 
 	it("is never ready while a person is needed", function()
 		public.tell(machine { state = "person", person = "correct exec" })
-		assert.same({ "STATUS=run, does the housekeeping: correct exec" }, told)
+		assert.same({ "STATUS=run, coordinator: correct exec" }, told)
 		assert.equal("correct exec\n", pages["/readyz"].body)
 		assert.equal("correct exec", json.decode(pages["/status"].body).supervise.person)
 	end)
@@ -196,7 +195,7 @@ describe("public", function()
 		kept.seat = nil
 		local lines = said()
 		assert.equal(1, #lines)
-		assert.matches("^error: the pages cannot be made: .*seat", lines[1])
+		assert.matches("^error: cannot update the HTTP endpoints: .*seat", lines[1])
 	end)
 
 	it("says why nobody can see it, and goes on", function()
@@ -207,7 +206,7 @@ describe("public", function()
 		deaf.tell(kept)
 		deaf.tell(kept)
 		log.warn = warn
-		assert.same({ "cannot listen on 127.0.0.1 port 1: taken; nobody can see how this machine is: set keep.listen" }, lines)
+		assert.same({ "cannot listen on 127.0.0.1 port 1: taken; health checks and metrics are unavailable; check keep.listen" }, lines)
 	end)
 
 	it("counts by labels, and escapes what they hold", function()
@@ -223,12 +222,12 @@ describe("public", function()
 		end
 	end)
 
-	it("has every metric that the page on keeping names, and that the rules for alerts rest on", function()
+	it("has every metric that the reference names, and that the rules for alerts rest on", function()
 		local known, seen = {}, 0
 		for _, one in ipairs(require "supervisor.metrics".rows) do known[one[1]] = true end
-		local page, rules = assert(io.open "docs/keeping.md"):read "a", assert(io.open "examples/alerts.yaml"):read "a"
+		local page, rules = assert(io.open "docs/reference/metrics.md"):read "a", assert(io.open "examples/alerts.yaml"):read "a"
 		for name in rules:gmatch "etcd_bootstrap_([%l_]+)" do assert.is_true(known[name], name) end
-		for name in page:match "metric `etcd_bootstrap_`.-\n\n":gmatch "\n| `([%l_]+)" do
+		for name in page:gmatch "\n| `etcd_bootstrap_([%l_]+)" do
 			assert.is_true(known[name], name)
 			seen = seen + 1
 		end
@@ -246,29 +245,5 @@ describe("public", function()
 		assert.truthy(page:find("&lt;script&gt;alert(1)", 1, true))
 		assert.truthy(#page < 60000, #page)
 		assert.truthy(utf8.len(page))
-	end)
-
-	if os.getenv "VERSIONS" ~= "all" then return end
-
-	-- A script that is only the spec's tells what a browser made of the page.
-	local MEASURE <const> = [[<script>
-const page = document.documentElement, cells = [...document.querySelectorAll("td")]
-const lines = text => Math.round(cells.find(one => one.textContent == text).clientHeight / 35)
-document.title = [page.scrollWidth <= innerWidth, lines("leader"), getComputedStyle(document.body).backgroundColor].join(" ")
-</script>]]
-
-	it("is no wider than a telephone, cuts no word, and is dark where everything is", function()
-		local browser = "chromium-headless-shell"
-		if not proc.run { browser, "--version", timeout = 60 } then pending "no chromium-headless-shell (tools/deps browser)" end
-		local kept, here = machine(), scratch.new()
-		kept.events[2] = { at = 1e9, text = ("x"):rep(300) }
-		public.tell(kept)
-		local path = here:write("page.html", pages["/"].body .. MEASURE)
-		for scheme, colour in pairs { ["0"] = "rgb(15, 19, 24)", ["1"] = "rgb(255, 255, 255)" } do
-			local seen = assert(proc.run { browser, "--no-sandbox", "--disable-gpu", "--user-data-dir=" .. here:path "browser", "--window-size=400,900",
-				"--blink-settings=preferredColorScheme=" .. scheme, "--dump-dom", "file://" .. path, timeout = 60 })
-			assert.equal("true 1 " .. colour, seen.stdout:match "<title>(.-)</title>", seen.stderr)
-		end
-		here:remove()
 	end)
 end)

@@ -38,7 +38,7 @@ describe("endings", function()
 		it(("status %d, %s: %s, %s"):format(case[1], case[2]:match '"error":"([^"]*)' or case[2]:match "^[^\n]*", case[3], case[4]), function()
 			local read = endings.read({ status = case[1] }, '{"level":"info","msg":"starting"}\n' .. case[2])
 			assert.same({ case[3], case[4] }, { read.class, read.answer })
-			assert.matches("^etcd ended with status " .. case[1] .. ": .", read.why)
+			assert.matches("^etcd exited with status " .. case[1] .. ": .", read.why)
 			assert.falsy(read.why:find "\n" or read.why:find "; nil$")
 			assert.truthy((" " .. table.concat(endings.CLASSES, " ") .. " "):find((" %s "):format(read.class), 1, true))
 		end)
@@ -46,14 +46,14 @@ describe("endings", function()
 
 	it("tells what to do about the v2 API", function()
 		for _, words in ipairs { "panic: detected disallowed v2 WAL for stage", "panic: illegal v2store content" } do
-			assert.matches("take --enable-v2 out on all machines", endings.read({ status = 2 }, words .. "\n").why, 1, true)
+			assert.matches("remove --enable-v2 on all nodes", endings.read({ status = 2 }, words .. "\n").why, 1, true)
 		end
 	end)
 
 	it("heeds no words where a signal ended it", function()
 		local read = endings.read({ signal = 9 }, "flag provided but not defined: -x\n")
 		assert.same({ "killed", "again" }, { read.class, read.answer })
-		assert.equal('etcd ended with signal 9: its last line was "flag provided but not defined: -x"', read.why)
+		assert.equal('etcd exited with signal 9: last log line: "flag provided but not defined: -x"', read.why)
 		assert.equal("crash", endings.read({ signal = 11 }, "").class)
 	end)
 
@@ -67,7 +67,7 @@ describe("endings", function()
 			["panic: a\tb\n\ngoroutine 1 [running]:\nmain.main()\n"] = "panic: a b", ["fatal error: x\n\ngoroutine 1 [running]:\n"] = "fatal error: x",
 			["panic: " .. ("x"):rep(400)] = "panic: " .. ("x"):rep(293) .. "...",
 		} do
-			assert.equal("etcd ended with status 2: " .. why, endings.read({ status = 2 }, text).why)
+			assert.equal("etcd exited with status 2: " .. why, endings.read({ status = 2 }, text).why)
 		end
 	end)
 
@@ -76,7 +76,7 @@ describe("endings", function()
 	end)
 
 	it("tells the cause, and not the place in the program", function()
-		assert.equal("etcd ended with status 1: listen tcp 127.0.0.1:2380: bind: address already in use; another process has its address",
+		assert.equal("etcd exited with status 1: listen tcp 127.0.0.1:2380: bind: address already in use; check that the listen address is local and its port is free",
 			endings.read({ status = 1 }, CASES[3][2]).why)
 	end)
 end)

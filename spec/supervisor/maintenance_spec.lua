@@ -179,7 +179,7 @@ describe("the house", function()
 			local did, _, stepped = round(says)
 			for _, one in ipairs(did) do assert.falsy(one:find "^remove") end
 			assert.is_nil(stepped)
-			assert.matches("^remove is put off: ", said[1])
+			assert.matches("^member remove postponed: ", said[1])
 		end)
 	end
 
@@ -257,14 +257,14 @@ describe("the house", function()
 			task.sleep(0.001) -- the jobs
 		end)
 		assert.equal(2, #lines)
-		assert.matches("^info: cluster %x+ is healthy: 3 voters, 3 wanted$", lines[1])
+		assert.matches("^info: cluster %x+ is healthy: 3 voters, 3 desired$", lines[1])
 	end)
 
 	it("says once that the provider does not know the machines any more, unless it does at the next look", function()
 		local made, kept = house { silence = { "timed out", false, "denied (1)", "denied (2)", "denied (3)", false, "denied", "denied" } }
 		for _ = 1, 8 do made.round(kept) end
 		task.sleep(0.001) -- the jobs
-		local what = "who the machines are is unknown, so no dead member is removed: "
+		local what = "discovery failed, so dead members cannot be removed: "
 		assert.same({ what .. "denied (2)", what .. "denied" }, said)
 	end)
 

@@ -16,11 +16,15 @@ end
 local function kept(more)
 	local f = build.facts("a", "abcd", { d = "dead" })
 	local members = build.members("abc", { c = { learner = true, name = "" } })
-	f.cluster = { id = "255", leader = build.id "a", members = members, version = "3.4.0" }
+	f.cluster = { id = "255", leader = build.id "a", members = members, version = "3.4.0", quorum = true, alarms = {} }
+	f.clusters = { f.cluster }
 	build.with(f.inventory.instances[1], { member = build.id "a", zone = "z" })
 	members[1].instance = "i-a"
 	f.probes = { ["i-a"] = build.etcd("a", "quorum", members), ["i-b"] = build.etcd("b", "no-quorum", members),
 		["i-c"] = build.etcd("c", "learner", members) }
+	for _, probe in pairs(f.probes) do build.with(probe, { cluster_id = "255", leader = build.id "a" }).version = nil end
+	build.with(f.probes["i-a"], { version = "3.4.23", db_size = 2100000, applied = 100 })
+	f.probes["i-b"].applied, f.probes["i-c"].applied = 10, 70
 	return build.with({
 		state = "run", since = 1e9, facts = f, events = {}, turn = { facts = f, plan = { action = "start", reason = "all is well" } },
 		seat = {}, keeps = function() return true end, policy = { keep = { interval = 10 } },
@@ -28,37 +32,37 @@ local function kept(more)
 end
 
 local CLUSTER <const> = [=[
-[dim] Cluster ff, version 3.4.0
+Cluster ff
+[dim] Version 3.4.23, has quorum
 [wide] [good] current circle at 65
 a
 leader
 - [bad] none circle at 195
 b
-voter, no-quorum
-- [wait] none circle at 325
-no name
+follower, unhealthy
+- [good] none circle at 325
+unnamed
 learner
-Members
-[wide] member | name | role | machine | peer URL
-65 | a | leader | i-a | http://127.0.7.1:2380
-66 | b | voter | - | http://127.0.7.2:2380
-67 | | learner | - | http://127.0.7.3:2380
-Machines
-[wide] machine | state | zone | member | its etcd
-i-a [dim] (this one) | live | z | 65 | [good] quorum
+[wide] Name | ID | Role | Health | Version | DB size | Raft lag | Alarms | Peer URL
+a | 65 | leader | [good] healthy | 3.4.23 | 2.1 MB | 0 | - | http://127.0.7.1:2380
+b | 66 | follower | [bad] unhealthy | - | - | 90 | - | http://127.0.7.2:2380
+| 67 | learner | [good] healthy | - | - | 30 | - | http://127.0.7.3:2380
+Instances
+[wide] Instance | State | Zone | Member | Probe
+i-a [dim] (this node) | live | z | 65 | [good] quorum
 i-b | live | | - | [bad] no-quorum
 i-c | live | | - | [wait] learner
-i-d | dead | | - | [dim] was not asked
+i-d | dead | | - | [dim] not probed
 ]=]
 
 describe("the page", function()
 	it("shows the cluster, its members and the machines", function()
 		assert.equal([=[
-a: run
+a: running
 [box] a
-[good] run [dim] since 2001-09-09 01:46:40 UTC
-This machine&apos;s etcd is a voter, and its cluster has quorum.
-[dim] This machine does the housekeeping.
+[good] running [dim] since 2001-09-09 01:46:40 UTC
+Local etcd is a voter, and the cluster has quorum.
+[dim] Coordinator: this node
 [dim] Last backup: none
 ]=] .. CLUSTER, shown(page.html(kept())))
 	end)
@@ -71,22 +75,22 @@ This machine&apos;s etcd is a voter, and its cluster has quorum.
 			events = { { at = 1e9, text = "first" }, { at = 1e9 + 1, text = "last" } },
 			registered = { { what = "dns", ok = true, values = { "1", "2" } }, { what = "lb", ok = false, why = "denied" } } }
 		assert.equal([=[
-a: run
+a: running
 [box] a
-[wait] run [dim] since 2001-09-09 01:46:40 UTC
+[wait] running [dim] since 2001-09-09 01:46:40 UTC
 no quorum
 [bad] refused: a person says so [paused]
 i-b: no answer
 i-c: an error
-[dim] c does the housekeeping.
+[dim] Coordinator: c
 [dim] Last backup: 2001-09-09 01:46:40 UTC
 ]=] .. CLUSTER .. [=[
 Registrations
-[wide] where | state | what
+[wide] Registrar | State | Details
 dns | [good] current | 1, 2
 lb | [bad] failed | denied
-Last events
-[wide] when | what
+Recent events
+[wide] Time | Event
 2001-09-09 01:46:41 UTC | last
 2001-09-09 01:46:40 UTC | first
 ]=], shown(page.html(made, "no quorum")))
@@ -96,19 +100,29 @@ Last events
 	it("has something to say before the first look, and where a person is needed", function()
 		local made = kept { turn = false, facts = false, person = "correct exec", keeps = function() return false end, state = "person" }
 		assert.equal([=[
-etcd: person
+etcd: manual intervention required
 [box] etcd
-[bad] person [dim] since 2001-09-09 01:46:40 UTC
+[bad] manual intervention required [dim] since 2001-09-09 01:46:40 UTC
 correct exec
-[dim] Who does the housekeeping is not known.
+[dim] Coordinator: none known
 [dim] Last backup: none
 ]=], shown(page.html(made, "correct exec")))
+	end)
+
+	it("shows alarms, the pause and an unusable state directory, also without quorum", function()
+		local made = kept { state_dir_error = "/state/lock: Permission denied" }
+		local f = made.facts
+		f.cluster.quorum, f.cluster.alarms = false, { { alarm = "NOSPACE", member_id = build.id "a" } }
+		f.cluster, f.paused = nil, true
+		for _, part in ipairs { "are paused", "unusable: /state/lock", "no quorum seen", "alarm NOSPACE on a", "| 0 | [bad] NOSPACE |" } do
+			assert.matches(part, shown(page.html(made)), 1, true)
+		end
 	end)
 
 	it("says why the machines are not known", function()
 		local made = kept()
 		made.facts.inventory, made.facts.inventory_why = nil, "no answer"
-		assert.matches("Machines\n[bad] The machines are not known: no answer\n", shown(page.html(made)), 1, true)
+		assert.matches("Instances\n[bad] Discovery failed: no answer\n", shown(page.html(made)), 1, true)
 	end)
 
 	it("draws nine members and lists sixty rows at most", function()
@@ -117,7 +131,7 @@ correct exec
 		made.facts.cluster.members = members
 		local html = page.html(made)
 		assert.same({ 9, true }, { select(2, html:gsub("<circle", "")), html:find("width=1170 height=96 viewBox='0 0 1170 96'", 1, true) ~= nil })
-		assert.matches("\n3c | a | voter | - | http://127.0.7.1:2380\n[dim] and 2 more\n", shown(html), 1, true)
+		assert.matches("\na | 3c | follower | [wait] unknown | - | - | - | - | http://127.0.7.1:2380\n[dim] and 2 more\n", shown(html), 1, true)
 		members[62], members[61] = nil, nil
 		assert.falsy(shown(page.html(made)):find(" more\n", 1, true))
 	end)

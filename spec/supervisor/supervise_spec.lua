@@ -200,7 +200,7 @@ describe("supervise", function()
 		assert.same({ 2, { crash = 1 } }, { m.started, m.kept.counts.restarts })
 		local events = {}
 		for i, one in ipairs(m.kept.events) do events[i] = one.text end
-		assert.same({ "etcd started", "etcd ended with status 2: panic: something", "etcd started" }, events)
+		assert.same({ "etcd started", "etcd exited with status 2: panic: something", "etcd started" }, events)
 		m.options.signal "TERM"
 		ends(m, 0, "boot start run pause boot start run stop")
 	end)
@@ -598,7 +598,7 @@ describe("supervise", function()
 		while m.kept.counts.turns < turns + 3 do task.sleep(0.001) end
 		m.options.signal "TERM"
 		ends(m, 0, "boot")
-		assert.same({ 1, { "warn: this machine is about to end: it is replaced" } }, { may_end, said })
+		assert.same({ 1, { "warn: termination notice received: it is replaced" } }, { may_end, said })
 	end)
 
 	it("does not end for a notice that was withdrawn after its member had left", function()

@@ -90,7 +90,7 @@ describe("a notice", function()
 		see()
 		assert.same({}, scratch.logged(notice.finish, kept))
 		kept.notice = { done = function() return nil, "denied" end }
-		assert.same({ "warn: could not tell the provider that this machine may be terminated now: denied" }, scratch.logged(notice.finish, kept))
+		assert.same({ "warn: cannot acknowledge the termination notice: denied" }, scratch.logged(notice.finish, kept))
 	end)
 
 	it("of a machine that is put away is answered, and lasts until the machine is needed again or ends there", function()
@@ -123,7 +123,7 @@ describe("a notice", function()
 		local said = scratch.logged(function()
 			for _ = 1, 2 do notice.see(kept, { me = {}, probes = {} }) end
 		end)
-		assert.equal(1, select(2, table.concat(said, "\n"):gsub("the end of this machine could not be delayed: AccessDenied", "")))
+		assert.equal(1, select(2, table.concat(said, "\n"):gsub("cannot delay the termination of this instance: AccessDenied", "")))
 		told.busy = function() return true, "the machine is in no group", "missing" end
 		assert.same({}, scratch.logged(notice.see, kept, { me = {}, probes = {} }))
 	end)
@@ -134,7 +134,7 @@ describe("a notice", function()
 		local returns = kept.policy.notice
 		kept.policy.notice = function() task.event():wait() end
 		local said = scratch.logged(hasty.see, kept, { me = {}, probes = {} })
-		assert.matches("is about to end is not known: no end after", said[1])
+		assert.matches("cannot check for a termination notice: no end after", said[1])
 		kept.policy.notice = returns
 		see()
 		assert.equal("it is replaced", kept.notice.why)

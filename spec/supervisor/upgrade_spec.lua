@@ -81,32 +81,32 @@ describe("an upgrade", function()
 		upgrade.see(kept, f)
 		upgrade.see(kept, f)
 		assert.same({ "leave" }, table.move(did, 5, 9, 1, {}))
-		assert.same({ "this machine's etcd was upgraded to 3.6.4" }, said)
+		assert.same({ "local etcd upgraded to 3.6.4" }, said)
 		assert.is_nil(kept.switch)
 	end)
 
 	local function change(key, value) return function(_, f) f[key] = value end end
 	local function of(name, more) return function(_, f) build.with(f.probes["i-" .. name], more) end end
 	for what, case in pairs {
-		["nobody knows the newer etcd's version"] = { function(_, f) f.me.etcd_version = "4.0.0" end, "the newer etcd is not known" },
-		["no cluster answers"] = { change "cluster", "no cluster with quorum answers" },
-		["a person has paused it"] = { change("paused", true), "the file pause" },
-		["etcd has an alarm"] = { function(_, f) f.cluster.alarms[1] = { alarm = "NOSPACE" } end, "the alarm NOSPACE" },
-		["nobody keeps backups"] = { function(kept) kept.policy.backup = nil end, "no key backup" },
-		["the cluster is two versions behind"] = { function(_, f) f.cluster.version = "3.4.0" end, "works as version 3.4.0" },
+		["nobody knows the newer etcd's version"] = { function(_, f) f.me.etcd_version = "4.0.0" end, "version of the new etcd binary" },
+		["no cluster answers"] = { change "cluster", "no cluster with quorum is reachable" },
+		["a person has paused it"] = { change("paused", true), "this node is paused" },
+		["etcd has an alarm"] = { function(_, f) f.cluster.alarms[1] = { alarm = "NOSPACE" } end, "alarm NOSPACE" },
+		["nobody keeps backups"] = { function(kept) kept.policy.backup = nil end, "requires a backup" },
+		["the cluster is two versions behind"] = { function(_, f) f.cluster.version = "3.4.0" end, "version is 3.4.0" },
 		["a member is a learner"] = { function(_, f) f.cluster.members[3].learner = true end, "c is still a learner" },
-		["a voter is silent"] = { of("c", { verdict = "no-quorum" }), "c does not answer as a healthy voter" },
-		["the cluster goes back"] = { of("a", { downgrading = true }), "on its way to an older version" },
+		["a voter is silent"] = { of("c", { verdict = "no-quorum" }), "c is unhealthy" },
+		["the cluster goes back"] = { of("a", { downgrading = true }), "downgrade is in progress" },
 		["a member is two versions behind"] = { of("a", { version = "3.4.23" }), "a runs etcd 3.4.23" },
 		["a member is ahead"] = { of("a", { version = "3.7.0" }), "a runs etcd 3.7.0" },
-		["this machine's etcd leads, and others are behind"] = { function(_, f) f.cluster.leader = build.id "b" end, "whose etcd leads" },
+		["this machine's etcd leads, and others are behind"] = { function(_, f) f.cluster.leader = build.id "b" end, "leader is upgraded last" },
 	} do
 		it("waits where " .. what, function()
 			local upgrade, kept, f, did = machine {}
 			case[1](kept, f)
 			upgrade.see(kept, f)
 			assert.same({ {}, nil }, { did, kept.switch })
-			assert.matches("is not upgraded yet: .*" .. case[2], said[1])
+			assert.matches("waiting to upgrade etcd: .*" .. case[2], said[1])
 		end)
 	end
 
@@ -152,7 +152,7 @@ describe("an upgrade", function()
 		upgrade.see(kept, f)
 		upgrade.see(kept, f)
 		assert.same({ { "take", "take" }, nil }, { did, kept.switch })
-		assert.same({ "this machine's etcd is not upgraded yet: another machine has its turn" }, said)
+		assert.same({ "waiting to upgrade etcd: another node is upgrading" }, said)
 	end)
 
 	it("does not wait for a machine that had its turn when it was replaced", function()
@@ -165,8 +165,8 @@ describe("an upgrade", function()
 
 	for what, case in pairs {
 		["there is no backup"] = { { backup = { nil, "the disk is full" } }, "the disk is full" },
-		["its turn is over"] = { { late = true }, "its turn is over" },
-		["something has happened meanwhile"] = { { meanwhile = function(f) f.paused = true end }, "the file pause" },
+		["the upgrade lease expired"] = { { late = true }, "the upgrade lease expired" },
+		["something has happened meanwhile"] = { { meanwhile = function(f) f.paused = true end }, "this node is paused" },
 	} do
 		it(("gives the turn back where %s after all"):format(what), function()
 			local upgrade, kept, f, did = machine(case[1])
@@ -187,7 +187,7 @@ describe("an upgrade", function()
 		kept.snapshot = "wanted"
 		assert.is_false(select(2, upgrade.choose(kept, { "etcd" }, {})).ETCD_SNAPSHOT_COUNT, "which it might inherit")
 		upgrade.see(kept, f)
-		assert.matches("etcd 3.6 cannot read entry 7 of the log", said[#said], 1, true)
+		assert.matches("etcd 3.6 cannot read WAL entry 7", said[#said], 1, true)
 		assert.is_nil(kept.switch)
 		says.unreadable = nil
 		upgrade.see(kept, f)
@@ -226,7 +226,7 @@ describe("an upgrade", function()
 		local upgrade, kept, f = machine {}
 		local function started() return table.concat(upgrade.choose(kept, { "etcd", "-x" }), " ") end
 		assert.equal("etcd-3.5 -x", started())
-		assert.same({ "starts etcd-3.5 until the cluster can be upgraded" }, said)
+		assert.same({ "upgrade pending: using etcd-3.5 (upgrade.from) for now" }, said)
 		f.cluster = nil
 		assert.equal("etcd-3.5 -x", started())
 		kept.turn.plan.action = "new"
@@ -256,7 +256,7 @@ describe("an upgrade", function()
 			return upgrade.under_way(kept.run, f.cluster)
 		end
 		assert.is_nil(under_way(true))
-		assert.equal("c is getting another etcd", under_way(true, "c"))
-		assert.matches("is unknown: no answer", under_way(nil, "no answer"))
+		assert.equal("c is upgrading etcd", under_way(true, "c"))
+		assert.matches("upgrade in progress: no answer", under_way(nil, "no answer"))
 	end)
 end)

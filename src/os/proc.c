@@ -311,7 +311,7 @@ static int push_run(lua_State *L, struct op *op)
 	lua_geti(L, 1, 1);
 	const char *name = lua_tostring(L, -1);
 	if (c->late)
-		return fail(L, "timeout", "%s did not end in time", name);
+		return fail(L, "timeout", "%s timed out", name);
 	if (c->out.overflow)
 		return fail(L, "io", "%s wrote more than %zu bytes to its standard output", name,
 		    c->out.limit);
@@ -361,7 +361,7 @@ static int child_kill(lua_State *L)
 	int signo = check_signal(L, 2);
 
 	if (!c->alive)
-		return fail(L, "missing", "the process has ended");
+		return fail(L, "missing", "the process has exited");
 	if (signal_child(c, signo) != 0)
 		return fail(L, "denied", "cannot signal %d: %s", (int)c->pid, strerror(errno));
 	lua_pushboolean(L, 1);

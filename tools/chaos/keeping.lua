@@ -62,8 +62,8 @@ end
 local function withdraw(f, m)
 	os.remove(m.notice)
 	local run = m.main
-	while run and not run.done and run:log():find "this machine is about to end"
-		and not run:log():find "this machine will not be terminated after all" do
+	while run and not run.done and run:log():find "termination notice received"
+		and not run:log():find "termination notice was withdrawn" do
 		task.sleep(0.05)
 	end
 	os.remove(m.farewell)

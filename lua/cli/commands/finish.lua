@@ -26,7 +26,7 @@ local function wait_for_others(own)
 		local plan = replacement.decide(f)
 		if plan.action ~= "start" then return plan end
 		local why = upgrade.under_way(own, f.cluster) or select(2, registration.once(own, f))
-		return why and { action = "wait", reason = "the next machine must not be replaced: " .. why } or plan
+		return why and { action = "wait", reason = "not safe to replace the next node: " .. why } or plan
 	end
 	local run <close> = observe.begin(own.policy, own.state,
 		{ thorough = true, timeout = observe.left(own), propose = propose })

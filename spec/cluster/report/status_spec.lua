@@ -150,10 +150,10 @@ cluster f000000000000000: quorum, 2 members, leader ff, version 3.4.23
 		local f = facts(setmetatable({ clusters = { cluster } }, { __index = SEEN }))
 		local text = overview.text(f)
 		assert.truthy(text:find([[
-  alarm CORRUPT of a (ff): its data differs from what the other members hold, and etcd takes no writes
-  alarm CORRUPT of no member in particular: its data differs from what the other members hold, and etcd takes no writes
-  alarm NOSPACE of member 7, which is no longer listed: its database has reached its quota, and etcd takes no writes that would add to it
-  alarm NEW of no member in particular: etcd's manual says what it means
+  alarm CORRUPT on a (ff): its data differs from the other members', so etcd rejects writes
+  alarm CORRUPT on an unspecified member: its data differs from the other members', so etcd rejects writes
+  alarm NOSPACE on removed member 7: its database exceeded the space quota, so etcd accepts only reads and deletes
+  alarm NEW on an unspecified member: see the etcd documentation
 ]], 1, true), text)
 		assert.same({ { alarm = "CORRUPT", member = "ff" }, { alarm = "CORRUPT", member = json.null },
 			{ alarm = "NOSPACE", member = "7" }, { alarm = "NEW", member = json.null } },
