@@ -16,8 +16,8 @@ describe("the manual's unit", function()
 	it("says nothing that systemd does not know", function()
 		local tool = proc.run { "systemd-analyze", "--version", timeout = 20 }
 		if not tool or tool.status ~= 0 then pending "no systemd-analyze here" end
-		for _, page in ipairs { "docs/manual.md", "docs/keeping.md" } do
-			local text = unit(page):gsub("(Exec%w+=)%S+", "%1/bin/true")
+		for _, source in ipairs { unit "docs/manual.md", assert(require "core.fs".read "examples/etcd-supervised.service") } do
+			local text = source:gsub("(Exec%w+=)%S+", "%1/bin/true")
 			local said = assert(proc.run { "systemd-analyze", "verify", here:write("etcd.service", text), timeout = 60 })
 			assert.same({ 0, "" }, { said.status, said.stderr })
 		end

@@ -21,7 +21,8 @@ local BINARY = os.getenv "ETCD_BOOTSTRAP" or "build/etcd-bootstrap"
 local ADDRESSES = "127.71.0."
 local DOCUMENTS = {
 	"README.md", "docs/manual.md", "docs/gate.md", "docs/aws.md", "docs/guides/vsphere.md", "docs/outputs.md", "docs/testing.md",
-	"docs/recording.md", "docs/keeping.md", "docs/backup.md", "docs/reference/providers.md", "docs/dns.md",
+	"docs/recording.md", "docs/reference/supervisor.md", "docs/reference/metrics.md",
+	"docs/runbooks/upgrade.md", "docs/runbooks/replacing-nodes.md", "docs/backup.md", "docs/reference/providers.md", "docs/dns.md",
 	"docs/guides/docker.md", "docs/guides/kubernetes.md",
 	"docs/cookbook.md",
 }
@@ -240,7 +241,8 @@ local function policies(text)
 end
 
 describe("the manual", function()
-	for _, document in ipairs { "docs/manual.md", "docs/aws.md", "docs/guides/vsphere.md", "docs/outputs.md", "docs/keeping.md" } do
+	for _, document in ipairs { "docs/manual.md", "docs/aws.md", "docs/guides/vsphere.md", "docs/outputs.md",
+		"docs/reference/supervisor.md", "docs/runbooks/upgrade.md" } do
 		it("has only Lua that loads, and policies that check: " .. document, function()
 			local here, checked = scratch.new(), 0
 			for _, block in ipairs(blocks(document)) do
