@@ -18,7 +18,8 @@ describe("commands", function()
 
 	local policies, stdout = {}, io.stdout
 	local function closing(name)
-		return setmetatable({}, { __close = function() note("close " .. name) end })
+		local function close() note("close " .. name) end
+		return setmetatable({}, { __close = close, __index = { close = close } })
 	end
 
 	local look = {

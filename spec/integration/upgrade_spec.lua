@@ -130,6 +130,8 @@ describe("an upgrade", function()
 		runs(w, "a", 2)
 		reload(w, "a", 3)
 		w.machines.a.run:says "to force a Raft snapshot before the upgrade"
+		local older, logged = w.machines.a.run:log():match "upgrade pending: using (%S+) [^\n]*\n[^\n]-: start%l+ (%S+)"
+		assert.equal(assert(older), logged)
 		runs(w, "a", 3)
 		w:must_work "a"
 		w:stop "a"
