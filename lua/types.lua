@@ -14,6 +14,7 @@
 ---@field id string
 ---@field name string
 ---@field addresses table<string, string>  private_v4 private_v6 public_v4 public_v6 hostname
+---@field by_hostname boolean? its URLs use addresses.hostname, unless etcd.address is a function
 ---@field zone string
 ---@field region string
 ---@field launched number      Unix time, 0 unknown
@@ -534,6 +535,8 @@ function Permit:take(action) end
 -- What a policy file means after policy.lua has checked it and filled in defaults.
 ---@class Policy
 ---@field path string
+---@field warnings string[]    about settings that have no effect
+---@field plaintext string?    the warning about ignored TLS settings, which forbids a bootstrap
 ---@field discover fun(ask: Ask): Inventory?, string?, Code?
 ---@field decide fun(facts: Facts): Plan
 ---@field size integer?
@@ -906,6 +909,13 @@ function xml.decode(text, shape) end
 ---@return string
 function xml.escape(text) end
 
+---@class core.yaml
+local yaml = {}
+--- Reads one YAML 1.1 document. Keys, booleans and dates stay strings; null is json.null; aliases share their tables.
+---@param text string
+---@return any|nil, string?, Code?
+function yaml.decode(text) end
+
 ---@class core.dns
 local dns = {}
 --- (waits) One question by c-ares: to the name servers of resolv.conf, or to `server`, "ADDRESS" or "ADDRESS:PORT".  The name is
@@ -968,6 +978,9 @@ local fs = {}
 ---@param limit integer?  bytes, default 16 MiB; longer is an error
 ---@return string|nil, string?, Code?
 function fs.read(path, limit) end
+--- Returns the absolute path of the working directory.
+---@return string|nil, string?, Code?
+function fs.cwd() end
 --- Atomic: temporary file beside it, fsync, rename, fsync of the directory.  o = {mode=0644 octal string "0644", owner="user[:group]" or {uid=,gid=}}; default mode 0644.
 --- With o.inherit, root gives the file the owner of its directory, as fs.append and fs.lock always do.
 ---@return true|nil, string?, Code?

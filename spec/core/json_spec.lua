@@ -33,7 +33,7 @@ describe("json.decode", function()
 		end)
 	end
 
-	local wrong = { -- text, the byte where it goes wrong
+	local wrong = { -- text, the column where it goes wrong
 		{ "", 1 }, { " ", 2 }, { "nul", 1 }, { "nulL", 1 }, { "True", 1 }, { "NaN", 1 },
 		{ "-Infinity", 1 }, { "0x10", 2 }, { "01", 1 }, { "-", 1 }, { "+1", 1 }, { ".5", 1 },
 		{ "1.", 1 }, { "1e", 1 }, { "1e999", 1 }, { "1 2", 3 }, { "[1]\0", 4 },
@@ -47,13 +47,18 @@ describe("json.decode", function()
 		{ '{"a":1,}', 8 }, { "{1:2}", 2 }, { "// a\n1", 1 }, { '{"a":1,"\\u0061":2}', 8 },
 	}
 	for _, case in ipairs(wrong) do
-		it(("refuses %q at byte %d"):format(case[1], case[2]), function()
+		it(("refuses %q at column %d"):format(case[1], case[2]), function()
 			local value, message, code = json.decode(case[1])
 			assert.is_nil(value)
 			assert.equal("parse", code)
-			assert.equal(case[2], tonumber(message:match "^bad JSON at byte (%d+): "))
+			assert.equal(case[2], tonumber(message:match "^invalid JSON at line 1, column (%d+): "))
 		end)
 	end
+
+	it("reports the line, the column in characters, and the depth limit", function()
+		assert.matches("line 3, column 6: expected ,", (select(2, json.decode '[\r\n1,\n "é" 2]')))
+		assert.matches("limit of 64 levels", (select(2, json.decode(("["):rep(65)))))
+	end)
 
 	it("goes as deep as allowed and no deeper", function()
 		local function nested(n)

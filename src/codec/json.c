@@ -3,7 +3,7 @@
  *
  * Every id must be exact, so an integer that fits 64 bits is a Lua integer and a larger one is
  * its decimal string; what has a fraction or an exponent is a float.  Doubtful text is refused
- * with the byte (counted from 1) where it goes wrong, a repeated key too: readers that each pick
+ * with the line and column where it goes wrong, a repeated key too: readers that each pick
  * a different one of the two are how checks get bypassed.  null is a light userdata, since a nil
  * would vanish from its table.  Decoded arrays carry the metatable of json.list, so that an
  * empty one is written as [] again.
@@ -27,6 +27,8 @@ struct reader {
 	const char *at, *end;
 	int depth; /* levels that may still be opened */
 };
+
+static const char too_deep[] = "nesting exceeds the limit";
 
 static bool read_value(struct reader *r);
 
@@ -108,14 +110,15 @@ static const char *check_string(struct reader *r, bool *escaped)
 		size_t n = escape ? read_escape(p, r->end, &point) : utf8_decode(p, left, &point);
 
 		if ((unsigned char)*p < 0x20)
-			return refuse(r, p, "a bare control character"), NULL;
+			return refuse(r, p, "unescaped control character"), NULL;
 		if (n == 0)
-			return refuse(r, p, escape ? "a bad escape" : "invalid UTF-8"), NULL;
+			return refuse(r, p, escape ? "invalid escape sequence" : "invalid UTF-8"),
+			       NULL;
 		*escaped = *escaped || escape;
 		p += n;
 	}
 	if (p == r->end)
-		return refuse(r, p, "the text ends inside a string"), NULL;
+		return refuse(r, p, "unterminated string"), NULL;
 	return p;
 }
 
@@ -186,12 +189,12 @@ static bool read_number(struct reader *r)
 
 	p = whole;
 	if (!skip_digits(&p, r->end) || (*whole == '0' && p - whole > 1))
-		return refuse(r, r->at, "a malformed number");
+		return refuse(r, r->at, "malformed number");
 	if (p < r->end && *p == '.') {
 		integer = false;
 		p++;
 		if (!skip_digits(&p, r->end))
-			return refuse(r, r->at, "a malformed number");
+			return refuse(r, r->at, "malformed number");
 	}
 	if (p < r->end && (*p == 'e' || *p == 'E')) {
 		integer = false;
@@ -199,7 +202,7 @@ static bool read_number(struct reader *r)
 		if (p < r->end && (*p == '+' || *p == '-'))
 			p++;
 		if (!skip_digits(&p, r->end))
-			return refuse(r, r->at, "a malformed number");
+			return refuse(r, r->at, "malformed number");
 	}
 	if (integer) {
 		push_integer(r->L, r->at, (size_t)(p - r->at));
@@ -210,7 +213,7 @@ static bool read_number(struct reader *r)
 
 		lua_pop(r->L, 1);
 		if (isinf(value))
-			return refuse(r, r->at, "a number too large for a float");
+			return refuse(r, r->at, "number out of range");
 		lua_pushnumber(r->L, value);
 	}
 	r->at = p;
@@ -222,7 +225,7 @@ static bool read_word(struct reader *r, const char *word)
 	size_t n = strlen(word);
 
 	if ((size_t)(r->end - r->at) < n || memcmp(r->at, word, n) != 0)
-		return refuse(r, r->at, "not a value");
+		return refuse(r, r->at, "expected a value");
 	if (*word == 'n')
 		lua_pushlightuserdata(r->L, NULL);
 	else
@@ -262,7 +265,7 @@ static bool read_pair(struct reader *r)
 		return false;
 	lua_pushvalue(r->L, -1);
 	if (lua_rawget(r->L, -3) != LUA_TNIL)
-		return refuse(r, key, "a key that occurs twice");
+		return refuse(r, key, "duplicate key");
 	lua_pop(r->L, 1);
 	if (skip_space(r) != ':')
 		return refuse(r, r->at, "expected :");
@@ -300,7 +303,7 @@ static bool read_value(struct reader *r)
 
 	switch (c) {
 	case -1:
-		return refuse(r, r->at, "the text ends too early");
+		return refuse(r, r->at, "unexpected end of input");
 	case '"':
 		return read_string(r);
 	case 't':
@@ -312,7 +315,7 @@ static bool read_value(struct reader *r)
 	case '[':
 	case '{':
 		if (r->depth == 0 || !lua_checkstack(r->L, 8))
-			return refuse(r, r->at, "nested too deep");
+			return refuse(r, r->at, too_deep);
 		r->depth--;
 		ok = c == '[' ? read_list(r) : read_object(r);
 		r->depth++;
@@ -320,7 +323,7 @@ static bool read_value(struct reader *r)
 	default:
 		if (c == '-' || (c >= '0' && c <= '9'))
 			return read_number(r);
-		return refuse(r, r->at, "not a value");
+		return refuse(r, r->at, "expected a value");
 	}
 }
 
@@ -332,11 +335,16 @@ static bool decode(lua_State *L, const char *text, size_t n, int depth)
 	luaL_checkstack(L, 8, NULL);
 	luaL_newmetatable(L, JSON_LIST);
 	lua_pop(L, 1);
-	if (read_value(&r) && (skip_space(&r) == -1 || refuse(&r, r.at, "text after the value")))
+	if (read_value(&r) && (skip_space(&r) == -1 || refuse(&r, r.at, "trailing characters")))
 		return true;
 	lua_settop(L, top);
-	lua_Integer byte = r.at - text + 1;
-	lua_pushfstring(L, "bad JSON at byte %I: %s", byte, r.wrong);
+	struct position at = utf8_position(text, (size_t)(r.at - text));
+	lua_pushfstring(L, "invalid JSON at line %I, column %I: %s", (lua_Integer)at.line,
+	    (lua_Integer)at.column, r.wrong);
+	if (r.wrong == too_deep) {
+		lua_pushfstring(L, " of %d levels", depth);
+		lua_concat(L, 2);
+	}
 	return false;
 }
 

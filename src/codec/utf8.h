@@ -44,4 +44,22 @@ static inline size_t utf8_encode(uint32_t point, char out[4])
 	return length;
 }
 
+struct position {
+	size_t line, column;
+};
+
+/* Returns the line and the column, in characters and from 1, of the byte at `offset`. */
+static inline struct position utf8_position(const char *text, size_t offset)
+{
+	struct position at = { 1, 1 };
+
+	for (size_t i = 0; i < offset; i++) {
+		if (text[i] == '\n')
+			at = (struct position){ at.line + 1, 1 };
+		else if (((unsigned char)text[i] & 0xc0) != 0x80)
+			at.column++;
+	}
+	return at;
+}
+
 #endif

@@ -217,6 +217,17 @@ static int names_gc(lua_State *L)
 	return 0;
 }
 
+/* fs.cwd() -> path | nil, message, code */
+static int fs_cwd(lua_State *L)
+{
+	char path[PATH_MAX];
+
+	if (!getcwd(path, sizeof path))
+		return fail_errno(L, "resolve", "the working directory", errno);
+	lua_pushstring(L, path);
+	return 1;
+}
+
 /* fs.read(path, limit = 16 MiB) -> string | nil, message, code */
 static int fs_read(lua_State *L)
 {
@@ -514,6 +525,7 @@ int luaopen_core_fs(lua_State *L)
 	static const luaL_Reg functions[] = {
 		{ "append", fs_append },
 		{ "create", fs_create },
+		{ "cwd", fs_cwd },
 		{ "fits", fs_fits },
 		{ "list", fs_list },
 		{ "lock", fs_lock },

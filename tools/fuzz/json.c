@@ -60,7 +60,7 @@ static void check_second_opinion(lua_State *L, const char *data, size_t n)
 
 static void check_refusal(lua_State *L, size_t n)
 {
-	static const char start[] = "bad JSON at byte ";
+	static const char start[] = "invalid JSON at line ";
 	const char *text = lua_tostring(L, -1);
 
 	MUST(text && strncmp(text, start, strlen(start)) == 0);
