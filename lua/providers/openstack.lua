@@ -54,7 +54,7 @@ local function cloud(o, what, belongs)
 		here = function(deadline)
 			local held, why, code = session.token(nil, deadline)
 			if not held then return nil, why, code end
-			return { compute = session.compute, ca = session.ca, tls = session.tls }
+			return { compute = session.compute, tls = session.tls }
 		end,
 		path = "/servers/detail", items = servers, next = NEXT_PAGE,
 		belongs = belongs, states = STATES, gone = "dead",

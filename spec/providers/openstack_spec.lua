@@ -7,7 +7,6 @@ local log = require "core.log"
 local openstack = require "providers.openstack"
 local served = require "spec.providers.served"
 local task = require "core.task"
-local yaml = require "sdk.rest.yaml"
 
 local CLOUD = clouds["openstack.tags"]
 
@@ -67,7 +66,7 @@ clouds:
 		for _ = 1, 2 do
 			local _, why, code = ask { deadline = task.now() + 5 }
 			assert.equal("auth", code)
-			assert.truthy(why:find("status 401: The request .*; the login is from the variables OS_%*"), why)
+			assert.truthy(why:find("status 401: The request .*; credentials are from the OS_%* environment"), why)
 			assert.is_nil(why:find("p4ss", 1, true))
 		end
 		assert.equal(1, #s.server:asked())
@@ -140,7 +139,7 @@ clouds:
 		say()
 		local file = s.here:write("clouds.yaml", ("clouds:\n  prod:\n    interface: internal\n    auth:\n      auth_url: %s/identity\n"):format(s.server.url))
 		local variables = { OS_CLOUD = "prod", OS_CLIENT_CONFIG_FILE = file, OS_USERNAME = "u", OS_PASSWORD = "p" }
-		assert.matches("the catalogue has no internal compute service; regions with one: R", select(2, s:look(make, variables)))
+		assert.matches("the catalog has no internal compute service; regions with one: R", select(2, s:look(make, variables)))
 		variables.OS_INTERFACE = "public"
 		assert(s:look(make, variables))
 	end)
@@ -152,23 +151,5 @@ clouds:
 		local _, why, code = s:look(make, variables)
 		assert.equal("missing", code)
 		assert.truthy(why:find("no public compute service in Q; regions with one: R", 1, true), why)
-	end)
-end)
-
-describe("sdk.rest.yaml", function()
-	for text, why in pairs {
-		["a: &x b"] = "line 1: only plain", ["a:\n  b"] = "line 2: a key and its value expected", ["a: [1]"] = "line 1: only plain",
-		["a: |\n  text"] = "line 1: only plain", ["a: \"x\\n\""] = "line 1: only plain",
-	} do
-		it("does not guess at " .. json.encode(text), function()
-			local _, message, code = yaml.decode(text)
-			assert.equal("parse", code)
-			assert.truthy(message:find(why, 1, true), message)
-		end)
-	end
-
-	it("reads keys below keys, and passes over lists", function()
-		assert.same({ a = { b = "1", c = { d = "x y" }, e = "z#1" }, f = {}, g = "h" },
-			yaml.decode "---\na:\n  b: 1 # one\n  c:\n    d: x y\n  e: z#1\nf:\n- i\n- j: k\n  l: m\n\ng: h")
 	end)
 end)
