@@ -5,10 +5,9 @@
 -- SPDX-License-Identifier: MIT
 local crypto = require "core.crypto"
 local dns = require "core.dns"
-local log = require "core.log"
+local key_file = require "sdk.dns.key_file"
 local message = require "sdk.dns.message"
 local task = require "core.task"
-local textfile = require "util.textfile"
 
 local update = {}
 
@@ -22,42 +21,7 @@ local REASONS = {
 	[BADTIME] = "its clock and this machine's are too far apart (BADTIME)",
 }
 
--- Keys ------------------------------------------------------------------------------------------
-
--- The words and signs of a text in the syntax of named.conf, one space after each, without quotes and comments.  A
--- secret may have "//" in it: a comment begins only where a word could begin.
-local function words(text)
-	local list, at = {}, text:match "^%s*()"
-	while at <= #text do
-		local after = text:match("^/%*.-%*/()", at) or text:match("^//[^\n]*()", at) or text:match("^#[^\n]*()", at)
-		if not after then
-			list[#list + 1], after = text:match('^"?([^%s"{};]+)"?()', at)
-			if not after then list[#list + 1], after = text:match("^(.)()", at) end
-		end
-		at = text:match("^%s*()", after)
-	end
-	return table.concat(list, " ") .. " "
-end
-
--- A key file as tsig-keygen writes it -> {name, algorithm, secret} | nil, message, code
----@param path string
----@return table|nil, string?, Code?
-function update.key(path)
-	local text, why, code = textfile.read(path)
-	if not text then return nil, why, code end
-	local name, body = words(text):match "key (%S+) (%b{})"
-	local algorithm = body and body:match " algorithm ([%w-]+) ;"
-	local secret = body and body:match " secret ([%w+/=]+) ;"
-	if not algorithm or not secret then
-		return nil, path .. ': no key "NAME" { algorithm hmac-sha256; secret "..."; }; as tsig-keygen writes it', "parse"
-	elseif not ALGORITHMS[algorithm:lower()] then
-		return nil, ("%s: the algorithm is %s, and hmac-sha256 or hmac-sha512 is needed"):format(path, algorithm), "usage"
-	end
-	log.secret(secret)
-	secret = crypto.unbase64(secret)
-	if not secret then return nil, path .. ": the secret is not valid base64", "parse" end
-	return { name = name:lower(), algorithm = algorithm:lower(), secret = secret }
-end
+update.key = key_file.read
 
 -- Signatures ------------------------------------------------------------------------------------
 

@@ -135,8 +135,9 @@ describe("sdk.dns.update", function()
 			assert.equal("[secret]", log.redact "aHVzaGh1c2g=")
 		end
 		for text, words in pairs {
-			[""] = "as tsig%-keygen writes it", ["key x { algorithm hmac-sha256; };"] = "as tsig%-keygen writes it",
-			["key x { secret \"c2VjcmV0\"; };"] = "as tsig%-keygen writes it", ["key x { algorithm hmac-md5; secret \"c2VjcmV0\"; };"] = "the algorithm is hmac%-md5",
+			[""] = "as written by tsig%-keygen", ["key x { algorithm hmac-sha256; };"] = "as written by tsig%-keygen",
+			["key x { secret \"c2VjcmV0\"; };"] = "as written by tsig%-keygen",
+			["key x { algorithm hmac-md5; secret \"c2VjcmV0\"; };"] = "unsupported TSIG algorithm hmac%-md5",
 			["key x { algorithm hmac-sha256; secret \"=c2VjcmV0\"; };"] = "not valid base64",
 		} do
 			local key, why = update.key(s:write("bad.key", text))
