@@ -99,4 +99,24 @@ function template.lines(keys, header)
 	end
 end
 
+---Wraps a template so that it sees absolute paths in the variables and in `exec`. Use it when etcd will start in
+---another working directory, as it does under systemd and upstart.
+---@param render Template
+---@return Template
+function template.with_absolute_paths(render)
+	return function(config)
+		local absolute, message, code = require "sdk.template.absolute"(config)
+		if not absolute then return nil, message, code end
+		return render(absolute)
+	end
+end
+
+---Returns the key, type and section that an ETCD_* variable has in etcd's configuration file, or nil if it has none.
+---@param variable string
+---@return Setting?
+function template.config_key(variable)
+	local setting = require("etcd.config_keys")[variable]
+	return setting and { key = setting.key, kind = setting.kind, section = setting.section }
+end
+
 return template

@@ -1,13 +1,12 @@
 -- docker.lua - a file for `docker run --env-file` and podman: KEY=value, without quotes, which these would keep.
 -- SPDX-License-Identifier: MIT
-local quote = require "sdk.template.quote"
-local template = require "config.template"
+local template = require "sdk.template"
 
 ---@param config Config
 ---@return string|nil text, string?, Code?
 return function(config)
 	return template.each(config, function(key, value)
-		local line, why, code = quote.docker(key .. "=" .. value)
+		local line, why, code = template.quote.docker(key .. "=" .. value)
 		return line and line .. "\n", why, code
 	end)
 end

@@ -1,7 +1,7 @@
 -- env.lua - KEY=value lines without quotes, for systemd's EnvironmentFile=, docker --env-file and a shell's
 -- `set -a; . FILE`.  A value that needs quotes is refused, because these readers understand quotes differently.
 -- SPDX-License-Identifier: MIT
-local template = require "config.template"
+local template = require "sdk.template"
 
 ---@param config Config
 ---@return string|nil text, string?, Code?

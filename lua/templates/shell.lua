@@ -1,13 +1,12 @@
 -- shell.lua - a file for `. FILE` in any POSIX shell, which exports each variable with exactly its value.
 -- SPDX-License-Identifier: MIT
-local quote = require "sdk.template.quote"
-local template = require "config.template"
+local template = require "sdk.template"
 
 ---@param config Config
 ---@return string|nil text, string?, Code?
 return function(config)
 	return template.each(config, function(key, value)
-		local word, why, code = quote.sh(value)
+		local word, why, code = template.quote.sh(value)
 		return word and ("export %s=%s\n"):format(key, word), why, code
 	end)
 end

@@ -1,8 +1,7 @@
 -- static-pod.lua - a Pod that the kubelet starts by itself, as /etc/kubernetes/manifests/etcd.yaml.  It has the
 -- directories of the data and the certificates from the machine, at the same paths.
 -- SPDX-License-Identifier: MIT
-local quote = require "sdk.template.quote"
-local template = require "config.template"
+local template = require "sdk.template"
 
 local HEAD = [[
 apiVersion: v1
@@ -23,7 +22,7 @@ spec:
 -- The kubelet replaces $(NAME) in values and words, and makes one dollar of two.
 local function word(text)
 	if text:find "\0" then return nil, "the value has a NUL byte, which no program can be given", "usage" end
-	return quote.yaml((text:gsub("%$", "$$")))
+	return template.quote.yaml((text:gsub("%$", "$$")))
 end
 
 -- Where each directory that a variable names, itself or by a file in it, is mounted and comes from.
@@ -37,7 +36,7 @@ local function volumes(config)
 			return nil, ("%s: %s: a Pod needs an absolute path below a directory, without : and .."):format(key, value), "usage"
 		elseif dir and not seen[dir] then
 			seen[dir] = true
-			local n, path = #mounts + 1, quote.yaml(dir)
+			local n, path = #mounts + 1, template.quote.yaml(dir)
 			mounts[n] = ("    - {name: host-%d, mountPath: %s, readOnly: %s}\n"):format(n, path, not writes)
 			sources[n] = ("  - {name: host-%d, hostPath: {path: %s, type: %s}}\n"):format(n, path,
 				writes and "DirectoryOrCreate" or "Directory")
@@ -61,5 +60,5 @@ return function(config)
 	if not env then return nil, why, code end
 	local mounts, sources = volumes(config)
 	if not mounts then return nil, sources, "usage" end
-	return HEAD:format(quote.yaml(config.image), table.concat(words, ", "), env, mounts, sources)
+	return HEAD:format(template.quote.yaml(config.image), table.concat(words, ", "), env, mounts, sources)
 end

@@ -1,8 +1,7 @@
 -- systemd-unit.lua - a whole unit that starts etcd with these variables, as /etc/systemd/system/etcd.service.
 -- SPDX-License-Identifier: MIT
 local drop_in = require "templates.systemd"
-local quote = require "sdk.template.quote"
-local template = require "config.template"
+local template = require "sdk.template"
 
 local HEAD = [[
 [Unit]
@@ -24,14 +23,14 @@ WantedBy=multi-user.target
 
 -- A word of ExecStart=, where systemd also replaces $NAME, but in the first.
 local function word(text, i)
-	local quoted, why, code = quote.systemd(text)
+	local quoted, why, code = template.quote.systemd(text)
 	if quoted and text:find "^[%w/_.=:,@+-]+$" then quoted = text end
 	return quoted and i > 1 and quoted:gsub("%$", "$$") or quoted, why, code
 end
 
 ---@param config Config
 ---@return string|nil text, string?, Code?
-return function(config)
+local function render(config)
 	local service, why, code = drop_in(config)
 	if not service or service == "" then return service, why, code end
 	local words
@@ -40,3 +39,5 @@ return function(config)
 	local kind = words[1]:find "etcd$" and "notify" or "exec" -- etcd tells when it is up
 	return HEAD .. service .. ("Type=%s\nExecStart=%s\n"):format(kind, table.concat(words, " ")) .. TAIL
 end
+
+return template.with_absolute_paths(render)

@@ -1,7 +1,6 @@
 -- upstart.lua - a job that starts etcd with these variables, as /etc/init/etcd.conf.
 -- SPDX-License-Identifier: MIT
-local quote = require "sdk.template.quote"
-local template = require "config.template"
+local template = require "sdk.template"
 
 local HEAD = [[
 description "etcd, as etcd-bootstrap has configured it"
@@ -10,19 +9,17 @@ stop on runlevel [!2345]
 respawn
 ]]
 
--- A word of exec.  Upstart looks for quotes in the line and hands it to a shell with them, so a word must mean the same
--- to both: in double quotes both heed the backslash.
+-- Upstart passes an exec line that contains quotes to a shell; quote.upstart is safe for both.
 local function word(text)
 	if text:find "^[%w/_.:,@%%+-]+$" then return text end
-	local quoted, why, code = quote.upstart(text)
-	return quoted and quoted:gsub("[$`]", "\\%0"), why, code
+	return template.quote.upstart(text)
 end
 
 ---@param config Config
 ---@return string|nil text, string?, Code?
-return function(config)
+local function render(config)
 	local text, why, code = template.each(config, function(key, value)
-		local quoted, wrong, kind = quote.upstart(value)
+		local quoted, wrong, kind = template.quote.upstart(value)
 		return quoted and ("env %s=%s\n"):format(key, quoted), wrong, kind
 	end)
 	if not text or text == "" then return text, why, code end
@@ -31,3 +28,5 @@ return function(config)
 	if not words then return nil, why, code end
 	return HEAD .. text .. "exec " .. table.concat(words, " ") .. "\n"
 end
+
+return template.with_absolute_paths(render)

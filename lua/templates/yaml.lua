@@ -1,9 +1,7 @@
 -- yaml.lua - the file that `etcd --config-file` reads: etcd's own keys, those of TLS in sections of their own.
 -- A variable that etcd has no key for is refused, for etcd would pass over it without a word.
 -- SPDX-License-Identifier: MIT
-local quote = require "sdk.template.quote"
-local settings = require "etcd.config_keys"
-local template = require "config.template"
+local template = require "sdk.template"
 
 local NANOSECONDS = { ns = 1, us = 1e3, ["µs"] = 1e3, ms = 1e6, s = 1e9, m = 60e9, h = 3600e9 }
 
@@ -20,12 +18,12 @@ end
 
 local function list(value)
 	local words = {}
-	for word in value:gmatch "[^,]+" do words[#words + 1] = quote.yaml(word) end
+	for word in value:gmatch "[^,]+" do words[#words + 1] = template.quote.yaml(word) end
 	return "[" .. table.concat(words, ", ") .. "]"
 end
 
 local KINDS = {
-	text = quote.yaml, duration = duration, list = list,
+	text = template.quote.yaml, duration = duration, list = list,
 	number = function(value) return value:match "^%d+$" end,
 	boolean = function(value) return (value == "true" or value == "false") and value or nil end,
 }
@@ -35,7 +33,7 @@ local KINDS = {
 return function(config)
 	local sections = { ["client-transport-security"] = "", ["peer-transport-security"] = "" }
 	local text, why, code = template.each(config, function(key, value)
-		local found = settings[key]
+		local found = template.config_key(key)
 		if not found then return nil, "etcd's configuration file has no key for it", "usage" end
 		local word, wrong = KINDS[found.kind](value)
 		if not word then return nil, wrong or ("%q is no %s"):format(value, found.kind), "usage" end

@@ -71,25 +71,37 @@ function readers.environment_file(path)
 	return by_key(output_of { "python3", "-c", LOAD_ENV_FILE, path })
 end
 
--- An argument of an upstart job.  Upstart is packaged no more; this is the grammar of nih_config_next_token in
--- nih/config.c of libnih 1.0.3, which reads it: quotes of both kinds group and go, a backslash takes the next character
--- as it is, in quotes too, a line break within becomes a space, and outside of quotes blanks and # end the argument.
-local function upstart_argument(text, at)
-	local out, quoted = {}, nil
+-- Models nih_config_token of libnih 1.0.3, since upstart is no longer packaged. Quotes of both kinds group. A backslash
+-- protects the next character, also inside quotes, but is removed only before a backslash or a blank. Before any other
+-- character it is kept, and libnih garbles the blanks in front of it: they shift by one byte, so `a \$` becomes `a\\$`.
+-- A command keeps its quotes and backslashes, and does not end at a blank.
+local function upstart_argument(text, at, is_command)
+	local out, blanks, quoted = "", "", nil
 	while at <= #text do
-		local c = text:sub(at, at)
+		local c, emitted = text:sub(at, at), nil
 		if c == "\\" then
 			at = at + 1
-			out[#out + 1] = text:sub(at, at)
-		elseif c == quoted then quoted = nil
-		elseif quoted then out[#out + 1] = c == "\n" and " " or c
-		elseif c == "'" or c == '"' then quoted = c
-		elseif c:find "[ \t\r#\n]" then break
-		else out[#out + 1] = c end
+			c = text:sub(at, at)
+			if c:find "[\\ \t\r]" then
+				emitted = is_command and "\\" .. c or c
+			else
+				emitted, blanks = c, "\\" .. (blanks .. "\\"):sub(2)
+			end
+		elseif c == quoted or not quoted and c:find "['\"]" then
+			emitted, quoted = is_command and c or "", not quoted and c or nil
+		elseif not quoted and c:find(is_command and "[#\n]" or "[ \t\r#\n]") then break
+		elseif c:find "[ \t\r]" then blanks = blanks .. c
+		else emitted = c == "\n" and " " or c end
+		if emitted then out, blanks = out .. blanks .. emitted, "" end
 		at = at + 1
 	end
 	assert(not quoted, "a quote is not closed")
-	return table.concat(out), at
+	return out, at
+end
+
+-- Returns the command that upstart passes to `/bin/sh -e -c "exec ..."`.
+function readers.upstart_command(text)
+	return (upstart_argument(text, text:match "\nexec ()", true))
 end
 
 -- The variables of a job: stanza_env in init/parse_job.c of upstart 1.13 takes one argument and expands nothing.

@@ -139,10 +139,12 @@ describe("what the template", function()
 	end
 
 	it("upstart writes starts the words of exec", function()
-		-- nih_config_parse_command keeps the quotes, and job_process_run gives the line to /bin/sh -e -c "exec ..."
-		local line = service "upstart":match "\nexec ([^\n]*)\n":gsub("^%S+", "printf '%%s\\n'")
-		local pipe <close> = assert(io.popen(line))
-		assert.equal(table.concat(WORDS, "\n", 2) .. "\n", pipe:read "a")
+		local config = configuration { { "ETCD_NAME", "a" } }
+		config.exec = { "printf", "%s\\n", "a $(echo RAN)", table.unpack(WORDS) }
+		for _, value in ipairs(values(HOSTILE)) do config.exec[#config.exec + 1] = one_line(value) and value or nil end
+		local command = readers.upstart_command(assert(template.find "upstart"(config)))
+		local pipe <close> = assert(io.popen(("cd %s && sh -e %s"):format(here.dir, here:write("job", "exec " .. command))))
+		assert.equal(table.concat(config.exec, "\n", 3) .. "\n", pipe:read "a")
 	end)
 
 	it("systemd-unit writes starts the words of exec", function()

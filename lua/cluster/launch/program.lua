@@ -14,6 +14,7 @@ local check = require "util.check"
 local farewell = require "util.cleanup"
 local config = require "cluster.launch.config"
 local guarded = require "util.guarded"
+local paths = later "util.paths"
 
 local program = {}
 
@@ -34,7 +35,9 @@ end
 -- Why etcd would not do what is decided here when it reads this configuration file alone; nil where it would.
 local function misread(policy, argv, file)
 	local found
-	for _, one in ipairs(policy.output) do found = found or one.path == file and one end
+	for _, one in ipairs(policy.output) do -- if several outputs write the file, the last one wins
+		if one.path ~= "-" and paths.identity(one.path) == paths.identity(file) then found = one end
+	end
 	if not found then
 		return ("etcd would read %s and nothing else, but that file is none of the policy's outputs: "
 			.. "write it by one, or leave --config-file and ETCD_CONFIG_FILE out"):format(file)
@@ -52,8 +55,8 @@ local function misread(policy, argv, file)
 end
 
 -- The configuration file that etcd is told to read, by a flag or by ETCD_CONFIG_FILE; nil where there is none.
-local function config_file(argv)
-	local given = told.flag(argv, "config-file") or os.getenv "ETCD_CONFIG_FILE"
+local function config_file(argv, env)
+	local given = told.flag(argv, "config-file") or env.ETCD_CONFIG_FILE or os.getenv "ETCD_CONFIG_FILE"
 	return given ~= "" and given or nil
 end
 
@@ -84,7 +87,7 @@ end
 ---@return string?
 function program.disagrees(policy, argv, env)
 	if not is_etcd(argv) then return nil end
-	local file = config_file(argv)
+	local file = config_file(argv, env)
 	if file then return misread(policy, argv, file) end
 	for i = 2, #argv do
 		local flag = argv[i]:match "^%-%-?([%w-]+)"
@@ -188,11 +191,11 @@ local function made_for(path)
 end
 
 -- Whether etcd would find its data without ETCD_DATA_DIR: tried with another directory, it would start all the same.
-local function names_data(argv)
+local function names_data(argv, env)
 	for _, word in ipairs(argv) do
 		if word:find "^%-%-?data%-dir" then return true end
 	end
-	return config_file(argv) ~= nil
+	return config_file(argv, env) ~= nil
 end
 
 -- etcd's last words, by its version and its logger, where what it was told is wrong.
@@ -278,7 +281,7 @@ end
 -- nothing against them.  A script in its place may do anything before it comes to etcd, so it is not tried.
 local function refused_by_etcd(argv, env)
 	local processor = made_for(etcd_version.path(argv[1]))
-	if not is_etcd(argv) or names_data(argv) or not processor then return nil end
+	if not is_etcd(argv) or names_data(argv, env) or not processor then return nil end
 	local all = for_rehearsal(env)
 	local why = bad_token(argv, env) or is_foreign(argv[1], processor) and "it is made for another kind of processor"
 		or verdict(argv, all)
@@ -316,7 +319,7 @@ end
 
 -- Warns of settings in the environment that are lost, because etcd reads a configuration file alone.
 local function warn_of_unheeded(argv, env)
-	local file, names = is_etcd(argv) and config_file(argv), {}
+	local file, names = is_etcd(argv) and config_file(argv, env), {}
 	for _, name in ipairs(file and check.sorted(settings) or {}) do
 		if not env[name] and (os.getenv(name) or "") ~= "" then names[#names + 1] = name end
 	end

@@ -54,12 +54,14 @@ function quote.systemd(value)
 	return '"' .. value:gsub('[\\"]', "\\%0"):gsub("%%", "%%%%") .. '"'
 end
 
--- For an argument of a stanza of an upstart job, in double quotes.  Upstart makes a space of a line break.
+-- For an upstart `env` value or `exec` argument. The result means the same to libnih's tokenizer and to the shell that
+-- runs `exec`. The only escape that both read alike is a doubled backslash outside quotes, so no other is used.
 ---@param value string
 ---@return string|nil word, string?, Code?
 function quote.upstart(value)
 	if value:find "[\n\0]" then return refuse(value:find "\n" and "a line break" or "a NUL byte", "upstart") end
-	return '"' .. value:gsub('[\\"]', "\\%0") .. '"'
+	if not value:find '[\\"$`]' then return '"' .. value .. '"' end
+	return "'" .. value:gsub("['\\]", { ["'"] = [['"'"']], ["\\"] = [['\\']] }) .. "'"
 end
 
 -- For YAML (and JSON, but for characters beyond U+FFFF), in double quotes, with everything but plain ASCII escaped.
