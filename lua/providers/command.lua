@@ -2,11 +2,12 @@
 --
 --	command { "/usr/local/bin/machines", "--json", timeout = 10 }
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local inventory = require "sdk.inventory"
-local proc = require "core.proc"
+local options = require "sdk.options"
+local subprocess = require "sdk.subprocess"
 
-local OPTIONS = { check.word, timeout = { check.seconds, default = 10 } }
+local OPTIONS = { options.word, timeout = { options.seconds, default = 10 } }
+local MAX_OUTPUT = 16 << 20 -- bytes
 
 -- How it ended, with the first line of what it complained about.
 local function ending(result)
@@ -18,7 +19,7 @@ end
 
 local function discover(o, ask)
 	local what = ("command %s"):format(o[1])
-	local result, why, code = proc.run(o)
+	local result, why, code = subprocess.run(o)
 	if not result then return nil, ("%s: %s"):format(what, why), code end
 	if result.status ~= 0 then return nil, what .. " " .. ending(result), "spawn" end
 	local inv
@@ -31,8 +32,9 @@ end
 
 return setmetatable({}, {
 	__call = function(_, given)
-		local o = check.read("command", given, OPTIONS)
+		local o = options.read("command", given, OPTIONS)
 		if #o == 0 then error("command: a program expected", 2) end
+		o.limit = MAX_OUTPUT
 		return function(ask) return discover(o, ask) end
 	end,
 })

@@ -1,70 +1,116 @@
--- static.lua - the machines are the ones that a person wrote down, in the policy or in a JSON file.
+-- Discovers instances from a list in the policy, or from a file that is read again on every reconcile pass.
 --
---	static { "10.0.0.11", { id = "b", address = "10.0.0.12", state = "dead" }, self = "b" }
---	static { file = "/etc/machines.json", self = "b" }      read again each turn
+--	static { "10.0.0.11", "etcd-2.example.com", { id = "c", address = "10.0.0.13", state = "dead" } }
+--	static { file = "/etc/etcd-nodes.json", self = "10.0.0.11" }
+--
+-- The file holds a JSON inventory, a JSON list like the one above, or one address or host name per line.
 -- SPDX-License-Identifier: MIT
-local apart = require "util.fork"
-local check = require "util.check"
-local fs = require "core.fs"
 local inventory = require "sdk.inventory"
+local options = require "sdk.options"
 
-local DEFAULTS = { complete = true, gone = "dead", lag = 0, source = "static" }
-
-local function machine(value)
-	if type(value) ~= "string" and type(value) ~= "table" then return "a machine, which is an address or a table," end
-	return nil, type(value) == "string" and { address = value } or value
+local function list_entry(value)
+	if type(value) ~= "string" and type(value) ~= "table" then return "an address, a host name or a table" end
 end
 
-local OPTIONS = { machine, self = check.text, desired = inventory.desired, file = check.text }
+local OPTIONS = { list_entry, self = options.text, desired = inventory.desired, file = options.text }
 
-local function options(given)
-	local o = check.read("static", given, OPTIONS, 3)
-	if o.file and #o > 0 then
-		error("static: either `file = PATH` or a list of machines", 3)
-	elseif not o.file and #o == 0 then
-		error("static: no machine is listed", 3)
+local function copy(t)
+	local result = {}
+	for key, value in pairs(t) do result[key] = value end
+	return result
+end
+
+-- A mistyped IP address, such as 10.0.0.256, must not pass as a host name.
+local function is_host_name(address)
+	return type(address) == "string" and address:find "^[%w_.-]+$" and address:find "%a"
+		and not address:find "^%d+%.%d+%.%d+%.[^.]*$"
+end
+
+---Converts list entries to instances. Also returns whether any of them has a host name as its address.
+---@return table[], boolean
+local function to_instances(entries)
+	local instances, has_names = {}, false
+	for key, entry in pairs(entries) do
+		local instance = type(entry) == "string" and { address = entry } or type(entry) == "table" and copy(entry) or entry
+		if type(instance) == "table" and is_host_name(instance.address) and type(instance.addresses or {}) == "table" then
+			instance.id = instance.id or instance.name or instance.address
+			instance.addresses = copy(instance.addresses or {})
+			instance.addresses.hostname, instance.address, instance.by_hostname = instance.address, nil, true
+			has_names = true
+		end
+		instances[key] = instance
 	end
-	return o
+	return instances, has_names
 end
 
--- Machines that stand in the policy itself are wrong in the policy.
-local function check_list(o)
-	local instances, why = inventory.instances(table.move(o, 1, #o, 1, {}))
-	if not instances then error("static: " .. why, 3) end
-	for _, one in ipairs(instances) do
-		if o.self == one.id then return end
+---Returns a copy of a listing with this provider's defaults, and whether it uses host names.
+local function with_defaults(listing, o)
+	local full = { self = o.self, desired = o.desired, complete = true, gone = "dead", lag = 0, source = "static" }
+	for key, value in pairs(listing) do full[key] = value end
+	local has_names
+	full.instances, has_names = to_instances(listing.instances)
+	return full, has_names
+end
+
+---(waits) Reads the file in a child process: a hung network mount must not keep intact data from starting.
+---@return table?, string?, Code?
+local function read_listing(path)
+	local text, message, code = require("sdk.subprocess").call(path, require("sdk.textfile").read, path)
+	if not text then return nil, "static: " .. message, code end
+	local listing = { instances = {} } ---@type table?
+	if text:find "^%s*[%w:#]" then
+		for line in text:gsub("#[^\n]*", ""):gmatch "%S[^\n]*" do
+			if #listing.instances > inventory.MAX_INSTANCES then break end -- enough to be refused
+			table.insert(listing.instances, line:match "^.*%S")
+		end
+	else
+		listing, message, code = inventory.parse(text)
 	end
-	if o.self then error(("static: self = %q, but no such machine is listed"):format(o.self), 3) end
+	if not listing then return nil, ("static: %s: %s"):format(path, message), code end
+	return listing
 end
 
-local function whole(o, inv, why, code)
-	if not inv then return nil, "static: " .. why, code end
-	inv.desired = inv.desired or o.desired or inventory.count(inv.instances)
-	return inv
+local function make_inventory(listing, o)
+	local result, message, code = inventory.make(listing)
+	if not result then return nil, ("static: %s%s"):format(o.file and o.file .. ": " or "", message), code end
+	result.desired = result.desired or inventory.count(result.instances)
+	return result
 end
 
--- (waits) The file may be on a disk of another machine, which holds up no machine with intact data.
-local function from_file(o, ask)
-	local text, why, code = apart.call(o.file, fs.read, o.file)
-	if not text then return nil, "static: " .. why, code end
-	local inv
-	inv, why, code = inventory.decode(text, {
-		self = inventory.own(o.self, ask), complete = true, gone = "dead", lag = 0, source = "static",
-	})
-	return whole(o, inv, why and o.file .. ": " .. why, code)
+local function discover(given, o, ask)
+	local listing, has_names = with_defaults(given, o)
+	if has_names then require("providers.static.hostnames").locate(listing) end
+	listing.self = inventory.own(listing.self, ask)
+	return make_inventory(listing, o)
 end
 
-local function from_list(o, ask)
-	local t = { self = inventory.own(o.self, ask), desired = o.desired, instances = table.move(o, 1, #o, 1, {}) }
-	for key, value in pairs(DEFAULTS) do t[key] = value end
-	return whole(o, inventory.make(t))
+---Validates a listing offline, on a host that need not be in it.
+local function validate(given, o)
+	local listing = with_defaults(given, o)
+	listing.self = listing.self or false
+	return make_inventory(listing, o)
+end
+
+local function from_file(o)
+	local function read_then(use, ask)
+		local listing, message, code = read_listing(o.file)
+		if not listing then return nil, message, code end
+		return use(listing, o, ask)
+	end
+	inventory.on_check(o.file, function() return read_then(validate) end)
+	return function(ask) return read_then(discover, ask) end
 end
 
 return setmetatable({}, {
 	__call = function(_, given)
-		local o = options(given)
-		if o.file then return function(ask) return from_file(o, ask) end end
-		check_list(o)
-		return function(ask) return from_list(o, ask) end
+		local o = options.read("static", given, OPTIONS)
+		if o.file and o[1] then error("static: set either `file = PATH` or a list of instances, not both", 2) end
+		if o.file then return from_file(o) end
+		if not o[1] then error("static: the list of instances is empty", 2) end
+		local listing = { instances = table.move(o, 1, #o, 1, {}) }
+		local valid, message, code = validate(listing, o)
+		if code == "conflict" and o.self then message = ("static: self = %q is not in the list"):format(o.self) end
+		if not valid then error(message, 2) end
+		return function(ask) return discover(listing, o, ask) end
 	end,
 })

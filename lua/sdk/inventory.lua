@@ -1,16 +1,22 @@
--- inventory.lua - `inventory { instances = {...} }` checks the list of machines that a provider returns.  One with a
--- fault is refused as a whole, with nil, message, "parse" ("conflict": it is complete and lacks this machine), and the
--- inventory is unknown.  A dead machine may have the name or the address of a living one, since both are used
--- again.
+-- sdk.inventory: validates the list of instances that a provider returns. An invalid list is rejected as a whole with
+-- the code "parse", or "conflict" if it is complete and lacks this node. A dead instance may share its name or address
+-- with a live one, because clouds reuse both.
 -- SPDX-License-Identifier: MIT
 local json = require "core.json"
 local net = require "core.net"
 local check = require "util.check"
+local textfile = require "util.textfile"
 
-local inventory = {}
+---@class sdk.inventory
+---@overload fun(t: table): Inventory?, string?, Code?
+local inventory = { MAX_INSTANCES = 20000 }
 
 local function bad(fmt, ...)
 	return nil, fmt:format(...), "parse"
+end
+
+local function too_many()
+	return bad("the list exceeds the limit of %d instances", inventory.MAX_INSTANCES)
 end
 
 -- What may be written ---------------------------------------------------------------------------
@@ -19,7 +25,8 @@ local LONGEST = 1024 -- bytes of an id, a name, a zone
 
 -- A text of one line that JSON and a log can hold.
 local function line(value)
-	if type(value) ~= "string" or #value > LONGEST or not utf8.len(value) or value:find "%c" then
+	if type(value) == "string" and #value > LONGEST then return ("a string of at most %d bytes"):format(LONGEST) end
+	if type(value) ~= "string" or not utf8.len(value) or value:find "%c" then
 		return "a string of one line without control characters"
 	end
 end
@@ -78,6 +85,7 @@ local INVENTORY = {
 }
 local INSTANCE = {
 	id = line, name = line, address = ip_address, addresses = check.table, tags = tags, why = line,
+	by_hostname = check.boolean,
 	zone = { line, default = "" }, region = { line, default = "" },
 	launched = { time, default = 0 }, since = { time, default = 0 },
 	state = { check.one_of("booting", "live", "leaving", "dead", "unknown"), default = "live" },
@@ -218,6 +226,7 @@ end
 ---@return Instance[]|nil, string?, Code?
 function inventory.instances(list, self_id)
 	if type(list) ~= "table" then return bad("instances: a list expected, got a %s", type(list)) end
+	if #list > inventory.MAX_INSTANCES then return too_many() end
 	local out = {}
 	for i, t in ipairs(list) do
 		local one, why = instance(i, t)
@@ -291,24 +300,47 @@ local function filled(t)
 	end
 end
 
--- Reads an inventory from JSON.  Keys that are missing there are taken from the defaults.
+---Parses a JSON inventory, or a JSON list of instances or addresses, into a table for inventory.make.
 ---@param text string
----@param defaults table
----@return Inventory|nil, string?, Code?
-function inventory.decode(text, defaults)
-	local t, why = json.decode(text)
+---@return table?, string?, Code?
+function inventory.parse(text)
+	local normalized, why = textfile.normalize(text, "the list")
+	if not normalized then return bad("%s", why) end
+	local t
+	t, why = json.decode(normalized)
 	if t == nil then return bad("%s", why) end
-	if type(t) ~= "table" then return bad("a JSON object expected") end
+	if type(t) ~= "table" then return bad("a JSON object or list expected") end
+	if t[1] ~= nil then t = { instances = t } end
 	filled(t)
 	if type(t.instances) ~= "table" then return bad("the list `instances` is missing") end
-	for _, one in ipairs(t.instances) do
+	if #t.instances > inventory.MAX_INSTANCES then return too_many() end
+	for i, one in ipairs(t.instances) do
+		if type(one) == "string" then t.instances[i] = { address = one } end
 		if type(one) == "table" then filled(one) end
 		if type(one) == "table" and type(one.addresses) == "table" then filled(one.addresses) end
 	end
+	return t
+end
+
+---Parses and validates a JSON inventory. Missing keys are taken from `defaults`.
+---@param text string
+---@param defaults table
+---@return Inventory?, string?, Code?
+function inventory.decode(text, defaults)
+	local t, why, code = inventory.parse(text)
+	if not t then return nil, why, code end
 	for key, value in pairs(defaults) do
 		if t[key] == nil then t[key] = value end
 	end
 	return inventory.make(t)
+end
+
+---Registers an offline validation of a provider's input for the `check` command. If it fails with the code "missing",
+---the failure is ignored; with "denied" or "conflict" it is a warning; otherwise `check` fails.
+---@param name string  identifies the input, for example by its path
+---@param validate DeferredCheck
+function inventory.on_check(name, validate)
+	require("util.deferred_checks").add(name, validate)
 end
 
 return setmetatable(inventory, {

@@ -1,6 +1,7 @@
 -- The providers static and command: lists, files, programs, and their failures.
 -- SPDX-License-Identifier: MIT
 local command = require "providers.command"
+local net = require "core.net"
 local scratch = require "spec.support.scratch"
 local static = require "providers.static"
 
@@ -11,6 +12,27 @@ describe("providers.static", function()
 			{ inv.self, inv.complete, inv.gone, inv.lag, inv.desired, inv.source })
 		assert.equal("127.0.0.2", inv.instances[1].name)
 	end)
+
+	for name, case in pairs {
+		["a local interface"] = { dns = { a = "192.0.2.1", b = "192.0.2.2" }, found = "b", address = "192.0.2.2" },
+		["Debian's 127.0.1.1, without listening there"] = { dns = { a = "127.0.1.1", b = "192.0.2.9" }, found = "a" },
+		["`self` on a single host"] = { dns = { a = "127.0.0.2", b = "127.0.0.3" }, self = "b", found = "b", address = "127.0.0.3" },
+		["`self` while DNS is down"] = { dns = {}, self = "a", found = "a" },
+		["nothing if two names are local"] = { dns = { a = "127.0.0.2", b = "127.0.0.3" } },
+		["nothing if an unresolved name may be its own"] = { dns = { a = "127.0.1.1" } },
+	} do
+		it("identifies this node among host names by " .. name, function()
+			local resolve, interfaces = net.resolve, net.interfaces
+			finally(function() net.resolve, net.interfaces = resolve, interfaces end)
+			net.resolve = function(host) return case.dns[host] and { case.dns[host] } end
+			net.interfaces = function() return { "127.0.0.1", "192.0.2.2" } end
+			local inv, _, code = static { "a", "b", self = case.self } {}
+			assert.equal(case.found or "conflict", inv and inv.self or code)
+			for _, one in ipairs(inv and inv.instances or {}) do
+				assert.same({ hostname = one.id, private_v4 = one.id == case.found and case.address or nil }, one.addresses)
+			end
+		end)
+	end
 
 	it("takes the desired size as given", function()
 		assert.equal(3, assert(static { "127.0.0.2", self = "127.0.0.2", desired = 3 } {}).desired)
@@ -30,11 +52,11 @@ describe("providers.static", function()
 	end)
 
 	local wrong = {
-		{ {}, "no machine is listed" }, { { "127.0.0.2", slef = "x" }, "unknown option slef; did you mean self" },
-		{ { "127.0.0.2", self = "z" }, "self = \"z\", but no such machine is listed" },
+		{ {}, "the list of instances is empty" }, { { "127.0.0.2", slef = "x" }, "unknown option slef; did you mean self" },
+		{ { "127.0.0.2", self = "z" }, "self = \"z\" is not in the list" },
 		{ { "127.0.0.2", file = "x" }, "either `file = PATH` or a list" }, { { file = 7 }, "static: file: a string" },
 		{ { "127.0.0.2", "127.0.0.2" }, "two instances" }, { { "10.0.0.256" }, "address: an IP address" },
-		{ { { id = "a", stat = "live" } }, "instance a: unknown key stat" }, { { 7 }, "static: 1: a machine, which is an address or a table, expected, got 7" },
+		{ { { id = "a", stat = "live" } }, "instance a: unknown key stat" }, { { 7 }, "static: 1: an address, a host name or a table expected, got 7" },
 	}
 	for i, case in ipairs(wrong) do
 		it(("raises for what is wrong in the policy (%d)"):format(i), function()
@@ -70,6 +92,17 @@ describe("providers.static", function()
 			end)
 		end
 
+		for form, text in pairs {
+			["a JSON list"] = '["127.0.0.2", {"address": "127.0.0.3"}]',
+			["JSON with a BOM"] = '\xEF\xBB\xBF{"instances": ["127.0.0.2", "127.0.0.3"]}\r\n',
+			["one address per line"] = "# nodes\r\n127.0.0.2 # first\r\n\r\n  127.0.0.3",
+		} do
+			it("reads " .. form .. " like a list in the policy", function()
+				assert.same(static { "127.0.0.2", "127.0.0.3", self = "127.0.0.2" } {},
+					assert(static { file = here:write("nodes", text), self = "127.0.0.2" } {}))
+			end)
+		end
+
 		it("is unknown when the file is missing", function()
 			local inv, why, code = static { file = here:path "none.json", self = "a" } {}
 			assert.is_nil(inv)
@@ -90,6 +123,10 @@ describe("providers.command", function()
 		local inv = assert(sh [[echo '{"self":"a","instances":[{"id":"a"}]}'; echo noise >&2]])
 		assert.same({ "a", false, "unknown", 0, "command" }, { inv.self, inv.complete, inv.gone, inv.lag, inv.source })
 		assert.is_nil(inv.desired)
+	end)
+
+	it("ignores a BOM in the output", function()
+		assert.equal("a", assert(sh [[printf '\357\273\277{"self":"a","instances":[{"id":"a"}]}']]).self)
 	end)
 
 	local failing = {

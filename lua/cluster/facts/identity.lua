@@ -55,6 +55,7 @@ local function address_of(policy, instance)
 		return bad("%s: an address expected for instance %s, got %s", named("etcd.address", wanted), instance.id,
 			check.shown(address))
 	end
+	if instance.by_hostname then return instance.addresses.hostname end
 	if wanted:find "/" then return inside(instance, wanted) end
 	return instance.addresses[wanted]
 end
