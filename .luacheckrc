@@ -1,7 +1,7 @@
 -- luacheck's settings; see tools/check.
 std = "lua54"
 max_line_length = 120
-exclude_files = { "lua/types.lua", "lua/globals.lua" }
+exclude_files = { "lua/types.lua", "lua/globals.lua", "spec/fixtures" }
 files["spec"] = { std = "+busted", max_line_length = 165 }
 files["tools/bench"] = { max_line_length = 165, read_globals = { "args", "static" } }
 files["examples"] = {

@@ -3,6 +3,7 @@
 -- stores that keep it.
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
+local format = require "util.format"
 local json = require "core.json"
 local check = require "util.check"
 local tasks = require "util.task"
@@ -23,9 +24,6 @@ end
 
 local function is_founder(who)
 	if type(who) ~= "table" or not is_text(who.name) or type(who.peer_urls) ~= "table" then return false end
-	for key in pairs(who) do
-		if key ~= "name" and key ~= "peer_urls" then return false end
-	end
 	for _, url in ipairs(who.peer_urls) do
 		if not is_text(url) then return false end
 	end
@@ -53,12 +51,20 @@ local FIELDS = {
 -- Why a value is not a Marker; nil where it is one.
 local function not_a_marker(value)
 	if type(value) ~= "table" then return "it is not a marker" end
-	for key in pairs(value) do
-		if not FIELDS[key] then return ("it has a key %s that no marker has"):format(check.shown(key)) end
-	end
+	local supported, why = format.check(value, "the marker")
+	if not supported then return why end
 	for key, holds in pairs(FIELDS) do
 		if not holds(value[key]) then return key .. " is missing or wrong" end
 	end
+end
+
+-- Returns a copy without unknown keys. Released versions reject a marker that has any, so none may be written back.
+local function known_fields(m)
+	local known = {}
+	for key in pairs(FIELDS) do known[key] = m[key] end
+	known.list = {}
+	for i, who in ipairs(m.list) do known.list[i] = { name = who.name, peer_urls = who.peer_urls } end
+	return known
 end
 
 -- The text that stores keep: one JSON object, with ids in hex as etcd prints them.
@@ -81,7 +87,7 @@ function marker.parse(text)
 	end
 	why = not_a_marker(m)
 	if why then return nil, why, "parse" end
-	return m
+	return known_fields(m)
 end
 
 -- Reading and writing ---------------------------------------------------------------------------
@@ -99,7 +105,7 @@ local function read(store, seconds)
 	end
 	local why = not_a_marker(m) or type(tag) ~= "string" and "it came without a tag, which is a text"
 	if why then return nil, "the marker's read returned no marker: " .. why, "parse" end
-	return m, tag
+	return known_fields(m), tag
 end
 
 local function write(store, m, tag)

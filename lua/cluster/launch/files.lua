@@ -4,6 +4,7 @@
 -- writes all the new ones, and does the reloads that are owed; where that cannot be done the old ones come back.
 -- SPDX-License-Identifier: MIT
 local crypto = require "core.crypto"
+local format = require "util.format"
 local fs = require "core.fs"
 local json = require "core.json"
 local log = require "core.log"
@@ -92,6 +93,23 @@ local function note(journal, list)
 	if not fine then log.warn(why .. "; if this run is killed now, some outputs may be new and others old") end
 end
 
+local function is_replacement(one)
+	if type(one) ~= "table" or type(one.path) ~= "string" then return false end
+	for _, key in ipairs { "new", "old" } do
+		if type(one[key]) ~= "table" then return false end
+		local text = one[key].text
+		if text ~= nil and not (type(text) == "string" and crypto.unbase64(text)) then return false end
+	end
+	return true
+end
+
+-- Returns the decoded journal, or nil and a message if its format is newer.
+local function decode(journal)
+	local list = json.decode(fs.read(journal) or "")
+	local supported, why = format.check(list, journal)
+	return supported and list, why
+end
+
 -- What another user has written there is not followed: it names files to write and programs to run.
 local function read(journal)
 	local stat = fs.stat(journal)
@@ -100,8 +118,16 @@ local function read(journal)
 		log.warn(("%s is of a run by another user that was killed, and is left to that user's next run"):format(journal))
 		return nil
 	end
-	local list = json.decode(fs.read(journal) or "")
-	return type(list) == "table" and with_texts(list, crypto.unbase64) or nil
+	local list, why = decode(journal)
+	if why then log.warn(why) end
+	if type(list) ~= "table" then return nil end
+	for _, one in ipairs(list) do
+		if not is_replacement(one) then
+			log.warn(journal .. " is damaged; ignoring it")
+			return nil
+		end
+	end
+	return with_texts(list, crypto.unbase64)
 end
 
 -- (waits) Replaces all files, calls `last`, and reloads.  Where any of this but a reload fails, each file is as before.
@@ -115,6 +141,7 @@ function files.replace(list, journal, last)
 		one.old, why, code = state_of(one.path)
 		if not one.old then return nil, why, code end
 	end
+	if journal and select(2, decode(journal)) then journal = nil end -- leave a newer journal untouched
 	note(journal, list)
 	local fine, why, code = renew(list)
 	if fine then fine, why, code = last() end

@@ -2,6 +2,7 @@
 -- anew, which is the most drastic thing that is ever done to data.
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
+local format = require "util.format"
 local fs = require "core.fs"
 local json = require "core.json"
 local datadir = require "etcd.storage.datadir"
@@ -15,6 +16,17 @@ claims.ASIDES_KEPT = 10
 local LOG_LEAST = 64000000 -- bytes that etcd sets aside for its log at its first start (SegmentSizeBytes, 3.4 to 3.7)
 local DATABASE_LEAST = 1 << 20 -- bytes; more than an etcd needs for its database until it has joined
 
+-- A claim in a newer format is never replaced or removed -> true | nil, message, code
+local function replaceable(path)
+	return format.check(json.decode(fs.read(path, 1 << 20) or ""), path)
+end
+
+local function remove(path)
+	local ok, why, code = replaceable(path)
+	if not ok then return nil, why, code end
+	return fs.remove(path)
+end
+
 -- Write a claim into the log's directory, durable before it returns -> true | nil, message, code
 local function promise(place, claim)
 	local text = json.encode {
@@ -24,7 +36,8 @@ local function promise(place, claim)
 		token = claim.token,
 		list = claim.list,
 	}
-	local ok, why, code = fs.mkdir(place.path, { mode = "0700" })
+	local ok, why, code = replaceable(place.claim)
+	if ok then ok, why, code = fs.mkdir(place.path, { mode = "0700" }) end
 	if not ok then return nil, why, code end
 	local whose = states.owner_of(place.path)
 	ok, why, code = fs.mkdir(place.claim:match "^(.*)/", { mode = "0700", owner = whose })
@@ -99,7 +112,7 @@ end
 -- -> true | nil, message, code
 function claims.move_claim(place)
 	if not place.path then return true end
-	if (datadir.segments(place) or {})[1] and fs.stat(place.claim) then return fs.remove(place.claim) end
+	if (datadir.segments(place) or {})[1] and fs.stat(place.claim) then return remove(place.claim) end
 	if not fs.stat(place.earlier) then return true end
 	local dir = datadir.read(place)
 	if dir.state == "unknown" then return nil, dir.why, "io" end
@@ -107,7 +120,7 @@ function claims.move_claim(place)
 		local ok, why, code = promise(place, dir.claim)
 		if not ok then return nil, why, code end
 	end
-	return fs.remove(place.earlier)
+	return remove(place.earlier)
 end
 
 -- Moving aside --------------------------------------------------------------------------------

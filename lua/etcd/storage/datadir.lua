@@ -15,6 +15,7 @@ local later = require "util.lazy"
 local db = later "etcd.storage.database"
 local mounts = require "etcd.storage.mounts"
 local wal = later "etcd.storage.wal"
+local format = later "util.format"
 
 local datadir = {}
 
@@ -66,10 +67,12 @@ local function well_formed(claim)
 	return not list or #list > 0
 end
 
--- The text of a claim file -> Claim | nil, message
+-- The text of a claim file -> Claim | nil, message, whether its format is newer
 function datadir.parse_claim(text)
 	local claim, why = json.decode(text)
 	if why then return nil, why end
+	local supported, unsupported = format.check(claim, "the claim")
+	if not supported then return nil, unsupported, true end
 	if not well_formed(claim) then return nil, "it is not a claim" end
 	for _, key in ipairs { "cluster_id", "member_id" } do
 		local id = type(claim[key]) == "string" and etcd.decimal(claim[key])
@@ -93,8 +96,8 @@ local function read_claim(place)
 		if code == "missing" then return earlier_claim(place) end
 		return nil, why
 	end
-	local claim, reason = datadir.parse_claim(text)
-	if not claim then return nil, place.claim .. ": " .. reason end
+	local claim, reason, newer = datadir.parse_claim(text)
+	if not claim then return nil, place.claim .. ": " .. reason, newer end
 	return claim
 end
 
@@ -265,8 +268,9 @@ local function look(place, dir, last)
 		return "damaged", ("%s is there without a write-ahead log, which should be in %s: mount its volume or restore it; if "
 			.. "etcd keeps its log elsewhere, set ETCD_WAL_DIR in etcd.extra"):format(used, place.wal)
 	end
-	dir.claim, why = read_claim(place)
-	if why then return "damaged", why end
+	local newer
+	dir.claim, why, newer = read_claim(place)
+	if why then return newer and "unknown" or "damaged", why end
 	dir.claimed = dir.claim and written and written.mtime or nil
 	dir.interrupted = database and not dir.claim or nil
 	dir.elsewhere = data_elsewhere(place)

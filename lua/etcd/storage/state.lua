@@ -7,6 +7,7 @@
 --
 -- Memory is a help, never a proof: what is damaged is warned of and counts as forgotten.
 -- SPDX-License-Identifier: MIT
+local format = require "util.format"
 local fs = require "core.fs"
 local json = require "core.json"
 local log = require "core.log"
@@ -102,6 +103,11 @@ local function load(self, name, shape)
 		return shape {}, text_of(shape {})
 	end
 	local t = json.decode(text)
+	local supported, unsupported = format.check(t, path)
+	if not supported then
+		self.unsupported = unsupported
+		return shape {}
+	end
 	local value = type(t) == "table" and shape(t)
 	if value then return value, text end
 	if self.readonly then
@@ -221,6 +227,11 @@ function state.open(dir, o)
 	end
 	self.record, self.texts["journal.json"] = load(self, "journal.json", journal_of)
 	self.memory, self.texts["memory.json"] = load(self, "memory.json", memory_of)
+	if self.unsupported and self.lock then -- saving would overwrite the newer file
+		self.lock:close()
+		return nil, self.unsupported, "parse"
+	end
+	if self.unsupported then log.warn(self.unsupported) end
 	return self
 end
 
