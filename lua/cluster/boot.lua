@@ -28,6 +28,7 @@ function boot.begin(policy, options, state, mode)
 	mode.overrides = options.overrides or {}
 	mode.words = function(of) return program.expected(of) end
 	mode.propose = mode.propose or function(f) return policies.decide(policy, f) end
+	for _, warning in ipairs(policy.warnings or {}) do log.warn(warning) end
 	for rule in pairs(mode.overrides) do
 		log.warn(("the rule %s is overridden: nothing in this run protects from what it would refuse"):format(rule))
 	end

@@ -2,6 +2,7 @@
 -- comes back as nil, message, "usage", and the message names the file, the line and the key.
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
+local ineffective = require "config.ineffective"
 local sandbox = require "config.sandbox"
 local modules = require "config.modules"
 local net = require "core.net"
@@ -289,6 +290,7 @@ local function policy_of(path, returned, options)
 	p.state_dir = p.state_dir or state_dir(p.etcd.data_dir)
 	p.args, p.search = options.args, options.path
 	p.timeout = options.timeout or p.timeout
+	p.warnings, p.plaintext = ineffective.find(p, below "etcd" or {})
 	return p
 end
 
@@ -396,7 +398,9 @@ end
 ---@param facts Facts
 ---@return Plan|nil, string?, Code?
 function policy.decide(p, facts)
-	return guarded.read("decide", p.decide, proposal.read, guarded.pure("decide", p.decide, facts))
+	local plan, why, code = guarded.read("decide", p.decide, proposal.read, guarded.pure("decide", p.decide, facts))
+	if not plan then return nil, why, code end
+	return ineffective.restrict(p, facts, plan)
 end
 
 return policy

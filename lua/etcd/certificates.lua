@@ -6,6 +6,7 @@ local crypto = require "core.crypto"
 local fs = require "core.fs"
 local log = require "core.log"
 local net = require "core.net"
+local textfile = require "util.textfile"
 
 local certificates = {}
 
@@ -53,6 +54,11 @@ end
 
 local function read(found, key, path)
 	local text, why = fs.read(path)
+	-- etcd reads these files itself. Go's PEM decoder skips a block that does not start at the beginning of a line.
+	local for_etcd = key:find "^etcd%.tls%." and not key:find "probe_"
+	if text and for_etcd and textfile.has_bom(text) and not text:find "^\xEF\xBB\xBF[^-]" then
+		text, why = nil, path .. " starts with a byte order mark (BOM), which etcd cannot read; save it as plain ASCII"
+	end
 	if not text then table.insert(found, { level = "error", broken = true, text = ("%s: %s"):format(key, why) }) end
 	return text
 end

@@ -33,7 +33,7 @@ end
 local STATES = {
 	-- etcd is not running yet: the node waits, joins or bootstraps.
 	boot = state(boot.work, {
-		started = machine.resume, port_in_use = restart.later, failed = boot.on_failed,
+		started = machine.resume, port_in_use = restart.later, failed = boot.on_failed, plaintext = boot.on_plaintext,
 		bad_tls = boot.on_bad_tls, stale_data = boot.on_stale_data, retired = boot.on_retired, broken = boot.on_broken,
 	}),
 	-- etcd is running, but is not yet a voter with quorum.

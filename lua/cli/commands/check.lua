@@ -1,14 +1,27 @@
 -- check.lua - the `check` command: validates a policy and its outputs offline.
 -- SPDX-License-Identifier: MIT
+local check = require "util.check"
+local deferred_checks = require "util.deferred_checks"
 local exit = require "cluster.exit"
 local handover = require "cluster.launch.handover"
+local log = require "core.log"
 
 ---@param policy Policy
 ---@param options cli.Options
 ---@return integer status
 return function(policy, options)
+	for _, warning in ipairs(policy.warnings) do log.warn(warning) end
 	local ok, why = handover.try(policy)
 	if not ok then return exit.usage(options.policy .. ": " .. why) end
+	local checks = deferred_checks.take()
+	for _, name in ipairs(check.sorted(checks)) do
+		local valid, message, code = checks[name]()
+		if code == "denied" or code == "conflict" then
+			log.warn(tostring(message))
+		elseif not valid and code ~= "missing" then
+			return exit.usage(("%s: %s"):format(options.policy, message))
+		end
+	end
 	io.stdout:write(options.policy, ": ok\n")
 	return exit.OK
 end

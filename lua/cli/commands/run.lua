@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local boot = require "cluster.boot"
 local exit = require "cluster.exit"
+local log = require "core.log"
 local observe = require "cluster.observe.observe"
 local reconcile = require "cluster.reconcile"
 local task = require "core.task"
@@ -29,6 +30,7 @@ end
 ---@param options cli.Options
 ---@return integer status
 return function(policy, options)
+	if policy.upgrade then log.warn "upgrade has no effect with run, which starts exec directly; use supervise" end
 	local state <close>, state_error = boot.memory_for(policy)
 	if not state then return exit.failed(state_error) end
 	local run <close>, status = boot.enter(policy, options, state, { unkept = state_error })

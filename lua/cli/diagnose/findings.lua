@@ -72,6 +72,7 @@ function diagnose.examine(run, turn, registered)
 	d.pause = run.policy.state_dir .. "/pause"
 	d.advice = advice.of(turn, d)
 	table.insert(d.advice, datadir.doubt(run.place))
+	for _, warning in ipairs(run.policy.warnings or {}) do table.insert(d.advice, warning) end
 	return d
 end
 

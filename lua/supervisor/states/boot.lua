@@ -126,7 +126,8 @@ function boot.work(node)
 	while true do
 		local began = task.now()
 		run.deadline = began + PASS_TIMEOUT
-		local turn, message = reconcile.next(run)
+		local turn, message, code = reconcile.next(run)
+		if code == "usage" and node.policy.plaintext then return "plaintext", message end
 		if not turn then return "failed", message end
 		node.seen(turn, task.now() - began)
 		if state_dir.check(node) then return "retry" end
@@ -178,6 +179,13 @@ end
 function boot.on_broken(node, message)
 	log.error(message)
 	machine.exit(node, exit.FAILED)
+end
+
+---The policy would bootstrap a cluster that ignores its TLS settings.
+---@param node Supervisor
+---@param message string
+function boot.on_plaintext(node, message)
+	machine.exit(node, exit.usage(message))
 end
 
 return boot

@@ -1,0 +1,127 @@
+-- Finds policy settings that are valid but have no effect. They cause warnings, not errors, because existing clusters
+-- must keep starting. Only the bootstrap of a cluster whose TLS settings would be ignored is refused.
+-- SPDX-License-Identifier: MIT
+local check = require "util.check"
+local lazy = require "util.lazy"
+local paths = lazy "util.paths"
+
+local ineffective = {}
+
+local LISTENERS = {
+	{ name = "client", prefix = "", extra = { "ETCD_CLIENT_CRL_FILE", "ETCD_CLIENT_CERT_ALLOWED_HOSTNAME" } },
+	{ name = "peer", prefix = "peer_", extra = { "ETCD_PEER_CRL_FILE", "ETCD_PEER_CERT_ALLOWED_CN",
+		"ETCD_PEER_CERT_ALLOWED_HOSTNAME" } },
+}
+local TLS_EXTRA = { "ETCD_CIPHER_SUITES", "ETCD_TLS_MIN_VERSION", "ETCD_TLS_MAX_VERSION" }
+local KEEPS_RELATIVE_PATHS = { env = true, shell = true, flags = true, yaml = true, docker = true }
+local IGNORES_IMAGE = { json = true, systemd = true, ["systemd-unit"] = true, upstart = true }
+
+local function first_set(settings, keys, prefix)
+	for _, key in ipairs(keys) do
+		if settings[(prefix or "") .. key] then return (prefix or "") .. key end
+	end
+end
+
+local function serves_tls(etcd, listener)
+	local urls = type(etcd.listen) == "table" and etcd.listen[listener.name]
+	if not urls then return etcd[listener.prefix .. "scheme"] == "https" end
+	return table.concat(urls, " "):lower():find("https://", 1, true) ~= nil
+end
+
+---Checks the TLS settings of one listener. Returns the warning if it would serve plain HTTP by accident.
+---@param given table  the policy's `etcd` table without defaults
+---@return string?
+local function check_listener(etcd, given, listener, warn)
+	local tls, prefix = etcd.tls, listener.prefix
+	local scheme, enables_tls = prefix .. "scheme", first_set(tls, { "client_auth", "cert", "auto" }, prefix)
+	if serves_tls(etcd, listener) then
+		local verifies = first_set(tls, { "client_auth", "ca" }, prefix)
+		if tls[prefix .. "auto"] and verifies then
+			warn("etcd.tls.%s has no effect with etcd.tls.%sauto: etcd does not authenticate %ss; set %scert and %skey instead",
+				verifies, prefix, listener.name, prefix, prefix)
+		elseif tls[prefix .. "client_auth"] == false and verifies then
+			warn("etcd.tls.%sclient_auth = false has no effect: etcd requires %s certificates whenever etcd.tls.%s is set",
+				prefix, listener.name, verifies)
+		end
+	elseif given[scheme] == "https" and enables_tls then
+		warn("etcd.tls.%s has no effect: etcd.listen.%s has no https URL", enables_tls, listener.name)
+	elseif given[scheme] == nil then
+		local key = enables_tls or first_set(tls, { "ca", "probe_cert" }, prefix)
+		local variable = first_set(etcd.extra, listener.extra)
+		if not key and not variable then return nil end
+		local message = warn('%s has no effect because etcd.%s is not set: %ss use plain HTTP without authentication; '
+			.. 'set etcd.%s = "https" (or "http" if this is intended)', key and "etcd.tls." .. key or "etcd.extra." .. variable,
+			scheme, listener.name, scheme)
+		return enables_tls and message
+	end
+end
+
+local function check_outputs(policy, warn)
+	local seen, uses_image = {}, type(policy.exec) == "function"
+	local relative = not policy.exec and policy.etcd.data_dir and not policy.etcd.data_dir:find "^/"
+	for _, output in ipairs(policy.output) do
+		uses_image = uses_image or not (KEEPS_RELATIVE_PATHS[output.template] or IGNORES_IMAGE[output.template])
+		if output.path == "-" then
+			local key = first_set(output, { "reload", "mode", "owner" })
+			if key then warn('output["-"].%s has no effect on standard output; remove it, or write to a file', key) end
+		else
+			local file = policy.output[2] and not output.path:find "\0" and paths.identity(output.path) or output.path
+			if seen[file] then warn("outputs %s and %s are the same file; remove one of them", seen[file], output.path) end
+			seen[file] = output.path
+			if relative and KEEPS_RELATIVE_PATHS[output.template] then
+				warn("etcd.data_dir is written to %s as a relative path; make it absolute unless etcd starts in this directory",
+					output.path)
+			end
+		end
+	end
+	if policy.etcd.image and not uses_image then warn "etcd.image has no effect without a static-pod output" end
+end
+
+---Returns all warnings about a policy, and separately those that forbid a bootstrap.
+---@param policy Policy
+---@param given table  the policy's `etcd` table without defaults
+---@return string[] warnings, string? plaintext
+function ineffective.find(policy, given)
+	local warnings, plaintext, etcd = {}, {}, policy.etcd
+	local function warn(message, ...)
+		warnings[#warnings + 1] = message:format(...)
+		return warnings[#warnings]
+	end
+	for _, listener in ipairs(LISTENERS) do plaintext[#plaintext + 1] = check_listener(etcd, given, listener, warn) end
+	local variable = first_set(etcd.extra, TLS_EXTRA)
+	if variable and not first_set(etcd.tls, { "cert", "auto", "peer_cert", "peer_auto" }) then
+		warn("etcd.extra.%s has no effect without TLS; set etcd.scheme and etcd.tls", variable)
+	end
+	for _, name in ipairs(check.sorted(etcd.extra)) do
+		if etcd.extra[name] == "" and (os.getenv(name) or "") ~= "" then
+			warn("etcd.extra.%s is empty and has no effect; to disable the setting, unset it in the environment", name)
+		end
+	end
+	if policy.upgrade and not policy.backup then
+		warn "upgrade has no effect without backup: a rolling upgrade takes a snapshot first; set backup.to"
+	end
+	if policy.backup and not policy.keep.house then
+		warn "backup.every has no effect on this node: with keep.house = false it takes no scheduled backups"
+	end
+	check_outputs(policy, warn)
+	return warnings, plaintext[1] and table.concat(plaintext, "; ")
+end
+
+---Refuses a plan that would bootstrap a new cluster despite `policy.plaintext`. A waiting node keeps waiting, because
+---its peers may belong to a cluster that is down, but exits with status 2 at the timeout.
+---@param policy Policy
+---@param facts Facts
+---@param plan Plan
+---@return Plan?, string?, Code?
+function ineffective.restrict(policy, facts, plan)
+	if not policy.plaintext then return plan end
+	local data = facts.data_dir
+	local started_before = data.state == "member" or data.claim or data.state == "hidden" and facts.journal.clusters[1]
+	if started_before or facts.clusters[1] then return plan end
+	local refusal = "refusing to bootstrap a new cluster: " .. policy.plaintext
+	if plan.action == "claim" or plan.action == "new" then return nil, refusal, "usage" end
+	if plan.action == "wait" and not plan.exit then plan.exit, plan.reason = 2, plan.reason .. "; " .. refusal end
+	return plan
+end
+
+return ineffective

@@ -1,0 +1,76 @@
+-- Users' files and paths, through the command line: encodings, error positions, limits and relative paths.
+-- SPDX-License-Identifier: MIT
+local fs = require "core.fs"
+local pki = require "spec.integration.pki"
+local scratch = require "spec.support.scratch"
+local workdir = require "spec.support.workdir"
+
+local BOM = "\xEF\xBB\xBF"
+
+describe("input files", function()
+	local here
+	before_each(function() here = scratch.new() end)
+	after_each(function() here:remove() end)
+
+	local function run(command, status, keys, etcd)
+		here:write("p.lua", ('return { discover = all_of { static { file = "nodes", self = "127.0.9.21" } }, '
+			.. 'etcd = { data_dir = "./data", version = "3.5.0", %s }, %s }'):format(etcd or "", keys or ""))
+		return workdir.run(here.dir, status, command, "p.lua")
+	end
+
+	it("check accepts a static file that is missing or lacks this node", function()
+		assert.equal("p.lua: ok\n", run("check", 0))
+		here:write("nodes", '["127.0.9.22"]')
+		assert.matches("warn: static: nodes: .*127.0.9.21", run("check", 0))
+	end)
+
+	for problem, text in pairs {
+		["line 2, column 3"] = '["a"\n  "b"]', ["64 levels"] = ("["):rep(1000), ["16777216 bytes"] = (" "):rep(17 << 20),
+		["20000 instances"] = ("127.0.0.1\n"):rep(20001), ["1024 bytes"] = ('[{"id":"%s"}]'):format(("x"):rep(1025)),
+	} do
+		it("check names the static file and reports: " .. problem, function()
+			here:write("nodes", text)
+			assert.matches("nodes.*" .. problem, run("check", 2))
+		end)
+	end
+
+	it("a text template loses its BOM and carriage returns", function()
+		here:write("t.txt", BOM .. "NAME={{name}}\r\n")
+		assert.equal("== -\nNAME=a\n", run("render", 0, 'output = { ["-"] = "t.txt" }'))
+	end)
+
+	for _, name in ipairs { "ca.crt", "node.crt", "node.key" } do
+		it("a BOM in " .. name .. " is refused before anything is changed", function()
+			here:write("nodes", "127.0.9.21")
+			pki.issue(pki.authority(here.dir), "node", { "127.0.9.21" })
+			here:write(name, BOM .. fs.read(here:path(name)))
+			assert.matches(name .. " starts with a byte order mark",
+				run("run", 1, nil, 'scheme = "https", tls = { ca = "ca.crt", cert = "node.crt", key = "node.key" }'))
+			assert.is_nil((fs.stat(here:path "data")))
+		end)
+	end
+
+	it("--config-file may spell an output's path differently", function()
+		here:write("nodes", "127.0.9.21")
+		here:write("bin/etcd", '#!/bin/sh\ncat "$2"', "0755")
+		local keys = 'output = { ["e.yml"] = "yaml" }, exec = { "bin/etcd", "--config-file", %q }'
+		assert.matches("bin/e.yml", run("run", 1, keys:format "bin/e.yml"))
+		assert.matches("other.yml", run("run", 1, 'exec = { "bin/etcd" }', 'extra = { ETCD_CONFIG_FILE = "other.yml" }'))
+		for _, path in ipairs { "./e.yml", "bin/../e.yml", here:path "/e.yml" } do
+			assert.matches('name: "127.0.9.21"', run("run", 0, keys:format(path)))
+			assert(fs.remove(here:path "e.yml"))
+		end
+	end)
+
+	for _, name in ipairs { "systemd", "systemd-unit", "upstart" } do
+		it(name .. " writes absolute paths", function()
+			local text = run("render", 0, ('output = { ["-"] = %q }, exec = { "bin/etcd", "--wal-dir", "wal", "--peer-crl-file=crl" }'):format(name),
+				'scheme = "https", tls = { cert = "c.pem", key = "/k.pem" }, extra = { ETCD_LOG_OUTPUTS = "stderr,log" }')
+			text = text:gsub('"', ""):gsub(here.dir:gsub("%p", "%%%0"), "CWD")
+			for _, expected in ipairs { "DATA_DIR=CWD/data\n", "CERT_FILE=CWD/c.pem\n", "KEY_FILE=/k.pem\n", "OUTPUTS=stderr,CWD/log\n",
+				name ~= "systemd" and "CWD/bin/etcd --wal-dir CWD/wal --peer-crl-file=CWD/crl\n" or nil } do
+				assert.matches(expected, text, 1, true)
+			end
+		end)
+	end
+end)
