@@ -242,6 +242,7 @@ describe("provider.json", function()
 		["self: an id, an address, or { url = ... } expected, got 7"] = { self = 7 },
 		["token_variable: an environment variable name expected"] = { token_variable = { 7 } },
 		["desired: a positive integer or a function expected, got 1.5"] = { desired = 1.5 },
+		["ca has no effect with tls"] = { ca = "/ca.pem", tls = { cert = "/client.pem" } },
 		["unknown option itmes; did you mean items?"] = { itmes = "a" },
 		["machine: unknown option adress"] = { machine = { adress = "a" } },
 		["states.on: booting, live, leaving, dead or unknown expected, got \"up\""] = { states = { on = "up" } },

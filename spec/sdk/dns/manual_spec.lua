@@ -6,7 +6,7 @@ local proc = require "core.proc"
 local scratch = require "spec.support.scratch"
 local task = require "core.task"
 
-local OPTIONS <const> = { "srv", "names", "rfc2136", "hosts" }
+local OPTIONS <const> = { "rfc2136", "hosts" }
 
 describe("docs/dns.md", function()
 	local text = assert(fs.read "docs/dns.md")
@@ -41,7 +41,7 @@ describe("docs/dns.md", function()
 	it("has policies that load", function()
 		local free = {}
 		for _, name in ipairs(OPTIONS) do
-			free[name] = require((name == "srv" or name == "names") and "providers." .. name or "registrars." .. name)
+			free[name] = require("registrars." .. name)
 		end
 		local count = 0
 		for block in text:gmatch "```lua\n(.-)```" do
