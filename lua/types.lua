@@ -1027,6 +1027,14 @@ function fs.locked(path) end
 local Lock = {}
 function Lock:close() end
 
+---@class core.option
+local option = {}
+--- Returns the edit distance of two names, counting a transposition as one edit.
+---@param a string
+---@param b string
+---@return integer
+function option.distance(a, b) end
+
 ---@class core.embed
 local embed = {}
 --- Compiles a module that is built into the binary; returns a message if there is none.

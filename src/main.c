@@ -46,6 +46,7 @@ static const luaL_Reg modules[] = {
 	{ "core.libraries", luaopen_core_libraries },
 	{ "core.log", luaopen_core_log },
 	{ "core.net", luaopen_core_net },
+	{ "core.option", luaopen_core_option },
 	{ "core.pipe", luaopen_core_pipe },
 	{ "core.proc", luaopen_core_proc },
 	{ "core.serve", luaopen_core_serve },

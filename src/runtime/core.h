@@ -54,6 +54,7 @@ int luaopen_core_json(lua_State *L);
 int luaopen_core_libraries(lua_State *L);
 int luaopen_core_log(lua_State *L);
 int luaopen_core_net(lua_State *L);
+int luaopen_core_option(lua_State *L);
 int luaopen_core_pipe(lua_State *L);
 int luaopen_core_proc(lua_State *L);
 int luaopen_core_serve(lua_State *L);

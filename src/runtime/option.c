@@ -6,7 +6,7 @@
 #include <ctype.h>
 #include <string.h>
 
-#define LONGEST 32 /* bytes of a name that may be like another */
+#define LONGEST 128 /* bytes of a name that may be like another */
 
 static size_t least(size_t a, size_t b)
 {
@@ -14,7 +14,7 @@ static size_t least(size_t a, size_t b)
 }
 
 /* How many letters must be changed, added, left out or swapped to turn a into b, both no longer
- * than LONGEST; as lua/util/nearest.lua counts. */
+ * than LONGEST. */
 static size_t distance(const char *a, const char *b)
 {
 	size_t m = strlen(b), rows[3][LONGEST + 1], *before = rows[0], *last = rows[1],
@@ -26,7 +26,8 @@ static size_t distance(const char *a, const char *b)
 		row[0] = i;
 		for (size_t j = 1; j <= m; j++) {
 			row[j] = least(least(last[j], row[j - 1]) + 1,
-			    last[j - 1] + (tolower(a[i - 1]) != tolower(b[j - 1])));
+			    last[j - 1] + (tolower((unsigned char)a[i - 1]) !=
+					      tolower((unsigned char)b[j - 1])));
 			if (i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1])
 				row[j] = least(row[j], before[j - 2] + 1);
 		}
@@ -105,4 +106,23 @@ double option_number(lua_State *L, int o, const char *key, double otherwise)
 	double value = luaL_optnumber(L, -1, otherwise);
 	lua_pop(L, 1);
 	return value;
+}
+
+/* option.distance(a, b) -> edits   (the greater length, if a name is too long to compare) */
+static int option_distance(lua_State *L)
+{
+	size_t m, n;
+	const char *a = luaL_checklstring(L, 1, &m), *b = luaL_checklstring(L, 2, &n);
+	size_t longer = m > n ? m : n;
+
+	lua_pushinteger(L, (lua_Integer)(longer > LONGEST ? longer : distance(a, b)));
+	return 1;
+}
+
+int luaopen_core_option(lua_State *L)
+{
+	static const luaL_Reg functions[] = { { "distance", option_distance }, { NULL, NULL } };
+
+	luaL_newlib(L, functions);
+	return 1;
 }
