@@ -45,6 +45,10 @@ function definitions.command_names()
 	return names
 end
 
+local function script_names()
+	return require "util.check".sorted(require "config.shipped".names)
+end
+
 ---@type cli.Command[]
 definitions.commands = {
 	{
@@ -145,6 +149,16 @@ definitions.commands = {
 		description = "A script in the module path or beside the policy overrides the built-in one of the same name.",
 		policy = "path", options = "luarc",
 		example = "modules policy.lua",
+	},
+	{
+		name = "export", summary = "copy a built-in script for editing",
+		description = "Writes it below DIR (default: the current directory), and never overwrites a file. "
+			.. "The copy overrides the built-in script if DIR is the policy's directory or in the module path.",
+		operands = {
+			{ key = "script", label = "NAME", required = true, choices = script_names },
+			{ key = "directory", label = "[DIR]" },
+		},
+		example = "export policies.rules.eviction /etc/etcd-bootstrap",
 	},
 	{
 		name = "test", summary = "run a policy's specs with busted",

@@ -1,0 +1,39 @@
+-- The `export` command: writes a built-in script to the place where it overrides the built-in one.
+-- SPDX-License-Identifier: MIT
+local check = require "util.check"
+local embed = require "core.embed"
+local exit = require "cluster.exit"
+local fs = require "core.fs"
+local nearest = require "util.nearest"
+local shipped = require "config.shipped"
+
+-- Returns the script that a misspelled name, a short name ("hetzner") or a file name most likely means.
+local function suggestion(name)
+	local full_names = {}
+	for _, full in ipairs(check.sorted(shipped.names)) do
+		local short = full:match "[^.]+$"
+		full_names[full], full_names[short] = full, full_names[short] or full
+	end
+	return full_names[nearest.name(name:gsub("%.lua$", ""):gsub("/", "."), check.sorted(full_names))]
+end
+
+---@param options {script: string, directory: string?}
+---@return integer status
+return function(_, options)
+	local name = options.script
+	if not shipped.names[name] then
+		local meant = suggestion(name)
+		return exit.usage(("export: no built-in script %s; %s"):format(check.shown(name),
+			meant and ("did you mean %s?"):format(meant) or "`etcd-bootstrap modules` lists them"))
+	end
+	if options.directory == "" then return exit.usage "export: DIR is empty; omit it to use the current directory" end
+	local path = ("%s/%s.lua"):format((options.directory or "."):gsub("/+$", ""), (name:gsub("%.", "/")))
+	if fs.stat(path) then
+		return exit.usage(("export: %s already exists; move it away or choose another directory"):format(path))
+	end
+	local ok, message = fs.mkdir(path:match "^(.*)/")
+	if ok then ok, message = fs.create(path, embed.source(name)) end
+	if not ok then return exit.failed("export: " .. message) end
+	io.stdout:write(path, "\n")
+	return exit.OK
+end
