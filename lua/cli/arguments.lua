@@ -13,6 +13,7 @@ local arguments = {}
 ---@field path string[]
 ---@field args table<string|integer, string>
 ---@field overrides table<string, boolean>
+---@field allow_io? boolean  the policy's top level may write files, send requests and run programs
 ---@field signal? fun(name: string)  set by a command that handles signals itself
 ---@field [string] any
 

@@ -9,6 +9,7 @@ local help = lazy "cli.help"
 local instrument = lazy "cli.instrument"
 local log = require "core.log"
 local policy_file = require "cli.policy_file"
+local signals = require "util.signals"
 local task = require "core.task"
 
 local cli = {}
@@ -26,6 +27,7 @@ end
 local function execute(command, options)
 	local policy, why
 	if command.policy and command.policy ~= "path" then
+		options.allow_io = command.policy == "load" and command.name ~= "plan" and not options.replay
 		policy, why = policy_file.load(options, command.policy)
 		if not policy then return exit.usage(why) end
 	end
@@ -36,12 +38,13 @@ end
 -- options.signal receives the signals instead.
 local function until_signal(command, options)
 	local caught
+	local next_signal = signals.receiver()
 	local work = task.spawn(execute, command, options)
-	local signals = task.spawn(function()
-		local number, name = task.signal()
+	local watcher = task.spawn(function()
+		local number, name = next_signal()
 		while options.signal do
 			options.signal(name)
-			number, name = task.signal()
+			number, name = next_signal()
 		end
 		caught = number
 		log.warn(("ended by %s"):format(name))
@@ -49,7 +52,7 @@ local function until_signal(command, options)
 	end)
 	local status, why = work:join()
 	cleanup.wait()
-	signals:cancel()
+	watcher:cancel()
 	if caught then return 128 + caught end
 	if math.type(status) == "integer" then return status end
 	return exit.failed(tostring(why or "internal error: the command returned no exit status"))

@@ -3,11 +3,14 @@
 local datadir = require "etcd.storage.datadir"
 local definitions = require "cli.definitions"
 local fs = require "core.fs"
+local guarded = require "util.guarded"
 local lazy = require "util.lazy"
 local handover = lazy "cluster.launch.handover"
 local log = require "core.log"
+local modules = require "config.modules"
 local policies = require "config.load"
 local sandbox = require "config.sandbox"
+local task = require "core.task"
 local template = require "config.template"
 
 local policy_file = {}
@@ -29,6 +32,15 @@ local function has_text_template(policy)
 	return false
 end
 
+-- Loads the overrides that would otherwise be read only when they are needed, perhaps during an outage.
+-- Returns the first error.
+local function load_overrides()
+	for _, name in ipairs(modules.nested_overrides()) do
+		local ok, raised = task.pure("the top level of " .. name, guarded.CPU_LIMIT, modules.require, name)
+		if not ok then return ("cannot load %s: %s"):format(name, guarded.raised(raised)) end
+	end
+end
+
 ---Loads `options.policy`. A broken text template must not stop a node with intact data, so on such a node it is only
 ---logged, unless the mode is "strict".
 ---@param options cli.Options
@@ -37,6 +49,9 @@ end
 function policy_file.load(options, mode)
 	local policy, why = policies.load(options.policy, options)
 	if not policy then return nil, why end
+	local script_error = load_overrides()
+	if script_error and (mode == "strict" or mode == "reload") then return nil, script_error end
+	if script_error then log.error(script_error) end
 	local broken = has_text_template(policy) and handover.unfillable(policy)
 	if broken then
 		broken = options.policy .. ": " .. broken
@@ -45,6 +60,17 @@ function policy_file.load(options, mode)
 	end
 	for _, text in ipairs(sandbox.unread()) do log.warn(text) end
 	return policy
+end
+
+---Loads the policy again. If that fails, the scripts of the running policy stay in use.
+---@param options cli.Options
+---@return Policy? policy, string? message, function? undo  to call if the new policy is rejected after all
+function policy_file.reload(options)
+	local undo = modules.checkpoint()
+	local policy, message = policy_file.load(options, "reload")
+	if policy then return policy, nil, undo end
+	undo()
+	return nil, message
 end
 
 return policy_file

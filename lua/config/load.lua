@@ -353,13 +353,19 @@ local MOST = 20 -- makers whose options are wrong, in one file
 
 -- Runs the file.  Where one of our makers raises, the file is run again without that call, to find further faults.
 -- -> true, what it returned, the messages | false, what it raised
-local function run(what, chunk)
+-- Only the first run may have side effects.
+local function run(what, chunk, allow_io)
 	local messages, calls = {}, { left_out = {} }
 	while true do
 		modules.calls, calls.count = calls, 0
-		local fine, result = task.pure(what, PATIENCE, chunk)
+		local fine, result
+		if allow_io and not messages[1] then
+			fine, result = task.guard(PATIENCE, chunk)
+		else
+			fine, result = task.pure(what, PATIENCE, chunk)
+		end
 		if fine then return true, result, messages end
-		local known = type(result) ~= "string" or result == messages[#messages]
+		local known = type(result) ~= "string" or result == messages[#messages] or allow_io and result:find(what, 1, true)
 		if not known then messages[#messages + 1] = result end
 		if known or calls.count == 0 or #messages == MOST then
 			return false, messages[1] and in_order(messages) or result
@@ -369,7 +375,7 @@ local function run(what, chunk)
 end
 
 ---@param path string
----@param options {path: string[]?, args: table?, output: table?, timeout: number?}?
+---@param options {path: string[]?, args: table?, output: table?, timeout: number?, allow_io: boolean?}?
 ---@return Policy|nil, string?, Code?
 function policy.load(path, options)
 	options = options or {}
@@ -383,7 +389,7 @@ function policy.load(path, options)
 		return usage("%s%s", broken, comma and "; a comma may be missing before it" or "")
 	end
 	local what = "the top level of " .. path
-	local fine, result, messages = run(what, chunk)
+	local fine, result, messages = run(what .. " under check, plan, render or test", chunk, options.allow_io)
 	if not fine then return told(path, result, options.args or {}) end
 	fine, result = task.pure(what, PATIENCE, policy_of, path, result, options) -- it runs templates of the user's
 	if fine and not messages[1] then return result end

@@ -7,6 +7,7 @@
 -- SPDX-License-Identifier: MIT
 local embed = require "core.embed"
 local fs = require "core.fs"
+local legacy = require "config.legacy"
 local libraries = require "config.libraries"
 local log = require "core.log"
 local proc = require "core.proc"
@@ -55,6 +56,14 @@ function modules.setup(o)
 	stale = true
 end
 
+-- Returns a function that undoes later calls of modules.setup, so that a rejected reload keeps the running scripts.
+function modules.checkpoint()
+	local saved = table.pack(modules.dirs, modules.policy, modules.env, source.texts, loaded, paths, stale)
+	return function()
+		modules.dirs, modules.policy, modules.env, source.texts, loaded, paths, stale = table.unpack(saved, 1, saved.n)
+	end
+end
+
 -- Returns "providers" for providers.NAME, and so on; nil for nested helpers and other modules.
 local function kind_of(name)
 	local kind = name:match "^(%l+)%.[^.]+$"
@@ -94,10 +103,10 @@ end
 local function trusted(path, stat)
 	if proc.uid() ~= 0 or stat.type == "link" then return true end
 	if stat.mode & 2 ~= 0 then
-		return nil, ("%s may be written by everybody, and root would run it: chmod o-w %s")
+		return nil, ("refusing to run world-writable %s as root; fix it with chmod o-w %s")
 			:format(path, path), "denied"
 	elseif stat.mode & 16 ~= 0 then
-		log.warn(("%s may be written by a group, and root runs it"):format(path))
+		log.warn(("%s is group-writable and runs as root; fix it with chmod g-w"):format(path))
 	end
 	return true
 end
@@ -110,7 +119,7 @@ function modules.source(path)
 	local stat, why, code = fs.stat(path, { follow = true })
 	if not stat then return nil, why, code end
 	if stat.type == "directory" then
-		return nil, path .. " is a directory; name a Lua file", "io"
+		return nil, path .. " is a directory, not a Lua file", "io"
 	end
 	local fine
 	fine, why, code = trusted(path, stat)
@@ -128,11 +137,13 @@ local function callable(value)
 	return type(value) == "function" or type(value) == "table" and meta and rawget(meta, "__call") ~= nil
 end
 
+local script_realm = sealed.realm()
+
 -- The `require` of shipped scripts and their overrides. A library wins over a user's file of the same name here, so
 -- that an unrelated json.lua beside the policy cannot break a provider.
 local function script_require(name)
 	if type(name) ~= "string" then error("require: a module name expected", 2) end
-	local library = libraries.get(name)
+	local library = libraries.get(name, script_realm)
 	if library then return library end
 	if debug.getinfo(2, "S").source:find "^@lua/" and not shipped.names[name] then return require(name) end -- UNCONVERTED
 	return modules.require(name)
@@ -143,7 +154,7 @@ local script_env = stdlib.environment({ require = script_require }, function(_, 
 	local ok, value = pcall(function() return (modules.env or _G)[name] end)
 	if ok then return value end
 	error(type(value) == "string" and value:gsub("^%S*config/modules%.lua:%d+: ", "") or value, 2)
-end)
+end, script_realm)
 
 local function run_builtin(name)
 	local chunk = embed.load(name)
@@ -200,8 +211,9 @@ local function unknown(name)
 	end
 	for library in pairs(libraries.globals) do known[#known + 1] = library end
 	for library in pairs(libraries.modules) do known[#known + 1] = library end
+	local replacement = legacy.replacement(name)
 	return ("no module %q in %s or in the public API%s")
-		:format(name, table.concat(modules.dirs, ", "), nearest.hint(name, known))
+		:format(name, table.concat(modules.dirs, ", "), replacement and "; " .. replacement or nearest.hint(name, known))
 end
 
 -- Returns a script: the user's file if there is one, otherwise the built-in. Raises if it cannot be loaded.
@@ -242,11 +254,14 @@ function modules.reach(name)
 	if type(name) ~= "string" then error("require: a module name expected", 2) end
 	local library, path = libraries.get(name), modules.find(name)
 	if library and path and path ~= modules.policy then
+		-- A user's os.lua or core/log.lua is their own module.
+		if not libraries.globals[name] and not libraries.modules[name] then return modules.require(name) end
 		error(("%q is a library of etcd-bootstrap, and the file %s has the same name; rename the file"):format(name, path), 2)
 	elseif library then
 		return library
 	elseif shipped.names[name] and not path then
-		return sealed.of(modules.require(name), name:match "[^.]*$", nil, name:find "^markers" and no_marker or no_function)
+		local intercept = name:find "^markers" and no_marker or no_function
+		return sealed.of(modules.require(name), name:match "[^.]*$", { intercept = intercept })
 	end
 	return modules.require(name)
 end
@@ -272,13 +287,18 @@ local function scan(dir, prefix, found, depth)
 	end
 end
 
--- Every module that may be replaced, and which file wins.
----@return {name: string, file: string}[] sorted by name
-function modules.list()
-	local found, rows = {}, {}
+local function user_scripts()
+	local found = {}
 	for _, dir in ipairs(modules.dirs) do
 		for _, kind in ipairs(shipped.kinds) do scan(dir .. "/" .. kind, kind .. ".", found, 1) end
 	end
+	return found
+end
+
+-- Every module that may be replaced, and which file wins.
+---@return {name: string, file: string}[] sorted by name
+function modules.list()
+	local found, rows = user_scripts(), {}
 	for name in pairs(shipped.names) do
 		found[name] = found[name] or "(binary)"
 	end
@@ -287,6 +307,17 @@ function modules.list()
 	end
 	table.sort(rows, function(a, b) return a.name < b.name end)
 	return rows
+end
+
+-- Returns the overrides of nested scripts, such as decision rules, which are loaded only when first needed.
+---@return string[] names
+function modules.nested_overrides()
+	local names = {}
+	for name in pairs(user_scripts()) do
+		if shipped.names[name] and not kind_of(name) then names[#names + 1] = name end
+	end
+	table.sort(names)
+	return names
 end
 
 return modules

@@ -12,7 +12,7 @@ local script_metatables = setmetatable({}, { __mode = "k" })
 
 -- Scripts see only the metatables that scripts have set. The engine's would let them modify it.
 local function get_metatable(value)
-	if type(value) == "string" then return sealed.of(getmetatable "", "the metatable of strings") end
+	if type(value) == "string" then return sealed.of(getmetatable "", "getmetatable(\"\")") end
 	local meta = type(value) == "table" and debug.getmetatable(value) or nil
 	if meta and script_metatables[meta] then return getmetatable(value) end
 end
@@ -45,15 +45,12 @@ local stdlib = {}
 ---Returns an _ENV that has the standard library and `globals`, and refuses assignments.
 ---@param globals table<string, any>  receives the standard library
 ---@param resolve fun(globals: table, name: string): any  called for every other name
+---@param seal function?  the realm of the library proxies; see util.sealed
 ---@return table
-function stdlib.environment(globals, resolve)
+function stdlib.environment(globals, resolve, seal)
 	for _, name in ipairs(FUNCTIONS) do globals[name] = _G[name] end
-	for _, name in ipairs { "math", "string", "table", "utf8" } do globals[name] = libraries.get(name) end
+	for _, name in ipairs { "math", "os", "string", "table", "utf8" } do globals[name] = libraries.get(name, seal) end
 	globals.getmetatable, globals.setmetatable, globals.xpcall = get_metatable, set_metatable, call_with_handler
-	globals.os = sealed.of({
-		clock = os.clock, date = os.date, difftime = os.difftime, time = os.time,
-		getenv = function(name) return os.getenv(name) end, -- testing.env and replay replace os.getenv
-	}, "os", libraries.hidden.os)
 	setmetatable(globals, { __index = resolve })
 	-- The environment itself stays empty, because __newindex only sees absent keys.
 	globals._G = setmetatable({}, { __index = globals, __newindex = refuse_global, __metatable = false })

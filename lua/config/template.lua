@@ -12,6 +12,11 @@ local guarded = require "util.guarded"
 local template = {}
 for name, value in pairs(require "sdk.template") do template[name] = value end
 
+-- The earlier name of template.quote.sh. It always quotes.
+function template.shell(value)
+	return "'" .. value:gsub("'", "'\\''") .. "'"
+end
+
 local function usage(fmt, ...)
 	return nil, fmt:format(...), "usage"
 end

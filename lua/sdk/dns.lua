@@ -3,13 +3,14 @@
 local lazy = require "util.lazy"
 local lookup = lazy "sdk.dns.lookup"
 local message = lazy "sdk.dns.message"
+local primitive = require "util.primitive"
 local records = lazy "sdk.dns.records"
 local update = lazy "sdk.dns.update"
 local zone = lazy "sdk.dns.zone"
 
 ---@alias DnsRecord {name: string, type: string, ttl: integer, value: string?}
 ---@alias DnsRecordSet {name: string, type: string, ttl: integer, values: string[]}
----@alias DnsResolver {server: string?, timeout: number?}
+---@alias DnsResolver {server: string?, timeout: (number|string)?}
 
 ---@class sdk.dns
 local dns = {}
@@ -21,7 +22,7 @@ local dns = {}
 ---@param description string?  what errors call the records
 ---@return DnsRecord[]? records, string? message, Code? code
 function dns.lookup(name, record_type, resolver, description)
-	return lookup.records(name, record_type, resolver or {}, description)
+	return lookup.records(name, record_type, primitive.timeouts(resolver or {}), description)
 end
 
 ---(waits) Looks up A and AAAA records concurrently.
@@ -29,7 +30,7 @@ end
 ---@param resolver DnsResolver?
 ---@return {v4: string[], v6: string[], records: DnsRecord[]}? addresses, string? message, Code? code
 function dns.addresses(name, resolver)
-	return lookup.addresses(name, resolver or {})
+	return lookup.addresses(name, primitive.timeouts(resolver or {}))
 end
 
 ---Returns the `lag` of an inventory built from these records: their TTL, capped at 15 seconds.

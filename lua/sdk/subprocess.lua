@@ -1,13 +1,14 @@
 -- sdk.subprocess: runs programs, and Lua functions that may block, in child processes.
 -- SPDX-License-Identifier: MIT
 local fork = require "util.fork"
+local primitive = require "util.primitive"
 local proc = require "core.proc"
 
 ---@class SubprocessCommand
 ---@field [integer] string|function  the program and its arguments (no shell is involved), or one Lua function
 ---@field env table<string, string|false>?  added to the environment; false removes a variable
 ---@field limit integer?  most bytes of output to capture
----@field timeout number?  for run: seconds until the process group is killed
+---@field timeout (number|string)?  for run: time until the process group is killed
 ---@field stdout string?  for spawn: "inherit" (default), "null", "pipe" or a path
 ---@field stderr string?  like stdout
 
@@ -17,23 +18,16 @@ local proc = require "core.proc"
 ---@field stdout string
 ---@field stderr string
 
--- These look up their primitive on each call, because recording and replay replace it.
 ---@class sdk.subprocess
 local subprocess = {}
 
 ---(waits) Runs a program and captures its output. A non-zero exit status is a result, not an error.
----@param command SubprocessCommand
----@return SubprocessResult? result, string? message, Code? code
-function subprocess.run(command)
-	return proc.run(command --[[@as any]])
-end
+---@type fun(command: SubprocessCommand): SubprocessResult?, string?, Code?
+subprocess.run = primitive.wrap(proc, "run", primitive.timeouts)
 
 ---Starts a program without waiting for it.
----@param command SubprocessCommand
----@return Child? child, string? message, Code? code
-function subprocess.spawn(command)
-	return proc.spawn(command --[[@as any]])
-end
+---@type fun(command: SubprocessCommand): Child?, string?, Code?
+subprocess.spawn = primitive.wrap(proc, "spawn")
 
 ---(waits) Calls f(...) in a child process with a 10 s timeout, so that a hung network mount cannot block this one.
 ---@param path string  the file or directory that f accesses, for messages

@@ -21,10 +21,11 @@ end
 
 local function load_policy(node)
 	node.backup_due = nil
-	local policy, message = node.load(node.options)
+	local policy, message, undo = node.load(node.options)
 	local old = node.policy
 	if policy and (policy.state_dir ~= old.state_dir or policy.etcd.data_dir ~= old.etcd.data_dir) then
 		policy, message = nil, "changing state_dir or etcd.data_dir requires a restart"
+		if undo then undo() end
 	end
 	if not policy then return log.error("reload failed, keeping the current policy: " .. message) end
 	if store_name(policy) ~= store_name(old) then maintenance.cancel_backups(node) end

@@ -9,6 +9,7 @@ local guarded = {}
 
 -- Seconds of CPU time from one wait to the next.  Waiting does not count: a cloud may take long to answer.
 local PATIENCE = 5
+guarded.CPU_LIMIT = PATIENCE
 
 -- A deep copy, in which keys, userdata and functions are shared.  It has no metatables: by them a policy could reach
 -- the original.

@@ -1,65 +1,90 @@
--- sealed.lua - makes read-only twins of the program's own tables, for policies.  A twin can be indexed, called and
--- listed like its table; setting a field in it raises.  So nothing that a policy does changes the program.
+-- Read-only proxies of the engine's tables, for scripts. A proxy can be indexed, called and iterated like its table.
 -- SPDX-License-Identifier: MIT
 
 local sealed = {}
 
-local twins = setmetatable({}, { __mode = "k" })
-local made = setmetatable({}, { __mode = "k" })
+---@class SealOptions
+---@field hidden table<string, string>?  fields that scripts cannot read, with the advice that the error gives
+---@field intercept (fun(): any)?  a non-nil result replaces a call of the proxy, or of a table in it
+---@field additions table<string, any>?  receives the new fields that scripts assign; without it they are refused
 
--- The twin's __index, which asks the table and then the table's own __index; and the table's __call.
-local function reader(value, name, hidden, instead)
-	local meta = debug.getmetatable(value)
-	local index = meta and meta.__index
-	return function(_, key)
-		if hidden[key] then error(("%s.%s is not for policies: %s"):format(name, key, hidden[key]), 2) end
-		local field = rawget(value, key)
-		if field == nil and type(index) == "function" then return index(value, key) end
-		if field == nil and index then field = index[key] end
+local is_proxy = setmetatable({}, { __mode = "k" })
+
+---@param value table
+---@param name string
+---@param options SealOptions
+---@param seal function  for nested tables
+local function metatable_for(value, name, options, seal)
+	local hidden, additions, intercept = options.hidden or {}, options.additions, options.intercept
+	local original = debug.getmetatable(value) or {}
+	local index = original.__index
+	local meta = { __metatable = false }
+
+	local function nested(key, field)
 		if type(field) ~= "table" then return field end
-		return twins[field] or sealed.of(field, ("%s.%s"):format(name, tostring(key)), nil, instead)
-	end, meta and meta.__call
-end
+		return seal(field, ("%s.%s"):format(name, tostring(key)), { intercept = intercept })
+	end
 
----@generic T
----@param value T
----@param name string  for messages
----@param hidden table<string, string>?  fields that are not for policies, and what to do instead
----@param instead (fun(): any)?  what a call returns without being made; nil: it is made
----@return T
-function sealed.of(value, name, hidden, instead)
-	if type(value) ~= "table" or made[value] then return value end
-	if twins[value] then return twins[value] end
-	local twin, meta = {}, { __metatable = false }
-	local call
-	meta.__index, call = reader(value, name, hidden or {}, instead)
-	meta.__newindex = function(_, key)
-		error(("%s.%s is assigned, and libraries cannot be changed: write a local function"):format(name, tostring(key)), 2)
-	end
-	meta.__len = function() return #value end
-	meta.__pairs = function()
-		local step, state, first = pairs(value)
-		return function(_, key)
-			local following, field = step(state, key)
-			while hidden and hidden[following] do following, field = step(state, following) end
-			return following, sealed.of(field, ("%s.%s"):format(name, tostring(following)), nil, instead)
-		end, twin, first
-	end
-	if call then
-		meta.__call = function(_, ...)
-			local other = instead and instead()
-			if other ~= nil then return other end
-			return value(...)
+	function meta.__index(_, key)
+		if hidden[key] then error(("%s.%s is not available to scripts: %s"):format(name, key, hidden[key]), 2) end
+		local field = rawget(value, key)
+		if field == nil then
+			if additions and additions[key] ~= nil then return additions[key] end
+			if type(index) == "function" then return index(value, key) end
+			field = index and index[key]
 		end
+		return nested(key, field)
 	end
-	twins[value], made[twin] = setmetatable(twin, meta), true
-	return twin
+
+	function meta.__newindex(_, key, field)
+		if not additions or type(key) ~= "string" or hidden[key] or value[key] ~= nil then
+			error(("cannot assign %s.%s: it is read-only; use a local variable"):format(name, tostring(key)), 2)
+		end
+		additions[key] = field
+	end
+
+	function meta.__len() return #value end
+
+	function meta.__pairs(proxy)
+		local step, state, first = pairs(value)
+		return function(_, previous)
+			local key, field = step(state, previous)
+			while hidden[key] do key, field = step(state, key) end
+			return key, nested(key, field)
+		end, proxy, first
+	end
+
+	meta.__call = original.__call and function(_, ...)
+		local replacement = intercept and intercept()
+		if replacement ~= nil then return replacement end
+		return value(...)
+	end
+	return meta
 end
 
--- Whether a value is such a twin.  It is safe to read: its metamethods are those above.
+---Returns a function that makes one proxy per table. Realms share no proxies, so rawset in one is unseen in another.
+---@return fun(value: any, name: string, options: SealOptions?): any
+function sealed.realm()
+	local proxies = setmetatable({}, { __mode = "k" })
+	local function seal(value, name, options)
+		if type(value) ~= "table" then return value end
+		if not proxies[value] then
+			local proxy = setmetatable({}, metatable_for(value, name, options or {}, seal))
+			proxies[value], is_proxy[proxy] = proxy, true
+		end
+		return proxies[value]
+	end
+	return seal
+end
+
+---The realm of policy files.
+sealed.of = sealed.realm()
+
+---Returns whether a value is a proxy.
+---@param value any
 ---@return boolean
 function sealed.is(value)
-	return made[value] == true
+	return is_proxy[value] == true
 end
 
 return sealed

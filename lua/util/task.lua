@@ -4,8 +4,15 @@
 local core = require "core.task"
 local backoff = require "util.backoff"
 local check = require "util.check"
+local duration = require "util.duration"
+local primitive = require "util.primitive"
+local signals = require "util.signals"
 
-local task = setmetatable({}, { __index = core })
+local task = setmetatable({
+	guard = primitive.wrap(core, "guard", duration.seconds),
+	signal = signals.observe,
+	sleep = primitive.wrap(core, "sleep", duration.seconds),
+}, { __index = core })
 
 local function closing(f)
 	return setmetatable({}, { __close = function(_, problem) f(problem) end })
@@ -83,6 +90,7 @@ end
 ---@param seconds number
 ---@return any ...
 function task.within(seconds, f, ...)
+	seconds = duration.seconds(seconds)
 	local args = table.pack(...)
 
 	return task.race(function()

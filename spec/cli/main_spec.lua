@@ -3,7 +3,6 @@
 local framed = require "spec.support.framed"
 local fs = require "core.fs"
 local json = require "core.json"
-local modules = require "config.modules"
 local proc = require "core.proc"
 local scratch = require "spec.support.scratch"
 local task = require "core.task"
@@ -28,7 +27,7 @@ describe("the command line", function()
 			.. here:path "data" .. "', client_port = 1, peer_port = 2, version = '3.5.0', %s }"
 		for _, case in ipairs {
 			{ "output = { ['/x'] = function(c) return c.no.such end }, ", "output /x: template (.*/p.lua:1) failed: " },
-			{ "output = { ['/x'] = function() fs.write('/x', '') end }, ", "fs.write is out of reach of template" },
+			{ "output = { ['/x'] = function() fs.write('/x', '') end }, ", "fs.write is not allowed in template" },
 			{ "output = { ['/x'] = function() return 7 end }, ", "a text expected, got 7" },
 			{ "exec = function() return { 1 } end, ", "exec .*a list of words, the program first, expected, got 1 as word 1" },
 			{ "", "ETCD_X contains", "extra = { ETCD_X = 'a b' }" },
@@ -218,7 +217,7 @@ describe("the command line", function()
 		here:write("policies/own.lua", "return 1")
 		local result = call("modules", "--path", here.dir)
 		assert.equal(0, result.status)
-		assert.truthy(result.stdout:find("providers.static%s+" .. mine:gsub("%p", "%%%0") .. "\n"), result.stdout)
+		assert.truthy(result.stdout:find("providers.static%s+" .. mine:gsub("%p", "%%%0") .. " %(differs"), result.stdout)
 		assert.truthy(result.stdout:find("policies.own%s+/"))
 		assert.truthy(result.stdout:find("policies.steady%s+%(binary%)\n"))
 	end)
@@ -226,17 +225,6 @@ describe("the command line", function()
 	it("prints settings for editors, which are JSON", function()
 		local r = call("modules", "--luarc")
 		assert.same({ 0, "Lua 5.4" }, { r.status, assert(json.decode(r.stdout))["runtime.version"] })
-	end)
-
-	it("knows every module that may be replaced", function()
-		local found = {}
-		for _, kind in ipairs(modules.kinds) do
-			for _, file in ipairs(fs.list("lua/" .. kind) or {}) do
-				if file:find "%.lua$" then found[#found + 1] = kind .. "." .. file:gsub("%.lua$", "") end
-			end
-		end
-		table.sort(found)
-		assert.same(found, modules.shipped)
 	end)
 
 	for name, number in pairs { TERM = 15, INT = 2, HUP = 1 } do

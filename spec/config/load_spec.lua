@@ -201,7 +201,7 @@ describe("policy", function()
 		local path = here:write("p.lua", "return { " .. STATIC .. " }", "0664")
 		local lines, p = scratch.logged(policy.load, path)
 		assert.truthy(p)
-		assert.truthy(lines[1]:find("^warn: .*p.lua may be written by a group"), lines[1])
+		assert.truthy(lines[1]:find("^warn: .*p.lua is group%-writable"), lines[1])
 	end)
 
 	it("gives the arguments as args, the library by name and the time", function()
@@ -237,7 +237,7 @@ describe("policy", function()
 	it("refuses a module that everybody may write", function()
 		here:write("mine.lua", "return 1", "0666")
 		local _, why = load "return { discover = require 'mine' }"
-		assert.truthy(why:find("mine.lua may be written by everybody", 1, true), why)
+		assert.truthy(why:find("world%-writable %S*mine.lua"), why)
 	end)
 
 	it("ends on modules that require one another", function()

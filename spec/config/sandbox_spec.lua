@@ -45,14 +45,15 @@ describe("a policy file", function()
 		"getmetatable(task).__index.sleep = error", "getmetatable(task.event()).__index.wait = error",
 		"getmetatable(json.list {}).__index = error", "require('string').format = error", "require('json').encode = error",
 		"require('providers.static').x = error", "require('cjson').encode = error", "table.insert(string, error)",
-		"require 'core.gate'", "require 'core.fs'", "require 'sdk.facts.clusters'", "require 'etcd.members'", "require 'package'",
+		"require 'core.gate'", "require 'core.etcd'", "require('core.fs').read = error", "require 'sdk.facts.clusters'",
+		"require 'etcd.members'", "require 'package'",
 		"require 'debug'", "require '_G'", "require 'io'", "require 'cluster.boot'", "require 'util.check'", "require 'aws.request'",
 		"debug.getregistry()", "load('x = 1')()", "loadfile('x')", "dofile('x')", "package.loaded.x = 1", "io.write 'x'",
-		"coroutine.wrap(error)()", "collectgarbage()", "setmetatable({}, { __gc = error })", "task.guard(9, error)",
-		"task.signal()", "task.pure('x', 9, error)", "_G.string.format = error", "string.dump(error).x = 1",
-		"math.randomseed(1)", "os.exit(0)", "log.setup { level = 'error' }", "os.execute('true')", "os.setlocale('C')",
-		"for k, f in pairs(math) do if k == 'randomseed' then f(1) end end math.x()",
-		"require 'config.sandbox'", "require './config/modules'", "require 'util.sealed'", "require 'core.task'", "require 'etcd.storage.datadir'",
+		"coroutine.wrap(error)()", "collectgarbage()", "setmetatable({}, { __gc = error })",
+		"task.pure('x', 9, error)", "_G.string.format = error", "string.dump(error).x = 1",
+		"os.exit(0)", "os.execute('true')", "os.setlocale('C')",
+		"for k in pairs(http) do if k == 'lead' then return { discover = next } end end http.x()",
+		"require 'config.sandbox'", "require './config/modules'", "require 'util.sealed'", "require('core.task').pure()", "require 'etcd.storage.datadir'",
 		"setmetatable(_G, {})", "getmetatable(_G).__index = error", "setmetatable(args, {})", "getmetatable(json.null).x = 1",
 		"xpcall(error, debug.traceback)", "error { faults = 7 }",
 	} do
@@ -112,6 +113,7 @@ describe("a policy file", function()
 			look(env.getmetatable(value), "getmetatable(" .. way .. ")")
 		end
 		for name in pairs(modules.libraries) do look(env[name], name) end
+		for name in pairs(require "config.libraries".modules) do look(env.require(name), name) end
 		for _, row in ipairs(modules.list()) do
 			if not row.name:find "^templates" and not row.name:find "%..*%." then look(env[row.name:match "[^.]+$"], row.name) end
 			look(env.require(row.name), "require " .. row.name)
@@ -303,8 +305,8 @@ describe("a policy file", function()
 		local p = assert(load("return { discover = static { '127.0.0.2', self = '127.0.0.2' },\n"
 			.. "decide = function() fs.write('/x', '') end }"))
 		local _, why = policy.decide(p, {})
-		assert.truthy(why:find("p.lua:2: fs.write is out of reach of decide (", 1, true), why)
-		assert.truthy(why:find("discover, register and on may do input and output", 1, true), why)
+		assert.truthy(why:find("p.lua:2: fs.write is not allowed in decide (", 1, true), why)
+		assert.truthy(why:find("move the call to discover, register or on", 1, true), why)
 	end)
 
 	it("may read local files while it is loaded, and its provider may do anything", function()

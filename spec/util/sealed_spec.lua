@@ -8,7 +8,7 @@ describe("a sealed table", function()
 		own = setmetatable({ 1, 2, name = "x", inner = { list = { 7 } }, secret = 3 }, {
 			__index = { inherited = "i" }, __call = function(_, a, b) return a + b, "more" end,
 		})
-		twin = sealed.of(own, "lib", { secret = "use name" })
+		twin = sealed.of(own, "lib", { hidden = { secret = "use name" } })
 	end)
 
 	it("is read, listed, measured and called like the table", function()
@@ -30,15 +30,15 @@ describe("a sealed table", function()
 	end)
 
 	it("cannot be changed, at any depth, nor by way of its metatable", function()
-		assert.error_matches(function() twin.name = "y" end, "^lib.name is assigned, and libraries cannot be changed")
-		assert.error_matches(function() twin.inner.list[1] = 8 end, "lib.inner.list.1 is assigned")
-		for _, inner in pairs(twin.inner) do assert.error_matches(function() inner[1] = 8 end, "lib.inner.list.1 is assigned") end
+		assert.error_matches(function() twin.name = "y" end, "^cannot assign lib.name: it is read%-only")
+		assert.error_matches(function() twin.inner.list[1] = 8 end, "cannot assign lib.inner.list.1")
+		for _, inner in pairs(twin.inner) do assert.error_matches(function() inner[1] = 8 end, "cannot assign lib.inner.list.1") end
 		assert.is_false(getmetatable(twin))
 		assert.same({ "x", 7 }, { own.name, own.inner.list[1] })
 	end)
 
 	it("says what to do instead of using what is not for policies", function()
-		assert.error_matches(function() return twin.secret end, "^lib.secret is not for policies: use name")
+		assert.error_matches(function() return twin.secret end, "^lib.secret is not available to scripts: use name")
 	end)
 
 	it("is the same one each time, and known as one", function()
@@ -48,7 +48,7 @@ describe("a sealed table", function()
 
 	it("can be called without the call being made", function()
 		local answer
-		local called = sealed.of(setmetatable({}, { __call = function() return "made" end }), "lib", nil, function() return answer end)
+		local called = sealed.of(setmetatable({}, { __call = function() return "made" end }), "lib", { intercept = function() return answer end })
 		assert.equal("made", called())
 		answer = "instead"
 		assert.equal("instead", called())

@@ -94,7 +94,7 @@ void no_effect(lua_State *L, const char *function)
 {
 	if (computes)
 		luaL_error(L,
-		    "%s is out of reach of %s, which only computes and may read local files: "
-		    "discover, register and on may do input and output",
+		    "%s is not allowed in %s, which may only read local files; "
+		    "move the call to discover, register or on",
 		    function, computes);
 }

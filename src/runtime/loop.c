@@ -466,7 +466,7 @@ int loop_wait(lua_State *L, struct op *op)
 
 	if (op->done)
 		return op->push(L, op);
-	no_effect(L, "to wait");
+	no_effect(L, "waiting");
 	if (!t) { /* a plain script or a spec: be synchronous */
 		while (!op->done)
 			turn();

@@ -9,5 +9,5 @@ local supervise = require "supervisor.supervise"
 ---@return integer status
 return function(policy, options)
 	if options.no_exec then return exit.usage "supervise always starts etcd; use run --no-exec instead" end
-	return supervise.run(policy, options, policy_file.load)
+	return supervise.run(policy, options, policy_file.reload)
 end

@@ -35,7 +35,7 @@ end
 ---@return table<string, function|table>
 function zone.options(own)
 	own.name, own.members = { zone.name, needed = true }, zone.members
-	own.ttl = { check.whole(0, (1 << 31) - 1, "whole seconds"), default = 60 }
+	own.ttl = { check.whole_seconds(0, (1 << 31) - 1), default = 60 }
 	own.srv, own.adopt = zone.srv, check.boolean
 	return own
 end

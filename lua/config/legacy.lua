@@ -1,0 +1,40 @@
+-- Engine modules that policies could require before the sdk existed, and what stands in for each.
+-- SPDX-License-Identifier: MIT
+local legacy = {}
+
+---Old names of public libraries.
+---@type table<string, string>
+legacy.aliases = {
+	["core.fs"] = "fs", ["core.http"] = "http", ["core.json"] = "json", ["core.log"] = "log", ["core.net"] = "net",
+	["core.task"] = "task", ["core.xml"] = "xml",
+}
+
+---Primitives that remain available under their own name, with the functions that they expose.
+---@type table<string, string[]>
+legacy.primitives = {
+	["core.crypto"] = { "base64", "certificate", "digest", "hex", "hmac", "matches", "random", "sha1", "sha256", "sign",
+		"unbase64" },
+	["core.proc"] = { "pid", "run", "spawn", "uid", "version" },
+}
+
+local PLAN = "return a plan from decide (see sdk.plan)"
+
+local REPLACEMENTS = {
+	["core.etcd"] = "use ids.hex for IDs; to change membership, " .. PLAN,
+	["core.gate"] = PLAN .. "; specs can call testing.judge",
+	["core.serve"] = "use the supervisor's endpoints (keep.listen)",
+	["core.sigv4"] = "use sdk.aws, or the sign option of http.request",
+	act = PLAN, members = PLAN, plan = "use sdk.plan", facts = "use sdk.facts", check = "use sdk.options",
+	nearest = "use sdk.options", records = "use sdk.dns",
+	coroutine = "use task", io = "use fs and sdk.subprocess",
+}
+
+---Returns what to do instead of requiring a private module; nil if the name is not known as one.
+---@param name string
+---@return string?
+function legacy.replacement(name)
+	return REPLACEMENTS[name] or name:find "^aws%." and "use sdk.aws" or name:find "^rows%." and "use policies.rules.*"
+		or nil
+end
+
+return legacy
