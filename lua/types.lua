@@ -605,11 +605,11 @@ function Permit:take(action) end
 ---@field method string?       default GET
 ---@field query table<string, any>?
 ---@field body table?          sent as JSON
----@field items Place?         where the list is; as a function of the answer it returns a list and, second, why it is not whole
+---@field items Place?         path of the list, or function(body, here, headers) returning the list, why it is incomplete, and why absence from it proves nothing
 ---@field next Place?          where the next page's address or token is
 ---@field page string?         the parameter that takes that token
 ---@field optional boolean?    of a further question: where the answer may not be read, or is not there, it is false
----@class vsphere.Options      of vsphere {}; see docs/vsphere.md
+---@class vsphere.Options      of vsphere {}; see docs/guides/vsphere.md
 ---@field server string?        HOST or HOST:PORT; `endpoint`, a URL, stands in its place
 ---@field endpoint string?
 ---@field user string
@@ -629,7 +629,7 @@ function Permit:take(action) end
 ---@field self string?          this machine's name, uuid or address
 ---@field timeout number?       seconds for one answer, 30
 ---@field pause number?         seconds of the first pause at most, 0.2
----@class provider.json: provider.Question  a cloud for provider.json; see docs/providers.md
+---@class provider.json: provider.Question  a cloud for provider.json; see docs/reference/providers.md
 ---@field endpoint string|fun(here: table): string
 ---@field machine {id: Place?, name: Place?, private_v4: Place?, private_v6: Place?, public_v4: Place?, public_v6: Place?, hostname: Place?, zone: Place?, region: Place?, state: Place?, launched: Place?, tags: Place?}
 ---@field states table<string, string>?  what the API's words stand for; any other is "unknown"
@@ -637,13 +637,16 @@ function Permit:take(action) end
 ---@field headers table<string, string>?
 ---@field token_file string?
 ---@field token_variable string|string[]|nil
----@field token function?      see lua/sdk/rest/token.lua
+---@field token rest.TokenSource?
 ---@field header string[]?     how the token is sent, default { "Authorization", "Bearer %s" }
 ---@field select table<string, any>?  the part of the query that chooses the cluster's machines
----@field belongs (fun(item: table, also: table, here: table): boolean, string?)?  the same choice made here; second, why not
+---@field belongs (fun(item: table, also: table, here: table, selected: boolean): boolean, string?)?  the same choice made here; second, why not
 ---@field self string|table|nil  this machine's id or address; { url =, headers =, field = } of its metadata
 ---@field here (fun(deadline: number, part: boolean?): table|nil, string?, Code?)?  (waits) what must be known before anything is asked
 ---@field also table<string, provider.Question>?  further questions, asked at the same time
+---@field search table[]?      queries that together list every instance; default: one request without `select`
+---@field details (fun(items: table[], also: table, fetch: function): string?)?  sends follow-up requests with fetch { path =, query = }; returns why the list is incomplete
+---@field tls Tls?             as for http.request
 ---@field expected (fun(also: table, here: table): string[])?  names of machines that must be listed
 ---@field doubt (fun(also: table, here: table): string?)?  why the list is not complete, if it is not
 ---@field desired integer|function|nil
