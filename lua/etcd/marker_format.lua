@@ -1,0 +1,84 @@
+-- Encodes, parses and validates the marker.
+-- SPDX-License-Identifier: MIT
+local check = require "util.check"
+local etcd = require "core.etcd"
+local format = require "util.format"
+local json = require "core.json"
+
+local marker = {}
+
+local function is_text(value)
+	return check.text(value) == nil
+end
+
+local function is_founder(who)
+	if type(who) ~= "table" or not is_text(who.name) or type(who.peer_urls) ~= "table" then return false end
+	for _, url in ipairs(who.peer_urls) do
+		if not is_text(url) then return false end
+	end
+	return #who.peer_urls > 0
+end
+
+local function is_list(list)
+	if type(list) ~= "table" then return false end
+	for _, who in ipairs(list) do
+		if not is_founder(who) then return false end
+	end
+	return #list > 0
+end
+
+local function is_id(id)
+	return type(id) == "string" and id:find "^%d+$" ~= nil and (pcall(etcd.hex, id))
+end
+
+local FIELDS = {
+	cluster_id = is_id, token = is_text, list = is_list, founder = is_text,
+	time = function(value) return math.type(value) == "integer" and value >= 0 end,
+	confirmed = function(value) return type(value) == "boolean" end,
+}
+
+-- Why a value is not a Marker; nil where it is one.
+local function not_a_marker(value)
+	if type(value) ~= "table" then return "it is not a marker" end
+	local supported, why = format.check(value, "the marker")
+	if not supported then return why end
+	for key, holds in pairs(FIELDS) do
+		if not holds(value[key]) then return key .. " is missing or wrong" end
+	end
+end
+
+-- Returns a copy without unknown keys. Released versions reject a marker that has any, so none may be written back.
+local function known_fields(m)
+	local known = {}
+	for key in pairs(FIELDS) do known[key] = m[key] end
+	known.list = {}
+	for i, who in ipairs(m.list) do known.list[i] = { name = who.name, peer_urls = who.peer_urls } end
+	return known
+end
+
+-- The text that stores keep: one JSON object, with ids in hex as etcd prints them.
+---@param m Marker
+---@return string
+function marker.text(m)
+	return json.encode {
+		cluster_id = etcd.hex(m.cluster_id), token = m.token, list = m.list, founder = m.founder, time = m.time,
+		confirmed = m.confirmed,
+	} .. "\n"
+end
+
+---@param text string
+---@return Marker|nil, string?, Code?
+function marker.parse(text)
+	local m, why = json.decode(text)
+	if why then return nil, why, "parse" end
+	if type(m) == "table" then
+		m.cluster_id = type(m.cluster_id) == "string" and etcd.decimal(m.cluster_id) or nil
+	end
+	why = not_a_marker(m)
+	if why then return nil, why, "parse" end
+	return known_fields(m)
+end
+
+marker.problem, marker.known_fields = not_a_marker, known_fields
+
+return marker
