@@ -1,87 +1,80 @@
--- directory.lua - backups in a directory, which should be on another machine's disk:
+-- A backup store in a directory, which should be on network storage:
 --
 --	backup = { to = directory { path = "/mnt/backups/etcd" } }
 --
--- A file gets its name when it is whole and flushed.  What a process that was killed has left behind is removed a day
--- later.
+-- A file gets its name once it is complete and flushed. All I/O runs in child processes, because the mount may hang.
 -- SPDX-License-Identifier: MIT
-local apart = require "util.fork"
-local check = require "util.check"
-local crypto = require "core.crypto"
-local fs = require "core.fs"
-local proc = require "core.proc"
-local task = require "core.task"
+local crypto = require "sdk.crypto"
+local fs = require "fs"
+local options = require "sdk.options"
+local store = require "sdk.store"
+local subprocess = require "sdk.subprocess"
+local task = require "task"
 
-local PART = 4 << 20 -- bytes that are read at once
-local LEFT_OVER = 86400 -- seconds
+local ABANDONED_AFTER = 86400 -- seconds until the partial file of a killed process is deleted
 
--- The names of the files that are whole, each with a / behind it.
-local function list(path)
-	local names, why, code = fs.list(path)
-	if code == "missing" then return "" end
-	if not names then return nil, why, code end
-	names[#names + 1] = ""
-	return (("/" .. table.concat(names, "/")):gsub("/%.[^/]*", ""):sub(2))
+-- Returns the file names joined by "/", since a child process cannot return a table.
+local function scan(path)
+	local names, message, code = fs.list(path)
+	if not names and code ~= "missing" then return nil, message, code end
+	local visible = {}
+	for _, name in ipairs(names or {}) do
+		if not name:find "^%." then visible[#visible + 1] = name end
+	end
+	if visible[1] then return table.concat(visible, "/") end
+	message = store.not_mounted({ path = path }, fs.read "/proc/self/mountinfo" or "", fs.read "/etc/fstab" or "")
+	if message then return nil, message, "io" end
+	return ""
 end
 
--- Makes the directory if need be, and removes what is left over.
+local function list(path)
+	local text, message, code = subprocess.call(path, scan, path)
+	if not text then return nil, message, code end
+	local names = {}
+	for name in text:gmatch "[^/]+" do names[#names + 1] = name end
+	return names
+end
+
 local function prepare(path)
-	local ok, why, code = fs.mkdir(path, { mode = "0700" })
-	if not ok then return nil, why, code end
+	local ok, message, code = fs.mkdir(path, { mode = "0700", inherit = true })
+	if not ok then return nil, message, code == "conflict" and "io" or code end
 	for _, name in ipairs(fs.list(path) or {}) do
 		local stat = name:find "^%..*%.part$" and fs.stat(path .. "/" .. name)
-		if stat and task.time() - stat.mtime > LEFT_OVER then fs.remove(path .. "/" .. name) end
+		if stat and task.time() - stat.mtime > ABANDONED_AFTER then fs.remove(path .. "/" .. name) end
 	end
 	return true
 end
 
--- (waits)
 local function put(path, name, read)
-	local part = ("%s/.%s-%s.part"):format(path, name, crypto.hex(crypto.random(4)))
-	local ok, why, code = apart.call(path, prepare, path)
-	local _ <close> = setmetatable({}, { __close = function()
-		proc.spawn { function() fs.remove(part) end, stdout = "null" }
+	local partial = ("%s/.%s-%s.part"):format(path, name, crypto.hex(crypto.random(4)))
+	local ok, message, code = subprocess.call(path, prepare, path)
+	local settled
+	local _ <close> = setmetatable({}, { __close = function() -- a cancelled task cannot wait
+		if not settled then subprocess.spawn { function() fs.remove(partial) end, stdout = "null" } end
 	end })
-	while ok do
+	while ok and not settled do
 		local bytes
-		bytes, why, code = read()
-		if why then break end
-		if not bytes then return apart.call(path, fs.rename, part, path .. "/" .. name) end
-		ok, why, code = apart.call(path, fs.append, part, bytes)
+		bytes, message, code = read()
+		if message then break end
+		if bytes then
+			ok, message, code = subprocess.call(path, fs.append, partial, bytes)
+		else
+			ok, message, code = subprocess.call(path, fs.rename, partial, path .. "/" .. name)
+			settled = ok
+		end
 	end
-	return nil, why, code
-end
-
-local function get(path, name)
-	local file, why
-	return function()
-		if not file then file, why = io.open(path .. "/" .. name, "rb") end
-		if not file then return nil, "cannot read " .. why, fs.stat(path .. "/" .. name) and "io" or "missing" end
-		local bytes
-		bytes, why = file:read(PART)
-		if not bytes then file:close() end
-		return bytes, why and ("cannot read %s/%s: %s"):format(path, name, why), why and "io"
-	end
-end
-
-local function absolute(value)
-	if check.text(value) or not value:find "^/" then return "an absolute path" end
-	return nil, value:find "^/+$" and "/" or (value:gsub("/+$", ""))
+	if settled then return true end
+	settled = code ~= "timeout" and subprocess.call(path, fs.remove, partial)
+	return nil, message, code
 end
 
 return function(given)
-	local path = check.read("directory", given, { path = { absolute, needed = true } }).path
+	local path = options.read("directory", given, { path = { store.absolute_path, needed = true } }).path
 	return {
 		what = path,
-		list = function()
-			local text, why, code = apart.call(path, list, path)
-			if not text then return nil, why, code end
-			local names = {}
-			for name in text:gmatch "([^/]+)/" do names[#names + 1] = name end
-			return names
-		end,
-		get = function(name) return get(path, name) end,
+		list = function() return list(path) end,
+		get = function(name) return store.file_reader(path .. "/" .. name) end,
 		put = function(name, read) return put(path, name, read) end,
-		remove = function(name) return apart.call(path, fs.remove, path .. "/" .. name) end,
+		remove = function(name) return subprocess.call(path, fs.remove, path .. "/" .. name) end,
 	}
 end

@@ -1,24 +1,27 @@
--- s3.lua - a marker that is an object in S3, or, with a prefix in the place of a key, backups that are objects there:
+-- A marker in an S3 object or, with `prefix` instead of `key`, a backup store in S3:
 --
 --	marker = s3 { bucket = "etcd-prod", key = "marker.json", region = "eu-west-1" }
 --	backup = { to = s3 { bucket = "etcd-prod", prefix = "backups/" } }
 --
--- S3 itself decides who wins: the first version is made only where there is none, and a later one only
--- in the place of the version that was read.  That there is none is believed of a bucket that is there
--- and says so of the key; whoever may not list the bucket is denied instead, and learns nothing.
---
--- Some stores that speak S3's language take no notice of these conditions, and would let two machines each reserve the
--- marker for a founding of its own.  So before every write the store has to refuse one whose condition does not hold.
--- That takes an object: a blank one is made first, which is no marker.
+-- Conditional writes decide which node gets the marker. Some S3-compatible servers ignore the conditions, and would let
+-- two nodes reserve it. So before each write, the server must reject one whose condition is false. That test needs an
+-- object, so a blank one, which counts as no marker, is created first.
 -- SPDX-License-Identifier: MIT
-local arguments = require "sdk.aws.api.arguments"
-local check = require "util.check"
-local marker = require "cluster.marker"
-local s3 = require "sdk.aws.s3"
+local aws = require "sdk.aws"
+local options = require "sdk.options"
+local store = require "sdk.store"
 
-local NOBODYS <const> = { if_match = '"00000000000000000000000000000000"' } -- a condition that no object meets
+local WRONG_VERSION <const> = { if_match = '"00000000000000000000000000000000"' }
+local ABSENT <const> = { if_none_match = "*" }
 
-local function named(o)
+local function object(o, key, deadline)
+	return {
+		bucket = o.bucket, key = key, region = o.region, endpoint = o.endpoint, ca = o.ca, kms_key = o.kms_key,
+		deadline = deadline,
+	}
+end
+
+local function label(o)
 	return ("the marker s3://%s/%s"):format(o.bucket, o.key)
 end
 
@@ -27,83 +30,90 @@ local function is_blank(text)
 end
 
 local function read(o, deadline)
-	local text, tag, code = s3.get { bucket = o.bucket, key = o.key, region = o.region, deadline = deadline }
+	local text, tag, code = aws.s3.get(object(o, o.key, deadline))
 	if text and is_blank(text) or not text and code == "missing" then return false end
-	if not text then return nil, ("cannot read %s: %s"):format(named(o), tag), code end
-	local m, why
-	m, why, code = marker.parse(text)
-	if not m then return nil, ("cannot read %s: %s"):format(named(o), why), code end
-	return m, tag
+	if not text then return nil, ("cannot read %s: %s"):format(label(o), tag), code end
+	local marker, message
+	marker, message, code = store.decode_marker(text)
+	if not marker then return nil, ("cannot read %s: %s"):format(label(o), message), code end
+	return marker, tag
 end
 
-local ABSENT <const> = { if_none_match = "*" } -- the condition that there is no object
-
--- Why a store that has this object cannot be trusted with a marker -> nil: it refuses what it must | message, code
--- It is asked to write the text that is there, so that nothing is lost where it does; with a blank more, since s3.put,
--- where it had to ask twice, takes a text that is there for written.
-local function distrust(o, put, text, conditions)
+-- Writes the current text, so nothing is lost if the server accepts it. The added newline matters: after a retry,
+-- s3.put reports success if the object already has the same text.
+local function test_conditions(o, put, text, conditions)
 	for _, condition in ipairs(conditions) do
-		local done, why, code = put(text .. "\n", condition)
-		if done then
-			return ("%s cannot be trusted: its store writes whether or not the condition of a write holds; use S3 itself, or a "
-				.. "store that heeds If-None-Match and If-Match"):format(named(o)), "usage"
+		local written, message, code = put(text .. "\n", condition)
+		if written then
+			return nil, ("%s cannot be trusted: the server ignores conditional writes; use one that supports If-None-Match "
+				.. "and If-Match"):format(label(o)), "usage"
 		elseif code ~= "conflict" then
-			return "cannot tell whether the store heeds conditions: " .. why, code
+			return nil, "cannot test whether the server supports conditional writes: " .. message, code
 		end
 	end
+	return true
 end
 
-local function write(o, m, tag, deadline)
+local function write(o, marker, tag, deadline)
 	local function put(body, condition)
-		local new, why, code = s3.put {
-			bucket = o.bucket, key = o.key, region = o.region, deadline = deadline, body = body,
-			if_match = condition.if_match, if_none_match = condition.if_none_match,
-		}
-		return new, not new and ("cannot write %s: %s"):format(named(o), why) or nil, code
+		local upload = object(o, o.key, deadline)
+		upload.body, upload.if_match, upload.if_none_match = body, condition.if_match, condition.if_none_match
+		local new, message, code = aws.s3.put(upload)
+		return new, not new and ("cannot write %s: %s"):format(label(o), message) or nil, code
 	end
 	if not tag then
-		local made, why, code = put("", ABSENT)
-		if not made and code ~= "conflict" then return nil, why, code end
+		local created, message, code = put("", ABSENT)
+		if not created and code ~= "conflict" then return nil, message, code end
 	end
-	local text, now, unread = s3.get { bucket = o.bucket, key = o.key, region = o.region, deadline = deadline }
-	if not text and unread ~= "missing" then return nil, ("cannot read %s: %s"):format(named(o), now), unread end
-	if not text or now ~= (tag or now) or not tag and not is_blank(text) then
-		return nil, named(o) .. " has been changed meanwhile", "conflict"
+	local text, current, unread = aws.s3.get(object(o, o.key, deadline))
+	if not text and unread ~= "missing" then return nil, ("cannot read %s: %s"):format(label(o), current), unread end
+	if not text or current ~= (tag or current) or not tag and not is_blank(text) then
+		return nil, label(o) .. " was changed by another node", "conflict"
 	end
-	local why, code = distrust(o, put, text, tag and { NOBODYS } or { NOBODYS, ABSENT })
-	if why then return nil, why, code end
-	return put(marker.text(m), { if_match = now })
+	local ok, message, code = test_conditions(o, put, text, tag and { WRONG_VERSION } or { WRONG_VERSION, ABSENT })
+	if not ok then return nil, message, code end
+	return put(store.encode_marker(marker), { if_match = current })
 end
 
-local function key(value)
-	return check.text(value) and "the marker's key, or for backups a prefix such as \"etcd/\","
-end
-
-local OPTIONS = {
-	bucket = { arguments.bucket, needed = true }, key = { key, needed = true }, region = arguments.region,
-}
-local OF_BACKUPS = { bucket = OPTIONS.bucket, prefix = arguments.text, region = arguments.region }
-
--- Where backups are kept; see BackupStore.
-local function store(o)
-	local function object(name)
-		return { bucket = o.bucket, key = o.prefix .. name, region = o.region }
-	end
+local function backup_store(o)
 	return {
 		what = ("s3://%s/%s"):format(o.bucket, o.prefix),
-		list = function() return s3.list(o) end,
-		get = function(name) return s3.reader(object(name)) end,
-		put = function(name, parts) return s3.write(object(name), parts) end,
-		remove = function(name) return s3.remove(object(name)) end,
+		list = function()
+			local names, message, code = aws.s3.list(o)
+			if code == "missing" then return {} end -- the bucket does not exist yet
+			return names, message, code
+		end,
+		get = function(name) return aws.s3.reader(object(o, o.prefix .. name)) end,
+		put = function(name, parts) return aws.s3.write(object(o, o.prefix .. name), parts) end,
+		remove = function(name) return aws.s3.remove(object(o, o.prefix .. name)) end,
 	}
 end
 
+local function key(value)
+	return options.text(value) and "the marker's key, or for backups a prefix such as \"etcd/\","
+end
+
+local function prefix(value)
+	if type(value) ~= "string" then return "a string" end
+end
+
+local function endpoint(value)
+	if options.text(value) or not value:find "^https?://[^/%s@?#][^%s@?#]*$" then
+		return "a URL such as \"https://s3.example.com:9000\""
+	end
+end
+
 local function make(_, given)
-	if type(given) == "table" and given.prefix then return store(check.read("s3", given, OF_BACKUPS)) end
-	local o = check.read("s3", given, OPTIONS)
+	local schema = {
+		bucket = { aws.bucket, needed = true }, region = aws.region, endpoint = endpoint, ca = options.text,
+		kms_key = options.text,
+	}
+	if type(given) == "table" and given.prefix then schema.prefix = prefix else schema.key = { key, needed = true } end
+	local o = options.read("s3", given, schema)
+	if o.prefix then return backup_store(o) end
 	return {
 		read = function(ask) return read(o, ask and ask.deadline) end,
-		write = function(m, tag, ask) return write(o, m, tag, ask and ask.deadline) end,
+		write = function(marker, tag, ask) return write(o, marker, tag, ask and ask.deadline) end,
 	}
 end
 

@@ -16,6 +16,9 @@ local request = lazy "sdk.aws.api.request"
 ---@class S3Object
 ---@field bucket string
 ---@field key string
+---@field endpoint string?  URL of an S3-compatible server
+---@field ca string?  path of its CA certificate
+---@field kms_key string?  encrypts new objects with SSE-KMS
 ---@field region string?
 ---@field deadline number?
 

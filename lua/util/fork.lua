@@ -10,6 +10,19 @@ local run = proc.run -- a recording has what is asked here, and not how
 local PATIENCE = 10 -- seconds
 local LIMIT = 64 << 20 -- bytes of what is returned
 
+-- A string travels as it is, since quoting binary data is slow.
+local function pack(value)
+	if type(value) == "string" then return string.pack("c1s4", "s", value) end
+	return string.pack("c1s4", "q", ("return %q"):format(value))
+end
+
+local function unpack(text, position)
+	if position > #text then return end
+	local kind, value, after = string.unpack("c1s4", text, position)
+	if kind == "q" then value = load(value, "=fork", "t", {})() end
+	return value, unpack(text, after)
+end
+
 -- (waits) f's results, or nil, message, code
 ---@param path string  where it reads or writes, for the message
 ---@param f fun(...: any): any, any, any  it does not wait, and returns up to three texts, numbers or booleans
@@ -18,12 +31,12 @@ function apart.call(path, f, ...)
 	local args = table.pack(...)
 	local ran, why, code = task.within(PATIENCE, run, { function()
 		local first, second, third = f(table.unpack(args, 1, args.n))
-		return ("return %q, %q, %q"):format(first, second, third)
+		return pack(first) .. pack(second) .. pack(third)
 	end, limit = LIMIT })
 	if code == "timeout" then return nil, ("%s does not answer: see to its server or its disk"):format(path), code end
 	if not ran then return nil, why, code end
 	if ran.status ~= 0 then error(("the process that asks %s has failed: %s"):format(path, ran.stderr), 0) end
-	return load(ran.stdout, "=apart", "t", {})()
+	return unpack(ran.stdout, 1)
 end
 
 return apart

@@ -57,14 +57,20 @@ describe("a directory for backups", function()
 	it("is not waited for where its disk stops to answer in the middle of a backup", function()
 		local hurried = setmetatable({ within = function(_, ...) return task.within(0.2, ...) end }, { __index = task })
 		local hangs = fresh("markers.directory", {
-			["util.fork"] = fresh("util.fork", { ["util.task"] = hurried }),
-			["core.fs"] = setmetatable({ append = function() io.open(here:path "hangs") end }, { __index = fs }),
+			["sdk.subprocess"] = fresh("sdk.subprocess", { ["util.fork"] = fresh("util.fork", { ["util.task"] = hurried }) }),
+			fs = setmetatable({ append = function() io.open(here:path "hangs") end }, { __index = fs }),
 		})
 		os.execute("mkfifo " .. here:path "hangs")
 		store = hangs { path = here:path "b" }
 		assert.same({ nil, here:path "b does not answer: see to its server or its disk", "timeout" },
 			{ store.put("x.db", parts("a", "b")) })
 		assert.same({}, store.list())
+	end)
+
+	it("is unknown, not empty, while its volume is not mounted", function()
+		local files = { ["/etc/fstab"] = "server:/export " .. here.dir .. " nfs nofail 0 0\n" }
+		local directory = fresh("markers.directory", { fs = setmetatable({ read = function(path) return files[path] end }, { __index = fs }) })
+		assert.same({ nil, here.dir .. " is in /etc/fstab and is not mounted", "io" }, { directory { path = here:path "b" }.list() })
 	end)
 
 	it("wants an absolute path", function()

@@ -1,5 +1,7 @@
 -- The marker in S3: on a store that takes no notice of conditions nothing is ever reserved, whatever answer is lost.
 -- SPDX-License-Identifier: MIT
+local aws = require "sdk.aws"
+local fresh = require "spec.support.fresh"
 
 -- An object of a store that heeds these conditions.  The answer to write number `lost` does not arrive; that to number
 -- `twice` does not either, and s3.put asks again.
@@ -26,17 +28,12 @@ local function object(heeds, lost, twice)
 end
 
 describe("markers.s3", function()
-	local loaded = {}
-	before_each(function()
-		for _, name in ipairs { "sdk.aws.s3", "markers.s3" } do loaded[name], package.loaded[name] = package.loaded[name], nil end
-	end)
-	after_each(function()
-		for _, name in ipairs { "sdk.aws.s3", "markers.s3" } do package.loaded[name] = loaded[name] end
-	end)
+	local function with_client(s3)
+		return fresh("markers.s3", { ["sdk.aws"] = setmetatable({ s3 = s3 }, { __index = aws }) })
+	end
 
 	local function kept_in(store)
-		package.loaded["sdk.aws.s3"], package.loaded["markers.s3"] = store, nil
-		return require "markers.s3" { bucket = "etcd-prod", key = "m" }
+		return with_client(store) { bucket = "etcd-prod", key = "m" }
 	end
 
 	local function marker(founder, confirmed)
@@ -81,8 +78,8 @@ describe("markers.s3", function()
 		local function note(what)
 			return function(o) asked[#asked + 1] = { what, o.bucket, o.key or o.prefix, o.region } end
 		end
-		package.loaded["sdk.aws.s3"] = { list = note "list", reader = note "get", write = note "put", remove = note "remove" }
-		local store = require "markers.s3" { bucket = "etcd-prod", prefix = "b/", region = "eu-west-1" }
+		local s3 = with_client { list = note "list", reader = note "get", write = note "put", remove = note "remove" }
+		local store = s3 { bucket = "etcd-prod", prefix = "b/", region = "eu-west-1" }
 		assert.equal("s3://etcd-prod/b/", store.what)
 		store.list()
 		for _, what in ipairs { "get", "put", "remove" } do store[what] "x" end

@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local arguments = require "sdk.aws.api.arguments"
 local check = require "util.check"
+local crypto = require "core.crypto"
 local farewell = require "util.cleanup"
 local query = require "sdk.aws.api.query"
 local request = require "sdk.aws.api.request"
@@ -10,12 +11,12 @@ local xml = require "core.xml"
 
 local s3 = {}
 
-local NO_TAG = ": the answer has no ETag, so it is not S3's"
+local NO_TAG = ": the response has no ETag; check that the endpoint is an S3 server"
 
 -- Errors which say that the version that was to be replaced is not the present one.
 local CONFLICT = { PreconditionFailed = true, ConditionalRequestConflict = true, NoSuchKey = true }
 
-local regions = {} -- bucket -> the region that it turned out to be in
+local regions = {} -- endpoint and bucket -> the region that it turned out to be in
 
 local function key(value)
 	if type(value) ~= "string" or value == "" then return "a string that is not empty" end
@@ -23,17 +24,37 @@ end
 
 local GET = {
 	bucket = { arguments.bucket, needed = true }, key = { key, needed = true }, region = arguments.region,
-	deadline = arguments.deadline,
+	deadline = arguments.deadline, endpoint = check.text, ca = check.text, kms_key = check.text,
 }
 local PUT = { body = { arguments.text, needed = true }, if_match = arguments.text, if_none_match = arguments.text }
 for name, kind in pairs(GET) do PUT[name] = kind end
 
+-- Adds the bucket and server of `o` to a table of options.
+local function same_bucket(o, t)
+	t.bucket, t.region, t.endpoint, t.ca = o.bucket, o.region, o.endpoint, o.ca
+	return t
+end
+
 local function ask(o, more)
-	more.service, more.bucket, more.path, more.deadline = "s3", o.bucket, "/" .. query.path(o.key), o.deadline
-	more.region = regions[o.bucket] or o.region
+	local id = (o.endpoint or "") .. "/" .. o.bucket
+	same_bucket(o, more)
+	more.service, more.path, more.deadline = "s3", "/" .. query.path(o.key), o.deadline
+	more.region = regions[id] or o.region
+	if more.method == "PUT" then -- a bucket with Object Lock requires a checksum
+		local md5 = crypto.md5(more.body)
+		more.headers = more.headers or {}
+		more.headers["content-md5"] = md5 and crypto.base64(md5)
+	end
 	local body, response, code = request(more)
-	if body ~= nil then regions[o.bucket] = response.region end
+	if body ~= nil then regions[id] = response.region end
 	return body, response, code
+end
+
+-- Adds the headers for SSE-KMS, which S3 accepts only on the request that creates an object.
+local function encrypted(o, headers)
+	headers["x-amz-server-side-encryption"] = o.kms_key and "aws:kms"
+	headers["x-amz-server-side-encryption-aws-kms-key-id"] = o.kms_key
+	return headers
 end
 
 -- What an answer that is no success says.
@@ -64,7 +85,7 @@ end
 -- The tag of the object where it already has the text that was to be written, else nil: a write whose answer was lost
 -- is sent twice, and the second one is refused.
 local function ours(o)
-	local text, etag = s3.get { bucket = o.bucket, key = o.key, region = o.region, deadline = o.deadline }
+	local text, etag = s3.get(same_bucket(o, { key = o.key, deadline = o.deadline }))
 	return text == o.body and etag or nil
 end
 
@@ -77,7 +98,7 @@ function s3.put(o)
 	o = check.read("aws.s3.put", o, PUT)
 	local _, response, code = ask(o, {
 		action = "PutObject", method = "PUT", body = o.body, expect = { 404, 409, 412 },
-		headers = { ["if-match"] = o.if_match, ["if-none-match"] = o.if_none_match },
+		headers = encrypted(o, { ["if-match"] = o.if_match, ["if-none-match"] = o.if_none_match }),
 	})
 	if type(response) ~= "table" then return nil, response, code end
 	local what, refused = ("s3 PutObject %s/%s"):format(o.bucket, query.path(o.key)), response.error
@@ -93,21 +114,25 @@ end
 local COMPLETION = 1200 -- seconds; S3 takes minutes to put a large object together
 local PART = 5 << 20 -- bytes; of a part that is written S3 wants as many at least
 
--- (waits) The names of all objects that begin with a prefix -> names, without it
+-- (waits) The names of all objects that begin with a prefix -> names, without it.  "missing": no such bucket.
 ---@param o {bucket: string, prefix: string, region: string?}
 ---@return string[]|nil, string?, Code?
 function s3.list(o)
 	local names, token = {}, nil
 	repeat
-		local body, response, code = ask({ bucket = o.bucket, key = "", region = o.region }, {
-			action = "ListObjectsV2", permission = "s3:ListBucket",
+		local body, response, code = ask(same_bucket(o, { key = "" }), {
+			action = "ListObjectsV2", permission = "s3:ListBucket", expect = { 404 },
 			query = { ["list-type"] = 2, prefix = o.prefix, ["continuation-token"] = token },
 			shape = { ListBucketResult = { NextContinuationToken = true, Contents = { { Key = true } } } },
 		})
-		if not body then return nil, response, code end
+		if body == nil then return nil, response, code ~= "missing" and code or "http" end
+		if not body then
+			code = response.error.code == "NoSuchBucket" and "missing" or "http"
+			return nil, refusal("s3 ListObjectsV2 " .. o.bucket, response), code
+		end
 		for _, one in ipairs(body.ListBucketResult.Contents) do names[#names + 1] = one.Key:sub(#o.prefix + 1) end
 		token = body.ListBucketResult.NextContinuationToken
-	until not token
+	until not token or token == ""
 	return names
 end
 
@@ -129,7 +154,9 @@ function s3.reader(o)
 		if from == size then return nil end
 		local body, response, code = ask(o, {
 			action = "GetObject", headers = { range = ("bytes=%d-%d"):format(from, from + PART - 1) },
+			expect = from == 0 and { 416 } or nil,
 		})
+		if body == false then return nil end -- an empty object has no valid range
 		if not body then return nil, response, code end
 		size = tonumber((response.headers["content-range"] or ""):match "/(%d+)$") or from + #body
 		from = from + #body
@@ -143,7 +170,7 @@ local function complete(o, id, tags)
 	for i, tag in ipairs(tags) do
 		parts[i] = ("<Part><PartNumber>%d</PartNumber><ETag>%s</ETag></Part>"):format(i, xml.escape(tag))
 	end
-	local object = { bucket = o.bucket, key = o.key, region = o.region, deadline = task.now() + COMPLETION }
+	local object = same_bucket(o, { key = o.key, deadline = task.now() + COMPLETION })
 	local function finish(condition)
 		return ask(object, {
 			action = "CompleteMultipartUpload", method = "POST", query = { uploadId = id }, permission = "s3:PutObject",
@@ -161,7 +188,7 @@ local function complete(o, id, tags)
 	end
 	if code == "conflict" then return nil, response, code end
 	-- Where an answer was lost we have asked twice, and the second time there was no such upload any more.
-	local there = s3.list { bucket = o.bucket, prefix = o.key, region = o.region }
+	local there = s3.list(same_bucket(o, { prefix = o.key }))
 	if there and there[1] == "" then return true end
 	return nil, response, code
 end
@@ -189,7 +216,7 @@ end
 function s3.write(o, read)
 	local body, response, code = ask(o, {
 		action = "CreateMultipartUpload", method = "POST", query = { uploads = true }, permission = "s3:PutObject",
-		shape = { InitiateMultipartUploadResult = { UploadId = true } },
+		shape = { InitiateMultipartUploadResult = { UploadId = true } }, headers = encrypted(o, {}),
 	})
 	if not body then return nil, response, code end
 	local id, done = body.InitiateMultipartUploadResult.UploadId, nil

@@ -76,6 +76,18 @@ describe("aws.s3", function()
 		end
 	end
 
+	it("sends Content-MD5 with every PUT, as Object Lock requires", function()
+		local sent = {}
+		local client = fresh("sdk.aws.s3", { ["sdk.aws.api.request"] = answered(function(o)
+			if o.method == "PUT" then sent[o.action] = (o.headers or {})["content-md5"] end
+			if o.action == "PutObject" then return "", { headers = { etag = "1" } } end
+			return answers[o.action](o)
+		end) })
+		assert(client.write(WHERE, source { "abc" }))
+		assert(client.put { bucket = "b", key = "k", body = "" })
+		assert.same({ UploadPart = "kAFQmDzST7DWlj99KOF/cg==", PutObject = "1B2M2Y8AsgTpgAmY7PhCfg==" }, sent) -- RFC 1321
+	end)
+
 	it("writes the parts as one object, and reads it in parts", function()
 		local text = ("0123456789"):rep(600000)
 		assert.is_true(s3.write(WHERE, source { "a", text, "b" }))

@@ -138,8 +138,10 @@ end
 -- Where a service answers.
 ---@param service "ec2"|"autoscaling"|"elasticloadbalancing"|"sts"|"route53"|"s3"
 ---@param region string
+---@param url string?  an explicit endpoint, which overrides the settings
 ---@return {url: string, service: string, signing_region: string, custom: boolean}|nil, string?, Code?
-function endpoints.find(service, region)
+function endpoints.find(service, region, url)
+	if url then return endpoints.resolve { service = service, region = region, url = url, where = "endpoint" } end
 	local o = { service = service, region = region }
 	local why, code
 	o.fips, why, code = settings.flag "AWS_USE_FIPS_ENDPOINT"

@@ -70,6 +70,7 @@ end
 local function send(call, endpoint, keys)
 	local ca, why, code = settings.text "AWS_CA_BUNDLE"
 	if code then return nil, why, code end
+	ca = call.o.ca or ca
 	call.sent, call.offset = task.time(), clock.offset
 	call.url = url_of(call, endpoint)
 	local response
@@ -178,7 +179,7 @@ local function conclude(call, response, keys)
 end
 
 local function attempt(call, keys)
-	local endpoint, why, code = endpoints.find(call.o.service, call.region)
+	local endpoint, why, code = endpoints.find(call.o.service, call.region, call.o.endpoint)
 	if not endpoint then return { message = why, code = code } end
 	call.signing, call.attempts = endpoint.signing_region, call.attempts + 1
 	local response
@@ -211,7 +212,7 @@ end
 local function settle(call, supply)
 	local both, why, code = in_time(call, task.all, function()
 		if call.o.region then return regions.check(call.o.region, "region") end
-		return region.get()
+		return region.get(call.o.endpoint and "us-east-1")
 	end, supply)
 	if not both then return nil, call.what .. ": " .. why, code end
 	call.region = both[1]

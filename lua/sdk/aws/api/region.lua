@@ -8,8 +8,9 @@ local settings = require "sdk.aws.identity.settings"
 local region = {}
 
 -- (waits) AWS_REGION, AWS_DEFAULT_REGION, the profile, this machine's metadata.
+---@param default string?  used instead of the metadata, for a server outside AWS
 ---@return string|nil, string?, Code?
-function region.get()
+function region.get(default)
 	for _, variable in ipairs { "AWS_REGION", "AWS_DEFAULT_REGION" } do
 		local name = settings.variable(variable)
 		if name then return regions.check(name, variable) end
@@ -17,6 +18,7 @@ function region.get()
 	local name, where, code = settings.text "AWS_REGION"
 	if name then return regions.check(name, where) end
 	if code then return nil, where, code end
+	if default then return default end
 	local document
 	document, where, code = metadata.document()
 	if document then return regions.check(document.region, "metadata") end
