@@ -89,7 +89,8 @@ end
 -- cannot be written the outputs are written all the same, since etcd may wait for them.
 local function note(journal, list)
 	if not journal or not list[1] or not list[2] and not list[1].reload then return end
-	local fine, why = fs.write(journal, json.encode(with_texts(list, crypto.base64)) .. "\n", { mode = "0600" })
+	local fine, why = fs.write(journal, json.encode(with_texts(list, crypto.base64)) .. "\n",
+		{ mode = "0600", inherit = true })
 	if not fine then log.warn(why .. "; if this run is killed now, some outputs may be new and others old") end
 end
 

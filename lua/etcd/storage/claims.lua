@@ -37,10 +37,10 @@ local function promise(place, claim)
 		list = claim.list,
 	}
 	local ok, why, code = replaceable(place.claim)
-	if ok then ok, why, code = fs.mkdir(place.path, { mode = "0700" }) end
+	if ok then ok, why, code = fs.mkdir(place.path, { mode = "0700", inherit = true }) end
 	if not ok then return nil, why, code end
 	local whose = states.owner_of(place.path)
-	ok, why, code = fs.mkdir(place.claim:match "^(.*)/", { mode = "0700", owner = whose })
+	ok, why, code = fs.mkdir(place.claim:match "^(.*)/", { mode = "0700", inherit = true, owner = whose })
 	if not ok then return nil, why, code end
 	return fs.write(place.claim, text .. "\n", { mode = "0600", owner = whose })
 end

@@ -128,7 +128,7 @@ local function store(self, name, value)
 	end
 	if self.texts[name] == text then return true end
 	local fine, why, code = fs.write(self.dir .. "/" .. name, text, {
-		mode = "0600", owner = self.owner,
+		mode = "0600", inherit = true,
 	})
 	if not fine then return nil, why, code end
 	self.texts[name] = text
@@ -196,7 +196,7 @@ end
 
 -- Makes the directory and takes the lock.
 local function claim_dir(dir)
-	local fine, why, code = fs.mkdir(dir, { mode = "0700" })
+	local fine, why, code = fs.mkdir(dir, { mode = "0700", inherit = true })
 	if code == "denied" then why = why .. "; make it for this user, or name another as state_dir in the policy" end
 	if not fine then return nil, why, code == "conflict" and "io" or code end -- a conflict is the lock's
 	local stat = fs.stat(dir, { follow = true })
@@ -223,7 +223,6 @@ function state.open(dir, o)
 		local why, code
 		self.lock, why, code = claim_dir(dir)
 		if not self.lock then return nil, why, code end
-		self.owner = state.owner_of(dir)
 	end
 	self.record, self.texts["journal.json"] = load(self, "journal.json", journal_of)
 	self.memory, self.texts["memory.json"] = load(self, "memory.json", memory_of)
