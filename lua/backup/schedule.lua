@@ -4,7 +4,9 @@ local etcd = require "core.etcd"
 local log = require "core.log"
 local backup = require "backup.take"
 local backups = require "cluster.backups"
+local etcdutl = require "backup.etcdutl"
 local gateway = require "etcd.gateway"
+local last_backup = require "backup.last"
 local lease = require "etcd.lease"
 local task = require "util.task"
 
@@ -95,9 +97,11 @@ end
 ---@param f Facts
 function schedule.track(node, f)
 	if not node.policy.backup or not f.cluster then return end
+	local version = f.me.etcd_version
+	if node.run.once("etcdutl", version or "unknown") then etcdutl.warn(node.policy, version) end
 	local seat, cluster_id = node.seat, etcd.hex(f.cluster.id)
 	if seat.backup and seat.backup.name and seat.backup.name:match "^%x+" ~= cluster_id then seat.backup = nil end
-	local known = node.store:recall "last_backup"
+	local known = last_backup.read(node.store)
 	if known and known.cluster_id == cluster_id then lease.learn(seat, known) end
 	local informed = seat.holder and not seat.failed and not f.keeps and not f.cluster.alarms[1] -- by the coordinator
 	local fresh = node.backups_listed and task.now() - node.backups_listed < LIST_EVERY * node.policy.keep.interval

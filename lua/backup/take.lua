@@ -1,84 +1,124 @@
--- take.lua - streams a snapshot from a member into the backup store.
+-- Takes a backup: streams a member's snapshot through compression and encryption into the store, then prunes.
 -- SPDX-License-Identifier: MIT
+local backups = require "cluster.backups"
+local compression = require "backup.compression"
 local etcd = require "core.etcd"
-local json = require "core.json"
-local log = require "core.log"
+local filter = require "backup.filter"
+local format_size = require "cluster.report.members".size
 local gateway = require "etcd.gateway"
+local json = require "core.json"
+local lives = require "backup.lives"
+local log = require "core.log"
+local progress = require "backup.progress"
 local retention = require "backup.retention"
 local snapshot = require "etcd.snapshot"
+local stream = require "backup.stream"
 local task = require "util.task"
 
 local backup = {}
 
-local MACHINES = 7 -- that may take a backup at the same time
+local NAME_ATTEMPTS = 7 -- every node may pick the same name in the same second
 
--- A member that says itself that it has a leader -> its status | nil, message, code
-local function status_of(via)
-	local said, why, code = gateway.call(via, "/maintenance/status", {})
-	if not said then return nil, why, code end
-	if type(said.header) ~= "table" or not said.leader or said.leader == "0" then
-		return nil, via.endpoints[1] .. " has no leader: what it holds may be old", "quorum"
+local function member_status(via)
+	local status, message, code = gateway.call(via, "/maintenance/status", {})
+	if not status then return nil, message, code end
+	if type(status.header) ~= "table" or not status.leader or status.leader == "0" then
+		return nil, via.endpoints[1] .. " has no leader, so its data may be stale", "quorum"
 	end
-	return said
+	return status
 end
 
-local function once(text)
-	return function()
-		local given = text
-		text = nil
-		return given
+local function encode(settings, read, consume)
+	local function encrypt(input)
+		if not settings.encrypt then return consume(input) end
+		return filter.run("backup.encrypt", settings.encrypt, input, consume)
 	end
+	if settings.compress then return compression.compress(read, encrypt) end
+	return encrypt(read)
 end
 
-local function described(cluster, said, read, at)
+-- Returns the size and SHA-256 of the stored file.
+local function upload(settings, via, file, expected_size)
+	local source <close> = snapshot.open(via, via.endpoints[1])
+	local read, _ <close> = progress.track("backing up", expected_size, function(least) return source:read(least) end)
+	return encode(settings, read, function(encoded)
+		local totals = source --[[@as StreamTotals]]
+		if encoded ~= read then encoded, totals = stream.measured(stream.buffered(encoded)) end
+		local ok, message, code = settings.to.put(file, encoded)
+		if not ok then return nil, message, code end
+		if totals.sha256 then return totals end
+		settings.to.remove(file) -- a custom store has ignored the reader's error
+		return nil, totals.failure or "the store's put function returned before the end of the snapshot", "io"
+	end)
+end
+
+local function describe(settings, cluster, status)
 	local members = json.list {}
 	for i, member in ipairs(cluster.members) do
 		members[i] = { id = etcd.hex(member.id), name = member.name, peer_urls = json.list(member.peer_urls) }
 	end
 	return {
-		cluster_id = etcd.hex(cluster.id), revision = math.tointeger(tonumber(said.header.revision)) or 0,
-		version = said.version or cluster.version, sha256 = read.sha256, size = read.size, members = members,
-		taken = math.floor(at),
+		cluster_id = etcd.hex(cluster.id), revision = math.tointeger(tonumber(status.header.revision)) or 0,
+		version = status.version or cluster.version, members = members, taken = math.floor(task.time()),
+		compress = settings.compress, encrypted = settings.encrypt and true,
 	}
 end
 
--- (waits) Of one member -> name, Backup | nil, message, code
-local function take_from(via, store, cluster)
-	local said, why, code = status_of(via)
-	if not said then return nil, why, code end
-	local at = task.time()
-	local name = ("%s-%020d-%s"):format(etcd.hex(cluster.id), tonumber(said.header.revision) or 0,
-		os.date("!%Y%m%dT%H%M%SZ", math.floor(at)))
-	local read <close> = snapshot.open(via, via.endpoints[1])
-	local ok
-	ok, why, code = store.put(name .. ".db", function(least) return read:read(least) end)
-	local made = ok and described(cluster, said, read, at)
-	if ok then ok, why, code = store.put(name .. ".json", once(json.encode(made) .. "\n")) end
-	if not ok then return nil, why, code end
-	return name, made
+-- Adds `life` and `protected` to the metadata, and returns the backups that the new one makes obsolete.
+local function plan_retention(settings, via, cluster, name, meta)
+	local list, protected, message
+	meta.life, message = lives.current(via, cluster.id)
+	if meta.life then list, message = backups.list(settings.to) end
+	if not list then return nil, message end
+	local new, history = { name = name, at = meta.taken, whole = true }, {}
+	for _, other in ipairs(list) do
+		if other.cluster_id == meta.cluster_id and backups.older(other, new) then history[#history + 1] = other end
+	end
+	protected, message = lives.last_backups(settings.to, backups.complete(history), meta)
+	if not protected then return nil, message end
+	meta.protected, history[#history + 1] = json.list(protected), new
+	return retention.expired(history, settings.keep, protected)
 end
 
--- (waits) A backup of the cluster now, from a member that does not lead if there is one
--- -> name, Backup | nil, message, code
----@param set table  the policy's `backup`
+local function take_from(settings, via, cluster)
+	local status, message, code = member_status(via)
+	if not status then return nil, message, code end
+	local meta = describe(settings, cluster, status)
+	local name = backups.name(meta)
+	local stored, ok
+	stored, message, code = upload(settings, via, name .. ".db", tonumber(status.dbSize) or 0)
+	if not stored then return nil, message, code end
+	meta.size, meta.sha256 = stored.size, stored.sha256
+	local expired, obstacle = plan_retention(settings, via, cluster, name, meta)
+	ok, message, code = settings.to.put(name .. ".json", stream.of(json.encode(meta) .. "\n"))
+	if not ok then return nil, message, code end
+	log.info(("saved backup %s to %s (%s)"):format(name, settings.to.what, format_size(meta.size)))
+	if expired then
+		retention.prune(settings.to, expired)
+	else
+		log.warn(("skipped deleting expired backups: %s"):format(obstacle))
+	end
+	return name, meta
+end
+
+---(waits) Takes a backup, from a follower if possible.
+---@param settings BackupSettings
 ---@param via Via
 ---@param cluster Cluster
----@return string|nil name, Backup|string, Code?
-function backup.take(set, via, cluster)
-	local name, made, code = nil, "no member of the cluster can be asked", "quorum"
+---@return string? name, any metadata_or_message, Code? code
+function backup.take(settings, via, cluster)
+	local name, result, code
 	for i = #via.endpoints, 1, -1 do
-		local one = { endpoints = { via.endpoints[i] }, api = via.api, tls = via.tls, login = via.login }
-		for _ = 1, MACHINES do
-			name, made, code = take_from(one, set.to, cluster)
+		local member = { endpoints = { via.endpoints[i] }, api = via.api, tls = via.tls, login = via.login }
+		for _ = 1, NAME_ATTEMPTS do
+			name, result, code = take_from(settings, member, cluster)
 			if code ~= "conflict" then break end
-			task.sleep(1) -- another machine has taken one of the same revision within the same second
+			task.sleep(1)
 		end
-		if name then break end
+		if name then return name, result end
+		if code == "spawn" then break end -- the filter would fail for every member
 	end
-	if not name then return nil, ("no backup was taken to %s: %s"):format(set.to.what, made), code end
-	log.info(("the backup %s was taken to %s: %d bytes"):format(name, set.to.what, made.size))
-	retention.prune(set, made.cluster_id)
-	return name, made
+	return nil, ("backup to %s failed: %s"):format(settings.to.what, result or "no member is reachable"), code or "quorum"
 end
 
 return backup

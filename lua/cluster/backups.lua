@@ -1,43 +1,67 @@
--- backups.lua - backup names, and the list of the backups in a store.
+-- Backup names, and the list of backups in a store. A backup is NAME.db and NAME.json; NAME is CLUSTER-REVISION-TIME.
 -- SPDX-License-Identifier: MIT
 local date = require "util.date"
 
 local backups = {}
 
--- What a file's name says -> Stored, "db" or "json" | nil for a file that is none of ours
-local function parse(file)
-	local name, kind = file:match "^(.+)%.(%l+)$"
-	local cluster_id, revision, day, hour, minute, second =
-		(name or ""):match "^(%x+)%-(%d+)%-(%d%d%d%d%d%d%d%d)T(%d%d)(%d%d)(%d%d)Z$"
-	if not second or #revision ~= 20 or kind ~= "db" and kind ~= "json" then return nil end
-	local at = date.parse(("%s-%s-%sT%s:%s:%sZ"):format(day:sub(1, 4), day:sub(5, 6), day:sub(7), hour, minute, second))
-	return at and { name = name, cluster_id = cluster_id, revision = math.tointeger(tonumber(revision)), at = at }, kind
+local FILE = "^((%x+)%-(" .. ("%d"):rep(20) .. ")%-(%d%d%d%d)(%d%d)(%d%d)T(%d%d)(%d%d)(%d%d)Z)%.(%l+)$"
+
+---@param meta {cluster_id: string, revision: integer, taken: integer}
+---@return string
+function backups.name(meta)
+	return ("%s-%020d-%s"):format(meta.cluster_id, meta.revision, os.date("!%Y%m%dT%H%M%SZ", meta.taken))
 end
 
-local function older(a, b)
+---Parses a file name. Returns nil if the file is not part of a backup.
+---@param file string
+---@return Stored?, "db"|"json"|nil
+function backups.parse(file)
+	local name, cluster_id, digits, year, month, day, hour, minute, second, kind = file:match(FILE)
+	if kind ~= "db" and kind ~= "json" or #cluster_id > 16 then return nil end
+	local at = date.parse(("%s-%s-%sT%s:%s:%sZ"):format(year, month, day, hour, minute, second))
+	local revision = math.tointeger(tonumber(digits))
+	if not at or not revision then return nil end
+	return { name = name, cluster_id = cluster_id, revision = revision, at = at, whole = false }, kind
+end
+
+---Orders backups by time, and by revision within one second.
+---@param a {at: number, name: string}
+---@param b {at: number, name: string}
+---@return boolean
+function backups.older(a, b)
 	if a.at ~= b.at then return a.at < b.at end
 	return a.name < b.name
 end
 
--- (waits) The backups that are kept, the oldest first; `whole`: both of its files are there
+---(waits) Lists a store, oldest first, including incomplete backups. A store that does not exist yet is empty.
 ---@param store BackupStore
----@return Stored[]|nil, string?, Code?
+---@return Stored[]?, string?, Code?
 function backups.list(store)
-	local files, why, code = store.list()
-	if not files then return nil, ("the backups in %s cannot be listed: %s"):format(store.what, why), code end
+	local files, message, code = store.list()
+	if not files then return nil, ("the backups in %s cannot be listed: %s"):format(store.what, message), code end
 	local list, by_name = {}, {}
 	for _, file in ipairs(files) do
-		local one, kind = parse(file)
-		if one then
-			if not by_name[one.name] then
-				by_name[one.name], list[#list + 1] = one, one
-			end
-			by_name[one.name][kind] = true
+		local parsed, kind = backups.parse(file)
+		if parsed and kind then
+			if not by_name[parsed.name] then by_name[parsed.name], list[#list + 1] = parsed, parsed end
+			local backup = by_name[parsed.name]
+			backup[kind] = true
+			backup.whole = backup.db and backup.json or false
 		end
 	end
-	for _, one in ipairs(list) do one.whole = one.db and one.json or false end
-	table.sort(list, older)
+	table.sort(list, backups.older)
 	return list
+end
+
+---Returns the backups that have both files.
+---@param list Stored[]
+---@return Stored[]
+function backups.complete(list)
+	local complete = {}
+	for _, backup in ipairs(list) do
+		if backup.whole then complete[#complete + 1] = backup end
+	end
+	return complete
 end
 
 return backups

@@ -77,11 +77,7 @@ local KEEP = {
 	person = { check.one_of("wait", "exit"), default = "wait" },
 }
 
-local BACKUP = {
-	to = { check.store, needed = true }, every = { check.seconds, default = 3600 },
-	keep = { check.whole(1, 1000000, "how many backups are kept, 1 or more,"), default = 48 },
-	before_change = { check.boolean, default = true },
-}
+local BACKUP = require "config.backup"
 
 local UPGRADE = { from = { check.text, needed = true } }
 

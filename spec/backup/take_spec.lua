@@ -8,25 +8,29 @@ local scratch = require "spec.support.scratch"
 local stored = require "spec.support.stored"
 
 describe("a backup", function()
-	local backup, to, via, status, asked, f, pause
+	local backup, to, via, status, asked, f, pause, ttl, now
 
 	before_each(function()
 		to, asked = stored.place {}, {}
+		ttl, now = nil, 1800000000
 		via = { endpoints = { "leader", "follower" }, api = "/v3" }
 		status = { leader = { leader = "1", header = { revision = "9" } }, follower = { leader = "1", header = { revision = "8" }, version = "3.5.21" } }
 		backup = fresh("backup.take", {
-			["etcd.gateway"] = { via = function() return via end, call = function(one)
+			["etcd.gateway"] = { via = function() return via end, call = function(one, path, body)
+				if path == "/lease/grant" and ttl == nil then ttl = body.TTL end
+				if path:find "^/lease" and ttl == "unknown" then return nil, "no response", "timeout" end
+				if path:find "^/lease" then return { grantedTTL = ttl or nil, TTL = ttl or "-1" } end
 				local name = one.endpoints[1]
 				asked[#asked + 1] = name
 				if status[name] then return status[name] end
 				return nil, name .. " does not answer", "timeout"
 			end },
 			["etcd.snapshot"] = { open = function()
-				local parts = { "a snap", "shot" }
+				local parts = { stored.TEXT:sub(1, 6), stored.TEXT:sub(7) }
 				return setmetatable({ size = #stored.TEXT, sha256 = "5ha", read = function() return table.remove(parts, 1) end },
 					{ __close = function() end })
 			end },
-			["util.task"] = setmetatable({ sleep = function(seconds) pause(seconds) end }, { __index = require "util.task" }),
+			["util.task"] = setmetatable({ time = function() return now end, sleep = function(seconds) pause(seconds) end }, { __index = require "util.task" }),
 		})
 		f = { cluster = { id = "255", members = build.members "ab" } }
 	end)
@@ -43,7 +47,7 @@ describe("a backup", function()
 		assert.matches("^ff%-00000000000000000008%-%d+T%d+Z$", name)
 		assert.equal(stored.TEXT, to.files[name .. ".db"])
 		local said = json.decode(to.files[name .. ".json"])
-		assert.same({ "ff", 8, 10, "5ha", "3.5.21", "65" }, { said.cluster_id, said.revision, said.size, said.sha256, said.version, said.members[1].id })
+		assert.same({ "ff", 8, 52, "5ha", "3.5.21", "65" }, { said.cluster_id, said.revision, said.size, said.sha256, said.version, said.members[1].id })
 		assert.equal(made.taken, said.taken)
 		assert.same({ "follower" }, asked)
 	end)
@@ -67,27 +71,86 @@ describe("a backup", function()
 		end
 		status.leader = nil
 		local name, why, code = quietly("take", { to = to, keep = 2 }, via, f.cluster)
-		assert.same({ nil, "no backup was taken to /backups: leader does not answer", "timeout" }, { name, why, code })
+		assert.same({ nil, "backup to /backups failed: leader does not answer", "timeout" }, { name, why, code })
 	end)
 
-	it("makes room for itself: the newest stay, the fullest, and those of other clusters", function()
+	it("makes room for itself: the newest stay, those before a drop in revision, and those of other clusters", function()
 		for name, text in pairs(stored.place { "ff 3 1", "ff 7 2", "ff 4 3", "ff 5 4", "ff 6 5", "ee 99 7" }.files) do to.files[name] = text end
 		to.files[stored.name "ff 3 1" .. ".json"] = nil
 		quietly("take", { to = to, keep = 2 }, via, f.cluster)
-		assert.same({ "ff 6", "ee 99", "ff 8" }, names())
+		assert.same({ "ff 7", "ff 6", "ee 99", "ff 8" }, names())
 		to.files[stored.name "ff 90 6" .. ".db"], to.files[stored.name "ff 90 6" .. ".json"] = "", ""
 		quietly("take", { to = to, keep = 1 }, via, f.cluster)
-		assert.equal("ff 90", names()[1])
+		assert.same({ "ff 7", "ff 6", "ff 90", "ee 99", "ff 8" }, names())
 	end)
 
-	it("leaves none of those that nobody wrote between, but the newest", function()
-		for name, text in pairs(stored.place { "ff 8 1", "ff 8 2" }.files) do to.files[name] = text end
-		quietly("take", { to = to, keep = 1 }, via, f.cluster)
-		assert.same({ "ff 8" }, names())
+	-- Plays a history with keep = 1. A number is a backup at that revision, and "N*" one by an earlier release. "lost"
+	-- starts a new life, "nospace" one that cannot grant a lease, and "outage" makes requests for the lease fail.
+	local function play(history)
+		for step in history:gmatch "%S+" do
+			local revision, released = step:match "^(%d+)(%*?)$"
+			now = now + 60
+			if released == "*" then
+				local meta = { cluster_id = "ff", revision = tonumber(revision), taken = now, size = 0, sha256 = "" }
+				local name = require "cluster.backups".name(meta)
+				to.files[name .. ".db"], to.files[name .. ".json"] = "", json.encode(meta)
+			elseif revision then
+				status.follower.header.revision = revision
+				assert(quietly("take", { to = to, keep = 1 }, via, f.cluster))
+			else
+				ttl = ({ nospace = false, outage = "unknown" })[step]
+			end
+		end
+		return (table.concat(names(), " "):gsub("ff ", ""))
+	end
+
+	for history, left in pairs {
+		["8 8 8"] = "8",
+		["10 21 lost 2 30 61 62"] = "21 62",
+		["10 21 lost 61 62 63"] = "21 63",
+		["21 lost 21 22 lost 90 91 lost 2 3"] = "21 22 91 3",
+		["10* 21* lost 61 62 63"] = "21 63",
+		["21* lost 2* 30* 61 62 63"] = "21 30 63",
+		["21* lost 61 62* 63 64* 65* 66 67"] = "21 67",
+		["20 21* lost 61 62"] = "20 21 62",
+		["21* nospace 61 62 63"] = "21 63",
+		["21 outage 61 62"] = "21 61 62",
+		["21 5 30 31"] = "21 31",
+	} do
+		it(("keeps the last of each life: %s leaves %s"):format(history, left), function()
+			assert.equal(left, play(history))
+		end)
+	end
+
+	it("prunes nothing while metadata cannot be read, and catches up afterwards", function()
+		local get = to.get
+		play "21 lost"
+		to.get = function() return function() return nil, "no response", "timeout" end end
+		assert.equal("21 61 62", play "61 62")
+		to.get = get
+		assert.equal("21 63", play "63")
 	end)
 
-	it("stays whole where what says what it is cannot be removed", function()
-		for name, text in pairs(stored.place { "ff 3 1" }.files) do to.files[name] = text end
+	it("never prunes a backup in a newer format", function()
+		play "8"
+		to.files[stored.name "ff 3 1" .. ".db"], to.files[stored.name "ff 3 1" .. ".json"] = "", '{"format":2}'
+		assert.equal("3 9", play "9")
+	end)
+
+	it("is not displaced by one whose clock was ahead", function()
+		play "8"
+		now = now - 86400
+		assert.equal("10 8", play "9 10")
+	end)
+
+	it("fails if a custom store ignores the filter's error", function()
+		local name, message = quietly("take", { to = to, keep = 1, encrypt = { "false" } }, via, f.cluster)
+		assert.same({ nil, {} }, { name, to.files })
+		assert.matches("backup.encrypt: false exited with status 1", message)
+	end)
+
+	it("stays complete if its metadata cannot be removed", function()
+		for name, text in pairs(stored.place { "ff 3 1", "ff 4 2" }.files) do to.files[name] = text end
 		local tried = {}
 		to.remove = function(name)
 			tried[#tried + 1] = name
@@ -95,8 +158,8 @@ describe("a backup", function()
 		end
 		local said = scratch.logged(backup.take, { to = to, keep = 1 }, via, f.cluster)
 		assert.same({ stored.name "ff 3 1" .. ".json" }, tried)
-		assert.matches("^info: the backup ff%-%g+ was taken to /backups: 10 bytes$", said[1])
-		assert.equal("warn: old backups could not be removed: denied", said[2])
+		assert.matches("^info: saved backup ff%-%g+ to /backups %(52 B%)$", said[1])
+		assert.equal("warn: cannot delete expired backups: denied", said[2])
 	end)
 
 	it("is listed by its time, and by its revision where two are of one second", function()

@@ -4,12 +4,14 @@ local build = require "spec.support.build"
 local crypto = require "core.crypto"
 local fresh = require "spec.support.fresh"
 local scratch = require "spec.support.scratch"
+require "cli.commands.backup" -- so that the modules below these never keep a fake
+require "cli.commands.restore"
 local stored = require "spec.support.stored"
 
 local TEXT <const> = stored.TEXT
 
 describe("restore", function()
-	local here, f, run, policy, ran, failed, marked, tool
+	local here, f, run, policy, ran, failed, marked, tool, known
 
 	before_each(function()
 		here, ran, failed, marked, tool = scratch.new(), nil, nil, nil, "3.6.1"
@@ -17,28 +19,34 @@ describe("restore", function()
 		f.founding = { list = build.founders "ab" }
 		run = { place = { path = here.dir, wal_dir = "/wal" }, memory = { journal = f.journal } }
 		policy = { path = "p.lua", marker = {}, etcd = { data_dir = here.dir, extra = {}, tls = {} }, backup = { to = stored.place { "ff 9 1" } } }
-		run.policy = policy
+		run.policy, policy.state_dir, known = policy, here.dir, nil
 	end)
 	after_each(function() here:remove() end)
 
 	local function closed(t) return setmetatable(t, { __close = function() end }) end
 
 	local function restore(backup, more)
-		local backups = fresh("cli.commands.restore", {
-			["cluster.boot"] = { begin = function(_, _, _, mode)
-				assert.is_true(mode.thorough)
-				return closed(run)
-			end }, ["etcd.storage.state"] = { open = function() return closed {} end },
-			["cluster.observe.observe"] = { look = function() return f end }, ["cluster.marker"] = { replace = function(_, m) marked = m return true end },
-			["core.proc"] = { run = function(command)
-				if command[1] == "etcdutl" then return tool and { stdout = "etcdutl version: " .. tool } end
-				ran = command[3]
-				return failed or { status = 0, stderr = "" }
-			end },
+		local fakes = { ["core.proc"] = { run = function(command)
+			if command[1] == "etcdutl" then return tool and { stdout = "etcdutl version: " .. tool } end
+			ran = command[3]
+			return failed or { status = 0, stderr = "" }
+		end } }
+		fakes["backup.etcdutl"] = fresh("backup.etcdutl", fakes)
+		local command = fresh("cli.commands.restore", {
+			["cli.backup_common"] = fresh("cli.backup_common", {
+				["cluster.boot"] = { begin = function(_, _, _, mode)
+					assert.is_true(mode.thorough)
+					return closed(run)
+				end },
+				["cluster.observe.observe"] = { look = function() return f end },
+			}),
+			["etcd.storage.state"] = { open = function() return closed { dir = here.dir, recall = function() return known end } end },
+			["cluster.marker"] = { replace = function(_, m) marked = m return true end },
+			["backup.restore"] = fresh("backup.restore", fakes),
 		})
 		local status
 		local said = scratch.logged(function()
-			status = backups.restore(policy, build.with({ backup = backup, token = "t" }, more))
+			status = command(policy, build.with({ backup = backup, token = "t" }, more))
 		end)
 		return status, said[#said]
 	end
@@ -61,28 +69,27 @@ describe("restore", function()
 		assert.same({ "255" }, f.journal.clusters)
 	end)
 
-	it("wants a place, a data directory, a backup and a token", function()
-		refused(2, "name a backup, or latest", nil)
+	it("wants a place, a data directory, and a backup", function()
+		refused(2, "pass a backup name, latest", nil)
 		refused(2, "/backups has " .. stored.name "ff 9 1", nil)
-		refused(2, "--token is missing", "latest", { token = false })
 		policy.etcd.data_dir = false
 		refused(2, "restore needs etcd.data_dir", "latest")
 		policy.backup = nil
-		refused(2, "the key backup is missing", "latest")
+		refused(2, "no backup store is configured", "latest")
 	end)
 
 	for what, case in pairs {
-		["an etcd runs here"] = { function() f.me.running = {} end, "an etcd runs here" },
-		["a process has the data open"] = { function() f.data_dir.locked = true end, "an etcd runs here" },
-		["a cluster works"] = { function() f.cluster = { id = "255" } end, "cluster ff works" },
+		["an etcd runs here"] = { function() f.me.running = {} end, "etcd is running on this node" },
+		["a process has the data open"] = { function() f.data_dir.locked = true end, "etcd is running on this node" },
+		["a cluster works"] = { function() f.cluster = { id = "255" } end, "cluster ff has quorum" },
 		["a cluster works, and the data is of another"] = { function()
 			f.cluster, f.data_dir.cluster_id, f.data_dir.path = { id = "255" }, "16", "/d"
-		end, "makes this machine a member of it once /d/member, which is of another one, was moved away by hand" },
+		end, "move /d/member (another cluster's data) away" },
 		["the data cannot be read"] = { function() f.data_dir.state = "unknown" end, "the data directory cannot be read" },
 		["there is data"] = { function() f.data_dir.state, f.data_dir.path = "member", "/d" end, "/d holds data" },
-		["nobody says who the machines are"] = { function() f.founding, f.inventory_why = nil, "no answer" end, "is not known: no answer" },
-		["the list of the machines may lack some"] = { function() f.founding = nil end, "their list is not complete" },
-		["an etcd of another cluster runs"] = { function() f.probes.a = build.etcd("a", "no-quorum", {}, "16") end, "an etcd of cluster 10 runs" },
+		["nobody says who the machines are"] = { function() f.founding, f.inventory_why = nil, "no answer" end, "members of the new cluster: no answer" },
+		["the list of the machines may lack some"] = { function() f.founding = nil end, "the node list is incomplete" },
+		["an etcd of another cluster runs"] = { function() f.probes.a = build.etcd("a", "no-quorum", {}, "16") end, "a member of cluster 10 is running" },
 	} do
 		it("is refused where " .. what, function()
 			case[1]()
@@ -93,8 +100,34 @@ describe("restore", function()
 	it("wants another token for each cluster that it makes, once etcd has run in the last", function()
 		assert.equal(0, (restore "latest"))
 		f.journal.clusters, ran, marked = { "255", marked.cluster_id }, nil, nil
-		refused(4, "--token t was used before, for cluster", "latest")
+		refused(4, "token were used before, for cluster", "latest")
 		assert.equal(0, (restore("latest", { token = "u" })))
+	end)
+
+	it("derives the token from the backup, and refuses it once that cluster has been backed up", function()
+		assert.equal(0, (restore("latest", { token = false })))
+		assert.equal(("%s-%s-%s"):format(f.me.token, stored.name "ff 9 1", crypto.hex(crypto.sha256(TEXT))), marked.token)
+		policy.backup.to = stored.place { "ff 9 1", require "core.etcd".hex(marked.cluster_id) .. " 99 2" }
+		ran, marked = nil, nil
+		refused(4, "pass a new --token", stored.name "ff 9 1", { token = false })
+	end)
+
+	it("refuses latest, naming both, if this node knows of a newer backup", function()
+		local older, newer = stored.name "ff 9 1", stored.name "ff 12 2"
+		known = { cluster_id = "ff", taken = 1767225720, name = newer }
+		refused(4, older .. ", but this node knows of a newer one, " .. newer, "latest")
+		known.name = nil
+		refused(4, "20260101T000200Z", "latest")
+		assert.equal(0, (restore(older)))
+		known.taken = known.taken - 60
+		assert.equal(0, (restore "latest"))
+		require "backup.last".write(here.dir, newer, { cluster_id = "ff", taken = known.taken + 60 })
+		assert.equal(4, (restore "latest"))
+	end)
+
+	it("does not delete a snapshot file that has the name of its temporary file", function()
+		local path = here:write("restoring.db", TEXT)
+		assert.same({ 1, TEXT }, { restore(path), require "core.fs".read(path) })
 	end)
 
 	it("goes on beside machines that only wait", function()
@@ -118,10 +151,10 @@ describe("restore", function()
 		["the newest of one cluster"] = { { "ff 7 1", "ff 9 2", "ff 8 3" }, {}, 8 },
 		["of its own cluster, where there are two"] = { { "ff 7 1", "ee 9 2" }, { "255" }, 7 },
 		["unknown where it was in none of two"] = { { "ff 7 1", "ee 9 2" }, {}, "there are backups of 2 clusters" },
-		["unknown where it was in neither of two"] = { { "ff 7 1", "ee 9 2" }, { "16" }, "this machine has been in others only" },
+		["unknown where it was in neither of two"] = { { "ff 7 1", "ee 9 2" }, { "16" }, "this node was never a member of" },
 		["doubtful where its cluster was founded after one with more in it was lost"] = { { "ff 90 1", "ee 5 2" }, { "238" },
-			"which has more in it: name the one that is meant" },
-		["doubtful where the same machines were founded anew, and have less in them"] = { { "ff 90 1", "ff 5 3" }, {}, "which has more in it" },
+			"has a higher revision" },
+		["doubtful where the same machines were founded anew, and have less in them"] = { { "ff 90 1", "ff 5 3" }, {}, "has a higher revision" },
 		["the newest where another member was a little behind"] = { { "ff 90 1", "ff 89 2" }, {}, 89 },
 	} do
 		it("takes for the latest " .. what, function()
@@ -137,24 +170,24 @@ describe("restore", function()
 		local name <const>, files = stored.name "ff 9 1", policy.backup.to.files
 		refused(1, "has no backup x; the newest are " .. name, "x")
 		files[name .. ".db"] = TEXT:sub(2)
-		refused(1, "it has 9 bytes in the place of 10", name)
+		refused(1, "it has 51 bytes, expected 52", name)
 		files[name .. ".db"] = TEXT:upper()
-		refused(1, "its SHA-256 is another", name .. ".db")
+		refused(1, "its SHA-256 does not match", name .. ".db")
 		local said = files[name .. ".json"]
 		files[name .. ".json"] = said:gsub('"ff"', '"ee"')
 		refused(1, "does not describe", name)
 		files[name .. ".json"] = nil
-		refused(1, name .. " is not whole", name)
+		refused(1, name .. " is incomplete", name)
 		files[name .. ".db"] = nil
 		refused(1, "there is no backup in /backups", "latest")
 	end)
 
 	it("tells why etcdutl has failed, and leaves the marker as it is", function()
-		for text, why in pairs { ["Error: x\nError: no space left\n"] = "Error: no space left", [""] = "it did not say why" } do
+		for text, why in pairs { ["Error: x\nError: no space left\n"] = "Error: no space left", [""] = "etcdutl failed without a message" } do
 			failed = { status = 1, stderr = text }
 			local status, said = restore "latest"
 			assert.same({ 1, nil }, { status, marked })
-			assert.matches("was not restored: " .. why, said, 1, true)
+			assert.matches(stored.name "ff 9 1" .. ": " .. why, said, 1, true)
 		end
 	end)
 
@@ -162,7 +195,7 @@ describe("restore", function()
 		local file = stored.name "ff 9 1" .. ".json"
 		policy.backup.to.files[file] = policy.backup.to.files[file]:gsub('"version":"[^"]*"', '"version":"3.7.1"')
 		tool, f.me.etcd_version = "3.7.1", "3.6.4"
-		refused(1, "is of etcd 3.7.1, and this machine has etcd 3.6.4, which does not start on it: install etcd 3.7", "latest")
+		refused(1, "is from etcd 3.7.1, which this node's etcd 3.6.4 cannot read; install etcd 3.7", "latest")
 		for _, own in ipairs { "3.5.9", "3.7.0" } do
 			f.me.etcd_version = own
 			assert.equal(0, (restore "latest"))
@@ -171,7 +204,7 @@ describe("restore", function()
 
 	it("says which tool is missing", function()
 		tool = "3.5.0"
-		refused(1, "and PATH leads to 3.5.0", "latest")
+		refused(1, "but PATH has 3.5.0", "latest")
 		tool = nil
 		refused(1, "there is none on PATH", "latest")
 	end)
@@ -181,34 +214,37 @@ describe("backup", function()
 	-- What is said and printed, with a cluster that is there when its leader is elected; how: what the verb was begun with.
 	local function backup(policy, cluster, taken, clusters)
 		local f, how, printed, status, stdout = { electing = true }, {}, {}, nil, io.stdout
-		local backups = fresh("cli.commands.backup", {
+		local common = fresh("cli.backup_common", {
 			["cluster.boot"] = { begin = function(_, _, state, mode)
 				how = { state, mode.thorough }
 				return setmetatable({ policy = { etcd = { tls = {} } }, memory = {} }, { __close = function() end })
 			end },
-			["etcd.storage.state"] = { open = function(_, o) return o and o.readonly and "without the lock" end },
 			["cluster.observe.observe"] = { look = function() return f end, left = function() return f.left and 0 or 1 end },
 			["core.task"] = { sleep = function()
 				f = { cluster = cluster, clusters = clusters or { cluster }, left = true, electing = not cluster }
 			end },
+		})
+		local command = fresh("cli.commands.backup", {
+			["cli.backup_common"] = common, ["backup.last"] = { write = function() end }, ["backup.etcdutl"] = { warn = function() end },
+			["etcd.storage.state"] = { open = function(_, o) return o and o.readonly and "without the lock" end },
 			["backup.take"] = { take = function() return table.unpack(taken, 1, 2) end },
 		})
 		rawset(io, "stdout", { write = function(_, ...) printed = { ... } end })
-		local said = scratch.logged(function() status = backups.backup(policy, {}) end)
+		local said = scratch.logged(function() status = command(policy, {}) end)
 		rawset(io, "stdout", stdout)
 		return status, table.concat(said) .. table.concat(printed), how
 	end
 
 	it("prints the name of the one that it has taken, also beside a supervisor", function()
-		local status, text, how = backup({ backup = {} }, { endpoints = {} }, { "ff-9" })
+		local status, text, how = backup({ backup = {} }, { endpoints = {} }, { "ff-9", {} })
 		assert.same({ 0, "ff-9.db\n", { "without the lock", true } }, { status, text, how })
 	end)
 
 	it("says what it lacks: a place, a cluster with quorum, or a member that gives one", function()
 		for status, case in pairs {
 			{ "^error: denied$", { backup = {} }, { endpoints = {} }, { nil, "denied" } },
-			{ "p%.lua: the key backup is missing", { path = "p.lua" } },
-			{ "no cluster with quorum answers", { backup = {} } },
+			{ "p%.lua: no backup store is configured", { path = "p.lua" } },
+			{ "no cluster with quorum is reachable", { backup = {} } },
 		} do
 			local got, text = backup(table.unpack(case, 2, 4))
 			assert.equal(status, got)
@@ -220,6 +256,6 @@ describe("backup", function()
 		local function one(id) return { id = id, quorum = true, witnesses = { "m" .. id } } end
 		local status, text = backup({ backup = {} }, nil, {}, { one "1", one "2" })
 		assert.equal(5, status)
-		assert.matches("no backup was taken: two clusters have quorum at once: 1 on m1, and 2 on m2", text)
+		assert.matches("cannot take a backup: two clusters have quorum at once: 1 on m1, and 2 on m2", text)
 	end)
 end)

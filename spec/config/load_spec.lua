@@ -147,7 +147,7 @@ describe("policy", function()
 		{ "return { S, keep = { restart = 5 } }", "keep.restart: the initial and maximum backoff" },
 		{ "return { S, keep = { lease = 1 } }", "keep.lease: a duration of 2 to 3600 whole seconds" },
 		{ "return { S, backup = {} }", "backup.to: a place for backups, .* got nothing" },
-		{ "return { S, backup = { to = directory { path = '/b' }, keep = 0 } }", "backup.keep: how many backups are kept, 1 or more" },
+		{ "return { S, backup = { to = directory { path = '/b' }, keep = 0 } }", "backup.keep: a number of backups, 1 or more" },
 		{ "return { S, upgrade = {} }", "upgrade.from: a string" },
 		{ "return { discover = statik {} }", ":1: unknown name \"statik\"; did you mean static%?" },
 		{ "print 'x'", ":1: unknown name \"print\"; .*log.info" },

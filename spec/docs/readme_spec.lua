@@ -22,7 +22,7 @@ local ADDRESSES = "127.71.0."
 local DOCUMENTS = {
 	"README.md", "docs/manual.md", "docs/gate.md", "docs/aws.md", "docs/guides/vsphere.md", "docs/outputs.md", "docs/testing.md",
 	"docs/recording.md", "docs/reference/supervisor.md", "docs/reference/metrics.md",
-	"docs/runbooks/upgrade.md", "docs/runbooks/replacing-nodes.md", "docs/backup.md", "docs/reference/providers.md", "docs/dns.md",
+	"docs/runbooks/upgrade.md", "docs/runbooks/replacing-nodes.md", "docs/reference/backups.md", "docs/reference/providers.md", "docs/dns.md",
 	"docs/guides/docker.md", "docs/guides/kubernetes.md",
 	"docs/cookbook.md",
 }

@@ -1,4 +1,4 @@
--- backup_spec.lua - K10: real clusters are backed up, lost, and made anew as docs/backup.md has it.
+-- backup_spec.lua - K10: real clusters are backed up, lost, and made anew as docs/reference/backups.md has it.
 -- SPDX-License-Identifier: MIT
 local busted = require "busted"
 local assert = require "luassert"
@@ -30,7 +30,7 @@ end
 
 -- The commands of the page, by the machine's name.
 local function follow(w, names)
-	local page = world.read "docs/backup.md":match "\n## Everything is gone.*"
+	local page = world.read "docs/reference/backups.md":match "\n## Restoring a cluster.*"
 	local steps = 0
 	for block in page:gmatch "```sh\n(.-)```" do
 		for name in names:gmatch "%S+" do
@@ -100,20 +100,19 @@ describe("a backup", function()
 			assert.is_nil(fs.stat(w.machines.b.data .. "/restoring.db"))
 		end
 		w:list { "a", "b" }
-		refused(4, "works, so nothing has to be restored", name, "--token", "t")
+		refused(4, "has quorum; to join it", name, "--token", "t")
 		w:stop "a"
-		refused(2, "--token is missing", name)
 		refused(1, "has no backup ffff", "ffff", "--token", "t")
 
 		world.write(file .. ".db", text:sub(1, -513))
-		refused(1, name .. " is not the snapshot that was taken: it has " .. #text - 512 .. " bytes", name, "--token", "t")
+		refused(1, name .. " is damaged: it has " .. #text - 512 .. " bytes", name, "--token", "t")
 		world.write(file .. ".db", text:sub(1, 50000) .. "!" .. text:sub(50002))
-		refused(1, name .. " is not the snapshot that was taken: its SHA-256", "latest", "--token", "t")
+		refused(1, name .. " is damaged: its SHA-256", "latest", "--token", "t")
 		world.write(file .. ".db", text)
 		world.write(file .. ".json", (said:gsub('"cluster_id":"%x+"', '"cluster_id":"ff"')))
 		refused(1, name .. ".json does not describe " .. name .. ".db", name, "--token", "t")
 		assert(os.remove(file .. ".json"))
-		refused(1, name .. " is not whole", name, "--token", "t")
+		refused(1, name .. " is incomplete", name, "--token", "t")
 		world.write(file .. ".json", said)
 
 		local other = "ff" .. name:match "%-.*"
@@ -121,7 +120,7 @@ describe("a backup", function()
 		refused(1, "there are backups of 2 clusters", "latest", "--token", "t")
 		local code, log = restore(w, "a", other, "--token", "t", "--aside")
 		assert.equal(1, code)
-		assert.truthy(log:find(other .. " is a backup of cluster ff, and this machine has been in others only", 1, true), log)
+		assert.truthy(log:find(other .. " is a backup of cluster ff, which this node was never a member of", 1, true), log)
 		code, log = restore(w, "a", "latest", "--token", "t")
 		assert.equal(4, code)
 		assert.truthy(log:find("holds data", 1, true), log)
@@ -139,10 +138,10 @@ describe("a backup", function()
 		w:kill "a"
 		w:list { "b" }
 		w:boot("b", { verb = "supervise", policy = { keep = "{ interval = 0.5, lease = 2, listen = false }" } })
-		w.machines.b.run:says(lost .. " of another one: if that one was lost")
-		w.machines.b.run:says "was taken to"
+		w.machines.b.run:says(lost .. " from another cluster; if this cluster replaced")
+		w.machines.b.run:says "saved backup"
 		w:stop "b"
-		local empty = w.machines.b.run:log():match "the backup (%S+) was taken to"
+		local empty = w.machines.b.run:log():match "saved backup (%S+) to"
 		local second = os.time()
 		local function says(status, text, ...)
 			world.wait(function() return os.time() > second end, 5, "what is moved aside has a name of its own")
@@ -151,8 +150,8 @@ describe("a backup", function()
 			assert.equal(status, code, log)
 			assert.truthy(log:find(text, 1, true), log)
 		end
-		says(1, empty .. " is the newest, but of a cluster that was founded after " .. lost .. " was taken", "latest", "--token", "t", "--aside")
-		says(1, "this machine has been in others only; if that one is meant all the same, move the state directory away first",
+		says(1, empty .. " is the newest backup, but the older " .. lost .. " has a higher revision", "latest", "--token", "t", "--aside")
+		says(1, "this node was never a member of; to restore it anyway, move the state directory away first",
 			lost, "--token", "t", "--aside")
 		world.succeed("mv", w.machines.b.data .. ".state", w.root .. "/state")
 		says(0, lost .. " was restored", lost, "--token", "t", "--aside")

@@ -5,7 +5,20 @@ local check = require "util.check"
 local crypto = require "core.crypto"
 local json = require "core.json"
 
-local stored = { TEXT = "a snapshot" }
+local DATABASE = "a short snapshot\xed\xda\x0c\xed"
+
+local stored = { TEXT = DATABASE .. crypto.sha256(DATABASE) }
+
+-- Returns everything that a reader yields, or its error.
+function stored.read_all(read)
+	local parts = {}
+	while true do
+		local part, message, code = read()
+		if message then return nil, message, code end
+		if not part then return table.concat(parts) end
+		parts[#parts + 1] = part
+	end
+end
 
 function stored.name(text)
 	local cluster, revision, minute = text:match "(%x+) (%d+) (%d+)"

@@ -1,54 +1,67 @@
--- backup.lua - the `backup` command.
+-- The `backup` command: takes, lists or verifies backups.
 -- SPDX-License-Identifier: MIT
-local log = require "core.log"
-local task = require "core.task"
 local backup = require "backup.take"
-local boot = require "cluster.boot"
+local backups = require "cluster.backups"
+local common = require "cli.backup_common"
 local empty_rows = require "policies.rules.empty"
+local etcdutl = require "backup.etcdutl"
+local exit = require "cluster.exit"
 local facts = require "sdk.facts.clusters"
 local gateway = require "etcd.gateway"
-local look = require "cluster.observe.observe"
+local last = require "backup.last"
+local listing = require "backup.listing"
+local log = require "core.log"
+local selection = require "backup.selection"
+local source = require "backup.source"
 local states = require "etcd.storage.state"
 
-local backups = {}
-
-local DONE, FAILED, USAGE, DEADLINE, RIVALS = 0, 1, 2, 3, 5
-
-local function ended(status, fmt, ...)
-	log.error(fmt:format(...))
-	return status
-end
-
--- (waits) A look at everybody; a leader that may be being elected is waited for.
-local function look_around(run)
-	local f = look.look(run)
-	while f.electing and look.left(run) > 0 do
-		task.sleep(0.5)
-		f = look.look(run)
-	end
-	return f
-end
-
-local NO_PLACE <const> = "%s: the key backup is missing, which says where backups are: "
-	.. "backup = { to = directory { path = \"/mnt/backups\" } }"
-
--- (waits) One backup now, whose name is the result.
----@return integer exit status
-function backups.backup(policy, options)
-	if not policy.backup then return ended(USAGE, NO_PLACE, policy.path) end
-	local state = states.open(policy.state_dir, { readonly = true })
-	local run <close> = boot.begin(policy, options, state, { thorough = true })
-	local f = look_around(run)
+local function take(policy, options, state)
+	local run <close>, f = common.observe(policy, options, state)
 	if facts.two_with_quorum(f) then
-		return ended(RIVALS, "no backup was taken: %s", empty_rows.row_7_rivals(f).reason)
+		log.error("cannot take a backup: " .. empty_rows.row_7_rivals(f).reason)
+		return exit.SPLIT_BRAIN
 	elseif not f.cluster then
-		return ended(DEADLINE, "no backup was taken: no cluster with quorum answers, and what a member without it holds may "
-			.. "be old; diagnose says what to do")
+		log.error "cannot take a backup: no cluster with quorum is reachable; run etcd-bootstrap diagnose"
+		return exit.TIMEOUT
 	end
-	local name, why = backup.take(policy.backup, gateway.via(run, f.cluster), f.cluster)
-	if not name then return ended(FAILED, "%s", why) end
+	local name, result = backup.take(policy.backup, gateway.via(run, f.cluster), f.cluster)
+	if not name then return exit.failed(result) end
+	last.write(policy.state_dir, name, result)
 	io.stdout:write(name, ".db\n")
-	return DONE
+	etcdutl.warn(policy, result.version)
+	return exit.OK
 end
 
-return backups.backup
+local function list(store, options)
+	local entries, message = listing.entries(store)
+	if not entries then return exit.failed(message) end
+	io.stdout:write(options.json and listing.json(entries) or listing.text(entries), "\n")
+	return exit.OK
+end
+
+local function verify(settings, wanted, state)
+	local found, from, sha256
+	local stored, message = backups.list(settings.to)
+	if stored then found, message = selection.find(settings.to, stored, wanted, state:journal()) end
+	if found then from, message = source.stored(settings, found) end
+	if from then sha256, message = source.read(from) end
+	if not from or not sha256 then return exit.failed(message) end
+	if from.encrypted and not from.decrypt then
+		log.warn "only the checksum of the encrypted file was verified; set backup.decrypt to verify its contents"
+	end
+	io.stdout:write(from.name, ".db: ok\n")
+	return exit.OK
+end
+
+---@param policy Policy
+---@param options cli.Options
+---@return integer status
+return function(policy, options)
+	if not policy.backup then return exit.usage(common.no_store(policy)) end
+	if options.list and options.verify then return exit.usage "backup: use either --list or --verify" end
+	if options.list then return list(policy.backup.to, options) end
+	local state = states.open(policy.state_dir, { readonly = true })
+	common.show_progress(options)
+	if options.verify then return verify(policy.backup, options.verify, state) end
+	return take(policy, options, state)
+end

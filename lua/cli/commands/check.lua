@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
 local deferred_checks = require "util.deferred_checks"
+local etcdutl = require "backup.etcdutl"
 local exit = require "cluster.exit"
 local handover = require "cluster.launch.handover"
 local log = require "core.log"
@@ -22,6 +23,7 @@ return function(policy, options)
 			return exit.usage(("%s: %s"):format(options.policy, message))
 		end
 	end
+	etcdutl.warn(policy)
 	io.stdout:write(options.policy, ": ok\n")
 	return exit.OK
 end

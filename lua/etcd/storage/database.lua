@@ -55,7 +55,7 @@ local function page(file, size, id)
 	return head and read_at(file, id * size, size * (overflow + 1))
 end
 
--- Key and what belongs to it of the i-th element of a page -> key, value, page below | nil
+-- Key and what belongs to it of the i-th element of a page -> key, value, page below, offset of the value | nil
 local function element(text, kind, i)
 	local at = HEADER + (i - 1) * ELEMENT + 1
 	if at + ELEMENT - 1 > #text then return nil end
@@ -64,24 +64,26 @@ local function element(text, kind, i)
 		return text:sub(at + pos, at + pos + ksize - 1), nil, id
 	end
 	local _, pos, ksize, vsize = string.unpack("<I4I4I4I4", text, at)
-	return text:sub(at + pos, at + pos + ksize - 1), text:sub(at + pos + ksize, at + pos + ksize + vsize - 1)
+	return text:sub(at + pos, at + pos + ksize - 1), text:sub(at + pos + ksize, at + pos + ksize + vsize - 1), nil,
+		at + pos + ksize - 1
 end
 
 -- The value of a key in the tree that begins with this page -> string | false: there is none | nil: unreadable
-local function find(file, size, text, key)
+-- Given the number of that page, it also returns the offset of the value in the file.
+local function find(file, size, text, key, number)
 	for _ = 1, DEPTH do
 		if not text or #text < HEADER then return nil end
 		local _, kind, count = string.unpack("<i8I2I2", text)
 		if kind ~= BRANCH and kind ~= LEAF then return nil end
 		local below
 		for i = 1, count do
-			local its, value, id = element(text, kind, i)
+			local its, value, id, offset = element(text, kind, i)
 			if not its then return nil end
-			if kind == LEAF and its == key then return value end
+			if kind == LEAF and its == key then return value, number and number * size + offset end
 			if kind == BRANCH and (i == 1 or its <= key) then below = id end
 		end
 		if kind == LEAF then return false end
-		text = below and page(file, size, below)
+		text, number = below and page(file, size, below), below
 	end
 end
 
@@ -132,6 +134,26 @@ local function leaf(text)
 		list[i] = { key = key, value = value, bucket = string.unpack("<I4", text, HEADER + (i - 1) * ELEMENT + 1) == 1 }
 	end
 	return list
+end
+
+-- Returns a bucket that fits in one leaf page, and the offset of that page in the file; nil for any other.
+---@return string?, integer?
+function database.leaf_page(path, name)
+	local file <close> = io.open(path, "rb")
+	local from = file and meta(file)
+	if not from then return nil end
+	local value, offset = find(file, from.size, page(file, from.size, from.root), name, from.root)
+	local text = bucket(file, from.size, value)
+	if not leaf(text) then return nil end
+	local root = string.unpack("<i8", value)
+	return text, root == 0 and offset + 16 or root * from.size
+end
+
+-- Returns the cluster version that the database records, such as "3.5.0".
+---@return string?
+function database.cluster_version(path)
+	local version = at_one_time(path, function(file, from) return in_bucket(file, from, "cluster", "clusterVersion") end)
+	return version and version:match "^%d+%.%d+%.%d+$"
 end
 
 -- Whether the database has no keys, only empty buckets at most: etcd creates such a database before it creates its

@@ -1,0 +1,56 @@
+-- The newest backup that this node knows of. The supervisor records it in the node's state; the `backup` command, which
+-- runs without the state lock, uses a file of its own.
+-- SPDX-License-Identifier: MIT
+local format = require "util.format"
+local fs = require "core.fs"
+local json = require "core.json"
+local log = require "core.log"
+
+local last = {}
+
+local FILE = "/last-backup.json"
+
+---@class KnownBackup
+---@field cluster_id string  hex
+---@field taken integer  Unix time
+---@field name string?
+---@field size integer?
+
+local function valid(record)
+	if type(record) ~= "table" or type(record.cluster_id) ~= "string" then return nil end
+	if math.type(record.taken) ~= "integer" or record.taken < 0 or record.taken > 1e11 then return nil end
+	return {
+		cluster_id = record.cluster_id, taken = record.taken, name = type(record.name) == "string" and record.name or nil,
+		size = math.type(record.size) == "integer" and record.size or nil,
+	}
+end
+
+local function read_file(path)
+	local record = json.decode(fs.read(path) or "")
+	local ok, message = format.check(record, path)
+	return ok and valid(record), message
+end
+
+---Returns the newer of the two records. The second result reports a file in a newer format.
+---@param state table  an open state directory
+---@return KnownBackup?, string?
+function last.read(state)
+	local manual, message = read_file(state.dir .. FILE)
+	local scheduled = valid(state:recall "last_backup")
+	return manual and (not scheduled or manual.taken >= scheduled.taken) and manual or scheduled, message
+end
+
+---Records a manual backup, unless this node has no state directory.
+---@param state_dir string
+---@param name string
+---@param meta Backup
+function last.write(state_dir, name, meta)
+	local _, message = read_file(state_dir .. FILE)
+	if not message and fs.stat(state_dir) then
+		local text = json.encode { name = name, cluster_id = meta.cluster_id, taken = meta.taken, size = meta.size }
+		_, message = fs.write(state_dir .. FILE, text .. "\n", { mode = "0600", inherit = true })
+	end
+	if message then log.warn("the backup is saved, but not recorded in the state directory: " .. message) end
+end
+
+return last

@@ -1,0 +1,54 @@
+-- The conditions under which a manual restore is refused. Pure.
+-- SPDX-License-Identifier: MIT
+local etcd = require "core.etcd"
+local facts = require "sdk.facts.clusters"
+
+local preconditions = {}
+
+---Returns why this node must not be restored now, or nil.
+---@param f Facts
+---@param options {aside: boolean?}
+---@return string?
+function preconditions.node(f, options)
+	local data = f.data_dir
+	if f.me.running or data.locked then return "etcd is running on this node; stop it on every node first" end
+	if f.cluster then
+		local foreign = data.cluster_id and data.cluster_id ~= f.cluster.id
+		return ("cluster %s has quorum; to join it, %sstart the service; to roll it back, stop etcd on every node first")
+			:format(etcd.hex(f.cluster.id),
+				foreign and ("move %s/member (another cluster's data) away and "):format(data.path) or "")
+	end
+	if data.state == "unknown" then return "the data directory cannot be read: " .. data.why end
+	if data.state ~= "empty" and not options.aside then
+		return ("%s holds data; run etcd-bootstrap diagnose to see if it is still usable, or pass --aside to move it to "
+			.. "member.aside-TIME"):format(data.path)
+	end
+	if f.founding then return nil end
+	return "cannot determine the members of the new cluster: "
+		.. (f.inventory_why or f.inventory and f.inventory.why or "the node list is incomplete or lacks this node")
+end
+
+---Returns why a cluster with this ID must not be created, or nil. An ID is never reused: a node that missed the second
+---restore would rejoin with different entries at the same Raft indexes.
+---@param f Facts
+---@param cluster_id Id
+---@param stored Stored[]  the backups in the store
+---@return string?
+function preconditions.new_cluster(f, cluster_id, stored)
+	local used = false
+	for _, id in ipairs(f.journal.clusters) do used = used or id == cluster_id end
+	for _, backup in ipairs(stored) do used = used or backup.cluster_id == etcd.hex(cluster_id) end
+	if used then
+		return ("this backup and token were used before, for cluster %s; pass a new --token, the same on every node")
+			:format(etcd.hex(cluster_id))
+	end
+	for _, probe in pairs(f.probes) do
+		if facts.is_etcd(probe) and probe.cluster_id and probe.cluster_id ~= cluster_id then
+			return ("a member of cluster %s is running at %s; stop it first to avoid a split brain"):format(
+				etcd.hex(probe.cluster_id), probe.peer_url)
+		end
+	end
+	return nil
+end
+
+return preconditions

@@ -1,0 +1,119 @@
+-- Builds this node's data directory from a snapshot: stage, token, install. Nodes that use the same snapshot, members
+-- and token form one new cluster. The caller decides whether a restore is safe, and starts etcd.
+-- SPDX-License-Identifier: MIT
+local commands = require "backup.restore_commands"
+local database = require "etcd.storage.database"
+local etcd = require "core.etcd"
+local etcdutl = require "backup.etcdutl"
+local fs = require "core.fs"
+local log = require "core.log"
+local minor = require "etcd.version".minor
+local nospace = require "backup.nospace"
+local proc = require "core.proc"
+local source = require "backup.source"
+
+local restore = {}
+
+local TIMEOUT = 3600 -- seconds for etcdutl
+
+---A verified copy of a snapshot in the data directory. Closing it deletes the copy.
+---@class StagedSnapshot
+---@field file string
+---@field source SnapshotSource
+---@field sha256 string  of the stored file
+---@field disarmed boolean  a NOSPACE alarm was removed from the copy
+
+local Staged = { __close = function(self) fs.remove(self.file) end }
+
+-- From 3.6 on, etcd does not start on data of a newer minor version.
+local function check_versions(version, installed)
+	local have, need = minor(installed), minor(version)
+	if have and need and have >= 6 and have < need then
+		return nil, ("the backup is from etcd %s, which this node's etcd %s cannot read; install etcd 3.%d"):format(
+			version, installed, need), "usage"
+	end
+	return etcdutl.check(version)
+end
+
+local function download(staged, etcd_version)
+	local from = staged.source
+	local message, code
+	staged.sha256, message, code = source.read(from, function(bytes) return fs.append(staged.file, bytes) end)
+	if not staged.sha256 then return nil, message, code end
+	staged.disarmed, message, code = nospace.disarm(staged.file)
+	if staged.disarmed == nil then return nil, message, code end
+	if from.metadata then return true end
+	return check_versions(database.cluster_version(staged.file), etcd_version)
+end
+
+---(waits) Downloads and verifies a snapshot. Existing data is not touched.
+---@param from SnapshotSource
+---@param data_dir string
+---@param etcd_version string?  of this node's etcd
+---@return StagedSnapshot?, string?, Code? code  "parse" if the snapshot is damaged
+function restore.stage(from, data_dir, etcd_version)
+	local staged = setmetatable({ source = from, file = data_dir .. "/restoring.db" }, Staged)
+	local original, leftover = not from.metadata and fs.stat(from.name, { follow = true }), fs.stat(staged.file)
+	if original and leftover and original.inode == leftover.inode and original.device == leftover.device then
+		return nil, ("restore uses %s as its temporary file; move the snapshot elsewhere"):format(staged.file), "usage"
+	end
+	local ok, message, code = check_versions(from.metadata and from.metadata.version, etcd_version)
+	if ok then ok, message, code = fs.mkdir(data_dir, { mode = "0700", inherit = true }) end
+	if ok then ok, message, code = fs.remove(staged.file) end
+	if not ok then return nil, message, code end
+	local complete
+	local _ <close> = setmetatable({}, { __close = function()
+		if not complete then fs.remove(staged.file) end
+	end })
+	complete, message, code = download(staged, etcd_version)
+	return complete and staged, message, code
+end
+
+---Returns the token of the restored cluster. It depends on the contents, so that nodes with different data compute
+---different cluster IDs. That includes a node restored by an earlier release, which keeps a NOSPACE alarm and would
+---reject the writes that the others apply.
+---@param staged StagedSnapshot
+---@param configured string  the policy's `etcd.token`
+---@param explicit string?  --token
+---@return string
+function restore.token(staged, configured, explicit)
+	local name = staged.source.metadata and staged.source.name or "file" -- a path may differ between nodes
+	if not explicit then return ("%s-%s-%s"):format(configured, name, staged.sha256) end
+	return ("%s-%s%s"):format(explicit, staged.sha256:sub(1, 8), staged.disarmed and "-disarmed" or "")
+end
+
+---@class RestoreTarget
+---@field data_dir string
+---@field wal_dir string?
+---@field members Founder[]  of the new cluster
+---@field name string  this node's member name
+---@field token string
+---@field now integer  Unix time, for the name of data that is moved aside
+
+---(waits) Runs etcdutl, moves existing data to member.aside-TIME, and renames the new data into place.
+---@param staged StagedSnapshot
+---@param target RestoreTarget
+---@return true?, string?, Code?
+function restore.install(staged, target)
+	local meta, me = staged.source.metadata, nil
+	for _, member in ipairs(target.members) do
+		if member.name == target.name then me = member end
+	end
+	local script = commands.on_machine({
+		lost = etcd.decimal(meta and meta.cluster_id or staged.sha256:sub(1, 16)), founders = target.members,
+		etcd = { data_dir = target.data_dir, extra = {} }, wal_dir = target.wal_dir, best = not staged.disarmed,
+		mark = os.date("!%Y%m%dT%H%M%SZ", target.now),
+	}, assert(me), target.token, staged.file)
+	local result, message, code = proc.run { "sh", "-ec", table.concat(script, "\n"), timeout = TIMEOUT }
+	if not result then return nil, message, code end
+	if result.status ~= 0 then
+		return nil, result.stderr:match "([^\n]+)\n*$" or "etcdutl failed without a message", "spawn"
+	end
+	if staged.disarmed then
+		log.warn("cleared the NOSPACE alarm stored in the snapshot; etcd raises it again if the database exceeds "
+			.. "--quota-backend-bytes, so raise the quota or compact and defragment")
+	end
+	return true
+end
+
+return restore

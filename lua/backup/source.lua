@@ -1,0 +1,120 @@
+-- Reads a snapshot back, from the store or a local file: decrypts, decompresses and verifies it as a stream.
+-- SPDX-License-Identifier: MIT
+local compression = require "backup.compression"
+local crypto = require "core.crypto"
+local filter = require "backup.filter"
+local fs = require "core.fs"
+local metadata = require "backup.metadata"
+local progress = require "backup.progress"
+local stores = require "sdk.store"
+local stream = require "backup.stream"
+
+local source = {}
+
+local TRAILER = 32 -- bytes: etcd ends a snapshot with the SHA-256 of the database
+local BOLT_MAGIC = "\xed\xda\x0c\xed" -- at offset 16 of a database
+
+---@class SnapshotSource
+---@field name string  the backup's name, or the file's path
+---@field size integer  stored bytes
+---@field open fun(): Parts
+---@field metadata BackupMetadata?  nil for a file
+---@field encrypted boolean?
+---@field decrypt string[]?  the policy's `backup.decrypt`
+
+---(waits) Describes a backup in the store.
+---@param settings BackupSettings
+---@param backup Stored
+---@return SnapshotSource?, string?, Code?
+function source.stored(settings, backup)
+	local meta, message, code = metadata.read(settings.to, backup)
+	if not meta then return nil, message, code end
+	return {
+		name = backup.name, size = meta.size, metadata = meta, encrypted = meta.encrypted, decrypt = settings.decrypt,
+		open = function() return settings.to.get(backup.name .. ".db") end,
+	}
+end
+
+local function is_compressed(head)
+	return head:sub(1, #compression.MAGIC) == compression.MAGIC
+end
+
+---(waits) Describes a file written by `etcdctl snapshot save`, or copied from a store.
+---@param path string
+---@param settings BackupSettings?
+---@return SnapshotSource?, string?, Code?
+function source.file(path, settings)
+	local stat, message, code = fs.stat(path, { follow = true })
+	if not stat then return nil, message, code end
+	if stat.type ~= "file" then return nil, path .. " is not a regular file", "io" end
+	local head
+	head, message, code = stores.file_reader(path)()
+	if not head then return nil, message or path .. " is empty", code or "parse" end
+	local plain, decrypt = head:sub(17, 20) == BOLT_MAGIC or is_compressed(head), settings and settings.decrypt
+	if not plain and not decrypt then
+		return nil, path .. " is not an etcd snapshot; if it is encrypted, set backup.decrypt in the policy", "parse"
+	end
+	return {
+		name = path, size = stat.size, encrypted = not plain, decrypt = decrypt,
+		open = function() return stores.file_reader(path) end,
+	}
+end
+
+local function check_snapshot(read, write)
+	local digest, tail = crypto.digest(), ""
+	local ok, message, code = stream.drain(read, function(bytes)
+		tail = tail .. bytes
+		digest:add(tail:sub(1, -TRAILER - 1))
+		tail = tail:sub(-TRAILER)
+		if write then return write(bytes) end
+		return true
+	end)
+	if not ok or digest:value() == tail then return ok, message, code end
+	return nil, "the SHA-256 checksum that ends an etcd snapshot is missing or wrong", "parse"
+end
+
+local function decompress(read, write)
+	read = stream.buffered(read)
+	local head, message, code = read()
+	if not head then return nil, message or "the file is empty", code or "parse" end
+	local first = stream.of(head)
+	local function rewound()
+		local bytes = first()
+		if bytes then return bytes end
+		return read()
+	end
+	if not is_compressed(head) then return check_snapshot(rewound, write) end
+	return compression.decompress(rewound, function(plain) return check_snapshot(stream.buffered(plain), write) end)
+end
+
+local function decode(from, read, write)
+	if not from.encrypted then return decompress(read, write) end
+	if from.decrypt then
+		return filter.run("backup.decrypt", from.decrypt, read, function(plain) return decompress(plain, write) end)
+	end
+	if write then return nil, "it is encrypted; set backup.decrypt in the policy", "usage" end
+	return stream.drain(stream.buffered(read))
+end
+
+local function mismatch(meta, totals)
+	if not meta or not totals.sha256 then return nil end
+	if totals.size ~= meta.size then return ("it has %d bytes, expected %d"):format(totals.size, meta.size) end
+	return totals.sha256 ~= meta.sha256 and "its SHA-256 does not match its metadata" or nil
+end
+
+---(waits) Passes the plain snapshot to `write`, and returns the SHA-256 of the stored file. What was written is valid
+---only on success. Without `write` it just verifies, an encrypted backup only as far as the policy can decrypt it.
+---@param from SnapshotSource
+---@param write? fun(bytes: string): any, string?, Code?
+---@return string? sha256, string? message, Code? code  "parse" if the backup is damaged
+function source.read(from, write)
+	local measured, totals = stream.measured(from.open())
+	local read, _ <close> = progress.track(write and "restoring" or "verifying", from.size, measured)
+	local ok, message, code = decode(from, read, write)
+	local damage = mismatch(from.metadata, totals) or code == "parse" and not totals.failure and message
+	if damage then return nil, ("%s is damaged: %s"):format(from.name, damage), "parse" end
+	if ok then return totals.sha256 end
+	return nil, ("%s: %s"):format(from.name, message), code ~= "parse" and code or "io"
+end
+
+return source

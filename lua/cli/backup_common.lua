@@ -1,0 +1,40 @@
+-- What the `backup` and `restore` commands share.
+-- SPDX-License-Identifier: MIT
+local boot = require "cluster.boot"
+local observe = require "cluster.observe.observe"
+local proc = require "core.proc"
+local progress = require "backup.progress"
+local task = require "core.task"
+
+local common = {}
+
+---@param policy Policy
+---@return string
+function common.no_store(policy)
+	return policy.path .. ": no backup store is configured; add backup = { to = directory { path = \"/mnt/backups\" } }"
+end
+
+---Switches progress from log lines to a bar if stderr is a terminal.
+---@param options cli.Options
+function common.show_progress(options)
+	if proc.isatty(2) and os.getenv "TERM" ~= "dumb" and (options.log_format or "text") == "text" then
+		progress.draw_on(io.stderr)
+	end
+end
+
+---(waits) Probes every node, and waits for a leader election to end.
+---@param policy Policy
+---@param options cli.Options
+---@param state State
+---@return Run, Facts
+function common.observe(policy, options, state)
+	local run = boot.begin(policy, options, state, { thorough = true })
+	local f = observe.look(run)
+	while f.electing and observe.left(run) > 0 do
+		task.sleep(0.5)
+		f = observe.look(run)
+	end
+	return run, f
+end
+
+return common

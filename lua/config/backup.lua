@@ -1,0 +1,32 @@
+-- The schema of a policy's `backup` table.
+-- SPDX-License-Identifier: MIT
+local check = require "util.check"
+
+---@class BackupSettings
+---@field to BackupStore
+---@field every number  seconds
+---@field keep BackupKeep
+---@field before_change boolean
+---@field compress "zstd"?
+---@field encrypt string[]?  a filter command
+---@field decrypt string[]?
+
+local EXPECTED = "a number of backups, 1 or more, or { hourly = 24, daily = 7, weekly = 4 }"
+local total, tier = check.whole(1, 1000000, EXPECTED), check.whole(0, 1000000)
+local TIERS = { hourly = tier, daily = tier, weekly = tier }
+
+local function keep(value)
+	if type(value) ~= "table" then return total(value) end
+	local tiers, faults = check.fields(value, TIERS)
+	if faults then return EXPECTED, nil, check.told(faults[1]) end
+	for _, count in pairs(tiers) do
+		if count > 0 then return nil, tiers end
+	end
+	return EXPECTED, nil, "a table that keeps no backup"
+end
+
+return {
+	to = { check.store, needed = true }, every = { check.seconds, default = 3600 }, keep = { keep, default = 48 },
+	before_change = { check.boolean, default = true },
+	compress = check.one_of "zstd", encrypt = check.argv, decrypt = check.argv,
+}

@@ -1,0 +1,66 @@
+-- Reading a snapshot back.
+-- SPDX-License-Identifier: MIT
+local backups = require "cluster.backups"
+local compression = require "backup.compression"
+local crypto = require "core.crypto"
+local json = require "core.json"
+local scratch = require "spec.support.scratch"
+local source = require "backup.source"
+local stored = require "spec.support.stored"
+local stream = require "backup.stream"
+
+describe("a snapshot source", function()
+	local NAME, DECRYPT = stored.name "ff 9 1", { "base64", "-d" }
+	local COMPRESSED = compression.compress(stream.of(stored.TEXT), stored.read_all)
+
+	local function in_store(bytes, fields, decrypt)
+		local to = stored.place { "ff 9 1" }
+		local meta = json.decode(to.files[NAME .. ".json"])
+		meta.size, meta.sha256 = #bytes, crypto.hex(crypto.sha256(bytes))
+		for key, value in pairs(fields or {}) do meta[key] = value end
+		to.files[NAME .. ".db"], to.files[NAME .. ".json"] = bytes, json.encode(meta)
+		return source.stored({ to = to, decrypt = decrypt }, backups.list(to)[1])
+	end
+
+	local function contents(from)
+		local text = ""
+		local ok, message = source.read(from, function(bytes) text = text .. bytes return true end)
+		return ok and text or message
+	end
+
+	it("is decoded as it was stored, whatever the policy says now", function()
+		local here = scratch.new()
+		finally(function() here:remove() end)
+		for _, bytes in ipairs { stored.TEXT, COMPRESSED } do
+			for encrypted, file in pairs { [false] = bytes, [true] = crypto.base64(bytes) } do
+				assert.equal(stored.TEXT, contents(in_store(file, { encrypted = encrypted }, DECRYPT)))
+				assert.equal(stored.TEXT, contents(source.file(here:write("file", file), { decrypt = DECRYPT })))
+			end
+		end
+		assert.matches("file is not an etcd snapshot", (select(2, source.file(here:write("file", "text")))))
+		assert.matches("file is empty", (select(2, source.file(here:write("file", "")))))
+	end)
+
+	it("can be verified but not restored without backup.decrypt", function()
+		assert.truthy(source.read(in_store("cipher", { encrypted = true })))
+		assert.equal("parse", select(3, source.read(in_store("cipher", { encrypted = true, sha256 = "00" }))))
+		assert.matches("set backup.decrypt", contents(in_store("cipher", { encrypted = true })))
+	end)
+
+	it("is damaged if its contents are, even when the metadata matches", function()
+		for _, bytes in ipairs { "", stored.TEXT:sub(2), stored.TEXT:sub(1, -33), COMPRESSED:sub(1, -2) } do
+			assert.matches(NAME .. " is damaged", contents(in_store(bytes)), 1, true)
+		end
+	end)
+
+	it("is not reported as damaged when the store fails", function()
+		local from = in_store(stored.TEXT)
+		from.open = function() return function() return nil, "bad XML", "parse" end end
+		assert.same({ nil, NAME .. ": bad XML", "io" }, { source.read(from) })
+	end)
+
+	it("ignores unknown keys in the metadata, and refuses a newer format by name", function()
+		assert.equal(stored.TEXT, contents(in_store(stored.TEXT, { format = 1, future = { 1 } })))
+		assert.matches(NAME .. ".json has format 2", (select(2, in_store(stored.TEXT, { format = 2, size = "?" }))), 1, true)
+	end)
+end)
