@@ -22,7 +22,7 @@ local function out_of_place(f, probe)
 	if cluster.id ~= probe.cluster_id and not founding(f, probe) then
 		return plan.wait(("possible split brain: local etcd belongs to cluster %s, which has no quorum, while cluster %s "
 			.. "has quorum; decide which one to keep and stop the other"):format(plan.hex(probe.cluster_id),
-			plan.hex(cluster.id)), { warn = true, advice = plan.to_join(f.data_dir, cluster.id) })
+			plan.hex(cluster.id)), { warn = true, advice = plan.rejoin_advice(f.data_dir, cluster.id) })
 	elseif cluster.id ~= probe.cluster_id then
 		return plan.of("fail", ("local etcd belongs to cluster %s, but cluster %s has quorum; restart the "
 			.. "service to join it"):format(plan.hex(probe.cluster_id), plan.hex(cluster.id)))

@@ -4,8 +4,6 @@
 -- SPDX-License-Identifier: MIT
 local facts = require "sdk.facts.clusters"
 local plan = require "sdk.plan"
-local data_rows = require "policies.rules.data"
-local empty_rows = require "policies.rules.empty"
 
 local leave = {}
 
@@ -27,7 +25,7 @@ end
 local function no_quorum(f)
 	if f.cluster then return end
 	return plan.wait("cannot leave: no cluster with quorum is reachable; start etcd on this node if it is stopped, or "
-		.. "run etcd-bootstrap diagnose", { waiting_for = plan.silent(f) })
+		.. "run etcd-bootstrap diagnose", { waiting_for = plan.waiting_for(f) })
 end
 
 local function gone(cluster)
@@ -36,8 +34,12 @@ end
 
 -- A lost disk, or one that was only promised a slot: the slot at this machine's address goes, as in row 12.
 local function without_data(f)
-	local busy = f.data_dir.state == "empty" and (data_rows.row_0_running(f) or data_rows.row_0_locked(f))
-	if busy then return busy end
+	local data = f.data_dir
+	if data.state == "empty" and f.me.running then
+		return plan.of("fail", "etcd is running on this node, but its data directory is empty; check etcd.data_dir")
+	elseif data.state == "empty" and data.locked then
+		return plan.wait(("another process has locked %s/member/snap/db; wait for it or stop it"):format(data.path))
+	end
 	for _, member in ipairs(f.cluster.members) do
 		if facts.is_mine(member, f.me, f.data_dir.claim) then
 			if f.data_dir.state == "hidden" then
@@ -61,7 +63,7 @@ end
 ---@param f Facts
 ---@return Plan  `standby` says that nothing is left to do
 function leave.decide(f)
-	local stop = empty_rows.row_7_rivals(f) or unreadable(f) or no_quorum(f)
+	local stop = plan.split_brain(f) or unreadable(f) or no_quorum(f)
 	if stop then return stop end
 	local cluster_id, member_id = identity(f)
 	if not member_id then return without_data(f) end

@@ -44,7 +44,7 @@ local function reserve_first(mode, turn)
 	local first = weigh(mode, turn.facts, turn.plan, "reserve")
 	if not first.permit then return first end
 	first.plan = guarded.copy(turn.plan)
-	first.plan.reason = turn.plan.reason .. "; the marker is reserved first"
+	first.plan.reason = turn.plan.reason .. "; reserving the marker first"
 	return first
 end
 
@@ -53,7 +53,7 @@ local UNREMEMBERED <const> = { start = true, wait = true, fail = true }
 -- Without a memory nothing may be done that must be remembered.
 local function without_memory(plan, why)
 	if UNREMEMBERED[plan.action] then return plan end
-	return { action = "wait", reason = ("%s: %s; this has to be remembered, and that is not possible: %s"):format(
+	return { action = "wait", reason = ("%s: %s; postponed because the state directory is not writable: %s"):format(
 		plan.action, plan.reason, why) }
 end
 
@@ -65,7 +65,7 @@ end
 function turns.judge(mode, f)
 	local plan, why = mode.propose(f)
 	if not plan and f.data_dir.state ~= "member" then return nil, why, "usage" end
-	plan = plan or { action = "start", reason = why .. "; intact data starts all the same", warn = true }
+	plan = plan or { action = "start", reason = why .. "; starting anyway because the data is intact", warn = true }
 	if mode.unkept then plan = without_memory(plan, mode.unkept) end
 	if f.rebootstrap and f.previous_cluster and (plan.action == "claim" or plan.action == "new") then
 		plan = guarded.copy(plan)
@@ -179,7 +179,7 @@ function turns.next(run)
 		turn = weigh(run.mode, turn.facts, turn.plan, turn.action)
 	end
 	if turn.final and run.mode.acts and turn.facts.inventory_why then
-		log.warn("who the machines are is unknown: " .. turn.facts.inventory_why)
+		log.warn("discovery failed: " .. turn.facts.inventory_why)
 	end
 	return turn
 end

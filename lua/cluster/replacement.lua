@@ -2,7 +2,6 @@
 -- ask: every member that is wanted is a healthy voter, nobody is on the way in or out, and a majority remains when one
 -- goes. Pure: facts -> plan.
 -- SPDX-License-Identifier: MIT
-local empty = require "policies.rules.empty"
 local facts = require "sdk.facts.clusters"
 local finish = require "cluster.finish"
 local minor = require "etcd.version".minor
@@ -72,7 +71,7 @@ end
 ---@param f Facts
 ---@return Plan  `start` says that this machine's etcd is a healthy voter, and that the next machine may be replaced
 function replacing.decide(f)
-	local own = empty.row_7_rivals(f) or finish.decide(f)
+	local own = plan.split_brain(f) or finish.decide(f)
 	if own.action ~= "start" then return own end
 	local why, lasting = replacing.refusal(f)
 	if why then return plan.of(lasting and "fail" or "wait", "not safe to replace the next node: " .. why) end

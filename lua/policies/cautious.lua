@@ -1,13 +1,15 @@
--- cautious.lua - decides like steady, but evicts nobody: a dead member stays listed until a person removes it.
+-- Like steady, but never evicts: a dead member stays until an operator removes it.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
-local maker = require "sdk.policy"
+local options = require "sdk.options"
+local plan = require "sdk.plan"
 local steady = require "policies.steady"
 
--- The options of steady are accepted, so that only the name has to be changed in a policy file.
-local OPTIONS = { evict = check.boolean, evict_after = check.seconds_or_none, evict_gone_after = check.seconds_or_none }
+-- It accepts steady's options, so that a policy file can switch by changing only the name.
+local SCHEMA = {
+	evict = options.boolean, evict_after = options.seconds_or_none, evict_gone_after = options.seconds_or_none,
+}
 
-return maker("cautious", OPTIONS, function(o)
-	o.evict = false
-	return steady(o)
+return plan.policy("cautious", SCHEMA, function(settings)
+	settings.evict = false
+	return steady(settings)
 end)

@@ -1,29 +1,23 @@
--- standby.lua - is for a machine that never becomes a member, such as a proxy.  It waits for a cluster with quorum, and
--- then stands by.  With gateway = "127.0.0.1:2379" `run` becomes `etcd gateway start`, which listens there and forwards
--- to that cluster.  Pure.
+-- For a node that never becomes a member, such as a proxy.  It waits for a cluster with quorum, then stands by.
+-- With gateway = "127.0.0.1:2379", `run` executes `etcd gateway start` on that address.
 -- SPDX-License-Identifier: MIT
-local empty = require "policies.rules.empty"
-local maker = require "sdk.policy"
 local plan = require "sdk.plan"
 
-local function listening(value)
-	if type(value) ~= "string" or not value:find ":%d+$" then
-		return "an address and a port to listen at, as \"127.0.0.1:2379\","
-	end
+local function listen_address(value)
+	if type(value) ~= "string" or not value:find ":%d+$" then return 'an address and a port, such as "127.0.0.1:2379",' end
 end
 
-return maker("standby", { gateway = listening }, function(o)
+return plan.policy("standby", { gateway = listen_address }, function(settings)
 	return function(f)
-		local rivals = empty.row_7_rivals(f)
-		if rivals then return rivals end
+		local failure = plan.split_brain(f)
+		if failure then return failure end
 		if not f.cluster then
-			local unlisted = f.inventory and ""
-				or ": who the machines are is unknown: " .. (f.inventory_why or "no reason was given")
-			return plan.wait("there is no cluster with quorum to stand by for" .. unlisted, { waiting_for = plan.silent(f) })
+			local cause = f.inventory and "" or "; discovery failed: " .. (f.inventory_why or "no reason given")
+			return plan.wait("no cluster with quorum found" .. cause, { waiting_for = plan.waiting_for(f) })
 		end
-		local argv = o.gateway and { "etcd", "gateway", "start", "--listen-addr=" .. o.gateway,
+		local argv = settings.gateway and { "etcd", "gateway", "start", "--listen-addr=" .. settings.gateway,
 			"--endpoints=" .. table.concat(f.cluster.endpoints, ",") } or nil
-		return plan.of("standby", ("cluster %s works, and this machine is not to be a member"):format(plan.hex(f.cluster.id)),
-			{ exec = argv })
+		return plan.of("standby", ("cluster %s has quorum; this node is a standby and does not join"):format(
+			plan.hex(f.cluster.id)), { exec = argv })
 	end
 end)

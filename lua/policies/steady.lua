@@ -1,81 +1,81 @@
--- steady.lua - the default policy.  Each row of the decision table is a function from facts to a plan; the first one
--- that returns a plan wins.  The rows have the numbers of the manual.  Pure.
+-- The default policy.  It tries the rules below in order, and the first one that returns a plan wins.
+-- The rules are in policies/rules/, and each file there can be overridden on its own.
+-- Every plan must still pass the safety gate.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
-local later = require "util.lazy"
-local maker = require "sdk.policy"
+local options = require "sdk.options"
+local plan = require "sdk.plan"
 
--- The rows of a module, which is loaded when one of them may apply -> function(name) -> row
-local function of(rows, may_apply)
-	return function(name)
-		return function(f, options)
-			if may_apply(f) then return rows[name](f, options) end
+-- Returns the rules of one file.  If the file is broken, the error is raised when one of its rules is tried, not while
+-- the policy loads, so that intact data still starts.
+local function rules_of(file)
+	local name = "policies.rules." .. file
+	local loaded, module = pcall(require, name)
+	return setmetatable({}, { __index = function(_, key)
+		return loaded and module[key] or function(f, settings)
+			local rule = require(name)[key] or error(("%s does not define the function %s"):format(name, key), 0)
+			return rule(f, settings)
 		end
-	end
+	end })
 end
 
-local function always() return true end
+local bootstrap = rules_of "bootstrap"
+local data = rules_of "data"
+local eviction = rules_of "eviction"
+local join = rules_of "join"
+local promotion = rules_of "promotion"
 
-local data = of(later "policies.rules.data", function(f)
-	return f.data_dir.state ~= "empty" or f.data_dir.locked or f.me.running
-end)
-local empty = of(later "policies.rules.empty", always)
-local members = of(later "policies.rules.members", function(f) return f.cluster ~= nil end)
-local founding = of(later "policies.rules.bootstrap", always)
+-- Under `supervise`, one running member is the coordinator, and maintains the membership.
+local function on_coordinator(rule)
+	return function(f, settings) return f.keeps and rule(f, settings) or nil end
+end
 
--- A machine whose etcd runs has nothing to do, but for the one that does the housekeeping, which has rows 13 and 14.
-local keeping = of(later "policies.rules.members", function(f) return f.keeps end)
+-- Row number, rule, and the condition that `plan --explain` prints.
+local RULES = {
+	{ 13, on_coordinator(promotion.promote), "this node is the coordinator, and a learner responds" },
+	{ 14, on_coordinator(eviction.evict), "this node is the coordinator, and a member's instance is dead" },
 
--- Each with what it looks for, in words, which `plan --explain` prints.
-local ROWS = {
-	{ 13, keeping "row_13_promote", "this machine does the housekeeping, and a learner answers" },
-	{ 14, keeping "row_14_evict", "this machine does the housekeeping, and a member's machine is dead" },
-	{ 0, data "row_0_running", "an etcd answers on this machine's own ports" },
-	{ 0, data "row_0_locked", "another process holds the lock of the database" },
-	{ 1, data "row_1_damaged", "the data on this disk is damaged" },
-	{ 2, data "row_2_listed", "the cluster with quorum lists the member whose data this is" },
-	{ 3, data "row_3_removed", "that cluster has removed the member whose data this is" },
-	{ 4, data "row_4_other_cluster", "the data is of another cluster than the one with quorum" },
-	{ 5, data "row_5_hopeless", "the data is of a founding that can never finish" },
-	{ 6, data "row_6_data", "this disk holds a member's data" },
-	{ 6, data "row_unknown_data", "the data directory cannot be read" },
-	{ 7, empty "row_7_rivals", "two clusters have quorum" },
-	{ 8, empty "row_8_leaving", "the provider says that this machine is leaving" },
-	{ 9, empty "row_9_resume", "the founding that this disk has claimed a place in runs elsewhere" },
-	{ 10, empty "row_10_added", "the cluster with quorum lists the member that this disk has claimed to become" },
-	{ 11, empty "row_11_missing_vote", "a cluster without quorum lists that member as a voter that never started" },
-	{ 11, empty "row_11_hidden", "a cluster without quorum lists this machine, whose data cannot be seen" },
-	{ 12, members "row_12_own_slot", "the cluster with quorum lists a member at this machine's address" },
-	{ 13, members "row_13_promote", "a learner answers" },
-	{ 14, members "row_14_evict", "a member's machine is dead" },
-	{ 15, members "row_15_add", "there is a cluster with quorum to join" },
-	{ 16, empty "row_16_learner_only", "only learners answer" },
-	{ 17, empty "row_17_no_quorum", "there is a cluster without quorum" },
-	{ 18, empty "row_18_failures", "an address answers, but neither as etcd nor as a waiting machine" },
-	{ 19, empty "row_19_data_elsewhere", "an etcd has kept its data elsewhere" },
-	{ 19, empty "row_19_marker", "a cluster was founded here before" },
-	{ 20, founding "row_20_found", "only empty machines are seen" },
+	{ 0, data.running, "etcd is already running on this node" },
+	{ 0, data.locked, "another process has locked the database" },
+	{ 1, data.damaged, "the data directory is damaged" },
+	{ 2, data.listed, "the data belongs to a current member" },
+	{ 3, data.removed, "the data belongs to a removed member" },
+	{ 4, data.other_cluster, "the data belongs to another cluster" },
+	{ 5, data.abandoned, "the data is from a bootstrap that cannot finish" },
+	{ 6, data.intact, "the data directory holds member data" },
+	{ 6, data.unreadable, "the data directory cannot be read" },
+
+	-- From here on the data directory is empty, or hidden by etcd.data_dir = false.
+	{ 7, plan.split_brain, "two clusters have quorum" },
+	{ 8, join.leaving, "this instance is leaving" },
+	{ 9, bootstrap.resume, "this node's bootstrap has begun on another node" },
+	{ 10, join.added, "this node was added and has not started yet" },
+	{ 11, join.missing_vote, "a cluster without quorum needs this newly added voter" },
+	{ 11, join.hidden_vote, "a cluster without quorum lists this node, and etcd.data_dir is false" },
+	{ 12, join.replace_self, "the cluster has an old member entry for this node" },
+	{ 13, promotion.promote, "a learner responds" },
+	{ 14, eviction.evict, "a member's instance is dead" },
+	{ 15, join.add, "there is a cluster with quorum to join" },
+
+	-- No cluster has quorum.
+	{ 16, bootstrap.only_learners, "only learners respond" },
+	{ 17, bootstrap.no_quorum, "there is a cluster without quorum" },
+	{ 18, bootstrap.probe_errors, "a probe failed with a TLS, authentication or HTTP error" },
+	{ 19, bootstrap.data_elsewhere, "etcd data exists outside etcd.data_dir" },
+	{ 19, bootstrap.marker, "the marker records a cluster, or cannot be read" },
+	{ 20, bootstrap.new_cluster, "no cluster was found" },
 }
 
--- How long a member's machine must have been dead before the member is evicted, in seconds.
-local OPTIONS = {
-	evict = { check.boolean, default = true }, evict_after = { check.seconds_or_none, default = 60 },
-	evict_gone_after = { check.seconds_or_none, default = 600 },
+-- The options of steady { ... }.  Every rule receives them as its second argument.
+local SCHEMA = {
+	evict = { options.boolean, default = true },
+	evict_after = { options.seconds_or_none, default = 60 },
+	evict_gone_after = { options.seconds_or_none, default = 600 },
 }
 
-local steady = maker("steady", OPTIONS, function(o)
-	return function(f)
-		for _, row in ipairs(ROWS) do
-			local number, says = row[1], row[2]
-			local p = says(f, o)
-			if p then
-				p.row = number
-				return p
-			end
-		end
-	end
+local steady = plan.policy("steady", SCHEMA, function(settings)
+	return function(f) return plan.first(RULES, f, settings) end
 end)
 
-steady.rows = ROWS
+steady.rows = RULES
 
 return steady

@@ -1,78 +1,147 @@
--- plan.lua - makes plans, and the texts that their reasons consist of.  Pure.
+-- sdk.plan: builds plans, their messages, and policies from lists of rules.
 -- SPDX-License-Identifier: MIT
+local check = require "util.check"
+local clusters = require "sdk.facts.clusters"
 local etcd = require "core.etcd"
-local facts = require "sdk.facts.clusters"
+local rule = require "sdk.plan.rule"
 
+---@alias WaitingFor {instance: string, why: string}
+
+---@class sdk.plan
 local plan = {}
 
-plan.hex = etcd.hex
-
--- A member for a message: its name, or its address, and its id.
-function plan.who(member)
-	local nameless = "a nameless member" .. (member.peer_urls[1] and " at " .. member.peer_urls[1] or "")
-	return ("%s (%s)"):format(member.name ~= "" and member.name or nameless, plan.hex(member.id))
-end
-
--- "1 voter", "2 voters"
-function plan.count(n, what)
-	return ("%d %s%s"):format(n, what, n == 1 and "" or "s")
-end
-
+---Returns a plan.
 ---@param action string
----@param reason string  one sentence for a person
----@param more table?    other fields of the plan
+---@param reason string  one sentence for the log
+---@param fields table?  further fields, such as `member` or `advice`
 ---@return Plan
-function plan.of(action, reason, more)
-	local p = more or {}
-	p.action, p.reason = action, reason
-	return p
+function plan.of(action, reason, fields)
+	local made = fields or {}
+	made.action, made.reason = action, reason
+	return made
 end
 
--- more.advice: what a person can do about it, which `diagnose` tells; the same goes for a `fail`.
-function plan.wait(reason, more)
-	return plan.of("wait", reason, more)
+---Returns a `wait` plan.
+---@param reason string
+---@param fields table?  further fields, such as `waiting_for` or `advice`
+---@return Plan
+function plan.wait(reason, fields)
+	return plan.of("wait", reason, fields)
 end
 
--- What to do where this machine has the data of another cluster than the one that works, as it has when it was off
--- while the others were restored from a backup.
-function plan.to_join(data, cluster_id)
-	return ("if cluster %s is the right one, because it was restored from a backup, say: stop etcd here, move %s/member "
-		.. "away by hand, and run again"):format(plan.hex(cluster_id), data.path or "DATA_DIR")
-end
-
--- The machines of a list {instance, why}[], for a sentence.
-function plan.names(list)
-	local names = {}
-	for i, one in ipairs(list) do names[i] = one.instance end
-	return table.concat(names, ", ")
-end
-
--- What an address answered, as a part of a sentence.
-function plan.describe(probe)
-	if probe.verdict == "refused" then return "refuses connections on both ports, which says nothing about its disk" end
-	if probe.verdict == "waiting" then return "waits as well; its disk is empty" end
-	if facts.is_etcd(probe) then return "etcd answers: " .. probe.verdict end
-	return probe.why
-end
-
--- The last step of this run with this action and member.
-function plan.tried(f, action, member)
-	for i = #f.history, 1, -1 do
-		local step = f.history[i]
-		if step.action == action and step.member == member then return step end
+---Returns a `fail` plan with exit status 5 if two clusters have quorum, or if the marker names another cluster.
+---@param f Facts
+---@return Plan?
+function plan.split_brain(f)
+	local stop_one = "find out which cluster the clients use, stop the other one and keep its data"
+	if clusters.two_with_quorum(f) then
+		local first, second = f.clusters[1], f.clusters[2]
+		return plan.of("fail", ("split brain: two clusters have quorum, %s on %s and %s on %s; stop one of them"):format(
+			etcd.hex(first.id), table.concat(first.witnesses, ", "), etcd.hex(second.id), table.concat(second.witnesses, ", ")),
+			{ exit = 5, advice = stop_one })
+	end
+	local marker, cluster = f.marker, f.cluster
+	if cluster and marker and marker.confirmed and marker.cluster_id ~= cluster.id then
+		return plan.of("fail", ("possible split brain: cluster %s has quorum, but the marker names %s; if the running "
+			.. "cluster was restored from a backup, remove the marker")
+			:format(etcd.hex(cluster.id), etcd.hex(marker.cluster_id)),
+			{ exit = 5, advice = "if the cluster was restored, remove the marker; otherwise " .. stop_one })
 	end
 end
 
--- The machines that are not dead and show no etcd, as something to wait for.
-function plan.silent(f)
+---Returns the plan of the first rule that applies.
+---@param rules DecisionRule[]
+---@param f Facts
+---@param options table?  passed to each rule
+---@return Plan?
+function plan.first(rules, f, options)
+	for _, row in ipairs(rules) do
+		local found = rule.evaluate(row, f, options or {})
+		if found then return found end
+	end
+end
+
+---Returns a policy constructor like `steady`: calling it with options returns a decide function, and its field `decide`
+---is that function with the defaults.
+---@param name string
+---@param schema table  as for options.read
+---@param make fun(options: table): (fun(f: Facts): Plan?)
+---@return table
+function plan.policy(name, schema, make)
+	local function construct(_, options)
+		if type(options) == "table" and options.data_dir and options.probes then
+			error(("%s { ... } takes options, not facts; call %s.decide(facts)"):format(name, name), 2)
+		end
+		return make(check.read(name, options == nil and {} or options, schema))
+	end
+	return setmetatable({ decide = construct(nil, nil) }, { __call = construct })
+end
+
+---Formats a cluster or member ID as etcd does.
+---@type fun(id: Id): string
+plan.hex = etcd.hex
+
+---Formats a member as "NAME (ID)".
+---@param member Member
+---@return string
+function plan.who(member)
+	local unnamed = "an unnamed member" .. (member.peer_urls[1] and " at " .. member.peer_urls[1] or "")
+	return ("%s (%s)"):format(member.name ~= "" and member.name or unnamed, etcd.hex(member.id))
+end
+
+---Formats a count: "1 voter", "2 voters".
+---@param n integer
+---@param noun string
+---@return string
+function plan.count(n, noun)
+	return ("%d %s%s"):format(n, noun, n == 1 and "" or "s")
+end
+
+---Joins the instances of a `waiting_for` list with commas.
+---@param list WaitingFor[]
+---@return string
+function plan.names(list)
+	local names = {}
+	for i, entry in ipairs(list) do names[i] = entry.instance end
+	return table.concat(names, ", ")
+end
+
+local VERDICTS <const> = {
+	refused = "connection refused on the client and peer ports", waiting = "waiting with an empty data directory",
+	quorum = "etcd is healthy", learner = "etcd is a learner", ["no-quorum"] = "etcd has no quorum",
+	founding = "etcd is waiting for its first quorum",
+}
+
+---Describes the result of a probe.
+---@param probe Probe?
+---@return string
+function plan.describe(probe)
+	return probe and (VERDICTS[probe.verdict] or probe.why) or "not probed yet"
+end
+
+---Returns a `waiting_for` list.
+---@param f Facts
+---@param instances Instance[]?  default: the other instances that are not dead and where no etcd responds
+---@return WaitingFor[]
+function plan.waiting_for(f, instances)
 	local list = {}
-	for _, instance in ipairs(f.inventory and f.inventory.instances or {}) do
+	for _, instance in ipairs(instances or f.inventory and f.inventory.instances or {}) do
 		local probe = f.probes[instance.id]
-		if instance.id ~= f.inventory.self and instance.state ~= "dead" and probe and not facts.is_etcd(probe) then
+		local down = instance.state ~= "dead" and probe and not clusters.is_etcd(probe)
+		if instances or down and instance.id ~= f.inventory.self then
 			table.insert(list, { instance = instance.id, why = plan.describe(probe) })
 		end
 	end
 	return list
+end
+
+---Returns the advice for a node whose data belongs to another cluster than the one with quorum.
+---@param data DataDir
+---@param cluster_id Id  of the cluster with quorum
+---@return string
+function plan.rejoin_advice(data, cluster_id)
+	return ("if cluster %s is the right one, for example after a restore, stop etcd on this node, move %s/member away "
+		.. "and restart the service"):format(etcd.hex(cluster_id), data.path or "DATA_DIR")
 end
 
 return plan

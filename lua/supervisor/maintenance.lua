@@ -12,7 +12,6 @@ local actions = require "cluster.apply.actions"
 local backup = require "backup.schedule"
 local certificates = require "etcd.certificates"
 local coordinator = require "supervisor.coordinator"
-local empty = require "policies.rules.empty"
 local facts = require "sdk.facts.clusters"
 local finish = require "cluster.finish"
 local lease = require "etcd.lease"
@@ -91,7 +90,7 @@ local function propose(kept, f)
 	if going and going.action == "leave" then return going end
 	local own = finish.decide(f)
 	if own.action ~= "start" then return own end
-	local rivals = empty.row_7_rivals(f)
+	local rivals = plan.split_brain(f)
 	if rivals then return plan.wait(rivals.reason, { warn = true }) end
 	f.keeps = lease.held(kept.seat) or nil
 	if not f.keeps then return own end

@@ -5,7 +5,8 @@ local exchanges = require "testing.exchanges"
 local facts = require "sdk.facts.clusters"
 local gate = require "core.gate"
 local plans = require "sdk.plan"
-local steady = require "policies.steady"
+local rules = require "sdk.plan.rule"
+local terminal = require "util.terminal"
 local turns = require "cluster.reconcile"
 
 local explain = {}
@@ -14,8 +15,8 @@ local explain = {}
 
 local function list(f)
 	local inventory = f.inventory
-	if not inventory then return "the list of machines is unknown" end
-	return ("a list of %s, %s, %s"):format(plans.count(#inventory.instances, "machine"),
+	if not inventory then return "the instance list is unknown" end
+	return ("a list of %s, %s, %s"):format(plans.count(#inventory.instances, "instance"),
 		inventory.complete and "complete" or "not complete", facts.settled(inventory) and "settled" or "not settled")
 end
 
@@ -27,7 +28,7 @@ local function states(f)
 	for _, state in ipairs { "booting", "live", "leaving", "dead", "unknown" } do
 		if counts[state] then words[#words + 1] = counts[state] .. " " .. state end
 	end
-	return words[1] and "machines: " .. table.concat(words, ", ") or "no machine is known"
+	return words[1] and "instances: " .. table.concat(words, ", ") or "no instances known"
 end
 
 local function clusters(f)
@@ -35,7 +36,7 @@ local function clusters(f)
 	for i, one in ipairs(f.clusters) do
 		words[i] = ("cluster %s %s quorum"):format(plans.hex(one.id), one.quorum and "with" or "without")
 	end
-	return words[1] and table.concat(words, ", ") or "no cluster is seen"
+	return words[1] and table.concat(words, ", ") or "no cluster found"
 end
 
 local function versions(f)
@@ -47,22 +48,22 @@ local function roll_call(f)
 	local words = {}
 	for name, heard in pairs(f.roll_call.heard) do
 		local last = heard.last
-		local what = last and (last.ready and "is ready" or "is empty") or "was heard before"
+		local what = last and (last.ready and "is ready" or "is empty") or "responded earlier"
 		words[#words + 1] = ("%s %s"):format(name, what)
 	end
 	table.sort(words)
-	return words[1] and table.concat(words, ", ") or "no other machine has answered the roll call"
+	return words[1] and table.concat(words, ", ") or "no other node has responded to the roll call"
 end
 
 local function claim(f)
 	local known = f.data_dir.claim
-	return known and ("a claim to a place in cluster %s"):format(plans.hex(known.cluster_id)) or "no claim on this disk"
+	return known and ("a claim for cluster %s"):format(plans.hex(known.cluster_id)) or "no claim"
 end
 
 local function marker(f)
 	if not f.marker_configured then return "no marker is configured" end
 	if f.marker_unknown then return "the marker cannot be read" end
-	if not f.marker then return "nobody has reserved the marker" end
+	if not f.marker then return "the marker does not exist yet" end
 	return ("the marker names cluster %s"):format(plans.hex(f.marker.cluster_id))
 end
 
@@ -76,7 +77,7 @@ local function voters(f)
 	if not f.cluster then return "no cluster with quorum" end
 	local all, working = facts.voters(f.cluster), 0
 	for _, one in ipairs(all) do working = working + (facts.answered(one, f.probes, "quorum") and 1 or 0) end
-	return ("%s, of which %d say that they work"):format(plans.count(#all, "voter"), working)
+	return ("%s, %d healthy"):format(plans.count(#all, "voter"), working)
 end
 
 local function whose(f, plan)
@@ -95,10 +96,10 @@ end
 
 -- By the names of the gate's rules.
 explain.seen = {
-	paused = function(f) return f.paused and "the file pause is there" or "there is no file pause" end,
+	paused = function(f) return f.paused and "the pause file exists" or "no pause file" end,
 	version = versions, ["one-at-a-time"] = clusters, rivals = clusters, ["incomplete-list"] = list,
 	["desired-size"] = function(f)
-		return ("%s; %s wanted"):format(states(f), f.desired or "an unknown number")
+		return ("%s; desired size %s"):format(states(f), f.desired or "unknown")
 	end,
 	leaving = states, ["roll-call"] = roll_call, claim = claim, marker = marker,
 	amnesia = function(f) return ("%s; %s"):format(disk(f), claim(f)) end,
@@ -126,20 +127,18 @@ function explain.gate(turn, overrides)
 			if refuses then return lines end
 		end
 	end
-	return lines[1] and lines or { ("no rule of the gate concerns %s"):format(turn.action) }
+	return lines[1] and lines or { ("no safety rule applies to %s"):format(turn.action) }
 end
 
 --- Says from now on how each plan comes about.
 ---@param say fun(lines: string[])  gets the lines of one judgement
 function explain.start(say)
-	local lines, decided
-	for _, row in ipairs(steady.rows) do
-		exchanges.after(row, 2, function(results)
-			local plan = results[1]
-			decided = plan and plan.action or decided
-			lines[#lines + 1] = ("row %d: %s: %s"):format(row[1], row[3], plan and "yes: " .. plan.action or "no")
-		end)
-	end
+	local lines, decided = {}, nil
+	exchanges.after(rules, "evaluate", function(results, row)
+		local plan = results[1]
+		decided = plan and plan.action or decided
+		lines[#lines + 1] = ("row %s: %s: %s"):format(row[1], row[3], plan and ("yes: %s"):format(plan.action) or "no")
+	end)
 	exchanges.before(turns, "judge", function(real)
 		return function(mode, f)
 			lines, decided = {}, nil
@@ -148,6 +147,7 @@ function explain.start(say)
 				lines[#lines + 1] = ("the policy's own rule: %s"):format(turn.plan.action)
 			end
 			table.move(turn and explain.gate(turn, mode.overrides or {}) or {}, 1, 100, #lines + 1, lines)
+			for i, line in ipairs(lines) do lines[i] = terminal.escape(line) end
 			say(lines)
 			return turn, why, code
 		end

@@ -116,7 +116,7 @@ describe("finish", function()
 	it("warns of another cluster with quorum, which a person has to look at", function()
 		local plan = finish.decide(seen({ a = "no-quorum", b = "quorum" }, ABC, { b = "200" }))
 		assert.is_true(plan.warn)
-		assert.matches("^if cluster c8 is the right one, .*: stop etcd here, move [%w/_]+/member away by hand, and run again$", plan.advice)
+		assert.matches("^if cluster c8 is the right one, .*, stop etcd on this node, move [%w/_]+/member away and restart the service$", plan.advice)
 	end)
 
 	it("says that run still waits beside it", function()

@@ -256,7 +256,7 @@ describe("turns.step", function()
 			did, says = {}, { data = data(now) }
 			assert.is_nil(step(run, joining { data_dir = data() }, ASIDE))
 			assert.same({ "disk" }, did)
-			assert.truthy(run.memory.held.text:find("changed since", 1, true))
+			assert.truthy(run.memory.held.text:find("changed after it was read", 1, true))
 		end
 		assert.equal(1, #run.memory.journal.asides)
 	end)
@@ -303,7 +303,7 @@ describe("turns.step", function()
 		assert.truthy(said[#said]:find("another was faster", 1, true))
 		says = { reserve = { nil, "the store is silent", "timeout" } }
 		step(run, joining(), plan, "reserve")
-		assert.truthy(run.memory.refused:find("the marker could not be reserved: the store is silent", 1, true))
+		assert.truthy(run.memory.refused:find("cannot reserve the marker: the store is silent", 1, true))
 		assert.is_nil(run.memory.held) -- nothing on this machine is in the way
 	end)
 
@@ -363,7 +363,7 @@ describe("turns.judge", function()
 		local turn = judge(plan, f)
 		assert.same({ "new", "reserve", false }, { turn.plan.action, turn.action, turn.final })
 		assert.same({ "permit for reserve" }, turn.permit)
-		assert.equal("all are here; the marker is reserved first", turn.plan.reason)
+		assert.equal("all are here; reserving the marker first", turn.plan.reason)
 		assert.equal("all are here", plan.reason)
 		says.gate = refusing { new = "marker", reserve = "paused" }
 		turn = judge(plan, f)
@@ -557,7 +557,7 @@ describe("turns.settle", function()
 		turns.settle(run)
 		run.mode.acts = nil
 		turns.settle(run)
-		assert.same({ "info: start: r", "warn: who the machines are is unknown: the cloud is silent" }, said)
+		assert.same({ "info: start: r", "warn: discovery failed: the cloud is silent" }, said)
 	end)
 end)
 

@@ -987,14 +987,14 @@ describe("gate", function()
 		local f = founding()
 		f.roll_call.heard.a = nil
 		_, message = gate.check(f, claim)
-		assert.truthy(message:find("^a has not answered"), message)
+		assert.truthy(message:find("^a has not confirmed"), message)
 	end)
 
 	it("has nobody stop an etcd whose data was removed while it ran, before there is a backup", function()
 		local f = lost()
 		f.me.running = { cluster_id = C0, member_id = id "c" }
 		local _, message = gate.check(f, start)
-		assert.truthy(message:find("whose etcd runs here.*take a backup first"), message)
+		assert.truthy(message:find("is running here.*take a backup now"), message)
 	end)
 end)
 

@@ -103,7 +103,7 @@ local function without_gateway(w)
 	run = w:beside("a", "diagnose")
 	run:exit(60)
 	assert.is_nil(run:stdout():find("snapshot restore", 1, true), run:stdout())
-	has(run:stdout(), "may well have quorum, though it cannot be seen from here: ")
+	has(run:stdout(), "may have quorum, but this node cannot verify it: ")
 end
 
 local function with_auth(w)

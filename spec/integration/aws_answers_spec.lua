@@ -27,7 +27,7 @@ end
 local function knows(w, one, env)
 	local code, all = plan(w, one, env)
 	assert.equal(3, code, all)
-	assert.is_truthy(all:find("the list of machines has not settled yet", 1, true), all)
+	assert.is_truthy(all:find("waiting to bootstrap: the instance list must stay unchanged", 1, true), all)
 	return all
 end
 
@@ -232,7 +232,7 @@ cloud.describe("A4 trouble that passes, and trouble that does not", function(it)
 		local one = alone(c)
 		local code, all = plan(w, one, nil, 0)
 		assert.equal(3, code)
-		assert.is_truthy(all:find("the list of machines has not settled yet", 1, true), all)
+		assert.is_truthy(all:find("waiting to bootstrap: the instance list must stay unchanged", 1, true), all)
 	end)
 
 	it("a denial is not asked again, and names the permission", function(w, c)
@@ -259,7 +259,7 @@ cloud.describe("A4 trouble that passes, and trouble that does not", function(it)
 			local code, run = w:ends(key, { "--timeout", "30", verb = "plan",
 				env = { AWS_ACCESS_KEY_ID = key, AWS_SECRET_ACCESS_KEY = "s" } })
 			assert.equal(3, code, run:log())
-			assert.equal("wait: the list of machines has not settled yet: it must stay the same for 15 s\n", run:stdout())
+			assert.equal("wait: waiting to bootstrap: the instance list must stay unchanged for 15 s\n", run:stdout())
 			return true
 		end, 6))
 		assert.equal(2 * #cuts, #c:log(ME))

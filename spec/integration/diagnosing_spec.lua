@@ -107,13 +107,13 @@ local function restored(binary)
 		assert.same({ "a", "a" }, { seen.survivors[1].name, seen.restore.machines[1].name })
 		assert.is_true(seen.survivors[1].revision >= 2)
 		local _, text = diagnose(w, "a")
-		assert.is_truthy(text:find("needs 2 of its 3 voters: start them on their data; silent are b %(%x+%), c %(%x+%); "), text)
+		assert.is_truthy(text:find("needs 2 of its 3 voters: start them on their data; unreachable: b %(%x+%), c %(%x+%); "), text)
 		has(text, "remove the marker, which names the lost cluster")
 		local snapshot = printed(text, "  1%. on a")
 		local commands = {}
 		for name in ("a b c"):gmatch "%S" do commands[name] = printed(text, "  on " .. name .. ":") end
 		has(commands.b[3], "etcdutl snapshot restore ")
-		has(text, ("with etcdutl 3.%d or later whatever etcd it runs:"):format(binary == "etcd-3.7" and 7 or 6))
+		has(text, ("using etcdutl 3.%d or later regardless of the etcd version:"):format(binary == "etcd-3.7" and 7 or 6))
 		_, text = diagnose(w, "b") -- an empty machine knows the same
 		local theirs = literally(w:machine("b").data) .. "%f[.]"
 		assert.same(snapshot, { (printed(text, "  1%. on a")[1]:gsub(theirs, w:machine("a").data)) })
@@ -169,10 +169,10 @@ describe("diagnosing", function()
 		assert.is_true(seen.survivors[1].log.index >= 4)
 		assert.same(seen.survivors[1].log, seen.data_dir.log)
 		local _, text = diagnose(w, "b")
-		has(text, "a: cannot be asked, run etcd-bootstrap diagnose there")
+		has(text, "a: status unavailable, run etcd-bootstrap diagnose there")
 		_, text = diagnose(w, "a")
 		w:stop "a"
-		follow(w, "a", printed(text, "  1%. on the machine whose log goes furthest"), tools)
+		follow(w, "a", printed(text, "  1%. on the node with the highest WAL index"), tools)
 		for name in ("a b c"):gmatch "%S" do follow(w, name, printed(text, "  on " .. name .. ":"), tools, "a") end
 		w:boot_all "a b c"
 		w:converge "a b c"
@@ -231,7 +231,7 @@ describe("diagnosing", function()
 		end, 10, "c is told apart from the others", 0.5)
 		has(text, "if this disk was restored from a volume snapshot, stop the service, move " .. w.machines.c.data .. "/member aside")
 		_, text = diagnose(w, "a")
-		has(text, "see to the voters that do not answer as healthy, c (")
+		has(text, "unhealthy voters: c (")
 		w:stop "c"
 		w:wipe "c"
 		w:boot "c"
@@ -245,14 +245,14 @@ describe("diagnosing", function()
 		world.wait(function() return not w:health "a" end, 30, "a has noticed")
 		local code, run = w:ends("c", { policy = { timeout = "2" } })
 		assert.equal(3, code)
-		has(run:log(), "shows no quorum at the moment: it may be electing a leader, or fewer than 2 of its 3 voters run")
+		has(run:log(), "shows no quorum at the moment: it may be electing a leader, or fewer than 2 of its 3 voters are running")
 		assert.is_nil(run:log():find("restore", 1, true), run:log())
 		code, run = w:ends("c", { policy = { timeout = "8" } })
 		assert.equal(3, code)
-		has(run:log(), "if their disks are lost, restore a snapshot")
+		has(run:log(), "restore a backup if their data is lost")
 		run = w:beside("c", "diagnose", { "--timeout", "1" }) -- which is too short to know
 		assert.equal(3, run:exit(60))
-		has(run:stdout(), "look again in some seconds")
+		has(run:stdout(), "retry in a few seconds")
 		assert.is_nil(run:stdout():find("restore", 1, true), run:stdout())
 		-- One that is elected while diagnose looks on leaves nothing to restore.
 		run = w:beside("a", "diagnose", { etcd = { extra = "{ ETCD_ELECTION_TIMEOUT = \"10000\" }" } })
@@ -267,10 +267,10 @@ describe("diagnosing", function()
 		world.write(w.machines.a.data .. ".state/pause", "")
 		local code, text = diagnose(w, "a")
 		assert.equal(3, code)
-		has(text, "run would now (row 20 of the decision table):\n  wait: not every machine has said yet that it is empty\n")
-		has(text, "waits for b: refuses connections")
+		has(text, "run would now (row 20 of the decision table):\n  wait: waiting to bootstrap: 1 of 2 nodes confirmed an empty data directory\n")
+		has(text, "waits for b: not started yet (connection refused)")
 		has(text, ("remove %s.state/pause"):format(w.machines.a.data))
-		has(text, "with the same list of machines, on b")
+		has(text, "with the same instance list, on b")
 		assert.is_nil(text:find("snapshot", 1, true))
 	end)
 
@@ -278,7 +278,7 @@ describe("diagnosing", function()
 		w:founded "a"
 		local code, text = diagnose(w, "a")
 		assert.equal(0, code)
-		has(text, "what to do:\n  nothing: this machine's etcd runs as it should\n")
+		has(text, "what to do:\n  nothing: etcd on this node is healthy\n")
 		local _, seen = found(w, "a")
 		assert.equal("start", seen.plan.action)
 		assert.same({ json.null, {}, json.null }, { seen.lost, seen.survivors, seen.restore })

@@ -244,7 +244,7 @@ describe("founding", function()
 
 	world.it("a provider that hangs is waited for aloud", function(w)
 		w:boot("a", { policy = { discover = "command { \"sleep\", \"600\", timeout = 600 }" } })
-			:says("who the machines are is unknown: the provider has not answered within 10 s", 30)
+			:says("discovery failed: the provider did not respond within 10 s", 30)
 		w:stop "a"
 	end)
 
@@ -381,11 +381,11 @@ describe("founding", function()
 	world.it("F10 size 1: while the old machine lives, running, stopped or empty, the new one never founds", function(w)
 		local overlap = { { "a", state = "leaving" }, "b", desired = 1 }
 		local id = w:founded "a"
-		waits(w, overlap, "1 voter of 1 wanted already")
-		waits(w, { "a", "b", desired = 1 }, "1 voter of 1 wanted already")
+		waits(w, overlap, "already has 1 voter, and the desired size is 1")
+		waits(w, { "a", "b", desired = 1 }, "already has 1 voter, and the desired size is 1")
 		w:kill "a"
 		waits(w, overlap, "leaving")
-		waits(w, { "a", "b", desired = 1 }, "2 living machines, 1 is wanted")
+		waits(w, { "a", "b", desired = 1 }, "found 2 instances, but the desired size is 1")
 		w:list(overlap)
 		w:boot "a"
 		assert.equal(id, w:converge "a")

@@ -107,12 +107,12 @@ describe("growing", function()
 			w:pause "b"
 			w:pause "c"
 			world.write(go, "")
-			run:says "add did not go through"
+			run:says "member add failed"
 			w:resume "b"
 			w:resume "c"
 			assert.equal(0, w:beside("d", "finish", { policy = { finish = "true" } }):exit(60))
 			w:converge "a b c d"
-			print("    " .. run:log():match "add did not go through[^\n]*")
+			print("    " .. run:log():match "member add failed[^\n]*")
 			assert.is_nil(run.done)
 			assert.is_falsy(run:log():find("member count is unequal", 1, true))
 		end)

@@ -35,7 +35,7 @@ describe("leaving", function()
 		w:must_get("a", "k", "v")
 		code, log = leave(w, "a", { "--timeout", "1.5" })
 		assert.equal(4, code, log)
-		assert.is_truthy(log:find("the only voter, and has the only data of cluster %x+; [^\n]* %[data%-dir%]\n"), log)
+		assert.is_truthy(log:find("the only voter of cluster %x+; [^\n]* %[data%-dir%]\n"), log)
 		w:converge "a"
 
 		w:list { "a", "c" }
@@ -51,7 +51,7 @@ describe("leaving", function()
 		local first = w:leader "a b c"
 		local code, log = leave(w, first)
 		assert.equal(0, code, log)
-		assert.is_truthy(log:find("member %x+ leads now\n"), log)
+		assert.is_truthy(log:find("transferred leadership to member %x+\n"), log)
 		assert.equal(0, w.machines[first].run:exit(20))
 		w:converge((("a b c"):gsub(first .. " ?", ""):gsub(" $", "")))
 	end)
@@ -70,7 +70,7 @@ describe("leaving", function()
 		w:stop "b"
 		local code, log = leave(w, "c", { "--timeout", "1.5" })
 		assert.equal(4, code, log)
-		assert.is_truthy(log:find("only 1 voter of cluster %x+ would work of the 2 after this change, and 2 are needed; [^\n]* %[quorum%-after%]\n"), log)
+		assert.is_truthy(log:find("leave 1 healthy voter in cluster %x+ out of 2, and quorum needs 2; [^\n]* %[quorum%-after%]\n"), log)
 		assert.equal("a b c", w:members("a").names)
 		w:stop "a"
 		code, log = leave(w, "c", { "--timeout", "1.5" })

@@ -87,7 +87,7 @@ describe("a marker", function()
 			w:machine(new, { address = w:address(old) })
 		end
 		lose_all(w, "a b c", { "d", "e", "f" })
-		local says = { etcd.hex(id), "a, b, c", "restore it, or clear the marker" }
+		local says = { etcd.hex(id), "a, b, c", "restore a backup; to discard that cluster, remove the marker" }
 		nobody_founds(w, "d e f", says)
 		w:list { "a", "b", "c" }
 		nobody_founds(w, "a b c", says)
@@ -103,7 +103,7 @@ describe("a marker", function()
 		assert.equal(0, (beside(w, "b", "finish")))
 		assert.same({ id, true, 3 }, { kept(w).cluster_id, kept(w).confirmed, #kept(w).list })
 		lose_all(w, "a b c", { "d", "e", "f" })
-		nobody_founds(w, "d e f", { etcd.hex(id), "restore it, or clear the marker" })
+		nobody_founds(w, "d e f", { etcd.hex(id), "restore a backup; to discard that cluster, remove the marker" })
 	end)
 
 	-- The list of the provider as it is written by hand: `gone` says what absence means.
@@ -130,7 +130,7 @@ describe("a marker", function()
 		unproven(w, "d e f")
 		w:boot_all "d e f"
 		for name in ("d e f"):gmatch "%S" do
-			w.machines[name].run:says "a, a machine of that founding, is neither terminated nor ready for the present list"
+			w.machines[name].run:says "initial member a is neither terminated nor ready for this bootstrap"
 		end
 		for name in ("d e f"):gmatch "%S" do
 			w:stop(name)
@@ -222,7 +222,7 @@ describe("a marker", function()
 		assert.equal(0, code)
 		local plan = json.decode(run:stdout())
 		assert.same({ "new", false, json.null }, { plan.action, plan.final, plan.rule })
-		assert.truthy(plan.reason:find("the marker is reserved first", 1, true))
+		assert.truthy(plan.reason:find("reserving the marker first", 1, true))
 		assert.is_nil(fs.stat(path(w)))
 		assert(fs.remove(w:machine("a").data .. "/member/wal/claim.json"))
 		code, run = w:ends("a", { "--timeout", "5", policy = { marker = "{ read = function() error 'broken' end, write = next }" } })

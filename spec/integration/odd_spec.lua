@@ -35,7 +35,7 @@ describe("odd members", function()
 		advertise(w, "b", w:peer "b", "http://127.0.0.1:0")
 		local run, finish = comes_back(w, "c", "a")
 		for _, one in ipairs { run, finish } do
-			assert.matches("%(b%) advertises the peer URL http://127.0.0.1:0, which cannot be used to reach it", one:log())
+			assert.matches("%(b%) advertises the peer URL http://127.0.0.1:0, which is invalid", one:log())
 		end
 		assert.truthy(w:env("c").ETCD_INITIAL_CLUSTER:find("b=http://127.0.0.1:0", 1, true))
 	end)
@@ -65,7 +65,7 @@ describe("odd members", function()
 		advertise(w, "b", w:peer "b", "http://localhost:3999")
 		advertise(w, "c", w:peer "c", "http://LOCALHOST:3999")
 		local run = comes_back(w, "a", "b")
-		assert.matches("have the peer URL http://localhost:3999", run:log())
+		assert.matches("have the same peer URL http://localhost:3999", run:log())
 		w:kill "c"
 		w:wipe "c"
 		local ids = w:members("a").ids

@@ -53,7 +53,7 @@ cloud.describe("the permissions", function(it)
 			local one = c:group("etcd", { desired = 0 })[1] or c:instance { group = "etcd", tags = tags }
 			c:machines({ one }, { group = group, role = only(c, heading) })
 			local code, run = w:ends(one.id, { "--timeout", "20", verb = "plan", policy = { discover = discover, size = "1" } })
-			assert.equal("wait: the list of machines has not settled yet: it must stay the same for 15 s\n", run:stdout(), run:log())
+			assert.equal("wait: waiting to bootstrap: the instance list must stay unchanged for 15 s\n", run:stdout(), run:log())
 			assert.equal(3, code)
 			assert.same(allowed(policy(heading)), asked(c))
 		end)

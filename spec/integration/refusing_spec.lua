@@ -226,10 +226,10 @@ describe("refusing", function()
 			{ env = { ETCD_AUTH_TOKEN = "jwt" }, says = "would not start: auth%-token: jwt needs a sign%-method" },
 			{ env = { ETCD_WAL_DIR = w:machine "d".data }, says = "cannot be one with other files in it" },
 			{ policy = { exec = ("{ %q }"):format(w.root .. "/file") }, says = "is not an executable file" },
-			{ etcd = { data_dir = "\"/proc/none/d\"" }, says = "a claim, etcd's log or its database could not be written",
+			{ etcd = { data_dir = "\"/proc/none/d\"" }, says = "the data or WAL directory is not writable",
 				policy = { state_dir = ("%q"):format(w.root .. "/d.state") } },
 			{ etcd = { data_dir = "\"/proc/none/d\"", extra = ("{ ETCD_WAL_DIR = %q }"):format(w.root .. "/wal") },
-				says = "a claim, etcd's log or its database could not be written",
+				says = "the data or WAL directory is not writable",
 				policy = { state_dir = ("%q"):format(w.root .. "/d.state") } },
 		}
 		for _, case in ipairs(cases) do
@@ -270,7 +270,7 @@ describe("refusing", function()
 		local code, run = w:ends("c", { policy = { timeout = "8" } })
 		assert.equal(3, code, run:log())
 		local last = run:log():match "gave up after 8 s: [^\n]*\n*$"
-		assert.matches("; add did not go through %(%l+%): add on http://[%d.:]+/v3/cluster/member/add: status %d+: .*permission denied",
+		assert.matches("; member add failed %(%l+%): add on http://[%d.:]+/v3/cluster/member/add: status %d+: .*permission denied",
 			last, nil, run:log())
 	end)
 
@@ -321,7 +321,7 @@ describe("refusing", function()
 		w:stop "a"
 		w:boot("a", { env = { ETCD_WAL_DIR = w.root .. "/wal" } })
 		w:must_put("a", "k", "v")
-		assert.matches("start: the data is of member", w.machines.a.run:log())
+		assert.matches("start: the data directory belongs to member", w.machines.a.run:log())
 	end)
 
 	world.it("a script that heeds no arguments is asked for its version, and founds no cluster by that", function(w)

@@ -147,7 +147,7 @@ describe("TLS", function()
 		w.scheme, w.tls = "https", { verify = false }
 		w.etcd = { scheme = "\"https\"", peer_scheme = "\"https\"", tls = "{ auto = true, peer_auto = true }" }
 		w:founded "a b c"
-		assert.is_truthy(w.machines.a.run:log():find("forge the roll call", 1, true))
+		assert.is_truthy(w.machines.a.run:log():find("impersonate a node during bootstrap", 1, true))
 		lose_a_disk(w)
 		local files = separate(w)
 		local tls = peer_side(files, client_side(files))
@@ -350,6 +350,6 @@ describe("addresses", function()
 		local env = w:env "a"
 		assert.same({ "http://localhost:" .. port + 1, "http://127.0.0.1:" .. port + 1 },
 			{ env.ETCD_INITIAL_ADVERTISE_PEER_URLS, env.ETCD_LISTEN_PEER_URLS })
-		assert.is_nil(w.machines.a.run:log():find("cannot answer the roll call", 1, true))
+		assert.is_nil(w.machines.a.run:log():find("cannot serve the bootstrap roll call on the peer port", 1, true))
 	end)
 end)

@@ -191,7 +191,7 @@ describe("an upgrade", function()
 		exec "3.7"
 		local code, run = w:ends("b", { "--timeout", "1" })
 		assert.equal(4, code)
-		assert.matches("etcd 3.7 cannot read entry %d+ [^\n]*start etcd 3.6 once more, with %-%-snapshot%-count=1", run:log())
+		assert.matches("etcd 3.7 cannot read WAL entry %d+, [^\n]*start etcd 3.6 once with %-%-snapshot%-count=1", run:log())
 		exec("3.6", ", \"--snapshot-count=1\"")
 		w:boot "b"
 		w:converge "a b c"
@@ -217,7 +217,7 @@ describe("an upgrade", function()
 		assert.equal(2, w:boot("b", { policy = exec "3.7" }):exit(30))
 		local code, run = w:ends("b", { "--timeout", "1", policy = exec "3.7" })
 		assert.equal(4, code)
-		assert.matches("etcd 3.7 cannot read entry %d+ ", run:log())
+		assert.matches("etcd 3.7 cannot read WAL entry %d+, ", run:log())
 		want(w, 4)
 		keep(w, "b")
 		runs(w, "b", 4)

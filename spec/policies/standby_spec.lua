@@ -20,7 +20,7 @@ describe("policies.standby", function()
 	end)
 
 	it("says why the machines are not known", function()
-		assert.matches("unknown: no route$", standby.decide(facts { inventory_why = "no route" }).reason)
+		assert.matches("discovery failed: no route$", standby.decide(facts { inventory_why = "no route" }).reason)
 	end)
 
 	it("stands by and executes nothing", function()

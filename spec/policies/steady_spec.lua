@@ -202,7 +202,7 @@ local TABLE = {
 	{ "8", "this machine is leaving", { inventory = inventory { "leaving", "live", "live" }, members = BC,
 		see = { "refused", "quorum", "quorum" } }, "wait" },
 	{ "9", "the founding that is claimed runs", { data_dir = empty(founding_claim "100"), members = FOUNDED_WITHOUT_A, see = { "refused", "founding" } }, "new",
-		{ reason = "the founding of 64 that this disk has claimed a place in runs on b" } },
+		{ reason = "bootstrapping cluster 64, which has already started on b" } },
 	{ "9", "the founding that is claimed lost its quorum", { data_dir = empty(founding_claim "100"), members = FOUNDED_WITHOUT_A,
 		see = { "refused", "no-quorum" } }, "new" },
 	{ "9", "the claim is for a slot that has started: the log was removed by hand", { data_dir = empty(founding_claim "100"), members = ABC,
@@ -215,7 +215,7 @@ local TABLE = {
 	{ "10", "added, claimed, not started", { data_dir = empty { kind = "join", cluster_id = "100", member_id = "1" },
 		members = { member(1, UNSTARTED), member(2), member(3) }, see = { "refused", "quorum", "quorum" } }, "start" },
 	{ "10", "founding claim, the founding has quorum", { data_dir = empty(founding_claim "100"), members = FOUNDED_WITHOUT_A,
-		see = { "refused", "quorum", "quorum" } }, "start", { reason = "cluster 64 lists this machine as member 1, which has not started yet" } },
+		see = { "refused", "quorum", "quorum" } }, "start", { reason = "joining cluster 64 as member 1" } },
 	{ "10", "the claim is for a slot that has started: the log was removed by hand", { data_dir = empty(founding_claim "100"), members = ABC,
 		see = { "refused", "quorum", "quorum" } }, "remove", { member = "1", own = true } },
 	{ "10", "added, claimed, but asked to be removed", { data_dir = empty { kind = "join", cluster_id = "100", member_id = "1" },
@@ -241,7 +241,7 @@ local TABLE = {
 		inventory = inventory({ "live", "live", "live" }, { gone = "unknown", forgotten = { "old" } }),
 		see = { "refused", "quorum", "quorum" } }, "remove", { member = "1", own = true } },
 	{ "12", "a member that answers elsewhere has my name", { members = { member(2, { name = "a" }), member(3) },
-		see = { "refused", "quorum", "quorum" } }, "wait", { reason = "a (2) runs on another machine, at " .. url(2) .. ", under this machine's name" } },
+		see = { "refused", "quorum", "quorum" } }, "wait", { reason = "a (2) is running on another node, at " .. url(2) .. ", under this node's name" } },
 	{ "12", "a live machine's member at my address", { members = { member(1, { name = "c" }), member(2) },
 		see = { "refused", "quorum" }, inventory = inventory { "live", "live", "live" } }, "wait" },
 	{ "12", "a member at my address whose machine is not listed, while another machine is nobody else's", {
@@ -261,7 +261,7 @@ local TABLE = {
 		members = { member(2), member(3), member(4, { learner = true, name = "old", peer_urls = { "http://d.test:2380" } }) },
 		inventory = inventory({ "live", "live", "live" }, { resolved = { ["d.test"] = { "127.0.7.1", "127.0.7.2" } } }),
 		see = { "refused", "quorum", "quorum" } }, "wait",
-		{ reason = "old (4) was added to cluster 64 and has not been promoted yet: one at a time" } },
+		{ reason = "old (4) was added to cluster 64 and has not been promoted yet; members join one at a time" } },
 	{ "13", "a learner answers", { members = { member(2), member(3), member(4, { learner = true }) },
 		see = { [2] = "quorum", [3] = "quorum", [4] = "learner" }, desired = 4 }, "promote", { member = "4" } },
 	{ "14", "a dead and silent member, grace over", { members = { member(2), member(3), member(4) },
@@ -277,8 +277,8 @@ local TABLE = {
 	{ "14", "gone, while a silent machine is nobody else's", { members = { member(2), member(3), member(4) },
 		inventory = inventory { "live", "live", "live", false, "live" }, see = { [2] = "quorum", [3] = "quorum", [5] = "refused" },
 		journal = dead(false) },
-		"wait", { reason = "d (4) is silent and its machine is gone from a complete list; but a listed machine may be this member, "
-			.. "which is not removed until that is ruled out" } },
+		"wait", { reason = "d (4) is unreachable and its instance is no longer listed, but it is not removed because "
+			.. "an unmatched instance may be this member" } },
 	{ "14", "gone, while a silent machine is one of several where another member's name leads", {
 		members = { member(2, { peer_urls = { "http://all.test:2380" } }), member(3), member(4) },
 		inventory = inventory({ "live", "live", "live", false, "live" }, { resolved = { ["all.test"] = { "127.0.7.2", "127.0.7.5" } } }),
@@ -337,26 +337,27 @@ local TABLE = {
 	{ "16", "a learner only", { members = { member(2, { learner = true }), member(3) }, see = { "refused", "learner" } }, "wait" },
 	{ "17", "a cluster without quorum", { members = ABC, see = { "refused", "no-quorum", "refused" } }, "wait" },
 	{ "17", "a cluster that may be electing a leader: nobody is told to restore", { members = ABC, electing = true,
-		see = { "refused", "no-quorum", "no-quorum" } }, "wait", { reason = "cluster 64 exists and shows no quorum at the moment: "
-			.. "it may be electing a leader, or fewer than 2 of its 3 voters run" } },
+		see = { "refused", "no-quorum", "no-quorum" } }, "wait", { reason = "cluster 64 shows no quorum at the moment: "
+			.. "it may be electing a leader, or fewer than 2 of its 3 voters are running" } },
 	{ "17", "a founding of others", { members = BC, see = { "refused", "founding", "refused" } }, "wait" },
 	{ "18", "a cluster that wants a login: whether it has quorum is not known", { see = { "refused",
 		{ verdict = "unknown", code = "auth", cluster_id = "100", member_id = "2", members = BC }, "refused" } }, "wait", { exit = 4 } },
 	{ "17", "a cluster without quorum, and another that is silent", { members = ABC, see = { "refused", "no-quorum",
 		{ verdict = "unknown", code = "timeout", cluster_id = "100", member_id = "3", members = ABC } } },
-		"wait", { reason = "cluster 64 exists and has no quorum: 2 of its 3 voters must run; start them on their data, "
-			.. "or if their disks are lost, restore a snapshot" } },
+		"wait", { reason = "cluster 64 has no quorum: 2 of its 3 voters must run; start them, "
+			.. "or restore a backup if their data is lost" } },
 	{ "18", "not found on either API", { see = { "refused", { verdict = "unknown", code = "missing" }, "refused" } }, "wait", { exit = 4 } },
 	{ "18", "a TLS failure", { see = { "refused", { verdict = "unknown", code = "tls" }, "refused" } }, "wait", { exit = 4 } },
 	{ "19", "a confirmed marker, and all are here and empty", { marker = marker("256", true), roll_call = called(answer "b", answer "c") },
-		"wait", { reason = "cluster 100 was founded before, by x, y: restore it, or clear the marker if it is gone for good" } },
+		"wait", { reason = "the marker records that cluster 100 was bootstrapped before, by x, y; "
+			.. "start its members or restore a backup; to discard that cluster, remove the marker" } },
 	{ "19", "a confirmed marker of this very list", { marker = marker("900", true), data_dir = empty(founding_claim "900"),
 		roll_call = called(answer("b", READY), answer("c", READY)) }, "wait" },
 	{ "19", "an etcd has kept its data elsewhere, and all are here and empty", { data_dir = build.with(empty(), { elsewhere = "/data/default" }),
 		roll_call = called(answer "b", answer "c") }, "wait",
-		{ advice = "set etcd.data_dir to /data/default; to give that data up, move it away" } },
+		{ advice = "set etcd.data_dir to /data/default, or move that data away" } },
 	{ "19", "a marker that cannot be read, and all are here and empty", { marker_unknown = "denied", roll_call = called(answer "b", answer "c") },
-		"wait", { reason = "whether a cluster was founded here before is not known: denied" } },
+		"wait", { reason = "cannot tell whether a cluster was bootstrapped before: denied" } },
 	{ "19", "a marker that nobody confirmed", { marker = marker("256", false), roll_call = called(answer "b", answer "c") }, "claim" },
 	{ "20", "all are here and empty", { roll_call = called(answer "b", answer "c") }, "claim" },
 	{ "20", "one counts on me from before", { roll_call = called(answer "b", answer("c", { counts = { "a" } })) }, "wait" },
@@ -370,8 +371,8 @@ local TABLE = {
 	{ "20", "size one, claimed", { inventory = inventory { "live" }, data_dir = empty(founding_claim "900") }, "new" },
 	{ "20", "refusal does not found", { see = { "refused", "refused", "refused" } }, "wait" },
 	{ "20", "found = refused, silent for long enough", { see = { "refused", "refused", "refused" }, found = "refused", refused_since = 60 }, "claim",
-		{ reason = "for 30 s all other machines have refused connections or begun this founding: "
-			.. "this disk claims its place in cluster 384" } },
+		{ reason = "for 30 s all other nodes have refused connections or begun the same bootstrap; "
+			.. "preparing to bootstrap cluster 384" } },
 	{ "20", "found = refused, another has begun this founding", { see = { "refused", begun "founding", "refused" }, found = "refused",
 		refused_since = 60 }, "claim" },
 	{ "17", "found = refused, another founding has begun", { see = { "refused", "founding", "refused" }, members = ABC, found = "refused",
@@ -475,7 +476,7 @@ describe("steady", function()
 	it("says what the provider says of a machine that it does not count", function()
 		local f = seen { members = BC, inventory = inventory { "leaving", "live", "live" }, see = { [2] = "quorum", [3] = "quorum" } }
 		f.inventory.instances[1].why = 'has no tag role = "etcd"'
-		assert.equal('this machine has no tag role = "etcd", so it joins nothing', steady.decide(f).reason)
+		assert.equal('not joining: this instance has no tag role = "etcd"', steady.decide(f).reason)
 	end)
 
 	it("adds no machine without an address", function()
@@ -498,7 +499,7 @@ describe("steady", function()
 			journal = dead(false, 1000 - 599) }
 		local plan = steady {}(f)
 		assert.equal("wait", plan.action)
-		assert.matches("silent and its machine is gone from a complete list; it is removed after its grace", plan.reason, 1, true)
+		assert.matches("unreachable and its instance is no longer listed; it will be removed when its grace period ends", plan.reason, 1, true)
 		assert.equal("remove", steady { evict_gone_after = 599 }(f).action)
 		assert.equal("wait", steady { evict_after = 0 }(f).action)
 	end)
@@ -526,8 +527,8 @@ describe("steady", function()
 
 	it("says how long a list must stay the same, and that run sees to it", function()
 		local plan = steady.decide(seen { inventory = inventory({ "live", "live", "live" }, { lag = 15 }) })
-		assert.equal("the list of machines has not settled yet: it must stay the same for 15 s", plan.reason)
-		assert.matches("^run etcd%-bootstrap run on each machine", plan.advice)
+		assert.equal("waiting to bootstrap: the instance list must stay unchanged for 15 s", plan.reason)
+		assert.matches("^start etcd%-bootstrap on every node", plan.advice)
 	end)
 
 	it("names the machines that it waits for", function()
@@ -543,7 +544,7 @@ describe("steady", function()
 			f.inventory.instances[i] = build.with(f.inventory.instances[i], { peer_url = false, addresses = addresses })
 		end
 		local waiting = steady.decide(f).waiting_for
-		assert.equal("has no address of the kind that etcd.address asks for, but hostname, private_v6", waiting[1].why)
+		assert.equal("has no address that matches etcd.address, only hostname, private_v6", waiting[1].why)
 		assert.equal("has no address yet", waiting[2].why)
 	end)
 

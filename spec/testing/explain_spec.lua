@@ -25,50 +25,50 @@ local CLAIM <const> = { cluster_id = "255", member_id = "101" }
 describe("the rules of the gate are explained", function()
 	local cases = {
 		{ "up to the one that refuses", founding(), { action = "claim" }, [[
-rule paused for claim: there is no file pause: allows it
-rule rivals for claim: no cluster is seen: allows it
-rule incomplete-list for claim: a list of 3 machines, complete, settled: allows it
-rule desired-size for claim: machines: 1 booting, 2 live; 3 wanted: allows it
-rule leaving for claim: machines: 1 booting, 2 live: allows it
-rule roll-call for claim: no other machine has answered the roll call: refuses]], refuses = "roll-call" },
+rule paused for claim: no pause file: allows it
+rule rivals for claim: no cluster found: allows it
+rule incomplete-list for claim: a list of 3 instances, complete, settled: allows it
+rule desired-size for claim: instances: 1 booting, 2 live; desired size 3: allows it
+rule leaving for claim: instances: 1 booting, 2 live: allows it
+rule roll-call for claim: no other node has responded to the roll call: refuses]], refuses = "roll-call" },
 		{ "for a founding", founding { paused = true, marker = CLAIM, data_dir = { state = "empty", claim = CLAIM },
 			roll_call = { heard = { c = { last = build.blank "c" }, b = { last = build.answer "b" }, d = {} } } }, { action = "new" }, [[
-rule paused for new: the file pause is there: is overridden
-rule rivals for new: no cluster is seen: allows it
-rule incomplete-list for new: a list of 3 machines, complete, settled: allows it
-rule desired-size for new: machines: 1 booting, 2 live; 3 wanted: allows it
-rule leaving for new: machines: 1 booting, 2 live: allows it
-rule roll-call for new: b is ready, c is empty, d was heard before: allows it
+rule paused for new: the pause file exists: is overridden
+rule rivals for new: no cluster found: allows it
+rule incomplete-list for new: a list of 3 instances, complete, settled: allows it
+rule desired-size for new: instances: 1 booting, 2 live; desired size 3: allows it
+rule leaving for new: instances: 1 booting, 2 live: allows it
+rule roll-call for new: b is ready, c is empty, d responded earlier: allows it
 rule marker for new: the marker names cluster ff: allows it
 rule data-dir for new: data directory: empty: allows it
 rule previous-cluster for new: no evidence of a previous cluster: allows it]], overrides = { paused = true } },
 		{ "where nothing is known", founding { inventory = false, desired = false, marker_unknown = "no route" }, { action = "reserve" }, [[
-rule paused for reserve: there is no file pause: allows it
-rule rivals for reserve: no cluster is seen: allows it
-rule incomplete-list for reserve: the list of machines is unknown: allows it
-rule desired-size for reserve: no machine is known; an unknown number wanted: allows it
-rule leaving for reserve: no machine is known: allows it
-rule roll-call for reserve: no other machine has answered the roll call: allows it
+rule paused for reserve: no pause file: allows it
+rule rivals for reserve: no cluster found: allows it
+rule incomplete-list for reserve: the instance list is unknown: allows it
+rule desired-size for reserve: no instances known; desired size unknown: allows it
+rule leaving for reserve: no instances known: allows it
+rule roll-call for reserve: no other node has responded to the roll call: allows it
 rule marker for reserve: the marker cannot be read: allows it
 rule data-dir for reserve: data directory: empty: allows it
 rule previous-cluster for reserve: no evidence of a previous cluster: allows it]] },
 		{ "for a removal", changing(), { action = "remove", member = build.id "c" }, [[
-rule paused for remove: there is no file pause: allows it
+rule paused for remove: no pause file: allows it
 rule version for remove: etcd 3.4.23 here, cluster version 3.4.0: allows it
 rule one-at-a-time for remove: cluster 7ce66c50e2840001 with quorum: allows it
 rule rivals for remove: cluster 7ce66c50e2840001 with quorum: allows it
-rule incomplete-list for remove: a list of 3 machines, complete, settled: allows it
-rule not-proven-dead for remove: c (67); a list of 3 machines, complete, settled: allows it
-rule quorum-after for remove: 2 voters, of which 1 say that they work: allows it]] },
+rule incomplete-list for remove: a list of 3 instances, complete, settled: allows it
+rule not-proven-dead for remove: c (67); a list of 3 instances, complete, settled: allows it
+rule quorum-after for remove: 2 voters, 1 healthy: allows it]] },
 		{ "for an addition", changing(), { action = "add" }, [[
-rule paused for add: there is no file pause: allows it
+rule paused for add: no pause file: allows it
 rule version for add: etcd 3.4.23 here, cluster version 3.4.0: allows it
 rule one-at-a-time for add: cluster 7ce66c50e2840001 with quorum: allows it
 rule rivals for add: cluster 7ce66c50e2840001 with quorum: allows it
-rule quorum-after for add: 2 voters, of which 1 say that they work: allows it
+rule quorum-after for add: 2 voters, 1 healthy: allows it
 rule pending for add: 1 member unstarted or a learner: allows it]] },
 		{ "for a promotion, where no cluster works", changing { cluster = false }, { action = "promote", member = "5" }, [[
-rule paused for promote: there is no file pause: allows it
+rule paused for promote: no pause file: allows it
 rule version for promote: etcd 3.4.23 here, cluster version unknown: allows it
 rule one-at-a-time for promote: cluster 7ce66c50e2840001 with quorum: allows it
 rule rivals for promote: cluster 7ce66c50e2840001 with quorum: allows it
@@ -76,9 +76,9 @@ rule not-proven-dead for promote: no member is named: allows it
 rule quorum-after for promote: no cluster with quorum: allows it]] },
 		{ "for a start", changing { data_dir = { state = "member", cluster_id = "255", member_id = "101", claim = CLAIM } }, { action = "start" }, [[
 rule version for start: etcd 3.4.23 here, cluster version 3.4.0: allows it
-rule amnesia for start: data of member 65 of cluster ff; a claim to a place in cluster ff: allows it
+rule amnesia for start: data of member 65 of cluster ff; a claim for cluster ff: allows it
 rule data-dir for start: data of member 65 of cluster ff: allows it]] },
-		{ "where none is asked", changing(), { action = "wait" }, "no rule of the gate concerns wait" },
+		{ "where none is asked", changing(), { action = "wait" }, "no safety rule applies to wait" },
 	}
 	for _, case in ipairs(cases) do
 		it(case[1], function()
@@ -100,13 +100,13 @@ describe("a plan is explained", function()
 
 	it("by the rows that were asked, up to the one that decides, and then by the rules", function()
 		local lines = lines_of(steady.decide)
-		assert.equal("no rule of the gate concerns wait", table.remove(lines))
+		assert.equal("no safety rule applies to wait", table.remove(lines))
 		assert.matches("^row %d+: .*: yes: wait$", table.remove(lines))
 		for _, line in ipairs(lines) do assert.matches("^row %d+: .*: no$", line) end
 	end)
 
 	it("by the policy's own rule where no row has decided so", function()
-		assert.same({ "the policy's own rule: wait", "no rule of the gate concerns wait" },
+		assert.same({ "the policy's own rule: wait", "no safety rule applies to wait" },
 			lines_of(function() return { action = "wait", reason = "no" } end))
 	end)
 end)

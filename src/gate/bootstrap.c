@@ -27,36 +27,36 @@ static bool lists_agree(const struct view *v, struct why *why)
 	size_t n = 0;
 
 	if (!v->founding.given || !v->founding.cluster)
-		return rule_no(why, "no founding list could be made from the provider's list; the "
-				    "provider is asked again");
+		return rule_no(why,
+		    "cannot derive the initial cluster from the instance list; retrying discovery");
 	for (size_t i = 0; i < in->n; i++) {
 		if (!expected(&in->at[i]))
 			continue;
 		n++;
 		if (!in_founding(v, &in->at[i]))
 			return rule_no(why,
-			    "machine %s is not in the founding list as %s at %s; the provider is "
-			    "asked again",
+			    "instance %s is not in the initial cluster as %s at %s; retrying "
+			    "discovery",
 			    in->at[i].id, in->at[i].name, in->at[i].url);
 		for (size_t j = 0; j < i; j++)
 			if (expected(&in->at[j]) && (!strcmp(in->at[i].name, in->at[j].name) ||
 							!strcmp(in->at[i].url, in->at[j].url)))
 				return rule_no(why,
-				    "machines %s and %s share a name or an address; give each its "
-				    "own",
+				    "instances %s and %s have the same name or address; make them "
+				    "unique",
 				    in->at[i].id, in->at[j].id);
 		if (v->me.id && !strcmp(in->at[i].id, v->me.id) &&
 		    (!v->me.name || strcmp(in->at[i].name, v->me.name) != 0 ||
 			!seen_holds(&v->me.urls, in->at[i].url)))
 			return rule_no(why,
-			    "the provider's list has this machine as %s at %s, which is not its "
-			    "name and address; the provider is asked again",
+			    "the provider lists this node as %s at %s, which is not its name and "
+			    "address; retrying discovery",
 			    in->at[i].name, in->at[i].url);
 	}
 	if (n != v->founding.list.n)
 		return rule_no(why,
-		    "the founding list has %zu machines, but the provider's list has %zu; the "
-		    "provider is asked again",
+		    "the initial cluster has %zu members, but the provider lists %zu instances; "
+		    "retrying discovery",
 		    v->founding.list.n, n);
 	return true;
 }
@@ -70,16 +70,14 @@ static bool knows_members(const struct view *v, struct why *why)
 		if (!seen_known(v, m) && seen_answers(v, m))
 			return rule_no(why,
 			    "member %" PRIx64
-			    " (%s) answers, but the provider does not list its machine, so the "
-			    "list does not prove that any machine is gone; check which machines "
-			    "the provider selects",
+			    " (%s) responds but is missing from the instance list, so the list "
+			    "cannot prove that any instance is gone; check the provider's filter",
 			    m->id, seen_name(m));
 	}
 	if (voters && known < seen_majority(voters))
 		return rule_no(why,
-		    "the provider lists the machines of only %zu of the cluster's %zu voters, so "
-		    "the list does not prove that any machine is gone; check which machines the "
-		    "provider selects",
+		    "the instance list covers only %zu of the cluster's %zu voters, so it cannot "
+		    "prove that any instance is gone; check the provider's filter",
 		    known, voters);
 	return true;
 }
@@ -96,15 +94,15 @@ bool rule_incomplete_list(const struct view *v, const struct plan *p, struct why
 		return true;
 	if (missing)
 		return rule_no(
-		    why, "the provider's list is not complete: %s; check the provider", missing);
+		    why, "the instance list is not complete: %s; check the provider", missing);
 	if (p->action == REMOVE)
 		return knows_members(v, why);
 	if (!seen_settled(v))
 		return rule_no(why,
-		    "the provider's list must stay the same for %g seconds first; wait",
+		    "the instance list must stay unchanged for %g seconds before a bootstrap",
 		    v->inventory.lag);
 	if (!seen_fresh(v))
-		return rule_no(why, "the provider's list is %.0f seconds old; read it again",
+		return rule_no(why, "the instance list is %.0f seconds old; retrying discovery",
 		    v->clock - v->inventory.read);
 	return lists_agree(v, why);
 }
@@ -118,13 +116,12 @@ bool rule_desired_size(const struct view *v, const struct plan *p, struct why *w
 	for (size_t i = 0; i < v->inventory.n; i++)
 		n += expected(&v->inventory.at[i]);
 	if (!v->has_desired)
-		return rule_no(why,
-		    "neither the policy nor the provider says how many machines the cluster should "
-		    "have; set size in the policy, or the desired number at the provider");
+		return rule_no(why, "the desired cluster size is unknown; set size in the policy, "
+				    "or the desired capacity at the provider");
 	if ((double)n != v->desired)
 		return rule_no(why,
-		    "%zu machine%s live or booting, but %.0f %s desired; a cluster is founded by "
-		    "exactly as many machines as are desired",
+		    "%zu instance%s live or booting, but %.0f %s desired; a bootstrap needs "
+		    "exactly the desired number",
 		    n, n == 1 ? " is" : "s are", v->desired, v->desired == 1 ? "is" : "are");
 	return true;
 }
@@ -137,8 +134,8 @@ bool rule_leaving(const struct view *v, const struct plan *p, struct why *why)
 		const struct instance *in = &v->inventory.at[i];
 		if (in->state == LEAVING || in->state == ODD)
 			return rule_no(why,
-			    "machine %s is %s and may still hold a cluster's data; wait until the "
-			    "provider calls it terminated",
+			    "instance %s is %s and may still hold cluster data; wait until it is "
+			    "terminated",
 			    in->id, in->state == LEAVING ? "leaving" : "in an unknown state");
 	}
 	return true;
@@ -165,11 +162,12 @@ static bool all_refused(const struct view *v, struct why *why)
 	const struct founders *list = &v->founding.list;
 
 	if (!seen_settled(v))
-		return rule_no(why, "the provider's list has not settled yet; wait");
+		return rule_no(why, "the instance list changed recently; waiting for it to settle");
 	for (size_t i = 0; i < list->n; i++)
 		if (!seen_myself(v, &list->at[i]) && !refused_long(v, &list->at[i]))
 			return rule_no(why,
-			    "%s has not refused connections for %d seconds; start it, or wait",
+			    "with found = \"refused\", %s must refuse connections for %d seconds "
+			    "first; check that the node is up",
 			    list->at[i].name, REFUSING);
 	return true;
 }
@@ -185,9 +183,9 @@ static bool by_refusals(const struct view *v, const struct plan *p, struct why *
 		return false;
 	if (marked(v) || p->reserve || v->roll_call_waived)
 		return true;
-	return rule_no(why, "all others refuse connections, which does not prove that their disks "
-			    "are empty; reserve a marker, or use --override roll-call if no "
-			    "machine of this cluster ever held data");
+	return rule_no(why,
+	    "all other nodes refuse connections, which does not prove that they have no data; "
+	    "configure a marker, or use --override roll-call if no node ever held data");
 }
 
 static bool may_claim(const struct view *v, const struct founder *f)
@@ -221,11 +219,11 @@ bool rule_roll_call(const struct view *v, const struct plan *p, struct why *why)
 		return true;
 	if (v->nquorum)
 		return rule_no(why,
-		    "cluster %" PRIx64 " has quorum; join it instead of founding another",
+		    "cluster %" PRIx64 " has quorum; join it instead of bootstrapping another",
 		    v->ids[0]);
 	if (!v->founding.given)
 		return rule_no(why,
-		    "no machine can be asked, since there is no founding list; check the provider");
+		    "cannot bootstrap because the initial members are unknown; check the provider");
 	if (v->found_refused)
 		return by_refusals(v, p, why);
 	for (size_t i = 0; i < list->n; i++) {
@@ -234,19 +232,19 @@ bool rule_roll_call(const struct view *v, const struct plan *p, struct why *why)
 			continue;
 		if (p->action == CLAIM && !may_claim(v, f))
 			return rule_no(why,
-			    "%s has not answered in this run that its disk is empty and that it "
-			    "would found the same cluster; start etcd-bootstrap there",
+			    "%s has not confirmed an empty data directory and the same initial "
+			    "cluster; start etcd-bootstrap there",
 			    f->name);
 		if (p->action == NEW && !may_found(v, f))
 			return rule_no(why,
-			    "the last answer of %s was not that it is ready to found this cluster; "
-			    "start etcd-bootstrap there",
+			    "%s has not reported that it is ready to bootstrap; check "
+			    "etcd-bootstrap there",
 			    f->name);
 	}
 	if (p->action == NEW &&
 	    (!c->given || c->cluster != v->founding.cluster || v->roll_call.withdrawn))
-		return rule_no(why, "this machine is not ready to found this cluster yet; its disk "
-				    "must be claimed first");
+		return rule_no(why,
+		    "this node is not ready to bootstrap; the policy must plan claim before new");
 	return true;
 }
 
@@ -281,25 +279,24 @@ bool rule_claim(const struct view *v, const struct plan *p, struct why *why)
 		return true;
 	if (!c->founding)
 		return rule_no(why,
-		    "this disk is promised to cluster %" PRIx64 " as member %" PRIx64
-		    "; bring that "
-		    "cluster back, or remove the claim by hand if it is gone for good",
+		    "this node was already added to cluster %" PRIx64 " as member %" PRIx64
+		    "; bring that cluster back, or remove claim.json from the WAL directory if it "
+		    "is permanently lost",
 		    c->cluster, c->member);
 	if (v->found_refused)
 		return all_refused(v, why);
 	for (size_t i = 0; i < c->list.n; i++)
 		if (!seen_myself(v, &c->list.at[i]) && !released(v, &c->list.at[i]))
 			return rule_no(why,
-			    "this disk is promised to the founding %" PRIx64
-			    ", and %s, another machine of that founding, is not terminated, and "
-			    "has not answered since this machine withdrew that it no longer counts "
-			    "on this machine; start etcd-bootstrap there",
+			    "this node already agreed to bootstrap cluster %" PRIx64
+			    ", and %s may still start that cluster; start etcd-bootstrap there, or "
+			    "terminate that instance",
 			    c->cluster, c->list.at[i].name);
-	return c->list.n
-		   ? true
-		   : rule_no(why,
-			 "the claim for cluster %" PRIx64 " names no machines; remove it by hand",
-			 c->cluster);
+	return c->list.n ? true
+			 : rule_no(why,
+			       "the claim for cluster %" PRIx64
+			       " lists no members; remove claim.json from the WAL directory",
+			       c->cluster);
 }
 
 static bool listed(const struct view *v, const struct founder *f)
@@ -323,13 +320,13 @@ static bool abandoned(const struct view *v, struct why *why)
 		if (!gone(v, f, v->marker.cluster, list) &&
 		    !(listed(v, &now) && (seen_myself(v, &now) || may_found(v, &now))))
 			return rule_no(why,
-			    "the marker is reserved for the founding %" PRIx64
-			    ", and %s, a machine of that founding, is neither terminated nor ready "
-			    "for the present list; start etcd-bootstrap there, or clear the marker "
-			    "if that founding is gone",
+			    "the marker is reserved for cluster %" PRIx64
+			    ", whose initial member %s is neither terminated nor ready for this "
+			    "bootstrap; start etcd-bootstrap there, or remove the marker if that "
+			    "cluster is gone",
 			    v->marker.cluster, f->name);
 	}
-	return list->n ? true : rule_no(why, "the marker names no machines; clear it by hand");
+	return list->n ? true : rule_no(why, "the marker lists no members; remove it");
 }
 
 bool rule_marker(const struct view *v, const struct plan *p, struct why *why)
@@ -339,8 +336,8 @@ bool rule_marker(const struct view *v, const struct plan *p, struct why *why)
 
 	if (v->marker.unknown)
 		return rule_no(why,
-		    "whether a cluster was founded here before is not known: %s; check the "
-		    "marker's storage",
+		    "cannot tell whether a cluster was bootstrapped before: %s; check the marker's "
+		    "storage",
 		    v->marker.unknown);
 	if (!v->marker.given)
 		return !v->marker.configured || p->reserve ||
@@ -349,15 +346,14 @@ bool rule_marker(const struct view *v, const struct plan *p, struct why *why)
 		return abandoned(v, why);
 	if (v->marker.cluster != id)
 		return rule_no(why,
-		    "the marker is for cluster %" PRIx64 " and not for %" PRIx64 "; bring that one "
-		    "back, or clear the marker if it is gone for good",
+		    "the marker is for cluster %" PRIx64 ", not %" PRIx64
+		    "; bring that cluster back, or remove the marker if it is permanently lost",
 		    v->marker.cluster, id);
 	if (v->marker.confirmed && !resumes)
 		return rule_no(why,
-		    "the marker says that cluster %" PRIx64
-		    " had quorum once; restore it, or clear "
-		    "the marker if it is gone for good",
+		    "the marker records that cluster %" PRIx64
+		    " had quorum; restore it, or remove the marker if it is permanently lost",
 		    id);
 	return !p->reserve ||
-	       rule_no(why, "the marker is reserved for cluster %" PRIx64 " already", id);
+	       rule_no(why, "the marker is already reserved for cluster %" PRIx64, id);
 }

@@ -191,7 +191,7 @@ size_t seen_known_voters(const struct view *v)
 
 const char *seen_name(const struct member *m)
 {
-	return *m->name ? m->name : m->urls.n ? m->urls.at[0] : "nameless";
+	return *m->name ? m->name : m->urls.n ? m->urls.at[0] : "unnamed";
 }
 
 bool seen_mine(const struct view *v, const struct member *m)

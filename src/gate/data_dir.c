@@ -76,14 +76,14 @@ bool rule_amnesia(const struct view *v, const struct plan *p, struct why *why)
 	}
 	if (v->me.running && v->me.member == m->id)
 		return rule_no(why,
-		    "this disk has no data of member %" PRIx64 " of cluster %" PRIx64
-		    ", whose etcd runs here: if somebody has removed the data, it is lost when "
-		    "this etcd ends; take a backup first, then restart one machine after the other",
+		    "member %" PRIx64 " of cluster %" PRIx64
+		    " is running here, but its data directory is empty; deleted data is lost when "
+		    "etcd exits, so take a backup now, then restart one node at a time",
 		    m->id, cluster);
 	return rule_no(why,
-	    "nothing on this disk says that it never ran as member %" PRIx64 " of cluster %" PRIx64
-	    ", so it may have lost what that member had promised to its cluster; remove that "
-	    "member and add this machine again",
+	    "cannot start member %" PRIx64 " of cluster %" PRIx64
+	    " without data: it may have acknowledged writes before; remove that member and add "
+	    "this node again",
 	    m->id, cluster);
 }
 
@@ -106,14 +106,14 @@ static bool runs_on_data(const struct view *v, struct why *why)
 
 	if (url)
 		return rule_no(why,
-		    "an etcd at %s answers as member %" PRIx64 " of cluster %" PRIx64
-		    ", and the data on this machine is that member's as well: one disk is a copy "
-		    "of the other; move the copy away by hand",
+		    "etcd at %s is already running as member %" PRIx64 " of cluster %" PRIx64
+		    ", whose data is also on this node: one disk is a copy of the other; move the "
+		    "copy away",
 		    url, v->data.member, v->data.cluster);
 	if (v->me.running && v->me.member &&
 	    (v->me.cluster != v->data.cluster || v->me.member != v->data.member))
 		return rule_no(why,
-		    "an etcd runs on this machine as member %" PRIx64 " of cluster %" PRIx64
+		    "etcd is running on this node as member %" PRIx64 " of cluster %" PRIx64
 		    ", but the data directory holds another member's data; stop that etcd",
 		    v->me.member, v->me.cluster);
 	return true;
@@ -131,8 +131,7 @@ static bool start_with_data(const struct view *v, struct why *why)
 		if (!seen_listings(v, v->data.member, &lists) && seen_strong(v))
 			return rule_no(why,
 			    "member %" PRIx64 " was removed from cluster %" PRIx64
-			    "; its data must be "
-			    "moved aside before this machine joins again",
+			    "; its data must be moved aside before this node rejoins",
 			    v->data.member, v->u);
 		return true;
 	}
@@ -140,9 +139,9 @@ static bool start_with_data(const struct view *v, struct why *why)
 		if (v->own_clusters[i] == v->data.cluster)
 			return true;
 	return rule_no(why,
-	    "the data on this machine belongs to cluster %" PRIx64
-	    ", but the cluster that answers is %" PRIx64
-	    "; if the data came with a volume of another machine, move it away by hand",
+	    "the data on this node belongs to cluster %" PRIx64
+	    ", but the running cluster is %" PRIx64
+	    "; mount the right volume, or move the data away",
 	    v->data.cluster, v->u);
 }
 
@@ -153,31 +152,26 @@ static bool start_without_data(const struct view *v, struct why *why)
 	const struct member *m = rule_slot(v, &cluster);
 
 	if (v->me.running && (v->data.state == DATA_EMPTY || !m || v->me.member != m->id))
-		return rule_no(why,
-		    "an etcd already runs on this machine, but it has no data in this "
-		    "directory; stop it, or correct the path of the data directory");
+		return rule_no(why, "etcd is already running on this node with another data "
+				    "directory; stop it, or correct etcd.data_dir");
 	/* Hidden data may be intact.  With cluster state "existing", etcd exits if it is not. */
 	if (v->data.state == DATA_HIDDEN && v->nown && !v->nquorum && !cluster)
 		return true;
 	if (!m)
-		return rule_no(why,
-		    "the data directory is empty and no cluster lists this machine's address; "
-		    "it must be added first");
+		return rule_no(why, "the data directory is empty and no cluster lists this node's "
+				    "address; the node must be added first");
 	if (v->u && (seen_listings(v, m->id, &lists) < lists))
-		return rule_no(why,
-		    "not every member of the cluster lists %" PRIx64
-		    " yet; the members are read again",
-		    m->id);
+		return rule_no(
+		    why, "member %" PRIx64 " is not in every member list yet; retrying", m->id);
 	if (asked_to_remove(v, cluster, m->id))
 		return rule_no(why,
-		    "this machine asked to remove member %" PRIx64
-		    ", and that may still happen; this machine must be added again",
+		    "this node requested the removal of member %" PRIx64
+		    ", which may still be applied; the node must be added again",
 		    m->id);
 	if (m->learner && v->data.claim.given && v->now - v->data.claimed >= PROMISED)
 		return rule_no(why,
-		    "member %" PRIx64
-		    " was added for this machine so long ago that others may be removing it; this "
-		    "machine must be added again",
+		    "learner %" PRIx64 " did not start in time, and another node may be removing "
+		    "it; this node must be added again",
 		    m->id);
 	return true;
 }
@@ -192,8 +186,7 @@ static bool disk_starts(const struct view *v, struct why *why)
 		return start_without_data(v, why);
 	default:
 		return rule_no(why,
-		    "the data directory is damaged or cannot be read (%s); repair it, or move it "
-		    "away by hand",
+		    "the data directory is damaged or unreadable (%s); repair it, or move it away",
 		    v->data.why);
 	}
 }
@@ -206,23 +199,23 @@ static bool disk_founds(const struct view *v, const struct plan *p, struct why *
 		return true;
 	if (v->data.state != DATA_EMPTY)
 		return rule_no(why,
-		    "the data directory is not known to be empty%s%s; a cluster is founded on "
-		    "empty disks only",
+		    "the data directory is not known to be empty%s%s; a bootstrap needs an empty "
+		    "one",
 		    *v->data.why ? ": " : "", v->data.why);
 	if (v->me.running)
-		return rule_no(why, "an etcd already runs on this machine; stop it");
+		return rule_no(why, "etcd is already running on this node; stop it");
 	if (p->action == CLAIM || (p->reserve && v->found_refused))
 		return v->founding.given ? true
-					 : rule_no(why, "there is no founding list that this disk "
-							"could be claimed for; check the provider");
+					 : rule_no(why, "cannot bootstrap because the initial "
+							"members are unknown; check the provider");
 	if (!c->given || !c->founding || !c->list.n)
-		return rule_no(why, "this disk has not been claimed yet; the claim must be written "
-				    "before etcd starts");
+		return rule_no(why, "the data directory has no bootstrap claim; the policy must "
+				    "plan claim before new");
 	if (!seen_resumes(v) && c->cluster != v->founding.cluster)
 		return rule_no(why,
-		    "the claim on this disk is for cluster %" PRIx64
-		    ", but the present list would found cluster %" PRIx64
-		    "; the disk must be claimed again first",
+		    "this node agreed to bootstrap cluster %" PRIx64
+		    ", but the instance list now yields cluster %" PRIx64
+		    "; the policy must plan claim again",
 		    c->cluster, v->founding.cluster);
 	return true;
 }
@@ -269,9 +262,8 @@ static bool cannot_finish(const struct view *v, struct why *why)
 		    !seen_myself(v, &list->at[i]) && elsewhere(v, &list->at[i], v->data.cluster);
 	if (!v->data.unused || !list->n || lost < need)
 		return rule_no(why,
-		    "the founding %" PRIx64
-		    " may still finish: only %zu of its machines are known to be gone or promised "
-		    "to another cluster, and %zu would have to be; start etcd on this data",
+		    "cluster %" PRIx64 " may still reach quorum: only %zu of its initial members "
+		    "are known to be gone, not %zu; start etcd on this data",
 		    v->data.cluster, lost, need);
 	return true;
 }
@@ -284,26 +276,25 @@ static bool disk_obsolete(const struct view *v, struct why *why)
 		return rule_no(
 		    why, "the data directory holds no readable data that could be moved aside");
 	if (v->me.running || v->data.locked)
-		return rule_no(why, "an etcd is using the data; stop it and read the data again");
+		return rule_no(why, "etcd is using the data directory; stop it first");
 	if (v->nquorum == 2)
 		return rule_no(why,
-		    "two clusters have quorum at once, %" PRIx64 " and %" PRIx64
-		    "; stop the one that should not exist, by hand",
+		    "split brain: two clusters have quorum, %" PRIx64 " and %" PRIx64
+		    "; stop the one that should not exist",
 		    v->ids[0], v->ids[1]);
 	if (!v->nquorum)
 		return cannot_finish(v, why);
 	if (v->u != v->data.cluster)
 		return v->data.unused ? true
 				      : rule_no(why,
-					    "the data of cluster %" PRIx64
-					    " has been used and cluster %" PRIx64
-					    " answers; a person must decide which is right",
+					    "this node holds data of cluster %" PRIx64
+					    ", but the running cluster is %" PRIx64
+					    "; an operator must decide which to keep",
 					    v->data.cluster, v->u);
 	if (seen_listings(v, v->data.member, &lists) || !lists || !seen_strong(v))
 		return rule_no(why,
-		    "a majority of cluster %" PRIx64
-		    ", not counting this machine, must say that member %" PRIx64
-		    " is no longer listed before its data is moved aside; start etcd on this data",
+		    "a majority of cluster %" PRIx64 " has not confirmed that member %" PRIx64
+		    " was removed, so its data stays in place; start etcd on this data",
 		    v->u, v->data.member);
 	return true;
 }
@@ -316,24 +307,23 @@ static bool address_mine(const struct view *v, const struct plan *p, struct why 
 	if (v->data.state != DATA_MEMBER || v->data.cluster != v->u ||
 	    v->data.member != p->member || !m)
 		return rule_no(why,
-		    "this machine's data is not that of member %" PRIx64
-		    ", so this machine may not change that member's address",
+		    "cannot update the peer URL of member %" PRIx64
+		    ": this node does not hold its data",
 		    p->member);
 	if (m->learner)
 		return rule_no(why,
-		    "member %" PRIx64 " is a learner, and an update could make a voter of it; "
+		    "member %" PRIx64 " is a learner, and an update could turn it into a voter; "
 		    "remove it and add it again",
 		    p->member);
 	if (seen_here(v, m))
 		return rule_no(why,
-		    "member %" PRIx64 " is listed at %s, which is this machine, or may be, as the "
-		    "name cannot be resolved; to move it from a name to an "
-		    "address, or back, use etcdctl member update",
+		    "the peer URL of member %" PRIx64
+		    ", %s, already leads to this node or cannot be resolved; to switch between a "
+		    "host name and an address, use etcdctl member update",
 		    p->member, m->urls.at[0]);
 	if (v->me.uncovered)
 		return rule_no(why,
-		    "%s; the other members would not talk to this machine there, so its address "
-		    "stays %s",
+		    "%s; the other members would reject the new peer URL, so it stays %s",
 		    v->me.uncovered, m->urls.n ? m->urls.at[0] : "unknown");
 	return runs_on_data(v, why);
 }
@@ -351,21 +341,17 @@ static bool leaves_itself(const struct view *v, const struct plan *p, struct why
 	if (!m || (!seen && !hidden) || cluster != v->u ||
 	    (seen ? v->data.member : v->me.member) != m->id)
 		return rule_no(why,
-		    "member %" PRIx64
-		    " is not this machine's member by its data, or by the etcd that runs here; "
-		    "remove the member of another machine by hand",
+		    "member %" PRIx64 " does not belong to this node; run leave on its own node, "
+		    "or use etcdctl member remove",
 		    p->member);
 	if (seen && !runs_on_data(v, why))
 		return false;
 	if (seen_listings(v, m->id, &lists) < lists)
-		return rule_no(why,
-		    "not every member of the cluster lists %" PRIx64
-		    " yet; the members are read again",
-		    m->id);
+		return rule_no(
+		    why, "member %" PRIx64 " is not in every member list yet; retrying", m->id);
 	if (!m->learner && seen_voters(v->roster) == 1)
 		return rule_no(why,
-		    "member %" PRIx64
-		    " is the only voter, and has the only data of cluster %" PRIx64
+		    "member %" PRIx64 " is the only voter of cluster %" PRIx64
 		    "; add another voter first, or stop etcd and keep the data",
 		    m->id, v->u);
 	return true;
@@ -377,9 +363,8 @@ static bool disk_free(const struct view *v, struct why *why)
 {
 	if (!v->data.locked || v->me.running)
 		return true;
-	return rule_no(why,
-	    "another process holds the lock of the database in the data directory, and no etcd "
-	    "answers on this machine's own ports; wait until it answers or ends, or stop it");
+	return rule_no(why, "another process has locked the etcd database, and no etcd responds on "
+			    "this node; wait for that process or stop it");
 }
 
 bool rule_data_dir(const struct view *v, const struct plan *p, struct why *why)

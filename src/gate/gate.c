@@ -252,8 +252,9 @@ static int permit_take(lua_State *L)
 	if (permit->taken)
 		return luaL_error(L, "this permit for %s was taken already", action);
 	if (permit->change && permit->changes != changes.count)
-		return luaL_error(
-		    L, "this permit for %s is from before another change; look again", action);
+		return luaL_error(L,
+		    "this permit for %s is from before another change; probe the cluster again",
+		    action);
 	permit->taken = true;
 	if (permit->change) {
 		changes.count++;

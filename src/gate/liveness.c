@@ -15,15 +15,15 @@ const char *seen_incomplete(const struct view *v)
 	if (!in->given)
 		return in->why;
 	if (!in->complete)
-		return "the provider does not call it complete";
+		return "the provider did not mark it complete";
 	for (size_t i = 0; i < in->n; i++) {
 		const struct instance *a = &in->at[i];
 		me = me || (v->me.id && in->self && !strcmp(in->self, v->me.id) &&
 			       !strcmp(a->id, v->me.id));
 		if ((a->state == BOOTING || a->state == LIVE) && (!a->url || !a->name))
-			return "a machine that should run has no address yet";
+			return "a live or booting instance has no address yet";
 	}
-	return me ? NULL : "this machine is not in it";
+	return me ? NULL : "this node is not in it";
 }
 
 /* A provider that was asked for a machine by id and does not know it may be the wrong one to ask
@@ -52,7 +52,7 @@ const char *seen_alive(const struct view *v, const char *name, const struct text
 		const struct instance *a = &in->at[i];
 		bool named = *name && a->name && !strcmp(a->name, name);
 		if (named && a->state != DEAD)
-			return "the provider lists its machine, but not as terminated";
+			return "the provider does not report its instance as terminated";
 		listed = listed || named;
 		placed = placed || seen_lives_at(v, a, urls);
 	}
@@ -60,12 +60,11 @@ const char *seen_alive(const struct view *v, const char *name, const struct text
 		return NULL;
 	for (size_t i = 0; i < in->n; i++)
 		if (in->at[i].state != DEAD && seen_lives_at(v, &in->at[i], urls))
-			return "a machine that is not terminated has its address";
+			return "an instance that is not terminated has its address";
 	if (!*name && placed && seen_settled(v))
 		return NULL;
 	if (!absence_counts(v, name))
-		return "the provider's list is not settled and exhaustive, so that absence says "
-		       "nothing";
+		return "its instance is not listed, but the list may be stale or partial";
 	return NULL;
 }
 

@@ -91,43 +91,38 @@ bool rule_not_proven_dead(const struct view *v, const struct plan *p, struct why
 	if (p->action != REMOVE)
 		return !m || unshared(v, m, why);
 	if (!m)
-		return rule_no(why,
-		    "no cluster with quorum lists member %" PRIx64 "; the members are read again",
-		    p->member);
+		return rule_no(
+		    why, "no cluster with quorum lists member %" PRIx64 "; retrying", p->member);
 	if (!unshared(v, m, why))
 		return false;
 	if (seen_listings(v, m->id, &lists) < lists)
 		return rule_no(why,
-		    "not every member of the cluster lists %" PRIx64
-		    " (%s) yet; the members are read again",
-		    m->id, seen_name(m));
+		    "member %" PRIx64 " (%s) is not in every member list yet; retrying", m->id,
+		    seen_name(m));
 	if (own_slot(v, m) || idle_learner(v, m))
 		return true;
 	const char *alive = seen_alive(v, m->name, &m->urls);
 	if (alive)
 		return rule_no(why,
-		    "member %" PRIx64 " (%s) is not proven dead: %s; wait until the provider calls "
-		    "its machine terminated, or remove the member by hand",
+		    "member %" PRIx64 " (%s) is not proven dead: %s; terminate its instance, or "
+		    "use etcdctl member remove",
 		    m->id, seen_name(m), alive);
 	if (!seen_silent(v, m))
 		return rule_no(why,
-		    "member %" PRIx64 " (%s) is dead according to the provider, but it answers, or "
-		    "was not asked; check which machines the provider selects",
+		    "member %" PRIx64 " (%s) is dead according to the provider, but it still "
+		    "responds or was not probed; check the provider's filter",
 		    m->id, seen_name(m));
 	if (v->inventory.lag > 0 && seen_younger(v, m))
 		return rule_no(why,
-		    "member %" PRIx64
-		    " (%s) is not proven dead: the provider's list lacks its machine, but may be "
-		    "older than the member; the list is read again",
+		    "member %" PRIx64 " (%s) is not proven dead: its instance is not listed, but "
+		    "the list may be older than the member; retrying discovery",
 		    m->id, seen_name(m));
 	const struct instance *in = seen_stranger_to(v, m);
 	if (in)
 		return rule_no(why,
 		    "member %" PRIx64
-		    " (%s) is not proven dead: no listed machine has its name or address, but "
-		    "machine %s may be this member, since it belongs to no other member by name or "
-		    "address and answers neither as another member nor as an empty machine; start "
-		    "etcd-bootstrap there, or take it off the list",
+		    " (%s) is not proven dead: unmatched instance %s may be this member under "
+		    "another name; start etcd-bootstrap there, or remove it from the instance list",
 		    m->id, seen_name(m), in->id);
 	return true;
 }
@@ -138,15 +133,14 @@ bool rule_quorum_after(const struct view *v, const struct plan *p, struct why *w
 {
 	if (!v->u || !v->roster->n)
 		return rule_no(
-		    why, "no cluster with quorum answers; bring a majority of its members back");
+		    why, "no cluster with quorum responds; bring a majority of its members back");
 	for (size_t i = 0; i < v->nprobes; i++) {
 		const struct members *list = &v->probes[i].list;
 		const struct member *m = seen_member(list, p->member);
 		if (v->probes[i].verdict != QUORUM || v->probes[i].cluster != v->u || !list->n)
 			continue;
 		if (p->action == PROMOTE && (!m || !m->learner))
-			return rule_no(why,
-			    "%s does not list %" PRIx64 " as a learner; the members are read again",
+			return rule_no(why, "%s does not list %" PRIx64 " as a learner; retrying",
 			    v->probes[i].key, p->member);
 		size_t after = seen_voters(list), up = seen_votes(v, list, p->member);
 		after -= p->action & (REMOVE | LEAVE) && m && !m->learner;
@@ -154,9 +148,8 @@ bool rule_quorum_after(const struct view *v, const struct plan *p, struct why *w
 		up += p->action == PROMOTE && seen_as(v, m, LEARNER);
 		if (up < seen_majority(after))
 			return rule_no(why,
-			    "only %zu voter%s of cluster %" PRIx64
-			    " would work of the %zu after this change, and %zu are needed; bring "
-			    "voters back first%s",
+			    "this change would leave %zu healthy voter%s in cluster %" PRIx64
+			    " out of %zu, and quorum needs %zu; bring voters back first%s",
 			    up, up == 1 ? "" : "s", v->u, after, seen_majority(after),
 			    p->action == ADD ? ", or add a learner" : "");
 	}

@@ -23,9 +23,8 @@ bool rule_paused(const struct view *v, const struct plan *p, struct why *why)
 {
 	(void)p;
 	if (v->paused)
-		return rule_no(why,
-		    "the file pause in the state directory holds every change back; remove it "
-		    "to go on");
+		return rule_no(why, "changes are paused by the pause file in the state directory; "
+				    "run etcd-bootstrap resume");
 	return true;
 }
 
@@ -115,7 +114,7 @@ bool rule_version(const struct view *v, const struct plan *p, struct why *why)
 		return true;
 	if (own.major != theirs.major || own.minor < theirs.minor || own.minor > theirs.minor + 1)
 		return rule_no(why,
-		    "this machine has etcd %s, but cluster %" PRIx64
+		    "this node has etcd %s, but cluster %" PRIx64
 		    " runs version %d.%d; install etcd %d.%d or the next minor version",
 		    v->me.version, v->u, theirs.major, theirs.minor, theirs.major, theirs.minor);
 	return true;
@@ -128,8 +127,7 @@ bool rule_one_at_a_time(const struct view *v, const struct plan *p, struct why *
 	for (size_t i = 0; v->u && i < v->nprobes; i++)
 		if (v->probes[i].cluster == v->u && !(v->probes[i].sent > v->changed_at))
 			return rule_no(why,
-			    "%s has not been asked since the last change of the cluster's members; "
-			    "it must be asked again first",
+			    "%s has not been probed since the last membership change; retrying",
 			    v->probes[i].key);
 	return true;
 }
@@ -139,16 +137,16 @@ bool rule_rivals(const struct view *v, const struct plan *p, struct why *why)
 	(void)p;
 	if (v->nquorum == 2)
 		return rule_no(why,
-		    "two clusters have quorum at once, %" PRIx64 " and %" PRIx64
-		    "; stop the one that should not exist, by hand",
+		    "split brain: two clusters have quorum, %" PRIx64 " and %" PRIx64
+		    "; stop the one that should not exist",
 		    v->ids[0], v->ids[1]);
 	for (size_t i = 0; v->nquorum && i < v->nprobes; i++) {
 		const struct probe *q = &v->probes[i];
 		if (q->verdict == NO_QUORUM && q->cluster != v->ids[0])
 			return rule_no(why,
-			    "%s runs an etcd of cluster %" PRIx64
+			    "possible split brain: %s belongs to cluster %" PRIx64
 			    ", which has no quorum, while cluster %" PRIx64
-			    " has quorum; stop the etcd that should not exist, by hand",
+			    " has quorum; stop the etcd that should not exist",
 			    q->key, q->cluster, v->ids[0]);
 	}
 	return true;

@@ -311,7 +311,7 @@ static void read_inventory(struct reader *r, struct view *v)
 {
 	const char *why = text(r, "inventory_why");
 
-	v->inventory.why = why ? why : "it was not read";
+	v->inventory.why = why ? why : "discovery has not run";
 	if (!enter(r, "inventory"))
 		return;
 	/* A time that is missing must not make a list fresh or settled. */

@@ -3,7 +3,7 @@
 local backup = require "backup.take"
 local backups = require "cluster.backups"
 local common = require "cli.backup_common"
-local empty_rows = require "policies.rules.empty"
+local plan = require "sdk.plan"
 local etcdutl = require "backup.etcdutl"
 local exit = require "cluster.exit"
 local facts = require "sdk.facts.clusters"
@@ -18,7 +18,7 @@ local states = require "etcd.storage.state"
 local function take(policy, options, state)
 	local run <close>, f = common.observe(policy, options, state)
 	if facts.two_with_quorum(f) then
-		log.error("cannot take a backup: " .. empty_rows.row_7_rivals(f).reason)
+		log.error("cannot take a backup: " .. plan.split_brain(f).reason)
 		return exit.SPLIT_BRAIN
 	elseif not f.cluster then
 		log.error "cannot take a backup: no cluster with quorum is reachable; run etcd-bootstrap diagnose"

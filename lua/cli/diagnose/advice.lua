@@ -24,8 +24,8 @@ local function about_quorum(f, lost)
 	local needs = "a majority of its voters"
 	if n > 0 then needs = ("%d of its %s"):format(facts.majority(n), plans.count(n, "voter")) end
 	local text = ("cluster %s needs %s: start them on their data"):format(plans.hex(lost.id), needs)
-	return text .. (silent[1] and "; silent are " .. table.concat(silent, ", ") or "")
-		.. "; nothing has to be restored as long as a majority of the disks is there"
+	return text .. (silent[1] and "; unreachable: " .. table.concat(silent, ", ") or "")
+		.. "; no restore is needed while a majority still has its data"
 end
 
 -- A cluster that works without some of its voters has to be mended before it loses more of them.
@@ -37,9 +37,9 @@ local function about_ailing(f)
 	end
 	if not list[1] then return nil end
 	local n = #facts.voters(f.cluster)
-	return ("see to the voters that do not answer as healthy, %s: start etcd there, or run diagnose there; they count all "
-		.. "the same, and %d of the %d voters must work. A machine that is gone for good: supervise, or a machine that "
-		.. "joins, removes its member; where there is neither, run etcdctl member remove ID"):format(table.concat(list, ", "),
+	return ("unhealthy voters: %s; start etcd or run diagnose there, because quorum needs %d of the %d voters. If an "
+		.. "instance is permanently gone, the supervisor or a joining node removes its member; otherwise run etcdctl "
+		.. "member remove ID"):format(table.concat(list, ", "),
 		facts.majority(n), n)
 end
 
@@ -48,14 +48,14 @@ local function about_plan(turn)
 	local f, plan, refusal = turn.facts, turn.plan, turn.refusal
 	if refusal then return ("%s [%s]"):format(refusal.message, refusal.rule) end
 	if plan.action == "start" and facts.two_with_quorum(f) then
-		return "two clusters have quorum at once: find out which one the clients write to, and stop the other one by hand; "
+		return "split brain: two clusters have quorum; find out which one the clients use, stop the other one and "
 			.. "keep its data"
 	end
 	local stuck = plan.action == "wait" or plan.action == "fail"
 	if stuck or plan.advice then return plan.advice end
 	if plan.action == "start" and f.me.running then return nil end
 	if plan.action == "standby" then return nil end
-	return "run etcd-bootstrap run: nothing holds it back"
+	return "start the service (etcd-bootstrap run or supervise): nothing blocks this node"
 end
 
 -- o: {after = what finish would do where etcd runs, lost = the cluster without quorum, pause = path}
@@ -66,15 +66,15 @@ function advice.of(turn, o)
 	local function add(text)
 		if text then table.insert(list, text) end
 	end
-	if f.paused then add(("remove %s: as long as it is there nothing is changed"):format(o.pause)) end
+	if f.paused then add(("changes are paused: run etcd-bootstrap resume, or remove %s"):format(o.pause)) end
 	if not f.inventory then
-		add(("see to the provider: the list of machines is not known (%s)"):format(f.inventory_why or "no reason was given"))
+		add(("check the provider: discovery failed (%s)"):format(f.inventory_why or "no reason given"))
 	end
 	local mine = facts.probe_at(f, f.me.peer_urls and f.me.peer_urls[1])
 	if mine and mine.passed_over then
-		add("do not write: etcd says that it is healthy and keeps nothing; " .. (f.cluster
-			and "run diagnose on the other machines: where none of them says the same, stop this etcd and move its member "
-				.. "directory away, so that run joins anew; else restore from this etcd's snapshot"
+		add("stop client writes: etcd reports healthy but discards them; " .. (f.cluster
+			and "run diagnose on the other nodes; if none reports this, stop this etcd and move its member directory away so "
+				.. "that it rejoins; otherwise restore from this etcd's snapshot"
 			or "restore the cluster from this etcd's snapshot"))
 	end
 	-- What has to be done on this machine comes first.
@@ -83,7 +83,7 @@ function advice.of(turn, o)
 	for _, cluster in ipairs(f.clusters) do
 		local unseen = not cluster.quorum and facts.unseen(f, cluster.id)
 		if unseen then
-			add(("cluster %s may well have quorum, though it cannot be seen from here: %s"):format(plans.hex(cluster.id),
+			add(("cluster %s may have quorum, but this node cannot verify it: %s"):format(plans.hex(cluster.id),
 				unseen.why))
 		end
 	end
@@ -93,10 +93,10 @@ function advice.of(turn, o)
 	if after and after.action == "start" then add(about_ailing(f)) end
 	if o.lost and not apart and not (mine and mine.passed_over) then add(about_quorum(f, o.lost)) end
 	if here or not o.lost then add(about_plan(turn)) end
-	if after and after.action == "promote" then add "run etcd-bootstrap finish: this machine's etcd is a learner still" end
+	if after and after.action == "promote" then add "run etcd-bootstrap finish: this node is still a learner" end
 	if after and after.action == "fail" then add(after.reason) end
-	local fine = after and after.action == "start" and "nothing: this machine's etcd runs as it should"
-		or "nothing that can be seen from here"
+	local fine = after and after.action == "start" and "nothing: etcd on this node is healthy"
+		or "nothing: no problem is visible from this node"
 	if not list[1] then add(fine) end
 	return list
 end

@@ -5,6 +5,7 @@ local json = require "core.json"
 local claims = require "etcd.storage.claims"
 local overview = require "cluster.report.status"
 local report = require "cluster.report.plan"
+local terminal = require "util.terminal"
 
 local diagnosis = {}
 
@@ -12,121 +13,134 @@ local diagnosis = {}
 
 local hex = etcd.hex
 
+local function printable(text)
+	return terminal.escape(report.clean(text))
+end
+
 local function told_me(me)
 	if not me.peer_urls[1] then
 		return ("%s, etcd %s"):format(me.name or me.id or "unknown", me.etcd_version or "of unknown version")
 	end
 	return ("%s, peer %s, client %s, etcd %s%s"):format(me.name or me.id or "unknown", table.concat(me.peer_urls, ","),
-		table.concat(me.client_urls, ","), me.etcd_version or "of unknown version", me.running and ", which runs" or "")
+		table.concat(me.client_urls, ","), me.etcd_version or "of unknown version", me.running and ", running" or "")
 end
 
 local function told_data(data)
-	if data.state == "hidden" then return "cannot be seen from here (data_dir = false)" end
+	if data.state == "hidden" then return "not inspected (data_dir = false)" end
 	local text = data.path .. ": " .. data.state
 	if data.state == "member" then
 		text = ("%s: member %s of cluster %s"):format(data.path, hex(data.member_id), hex(data.cluster_id))
 	end
-	if data.unused then text = text .. ", a founding that was never used" end
+	if data.unused then text = text .. ", bootstrap not completed" end
 	if data.locked then text = text .. ", in use" end
 	return data.why ~= "" and text .. ", " .. data.why or text
 end
 
 local function told_log(log)
-	return ("up to entry %d of term %d, and is known to be committed up to entry %s"):format(log.index, log.term,
+	return ("last index %d, term %d, commit index %s"):format(log.index, log.term,
 		log.committed or "0")
 end
 
 local function told_claim(claim)
-	return ("%s, as member %s of cluster %s"):format(claim.kind, hex(claim.member_id), hex(claim.cluster_id))
+	return ("%s, as member %s of cluster %s"):format(claim.kind == "founding" and "bootstrap" or claim.kind,
+		hex(claim.member_id), hex(claim.cluster_id))
 end
 
 local function told_marker(f)
-	if not f.marker_configured then return "none is configured" end
+	if not f.marker_configured then return "not configured" end
 	if f.marker_unknown then return "unknown: " .. f.marker_unknown end
 	local m = f.marker
-	if not m then return "nobody has reserved it" end
-	return ("cluster %s, %s, by %s"):format(hex(m.cluster_id), m.confirmed and "founded" or "reserved and not confirmed",
+	if not m then return "does not exist yet" end
+	return ("cluster %s, %s, by %s"):format(hex(m.cluster_id), m.confirmed and "confirmed" or "reserved and not confirmed",
 		m.founder)
+end
+
+local function describe_backups(backups)
+	if backups.unknown then return "unknown: " .. backups.unknown end
+	return ("%d in %s%s"):format(backups.count, backups.store, backups.newest and ", newest " .. backups.newest.name or "")
 end
 
 local function told_journal(journal)
 	local list = {}
 	for _, asked in ipairs(journal.asked_remove) do
-		table.insert(list, ("asked to remove member %s of cluster %s"):format(hex(asked.member_id), hex(asked.cluster_id)))
+		table.insert(list, ("requested the removal of member %s "
+			.. "of cluster %s"):format(hex(asked.member_id), hex(asked.cluster_id)))
 	end
 	for _, aside in ipairs(journal.asides) do table.insert(list, ("moved data to %s"):format(aside.path)) end
-	for _, id in ipairs(journal.clusters) do table.insert(list, ("was started for cluster %s"):format(hex(id))) end
+	for _, id in ipairs(journal.clusters) do table.insert(list, ("started as a member of cluster %s"):format(hex(id))) end
 	return list
 end
 
 local function told_survivor(one)
-	local text = one.name or "this machine"
+	local text = one.name or "this node"
 	if one.revision then
-		text = ("%s: revision %d, applied to entry %s of term %s"):format(text, one.revision, one.applied or "unknown",
+		text = ("%s: revision %d, applied index %s, term %s"):format(text, one.revision, one.applied or "unknown",
 			one.term or "unknown")
 	else
 		local there = one.mine and "" or ", run etcd-bootstrap diagnose there"
-		text = ("%s: cannot be asked%s: %s"):format(text, there, one.why)
+		text = ("%s: status unavailable%s: %s"):format(text, there, one.why)
 	end
-	if one.log then text = text .. "; its log goes " .. told_log(one.log) end
+	if one.log then text = text .. "; WAL: " .. told_log(one.log) end
 	return text
 end
 
 local function commands(lines, list)
-	for _, command in ipairs(list) do table.insert(lines, "    " .. command) end
+	for _, command in ipairs(list) do table.insert(lines, "    " .. printable(command)) end
 end
 
 local WHY_SO = [[
-  An older etcdutl, and every etcdctl, leaves the members of the lost cluster in the data: etcd 3.6 panics on it, and
-  3.7 calls their machines.  The revisions go on far above those that were used, and all before count as compacted, so
-  that a client that has seen more than the snapshot holds is told so, and reads anew.]]
+  etcdctl and older versions of etcdutl leave the old members in the data: etcd 3.6 panics on it, and 3.7 dials them.
+  The revision is bumped and marked compacted, so that clients which saw later revisions discard their caches.]]
 
 local function tell_restore(lines, d)
 	local r = d.restore
 	local function say(...) table.insert(lines, (...):format(select(2, ...))) end
-	local only = "only if a majority of the disks is lost for good: "
+	local only = "only if a majority has permanently lost its data: "
 	for _, probe in pairs(d.facts.probes) do only = probe.passed_over and "" or only end
-	say("\n%srestore the cluster from a snapshot; what was written last may be missing", only)
+	say("\n%srestore the cluster from a snapshot; the latest writes may be lost", only)
 	if not r then
-		say("  the machines are not known; see to the list of machines first")
+		say("  the nodes are unknown; fix discovery first")
 		return
 	end
 	local best = d.survivors[1]
 	if r.asked then
-		say("  1. on %s, or any machine that reaches it, take a snapshot of the member that has come furthest:", best.name)
+		say("  1. on %s, or any node that reaches it, take a snapshot of the most up-to-date member:",
+			printable(best.name))
 	elseif best and best.revision then
-		say("  1. on %s, whose member has come furthest, stop etcd and copy the database (without quorum nobody can log in):",
-			best.name)
+		say("  1. on %s, the most up-to-date member, stop etcd and copy the database (authentication needs quorum):",
+			printable(best.name))
 	else
-		say("  1. on the machine whose log goes furthest, start etcd once more, stop it, and copy the database:")
+		say("  1. on the node with the highest WAL index, start etcd once more, stop it, and copy the database:")
 	end
 	commands(lines, r.snapshot)
-	say("  2. stop etcd on every machine, and let none start again on its old data")
-	say("  3. copy %s to each of these machines, and run there, with %s whatever etcd it runs:", r.file, r.tool)
+	say("  2. stop etcd on every node, and do not let it restart on its old data")
+	say("  3. copy %s to each node and run these commands, using %s regardless of the etcd version:", r.file, r.tool)
 	for _, machine in ipairs(r.machines) do
-		say("  on %s:", machine.name)
+		say("  on %s:", printable(machine.name))
 		commands(lines, machine.commands)
 	end
-	say("  4. %sstart etcd everywhere as always: it is cluster %s", d.facts.marker_configured
+	say("  4. %sstart etcd on every node; the new cluster ID is %s", d.facts.marker_configured
 		and "remove the marker, which names the lost cluster; then " or "", hex(r.cluster_id))
 	table.insert(lines, WHY_SO)
 end
 
 local function tell_disk(say, d)
 	local f = d.facts
-	say("machine", told_me(f.me))
+	say("node", told_me(f.me))
 	say("data", told_data(f.data_dir))
-	if f.data_dir.state == "member" then say("log", d.log and told_log(d.log) or d.log_why) end
+	if f.data_dir.state == "member" then say("WAL", d.log and told_log(d.log) or d.log_why) end
 	if f.data_dir.claim then say("claim", told_claim(f.data_dir.claim)) end
-	if d.asides > 0 then say("asides", ("%d, of at most %d"):format(d.asides, claims.ASIDES_KEPT)) end
+	if d.asides > 0 then say("asides", ("%d (old data directories; the "
+		.. "limit is %d)"):format(d.asides, claims.ASIDES_KEPT)) end
 	say("marker", told_marker(f))
+	if f.backups then say("backups", describe_backups(f.backups)) end
 	say("pause", f.paused and d.pause or "no")
 	for _, text in ipairs(told_journal(f.journal)) do say("journal", text) end
 end
 
 local function tell_plan(lines, d)
 	local plan = d.turn.plan
-	local row = plan.row and ("row %d of the decision table"):format(plan.row) or "a rule of the policy's own"
+	local row = plan.row and ("row %d of the decision table"):format(plan.row) or "custom policy rule"
 	table.insert(lines, ("run would now (%s):"):format(row))
 	for _, text in ipairs(report.telling(d.turn)) do table.insert(lines, "  " .. text) end
 	if not d.after then return end
@@ -137,15 +151,15 @@ end
 ---@return string
 function diagnosis.text(d)
 	local lines = {}
-	tell_disk(function(label, text) table.insert(lines, ("%-8s %s"):format(label, report.clean(text))) end, d)
+	tell_disk(function(label, text) table.insert(lines, ("%-8s %s"):format(label, printable(text))) end, d)
 	table.insert(lines, "\n" .. overview.text(d.facts, d.registered))
 	tell_plan(lines, d)
 	table.insert(lines, "\nwhat to do:")
-	for _, text in ipairs(d.advice) do table.insert(lines, "  " .. report.clean(text)) end
+	for _, text in ipairs(d.advice) do table.insert(lines, "  " .. printable(text)) end
 	if d.lost then
-		table.insert(lines, ("\nthe members that are left of cluster %s, the one that has come furthest first:")
+		table.insert(lines, ("\nsurviving members of cluster %s, most up-to-date first:")
 			:format(hex(d.lost.id)))
-		for _, one in ipairs(d.survivors) do table.insert(lines, "  " .. report.clean(told_survivor(one))) end
+		for _, one in ipairs(d.survivors) do table.insert(lines, "  " .. printable(told_survivor(one))) end
 		tell_restore(lines, d)
 	end
 	return table.concat(lines, "\n") .. "\n"

@@ -71,7 +71,7 @@ local function candidates(f, lost)
 	end
 	if f.data_dir.state == "member" and f.data_dir.cluster_id == lost.id then
 		if not me then
-			me = { name = f.me.name, mine = true, why = "etcd does not run here" }
+			me = { name = f.me.name, mine = true, why = "etcd is not running" }
 			table.insert(list, me)
 		end
 		me.member_id = f.data_dir.member_id

@@ -36,15 +36,15 @@ end
 local function reserve(run, turn)
 	local id, why, code = marker.reserve(turn.permit, run.policy.marker, turn.facts)
 	if code == "conflict" then
-		log.info(why .. "; the marker is read again")
+		log.info(why .. "; reading the marker again")
 	elseif not id then
-		steps.refused(run, "the marker could not be reserved: " .. why, "this is tried again")
+		steps.refused(run, "cannot reserve the marker: " .. why, "retrying")
 	end
 	if not id then return nil end
 	log.info(("the marker is reserved for cluster %s"):format(etcd.hex(id)))
 	if not run.policy.finish then
-		log.warn("`run` does not confirm the marker, and until it is confirmed a loss of all machines would not be noticed: "
-			.. "run etcd-bootstrap finish after etcd's start, and set finish = true")
+		log.warn("`run` does not confirm the marker, so it will not prevent an empty cluster after the loss of all nodes; "
+			.. "set finish = true and run etcd-bootstrap finish after etcd starts")
 	end
 	return true
 end
@@ -54,7 +54,7 @@ local function aside(run, turn)
 	local now, seen = look.disk(run), turn.facts.data_dir
 	if now.locked or now.member_id ~= seen.member_id or now.cluster_id ~= seen.cluster_id or now.unused ~= seen.unused
 		or (now.claim ~= nil) ~= (seen.claim ~= nil) then
-		return nil, "the data has changed since it was looked at"
+		return nil, "the data directory changed after it was read"
 	end
 	local saved, err = forget_unfinished(run, now)
 	if not saved then return nil, err end
@@ -69,7 +69,7 @@ end
 -- Every step but the claim itself is of use only where a claim can be written after it.
 local function rehearse(run, f)
 	local ok, why = claims.rehearse(run.place)
-	if not ok then return nil, "a claim, etcd's log or its database could not be written: " .. why end
+	if not ok then return nil, "the data or WAL directory is not writable: " .. why end
 	return handover.rehearse(run, f)
 end
 

@@ -37,8 +37,8 @@ local function transfer(f, leaver, via)
 	end
 	if not heir then return end
 	local ok, why = members.transfer(via, leaver.client_url, heir.member_id)
-	if ok then log.info(("member %s leads now"):format(etcd.hex(heir.member_id))) end
-	if not ok then log.warn("could not transfer leadership first: " .. why) end
+	if ok then log.info(("transferred leadership to member %s"):format(etcd.hex(heir.member_id))) end
+	if not ok then log.warn("cannot transfer leadership before leaving: " .. why) end
 end
 
 -- A removal that timed out may be applied later, so it is on the disk before it is asked for: this machine never
@@ -55,7 +55,7 @@ end
 local function claim(run, f, member_id)
 	if f.data_dir.state ~= "empty" then return end
 	local ok, why = claims.joined(run.place, f.cluster.id, member_id)
-	if not ok then log.error("the claim could not be written: " .. why) end
+	if not ok then log.error("cannot record the new member ID in claim.json: " .. why) end
 end
 
 -- (waits) Makes the change that the permit allows -> true | nil, message where this machine is in its way
@@ -66,7 +66,7 @@ function membership.change(run, turn)
 	local f, plan = turn.facts, turn.plan
 	if REMOVES[plan.action] then
 		local ok, why = write_down(run, f.cluster.id, plan.member)
-		if not ok then return nil, "no member is removed while the journal cannot be written: " .. why end
+		if not ok then return nil, "cannot record the removal in the state directory: " .. why end
 	end
 	local via = gateway.via(run, f.cluster)
 	local leaver
@@ -75,8 +75,8 @@ function membership.change(run, turn)
 	local done, member, code = members.change(turn.permit, plan.action, via)
 	if not done then
 		steps.note(run, plan, { ok = false, message = member })
-		steps.refused(run, ("%s did not go through (%s): %s"):format(plan.action, code, member),
-			"the list of members is read again")
+		steps.refused(run, ("member %s failed (%s): %s"):format(plan.action, code, member),
+			"retrying")
 		return nil
 	end
 	steps.note(run, plan, { ok = true, member = member })

@@ -32,7 +32,7 @@ local function member_name(policy, inventory, instance)
 	if name == nil and why then return nil, why, code end
 	local wanted = check.member_name(name)
 	if wanted then
-		return bad("instance %s: %s cannot be a member's name (%s expected); see %s", instance.id, check.shown(name),
+		return bad("instance %s: %s is not a valid member name (%s expected); see %s", instance.id, check.shown(name),
 			wanted, named("etcd.name", given))
 	end
 	return name
@@ -63,7 +63,7 @@ end
 local function url(scheme, address, port)
 	local fine, text = pcall(net.join, scheme, address, port)
 	if fine then return text end
-	return bad("%s is not an address that etcd could be reached at", check.shown(address))
+	return bad("%s is not a valid IP address or host name", check.shown(address))
 end
 
 -- Writes etcd_name, peer_url and client_url into one instance.

@@ -23,7 +23,7 @@ local function unusable(member)
 		if not net.url(url) then list[#list + 1] = shown(url) end
 	end
 	if not list[1] then return nil end
-	return ("%s advertises the peer URL %s, which cannot be used to reach it; set a right one with etcdctl "
+	return ("%s advertises the peer URL %s, which is invalid; correct it with etcdctl "
 		.. "member update"):format(who(member), table.concat(list, " and "))
 end
 
@@ -36,8 +36,8 @@ function oddities.of(members)
 		for _, url in ipairs(member.peer_urls) do
 			local other = at[url]
 			if other and other ~= member then
-				found[#found + 1] = ("%s and %s have the peer URL %s; no change that concerns one of them is made until "
-					.. "the one that no longer exists is removed with etcdctl member remove"):format(who(other), who(member), url)
+				found[#found + 1] = ("%s and %s have the same peer URL %s, which blocks changes to both; remove the stale one "
+					.. "with etcdctl member remove"):format(who(other), who(member), url)
 			end
 			at[url] = other or member
 		end

@@ -84,7 +84,7 @@ function machines.await(run, asking, patience)
 		return list, why
 	end, function()
 		task.sleep(patience)
-		return nil, ("the provider has not answered within %.0f s"):format(patience)
+		return nil, ("the provider did not respond within %.0f s"):format(patience)
 	end)
 end
 

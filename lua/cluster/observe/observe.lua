@@ -218,8 +218,8 @@ local function unready(run, f)
 	if etcd_version.minor(cluster.version) ~= new - 1 then return nil end
 	local entry = datadir.unreadable(run.place, new)
 	if entry then
-		return ("etcd 3.%d cannot read entry %d of the log here, which an older etcd wrote, and would end at once: start "
-			.. "etcd 3.%d once more, with --snapshot-count=1, before it, or let supervise do that with upgrade.from"):format(
+		return ("etcd 3.%d cannot read WAL entry %d, which an older etcd wrote; first start etcd 3.%d once with "
+			.. "--snapshot-count=1, or set upgrade.from and use supervise"):format(
 			new, entry, new - 1)
 	end
 	return datadir.unfit(run.place, cluster.members, new)

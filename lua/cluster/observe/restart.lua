@@ -66,7 +66,7 @@ end
 
 local function probe_of(f, got)
 	return {
-		key = got.key, peer_url = got.peer_url, verdict = "unknown", why = "was asked for its list only",
+		key = got.key, peer_url = got.peer_url, verdict = "unknown", why = "only its member list was requested",
 		cluster_id = got.cluster_id, members = got.members, sent = f.clock, at = task.now(),
 	}
 end

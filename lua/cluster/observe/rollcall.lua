@@ -55,13 +55,14 @@ local function start_answering(run, f)
 	local tls, url = run.policy.etcd.tls, net.url(identity.peer_listen(run.policy, f))
 	local secure = url.scheme == "https"
 	if secure and not (tls.verify and not tls.peer_auto) and run.once("forged roll call", true) then
-		log.warn "peers are not verified: whoever reaches this network can forge the roll call, and with it a founding"
+		log.warn "peer certificates are not verified: any host on this network can impersonate a node during bootstrap"
 	end
 	local server, why, code = serve.listen {
 		address = url.host, port = url.port, bodies = {}, tls = secure and roll_call_tls(tls) or nil,
 	}
 	run.memory.calling.server, run.memory.calling.taken = server, code == "conflict" and why or nil
-	if run.once("deaf", not server and why or nil) then log.warn("cannot answer the roll call: " .. why) end
+	if run.once("deaf", not server and why or nil) then log.warn("cannot serve the bootstrap roll call on "
+		.. "the peer port: " .. why) end
 end
 
 -- Say what holds for this list, before anybody is asked anything.  A machine that joins would found no cluster: it

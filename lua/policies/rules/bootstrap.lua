@@ -1,181 +1,286 @@
--- bootstrap.lua - rows 20 and 21 of the decision table: nothing is seen but empty machines.  Pure.
+-- Rules for a node without data that finds no cluster with quorum.  Each returns a plan, or nil if it does not apply.
+-- Most of them wait because a cluster may exist.  The last one bootstraps: `claim` once every node has confirmed an
+-- empty data directory, then `new` once every node has written its claim.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
-local gate = require "core.gate"
-local facts = require "sdk.facts.clusters"
+local facts = require "sdk.facts"
+local options = require "sdk.options"
 local plan = require "sdk.plan"
-local rollcall = require "sdk.facts.rollcall"
 
-local rows = {}
+local bootstrap = {}
 
-local REFUSING <const> = gate.seconds().refusing -- that all others refuse connections, for found = "refused"
-
-local function unknown_list(f)
-	local inventory = f.inventory
-	if not inventory then
-		return plan.wait("who the machines are is unknown: " .. (f.inventory_why or "the provider said nothing"))
-	end
-	if not inventory.complete then
-		local why = inventory.why and " (" .. inventory.why .. ")" or ""
-		return plan.wait("the list of machines is not known to be complete" .. why
-			.. ", and a cluster is founded by a complete one only")
-	end
-	if not f.desired then
-		return plan.wait("how many members are wanted is not known: set size in the policy")
-	end
+local function discovery_failed(f)
+	return plan.wait("discovery failed: " .. (f.inventory_why or "no reason given"))
 end
 
--- The machines for which `says` gives a reason, as something to wait for -> {instance, why}[] | nil: there is none
-local function those(f, says)
-	local waiting = {}
-	for _, instance in ipairs(f.inventory.instances) do
-		local why = says(instance)
-		if why then table.insert(waiting, { instance = instance.id, why = why }) end
-	end
-	return waiting[1] and waiting or nil
+-- Returns whether a probed etcd is still waiting for the claim's member to start for the first time.
+local function expects(probe, claim)
+	local down = probe.verdict == "founding" or probe.verdict == "no-quorum"
+	if not down or probe.cluster_id ~= claim.cluster_id or not probe.members then return false end
+	-- An etcd that was killed right after creating its WAL lists no members.
+	if #probe.members == 0 then return probe.verdict == "founding" end
+	local member = facts.find(probe.members, claim.member_id)
+	return member ~= nil and not member.started
 end
 
-local function unfounded(f)
-	local waiting = those(f, function(instance)
-		if instance.state ~= "leaving" and instance.state ~= "unknown" then return end
-		return instance.why or "is " .. instance.state .. " for the provider"
-	end)
-	if waiting then
-		return plan.wait("no cluster is founded while a machine is leaving or in a state unknown", { waiting_for = waiting })
-	end
-	if f.founding then return end
-	waiting = those(f, function(instance)
-		if not facts.counts_in(instance) or instance.peer_url then return end
-		local has = table.concat(check.sorted(instance.addresses or {}), ", ")
-		return has == "" and "has no address yet" or "has no address of the kind that etcd.address asks for, but " .. has
-	end)
-	if waiting then return plan.wait("some machine of the list has no address yet", { waiting_for = waiting }) end
-	local me = facts.myself(f.inventory)
-	return plan.wait("the provider does not count this machine among those that found a cluster"
-		.. (me and ": it is " .. me.state or ""))
-end
-
-local function wrong_size(f)
-	local count = #f.founding.list
-	if count ~= f.desired then
-		return plan.wait(("the list has %s, %d %s wanted"):format(plan.count(count, "living machine"), f.desired,
-			f.desired == 1 and "is" or "are"))
-	end
-	if not facts.settled(f.inventory) then
-		return plan.wait(("the list of machines has not settled yet: it must stay the same for %g s"):format(f.inventory.lag),
-			{ advice = "run etcd-bootstrap run on each machine of the list: it looks again until the list has settled" })
-	end
-end
-
-local function everybody_refuses(f)
-	local since = f.refused_since
-	if not since or f.clock - since < REFUSING then
-		return plan.wait(("all other machines must refuse connections for %d s"):format(REFUSING),
-			{ waiting_for = plan.silent(f) })
-	end
-end
-
--- What a founding rests on; `said` is what the machines have said of themselves in the roll call, if they were asked.
-local function grounds(f, said)
-	local n = #f.founding.list
-	if n == 1 then return "the only machine is " .. said end
-	if f.found == "refused" then
-		return ("for %d s all other machines have refused connections or begun this founding"):format(REFUSING)
-	end
-	return ("all %d machines are %s"):format(n, said)
-end
-
-local function claims(f)
-	return plan.of("claim", ("%s: this disk claims its place in cluster %s"):format(grounds(f, "here and empty"),
-		plan.hex(f.founding.cluster_id)), { members = f.founding.list })
-end
-
-local function founds(f)
-	local n = #f.founding.list
-	local alone = "one machine is wanted, this one, and it is empty" .. (f.marker_configured and ""
-		or ": should its disk be lost later, nothing will tell; a marker would")
-	return plan.of("new", n == 1 and alone or grounds(f, "here, empty and ready"),
-		{ members = f.founding.list, warn = n == 1 })
-end
-
-local function by_refusal(f, claimed)
-	local not_yet = everybody_refuses(f)
-	if not_yet then return not_yet end
-	if not claimed and f.data_dir.state ~= "hidden" then return claims(f) end
-	return founds(f)
-end
-
--- What else it may be where a machine refuses connections: a member that this policy looks for at the wrong ports.
-local function elsewhere(f)
-	for _, probe in pairs(f.probes) do
-		if probe.verdict == "refused" then return "; where etcd runs already, it has other ports than this policy" end
-	end
-	return ""
-end
-
--- What a person can do about a founding that waits.
-local function advice(f, p)
-	if p.waiting_for and p.waiting_for[1] then
-		return ("run etcd-bootstrap run, with the same list of machines, on %s%s"):format(plan.names(p.waiting_for),
-			elsewhere(f))
-	end
-	return f.inventory and "see to the list of machines: the line above says what is missing" or nil
-end
-
--- What a person can do where a machine of the earlier list is listed no more, and nothing proves that it is gone.
-local function give_up_claim(f, waiting)
-	if f.journal and f.journal.clusters[1] then return nil end
-	for _, instance in ipairs(f.inventory.instances) do
-		for _, one in ipairs(waiting) do
-			if one.instance == instance.etcd_name then return nil end
-		end
-	end
-	return ("if %s will never run again, remove claim.json from the write-ahead log's directory on each machine that "
-		.. "says this"):format(plan.names(waiting))
-end
-
-local function decide(f)
-	local not_yet = unknown_list(f) or unfounded(f) or wrong_size(f)
-	if not_yet then return not_yet end
+---Follows another initial member that has already started etcd, whatever the inventory says now.
+---@param f Facts
+---@return Plan?
+function bootstrap.resume(f)
 	local claim = f.data_dir.claim
-	local claimed = claim ~= nil and claim.kind == "founding" and claim.cluster_id == f.founding.cluster_id
-	if f.found == "refused" then return by_refusal(f, claimed) end
-	if f.data_dir.state == "hidden" then
-		return plan.wait("with data_dir = false no disk can be shown to be empty: a cluster is founded only with "
-			.. "found = \"refused\"")
-	end
-	local ok, waiting
-	if not claimed and claim and claim.kind == "founding" then
-		ok, waiting = rollcall.may_change(f)
-		if not ok then
-			local remedy = give_up_claim(f, waiting)
-			return plan.wait("this disk has a claim for an earlier list of machines" .. (remedy and "; " .. remedy or ""),
-				{ waiting_for = waiting, advice = remedy })
+	if not claim or claim.kind ~= "founding" or f.cluster then return nil end
+	for _, probe in pairs(f.probes) do
+		if expects(probe, claim) then
+			if not f.me.peer_urls[1] then return discovery_failed(f) end
+			return plan.of("new", ("bootstrapping cluster %s, which has already started on %s"):format(
+				plan.hex(claim.cluster_id), probe.name or probe.key), { members = claim.list })
 		end
 	end
-	if not claimed then
-		ok, waiting = rollcall.all_empty(f)
-		if not ok then return plan.wait("not every machine has said yet that it is empty", { waiting_for = waiting }) end
-		return claims(f)
-	end
-	ok, waiting = rollcall.all_ready(f)
-	if not ok then return plan.wait("not every machine is ready yet", { waiting_for = waiting }) end
-	return founds(f)
 end
 
-function rows.row_20_found(f)
-	local p = decide(f)
-	local previous = not f.rebootstrap and f.previous_cluster
-	if previous and p.action == "new" and f.data_dir.state == "hidden" and f.journal.clusters[1] and not f.clusters[1] then
+---Waits for the voters of a cluster whose learner responds.
+---@param f Facts
+---@return Plan?
+function bootstrap.only_learners(f)
+	for _, probe in pairs(f.probes) do
+		if probe.verdict == "learner" then
+			return plan.wait(("a learner of cluster %s responds, but no voter does"):format(plan.hex(probe.cluster_id)),
+				{ advice = "start the voters of that cluster on their data" })
+		end
+	end
+end
+
+-- Unlike a timeout, these error codes show that something is listening.
+local PROTOCOL_ERRORS = { tls = true, auth = true, denied = true, http = true, missing = true, parse = true }
+
+local function failed_probes(f, cluster_id)
+	local list = {}
+	for _, probe in pairs(f.probes) do
+		local failed = probe.verdict == "unknown" and PROTOCOL_ERRORS[probe.code]
+		if failed and (not cluster_id or probe.cluster_id == cluster_id) then
+			table.insert(list, { instance = probe.name or probe.key, why = probe.why })
+		end
+	end
+	table.sort(list, function(a, b) return a.instance < b.instance end)
+	return list
+end
+
+-- With found = "refused", later nodes find the first node's etcd running, and join its bootstrap.
+local function may_follow(f, cluster)
+	if f.found ~= "refused" then return false end
+	for _, probe in pairs(f.probes) do
+		if facts.is_etcd(probe) and probe.cluster_id == cluster.id and not facts.same_bootstrap(f, probe) then
+			return false
+		end
+	end
+	return true
+end
+
+-- Returns the reason and the advice for a cluster without quorum.
+local function describe_outage(f, cluster)
+	local id, count = plan.hex(cluster.id), #facts.voters(cluster)
+	if count == 0 then
+		return ("cluster %s is being bootstrapped on %s"):format(id, table.concat(cluster.witnesses, ", "))
+	end
+	local needed = ("%d of its %s"):format(facts.majority(count), plan.count(count, "voter"))
+	if f.electing then
+		return ("cluster %s shows no quorum at the moment: it may be electing a leader, or fewer than %s are running")
+			:format(id, needed), "retry in a few seconds: the cluster may be electing a leader"
+	end
+	return ("cluster %s has no quorum: %s must run; start them, or restore a backup if their data is lost"):format(id,
+		needed), ("start the voters of cluster %s; if it is being restored from a backup, restore this node too"):format(id)
+end
+
+---Waits for a cluster without quorum.  One whose probes failed may well have quorum, and is left to the next rule.
+---@param f Facts
+---@return Plan?
+function bootstrap.no_quorum(f)
+	for _, cluster in ipairs(f.clusters) do
+		if not cluster.quorum and not failed_probes(f, cluster.id)[1] and not may_follow(f, cluster) then
+			local reason, advice = describe_outage(f, cluster)
+			return plan.wait(reason, { waiting_for = plan.waiting_for(f), advice = advice })
+		end
+	end
+end
+
+---Waits while a TLS, authentication or HTTP error may be hiding a cluster.
+---@param f Facts
+---@return Plan?
+function bootstrap.probe_errors(f)
+	local failed = failed_probes(f)
+	if not failed[1] then return nil end
+	return plan.wait("cannot tell whether a cluster exists: a probe failed with a TLS, authentication or HTTP error", {
+		waiting_for = failed, exit = 4,
+		advice = ("check the certificates, credentials and ports used to reach %s"):format(plan.names(failed)),
+	})
+end
+
+---Waits if etcd.data_dir seems to name the wrong directory.
+---@param f Facts
+---@return Plan?
+function bootstrap.data_elsewhere(f)
+	local other = f.data_dir.elsewhere
+	if not other then return nil end
+	local advice = ("set etcd.data_dir to %s, or move that data away"):format(other)
+	return plan.wait(("%s is empty, but %s holds etcd data; %s"):format(f.data_dir.path, other, advice),
+		{ advice = advice })
+end
+
+---Waits if the marker records a cluster that had quorum, or cannot be read.
+---@param f Facts
+---@return Plan?
+function bootstrap.marker(f)
+	if f.marker_unknown then
+		return plan.wait("cannot tell whether a cluster was bootstrapped before: " .. f.marker_unknown,
+			{ advice = "check that this node can read the marker's storage" })
+	end
+	if not f.marker or not f.marker.confirmed then return nil end
+	local names = {}
+	for i, member in ipairs(f.marker.list) do names[i] = member.name end
+	local advice = "start its members or restore a backup; to discard that cluster, remove the marker"
+	if f.previous_cluster and not f.rebootstrap then
+		advice = ("%s; in addition, %s; %s"):format(advice, f.previous_cluster.evidence, f.previous_cluster.advice)
+	end
+	return plan.wait(("the marker records that cluster %s was bootstrapped before, by %s; %s"):format(
+		plan.hex(f.marker.cluster_id), table.concat(names, ", "), advice), { advice = advice })
+end
+
+-- Returns a `wait` plan if an instance's state or address keeps it from being an initial member.
+local function wait_for_instances(f)
+	local unstable, unaddressed = {}, {}
+	for _, instance in ipairs(f.inventory.instances) do
+		if instance.state == "leaving" or instance.state == "unknown" then
+			table.insert(unstable, { instance = instance.id, why = instance.why or ("its state is " .. instance.state) })
+		elseif instance.state ~= "dead" and not instance.peer_url then
+			local kinds = table.concat(options.sorted(instance.addresses or {}), ", ")
+			table.insert(unaddressed, { instance = instance.id,
+				why = kinds == "" and "has no address yet" or "has no address that matches etcd.address, only " .. kinds })
+		end
+	end
+	if unstable[1] then
+		return plan.wait("cannot bootstrap while an instance is leaving or in an unknown state", { waiting_for = unstable })
+	elseif f.founding then
+		return nil
+	elseif unaddressed[1] then
+		return plan.wait("waiting to bootstrap: an instance has no address yet", { waiting_for = unaddressed })
+	end
+	local own = facts.instance(f, f.inventory.self)
+	return plan.wait("cannot bootstrap: the provider reports this instance as " .. (own and own.state or "missing"))
+end
+
+-- Returns a `wait` plan unless the inventory is complete, has the desired size and has settled.
+local function wait_for_inventory(f)
+	local inventory = f.inventory
+	if not inventory then return discovery_failed(f) end
+	if not inventory.complete then
+		return plan.wait("cannot bootstrap: the instance list may be incomplete"
+			.. (inventory.why and " (" .. inventory.why .. ")" or ""))
+	end
+	if not f.desired then return plan.wait "the desired cluster size is unknown: set size in the policy" end
+	local wait = wait_for_instances(f)
+	if wait then return wait end
+	if #f.founding.list ~= f.desired then
+		return plan.wait(("waiting to bootstrap: found %s, but the desired size is %d"):format(
+			plan.count(#f.founding.list, "instance"), f.desired))
+	end
+	if not facts.settled(f) then
+		return plan.wait(("waiting to bootstrap: the instance list must stay unchanged for %g s"):format(inventory.lag),
+			{ advice = "start etcd-bootstrap on every node; it retries until the list has settled" })
+	end
+end
+
+local function claim(f, grounds)
+	return plan.of("claim", ("%s; preparing to bootstrap cluster %s"):format(
+		#f.founding.list == 1 and "the only node has no data" or grounds, plan.hex(f.founding.cluster_id)),
+		{ members = f.founding.list })
+end
+
+local function new(f, grounds)
+	local id, members = plan.hex(f.founding.cluster_id), f.founding.list
+	if #members > 1 then
+		return plan.of("new", ("%s; bootstrapping cluster %s"):format(grounds, id), { members = members })
+	end
+	local risk = (f.marker_configured or f.backups) and ""
+		or "; without a backup or a marker, the loss of its disk would go unnoticed"
+	return plan.of("new", ("bootstrapping single-node cluster %s%s"):format(id, risk), { members = members, warn = true })
+end
+
+-- found = "refused": nodes cannot reach each other before etcd runs, so refused connections replace the roll call.
+local function without_roll_call(f, claimed)
+	local seconds = facts.limits.refusing
+	if not f.refused_since or f.clock - f.refused_since < seconds then
+		return plan.wait(("waiting to bootstrap: all other nodes must refuse connections for %d s"):format(seconds),
+			{ waiting_for = plan.waiting_for(f) })
+	end
+	local grounds = ("for %d s all other nodes have refused connections or begun the same bootstrap"):format(seconds)
+	if f.data_dir.state ~= "hidden" then return claimed and new(f, grounds) or claim(f, grounds) end
+	if f.previous_cluster and not f.rebootstrap and f.journal.clusters[1] and not f.clusters[1] then
 		return plan.of("start", "this node was a member before and etcd.data_dir is false: starting etcd as an existing "
 			.. "member, which fails if it has no data; to bootstrap an empty cluster, rerun with --override previous-cluster",
 			{ warn = true })
-	elseif previous and p.action == "wait" then
-		p.advice = "start any member that still has its data; " .. previous.advice
-		p.reason = ("%s; bootstrap is also blocked because %s; %s"):format(p.reason, previous.evidence, p.advice)
 	end
-	if p.action == "wait" then p.advice = p.advice or advice(f, p) end
-	return p
+	return new(f, grounds)
 end
 
-return rows
+-- Returns a `wait` plan while another node may still start etcd on the strength of this node's outdated claim.
+local function wait_for_release(f)
+	local waiting = facts.roll_call(f, "released")
+	if not waiting[1] then return nil end
+	local listed = {}
+	for _, instance in ipairs(f.inventory.instances) do listed[instance.etcd_name or instance.id] = true end
+	local stuck = not f.journal.clusters[1]
+	for _, node in ipairs(waiting) do stuck = stuck and not listed[node.instance] end
+	local advice = stuck and ("if %s will never run again, remove claim.json from the WAL directory on each node that "
+		.. "logs this"):format(plan.names(waiting)) or nil
+	return plan.wait("the instance list changed during the bootstrap" .. (advice and "; " .. advice or ""),
+		{ waiting_for = waiting, advice = advice })
+end
+
+-- Returns a `wait` plan until every node has reached a stage of the roll call.
+local function wait_for_stage(f, stage, description)
+	local waiting, size = facts.roll_call(f, stage), #f.founding.list
+	return waiting[1] and plan.wait(("waiting to bootstrap: %d of %d nodes %s"):format(size - #waiting, size, description),
+		{ waiting_for = waiting })
+end
+
+local function next_step(f)
+	local held, size = f.data_dir.claim, #f.founding.list
+	local has_claim = held ~= nil and held.kind == "founding"
+	local current = has_claim and held.cluster_id == f.founding.cluster_id
+	if f.found == "refused" then return without_roll_call(f, current) end
+	if f.data_dir.state == "hidden" then
+		return plan.wait 'cannot confirm an empty data directory with etcd.data_dir = false; set found = "refused"'
+	end
+	if current then return wait_for_stage(f, "ready", "ready") or new(f, ("all %d nodes are ready"):format(size)) end
+	return has_claim and wait_for_release(f)
+		or wait_for_stage(f, "empty", "confirmed an empty data directory")
+		or claim(f, ("all %d nodes have an empty data directory"):format(size))
+end
+
+local function default_advice(f, waiting)
+	if not waiting or not waiting[1] then
+		return f.inventory and "check the provider's instance list and the desired size" or nil
+	end
+	local advice = ("check that etcd-bootstrap is running, with the same instance list, on %s"):format(plan.names(waiting))
+	for _, probe in pairs(f.probes) do
+		if probe.verdict == "refused" then return advice .. "; if etcd already runs there, check the policy's ports" end
+	end
+	return advice
+end
+
+---Takes the next step towards a new cluster.  As the last rule, it always returns a plan.
+---@param f Facts
+---@return Plan
+function bootstrap.new_cluster(f)
+	local step = wait_for_inventory(f) or next_step(f)
+	if step.action ~= "wait" then return step end
+	-- The safety gate will refuse this bootstrap.  Say so now, rather than once every node is up.
+	local previous = not f.rebootstrap and f.previous_cluster
+	if previous then
+		step.advice = "start any member that still has its data; " .. previous.advice
+		step.reason = ("%s; bootstrap is also blocked because %s; %s"):format(step.reason, previous.evidence, step.advice)
+	end
+	step.advice = step.advice or default_advice(f, step.waiting_for)
+	return step
+end
+
+return bootstrap

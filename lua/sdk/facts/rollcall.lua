@@ -120,10 +120,10 @@ end
 
 local function silence(f, founder)
 	local probe = facts.probe_at(f, founder.peer_urls[1])
-	if not probe then return "was not asked yet" end
-	if probe.verdict == "refused" then return "refuses connections: neither etcd nor etcd-bootstrap runs there" end
-	if probe.verdict == "waiting" then return "answers, but not about this list yet" end
-	if facts.is_etcd(probe) then return "an etcd of another founding runs there" end
+	if not probe then return "not probed yet" end
+	if probe.verdict == "refused" then return "not started yet (connection refused)" end
+	if probe.verdict == "waiting" then return "has not confirmed this instance list yet" end
+	if facts.is_etcd(probe) then return "runs an etcd of another cluster" end
 	return probe.why
 end
 
@@ -142,11 +142,11 @@ function rollcall.all_empty(f)
 	return each(f, f.founding.list, function(entry, founder)
 		if entry.empty then return nil end
 		if not entry.last then return silence(f, founder) end
-		if entry.last.cluster_id == nil then return "does not know the list yet" end
+		if entry.last.cluster_id == nil then return "has not finished discovery yet" end
 		if entry.last.cluster_id ~= f.founding.cluster_id then
-			return "sees another list of machines, or has another etcd.token"
+			return "has a different instance list or etcd.token"
 		end
-		return "still expects this machine to take part in an earlier founding"
+		return "has not acknowledged this node yet"
 	end)
 end
 
@@ -155,7 +155,7 @@ function rollcall.all_ready(f)
 	return each(f, f.founding.list, function(entry, founder)
 		if holds_ready(f.roll_call, entry) then return nil end
 		if not entry.last then return silence(f, founder) end
-		return "has not claimed its place yet"
+		return "not ready yet; if this persists, check its log"
 	end)
 end
 
@@ -180,7 +180,7 @@ function rollcall.may_change(f)
 		if asked.proof and f.roll_call.withdrawn then return nil end
 		local member = { name = founder.name, peer_urls = founder.peer_urls }
 		if alive.dead(member, f.inventory, f.cluster) then return nil end
-		return "may still count on this machine's claim for the earlier list"
+		return "may still bootstrap with the previous instance list"
 	end)
 end
 

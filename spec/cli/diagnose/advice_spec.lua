@@ -25,33 +25,33 @@ local START <const> = { action = "start", reason = "" }
 
 local cases = {
 	{ "etcd runs here, and all is well", facts { me = { running = {} } }, { plan = START, after = { action = "start" } },
-		"nothing: this machine's etcd runs as it should" },
-	{ "etcd could be started", facts(), { plan = START }, "run etcd-bootstrap run: nothing holds it back" },
+		"nothing: etcd on this node is healthy" },
+	{ "etcd could be started", facts(), { plan = START }, "start the service (etcd-bootstrap run or supervise): nothing blocks this node" },
 	{ "my etcd runs, and of five members one is silent and one apart from the others", facts { me = { running = {}, name = "a", peer_urls = { build.url "a" } },
 		cluster = { id = "255", members = build.members "abcde" },
 		probes = { b = build.etcd("b", "quorum", {}), c = build.etcd("c", "quorum", {}), d = build.etcd("d", "no-quorum", {}) } },
 		{ plan = START, after = { action = "start" } },
-		"healthy, d (68), e (69): start etcd there, or run diagnose there; they count all the same, and 3 of the 5 voters must work" },
+		"unhealthy voters: d (68), e (69); start etcd or run diagnose there, because quorum needs 3 of the 5 voters" },
 	{ "my etcd runs in one of two clusters with quorum", facts { me = { running = {} }, clusters = { { id = "1", quorum = true, alarms = {} },
-		{ id = "2", quorum = true, alarms = {} } } }, { plan = START, after = { action = "start" } }, "two clusters have quorum at once: find out" },
-	{ "my etcd does not work yet", facts { me = { running = {} } }, { plan = START, after = WAIT }, "nothing that can be seen from here" },
+		{ id = "2", quorum = true, alarms = {} } } }, { plan = START, after = { action = "start" } }, "split brain: two clusters have quorum; find out" },
+	{ "my etcd does not work yet", facts { me = { running = {} } }, { plan = START, after = WAIT }, "nothing: no problem is visible from this node" },
 	{ "etcd could be started, and had better not", facts(), { plan = { action = "start", reason = "", advice = "look twice" } }, "look twice" },
 	{ "a pause", facts { paused = true }, { plan = START, rule = "paused", pause = "/s/pause" }, "remove /s/pause" },
 	{ "a rule refuses", facts(), { plan = { action = "remove", reason = "" }, rule = "quorum-after" }, "[quorum-after]" },
 	{ "no list of machines", { me = {}, probes = {}, clusters = {}, inventory_why = "no route", data_dir = {} }, { plan = WAIT },
-		"the list of machines is not known (no route)" },
+		"discovery failed (no route)" },
 	{ "my etcd is a learner", facts { me = { running = {} } }, { plan = START, after = { action = "promote" } }, "run etcd-bootstrap finish" },
 	{ "my etcd was removed", facts { me = { running = {} } }, { plan = START, after = { action = "fail", reason = "stop it" } }, "stop it" },
 	{ "my etcd waits for what a person can do", facts { me = { running = {} } }, { plan = START, after = { action = "wait", advice = "put it back" } }, "put it back" },
 	{ "no quorum", facts(), { plan = WAIT, lost = { id = "255", members = { member "3", member "1", member "2" } } },
-		"cluster ff needs 2 of its 3 voters: start them on their data; silent are m1 (1), m2 (2), m3 (3)" },
+		"cluster ff needs 2 of its 3 voters: start them on their data; unreachable: m1 (1), m2 (2), m3 (3)" },
 	{ "no quorum, one member up and one on this machine", facts { me = { name = "a", peer_urls = { build.url "a" } },
 		probes = { b = build.etcd("b", "no-quorum", {}) } }, { plan = WAIT, lost = { id = "255", members = build.members "abc" } },
-		"needs 2 of its 3 voters: start them on their data; silent are c (67); nothing has to be restored" },
+		"needs 2 of its 3 voters: start them on their data; unreachable: c (67); no restore is needed" },
 	{ "damaged data, where quorum is lost as well", facts { data_dir = { state = "damaged", path = "/data", why = "" } },
 		{ plan = { action = "fail", reason = "", advice = "move it away" }, lost = { id = "255", members = {} } }, "move it away" },
 	{ "no quorum, nobody saying who the members are", facts(), { plan = WAIT, lost = { id = "255", members = {} } },
-		"cluster ff needs a majority of its voters: start them on their data; nothing has to be restored" },
+		"cluster ff needs a majority of its voters: start them on their data; no restore is needed" },
 	{ "no quorum of one", facts(), { plan = WAIT, lost = { id = "255", members = { member "3" } } },
 		"needs 1 of its 1 voter: start" },
 	{ "a corrupt member", raised { alarm = "CORRUPT", member_id = "7" }, { plan = WAIT },
@@ -63,14 +63,14 @@ local cases = {
 		"if the hashes match, clear the alarm" },
 	{ "a cluster that wants a login", facts { clusters = { { id = "255", quorum = false, alarms = {}, members = {} } },
 		probes = { b = { verdict = "unknown", cluster_id = "255", login = true, why = "login needed" } } }, { plan = WAIT },
-		"cluster ff may well have quorum, though it cannot be seen from here: login needed" },
+		"cluster ff may have quorum, but this node cannot verify it: login needed" },
 	{ "a full database", raised { alarm = "NOSPACE", member_id = "7" }, { plan = WAIT },
 		"raise --quota-backend-bytes; then clear the alarm with etcdctl alarm disarm" },
 	{ "an alarm of a later etcd", raised { alarm = "NEW" }, { plan = WAIT }, "fix the cause, then clear the alarm" },
 	{ "what holds the plan up", facts(), { plan = { action = "wait", reason = "", advice = "repair b" } }, "repair b" },
 	{ "a lock, where quorum is lost as well", facts { data_dir = { state = "member", locked = true } },
 		{ plan = { action = "wait", reason = "", advice = "find the process" }, lost = { id = "255", members = {} } }, "find the process" },
-	{ "a policy's own wait", facts(), { plan = WAIT }, "nothing that can be seen from here" },
+	{ "a policy's own wait", facts(), { plan = WAIT }, "nothing: no problem is visible from this node" },
 }
 
 local function of(f, o)
@@ -92,6 +92,6 @@ describe("advice", function()
 
 	it("says once that the list of machines is not known", function()
 		local f = { me = {}, probes = {}, clusters = {}, inventory_why = "no route", data_dir = {} }
-		assert.same({ "see to the provider: the list of machines is not known (no route)" }, of(f, { plan = WAIT }))
+		assert.same({ "check the provider: discovery failed (no route)" }, of(f, { plan = WAIT }))
 	end)
 end)

@@ -31,9 +31,9 @@ local LOST <const> = {
 describe("cli.diagnose.report", function()
 	it("says who this machine is, what is on its disk, and what run would do", function()
 		assert.equal([[
-machine  a, peer http://127.0.7.1:2380, client http://127.0.7.1:2379, etcd 3.4.23, which runs
+node     a, peer http://127.0.7.1:2380, client http://127.0.7.1:2379, etcd 3.4.23, running
 data     /d: empty
-marker   none is configured
+marker   not configured
 pause    no
 
 ]] .. overview.text(build.facts("a", "abc")) .. [[
@@ -46,11 +46,11 @@ what to do:
 ]], diagnosis.text(found(nil, { me = build.with(build.facts("a", "a").me, { client_urls = { build.client "a" }, running = {} }) })))
 		local own = found()
 		own.turn.plan.row, own.facts.me = nil, { name = "a", peer_urls = {}, client_urls = {} }
-		says(own, "machine  a, etcd of unknown version\n", "(a rule of the policy's own)")
+		says(own, "node     a, etcd of unknown version\n", "(custom policy rule)")
 		says(found({ log = { index = 5, term = 2, committed = "4" } }, { marker_configured = true, paused = true,
 			marker = { cluster_id = "255", confirmed = true, founder = "b" }, data_dir = { state = "member", member_id = "10", cluster_id = "255" } }),
-			"data     /d: member a of cluster ff", "up to entry 5 of term 2, and is known to be committed up to entry 4",
-			"cluster ff, founded, by b", "pause    pause: /x")
+			"data     /d: member a of cluster ff", "last index 5, term 2, commit index 4",
+			"cluster ff, confirmed, by b", "pause    pause: /x")
 	end)
 
 	it("says what finish would do where etcd runs, and what a killed or an earlier run has left", function()
@@ -60,47 +60,47 @@ what to do:
 		says(d, "finish would now:\n  promote: this member is a learner\n", [[
 data     /d: empty, in use
 claim    join, as member a of cluster ff
-asides   2, of at most 10
-marker   none is configured
+asides   2 (old data directories; the limit is 10)
+marker   not configured
 pause    no
-journal  asked to remove member b of cluster ff
+journal  requested the removal of member b of cluster ff
 journal  moved data to /d/member.aside-1
-journal  was started for cluster fe
+journal  started as a member of cluster fe
 ]])
 	end)
 
 	it("tells a lost cluster's members, and every step of its restoration", function()
 		says(found(LOST), [[
 
-the members that are left of cluster ff, the one that has come furthest first:
-  b: revision 7, applied to entry 9 of term 2
-  c: cannot be asked, run etcd-bootstrap diagnose there: no answer
-  a: cannot be asked: etcd is off; its log goes up to entry 5 of term 1, and is known to be committed up to entry 0
+surviving members of cluster ff, most up-to-date first:
+  b: revision 7, applied index 9, term 2
+  c: status unavailable, run etcd-bootstrap diagnose there: no answer
+  a: status unavailable: etcd is off; WAL: last index 5, term 1, commit index 0
 
-only if a majority of the disks is lost for good: restore the cluster from a snapshot; what was written last may be missing
-  1. on b, or any machine that reaches it, take a snapshot of the member that has come furthest:
+only if a majority has permanently lost its data: restore the cluster from a snapshot; the latest writes may be lost
+  1. on b, or any node that reaches it, take a snapshot of the most up-to-date member:
     save it
-  2. stop etcd on every machine, and let none start again on its old data
-  3. copy /snap to each of these machines, and run there, with etcdutl 3.6 or later whatever etcd it runs:
+  2. stop etcd on every node, and do not let it restart on its old data
+  3. copy /snap to each node and run these commands, using etcdutl 3.6 or later regardless of the etcd version:
   on a:
     restore it
-  4. start etcd everywhere as always: it is cluster fe
-  An older etcdutl]])
+  4. start etcd on every node; the new cluster ID is fe
+  etcdctl and older versions of etcdutl]])
 		says(found(LOST, { marker_configured = true }), "4. remove the marker, which names the lost cluster; then start etcd")
 	end)
 
 	it("has a snapshot made of a stopped etcd's database where no etcd answers, and no commands where no machine is known", function()
 		local stopped = { survivors = { { name = "a", why = "etcd is off", mine = true } } }
 		says(found(build.with({ lost = LOST.lost, restore = build.with(LOST.restore, { asked = false }) }, stopped)),
-			"1. on the machine whose log goes furthest, start etcd once more, stop it, and copy the database:\n    save it\n")
+			"1. on the node with the highest WAL index, start etcd once more, stop it, and copy the database:\n    save it\n")
 		says(found(build.with(LOST, { restore = build.with(LOST.restore, { asked = false }) })),
-			"1. on b, whose member has come furthest, stop etcd and copy the database (without quorum nobody can log in):\n    save it\n")
-		assert.matches("the machines are not known; see to the list of machines first\n$", says(found(build.with({ lost = LOST.lost }, stopped))))
+			"1. on b, the most up-to-date member, stop etcd and copy the database (authentication needs quorum):\n    save it\n")
+		assert.matches("the nodes are unknown; fix discovery first\n$", says(found(build.with({ lost = LOST.lost }, stopped))))
 	end)
 
 	it("has the cluster restored, whatever the disks hold, where an etcd keeps nothing of what is written", function()
 		local probes = { ["i-b"] = build.probe("b", "no-quorum") }
-		says(found(LOST, { probes = probes }), "\nonly if a majority of the disks is lost for good: restore")
+		says(found(LOST, { probes = probes }), "\nonly if a majority has permanently lost its data: restore")
 		probes["i-b"].passed_over = true
 		says(found(LOST, { probes = probes }), "\nrestore the cluster from a snapshot")
 	end)

@@ -54,7 +54,7 @@ describe("survivors", function()
 		assert.same({
 			{ name = "b", client_url = build.client "b", member_id = build.id "b", mine = false, revision = 9, applied = 3, term = 2 },
 			{ name = "a", client_url = build.client "a", member_id = build.id "a", mine = false, revision = 7, applied = 20, term = 2 },
-			{ name = "c", member_id = build.id "c", mine = true, log = { index = 30 }, why = "etcd does not run here" },
+			{ name = "c", member_id = build.id "c", mine = true, log = { index = 30 }, why = "etcd is not running" },
 		}, rank({ a = status(7, 20), b = status(9, 3) }, left()))
 	end)
 

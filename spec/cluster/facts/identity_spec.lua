@@ -101,7 +101,7 @@ describe("a setting that is a function", function()
 		local _, why = derived({ name = "a b=" }, { id = "a", addresses = ADDRESSES })
 		assert.truthy(why:find("see etcd.name$"), why)
 		_, why = derived({ name = function() end }, { id = "a", addresses = ADDRESSES })
-		assert.truthy(why:find("nothing cannot be a member's name", 1, true), why)
+		assert.truthy(why:find("nothing is not a valid member name", 1, true), why)
 	end)
 
 	it("must give a token", function()

@@ -23,7 +23,7 @@ describe("oddities.of", function()
 	end)
 
 	it("names two members at one URL", function()
-		assert.matches("^member 10 %(a%) and member 11 have the peer URL http://a:1;",
+		assert.matches("^member 10 %(a%) and member 11 have the same peer URL http://a:1,",
 			oddities.of { member("16", "a", { "http://a:1" }), member("17", "", { "http://a:1" }) }[1])
 	end)
 end)

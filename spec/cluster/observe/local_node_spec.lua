@@ -76,7 +76,7 @@ describe("me.of", function()
 		list.instances[2].addresses.private_v4 = "192.0.2.77"
 		local mine, why = me.of(a_run(known()), { inventory = list, data_dir = data })
 		assert.equal("a", mine.name)
-		assert.matches("says that this machine is i%-b, at 192%.0%.2%.77, which is no address", why)
+		assert.matches("identifies this node as i%-b at 192%.0%.2%.77, which is not a local address", why)
 		local function believed(run, on) assert.equal("b", (me.of(run, { inventory = list, data_dir = on or data }).name)) end
 		believed(a_run(known { on_interface = false }))
 		believed(a_run(known { address = "192.0.2.8" }))

@@ -66,7 +66,7 @@ describe("restart.look", function()
 		assert.equal("unknown", f.probes["i-b"].verdict)
 	end)
 
-	it("sees that etcd runs here already", function()
+	it("sees that etcd is already running on this node", function()
 		f.data_dir.locked, unreadable = true, 7
 		table.insert(answers, got "a")
 		assert.is_true(look())

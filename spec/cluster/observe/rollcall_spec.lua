@@ -84,8 +84,8 @@ describe("the roll call", function()
 			calling.prepare(run, founding())
 			calling.stop(run)
 		end
-		assert.same({ "cannot answer the roll call: taken", "cannot answer the roll call: denied",
-			"cannot answer the roll call: denied" }, warned)
+		assert.same({ "cannot serve the bootstrap roll call on the peer port: taken", "cannot serve the bootstrap roll call on the peer port: denied",
+			"cannot serve the bootstrap roll call on the peer port: denied" }, warned)
 	end)
 
 	it("remembers that another process has its port, as long as it has it", function()

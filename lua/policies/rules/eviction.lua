@@ -1,0 +1,79 @@
+-- When another node's member is removed from the cluster.  This runs on joining nodes and on the coordinator.
+--
+-- To change it, run `etcd-bootstrap export policies.rules.eviction` beside your policy file.  Edit `grace_period` to
+-- change when a member is evicted, and `assess` to change which.  The safety gate still refuses to remove a member
+-- that is not proven dead, or whose removal would lose quorum.
+-- SPDX-License-Identifier: MIT
+local facts = require "sdk.facts"
+local plan = require "sdk.plan"
+
+local eviction = {}
+
+-- Returns how many seconds an instance must have been dead before its member is evicted.  math.huge means never.
+local function grace_period(settings, how)
+	if how == "terminated" then return settings.evict_after end
+	return settings.evict_gone_after -- merely absent from the inventory, which is weaker evidence
+end
+
+local function never_started(f, member)
+	local added = f.journal.pending_since[member.id]
+	return member.learner and not member.started and added and f.now - added >= facts.limits.unstarted
+end
+
+-- Returns nil to keep a member.  Otherwise returns why to evict it, the Unix time when that is due, and the
+-- unmatched instances that could still be this member.
+local function assess(f, settings, member)
+	if facts.responds(f, member) then return nil end
+	local how, since = facts.dead(f, member)
+	local unmatched = how == "absent" and facts.unmatched(f, member) or {}
+	if never_started(f, member) and (not how or unmatched[1]) then
+		return { why = "is a learner that has never started", due = f.now, unmatched = {} }
+	end
+	if not since then return nil end
+	return {
+		why = how == "terminated" and "its instance is terminated" or "its instance is no longer listed",
+		due = since + grace_period(settings, how),
+		unmatched = unmatched,
+	}
+end
+
+-- Unstarted learners go first: they block every join, and removing one cannot affect quorum.
+local function in_eviction_order(members)
+	local sorted = table.move(members, 1, #members, 1, {})
+	table.sort(sorted, function(a, b)
+		local a_first, b_first = a.learner and a.name == "", b.learner and b.name == ""
+		if a_first ~= b_first then return a_first end
+		return a.id < b.id
+	end)
+	return sorted
+end
+
+---Removes one dead member, or waits for its grace period.  Returns nil if there is nothing to evict.
+---@param f Facts
+---@param settings {evict: boolean, evict_after: number, evict_gone_after: number}  the options of steady { ... }
+---@return Plan?
+function eviction.evict(f, settings)
+	if not f.cluster or not settings.evict then return nil end
+	local not_due, blocked
+	for _, member in ipairs(in_eviction_order(f.cluster.members)) do
+		local candidate = assess(f, settings, member)
+		if candidate and candidate.due < math.huge then
+			local reason = ("%s is unreachable and %s"):format(plan.who(member), candidate.why)
+			local unmatched = plan.waiting_for(f, candidate.unmatched)
+			if f.now < candidate.due then
+				not_due = not_due or plan.wait(("%s; it will be removed when its grace period ends at %s UTC"):format(reason,
+					os.date("!%H:%M:%S", math.ceil(candidate.due))),
+					{ waiting_for = unmatched, advice = "no action needed: the member is removed after its grace period" })
+			elseif unmatched[1] then
+				blocked = blocked or plan.wait(reason .. ", but it is not removed because an unmatched instance may be this member",
+					{ waiting_for = unmatched, advice = ("start etcd-bootstrap on %s so that it identifies itself, or terminate it")
+						:format(plan.names(unmatched)) })
+			else
+				return plan.of("remove", reason, { member = member.id })
+			end
+		end
+	end
+	return not_due or blocked
+end
+
+return eviction

@@ -1,0 +1,181 @@
+-- Rules for a node without data that joins an existing cluster.  Each returns a plan, or nil if it does not apply.
+-- A join takes up to three passes: remove this node's old member entry, add a new one, start etcd.
+-- SPDX-License-Identifier: MIT
+local facts = require "sdk.facts"
+local plan = require "sdk.plan"
+
+local join = {}
+
+---Keeps an instance that is shutting down out of the cluster.
+---@param f Facts
+---@return Plan?
+function join.leaving(f)
+	local instance = f.inventory and facts.instance(f, f.inventory.self)
+	if not instance or instance.state ~= "leaving" then return nil end
+	return plan.wait("not joining: this instance " .. (instance.why or "is leaving, according to the provider"),
+		{ advice = "no action needed, unless the provider is wrong about this instance" })
+end
+
+---Starts the member that this node was added as.  The claim proves that it has never run.
+---@param f Facts
+---@return Plan?
+function join.added(f)
+	local claim, cluster = f.data_dir.claim, f.cluster
+	if not claim or not cluster or cluster.id ~= claim.cluster_id then return nil end
+	local member = facts.find(cluster.members, claim.member_id)
+	if not member or member.started or not facts.at_own_address(f, member) then return nil end
+	-- In both cases a removal may be in flight, so the node is added again instead.
+	if facts.removal_requested(f, member) then return nil end
+	if member.learner and f.now - (f.data_dir.claimed or f.now) >= facts.limits.promised then return nil end
+	return plan.of("start", ("joining cluster %s as member %s"):format(plan.hex(cluster.id), plan.hex(member.id)))
+end
+
+---Starts a newly added voter although its cluster has lost quorum.
+---@param f Facts
+---@return Plan?
+function join.missing_vote(f)
+	local claim = f.data_dir.claim
+	if not claim or claim.kind ~= "join" or f.cluster then return nil end
+	for _, probe in pairs(f.probes) do
+		local member = probe.verdict == "no-quorum" and probe.cluster_id == claim.cluster_id
+			and facts.find(probe.members or {}, claim.member_id)
+		if member and not member.learner and not member.started then
+			return plan.of("start", ("cluster %s has no quorum and lists this node as an unstarted voter; it may be the "
+				.. "missing vote"):format(plan.hex(claim.cluster_id)))
+		end
+	end
+end
+
+local function start_unverified(member, cluster_id)
+	return plan.of("start", ("this node is member %s of cluster %s; its data cannot be verified with "
+		.. "etcd.data_dir = false"):format(plan.hex(member.id), plan.hex(cluster_id)), { warn = member.started })
+end
+
+---With etcd.data_dir = false, starts a member of a cluster that has lost quorum.
+---@param f Facts
+---@return Plan?
+function join.hidden_vote(f)
+	if f.data_dir.state ~= "hidden" or f.cluster or facts.split_brain(f) then return nil end
+	for _, probe in pairs(f.probes) do
+		local down = probe.verdict == "no-quorum" or probe.verdict == "founding"
+		for _, member in ipairs(down and probe.members or {}) do
+			if member.started and facts.is_own(f, member) then return start_unverified(member, probe.cluster_id) end
+		end
+	end
+end
+
+-- Returns why an entry at this node's address may belong to another live instance, and which instances to wait for.
+local function other_owner(f, member)
+	if member.name == "" or member.name == f.me.name then return nil end
+	if not f.inventory then return "discovery failed, so its instance may still exist" end
+	for _, instance in ipairs(f.inventory.instances) do
+		if instance.etcd_name == member.name and instance.state ~= "dead" then
+			return ("instance %s has that name and is not terminated"):format(instance.id)
+		end
+	end
+	if facts.dead(f, member) == "terminated" then return nil end
+	if not facts.exhaustive(f, member.name) then return "the instance list cannot prove that its instance is gone" end
+	local unmatched = facts.unmatched(f, member)
+	if unmatched[1] then return "an unmatched instance may be that member", plan.waiting_for(f, unmatched) end
+end
+
+---Removes this node's old member entry.  A member that lost its data must not vote under the same ID again.
+---@param f Facts
+---@return Plan?
+function join.replace_self(f)
+	local cluster, member = f.cluster, facts.own_member(f)
+	if not cluster or not member then return nil end
+	local who = plan.who(member)
+	if member.name == f.me.name and facts.responds(f, member) then
+		return plan.wait(("%s is running on another node, at %s, under this node's name"):format(who,
+			member.peer_urls[1] or "an invalid URL"), { advice = "set etcd.name so that each node has a unique name" })
+	end
+	if f.data_dir.state == "hidden" then
+		local add = facts.last_attempt(f, "add", member.id)
+		local just_added = add and add.ok and not facts.removal_requested(f, member)
+		if member.started or just_added then return start_unverified(member, cluster.id) end
+	end
+	if not cluster.strong then
+		return plan.wait(("cannot replace this node's old member entry, %s, until a majority of the voters of cluster %s "
+			.. "respond"):format(who, plan.hex(cluster.id)), { advice = "bring back the unreachable voters" })
+	end
+	local why, waiting_for = other_owner(f, member)
+	if why then
+		return plan.wait(("%s has this node's address and cannot be removed: %s"):format(who, why), {
+			waiting_for = waiting_for,
+			advice = "if that member's instance is gone, terminate it at the provider or run etcdctl member remove",
+		})
+	end
+	return plan.of("remove", ("this node has no data for %s; removing that member entry to rejoin"):format(who),
+		{ member = member.id, own = true })
+end
+
+-- Returns the voters that did not report quorum, and advice if there are any.
+local function unhealthy_voters(f)
+	local list = {}
+	for _, member in ipairs(facts.voters(f.cluster)) do
+		if not facts.responds(f, member, "quorum") then
+			table.insert(list, { instance = member.instance or plan.who(member), why = plan.describe(facts.probe(f, member)) })
+		end
+	end
+	return list, list[1] and ("repair or terminate %s; a member that is only unreachable is never replaced"):format(
+		plan.names(list))
+end
+
+-- Returns a member that is still joining, and advice.
+local function pending_member(cluster)
+	for _, member in ipairs(cluster.members) do
+		if member.learner then
+			return member, ("run etcd-bootstrap finish on the node of %s"):format(plan.who(member))
+		elseif not member.started then
+			return member, ("check why %s does not start, or remove it with etcdctl member remove"):format(plan.who(member))
+		end
+	end
+end
+
+-- Returns a `wait` plan unless the cluster can take this node now.
+local function wait_to_add(f, id, voters)
+	if not f.me.peer_urls[1] then
+		return plan.wait("this node's address is unknown",
+			{ advice = "set etcd.address to a kind of address that the provider reports for this instance" })
+	elseif not f.desired and not f.inventory then
+		return plan.wait("the desired cluster size is unknown: " .. (f.inventory_why or "discovery failed"))
+	elseif not f.desired then
+		return plan.wait("the desired cluster size is unknown: set size in the policy",
+			{ advice = "set size in the policy, or the desired capacity at the provider" })
+	end
+	local unhealthy, repair = unhealthy_voters(f)
+	local pending, finish = pending_member(f.cluster)
+	if voters >= f.desired then
+		return plan.wait(("cluster %s already has %s, and the desired size is %d"):format(id, plan.count(voters, "voter"),
+			f.desired), { waiting_for = unhealthy,
+				advice = repair or finish or "to let this node join, raise the desired size or remove a member" })
+	elseif pending then
+		return plan.wait(("%s was added to cluster %s and has not %s yet; members join one at a time"):format(
+			plan.who(pending), id, pending.learner and "been promoted" or "started"), { advice = finish })
+	elseif unhealthy[1] then
+		return plan.wait(("every voter of cluster %s must be healthy before this node is added"):format(id),
+			{ waiting_for = unhealthy, advice = repair })
+	end
+end
+
+---Adds this node: as a learner if `finish` or `supervise` will promote it, or if a new voter would break quorum.
+---@param f Facts
+---@return Plan?
+function join.add(f)
+	if not f.cluster then return nil end
+	local id, voters = plan.hex(f.cluster.id), #facts.voters(f.cluster)
+	local wait = wait_to_add(f, id, voters)
+	if wait then return wait end
+	local reason = ("cluster %s has %d of %d voters, all healthy"):format(id, voters, f.desired)
+	local needs_learner, has_learners = voters < facts.majority(voters + 1), facts.supports_learners(f.cluster)
+	if needs_learner and not has_learners then
+		return plan.wait(reason .. ", but adding a voter would break quorum and it does not support learners",
+			{ advice = "upgrade the cluster to etcd 3.4 or later" })
+	elseif needs_learner and not f.promoter then
+		reason = reason .. "; joining as a learner to preserve quorum: run etcd-bootstrap finish after etcd starts"
+	end
+	return plan.of("add", reason, { learner = has_learners and (f.promoter or needs_learner) })
+end
+
+return join
