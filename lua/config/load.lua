@@ -379,7 +379,7 @@ function policy.load(path, options)
 	modules.env = sandbox.make(options.args or {})
 	local text, why = modules.source(path)
 	if not text then return usage("%s", why) end
-	local chunk, broken = load(text, "@" .. path, "t", modules.env)
+	local chunk, broken = source.compile(text, path, modules.env)
 	if not chunk then
 		local comma = broken:find "'}' expected" and not broken:find "near <eof>$"
 		return usage("%s%s", broken, comma and "; a comma may be missing before it" or "")

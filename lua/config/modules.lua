@@ -190,7 +190,7 @@ end
 local function run_file(name, path)
 	local text, why = modules.source(path)
 	if not text then error(why, 0) end
-	local chunk, broken = load(text, "@" .. path, "t", shipped.names[name] and script_env or modules.env or _G)
+	local chunk, broken = source.compile(text, path, shipped.names[name] and script_env or modules.env or _G)
 	if not chunk then error(broken, 0) end
 	local value = chunk(name, path)
 	if value == nil then value = true end

@@ -83,4 +83,17 @@ function source.caller(level, key)
 	if info and info.currentline > 0 then return place(info, key, info.currentline) end
 end
 
+---Compiles a user's Lua file. Lua reports its nesting limit without naming the file or the limit, so this adds both.
+---@param text string
+---@param path string
+---@param env table
+---@return function?, string?
+function source.compile(text, path, env)
+	local chunk, message = load(text, "@" .. path, "t", env)
+	if message and message:find "^C stack overflow" then
+		message = path .. ": tables, blocks or expressions are nested beyond Lua's limit of about 200 levels"
+	end
+	return chunk, message
+end
+
 return source

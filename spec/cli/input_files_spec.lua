@@ -34,6 +34,18 @@ describe("input files", function()
 		end)
 	end
 
+	for problem, keys in pairs {
+		["p.lua: .* 200 levels"] = "size = " .. ("{"):rep(1000) .. ("}"):rep(1000),
+		["p.lua: .* 512 MB"] = 'size = ("x"):rep(600 << 20)',
+		["output out: .* 16777216 bytes"] = 'output = { out = function() return ("x"):rep(17 << 20) end }',
+		["output %-: .* 16777216 bytes"] = 'output = { ["-"] = template.text(("{{ETCD_X}}"):rep(200)) }',
+		["p.lua.* 100000 placeholders"] = 'output = { out = template.text(("{{name}}"):rep(100001)) }',
+	} do
+		it("check reports the limit: " .. problem, function()
+			assert.matches(problem, run("check", 2, keys, 'extra = { ETCD_X = ("x"):rep(100000) }'))
+		end)
+	end
+
 	it("a text template loses its BOM and carriage returns", function()
 		here:write("t.txt", BOM .. "NAME={{name}}\r\n")
 		assert.equal("== -\nNAME=a\n", run("render", 0, 'output = { ["-"] = "t.txt" }'))

@@ -65,7 +65,7 @@ describe("policy", function()
 		{ "while true do end", ":1: stopped after" },
 		{ "return {}", "discover: a function expected, got nothing; it says who the machines are" },
 		{ "return {\n\tdiscover = {},\n}", ":2: discover: a function expected, got a table" },
-		{ "return { discover = static {} }", ":1: static: no machine is listed" },
+		{ "return { discover = static {} }", ":1: static: the list of instances is empty" },
 		{ "return { discover = static }", "discover: a function expected, got a maker" },
 		{ "return {\n S,\n\tdecid = 1 }", ":3: decid: unknown key; did you mean decide%?" },
 		{ "return { S,\n etcd = {\n client_port = 70000 } }", ":3: etcd.client_port: .*1 to 65535.*70000" },

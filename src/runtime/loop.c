@@ -70,6 +70,7 @@ static struct {
 	void (*reap)(void);
 	struct rlimit files; /* as it was */
 	double limit, since; /* limit outside of tasks; CPU time when the present slice began */
+	lua_Alloc allocate;  /* the allocator that allocate_within_limit wraps */
 } loop = { .tail = &loop.head, .epoll = -1, .pipe = { -1, -1 } };
 
 enum { HUP, INT, TERM, CHLD, PIPE, SIGNALS };
@@ -560,8 +561,30 @@ static void check_limits(lua_State *L, lua_Debug *ar)
 	lua_error(L);
 }
 
+/* A string that keeps doubling fills the host's memory before check_limits runs again. */
+static void *allocate_within_limit(void *context, void *block, size_t old, size_t size)
+{
+	if (size > (size_t)GUARD_MEMORY << 10 && size > old && *limit() > 0)
+		return NULL;
+	return loop.allocate(context, block, old, size);
+}
+
+static void explain_memory_error(lua_State *L, int status)
+{
+	if (status != LUA_ERRMEM)
+		return;
+	lua_pop(L, 1);
+	lua_pushfstring(L, "out of memory; scripts are limited to %d MB", GUARD_MEMORY >> 10);
+}
+
 static void set_limit(lua_State *L, double allowed)
 {
+	if (!loop.allocate) {
+		void *context;
+
+		loop.allocate = lua_getallocf(L, &context);
+		lua_setallocf(L, allocate_within_limit, context);
+	}
 	if (lua_gc(L, LUA_GCCOUNT) > GUARD_MEMORY)
 		lua_gc(L, LUA_GCCOLLECT); /* what was stopped before has left it */
 	*limit() = allowed;
@@ -573,6 +596,7 @@ static int unguard(lua_State *L, int status, lua_KContext ctx)
 {
 	(void)ctx;
 	set_limit(L, lua_tonumber(L, 1));
+	explain_memory_error(L, status);
 	lua_pushboolean(L, status == LUA_OK || status == LUA_YIELD);
 	lua_replace(L, 1);
 	return lua_gettop(L);
@@ -605,6 +629,7 @@ static int task_pure(lua_State *L)
 	int status = lua_pcall(L, lua_gettop(L) - 3, LUA_MULTRET, 0);
 	set_limit(L, outside);
 	computing(before);
+	explain_memory_error(L, status);
 	lua_pushboolean(L, status == LUA_OK);
 	lua_replace(L, 2);
 	return lua_gettop(L) - 1;

@@ -24,10 +24,21 @@ local function remedy(path)
 	return (stat or not dir or fs.stat(dir, { follow = true })) and "" or "; make its directory first"
 end
 
+local MAX_FILE = 16 << 20 -- bytes; the next run could not read a larger file back
+
+local function render(spec, config)
+	local text, why, code = template.render(spec.template, config)
+	if text and spec.path ~= "-" and #text > MAX_FILE then
+		text, why, code = nil, ("the result exceeds the limit of %d bytes"):format(MAX_FILE), "usage"
+	end
+	if not text then return nil, ("output %s: %s"):format(spec.path, why), code end
+	return text
+end
+
 -- {spec, text, old}: what one output is to become, and what it is now.
 local function prepare(config, spec)
-	local text, why, code = template.render(spec.template, config)
-	if not text then return nil, ("output %s: %s"):format(spec.path, why), code end
+	local text, why, code = render(spec, config)
+	if not text then return nil, why, code end
 	local todo = { spec = spec, text = text }
 	if spec.path == "-" or text == "" then return todo end
 	todo.old, why, code = fs.read(spec.path)
@@ -42,8 +53,8 @@ end
 function output.render(config, specs)
 	local texts = {}
 	for i, spec in ipairs(specs) do
-		local text, why, code = template.render(spec.template, config)
-		if not text then return nil, ("output %s: %s"):format(spec.path, why), code end
+		local text, why, code = render(spec, config)
+		if not text then return nil, why, code end
 		texts[i] = { path = spec.path, text = text }
 	end
 	return texts

@@ -13,6 +13,9 @@ local quote = lazy "sdk.template.quote"
 
 local text_template = {}
 
+local MAX_PLACEHOLDERS = 100000
+local MAX_OUTPUT = 16 << 20 -- bytes
+
 ---@type table<function, (string|Placeholder)[]>
 local parsed = setmetatable({}, { __mode = "k" })
 
@@ -54,6 +57,9 @@ local function parse(text, path)
 		if not start then return parts end
 		line = line + select(2, literal:gsub("\n", ""))
 		local location = ("%s:%d"):format(path, line)
+		if #parts > 2 * MAX_PLACEHOLDERS then
+			return nil, ("%s: the template exceeds the limit of %d placeholders"):format(location, MAX_PLACEHOLDERS)
+		end
 		local body, after = text:match("^{{([^{}\n]*)}}()", start)
 		local placeholder, message = parse_placeholder(body, location)
 		if not placeholder then return nil, ("%s: %s; %s"):format(location, message, syntax_help(STANDARD)) end
@@ -75,7 +81,7 @@ function text_template.values(config)
 end
 
 local function render(parts, config)
-	local values, output = text_template.values(config), {}
+	local values, output, size = text_template.values(config), {}, 0
 	for i, part in ipairs(parts) do
 		local value, message, code = part, nil, nil
 		if type(part) == "table" then
@@ -85,7 +91,8 @@ local function render(parts, config)
 			if part.quote then value, message, code = part.quote(value) end
 			if not value then return nil, ("%s: %s: %s"):format(part.location, part.name, message), code end
 		end
-		output[i] = value
+		output[i], size = value, size + #value
+		if size > MAX_OUTPUT then return nil, ("the result exceeds the limit of %d bytes"):format(MAX_OUTPUT), "usage" end
 	end
 	return table.concat(output)
 end
