@@ -15,6 +15,7 @@
 #include <string.h>
 
 #define PROBING "core.etcd.probing"
+#define FLYING_MAX 1024 /* targets; libcurl needs time quadratic in its concurrent transfers */
 
 static struct line *take(struct probing *p)
 {
@@ -57,13 +58,18 @@ static bool enough(const struct target *t)
 	return (peer && t->client.outcome != ASKING) || (t->undecided && !t->healthy);
 }
 
+static bool has_room(const struct probing *p)
+{
+	return !p->flying || (p->flying < FLYING_MAX && http_room() >= 2);
+}
+
 /* Begin targets as long as there are descriptors for both lines; one may always fly.  Those of one
  * wave count their time from its start. */
 static void launch(lua_State *L, struct probing *p)
 {
 	double wave = loop_now();
 
-	for (struct target *t; (t = p->waiting) && (!p->flying || http_room() >= 2);) {
+	for (struct target *t; (t = p->waiting) && has_room(p);) {
 		p->waiting = t->next;
 		p->flying++;
 		t->begun = true;

@@ -340,11 +340,20 @@ function facts.answered(member, probes, verdict)
 	end
 end
 
+-- For each table of probes, its keys by peer URL. Probes change during a pass, so every hit is verified.
+local probe_keys = setmetatable({}, { __mode = "k" })
+
 -- The probe of this peer URL.
 function facts.probe_at(f, peer_url)
-	for _, probe in pairs(f.probes) do
-		if probe.peer_url == peer_url then return probe end
+	local keys = probe_keys[f.probes]
+	local cached = keys and f.probes[keys[peer_url]]
+	if cached and cached.peer_url == peer_url then return cached end
+	keys = {}
+	for key, probe in pairs(f.probes) do
+		if probe.peer_url then keys[probe.peer_url] = keys[probe.peer_url] or key end
 	end
+	probe_keys[f.probes] = keys
+	return f.probes[keys[peer_url]]
 end
 
 -- Whether this is an etcd of the founding that this machine would begin as well, which has not had quorum yet and in
