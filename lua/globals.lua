@@ -172,7 +172,7 @@ template = {}
 ---@type core.xml
 xml = {}
 
----@class testing              in specs alone, see docs/testing.md
+---@class testing              in specs alone, see docs/guides/testing.md
 ---@field load fun(path: string, o: {set: table?, args: string[]?, path: string[]?}?): table
 ---@field facts fun(words: Words): Facts
 ---@field judge fun(facts: Facts, plan: Plan): true?, string?, string?

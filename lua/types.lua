@@ -84,6 +84,8 @@
 ---@field cluster_version string?  "3.4.0"; nil undecided or not asked
 ---@field api string?          "/v3" "/v3beta" "/v3alpha" "/v2": where it takes changes
 ---@field applied integer?     raft's applied index
+---@field raft_index integer?  Raft commit index; also known without quorum
+---@field db_size integer?     database size in bytes
 ---@field passed_over integer? a database has applied up to this entry already, and this etcd's log, which was cut short, is not there yet: new writes are silently ignored
 ---@field alarms Alarm[]?     alarms of the cluster that this node knows of; nil without one, and where it does not tell
 ---@field answer Answer?       with verdict "waiting"
@@ -457,7 +459,7 @@ function Permit:take(action) end
 ---@field exit integer?        nil: it was killed
 ---@field turns {turn: integer, clock: number, now: integer, facts: Facts, plan: Plan?, rule: string?, message: string?}[]
 
----@class Words                 of testing.facts: a world in a few words; docs/testing.md has all of them
+---@class Words                 of testing.facts: a world in a few words; docs/guides/testing.md has all of them
 ---@field me string             the name of this machine
 ---@field machines table<string, string|table>  by name its state, or fields of an Instance; "gone": it was there, and is no longer listed
 ---@field members (string|{name: string, learner: boolean?, started: boolean?})[]?
@@ -1129,6 +1131,9 @@ function proc.notify(text) end
 function proc.pid() end
 ---@return integer  the user whose rights this process has
 function proc.uid() end
+---@param fd integer
+---@return boolean
+function proc.isatty(fd) end
 ---@return string, string  this program's version, "0.1.0"; the directory of what `make install` puts beside it
 function proc.version() end
 ---@class Child
@@ -1160,3 +1165,6 @@ function log.secret(value) end
 --- The text with secrets and userinfo of URLs replaced.
 ---@return string
 function log.redact(text) end
+--- Writes control characters and invalid UTF-8 as \xNN.
+---@return string
+function log.escape(text) end

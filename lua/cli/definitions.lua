@@ -75,7 +75,7 @@ definitions.commands = {
 	{
 		name = "status", summary = "show members, instances and registrations",
 		description = "Lists each member's role, health, version, database size, alarms and Raft lag, in entries "
-			.. "behind the most advanced member. Exits with status 0 if one cluster has quorum, 3 if none has, "
+			.. "behind the leader. Exits with status 0 if one cluster has quorum, 3 if none has, "
 			.. "5 on split brain, and 1 if no node could be discovered.",
 		policy = "load", options = "json timeout record replay trace",
 		example = "status --json",

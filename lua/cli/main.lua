@@ -47,7 +47,7 @@ local function until_signal(command, options)
 			number, name = next_signal()
 		end
 		caught = number
-		log.warn(("ended by %s"):format(name))
+		log.warn(("received SIG%s; exiting"):format(name))
 		work:cancel()
 	end)
 	local status, why = work:join()

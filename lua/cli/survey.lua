@@ -24,7 +24,7 @@ return function(policy, options, mode)
 	})
 	local status = f.cluster and exit.OK or f.clusters[2] and f.clusters[2].quorum and exit.SPLIT_BRAIN or exit.TIMEOUT
 	if not f.inventory and next(f.probes) == nil then
-		status = exit.failed(f.inventory_why or "there is nobody to ask: no machine and no member is known")
+		status = exit.failed(f.inventory_why or "nothing to probe: no instances or members are known")
 	end
 	return run, f, registered, status
 end

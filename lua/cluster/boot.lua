@@ -30,7 +30,7 @@ function boot.begin(policy, options, state, mode)
 	mode.propose = mode.propose or function(f) return policies.decide(policy, f) end
 	for _, warning in ipairs(policy.warnings or {}) do log.warn(warning) end
 	for rule in pairs(mode.overrides) do
-		log.warn(("the rule %s is overridden: nothing in this run protects from what it would refuse"):format(rule))
+		log.warn(("safety rule %s is overridden and will not protect the cluster during this run"):format(rule))
 	end
 	return observe.begin(policy, state, mode), certificates.tell(policy.etcd, task.time())
 end
@@ -41,7 +41,7 @@ end
 ---@param mode table
 ---@return Run, string? tls_error
 function boot.begin_readonly(policy, options, mode)
-	return boot.begin(policy, options, states.open(policy.state_dir, { readonly = true }), mode)
+	return boot.begin(policy, options, assert(states.open(policy.state_dir, { readonly = true })), mode)
 end
 
 ---Returns whether unusable TLS files stop this node. They stop only an empty one: intact data always starts.
@@ -64,7 +64,7 @@ end
 -- Cleans up after an earlier version or a power failure.
 local function repair_data_dir(place)
 	local moved, why = claims.move_claim(place)
-	if not moved then log.warn("a claim that is out of place could not be put in order: " .. why) end
+	if not moved then log.warn("cannot move claim.json into the WAL directory: " .. why) end
 	local doubt = datadir.doubt(place)
 	if doubt then log.warn(doubt) end
 end

@@ -65,7 +65,7 @@ end
 -- Takes a word apart -> its flag, the flag's name, its value or nil, the rest of the word or nil | nil, message
 local function split(known, word)
 	local dashes, name, given = word:match "^(%-%-?)([^-=][^=]*)(=?.*)$"
-	if not name then return nil, word .. " is no flag" end
+	if not name then return nil, "invalid flag " .. word end
 	if known[name] then return known[name], dashes .. name, given ~= "" and given:sub(2) or nil end
 	local short = dashes == "-" and known[name:sub(1, 1)]
 	if not short or is_long(known, name) then return unknown(known, dashes, name) end
@@ -83,7 +83,7 @@ local function take_flag(known, values, word, following)
 	elseif not text then
 		text, used = following, 2
 	end
-	if not text then return nil, name .. ": a value is missing" end
+	if not text then return nil, name .. ": missing value" end
 	local value, wanted = read(flag.default, text)
 	if value == nil then return nil, ("%s: %s expected, got %q"):format(name, wanted, text) end
 	values[flag.key] = value
@@ -106,7 +106,7 @@ function flags.parse(words, spec)
 			used, why = take_flag(known, values, words[i], words[i + 1])
 		else
 			local word = not values[1] and read(spec[1] or {}, words[i])
-			why = not word and ("unexpected word %q"):format(words[i])
+			why = not word and ("unexpected argument %q"):format(words[i])
 			values[1] = word
 		end
 		if why then return nil, why .. usage, "usage" end

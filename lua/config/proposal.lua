@@ -54,11 +54,11 @@ end
 
 local function id(value)
 	local fine = type(value) == "string" and value:find "^%d+$" and pcall(etcd.hex, value)
-	if not fine or not value:find "[1-9]" then return "an id, which is a decimal string," end
+	if not fine or not value:find "[1-9]" then return "a member ID as a decimal string" end
 end
 
 local function sentence(value)
-	if type(value) ~= "string" or value == "" then return "one sentence for a person" end
+	if type(value) ~= "string" or value == "" then return "a non-empty string" end
 end
 
 local FIELDS = {
@@ -73,22 +73,22 @@ local FIELDS = {
 -- A field that the action lacks, or that does not belong to it -> key, why | nil
 local function misfit(plan)
 	if NEEDS_MEMBER[plan.action] and not plan.member then
-		return "member", ("%s needs the id of a member"):format(plan.action)
+		return "member", ("%s requires a member ID"):format(plan.action)
 	elseif plan.exec and plan.action ~= "standby" then
-		return "exec", "only a standby has it; a member becomes what the policy's key exec says"
+		return "exec", "allowed only for standby; members use the policy's exec key"
 	elseif plan.exit and plan.action ~= "wait" and plan.action ~= "fail" then
-		return "exit", "only wait and fail have it"
+		return "exit", "allowed only for wait and fail"
 	end
 end
 
 ---@param value any  plain, see guarded.plain
 ---@return Plan|nil, string? why, Code?, any key  the field that is wrong
 function proposal.read(value)
-	if type(value) ~= "table" then return nil, "a plan, which is a table, expected, got " .. check.shown(value) end
+	if type(value) ~= "table" then return nil, "a plan table expected, got " .. check.shown(value) end
 	local plan, faults = check.fields(value, FIELDS, true)
-	if faults then return nil, "no plan: " .. check.told(faults[1]), "usage", faults[1].key end
+	if faults then return nil, "invalid plan: " .. check.told(faults[1]), "usage", faults[1].key end
 	local key, why = misfit(plan)
-	if key then return nil, ("no plan: %s: %s"):format(key, why), "usage", key end
+	if key then return nil, ("invalid plan: %s: %s"):format(key, why), "usage", key end
 	return plan
 end
 

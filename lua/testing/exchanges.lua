@@ -160,7 +160,7 @@ function exchanges.watch(heard)
 			return function(o, ...)
 				local began, results = task.now(), nil
 				local _ <close> = setmetatable({}, { __close = function()
-					local r = results or { nil, "nobody waited for the answer", "cancelled" }
+					local r = results or { nil, "request cancelled", "cancelled" }
 					if not told then return of_members(note, o, r[1], began, task.now()) end
 					local ask, answer = told(o, r[1])
 					note(kind, ask, answer or { message = r[2], code = r[3] }, began, task.now())

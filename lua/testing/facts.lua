@@ -37,11 +37,11 @@ local function word(known, key)
 	end
 end
 
--- A table of such values by the names of machines.
+-- A table of such values keyed by node name.
 local function by_name(known, key)
 	local one = word(known, key)
 	return function(value)
-		if type(value) ~= "table" then return "a table by the names of machines" end
+		if type(value) ~= "table" then return "a table keyed by node name" end
 		local made = {}
 		for name, said in pairs(value) do
 			local wanted, used, got = one(said)
@@ -53,7 +53,7 @@ local function by_name(known, key)
 end
 
 local function members(value)
-	if type(value) ~= "table" then return "a list of the names of machines" end
+	if type(value) ~= "table" then return "a list of node names" end
 	local made = {}
 	for i, said in ipairs(value) do
 		made[i] = type(said) == "table" and said or { name = said }
@@ -70,7 +70,7 @@ local WORDS = {
 	me = { check.text, needed = true }, machines = { by_name(STATE, "state"), needed = true },
 	members = { members, default = {} }, answers = { by_name(VERDICT, "verdict"), default = {} },
 	disk = { word(DISK, "state"), default = { state = "empty" } },
-	now = { check.whole(0, 1 << 40, "a Unix time, as testing.at gives it,"), default = NOW },
+	now = { check.whole(0, 1 << 40, "a Unix time (see testing.at)"), default = NOW },
 	desired = check.whole(0, 1000), list = { check.table, default = {} }, etcd = { check.table, default = {} },
 	finish = { check.boolean, default = false }, found = check.one_of("rollcall", "refused"),
 	previous = check.one_of("member", "seen", "backup", "unknown"),
@@ -132,7 +132,7 @@ local function cluster_of(w, policy, places)
 	local founders, said_of = { complete = true, instances = {} }, {}
 	for i, said in ipairs(w.members) do
 		local place = places[said.name]
-		if not place then error(("testing.facts: members: there is no machine %s"):format(said.name), 3) end
+		if not place then error(("testing.facts: members: %s is not in machines"):format(said.name), 3) end
 		founders.instances[i] = { state = "live", etcd_name = place.etcd_name, peer_url = place.peer_url }
 		said_of[place.etcd_name] = said
 	end
@@ -211,7 +211,7 @@ local function probes_of(w, list, cluster, founding)
 				verdict = said.verdict or verdict_of(w, cluster, instance, member),
 			}
 			if facts.is_etcd(probe) and cluster then told(probe, cluster, member) end
-			if probe.verdict == "unknown" then probe.why, probe.code = "no answer in time", "timeout" end
+			if probe.verdict == "unknown" then probe.why, probe.code = "request timed out", "timeout" end
 			if probe.verdict == "waiting" then
 				local same = founding and not (cluster and cluster.works) and founding.cluster_id or nil
 				probe.answer = { name = probe.name, data = "empty", cluster_id = same, ready = false, counts = {} }
@@ -290,11 +290,11 @@ local function shows_no_quorum(f)
 	return false
 end
 
----@param words table  see docs/testing.md
+---@param words table  see docs/guides/testing.md
 ---@return Facts
 function build.facts(words)
 	local w = check.read("testing.facts", words, WORDS)
-	if not w.machines[w.me] then error(("testing.facts: me: there is no machine %s"):format(w.me), 2) end
+	if not w.machines[w.me] then error(("testing.facts: me: %s is not in machines"):format(w.me), 2) end
 	local policy = policies.of("testing.facts", { discover = next, etcd = w.etcd, finish = w.finish, found = w.found })
 	local list, places = machines_of(w, policy), {}
 	for _, instance in ipairs(list.instances) do places[instance.name] = instance end

@@ -16,7 +16,7 @@ local FIRST, LAST = 20000, 32000 -- ports that the system gives to nobody by its
 local ANSWER = {
 	status = { check.whole(100, 599), default = 200 }, headers = { check.table, default = {} },
 	cut = check.whole(0, math.maxinteger, "a number of bytes"), delay = { check.seconds_or_none, default = 0 },
-	body = { function(value) if type(value) ~= "string" then return "a text" end end, default = "" },
+	body = { function(value) if type(value) ~= "string" then return "a string" end end, default = "" },
 }
 
 -- The bytes of an answer, as many as the test lets through.
@@ -36,14 +36,14 @@ local function listen()
 		if server then return server, port end
 		if code ~= "conflict" then error(why, 0) end
 	end
-	error("no port is free on 127.0.0.1", 0)
+	error("testing.http: no free port on 127.0.0.1", 0)
 end
 
 -- Each answer of a list once, the last one again and again.
 local function next_answer(answers, key, calls)
 	local given = answers[key]
 	if given == nil then
-		error(("testing.http has no answer for %s%s"):format(key, nearest.hint(key, check.sorted(answers))), 0)
+		error(("testing.http has no response for %s%s"):format(key, nearest.hint(key, check.sorted(answers))), 0)
 	end
 	if type(given) == "string" then given = { body = given } end
 	if given[1] then given = given[math.min(calls[key] or 1, #given)] end
@@ -56,7 +56,7 @@ end
 function script.start(answers)
 	for key in pairs(answers) do
 		if not tostring(key):find "^%u+ %a+://" then
-			error(("testing.http: a method and a URL expected, as \"GET https://cloud.example/machines\", got %s"):format(
+			error(("testing.http: a method and a URL expected, such as \"GET https://cloud.example/machines\", got %s"):format(
 				check.shown(key)), 2)
 		end
 	end
@@ -71,7 +71,7 @@ function script.start(answers)
 		recorder.calls[n], counts[key] = call, (counts[key] or 0) + 1
 		local answer, timeout = next_answer(answers, key, counts), o.timeout or PATIENCE
 		task.sleep(math.min(answer.delay, timeout))
-		if answer.delay >= timeout then return nil, ("%s: no answer within %g s"):format(o.url, timeout), "timeout" end
+		if answer.delay >= timeout then return nil, ("%s: timed out after %g s"):format(o.url, timeout), "timeout" end
 		server:set("/" .. n, bytes_of(answer))
 		here.url, here.proxy = ("http://127.0.0.1:%d/%d"):format(port, n), false
 		local response, why, code = request(here)

@@ -119,7 +119,7 @@ local function try(self, f, ...)
 	local fine, why = pcall(f, self, ...)
 	if fine then return end
 	self.broken = true
-	log.warn(("the recording in %s ends here: %s"):format(self.dir, why))
+	log.warn(("recording to %s stopped: %s"):format(self.dir, why))
 end
 
 -- A line of turns.jsonl.  `facts` is their text already: they are written as the policy gets them, and change later.
@@ -206,8 +206,8 @@ end
 function record.start(dir, verb, options, diagnosis)
 	local made, why = fs.mkdir(dir, { mode = "0700" })
 	local names = made and fs.list(dir)
-	if not names then return nil, why or dir .. " cannot be read" end
-	if names[1] then return nil, ("%s is not empty; each recording has a directory of its own"):format(dir) end
+	if not names then return nil, why or "cannot read " .. dir end
+	if names[1] then return nil, ("%s is not empty; use a new directory for each recording"):format(dir) end
 	local self = { dir = dir, turn = 1, exchanges = {}, files = {}, about = {
 		format = 1, version = proc.version(), verb = verb, path = options.policy, args = args_of(options.args),
 		search = json.list(options.path), overrides = options.overrides, environment = {}, stats = {}, lists = {},

@@ -87,7 +87,7 @@ return function(options)
 	local env = setmetatable(start, { __index = function(_, name) return _G[name] or sandbox.find(name) end })
 	local prompts = somebody()
 	local text = ""
-	if prompts then io.stderr:write "policy facts testing http json steady ... are there; Ctrl-D ends\n" end
+	if prompts then io.stderr:write "Try policy.decide(facts). Press Ctrl-D to exit.\n" end
 	while true do
 		if prompts then io.stderr:write(text == "" and "> " or ">> ") end
 		local line = io.read "L"

@@ -18,7 +18,7 @@ local turns = require "cluster.reconcile"
 local replay = {}
 
 local MOST <const> = 64 << 20 -- bytes of a file of a recording
-local SILENT <const> = "this is a replay, which asks nobody"
+local SILENT <const> = "not available during a replay"
 
 -- Reading -----------------------------------------------------------------------------------------
 
@@ -60,7 +60,7 @@ end
 
 local function read_manifest(path)
 	local text, why = textfile.read(path, MOST)
-	if not text then return nil, "cannot read the recording: " .. why end
+	if not text then return nil, why end
 	local about, malformed = decoded(text)
 	if type(about) ~= "table" then return nil, ("%s is corrupt: %s"):format(path, malformed or "not a JSON object") end
 	local supported, newer = format.check(about, path)
@@ -80,12 +80,14 @@ function replay.read(dir)
 	if not lines and code ~= "missing" then return nil, unreadable end
 	about.turns = turns_of(lines or "")
 	if not about.turns[1] then
-		return nil, ("there is nothing to replay in %s: %s ended with %s before it had looked at anything"):format(dir,
-			about.verb, about.exit or "a signal")
+		return nil, ("nothing to replay in %s: %s exited with status %s before probing the cluster"):format(dir,
+			about.verb, about.exit or "unknown")
 	end
 	about.args, about.texts = args_of(about.args), {}
 	for _, one in ipairs(about.files) do
-		if ("/" .. one.file .. "/"):find("/../", 1, true) then return nil, ("%s: %s lies outside"):format(dir, one.file) end
+		if ("/" .. one.file .. "/"):find("/../", 1, true) then
+			return nil, ("%s: %s is outside the recording"):format(dir, one.file)
+		end
 		about.texts[one.path], why = fs.read(dir .. "/" .. one.file)
 		if not about.texts[one.path] then return nil, why end
 	end
@@ -143,7 +145,7 @@ local function world(recording, last, diagnosis)
 	end)
 	instead(certificates, "tell", function() return false end)
 	instead(handover, "lacking", function()
-		return recording.verb == "plan" and recording.exit == 1 and "the machine lacked something then" or nil
+		return recording.verb == "plan" and recording.exit == 1 and "a pre-start check failed on the recorded node" or nil
 	end)
 	instead(register, "all", function() return recording.registered or {} end)
 	for _, name in ipairs(diagnosis and { "text", "json" } or {}) do
@@ -171,8 +173,8 @@ function replay.start(dir, options, verb, diagnosis)
 	if not recording then return nil, why end
 	local last, given = recording.turns[#recording.turns], options.policy ~= nil
 	if verb ~= "plan" and last.facts.quick and not last.facts.inventory then
-		return nil, ("%s does not tell how the cluster was, since a restart on intact data asks for little: replay it with "
-			.. "plan, or record %s on the machine"):format(dir, verb)
+		return nil, ("%s has no cluster state, because it recorded a restart that skipped discovery; replay it with "
+			.. "plan, or record %s on the node"):format(dir, verb)
 	end
 	exchanges.silence(SILENT)
 	files(recording, given)
@@ -199,7 +201,7 @@ function replay.judge(recording, decide)
 	for i, turn in ipairs(recording.turns) do
 		local mode = { propose = decide, overrides = recording.overrides, clock = function() return turn.clock end }
 		local judged, why = turns.judge(mode, turn.facts)
-		if not judged then error(("look %d: %s"):format(turn.turn, why), 0) end
+		if not judged then error(("reconcile pass %d: %s"):format(turn.turn, why), 0) end
 		list[i] = judged
 	end
 	return list

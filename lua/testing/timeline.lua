@@ -11,8 +11,8 @@ local STEPS <const> = { -- seconds between two lines
 
 -- What a bar can be, in the order of the legend: its colour, and that of its words.
 local KINDS <const> = {
-	{ "look", "#4e79a7", "#fff" }, { "change", "#b4488e", "#fff" }, { "wait", "#e3e3e3", "#333" },
-	{ "answer", "#59a14f", "#fff" }, { "failure", "#d1605e", "#fff" },
+	{ "probe", "#4e79a7", "#fff" }, { "change", "#b4488e", "#fff" }, { "wait", "#e3e3e3", "#333" },
+	{ "response", "#59a14f", "#fff" }, { "failure", "#d1605e", "#fff" },
 }
 
 local ESCAPES <const> = { ["&"] = "&amp;", ["<"] = "&lt;", [">"] = "&gt;", ['"'] = "&quot;" }

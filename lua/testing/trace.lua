@@ -13,7 +13,7 @@ local turns = require "cluster.reconcile"
 local trace = {}
 
 local MOST <const> = 5000 -- bars: a browser still shows them at once
-local MINE <const>, CHANGES <const> = "this machine", "changes" -- rows
+local MINE <const>, CHANGES <const> = "this node", "changes" -- rows
 
 --- Whom an exchange was with: "10.0.0.11:2379", "DNS", the name of a program.
 ---@param exchange Exchange
@@ -33,7 +33,7 @@ function trace.told(exchange)
 	local ask, answer = exchange.ask, exchange.answer
 	local whom = ask.command and table.concat(ask.command, " ")
 		or ask.path or ask.name or ask.url or ask.peer_url or ask.server or ""
-	local words = { answer.status or answer.signal or answer.verdict or answer.code or "answered" }
+	local words = { answer.status or answer.signal or answer.verdict or answer.code or "ok" }
 	if answer.message and answer.message ~= "" then words[#words + 1] = answer.message end
 	if answer.bytes then words[#words + 1] = answer.bytes .. " bytes" end
 	words[#words + 1] = ("%.0f ms"):format((exchange.ended - exchange.began) * 1000)
@@ -69,12 +69,12 @@ function trace.start(path, title)
 			end
 		end)
 	end
-	mine(look, "look", "look", function(results) return ("look %d"):format(results[1].turn) end)
+	mine(look, "look", "probe", function(results) return ("pass %d"):format(results[1].turn) end)
 	mine(turns, "step", "change", function(results, _, turn) return results[1] and turn.action or nil end)
 	mine(turns, "pause", "wait", function() return "wait" end)
 	exchanges.watch(function(exchange)
 		if exchange.kind == "file" then return end
-		add { row = trace.host(exchange), kind = failed(exchange) and "failure" or "answer", from = exchange.began,
+		add { row = trace.host(exchange), kind = failed(exchange) and "failure" or "response", from = exchange.began,
 			to = exchange.ended, text = trace.told(exchange),
 			label = exchange.ask.action or exchange.ask.method or exchange.answer.verdict }
 	end)
@@ -90,7 +90,7 @@ function trace.start(path, title)
 			title = ("%s, %s, %.1f s, exit %d"):format(title, at, ended - began, status),
 			began = began, ended = ended, spans = spans,
 		}, { mode = "0600" })
-		if not fine then log.warn("the timeline is not written: " .. why) end
+		if not fine then log.warn("cannot write the trace: " .. why) end
 	end
 end
 

@@ -338,7 +338,7 @@ describe("commands", function()
 		assert.equal("error: no route", said[#said])
 		says.look = function() return build.with(build.facts("a", "abc"), { inventory = false }) end
 		verb "status"
-		assert.truthy(said[#said]:find("nobody to ask", 1, true))
+		assert.truthy(said[#said]:find("nothing to probe", 1, true))
 	end)
 
 	it("diagnose looks on while a leader may be being elected, and survives a policy that is broken", function()
@@ -360,7 +360,7 @@ describe("commands", function()
 	it("tells of each rule that is overridden", function()
 		says.turns = { turn "start" }
 		verb("run", { overrides = { marker = true } })
-		assert.truthy(said[1]:find("the rule marker is overridden", 1, true))
+		assert.truthy(said[1]:find("rule marker is overridden", 1, true))
 		assert.same({ marker = true }, says.mode.overrides)
 		assert.equal(20, says.mode.timeout)
 		policies.decide = function(_, f) return f end

@@ -48,14 +48,14 @@ describe("watch", function()
 		why = "/r is not empty"
 		for _, verb in ipairs { "plan", "status", "diagnose" } do assert.same({ nil, why }, { watch(verb, { record = "/r" }) }) end
 		local said, over = scratch.logged(watch, "run", { record = "/r" })
-		assert.same({ "warn: run goes on and is not recorded: /r is not empty" }, said)
+		assert.same({ "warn: run continues without recording: /r is not empty" }, said)
 		over(0)
 		assert.same({ nil, why }, { watch("plan", { replay = "/r" }) })
 	end)
 
 	it("refuses what excludes each other", function()
-		assert.matches("exclude each other", select(2, watch("plan", { replay = "/r", record = "/r" })))
-		assert.matches("leave one out", select(2, watch("plan", { explain = true, json = true })))
+		assert.matches("record and %-%-replay cannot be combined", select(2, watch("plan", { replay = "/r", record = "/r" })))
+		assert.matches("explain and %-%-json cannot be combined", select(2, watch("plan", { explain = true, json = true })))
 		assert.same({}, did)
 	end)
 

@@ -46,14 +46,14 @@ describe("flags.parse", function()
 		{ { "-peer-port", "99999999999999999999" }, "-peer-port: a whole number expected" },
 		{ { "-debug=maybe" }, "-debug: true or false expected, got \"maybe\"" },
 		{ { "--cloud", "azure" }, "--cloud: aws or gcp expected, got \"azure\"" },
-		{ { "-o" }, "-o: a value is missing" }, { { "-Vo" }, "-o: a value is missing" }, { { "-Vx" }, "unknown flag -x" },
+		{ { "-o" }, "-o: missing value" }, { { "-Vo" }, "-o: missing value" }, { { "-Vx" }, "unknown flag -x" },
 		{ { "-outptu", "x" }, "unknown flag -outptu" }, { { "-verbsoe" }, "unknown flag -verbsoe; did you mean -verbose?" },
 		{ { "-vebrose" }, "unknown flag -vebrose; did you mean -verbose?" },
 		{ { "-h" }, "flags:\n  -V, -verbose\n" }, { { "aws", "--help" }, "flags:\n" },
-		{ { "-debug", "false" }, "unexpected word \"false\"" },
-		{ { "aws", "srv" }, "unexpected word \"srv\"" },
-		{ { "--", "-debug" }, "unexpected word \"-debug\"" },
-		{ { "---debug" }, "---debug is no flag" }, { { "-=x" }, "-=x is no flag" }, { { "-" }, "unexpected word \"-\"" },
+		{ { "-debug", "false" }, "unexpected argument \"false\"" },
+		{ { "aws", "srv" }, "unexpected argument \"srv\"" },
+		{ { "--", "-debug" }, "unexpected argument \"-debug\"" },
+		{ { "---debug" }, "invalid flag ---debug" }, { { "-=x" }, "invalid flag -=x" }, { { "-" }, "unexpected argument \"-\"" },
 	}
 	for _, case in ipairs(wrong) do
 		it("refuses " .. table.concat(case[1], " "), function()
@@ -86,7 +86,7 @@ flags:
 
 	it("takes no words where none are declared", function()
 		local _, why = flags.parse({ "aws" }, { debug = false })
-		assert.equal("unexpected word \"aws\"\nflags:\n  -debug", why)
+		assert.equal("unexpected argument \"aws\"\nflags:\n  -debug", why)
 	end)
 end)
 

@@ -37,13 +37,13 @@ describe("a plan", function()
 		it(("is none with a wrong %s (%d)"):format(case[1], i), function()
 			local got, why, code, key = proposal.read(plan(case[2]))
 			assert.same({ nil, "usage", case[1] }, { got, code, key })
-			assert.matches("^no plan: ", why)
+			assert.matches("^invalid plan: ", why)
 		end)
 	end
 
 	it("is a table", function()
 		local got, why = proposal.read "wait"
 		assert.is_nil(got)
-		assert.matches("a plan, which is a table, expected", why)
+		assert.matches("a plan table expected", why)
 	end)
 end)

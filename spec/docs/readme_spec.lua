@@ -20,8 +20,8 @@ local task = require "core.task"
 local BINARY = os.getenv "ETCD_BOOTSTRAP" or "build/etcd-bootstrap"
 local ADDRESSES = "127.71.0."
 local DOCUMENTS = {
-	"README.md", "docs/manual.md", "docs/gate.md", "docs/aws.md", "docs/guides/vsphere.md", "docs/outputs.md", "docs/testing.md",
-	"docs/recording.md", "docs/reference/supervisor.md", "docs/reference/metrics.md",
+	"README.md", "docs/manual.md", "docs/gate.md", "docs/aws.md", "docs/guides/vsphere.md", "docs/outputs.md", "docs/guides/testing.md",
+	"docs/guides/recording.md", "docs/reference/supervisor.md", "docs/reference/metrics.md",
 	"docs/runbooks/upgrade.md", "docs/runbooks/replacing-nodes.md", "docs/reference/backups.md", "docs/reference/providers.md", "docs/dns.md",
 	"docs/guides/docker.md", "docs/guides/kubernetes.md",
 	"docs/cookbook.md",
@@ -225,7 +225,7 @@ describe("the README", function()
 		if not ok then error(why, 0) end
 	end
 
-	for _, document in ipairs { "README.md", "docs/outputs.md", "docs/recording.md" } do
+	for _, document in ipairs { "README.md", "docs/outputs.md", "docs/guides/recording.md" } do
 		it("does what it says: " .. document, function() return does_what_it_says(document) end)
 	end
 end)

@@ -29,7 +29,7 @@ describe("a gateway that does not answer", function()
 		local status = w:beside("a", "status", o)
 		status:exit(20)
 		assert.matches("start it without %-%-enable%-grpc%-gateway=false", status:stdout())
-		assert.matches("cluster %x+: whether it has quorum cannot be seen", status:stdout())
+		assert.matches("cluster %x+: quorum unknown", status:stdout())
 		w:stop "b"
 		w:stop "c"
 		local finish = w:beside("a", "finish", { "--timeout", "3" })

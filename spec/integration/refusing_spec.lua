@@ -284,7 +284,7 @@ describe("refusing", function()
 		for _, plan in ipairs(cases) do
 			local code, run = w:ends("a", { policy = { decide = careless(plan) } })
 			assert.equal(2, code)
-			assert.matches("no plan: ", run:log(), 1, true)
+			assert.matches("invalid plan: ", run:log(), 1, true)
 		end
 		w:founded "a"
 		for _, plan in ipairs(cases) do

@@ -70,7 +70,7 @@ describe("exchanges", function()
 			asking:cancel()
 			task.sleep(0)
 		end)
-		assert.same({ { "http", { method = "GET", url = "http://a" }, { message = "nobody waited for the answer", code = "cancelled" } } }, heard)
+		assert.same({ { "http", { method = "GET", url = "http://a" }, { message = "request cancelled", code = "cancelled" } } }, heard)
 	end)
 
 	it("with etcd's members are one for each member", function()

@@ -19,9 +19,9 @@ describe("testing.facts", function()
 
 	it("names the line of the spec that is wrong", function()
 		local wrong = {
-			["me: there is no machine z"] = { me = "z", machines = ABC },
+			["me: z is not in machines"] = { me = "z", machines = ABC },
 			["unknown option membrs; did you mean members%?"] = { me = "a", machines = ABC, membrs = {} },
-			["members: there is no machine d"] = { me = "a", machines = ABC, members = { "d" } },
+			["members: d is not in machines"] = { me = "a", machines = ABC, members = { "d" } },
 			["got b = \"alive\"; did you mean live%?"] = { me = "a", machines = { a = "live", b = "alive" } },
 		}
 		for message, words in pairs(wrong) do
@@ -71,11 +71,11 @@ describe("testing.facts", function()
 	end)
 
 	local wrong = {
-		{ { machines = ABC }, "me: a string" }, { { me = "x", machines = ABC }, "me: there is no machine x" },
+		{ { machines = ABC }, "me: a string" }, { { me = "x", machines = ABC }, "me: x is not in machines" },
 		{ { me = "a", machines = { a = "lvie" } }, "machines: one of .* got a = \"lvie\"; did you mean live%?" },
 		{ { me = "a", machines = ABC, answers = { a = 7 } }, "answers: one of .* got a = 7" },
 		{ { me = "a", machines = ABC, answres = {} }, "unknown option answres; did you mean answers%?" },
-		{ { me = "a", machines = ABC, members = { "x" } }, "members: there is no machine x" },
+		{ { me = "a", machines = ABC, members = { "x" } }, "members: x is not in machines" },
 		{ { me = "a", machines = { a = { state = "live", zoen = "z" } } }, "instance a: unknown key zoen" },
 	}
 	for _, case in ipairs(wrong) do
@@ -128,7 +128,7 @@ describe("testing.http", function()
 	it("raises for what is not written", function()
 		testing.http { ["GET http://x/machines"] = "" }
 		assert.error_matches(function() http.request { url = "http://x/machine" } end,
-			"no answer for GET http://x/machine; did you mean GET http://x/machines%?")
+			"no response for GET http://x/machine; did you mean GET http://x/machines%?")
 	end)
 
 	it("refuses an answer to an address without a method", function()
@@ -200,7 +200,7 @@ describe("testing.load", function()
 		assert.error_matches(function() testing.load(here:write("p.lua", "return {}")) end, "p.lua: discover: ")
 		local p = testing.load(here:write("q.lua", "return { discover = static { '127.0.0.2', self = '127.0.0.2' }, "
 			.. "decide = function() return {} end }"))
-		assert.error_matches(function() p.decide {} end, "q.lua:1%): no plan: action: ")
+		assert.error_matches(function() p.decide {} end, "q.lua:1%): invalid plan: action: ")
 	end)
 
 	it("reads the time as people write it", function()

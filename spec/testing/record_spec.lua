@@ -158,9 +158,9 @@ describe("a recording", function()
 		then_.facts.quick = nil
 		assert.same(then_.facts, seen)
 		assert.same({ then_.clock, then_.now, then_.now, os.date("!%T", then_.now), os.time { year = 2000, month = 1, day = 1 } }, times)
-		assert.same({ nil, "this is a replay, which asks nobody", "missing" }, asked)
+		assert.same({ nil, "not available during a replay", "missing" }, asked)
 		assert.is_true(run.deadline <= task.now())
-		assert.equal("the machine lacked something then", lacks)
+		assert.equal("a pre-start check failed on the recorded node", lacks)
 		assert.same({ { ["desired-size"] = true }, "data" }, { options.overrides, options.args.dir:match "[^/]*$" })
 	end)
 
@@ -172,7 +172,7 @@ describe("a recording", function()
 		for _, verb in ipairs { "status", "diagnose" } do
 			local result = call(verb, "--replay", here:path "r")
 			assert.same({ 2, "" }, { result.status, result.stdout })
-			assert.matches("does not tell how the cluster was", result.stderr)
+			assert.matches("has no cluster state", result.stderr)
 		end
 	end)
 
@@ -216,7 +216,7 @@ describe("a recording", function()
 		recorded()
 		local path = here:path "r/recording.json"
 		assert(fs.write(path, (fs.read(path):gsub('policy/p.lua', 'policy/../../flag'))))
-		assert.same({ nil, here:path "r" .. ": policy/../../flag lies outside" }, { replay.read(here:path "r") })
+		assert.same({ nil, here:path "r" .. ": policy/../../flag is outside the recording" }, { replay.read(here:path "r") })
 	end)
 
 	it("is judged by another policy, and in a spec", function()
@@ -245,7 +245,7 @@ describe("a recording", function()
 		assert.equal(2, call("plan", here:write("wrong.lua", "return 1"), "--record", here:path "r").status)
 		local result = call("plan", "--replay", here:path "r")
 		assert.equal(2, result.status)
-		assert.truthy(result.stderr:find("plan ended with 2 before it had looked at anything", 1, true), result.stderr)
+		assert.truthy(result.stderr:find("plan exited with status 2 before probing", 1, true), result.stderr)
 	end)
 
 	it("has the list of machines, which another process reads, as a file", function()
@@ -265,7 +265,7 @@ describe("a recording", function()
 		local policy = here:write("p.lua", ('return { discover = static { "127.0.0.1", self = "127.0.0.1" }, etcd = { data_dir = %q } }')
 			:format(here:path "data"))
 		local result = call("run", policy, "--record", here.dir, "--timeout", "0")
-		assert.truthy(result.stderr:find("run goes on and is not recorded: " .. here.dir .. " is not empty", 1, true), result.stderr)
+		assert.truthy(result.stderr:find("run continues without recording: " .. here.dir .. " is not empty", 1, true), result.stderr)
 		assert.truthy(result.stderr:find("claim", 1, true), result.stderr)
 	end)
 
@@ -273,7 +273,7 @@ describe("a recording", function()
 		{ { "plan", "--replay", "/nowhere" }, "/nowhere/recording.json" }, { { "run", "--replay", "/x" }, "--replay is for" },
 		{ { "check", "x.lua", "--record", "/x" }, "--record is for" }, { { "plan", "x.lua", "--record", "/usr" }, "/usr is not empty" },
 		{ { "plan", "--replay=" }, "--replay: missing DIR" },
-		{ { "plan", "--replay", "/x", "--record", "/y" }, "exclude each other" }, { { "plan", "x.lua", "--explain", "--json" }, "leave one out" },
+		{ { "plan", "--replay", "/x", "--record", "/y" }, "--record and --replay cannot" }, { { "plan", "x.lua", "--explain", "--json" }, "--explain and --json cannot" },
 	}
 	for _, case in ipairs(wrong) do
 		it("cannot be made or used so: " .. table.concat(case[1], " "), function()
@@ -400,7 +400,7 @@ describe("the files of a recording", function()
 			over(0)
 		end)
 		assert.equal(1, #lines)
-		assert.matches("^warn: the recording in .* ends here: ", lines[1])
+		assert.matches("^warn: recording to .* stopped: ", lines[1])
 		assert(fs.mkdir(here.dir))
 	end)
 end)

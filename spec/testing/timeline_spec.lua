@@ -41,10 +41,10 @@ describe("a timeline", function()
 
 	it("has each bar at its seconds, in its host's row, in the colour of its kind", function()
 		local list = shapes(drawn {
-			{ row = "one", kind = "look", from = 10, to = 12, text = "early" },
-			{ row = "two", kind = "answer", from = 12, to = 14, text = "late" },
+			{ row = "one", kind = "probe", from = 10, to = 12, text = "early" },
+			{ row = "two", kind = "response", from = 12, to = 14, text = "late" },
 		})
-		for _, case in ipairs { { "early", "one", "look", 0, 2 }, { "late", "two", "answer", 2, 4 } } do
+		for _, case in ipairs { { "early", "one", "probe", 0, 2 }, { "late", "two", "response", 2, 4 } } do
 			local title, host, kind, from, to = table.unpack(case)
 			local bar, row = list[find(list, title) + 1], list[find(list, host) - 1]
 			assert.same({ list[find(list, from .. " s")].x, list[find(list, to .. " s")].x }, { bar.x, bar.x + bar.width })

@@ -17,9 +17,9 @@ describe("trace", function()
 			"a", "GET http://a/x: timeout, no answer, 5 ms" },
 		{ { kind = "etcd", ask = { peer_url = "http://a:2380" }, answer = { verdict = "quorum", message = "" } },
 			"a:2380", "etcd http://a:2380: quorum, 5 ms" },
-		{ { kind = "etcd", ask = { client_url = "http://a:2379", peer_url = "http://a:2380" }, answer = {} }, "a:2380", "etcd http://a:2380: answered, 5 ms" },
-		{ { kind = "dns", ask = { name = "a.test" }, answer = {} }, "DNS", "dns a.test: answered, 5 ms" },
-		{ { kind = "dns", ask = { server = "10.0.0.53" }, answer = {} }, "DNS", "dns 10.0.0.53: answered, 5 ms" },
+		{ { kind = "etcd", ask = { client_url = "http://a:2379", peer_url = "http://a:2380" }, answer = {} }, "a:2380", "etcd http://a:2380: ok, 5 ms" },
+		{ { kind = "dns", ask = { name = "a.test" }, answer = {} }, "DNS", "dns a.test: ok, 5 ms" },
+		{ { kind = "dns", ask = { server = "10.0.0.53" }, answer = {} }, "DNS", "dns 10.0.0.53: ok, 5 ms" },
 		{ { kind = "command", ask = { command = { "/usr/bin/aws", "x" } }, answer = { signal = "KILL" } }, "aws", "command /usr/bin/aws x: KILL, 5 ms" },
 	}
 	for _, case in ipairs(told) do
@@ -67,8 +67,8 @@ describe("trace", function()
 			turns.pause()
 		end)
 		assert.matches("^run p%.lua, [%d: -]+ UTC, 0%.0 s, exit 3$", title)
-		assert.same({ "this machine", "changes", "a" }, rows)
-		assert.same({ "begin: wait", "begin: wait", "look 3: look", "GET http://a/x: 200, 0 bytes: answer", "remove: change", "wait: wait" }, bars)
+		assert.same({ "this node", "changes", "a" }, rows)
+		assert.same({ "begin: wait", "begin: wait", "pass 3: probe", "GET http://a/x: 200, 0 bytes: response", "remove: change", "wait: wait" }, bars)
 	end)
 
 	it("tells failures from answers", function()
@@ -85,8 +85,8 @@ describe("trace", function()
 				proc.run { "aws" }
 			end
 		end)
-		assert.same({ "this machine", "a", "aws" }, rows)
-		assert.same({ "GET http://a/x: 400, 0 bytes: failure", "GET http://a/x: network, no route: failure", "command aws: 0, 0 bytes: answer",
+		assert.same({ "this node", "a", "aws" }, rows)
+		assert.same({ "GET http://a/x: 400, 0 bytes: failure", "GET http://a/x: network, no route: failure", "command aws: 0, 0 bytes: response",
 			"command aws: 1, 0 bytes: failure" }, { table.unpack(bars, 3) })
 	end)
 end)

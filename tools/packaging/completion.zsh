@@ -20,6 +20,7 @@ _etcd-bootstrap() {
 		'check:validate a policy offline'
 		'render:print the outputs for a sample node'
 		'modules:list the editable scripts and where each is loaded from'
+		'export:copy a built-in script for editing'
 		'test:run a policy'\''s specs with busted'
 		'lua:run a Lua file, or open an interactive prompt'
 		'version:print the version'
@@ -61,11 +62,13 @@ _etcd-bootstrap() {
 	check,*,-*) offers='--output --set --path --log-level --log-format --help' kind='' ;;
 	render,*,-*) offers='--as --output --json --set --path --log-level --log-format --help' kind='' ;;
 	modules,*,-*) offers='--luarc --set --path --log-level --log-format --help' kind='' ;;
+	export,*,-*) offers='--help' kind='' ;;
+	export,*) offers='markers.directory markers.file markers.s3 policies.cautious policies.rules.bootstrap policies.rules.data policies.rules.eviction policies.rules.join policies.rules.promotion policies.standby policies.steady providers.all_of providers.aws providers.aws.discovery providers.aws.roster providers.azure providers.command providers.consul providers.digitalocean providers.gcp providers.hetzner providers.kubernetes providers.linode providers.names providers.nomad providers.openstack providers.provider providers.srv providers.static providers.static.hostnames providers.vsphere registrars.aws.in_service registrars.aws.ingress registrars.cloud_dns registrars.hosts registrars.rfc2136 registrars.route53 registrars.target_group templates.docker templates.env templates.flags templates.json templates.shell templates.static-pod templates.systemd templates.systemd-unit templates.upstart templates.yaml' kind='' ;;
 	test,*,-*) offers='--path --help' kind='' ;;
 	lua,*,-*) offers='--replay --path --help' kind='' ;;
 	version,*,-*) offers='--json --help' kind='' ;;
 	help,*,-*) offers='--help' kind='' ;;
-	help,*) offers='run supervise finish status plan diagnose pause resume leave backup restore init check render modules test lua version help' kind='' ;;
+	help,*) offers='run supervise finish status plan diagnose pause resume leave backup restore init check render modules export test lua version help' kind='' ;;
 	*) offers='' kind='lua' ;;
 	esac
 	[[ -z $offers ]] || compadd -- ${=offers}

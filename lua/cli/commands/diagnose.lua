@@ -4,6 +4,7 @@ local diagnosis = require "cli.diagnose.report"
 local findings = require "cli.diagnose.findings"
 local reconcile = require "cluster.reconcile"
 local survey = require "cli.survey"
+local terminal = require "util.terminal"
 
 ---@param policy Policy
 ---@param options cli.Options
@@ -13,6 +14,6 @@ return function(policy, options)
 	local turn, why = reconcile.judge(run.mode, f)
 	turn = turn or { facts = f, plan = { action = "fail", reason = why }, action = "fail" }
 	local found = findings.examine(run, turn, registered)
-	io.stdout:write(options.json and diagnosis.json(found) or diagnosis.text(found))
+	io.stdout:write(options.json and diagnosis.json(found) or terminal.escape_lines(diagnosis.text(found)))
 	return status
 end

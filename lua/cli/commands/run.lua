@@ -34,17 +34,17 @@ return function(policy, options)
 	local state <close>, state_error = boot.memory_for(policy)
 	if not state then return exit.failed(state_error) end
 	local run <close>, status = boot.enter(policy, options, state, { unkept = state_error })
-	if not run then return status end
+	if not run then return status or exit.FAILED end
 	local settle = policy.exec and not options.no_exec and reconcile.settle or settle_together
 	while true do
 		local turn, why, code = settle(run)
 		if not turn then return exit.failed(why, code) end
 		if not turn.final or turn.plan.action == "fail" then return exit.give_up(run, turn) end
-		local done
-		done, why, code = boot.hand_over(run, turn)
+		local done, failure, cause = boot.hand_over(run, turn)
 		if done then return exit.OK end
-		if code ~= "missing" then return exit.failed(why) end
-		turn = { facts = turn.facts, plan = { action = "wait", reason = why }, action = "wait" }
+		if cause ~= "missing" then return exit.failed(failure) end
+		turn = { facts = turn.facts, plan = { action = "wait", reason = tostring(failure) }, action = "wait",
+			final = false }
 		reconcile.tell(run, turn)
 		if observe.left(run) <= 0 then return exit.give_up(run, turn) end
 		reconcile.pause(run)

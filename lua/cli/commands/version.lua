@@ -10,6 +10,6 @@ local proc = require "core.proc"
 return function(_, options)
 	local version = proc.version()
 	local report = options.json and json.encode { version = version, libraries = libraries.versions() }
-	print(report or "etcd-bootstrap " .. version)
+	print(report or ("etcd-bootstrap " .. version))
 	return exit.OK
 end

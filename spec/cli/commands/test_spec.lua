@@ -26,8 +26,8 @@ describe("etcd-bootstrap test", function()
 		end
 	end)
 
-	it("runs the specs of docs/testing.md as they stand", function()
-		local file <close> = assert(io.open "docs/testing.md")
+	it("runs the specs of docs/guides/testing.md as they stand", function()
+		local file <close> = assert(io.open "docs/guides/testing.md")
 		local text, n = file:read "a", 0
 		assert(proc.run { "cp", "examples/own-rule.lua", here.dir })
 		for block in text:gmatch "```lua\n(.-)```" do
@@ -85,9 +85,9 @@ describe("etcd-bootstrap test", function()
 	end)
 
 	local wrong = {
-		{ {}, "there is neither a directory spec nor a file NAME_spec.lua here", 2 }, { { "x_spec.lua" }, "there is no file x_spec.lua", 2 },
-		{ { "-o", "TAP" }, "unknown option -o; options of busted follow --", 2 },
-		{ { "--", "-o", "TAP" }, "neither a directory spec", 2 },
+		{ {}, "no specs found: expected spec/ or *_spec.lua", 2 }, { { "x_spec.lua" }, "no such file: x_spec.lua", 2 },
+		{ { "-o", "TAP" }, "unknown option -o; busted options go after --", 2 },
+		{ { "--", "-o", "TAP" }, "no specs found", 2 },
 	}
 	for _, case in ipairs(wrong) do
 		it("says what is wrong with " .. table.concat(case[1], " "), function()
