@@ -8,7 +8,7 @@ local members = {}
 ---@field health "healthy"|"unhealthy"|"unreachable"|"unstarted"|"unknown"
 ---@field version? string
 ---@field db_size? integer  bytes
----@field raft_lag? integer  entries behind the most advanced member that responded
+---@field raft_lag? integer  entries behind the leader or, without one, the most advanced member
 ---@field alarms string[]
 
 -- Indexes the probes by member ID or, if the response had none, by peer URL. Another etcd at a member's address says
@@ -57,13 +57,14 @@ end
 function members.of(f, cluster)
 	local index, newest, list = index_probes(f, cluster), 0, {}
 	for _, member in ipairs(cluster.members) do newest = math.max(newest, raft_position(probe_of(index, member)) or 0) end
+	newest = raft_position(index[cluster.leader] or {}) or newest -- a follower probed later can appear to be ahead
 	for i, member in ipairs(cluster.members) do
 		local probe, alarms = probe_of(index, member), alarms_of(cluster, member)
 		local position = raft_position(probe)
 		list[i] = {
 			member = member, role = member.learner and "learner" or member.id == cluster.leader and "leader" or "follower",
 			health = health_of(member, probe, alarms), version = probe.version, db_size = probe.db_size,
-			raft_lag = position and newest - position, alarms = alarms,
+			raft_lag = position and math.max(0, newest - position), alarms = alarms,
 		}
 	end
 	return list

@@ -110,7 +110,7 @@ function overview.object(f, registered)
 	return {
 		clusters = json.list(clusters), complete = inventory ~= nil and inventory.complete,
 		desired = or_null(f.desired), instances = json.list(rows(f)), registrations = json.list(registrations),
-		self = or_null(inventory and inventory.self or f.me.id), paused = f.paused == true,
+		self = or_null(inventory and inventory.self or f.me.id), paused = or_null(f.paused),
 	}
 end
 

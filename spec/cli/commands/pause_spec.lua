@@ -42,6 +42,14 @@ describe("pause", function()
 		assert.same({ 1234, 1234 }, { fs.stat(here:path "data.state").uid, fs.stat(here:path "data.state/pause").uid })
 	end)
 
+	it("is unknown to a user who cannot read the state directory", function()
+		if proc.uid() ~= 0 then pending "needs root" end
+		assert(fs.mkdir(here:path "data.state", { mode = "0700" }))
+		assert(proc.run { "sh", "-ec", 'install "$0" "$1/program"; chmod 711 "$1"', BINARY, here.dir })
+		local result = assert(proc.run { "setpriv", "--reuid=1234", here:path "program", "status", "--json", env = env, timeout = 20 })
+		assert.equal(json.null, json.decode(result.stdout).paused)
+	end)
+
 	it("fails if the file cannot be written", function()
 		here:write("data.state", "")
 		local result = call "pause"

@@ -12,7 +12,7 @@ describe("member status", function()
 			a = { verdict = "quorum", cluster_id = "1", member_id = list[1].id, applied = 100 },
 			b = build.with({ peer_url = list[2].peer_urls[1] }, probe),
 		} }, cluster)
-		assert.same({ "leader", "healthy", {} }, { statuses[1].role, statuses[1].health, statuses[1].alarms })
+		assert.same({ "leader", "healthy", {}, 0 }, { statuses[1].role, statuses[1].health, statuses[1].alarms, statuses[1].raft_lag })
 		return statuses[2]
 	end
 

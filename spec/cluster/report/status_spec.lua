@@ -6,7 +6,7 @@ local log = require "core.log"
 local overview = require "cluster.report.status"
 
 local function facts(t)
-	return build.with({ me = {}, probes = {}, clusters = {}, data_dir = { state = "empty" } }, t)
+	return build.with({ paused = false, me = {}, probes = {}, clusters = {}, data_dir = { state = "empty" } }, t)
 end
 
 local SEEN = {
