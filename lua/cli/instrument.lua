@@ -9,7 +9,6 @@ local proc = require "core.proc"
 local record = later "testing.record"
 local replay = later "testing.replay"
 local report = require "cluster.report.plan"
-local terminal = require "util.terminal"
 local trace = require "testing.trace"
 
 -- Verbs that may end because there is no recording.  The others may be on their way to start etcd on intact data.
@@ -20,7 +19,7 @@ local function explained()
 	local lines = {}
 	explain.start(function(said) lines = said end)
 	exchanges.before(report, "plan_text", function(real)
-		return function(...) return terminal.escape_lines(table.concat(lines, "\n")) .. "\n" .. real(...) end
+		return function(...) return table.concat(lines, "\n") .. "\n" .. real(...) end
 	end)
 end
 

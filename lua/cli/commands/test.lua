@@ -67,7 +67,7 @@ return function(...)
 	modules.offer()
 	local found, runner = pcall(require, "busted.runner")
 	if not found then
-		log.error "test: busted is not installed; run apt-get install lua-busted, or luarocks --lua-version 5.4 install busted"
+		log.error "test: busted is not installed: apt-get install lua-busted, or luarocks --lua-version 5.4 install busted"
 		os.exit(1, true)
 	end
 	package.preload["trial.prepare"] = prepare
