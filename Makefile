@@ -46,6 +46,8 @@ testbin: ## build build/test/etcd-bootstrap, the only build whose gate rules can
 SHARE = $(DESTDIR)$(PREFIX)/share
 ZSH   = $(SHARE)/zsh/site-functions
 UNIT  = $(DESTDIR)$(PREFIX)/lib/systemd/system/etcd-bootstrap.service
+SCRIPTS = $(filter $(patsubst %,lua/%/%,markers policies providers registrars templates),$(MODULES)) \
+          $(wildcard lua/sdk/*.lua)
 PAGES = README.md CHANGELOG.md CONTRIBUTING.md LICENSE SECURITY.md \
         $(shell find docs examples -name '.*' -prune -o -type f ! -name '*.tfstate*' ! -name '*.tfvars' -print)
 
@@ -61,6 +63,7 @@ install: $(BIN) ## install program, manual, examples, types and completion below
 	install -D -m 0644 -t $(SHARE)/etcd-bootstrap lua/types.lua lua/globals.lua
 	install -D -m 0644 tools/packaging/etcd-bootstrap.service $(UNIT)
 	install -D -m 0644 tools/packaging/sysusers.conf $(DESTDIR)$(PREFIX)/lib/sysusers.d/etcd-bootstrap.conf
+	@for file in $(SCRIPTS); do install -D -m 0644 $$file $(SHARE)/etcd-bootstrap/$$file || exit; done
 	@for page in $(PAGES); do install -D -m 0644 $$page $(SHARE)/doc/etcd-bootstrap/$$page || exit; done
 	sed -i 's|/usr/local/|$(PREFIX)/|g' $(UNIT) $(SHARE)/man/man1/etcd-bootstrap.1 \
 		$(SHARE)/doc/etcd-bootstrap/examples/*.service $(SHARE)/doc/etcd-bootstrap/examples/*.conf
