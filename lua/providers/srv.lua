@@ -60,7 +60,7 @@ local function machine(target, o)
 	local at, name = got[1], name_in(got[2])
 	local lost = not at.records[1] and target .. " has no address in DNS" or nil
 	if o.txt and not name and not lost then
-		return nil, ("%s has no TXT record \"name=...\", which txt = true asks for"):format(target), "missing"
+		return nil, ("%s has no TXT record \"name=...\", which txt = true requires"):format(target), "missing"
 	end
 	return { records = at.records, lost = lost, instance = { id = name or target, why = lost, addresses = {
 		hostname = target, private_v4 = at.v4[1], public_v4 = at.v4[2], private_v6 = at.v6[1], public_v6 = at.v6[2],

@@ -38,7 +38,7 @@ function check.shown(value)
 	elseif type(value) == "number" or type(value) == "boolean" then
 		return tostring(value)
 	end
-	return is_maker(value) and "a maker; call it, as in NAME { ... }" or "a " .. type(value)
+	return is_maker(value) and "an uncalled constructor; call it, as in NAME { ... }" or "a " .. type(value)
 end
 
 -- The steady order of keys, numbers first.
@@ -72,12 +72,12 @@ end
 function check.provider(value)
 	if type(value) == "function" then return end
 	return "a function", nil, check.shown(value)
-		.. "; it says who the machines are, as does the one that static { \"10.0.0.11\" } makes"
+		.. "; use a provider, such as static { \"10.0.0.11\" }"
 end
 
 function check.marker(value)
 	if type(value) ~= "table" or type(value.read) ~= "function" or type(value.write) ~= "function" then
-		return "a marker, as file { path = \"/shared/etcd-marker.json\" },"
+		return "a marker store, such as file { path = \"/shared/etcd-marker.json\" },"
 	end
 	return nil, { read = value.read, write = value.write }
 end
@@ -88,22 +88,22 @@ function check.store(value)
 	for _, name in ipairs { "list", "get", "put", "remove" } do
 		made[name] = type(value) == "table" and value[name] or nil
 		if type(made[name]) ~= "function" then
-			return "a place for backups, as directory { path = \"/mnt/backups\" } or s3 { bucket = \"b\", prefix = \"p/\" },"
+			return "a backup store, such as directory { path = \"/mnt/backups\" } or s3 { bucket = \"b\", prefix = \"p/\" },"
 		end
 	end
-	made.what = type(value.what) == "string" and value.what or "the place for backups"
+	made.what = type(value.what) == "string" and value.what or "the backup store"
 	return nil, made
 end
 
 function check.text(value)
 	if type(value) ~= "string" or value == "" or value:find "%c" or not utf8.len(value) then
-		return "a string of one line that is not empty"
+		return "a non-empty, single-line string"
 	end
 end
 
 -- The name of a member.  The initial cluster is written as NAME=URL,NAME=URL, so a name has neither "=" nor ",".
 function check.member_name(value)
-	if check.text(value) or value:find "[,=]" then return "a name of one line without , and =" end
+	if check.text(value) or value:find "[,=]" then return "a single-line name without , or =" end
 end
 
 function check.name_or_function(value)
@@ -113,7 +113,7 @@ end
 
 function check.text_or_function(value)
 	if type(value) ~= "function" and check.text(value) then
-		return "a string that is not empty, or a function"
+		return "a non-empty string or a function"
 	end
 end
 
@@ -142,9 +142,9 @@ function check.whole(least, most, words)
 end
 
 check.port = check.whole(1, 65535)
-check.size = check.whole(1, 1000, "a whole number of machines, 1 or more")
+check.size = check.whole(1, 1000, "a whole number of nodes from 1 to 1000")
 check.status = check.whole(1, 255, "an exit status from 1 to 255")
-check.row = check.whole(0, 99, "the number of a row")
+check.row = check.whole(0, 99, "a rule number from 0 to 99")
 
 local function number(value)
 	return math.type(value) and value == value and value < math.huge
@@ -193,7 +193,7 @@ end
 
 -- A list of texts, which may be empty.
 function check.texts(value)
-	local words = "a list of texts"
+	local words = "a list of strings"
 	if type(value) ~= "table" then return words end
 	for key, one in pairs(value) do
 		local place = math.type(key) == "integer" and key >= 1 and key <= #value
@@ -202,7 +202,7 @@ function check.texts(value)
 end
 
 function check.word(value)
-	if type(value) ~= "string" or value:find "\0" then return "a word, which is a string," end
+	if type(value) ~= "string" or value:find "\0" then return "a string without NUL bytes" end
 end
 
 function check.argv(value)
@@ -212,10 +212,10 @@ function check.argv(value)
 	for _, key in ipairs(check.sorted(value)) do
 		local one, place = value[key], math.type(key) == "integer" and key >= 1 and key <= #value
 		if not place or type(one) ~= "string" or one:find "\0" then
-			return words, nil, ("%s as %s"):format(check.shown(one), place and "word " .. key or "the key " .. check.shown(key))
+			return words, nil, ("%s as %s"):format(check.shown(one), place and "item " .. key or "the key " .. check.shown(key))
 		end
 	end
-	if value[1] == "" then return words, nil, "an empty word first" end
+	if value[1] == "" then return words, nil, "an empty program name" end
 end
 
 function check.argv_or_function(value)
@@ -257,7 +257,7 @@ function check.fields(t, fields, open)
 		local wanted, used, got = field[1](value, key)
 		if used == nil then used = value end
 		if not wanted then made[key] = used return end
-		got = field.secret and value ~= nil and "another value, which is secret" or got or check.shown(value)
+		got = field.secret and value ~= nil and "an invalid value (redacted)" or got or check.shown(value)
 		faults[#faults + 1] = { key = key, why = ("%s expected, got %s"):format(wanted, got) }
 	end
 	for key, value in pairs(t) do
@@ -265,7 +265,7 @@ function check.fields(t, fields, open)
 		if field then
 			take(key, field, value)
 		elseif type(key) == "number" and not open then
-			faults[#faults + 1] = { key = key, why = "a name is missing before " .. check.shown(value) }
+			faults[#faults + 1] = { key = key, why = "a key is missing before " .. check.shown(value) }
 		elseif not open or type(key) == "string" and nearest.mistyped(key, names) then
 			local hint = nearest.hint(tostring(key), names)
 			meant[nearest.name(tostring(key), names) or 0] = true
@@ -391,7 +391,7 @@ local function is_setting(key, text)
 end
 
 function check.extra(value)
-	local words = "a table as in { ETCD_X = \"v\" }"
+	local words = "a table such as { ETCD_X = \"v\" }"
 	if type(value) ~= "table" then return words end
 	local out = {}
 	for key, v in pairs(value) do
@@ -402,7 +402,7 @@ function check.extra(value)
 		end
 		out[key] = tostring(v)
 		if not is_setting(key, out[key]) then
-			return "text in UTF-8, without a NUL byte, of less than 128 KiB", nil, key .. " = " .. check.shown(out[key])
+			return "UTF-8 text under 128 KiB without NUL bytes", nil, key .. " = " .. check.shown(out[key])
 		end
 	end
 	return nil, out

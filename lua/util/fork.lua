@@ -33,9 +33,9 @@ function apart.call(path, f, ...)
 		local first, second, third = f(table.unpack(args, 1, args.n))
 		return pack(first) .. pack(second) .. pack(third)
 	end, limit = LIMIT })
-	if code == "timeout" then return nil, ("%s does not answer: see to its server or its disk"):format(path), code end
+	if code == "timeout" then return nil, ("%s is unresponsive; check the mount and its server"):format(path), code end
 	if not ran then return nil, why, code end
-	if ran.status ~= 0 then error(("the process that asks %s has failed: %s"):format(path, ran.stderr), 0) end
+	if ran.status ~= 0 then error(("the child process accessing %s failed: %s"):format(path, ran.stderr), 0) end
 	return unpack(ran.stdout, 1)
 end
 

@@ -33,7 +33,7 @@ guarded.where = source.where
 function guarded.raised(value)
 	local kind = type(value)
 	if kind == "string" or kind == "number" then return tostring(value) end
-	return ("a %s was raised as an error, which tells no line; raise a string"):format(kind)
+	return ("a %s was raised as an error; pass a string to error() to get its file and line"):format(kind)
 end
 
 -- No inventory, plan or list is nested deeper or has more entries.  A table that does contains itself, or has no end.
@@ -47,7 +47,7 @@ function guarded.plain(value)
 	local count = 0
 	local function copied(one, depth)
 		if type(one) ~= "table" or sealed.is(one) then return one end
-		if depth > DEEPEST then error("a table nested too deeply, perhaps within itself", 0) end
+		if depth > DEEPEST then error("a table nested too deeply or containing itself", 0) end
 		local twin = {}
 		for k, v in next, one do
 			count = count + 1
@@ -79,8 +79,8 @@ end
 local function failure(what, f, why, code)
 	if why == nil then return nil end
 	if type(why) ~= "string" or why == "" then
-		return nil, ("%s returned nil and %s in the place of a message"):format(named(what, f),
-			type(why) == "string" and "an empty text" or type(why) == "number" and why or "a " .. type(why)), "usage"
+		return nil, ("%s returned nil and %s instead of an error message"):format(named(what, f),
+			type(why) == "string" and "an empty string" or type(why) == "number" and why or "a " .. type(why)), "usage"
 	end
 	if #why > LONGEST then why = why:sub(1, LONGEST):gsub("%s*%S*$", "") .. " ..." end
 	return nil, (why:gsub("%c+", " ")), CODES[code] and code or "usage"

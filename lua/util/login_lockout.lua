@@ -8,7 +8,7 @@ local refusals = {}
 local WHILE = 900 -- seconds, in which no service is known to lock an account for one try
 
 -- For messages.
-refusals.WORDS = ("it is not tried again for %d minutes unless it is changed"):format(WHILE // 60)
+refusals.WORDS = ("to avoid account lockout, these credentials are not retried for %d minutes"):format(WHILE // 60)
 
 -- Notes that a secret was refused.
 ---@param list table<string, table>  of whoever asks; {} at first

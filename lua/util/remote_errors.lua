@@ -47,11 +47,11 @@ end
 ---@return string?
 function remote.intruder(response, url)
 	if response.status == 407 then
-		return ("the proxy wants a login (%s)"):format(remote.proxy(url) or "no variable names one")
+		return ("the proxy requires authentication (%s)"):format(remote.proxy(url) or "no proxy variable is set")
 	end
 	if response.status // 100 ~= 3 then return nil end
 	local host = (response.headers.location or ""):match "^%a+://([^/?#]+)"
-	if host then return ("the answer redirects to %s, which is not followed"):format(host:match "[^@]*$") end
+	if host then return ("the response redirects to %s, which is not followed"):format(host:match "[^@]*$") end
 end
 
 return remote

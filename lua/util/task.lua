@@ -97,7 +97,7 @@ function task.within(seconds, f, ...)
 		return f(table.unpack(args, 1, args.n))
 	end, function()
 		core.sleep(seconds)
-		return nil, ("no end after %.3g s"):format(seconds), "timeout"
+		return nil, ("timed out after %.3g s"):format(seconds), "timeout"
 	end)
 end
 

@@ -28,8 +28,8 @@ describe("the command line", function()
 		for _, case in ipairs {
 			{ "output = { ['/x'] = function(c) return c.no.such end }, ", "output /x: template (.*/p.lua:1) failed: " },
 			{ "output = { ['/x'] = function() fs.write('/x', '') end }, ", "fs.write is not allowed in template" },
-			{ "output = { ['/x'] = function() return 7 end }, ", "a text expected, got 7" },
-			{ "exec = function() return { 1 } end, ", "exec .*a list of words, the program first, expected, got 1 as word 1" },
+			{ "output = { ['/x'] = function() return 7 end }, ", "a string expected, got 7" },
+			{ "exec = function() return { 1 } end, ", "exec .*a list of words, the program first, expected, got 1 as item 1" },
 			{ "", "ETCD_X contains", "extra = { ETCD_X = 'a b' }" },
 		} do
 			local text = ("return { %s%s }"):format(case[1], rest:format(case[3] or ""))

@@ -158,7 +158,7 @@ describe("register.all", function()
 		{ "raises", function() error "oh" end, "oh", "usage" },
 		{ "returns something else", function() return true end, "a registration, which is", "usage" },
 		{ "returns half of it", function() return { what = "x", values = {} } end, "no registration", "usage" },
-		{ "does not say what it is", function() return { values = {}, wanted = {} } end, "what: a string", "usage" },
+		{ "does not say what it is", function() return { values = {}, wanted = {} } end, "what: a non-empty, single-line string expected, got nothing", "usage" },
 		{ "hangs", function() task.sleep(600) end, " s, by the function at spec/cluster/registration_spec.lua:", "timeout" },
 	}
 	for _, case in ipairs(wrong) do
@@ -367,9 +367,9 @@ describe("register.finish", function()
 			tries = tries + 1
 			if tries == 1 then return nil, "dns prod: slower", "throttled" end
 			slept = slept + want.deadline - task.now()
-			return nil, "no end after 20 s", "timeout"
+			return nil, "timed out after 20 s", "timeout"
 		end)
 		assert.same({ nil, 2 }, { ok, tries })
-		assert.equal("register[1] is not registered: no end after 20 s; before that: dns prod: slower", why)
+		assert.equal("register[1] is not registered: timed out after 20 s; before that: dns prod: slower", why)
 	end)
 end)

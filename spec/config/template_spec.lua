@@ -83,7 +83,7 @@ describe("template", function()
 
 	local faults = {
 		{ "nonsense", "no template \"nonsense\"" }, { "../x", "no template" }, { "enf", "did you mean env%?" },
-		{ function() return 7 end, "template %(.*template_spec%.lua:%d+%): a text expected, got 7" },
+		{ function() return 7 end, "template %(.*template_spec%.lua:%d+%): a string expected, got 7" },
 		{ function() error "oh" end, "oh" }, { function(c) c.env.ETCD_NAME = "z" end, "returned nothing" },
 	}
 	for i, case in ipairs(faults) do
@@ -125,7 +125,7 @@ describe("template", function()
 	it("quotes a value for its reader", function()
 		local config = { role = "member", endpoints = {}, env = { ETCD_X = [[it's "100%"]] } }
 		local text = template.text [[{{ETCD_X|sh}} {{ ETCD_X | systemd }} {{ETCD_X|upstart}} {{ETCD_X|yaml}} {{ETCD_X|docker}}]]
-		assert.equal([['it'\''s "100%"' "it's \"100%%\"" "it's \"100%\"" "it's \"100%\"" it's "100%"]], text(config))
+		assert.equal([['it'\''s "100%"' "it's \"100%%\"" 'it'"'"'s "100%"' "it's \"100%\"" it's "100%"]], text(config))
 		config.env.ETCD_X = "a\nb"
 		local made, why = template.text("\n{{ETCD_X|docker}}", "x.conf")(config)
 		assert.is_nil(made)

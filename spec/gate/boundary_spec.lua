@@ -43,7 +43,7 @@ describe("the boundary to a policy's functions", function()
 
 	local providers = {
 		{ "return { instances = {} }", "discover %(.*p.lua:%d+%): no instance has an address of this machine" },
-		{ "return nil, 5", "discover %(.*p.lua:%d+%) returned nil and 5 in the place of a message" },
+		{ "return nil, 5", "discover %(.*p.lua:%d+%) returned nil and 5 instead of an error message" },
 		{ "return", "discover %(.*p.lua:%d+%) returned nothing" },
 		{ "local l = inventory(LIST) table.remove(l.instances, 1) return l", "p.lua:%d+%): this machine, \"a\", is not in the list" },
 		{ "LIST.desired = '3' return LIST", "p.lua:%d+%): desired: a whole number of machines expected, got \"3\"" },

@@ -242,7 +242,7 @@ describe("a backup", function()
 			backup = ("{ to = directory { path = %q } }"):format(dir),
 		} })
 		w:converge "a"
-		w.machines.a.run:says(dir .. " does not answer")
+		w.machines.a.run:says(dir .. " is unresponsive")
 		local page = http.request { url = ("http://%s:2382/livez"):format(w:address "a"), timeout = 5 }
 		assert.equal(200, page and page.status)
 		w:must_work "a"

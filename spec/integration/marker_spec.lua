@@ -162,14 +162,14 @@ describe("a marker", function()
 			keep = ("{ interval = 0.5, lease = 2, listen = %q }"):format(w:address "a" .. ":2382"),
 		} })
 		assert.equal(id, w:converge "a")
-		w.machines.a.run:says "shared/marker.json does not answer: see to its server or its disk"
+		w.machines.a.run:says "shared/marker.json is unresponsive; check the mount and its server"
 		world.wait(function() return (supervised.ready(w, "a")) end, 20, "a is ready")
 		w:stop "a"
 
 		w:list { "b" }
 		local code, run = w:ends("b", { "--timeout", "3", wrap = hanging })
 		assert.equal(3, code)
-		assert.truthy(run:log():find("the marker cannot be read: no end after", 1, true), run:log())
+		assert.truthy(run:log():find("the marker cannot be read: timed out after", 1, true), run:log())
 		assert.is_false(w:claimed "b")
 	end)
 

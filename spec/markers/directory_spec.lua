@@ -62,7 +62,7 @@ describe("a directory for backups", function()
 		})
 		os.execute("mkfifo " .. here:path "hangs")
 		store = hangs { path = here:path "b" }
-		assert.same({ nil, here:path "b does not answer: see to its server or its disk", "timeout" },
+		assert.same({ nil, here:path "b is unresponsive; check the mount and its server", "timeout" },
 			{ store.put("x.db", parts("a", "b")) })
 		assert.same({}, store.list())
 	end)

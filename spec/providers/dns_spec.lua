@@ -183,7 +183,7 @@ describe("machines in DNS", function()
 
 	it("need options that are right", function()
 		for words, make in pairs {
-			["srv: domain: a string of one line that is not empty expected, got nothing"] = function() srv {} end,
+			["srv: domain: a non-empty, single-line string expected, got nothing"] = function() srv {} end,
 			["srv: unknown option serwer"] = function() srv { domain = "x", serwer = "127.0.0.1" } end,
 			["srv: server: the ADDRESS or ADDRESS:PORT"] = function() srv { domain = "x", server = "ns.example.com" } end,
 			["names: no host name is given"] = function() names { desired = 3 } end,

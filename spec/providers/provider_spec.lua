@@ -236,8 +236,8 @@ describe("provider.json", function()
 
 	local whole = { endpoint = "http://x", path = "/", machine = {} }
 	for what, change in pairs {
-		["endpoint: a string that is not empty, or a function expected, got nothing"] = { endpoint = false },
-		["path: a string of one line that is not empty expected, got nothing"] = { path = false },
+		["endpoint: a non-empty string or a function expected, got nothing"] = { endpoint = false },
+		["path: a non-empty, single-line string expected, got nothing"] = { path = false },
 		["machine: a table expected, got nothing"] = { machine = false },
 		["self: an id, an address, or { url = ... } expected, got 7"] = { self = 7 },
 		["token_variable: an environment variable name expected"] = { token_variable = { 7 } },

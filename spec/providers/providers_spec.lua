@@ -54,7 +54,7 @@ describe("providers.static", function()
 	local wrong = {
 		{ {}, "the list of instances is empty" }, { { "127.0.0.2", slef = "x" }, "unknown option slef; did you mean self" },
 		{ { "127.0.0.2", self = "z" }, "self = \"z\" is not in the list" },
-		{ { "127.0.0.2", file = "x" }, "either `file = PATH` or a list" }, { { file = 7 }, "static: file: a string" },
+		{ { "127.0.0.2", file = "x" }, "either `file = PATH` or a list" }, { { file = 7 }, "static: file: a non-empty, single-line string" },
 		{ { "127.0.0.2", "127.0.0.2" }, "two instances" }, { { "10.0.0.256" }, "address: an IP address" },
 		{ { { id = "a", stat = "live" } }, "instance a: unknown key stat" }, { { 7 }, "static: 1: an address, a host name or a table expected, got 7" },
 	}
@@ -160,7 +160,7 @@ describe("providers.command", function()
 
 	local wrong = {
 		{ {}, "a program expected" }, { { "x", timeuot = 1 }, "unknown option timeuot; did you mean timeout?" },
-		{ { "x", timeout = 0 }, "timeout: a positive duration" }, { { "x", 7 }, "command: 2: a word, which is a string, expected, got 7" },
+		{ { "x", timeout = 0 }, "timeout: a positive duration" }, { { "x", 7 }, "command: 2: a string without NUL bytes expected, got 7" },
 	}
 	for i, case in ipairs(wrong) do
 		it(("raises for what is wrong in the policy (%d)"):format(i), function()

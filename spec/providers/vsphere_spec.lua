@@ -18,7 +18,7 @@ describe("vsphere", function()
 
 	for words, more in pairs {
 		["unknown option rol; did you mean role?"] = { rol = "x" }, ["server: HOST or HOST:PORT expected"] = { server = "https://vc" },
-		["server or endpoint is required"] = { server = false }, ["user: a string of one line"] = { user = false },
+		["server or endpoint is required"] = { server = false }, ["user: a non-empty, single-line string"] = { user = false },
 		["set password or password_file, not both"] = { password_file = "/x" },
 		["insecure cannot be combined with ca or thumbprint"] = { insecure = true, ca = "/x" },
 		["a selector is required"] = { role = false },

@@ -121,7 +121,7 @@ end)
 describe("target_group", function()
 	local wrong = {
 		{ nil, "a table of options expected" }, { {}, "either name or arn" }, { { name = "a", arn = "b" }, "either name or arn" },
-		{ { nam = "a" }, "unknown option nam; did you mean name%?" }, { { name = "" }, "name: a string of one line" },
+		{ { nam = "a" }, "unknown option nam; did you mean name%?" }, { { name = "" }, "name: a non%-empty, single%-line string" },
 		{ { name = "a", port = 0 }, "port: " }, { { name = "a", adopt = 1 }, "adopt: true or false" },
 	}
 	for i, case in ipairs(wrong) do

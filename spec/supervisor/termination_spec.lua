@@ -134,7 +134,7 @@ describe("a notice", function()
 		local returns = kept.policy.notice
 		kept.policy.notice = function() task.event():wait() end
 		local said = scratch.logged(hasty.see, kept, { me = {}, probes = {} })
-		assert.matches("cannot check for a termination notice: no end after", said[1])
+		assert.matches("cannot check for a termination notice: timed out after", said[1])
 		kept.policy.notice = returns
 		see()
 		assert.equal("it is replaced", kept.notice.why)

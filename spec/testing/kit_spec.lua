@@ -71,7 +71,7 @@ describe("testing.facts", function()
 	end)
 
 	local wrong = {
-		{ { machines = ABC }, "me: a string" }, { { me = "x", machines = ABC }, "me: x is not in machines" },
+		{ { machines = ABC }, "me: a non%-empty, single%-line string" }, { { me = "x", machines = ABC }, "me: x is not in machines" },
 		{ { me = "a", machines = { a = "lvie" } }, "machines: one of .* got a = \"lvie\"; did you mean live%?" },
 		{ { me = "a", machines = ABC, answers = { a = 7 } }, "answers: one of .* got a = 7" },
 		{ { me = "a", machines = ABC, answres = {} }, "unknown option answres; did you mean answers%?" },

@@ -20,17 +20,17 @@ describe("check.fields", function()
 	end)
 
 	local wrong = {
-		{ {}, "zone: a string of one line that is not empty expected, got nothing" },
+		{ {}, "zone: a non-empty, single-line string expected, got nothing" },
 		{ { zone = "z", prot = 1 }, "unknown key prot; did you mean port?" },
 		{ { zoen = "z" }, "unknown key zoen; did you mean zone?" },
 		{ { zone = "z", port = 0 }, "port: a whole number from 1 to 65535 expected, got 0" },
-		{ { zone = "z", 7 }, "1: a string of one line that is not empty expected, got 7" },
-		{ { zone = "z", key = "hunter2\n" }, "key: a string of one line that is not empty expected, got another value, which is secret" },
-		{ { zone = print }, "zone: a string of one line that is not empty expected, got a function" },
+		{ { zone = "z", 7 }, "1: a non-empty, single-line string expected, got 7" },
+		{ { zone = "z", key = "hunter2\n" }, "key: a non-empty, single-line string expected, got an invalid value (redacted)" },
+		{ { zone = print }, "zone: a non-empty, single-line string expected, got a function" },
 		{ { zone = setmetatable({}, { __call = print }) },
-			"zone: a string of one line that is not empty expected, got a maker; call it, as in NAME { ... }" },
-		{ { zone = ("x"):rep(80) .. "\n" }, 'zone: a string of one line that is not empty expected, got "' .. ("x"):rep(57) .. '..."' },
-		{ { zone = "\xff" }, 'zone: a string of one line that is not empty expected, got "\\255"' },
+			"zone: a non-empty, single-line string expected, got an uncalled constructor; call it, as in NAME { ... }" },
+		{ { zone = ("x"):rep(80) .. "\n" }, 'zone: a non-empty, single-line string expected, got "' .. ("x"):rep(57) .. '..."' },
+		{ { zone = "\xff" }, 'zone: a non-empty, single-line string expected, got "\\255"' },
 	}
 	for _, case in ipairs(wrong) do
 		it("tells " .. case[2], function()
@@ -51,7 +51,7 @@ describe("check.fields", function()
 	it("has a field for every other name, or for none, or leaves out what is not misspelt", function()
 		assert.same({ role = "etcd" }, check.fields({ role = "etcd" }, { ["*"] = check.text }))
 		local _, faults = check.fields({ "etcd" }, { ["*"] = check.text })
-		assert.equal('1: a name is missing before "etcd"', check.told(faults[1]))
+		assert.equal('1: a key is missing before "etcd"', check.told(faults[1]))
 		assert.same({ what = "x" }, check.fields({ what = "x", something = 1, 7 }, { what = check.text }, true))
 		_, faults = check.fields({ waht = "x" }, { what = check.text }, true)
 		assert.equal("unknown key waht; did you mean what?", check.told(faults[1]))
@@ -106,7 +106,7 @@ describe("a check", function()
 		assert.same({ "/d", "/", "/" }, { select(2, check.data_dir "/d//"), select(2, check.data_dir "/"), (select(2, check.data_dir "//")) })
 		assert.same({ read = nothing, write = nothing }, (select(2, check.marker { read = nothing, write = nothing, x = 1 })))
 		local store = build.with({ what = "the shelf" }, STORE)
-		assert.same({ "the shelf", "the place for backups" }, { select(2, check.store(store)).what, select(2, check.store(STORE)).what })
+		assert.same({ "the shelf", "the backup store" }, { select(2, check.store(store)).what, select(2, check.store(STORE)).what })
 	end)
 
 	it("knows where etcd does not listen: at a host name, and by a URL without a port or with a path", function()
@@ -121,7 +121,7 @@ describe("a check", function()
 		assert.same({ '"live" or "dead"', nil, '"lvie"; did you mean live?' }, { kinds "lvie" })
 		assert.same({ '"live" or "dead"' }, { kinds "somewhere else" })
 		local function got(name, value) return (select(3, check[name](value))) end
-		assert.same({ "an empty list", "7 as word 2", '7 as the key "x"', "ETCD_X = a table" },
+		assert.same({ "an empty list", "7 as item 2", '7 as the key "x"', "ETCD_X = a table" },
 			{ got("argv", {}), got("argv", { "etcd", 7 }), got("argv", { "etcd", x = 7 }), got("extra", { ETCD_X = {} }) })
 	end)
 

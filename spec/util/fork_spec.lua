@@ -21,7 +21,7 @@ describe("a function called in a process of its own", function()
 
 	it("raises what was raised there", function()
 		local _, why = pcall(apart.call, "/mnt", function() error "no such thing" end)
-		assert.matches("^the process that asks /mnt has failed: spec/.*: no such thing$", why)
+		assert.matches("^the child process accessing /mnt failed: spec/.*: no such thing$", why)
 	end)
 
 	it("holds nobody up while its disk does not answer", function()
@@ -36,7 +36,7 @@ describe("a function called in a process of its own", function()
 				task.sleep(0.01)
 			end
 		end)
-		assert.same({ nil, "/mnt does not answer: see to its server or its disk", "timeout" },
+		assert.same({ nil, "/mnt is unresponsive; check the mount and its server", "timeout" },
 			{ apart.call("/mnt", function() io.open(here:path "hangs") end) })
 		other:cancel()
 		assert.is_true(turns > 3)

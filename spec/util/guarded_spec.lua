@@ -40,7 +40,7 @@ describe("guarded", function()
 		assert.same({ nil, "no answer yet", "timeout" }, call(nil, "no\nanswer\tyet", "timeout"))
 		assert.same({ nil, "no", "usage" }, call(nil, "no", "odd"))
 		assert.same({}, call(nil))
-		for words, why in pairs { ["nil and a table in the place"] = {}, ["nil and an empty text in the place"] = "", ["nil and 7 in the place"] = 7 } do
+		for words, why in pairs { ["nil and a table instead of"] = {}, ["nil and an empty string instead of"] = "", ["nil and 7 instead of"] = 7 } do
 			local answer = call(nil, why)
 			assert.matches("^f %(.*guarded_spec.lua:%d+%) returned " .. words, answer[2])
 			assert.equal("usage", answer[3])

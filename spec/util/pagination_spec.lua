@@ -34,8 +34,8 @@ describe("pages", function()
 		{ "a later one does not come in time", { { { 1 }, "a" }, { nil, "late", "timeout" } }, "late", "timeout", 2 },
 		{ "a token that ends again and again", { { { 1 }, "a" }, { nil, "old", "http" }, { { 1 }, "a" }, { nil, "old", "http" },
 			{ { 1 }, "a" }, { nil, "old", "http" } }, "old", "http", 6 },
-		{ "a token that comes twice", { { { 1 }, "a" }, { { 2 }, "a" } }, "read already", "parse", 2 },
-		{ "tokens in a circle", { { { 1 }, "a" }, { { 2 }, "b" }, { { 3 }, "a" } }, "read already", "parse", 3 },
+		{ "a token that comes twice", { { { 1 }, "a" }, { { 2 }, "a" } }, "repeated a page token", "parse", 2 },
+		{ "tokens in a circle", { { { 1 }, "a" }, { { 2 }, "b" }, { { 3 }, "a" } }, "repeated a page token", "parse", 3 },
 	}
 	for _, case in ipairs(bad) do
 		it("are no answer: " .. case[1], function()
@@ -55,6 +55,6 @@ describe("pages", function()
 			return {}, tostring(n)
 		end)
 		assert.is_nil(all)
-		assert.truthy(why:find("^list: more than"), why)
+		assert.truthy(why:find("^list: .*more than 1000 pages"), why)
 	end)
 end)

@@ -81,7 +81,7 @@ describe("task", function()
 			end)
 
 			it("gives up after a time", function()
-				assert.same({ nil, "no end after 0.01 s", "timeout" },
+				assert.same({ nil, "timed out after 0.01 s", "timeout" },
 					{ call(function() return task.within(0.01, task.sleep, 1000) end) })
 				assert.is_true(call(function() return task.within(1000, task.sleep, 0.001) end))
 				assert.same({ 1, 2 }, { call(function() return task.within(1000, function(...) return ... end, 1, 2) end) })

@@ -186,7 +186,7 @@ describe("program", function()
 		local why_not = { nil, "Permission denied", "denied" }
 		proc.run = function() return table.unpack(why_not, 1, 3) end
 		assert.matches("would not start: Permission denied$", unfit(note))
-		why_not = { nil, "no end after 10 s", "timeout" }
+		why_not = { nil, "timed out after 10 s", "timeout" }
 		assert.is_nil(unfit(note), "a slow one may start")
 		proc.run = run
 		here:remove()

@@ -141,9 +141,9 @@ describe("sdk.aws.api.request", function()
 
 	it("says who answers in the place of AWS", function()
 		answers { status = 407, body = "" }
-		assert.equal("ec2 DescribeTags in eu-west-1: status 407; the proxy wants a login (no variable names one)", fails("http", ask()))
+		assert.equal("ec2 DescribeTags in eu-west-1: status 407; the proxy requires authentication (no proxy variable is set)", fails("http", ask()))
 		answers { status = 302, body = "", headers = { Location = "https://me:hush@login.example/x" } }
-		assert.equal("ec2 DescribeTags in eu-west-1: status 302; the answer redirects to login.example, which is not followed", fails("http", ask()))
+		assert.equal("ec2 DescribeTags in eu-west-1: status 302; the response redirects to login.example, which is not followed", fails("http", ask()))
 	end)
 
 	local no_answers = {
@@ -369,7 +369,7 @@ describe("sdk.aws.api.request", function()
 			assert.matches("^ec2 DescribeTags: credentials from the container's service", fails("auth", ask()))
 			request = fake.fresh "sdk.aws.api.request"
 			both({ key "AKOLD", { ["do"] = "hang" } }, { ec2_error(400, "ExpiredToken") })
-			assert.matches("^ec2 DescribeTags: no end after", fails("timeout", ask { deadline = task.now() + 2 }))
+			assert.matches("^ec2 DescribeTags: timed out after", fails("timeout", ask { deadline = task.now() + 2 }))
 		end)
 	end)
 

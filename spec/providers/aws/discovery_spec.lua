@@ -298,7 +298,7 @@ describe("providers.aws", function()
 
 	local wrong = {
 		{ "asg", "etcd", "aws.asg: a table of options expected" }, { "asg", { nmae = "x" }, "aws.asg: unknown option nmae; did you mean name" },
-		{ "asg", { name = "" }, "aws.asg: name: a string of one line" }, { "asg", { name = 7 }, "aws.asg: name: a string of one line" },
+		{ "asg", { name = "" }, "aws.asg: name: a non-empty, single-line string" }, { "asg", { name = 7 }, "aws.asg: name: a non-empty, single-line string" },
 		{ "asg", { name = "x", region = "a", regions = { "a" } }, "region or regions, not both" },
 		{ "asg", { region = "here-1" }, "name the group as well as the region" },
 		{ "asg", { name = "x", region = "eu west" }, "aws.asg: region: the name of a region expected, got \"eu west\"" },
@@ -306,7 +306,7 @@ describe("providers.aws", function()
 		{ "asg", { name = "x", regions = { "a", "a" } }, "each once, expected, got \"a\" twice" },
 		{ "asg", { name = "x", regions = { 1 } }, "aws.asg: regions: a list of regions, each once, expected, got 1" },
 		{ "tags", nil, "aws.tags: a table of options expected" }, { "tags", {}, "one tag at least" },
-		{ "tags", { "etcd" }, "aws.tags: 1: a name is missing before \"etcd\"" },
+		{ "tags", { "etcd" }, "aws.tags: 1: a key is missing before \"etcd\"" },
 		{ "tags", { role = { "a" } }, "aws.tags: role: the value of a tag" }, { "tags", { regions = { "a" } }, "one tag at least" },
 		{ "tags", { role = "x", regions = "a" }, "aws.tags: regions: a list of regions, each once, expected" },
 	}
@@ -314,13 +314,13 @@ describe("providers.aws", function()
 		it("refuses what is wrong in the policy: " .. case[3], function()
 			local fine, why = pcall(function() local f = aws[case[1]](case[2]); return f end)
 			assert.is_false(fine)
-			assert.truthy(why:find("machines_spec.lua:", 1, true), why)
+			assert.truthy(why:find("discovery_spec.lua:", 1, true), why)
 			assert.truthy(why:find(case[3], 1, true), why)
 		end)
 	end
 
 	it("offers what it asks with to policies", function()
-		assert.equal(require "sdk.aws.api.request", aws.request)
+		assert.equal(require "sdk.aws".request, aws.request)
 		assert.equal(require "sdk.aws.s3".get, aws.s3.get)
 	end)
 end)
