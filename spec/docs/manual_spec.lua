@@ -92,32 +92,3 @@ describe("the page on AWS", function()
 		assert.same(there, written)
 	end)
 end)
-
-describe("the manual's reference", function()
-	local sandbox, modules = require "config.sandbox", require "config.modules"
-
-	for library in ("flags fs http ids inherited inventory json log net options task template xml"):gmatch "%l+" do
-		local text = section("### " .. library)
-
-		it("has every function of " .. library .. ", and no other", function()
-			local names, registered = {}, {}
-			for _, one in ipairs(rows(text)) do names[#names + 1] = one.code:match("^" .. library .. "%.([%w_]+)") end
-			local module = require(modules.libraries[library])
-			local below = getmetatable(module) and getmetatable(module).__index or {}
-			for _, from in ipairs { below, module } do
-				for name in pairs(from) do
-					local hidden = modules.hidden[library] and modules.hidden[library][name]
-					registered[#registered + 1] = not hidden and name or nil
-				end
-			end
-			table.sort(names)
-			table.sort(registered)
-			assert.same(registered, names)
-		end)
-
-		it("has an example of " .. library .. " that holds", function()
-			local example = assert(text:match "```lua\n(.-)```", library)
-			assert(load(example, "=" .. library, "t", sandbox.make {}))()
-		end)
-	end
-end)

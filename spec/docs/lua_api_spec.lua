@@ -1,0 +1,58 @@
+-- docs/reference/lua-api.md lists exactly the public names, and its examples run.
+-- SPDX-License-Identifier: MIT
+local fs = require "core.fs"
+local libraries = require "config.libraries"
+local sandbox = require "config.sandbox"
+local sorted = require "util.check".sorted
+
+local PAGE = assert(fs.read "docs/reference/lua-api.md")
+
+-- The sections that document a global, if not the one of its name.
+local SECTIONS = { options = { "sdk.options" }, inventory = { "sdk.inventory" }, template = { "template", "sdk.template" } }
+
+local function documented(library)
+	local names = {}
+	for _, heading in ipairs(SECTIONS[library] or { library }) do
+		local section = (PAGE .. "\n#"):match("\n### " .. heading:gsub("%.", "%%.") .. "\n(.-)\n#") or ""
+		for cell in section:gmatch "\n| (`.-) |" do
+			for name in cell:gmatch "`([%w_.]+)[^`]*`" do names[name] = true end
+		end
+	end
+	return sorted(names)
+end
+
+local function exported(library, module)
+	local names, hidden = {}, libraries.hidden[library] or {}
+	local inherited = (getmetatable(module) or {}).__index
+	for _, fields in ipairs { module, type(inherited) == "table" and inherited or nil } do
+		for name, value in pairs(fields) do
+			names[name] = not hidden[name] or nil
+			for inner, field in pairs(type(value) == "table" and value or {}) do
+				if type(field) == "function" then names[name], names[name .. "." .. inner] = nil, true end
+			end
+		end
+	end
+	return sorted(names)
+end
+
+describe("docs/reference/lua-api.md", function()
+	local public = {}
+	for name, module in pairs(libraries.globals) do public[name] = module end
+	for name in pairs(libraries.modules) do public[name] = name:match "^sdk%..*" end
+
+	for _, name in ipairs(sorted(public)) do
+		it("documents every name of " .. name .. ", and no other", function()
+			assert.equal(table.concat(exported(name, require(public[name])), " "), table.concat(documented(name), " "))
+		end)
+	end
+
+	it("documents no module that does not exist", function()
+		for heading in PAGE:gmatch "\n### ([^\n]+)" do assert.truthy(public[heading], heading) end
+	end)
+
+	for example in PAGE:gmatch "```lua\n(.-)```" do
+		it("runs the example " .. example:match "[^\n]+", function()
+			assert(load(example, "=example", "t", sandbox.make {}))()
+		end)
+	end
+end)
