@@ -10,7 +10,6 @@ local log = require "core.log"
 local modules = require "config.modules"
 local policies = require "config.load"
 local sandbox = require "config.sandbox"
-local task = require "core.task"
 local template = require "config.template"
 
 local policy_file = {}
@@ -36,7 +35,7 @@ end
 -- Returns the first error.
 local function load_overrides()
 	for _, name in ipairs(modules.nested_overrides()) do
-		local ok, raised = task.pure("the top level of " .. name, guarded.CPU_LIMIT, modules.require, name)
+		local ok, raised = pcall(modules.require, name)
 		if not ok then return ("cannot load %s: %s"):format(name, guarded.raised(raised)) end
 	end
 end

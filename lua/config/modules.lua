@@ -5,8 +5,10 @@
 --
 -- Every script runs in the sandbox, built-in or not. It can require libraries and other scripts, but not the engine.
 -- SPDX-License-Identifier: MIT
+local check = require "util.check"
 local embed = require "core.embed"
 local fs = require "core.fs"
+local guarded = require "util.guarded"
 local legacy = require "config.legacy"
 local libraries = require "config.libraries"
 local log = require "core.log"
@@ -17,6 +19,7 @@ local sealed = require "util.sealed"
 local shipped = require "config.shipped"
 local source = require "util.source"
 local stdlib = require "config.stdlib"
+local task = require "core.task"
 local textfile = require "util.textfile"
 
 local modules = {
@@ -26,17 +29,21 @@ local modules = {
 }
 
 local loaded = {} -- by name
-local paths = {} -- of the loaded modules that came from files
+local paths = {} -- of the modules that came from files, including those that failed to load
+local produced = setmetatable({}, { __mode = "k" }) -- every value that this loader has returned
 local stale = false -- the search path has changed since they were loaded
 local LOADING = {}
 
 -- Returns the loaded scripts that a new search path leaves valid: the built-in ones, unless one of them may hold, or
 -- now needs, an override.
 local function reusable()
+	for name in pairs(paths) do
+		if shipped.names[name] then return {} end
+	end
 	local kept = {}
 	for name, value in pairs(loaded) do
 		if shipped.names[name] then
-			if paths[name] or modules.find(name) then return {} end
+			if modules.find(name) then return {} end
 			kept[name] = value
 		end
 	end
@@ -145,12 +152,10 @@ local function script_require(name)
 	if type(name) ~= "string" then error("require: a module name expected", 2) end
 	local library = libraries.get(name, script_realm)
 	if library then return library end
-	if debug.getinfo(2, "S").source:find "^@lua/" and not shipped.names[name] then return require(name) end -- UNCONVERTED
 	return modules.require(name)
 end
 
 local script_env = stdlib.environment({ require = script_require }, function(_, name)
-	if debug.getinfo(2, "S").source:find "^@lua/" and _G[name] then return _G[name] end -- UNCONVERTED
 	local ok, value = pcall(function() return (modules.env or _G)[name] end)
 	if ok then return value end
 	error(type(value) == "string" and value:gsub("^%S*config/modules%.lua:%d+: ", "") or value, 2)
@@ -162,14 +167,20 @@ local function run_builtin(name)
 	return chunk(name)
 end
 
+-- Returns what the override of a nested script lacks, since other scripts call its functions by name.
+local function expected_interface(builtin, value)
+	if callable(builtin) then return not callable(value) and "a function" or nil end
+	if type(value) ~= "table" then return "a table" end
+	for _, key in ipairs(check.sorted(builtin)) do
+		if type(builtin[key]) == "function" and not callable(value[key]) then return "a table with the function " .. key end
+	end
+end
+
 -- Returns what a script should have returned instead of this value; nil if the value is acceptable.
 local function expected_result(name, value)
 	local kind = kind_of(name)
 	if kind == "templates" then return type(value) ~= "function" and "a function (a template)" or nil end
-	if not kind then
-		local expected = shipped.names[name] and type(run_builtin(name))
-		return expected and expected ~= type(value) and "a " .. expected or nil
-	end
+	if not kind then return shipped.names[name] and expected_interface(run_builtin(name), value) end
 	if callable(value) then return nil end
 	if shipped.names[name] and callable(run_builtin(name)) then return "a constructor (a function or callable table)" end
 	return type(value) ~= "table" and "a constructor, or a table of constructors" or nil
@@ -204,6 +215,13 @@ local function run_file(name, path)
 	return kind and kind ~= "templates" and type(value) == "function" and strict(path, value) or value
 end
 
+-- Like pcall. An overridden rule has its own CPU limit, so that an endless loop in it does not fail the policy file.
+local function run(name, path)
+	if not path then return pcall(run_builtin, name) end
+	if kind_of(name) or not shipped.names[name] then return pcall(run_file, name, path) end
+	return task.pure("the top level of " .. path, guarded.CPU_LIMIT, run_file, name, path)
+end
+
 local function unknown(name)
 	local known = {}
 	for _, row in ipairs(modules.list()) do
@@ -219,6 +237,9 @@ end
 -- Returns a script: the user's file if there is one, otherwise the built-in. Raises if it cannot be loaded.
 function modules.require(name)
 	if stale then loaded, paths, stale = reusable(), {}, false end
+	-- A spec may stub a built-in script through package.loaded.
+	local stub = shipped.names[name] and package.loaded[name]
+	if stub and not produced[stub] and not modules.find(name) then return stub end
 	if loaded[name] == LOADING then
 		error(("module %q requires itself, directly or indirectly"):format(name), 2)
 	elseif loaded[name] ~= nil then
@@ -227,9 +248,10 @@ function modules.require(name)
 	local path = modules.find(name)
 	if not path and not shipped.names[name] then error(unknown(name), 2) end
 	loaded[name], paths[name] = LOADING, path
-	local fine, value = pcall(path and run_file or run_builtin, name, path)
+	local fine, value = run(name, path)
 	loaded[name] = fine and value or nil
 	if not fine then error(value, 0) end
+	produced[value] = true
 	return value
 end
 

@@ -20,6 +20,9 @@ local request = lazy "sdk.aws.api.request"
 ---@field ca string?  path of its CA certificate
 ---@field kms_key string?  encrypts new objects with SSE-KMS
 ---@field region string?
+---@field endpoint string?  URL of an S3-compatible server
+---@field ca string?  CA certificate file
+---@field kms_key string?  for uploads
 ---@field deadline number?
 
 ---@class S3Upload: S3Object

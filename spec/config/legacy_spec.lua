@@ -87,6 +87,13 @@ describe("a policy of the first release", function()
 		assert.is_nil(load("return ('').added_by_policy", "@lua/cluster/boot.lua")())
 	end)
 
+	it("gets the stub that a spec puts in package.loaded", function()
+		finally(function() package.loaded["providers.command"] = nil end)
+		local path = here:write("p.lua", "return { discover = command { 'true' } }")
+		package.loaded["providers.command"] = function() return next end
+		assert.equal(next, assert(require "config.load".load(path)).discover)
+	end)
+
 	for code, replacement in pairs {
 		["require 'core.proc'.exec { 'true' }"] = "policy key exec", ["require 'core.gate'"] = "sdk.plan",
 		["require 'core.etcd'"] = "ids.hex", ["require 'aws.request'"] = "sdk.aws", ["require 'io'"] = "sdk.subprocess",

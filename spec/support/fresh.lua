@@ -12,8 +12,8 @@ local function script(name, fakes)
 	if not modules.dirs[1] then modules.setup {} end
 	local path = modules.find(name)
 	local env = stdlib.environment({
-		require = function(other) return fakes[other] or libraries.get(other) or require(other) end,
-	}, function(_, global) return _G[global] end) -- UNCONVERTED
+		require = function(other) return fakes[other] or libraries.get(other) or modules.require(other) end,
+	}, function(_, global) error("unknown global " .. global, 2) end)
 	return assert(load(path and fs.read(path) or embed.source(name), "@" .. (path or name), "t", env))(name)
 end
 

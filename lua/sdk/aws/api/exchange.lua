@@ -5,6 +5,7 @@
 local arguments = require "sdk.aws.api.arguments"
 local backoff = require "util.backoff"
 local clock = require "sdk.aws.api.clock"
+local duration = require "util.duration"
 local endpoints = require "sdk.aws.api.endpoints"
 local errors = require "sdk.aws.api.errors"
 local http = require "core.http"
@@ -77,7 +78,7 @@ local function send(call, endpoint, keys)
 	response, why, code = http.request {
 		url = call.url, method = call.method, body = call.body, headers = call.headers,
 		keep = call.reads, proxy = true, limit = LIMIT, tls = ca and { ca = ca }, connect_timeout = CONNECT,
-		timeout = math.max(0.001, math.min(call.o.patience or PATIENCE, call.deadline - task.now())),
+		timeout = math.max(0.001, math.min(duration.seconds(call.o.patience) or PATIENCE, call.deadline - task.now())),
 		sign = keys and {
 			service = endpoint.service, region = endpoint.signing_region, time = call.sent + call.offset,
 			access_key = keys.access_key, secret_key = keys.secret_key, token = keys.token,

@@ -1,0 +1,68 @@
+-- Every built-in script works as an exported copy: in its own specs, and on a real cluster.
+-- SPDX-License-Identifier: MIT
+local assert = require "luassert"
+local fs = require "core.fs"
+local proc = require "core.proc"
+local scratch = require "spec.support.scratch"
+local scripts = require "spec.support.scripts"
+local shipped = require "config.shipped"
+local world = require "spec.integration.world"
+
+describe("exported scripts", function()
+	local copies
+	before_each(function()
+		copies = scratch.new()
+		scripts.export_all(copies.dir)
+	end)
+	after_each(function() copies:remove() end)
+
+	for _, kind in ipairs(shipped.kinds) do
+		it("pass the specs in spec/" .. kind, function()
+			local files = assert(proc.run { "find", "spec/" .. kind, "-name", "*_spec.lua" }).stdout
+			assert.not_equal("", files)
+			for file in files:gmatch "[^\n]+" do
+				local result = assert(proc.run {
+					scripts.binary, "lua", arg[0], "--ignore-lua", "--helper=spec/support/only_copies.lua", file,
+					env = { ETCD_BOOTSTRAP_PATH = copies.dir }, timeout = 600,
+				})
+				assert.equal(0, result.status, file .. "\n" .. result.stdout .. result.stderr)
+			end
+		end)
+	end
+
+	world.it("bootstrap a cluster and replace a member", function(w)
+		for name in pairs(shipped.names) do
+			local file = name:gsub("%.", "/") .. ".lua"
+			copies:write(file, ("log.info 'loaded the copy of %s' %s"):format(name, fs.read(copies:path(file))))
+		end
+		w:list { "a", "b", "c" }
+		w:boot_all("a b c", { "--path", copies.dir })
+		local cluster = w:converge "a b c"
+		w:must_put("a", "key", "value")
+		w:kill "c"
+		w:list { "a", "b", { "c", state = "dead" }, "d" }
+		local replacement = w:boot("d", { "--path", copies.dir })
+		assert.equal(cluster, w:converge "a b d")
+		w:must_get("d", "key", "value")
+		for _, name in ipairs { "providers.static", "policies.steady", "policies.rules.eviction", "templates.env" } do
+			assert.matches("loaded the copy of " .. name, replacement:log(), 1, true)
+		end
+	end)
+
+	world.it("start intact data when they are broken", function(w)
+		w:founded "a"
+		w:must_put("a", "key", "value")
+		for file, text in pairs {
+			["policies/rules/eviction.lua"] = "return {",
+			["policies/rules/data.lua"] = "error 'broken'",
+			["providers/static.lua"] = "return function() return function() error 'broken' end end",
+		} do
+			local original = fs.read(copies:path(file))
+			copies:write(file, text)
+			w:stop "a"
+			w:boot("a", { "--path", copies.dir })
+			w:must_get("a", "key", "value")
+			copies:write(file, original)
+		end
+	end)
+end)
