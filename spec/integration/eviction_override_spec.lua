@@ -31,5 +31,6 @@ describe("an edited eviction rule", function()
 			w.machines[name].run:kill "HUP"
 		end
 		w:converge "a b d"
+		supervised.stop_all(w, "a b")
 	end)
 end)

@@ -57,6 +57,7 @@ for command, start in pairs { run = function(w, name) return w:boot(name) end, s
 			for _, name in ipairs(nodes) do start(w, name) end
 			w:converge "d e f"
 			w:must_get("d", "key", "value")
+			for _, name in ipairs(nodes) do w:stop(name) end
 		end)
 
 		world.it("lets one node that saw the old cluster hold back the others until it is overridden", function(w)
@@ -72,6 +73,8 @@ for command, start in pairs { run = function(w, name) return w:boot(name) end, s
 			w:stop "d"
 			w:boot("d", { verb = command, "--override", "previous-cluster" }):says "previous-cluster is disabled"
 			assert.not_equal(id, etcd.hex(w:converge "d e"))
+			w:stop "d"
+			w:stop "e"
 		end)
 
 		world.it("waits while a member's data volume is not mounted, and starts when it is", function(w)
@@ -83,6 +86,7 @@ for command, start in pairs { run = function(w, name) return w:boot(name) end, s
 			assert(os.rename(data .. ".volume", data))
 			w:converge "a"
 			w:must_get("a", "key", "value")
+			w:stop "a"
 		end)
 	end)
 end
@@ -102,6 +106,21 @@ describe("previous-cluster", function()
 		w:stop "a"
 		w:boot "a"
 		w:converge "a"
+	end)
+
+	world.it("with data_dir = false starts intact data, and etcd exits without it", function(w)
+		w:founded "a"
+		w:must_put("a", "key", "value")
+		w:stop "a"
+		local data = w:machine "a".data
+		w:boot("a", { "--override", "roll-call", "--timeout", "120", etcd = { data_dir = "false" }, env = { ETCD_DATA_DIR = data },
+			policy = { found = '"refused"', state_dir = ("%q"):format(data .. ".state") } })
+		w:converge("a", 60)
+		w:must_get("a", "key", "value")
+		w:stop "a"
+		local without_data = w:process("a", { world.etcd, "--data-dir", data .. ".empty", env = w:env "a" })
+		assert.equal(1, without_data:exit(30))
+		assert.matches("cannot fetch cluster info", without_data:log())
 	end)
 
 	world.it("repeats the policy's arguments in the restore command, without secrets", function(w)

@@ -77,12 +77,8 @@ bool rule_evidence(const struct view *v, struct why *why)
 
 void rule_remedy(const struct view *v, struct why *why)
 {
-	const char *first = "";
+	const char *first = v->backups.unknown ? "repair access to the store, " : "";
 
-	if (!v->backups.store)
-		first = "set backup.to in the policy, ";
-	else if (v->backups.unknown)
-		first = "repair access to the store, ";
 	append(why,
 	    "to restore a backup, %sstop the service on every node and run `%s` on each; to "
 	    "bootstrap an empty cluster instead, rerun with --override previous-cluster",

@@ -25,19 +25,15 @@ local LIST_TIMEOUT <const> = 10 -- seconds
 ---@return BackupFacts
 local function list_store(store, timeout)
 	local list, err = task.within(timeout, guarded.call, "backup.to", function() return backups.list(store) end)
-	local found = { store = store.what or "the backup store" }
+	local found = { store = store.what }
 	if not list then
 		found.unknown = err:find(found.store, 1, true) and err or ("cannot list %s: %s"):format(found.store, err)
 		return found
 	end
-	local highest = 0
-	found.count = 0
-	for _, backup in ipairs(list) do
-		if backup.whole then
-			local revision = backup.revision or 0
-			found.count, found.newest, found.ambiguous = found.count + 1, backup, revision < highest
-			highest = math.max(highest, revision)
-		end
+	local complete = backups.complete(list)
+	found.count, found.newest, found.ambiguous = #complete, complete[#complete], false
+	for _, backup in ipairs(complete) do
+		if backup.revision > found.newest.revision then found.ambiguous = true end
 	end
 	return found
 end
@@ -49,7 +45,8 @@ end
 ---@return string
 local function restore_command(policy, f)
 	local newest = f.backups and not f.backups.ambiguous and not f.journal.clusters[1] and f.backups.newest
-	local argv = { "etcd-bootstrap", "restore", policy.path, newest and newest.name or "latest" }
+	local source = newest and newest.name or f.backups and "latest" or "/path/to/snapshot.db"
+	local argv = { "etcd-bootstrap", "restore", policy.path, source }
 	local function add(option, value) table.move({ option, value }, 1, 2, #argv + 1, argv) end
 	local args, settings = policy.args or {}, {}
 	for _, dir in ipairs(policy.search or {}) do add("--path", dir) end
