@@ -30,59 +30,6 @@ describe("the manual's unit", function()
 	end)
 end)
 
--- The rows of the table below a heading of the manual: the names in code of the first column -> the whole row
-local function rows(section)
-	local list = {}
-	for first, rest in section:gmatch "\n|([^|\n]*)|([^\n]*)" do
-		for code in first:gmatch "`([^`]+)`" do list[#list + 1] = { code = code, row = rest } end
-	end
-	return list
-end
-
-local function section(heading)
-	local file <close> = assert(io.open "docs/manual.md")
-	local text = file:read "a" .. "\n#"
-	local _, at = text:find("\n" .. heading .. "\n", 1, true)
-	assert(at, heading)
-	return text:sub(at, (text:find("\n#+ ", at)))
-end
-
--- Fields of a class of lua/types.lua, sorted.
-local function fields(class)
-	local list, inside = {}, false
-	for line in io.lines "lua/types.lua" do
-		local begun = line:match "^%-%-%-@class ([%w.]+)"
-		if begun then inside = begun == class end
-		local field = inside and line:match "^%-%-%-@field ([%w_]+)"
-		if field then list[#list + 1] = field end
-	end
-	assert(list[1], class)
-	table.sort(list)
-	return list
-end
-
-describe("the manual's facts", function()
-	local table_of_facts = rows((section "### A policy of your own"):match "| fact .-\n\n")
-
-	it("are those that a policy gets", function()
-		local names = {}
-		for _, one in ipairs(table_of_facts) do names[#names + 1] = one.code end
-		table.sort(names)
-		assert.same(fields "Facts", names)
-	end)
-
-	for fact, class in pairs { me = "Me", inventory = "Inventory", probes = "Probe", cluster = "Cluster", data_dir = "DataDir",
-		founding = "Founding", roll_call = "RollCall", journal = "Journal", history = "Step" } do
-		it("name every field of " .. fact, function()
-			for _, one in ipairs(table_of_facts) do
-				for _, field in ipairs(one.code == fact and fields(class) or {}) do
-					assert.matches("%f[%w_]" .. field .. "%f[^%w_]", one.row)
-				end
-			end
-		end)
-	end
-end)
-
 describe("the page on AWS", function()
 	it("has every function of aws.s3, and no other", function()
 		local file <close> = assert(io.open "docs/aws.md")

@@ -20,7 +20,8 @@ local task = require "core.task"
 local BINARY = os.getenv "ETCD_BOOTSTRAP" or "build/etcd-bootstrap"
 local ADDRESSES = "127.71.0."
 local DOCUMENTS = {
-	"README.md", "docs/manual.md", "docs/gate.md", "docs/aws.md", "docs/guides/vsphere.md", "docs/outputs.md", "docs/guides/testing.md",
+	"docs/reference/safety.md", "docs/reference/decision-rules.md",
+	"README.md", "docs/manual.md", "docs/aws.md", "docs/guides/vsphere.md", "docs/outputs.md", "docs/guides/testing.md",
 	"docs/guides/recording.md", "docs/reference/supervisor.md", "docs/reference/metrics.md",
 	"docs/runbooks/upgrade.md", "docs/runbooks/replacing-nodes.md", "docs/reference/backups.md", "docs/reference/providers.md", "docs/dns.md",
 	"docs/guides/docker.md", "docs/guides/kubernetes.md",

@@ -5,7 +5,7 @@
 -- Of the way `cost`: what happened, and its CPU time.  VERBOSE=1 lists the exchanges, DELAY=0 adds nothing,
 -- WAY=replacing measures one alone.
 --
--- The steps of a replacement, and why each of them waits for the one before (docs/gate.md has the rules in brackets):
+-- The steps of a replacement, and why each of them waits for the one before (safety rules in brackets):
 --
 --	1      metadata: a token            every other question to the metadata has to show one
 --	2, 3   metadata: who I am; keys     the keys are found by the name of the role, and sign what is asked of the API

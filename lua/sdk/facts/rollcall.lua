@@ -1,5 +1,5 @@
 -- rollcall.lua - the roll call before a founding: what this machine answers, what it remembers of the others'
--- answers, and which steps they allow.  docs/manual.md, "Founding", describes it.  Pure: cluster/observe/ asks the
+-- answers, and which steps they allow.  docs/reference/safety.md describes it.  Pure: cluster/observe/ asks the
 -- questions and serves the answers.
 --
 -- The memory lasts for one run only, on purpose: after a crash everybody is asked again.
