@@ -55,7 +55,7 @@ local KEYS = {
 local function public(value)
 	if value == false then return nil, false end
 	local url = type(value) == "string" and value:find ":%d+$" and net.url("http://" .. value)
-	if not url or not net.address(url.host) then return "an address and a port, as \"127.0.0.1:2382\", or false" end
+	if not url or not net.address(url.host) then return "IP:PORT, such as \"127.0.0.1:2382\", or false" end
 	return nil, { address = url.host, port = url.port }
 end
 
@@ -137,7 +137,7 @@ end
 local function needs_certificate(etcd, tls, scheme, prefix)
 	local auto, cert = prefix .. "auto", prefix .. "cert"
 	if tls[auto] and tls[cert] then
-		fault({ "etcd", "tls", auto }, "etcd makes a certificate of its own only where %s is left out", cert)
+		fault({ "etcd", "tls", auto }, "conflicts with etcd.tls.%s; remove one of them", cert)
 	elseif etcd[scheme] == "https" and not tls[auto] and not tls[cert] and type(etcd.listen) ~= "table" then
 		fault({ "etcd", scheme }, "https needs etcd.tls.%s and etcd.tls.%skey, or etcd.tls.%s", cert, prefix, auto)
 	elseif tls[prefix .. "client_auth"] and not tls[prefix .. "ca"] then
@@ -147,7 +147,7 @@ end
 
 local function login_of(etcd)
 	if (etcd.user == nil) ~= (etcd.password_file == nil) then
-		fault({ "etcd", etcd.user and "user" or "password_file" }, "etcd.user and etcd.password_file belong together")
+		fault({ "etcd", etcd.user and "user" or "password_file" }, "etcd.user and etcd.password_file must both be set")
 	end
 end
 
@@ -155,7 +155,7 @@ local function pairs_of_files(tls)
 	for _, prefix in ipairs { "", "peer_", "probe_" } do
 		local cert, key = prefix .. "cert", prefix .. "key"
 		if (tls[cert] == nil) ~= (tls[key] == nil) then
-			fault({ "etcd", "tls", tls[cert] and cert or key }, "%s and %s belong together", cert, key)
+			fault({ "etcd", "tls", tls[cert] and cert or key }, "%s and %s must both be set", cert, key)
 		end
 	end
 	return tls
@@ -174,11 +174,11 @@ local function etcd_of(t)
 	etcd.extra = etcd.extra or {}
 	for _, name in ipairs(check.sorted(etcd.extra)) do
 		if check.ours[name] then
-			fault({ "etcd", "extra", name }, "it is made from the policy's other keys, and cannot be set here")
+			fault({ "etcd", "extra", name }, "etcd-bootstrap sets this from other policy keys; remove it from etcd.extra")
 		elseif check.contradicts[name] then
-			fault({ "etcd", "extra", name }, "etcd takes it only without an initial cluster, and that is made here")
+			fault({ "etcd", "extra", name }, "conflicts with ETCD_INITIAL_CLUSTER, which etcd-bootstrap sets; remove it")
 		elseif name == "ETCD_FORCE_NEW_CLUSTER" then
-			fault({ "etcd", "extra", name }, "it would remove every other member at each start; set it by hand, once")
+			fault({ "etcd", "extra", name }, "would remove all other members at every start; run etcd with it once, manually")
 		end
 	end
 	for _, key in ipairs { "client_port", "peer_port" } do
@@ -200,7 +200,7 @@ local function output_of(key, path, spec)
 	local above = key == "output" and { key, path } or { key .. " " .. path }
 	if type(spec) == "string" or type(spec) == "function" then spec = { template = spec } end
 	if type(spec) ~= "table" then
-		fault(above, "the name of a template, a function or a table expected, got %s",
+		fault(above, "a template name, a function or a table expected, got %s",
 			check.shown(spec))
 	end
 	local out = checked(spec, OUTPUT, above)
@@ -219,7 +219,7 @@ local function outputs_of(given, t)
 		parts[path] = function() return output_of(given and "--output" or "output", path, spec) end
 	end
 	for _, output in pairs(together(parts)) do list[#list + 1] = output end
-	if #list == 0 then fault({ "output" }, "no output is named; leave the key out for stdout") end
+	if #list == 0 then fault({ "output" }, "must not be empty; omit the key to write to stdout") end
 	table.sort(list, function(a, b) return a.path < b.path end)
 	return list
 end
@@ -229,7 +229,7 @@ local function registrars_of(t)
 		if math.type(key) ~= "integer" or key < 1 or key > #t then
 			fault({ "register" }, "a list of registrars expected, got the key %s", check.shown(key))
 		elseif type(t[key]) ~= "function" then
-			fault({ "register" }, "entry %d: a registrar, which is a function, expected, got %s", key, check.shown(t[key]))
+			fault({ "register" }, "entry %d: a registrar function expected, got %s", key, check.shown(t[key]))
 		end
 	end
 	return t[1] and t or nil
@@ -243,8 +243,8 @@ local function default_decide()
 	local steady = modules.require "policies.steady"
 	local decide = type(steady) == "table" and rawget(steady, "decide")
 	if type(decide) == "function" then return decide end
-	fault({ }, "the key decide is missing, and %s, in the place of the built-in policies.steady, has no function decide: "
-		.. "%s", modules.find "policies.steady", check.shown(decide or nil))
+	fault({ }, "%s overrides policies.steady but has no decide function (got %s); add one, or set decide in the policy",
+		modules.find "policies.steady", check.shown(decide or nil))
 end
 
 -- A copy of the table that the file returned, read without metatables.  So the file cannot change it later, and no
@@ -252,7 +252,7 @@ end
 -- functions.
 local function taken(t)
 	if type(t) ~= "table" then
-		fault({}, "a policy file returns a table, this one returned %s", check.shown(t))
+		fault({}, "the policy must return a table, got %s", check.shown(t))
 	end
 	local copy = {}
 	for key, value in next, t do
@@ -302,7 +302,7 @@ local function told(path, raised, args)
 	local text = guarded.raised(raised)
 	local name = args and text:match "a nil value %(field '([%w_]+)'%)"
 	if name and args[name] == nil and (source.texts[path] or ""):find("%f[%w_]args%." .. name .. "%f[^%w_]") then
-		text = ("%s; args.%s is not set: give --set %s=VALUE"):format(text, name, name)
+		text = ("%s; args.%s is not set; pass --set %s=VALUE"):format(text, name, name)
 	end
 	return usage("%s%s", text:find("%.lua:%d") and "" or path .. ": ", text)
 end

@@ -225,8 +225,8 @@ describe("a policy file", function()
 		{ "providers/static", "return 7", "the built-in providers.static must return a constructor" },
 		{ "providers/static", "return {}", "it returned a table" }, { "providers/static", "", "it returned nothing" },
 		{ "policies/steady", "return 'x'", "the built-in policies.steady" },
-		{ "policies/steady", "return function() return function() end end", "policies.steady, has no function decide" },
-		{ "policies/steady", "return setmetatable({ decide = 1 }, { __call = error })", "has no function decide: 1" },
+		{ "policies/steady", "return function() return function() end end", "overrides policies.steady but has no decide function" },
+		{ "policies/steady", "return setmetatable({ decide = 1 }, { __call = error })", "has no decide function (got 1)" },
 		{ "templates/env", "return {}", "the built-in templates.env must return a function (a template)" },
 		{ "registrars/mine", "return 7", "the module registrars.mine must return a constructor, or a table of constructors" },
 	}

@@ -189,6 +189,6 @@ return {
 		local p = assert(policy.load(here:write("p.lua", "return { discover = static { '127.0.0.2', self = '127.0.0.2' },\n"
 			.. "decide = function() return {\n action = 'wait',\n reason = 5 } end }")))
 		local _, why = policy.decide(p, {})
-		assert.equal(("decide (%s:4): no plan: reason: one sentence for a person expected, got 5"):format(here:path "p.lua"), why)
+		assert.equal(("decide (%s:4): invalid plan: reason: a non-empty string expected, got 5"):format(here:path "p.lua"), why)
 	end)
 end)
