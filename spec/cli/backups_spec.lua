@@ -256,6 +256,6 @@ describe("backup", function()
 		local function one(id) return { id = id, quorum = true, witnesses = { "m" .. id } } end
 		local status, text = backup({ backup = {} }, nil, {}, { one "1", one "2" })
 		assert.equal(5, status)
-		assert.matches("cannot take a backup: two clusters have quorum at once: 1 on m1, and 2 on m2", text)
+		assert.matches("cannot take a backup: split brain: two clusters have quorum, 1 on m1 and 2 on m2", text)
 	end)
 end)
