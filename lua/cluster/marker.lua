@@ -22,12 +22,12 @@ end
 local function read(store, seconds)
 	local m, tag, code = tasks.within(seconds + OVER, guarded.call, "marker", store.read, until_when(seconds))
 	if m == false then return false end
-	if code == "timeout" then return nil, "the marker cannot be read: " .. tag, code end
+	if code == "timeout" then return nil, "cannot read the marker: " .. tag, code end
 	if m == nil then
-		return nil, tag or "the marker's read function returned nothing; it must return false where there is no marker", code
+		return nil, tag or "the marker's read function returned nothing; it must return false if there is no marker", code
 	end
-	local why = format.problem(m) or type(tag) ~= "string" and "it came without a tag, which is a text"
-	if why then return nil, "the marker's read returned no marker: " .. why, "parse" end
+	local why = format.problem(m) or type(tag) ~= "string" and "the version tag is missing or not a string"
+	if why then return nil, "the marker's read function returned an invalid marker: " .. why, "parse" end
 	return format.known_fields(m), tag
 end
 
@@ -36,7 +36,7 @@ local function write(store, m, tag)
 		until_when(PATIENCE))
 	if new == nil then return nil, why or "the marker's write returned nothing", code or "usage" end
 	if type(new) == "string" then return new end
-	return nil, "the marker's write returned no tag, which is a text: " .. check.shown(new), "parse"
+	return nil, "the marker's write function must return a string tag, got " .. check.shown(new), "parse"
 end
 
 -- (waits) What the facts say of the marker -> {marker, marker_tag, marker_unknown}
@@ -100,8 +100,9 @@ function marker.confirm(store, cluster_id, f)
 		m = m or f and of_cluster(f)
 		if not m then return nil, "there is no marker" end
 		if m.cluster_id ~= cluster_id then
-			return nil, ("it names cluster %s, but cluster %s has quorum: one of the two should not exist, or the marker is "
-				.. "left over from an earlier cluster"):format(etcd.hex(m.cluster_id), etcd.hex(cluster_id))
+			return nil, ("the marker names cluster %s, but cluster %s has quorum: either the marker is stale or there is a "
+				.. "split brain; check for a second cluster before deleting the marker")
+				:format(etcd.hex(m.cluster_id), etcd.hex(cluster_id))
 		end
 		if m.confirmed then return true end
 		m.confirmed = true

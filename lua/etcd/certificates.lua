@@ -25,7 +25,7 @@ local function chain_of(pem)
 		if not one then return nil, why end
 		list[#list + 1] = one
 	end
-	if not list[1] then return nil, "no certificate in PEM" end
+	if not list[1] then return nil, "no PEM certificate found" end
 	return list
 end
 
@@ -43,9 +43,9 @@ end
 -- What to report about a certificate's validity -> level, text | nothing
 local function judge(one, now)
 	if one.not_after <= now then
-		return "error", ("expired on %s: whoever verifies it will refuse it"):format(day(one.not_after))
+		return "error", ("expired on %s: renew it"):format(day(one.not_after))
 	elseif one.not_before > now then
-		return "error", ("is not valid before %s: check this machine's clock"):format(day(one.not_before))
+		return "error", ("is not valid before %s: check the system clock"):format(day(one.not_before))
 	elseif one.not_after - now < SOON then
 		local days = (one.not_after - now) // DAY
 		return "warn", ("expires on %s, in %d day%s: renew it"):format(day(one.not_after), days, days == 1 and "" or "s")
@@ -89,7 +89,7 @@ local function look_at_key(found, set, key, cert)
 	if not pem or not cert then return end
 	local same, why = crypto.matches(cert, pem)
 	if not same then
-		why = why or "it is not the key of " .. set.tls[key:gsub("key$", "cert")]
+		why = why or "the private key does not match " .. set.tls[key:gsub("key$", "cert")]
 		table.insert(found, { level = "error", broken = true, text = ("%s: %s: %s"):format(name, path, why) })
 	end
 end
@@ -98,7 +98,8 @@ local function look_at_password(found, path)
 	local stat = fs.stat(path, { follow = true })
 	if not read(found, "etcd.password_file", path) or not stat then return end
 	if stat.mode & 4 ~= 0 then
-		table.insert(found, { level = "warn", text = ("etcd.password_file: everybody may read %s"):format(path) })
+		table.insert(found, { level = "warn", text = ("etcd.password_file: %s is world-readable; run chmod o-r on it")
+			:format(path) })
 	end
 end
 
@@ -131,9 +132,9 @@ local function misnamed(found, set, key, url)
 	local pem = set.tls[key] and fs.read(set.tls[key])
 	local one, parsed = pem and crypto.certificate(pem), net.url(url)
 	if not one or parsed.scheme ~= "https" or covers(one.names, parsed.host) then return end
-	local names = one.names[1] and table.concat(one.names, ", ") or "nobody"
-	table.insert(found, ("etcd.tls.%s: the certificate in %s is not for %s but for %s: "
-		.. "whoever checks will not talk to this machine"):format(key, set.tls[key], parsed.host, names))
+	local names = one.names[1] and table.concat(one.names, ", ") or "none"
+	table.insert(found, ("etcd.tls.%s: the certificate in %s is not valid for %s (SANs: %s), so TLS verification of this "
+		.. "node will fail; reissue it"):format(key, set.tls[key], parsed.host, names))
 end
 
 -- Why this machine's certificate is not valid for its peer URL -> string | nil

@@ -63,7 +63,7 @@ end
 ---@param body table
 ---@return table|nil answer, string?, Code?
 function gateway.call(via, path, body)
-	local why, code = "no member of the cluster can be asked", "quorum"
+	local why, code = "no cluster member is reachable", "quorum"
 	for _, endpoint in ipairs(via.endpoints) do
 		local url = endpoint .. via.api .. path
 		local response

@@ -56,7 +56,7 @@ local function conclude(l, url, response)
 	local text = text_of(response)
 	if response.status == 200 then
 		local token = token_of(response)
-		if not token then return nil, ("%s: no token in the answer"):format(url), "parse" end
+		if not token then return nil, ("%s: the authentication response has no token"):format(url), "parse" end
 		log.secret(token)
 		l.token = token
 		return true
@@ -81,7 +81,7 @@ end
 local function warn_of_clear_text(l)
 	if l.scheme == "https" or l.warned then return end
 	l.warned = true
-	log.warn(("the password of etcd's user %s crosses the network in clear text: etcd.scheme is http"):format(l.user))
+	log.warn(("the password of etcd user %s is sent in clear text because etcd.scheme is http"):format(l.user))
 end
 
 -- (waits) Log in at the first of these client URLs that says yes or no; l.token is the token then, nil where
@@ -94,7 +94,7 @@ function login.renew(l, endpoints, api)
 	if secret == l.refused and task.now() < l.again then return nil, l.why, "auth" end
 	warn_of_clear_text(l)
 	local ok
-	why, code = "no member of the cluster takes a login over " .. l.scheme, "auth"
+	why, code = "cannot authenticate: no cluster member is reachable over " .. l.scheme, "auth"
 	for _, endpoint in ipairs(endpoints) do
 		if endpoint:sub(1, #l.scheme + 1) == l.scheme .. ":" then
 			ok, why, code = ask(l, endpoint .. (api or "/v3") .. "/auth/authenticate", secret)

@@ -146,7 +146,7 @@ function members.change(permit, action, via)
 		local what = allowed.learner and " a learner" or ""
 		return nil, ("this etcd supports only the API %s and cannot %s%s"):format(via.api, action, what), "usage"
 	end
-	local why, code = "no member of the cluster takes changes", "quorum"
+	local why, code = "no cluster member is available for membership changes", "quorum"
 	for _, endpoint in ipairs(via.endpoints) do
 		local url = endpoint .. via.api .. path
 		local response

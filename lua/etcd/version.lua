@@ -79,7 +79,7 @@ function etcd_version.ask(run)
 		local memory = run.memory
 		if memory.version == nil then memory.version = find(run) or false end
 		if not memory.version and run.once("version", true) then
-			log.warn "which version of etcd is installed here is not known; set etcd.version to have it checked"
+			log.warn "cannot determine the installed etcd version; set etcd.version to enable the compatibility check"
 		end
 		return memory.version or nil
 	end)

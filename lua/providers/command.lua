@@ -11,8 +11,8 @@ local MAX_OUTPUT = 16 << 20 -- bytes
 
 -- How it ended, with the first line of what it complained about.
 local function ending(result)
-	local how = result.signal and ("was ended by signal %d"):format(result.signal)
-		or ("ended with status %d"):format(result.status)
+	local how = result.signal and ("was killed by signal %d"):format(result.signal)
+		or ("exited with status %d"):format(result.status)
 	local line = result.stderr:match "[^\r\n]+"
 	return line and how .. ": " .. line or how
 end

@@ -60,7 +60,7 @@ local function host_name(value)
 end
 
 local function tags(value)
-	local words, out = "texts by name", {}
+	local words, out = "a table of strings by name", {}
 	if type(value) ~= "table" then return words end
 	for key, one in pairs(value) do
 		if type(key) ~= "string" or type(one) == "table" or type(one) == "function" then
@@ -76,7 +76,7 @@ local function self(value)
 	if value ~= false then return line(value) end
 end
 
-inventory.desired = check.whole(0, 1000000, "a whole number of machines")
+inventory.desired = check.whole(0, 1000000, "a whole number of instances")
 
 local INVENTORY = {
 	self = self, instances = { check.table, needed = true }, desired = inventory.desired, forgotten = lines, why = line,
@@ -120,7 +120,7 @@ local function instance(i, t)
 	if not made.addresses then return bad("%s", why) end
 	if made.address then made.addresses[made.address:find ":" and "private_v6" or "private_v4"] = made.address end
 	made.id = made.id or made.name or t.address or ""
-	if made.id == "" then return bad("%sit has no id, no name and no address", what) end
+	if made.id == "" then return bad("%sit needs an id, a name or an address", what) end
 	made.name, made.tags, made.address = made.name or made.id, made.tags or {}, nil
 	return made
 end
@@ -188,10 +188,11 @@ local function find_self(instances)
 	end
 	if #found == 1 then return found[1] end
 	if #found > 1 then
-		return bad("more than one instance has an address of this machine (%s); give `self`",
+		return bad("more than one instance has a local address (%s); set `self` in the provider",
 			table.concat(found, ", "))
 	end
-	return nil, "no instance has an address of this machine (127.x does not count); give `self`", "conflict"
+	return nil, "cannot identify this node: no instance has a local address (127.x does not count); set `self` in "
+		.. "the provider", "conflict"
 end
 
 -- The ids of a list as far as a message can hold them.
@@ -199,7 +200,7 @@ local function listed(instances)
 	local ids = {}
 	for i = 1, math.min(#instances, 5) do ids[i] = instances[i].id end
 	local more = #instances - #ids
-	return ids[1] and table.concat(ids, ", ") .. (more > 0 and (" and %d more"):format(more) or "") or "no machines"
+	return ids[1] and table.concat(ids, ", ") .. (more > 0 and (" and %d more"):format(more) or "") or "no instances"
 end
 
 -- By an id, or by an address of a machine that lives.  `false`: this machine need not be one of them, since the
@@ -216,7 +217,7 @@ local function check_self(id, instances)
 			if address == at then return one.id end
 		end
 	end
-	local why = ("this machine, %s, is not in the list, which has %s"):format(check.shown(id), listed(instances))
+	local why = ("this node, %s, is not in the list, which has %s"):format(check.shown(id), listed(instances))
 	return nil, why, "conflict"
 end
 
@@ -289,7 +290,7 @@ function inventory.read(value)
 	end
 	local made, why, code = inventory.make(value)
 	if not made then return nil, why, code end
-	if not made.self then return bad("this machine is not in the list (self is false, which is for a part of a list)") end
+	if not made.self then return bad("this node is not in the list (self = false is valid only inside all_of)") end
 	return made
 end
 

@@ -21,7 +21,7 @@ spec:
 
 -- The kubelet replaces $(NAME) in values and words, and makes one dollar of two.
 local function word(text)
-	if text:find "\0" then return nil, "the value has a NUL byte, which no program can be given", "usage" end
+	if text:find "\0" then return nil, "the value has a NUL byte, which a Pod cannot pass to etcd", "usage" end
 	return template.quote.yaml((text:gsub("%$", "$$")))
 end
 
@@ -33,7 +33,8 @@ local function volumes(config)
 		local writes = key:find "_DIR$"
 		local dir = writes and value or key:find "_FILE$" and value:gsub("/[^/]*$", "")
 		if dir and (not dir:find "^/[^:]*$" or (dir .. "/"):find("/../", 1, true)) then
-			return nil, ("%s: %s: a Pod needs an absolute path below a directory, without : and .."):format(key, value), "usage"
+			return nil, ("%s: %s: a Pod needs an absolute path, without : or .., to mount its directory")
+				:format(key, value), "usage"
 		elseif dir and not seen[dir] then
 			seen[dir] = true
 			local n, path = #mounts + 1, template.quote.yaml(dir)
@@ -49,7 +50,7 @@ end
 ---@return string|nil text, string?, Code?
 return function(config)
 	if config.role == "standby" then return "" end
-	if not config.image then return nil, "etcd.image is missing: name the image that the Pod is to start", "usage" end
+	if not config.image then return nil, "etcd.image is missing; the static-pod template requires it", "usage" end
 	local words, why, code = template.exec(config, word)
 	if not words then return nil, why, code end
 	local env

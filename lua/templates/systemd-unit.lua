@@ -5,7 +5,7 @@ local template = require "sdk.template"
 
 local HEAD = [[
 [Unit]
-Description=etcd, as etcd-bootstrap has configured it
+Description=etcd (configured by etcd-bootstrap)
 Wants=network-online.target
 After=network-online.target
 

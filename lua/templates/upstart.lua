@@ -3,7 +3,7 @@
 local template = require "sdk.template"
 
 local HEAD = [[
-description "etcd, as etcd-bootstrap has configured it"
+description "etcd (configured by etcd-bootstrap)"
 start on runlevel [2345]
 stop on runlevel [!2345]
 respawn

@@ -36,7 +36,7 @@ return function(config)
 		local found = template.config_key(key)
 		if not found then return nil, "etcd's configuration file has no key for it", "usage" end
 		local word, wrong = KINDS[found.kind](value)
-		if not word then return nil, wrong or ("%q is no %s"):format(value, found.kind), "usage" end
+		if not word then return nil, wrong or ("%q is not a valid %s"):format(value, found.kind), "usage" end
 		local line = ("%s: %s\n"):format(found.key, word)
 		if not found.section then return line end
 		sections[found.section] = sections[found.section] .. "  " .. line

@@ -63,9 +63,9 @@ describe("template", function()
 	it("tells the line that has a value quoted which is no text", function()
 		for name, quoted in pairs(template.quote) do
 			local _, why = pcall(function() return quoted(nil), 1 end)
-			assert.matches("^spec/config/template_spec.lua:%d+: template.quote." .. name .. ": a text expected, got nothing$", why)
+			assert.matches("^spec/config/template_spec.lua:%d+: template.quote." .. name .. ": a string expected, got nothing$", why)
 		end
-		assert.error_matches(function() return "" .. template.quote.sh(7) end, "a text expected, got 7$")
+		assert.error_matches(function() return "" .. template.quote.sh(7) end, "a string expected, got 7$")
 	end)
 
 	it("makes nothing of a text for a standby that has no such value", function()

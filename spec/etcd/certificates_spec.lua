@@ -52,8 +52,8 @@ describe("certificates", function()
 	end)
 
 	it("calls an error what has ended or not begun, and goes on with it", function()
-		assert.matches("^error: etcd.tls.cert: .* expired on %S+: whoever verifies it will refuse it$", said(long(), 401))
-		assert.matches("^error: etcd.tls.cert: .* is not valid before %S+: check this machine's clock$", said(long(), -1))
+		assert.matches("^error: etcd.tls.cert: .* expired on %S+: renew it$", said(long(), 401))
+		assert.matches("^error: etcd.tls.cert: .* is not valid before %S+: check the system clock$", said(long(), -1))
 	end)
 
 	it("goes by the last of several authorities, and by the first to end of a chain", function()
@@ -66,9 +66,9 @@ describe("certificates", function()
 		{ "a missing key", { peer_cert = "long.crt", peer_key = "none.key" }, "etcd.tls.peer_key: cannot read /none.key: No such file" },
 		{ "missing authorities", { peer_ca = "none.crt" }, "etcd.tls.peer_ca: cannot read /none.crt: No such file" },
 		{ "a key of another", { probe_cert = "long.crt", probe_key = "other.key" },
-			"etcd.tls.probe_key: /other.key: it is not the key of /long.crt" },
+			"etcd.tls.probe_key: /other.key: the private key does not match /long.crt" },
 		{ "a certificate as key", { cert = "long.crt", key = "node.crt" }, "etcd.tls.key: /node.crt: no private key without a password in PEM" },
-		{ "a key as certificate", { cert = "long.key", key = "long.key" }, "etcd.tls.cert: /long.key: no certificate in PEM" },
+		{ "a key as certificate", { cert = "long.key", key = "long.key" }, "etcd.tls.cert: /long.key: no PEM certificate found" },
 		{ "a directory", { ca = "." }, "etcd.tls.ca: cannot read /.: it is a directory" },
 	}
 	for _, case in ipairs(broken) do
@@ -83,7 +83,7 @@ describe("certificates", function()
 
 	it("names a password that cannot be read, and one that everybody may", function()
 		assert.matches("^broken error: etcd.password_file: cannot read /none", said { password_file = here:path "none" })
-		assert.equal("warn: etcd.password_file: everybody may read /p", said { password_file = here:write("p", "x", "0644") })
+		assert.equal("warn: etcd.password_file: /p is world-readable; run chmod o-r on it", said { password_file = here:write("p", "x", "0644") })
 		assert(os.execute(("ln -s %s %s && chmod 600 %s"):format(here:path "p", here:path "link", here:path "p")))
 		assert.equal("", said { password_file = here:path "link" })
 	end)
@@ -100,8 +100,8 @@ describe("certificates", function()
 				return certificates.misnamed(set, { client_urls = { scheme .. "://" .. host .. ":1" }, peer_urls = { scheme .. "://" .. host .. ":2" } })
 			end
 			for _, key in ipairs { "cert", "peer_cert" } do
-				local wanted = ("etcd.tls.%s: the certificate in %s is not for %s but for 127.44.7.2, fd77::1, Node.Example, *.wide.example: "
-					.. "whoever checks will not talk to this machine"):format(key, file "names.crt", case[1])
+				local wanted = ("etcd.tls.%s: the certificate in %s is not valid for %s (SANs: 127.44.7.2, fd77::1, Node.Example, *.wide.example), "
+					.. "so TLS verification of this node will fail; reissue it"):format(key, file "names.crt", case[1])
 				assert.equal(case[2] and wanted or nil, ask(key, "https")[1])
 				assert.same({}, ask(key, "http"))
 			end

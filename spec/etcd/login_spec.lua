@@ -96,20 +96,20 @@ describe("login", function()
 	it("sends no password over http where the policy says https, and warns where it says http", function()
 		local ok, why, code = login.renew(new(), { "http://a:1", "httpsx://a:1" })
 		assert.same({ nil, "auth", 0 }, { ok, code, #asked })
-		assert.equal("no member of the cluster takes a login over https", why)
+		assert.equal("cannot authenticate: no cluster member is reachable over https", why)
 		local l = new(nil, "http")
 		answers = { TOKEN, TOKEN }
 		local said = scratch.logged(function()
 			assert(login.renew(l, { "http://a:1" }))
 			assert(login.renew(l, { "http://a:1" }))
 		end)
-		assert.same({ "warn: the password of etcd's user root crosses the network in clear text: etcd.scheme is http" }, said)
+		assert.same({ "warn: the password of etcd user root is sent in clear text because etcd.scheme is http" }, said)
 	end)
 
 	local bad = {
-		{ "a page", { 200, "<html>" }, "no token in the answer", "parse" },
-		{ "a token of two lines", { 200, { token = "a\r\nb" } }, "no token in the answer", "parse" },
-		{ "an empty token", { 200, { token = "" } }, "no token in the answer", "parse" },
+		{ "a page", { 200, "<html>" }, "response has no token", "parse" },
+		{ "a token of two lines", { 200, { token = "a\r\nb" } }, "response has no token", "parse" },
+		{ "an empty token", { 200, { token = "" } }, "response has no token", "parse" },
 		{ "an error in words", { 503, "no leader" }, "status 503: no leader", "http" },
 	}
 	for _, case in ipairs(bad) do

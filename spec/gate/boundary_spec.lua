@@ -42,11 +42,11 @@ describe("the boundary to a policy's functions", function()
 	local function output(template) return ("output = { ['%s/etcd.env'] = %s }"):format(dir, template) end
 
 	local providers = {
-		{ "return { instances = {} }", "discover %(.*p.lua:%d+%): no instance has an address of this machine" },
+		{ "return { instances = {} }", "discover %(.*p.lua:%d+%): .*no instance has a local address" },
 		{ "return nil, 5", "discover %(.*p.lua:%d+%) returned nil and 5 instead of an error message" },
 		{ "return", "discover %(.*p.lua:%d+%) returned nothing" },
-		{ "local l = inventory(LIST) table.remove(l.instances, 1) return l", "p.lua:%d+%): this machine, \"a\", is not in the list" },
-		{ "LIST.desired = '3' return LIST", "p.lua:%d+%): desired: a whole number of machines expected, got \"3\"" },
+		{ "local l = inventory(LIST) table.remove(l.instances, 1) return l", "p.lua:%d+%): this node, \"a\", is not in the list" },
+		{ "LIST.desired = '3' return LIST", "p.lua:%d+%): desired: a whole number of instances expected, got \"3\"" },
 		{ "LIST.complete = 1 return LIST", "p.lua:%d+%): complete: true or false expected, got 1" },
 		{ "LIST.lag = 0/0 return LIST", "p.lua:%d+%): lag: a duration, .* expected" },
 		{ "LIST.instances[1].tags = { x = {} } return LIST", "p.lua:%d+%): instance a: tags: .* got \"x\" = a table" },
@@ -80,7 +80,7 @@ describe("the boundary to a policy's functions", function()
 		for _, body in ipairs { "error 'oh'", "return { 'true', 1 }", "return {}", "return { '/no/such/program' }", "return 'true'" } do
 			local words, said = run(policy(GOOD:gsub("{ 'true', '%-x' }", "function() " .. body .. " end") .. output "'env'"))
 			assert.same({ "true", "-x" }, words)
-			assert.truthy(said:find("error: .*etcd starts all the same, with the words of the last start"), said)
+			assert.truthy(said:find("error: .*starting etcd anyway .*, with the command line of the last start"), said)
 		end
 	end)
 
@@ -92,7 +92,7 @@ describe("the boundary to a policy's functions", function()
 			local words, said = run(policy(GOOD .. output "function(c) return c.no.such end"))
 			assert.same({ "true", "-x" }, words)
 			assert.equal(text, fs.read(dir .. "/etcd.env"))
-			assert.truthy(said:find("error: output .*p.lua:%d+.*etcd starts all the same: "), said)
+			assert.truthy(said:find("error: output .*p.lua:%d+.*starting etcd anyway .*: "), said)
 		end
 	end)
 

@@ -129,7 +129,7 @@ describe("damaged", function()
 				end
 				local code, run = w:ends("a", o)
 				assert.equal(4, code, run:log())
-				has(run:log(), "/member/snap/db is there without a write-ahead log")
+				has(run:log(), "/member/snap/db exists, but there is no WAL")
 			end
 		end)
 	end
@@ -144,7 +144,7 @@ describe("damaged", function()
 		w:stop "a"
 		world.succeed("rm", "-r", m.data .. "/member")
 		local run = w:boot("a", o)
-		run:says "does not go as far: etcd 3.7 does not start on that"
+		run:says "is older: etcd 3.7 will not start"
 		run:says "starts "
 	end)
 
@@ -158,7 +158,7 @@ describe("damaged", function()
 				local kept = content(w, "a")
 				local code, run = w:ends "a"
 				assert.equal(4, code, what .. "\n" .. run:log())
-				has(run:log(), "no etcd starts")
+				has(run:log(), "etcd cannot start")
 				assert.equal(kept, content(w, "a"))
 				assert.is_false(starts(w, "a"), what)
 			else
@@ -173,9 +173,9 @@ describe("damaged", function()
 		in_log(w, ("head -c 64000000 /dev/zero >%s"):format "0000000000000001-0000000000000040.wal")
 		local told = w:beside("a", "diagnose")
 		told:exit(60)
-		has(told:stdout(), "0000000000000001-0000000000000040.wal is empty, as a power cut leaves it")
+		has(told:stdout(), "0000000000000001-0000000000000040.wal is empty, probably after a power failure")
 		goes_on(w, "before")
-		w:boot("a"):says "0000000000000001-0000000000000040.wal lacks its beginning"
+		w:boot("a"):says "0000000000000001-0000000000000040.wal has no WAL header"
 		w:converge "a"
 		for i = 1, 100 do w:must_put("a", "n" .. i, "w") end
 		w:kill "a"
@@ -202,7 +202,7 @@ describe("damaged", function()
 			local code, run = w:ends "c"
 			assert.equal(4, code)
 			has(run:log(), log_of(w, "c") .. ": the record at byte ")
-			has(run:log(), "does not match its checksum, and no etcd starts on it; if the other members have quorum, move it away")
+			has(run:log(), "does not match its checksum; etcd cannot start on this WAL; if the other members have quorum, move it away")
 			assert.equal(kept, content(w, "c"))
 			flip(log_of(w, "c"), text)
 		end

@@ -95,7 +95,7 @@ describe("a gateway that does not answer", function()
 			w:list { "a" }
 			local code, run = w:ends("a", { etcd = { http_port = "2378" } })
 			assert.equal(1, code, run:log())
-			assert.matches("etcd.http_port: etcd here is 3", run:log())
+			assert.matches("etcd.http_port: the installed etcd 3", run:log())
 			assert.is_false(w:claimed "a" or w:has_log "a")
 		end)
 	end

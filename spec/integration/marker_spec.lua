@@ -169,7 +169,7 @@ describe("a marker", function()
 		w:list { "b" }
 		local code, run = w:ends("b", { "--timeout", "3", wrap = hanging })
 		assert.equal(3, code)
-		assert.truthy(run:log():find("the marker cannot be read: timed out after", 1, true), run:log())
+		assert.truthy(run:log():find("cannot read the marker: timed out after", 1, true), run:log())
 		assert.is_false(w:claimed "b")
 	end)
 
@@ -189,7 +189,7 @@ describe("a marker", function()
 		w:list { "a", "b", "c", "d" }
 		w:boot "d"
 		w:converge "a b c d"
-		w.machines.d.run:says "the marker is not confirmed: it names cluster 1234"
+		w.machines.d.run:says "the marker is not confirmed: the marker names cluster 1234"
 		assert.same(m, kept(w))
 
 		m.confirmed = true

@@ -208,7 +208,7 @@ describe("refusing", function()
 		w.etcd.version = ("%q"):format(world.etcd_version()) -- where exec fails, the etcd on PATH would be asked
 		world.write(w.root .. "/file", "")
 		local cases = {
-			{ policy = { output = ("{ [%q] = \"env\" }"):format(w.root .. "/none/d.env") }, says = "make its directory first" },
+			{ policy = { output = ("{ [%q] = \"env\" }"):format(w.root .. "/none/d.env") }, says = "create its directory first" },
 			{ policy = { output = ("{ [%q] = { owner = \"no-such-user\" } }"):format(file) }, says = "no%-such%-user" },
 			{ policy = { output = ("{ [%q] = function() error \"oh\" end }"):format(file) }, says = "oh" },
 			{ policy = { exec = "function() error \"oh\" end" }, says = "exec failed: .*oh" },
@@ -222,9 +222,9 @@ describe("refusing", function()
 			{ env = { ETCD_LOG_LEVEL = "loud" }, says = "would not start: un%l+ level" },
 			{ env = { ETCD_LISTEN_METRICS_URLS = "http://203.0.113.9:1" }, says = "would not start: listen tcp 203" },
 			{ etcd = { listen = "\"203.0.113.9\"" }, says = "would not start: listen tcp 203.0.113.9:0" },
-			{ env = { ETCD_AUTH_TOKEN = "jwt,pub-key=/none" }, says = "would not start: auth%-token: pub%-key: there is no file" },
+			{ env = { ETCD_AUTH_TOKEN = "jwt,pub-key=/none" }, says = "would not start: auth%-token: pub%-key: /none does not exist" },
 			{ env = { ETCD_AUTH_TOKEN = "jwt" }, says = "would not start: auth%-token: jwt needs a sign%-method" },
-			{ env = { ETCD_WAL_DIR = w:machine "d".data }, says = "cannot be one with other files in it" },
+			{ env = { ETCD_WAL_DIR = w:machine "d".data }, says = "must not contain other files" },
 			{ policy = { exec = ("{ %q }"):format(w.root .. "/file") }, says = "is not an executable file" },
 			{ etcd = { data_dir = "\"/proc/none/d\"" }, says = "the data or WAL directory is not writable",
 				policy = { state_dir = ("%q"):format(w.root .. "/d.state") } },
@@ -315,7 +315,7 @@ describe("refusing", function()
 		w:boot("a", { env = { ETCD_NAME = "z", ETCD_QUOTA_BACKEND_BYTES = "1048576", ETCD_WAL_DIR = w.root .. "/wal" } })
 		w:converge "a"
 		local log = w.machines.a.run:log()
-		assert.matches("warn: ETCD_NAME stood in the environment with another value", log)
+		assert.matches("warn: overriding ETCD_NAME from the environment", log)
 		assert.matches("1048576", log)
 		assert.is_truthy(world.read(w.root .. "/wal/0000000000000000-0000000000000000.wal"))
 		w:stop "a"

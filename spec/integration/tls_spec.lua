@@ -106,7 +106,7 @@ describe("TLS", function()
 		assert.equal("tls", code, why)
 		w:boot_all "b c"
 		w:converge "a b c"
-		assert.is_nil(w.machines.a.run:log():find("will not talk to this machine", 1, true))
+		assert.is_nil(w.machines.a.run:log():find("TLS verification of this node will fail", 1, true))
 		lose_a_disk(w)
 	end)
 
@@ -153,7 +153,7 @@ describe("TLS", function()
 		local tls = peer_side(files, client_side(files))
 		tls.cert, tls.key = files.probe.cert, files.probe.key
 		local code, run = w:ends("a", { verb = "status", etcd = { tls = lua(tls) } })
-		local misnamed = ("probe.crt is not for %s but for 127.0.0.1: whoever checks"):format(w:address "a")
+		local misnamed = ("probe.crt is not valid for %s (SANs: 127.0.0.1), so TLS verification"):format(w:address "a")
 		assert.is_truthy(run:log():find(misnamed, 1, true), run:log())
 		assert.equal(3, code)
 		assert.is_truthy(run:stdout():find("not trusted", 1, true), run:stdout())

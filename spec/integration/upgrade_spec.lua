@@ -147,7 +147,7 @@ describe("an upgrade", function()
 		w.machines.a.run:says "etcd runs with --enable-v2, whose health checks crash etcd 3.6"
 		w:stop "a"
 		kept(w, "a", 3)
-		w.machines.a.run:says "etcd 3.6 does not start where clients have written by the v2 API"
+		w.machines.a.run:says "etcd 3.6 does not start with keys written by the v2 API"
 		assert.equal("3.5", version(w, "a"))
 		w:must_work "a"
 		w:stop "a"
@@ -237,7 +237,7 @@ describe("an upgrade", function()
 		for n = 1, 200 do w:must_put("a", "k", tostring(n)) end -- or 3.6 could not read the log either
 		reload(w, "a b c", 3)
 		-- The one that leads waits for the others first.
-		w.machines[w:leader "a b c" == "a" and "b" or "a"].run:says "for removed, since the database here says so"
+		w.machines[w:leader "a b c" == "a" and "b" or "a"].run:says "as removed, so etcd 3.6 would shut them down"
 		for name in ("a b c"):gmatch "%S" do assert.equal("3.5", version(w, name)) end
 		assert.equal(id, w:converge "a b c")
 		w:stop "a"

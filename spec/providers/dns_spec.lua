@@ -187,7 +187,7 @@ describe("machines in DNS", function()
 			["srv: unknown option serwer"] = function() srv { domain = "x", serwer = "127.0.0.1" } end,
 			["srv: server: the ADDRESS or ADDRESS:PORT"] = function() srv { domain = "x", server = "ns.example.com" } end,
 			["names: no host name is given"] = function() names { desired = 3 } end,
-			["names: desired: a whole number of machines"] = function() names { "x", desired = 1.5 } end,
+			["names: desired: a whole number of instances"] = function() names { "x", desired = 1.5 } end,
 		} do
 			local fine, problem = pcall(make)
 			assert.is_false(fine)

@@ -215,7 +215,7 @@ describe("provider.json", function()
 		local o = { endpoint = server.url, path = "/list", next = "next", page = "page", machine = { name = "name", private_v4 = "ip" },
 			items = function(answer) return answer.of, answer.silent end }
 		local _, why, code = provider.json(o) { deadline = task.now() + 5 }
-		assert.same({ "parse", true }, { code, why:find("no instance has an address of this machine", 1, true) ~= nil })
+		assert.same({ "parse", true }, { code, why:find("no instance has a local address", 1, true) ~= nil })
 		o.self = "a"
 		local list = assert(provider.json(o) { deadline = task.now() + 5 })
 		assert.same({ 2, false, "zone 2 is silent" }, { #list.instances, list.complete, list.why })

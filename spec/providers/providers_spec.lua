@@ -48,7 +48,7 @@ describe("providers.static", function()
 		local inv, why, code = static { "127.0.0.2" } {}
 		assert.is_nil(inv)
 		assert.equal("conflict", code)
-		assert.truthy(why:find("give `self`", 1, true), why)
+		assert.truthy(why:find("set `self`", 1, true), why)
 	end)
 
 	local wrong = {
@@ -130,11 +130,11 @@ describe("providers.command", function()
 	end)
 
 	local failing = {
-		{ "echo no such group >&2; exit 3", "spawn", "ended with status 3: no such group" },
-		{ "kill -KILL $$", "spawn", "was ended by signal 9" },
+		{ "echo no such group >&2; exit 3", "spawn", "exited with status 3: no such group" },
+		{ "kill -KILL $$", "spawn", "was killed by signal 9" },
 		{ [[echo '{"self":"a","instances":[']], "parse", "command /bin/sh: " },
 		{ "true", "parse", "command /bin/sh: " },
-		{ [[echo '{"self":"z","instances":[{"id":"a"}]}']], "parse", "this machine, \"z\", is not in the list" },
+		{ [[echo '{"self":"z","instances":[{"id":"a"}]}']], "parse", "this node, \"z\", is not in the list" },
 	}
 	for _, case in ipairs(failing) do
 		it("is unknown after " .. case[1], function()

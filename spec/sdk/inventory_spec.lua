@@ -30,14 +30,14 @@ describe("inventory", function()
 		{ { id = "b", addresses = { public_v4 = "127.0.0.2" } }, "the same address" },
 		{ { id = "b", address = "host.example" }, "b: address: an IP address .* expected" },
 		{ { id = "b", adress = "127.0.0.3" }, "b: unknown key adress; did you mean address" },
-		{ { zone = "z" }, "it has no id, no name and no address" },
+		{ { zone = "z" }, "it needs an id, a name or an address" },
 		{ { id = "b", since = "yesterday" }, "since: a Unix time, in seconds, expected" },
 		{ { id = "b", since = 1766289216000 }, "b: since: a Unix time, in seconds, expected, got 1766289216000" },
 		{ { id = "b", launched = 1766289216000000000 }, "b: launched: a Unix time, in seconds, expected" },
 		{ { id = "b", addresses = { lan = "127.0.0.3" } }, "b: addresses: unknown key lan" },
 		{ { id = "b", addresses = { hostname = "a b" } }, "b: addresses: hostname: a host name expected" },
 		{ { id = "b", addresses = { hostname = "" } }, "b: addresses: hostname: a host name expected" },
-		{ { id = 7 }, "id: a string" }, { { id = "b", tags = { role = {} } }, "b: tags: texts by name" }, { { id = "b", tags = { "x" } }, "tags: texts by name" },
+		{ { id = 7 }, "id: a string" }, { { id = "b", tags = { role = {} } }, "b: tags: a table of strings by name" }, { { id = "b", tags = { "x" } }, "tags: a table of strings by name" },
 		{ { id = "b\n" }, "control characters" }, { { id = "b", why = "a\nb" }, "b: why: a string of one line" },
 	}
 	for i, case in ipairs(wrong) do
@@ -115,7 +115,7 @@ describe("inventory", function()
 		assert.is_nil(inventory.own(nil))
 		local part = assert(inventory { self = false, instances = { { id = "a" } } })
 		assert.is_nil(part.self)
-		assert.matches("this machine is not in the list", (select(2, inventory.read { self = false, instances = { { id = "a" } } })))
+		assert.matches("this node is not in the list", (select(2, inventory.read { self = false, instances = { { id = "a" } } })))
 	end)
 
 	it("does not take i-1 for i-12, nor 10.0.2.15 for 10.0.2.150", function()
@@ -126,13 +126,13 @@ describe("inventory", function()
 
 	it("wants this machine in the list", function()
 		local _, why = inventory { self = "z", instances = { { id = "a" } } }
-		assert.equal("this machine, \"z\", is not in the list, which has a", why)
+		assert.equal("this node, \"z\", is not in the list, which has a", why)
 		local many = {}
 		for i = 1, 7 do many[i] = { id = "m" .. i } end
 		_, why = inventory { self = "z", instances = many }
-		assert.equal("this machine, \"z\", is not in the list, which has m1, m2, m3, m4, m5 and 2 more", why)
+		assert.equal("this node, \"z\", is not in the list, which has m1, m2, m3, m4, m5 and 2 more", why)
 		_, why = inventory { instances = { { id = "a", address = "127.0.0.1" } } }
-		assert.truthy(why:find("no instance has an address of this machine", 1, true), why)
+		assert.truthy(why:find("no instance has a local address", 1, true), why)
 	end)
 
 	it("tells a machine that a complete list lacks from a list with a fault, whether or not `self` is given", function()

@@ -53,7 +53,7 @@ static void write_string(struct writer *w, const char *s, size_t n)
 
 		step = utf8_decode(s, n, &point);
 		if (step == 0)
-			luaL_error(w->L, "json.encode: a string that is not UTF-8");
+			luaL_error(w->L, "json.encode: string is not valid UTF-8");
 		if (found)
 			put(w, escape, (size_t)sprintf(escape, "\\%c", letters[found - plain]));
 		else if (point < 0x20 || point == 0x7f)
@@ -76,7 +76,7 @@ static void write_number(struct writer *w)
 		return;
 	}
 	if (!isfinite(value))
-		luaL_error(w->L, "json.encode: a number that is not finite");
+		luaL_error(w->L, "json.encode: number is not finite");
 	for (int digits = 15; digits <= 17; digits++) {
 		n = snprintf(text, sizeof text, "%.*g", digits, value);
 		if (strtod(text, NULL) == value)
@@ -117,7 +117,7 @@ static void write_object(struct writer *w, size_t n)
 	while (lua_next(w->L, -3)) {
 		if (lua_type(w->L, -2) != LUA_TSTRING)
 			luaL_error(
-			    w->L, "json.encode: a key that is a %s", luaL_typename(w->L, -2));
+			    w->L, "json.encode: cannot encode a %s key", luaL_typename(w->L, -2));
 		keys[filled].s = lua_tolstring(w->L, -2, &keys[filled].n);
 		filled++;
 		lua_pop(w->L, 1);
@@ -145,7 +145,7 @@ static void write_table(struct writer *w)
 	bool marked = false;
 
 	if (w->depth-- == 0)
-		luaL_error(L, "json.encode: nested too deep, or a table within itself");
+		luaL_error(L, "json.encode: table is cyclic or deeper than 64 levels");
 	luaL_checkstack(L, 8, NULL);
 	if (lua_getmetatable(L, -1)) {
 		marked = luaL_getmetatable(L, JSON_LIST) == LUA_TTABLE && lua_rawequal(L, -1, -2);
@@ -158,7 +158,7 @@ static void write_table(struct writer *w)
 	else if (keys == n)
 		write_list(w, (lua_Integer)n);
 	else
-		luaL_error(L, "json.encode: a list with holes or with other keys");
+		luaL_error(L, "json.encode: list has holes or non-integer keys");
 	w->depth++;
 }
 
@@ -189,7 +189,7 @@ static void write_value(struct writer *w)
 			return;
 		}
 	}
-	luaL_error(w->L, "json.encode: a %s", luaL_typename(w->L, -1));
+	luaL_error(w->L, "json.encode: cannot encode a %s", luaL_typename(w->L, -1));
 }
 
 /* json.encode(value) -> string */

@@ -81,13 +81,13 @@ function config.unlistable(members)
 	for _, member in ipairs(members) do
 		local urls = advertised(member)
 		if #urls < #(member.advertised or member.peer_urls) then
-			return ("member %s advertises a peer URL that no output can hold; give it another one with etcdctl member "
-				.. "update"):format(etcd.hex(member.id))
+			return ("member %s advertises a peer URL with characters that cannot be written to ETCD_INITIAL_CLUSTER; fix it "
+				.. "with etcdctl member update"):format(etcd.hex(member.id))
 		end
 		for _, url in ipairs(urls) do
 			if taken[url] then
-				return ("members %s and %s both advertise the peer URL %s, and a new etcd refuses such a list; remove the one "
-					.. "that is no more with etcdctl member remove, or give it another URL with etcdctl member update"):format(
+				return ("members %s and %s both advertise the peer URL %s, so no new member can start; remove the stale one with "
+					.. "etcdctl member remove, or change its URL with etcdctl member update"):format(
 					etcd.hex(taken[url]), etcd.hex(member.id), url)
 			end
 			taken[url] = member.id
@@ -165,8 +165,8 @@ function config.unsplit(policy, version)
 	if not policy.etcd.http_port or not number then return nil end
 	local splits = number >= 3005008 or number >= 3004025 and number < 3005000
 	if splits then return nil end
-	return ("etcd.http_port: etcd here is %s, and only 3.4.25, 3.5.8 and later can listen for HTTP at a port of its own; "
-		.. "leave the key out, or install another etcd"):format(version)
+	return ("etcd.http_port: the installed etcd %s has no --listen-client-http-urls (added in 3.4.25 and 3.5.8); remove "
+		.. "the key or upgrade etcd"):format(version)
 end
 
 -- Where etcd listens for its peers: by the policy, and unless that has etcd.listen, where they look for it as well.
@@ -235,8 +235,8 @@ local function known_me(facts, members, my_id)
 	end
 	if not me.name or not me.address then
 		local what = me.name and "address" or "name"
-		return nil, ("the %s of this machine is not known: neither the provider nor the memory of "
-			.. "an earlier run tells it"):format(what), "missing"
+		return nil, ("cannot determine the %s of this node from discovery or from the state directory")
+			:format(what), "missing"
 	end
 	return me
 end

@@ -54,7 +54,7 @@ end
 local function put_back(list)
 	for _, one in ipairs(list) do
 		local fine, why = put(one.path, one.old)
-		if not fine then log.warn(("output %s is not put back: %s"):format(one.path, why)) end
+		if not fine then log.warn(("cannot roll back output %s: %s"):format(one.path, why)) end
 	end
 end
 
@@ -91,7 +91,7 @@ local function note(journal, list)
 	if not journal or not list[1] or not list[2] and not list[1].reload then return end
 	local fine, why = fs.write(journal, json.encode(with_texts(list, crypto.base64)) .. "\n",
 		{ mode = "0600", inherit = true })
-	if not fine then log.warn(why .. "; if this run is killed now, some outputs may be new and others old") end
+	if not fine then log.warn(why .. "; a crash now could leave the outputs partly updated") end
 end
 
 local function is_replacement(one)
@@ -116,7 +116,8 @@ local function read(journal)
 	local stat = fs.stat(journal)
 	if not stat then return nil end
 	if stat.uid ~= proc.uid() then
-		log.warn(("%s is of a run by another user that was killed, and is left to that user's next run"):format(journal))
+		log.warn(("ignoring %s: it was left by an interrupted run of another user, whose next run will complete it")
+			:format(journal))
 		return nil
 	end
 	local list, why = decode(journal)
@@ -158,17 +159,17 @@ function files.resume(journal, outdated)
 	local list = read(journal)
 	if not list then return end
 	if outdated and outdated() then
-		log.warn "a run that was killed had begun to write the outputs, and this disk was lost since: they are put back"
+		log.warn "rolling back the outputs of an interrupted run: the data directory has been lost since"
 		put_back(list)
 		fs.remove(journal)
 		return
 	end
 	local fine, why = renew(list)
 	if fine then
-		log.info(("finished writing the outputs of an earlier run that was killed: %d files"):format(#list))
+		log.info(("finished writing the outputs of an interrupted run: %d files"):format(#list))
 		reload(list)
 	else
-		log.warn(("%s; a run that was killed had begun to write it, and all of its outputs are put back"):format(why))
+		log.warn(("%s; rolling back all outputs of the interrupted run"):format(why))
 		put_back(list)
 	end
 	fs.remove(journal)

@@ -70,7 +70,7 @@ end
 local function become(run, argv, made)
 	if utf8.len(table.concat(argv, " ")) then run.state:remember("exec", argv) end
 	local ok, why = run.state:save()
-	if not ok then log.warn("cannot remember what etcd is started with: " .. why) end
+	if not ok then log.warn("cannot save the etcd command line to the state directory: " .. why) end
 	return program.become(argv, made.env, run.mode.start)
 end
 
@@ -81,8 +81,8 @@ local function exec_otherwise(run, made, why)
 	local ours = not last and program.may_own(run.policy.etcd.data_dir)
 	local argv = last or ours and { "etcd" } or nil
 	if not argv or program.unusable(argv) then return nil, why end
-	log.error(("%s; this machine's data is intact, so etcd starts all the same, %s"):format(why,
-		last and "with the words of the last start" or "as the etcd on PATH"))
+	log.error(("%s; starting etcd anyway because the data directory is intact, %s"):format(why,
+		last and "with the command line of the last start" or "using the etcd on PATH"))
 	return program.become(argv, made.env, run.mode.start)
 end
 
@@ -196,7 +196,7 @@ function handover.render(policy, as)
 	local made = told(policy, config.made_up(policy, as))
 	local texts, why, code = output.render(made, policy.output)
 	if texts then return texts end
-	return nil, ("for a %s that is made up, %s in a cluster of three: %s"):format(as, made.name, why), code
+	return nil, ("rendering for a sample %s (node %s of three): %s"):format(as, made.name, why), code
 end
 
 -- Whether the outputs can be rendered for every kind of machine, and exec gives words -> true | nil, message
@@ -208,7 +208,7 @@ function handover.try(policy)
 		if not texts then return nil, why end
 	end
 	local why = told(policy, config.made_up(policy, "founder")).exec_why
-	if why then return nil, "for a founder that is made up: " .. why end
+	if why then return nil, "rendering for a sample founder: " .. why end
 	return true
 end
 
@@ -244,7 +244,7 @@ function handover.write(run, turn)
 	if plan.action == "standby" then return made end
 	local problem
 	ok, problem = remember(run, f, made, texts)
-	if not ok then log.warn("cannot remember this configuration: " .. problem) end
+	if not ok then log.warn("cannot save the configuration to the state directory: " .. problem) end
 	return made
 end
 

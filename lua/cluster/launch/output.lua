@@ -19,9 +19,9 @@ local function remedy(path)
 	local stat = fs.stat(path, { follow = true })
 	local dir = path:match "^(.+)/[^/]*$"
 	if is_device(path) or stat and stat.type ~= "file" and stat.type ~= "directory" then
-		return "; for the standard output name -"
+		return "; use - for standard output"
 	end
-	return (stat or not dir or fs.stat(dir, { follow = true })) and "" or "; make its directory first"
+	return (stat or not dir or fs.stat(dir, { follow = true })) and "" or "; create its directory first"
 end
 
 local MAX_FILE = 16 << 20 -- bytes; the next run could not read a larger file back
@@ -66,7 +66,7 @@ end
 function output.misplaced(texts)
 	for _, one in ipairs(texts) do
 		local why = one.path ~= "-" and one.text ~= "" and remedy(one.path) or ""
-		if why ~= "" then return ("output %s: it cannot be written%s"):format(one.path, why) end
+		if why ~= "" then return ("output %s: cannot write the file%s"):format(one.path, why) end
 	end
 end
 
@@ -91,7 +91,7 @@ function output.rehearse(config, specs)
 		if not todo then return nil, why end
 		local fine = true
 		if is_device(spec.path) then
-			fine, why = false, "it is no regular file"
+			fine, why = false, "not a regular file"
 		elseif spec.path ~= "-" and todo.text ~= "" then
 			fine, why = fs.rehearse(spec.path, todo.text, { mode = spec.mode, owner = spec.owner })
 		end
@@ -104,9 +104,9 @@ end
 -- was remembered -> what to do | nil where there is neither
 local function as_before(spec, last)
 	local there = spec.path ~= "-" and fs.stat(spec.path, { follow = true })
-	if there and there.type == "file" then return { spec = spec, text = "" }, "the file is left as it is" end
+	if there and there.type == "file" then return { spec = spec, text = "" }, "keeping the existing file" end
 	local text = last[spec.path]
-	if type(text) == "string" then return { spec = spec, text = text }, "it is written as at the last start" end
+	if type(text) == "string" then return { spec = spec, text = text }, "reusing the output of the last start" end
 end
 
 -- The outputs to make.  With o.last, an output that cannot be made becomes what it was; with o.may_lack, one that
@@ -117,9 +117,9 @@ local function prepare_all(config, specs, o)
 		local todo, why, code = prepare(config, spec)
 		local how
 		if not todo and o.last then todo, how = as_before(spec, o.last) end
-		if not todo and o.last and o.may_lack then todo, how = { spec = spec, text = "" }, "it is not written" end
+		if not todo and o.last and o.may_lack then todo, how = { spec = spec, text = "" }, "skipping this output" end
 		if not todo then return nil, why, code end
-		if why then log.error(("%s; this machine's data is intact, so etcd starts all the same: %s"):format(why, how)) end
+		if why then log.error(("%s; starting etcd anyway because the data directory is intact: %s"):format(why, how)) end
 		todo.good = not why
 		list[#list + 1] = todo
 	end
@@ -195,7 +195,7 @@ function output.write(config, specs, o)
 	end)
 	if not fine and not serve(changed, shown, o) then return nil, why, code end
 	if not fine then
-		log.error(why .. "; this machine's data is intact, so etcd starts all the same: no output is changed")
+		log.error(why .. "; starting etcd anyway because the data directory is intact: outputs are unchanged")
 	end
 	return true, texts(list, o.last)
 end

@@ -39,17 +39,16 @@ local function misread(policy, argv, file)
 		if one.path ~= "-" and paths.identity(one.path) == paths.identity(file) then found = one end
 	end
 	if not found then
-		return ("etcd would read %s and nothing else, but that file is none of the policy's outputs: "
-			.. "write it by one, or leave --config-file and ETCD_CONFIG_FILE out"):format(file)
+		return ("etcd would read only %s, which is not an output of this policy; add it to output with the yaml template, or "
+			.. "remove --config-file and ETCD_CONFIG_FILE"):format(file)
 	elseif NO_CONFIG_FILE[found.template] then
-		return ("etcd would read its configuration from %s, which the template %s does not write for it: use the template "
-			.. "yaml"):format(file, found.template)
+		return ("etcd's --config-file %s is written with the %s template; use the yaml template"):format(file, found.template)
 	end
 	for i = 2, #argv do
 		local flag = argv[i]:match "^%-%-?([%w-]+)"
 		if flag and flag ~= "config-file" then
-			return ("exec has --%s beside --config-file, and etcd heeds no other flag then: leave it out, and set ETCD_%s in "
-				.. "etcd.extra"):format(flag, flag:upper():gsub("-", "_"))
+			return ("exec has --%s, but etcd ignores all other flags with --config-file; set ETCD_%s in etcd.extra instead")
+				:format(flag, flag:upper():gsub("-", "_"))
 		end
 	end
 end
@@ -75,8 +74,8 @@ end
 function program.contradicted()
 	local names = contradicting()
 	if not names[1] then return nil end
-	return ("%s is set in the environment: an etcd that inherits it refuses the initial cluster that is written here, or "
-		.. "runs as a proxy; take it out of etcd's environment"):format(table.concat(names, ", "))
+	return ("%s is set in the environment and conflicts with ETCD_INITIAL_CLUSTER, which etcd-bootstrap sets; remove it "
+		.. "from etcd's environment"):format(table.concat(names, ", "))
 end
 
 -- Why etcd would not do what is decided here; nil where it would.  etcd does not start when a flag and its variable are
@@ -92,15 +91,15 @@ function program.disagrees(policy, argv, env)
 	for i = 2, #argv do
 		local flag = argv[i]:match "^%-%-?([%w-]+)"
 		if flag and (flag:find "^discovery" or flag == "proxy") then
-			return ("exec has %s: with it etcd refuses the initial cluster that is set here, or runs as a proxy; leave it "
-				.. "out"):format(argv[i]:match "^[^=]*")
+			return ("exec has %s, which conflicts with the ETCD_INITIAL_CLUSTER that etcd-bootstrap sets; remove the flag")
+				:format(argv[i]:match "^[^=]*")
 		elseif flag == "wal-dir" and type(policy.exec) == "function" then
-			return "exec is a function and gives --wal-dir, and nobody calls it before the log is looked for: set ETCD_WAL_DIR "
+			return "exec is a function that returns --wal-dir, but the WAL is inspected before exec is called; set ETCD_WAL_DIR "
 				.. "in etcd.extra instead"
 		end
 		local name = flag and "ETCD_" .. flag:upper():gsub("-", "_")
 		if name and (env[name] or os.getenv(name)) then
-			return ("exec has %s, and %s is %s: etcd does not start when both are set; leave one of them out"):format(
+			return ("exec has %s, and %s is %s: etcd does not start when both are set; remove one of them"):format(
 				argv[i]:match "^[^=]*", name, env[name] and "set by this policy" or "in the environment")
 		end
 	end
@@ -113,14 +112,15 @@ local FORCE = "ETCD_FORCE_NEW_CLUSTER"
 local function forces(argv)
 	for _, word in ipairs(argv) do
 		if word:find "^%-%-?force%-new%-cluster" then
-			return ("exec has %s: etcd would throw every other member out at each start; start it so by hand, once"):format(word)
+			return ("exec has %s, which would remove all other members on every start; use it once, manually"):format(word)
 		end
 	end
 end
 
 local function read_words(value)
 	local wanted, _, got = check.argv(value)
-	if wanted then return nil, "a list of words, the program first, expected, got " .. (got or check.shown(value)) end
+	if wanted then return nil, "a list of strings (program and arguments) "
+		.. "expected, got " .. (got or check.shown(value)) end
 	return value
 end
 
@@ -147,11 +147,11 @@ end
 local function unstartable(path)
 	local stat, file <close> = fs.stat(path, { follow = true }), io.open(path, "rb")
 	if stat.type ~= "file" or stat.size == 0 or stat.mode & EXECUTABLE == 0 then
-		return "is not an executable file: install it anew, or set its mode"
+		return "is not an executable file: reinstall it or run chmod +x"
 	end
 	local interpreter = file and (file:read(256) or ""):match "^#!%s*(%S+)"
 	if interpreter and not fs.stat(interpreter, { follow = true }) then
-		return ("is a script for %s, which was not found: install that"):format(interpreter)
+		return ("is a script for %s, which was not found: install that interpreter"):format(interpreter)
 	end
 end
 
@@ -159,11 +159,11 @@ end
 ---@param argv any
 ---@return string?
 function program.unusable(argv)
-	if check.argv(argv) then return "what was remembered of the last start is no list of words" end
+	if check.argv(argv) then return "the saved command line of the last start is invalid" end
 	local path = etcd_version.path(argv[1])
-	if not path then return ("%s, which exec names, was not found: install it, or give its path"):format(argv[1]) end
+	if not path then return ("exec: %s was not found; install it or use its full path"):format(argv[1]) end
 	local why = unstartable(path)
-	return why and ("%s, which exec names, %s"):format(path, why) or forces(argv)
+	return why and ("exec: %s %s"):format(path, why) or forces(argv)
 end
 
 -- Whether we run as the user who owns this data.  An etcd started as root would make files that etcd's own user could
@@ -211,9 +211,9 @@ local NOWHERE <const> = "/proc/self/fdinfo" -- a directory in which nobody can m
 local function bad_token(argv, env)
 	local given = told.flag(argv, "auth-token") or env.ETCD_AUTH_TOKEN or os.getenv "ETCD_AUTH_TOKEN" or ""
 	local kind = given:match "^[^,]*"
-	if kind ~= "" and kind ~= "simple" and kind ~= "jwt" then return "auth-token: it begins with simple or jwt" end
+	if kind ~= "" and kind ~= "simple" and kind ~= "jwt" then return "auth-token: must start with simple or jwt" end
 	for key, path in given:gmatch "(%l+%-key)=([^,]+)" do
-		if not fs.stat(path, { follow = true }) then return ("auth-token: %s: there is no file %s"):format(key, path) end
+		if not fs.stat(path, { follow = true }) then return ("auth-token: %s: %s does not exist"):format(key, path) end
 	end
 	if kind == "jwt" and not given:find "sign%-method=" then return "auth-token: jwt needs a sign-method" end
 end
@@ -267,7 +267,7 @@ local function verdict(argv, env)
 		why = (result.stderr .. result.stdout):match(pattern)
 		if why then return why end
 	end
-	return result.signal and ("it was ended by signal %d"):format(result.signal) or nil
+	return result.signal and ("killed by signal %d"):format(result.signal) or nil
 end
 
 -- (waits) Whether a binary is made for another kind of processor, which nothing here stands in for.
@@ -283,7 +283,7 @@ local function refused_by_etcd(argv, env)
 	local processor = made_for(etcd_version.path(argv[1]))
 	if not is_etcd(argv) or names_data(argv, env) or not processor then return nil end
 	local all = for_rehearsal(env)
-	local why = bad_token(argv, env) or is_foreign(argv[1], processor) and "it is made for another kind of processor"
+	local why = bad_token(argv, env) or is_foreign(argv[1], processor) and "it is built for another CPU architecture"
 		or verdict(argv, all)
 	local words, loud = aloud(argv, all)
 	if not why and words then why = verdict(words, loud) end
@@ -300,7 +300,7 @@ local function shuts_out(argv, env)
 	for host in hosts:gmatch "[^,]+" do
 		if host == "*" or host == url.host then return nil end
 	end
-	return ("host-whitelist is %s, and etcd would refuse all who ask for its health at %s: add that host"):format(hosts,
+	return ("host-whitelist is %s, so etcd would reject health checks to %s; add that host"):format(hosts,
 		url.host)
 end
 
@@ -324,7 +324,7 @@ local function warn_of_unheeded(argv, env)
 		if not env[name] and (os.getenv(name) or "") ~= "" then names[#names + 1] = name end
 	end
 	if names[1] then
-		log.warn(("%s is set in the environment, and etcd reads %s alone: set it in etcd.extra"):format(
+		log.warn(("%s is set in the environment, but etcd reads only %s; set it in etcd.extra"):format(
 			table.concat(names, ", "), file))
 	end
 end
@@ -336,7 +336,7 @@ local function warn_of_overridden(env)
 		if inherited and inherited ~= env[name] then names[#names + 1] = name end
 	end
 	if names[1] then
-		log.warn(("%s stood in the environment with another value, which is replaced by the one that is decided here"):format(
+		log.warn(("overriding %s from the environment with the generated configuration"):format(
 			table.concat(names, ", ")))
 	end
 end
@@ -352,7 +352,7 @@ local function leave_proxies_out(argv, env)
 		if (os.getenv(name) or "") ~= "" then env[name], names[#names + 1] = "", name end
 	end
 	if names[1] then
-		log.info(("etcd is started without %s: members speak to each other directly"):format(table.concat(names, ", ")))
+		log.info(("starting etcd without %s so that peer traffic bypasses the proxy"):format(table.concat(names, ", ")))
 	end
 end
 

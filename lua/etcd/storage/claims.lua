@@ -63,12 +63,12 @@ end
 function claims.unusable(place)
 	if not place.path then return nil end
 	if (place.snap .. "/"):find(place.wal .. "/", 1, true) == 1 or place.wal:match("[^/]*$"):find "^%.%.?$" then
-		return ("the WAL directory, %s, cannot be one with other files in it, since etcd removes it and makes it anew: give "
-			.. "the log a directory of its own"):format(place.wal)
+		return ("the WAL directory %s must not contain other files, because etcd deletes and recreates it; use a "
+			.. "dedicated directory"):format(place.wal)
 	end
 	if not mounted(place.wal) then return nil end
-	return ("%s is a mount point, and etcd cannot make its log there, since it renames a directory to that name: "
-		.. "let the WAL directory be one below the mount point, such as %s/wal"):format(place.wal, place.wal)
+	return ("%s is a mount point, which etcd cannot use as its WAL directory; use a subdirectory such as %s/wal")
+		:format(place.wal, place.wal)
 end
 
 -- Whether a file could be made here, beside others of so many bytes.  It is tried in the file's directory, or where the
@@ -152,7 +152,7 @@ function claims.aside(permit, place, now, claim)
 	permit:take "aside"
 	local kept = claims.asides(place)
 	if kept >= claims.ASIDES_KEPT then
-		return nil, ("%s holds %d member.aside-* directories already: look at them and remove what is not needed")
+		return nil, ("%s already has %d member.aside-* directories; delete those that you no longer need")
 			:format(place.path, kept), "conflict"
 	end
 	if fs.stat(place.database) and fs.locked(place.database) ~= false then

@@ -111,7 +111,7 @@ local function at_one_time(path, look)
 		local now = meta(file)
 		if found and now and now.tx - from.tx <= 1 then return found end
 	end
-	return nil, path .. ": this is not a readable database of etcd"
+	return nil, path .. ": not a readable etcd database"
 end
 
 -- The index of the last entry that was applied, 0 for none -> integer | nil, message
@@ -198,8 +198,8 @@ function database.disowns(path, members, minor)
 		return names
 	end)
 	if not noted or not noted[1] then return nil end
-	return ("etcd 3.6 would take %s for removed, since the database here says so, and end them for good: stay on etcd "
-		.. "3.5, and replace these members one after the other first"):format(table.concat(noted, ", "))
+	return ("the local database marks %s as removed, so etcd 3.6 would shut them down permanently; stay on etcd 3.5 and "
+		.. "replace these members one at a time first"):format(table.concat(noted, ", "))
 end
 
 return database

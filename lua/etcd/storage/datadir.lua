@@ -73,10 +73,10 @@ function datadir.parse_claim(text)
 	if why then return nil, why end
 	local supported, unsupported = format.check(claim, "the claim")
 	if not supported then return nil, unsupported, true end
-	if not well_formed(claim) then return nil, "it is not a claim" end
+	if not well_formed(claim) then return nil, "not a valid claim file" end
 	for _, key in ipairs { "cluster_id", "member_id" } do
 		local id = type(claim[key]) == "string" and etcd.decimal(claim[key])
-		if not id then return nil, key .. " is not an id" end
+		if not id then return nil, key .. " is not a hexadecimal ID" end
 		claim[key] = id
 	end
 	return claim
@@ -212,8 +212,8 @@ end
 local function left_behind(place)
 	local usual = place.path .. "/member/wal"
 	if not place.wal_dir or not wal.segments(fs.list(usual) or {})[1] then return nil end
-	return ("etcd is told to keep its log in %s, which has none, and there is one in %s: if that is its latest, move it "
-		.. "there, or take ETCD_WAL_DIR or --wal-dir back"):format(place.wal, usual)
+	return ("the configured WAL directory %s has no WAL, but %s has one; if that WAL is current, move it, or remove "
+		.. "ETCD_WAL_DIR or --wal-dir"):format(place.wal, usual)
 end
 
 -- Where else an etcd of this machine has kept what clients have written to it, while this directory is empty: where
@@ -242,10 +242,10 @@ local function look(place, dir, last)
 	if not stat and code ~= "missing" then return "unknown", why end
 	if stat and stat.type ~= "directory" then return "damaged", place.path .. " is not a directory" end
 	if fs.stat(place.path .. "/proxy") then
-		return "damaged", place.path .. "/proxy is there: this was a proxy of etcd 2"
+		return "damaged", place.path .. "/proxy exists: this directory belonged to an etcd v2 proxy"
 	end
 	local link = dangling(place.snap) or dangling(place.wal)
-	if link then return "unknown", link .. " is a link to what is not there: mount its volume, or remove the link" end
+	if link then return "unknown", link .. " is a dangling symbolic link: mount its volume, or remove the link" end
 	local names, is_log, database
 	names, is_log = datadir.segments(place)
 	if not names then return "unknown", is_log end
@@ -255,7 +255,7 @@ local function look(place, dir, last)
 	dir.applied = applied(place)
 	if names[1] then return look_at_log(place, dir, names, last) end
 	if is_log then
-		return "damaged", place.wal .. " holds files that end in .wal, and none is a segment of a log: no etcd starts on it"
+		return "damaged", place.wal .. " has .wal files, but none is named like a WAL segment; etcd cannot start on it"
 	end
 	local volume = unmounted(place)
 	if volume then return "unknown", volume .. " is in /etc/fstab and is not mounted" end
@@ -265,8 +265,8 @@ local function look(place, dir, last)
 	local used, unread = remains(place, database, written ~= nil)
 	if unread then return "unknown", unread end
 	if used then
-		return "damaged", ("%s is there without a write-ahead log, which should be in %s: mount its volume or restore it; if "
-			.. "etcd keeps its log elsewhere, set ETCD_WAL_DIR in etcd.extra"):format(used, place.wal)
+		return "damaged", ("%s exists, but there is no WAL in %s: mount its volume or restore it; if the WAL is elsewhere, "
+			.. "set ETCD_WAL_DIR in etcd.extra"):format(used, place.wal)
 	end
 	local newer
 	dir.claim, why, newer = read_claim(place)
@@ -286,9 +286,9 @@ function datadir.doubt(place)
 	local known = applied(place)
 	local last = known and wal.ahead(place.wal, names, place.snap, known)
 	if not last then return nil end
-	return ("the log in %s has a snapshot at entry %d, and the database, %s, does not go as far: etcd 3.7 does not start "
-		.. "on that, and an earlier etcd does only where the log holds all that is missing; if etcd does not start and the "
-		.. "other members have quorum, move the log away by hand, and this machine joins anew"):format(
+	return ("the WAL in %s has a snapshot at entry %d, but the database %s is older: etcd 3.7 will not start, and earlier "
+		.. "versions only if the WAL has all missing entries; if etcd fails and the other members have quorum, move the WAL "
+		.. "away so that this node rejoins"):format(
 		place.wal, last, place.database)
 end
 
@@ -305,8 +305,8 @@ end
 ---@return string?
 function datadir.unfit(place, members, minor)
 	if minor == 6 and not datadir.unreadable(place, minor) and wal.has_old_keys(place.snap) then
-		return "etcd 3.6 does not start where clients have written by the v2 API: remove those keys from the cluster, and "
-			.. "start etcd 3.5 once more, with --snapshot-count=1"
+		return "etcd 3.6 does not start with keys written by the v2 API; delete those keys, then restart etcd 3.5 once with "
+			.. "--snapshot-count=1"
 	end
 	return db.disowns(place.database, members, minor)
 end
@@ -315,7 +315,7 @@ end
 function datadir.extent(place)
 	local names, why = datadir.segments(place)
 	if not names then return nil, why end
-	if not names[1] then return nil, "there is no log" end
+	if not names[1] then return nil, "there is no WAL" end
 	return wal.extent(place.wal, names)
 end
 

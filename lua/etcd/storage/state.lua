@@ -123,7 +123,7 @@ local function store(self, name, value)
 	if self.readonly then return true end
 	local held, text = pcall(text_of, value)
 	if not held then
-		return nil, ("cannot write %s/%s, since JSON cannot hold a value that is to be remembered: %s"):format(self.dir, name,
+		return nil, ("cannot write %s/%s: %s"):format(self.dir, name,
 			text), "io"
 	end
 	if self.texts[name] == text then return true end
@@ -179,7 +179,7 @@ end
 function State:close()
 	if not self.lock then return end
 	local fine, why = self:save()
-	if not fine then log.warn("what this run learned could not be saved: " .. why) end
+	if not fine then log.warn("cannot update the state directory: " .. why) end
 	self.lock:close()
 	self.lock = nil
 end
@@ -197,18 +197,18 @@ end
 -- Makes the directory and takes the lock.
 local function claim_dir(dir)
 	local fine, why, code = fs.mkdir(dir, { mode = "0700", inherit = true })
-	if code == "denied" then why = why .. "; make it for this user, or name another as state_dir in the policy" end
+	if code == "denied" then why = why .. "; create it for this user, or set state_dir in the policy" end
 	if not fine then return nil, why, code == "conflict" and "io" or code end -- a conflict is the lock's
 	local stat = fs.stat(dir, { follow = true })
 	if stat and stat.mode & 63 ~= 0 then
-		log.warn(("%s may be read by others: chmod 700 %s"):format(dir, dir))
+		log.warn(("%s is accessible to other users; run chmod 700 %s"):format(dir, dir))
 	end
 	local lock
 	lock, why, code = fs.lock(dir .. "/lock")
 	if lock then return lock end
 	if code == "conflict" then
-		why = ("another run is in progress on this machine (it holds %s/lock): wait until it ends; where it is supervise, "
-			.. "stop etcd's service"):format(dir)
+		why = ("another run is in progress on this node (it holds %s/lock); wait for it, or stop the service if it is "
+			.. "the supervisor"):format(dir)
 	end
 	return nil, why, code
 end

@@ -89,7 +89,7 @@ function wal.segment(path)
 		local fields = message(record.data)
 		if record.type == METADATA and fields then
 			if math.type(fields[1]) ~= "integer" or math.type(fields[2]) ~= "integer" then
-				return nil, path .. ": its metadata lacks the id of the member or of the cluster"
+				return nil, path .. ": the WAL metadata lacks the member ID or cluster ID"
 			end
 			log.member_id, log.cluster_id = unsigned(fields[1]), unsigned(fields[2])
 		elseif record.type == ENTRY then
@@ -101,7 +101,7 @@ function wal.segment(path)
 			table.insert(log.founders, who)
 		end
 	end
-	if not (log.member_id and log.cluster_id) then return nil, path .. ": it holds no metadata" end
+	if not (log.member_id and log.cluster_id) then return nil, path .. ": the WAL segment has no metadata" end
 	return log
 end
 
@@ -236,23 +236,23 @@ local function beginnings(sound, snap_dir)
 end
 
 local function told(sound)
-	return ("%s: the record at byte %d %s, and no etcd starts on it"):format(sound.path, sound.offset, sound.why)
+	return ("%s: the record at byte %d %s; etcd cannot start on this WAL"):format(sound.path, sound.offset, sound.why)
 end
 
 -- Why no etcd starts on the log after entry `index` -> message | nil: one does, or it is not certain
 local function flaw(dir, names, index)
 	local first = segment_of(names, index)
 	if not first then
-		return ("%s: the segment with entry %d is missing, and no etcd starts without it"):format(dir, index + 1)
+		return ("%s: the WAL segment with entry %d is missing; etcd cannot start without it"):format(dir, index + 1)
 	end
 	if not in_order(names, first) then
-		return dir .. ": the numbers of the segments do not follow one another, and no etcd starts on them"
+		return dir .. ": the WAL segment numbers have a gap; etcd cannot start on this WAL"
 	end
 	local sound = read_from(dir, names, first)
 	if not sound then return nil end
 	if sound.why then return told(sound) end
 	if not sound.metadata then
-		return ("%s/%s: it does not say whose log it is, and no etcd starts on it"):format(dir, names[first])
+		return ("%s/%s: the WAL segment has no metadata; etcd cannot start on this WAL"):format(dir, names[first])
 	end
 end
 
@@ -269,7 +269,7 @@ function wal.damage(dir, names, snap_dir, applied)
 	for _, name in ipairs(names) do
 		local stat = fs.stat(dir .. "/" .. name, { follow = true })
 		local other = stat and stat.type ~= "file"
-		if other then return ("%s/%s is not a regular file, and no etcd starts on it"):format(dir, name) end
+		if other then return ("%s/%s is not a regular file; etcd cannot start on this WAL"):format(dir, name) end
 	end
 	local sound = read_from(dir, names, 1)
 	if not sound then return nil end
@@ -331,11 +331,11 @@ function wal.unbegun(dir, names)
 	local first = records and records[1]
 	if not records or first and first.type == SUM then return nil end
 	if not first then
-		return path .. " is empty, as a power cut leaves it: etcd would start, write into it, and not start again once a "
-			.. "snapshot makes it the first that it reads; while etcd is stopped, move this file out of the directory"
+		return path .. " is empty, probably after a power failure: etcd would write to it, then fail to restart after its "
+			.. "next snapshot; while etcd is stopped, move this file out of the WAL directory"
 	end
-	return path .. " lacks its beginning, as a power cut left it: etcd starts, but not any more once a snapshot makes "
-		.. "this file the first that it reads; let this member leave and join anew, or save a cluster of one by a snapshot"
+	return path .. " has no WAL header, probably after a power failure: etcd will fail to restart after its next "
+		.. "snapshot; replace this member, or back up and restore a single-member cluster"
 end
 
 -- How far a log goes, whether etcd runs on it or not -> {term, index, committed} | nil, message
@@ -349,7 +349,7 @@ function wal.extent(dir, names)
 		for _, key in ipairs { "term", "index", "committed" } do found[key] = sound[key] or found[key] end
 		if not sound.why then break end
 	end
-	if not found.index then return nil, "it holds no entry" end
+	if not found.index then return nil, "the WAL has no entries" end
 	return found
 end
 

@@ -206,7 +206,8 @@ function clouds_yaml.settings(name)
 			entry.profile and ("; set it, or define profile %s in clouds-public.yaml"):format(entry.profile) or ""), "auth"
 	end
 	for _, key in ipairs { "auth_url", "compute_endpoint_override", "cacert" } do
-		settings[key] = settings[key] and settings[key]:gsub("{([%w_]+)}", function(other) return scalar(entry[other]) end)
+		local value = scalar(settings[key])
+		settings[key] = value and value:gsub("{([%w_]+)}", function(other) return scalar(entry[other]) end)
 	end
 	settings.tls = tls_of(settings)
 	return settings

@@ -223,7 +223,7 @@ describe("config.make", function()
 		f.me = { peer_urls = {}, client_urls = {} }
 		local made, why, code = config.make(permit(FOUNDING), "new", f, p)
 		assert.same({ nil, "missing" }, { made, code })
-		assert.matches("the name of this machine is not known", why)
+		assert.matches("cannot determine the name of this node", why)
 	end)
 
 	it("never listens at a host name, which etcd refuses", function()
@@ -309,7 +309,7 @@ describe("config.make", function()
 		local twins = { member("16", "a", "10.0.0.1"), member("17", "b", "10.0.0.1") }
 		assert.matches("members 10 and 11 both advertise the peer URL http://10.0.0.1:2380,", config.unlistable(twins))
 		local odd = { member("16", "a", "10.0.0.1", { advertised = { "http://h:1?a,b" } }) }
-		assert.matches("member 10 advertises a peer URL that no output can hold", config.unlistable(odd))
+		assert.matches("member 10 advertises a peer URL with characters", config.unlistable(odd))
 		twins[2].peer_urls[2] = "http://10.0.0.2:2380"
 		assert.matches("members 10 and 11 both advertise", config.unlistable(twins))
 		table.remove(twins[2].peer_urls, 1)
@@ -381,7 +381,7 @@ describe("config.make", function()
 		local members = { member("16", "b", "10.0.0.2"), member("18446744073709551615", "old", "10.0.0.1"), member("17", "c", "10.0.0.3") }
 		assert.equal("old", assert(start(members, { me = me })).env.ETCD_NAME)
 		me.address = nil
-		assert.matches("the address of this machine is not known", select(2, start(members, { me = me })))
+		assert.matches("cannot determine the address of this node", select(2, start(members, { me = me })))
 	end)
 
 	it("says what is missing when this machine is not known", function()
@@ -390,7 +390,7 @@ describe("config.make", function()
 		local made, why, code = config.make(permit { action = "start", cluster_id = "7" }, "start", f, p)
 		assert.is_nil(made)
 		assert.equal("missing", code)
-		assert.truthy(why:find("the name of this machine is not known", 1, true), why)
+		assert.truthy(why:find("cannot determine the name of this node", 1, true), why)
 	end)
 
 	it("has the members' addresses for a standby, and nothing that is written unasked", function()

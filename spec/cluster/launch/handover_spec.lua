@@ -155,7 +155,7 @@ describe("handover", function()
 		it("only warns where it cannot remember", function()
 			says.save = { nil, "disk full" }
 			assert.equal(MADE, handover.write(run, turn "new"))
-			assert.same({ "warn: cannot remember this configuration: disk full" }, said)
+			assert.same({ "warn: cannot save the configuration to the state directory: disk full" }, said)
 		end)
 	end)
 
@@ -201,13 +201,13 @@ describe("handover", function()
 			says.words = { nil, "exec raised" }
 			become(turn("start", "member"))
 			assert.same({ "become old-etcd" }, did)
-			assert.truthy(said[1]:find("with the words of the last start", 1, true))
+			assert.truthy(said[1]:find("with the command line of the last start", 1, true))
 			become(turn "new")
 			assert.same({}, did)
 			remembered.exec, says.may_own = nil, true
 			become(turn("start", "member"))
 			assert.same({ "become etcd" }, did)
-			assert.truthy(said[2]:find("as the etcd on PATH", 1, true))
+			assert.truthy(said[2]:find("using the etcd on PATH", 1, true))
 			says.may_own = false
 			assert.same({ n = 2, nil, "exec raised" }, table.pack(become(turn("start", "member"))))
 			assert.same({}, did)

@@ -97,7 +97,7 @@ describe("output", function()
 		local function start(o) return scratch.logged(output.write, CONFIG, specs, o) end
 		local lines, ok = start { last = {} }
 		assert.is_true(ok)
-		assert.matches('^error: output .*/a: .*"no%-such%-user".*; this machine\'s data is intact, so etcd starts', lines[1])
+		assert.matches('^error: output .*/a: .*"no%-such%-user".*; starting etcd anyway', lines[1])
 		assert.equal("old", fs.read(here:path "a"))
 		assert.is_nil(select(2, start {}))
 		assert(os.remove(here:path "a"))
@@ -142,8 +142,8 @@ describe("output", function()
 	it("shows, without a try, where no file can be made", function()
 		local function misplaced(path, text) return output.misplaced { { path = "-", text = "x" }, { path = path, text = text or "x" } } end
 		assert.is_nil(misplaced(here:path "a") or misplaced(here:path "none/a", "") or misplaced "a")
-		assert.matches("/none/a: it cannot be written; make its directory first", misplaced(here:path "none/a"), 1, true)
-		for _, path in ipairs { "/dev/stdout", "/proc/self/fd/0" } do assert.matches("for the standard output name -", misplaced(path), 1, true) end
+		assert.matches("/none/a: cannot write the file; create its directory first", misplaced(here:path "none/a"), 1, true)
+		for _, path in ipairs { "/dev/stdout", "/proc/self/fd/0" } do assert.matches("use - for standard output", misplaced(path), 1, true) end
 	end)
 
 	it("refuses a directory before anything is written", function()
@@ -160,12 +160,12 @@ describe("output", function()
 		assert.is_true(rehearse { path = "-", template = "env" })
 		assert.is_true(rehearse { path = here:path "none/b", template = says "" })
 		local bad = {
-			{ { path = here:path "none/b", template = "env" }, "none/b: .*; make its directory first" },
+			{ { path = here:path "none/b", template = "env" }, "none/b: .*; create its directory first" },
 			{ { path = here:path "b", template = "env", owner = "no-such-user" }, "the owner \"no%-such%-user\" is unknown" },
 			{ { path = here:path "b", template = function() error "oh" end }, "output .*/b: template .* failed: .*oh" },
 			{ { path = here.dir, template = "env" }, "it is a directory$" },
-			{ { path = "/dev/stdout", template = "env" }, "output /dev/stdout: .*; for the standard output name %-" },
-			{ { path = "/dev/null", template = "env" }, "; for the standard output name %-" },
+			{ { path = "/dev/stdout", template = "env" }, "output /dev/stdout: .*; use %- for standard output" },
+			{ { path = "/dev/null", template = "env" }, "; use %- for standard output" },
 		}
 		for _, case in ipairs(bad) do
 			local ok, why = rehearse(case[1])

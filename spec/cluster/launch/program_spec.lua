@@ -28,19 +28,19 @@ describe("program", function()
 	local twice = {
 		{ { "etcd", "--name=a" }, {}, "exec has --name, and ETCD_NAME is set by this policy" },
 		{ { "/usr/bin/etcd-3.5", "--log-level", "x", "-data-dir", "/d" }, {}, "exec has -data-dir, and ETCD_DATA_DIR is set" },
-		{ { "etcd", "--discovery=https://d/1" }, {}, "exec has --discovery: with it etcd refuses the initial cluster" },
-		{ { "etcd", "-discovery-srv", "d" }, {}, "exec has -discovery-srv: with it etcd refuses" },
-		{ { "etcd", "--proxy=on" }, {}, "exec has --proxy: with it etcd refuses" },
+		{ { "etcd", "--discovery=https://d/1" }, {}, "exec has --discovery, which conflicts with the ETCD_INITIAL_CLUSTER" },
+		{ { "etcd", "-discovery-srv", "d" }, {}, "exec has -discovery-srv, which conflicts" },
+		{ { "etcd", "--proxy=on" }, {}, "exec has --proxy, which conflicts" },
 		{ { "etcd", "--x" }, {}, "exec has --x, and ETCD_X is set by this policy" },
 		{ { "etcd", "--auto-compaction-retention=1" }, { ETCD_AUTO_COMPACTION_RETENTION = "1" },
 			"exec has --auto-compaction-retention, and ETCD_AUTO_COMPACTION_RETENTION is in the environment" },
 		{ { "etcd", "--logger=zap" }, { ETCD_LOGGER = "" }, "ETCD_LOGGER is in the environment" },
-		{ { "etcd", "--config-file=/etc/e.yml" }, {}, "etcd would read /etc/e.yml and nothing else" },
-		{ { "etcd", "--config-file", "/etc/e.yml" }, {}, "etcd would read /etc/e.yml and nothing else" },
-		{ { "etcd" }, { ETCD_CONFIG_FILE = "/etc/e.yml" }, "etcd would read /etc/e.yml and nothing else" },
-		{ { "etcd", "--config-file=/run/etcd.env" }, {}, "which the template env does not write for it: use the template yaml" },
+		{ { "etcd", "--config-file=/etc/e.yml" }, {}, "etcd would read only /etc/e.yml" },
+		{ { "etcd", "--config-file", "/etc/e.yml" }, {}, "etcd would read only /etc/e.yml" },
+		{ { "etcd" }, { ETCD_CONFIG_FILE = "/etc/e.yml" }, "etcd would read only /etc/e.yml" },
+		{ { "etcd", "--config-file=/run/etcd.env" }, {}, "written with the env template; use the yaml template" },
 		{ { "etcd", "--config-file=/run/etcd.yaml", "--log-level=debug" }, {},
-			"exec has --log-level beside --config-file, and etcd heeds no other flag then: leave it out, and set ETCD_LOG_LEVEL" },
+			"exec has --log-level, but etcd ignores all other flags with --config-file; set ETCD_LOG_LEVEL" },
 	}
 	for _, case in ipairs(twice) do
 		it("says why etcd would not do its work: " .. table.concat(case[1], " "), function()
@@ -78,11 +78,11 @@ describe("program", function()
 		local exec = proc.exec
 		proc.exec = function() return nil, "noted" end
 		local function lines(argv) return scratch.logged(program.become, argv, { ETCD_NAME = "a" }) end
-		assert.same({ "warn: ETCD_LOG_LEVEL is set in the environment, and etcd reads /f alone: set it in etcd.extra",
+		assert.same({ "warn: ETCD_LOG_LEVEL is set in the environment, but etcd reads only /f; set it in etcd.extra",
 			"info: starts etcd --config-file /f" }, lines { "etcd", "--config-file", "/f" })
 		assert.same({ "info: starts etcd" }, lines { "etcd" })
 		inherited = { ETCD_NAME = "z" }
-		assert.matches("^warn: ETCD_NAME stood in the environment with another value", lines { "etcd" }[1])
+		assert.matches("^warn: overriding ETCD_NAME from the environment", lines { "etcd" }[1])
 		proc.exec = exec
 	end)
 
@@ -95,14 +95,14 @@ describe("program", function()
 		end
 		local env, said = env_of { "etcd" }
 		assert.same({ https_proxy = "", HTTP_PROXY = "" }, env)
-		assert.equal("info: etcd is started without HTTP_PROXY, https_proxy: members speak to each other directly", said)
+		assert.equal("info: starting etcd without HTTP_PROXY, https_proxy so that peer traffic bypasses the proxy", said)
 		assert.same({}, (env_of { "podman", "run", "etcd" }))
 	end)
 
 	it("starts no etcd that would throw the other members out", function()
 		local argv, text = program.words({ exec = { "etcd", "--force-new-cluster" } }, {})
 		assert.is_nil(argv)
-		assert.matches("throw every other member out", text)
+		assert.matches("remove all other members", text)
 		assert.is_nil((program.words({ exec = function() return { "sh", "-force-new-cluster=true" } end }, {})))
 		assert.matches("force", program.unfit { exec = { "sh", "--force-new-cluster" }, output = {}, etcd = POLICY.etcd })
 	end)
@@ -121,8 +121,8 @@ describe("program", function()
 		end
 		assert.is_nil(unfit(function() error "oh" end))
 		assert.matches("exec failed: .*oh", unfit(function() error "oh" end, made))
-		assert.matches("a list of words", unfit(function() return {} end, made))
-		assert.matches("no%-such%-etcd, which exec names", unfit(function() return { "no-such-etcd" } end, made))
+		assert.matches("a list of strings", unfit(function() return {} end, made))
+		assert.matches("exec: no%-such%-etcd was not found", unfit(function() return { "no-such-etcd" } end, made))
 		assert.is_nil(unfit(function(c) return { "sh", c.name } end, made))
 	end)
 
@@ -135,12 +135,12 @@ describe("program", function()
 		local binary = assert(fs.read(proc.run { "readlink", "-f", "/bin/true" }.stdout:match "[^\n]+"))
 		assert.is_nil(unfit("etcd", binary))
 		assert.is_nil(unfit("starts", "#! /bin/sh\nexec etcd\n"))
-		assert.matches("etcd%-1, which exec names, is not an executable file", unfit("etcd-1", binary, "0644"))
+		assert.matches("etcd%-1 is not an executable file", unfit("etcd-1", binary, "0644"))
 		assert.matches("is not an executable file", unfit("etcd-2", ""))
 		assert.matches("is a script for /no/bash, which was not found", unfit("starts-2", "#!/no/bash -e\n"))
 		assert(os.execute("ln -s /no/bash " .. here:path "bash"))
 		assert.matches("is a script for .*/bash, which was not found", unfit("starts-3", ("#!%s\n"):format(here:path "bash")))
-		assert.matches("would not start: it is made for another kind", unfit("etcd-3", binary:sub(1, 18) .. "\xff\xff" .. binary:sub(21)))
+		assert.matches("would not start: it is built for another CPU", unfit("etcd-3", binary:sub(1, 18) .. "\xff\xff" .. binary:sub(21)))
 		assert.matches("would not start: ", unfit("etcd-4", binary:sub(1, 5000)))
 		assert.matches("was not found", program.unusable { here:path "none/etcd" })
 		here:remove()
@@ -153,11 +153,11 @@ describe("program", function()
 			inherited = { ETCD_HOST_WHITELIST = hosts }
 			return program.unfit(policy, { env = { ETCD_ADVERTISE_CLIENT_URLS = url or "http://10.0.0.1:2379,http://b:2379" } })
 		end
-		assert.matches("etcd would refuse all who ask for its health at 10.0.0.1", unfit "etcd.example.com,10.0.0.12")
+		assert.matches("etcd would reject health checks to 10.0.0.1", unfit "etcd.example.com,10.0.0.12")
 		for _, hosts in ipairs { "", "*", "b,10.0.0.1" } do assert.is_nil(unfit(hosts)) end
 		assert.is_nil(unfit("b", "https://10.0.0.1:2379"))
 		policy.exec[2] = "--host-whitelist=c"
-		assert.matches("host%-whitelist is c, and etcd would refuse all", unfit())
+		assert.matches("host%-whitelist is c, so etcd would reject", unfit())
 		here:remove()
 	end)
 
@@ -228,7 +228,7 @@ describe("program", function()
 		local etcd, key = here:write("etcd", assert(fs.read(proc.run { "readlink", "-f", "/bin/true" }.stdout:match "[^\n]+")), "0755"), here:write("key", "")
 		for token, reason in pairs {
 			simple = false, [("jwt,sign-method=RS256,pub-key=%s"):format(key)] = false, ["jwt,pub-key=" .. key] = "jwt needs a sign-method",
-			["jwt,sign-method=RS256,pub-key=/none"] = "pub-key: there is no file /none", other = "it begins with simple or jwt",
+			["jwt,sign-method=RS256,pub-key=/none"] = "pub-key: /none does not exist", other = "must start with simple or jwt",
 		} do
 			for _, case in ipairs { { { etcd }, { ETCD_AUTH_TOKEN = token } }, { { etcd, "--auth-token=" .. token }, {} } } do
 				local text = program.unfit({ exec = case[1], output = {}, etcd = POLICY.etcd }, { env = case[2] })

@@ -119,7 +119,7 @@ describe("state", function()
 		assert(os.execute(("mv %s %s.real; ln -s %s.real %s"):format(dir, dir, dir, dir)))
 		assert.same({}, (scratch.logged(with, function() end)))
 		assert(os.execute("chmod 750 " .. dir .. ".real"))
-		assert.matches("may be read by others", scratch.logged(with, function() end)[1])
+		assert.matches("is accessible to other users", scratch.logged(with, function() end)[1])
 	end)
 
 	it("is no other run's where a file is in the place of its directory", function()
@@ -133,7 +133,7 @@ describe("state", function()
 		state:remember("x", 1)
 		state.dir = here:path "nowhere"
 		local lines = scratch.logged(state.close, state)
-		assert.truthy(lines[1]:find("^warn: what this run learned could not be saved: "), lines[1])
+		assert.truthy(lines[1]:find("^warn: cannot update the state directory: "), lines[1])
 		with(function() end)
 	end)
 
