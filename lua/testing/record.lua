@@ -20,6 +20,7 @@ local report = require "cluster.report.plan"
 local secrets = require "util.secrets"
 local source = require "util.source"
 local template = require "config.template"
+local textfile = require "util.textfile"
 local turns = require "cluster.reconcile"
 
 local record = {}
@@ -80,8 +81,10 @@ end
 
 -- What a file said, without secrets.  One that is neither Lua, a template, JSON nor XML may be a secret as a whole.
 local function without_secrets(path, file)
-	if source.texts[path] or file.template then return secrets.source(file.text) end
-	return secrets.body(file.text)
+	local text = textfile.normalize(file.text, path) -- redaction would miss secrets in UTF-16
+	if not text then return nil end
+	if source.texts[path] or file.template then return secrets.source(text) end
+	return secrets.body(text)
 end
 
 local function write(self, name, text)

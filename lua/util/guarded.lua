@@ -37,7 +37,7 @@ function guarded.raised(value)
 end
 
 -- No inventory, plan or list is nested deeper or has more entries.  A table that does contains itself, or has no end.
-local DEEPEST, MOST = 12, 200000
+local DEEPEST, MOST = 12, 1000000
 local LONGEST = 2000 -- bytes of a message
 
 -- A copy of a value as plain tables.  It is read without metatables, which are the user's: none is used now or later.
@@ -47,11 +47,13 @@ function guarded.plain(value)
 	local count = 0
 	local function copied(one, depth)
 		if type(one) ~= "table" or sealed.is(one) then return one end
-		if depth > DEEPEST then error("a table nested too deeply or containing itself", 0) end
+		if depth > DEEPEST then
+			error(("a table nested too deeply (limit: %d levels) or containing itself"):format(DEEPEST), 0)
+		end
 		local twin = {}
 		for k, v in next, one do
 			count = count + 1
-			if count > MOST then error("a table with too many entries", 0) end
+			if count > MOST then error(("a table with too many entries (limit: %d)"):format(MOST), 0) end
 			if type(k) == "table" then error("a table with a table as a key", 0) end
 			twin[k] = copied(v, depth + 1)
 		end

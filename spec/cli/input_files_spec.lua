@@ -46,6 +46,13 @@ describe("input files", function()
 		end)
 	end
 
+	it("a UTF-16 policy is recorded without its secrets", function()
+		local policy = 'local password = "hunter2" return { discover = static { "127.0.9.21", self = "127.0.9.21" }, etcd = { data_dir = "d" } }'
+		here:write("p.lua", "\xFF\xFE" .. policy:gsub(".", "%0\0"))
+		workdir.run(here.dir, 0, "plan", "p.lua", "--record", "recording")
+		assert.equal(policy:gsub("hunter2", "***"), (fs.read(here:path "recording/policy/p.lua")))
+	end)
+
 	it("a text template loses its BOM and carriage returns", function()
 		here:write("t.txt", BOM .. "NAME={{name}}\r\n")
 		assert.equal("== -\nNAME=a\n", run("render", 0, 'output = { ["-"] = "t.txt" }'))

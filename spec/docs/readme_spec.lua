@@ -21,7 +21,7 @@ local BINARY = os.getenv "ETCD_BOOTSTRAP" or "build/etcd-bootstrap"
 local ADDRESSES = "127.71.0."
 local DOCUMENTS = {
 	"docs/reference/safety.md", "docs/reference/decision-rules.md",
-	"README.md", "docs/manual.md", "docs/aws.md", "docs/guides/vsphere.md", "docs/outputs.md", "docs/guides/testing.md",
+	"README.md", "docs/manual.md", "docs/aws.md", "docs/guides/vsphere.md", "docs/reference/outputs.md", "docs/guides/testing.md",
 	"docs/guides/recording.md", "docs/reference/supervisor.md", "docs/reference/metrics.md",
 	"docs/runbooks/upgrade.md", "docs/runbooks/replacing-nodes.md", "docs/reference/backups.md", "docs/reference/providers.md", "docs/dns.md",
 	"docs/guides/docker.md", "docs/guides/kubernetes.md",
@@ -226,7 +226,7 @@ describe("the README", function()
 		if not ok then error(why, 0) end
 	end
 
-	for _, document in ipairs { "README.md", "docs/outputs.md", "docs/guides/recording.md" } do
+	for _, document in ipairs { "README.md", "docs/reference/outputs.md", "docs/guides/recording.md" } do
 		it("does what it says: " .. document, function() return does_what_it_says(document) end)
 	end
 end)
@@ -242,7 +242,7 @@ local function policies(text)
 end
 
 describe("the manual", function()
-	for _, document in ipairs { "docs/manual.md", "docs/aws.md", "docs/guides/vsphere.md", "docs/outputs.md",
+	for _, document in ipairs { "docs/manual.md", "docs/aws.md", "docs/guides/vsphere.md", "docs/reference/outputs.md",
 		"docs/reference/supervisor.md", "docs/runbooks/upgrade.md" } do
 		it("has only Lua that loads, and policies that check: " .. document, function()
 			local here, checked = scratch.new(), 0

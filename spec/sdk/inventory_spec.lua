@@ -37,7 +37,8 @@ describe("inventory", function()
 		{ { id = "b", addresses = { lan = "127.0.0.3" } }, "b: addresses: unknown key lan" },
 		{ { id = "b", addresses = { hostname = "a b" } }, "b: addresses: hostname: a host name expected" },
 		{ { id = "b", addresses = { hostname = "" } }, "b: addresses: hostname: a host name expected" },
-		{ { id = 7 }, "id: a string" }, { { id = "b", tags = { role = {} } }, "b: tags: a table of strings by name" }, { { id = "b", tags = { "x" } }, "tags: a table of strings by name" },
+		{ { id = 7 }, "id: a string" }, { { id = "b", tags = { role = {} } }, "b: tags: a table of strings by name" },
+		{ { id = "b", tags = { "x" } }, "tags: a table of strings by name" },
 		{ { id = "b\n" }, "control characters" }, { { id = "b", why = "a\nb" }, "b: why: a string of one line" },
 	}
 	for i, case in ipairs(wrong) do

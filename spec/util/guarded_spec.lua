@@ -23,7 +23,7 @@ describe("guarded", function()
 		assert.is_nil(getmetatable(plain))
 		local circle, long = {}, {}
 		circle[1] = circle
-		for i = 1, 200001 do long[i] = i end
+		for i = 1, 1000001 do long[i] = i end
 		for words, value in pairs { ["nested too deeply"] = circle, ["too many entries"] = long, ["a table as a key"] = { [{}] = 1 } } do
 			local made, why = guarded.plain(value)
 			assert.is_nil(made)

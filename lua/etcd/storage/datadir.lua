@@ -299,7 +299,7 @@ function datadir.unreadable(place, minor)
 end
 
 -- (waits) Why etcd 3.MINOR must not start on this data, although it could read the log -> message | nil
----@param place Place
+---@param place table
 ---@param members Member[]
 ---@param minor integer
 ---@return string?
@@ -322,7 +322,7 @@ end
 -- What the disk holds -> DataDir; what cannot be read is in it as unknown, with its reason.
 -- last: the configuration written last, if known; it may tell what an etcd, killed before it had written
 -- its first entries, was to found.
----@param place Place
+---@param place table
 ---@param last table?
 ---@return DataDir
 function datadir.read(place, last)

@@ -16,6 +16,7 @@ local guarded = require "util.guarded"
 
 local state = {}
 
+---@class State
 local State = {}
 State.__index = State
 

@@ -70,7 +70,8 @@ end
 local function credentials(path)
 	local text, why, code = textfile.read(path)
 	if not text then return nil, VARIABLE .. ": " .. why, code end
-	local found = json.decode(text)
+	local found, problem = json.decode(text)
+	if problem then return nil, ("%s: %s: %s"):format(VARIABLE, path, problem), "parse" end
 	local kind = type(found) == "table" and found.type
 	if kind ~= "service_account" then
 		return nil, ("%s: %s has unsupported credential type %s; use a service_account key, or on "
