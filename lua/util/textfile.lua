@@ -36,7 +36,7 @@ function textfile.has_bom(bytes)
 	return bytes:sub(1, 3) == UTF8_BOM or UTF16_BOMS[bytes:sub(1, 2)] ~= nil
 end
 
----Removes a byte order mark, converts UTF-16 to UTF-8, and replaces CRLF with LF.
+---Removes a byte order mark, converts UTF-16 to UTF-8, and converts CRLF or CR line endings to LF.
 ---@param bytes string
 ---@param name string  the source of the bytes, for the error message
 ---@return string? text, string? message, Code? code
@@ -46,7 +46,8 @@ function textfile.normalize(bytes, name)
 	if unit then text = from_utf16(bytes, unit) end
 	if not text then return nil, ("cannot read %s: invalid UTF-16; save it as UTF-8"):format(name), "parse" end
 	if text:sub(1, 3) == UTF8_BOM then text = text:sub(4) end
-	return text:find("\r", 1, true) and text:gsub("\r\n", "\n") or text
+	if not text:find("\r", 1, true) then return text end
+	return (text:gsub(text:find("\n", 1, true) and "\r\n" or "\r", "\n"))
 end
 
 ---Reads and normalizes a text file. The error message names the file, and the limit if the file exceeds it.

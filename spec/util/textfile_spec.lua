@@ -16,6 +16,7 @@ describe("util.textfile", function()
 	for name, bytes in pairs {
 		["UTF-8"] = "é\n😀",
 		["UTF-8 with a BOM and CRLF"] = "\xEF\xBB\xBFé\r\n😀",
+		["CR line endings"] = "é\r😀",
 		["UTF-16LE"] = "\xFF\xFE\xE9\0\r\0\n\0\x3D\xD8\0\xDE",
 		["UTF-16BE"] = "\xFE\xFF\0\xE9\0\n\xD8\x3D\xDE\0",
 	} do

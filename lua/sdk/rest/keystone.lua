@@ -23,7 +23,10 @@ local function method_of(settings)
 			settings.auth_type, settings.source)
 	end
 	for _, method in ipairs { asked or "application_credential", "application_credential", "password", "token" } do
-		if settings[SECRETS[method]] then return method end
+		if settings[SECRETS[method]] then
+			if method ~= "password" or settings.username or settings.user_id then return method end
+			return nil, "no username or user_id in " .. settings.source
+		end
 	end
 	local key = SECRETS[asked or "password"]
 	return nil, ("no %s in %s; set it in secure.yaml or OS_%s"):format(key, settings.source, key:upper())
