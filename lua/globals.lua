@@ -27,7 +27,7 @@ all_of = nil
 ---@field ingress fun(o: table): Registrar  security groups that let the members in
 ---@field in_service fun(o: {hook: string}): Registrar  a lifecycle hook that holds new machines back
 ---@field request fun(o: AwsRequest): any, string?, Code?  (waits)
----@field s3 table  objects in S3; see docs/aws.md
+---@field s3 sdk.aws.s3
 aws = {}
 ---@class azure
 ---@field vmss fun(o: CloudOptions?): Provider
@@ -123,12 +123,7 @@ http = {}
 ids = {}
 ---@type {etcd: function}
 inherited = {}
----@class inventory
----@field decode fun(text: string, defaults: table?): Inventory?, string?, Code?
----@field instances fun(list: table): Instance[]?, string?
----@field own fun(given: any, ask: Ask): any
----@field count fun(instances: Instance[]): integer
----@overload fun(o: table): Inventory?, string?, Code?
+---@type sdk.inventory
 inventory = {}
 ---@type core.json
 json = {}
@@ -136,38 +131,17 @@ json = {}
 log = {}
 ---@type core.net
 net = {}
----@class options              see docs/manual.md
----@field read fun(name: string, given: any, fields: table): table
----@field shown fun(value: any): string
----@field text Check
----@field texts Check
----@field boolean Check
----@field number Check
----@field func Check
----@field table Check
----@field seconds Check
----@field seconds_or_none Check
----@field port Check
----@field argv Check
----@field whole fun(least: integer, most: integer): Check
----@field one_of fun(...: string): Check
+---@type sdk.options
 options = {}
 ---@type core.task
 task = {}
 
----@class template
----@field lines fun(keys: string[], head: string?): Template
----@field text fun(text: string, path: string?): Template
+---@class template: sdk.template
 ---@field render fun(which: string|Template, config: Config): string?, string?, Code?
 ---@field find fun(name: string): Template?, string?, Code?
 ---@field is_file fun(name: string): boolean
----@field values fun(config: Config): table<string, string>
----@field plain fun(key: string, value: string): string?, string?, Code?
----@field founding fun(config: Config): string
----@field each fun(config: Config, line: fun(key: string, value: string): string?, string?, Code?): string?, string?, Code?
----@field exec fun(config: Config, word: fun(text: string, i: integer): string?, string?, Code?): string[]?, string?, Code?
 ---@field unfillable fun(which: string|Template, values: table<string, string>): string?
----@field quote {sh: Quote, docker: Quote, systemd: Quote, upstart: Quote, yaml: Quote}
+---@field shell fun(value: string): string
 template = {}
 ---@type core.xml
 xml = {}

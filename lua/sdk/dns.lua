@@ -12,6 +12,11 @@ local zone = lazy "sdk.dns.zone"
 ---@alias DnsRecordSet {name: string, type: string, ttl: integer, values: string[]}
 ---@alias DnsResolver {server: string?, timeout: (number|string)?}
 
+---@class ZoneKeeper  the backend of a DNS registrar
+---@field read fun(names: string[]): DnsRecordSet[]?, string?, Code?  returns at least all record sets of these names
+---Applies { action = "UPSERT" or "DELETE", set = } changes atomically. The last result requests another attempt.
+---@field write fun(changes: table[], current: DnsRecordSet[]): true?, string?, Code?, boolean?
+
 ---@class sdk.dns
 local dns = {}
 

@@ -59,8 +59,8 @@ describe("globals.lua", function()
 	local function known()
 		local list = { args = true, testing = true }
 		for name in pairs(modules.libraries) do list[name] = true end
-		for _, module in ipairs(modules.shipped) do
-			if not module:find "^templates%." then list[module:match "%.([%w_]+)$"] = true end
+		for module in pairs(require "config.shipped".names) do
+			if not module:find "^templates%." and not module:find "%..*%." then list[module:match "%.([%w_]+)$"] = true end
 		end
 		return list
 	end
@@ -76,14 +76,15 @@ describe("globals.lua", function()
 
 	it("has every function of the libraries that are written in Lua", function()
 		for name, module in pairs {
-			options = require "sdk.options", template = require "config.template", testing = require "testing.kit",
-			flags = require "config.flags", inventory = require "sdk.inventory",
+			template = require "config.template", testing = require "testing.kit",
+			flags = require "config.flags",
 		} do
 			local written, there = {}, {}
-			local class = io.open("lua/globals.lua"):read "a":match("%-%-%-@class " .. name .. "%f[%s].-\n" .. name .. " = ")
+			local class = io.open("lua/globals.lua"):read "a":match("%-%-%-@class " .. name .. "%f[%s:].-\n" .. name .. " = ")
 			for field in class:gmatch "%-%-%-@field ([%w_]+)" do written[field] = true end
 			for field in pairs(module) do
-				if not (modules.hidden[name] or {})[field] then there[field] = true end
+				local inherited = name == "template" and require "sdk.template"[field]
+				if not inherited then there[field] = true end
 			end
 			assert.same(names(there), names(written))
 		end
@@ -91,7 +92,7 @@ describe("globals.lua", function()
 
 	it("names types that are there", function()
 		local types = {}
-		for _, path in ipairs { "lua/types.lua", "lua/globals.lua" } do
+		for _, path in ipairs { "lua/types.lua", "lua/globals.lua", "lua/sdk/template.lua" } do
 			for name in io.open(path):read "a":gmatch "%-%-%-@%l+ ([%w_.]+)" do types[name] = true end
 		end
 		for line in io.lines "lua/globals.lua" do

@@ -40,10 +40,6 @@ function zone.options(own)
 	return own
 end
 
----@class ZoneKeeper
----@field read fun(names: string[]): table[]|nil, string?, Code?  every record set of these names, and some of others
----@field write fun(changes: table[], seen: table[]): true|nil, string?, Code?, boolean?  all or none; last: read again
-
 -- What is there of what is wanted, and of what was ours before.
 local function seen_by(keeper, o, wanted)
 	local names, asked = {}, {}
