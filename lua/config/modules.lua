@@ -5,7 +5,6 @@
 --
 -- Every script runs in the sandbox, built-in or not. It can require libraries and other scripts, but not the engine.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local embed = require "core.embed"
 local fs = require "core.fs"
 local guarded = require "util.guarded"
@@ -15,6 +14,7 @@ local log = require "core.log"
 local proc = require "core.proc"
 local later = require "util.lazy"
 local nearest = later "util.nearest"
+local script_result = later "config.script_result"
 local sealed = require "util.sealed"
 local shipped = require "config.shipped"
 local source = require "util.source"
@@ -68,14 +68,6 @@ function modules.checkpoint()
 	local saved = table.pack(modules.dirs, modules.policy, modules.env, source.texts, loaded, paths, stale)
 	return function()
 		modules.dirs, modules.policy, modules.env, source.texts, loaded, paths, stale = table.unpack(saved, 1, saved.n)
-	end
-end
-
--- Returns "providers" for providers.NAME, and so on; nil for nested helpers and other modules.
-local function kind_of(name)
-	local kind = name:match "^(%l+)%.[^.]+$"
-	for _, known in ipairs(shipped.kinds) do
-		if kind == known then return kind end
 	end
 end
 
@@ -139,11 +131,6 @@ function modules.source(path)
 	return text
 end
 
-local function callable(value)
-	local meta = debug.getmetatable(value)
-	return type(value) == "function" or type(value) == "table" and meta and rawget(meta, "__call") ~= nil
-end
-
 local script_realm = sealed.realm()
 
 -- The `require` of shipped scripts and their overrides. A library wins over a user's file of the same name here, so
@@ -167,37 +154,6 @@ local function run_builtin(name)
 	return chunk(name)
 end
 
--- Returns what the override of a nested script lacks, since other scripts call its functions by name.
-local function expected_interface(builtin, value)
-	if callable(builtin) then return not callable(value) and "a function" or nil end
-	if type(value) ~= "table" then return "a table" end
-	for _, key in ipairs(check.sorted(builtin)) do
-		if type(builtin[key]) == "function" and not callable(value[key]) then return "a table with the function " .. key end
-	end
-end
-
--- Returns what a script should have returned instead of this value; nil if the value is acceptable.
-local function expected_result(name, value)
-	local kind = kind_of(name)
-	if kind == "templates" then return type(value) ~= "function" and "a function (a template)" or nil end
-	if not kind then return shipped.names[name] and expected_interface(run_builtin(name), value) end
-	if callable(value) then return nil end
-	if shipped.names[name] and callable(run_builtin(name)) then return "a constructor (a function or callable table)" end
-	return type(value) ~= "table" and "a constructor, or a table of constructors" or nil
-end
-
--- Makes a constructor that returns nil an error: `marker = file { ... }` would otherwise silently mean no marker.
-local function strict(path, constructor)
-	return source.transparent(function(...)
-		local results = table.pack(pcall(constructor, ...))
-		local first = results[2]
-		-- error(message, 2) in the constructor points at pcall, which has no position.
-		if not results[1] then error(first, type(first) == "string" and not first:find "^[^\n]-:%d+: " and 2 or 0) end
-		if first == nil then error(path .. ": the constructor returned nothing", 2) end
-		return table.unpack(results, 2, results.n)
-	end)
-end
-
 local function run_file(name, path)
 	local text, why = modules.source(path)
 	if not text then error(why, 0) end
@@ -205,20 +161,13 @@ local function run_file(name, path)
 	if not chunk then error(broken, 0) end
 	local value = chunk(name, path)
 	if value == nil then value = true end
-	local expected = expected_result(name, value)
-	if expected then
-		error(("%s: %s %s must return %s; it returned %s"):format(path,
-			shipped.names[name] and "an override of the built-in" or "the module", name, expected,
-			type(value) == "boolean" and "nothing" or "a " .. type(value)), 0)
-	end
-	local kind = kind_of(name)
-	return kind and kind ~= "templates" and type(value) == "function" and strict(path, value) or value
+	return script_result.accept(name, path, value, run_builtin)
 end
 
 -- Like pcall. An overridden rule has its own CPU limit, so that an endless loop in it does not fail the policy file.
 local function run(name, path)
 	if not path then return pcall(run_builtin, name) end
-	if kind_of(name) or not shipped.names[name] then return pcall(run_file, name, path) end
+	if shipped.kind(name) or not shipped.names[name] then return pcall(run_file, name, path) end
 	return task.pure("the top level of " .. path, guarded.CPU_LIMIT, run_file, name, path)
 end
 
@@ -251,7 +200,7 @@ function modules.require(name)
 	local fine, value = run(name, path)
 	loaded[name] = fine and value or nil
 	if not fine then error(value, 0) end
-	produced[value] = true
+	if shipped.names[name] then produced[value] = true end
 	return value
 end
 
@@ -336,7 +285,7 @@ end
 function modules.nested_overrides()
 	local names = {}
 	for name in pairs(user_scripts()) do
-		if shipped.names[name] and not kind_of(name) then names[#names + 1] = name end
+		if shipped.names[name] and not shipped.kind(name) then names[#names + 1] = name end
 	end
 	table.sort(names)
 	return names

@@ -14,4 +14,14 @@ for _, kind in ipairs(shipped.kinds) do
 	for _, name in ipairs(embed.names(kind .. ".")) do shipped.names[name] = true end
 end
 
+---Returns "providers" for providers.NAME, and so on; nil for nested helpers and other modules.
+---@param name string
+---@return string?
+function shipped.kind(name)
+	local kind = name:match "^(%l+)%.[^.]+$"
+	for _, known in ipairs(shipped.kinds) do
+		if kind == known then return kind end
+	end
+end
+
 return shipped

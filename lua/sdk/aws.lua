@@ -20,9 +20,6 @@ local request = lazy "sdk.aws.api.request"
 ---@field ca string?  path of its CA certificate
 ---@field kms_key string?  encrypts new objects with SSE-KMS
 ---@field region string?
----@field endpoint string?  URL of an S3-compatible server
----@field ca string?  CA certificate file
----@field kms_key string?  for uploads
 ---@field deadline number?
 
 ---@class S3Upload: S3Object
@@ -143,8 +140,8 @@ end
 ---@param query {region: string, name: string?, stack: string?, deadline: number?}
 ---@return AutoScalingGroup? group, string? message, Code? code
 function aws.group(query)
-	if query.stack then return groups.of_stack(query) end
-	return groups.read(query)
+	if query.stack then return groups.of_stack(query --[[@as table]]) end
+	return groups.read(query --[[@as table]])
 end
 
 ---(waits) Returns the name of an instance's Auto Scaling group.

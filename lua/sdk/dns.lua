@@ -77,7 +77,7 @@ end
 ---@param schema OptionSchema
 ---@return OptionSchema
 function dns.zone_options(schema)
-	return zone.options(schema)
+	return zone.options(schema --[[@as table]])
 end
 
 ---Returns the record sets that publish the cluster's members.

@@ -8,7 +8,7 @@ local function documented()
 			modules[module] = {}
 			variable = module:match "%w+$"
 		end
-		local owner, name = line:match "^function (%w+)%.(%w+)%("
+		local owner, name = line:match "^function (%w+)%.([%w_]+)%("
 		if owner and owner == variable then modules["core." .. owner][name] = true end
 		local field = line:match "^%-%-%-@field (%w+) lightuserdata"
 		if field and variable then modules["core." .. variable][field] = true end

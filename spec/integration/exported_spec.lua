@@ -23,7 +23,7 @@ describe("exported scripts", function()
 			for file in files:gmatch "[^\n]+" do
 				local result = assert(proc.run {
 					scripts.binary, "lua", arg[0], "--ignore-lua", "--helper=spec/support/only_copies.lua", file,
-					env = { ETCD_BOOTSTRAP_PATH = copies.dir }, timeout = 600,
+					env = { EXPORTED_SCRIPTS = copies.dir }, timeout = 600,
 				})
 				assert.equal(0, result.status, file .. "\n" .. result.stdout .. result.stderr)
 			end
@@ -41,12 +41,33 @@ describe("exported scripts", function()
 		w:must_put("a", "key", "value")
 		w:kill "c"
 		w:list { "a", "b", { "c", state = "dead" }, "d" }
-		local replacement = w:boot("d", { "--path", copies.dir })
+		local replacement = w:boot("d", { "--path", copies.dir, "--record", copies:path "recording" })
 		assert.equal(cluster, w:converge "a b d")
 		w:must_get("d", "key", "value")
 		for _, name in ipairs { "providers.static", "policies.steady", "policies.rules.eviction", "templates.env" } do
 			assert.matches("loaded the copy of " .. name, replacement:log(), 1, true)
 		end
+		local replay = scripts.run_in(".", "plan", "--replay", copies:path "recording")
+		assert.equal(0, replay.status, replay.stderr)
+		assert.matches("loaded the copy of policies.rules.eviction", replay.stderr, 1, true)
+	end)
+
+	world.it("are reloaded on SIGHUP, unless one is broken", function(w)
+		local rule = "policies/rules/eviction.lua"
+		local original = fs.read(copies:path(rule))
+		w:list { "a" }
+		local supervisor = w:boot("a", { "--path", copies.dir, verb = "supervise", policy = { keep = "{ listen = false }" },
+			prelude = "assert(require 'sdk.subprocess'.run { 'true' })\n" })
+		w:converge "a"
+		copies:write(rule, "return {")
+		supervisor:kill "HUP"
+		supervisor:says "keeping the current policy: cannot load policies.rules.eviction"
+		copies:write(rule, "log.info 'edited rule' " .. original)
+		supervisor:kill "HUP"
+		supervisor:says "policy reloaded"
+		assert.matches("edited rule", supervisor:log(), 1, true)
+		w:must_put("a", "key", "value")
+		w:stop "a"
 	end)
 
 	world.it("start intact data when they are broken", function(w)

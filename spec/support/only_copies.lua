@@ -1,8 +1,14 @@
--- A busted helper that makes the run fail unless its scripts come from the copies in ETCD_BOOTSTRAP_PATH.
+-- A busted helper that puts the copies in $EXPORTED_SCRIPTS in place of the built-in scripts, and fails if one is missing.
 -- SPDX-License-Identifier: MIT
 local modules = require "config.modules"
 local sandbox = require "config.sandbox"
 local shipped = require "config.shipped"
+
+local copies, setup = assert(os.getenv "EXPORTED_SCRIPTS"), modules.setup
+function modules.setup(options)
+	setup(options)
+	table.insert(modules.dirs, copies)
+end
 
 modules.setup {}
 modules.env = sandbox.make {}
