@@ -347,6 +347,7 @@
 ---@class LastBackup           of the cluster
 ---@field taken integer        Unix time
 ---@field size integer?        bytes; nil: it was found, and not taken by a keeper
+---@field name string?
 
 ---@class Seat                 of the keeper, see etcd/lease.lua
 ---@field name string          of this machine
@@ -536,6 +537,7 @@ function Permit:take(action) end
 
 -- What a policy file means after policy.lua has checked it and filled in defaults.
 ---@class Policy
+---@field finish boolean
 ---@field path string
 ---@field warnings string[]    about settings that have no effect
 ---@field plaintext string?    the warning about ignored TLS settings, which forbids a bootstrap

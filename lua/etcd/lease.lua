@@ -143,7 +143,7 @@ function lease.leave(seat, via)
 end
 
 -- (waits) Gives up what this machine had when its supervisor was killed, and nobody else can have before its end.
----@param seat Seat
+---@param seat {key: string, name: string?}
 ---@param via Via
 function lease.resign(seat, via)
 	local value, id = read(via, seat.key)

@@ -13,7 +13,7 @@ local LAST_WORDS = 2 -- seconds that our standard error gets for the rest once i
 local OURS = { "NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID" }
 
 ---@param argv string[]
----@param env table<string, string>
+---@param env table<string, string|false>
 ---@return Child|nil, string?, Code?
 function child.start(argv, env)
 	local o = table.move(argv, 1, #argv, 1, { kept = true, stdout = "memory", stderr = "memory", env = {} })

@@ -43,7 +43,7 @@ local function update_lease(node, f)
 	local ok, holder = lease.look(seat, via)
 	if not ok then return nil, holder end
 	if holder and eligible and is_leader and is_gone(f, holder) then
-		lease.resign({ key = seat.key, name = holder } --[[@as Seat]], via)
+		lease.resign({ key = seat.key, name = holder }, via)
 		holder = nil
 	end
 	if holder then seat.free_since = nil end

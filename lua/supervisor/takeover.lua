@@ -133,7 +133,7 @@ function takeover.pending(dir)
 	if ok and type(decoded) == "table" and ACTIONS[decoded.action] and type(decoded.command) == "string" then
 		return decoded
 	end
-	return nil, message or "ignoring an invalid request in " .. dir .. REQUEST
+	return nil, message or ("ignoring an invalid request in " .. dir .. REQUEST)
 end
 
 ---Tells the command that its request has been carried out.
