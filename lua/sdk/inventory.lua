@@ -76,6 +76,7 @@ local function self(value)
 	if value ~= false then return line(value) end
 end
 
+---@type Validator  for the option `desired`
 inventory.desired = check.whole(0, 1000000, "a whole number of instances")
 
 local INVENTORY = {
@@ -344,9 +345,11 @@ function inventory.on_check(name, validate)
 	require("util.deferred_checks").add(name, validate)
 end
 
-return setmetatable(inventory, {
+setmetatable(inventory --[[@as table]], {
 	__call = function(_, t)
 		if type(t) ~= "table" then error("inventory: a table expected, as in inventory { instances = { ... } }", 2) end
 		return inventory.make(t)
 	end,
 })
+
+return inventory
