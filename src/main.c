@@ -268,7 +268,8 @@ static bool open_standard(void)
 
 static int complain(const char *message, int status)
 {
-	fprintf(stderr, "etcd-bootstrap: error: %s\n", message ? message : "not a message");
+	fprintf(stderr, "etcd-bootstrap: error: %s\n",
+	    message ? message : "error value is not a string");
 	return status;
 }
 
@@ -295,7 +296,7 @@ int main(int argc, char **argv)
 #endif
 	lua_State *L = open_standard() ? luaL_newstate() : NULL;
 	if (!L)
-		return complain("no memory or no descriptor left", REFUSED);
+		return complain("cannot start: out of memory or file descriptors", REFUSED);
 	int code = REFUSED;
 	int status = call(L, set_up, &c);
 	if (status == LUA_OK) {

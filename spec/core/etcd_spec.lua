@@ -35,38 +35,38 @@ local same = {
 	{ "404 on everything", { pages = { ["*"] = page("404 page not found", 404) } },
 		"/bootstrap: status 404: 404 page not found", "/health%?exclude=NOSPACE&exclude=CORRUPT: status 404" },
 	{ "500", { pages = { ["*"] = page("Internal Server Error", 500) } }, "status 500: Internal Server Error" },
-	{ "401", { pages = { ["*"] = page("", 401) } }, "status 401 %(it is up, but refuses us%)" },
+	{ "401", { pages = { ["*"] = page("", 401) } }, "status 401 %(access denied%)" },
 	{ "403", { pages = { ["*"] = page('{"message":"forbidden"}', 403) } },
-		"status 403 %(it is up, but refuses us%): forbidden" },
+		"status 403 %(access denied%): forbidden" },
 	{ "a redirect", { pages = { ["*"] = page("", 302, { Location = "http://127.44.1.1:2379/" }) } }, "status 302" },
 	{ "cut JSON of full length", { pages = { ["*"] = page('{"health":"tr', 200, cluster_header) } },
-		"bad body: .*health" },
+		"invalid response: .*health" },
 	{ "HTML", { pages = { ["*"] = page("<html>hello\27[31m</html>", 200, cluster_header) } },
-		"a page of HTML instead of JSON: <html>hello%?%[31m</html>" },
-	{ "an empty body", { pages = { ["*"] = page("", 200, cluster_header) } }, "bad body: it is empty" },
+		"HTML instead of JSON: <html>hello%?%[31m</html>" },
+	{ "an empty body", { pages = { ["*"] = page("", 200, cluster_header) } }, "invalid response: empty body" },
 	{ "JSON of another shape", { pages = { ["*"] = page('{"a":[1]}', 200, cluster_header) } },
-		"/members: bad body: no list of members", "bad body: it does not say whether etcd is healthy" },
+		"/members: invalid response: member list is missing", "invalid response: health field is missing" },
 	{ "no cluster id", { pages = { ["/members"] = page("[" .. member() .. "]"), ["*"] = page("{}", 500) } },
 		"no valid X%-Etcd%-Cluster%-Id" },
-	{ "a body cut by the connection", { kind = "cut" }, "the answer was cut off after 10 bytes" },
-	{ "a body of 1 GB", { kind = "huge" }, "the answer is larger than 4194304 bytes" },
-	{ "a byte at a time", { kind = "drip" }, "the answer was not complete within" },
+	{ "a body cut by the connection", { kind = "cut" }, "response truncated after 10 bytes" },
+	{ "a body of 1 GB", { kind = "huge" }, "response is larger than 4194304 bytes" },
+	{ "a byte at a time", { kind = "drip" }, "the response was not complete within" },
 	{ "a reset", { kind = "reset" }, "the connection was reset" },
-	{ "a close", { kind = "close" }, "closed without an answer" },
-	{ "noise", { kind = "noise" }, "the answer is not HTTP" },
-	{ "silence", { kind = "silent" }, "connected, but no answer within" },
-	{ "a black hole", { kind = "hole" }, "no connection within" },
+	{ "a close", { kind = "close" }, "closed without a response" },
+	{ "noise", { kind = "noise" }, "response is not HTTP" },
+	{ "silence", { kind = "silent" }, "connected, but no response within" },
+	{ "a black hole", { kind = "hole" }, "connection timed out after" },
 }
 
 -- Over TLS: how the port is opened, with which scheme and files it is asked.
 local secure = {
-	{ "an unknown authority", "server", {}, "https", {}, "certificate is not trusted %(the system's authorities%)" },
+	{ "an unknown authority", "server", {}, "https", {}, "certificate is not trusted %(system CA store%)" },
 	{ "a wrong authority", "server", {}, "https", { ca = "other" }, "certificate is not trusted %(.*other.crt%)" },
-	{ "a name that does not match", "stranger", {}, "https", { ca = "ours" }, "for another name: .*127.44.1" },
+	{ "a name that does not match", "stranger", {}, "https", { ca = "ours" }, "does not match the host name: .*127.44.1" },
 	{ "a client certificate demanded", "server", { ca = "ours" }, "https", { ca = "ours" },
-		"refused us without a client certificate" },
+		"refused a connection without a client certificate" },
 	{ "a client certificate demanded, TLS 1.2", "server", { ca = "ours", max = true }, "https", { ca = "ours" },
-		"refused us without a client certificate" },
+		"refused a connection without a client certificate" },
 	{ "a client certificate refused", "server", { ca = "ours" }, "https", { ca = "ours", cert = "foreign" },
 		"refused our client certificate" },
 	{ "http to a TLS port", "server", {}, "http", {}, "is this a TLS port?", "http" },
@@ -176,13 +176,13 @@ local bent = {
 		p.peer["/members"][2] = p.peer["/members"][2]:gsub('"name"', '"isLearner":true,"name"')
 	end, "learner", "" },
 	{ "only v2, peer port broken", function(p) v2(p) p.peer["/members"] = page("", 500) end, "unknown",
-		"whether it is a learner is not known" },
+		"cannot determine whether the member is a learner" },
 	{ "health without its own entry", function(p, list)
 		p.client["/v3/cluster/member/list"] = page((list:gsub('"ID":"%d+"', '"ID":"5"')))
-	end, "unknown", "not in its own list" },
+	end, "unknown", "missing from its own member list" },
 	{ "another cluster on the peer port", function(p)
 		p.peer["/members"][3] = { ["X-Etcd-Cluster-Id"] = "1f" }
-	end, "unknown", "cluster cdf818194e3a8c32 answers on the client port, but cluster 1f on the peer port" },
+	end, "unknown", "mismatch: cdf818194e3a8c32 on the client port, 1f on the peer port" },
 	{ "status that fails", function(p) p.client["/v3/maintenance/status"] = page("{}", 500) end, "quorum", "",
 		{ member_id = ID, version = "3.4.23" } },
 	{ "a learner by its status", function(p, _, status)
@@ -196,11 +196,11 @@ local bent = {
 	{ "a downgrade that nobody can tell of", function(p) downgrade(p, "3.5.0", "failed linearized read", 500) end,
 		"quorum", "", { downgrading = NONE, cluster_version = "3.4.0" } },
 	{ "health without a gateway", function(p) p.client["/v3/cluster/member/list"] = nil end, "unknown",
-		"has no JSON gateway %(status 404%): start it without %-%-enable%-grpc%-gateway=false$",
+		"has no JSON gateway %(status 404%); start it without %-%-enable%-grpc%-gateway=false$",
 		{ healthy = true, code = "missing", member_id = ID, cluster_id = CLUSTER } },
 	{ "health beside a gateway that cannot reach etcd", function(p)
 		p.client["/v3/cluster/member/list"] = page('{"code":14,"message":"broken pipe"}', 503)
-	end, "unknown", "the server's certificate needs the extended key usage clientAuth as well$", { healthy = true } },
+	end, "unknown", "add the extended key usage clientAuth to the server certificate$", { healthy = true } },
 	{ "health without a gateway, and no list at all", function(p)
 		p.client["/v3/cluster/member/list"], p.peer["/members"] = nil, page("", 500)
 	end, "unknown", "has no JSON gateway", { healthy = NONE } },
@@ -222,9 +222,9 @@ local bent = {
 	end, "learner", "" },
 	{ "a login wanted", function(p)
 		p.client["/v3/cluster/member/list"] = page('{"error":"x","message":"etcdserver: user name is empty","code":3}', 400)
-	end, "unknown", "%(etcd is up, login needed%): etcdserver: user name is empty", { login = true, code = "auth" } },
+	end, "unknown", "%(etcd requires authentication; check etcd.user%): etcdserver: user name is empty", { login = true, code = "auth" } },
 	{ "health false", function(p) p.client[HEALTH] = page('{"health":"false","reason":"RAFT NO LEADER"}', 503) end,
-		"no-quorum", "it reports that it is not healthy: RAFT NO LEADER", { cluster_id = CLUSTER, member_id = ID } },
+		"no-quorum", "etcd is not healthy: RAFT NO LEADER", { cluster_id = CLUSTER, member_id = ID } },
 	{ "an alarm that /health leaves out", function(p, _, status)
 		p.client["/v3/maintenance/status"] = page((status:gsub('"version"',
 			'"errors":["memberID:77 alarm:NOSPACE ","memberID:77  alarm:CORRUPT","alarm:CORRUPT "],"version"')))
@@ -245,15 +245,15 @@ local bent = {
 	end, "quorum", "" },
 	{ "an alarm without a leader", function(p, _, status)
 		alarmed(p, (status:gsub('"leader":"%d+",?', "")))
-	end, "no-quorum", "it reports that it is not healthy", { alarms = { { alarm = "CORRUPT", member_id = "77" } } } },
+	end, "no-quorum", "etcd is not healthy", { alarms = { { alarm = "CORRUPT", member_id = "77" } } } },
 	{ "an alarm, and a read that fails", function(p, _, status)
 		alarmed(p, status)
 		p.client["/v3/kv/range"] = page('{"code":14,"message":"etcdserver: request timed out"}', 503)
-	end, "no-quorum", "it reports that it is not healthy", { cluster_id = CLUSTER } },
+	end, "no-quorum", "etcd is not healthy", { cluster_id = CLUSTER } },
 	{ "an alarm, and a read that is no etcd's", function(p, _, status)
 		alarmed(p, status)
 		p.client["/v3/kv/range"] = page "<html>"
-	end, "no-quorum", "it reports that it is not healthy" },
+	end, "no-quorum", "etcd is not healthy" },
 	{ "an alarm, and another reason for health false", function(p, _, status)
 		alarmed(p, status)
 		p.client[HEALTH] = page('{"health":"false","reason":"QGET ERROR:etcdserver: request timed out"}', 503)
@@ -261,7 +261,7 @@ local bent = {
 	{ "health false without an alarm, and a leader that is known", function(p)
 		p.client[HEALTH] = page('{"health":"false"}', 503)
 		p.client["/v3/kv/range"] = page(read)
-	end, "no-quorum", "it reports that it is not healthy" },
+	end, "no-quorum", "etcd is not healthy" },
 	{ "health false, not decided", function(p)
 		p.client[HEALTH] = page('{"health":"false"}', 503)
 		p.peer["/version"] = page '{"etcdserver":"3.4.23","etcdcluster":"not_decided"}'
@@ -279,7 +279,7 @@ local bent = {
 		p.client["/v3/cluster/member/list"] = page((list:gsub('"members":%[.*%]', function()
 			return '"members":[' .. entry .. "," .. entry:gsub("2380", "2381") .. "]"
 		end)))
-	end, "unknown", "two members with id" },
+	end, "unknown", "duplicate member ID" },
 	{ "two members at one URL", function(p)
 		p.peer["/members"][2] = p.peer["/members"][2]:gsub("^%[(.*)%]$", function(entry)
 			return "[" .. entry .. "," .. entry:gsub(ID, "77") .. "]"
@@ -310,11 +310,11 @@ local bent = {
 	{ "a negative id", function(p)
 		p.peer["/members"][2] = p.peer["/members"][2]:gsub(ID, "-4")
 		p.client = { ["*"] = page("", 500) }
-	end, "unknown", "without a valid id" },
+	end, "unknown", "has no valid id" },
 	{ "a member without an id", function(p)
 		p.peer["/members"][2] = p.peer["/members"][2]:gsub('"id":%d+,', "")
 		p.client = { ["*"] = page("", 500) }
-	end, "unknown", "without a valid id" },
+	end, "unknown", "has no valid id" },
 	{ "a URL that is no text", function(p, list)
 		p.client["/v3/cluster/member/list"] = page((list:gsub('"peerURLs":%["[^"]*"', '"peerURLs":[7')))
 	end, "unknown", "peerURLs: a URL is not a string" },
@@ -323,11 +323,11 @@ local bent = {
 	end, "waiting", "", { answer = { name = "a", data = "empty", ready = true, counts = { "b" }, cluster_id = CLUSTER } } },
 	{ "the roll call of another", function(p)
 		p.client, p.peer = { ["*"] = page("", 404) }, { ["/bootstrap"] = answer { name = "z" } }
-	end, "unknown", 'answered by "z", not by "a"' },
+	end, "unknown", 'from node "z", expected "a"' },
 	{ "a client certificate with a CommonName, and auth on", function(p)
 		p.client["/v3/cluster/member/list"] = page("CommonName of client sending a request against gateway will be ignored "
 			.. "and not used as expected\n", 400)
-	end, "unknown", "give etcd.tls.probe_cert one without%): CommonName of client", { code = "auth" } },
+	end, "unknown", "set etcd.tls.probe_cert to one without%): CommonName of client", { code = "auth" } },
 	{ "a login wanted by the status alone: its list has said enough", function(p)
 		p.client["/v3/maintenance/status"] = page('{"code":3,"message":"etcdserver: user name is empty"}', 400)
 	end, "quorum", "", { member_id = ID } },
@@ -338,7 +338,7 @@ for what, o in pairs {
 } do
 	bent[#bent + 1] = { "a roll call with " .. what, function(p)
 		p.client, p.peer = { ["*"] = page("", 404) }, { ["/bootstrap"] = answer(o) }
-	end, "unknown", "it is not an answer to the roll call" }
+	end, "unknown", "not a roll call response" }
 end
 
 local function open_all()
@@ -443,7 +443,7 @@ describe("etcd.probe", function()
 			key = address, peer_url = "http://" .. address .. ":2380", client_url = "http://" .. address .. ":2379", hurried = true,
 		} } }
 		assert.equal("timeout", p[1].code)
-		local seconds = tonumber(p[1].why:match "no connection within (%S+) s")
+		local seconds = tonumber(p[1].why:match "connection timed out after (%S+) s")
 		assert.is_true(seconds >= 1 and seconds < 8, p[1].why) -- by the clock, on a machine that may have stood still
 	end)
 
@@ -515,7 +515,7 @@ describe("etcd.probe", function()
 		local p = probe { targets = { one }, connect_timeout = 0.3 }[1]
 		assert.equal("unknown", p.verdict)
 		assert.matches("peer port http://127.44.3.1:2380: connection refused", p.why)
-		assert.matches("client port http://127.44.1.18:2379: no connection within", p.why)
+		assert.matches("client port http://127.44.1.18:2379: connection timed out after", p.why)
 		one.client_url = nil
 		assert.equal("refused", probe { targets = { one } }[1].verdict)
 	end)
@@ -534,8 +534,8 @@ describe("etcd.probe", function()
 		t.name = "a"
 		local function ask(authorization) return probe { targets = { t }, authorization = authorization }[1] end
 		assert.same({ "quorum", nil }, { ask("Tok.12").verdict, ask("Tok.12").login })
-		for given, words in pairs { none = "login needed%): etcdserver: user name is empty",
-			["Tok.13"] = "login needed%): etcdserver: invalid auth token" } do
+		for given, words in pairs { none = "requires authentication; check etcd.user%): etcdserver: user name is empty",
+			["Tok.13"] = "requires authentication; check etcd.user%): etcdserver: invalid auth token" } do
 			local p = ask(given ~= "none" and given or nil)
 			assert.same({ "unknown", true, "auth" }, { p.verdict, p.login, p.code })
 			assert.matches(words, p.why)
@@ -634,7 +634,7 @@ describe("etcd.probe of a real etcd", function()
 		assert.equal(cluster, etcd.founded { ids[2], ids[1] })
 		assert.not_equal(cluster, etcd.founded { ids[1] })
 		for _, bad in ipairs { { "x" }, { "0" }, { {} }, { "-1" } } do
-			assert.error_matches(function() etcd.founded(bad) end, "not decimal ids")
+			assert.error_matches(function() etcd.founded(bad) end, "decimal IDs expected")
 		end
 
 		start("b", "127.44.4.2", { cluster = list })

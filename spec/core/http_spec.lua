@@ -117,20 +117,20 @@ describe("http.request", function()
 
 	local failures = {
 		{ "a refused connection", { url = "http://127.44.6.9:1/" }, "refused", "connection refused" },
-		{ "a black hole", { url = "http://127.44.6.1:8008/", connect_timeout = 0.2 }, "timeout", "no connection within" },
-		{ "silence", { url = "http://127.44.6.1:8005/", timeout = 1 }, "timeout", "connected, but no answer within" },
+		{ "a black hole", { url = "http://127.44.6.1:8008/", connect_timeout = 0.2 }, "timeout", "connection timed out after" },
+		{ "silence", { url = "http://127.44.6.1:8005/", timeout = 1 }, "timeout", "connected, but no response within" },
 		{ "a drip", { url = "http://127.44.6.1:8003/", timeout = 2 }, "timeout", "not complete within" },
-		{ "a cut body", { url = "http://127.44.6.1:8001/" }, "http", "cut off after 10 bytes" },
+		{ "a cut body", { url = "http://127.44.6.1:8001/" }, "http", "truncated after 10 bytes" },
 		{ "a body without end", { url = "http://127.44.6.1:8002/", limit = 70000 }, "http", "larger than 70000 bytes" },
 		{ "a body over the limit", { url = base .. "/big", limit = 4999 }, "http", "larger than 4999 bytes" },
 		{ "a reset", { url = "http://127.44.6.1:8004/" }, "http", "was reset" },
-		{ "a close", { url = "http://127.44.6.1:8006/" }, "http", "closed without an answer" },
-		{ "a reset in the place of TLS", { url = "https://127.44.6.1:8004/", timeout = 5 }, "tls", "the server ended the connection at the TLS handshake" },
-		{ "a close in the place of TLS", { url = "https://127.44.6.1:8006/", timeout = 5 }, "tls", "the server ended the connection at the TLS handshake" },
+		{ "a close", { url = "http://127.44.6.1:8006/" }, "http", "closed without a response" },
+		{ "a reset in the place of TLS", { url = "https://127.44.6.1:8004/", timeout = 5 }, "tls", "the server closed the connection during the TLS handshake" },
+		{ "a close in the place of TLS", { url = "https://127.44.6.1:8006/", timeout = 5 }, "tls", "the server closed the connection during the TLS handshake" },
 		{ "noise", { url = "http://127.44.6.1:8007/" }, "http", "is not HTTP" },
 		{ "an unknown name", { url = "http://nowhere.invalid/" }, "dns", "nowhere.invalid" },
 		{ "another protocol", { url = "file:///etc/passwd" }, "usage", "only http and https" },
-		{ "no URL", { url = "http://" }, "usage", "not a URL" },
+		{ "no URL", { url = "http://" }, "usage", "malformed URL" },
 		{ "an unknown authority", { url = "https://127.44.6.20:8443/" }, "tls", "not trusted" },
 		{ "a missing authority file", { url = "https://127.44.6.20:8443/", tls = { ca = "/nowhere.crt" } }, "tls", "/nowhere.crt" },
 		{ "a user and a password", { url = "http://me:hush@127.44.6.9:1/x" }, "refused", "^http://127.44.6.9:1/x: " },
@@ -179,9 +179,9 @@ describe("http.request", function()
 		local key = content "server.key"
 		local files = {
 			{ others .. ours .. ours, true }, { ours .. others, true }, { key .. "a remark\n" .. ours, true }, { content "server.crt", true },
-			{ others, "not trusted" }, { key, "cannot use the authorities" }, { "", "cannot use the authorities" },
-			{ ours .. others:sub(1, -40), "cannot use the authorities" },
-			{ ours:gsub("MII", "AII"), "cannot use the authorities" },
+			{ others, "not trusted" }, { key, "cannot load CA certificates" }, { "", "cannot load CA certificates" },
+			{ ours .. others:sub(1, -40), "cannot load CA certificates" },
+			{ ours:gsub("MII", "AII"), "cannot load CA certificates" },
 		}
 		for i, case in ipairs(files) do
 			assert(fs.write(directory .. "/bundle.crt", case[1]))
@@ -223,7 +223,7 @@ describe("http.request", function()
 	end)
 
 	it("suspects a refused certificate where a server ends a connection behind the handshake", function()
-		for port, how in pairs { [8444] = "reset", [8445] = "closed without an answer" } do
+		for port, how in pairs { [8444] = "reset", [8445] = "closed without a response" } do
 			local tls = { verify = false }
 			local function why()
 				return select(2, http.request { url = ("https://127.44.6.20:%d/"):format(port), tls = tls })

@@ -16,8 +16,8 @@ describe("an option", function()
 		{ "owner: unknown option uidd; did you mean uid?", function() fs.create("/nonexistent/x", "", { owner = { uidd = 0 } }) end },
 		{ "fs.stat: unknown option folow; did you mean follow?", function() fs.stat("/", { folow = true }) end },
 		{ "log.setup: unknown option leval; did you mean level?", function() log.setup { leval = "debug" } end },
-		{ "options have names, and this key is a number", function() http.request { "http://127.0.0.1:1" } end },
-		{ "options have names, and this key is a boolean", function() log.setup { [true] = 1 } end },
+		{ "option keys must be strings, got a number", function() http.request { "http://127.0.0.1:1" } end },
+		{ "option keys must be strings, got a boolean", function() log.setup { [true] = 1 } end },
 		{ "log.setup: unknown option " .. ("x"):rep(400), function() log.setup { [("x"):rep(400)] = 1 } end },
 	}
 	for _, case in ipairs(misspelt) do

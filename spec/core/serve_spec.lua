@@ -121,7 +121,7 @@ print(s.recv(15).decode())
 	it("says when the port is taken or the address is not ours", function()
 		local s, message, code = serve.listen { address = "127.44.7.1", port = 2380, bodies = {} }
 		assert.is_nil(s)
-		assert.matches("cannot listen on 127.44.7.1 port 2380: Address already in use", message)
+		assert.matches("cannot listen on 127.44.7.1 port 2380: Address [%a ]*in use", message) -- glibc adds "already"
 		assert.equal("conflict", code)
 		assert.equal("io", select(3, serve.listen { address = "203.0.113.9", port = 2380, bodies = {} }))
 		assert.equal("usage", select(3, serve.listen { address = "not an address", port = 2380, bodies = {} }))
@@ -157,7 +157,7 @@ print(s.recv(15).decode())
 			assert.equal(body, assert(get "client").body)
 			local _, message, code = get()
 			assert.equal("tls", code)
-			assert.matches("refused us without a client certificate", message)
+			assert.matches("refused a connection without a client certificate", message)
 			_, message, code = get "foreign"
 			assert.equal("tls", code)
 			assert.matches("refused our client certificate", message)

@@ -218,7 +218,7 @@ describe("core.task", function()
 				for _, call in ipairs { pcall, inside } do
 					local ok, message = select(call == pcall and 2 or 1, call(task.guard, 0.02, f))
 					assert.is_false(ok)
-					assert.matches("%.lua:%d+: stopped after 0.02 s without an end$", message)
+					assert.matches("%.lua:%d+: stopped after 0.02 s: time limit exceeded", message)
 				end
 			end)
 		end
@@ -246,7 +246,7 @@ describe("core.task", function()
 				local list = {}
 				while true do list[#list + 1] = ("x"):rep(1 << 16) end
 			end
-			assert.matches("%.lua:%d+: stopped at 512 MB of memory$", (select(2, task.guard(60, gather))))
+			assert.matches("%.lua:%d+: stopped at 512 MB of memory: limit exceeded$", (select(2, task.guard(60, gather))))
 			assert.is_true((task.guard(60, function() for _ = 1, 30000 do end end)))
 			assert.is_true(collectgarbage "count" < 100 << 10)
 		end)

@@ -72,7 +72,7 @@ describe("core.wal", function()
 		for _, record in ipairs { "\8", "\26\255\255\255\255\255\255\255\255\127", "\9\1\2\3", "\29abc", "\11\1\1", "\255" } do
 			local path = file(framing(record))
 			assert.same({ segment = 1, offset = 0 }, sound { path })
-			assert.same({ segment = 1, offset = 0, why = "is cut short" }, sound { path, rest })
+			assert.same({ segment = 1, offset = 0, why = "is truncated" }, sound { path, rest })
 		end
 	end)
 
@@ -80,7 +80,7 @@ describe("core.wal", function()
 		for _, head in ipairs { -1, 1 << 40, 0x7fffffffffffffff, -1 << 56 | 65 } do
 			assert.same({ segment = 1, offset = 0 }, sound { file(string.pack("<i8", head) .. ("\1"):rep(64)) })
 		end
-		assert.equal("is of no known type", wal.sound { file(string.pack("<i8", math.mininteger) .. ("\1"):rep(64)) }.why)
+		assert.equal("has an unknown type", wal.sound { file(string.pack("<i8", math.mininteger) .. ("\1"):rep(64)) }.why)
 	end)
 
 	it("passes over segments that are empty or all zeros, and goes on in one that has no sum to begin with", function()
@@ -90,7 +90,7 @@ describe("core.wal", function()
 		local second = framed.sealed(entry(2, 900), sum)
 		assert.same({ segment = 2, offset = #second }, sound { file(first), file(second .. ("\0"):rep(4096)) })
 		assert.same({ segment = 1, offset = 0, why = "does not match its checksum" }, sound { file(second) })
-		assert.same({ segment = 2, offset = 0, why = "is cut short" },
+		assert.same({ segment = 2, offset = 0, why = "is truncated" },
 			sound { file(first), file(string.pack("<i8", 8) .. ("\255"):rep(8)), zeros })
 	end)
 

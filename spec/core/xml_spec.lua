@@ -72,16 +72,16 @@ describe("xml.decode", function()
 		{ "", 1, "does not begin with <" }, { "  ", 1, "does not begin with <" }, { "{}", 1, "does not begin with <" },
 		{ "L\x6f\xa7\x94", 1, "does not begin with <" }, { "\xff\xfe<\0a\0/\0>\0", 4, "NUL" }, { "<a/>\0", 5, "NUL" },
 		{ "<a>", 4, "Premature end" }, { "<a></b>", 8, "mismatch" }, { "<a/><a/>", 5, "Extra content" },
-		{ "<a/>x", 5, "Extra content" }, { "<a/>&amp;", 5, "Extra content" }, { "<b/>", 3, "is a <b>, which was not asked for" },
+		{ "<a/>x", 5, "Extra content" }, { "<a/>&amp;", 5, "Extra content" }, { "<b/>", 3, "unexpected root element <b>" },
 		{ "<!DOCTYPE a><a/>", 12, "a DOCTYPE" }, { "<!DOCTYPE html><html/>", 15, "a DOCTYPE" },
 		{ "<!DOCTYPE a SYSTEM '/etc/passwd'><a/>", 33, "a DOCTYPE" },
 		{ "<!DOCTYPE a [<!ENTITY x 'y'>]><a>&x;</a>", 13, "a DOCTYPE" },
 		{ "<a>&x;</a>", 7, "Entity 'x' not defined" }, { "<a>&#0;</a>", 8, "xmlChar value 0" }, { "<a>\1</a>", 4, "invalid Char value 1" },
 		{ "<a>\xff</a>", 4, "UTF%-8" }, { "<a>\xc0\x80</a>", 4, "UTF%-8" }, { "<a>\xed\xa0\x80</a>", 4, "0xD800" },
 		{ "<a b></a>", 5, "attribute" }, { "<a b='1' b='2'/>", 15, "redefined" }, { "<p:a/>", 5, "prefix p" },
-		{ "<a><b/><b/></a>", 10, "a second <b>" }, { "<a><b>x<i/></b></a>", 10, "an element where <b> has text" },
+		{ "<a><b/><b/></a>", 10, "duplicate element <b>" }, { "<a><b>x<i/></b></a>", 10, "expected text in <b>" },
 		{ "<?xml version='1.0' encoding='ISO-8859-1'?><a>\xe9</a>", 47, "UTF%-8" },
-		{ "<html><body>503</body></html>", 6, "is a <html>" },
+		{ "<html><body>503</body></html>", 6, "unexpected root element <html>" },
 	}
 	for i, case in ipairs(wrong) do
 		it(("refuses case %d: %s"):format(i, case[1]:gsub("[^ -~]", "?")), function()

@@ -67,7 +67,7 @@ describe("certificates", function()
 		{ "missing authorities", { peer_ca = "none.crt" }, "etcd.tls.peer_ca: cannot read /none.crt: No such file" },
 		{ "a key of another", { probe_cert = "long.crt", probe_key = "other.key" },
 			"etcd.tls.probe_key: /other.key: the private key does not match /long.crt" },
-		{ "a certificate as key", { cert = "long.crt", key = "node.crt" }, "etcd.tls.key: /node.crt: no private key without a password in PEM" },
+		{ "a certificate as key", { cert = "long.crt", key = "node.crt" }, "etcd.tls.key: /node.crt: no unencrypted private key in PEM" },
 		{ "a key as certificate", { cert = "long.key", key = "long.key" }, "etcd.tls.cert: /long.key: no PEM certificate found" },
 		{ "a directory", { ca = "." }, "etcd.tls.ca: cannot read /.: it is a directory" },
 	}

@@ -87,7 +87,7 @@ describe("a gateway that does not answer", function()
 		assert.is_nil(http.request { url = "http://" .. w:address "a" .. ":2379/health", timeout = 3 })
 		local finish = w:beside("a", "finish", { "--timeout", "1", etcd = { http_port = false } })
 		assert.equal(3, finish:exit(30))
-		assert.matches("%-%-listen%-client%-http%-urls, .*etcd.http_port", finish:log())
+		assert.matches("etcd.http_port .*%-%-listen%-client%-http%-urls", finish:log())
 	end)
 
 	if WHOLE then

@@ -150,7 +150,7 @@ describe("names", function()
 		local silent = { "unshare", "-m", "sh", "-c", 'mount --bind "$0" /etc/resolv.conf && exec "$@"', w.root .. "/resolv.conf" }
 		w:list { "a", "b" }
 		local _, status = w:ends("a", { verb = "status", wrap = silent, etcd = { address = BY_NAME } })
-		local seconds = status:stdout():match "b.test:2379: the host name was not resolved within (%d+) s"
+		local seconds = status:stdout():match "b.test:2379: DNS lookup timed out after (%d+) s"
 		assert.is_true(tonumber(seconds) < 5, status:stdout()) -- after which the resolver itself tries again
 	end)
 

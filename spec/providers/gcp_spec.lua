@@ -198,7 +198,7 @@ served.describe("gcp", function(s)
 		for _, case in ipairs {
 			{ { type = "external_account" }, "has unsupported credential type external_account", "auth" },
 			{ { type = "service_account" }, "has no client_email", "parse" },
-			{ { type = "service_account", client_email = "a", private_key = "x", token_uri = "http://x" }, "private_key: no private key", "parse" },
+			{ { type = "service_account", client_email = "a", private_key = "x", token_uri = "http://x" }, "private_key: no unencrypted private key", "parse" },
 		} do
 			it("says what is wrong with them: " .. case[2], function()
 				local _, why, code = look("labels", { role = "etcd", project = "p", self = "1" }, file(case[1]))

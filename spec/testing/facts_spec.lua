@@ -57,7 +57,7 @@ describe("a world of a few words", function()
 		assert.equal("bac", order, "by their ids")
 		f = build.facts { me = "a", machines = LIVE, members = ABC, answers = { b = "founding", c = "no-quorum" } }
 		assert.same({ nil, 3 }, { f.probes.b.cluster_version, #f.probes.b.members })
-		assert.matches("client port http://10.0.0.13:2379: it reports that it is not healthy", f.probes.c.why, 1, true)
+		assert.matches("client port http://10.0.0.13:2379: etcd is not healthy", f.probes.c.why, 1, true)
 	end)
 
 	it("has a machine whose disk and whose memory fit to the cluster", function()

@@ -116,7 +116,7 @@ static void begin(struct reader *r, const struct node *node)
 	uint64_t bit = (uint64_t)1 << (node - above->node->fields);
 
 	if (above->seen & bit && !node->list) {
-		refuse(r, "a second <%s>", node->name);
+		refuse(r, "duplicate element <%s>", node->name);
 		return;
 	}
 	above->seen |= bit;
@@ -140,16 +140,16 @@ static void element_began(void *user, const xmlChar *name, const xmlChar *prefix
 	(void)prefix, (void)uri, (void)namespaces, (void)namespace;
 	(void)attributes, (void)defaulted, (void)attribute;
 	if (r->depth + r->unnamed == DEPTH) {
-		refuse(r, "nested too deep%s", "");
+		refuse(r, "elements are nested too deeply%s", "");
 		return;
 	}
 	const struct node *node = r->unnamed ? NULL : find(within, name);
 	if (node)
 		begin(r, node);
 	else if (within->text)
-		refuse(r, "an element where <%s> has text", within->name);
+		refuse(r, "expected text in <%s>, found an element", within->name);
 	else if (r->depth == 0)
-		refuse(r, "the document is a <%s>, which was not asked for", name);
+		refuse(r, "unexpected root element <%s>", name);
 	else
 		r->unnamed++;
 }
@@ -199,7 +199,7 @@ static void doctype_came(
     void *user, const xmlChar *name, const xmlChar *public_id, const xmlChar *system_id)
 {
 	(void)name, (void)public_id, (void)system_id;
-	refuse(user, "a DOCTYPE%s", "");
+	refuse(user, "a DOCTYPE is not allowed%s", "");
 }
 
 #if LIBXML_VERSION >= 21200
@@ -214,7 +214,7 @@ static void error_came(void *user, xmlError *error)
 	if (error->level < XML_ERR_ERROR || error->code == XML_WAR_NS_URI || *r->wrong)
 		return;
 	r->starved = r->starved || error->code == XML_ERR_NO_MEMORY;
-	refuse(r, "%s", error->message ? error->message : "cause unknown");
+	refuse(r, "%s", error->message ? error->message : "unknown error");
 }
 
 /* NULL, or what a first look finds: nothing below has to guess the encoding. */
@@ -225,12 +225,12 @@ static const char *look(const char *text, size_t n, size_t *at)
 	*at = n >= 3 && memcmp(text, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;
 	if (nul) {
 		*at = (size_t)(nul - text);
-		return "a NUL";
+		return "unexpected NUL byte";
 	}
 	size_t start = *at + strspn(text + *at, " \t\r\n");
 	if (start == n || text[start] != '<')
-		return "it does not begin with <";
-	return n < INT_MAX ? NULL : "it is too long";
+		return "document does not begin with <";
+	return n < INT_MAX ? NULL : "document exceeds 2 GiB";
 }
 
 static void read_document(struct reader *r)
@@ -289,7 +289,7 @@ static void read_shape(lua_State *L, struct reader *r, struct node *node, int sh
 		lua_pop(L, 1);
 	}
 	if (!lua_istable(L, shape) || lua_rawlen(L, shape) > node->either)
-		luaL_error(L, "a shape is true, a table of shapes by name, or { shape }");
+		luaL_error(L, "a shape must be true, a table of shapes by name, or { shape }");
 	read_fields(L, r, node, shape, depth);
 }
 
@@ -300,10 +300,10 @@ static void read_fields(lua_State *L, struct reader *r, struct node *node, int s
 
 	luaL_checkstack(L, 10, NULL);
 	if (depth == DEPTH)
-		luaL_error(L, "the shape is nested too deep, or within itself");
+		luaL_error(L, "the shape is recursive or nested too deeply");
 	node->n = count(L, shape) - node->either;
 	if (node->n > FIELDS)
-		luaL_error(L, "the shape has more than %d names in one place", FIELDS);
+		luaL_error(L, "the shape has more than %d names in one element", FIELDS);
 	node->fields = lua_newuserdatauv(L, (node->n + 1) * sizeof *node->fields, 0);
 	memset(node->fields, 0, (node->n + 1) * sizeof *node->fields);
 	struct node *field = node->fields;
@@ -315,10 +315,11 @@ static void read_fields(lua_State *L, struct reader *r, struct node *node, int s
 			continue;
 		}
 		if (lua_type(L, key) != LUA_TSTRING)
-			luaL_error(L, "a shape is true, a table of shapes by name, or { shape }");
+			luaL_error(
+			    L, "a shape must be true, a table of shapes by name, or { shape }");
 		const char *name = lua_tolstring(L, key, &length);
 		if (length > INT_MAX / 2)
-			luaL_error(L, "a name of the shape is too long");
+			luaL_error(L, "an element name in the shape is too long");
 		field->key = key;
 		field->name = xmlDictLookup(r->parser->dict, (const xmlChar *)name, (int)length);
 		if (!field->name)
@@ -391,7 +392,7 @@ static int xml_decode(lua_State *L)
 
 	const char *text = luaL_checklstring(L, 1, &n);
 	luaL_checktype(L, 2, LUA_TTABLE);
-	luaL_argcheck(L, lua_rawlen(L, 2) == 0, 2, "the shape has no name for the document");
+	luaL_argcheck(L, lua_rawlen(L, 2) == 0, 2, "the shape must name the root element");
 	lua_settop(L, 2);
 	struct reader *r = lua_newuserdatauv(L, sizeof *r, 0);
 	*r = (struct reader){ .frames = { { .node = &root } } };
@@ -432,7 +433,8 @@ static int xml_escape(lua_State *L)
 		step = utf8_decode(s, n, &point);
 		if (step == 0 || (point < ' ' && !strchr("\t\n\r", (int)point)) || point == 0 ||
 		    point == 0xfffe || point == 0xffff)
-			return luaL_error(L, "xml.escape: a character that no XML can have");
+			return luaL_error(
+			    L, "xml.escape: string contains a character that XML does not allow");
 		if (found)
 			luaL_addstring(&b, instead[found - special]);
 		else

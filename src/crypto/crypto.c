@@ -38,7 +38,7 @@ static int push_digest(lua_State *L, const char *name)
 	const char *s = luaL_checklstring(L, 1, &n);
 
 	if (!EVP_Q_digest(NULL, name, NULL, s, n, digest, &length))
-		return luaL_error(L, "this system's OpenSSL refuses %s", name);
+		return luaL_error(L, "OpenSSL does not provide %s; check its configuration", name);
 	lua_pushlstring(L, (char *)digest, length);
 	return 1;
 }
@@ -80,7 +80,8 @@ static int crypto_hmac(lua_State *L)
 
 	if (!EVP_Q_mac(NULL, "HMAC", NULL, name, NULL, key, keys, (const unsigned char *)s, n,
 		digest, sizeof digest, &length))
-		return luaL_error(L, "this system's OpenSSL refuses HMAC with %s", name);
+		return luaL_error(
+		    L, "OpenSSL does not provide HMAC-%s; check its configuration", name);
 	lua_pushlstring(L, (char *)digest, length);
 	return 1;
 }
@@ -171,7 +172,7 @@ static int crypto_unbase64(lua_State *L)
 	char *out = luaL_buffinitsize(L, &b, n);
 
 	if (!unbase64(s, n, out, &filled))
-		return fail(L, "parse", "text of %zu bytes is not valid base64", n);
+		return fail(L, "parse", "string of %zu bytes is not valid base64", n);
 	luaL_pushresultsize(&b, filled);
 	return 1;
 }
@@ -188,7 +189,7 @@ static int crypto_random(lua_State *L)
 		ssize_t got = getrandom(out + filled, (size_t)n - filled, 0);
 
 		if (got < 0 && errno != EINTR)
-			return luaL_error(L, "no random bytes: %s", strerror(errno));
+			return luaL_error(L, "cannot get random bytes: %s", strerror(errno));
 		filled += got > 0 ? (size_t)got : 0;
 	}
 	luaL_pushresultsize(&b, (size_t)n);
@@ -249,7 +250,7 @@ static BIO *memory(lua_State *L, int i)
 	size_t n;
 	const char *s = luaL_checklstring(L, i, &n);
 
-	luaL_argcheck(L, n < INT_MAX, i, "the text is too long");
+	luaL_argcheck(L, n < INT_MAX, i, "input is too long");
 	return in->thing = BIO_new_mem_buf(s, (int)n);
 }
 
@@ -271,7 +272,8 @@ static EVP_PKEY *read_key(lua_State *L, int i)
 
 static int bad_pem(lua_State *L, const char *what)
 {
-	return fail(L, "parse", "no %s in PEM (%s)", what, crypto_reason(ERR_peek_error()));
+	return fail(
+	    L, "parse", "no %s in PEM format found (%s)", what, crypto_reason(ERR_peek_error()));
 }
 
 /* t.subject = ..., where t is the table at index t. */
@@ -361,7 +363,7 @@ static int crypto_matches(lua_State *L)
 		return bad_pem(L, "certificate");
 	EVP_PKEY *key = read_key(L, 2);
 	if (!key)
-		return bad_pem(L, "private key without a password");
+		return bad_pem(L, "unencrypted private key");
 	lua_pushboolean(L, X509_check_private_key(x, key) == 1);
 	return 1;
 }
@@ -381,7 +383,7 @@ static int crypto_sign(lua_State *L)
 	ERR_clear_error();
 	EVP_PKEY *key = read_key(L, 1);
 	if (!key)
-		return bad_pem(L, "private key without a password");
+		return bad_pem(L, "unencrypted private key");
 	if (!EVP_PKEY_is_a(key, "RSA"))
 		return fail(L, "parse", "the private key is not an RSA key");
 	struct held *digest = hold(L, free_digest);
@@ -391,7 +393,8 @@ static int crypto_sign(lua_State *L)
 	if (!digest->thing ||
 	    !EVP_DigestSignInit_ex(digest->thing, NULL, "SHA256", NULL, NULL, key, NULL) ||
 	    EVP_DigestSign(digest->thing, out, &length, (const unsigned char *)s, n) != 1)
-		return luaL_error(L, "this system's OpenSSL refuses to sign with RSA and SHA256");
+		return luaL_error(L, "OpenSSL cannot sign with RSA-SHA256; check the key size and "
+				     "OpenSSL's configuration");
 	lua_pushlstring(L, (char *)out, length);
 	return 1;
 }
@@ -404,7 +407,7 @@ static int crypto_digest(lua_State *L)
 	*h = (struct held){ .release = free_digest };
 	luaL_setmetatable(L, DIGEST);
 	if (!(h->thing = EVP_MD_CTX_new()) || !EVP_DigestInit_ex(h->thing, EVP_sha256(), NULL))
-		return luaL_error(L, "this system's OpenSSL refuses SHA256");
+		return luaL_error(L, "OpenSSL does not provide SHA256; check its configuration");
 	return 1;
 }
 

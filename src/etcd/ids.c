@@ -130,7 +130,8 @@ int etcd_founded(lua_State *L)
 		size_t length;
 		lua_geti(L, 1, i + 1);
 		const char *text = lua_tolstring(L, -1, &length);
-		luaL_argcheck(L, text && parse(text, length, 10, &ids[i]), 1, "not decimal ids");
+		luaL_argcheck(
+		    L, text && parse(text, length, 10, &ids[i]), 1, "decimal IDs expected");
 		lua_pop(L, 1);
 	}
 	push_cluster(L, ids, (size_t)n);
@@ -166,7 +167,7 @@ int etcd_hex(lua_State *L)
 	char hex[17];
 	uint64_t v;
 
-	luaL_argcheck(L, parse(text, n, 10, &v), 1, "not a decimal id");
+	luaL_argcheck(L, parse(text, n, 10, &v), 1, "decimal ID expected");
 	snprintf(hex, sizeof hex, "%" PRIx64, v);
 	lua_pushstring(L, hex);
 	return 1;
@@ -180,7 +181,7 @@ int etcd_decimal(lua_State *L)
 	char id[ETCD_ID];
 
 	if (n > 16 || !etcd_id(text, n, 16, id))
-		return fail(L, "parse", "\"%.40s\" is not an id in hex", text);
+		return fail(L, "parse", "\"%.40s\" is not a hexadecimal ID", text);
 	lua_pushstring(L, id);
 	return 1;
 }

@@ -139,12 +139,12 @@ static void explain(struct line *l)
 		outcome = SILENT;
 	else if (x->result == CURLE_COULDNT_CONNECT && x->os_errno == ECONNREFUSED)
 		fit(l->why, sizeof l->why,
-		    "the host has several addresses, and the last of them refused the connection");
+		    "connection refused by the last of the host's several addresses; the state of "
+		    "the others is unknown");
 	else if (x->result == CURLE_UNSUPPORTED_PROTOCOL && l == &l->target->client)
 		fit(l->why, sizeof l->why,
-		    "the answer is not HTTP: this is a TLS port that http was asked of, or, with "
-		    "--listen-client-http-urls, etcd's port for gRPC alone; name the other one as "
-		    "etcd.http_port");
+		    "response is not HTTP; use https if this is a TLS port, or set etcd.http_port "
+		    "if etcd runs with --listen-client-http-urls");
 	etcd_hang_up(l, outcome);
 }
 
@@ -173,16 +173,15 @@ static void explain_status(lua_State *L, struct line *l)
 					      : "http";
 
 	etcd_read_error(L, x->body.s, x->body.n, message, sizeof message);
-	const char *hint =
-	    x->status == 401 || x->status == 403 ? " (it is up, but refuses us)" : "";
+	const char *hint = x->status == 401 || x->status == 403 ? " (access denied)" : "";
 	if (wants_login(message)) {
 		l->target->login = true;
 		code = "auth";
-		hint = " (etcd is up, login needed)";
+		hint = " (etcd requires authentication; check etcd.user)";
 	} else if (refuses_common_name(message)) {
 		code = "auth";
-		hint = " (etcd is up with its auth on, and its HTTP gateway takes no client "
-		       "certificate with a CommonName: give etcd.tls.probe_cert one without)";
+		hint = " (with authentication enabled, etcd's HTTP gateway rejects a client "
+		       "certificate with a CommonName; set etcd.tls.probe_cert to one without)";
 	}
 	etcd_give_up(l, code, "%s: status %ld%s%s%s", paths[l->question], x->status, hint,
 	    *message ? ": " : "", message);
@@ -209,7 +208,8 @@ static bool cluster_header(struct line *l, char id[ETCD_ID])
 
 	if (text && n <= 16 && etcd_id(text, n, 16, id))
 		return true;
-	etcd_give_up(l, "parse", "%s: no valid X-Etcd-Cluster-Id", paths[l->question]);
+	etcd_give_up(
+	    l, "parse", "%s: response has no valid X-Etcd-Cluster-Id header", paths[l->question]);
 	return false;
 }
 
@@ -322,7 +322,9 @@ static void read_bootstrap(lua_State *L, struct line *l)
 		t->waiting = true;
 		etcd_hang_up(l, FINE);
 	} else {
-		etcd_give_up(l, "conflict", "the roll call is answered by \"%s\", not by \"%s\"",
+		etcd_give_up(l, "conflict",
+		    "roll call response is from node \"%s\", expected \"%s\"; check for a "
+		    "duplicate address",
 		    lua_tostring(L, -1), lua_isnil(L, -2) ? "" : lua_tostring(L, -2));
 	}
 	lua_pop(L, 4);
@@ -411,8 +413,7 @@ static void read_health(lua_State *L, struct line *l)
 	} else if (healthy && status == 200) {
 		found_healthy(l);
 	} else {
-		fit(l->why, sizeof l->why, "it reports that it is not healthy%s%s",
-		    *why ? ": " : "", why);
+		fit(l->why, sizeof l->why, "etcd is not healthy%s%s", *why ? ": " : "", why);
 		l->code = "quorum";
 		l->target->excusable = !*why || strncmp(why, "ALARM", 5) == 0;
 		etcd_send(l, CONDITION);
@@ -425,13 +426,13 @@ static void explain_gateway(lua_State *L, struct line *l)
 {
 	if (l->transfer.status == 404)
 		etcd_give_up(l, "missing",
-		    "etcd is healthy and has no JSON gateway (status 404): start it without "
+		    "etcd is healthy but has no JSON gateway (status 404); start it without "
 		    "--enable-grpc-gateway=false");
 	else if (l->transfer.status == 503)
 		etcd_give_up(l, "http",
-		    "etcd is healthy, and its JSON gateway cannot reach it (status 503): with "
-		    "--client-cert-auth the server's certificate needs the extended key usage "
-		    "clientAuth as well");
+		    "etcd is healthy but its JSON gateway cannot reach it (status 503); with "
+		    "--client-cert-auth, add the extended key usage clientAuth to the server "
+		    "certificate");
 	else
 		explain_status(L, l);
 }

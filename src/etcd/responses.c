@@ -28,7 +28,7 @@ static bool bad(char *why, size_t n, const char *fmt, ...) __attribute__((format
 static bool bad(char *why, size_t n, const char *fmt, ...)
 {
 	va_list ap;
-	int at = snprintf(why, n, "bad body: ");
+	int at = snprintf(why, n, "invalid response: ");
 
 	va_start(ap, fmt);
 	vfit(why + at, n - (size_t)at, fmt, ap);
@@ -67,13 +67,13 @@ static bool decode(lua_State *L, const char *body, size_t length, char *why, siz
 
 	excerpt(body ? body : "", length, words, sizeof words);
 	if (!*words)
-		return bad(why, n, "it is empty");
+		return bad(why, n, "empty body");
 	if (*words == '<')
-		return bad(why, n, "a page of HTML instead of JSON: %s", words);
+		return bad(why, n, "HTML instead of JSON: %s", words);
 	if (!json_decode(L, body, length)) {
 		bad(why, n, "%s: %s", lua_tostring(L, -1), words);
 	} else if (!lua_istable(L, -1)) {
-		bad(why, n, "it is not an answer of etcd: %s", words);
+		bad(why, n, "not from etcd: %s", words);
 	} else {
 		return true;
 	}
@@ -182,7 +182,7 @@ static bool set_urls(lua_State *L, int entry, char *why, size_t n)
 	if (!push_urls(L, "peerURLs", &odd, why, n))
 		return false;
 	if (!lua_rawlen(L, -1))
-		return bad(why, n, "a member without peerURLs");
+		return bad(why, n, "member has no peerURLs");
 	if (!odd)
 		lua_pop(L, 1);
 	else
@@ -205,12 +205,12 @@ static bool push_member(lua_State *L, const struct form *form, int seen, char *w
 	bool learner;
 
 	if (!lua_istable(L, entry) || !get_id(L, form->id, form->base, id) || !*id)
-		return bad(why, n, "a member without a valid %s", form->id);
+		return bad(why, n, "member has no valid %s", form->id);
 	lua_pushstring(L, id);
 	if (!note(L, seen))
-		return bad(why, n, "two members with id %s", id);
+		return bad(why, n, "duplicate member ID %s", id);
 	if (!get_text(L, "name", name, sizeof name) || !get_flag(L, "isLearner", &learner))
-		return bad(why, n, "a member whose name or isLearner is of another type");
+		return bad(why, n, "member's name or isLearner has the wrong type");
 	lua_createtable(L, 0, 8);
 	lua_pushstring(L, id);
 	lua_setfield(L, -2, "id");
@@ -257,13 +257,13 @@ bool etcd_read_members(lua_State *L, enum etcd_form form, const char *body, size
 	bool ok = decode(L, body, length, why, n);
 	if (ok && form == ETCD_GATEWAY &&
 	    !(read_header(L, who) && *who->cluster_id && *who->member_id))
-		ok = bad(why, n, "its header lacks the id of the cluster or of the member");
+		ok = bad(why, n, "header lacks the cluster ID or member ID");
 	if (ok && forms[form].wrapped) {
 		lua_getfield(L, -1, "members");
 		lua_replace(L, top + 3);
 	}
 	if (ok && !(lua_istable(L, -1) && lua_rawlen(L, -1) > 0))
-		ok = bad(why, n, "no list of members");
+		ok = bad(why, n, "member list is missing");
 	for (lua_Integer i = 1; ok && i <= (lua_Integer)lua_rawlen(L, top + 3); i++) {
 		lua_rawgeti(L, top + 3, i);
 		if ((ok = push_member(L, &forms[form], top + 2, why, n)))
@@ -285,7 +285,7 @@ bool etcd_read_health(
 		*healthy =
 		    strcmp(text, "true") == 0 || (type == LUA_TBOOLEAN && lua_toboolean(L, -1));
 		if (!*healthy && strcmp(text, "false") != 0 && type != LUA_TBOOLEAN)
-			ok = bad(why, n, "it does not say whether etcd is healthy");
+			ok = bad(why, n, "health field is missing or invalid");
 		lua_pop(L, 1);
 		if (ok)
 			get_text(L, "reason", why, n);
@@ -365,13 +365,13 @@ bool etcd_read_status(
 		      get_id(L, "leader", 10, status->leader) &&
 		      get_flag(L, "isLearner", &status->learner) &&
 		      get_counter(L, "raftAppliedIndex", &status->applied)))
-		ok = bad(why, n, "it is not etcd's status");
+		ok = bad(why, n, "not an etcd status");
 	if (ok) {
 		get_counter(L, "dbSize", &status->usage.db_size);
 		get_counter(L, "raftIndex", &status->usage.raft_index);
 	}
 	if (ok && !push_alarms(L))
-		ok = bad(why, n, "its errors are not a list of strings");
+		ok = bad(why, n, "errors field is not a list of strings");
 	if (ok)
 		lua_replace(L, top + 1);
 	lua_settop(L, ok ? top + 1 : top);
@@ -386,7 +386,7 @@ bool etcd_read_version(lua_State *L, const char *body, size_t length, char serve
 
 	if (ok && !(get_text(L, "etcdserver", server, 32) &&
 		      get_text(L, "etcdcluster", cluster, 32) && *server && *cluster))
-		ok = bad(why, n, "it does not name the versions of etcd and of the cluster");
+		ok = bad(why, n, "server or cluster version is missing");
 	lua_settop(L, top);
 	return ok;
 }
@@ -398,7 +398,7 @@ bool etcd_read_self(
 	bool ok = decode(L, body, length, why, n);
 
 	if (ok && !(get_id(L, "id", 16, id) && *id))
-		ok = bad(why, n, "it lacks the member's own id");
+		ok = bad(why, n, "member ID is missing");
 	lua_settop(L, top);
 	return ok;
 }
@@ -455,7 +455,7 @@ bool etcd_read_answer(lua_State *L, const char *body, size_t length, char *why, 
 	lua_setfield(L, answer, "counts");
 	ok = move_id(L, from, "cluster_id") && move_id(L, from, "claim") && ok;
 	if (!ok)
-		bad(why, n, "it is not an answer to the roll call");
+		bad(why, n, "not a roll call response");
 	lua_remove(L, from);
 	lua_settop(L, ok ? top + 1 : top);
 	return ok;

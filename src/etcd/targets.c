@@ -40,7 +40,7 @@ static void push_url(lua_State *L, int o, const char *key, char url[ETCD_URL])
 		return;
 	const char *text = luaL_checklstring(L, -1, &n);
 	if (!net_canonical(text, n, url, ETCD_URL))
-		luaL_error(L, "%s is not the URL of a host and a port: %s", key, text);
+		luaL_error(L, "%s must be a URL with a host and a port: %s", key, text);
 	lua_pop(L, 1);
 	lua_pushstring(L, url);
 }

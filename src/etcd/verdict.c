@@ -15,14 +15,14 @@ static bool is_voter(lua_State *L, struct target *t)
 	if (!t->healthy || !t->listed || t->learner || t->client.outcome != FINE)
 		return false;
 	if (!etcd_push_member(L, t, CLIENT_LISTS, t->status.member_id)) {
-		etcd_give_up(&t->client, "conflict", "it is not in its own list of members");
+		etcd_give_up(&t->client, "conflict", "member is missing from its own member list");
 		return false;
 	}
 	if (v2) {
 		lua_pop(L, 1);
 		if (!etcd_push_member(L, t, PEER_LISTS, t->status.member_id)) {
-			etcd_give_up(
-			    &t->client, "conflict", "whether it is a learner is not known");
+			etcd_give_up(&t->client, "conflict",
+			    "cannot determine whether the member is a learner");
 			return false;
 		}
 	}
@@ -40,7 +40,7 @@ static const char *judge(lua_State *L, struct target *t)
 
 	if (foreign) {
 		etcd_give_up(&t->client, "conflict",
-		    "cluster %llx answers on the client port, but cluster %llx on the peer port",
+		    "cluster ID mismatch: %llx on the client port, %llx on the peer port",
 		    strtoull(t->status.cluster_id, NULL, 10), strtoull(t->peer_cluster, NULL, 10));
 		return "unknown";
 	}
@@ -64,8 +64,8 @@ static void push_why(lua_State *L, const struct target *t)
 	const struct line *peer = &t->peer, *client = &t->client;
 
 	if (!*peer->why && !*client->why)
-		lua_pushfstring(L, "peer port %s answers, client port %s does not fit", t->peer_url,
-		    *t->client_url ? t->client_url : "(none)");
+		lua_pushfstring(L, "peer port %s and client port %s report inconsistent states",
+		    t->peer_url, *t->client_url ? t->client_url : "(none)");
 	else if (!*client->why)
 		lua_pushfstring(L, "peer port %s: %s", t->peer_url, peer->why);
 	else if (!*peer->why)

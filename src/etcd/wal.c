@@ -191,9 +191,9 @@ static void push_found(
     lua_State *L, enum verdict v, lua_Integer number, uint64_t offset, const struct told *t)
 {
 	static const char *const reasons[] = {
-		[CUT] = "is cut short",
+		[CUT] = "is truncated",
 		[NO_RECORD] = "cannot be parsed",
-		[NO_TYPE] = "is of no known type",
+		[NO_TYPE] = "has an unknown type",
 		[WRONG_SUM] = "does not match its checksum",
 	};
 
@@ -253,7 +253,7 @@ static struct segment *push_segment(lua_State *L, size_t room)
 static int wal_sound(lua_State *L)
 {
 	luaL_checktype(L, PATHS, LUA_TTABLE);
-	luaL_argcheck(L, luaL_len(L, PATHS) > 0, PATHS, "there is no path");
+	luaL_argcheck(L, luaL_len(L, PATHS) > 0, PATHS, "at least one path expected");
 	lua_settop(L, PATHS);
 	struct segment *g = push_segment(L, NUMBERS);
 	struct told told = { 0 };

@@ -38,7 +38,7 @@ static const char *explain_connect(const struct transfer *t, char *why, size_t n
 		return "refused";
 	case EHOSTUNREACH:
 	case ENETUNREACH:
-		fit(why, n, "no route to the host");
+		fit(why, n, "no route to host");
 		return "unreachable";
 	case EMFILE:
 	case ENFILE:
@@ -47,13 +47,13 @@ static const char *explain_connect(const struct transfer *t, char *why, size_t n
 		fit(why, n, "could not open a connection: %s", strerror((int)t->os_errno));
 		return "io";
 	case ETIMEDOUT:
-		fit(why, n, "no connection: %s", strerror(ETIMEDOUT));
+		fit(why, n, "connection failed: %s", strerror(ETIMEDOUT));
 		return "timeout";
 	case 0:
-		fit(why, n, "no connection: %s", *t->error ? t->error : "cause unknown");
+		fit(why, n, "connection failed: %s", *t->error ? t->error : "unknown error");
 		return "unreachable";
 	default:
-		fit(why, n, "no connection: %s", strerror((int)t->os_errno));
+		fit(why, n, "connection failed: %s", strerror((int)t->os_errno));
 		return "unreachable";
 	}
 }
@@ -77,15 +77,15 @@ static const char *explain_timeout(const struct transfer *t, char *why, size_t n
 	double s = (double)total / 1e6;
 	snprintf(limit, sizeof limit, s < 1 ? "%.1g s" : "%.0f s", s); /* not to change each time */
 	if (!t->connected && !t->sockets)
-		fit(why, n, "the host name was not resolved within %s", limit);
+		fit(why, n, "DNS lookup timed out after %s", limit);
 	else if (!t->connected)
-		fit(why, n, "no connection within %s", limit);
+		fit(why, n, "connection timed out after %s", limit);
 	else if (scheme && strcasecmp(scheme, "https") == 0 && !secured(t))
 		fit(why, n, "connected, but no TLS handshake within %s", limit);
 	else if (t->head.n)
-		fit(why, n, "connected, but the answer was not complete within %s", limit);
+		fit(why, n, "connected, but the response was not complete within %s", limit);
 	else
-		fit(why, n, "connected, but no answer within %s", limit);
+		fit(why, n, "connected, but no response within %s", limit);
 	return "timeout";
 }
 
@@ -120,14 +120,16 @@ static const char *explain_tls(const struct transfer *t, char *why, size_t n)
 		 (strstr(text, "certificate") || strstr(text, "unknown ca") ||
 		     strstr(text, "handshake failure")))
 		fit(why, n, "the server refused %s: TLS %s",
-		    t->tls->cert ? "our client certificate" : "us without a client certificate",
+		    t->tls->cert ? "our client certificate"
+				 : "a connection without a client certificate",
 		    text);
 	else if (strstr(text, "alert"))
-		fit(why, n, "the server ended TLS: %s", text);
+		fit(why, n, "the server aborted the TLS connection: %s", text);
 	else if (strstr(text, "SYSCALL") || strstr(text, "reset by peer") ||
 		 strstr(text, "unexpected eof")) /* now this, now that */
 		fit(why, n,
-		    "the server ended the connection at the TLS handshake (no TLS on this port?)");
+		    "the server closed the connection during the TLS handshake (no TLS on this "
+		    "port?)");
 	else
 		fit(why, n, "the TLS handshake failed (no TLS on this port?): %s", text);
 	return "tls";
@@ -144,18 +146,18 @@ static const char *explain_verify(const struct transfer *t, char *why, size_t n)
 		    t->thumbprint);
 	else if (verified != X509_V_OK && verified != X509_V_ERR_UNSPECIFIED)
 		fit(why, n, "the server's certificate is not trusted (%s): %s",
-		    t->tls->ca ? t->tls->ca : "the system's authorities",
+		    t->tls->ca ? t->tls->ca : "system CA store",
 		    X509_verify_cert_error_string(verified));
 	else
-		fit(why, n, "the server's certificate is for another name: %s", reason(t));
+		fit(why, n, "the server's certificate does not match the host name: %s", reason(t));
 	return "tls";
 }
 
 static const char *explain_file(const struct transfer *t, char *why, size_t n)
 {
 	if (t->result == CURLE_SSL_CACERT_BADFILE)
-		fit(why, n, "cannot use the authorities' certificates in %s",
-		    t->tls->ca ? t->tls->ca : "the system's directory");
+		fit(why, n, "cannot load CA certificates from %s",
+		    t->tls->ca ? t->tls->ca : "the system CA store");
 	else
 		fit(why, n, "cannot use the certificate %s with the key %s: %s",
 		    t->tls->cert ? t->tls->cert : "(none)", t->tls->key ? t->tls->key : "(none)",
@@ -172,8 +174,8 @@ static const char *suspicion(const struct transfer *t)
 		return " (is this a TLS port?)";
 	if (!t->tls->cert)
 		return " (is a client certificate missing?)";
-	return " (did the server refuse our client certificate? a peer's must be for the address "
-	       "that it comes from)";
+	return " (did the server refuse our client certificate? a peer certificate must include "
+	       "this node's source address)";
 }
 
 static const char *explain_broken(const struct transfer *t, char *why, size_t n)
@@ -187,20 +189,20 @@ static const char *explain_broken(const struct transfer *t, char *why, size_t n)
 	if (tls && !ended)
 		return explain_tls(t, why, n);
 	if (t->result == CURLE_GOT_NOTHING || (ended && !t->head.n))
-		fit(why, n, "the connection was closed without an answer%s", suspicion(t));
+		fit(why, n, "the connection was closed without a response%s", suspicion(t));
 	else if (t->result == CURLE_PARTIAL_FILE || ended)
-		fit(why, n, "the answer was cut off after %zu bytes", t->body.n);
+		fit(why, n, "response truncated after %zu bytes", t->body.n);
 	else if (strstr(t->error, "reset by peer") || strstr(t->error, "getpeername"))
 		fit(why, n, "the connection was reset%s", suspicion(t));
 	else
-		fit(why, n, "the connection broke: %s", reason(t));
+		fit(why, n, "connection lost: %s", reason(t));
 	return "http";
 }
 
 const char *http_explain(const struct transfer *t, char *why, size_t n)
 {
 	if (t->overflow) {
-		fit(why, n, "the answer is larger than %zu bytes", t->limit);
+		fit(why, n, "response is larger than %zu bytes", t->limit);
 		return "http";
 	}
 	switch (t->result) {
@@ -220,7 +222,7 @@ const char *http_explain(const struct transfer *t, char *why, size_t n)
 	case CURLE_SSL_CONNECT_ERROR:
 		return explain_tls(t, why, n);
 	case CURLE_URL_MALFORMAT:
-		fit(why, n, "this is not a URL");
+		fit(why, n, "malformed URL");
 		return "usage";
 	case CURLE_UNSUPPORTED_PROTOCOL:
 		if (!t->sockets) {
@@ -228,7 +230,7 @@ const char *http_explain(const struct transfer *t, char *why, size_t n)
 			return "usage";
 		} /* fallthrough */
 	case CURLE_WEIRD_SERVER_REPLY:
-		fit(why, n, "the answer is not HTTP (is this a TLS port?)");
+		fit(why, n, "response is not HTTP (is this a TLS port?)");
 		return "http";
 	case CURLE_OUT_OF_MEMORY:
 	case CURLE_WRITE_ERROR:

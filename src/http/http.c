@@ -159,7 +159,7 @@ static void add_headers(lua_State *L, struct transfer *t)
 		luaL_error(L, "headers must be a table");
 	for (lua_pushnil(L); lua_next(L, at); lua_settop(L, at + 1)) {
 		if (lua_type(L, -2) != LUA_TSTRING)
-			luaL_error(L, "the name of a header must be a string");
+			luaL_error(L, "a header name must be a string");
 		const char *name = lua_tostring(L, -2);
 		if (lua_type(L, -1) != LUA_TTABLE)
 			add_line(L, t, name);
@@ -212,7 +212,7 @@ static void set_method(lua_State *L, int o, CURL *easy)
 
 	if (method && strcmp(method, "HEAD") == 0) {
 		if (body)
-			luaL_error(L, "a HEAD request has no body");
+			luaL_error(L, "a HEAD request cannot have a body");
 		curl_easy_setopt(easy, CURLOPT_NOBODY, 1L);
 		return;
 	}

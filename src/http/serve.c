@@ -419,7 +419,7 @@ static void set_pages(lua_State *L, struct server *s, int bodies)
 	for (lua_pushnil(L); lua_next(L, bodies); lua_pop(L, 1)) {
 		size_t n;
 		luaL_argcheck(L, lua_type(L, -2) == LUA_TSTRING && lua_type(L, -1) == LUA_TSTRING,
-		    1, "bodies must be strings by path");
+		    1, "bodies must map paths to strings");
 		const char *body = lua_tolstring(L, -1, &n);
 		if (!set(s, lua_tostring(L, -2), body, n, JSON, OK))
 			luaL_error(L, "out of memory");
@@ -468,7 +468,8 @@ static const char *check_line(lua_State *L, int arg, const char *otherwise)
 	size_t n;
 	const char *text = luaL_optlstring(L, arg, otherwise, &n);
 
-	luaL_argcheck(L, n < 48 && !text[strcspn(text, "\r\n")], arg, "a short line expected");
+	luaL_argcheck(
+	    L, n < 48 && !text[strcspn(text, "\r\n")], arg, "a short single-line string expected");
 	return text;
 }
 

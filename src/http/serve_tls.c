@@ -48,7 +48,7 @@ static int use_own(lua_State *L, SSL_CTX *ctx)
 
 	X509_free(x);
 	EVP_PKEY_free(key);
-	return ok ? 0 : fail(L, "tls", "cannot make a certificate: %s", reason());
+	return ok ? 0 : fail(L, "tls", "cannot generate a self-signed certificate: %s", reason());
 }
 
 static int use_files(lua_State *L, SSL_CTX *ctx, const char *cert, const char *key)
@@ -68,8 +68,7 @@ static int demand(lua_State *L, SSL_CTX *ctx, const char *ca)
 
 	if (!names || SSL_CTX_load_verify_locations(ctx, ca, NULL) != 1) {
 		sk_X509_NAME_pop_free(names, X509_NAME_free);
-		return fail(
-		    L, "tls", "cannot use the authorities' certificates in %s: %s", ca, reason());
+		return fail(L, "tls", "cannot load CA certificates from %s: %s", ca, reason());
 	}
 	SSL_CTX_set_client_CA_list(ctx, names);
 	SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);

@@ -53,7 +53,7 @@ static void hash(lua_State *L, const char *s, size_t n, char out[2 * DIGEST + 1]
 	unsigned char digest[EVP_MAX_MD_SIZE];
 
 	if (!EVP_Q_digest(NULL, "SHA256", NULL, s, n, digest, NULL))
-		luaL_error(L, "this system's OpenSSL refuses SHA256");
+		luaL_error(L, "OpenSSL does not provide SHA256; check its configuration");
 	to_hex(digest, out);
 }
 
@@ -169,7 +169,7 @@ void sigv4_headers(lua_State *L, int request, int keys, double now)
 	push_canonical(L, &s, request, added);
 	const char *text = lua_tolstring(L, -1, &n), *names = lua_tostring(L, -3);
 	if (!sign(&s, text, n, signature))
-		luaL_error(L, "this system's OpenSSL refuses HMAC with SHA256");
+		luaL_error(L, "OpenSSL does not provide HMAC-SHA256; check its configuration");
 	lua_pushfstring(L,
 	    ALGORITHM " Credential=%s/%s/%s/%s/aws4_request, SignedHeaders=%s, Signature=%s",
 	    s.access_key, s.day, s.region, s.service, names, signature);

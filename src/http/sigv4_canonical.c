@@ -186,7 +186,7 @@ static void push_trimmed(lua_State *L, const char *name)
 	luaL_Buffer b;
 
 	if (memchr(s, '\0', n))
-		luaL_error(L, "header %s has a NUL", name);
+		luaL_error(L, "header %s contains a NUL byte", name);
 	while (end > s && is_space(end[-1]))
 		end--;
 	while (s < end && is_space(*s))
@@ -235,7 +235,7 @@ static void put_field(lua_State *L, int fields, const char *name)
 	luaL_Buffer b;
 
 	if (!*name || name[strspn(name, ALNUM "!#$%&'*+-.^_`|~")])
-		luaL_error(L, "the name of a header has a character that none may have");
+		luaL_error(L, "a header name contains an invalid character");
 	for (size_t i = 0; i < sizeof unsent / sizeof *unsent; i++)
 		if (strcasecmp(name, unsent[i]) == 0) {
 			lua_pop(L, 1);
@@ -248,7 +248,7 @@ static void put_field(lua_State *L, int fields, const char *name)
 	luaL_pushresult(&b);
 	lua_pushvalue(L, -1);
 	if (lua_rawget(L, fields) != LUA_TNIL)
-		luaL_error(L, "header %s is there twice; several values are given as a list", name);
+		luaL_error(L, "header %s is set twice; pass multiple values as a list", name);
 	lua_pop(L, 1);
 	lua_insert(L, -2);
 	lua_rawset(L, fields);
@@ -260,7 +260,7 @@ static void put_fields(lua_State *L, int fields, int from)
 {
 	for (lua_pushnil(L); lua_next(L, from);) {
 		if (lua_type(L, -2) != LUA_TSTRING)
-			luaL_error(L, "the name of a header must be a string");
+			luaL_error(L, "a header name must be a string");
 		put_field(L, fields, lua_tostring(L, -2));
 	}
 }
@@ -276,7 +276,7 @@ static void push_fields(lua_State *L, const struct signing *s, int request, int 
 		luaL_error(L, "headers must be a table");
 	lua_settop(L, fields);
 	if (lua_getfield(L, fields, "authorization") != LUA_TNIL)
-		luaL_error(L, "a request that is to be signed must have no Authorization");
+		luaL_error(L, "cannot sign a request that already has an Authorization header");
 	if (lua_getfield(L, fields, "host") == LUA_TNIL) {
 		lua_pushlstring(L, s->host.s, s->host.n);
 		if (s->port) {

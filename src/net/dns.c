@@ -166,13 +166,14 @@ static int push_answer(lua_State *L, struct op *op)
 		return 1;
 	}
 	if (q->status == ARES_ETIMEOUT)
-		return fail(L, "timeout", "no name server answered in time");
+		return fail(L, "timeout", "DNS query timed out");
 	if (q->status == ARES_EBADNAME)
-		return fail(L, "usage", "this is no name that DNS can have");
+		return fail(L, "usage", "invalid DNS name");
 	if (q->status ==
 	    ARES_ECONNREFUSED) /* which c-ares 1.18 also says of SERVFAIL and REFUSED */
-		return fail(
-		    L, "dns", "no name server answered: each refused, failed or is not there");
+		return fail(L, "dns",
+		    "DNS query failed: every name server is unreachable or returned REFUSED or "
+		    "SERVFAIL");
 	return fail(L, "dns", "%s", ares_strerror(q->status));
 }
 
@@ -219,8 +220,7 @@ static int dns_query(lua_State *L)
 	const char *name = option_text(L, 1, "name"), *server = option_text(L, 1, "server");
 	double type = option_number(L, 1, "type", 0), timeout = option_number(L, 1, "timeout", 5);
 	luaL_argcheck(L, name, 1, "name is missing");
-	luaL_argcheck(
-	    L, type >= 1 && type <= 65535, 1, "type must be the number of a type of record");
+	luaL_argcheck(L, type >= 1 && type <= 65535, 1, "type must be a numeric DNS record type");
 	luaL_argcheck(L, timeout < 1e9, 1, "timeout is out of range");
 
 	struct query *q = new_query(L);

@@ -76,9 +76,9 @@ static int push_answer(lua_State *L, struct op *op)
 										 : "io";
 
 	if (x->error == ETIMEDOUT)
-		return fail(L, code, "the name server did not answer in time");
+		return fail(L, code, "request to the name server timed out");
 	if (x->error)
-		return fail(L, code, "the name server: %s", strerror(x->error));
+		return fail(L, code, "request to the name server failed: %s", strerror(x->error));
 	lua_pushlstring(L, (const char *)x->in + 2, x->got - 2);
 	return 1;
 }
@@ -141,7 +141,7 @@ int dns_exchange(lua_State *L)
 	lua_settop(L, 1);
 	const char *address = option_text(L, 1, "address"), *message = option_text(L, 1, "message");
 	double port = option_number(L, 1, "port", 53), timeout = option_number(L, 1, "timeout", 5);
-	luaL_argcheck(L, address && message, 1, "address and message are needed");
+	luaL_argcheck(L, address && message, 1, "address and message are required");
 	luaL_argcheck(L, port >= 1 && port <= 65535, 1, "port is out of range");
 	luaL_argcheck(L, timeout < 1e9, 1, "timeout is out of range");
 

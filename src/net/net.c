@@ -122,16 +122,16 @@ static const char *parse_name(const char *s, size_t n, char *out)
 
 		out[i] = (char)(letter ? s[i] | 0x20 : s[i]);
 		if (s[i] == '.' && (label == 0 || label > 63))
-			return "the host has an empty or too long part";
+			return "a label of the host name is empty or too long";
 		if (!letter && (s[i] == '\0' || !strchr(DIGITS "-_.", s[i])))
-			return "the host has a character that no host name has";
+			return "the host name contains an invalid character";
 		label = s[i] == '.' ? 0 : label + 1;
 		if (label == 1)
 			last = i;
 	}
 	out[n] = '\0';
 	if (label > 63)
-		return "the host has an empty or too long part";
+		return "a label of the host name is empty or too long";
 	if (strspn(out + last, DIGITS) > 0 && strspn(out + last, DIGITS) + (label == 0) == n - last)
 		return "the IPv4 address is not valid";
 	if (strncmp(out + last, "0x", 2) == 0 &&
@@ -155,7 +155,7 @@ static const char *parse_host(const char *s, size_t n, struct url *u)
 		return NULL;
 	}
 	if (memchr(s, ':', n))
-		return "an IPv6 address must stand in brackets";
+		return "an IPv6 address must be in brackets";
 	if (!parse_ip(s, n, &ip))
 		return parse_name(s, n, u->host);
 	write_ip(&ip, u->host);
@@ -184,9 +184,9 @@ static const char *parse_url(const char *s, size_t n, struct url *u)
 
 	for (size_t i = 0; i < n; i++)
 		if (s[i] <= ' ' || s[i] > '~')
-			return "it has a space or a character that no URL has";
+			return "contains a space or an invalid character";
 	if (!slashes)
-		return "it does not begin with http:// or https://";
+		return "must begin with http:// or https://";
 	if (slashes - s == 4 && strncasecmp(s, "http", 4) == 0)
 		u->scheme = "http";
 	else if (slashes - s == 5 && strncasecmp(s, "https", 5) == 0)
@@ -195,12 +195,12 @@ static const char *parse_url(const char *s, size_t n, struct url *u)
 		return "the scheme is neither http nor https";
 	s = slashes + 3;
 	if (memchr(s, '@', (size_t)(end - s)))
-		return "it carries a user name or password";
+		return "must not contain a user name or password";
 	if (memchr(s, '?', (size_t)(end - s)) || memchr(s, '#', (size_t)(end - s)))
-		return "it has a query or a fragment";
+		return "must not contain a query or a fragment";
 	const char *path = memchr(s, '/', (size_t)(end - s));
 	if (path && path + 1 != end)
-		return "it has a path";
+		return "must not contain a path";
 	if (path)
 		end = path;
 	const char *colon = memrchr(s, ':', (size_t)(end - s));
@@ -358,7 +358,7 @@ static int net_inside(lua_State *L)
 		return fail(L, "parse", "\"%.100s\" is not an IP address", text);
 	if (!parse_cidr(cidr, m, &base, &bits))
 		return fail(
-		    L, "parse", "\"%.100s\" is not a range like 10.0.0.0/8 or fd00::/8", cidr);
+		    L, "parse", "\"%.100s\" is not a CIDR range like 10.0.0.0/8 or fd00::/8", cidr);
 	bool inside = ip.v6 == base.v6;
 	for (unsigned i = 0; inside && i < bits; i++)
 		inside = ((ip.b[i / 8] ^ base.b[i / 8]) & (0x80u >> (i % 8))) == 0;

@@ -58,14 +58,14 @@ const char *raised_text(lua_State *L)
 	if (type == LUA_TSTRING || type == LUA_TNUMBER)
 		return lua_tostring(L, -1);
 	if (!lua_checkstack(L, 4))
-		return "a value was raised as an error; raise a string";
+		return "a non-string value was raised as an error; raise a string";
 	lua_pushcfunction(L, text_of);
 	lua_pushvalue(L, -2);
 	if (lua_pcall(L, 1, 1, 0) == LUA_OK)
 		return lua_tostring(L, -1);
 	lua_pop(L, 1);
 	return type == LUA_TTABLE ? "a table was raised as an error; raise a string"
-				  : "a value was raised as an error; raise a string";
+				  : "a non-string value was raised as an error; raise a string";
 }
 
 void new_type(lua_State *L, const char *name, const luaL_Reg *meta, const luaL_Reg *methods)

@@ -475,8 +475,8 @@ int loop_wait(lua_State *L, struct op *op)
 		return op->push(L, op);
 	}
 	if (L != t->co || !lua_isyieldable(L))
-		return luaL_error(L, "cannot wait here: inside a coroutine of one's own, "
-				     "a sort or gsub callback, a metamethod or a closing variable");
+		return luaL_error(L, "cannot wait here: not supported inside a user coroutine, a "
+				     "sort or gsub callback, a metamethod or a __close handler");
 	t->waiting = op;
 	enlist(t, &op->waiters);
 	return lua_yieldk(L, 0, (lua_KContext)op, woken);
@@ -555,9 +555,12 @@ static void check_limits(lua_State *L, lua_Debug *ar)
 	luaL_where(L, 0);
 	const char *where = lua_tostring(L, -1);
 	if (late)
-		lua_pushfstring(L, "%sstopped after %f s without an end", where, allowed);
+		lua_pushfstring(L,
+		    "%sstopped after %f s: time limit exceeded; check for an infinite loop", where,
+		    allowed);
 	else
-		lua_pushfstring(L, "%sstopped at %d MB of memory", where, GUARD_MEMORY >> 10);
+		lua_pushfstring(
+		    L, "%sstopped at %d MB of memory: limit exceeded", where, GUARD_MEMORY >> 10);
 	lua_error(L);
 }
 
@@ -779,7 +782,7 @@ static void loop_init(lua_State *L)
 	loop.epoll = epoll_create1(EPOLL_CLOEXEC);
 	if (loop.epoll < 0 || pipe2(loop.pipe, O_CLOEXEC | O_NONBLOCK) != 0 ||
 	    !loop_watch(&w, loop.pipe[0], EPOLLIN))
-		luaL_error(L, "cannot watch descriptors: %s", strerror(errno));
+		luaL_error(L, "cannot initialize the event loop: %s", strerror(errno));
 	loop.watches = 0; /* this one is not pending work */
 	getrlimit(RLIMIT_NOFILE, &loop.files);
 	raise_files();

@@ -73,7 +73,7 @@ void option_names(lua_State *L, int o, const char *what, const char *const *name
 		if (name && known(name, names))
 			continue;
 		if (!name)
-			luaL_error(L, "%s: options have names, and this key is a %s", what,
+			luaL_error(L, "%s: option keys must be strings, got a %s", what,
 			    luaL_typename(L, -2));
 		const char *meant = name ? nearest(name, names) : NULL;
 		luaL_error(L, "%s: unknown option %s%s%s%s", what, name,

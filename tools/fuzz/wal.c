@@ -217,7 +217,7 @@ static const char *flaw(struct text record, struct text frame, size_t at, uint32
 	*over = p.sum != *sum && is_torn(frame, at);
 	if (p.sum != *sum)
 		return *over ? NULL : "does not match its checksum";
-	return p.type == 0 || p.type > LAST_TYPE ? "is of no known type" : NULL;
+	return p.type == 0 || p.type > LAST_TYPE ? "has an unknown type" : NULL;
 }
 
 /* Where the log ceases to be sound, and why. */
