@@ -59,7 +59,7 @@ function hostnames.locate(listing)
 	-- Debian's /etc/hosts maps the node's own name to 127.0.1.1. That identifies the node, but peers cannot reach it
 	-- there, unless the whole cluster is on this host.
 	local candidates = on_interface[1] and on_interface or on_loopback
-	local own = not listing.self and #candidates == 1 and candidates[1]
+	local own = not listing.self and #candidates == 1 and candidates[1] or nil ---@type Instance?
 	for _, instance in ipairs(instances) do
 		if not listing.self and candidates == on_loopback and not resolved[instance] then return end
 		if listing.self and (listing.self == instance.id or listing.self == instance.addresses.hostname
