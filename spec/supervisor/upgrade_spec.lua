@@ -205,7 +205,7 @@ describe("an upgrade", function()
 		end
 		database(build.id "c")
 		upgrade.see(kept, f)
-		assert.matches("etcd 3.6 would take c for removed", said[1], 1, true)
+		assert.matches("marks c as removed, so etcd 3.6", said[1], 1, true)
 		database "999"
 		upgrade.see(kept, f)
 		assert.is_true(kept.switch)
