@@ -234,6 +234,8 @@
 ---@field revision integer
 ---@field at integer           Unix time
 ---@field whole boolean        its snapshot and what describes it are both there
+---@field db boolean?          NAME.db exists
+---@field json boolean?        NAME.json exists
 ---@class Journal              this machine's memory over runs; a help, never a proof
 ---@field dead_since table<Id, {at: number, word: boolean}>  since when a member's machine is seen dead; by the provider's own word or by absence
 ---@field pending_since table<Id, number>  since when a learner that never started is seen
@@ -559,7 +561,7 @@ function Permit:take(action) end
 ---@field keep PolicyKeep
 ---@field upgrade {from: string}?  the older etcd
 ---@field notice (fun(): Notice?, string?, Code?)|false|nil  nil: the provider's own
----@field backup {to: BackupStore, every: number, keep: integer, before_change: boolean}?
+---@field backup BackupSettings?
 ---@field etcd PolicyEtcd
 ---@class PolicyKeep           of supervise; see docs/reference/supervisor.md
 ---@field interval number      seconds, as those of the others
