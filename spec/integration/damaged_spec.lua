@@ -213,7 +213,7 @@ describe("damaged", function()
 		has(told:stdout(), ": damaged, ")
 		has(told:stdout(), "/member away (do not delete it)")
 		assert.is_nil(told:stdout():find("nothing blocks this node", 1, true))
-		assert.is_nil(told:stdout():find("\nlog ", 1, true))
+		assert.is_nil(told:stdout():find("\nWAL ", 1, true))
 		world.succeed("mv", w:machine("c").data .. "/member", w:machine("c").data .. "/member.lost")
 		w:boot "c"
 		w:converge "a b c"

@@ -145,10 +145,10 @@ describe("a marker", function()
 		marked(w)
 		assert(os.remove(w.root .. "/shared"))
 		w:list { "a", "b", "c" }
-		nobody_founds(w, "a b c", { w.root .. "/shared", "not known" })
+		nobody_founds(w, "a b c", { w.root .. "/shared", "cannot tell whether a cluster was bootstrapped before" })
 		assert(fs.mkdir(w.root .. "/shared"))
 		world.write(path(w), "{\"cluster_id\":\"12\",\"conf")
-		nobody_founds(w, "a b c", { path(w), "not known" })
+		nobody_founds(w, "a b c", { path(w), "cannot tell whether a cluster was bootstrapped before" })
 		assert(fs.remove(path(w)))
 		w:founded "a b c"
 	end)
