@@ -6,10 +6,9 @@ local fresh = require "spec.support.fresh"
 local policies = require "config.load"
 local task = require "core.task"
 
-require "supervisor.supervise" -- or what these two load would have their clock
+require "supervisor.supervise" -- or what the modules below load would have their clock
 
 local HOURS <const> = 24
-local PAUSE <const> = 60 -- seconds; who sleeps for longer waits for etcd's end
 
 local path, ahead, told = ..., 0, 0
 local options = { policy = path, args = {}, overrides = {} }
@@ -26,13 +25,15 @@ local function memory()
 end
 
 -- The seat is renewed in the supervisor's time.
-local house = fresh("supervisor.maintenance", { ["core.task"] = clock(function(seconds)
+local coordinator = fresh("supervisor.coordinator", { ["core.task"] = clock(function(seconds)
 	local till = ahead + seconds
 	while ahead < till do task.sleep(0.001) end
 end) })
 
-local supervise = fresh("supervisor.supervise", { ["supervisor.maintenance"] = house, ["core.task"] = clock(function(seconds)
-	if seconds > PAUSE then return task.sleep(seconds) end
+local house = fresh("supervisor.maintenance", { ["core.task"] = clock(task.sleep) })
+
+local running = fresh("supervisor.states.running", { ["supervisor.maintenance"] = house, ["supervisor.coordinator"] = coordinator,
+	["core.task"] = clock(function(seconds)
 	ahead, looks = ahead + seconds, looks + 1
 	task.sleep(0.001)
 	if ahead < 3600 * (told + 1) then return end
@@ -41,6 +42,8 @@ local supervise = fresh("supervisor.supervise", { ["supervisor.maintenance"] = h
 	io.stdout:flush()
 	if told == HOURS then options.signal "TERM" end
 end) })
+
+local supervise = fresh("supervisor.supervise", { ["supervisor.states.running"] = running })
 
 local function load() return policies.load(path, options) end
 
