@@ -78,7 +78,7 @@ describe("a store that never answers", function()
 			task.event():wait()
 		end }, -1)
 		assert.is_true(told < task.now())
-		assert.matches("no end", seen.marker_unknown)
+		assert.matches("timed out", seen.marker_unknown)
 	end)
 end)
 
