@@ -165,7 +165,7 @@ bench-static: static ## run the benchmarks on the static binary, for which the s
 
 .PHONY: bench bench-static
 
-chaos: $(BIN) $(if $(BREAK),testbin) ## faults over real etcd while a writer writes: SEED=1 RUNS=10 SIZE=3 ETCD=PATH, KEEP=1 under supervise; BREAK=RULE off
-	@BUILD=$(BUILD) SEED=$(SEED) RUNS=$(RUNS) SIZE=$(SIZE) ETCD=$(ETCD) BREAK=$(BREAK) LOSE=$(LOSE) KEEP=$(KEEP) tools/chaos/run
+chaos: $(BIN) $(if $(BREAK),testbin) ## faults over real etcd while a writer writes: SEED=1 RUNS=10 SIZE=3 ETCD=PATH, KEEP=1 under supervise; BREAK=RULE off; SCENARIO=NAME from tools/chaos/scenarios
+	@BUILD=$(BUILD) SEED=$(SEED) RUNS=$(RUNS) SIZE=$(SIZE) ETCD=$(ETCD) BREAK=$(BREAK) LOSE=$(LOSE) KEEP=$(KEEP) SCENARIO=$(SCENARIO) tools/chaos/run
 
 .PHONY: chaos
