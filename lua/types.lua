@@ -389,7 +389,6 @@
 ---@field notice Notice?       that this machine is about to end
 ---@field notices function?    asks the provider for it
 ---@field leads boolean?       this machine's etcd leads, while there is a notice
----@field turn_to_upgrade Seat?  which one machine has while it starts the newer one
 ---@field switch boolean?      etcd is to be stopped, and the newer one started
 ---@field snapshot "wanted"|"taken"|nil  the older etcd is started once more before that, to take one
 ---@field state_dir_error string?  why the state directory is unusable

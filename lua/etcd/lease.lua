@@ -78,7 +78,7 @@ function lease.learn(seat, last)
 end
 
 -- (waits) Reads one of our keys. Returns its value, or false if it does not exist, and its lease ID.
-local function read(via, key)
+function lease.read(via, key)
 	local range, why, code = gateway.call(via, "/kv/range", { key = key })
 	if not range then return nil, why, code end
 	local value = value_of(range)
@@ -93,7 +93,7 @@ end
 ---@param seat Seat
 ---@param via Via
 function lease.look(seat, via)
-	local value, why, code = read(via, seat.key)
+	local value, why, code = lease.read(via, seat.key)
 	if value == nil then return nil, why, code end
 	seat.holder = value and (type(value.name) == "string" and value.name or "unknown") or nil
 	lease.learn(seat, value and value.backup)
@@ -103,13 +103,15 @@ end
 -- (waits) Takes the seat, if nobody has it -> whether | nil, message, code
 ---@param seat Seat
 ---@param via Via
-function lease.take(seat, via)
+---@param value table?  of the key; default: this node's name and the last backup
+function lease.take(seat, via, value)
 	local asked = task.now()
 	local granted, why, code = gateway.call(via, "/lease/grant", { TTL = seat.seconds })
 	if not granted then return nil, why, code end
 	local won
 	won, why, code = gateway.call(via, "/kv/txn", {
-		compare = created(seat.key, 0), success = put(seat.key, { name = seat.name, backup = seat.backup }, granted.ID),
+		compare = created(seat.key, 0),
+		success = put(seat.key, value or { name = seat.name, backup = seat.backup }, granted.ID),
 	})
 	if won and won.succeeded then
 		seat.id, seat.revision, seat.holder = granted.ID, won.header.revision, seat.name
@@ -146,7 +148,7 @@ end
 ---@param seat {key: string, name: string?}
 ---@param via Via
 function lease.resign(seat, via)
-	local value, id = read(via, seat.key)
+	local value, id = lease.read(via, seat.key)
 	if value and value.name == seat.name then gateway.call(via, "/lease/revoke", { ID = id }) end
 end
 
@@ -185,7 +187,7 @@ end
 ---@param seat Seat
 ---@param via Via
 function lease.begun(seat, via)
-	local value, why, code = read(via, seat.intent)
+	local value, why, code = lease.read(via, seat.intent)
 	if value == nil then return nil, why, code end
 	return value
 end

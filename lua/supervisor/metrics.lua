@@ -5,6 +5,7 @@
 -- SPDX-License-Identifier: MIT
 local endings = require "supervisor.exit_reasons"
 local gate = require "core.gate"
+local operations = require "supervisor.operations"
 
 local metrics = {}
 
@@ -23,6 +24,22 @@ local function by(label, names, counts, result)
 	for name, n in pairs(counts) do all[name] = n end
 	for name, n in pairs(all) do list[#list + 1] = { n, [label] = name, result = result } end
 	return list
+end
+
+local function by_result(label, names, counts)
+	local done, failed = by(label, names, counts.done, "done"), by(label, names, counts.failed, "failed")
+	return table.move(failed, 1, #failed, #done + 1, done)
+end
+
+local function running_operation(kept)
+	local current = operations.of(kept).current
+	return by("operation", operations.KINDS, current and { [current.kind] = 1 } or {})
+end
+
+local function waiting_operations(kept)
+	local waiting = {}
+	for kind in pairs(operations.of(kept).waiting) do waiting[kind] = 1 end
+	return by("operation", operations.KINDS, waiting)
 end
 
 local function members(kept)
@@ -70,11 +87,12 @@ metrics.rows = {
 	{ "child_restarts_total", "counter", "Unexpected exits of etcd, by cause.",
 		function(kept) return by("class", endings.CLASSES, kept.counts.restarts) end },
 	{ "turns_total", "counter", "Completed reconcile passes.", function(kept) return kept.counts.turns end },
-	{ "changes_total", "counter", "Membership changes requested by this node.", function(kept)
-		local done = by("action", CHANGES, kept.counts.done, "done")
-		local failed = by("action", CHANGES, kept.counts.failed, "failed")
-		return table.move(failed, 1, #failed, #done + 1, done)
-	end },
+	{ "changes_total", "counter", "Membership changes requested by this node.",
+		function(kept) return by_result("action", CHANGES, kept.counts) end },
+	{ "operations_total", "counter", "Maintenance operations that this node finished.",
+		function(kept) return by_result("operation", operations.KINDS, operations.of(kept)) end },
+	{ "operation_running", "gauge", "Whether this node is running this operation.", running_operation },
+	{ "operation_waiting", "gauge", "Whether this operation is due but cannot start.", waiting_operations },
 	{ "refusals_total", "counter", "Actions refused by a safety rule.",
 		function(kept) return by("rule", RULES, kept.counts.refusals) end },
 	{ "members", "gauge", "Cluster members, by kind.", members },

@@ -5,6 +5,7 @@ local etcd = require "core.etcd"
 local xml = require "core.xml"
 local alarms = require "cluster.report.alarms"
 local member_status = require "cluster.report.members"
+local operations = require "supervisor.operations"
 local overview = require "cluster.report.status"
 local report = require "cluster.report.plan"
 
@@ -143,6 +144,19 @@ local function waits(plan)
 	return list[1] and "<ul>" .. table.concat(list) .. "</ul>" or ""
 end
 
+local function maintenance(kept)
+	local state, rows = operations.of(kept), {}
+	for kind, reason in pairs(state.waiting) do
+		rows[#rows + 1] = { text(kind), "<span class=wait>waiting</span>", text(reason) }
+	end
+	table.sort(rows, function(a, b) return a[1] < b[1] end)
+	local current = state.current
+	if current then
+		table.insert(rows, 1, { current.kind, "running since " .. time(current.since), text(current.detail) })
+	end
+	return rows[1] and "<h2>Maintenance</h2>" .. grid({ "Operation", "State", "Details" }, rows) or ""
+end
+
 local function events(kept)
 	local rows = {}
 	for i = #kept.events, 1, -1 do rows[#rows + 1] = { time(kept.events[i].at), text(kept.events[i].text) } end
@@ -187,7 +201,7 @@ function page.html(kept, unready)
 	}
 	for _, cluster in ipairs(f and f.clusters or {}) do parts[#parts + 1] = cluster_section(f, cluster) end
 	if f then parts[#parts + 1] = "<h2>Instances</h2>" .. machines(f) end
-	parts[#parts + 1] = registrations(kept) .. events(kept)
+	parts[#parts + 1] = maintenance(kept) .. registrations(kept) .. events(kept)
 	return table.concat(parts, "\n") .. "\n"
 end
 

@@ -1,23 +1,19 @@
 -- upgrade.lua - etcd's next minor version on all machines, one after the other, while the cluster works.
 --
 -- With `upgrade` a machine starts the older etcd as long as its cluster has that version.  When all is well, it takes
--- its turn, a key in the cluster under a lease, and starts the newer one on its data.  What etcd itself does not
+-- the cluster-wide operation lock and starts the newer one on its data.  What etcd itself does not
 -- refuse, and dies of, is looked for before: versions that were left out, and entries in the log that the newer one
 -- cannot read.  Of these it reads none that are older than a snapshot, so the older etcd is had to take one first.
 -- SPDX-License-Identifier: MIT
 local log = require "core.log"
 local backup = require "backup.take"
 local datadir = require "etcd.storage.datadir"
-local facts = require "sdk.facts.clusters"
 local gateway = require "etcd.gateway"
-local lease = require "etcd.lease"
 local minor = require "etcd.version".minor
+local operations = require "supervisor.operations"
 local told = require "etcd.overrides"
 
 local upgrade = {}
-
-local SEAT <const> = "upgrade" -- which one machine has at a time
-local TURN = 600 -- seconds that it gets
 
 local function remember(kept, version)
 	kept.store:remember("upgrade", { to = minor(version) })
@@ -106,64 +102,19 @@ local function refusal(kept, f)
 		.. "--enable-v2 on all nodes"
 end
 
--- (waits) Whoever was upgraded lets the next one begin.
-local function give_way(kept, f, version)
-	local seat = kept.turn_to_upgrade
-	if not seat or not f.cluster then return end
-	kept.turn_to_upgrade = nil
-	lease.leave(seat, gateway.via(kept.run, f.cluster))
-	log.info(("local etcd upgraded to %s"):format(version))
-end
-
--- It bears the name of this machine's member, by which others see whether that still is one.
-local function new_seat(kept, f)
-	local seat = lease.new(kept.policy.keep, SEAT)
-	local mine = f.cluster and facts.find(f.cluster.members, f.me.running.member_id)
-	seat.name, seat.seconds = (mine or f.me).name, TURN
-	return seat
-end
-
--- (waits) Who has the turn -> true, name | nil, message; true alone: nobody, or a machine that was replaced meanwhile
-local function holder(seat, via, members)
-	local asked, name = lease.look(seat, via)
-	if not asked then return nil, name end
-	for _, member in ipairs(members) do
-		if member.name == name then return true, name end
-	end
-	return true
-end
-
--- (waits) Takes the turn -> whether | nil, message.  That of a machine that was replaced is given up in its name.
-local function take(seat, via, members)
-	local taken, why = lease.take(seat, via)
-	if taken ~= false then return taken, why end
-	local asked, name = holder(seat, via, members)
-	if asked and not name and seat.holder then
-		lease.resign({ key = seat.key, name = seat.holder }, via)
-		return lease.take(seat, via)
-	end
-	return false
-end
-
--- (waits) Takes a backup -> why this machine may not go on after it | nil
-local function back_up(kept, f, via, seat)
-	local name, why = backup.take(kept.policy.backup, via, f.cluster)
-	return not name and why or refusal(kept, kept.facts) or not lease.held(seat) and "the upgrade lease expired" or nil
-end
-
--- (waits) Takes this machine's turn, and a backup -> whether it may go on
-local function take_turn(kept, f)
-	if kept.turn_to_upgrade and lease.held(kept.turn_to_upgrade) then return true end -- it has taken its snapshot
-	local via, seat = gateway.via(kept.run, f.cluster), new_seat(kept, f)
-	kept.once("turns", nil) -- where a reload cuts this off, the turn is given up as after a supervisor that was killed
-	local taken, why = take(seat, via, f.cluster.members)
-	if taken then why = back_up(kept, f, via, seat) else why = why or "another node is upgrading" end
-	kept.once("turns", true)
-	if kept.once("turn", why) then
-		log[taken and "warn" or "info"]("waiting to upgrade etcd: " .. why)
-	end
-	if not why then kept.turn_to_upgrade = seat elseif taken then lease.leave(seat, via) end
-	return not why
+-- (waits) Takes the operation lock and a backup. Returns whether the upgrade may proceed.
+local function prepare(kept, f)
+	local operation = operations.current(kept, "upgrade")
+	if operation and operation:held() then return true end -- after the restart that forced a Raft snapshot
+	operation = operations.begin(kept, f, "upgrade", "to etcd " .. f.me.etcd_version)
+	if not operation then return false end
+	local ready = false
+	local _ <close> = setmetatable({}, { __close = function() return ready or operation:cancel() end })
+	local name, why = backup.take(kept.policy.backup, gateway.via(kept.run, f.cluster), f.cluster)
+	why = not name and why or refusal(kept, kept.facts) or not operation:held() and "the operation lock expired" or nil
+	if why then operation:finish(false, why) end
+	ready = not why
+	return ready
 end
 
 -- (waits) Where an older etcd runs here than the policy wants, has it replaced when all is well: then `kept.switch` is
@@ -171,33 +122,28 @@ end
 ---@param kept Kept
 ---@param f Facts
 function upgrade.see(kept, f)
-	if not kept.policy.upgrade or kept.switch or not f.me.running then return end
+	local operation = operations.current(kept, "upgrade")
+	if not kept.policy.upgrade then
+		if operation then operation:cancel() end
+		return operations.waiting(kept, "upgrade", nil)
+	end
+	if kept.switch or not f.me.running then return end
 	local mine = answers(f)[f.me.running.member_id]
 	if not mine or not f.me.etcd_version or kept.state ~= "run" then return end
-	if kept.once("turns", true) then lease.resign(new_seat(kept, f), gateway.via(kept.run, f.cluster)) end
 	if minor(mine.version) == minor(f.me.etcd_version) then
 		kept.snapshot = nil
-		return give_way(kept, f, mine.version)
+		if operation then operation:finish(true, "local etcd upgraded to " .. mine.version) end
+		return operations.waiting(kept, "upgrade", nil)
 	end
 	local why = refusal(kept, f)
-	if kept.once("upgrade", why) then log.info("waiting to upgrade etcd: " .. why) end
-	if why or not take_turn(kept, f) then return end
+	if why then return operations.waiting(kept, "upgrade", why) end
+	if not prepare(kept, f) then return end
 	if datadir.unreadable(kept.run.place, minor(f.me.etcd_version)) then
 		kept.snapshot = "wanted"
 	else
 		remember(kept, f.me.etcd_version)
 	end
 	kept.switch = true
-end
-
--- (waits) Whether some machine has its turn -> in words; nil: none has
----@param run Run
----@param cluster Cluster
----@return string?
-function upgrade.under_way(run, cluster)
-	local asked, name = holder(lease.new(run.policy.keep, SEAT), gateway.via(run, cluster), cluster.members)
-	if not asked then return "cannot check for an upgrade in progress: " .. name end
-	return name and name .. " is upgrading etcd" or nil
 end
 
 -- Whether the older etcd has ended because its cluster is newer by now; then the newer one is next.

@@ -72,7 +72,7 @@ describe("commands", function()
 			once = function() return {}, says.unregistered end,
 		},
 		["cluster.replacement"] = { decide = function() return { action = says.unready and "wait" or "start", reason = says.unready } end },
-		["supervisor.upgrade"] = { under_way = function() return says.under_way end },
+		["cluster.operation_lock"] = { in_progress = function() return says.under_way end },
 		["cli.diagnose.findings"] = { examine = function(_, turn)
 			note("examine " .. turn.plan.action)
 			return {}

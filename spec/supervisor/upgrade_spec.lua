@@ -21,7 +21,7 @@ local function machine(says)
 		f.probes["i-" .. name] = build.with(build.etcd(name, "quorum", members), { version = "3.5.21" })
 	end
 	local kept = {
-		state = "run", facts = f, once = once.new(), turn = { plan = { action = "start" } }, words = { argv = { "etcd-3.5" } },
+		state = "run", events = {}, facts = f, once = once.new(), turn = { plan = { action = "start" } }, words = { argv = { "etcd-3.5" } },
 		run = { place = { database = "/nowhere" }, policy = { keep = {} } },
 		policy = { upgrade = { from = "etcd-3.5" }, backup = {}, keep = {}, etcd = { extra = {} } },
 		store = {
@@ -44,18 +44,9 @@ local function machine(says)
 			if says.meanwhile then says.meanwhile(f) end
 			return note("backup", "a backup")(...)
 		end },
-		["etcd.lease"] = {
-			new = function(_, name) return { name = "", seat = name } end, take = note("take", true), leave = note "leave",
-			resign = function(seat)
-				says.resigned = (says.resigned or "") .. seat.name
-				if seat.name == "d" then says.take = nil end
-			end,
-			look = function(seat)
-				if not says.look then return true, "c" end
-				seat.holder = says.look[2]
-				return table.unpack(says.look, 1, 3)
-			end, held = function() return not says.late end,
-		},
+		["supervisor.operations"] = fresh("supervisor.operations", { ["cluster.operation_lock"] = {
+			acquire = note("take", { release = note "leave", held = function() return not says.late end }),
+		} }),
 	})
 	return upgrade, kept, f, did
 end
@@ -128,44 +119,28 @@ describe("an upgrade", function()
 		end
 	end)
 
-	it("is not held up by the turn that this machine had when its supervisor was killed", function()
-		local says = { take = { false } }
-		local upgrade, kept, f = machine(says)
-		upgrade.see(kept, f)
-		upgrade.see(kept, f)
-		assert.equal("b", says.resigned)
-	end)
-
 	it("is not held up by the turn whose backup a reload has cut off", function()
 		local says = { meanwhile = function() task.event():wait() end }
-		local upgrade, kept, f = machine(says)
+		local upgrade, kept, f, did = machine(says)
 		local cut = task.spawn(upgrade.see, kept, f)
 		task.sleep(0.001)
 		cut:cancel()
 		says.meanwhile = nil
 		upgrade.see(kept, f)
-		assert.same({ "bb", true }, { says.resigned, kept.switch })
+		assert.same({ { "take", "leave", "take", "backup", "save" }, true }, { did, kept.switch })
 	end)
 
 	it("waits for the machine that has its turn, and says so once", function()
-		local upgrade, kept, f, did = machine { take = { false } }
+		local upgrade, kept, f, did = machine { take = { nil, "c is upgrading etcd" } }
 		upgrade.see(kept, f)
 		upgrade.see(kept, f)
 		assert.same({ { "take", "take" }, nil }, { did, kept.switch })
-		assert.same({ "waiting to upgrade etcd: another node is upgrading" }, said)
-	end)
-
-	it("does not wait for a machine that had its turn when it was replaced", function()
-		local says = { take = { false }, look = { true, "d" } }
-		local upgrade, kept, f = machine(says)
-		upgrade.see(kept, f)
-		assert.same({ "bd", true }, { says.resigned, kept.switch })
-		assert.is_nil(upgrade.under_way(kept.run, f.cluster))
+		assert.same({ "waiting to upgrade etcd: c is upgrading etcd" }, said)
 	end)
 
 	for what, case in pairs {
 		["there is no backup"] = { { backup = { nil, "the disk is full" } }, "the disk is full" },
-		["the upgrade lease expired"] = { { late = true }, "the upgrade lease expired" },
+		["the operation lock expired"] = { { late = true }, "the operation lock expired" },
 		["something has happened meanwhile"] = { { meanwhile = function(f) f.paused = true end }, "this node is paused" },
 	} do
 		it(("gives the turn back where %s after all"):format(what), function()
@@ -248,15 +223,5 @@ describe("an upgrade", function()
 		assert.same({ "etcd" }, upgrade.choose(kept, { "etcd" }))
 		kept.words.argv[1] = "etcd"
 		assert.is_false(upgrade.outdated(kept, "version"))
-	end)
-
-	it("is under way where somebody has the turn, or nobody can tell", function()
-		local function under_way(...)
-			local upgrade, kept, f = machine { look = table.pack(...) }
-			return upgrade.under_way(kept.run, f.cluster)
-		end
-		assert.is_nil(under_way(true))
-		assert.equal("c is upgrading etcd", under_way(true, "c"))
-		assert.matches("upgrade in progress: no answer", under_way(nil, "no answer"))
 	end)
 end)

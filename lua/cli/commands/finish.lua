@@ -11,7 +11,7 @@ local replacement = require "cluster.replacement"
 local lazy = require "util.lazy"
 local marker = lazy "cluster.marker"
 local registration = lazy "cluster.registration"
-local upgrade = lazy "supervisor.upgrade"
+local operation_lock = lazy "cluster.operation_lock"
 
 -- A failure is only a warning: a service manager would stop a healthy etcd if `finish` failed.
 local function confirm(policy, f)
@@ -20,12 +20,12 @@ local function confirm(policy, f)
 	if not ok then log.warn("the marker is not confirmed: " .. why) end
 end
 
--- Waits until the next node can be replaced, no upgrade is in progress and the members are registered.
+-- Waits until the next node can be replaced, no operation is in progress and the members are registered.
 local function wait_for_others(own)
 	local function propose(f)
 		local plan = replacement.decide(f)
 		if plan.action ~= "start" then return plan end
-		local why = upgrade.under_way(own, f.cluster) or select(2, registration.once(own, f))
+		local why = operation_lock.in_progress(own, f.cluster) or select(2, registration.once(own, f))
 		return why and { action = "wait", reason = "not safe to replace the next node: " .. why } or plan
 	end
 	local run <close> = observe.begin(own.policy, own.state,

@@ -1,0 +1,149 @@
+-- operation_lock.lua - the cluster-wide lock that lets one disruptive operation run at a time.
+--
+-- The lock is a leased key. It is called "upgrade" because earlier releases take that key to upgrade etcd. They revoke
+-- it unless its `name` is a member's, so a holder that is not a member borrows the name of one.
+--
+-- Under NOSPACE etcd grants no lease. The lock then goes only to a caller that the cluster's state singles out, so that
+-- every node reaches the same result without a write: see LockRequest.sole_candidate.
+-- SPDX-License-Identifier: MIT
+local task = require "core.task"
+local backend = require "etcd.backend"
+local cleanup = require "util.cleanup"
+local clusters = require "sdk.facts.clusters"
+local gateway = require "etcd.gateway"
+local lease = require "etcd.lease"
+local tasks = require "util.task"
+
+---@alias OperationKind "defrag"|"upgrade"|"resize"|"restart"
+
+---@class LockRequest
+---@field timeout number?  seconds after which the lock is no longer renewed; default 600
+---@field manual boolean?  the holder is a command, not the node's supervisor
+---@field sole_candidate boolean?  the facts allow no other operation and no other target, so NOSPACE does not block it
+
+---@class OperationLock
+---@field package seat Seat
+---@field package via Via
+---@field package deadline number
+---@field package renewal Task?  nil if the lock has no lease
+local Lock = {}
+Lock.__index = Lock
+
+local operation_lock = {}
+
+local KEY = "upgrade"
+local TTL, RENEW_INTERVAL, REQUEST_TIMEOUT, DEFAULT_TIMEOUT = 15, 3, 2, 600 -- seconds
+local ACTIVITY = {
+	defrag = "defragmenting etcd", upgrade = "upgrading etcd", resize = "resizing the cluster",
+	restart = "restarting etcd",
+}
+
+-- Tries each member in turn, because the operation itself blocks, stops or removes one.
+local function on_any_member(via, request)
+	for _, endpoint in ipairs(via.endpoints) do
+		local single = setmetatable({ endpoints = { endpoint } }, { __index = via })
+		if tasks.within(REQUEST_TIMEOUT, request, single) ~= nil then return end
+	end
+end
+
+local function keep_alive(lock)
+	while lock.seat.id and task.now() < lock.deadline do
+		task.sleep(RENEW_INTERVAL)
+		on_any_member(lock.via, function(via) return lease.renew(lock.seat, via) end)
+	end
+end
+
+---Returns whether the lock is still held, judging by the local clock.
+---@return boolean
+function Lock:held()
+	return task.now() < self.deadline and (not self.renewal or lease.held(self.seat))
+end
+
+---Releases the lock in the background, so it can be called from a task that is being cancelled.
+function Lock:release()
+	local id = self.seat.id
+	self.deadline, self.seat.id = 0, nil
+	if self.renewal then self.renewal:cancel() end
+	if not id then return end
+	cleanup.task(function()
+		on_any_member(self.via, function(via) return gateway.call(via, "/lease/revoke", { ID = id }) end)
+	end)
+end
+Lock.__close = Lock.release
+
+local function is_member(cluster, name)
+	for _, member in ipairs(cluster.members) do
+		if member.name == name then return true end
+	end
+	return false
+end
+
+local function describe(holder)
+	return ("%s is %s"):format(holder.node or holder.name, ACTIVITY[holder.operation or "upgrade"] or "doing maintenance")
+end
+
+local function member_name(f)
+	local members = f.cluster.members
+	local own = f.me.running and clusters.find(members, f.me.running.member_id)
+	return (own or clusters.find(members, f.cluster.leader) or members[1]).name
+end
+
+-- A supervisor never requests the lock while it holds it, so one in its name was left by an earlier attempt or process.
+local function is_abandoned(holder, f, request)
+	if not is_member(f.cluster, holder.name) then return true end
+	return (holder.node or holder.name) == f.me.name and not holder.manual and not request.manual
+end
+
+-- A defragmentation outlives a holder that dies, has no lease under NOSPACE, or may have been started with etcdctl.
+local function defragmenting(via)
+	for _, endpoint in ipairs(via.endpoints) do
+		local metrics, message, code = backend.metrics(via, endpoint)
+		if code == "timeout" then return message end
+		if metrics and metrics.defragmenting then return endpoint .. " is being defragmented" end
+	end
+end
+
+local function blocking_alarm(cluster, request)
+	for _, alarm in ipairs(cluster.alarms) do
+		if alarm.alarm ~= "NOSPACE" or not request.sole_candidate then return ("alarm %s is active"):format(alarm.alarm) end
+	end
+end
+
+---Takes the lock if it is free, and renews it in the background. The caller need not be a member.
+---@param run Run
+---@param f Facts
+---@param kind OperationKind
+---@param request LockRequest
+---@return OperationLock?, string?, Code?  "conflict" if another operation or an alarm is in the way
+function operation_lock.acquire(run, f, kind, request)
+	if not f.cluster then return nil, "no cluster with quorum is reachable", "quorum" end
+	local via, seat = gateway.via(run, f.cluster), lease.new(run.policy.keep, KEY)
+	local holder, lease_id, read_code = lease.read(via, seat.key)
+	if holder == nil then return nil, lease_id, read_code end
+	if holder and not is_abandoned(holder, f, request) then return nil, describe(holder), "conflict" end
+	local obstacle = blocking_alarm(f.cluster, request) or defragmenting(via)
+	if obstacle then return nil, obstacle, "conflict" end
+	if holder then gateway.call(via, "/lease/revoke", { ID = lease_id }) end
+
+	local deadline = task.now() + (request.timeout or DEFAULT_TIMEOUT)
+	local lock = setmetatable({ seat = seat, via = via, deadline = deadline }, Lock)
+	if f.cluster.alarms[1] then return lock end
+	seat.name, seat.seconds = member_name(f), TTL
+	local taken, message, code = lease.take(seat, via,
+		{ name = seat.name, node = f.me.name, operation = kind, manual = request.manual })
+	if not taken then return nil, message or "another node took the operation lock first", code or "conflict" end
+	lock.renewal = task.spawn(keep_alive, lock)
+	return lock
+end
+
+---Describes the operation that holds the lock, or why that is unknown. Returns nil if the lock is free.
+---@param run Run
+---@param cluster Cluster
+---@return string?
+function operation_lock.in_progress(run, cluster)
+	local holder, message = lease.read(gateway.via(run, cluster), lease.new(run.policy.keep, KEY).key)
+	if holder == nil then return "cannot check for an operation in progress: " .. message end
+	return holder and is_member(cluster, holder.name) and describe(holder) or nil
+end
+
+return operation_lock
