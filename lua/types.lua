@@ -202,6 +202,8 @@
 ---@field quick boolean?       no more was asked than a start needs; all is asked before another plan counts
 ---@field electing boolean?     a cluster shows no quorum, and so briefly that it may be electing a leader
 ---@field paused boolean       a file `pause` in state_dir
+---@field resize boolean?      keep.resize is set
+---@field supervised boolean?  the pass is a supervisor's, beside its running etcd
 ---@field keeps boolean?       etcd runs here, and this machine does the housekeeping (supervise): the policy may remove dead members and promote learners
 ---@class Marker               of the cluster once founded here, kept outside the machines
 ---@field cluster_id Id
@@ -253,7 +255,7 @@
 ---@field turn integer
 
 ---@class Plan
----@field action "claim"|"new"|"add"|"remove"|"promote"|"update"|"aside"|"start"|"standby"|"wait"|"fail"|"leave"  leave: of the verb alone, no policy's
+---@field action "claim"|"new"|"add"|"remove"|"promote"|"update"|"aside"|"start"|"standby"|"wait"|"fail"|"retire"|"leave"  leave: of the verb alone, no policy's
 ---@field reason string        one sentence for a person
 ---@field member Id?           of remove, promote, update, leave
 ---@field own boolean?         remove, leave: my own slot
@@ -568,6 +570,7 @@ function Permit:take(action) end
 ---@field lease integer
 ---@field prefix string
 ---@field listen {address: string, port: integer}|false
+---@field resize boolean?
 ---@field stop_timeout number
 ---@field restart number[]     the first pause and the longest
 ---@field person "wait"|"exit"

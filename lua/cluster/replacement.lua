@@ -49,9 +49,7 @@ local function unrest(f, cluster)
 end
 
 -- Why the next machine must not be replaced -> message, whether waiting changes nothing; nil: it may be.
----@param f Facts
----@return string?, boolean?
-function replacing.refusal(f)
+local function refusal(f, resize)
 	local cluster = f.cluster
 	if not cluster then return "no cluster with quorum is reachable" end
 	local why, count = unrest(f, cluster), #cluster.members
@@ -59,6 +57,7 @@ function replacing.refusal(f)
 	if not f.desired then
 		return "the provider reports no desired cluster size; set size in the policy", true
 	end
+	if resize and (count == f.desired or count == f.desired + 1) then return nil end
 	if count ~= f.desired then
 		return ("the cluster has %s, but the desired size is %d%s"):format(plan.count(count, "member"), f.desired,
 			count > f.desired and "; run etcd-bootstrap leave on the extra nodes" or "")
@@ -68,12 +67,20 @@ function replacing.refusal(f)
 	end
 end
 
+-- Returns why a launch hook must still hold new instances, or nil.  With keep.resize one extra voter is expected: the
+-- provider terminates the old instance only after its successor is released.
+---@param f Facts
+---@return string?, boolean?
+function replacing.refusal(f)
+	return refusal(f, f.resize)
+end
+
 ---@param f Facts
 ---@return Plan  `start` says that this machine's etcd is a healthy voter, and that the next machine may be replaced
 function replacing.decide(f)
 	local own = plan.split_brain(f) or finish.decide(f)
 	if own.action ~= "start" then return own end
-	local why, lasting = replacing.refusal(f)
+	local why, lasting = refusal(f)
 	if why then return plan.of(lasting and "fail" or "wait", "not safe to replace the next node: " .. why) end
 	return plan.of("start", ("ready to replace the next node: all %d voters are healthy")
 		:format(f.desired))

@@ -75,6 +75,7 @@ local KEEP = {
 	listen = { public, default = { address = "127.0.0.1", port = 2382 } },
 	stop_timeout = { check.seconds, default = 90 }, restart = { backoff, default = { 1, 60 } },
 	person = { check.one_of("wait", "exit"), default = "wait" },
+	resize = check.boolean,
 }
 
 local BACKUP = require "config.backup"

@@ -88,9 +88,9 @@ function members.can_learn(cluster)
 	return major > api.learners[1] or major == api.learners[1] and minor >= api.learners[2]
 end
 
--- What is asked of etcd: a leave is a removal that the gate judges by other rules.
+-- What is asked of etcd: leave and retire are removals that the gate judges by other rules.
 local function asked_as(action)
-	return action == "leave" and "remove" or action
+	return (action == "leave" or action == "retire") and "remove" or action
 end
 
 -- What a refusal of this action means -> "done" | "exists" | "passes" | "here" | nil

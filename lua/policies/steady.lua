@@ -23,16 +23,22 @@ local data = rules_of "data"
 local eviction = rules_of "eviction"
 local join = rules_of "join"
 local promotion = rules_of "promotion"
+local resize = rules_of "resize"
 
 -- Under `supervise`, one running member is the coordinator, and maintains the membership.
 local function on_coordinator(rule)
 	return function(f, settings) return f.keeps and rule(f, settings) or nil end
 end
 
+local function on_resize(rule)
+	return function(f, settings) return f.resize and f.supervised and rule(f, settings) or nil end
+end
+
 -- Row number, rule, and the condition that `plan --explain` prints.
 local RULES = {
 	{ 13, on_coordinator(promotion.promote), "this node is the coordinator, and a learner responds" },
 	{ 14, on_coordinator(eviction.evict), "this node is the coordinator, and a member's instance is dead" },
+	{ 21, on_resize(resize.retire), "keep.resize is set, and this supervised member's instance is leaving" },
 
 	{ 0, data.running, "etcd is already running on this node" },
 	{ 0, data.locked, "another process has locked the database" },

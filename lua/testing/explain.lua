@@ -108,6 +108,9 @@ explain.seen = {
 	end,
 	["data-dir"] = disk, ["not-proven-dead"] = whose,
 	["quorum-after"] = voters, pending = unstarted,
+	resize = function(f)
+		return f.resize and ("%s; desired size %s"):format(voters(f), f.desired or "unknown") or "keep.resize is off"
+	end,
 }
 
 -- The words -----------------------------------------------------------------------------------------

@@ -81,7 +81,7 @@ local AS_GIVEN = {
 	paused = check.boolean, journal = check.table, history = check.table, turn = check.whole(1, 1 << 40),
 	marker = check.table, marker_tag = check.text, marker_unknown = check.text, marker_configured = check.boolean,
 	electing = check.boolean, refused_since = check.number, roll_call = check.table,
-	backups = check.table, rebootstrap = check.boolean,
+	backups = check.table, rebootstrap = check.boolean, resize = check.boolean, supervised = check.boolean,
 }
 for name, known in pairs(AS_GIVEN) do WORDS[name] = known end
 

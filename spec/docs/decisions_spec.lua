@@ -43,7 +43,7 @@ end)
 
 describe("the decision rules page", function()
 	it("lists steady's rules in order", function()
-		local index = 2 -- the coordinator's two rows are described in the text
+		local index = 3 -- the supervisor's three rows are described in the text
 		for row, file, name in decisions:gmatch "\n| (%d+) | `(%l+)%.([%l_]+)`" do
 			index = index + 1
 			local module = require(file == "plan" and "sdk.plan" or "policies.rules." .. file)

@@ -906,6 +906,11 @@ local cases = {
 	end, true },
 	{ "pending", "nobody", joining, add_learner, function() end },
 
+	{ "resize", "one extra learner", joining, add_learner, function(f) f.resize, f.desired = true, 3 end },
+	{ "resize", "a second extra member", joining, add_learner, function(f) f.resize, f.desired = true, 2 end, true },
+	{ "resize", "any size without keep.resize", joining, add_learner, function(f) f.desired = 2 end },
+	{ "resize", "an operator's leave", leaving, leave "c", function(f) f.resize, f.desired = true, 3 end },
+
 	{ "previous-cluster", "a cluster was seen", founding, new, function(f) f.journal.seen = "7" end, true },
 	{ "previous-cluster", "an empty backup store", founding, new, function(f) f.backups = { store = "/b", count = 0 } end },
 }
@@ -952,7 +957,7 @@ describe("gate", function()
 			if not rule.override then kept[#kept + 1] = rule.name end
 		end
 		assert.same({ "paused", "version", "one-at-a-time", "rivals", "incomplete-list", "desired-size", "leaving", "roll-call",
-			"claim", "marker", "amnesia", "data-dir", "previous-cluster", "not-proven-dead", "quorum-after", "pending" }, names)
+			"claim", "marker", "amnesia", "data-dir", "previous-cluster", "not-proven-dead", "quorum-after", "pending", "resize" }, names)
 		assert.same({ "rivals", "amnesia", "data-dir" }, kept)
 		local f = founding()
 		f.paused, f.desired, f.inventory.complete = true, nil, false

@@ -22,7 +22,7 @@ describe("oracle", function()
 		tell("  %d worlds, %d plans, %d admitted", tally.worlds, tally.plans, tally.admitted)
 		assert.is_nil(tally.loss)
 		assert.truthy(tally.worlds > 30000)
-		for _, action in ipairs { "claim", "new", "add", "remove", "promote", "update", "aside", "start", "leave" } do
+		for _, action in ipairs { "claim", "new", "add", "remove", "promote", "update", "aside", "start", "leave", "retire" } do
 			tell("    %s: %d", action, tally.by[action] or 0)
 			assert.truthy((tally.by[action] or 0) > 10, action)
 		end

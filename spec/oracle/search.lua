@@ -6,6 +6,7 @@
 -- SPDX-License-Identifier: MIT
 local families = require "spec.oracle.worlds"
 local gate = require "core.gate"
+local resize = require "spec.oracle.resize"
 local task = require "core.task"
 local truth = require "spec.oracle.truth"
 
@@ -170,6 +171,7 @@ function act.add(world, me, allowed)
 	return change(world, allowed, function(c)
 		c.added = (c.added or 0) + 1 -- an id is never used again
 		table.insert(c.members, { id = c.id + 0x40 + c.added, owner = me.id, name = me.id, started = false, learner = allowed.learner })
+		return resize.after_add(world, c)
 	end)
 end
 
@@ -212,6 +214,10 @@ function act.leave(world, me, allowed)
 	end)
 end
 
+function act.retire(world, me, allowed)
+	return act.leave(world, me, allowed) or resize.after_retire(world, me, world.clusters[tonumber(allowed.cluster_id)])
+end
+
 oracle.act = act
 
 -- Plans ---------------------------------------------------------------------------------------
@@ -224,7 +230,7 @@ function oracle.plans(facts)
 		for _, member in ipairs(probe.members or {}) do
 			if not seen[member.id] then
 				seen[member.id] = true
-				for _, action in ipairs { "remove", "promote", "update", "leave" } do
+				for _, action in ipairs { "remove", "promote", "update", "leave", facts.resize and "retire" or nil } do
 					table.insert(plans, { action = action, member = member.id })
 				end
 			end
@@ -364,6 +370,10 @@ oracle.protects = {
 	{ "quorum-after", "growing" },
 	{ "quorum-after", "departing", "leave" },
 	{ "one-at-a-time", "departing", "leave" },
+	{ "resize", "retiring", "retire" },
+	{ "resize", "retiring", "add" },
+	{ "quorum-after", "retiring", "retire" },
+	{ "data-dir", "retiring", "retire" },
 }
 
 -- Rules that are, in this family, a second layer behind another: the pair must not both be off.

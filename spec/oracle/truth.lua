@@ -249,7 +249,7 @@ end
 function truth.see(world)
 	local me = world.machines[world.me]
 	local facts = { now = 1e9, clock = CLOCK, found = "rollcall", promoter = true, history = {}, clusters = {},
-		paused = false, probes = {},
+		paused = false, resize = world.resize, probes = {},
 		journal = { dead_since = {}, asked_remove = {}, clusters = {}, asides = {}, pending_since = {} } }
 	facts.me = { id = world.me, name = world.me, peer_urls = { url(world.me) }, client_urls = {}, token = "t",
 		etcd_version = "3.4.23" }
@@ -323,6 +323,7 @@ truth.data = data
 truth.claim = claim
 truth.new_world = new_world
 truth.alive = alive
+truth.running = running
 truth.has_quorum = has_quorum
 
 return truth

@@ -702,9 +702,12 @@ function families.first_boot(visit)
 	end
 end
 
+families.retiring = require "spec.oracle.resize".worlds
+
 families.order = {
 	"founding", "flipping", "hasty", "replacing", "unlisted", "resizing", "marked", "rivals", "joining", "added", "reused", "growing",
 	"removing", "restarting", "misread", "silent", "vanished", "departing", "strangers", "lost", "first_boot",
+	"retiring",
 }
 
 return families

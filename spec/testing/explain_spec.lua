@@ -66,7 +66,8 @@ rule version for add: etcd 3.4.23 here, cluster version 3.4.0: allows it
 rule one-at-a-time for add: cluster 7ce66c50e2840001 with quorum: allows it
 rule rivals for add: cluster 7ce66c50e2840001 with quorum: allows it
 rule quorum-after for add: 2 voters, 1 healthy: allows it
-rule pending for add: 1 member unstarted or a learner: allows it]] },
+rule pending for add: 1 member unstarted or a learner: allows it
+rule resize for add: keep.resize is off: allows it]] },
 		{ "for a promotion, where no cluster works", changing { cluster = false }, { action = "promote", member = "5" }, [[
 rule paused for promote: no pause file: allows it
 rule version for promote: etcd 3.4.23 here, cluster version unknown: allows it

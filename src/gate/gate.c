@@ -50,6 +50,7 @@ static const struct asked {
 	{ "wait", WAIT, POLICY },
 	{ "fail", FAIL, POLICY },
 	{ "leave", LEAVE, OURS },
+	{ "retire", LEAVE, POLICY },
 };
 
 #define ACTIONS (sizeof actions / sizeof *actions)
@@ -77,6 +78,7 @@ static const struct rule {
 	{ "not-proven-dead", REMOVE | PROMOTE | UPDATE | LEAVE, true, rule_not_proven_dead },
 	{ "quorum-after", REMOVE | ADD | PROMOTE | LEAVE, true, rule_quorum_after },
 	{ "pending", ADD | LEAVE, true, rule_pending },
+	{ "resize", ADD | LEAVE, true, rule_resize },
 };
 
 #define RULES (sizeof rules / sizeof *rules)
@@ -144,6 +146,7 @@ static struct plan read_plan(lua_State *L, int index)
 	}
 	p.action = asked->action;
 	p.reserve = !strcmp(name, "reserve");
+	p.retire = !strcmp(name, "retire");
 	lua_getfield(L, index, "learner");
 	p.learner = lua_toboolean(L, -1);
 	lua_getfield(L, index, "member");

@@ -18,7 +18,7 @@ enum action {
 	STANDBY = 1 << 8,
 	WAIT = 1 << 9,
 	FAIL = 1 << 10,
-	LEAVE = 1 << 11, /* this machine's own member goes, by a person's wish and no policy's */
+	LEAVE = 1 << 11, /* this machine's own member is removed: leave and retire */
 	CHANGES = ADD | REMOVE | PROMOTE | UPDATE | LEAVE,
 };
 
@@ -27,6 +27,7 @@ struct plan {
 	uint64_t member;    /* whom it is done to, 0 where that is nobody in particular */
 	bool learner;       /* of ADD: the newcomer has no vote yet */
 	bool reserve;       /* of NEW: its marker alone, before all else */
+	bool retire;        /* of LEAVE: proposed by a policy, so the rule resize applies */
 };
 
 struct why {
@@ -51,6 +52,7 @@ bool rule_data_dir(const struct view *v, const struct plan *p, struct why *why);
 bool rule_not_proven_dead(const struct view *v, const struct plan *p, struct why *why);
 bool rule_quorum_after(const struct view *v, const struct plan *p, struct why *why);
 bool rule_pending(const struct view *v, const struct plan *p, struct why *why);
+bool rule_resize(const struct view *v, const struct plan *p, struct why *why);
 /* A rule's no: keeps the sentence and returns false. */
 bool rule_no(struct why *why, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 

@@ -533,6 +533,7 @@ void view_read(lua_State *L, struct view *v, int anchor)
 	v->found_refused = !strcmp(word(&r, "found"), "refused");
 	v->refused = number(&r, "refused_since", &v->refused_since);
 	v->has_desired = number(&r, "desired", &v->desired);
+	v->resize = flag(&r, "resize");
 	v->paused = flag(&r, "paused");
 	lua_pop(L, 1);
 	seen_clusters(v);

@@ -199,6 +199,7 @@ struct view {
 	double refused_since;  /* since when */
 	bool has_desired;      /* the provider or the policy says how many machines are wanted */
 	double desired;        /* how many */
+	bool resize;           /* keep.resize is set */
 	bool paused;           /* the file `pause` exists */
 	bool roll_call_waived; /* the rule roll-call is overridden */
 	double changed_at;     /* when the last permit for a change was taken, -1e9: never */

@@ -33,7 +33,7 @@ _etcd-bootstrap() {
 	case "$verb,$previous,$current" in
 	*,--timeout,*) offers='' kind='' ;;
 	*,--output,*) offers='' kind='file' ;;
-	*,--override,*) offers='paused version one-at-a-time incomplete-list desired-size leaving roll-call claim marker previous-cluster not-proven-dead quorum-after pending' kind='' ;;
+	*,--override,*) offers='paused version one-at-a-time incomplete-list desired-size leaving roll-call claim marker previous-cluster not-proven-dead quorum-after pending resize' kind='' ;;
 	*,--record,*) offers='' kind='directory' ;;
 	*,--replay,*) offers='' kind='directory' ;;
 	*,--trace,*) offers='' kind='file' ;;
@@ -63,7 +63,7 @@ _etcd-bootstrap() {
 	render,*,-*) offers='--as --output --json --set --path --log-level --log-format --help' kind='' ;;
 	modules,*,-*) offers='--luarc --set --path --log-level --log-format --help' kind='' ;;
 	export,*,-*) offers='--help' kind='' ;;
-	export,*) offers='markers.directory markers.file markers.s3 policies.cautious policies.rules.bootstrap policies.rules.data policies.rules.eviction policies.rules.join policies.rules.promotion policies.standby policies.steady providers.all_of providers.aws providers.aws.discovery providers.aws.roster providers.azure providers.command providers.consul providers.digitalocean providers.gcp providers.hetzner providers.kubernetes providers.linode providers.names providers.nomad providers.openstack providers.provider providers.srv providers.static providers.static.hostnames providers.vsphere registrars.aws.in_service registrars.aws.ingress registrars.cloud_dns registrars.hosts registrars.rfc2136 registrars.route53 registrars.target_group templates.docker templates.env templates.flags templates.json templates.shell templates.static-pod templates.systemd templates.systemd-unit templates.upstart templates.yaml' kind='' ;;
+	export,*) offers='markers.directory markers.file markers.s3 policies.cautious policies.rules.bootstrap policies.rules.data policies.rules.eviction policies.rules.join policies.rules.promotion policies.rules.resize policies.standby policies.steady providers.all_of providers.aws providers.aws.discovery providers.aws.roster providers.azure providers.command providers.consul providers.digitalocean providers.gcp providers.hetzner providers.kubernetes providers.linode providers.names providers.nomad providers.openstack providers.provider providers.srv providers.static providers.static.hostnames providers.vsphere registrars.aws.in_service registrars.aws.ingress registrars.cloud_dns registrars.hosts registrars.rfc2136 registrars.route53 registrars.target_group templates.docker templates.env templates.flags templates.json templates.shell templates.static-pod templates.systemd templates.systemd-unit templates.upstart templates.yaml' kind='' ;;
 	test,*,-*) offers='--path --help' kind='' ;;
 	lua,*,-*) offers='--replay --path --help' kind='' ;;
 	version,*,-*) offers='--json --help' kind='' ;;

@@ -90,6 +90,7 @@ return {
 	promote = { member = true, changes = true, rehearse = rehearse, perform = change },
 	update = { member = true, changes = true, rehearse = rehearse, perform = change },
 	leave = { member = true, changes = true, rehearse = rehearse, perform = change },
+	retire = { member = true, changes = true, rehearse = rehearse, perform = change },
 	aside = { rehearse = rehearse, perform = aside },
 	start = { final = true },
 	standby = { final = true },

@@ -142,7 +142,7 @@ local function begin_facts(run)
 		data_dir = look.disk(run),
 		found = policy.found, roll_call = memory.roll_call, promoter = policy.finish == true,
 		turn = memory.turn, journal = memory.journal, history = memory.history, paused = run.state:paused(),
-		marker_configured = policy.marker ~= nil,
+		marker_configured = policy.marker ~= nil, resize = policy.keep.resize or nil,
 		rebootstrap = policy.rebootstrap or (run.mode.overrides or {})["previous-cluster"] or nil,
 	}
 end

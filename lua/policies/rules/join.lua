@@ -133,8 +133,14 @@ local function pending_member(cluster)
 	end
 end
 
+-- With keep.resize, returns why this node may become the one extra member of a full cluster.
+local function successor(f, voters)
+	if not f.resize or voters ~= f.desired or not facts.supports_learners(f.cluster) then return nil end
+	return require "policies.rules.resize".successor(f)
+end
+
 -- Returns a `wait` plan unless the cluster can take this node now.
-local function wait_to_add(f, id, voters)
+local function wait_to_add(f, id, voters, extra)
 	if not f.me.peer_urls[1] then
 		return plan.wait("this node's address is unknown",
 			{ advice = "set etcd.address to a kind of address that the provider reports for this instance" })
@@ -146,7 +152,7 @@ local function wait_to_add(f, id, voters)
 	end
 	local unhealthy, repair = unhealthy_voters(f)
 	local pending, finish = pending_member(f.cluster)
-	if voters >= f.desired then
+	if voters >= f.desired and not extra then
 		return plan.wait(("cluster %s already has %s, and the desired size is %d"):format(id, plan.count(voters, "voter"),
 			f.desired), { waiting_for = unhealthy,
 				advice = repair or finish or "to let this node join, raise the desired size or remove a member" })
@@ -165,8 +171,12 @@ end
 function join.add(f)
 	if not f.cluster then return nil end
 	local id, voters = plan.hex(f.cluster.id), #facts.voters(f.cluster)
-	local wait = wait_to_add(f, id, voters)
+	local extra = successor(f, voters)
+	local wait = wait_to_add(f, id, voters, extra)
 	if wait then return wait end
+	if extra then
+		return plan.of("add", ("joining cluster %s as an extra member because %s"):format(id, extra), { learner = true })
+	end
 	local reason = ("cluster %s has %d of %d voters, all healthy"):format(id, voters, f.desired)
 	local needs_learner, has_learners = voters < facts.majority(voters + 1), facts.supports_learners(f.cluster)
 	if needs_learner and not has_learners then

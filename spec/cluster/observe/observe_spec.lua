@@ -83,7 +83,7 @@ describe("cluster.observe.observe", function()
 	}
 	local look = fresh("cluster.observe.observe", fakes)
 
-	local POLICY <const> = { found = "rollcall", etcd = { extra = {}, tls = {}, address = "private_v4", scheme = "http", peer_scheme = "http",
+	local POLICY <const> = { found = "rollcall", keep = {}, etcd = { extra = {}, tls = {}, address = "private_v4", scheme = "http", peer_scheme = "http",
 		client_port = 2379, peer_port = 2380, token = "t" } }
 	local journal, run, warn
 

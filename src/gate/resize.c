@@ -1,0 +1,74 @@
+/* resize.c - the rule resize: limits the membership changes that keep.resize makes unattended.
+ * SPDX-License-Identifier: MIT
+ */
+#include "gate/rules.h"
+
+#include <string.h>
+
+static bool reported_leaving(const struct view *v, struct why *why)
+{
+	const char *missing = seen_incomplete(v);
+
+	if (missing)
+		return rule_no(
+		    why, "the instance list is not complete: %s; check the provider", missing);
+	if (!seen_settled(v) || !seen_fresh(v))
+		return rule_no(why,
+		    "the instance list must be current and unchanged for %g seconds before a "
+		    "member retires; retrying discovery",
+		    v->inventory.lag);
+	for (size_t i = 0; i < v->inventory.n; i++)
+		if (v->inventory.at[i].state == LEAVING && !strcmp(v->inventory.at[i].id, v->me.id))
+			return true;
+	return rule_no(why, "the provider does not report this instance as leaving; to remove its "
+			    "member anyway, run etcd-bootstrap leave");
+}
+
+static bool enough_remain(
+    const struct view *v, const struct plan *p, const struct members *list, struct why *why)
+{
+	size_t healthy = seen_votes(v, list, p->member);
+
+	if ((double)healthy < v->desired)
+		return rule_no(why,
+		    "without member %" PRIx64 " the cluster would have %zu of %.0f desired healthy "
+		    "voters; start a successor, or lower the desired size",
+		    p->member, healthy, v->desired);
+	return true;
+}
+
+static bool at_most_one_extra(
+    const struct view *v, const struct plan *p, const struct members *list, struct why *why)
+{
+	if ((double)list->n > v->desired)
+		return rule_no(why,
+		    "cluster %" PRIx64 " has %zu members for a desired size of %.0f, and only one "
+		    "extra member is allowed; wait until a member has left",
+		    v->u, list->n, v->desired);
+	if ((double)list->n == v->desired && !p->learner)
+		return rule_no(why,
+		    "cluster %" PRIx64 " has its desired size; add the extra member as a learner",
+		    v->u);
+	return true;
+}
+
+/* Like quorum-after, this must hold for every member list, since any of them may be the newest. */
+bool rule_resize(const struct view *v, const struct plan *p, struct why *why)
+{
+	if (!p->retire && !(p->action == ADD && v->resize && v->has_desired))
+		return true;
+	if (!v->resize)
+		return rule_no(why, "a member retires only with keep.resize = true");
+	if (!v->has_desired)
+		return rule_no(why, "the desired cluster size is unknown; set size in the policy");
+	if (p->retire && !reported_leaving(v, why))
+		return false;
+	for (size_t i = 0; i < v->nprobes; i++) {
+		const struct members *list = &v->probes[i].list;
+		if (v->probes[i].verdict != QUORUM || v->probes[i].cluster != v->u || !list->n)
+			continue;
+		if (!(p->retire ? enough_remain : at_most_one_extra)(v, p, list, why))
+			return false;
+	}
+	return true;
+}
