@@ -337,6 +337,7 @@
 ---@class Snapshot             of a member's database, being read; see etcd/snapshot.lua
 ---@field size integer         bytes, as far as it was read
 ---@field sha256 string?       of the whole, in hex, once it was read to its end
+---@field read fun(self: Snapshot, least: integer?): string?, string?, Code?
 
 ---@class Notice               that a machine is about to end
 ---@field at number?           Unix time of the end; nil: it may never come, and the machine stays a member

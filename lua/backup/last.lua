@@ -48,7 +48,7 @@ function last.write(state_dir, name, meta)
 	local _, message = read_file(state_dir .. FILE)
 	if not message and fs.stat(state_dir) then
 		local text = json.encode { name = name, cluster_id = meta.cluster_id, taken = meta.taken, size = meta.size }
-		_, message = fs.write(state_dir .. FILE, text .. "\n", { mode = "0600", inherit = true })
+		message = select(2, fs.write(state_dir .. FILE, text .. "\n", { mode = "0600", inherit = true }))
 	end
 	if message then log.warn("the backup is saved, but not recorded in the state directory: " .. message) end
 end

@@ -14,7 +14,7 @@ local LIMIT = 1 << 20 -- bytes
 ---@field compress "zstd"?
 ---@field encrypted boolean?
 ---@field life string?  see backup/lives.lua
----@field protected string[]?  the last backup of each earlier life
+---@field public protected string[]?  the last backup of each earlier life
 
 local function optional(value, validate)
 	return value == nil or not validate(value)

@@ -26,6 +26,7 @@ local TIMEOUT = 3600 -- seconds for etcdutl
 local Staged = { __close = function(self) fs.remove(self.file) end }
 
 -- From 3.6 on, etcd does not start on data of a newer minor version.
+---@return true?, string?, Code?
 local function check_versions(version, installed)
 	local have, need = minor(installed), minor(version)
 	if have and need and have >= 6 and have < need then
@@ -35,6 +36,7 @@ local function check_versions(version, installed)
 	return etcdutl.check(version)
 end
 
+---@return true?, string?, Code?
 local function download(staged, etcd_version)
 	local from = staged.source
 	local message, code

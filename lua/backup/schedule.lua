@@ -92,13 +92,20 @@ function schedule.on_schedule(node, f, delay)
 	if node.policy.backup == options then node.backup_due = began + every - math.max(0, age) end
 end
 
+local etcdutl_checked = {} -- by etcd version
+
+local function check_etcdutl(policy, version)
+	if etcdutl_checked[version or ""] then return end
+	etcdutl.warn(policy, version)
+	etcdutl_checked[version or ""] = true -- only now, because a state change cancels this job
+end
+
 ---Keeps this node's view of the newest backup current, including manual backups, and stores it for `restore latest`.
 ---@param node Kept
 ---@param f Facts
 function schedule.track(node, f)
 	if not node.policy.backup or not f.cluster then return end
-	local version = f.me.etcd_version
-	if node.run.once("etcdutl", version or "unknown") then etcdutl.warn(node.policy, version) end
+	check_etcdutl(node.policy, f.me.etcd_version)
 	local seat, cluster_id = node.seat, etcd.hex(f.cluster.id)
 	if seat.backup and seat.backup.name and seat.backup.name:match "^%x+" ~= cluster_id then seat.backup = nil end
 	local known = last_backup.read(node.store)

@@ -25,7 +25,7 @@ end
 -- What is in a line -> bytes | nil, message, code
 local function bytes_of(line)
 	local object = json.decode(line)
-	if type(object) ~= "table" then return nil, "no JSON: " .. line:sub(1, 100), "parse" end
+	if type(object) ~= "table" then return nil, "the response is not JSON: " .. line:sub(1, 100), "parse" end
 	local result = object.result
 	if type(result) ~= "table" then return nil, said(object), "http" end
 	return crypto.unbase64(type(result.blob) == "string" and result.blob or "")
@@ -111,7 +111,7 @@ local function part(self)
 	local list, n = {}, 0
 	while n < PART do
 		local bytes, why, code = more(self)
-		if why then return nil, ("the snapshot of %s: %s"):format(self.endpoint, why), code end
+		if why then return nil, ("the snapshot from %s: %s"):format(self.endpoint, why), code end
 		if not bytes then break end
 		list[#list + 1], n = bytes, n + #bytes
 	end
@@ -131,7 +131,7 @@ function Snapshot:read(least)
 	until not bytes or #all >= (least or 0)
 	if all ~= "" then return all end
 	if self.size % PAGE ~= TRAILER or self.inner:value() ~= self.trailer then
-		return nil, ("the snapshot of %s does not end in its own digest: it was cut short or changed on the way")
+		return nil, ("the snapshot from %s failed its SHA-256 check: it was truncated or corrupted in transit")
 			:format(self.endpoint), "parse"
 	end
 	self.sha256 = crypto.hex(self.outer:value())

@@ -70,7 +70,7 @@ describe("snapshot", function()
 		for _, bytes in ipairs { "", WHOLE:sub(1, -2), WHOLE:sub(1, 512), "D" .. WHOLE:sub(2), DATABASE:sub(2) .. crypto.sha256(DATABASE:sub(2)) } do
 			local all, why, code = read { 200, line(bytes) }
 			assert.same({ nil, "parse" }, { all, code })
-			assert.matches("does not end in its own digest", why)
+			assert.matches("failed its SHA-256 check", why)
 		end
 	end)
 
@@ -79,9 +79,9 @@ describe("snapshot", function()
 		for _, answer in ipairs { { 200, refusal }, { 200, line(WHOLE:sub(1, 700)) .. refusal }, { 500, '{"message":"etcdserver:', ' corrupt"}' } } do
 			local all, why, code = read(answer)
 			assert.same({ nil, "http" }, { all, code })
-			assert.matches("^the snapshot of http://a: .*etcdserver: corrupt$", why)
+			assert.matches("^the snapshot from http://a: .*etcdserver: corrupt$", why)
 		end
-		assert.same({ nil, "the snapshot of http://a: silence", "timeout" }, { read { 200, line(WHOLE), { "silence", "timeout" } } })
+		assert.same({ nil, "the snapshot from http://a: silence", "timeout" }, { read { 200, line(WHOLE), { "silence", "timeout" } } })
 		assert.equal("parse", select(3, read { 200, "<html>\n" }))
 	end)
 
@@ -92,7 +92,7 @@ describe("snapshot", function()
 		assert.same({ nil, "token" }, { opened[1][3], opened[2][3] })
 		assert.equal(2, closed)
 		login = {}
-		assert.same({ nil, "the snapshot of http://a: wrong password", "auth" }, { read(EMPTY) })
+		assert.same({ nil, "the snapshot from http://a: wrong password", "auth" }, { read(EMPTY) })
 		login = nil
 		assert.equal("http", select(3, read(EMPTY)))
 	end)

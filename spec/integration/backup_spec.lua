@@ -137,7 +137,7 @@ describe("a backup", function()
 		for _, kind in ipairs { ".db", ".json" } do assert(os.rename(dir .. taken .. kind, dir .. lost .. kind)) end
 		w:kill "a"
 		w:list { "b" }
-		w:boot("b", { verb = "supervise", policy = { keep = "{ interval = 0.5, lease = 2, listen = false }" } })
+		w:boot("b", { "--override", "previous-cluster", verb = "supervise", policy = { keep = "{ interval = 0.5, lease = 2, listen = false }" } })
 		w.machines.b.run:says(lost .. " from another cluster; if this cluster replaced")
 		w.machines.b.run:says "saved backup"
 		w:stop "b"
@@ -180,6 +180,7 @@ describe("a backup", function()
 		world.wait(function() return os.time() > second end, 5, "the next backup has a later time in its name")
 		w:kill "a"
 		w:wipe "a"
+		w.policy.rebootstrap = "true"
 		w:founded "a"
 		back_up(w, "a")
 		w:must_put("a", "k", "new")
@@ -238,11 +239,12 @@ describe("a backup", function()
 		local wrap = world.hanging(dir) or busted.pending "no rights to mount a file system"
 		w:list { "a" }
 		w:boot("a", { verb = "supervise", wrap = wrap, policy = {
+			rebootstrap = "true", -- a store that cannot be listed blocks the bootstrap
 			keep = ("{ interval = 0.5, lease = 2, listen = %q }"):format(w:address "a" .. ":2382"),
 			backup = ("{ to = directory { path = %q } }"):format(dir),
 		} })
 		w:converge "a"
-		w.machines.a.run:says(dir .. " is unresponsive")
+		w.machines.a.run:says("failed: " .. dir .. " is unresponsive")
 		local page = http.request { url = ("http://%s:2382/livez"):format(w:address "a"), timeout = 5 }
 		assert.equal(200, page and page.status)
 		w:must_work "a"

@@ -77,7 +77,7 @@ static int open_parent(const char *path, struct trouble *t)
 	if (parent_of(path, parent))
 		fd = disk_open(parent, O_RDONLY | O_DIRECTORY);
 	if (fd < 0)
-		stuck(t, "its directory", errno);
+		stuck(t, "parent directory", errno);
 	return fd;
 }
 
@@ -87,7 +87,7 @@ static bool flush_parent(const char *path, struct trouble *t)
 
 	if (fd < 0)
 		return false;
-	bool ok = flush(fd, true) || stuck(t, "flush of its directory", errno);
+	bool ok = flush(fd, true) || stuck(t, "fsync of the parent directory", errno);
 	close(fd);
 	return ok;
 }
@@ -110,13 +110,13 @@ static bool step_link(char path[PATH_MAX], struct trouble *t)
 	ssize_t n = readlink(path, link, sizeof link - 1);
 
 	if (n < 0)
-		return stuck(t, "its link", errno);
+		return stuck(t, "resolving the symlink", errno);
 	link[n] = '\0';
 	if (*link == '/')
 		memcpy(path, link, (size_t)n + 1);
 	else if (!parent_of(path, parent) ||
 		 snprintf(path, PATH_MAX, "%s/%s", parent, link) >= PATH_MAX)
-		return stuck(t, "its link", ENAMETOOLONG);
+		return stuck(t, "resolving the symlink", ENAMETOOLONG);
 	return true;
 }
 
@@ -128,7 +128,7 @@ static bool resolve(char path[PATH_MAX], struct trouble *t)
 
 	for (int links = 0; links < LINKS_MAX; links++) {
 		if (lstat(path, &st) != 0)
-			return errno == ENOENT || stuck(t, "look", errno);
+			return errno == ENOENT || stuck(t, "stat", errno);
 		if (S_ISDIR(st.st_mode))
 			return stuck(t, "it is a directory", 0);
 		if (S_ISREG(st.st_mode))
@@ -136,11 +136,11 @@ static bool resolve(char path[PATH_MAX], struct trouble *t)
 		if (!S_ISLNK(st.st_mode))
 			return stuck(t, "it is not a regular file", 0);
 		if (!trusted_link(path, &st))
-			return stuck(t, "a link of another user's", EACCES);
+			return stuck(t, "symlink owned by another user", EACCES);
 		if (!step_link(path, t))
 			return false;
 	}
-	return stuck(t, "its link", ELOOP);
+	return stuck(t, "resolving the symlink", ELOOP);
 }
 
 void disk_inherit(int fd, const char *path)
@@ -163,8 +163,8 @@ static bool give(int fd, const char *path, const struct access *a, struct troubl
 	if (a->inherit)
 		disk_inherit(fd, path);
 	if ((a->uid != (uid_t)-1 || a->gid != (gid_t)-1) && fchown(fd, a->uid, a->gid) != 0)
-		return stuck(t, "owner", errno);
-	return fchmod(fd, a->mode) == 0 || stuck(t, "mode", errno);
+		return stuck(t, "chown", errno);
+	return fchmod(fd, a->mode) == 0 || stuck(t, "chmod", errno);
 }
 
 static bool fill(int fd, const char *data, size_t n, struct trouble *t)
@@ -177,7 +177,7 @@ static bool fill(int fd, const char *data, size_t n, struct trouble *t)
 		data += put > 0 ? put : 0;
 		n -= put > 0 ? (size_t)put : 0;
 	}
-	return flush(fd, false) || stuck(t, "flush", errno);
+	return flush(fd, false) || stuck(t, "fsync", errno);
 }
 
 /* NFS asks again when an answer was lost, and its second try finds the name taken by the first;
@@ -197,7 +197,7 @@ static bool link_new(const char *from, const char *to, struct trouble *t)
 static bool has_room(int fd, off_t room, struct trouble *t)
 {
 	return room == 0 || fallocate(fd, 0, 0, room) == 0 || errno == EOPNOTSUPP ||
-	       stuck(t, "room for what will be written", errno);
+	       stuck(t, "reserving disk space", errno);
 }
 
 /* What becomes of the finished file: it replaces what has the name, takes it if it is free, or was
@@ -261,7 +261,7 @@ static bool place_durably(const char *target, const char *data, size_t n, const 
 		return false;
 	bool ok = place(target, data, n, a, way, t);
 	if (ok && way != REHEARSE && !flush(dir, true))
-		ok = stuck(t, "flush of its directory", errno);
+		ok = stuck(t, "fsync of the parent directory", errno);
 	close(dir);
 	return ok;
 }
@@ -273,7 +273,7 @@ static bool write_to(const char *path, const char *data, size_t n, const struct 
 	size_t length = strlen(path);
 
 	if (length >= sizeof target)
-		return stuck(t, "its name", ENAMETOOLONG);
+		return stuck(t, "path", ENAMETOOLONG);
 	memcpy(target, path, length + 1);
 	return resolve(target, t) && place_durably(target, data, n, a, way, t);
 }
@@ -314,7 +314,7 @@ bool disk_sweep(const char *path, struct trouble *t)
 	const struct dirent *entry;
 
 	if (snprintf(target, sizeof target, "%s", path) >= (int)sizeof target)
-		return stuck(t, "its name", ENAMETOOLONG);
+		return stuck(t, "path", ENAMETOOLONG);
 	if (!resolve(target, t))
 		return false;
 	int fd = open_parent(target, t);
@@ -322,7 +322,7 @@ bool disk_sweep(const char *path, struct trouble *t)
 	if (!dir) {
 		if (fd >= 0)
 			close(fd);
-		return t->step ? false : stuck(t, "its directory", errno);
+		return t->step ? false : stuck(t, "parent directory", errno);
 	}
 	while ((entry = readdir(dir)))
 		if (strncmp(entry->d_name, &TEMPORARY[1], known) == 0 &&
@@ -335,7 +335,7 @@ bool disk_sweep(const char *path, struct trouble *t)
 static bool make_directory(const char *path, const struct access *a, struct trouble *t)
 {
 	if (mkdir(path, 0700) != 0)
-		return stuck(t, "make", errno);
+		return stuck(t, "mkdir", errno);
 	int fd = disk_open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW);
 	bool ok = fd >= 0 ? give(fd, path, a, t) : stuck(t, "open", errno);
 	if (fd >= 0)
@@ -351,9 +351,9 @@ static bool ensure_directory(const char *path, const struct access *a, struct tr
 	struct stat st;
 
 	if (stat(path, &st) == 0)
-		return S_ISDIR(st.st_mode) || stuck(t, "something else has its name", EEXIST);
+		return S_ISDIR(st.st_mode) || stuck(t, "not a directory", EEXIST);
 	if (errno != ENOENT)
-		return stuck(t, "look", errno);
+		return stuck(t, "stat", errno);
 	if (make_directory(path, a, t))
 		return true;
 	if (t->error != EEXIST || stat(path, &st) != 0 || !S_ISDIR(st.st_mode))
@@ -369,7 +369,7 @@ bool disk_mkdir(const char *path, const struct access *a, struct trouble *t)
 	size_t n = strlen(path);
 
 	if (n >= sizeof part)
-		return stuck(t, "its name", ENAMETOOLONG);
+		return stuck(t, "path", ENAMETOOLONG);
 	memcpy(part, path, n + 1);
 	while (n > 1 && part[n - 1] == '/')
 		part[--n] = '\0';
@@ -418,7 +418,7 @@ bool disk_rename(const char *from, const char *to, struct trouble *t)
 	bool ok = target >= 0 && rename_new(from, to, t);
 
 	if (ok && (!flush(target, true) || !flush(source, true)))
-		ok = stuck(t, "flush of the directory", errno);
+		ok = stuck(t, "fsync of the parent directory", errno);
 	if (source >= 0)
 		close(source);
 	if (target >= 0)

@@ -181,7 +181,7 @@ static int check_access(lua_State *L, int arg, struct access *a)
 		memcpy(copy, owner, n + 1);
 		const char *unknown = find_owner(copy, a);
 		if (unknown)
-			results = fail(L, "missing", "the owner \"%s\" is unknown here: \"%s\"",
+			results = fail(L, "missing", "owner \"%s\": no such user or group: \"%s\"",
 			    owner, unknown);
 	}
 	return results;
@@ -307,7 +307,7 @@ static int fs_sweep(lua_State *L)
 
 	no_effect(L, "fs.sweep");
 	disk_sweep(path, &t);
-	return finish(L, "clear up beside", path, &t);
+	return finish(L, "remove temporary files beside", path, &t);
 }
 
 /* fs.create(path, data, o) -> true | nil, message, code */
@@ -329,7 +329,7 @@ static int fs_mkdir(lua_State *L)
 	if (failed)
 		return failed;
 	disk_mkdir(path, &a, &t);
-	return finish(L, "make the directory", path, &t);
+	return finish(L, "create directory", path, &t);
 }
 
 /* fs.rename(from, to) -> true | nil, message, code */
@@ -423,7 +423,7 @@ static int fs_stat(lua_State *L)
 		follow = lua_toboolean(L, -1);
 	}
 	if ((follow ? stat(path, &st) : lstat(path, &st)) != 0)
-		return fail_errno(L, "look at", path, errno);
+		return fail_errno(L, "access", path, errno);
 	lua_createtable(L, 0, 8);
 	lua_pushstring(L, S_ISREG(st.st_mode)   ? "file"
 			  : S_ISDIR(st.st_mode) ? "directory"
@@ -452,7 +452,7 @@ static int fs_fits(lua_State *L)
 	if (failed)
 		return failed;
 	if (stat(path, &st) != 0)
-		return fail_errno(L, "look at", path, errno);
+		return fail_errno(L, "access", path, errno);
 	lua_pushboolean(L, (st.st_mode & 07777) == a.mode &&
 			       (a.uid == (uid_t)-1 || a.uid == st.st_uid) &&
 			       (a.gid == (gid_t)-1 || a.gid == st.st_gid));
@@ -493,15 +493,15 @@ static int fs_locked(lua_State *L)
 	struct stat st;
 
 	if (fd < 0)
-		return fail_errno(L, "look at the lock of", path, errno);
+		return fail_errno(L, "check the lock on", path, errno);
 	bool regular = fstat(fd, &st) == 0 && S_ISREG(st.st_mode);
 	bool free_now = regular && lock_file(fd, LOCK_SH);
 	int error = errno;
 	close(fd); /* releases it */
 	if (!regular)
-		return fail_kind(L, "look at the lock of", path);
+		return fail_kind(L, "check the lock on", path);
 	if (!free_now && error != EWOULDBLOCK)
-		return fail_errno(L, "look at the lock of", path, error);
+		return fail_errno(L, "check the lock on", path, error);
 	lua_pushboolean(L, !free_now);
 	return 1;
 }

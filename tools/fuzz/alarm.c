@@ -1,0 +1,21 @@
+/* alarm.c - fuzzes the removal of NOSPACE alarms; the input is the root page of a database.
+ * SPDX-License-Identifier: MIT
+ */
+#include "datadir.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
+{
+	static bool ready;
+	lua_State *L = datadir_state("backup/nospace", "disarm");
+
+	if (!ready) {
+		ready = true;
+		MUST(luaL_dofile(L, "tools/fuzz/alarm.lua") == LUA_OK);
+		lua_setglobal(L, "check");
+	}
+	lua_getglobal(L, "check");
+	lua_insert(L, -2);
+	lua_pushlstring(L, (const char *)data, n);
+	fuzz_call(L, 2);
+	return 0;
+}

@@ -1,0 +1,15 @@
+-- Whatever the pages hold, removing alarms neither raises nor changes the size of the file. Called by alarm.c.
+-- SPDX-License-Identifier: MIT
+local bolt = dofile "spec/support/bolt.lua"
+
+local META = bolt.meta(0, 2, 1) .. bolt.meta(1, 2, 2)
+
+return function(disarm, pages)
+	local path, before = os.tmpname(), META .. bolt.full(pages)
+	local file <close> = assert(io.open(path, "w+b"))
+	assert(file:setvbuf "no" and file:write(before))
+	local changed = disarm(path)
+	local after = file:seek "set" and file:read "a"
+	os.remove(path)
+	assert(#after == #before and changed == (after ~= before))
+end
