@@ -237,9 +237,9 @@ describe("a backup", function()
 		local dir = w.root .. "/hung"
 		assert(fs.mkdir(dir))
 		local wrap = world.hanging(dir) or busted.pending "no rights to mount a file system"
-		w:list { "a" }
+		w:founded "a" -- a store that cannot be listed would block the bootstrap
+		w:stop "a"
 		w:boot("a", { verb = "supervise", wrap = wrap, policy = {
-			rebootstrap = "true", -- a store that cannot be listed blocks the bootstrap
 			keep = ("{ interval = 0.5, lease = 2, listen = %q }"):format(w:address "a" .. ":2382"),
 			backup = ("{ to = directory { path = %q } }"):format(dir),
 		} })
