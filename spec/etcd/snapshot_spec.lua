@@ -70,7 +70,7 @@ describe("snapshot", function()
 		for _, bytes in ipairs { "", WHOLE:sub(1, -2), WHOLE:sub(1, 512), "D" .. WHOLE:sub(2), DATABASE:sub(2) .. crypto.sha256(DATABASE:sub(2)) } do
 			local all, why, code = read { 200, line(bytes) }
 			assert.same({ nil, "parse" }, { all, code })
-			assert.matches("failed its SHA-256 check", why)
+			assert.matches("failed its SHA%-256 check", why)
 		end
 	end)
 
