@@ -62,6 +62,19 @@ function Writer:stop()
 	end
 end
 
+--- Returns the longest time between two acknowledged writes, in seconds.
+function Writer:longest_pause()
+	local times, longest = {}, 0
+	for _, ack in pairs(self.acked) do
+		table.insert(times, ack.at)
+	end
+	table.sort(times)
+	for i = 2, #times do
+		longest = math.max(longest, times[i] - times[i - 1])
+	end
+	return longest
+end
+
 --- Two clusters that both took writes, as a text.
 function Writer:rivals()
 	local ids = {}
