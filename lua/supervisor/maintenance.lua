@@ -23,6 +23,7 @@ local plan = require "sdk.plan"
 local policies = require "config.load"
 local program = require "cluster.launch.program"
 local register = require "cluster.registration"
+local resize = require "supervisor.resize"
 local turns = require "cluster.reconcile"
 local upgrade = require "supervisor.upgrade"
 
@@ -81,22 +82,25 @@ end
 
 -- The round --------------------------------------------------------------------------------------
 
-local BY_KEEPER <const> = { promote = true, remove = true, wait = true }
+local BY_KEEPER <const> = { promote = true, remove = true, retire = true, wait = true }
+local BY_LEAVER <const> = { retire = true, wait = true }
 
 -- What is to be done on a machine whose etcd runs: first what concerns itself, then, for the keeper, what the policy
 -- says.
 local function propose(kept, f)
-	local going = notice.due(kept) and leave.decide(f)
+	f.supervised = true
+	local going = notice.due(kept) and not resize.defers_notice(kept, f) and leave.decide(f)
 	if going and going.action == "leave" then return going end
 	local own = finish.decide(f)
 	if own.action ~= "start" then return own end
 	local rivals = plan.split_brain(f)
 	if rivals then return plan.wait(rivals.reason, { warn = true }) end
 	f.keeps = lease.held(kept.seat) or nil
-	if not f.keeps then return own end
+	local allowed = f.keeps and BY_KEEPER or resize.leaving(f) and BY_LEAVER
+	if not allowed then return own end
 	local wanted, why = policies.decide(kept.policy, f)
 	if not wanted then return plan.of("start", own.reason .. "; but " .. why, { warn = true }) end
-	return BY_KEEPER[wanted.action] and not wanted.own and wanted or own
+	return allowed[wanted.action] and (wanted.action == "retire" or not wanted.own) and wanted or own
 end
 
 -- The run whose turns the rounds are.  It does not answer the roll call: the port is etcd's.
@@ -159,6 +163,8 @@ end
 
 -- (waits) The step that a turn allows -> whether it was made
 local function step(kept, turn)
+	if resize.due(turn) then return backed_up(kept, turn.facts, turn.plan.member) and resize.step(kept, turn) end
+	resize.idle(kept, turn.facts)
 	if not turn.facts.keeps or not turn.permit or not actions[turn.action].changes then
 		return turns.step(kept.run, turn)
 	end
@@ -203,6 +209,8 @@ function house.round(kept)
 	if f.keeps and f.cluster then
 		begin(kept, house.jobs, f)
 		if turn.plan.action == "start" then reassure(kept, f) end
+	elseif resize.awaits_release(f) then
+		begin(kept, { registrations = registrations }, f)
 	end
 	local delay = coordinator.stand_in_delay(kept, f)
 	if delay then begin(kept, { backup = function() backup.on_schedule(kept, f, delay) end }, f) end

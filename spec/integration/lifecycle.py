@@ -1,16 +1,21 @@
 # lifecycle.py - moto's server, with lifecycle hooks that hold.  moto itself only remembers them.
 #
 # A stack's group gets its hooks.  A machine that its group terminates waits as Terminating:Wait until each hook of that
-# transition was completed.  Hooks of a launch hold nobody, and no hook's time runs out.
+# transition was completed.  No hook's time runs out.
+#
+# An instance refresh follows the Auto Scaling User Guide for MinHealthyPercentage=100, without warmup: it launches one
+# instance above the desired capacity, which launch hooks hold in Pending:Wait.  Only when that is InService does it
+# terminate an old one.  Launch hooks hold no other instances.
 # SPDX-License-Identifier: MIT
 import sys
 
 from moto.autoscaling import models, responses
 from moto.autoscaling.exceptions import ValidationError
-from moto.core.responses import EmptyResult
+from moto.core.responses import ActionResult, EmptyResult
 from moto.ec2.models.subnets import Subnet
 from moto.server import main
 
+LAUNCHING = "autoscaling:EC2_INSTANCE_LAUNCHING"
 TERMINATING = "autoscaling:EC2_INSTANCE_TERMINATING"
 
 create_group = models.FakeAutoScalingGroup.create_from_cloudformation_json.__func__
@@ -27,9 +32,13 @@ def create(cls, resource_name, cloudformation_json, account_id, region_name, **m
     return group
 
 
+def hooks_of(backend, group, transition):
+    return {h.name for h in backend.describe_lifecycle_hooks(group.name) if h.lifecycle_transition == transition}
+
+
 def terminate_or_wait(backend, instance_id, should_decrement):
     for group in backend.autoscaling_groups.values():
-        hooks = {h.name for h in backend.describe_lifecycle_hooks(group.name) if h.lifecycle_transition == TERMINATING}
+        hooks = hooks_of(backend, group, TERMINATING)
         for state in group.instance_states:
             if hooks and state.instance.id == instance_id:
                 state.lifecycle_state, state.waits_for, state.decrement = "Terminating:Wait", hooks, should_decrement
@@ -39,6 +48,26 @@ def terminate_or_wait(backend, instance_id, should_decrement):
 
 def group_of(response):
     return response.autoscaling_backend.autoscaling_groups[response._get_param("AutoScalingGroupName")]
+
+
+def launch_successor(backend, group):
+    group.replace_autoscaling_group_instances(1, group.get_propagated_tags())
+    state = group.instance_states[-1]
+    state.lifecycle_state, state.waits_for = "Pending:Wait", hooks_of(backend, group, LAUNCHING)
+    if not state.waits_for:
+        put_in_service(backend, group, state)
+
+
+def put_in_service(backend, group, state):
+    state.lifecycle_state = "InService"
+    terminate_or_wait(backend, group.instance_states[0].instance.id, False)
+
+
+def start_instance_refresh(response):
+    """Replaces the oldest instance only."""
+    group = group_of(response)
+    launch_successor(response.autoscaling_backend, group)
+    return ActionResult({"InstanceRefreshId": "refresh"})
 
 
 def waiting(response):
@@ -65,7 +94,9 @@ def record_lifecycle_action_heartbeat(response):
 def complete_lifecycle_action(response):
     state, hook = waiting(response)
     state.waits_for.remove(hook)
-    if not state.waits_for:
+    if not state.waits_for and state.lifecycle_state == "Pending:Wait":
+        put_in_service(response.autoscaling_backend, group_of(response), state)
+    elif not state.waits_for:
         terminate(response.autoscaling_backend, state.instance.id, state.decrement)
     return EmptyResult()
 
@@ -84,5 +115,6 @@ Subnet.request_ip = request_free_ip
 responses.AutoScalingResponse._determine_resource = resource
 responses.AutoScalingResponse.record_lifecycle_action_heartbeat = record_lifecycle_action_heartbeat
 responses.AutoScalingResponse.complete_lifecycle_action = complete_lifecycle_action
+responses.AutoScalingResponse.start_instance_refresh = start_instance_refresh
 
 sys.exit(main())

@@ -12,13 +12,14 @@ local steps = require "cluster.apply.history"
 
 local membership = {}
 
-local REMOVES = { remove = true, leave = true }
+local REMOVES = { remove = true, leave = true, retire = true }
+local LEAVES = { leave = true, retire = true }
 local OWN_SLOT_PAUSE = 2 -- seconds: a slot that is added again within one second gets the same id
 
 -- Where to ask for a change -> client URLs, the probe of the member that leaves | nil
 -- That one is asked last, since its etcd ends when it is no member any more.
 local function endpoints(f, plan)
-	local leaver = plan.action == "leave" and facts.answered({ id = plan.member }, f.probes, "quorum")
+	local leaver = LEAVES[plan.action] and facts.answered({ id = plan.member }, f.probes, "quorum")
 	local first, last = {}, {}
 	for _, url in ipairs(f.cluster.endpoints) do
 		table.insert(leaver and leaver.client_url == url and last or first, url)
@@ -26,19 +27,29 @@ local function endpoints(f, plan)
 	return table.move(last, 1, #last, #first + 1, first), leaver or nil
 end
 
--- (waits) A leader that leaves transfers its leadership to the voter that has applied most.  Where that fails, the
--- others elect a leader when they notice that it is gone.
+local function stays(f, probe)
+	local instance = facts.instance(f.inventory, probe.key)
+	return not instance or instance.state ~= "leaving"
+end
+
+local function better_heir(f, probe, heir)
+	if stays(f, probe) ~= stays(f, heir) then return stays(f, probe) end
+	return (probe.applied or 0) > (heir.applied or 0)
+end
+
+-- (waits) Transfers leadership to the most up-to-date voter, preferably one that is not leaving too.  Returns a message
+-- if that fails.
 local function transfer(f, leaver, via)
 	local heir
 	for _, probe in pairs(f.probes) do
 		local other = probe.verdict == "quorum" and probe.cluster_id == f.cluster.id and probe.member_id
 			and probe.member_id ~= leaver.member_id
-		if other and (not heir or (probe.applied or 0) > (heir.applied or 0)) then heir = probe end
+		if other and (not heir or better_heir(f, probe, heir)) then heir = probe end
 	end
 	if not heir then return end
 	local ok, why = members.transfer(via, leaver.client_url, heir.member_id)
 	if ok then log.info(("transferred leadership to member %s"):format(etcd.hex(heir.member_id))) end
-	if not ok then log.warn("cannot transfer leadership before leaving: " .. why) end
+	if not ok then return "cannot transfer leadership before leaving: " .. why end
 end
 
 -- A removal that timed out may be applied later, so it is on the disk before it is asked for: this machine never
@@ -71,7 +82,10 @@ function membership.change(run, turn)
 	local via = gateway.via(run, f.cluster)
 	local leaver
 	via.endpoints, leaver = endpoints(f, plan)
-	if leaver and leaver.leader == leaver.member_id then transfer(f, leaver, via) end
+	local still_leads = leaver and leaver.leader == leaver.member_id and transfer(f, leaver, via)
+	-- Removing the leader costs an election.  A leave may have a deadline; a retirement can wait.
+	if still_leads and plan.action == "retire" then return steps.refused(run, still_leads, "retrying") end
+	if still_leads then log.warn(still_leads) end
 	local done, member, code = members.change(turn.permit, plan.action, via)
 	if not done then
 		steps.note(run, plan, { ok = false, message = member })

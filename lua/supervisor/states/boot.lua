@@ -12,6 +12,7 @@ local history = require "supervisor.history"
 local intervention = require "supervisor.states.intervention"
 local machine = require "supervisor.machine"
 local plan = require "sdk.plan"
+local resize = require "supervisor.resize"
 local reconcile = require "cluster.reconcile"
 local startup = require "cluster.boot"
 local state_dir = require "supervisor.state_dir"
@@ -135,7 +136,7 @@ function boot.work(node)
 		check_termination(node, turn.facts)
 		local event, detail = outcome(node, turn)
 		if event then return event, detail end
-		local stepped = not turn.final and reconcile.step(run, turn)
+		local stepped = not turn.final and resize.step(node, turn)
 		if stepped and turn.action == "aside" then node.removed = true end
 		if not stepped then reconcile.pause(run) end
 	end
