@@ -80,6 +80,9 @@ end
 -- `etcd-bootstrap export` writes these byte for byte.
 local EDITABLE = { markers = true, policies = true, providers = true, registrars = true, templates = true }
 
+-- Set by the static build: it links the Lua release that runs this script, so it needs no source to fall back on.
+local BYTECODE_ONLY = os.getenv "BYTECODE_ONLY"
+
 local files = table.move(arg, 2, #arg, 1, {})
 
 print('#include "runtime/embed.h"\n')
@@ -89,7 +92,9 @@ for i, path in ipairs(files) do
 	local name = path:match "^lua/.*" or path:match ".*/(lua/.*)" -- the static build adds files from outside the tree
 	local source = read(path)
 	local code = string.dump(assert(load(source, "@" .. name, "t")))
-	if not EDITABLE[path:match "^lua/(%l+)/"] then source = lean(source, "@" .. name, code) end
+	if not EDITABLE[path:match "^lua/(%l+)/"] then
+		source = BYTECODE_ONLY and "error 'incompatible bytecode'" or lean(source, "@" .. name, code)
+	end
 	code = unnamed(code)
 	print_array("source_" .. i, source)
 	print_array("code_" .. i, code)

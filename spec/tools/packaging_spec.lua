@@ -1,4 +1,4 @@
--- packaging_spec.lua - the installed files, the units, and installing, using and removing the package.
+-- packaging_spec.lua - how `make` finds its dependencies, the installed files and the example units.
 -- SPDX-License-Identifier: MIT
 local proc = require "core.proc"
 local scratch = require "spec.support.scratch"
@@ -31,5 +31,33 @@ end)
 describe("the unit that is installed", function()
 	it("is the one of the manual", function()
 		assert.equal(read "docs/manual.md":match "```ini\n(.-)```", read "examples/etcd.service")
+	end)
+end)
+
+describe("make", function()
+	local here
+	before_each(function() here = scratch.new() end)
+	after_each(function() here:remove() end)
+
+	-- Runs make on a host whose only pkg-config packages are these, given as name = version.
+	local function make(packages, ...)
+		for name, version in pairs(packages) do
+			here:write(name .. ".pc", ("Name: %s\nDescription:\nVersion: %s\n"):format(name, version))
+		end
+		local env = { PKG_CONFIG_LIBDIR = here.dir, PKG_CONFIG_PATH = "", MAKEFLAGS = "" }
+		return assert(proc.run { env = env, timeout = 60, "make", "-s", "BUILD=" .. here.dir, ... })
+	end
+
+	for _, name in ipairs { "lua5.4", "lua-5.4", "lua54", "lua" } do
+		it("finds Lua 5.4 as " .. name .. ", and lua-cjson as a module", function()
+			local result = make({ [name] = "5.4.6" }, "--eval", "show: ; @echo $(LUA_PKG) $(notdir $(CJSON_LIBS))", "show")
+			assert.equal(name .. " cjson.so\n", result.stdout)
+		end)
+	end
+
+	it("names what is missing, and accepts no other version of Lua", function()
+		local result = make { lua = "5.3.6", openssl = "3.0.0" }
+		assert.equal(2, result.status)
+		assert.matches("missing: libcares libcurl libxml-2.0 libzstd lua5.4 yaml-0.1;", result.stderr, 1, true)
 	end)
 end)

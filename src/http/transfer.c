@@ -82,7 +82,9 @@ static struct ca_store ca_store_for(const struct tls *tls)
 {
 	if (tls->insecure || tls->thumbprint)
 		return (struct ca_store){ 0 };
-	return tls->ca ? (struct ca_store){ .file = tls->ca } : ca_system_store();
+	if (tls->ca)
+		return (struct ca_store){ .file = tls->ca };
+	return ca_system_store();
 }
 
 static void set_tls(CURL *easy, const struct tls *tls, struct ca_store ca)
