@@ -99,7 +99,7 @@ clean: ## remove the build directory
 	rm -rf $(BUILD)
 
 help: ## print this list
-	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' Makefile | expand -t 12
+	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' Makefile | expand -t 14
 
 .PHONY: all asan testbin lint install static deb rpm tar dist release clean help prerequisites FORCE
 .DELETE_ON_ERROR:
@@ -147,12 +147,12 @@ test-all: ## run every spec; SUITE=rest leaves out those of `make test`
 check: ## formatting, lints, analysers, house rules
 	@tools/check
 
-demo: ## a cluster is founded, loses a machine and heals; BREAK=step leaves a step out
+demo: ## bootstrap a local cluster, lose a node and replace it; BREAK=step skips a step
 	@BUILD=$(BUILD) BREAK=$(BREAK) tools/demo
 
 .PHONY: deps test test-all check demo
 
-fuzz: ## run the fuzzers, TIME=60 seconds each, TARGET=json for one, TARGET=boundary RUNS=100000 for what policies return, TARGET=readers for the outputs; print the parsers' line coverage
+fuzz: ## run each fuzzer for TIME=60 seconds; TARGET=json selects one (see tools/fuzz/run)
 	@BUILD=$(BUILD) tools/fuzz/run "$(TIME)" "$(TARGET)"
 
 .PHONY: fuzz
@@ -165,7 +165,7 @@ bench-static: static ## run the benchmarks on the static binary, for which the s
 
 .PHONY: bench bench-static
 
-chaos: $(BIN) $(if $(BREAK),testbin) ## faults over real etcd while a writer writes: SEED=1 RUNS=10 SIZE=3 ETCD=PATH, KEEP=1 under supervise; BREAK=RULE off; SCENARIO=NAME from tools/chaos/scenarios
+chaos: $(BIN) $(if $(BREAK),testbin) ## inject faults into a real cluster under write load: SEED=1 RUNS=10 SIZE=3 ETCD=PATH, KEEP=1 under supervise; BREAK=RULE off; SCENARIO=NAME from tools/chaos/scenarios
 	@BUILD=$(BUILD) SEED=$(SEED) RUNS=$(RUNS) SIZE=$(SIZE) ETCD=$(ETCD) BREAK=$(BREAK) LOSE=$(LOSE) KEEP=$(KEEP) SCENARIO=$(SCENARIO) tools/chaos/run
 
 .PHONY: chaos

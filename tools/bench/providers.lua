@@ -70,7 +70,6 @@ end
 local function measure(name, cloud, server, here)
 	local machines = { { id = "1", name = "etcd-1", address = "10.99.0.1" } }
 	local rules = cloud.others and cloud.others(machines) or {}
-	if name:find "^azure" then table.remove(rules[1].answers, 1) end -- metadata that are being updated
 	rules[#rules + 1] = { path = cloud.list, answers = { { body = cloud.page(machines) } } }
 	server:say(table.unpack(rules))
 	local variables = cloud.environment and cloud.environment(LISTEN) or {}
