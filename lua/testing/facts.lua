@@ -281,6 +281,7 @@ local function add_evidence(kind, f)
 	end
 	local state = f.data_dir.state
 	f.previous_cluster = not f.cluster and (state == "empty" or state == "hidden") and gate.previous_cluster(f) or nil
+	f.restore_command = f.previous_cluster and "etcd-bootstrap restore POLICY latest"
 end
 
 local function shows_no_quorum(f)

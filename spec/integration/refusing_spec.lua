@@ -339,7 +339,7 @@ describe("refusing", function()
 		w:stop "c"
 		w:boot("c", { env = { ETCD_FORCE_NEW_CLUSTER = "true" } })
 		w.machines.c.run:says "starts etcd"
-		assert.matches("warn: ETCD_FORCE_NEW_CLUSTER stood in the environment", w.machines.c.run:log())
+		assert.matches("warn: overriding ETCD_FORCE_NEW_CLUSTER from the environment", w.machines.c.run:log())
 		w:must_put("c", "k", "v")
 		w:must_get("a", "k", "v")
 		w:converge "a b c"
