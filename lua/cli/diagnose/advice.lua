@@ -93,6 +93,11 @@ function advice.of(turn, o)
 	if after and after.action == "start" then add(about_ailing(f)) end
 	if o.lost and not apart and not (mine and mine.passed_over) then add(about_quorum(f, o.lost)) end
 	if here or not o.lost then add(about_plan(turn)) end
+	local previous = not f.rebootstrap and f.previous_cluster
+	local bootstraps = turn.plan.action == "claim" or turn.plan.action == "new"
+	if previous and bootstraps and turn.refusal and turn.refusal.rule ~= "previous-cluster" then
+		add(("a cluster may have existed before: %s; %s"):format(previous.evidence, previous.advice))
+	end
 	if after and after.action == "promote" then add "run etcd-bootstrap finish: this node is still a learner" end
 	if after and after.action == "fail" then add(after.reason) end
 	local fine = after and after.action == "start" and "nothing: etcd on this node is healthy"

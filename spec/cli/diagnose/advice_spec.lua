@@ -37,6 +37,8 @@ local cases = {
 	{ "my etcd does not work yet", facts { me = { running = {} } }, { plan = START, after = WAIT }, "nothing: no problem is visible from this node" },
 	{ "etcd could be started, and had better not", facts(), { plan = { action = "start", reason = "", advice = "look twice" } }, "look twice" },
 	{ "a pause", facts { paused = true }, { plan = START, rule = "paused", pause = "/s/pause" }, "remove /s/pause" },
+	{ "another rule refuses before previous-cluster", facts { previous_cluster = { evidence = "a backup", advice = "restore it" } },
+		{ plan = { action = "claim", reason = "" }, rule = "incomplete-list" }, "existed before: a backup; restore it" },
 	{ "a rule refuses", facts(), { plan = { action = "remove", reason = "" }, rule = "quorum-after" }, "[quorum-after]" },
 	{ "no list of machines", { me = {}, probes = {}, clusters = {}, inventory_why = "no route", data_dir = {} }, { plan = WAIT },
 		"discovery failed (no route)" },
