@@ -1,4 +1,4 @@
--- No machine's member is removed for good before a person has approved it, by the member's name in a file:
+-- Requires an operator's approval before another node's member is removed. To approve:
 --
 --	echo node-3 >> /etc/etcd-approved
 local path = args.approved or "/etc/etcd-approved"
@@ -12,7 +12,7 @@ end
 local function decide(facts)
 	local plan = steady.decide(facts)
 	if plan.action ~= "remove" or plan.own or approved(facts, plan.member) then return plan end
-	return { action = "wait", reason = ("write the member's name into %s to approve: %s"):format(path, plan.reason) }
+	return { action = "wait", reason = ("removal needs approval; add the member's name to %s: %s"):format(path, plan.reason) }
 end
 
 return { discover = aws.asg(), decide = decide, output = { ["/run/etcd.env"] = "env" }, exec = { "etcd" } }

@@ -1,9 +1,9 @@
--- Three or five etcd nodes in an Auto Scaling group: the same file on every machine of it.
--- Each needs a role that allows ec2:DescribeInstances, autoscaling:DescribeAutoScalingGroups and
--- autoscaling:DescribeAutoScalingInstances (the last one not where metadata shows its tags).
+-- An etcd cluster in an Auto Scaling group. Use the same file on every node.
+-- The instance role needs ec2:DescribeInstances, autoscaling:DescribeAutoScalingGroups and, unless instance
+-- metadata tags are enabled, autoscaling:DescribeAutoScalingInstances.
 return {
-	discover = aws.asg(),                         -- this machine's own group; its desired size is the cluster's
-	decide   = steady { evict_after = 600 },      -- seconds after EC2 calls a member's machine terminated
+	discover = aws.asg(),                         -- this instance's group; desired capacity = cluster size
+	decide   = steady { evict_after = 600 },      -- grace period in seconds after an instance is terminated
 	output   = { ["/run/etcd.env"] = "env" },
 	finish   = true,                              -- ExecStartPost=etcd-bootstrap finish THIS-FILE
 	exec     = { "etcd" },

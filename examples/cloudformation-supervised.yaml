@@ -1,9 +1,8 @@
-# Three etcd nodes in an Auto Scaling group that are kept by `etcd-bootstrap supervise`, with a backup in S3 each hour.
-# A node is in service once its etcd is a voter and the next node may be replaced, whatever has replaced the one before
-# it: an update of this stack, an instance refresh or the group itself.  The image has etcd, etcd-bootstrap and cfn-signal
-# (Amazon Linux has the last one).
+# Three supervised etcd nodes in an Auto Scaling group, with hourly backups in S3. Lifecycle hooks make stack updates
+# and instance refreshes replace one member at a time. The AMI needs etcd, etcdutl, etcd-bootstrap, cfn-signal and
+# the user etcd.
 AWSTemplateFormatVersion: "2010-09-09"
-Description: etcd, three nodes that are supervised and backed up
+Description: Three-node etcd cluster with a supervisor and backups
 
 Parameters:
   Image:
@@ -15,10 +14,10 @@ Parameters:
     Type: AWS::EC2::VPC::Id
   Subnets:
     Type: List<AWS::EC2::Subnet::Id>
-    Description: three, each in a zone of its own
+    Description: Three subnets in different availability zones
 
 Resources:
-  # Backups outlive the stack.  A machine that dies during one leaves an upload that nobody finishes.
+  # The bucket outlives the stack. A node that dies during a backup leaves an incomplete upload behind.
   Backups:
     Type: AWS::S3::Bucket
     DeletionPolicy: Retain
@@ -30,7 +29,7 @@ Resources:
         Rules:
           - { Id: unfinished, Status: Enabled, AbortIncompleteMultipartUpload: { DaysAfterInitiation: 1 } }
 
-  # What the machines may do.  Their group's name is in their metadata.
+  # Permissions for discovery, backups and lifecycle hooks.
   Role:
     Type: AWS::IAM::Role
     Properties:
@@ -64,7 +63,7 @@ Resources:
     Properties:
       Roles: [!Ref Role]
 
-  # Whoever is in Clients may talk to etcd; only the nodes may talk to each other's peer port.
+  # Attach Clients to everything that may connect to etcd. Only the nodes can reach the peer port.
   Clients:
     Type: AWS::EC2::SecurityGroup
     Properties:
@@ -135,12 +134,12 @@ Resources:
             WantedBy=multi-user.target
             END
             systemctl daemon-reload
-            systemctl enable --now etcd &&  # returns when this machine's etcd is a voter
+            systemctl enable --now etcd &&  # returns when this node's etcd is a voter
             	/usr/local/bin/etcd-bootstrap finish --gate --timeout 600 /etc/etcd-bootstrap.lua
             cfn-signal --exit-code $? --stack ${AWS::StackName} --resource Group --region ${AWS::Region}
 
-  # One goes, and its replacement takes its place as a member, before the next one goes: a node signals
-  # once that may happen.  A group that grew first would keep the last node that went as a dead member.
+  # Terminate before launching, so that each new node replaces its predecessor's member. Launching first would
+  # leave the last old node as a dead member. A node signals once the next one can safely be replaced.
   Group:
     Type: AWS::AutoScaling::AutoScalingGroup
     CreationPolicy:
@@ -159,8 +158,7 @@ Resources:
           LifecycleTransition: "autoscaling:EC2_INSTANCE_LAUNCHING"
           HeartbeatTimeout: 900
           DefaultResult: ABANDON
-        # A node that is to end leaves the cluster first.  Its supervisor starts this time anew until that is done; where
-        # none is at work, the node ends after it.
+        # Holds a terminating instance until its member has left the cluster. The supervisor sends heartbeats.
         - LifecycleHookName: leave
           LifecycleTransition: "autoscaling:EC2_INSTANCE_TERMINATING"
           HeartbeatTimeout: 120

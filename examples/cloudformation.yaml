@@ -1,7 +1,7 @@
-# Three etcd nodes in an Auto Scaling group, replaced one at a time when this stack is updated.  The image
-# has etcd, etcd-bootstrap and cfn-signal (Amazon Linux has that one).
+# Three etcd nodes in an Auto Scaling group, without a supervisor. A stack update replaces them one at a time.
+# The AMI needs etcd, etcd-bootstrap and cfn-signal.
 AWSTemplateFormatVersion: "2010-09-09"
-Description: etcd, three nodes that found, join and replace one another by themselves
+Description: Three-node etcd cluster that bootstraps itself and replaces terminated members
 
 Parameters:
   Image:
@@ -13,10 +13,10 @@ Parameters:
     Type: AWS::EC2::VPC::Id
   Subnets:
     Type: List<AWS::EC2::Subnet::Id>
-    Description: three, each in a zone of its own
+    Description: Three subnets in different availability zones
 
 Resources:
-  # What the machines may ask.  Their group's name is in their metadata; neither action takes a resource.
+  # Permissions for discovery. Neither action supports resource-level restrictions.
   Role:
     Type: AWS::IAM::Role
     Properties:
@@ -37,7 +37,7 @@ Resources:
     Properties:
       Roles: [!Ref Role]
 
-  # Whoever is in Clients may talk to etcd; only the nodes may talk to each other's peer port.
+  # Attach Clients to everything that may connect to etcd. Only the nodes can reach the peer port.
   Clients:
     Type: AWS::EC2::SecurityGroup
     Properties:
@@ -106,8 +106,8 @@ Resources:
             systemctl enable --now etcd
             cfn-signal --exit-code $? --stack ${AWS::StackName} --resource Group --region ${AWS::Region}
 
-  # One goes, and its replacement takes its place as a member, before the next one goes: a node signals
-  # once it is a voter.  A group that grew first would keep the last node that went as a dead member.
+  # Terminate before launching, so that each new node replaces its predecessor's member. Launching first would
+  # leave the last old node as a dead member. A node signals once it is a voter.
   Group:
     Type: AWS::AutoScaling::AutoScalingGroup
     CreationPolicy:

@@ -1,4 +1,4 @@
--- A program of yours knows the machines and prints them as JSON:
+-- Discovers nodes by running a program that prints the inventory as JSON:
 --
 --	etcd-bootstrap run command.lua -- /usr/local/bin/machines --role etcd
 --

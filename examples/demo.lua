@@ -1,4 +1,4 @@
--- One machine of `make demo`: who the machines are stands in a file, and etcd runs in the foreground.
+-- One node of `make demo`: reads the inventory from a file and runs etcd in the foreground.
 -- Try it: etcd-bootstrap run examples/demo.lua --set name=a --set list=machines.json --set dir=/tmp/a
 local name = args.name or "a"
 local list = args.list or "machines.json"

@@ -1,5 +1,5 @@
--- Three etcd nodes in one's own data centre: DNS knows the machines, and learns who the healthy members are.
--- docs/dns.md has the records, and the lines that let a name server take the updates.
+-- Discovers three nodes from SRV records, and publishes the healthy members by dynamic DNS updates.
+-- docs/reference/registration.md shows the name server's configuration.
 return {
 	discover = srv { domain = "machines.example.com", desired = 3 },
 	output   = { ["/run/etcd.env"] = "env" },

@@ -1,19 +1,10 @@
--- In place of the etcd container that finds its cluster by an EC2 tag (DOCKER_EC2TAG, DOCKER_EC2VAL): its
--- environment, then etcd itself with ETCD_OPTS.  It needs no docker socket, and etcd gets the signals.
+-- Replaces the etcd container that finds its cluster by an EC2 tag. Reads the same environment variables, then
+-- executes etcd with ETCD_OPTS.
 --
 --	DOCKER_EC2TAG=etcd DOCKER_EC2VAL=1 ETCD_MEMBER_TYPE=ip etcd-bootstrap run ec2-tags.lua
---	etcd-bootstrap run ec2-tags.lua -- -size 3      # no founding by less than three; two is the least
+--	etcd-bootstrap run ec2-tags.lua -- -size 3      # minimum size to bootstrap; default 2
 --
--- What differs from it: machines that start together found one cluster; an AWS that is silent founds none;
--- only who is dead is removed, nobody by a health check, and nobody removes itself; certificates are
--- verified; ETCD_LISTEN_METRICS_URLS stays as it is; the advertised URLs are always made here.
---
--- etcd runs in this very container, so its data is seen; keep it on the machine:
---
---	docker run -v /var/lib/etcd:/var/lib/etcd -v /var/lib/etcd.state:/var/lib/etcd.state ...
---
--- data_dir = false would have a price: a lost disk goes unnoticed, and a cluster is founded only with
--- found = "refused" and --override roll-call.
+-- docs/guides/migration.md lists the differences and the volumes that a container needs.
 local o = assert(flags.parse(args, { size = 2 }))
 local env = assert(flags.environment {
 	DOCKER_EC2TAG = "etcd", DOCKER_EC2VAL = "1", DOCKER_AWSREG = "", CLNT_PORT = 2379, PEER_PORT = 2380,
@@ -24,7 +15,7 @@ local env = assert(flags.environment {
 	ED_HOME = "", ED_SSL = "", ED_DATA = "/var/lib/etcd", ED_WAL = "",
 })
 
--- Certificates are the files that are there, where etcd does not make one of its own.
+-- Use the certificate files that exist, unless auto TLS is on.
 local tls = { auto = env.ETCD_AUTO_TLS, peer_auto = env.ETCD_PEER_AUTO_TLS }
 for key, name in pairs {
 	ca = env.CLIENT_TRUSTED_CA_FILE, cert = env.CLIENT_CERT_FILE, key = env.CLIENT_KEY_FILE,
@@ -42,7 +33,7 @@ local tagged = aws.tags {
 	[env.DOCKER_EC2TAG] = env.DOCKER_EC2VAL, regions = env.DOCKER_AWSREG ~= "" and { env.DOCKER_AWSREG } or nil,
 }
 
--- Wanted are all that bear the tag, and at least so many.
+-- The cluster size is the number of tagged instances, but at least -size.
 local function discover(ask)
 	local list, why, code = tagged(ask)
 	if not list then return nil, why, code end

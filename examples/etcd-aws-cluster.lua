@@ -1,34 +1,21 @@
--- In place of etcd-aws-cluster: building5's seven variables on stdout, and the environment of Monsanto's
+-- Replaces etcd-aws-cluster: prints building5's seven variables, and reads the environment of Monsanto's
 -- script (ETCD_CLIENT_SCHEME, ETCD_PEER_SCHEME, ETCD_CLIENT_PORT, ETCD_SERVER_PORT, PROXY_ASG, ASG_BY_TAG).
 --
 --	etcd-bootstrap run etcd-aws-cluster.lua >/run/etcd.env        # EnvironmentFile=, docker --env-file
 --	eval "$(etcd-bootstrap run etcd-aws-cluster.lua | sed 's/^/export /')"
 --	PROXY_ASG=etcd-group etcd-bootstrap run etcd-aws-cluster.lua -- -o /etc/sysconfig/etcd-peers
 --
--- What differs from it: silence is never taken for "no cluster"; only who is dead is removed, not who is
--- out of service or has not started yet; founders wait for each other; a machine that lost its disk comes
--- back; a file that is there is brought up to date.  A founding has an eighth line, its token.  A proxy has
--- ETCD_PROXY=on, or from etcd 3.6 on ETCD_GATEWAY_ENDPOINTS, for `etcd gateway start --endpoints=`.  For
--- https it is given the certificates by etcd's own variables (ETCD_PEER_CERT_FILE ...).
---
--- Not supported: ETCD_CURLOPTS, for no curl is called; RETRY_TIMES, for it is tried again until --timeout.
---
--- It must see etcd's data: in a container give both directories, those of the machine,
---
---	docker run -v /var/lib/etcd:/var/lib/etcd -v /var/lib/etcd.state:/var/lib/etcd.state ...
---
--- and ETCD_DATA_DIR where the data is elsewhere.  data_dir = false has a price: a lost disk goes unnoticed, and
--- a cluster is founded only with found = "refused" and --override roll-call.
+-- docs/guides/migration.md lists the differences and the volumes that a container needs.
 local o = assert(flags.parse(args, { ["o,output"] = "-", ["d,debug"] = false }))
-if o.debug then log.warn "--debug: etcd-bootstrap says more with its own --log-level debug" end
-if os.getenv "ETCD_CURLOPTS" then log.warn "ETCD_CURLOPTS changes nothing: certificates are ETCD_CERT_FILE ..." end
+if o.debug then log.warn "--debug is ignored; use etcd-bootstrap --log-level debug" end
+if os.getenv "ETCD_CURLOPTS" then log.warn "ETCD_CURLOPTS is ignored; set ETCD_CERT_FILE etc. for TLS" end
 local env = assert(flags.environment {
 	PROXY_ASG = "", ASG_BY_TAG = "", ETCD_CLIENT_SCHEME = { "http", "https" }, ETCD_PEER_SCHEME = { "http", "https" },
 	ETCD_CLIENT_PORT = 2379, ETCD_SERVER_PORT = 2380,
 })
 local proxy = env.PROXY_ASG ~= ""
 
--- The one group that has a tag, whatever its key, with that value -> its name | nil, message, code
+-- Returns the name of the only group that has a tag with this value.
 local function by_tag(value, deadline)
 	local t, why, code = aws.request {
 		service = "autoscaling", action = "DescribeAutoScalingGroups", deadline = deadline,
@@ -39,7 +26,7 @@ local function by_tag(value, deadline)
 	if not t then return nil, why, code end
 	local found = t.DescribeAutoScalingGroupsResponse.DescribeAutoScalingGroupsResult.AutoScalingGroups.member
 	if #found == 1 then return found[1].AutoScalingGroupName end
-	return nil, ("%d groups have a tag of the value %s, one is wanted"):format(#found, value), "missing"
+	return nil, ("%d Auto Scaling groups have a tag with the value %s; expected one"):format(#found, value), "missing"
 end
 
 local find = not proxy and aws.asg() or env.ASG_BY_TAG == "" and aws.asg { name = env.PROXY_ASG } or nil

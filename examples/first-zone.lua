@@ -1,4 +1,4 @@
--- Machines of the first zone join before all others, so that most voters are near each other while the cluster grows.
+-- Lets the nodes of a preferred zone join first, so that most voters are close together while the cluster grows.
 local FIRST = args.zone or "eu-west-1a"
 
 local function joins_later(facts)

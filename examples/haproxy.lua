@@ -1,4 +1,4 @@
--- A template of one's own: a load balancer's list of the members, which is loaded when it has changed.
+-- A custom template: writes the members as an HAProxy backend, and reloads HAProxy when they change.
 local function servers(config)
 	local lines = { "backend etcd\n" }
 	for i, url in ipairs(config.endpoints) do
@@ -9,7 +9,7 @@ end
 
 return {
 	discover = aws.asg(),
-	decide   = standby {}, -- a machine beside the cluster, with HAProxy and without etcd
+	decide   = standby {}, -- this node runs HAProxy, not etcd
 	output   = {
 		["/etc/haproxy/conf.d/etcd.cfg"] = { template = servers, reload = { "systemctl", "reload", "haproxy" } },
 	},

@@ -1,4 +1,4 @@
--- Every machine finds the members by name in its own /etc/hosts: etcd.internal is all of them.
+-- Makes etcd.internal resolve to the healthy members, through /etc/hosts on each node.
 return {
 	discover = static { "10.0.0.11", "10.0.0.12", "10.0.0.13" },
 	register = { hosts { path = args.hosts or "/etc/hosts", name = "etcd.internal" } },

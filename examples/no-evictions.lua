@@ -1,4 +1,4 @@
--- No member but this machine's own is ever removed: dead machines are for a person, by `etcdctl member remove`.
+-- Never removes another node's member. An operator removes dead members with `etcdctl member remove`.
 return {
 	discover = aws.asg(),
 	decide   = cautious {},

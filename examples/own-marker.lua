@@ -1,12 +1,12 @@
--- The founding is remembered in any store that speaks HTTP with ETags (WebDAV, a bucket, a service of your own).
+-- A custom marker store, for any HTTP server that supports ETags and conditional PUT.
 local url = args.store or "https://store.example.com/etcd/marker.json"
 
 local function ask(o)
 	local answer, why, code = http.request { url = url, method = o.method, body = o.body, headers = o.headers }
 	if not answer then return nil, why, code end
-	if answer.status == 412 then return nil, url .. " has been written by somebody else", "conflict" end
+	if answer.status == 412 then return nil, url .. " was changed by another node", "conflict" end
 	if answer.status < 300 or answer.status == 404 then return answer end
-	return nil, ("%s answers with status %d"):format(url, answer.status), "http"
+	return nil, ("%s returned status %d"):format(url, answer.status), "http"
 end
 
 local function read()

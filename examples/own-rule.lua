@@ -1,5 +1,5 @@
--- My own rule on top: no evictions in working hours (UTC), unless it is this machine that lost its
--- own disk.  Whatever a rule says, the gate has the last word.
+-- A custom rule: no evictions during working hours (UTC). A node that lost its data may still replace its own member.
+-- The safety gate checks every plan, including those of custom rules.
 local function decide(facts)
 	local plan = steady.decide(facts)
 	local hour = tonumber(os.date("!%H", facts.now))

@@ -1,22 +1,10 @@
--- In place of sky-uk/etcd-bootstrap: its flags, those of 1.x and of 2.x, and its file.
+-- Replaces sky-uk/etcd-bootstrap 1.x and 2.x: accepts their flags and writes the same environment file.
 --
 --	etcd-bootstrap run sky-uk.lua -- -cloud aws -o /run/etcd.conf -route53-zone-id Z123 -domain-name etcd
 --	etcd-bootstrap run sky-uk.lua -- aws -o /run/etcd.conf -r lb --lb-target-group-name etcd
 --	etcd-bootstrap run sky-uk.lua -- vmware --vsphere-host VC --vsphere-username U --environment prod --role etcd
 --
--- What differs from it: silence is never taken for "no cluster"; founders wait for the group's desired
--- size and for each other; a machine that lost its disk comes back; only who is dead is removed.  The file
--- of a founding has one line more, its token.  Registered are the healthy, so the first time nobody is: run
--- `etcd-bootstrap finish sky-uk.lua -- ...` after etcd's start.  Where no group says how many machines there
--- should be, three found a cluster, or as many as match if those are more; --set size=5 says it.  vSphere's
--- certificate: --set ca=FILE or --set thumbprint=AA:BB:...
---
--- It must see etcd's data: in a container give both directories, those of the machine,
---
---	docker run -v /var/lib/etcd:/var/lib/etcd -v /var/lib/etcd.state:/var/lib/etcd.state ...
---
--- and ETCD_DATA_DIR where the data is elsewhere.  data_dir = false has a price: a lost disk goes unnoticed, and
--- a cluster is founded only with found = "refused" and --override roll-call.
+-- docs/guides/migration.md lists the differences and the volumes that a container needs.
 local o = assert(flags.parse(args, {
 	{ "aws", "gcp", "vmware" }, cloud = { "aws", "gcp", "vmware" }, version = false,
 	["o,output-file"] = "/var/run/etcd-bootstrap.conf", ["X,debug"] = false,
@@ -30,10 +18,10 @@ local o = assert(flags.parse(args, {
 	["enable-tls"] = false, ["tls-ca"] = "", ["tls-cert"] = "", ["tls-key"] = "",
 	["tls-peer-ca"] = "", ["tls-peer-cert"] = "", ["tls-peer-key"] = "",
 }))
-if o.debug then log.warn "--debug: etcd-bootstrap says more with its own --log-level debug" end
-assert(not o.version, "--version: ask etcd-bootstrap --version")
+if o.debug then log.warn "--debug is ignored; use etcd-bootstrap --log-level debug" end
+assert(not o.version, "--version is not a policy flag; run etcd-bootstrap --version")
 
--- The list of a provider that does not say how many machines there should be.
+-- Sets the cluster size for a provider that has none: the number of instances, but at least three.
 local function counted(list, ...)
 	local count = 0
 	for _, one in ipairs(list and list.instances or {}) do

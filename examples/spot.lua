@@ -1,5 +1,5 @@
--- Spot machines: one that the cloud has taken back is replaced at once, and five members outlast the loss of two.  All
--- may go together, so the founding is remembered in S3.
+-- Five members on Spot instances, evicted as soon as they are terminated. All may be interrupted at once, so a marker
+-- in S3 keeps their replacements from bootstrapping an empty cluster.
 return {
 	discover = aws.asg(),
 	size     = 5,

@@ -1,4 +1,4 @@
--- etcd reads a YAML file in place of variables.
+-- Configures etcd with a YAML file instead of environment variables.
 local file = args.file or "/run/etcd/etcd.yaml"
 
 return {

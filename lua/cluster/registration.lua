@@ -79,10 +79,10 @@ end
 ---@param before_start boolean?  this machine's etcd is about to be started
 ---@return Want|nil, string?, Code?
 function register.want(policy, f, before_start)
-	if not f.cluster then return nil, "no cluster with quorum is seen, so nothing is registered", "quorum" end
+	if not f.cluster then return nil, "registration skipped: no cluster with quorum is reachable", "quorum" end
 	local members, silent = voters(f, before_start)
 	if #members < facts.majority(#members + #silent) then -- they would not be taken out for being out of our sight
-		return nil, ("only %d of %d voters say that they are healthy, so nothing is registered"):format(#members,
+		return nil, ("registration skipped: only %d of %d voters are healthy"):format(#members,
 			#members + #silent), "quorum"
 	end
 	local etcd = policy.etcd
@@ -104,11 +104,11 @@ local REGISTRATION = {
 -- What a registrar returned -> Registration | nil, what is wrong with it, code, the field that is wrong
 local function registration(r)
 	if type(r) ~= "table" then
-		return nil, "a registration, which is a table of what, values, wanted and changed, expected, got " .. check.shown(r)
+		return nil, "a table { what, values, wanted, changed } expected, got " .. check.shown(r)
 	end
 	local made, faults = check.fields(r, REGISTRATION, true)
 	if not faults then return made end
-	return nil, "no registration: " .. check.told(faults[1]), "usage", faults[1].key
+	return nil, "invalid result: " .. check.told(faults[1]), "usage", faults[1].key
 end
 
 local function told(i, r, why, code)
@@ -136,7 +136,7 @@ function register.all(policy, f, o)
 		end
 		local function give_up()
 			task.sleep(seconds + GRACE)
-			return nil, ("no answer within %.2g s, by the function at %s"):format(seconds, guarded.where(registrar)), "timeout"
+			return nil, ("timed out after %.2g s in the registrar at %s"):format(seconds, guarded.where(registrar)), "timeout"
 		end
 		return told(i, tasks.race(ask, give_up))
 	end)
@@ -146,7 +146,7 @@ end
 
 local function words(r)
 	if r.ok then
-		return ("%s %s: %s"):format(r.what, r.changed and "is registered" or "needs no change", table.concat(r.values, ", "))
+		return ("%s %s: %s"):format(r.what, r.changed and "is registered" or "is up to date", table.concat(r.values, ", "))
 	end
 	return r.code == "quorum" and r.why or ("%s is not registered: %s"):format(r.what, r.why)
 end
@@ -188,8 +188,8 @@ local function restless(results, before)
 		local again = r.changed and last and last.changed and table.concat(r.wanted, "\n") == table.concat(last.wanted, "\n")
 		if again then table.insert(list, r.what) end
 	end
-	return list[1] and ("%s changed again right after it was written: somebody else writes it too, or its registrar "
-		.. "says `changed` where nothing differs"):format(table.concat(list, ", ")) or nil
+	return list[1] and ("%s changed again right after it was written; check for another writer, or for a registrar "
+		.. "that always returns changed = true"):format(table.concat(list, ", ")) or nil
 end
 
 -- A timeout of the last try does not explain the failure, so the reason of an earlier try is added.
@@ -198,7 +198,7 @@ local function recall(results, heard)
 		if r.code ~= "timeout" then
 			heard[i] = not r.ok and r.why or nil
 		elseif heard[i] then
-			r.why = ("%s; before that: %s"):format(r.why, heard[i])
+			r.why = ("%s; previous error: %s"):format(r.why, heard[i])
 		end
 	end
 end
@@ -248,8 +248,8 @@ function register.finish(run, f)
 	if not run.policy.register then return true end
 	local ok, why = settle(run, f, math.min(PATIENCE, math.max(LEAST, look.left(run))))
 	if not ok then
-		log.warn(("not everything is registered (%s); etcd works, so `finish` does not fail for this: run it again, or see "
-			.. "`status`"):format(why))
+		log.warn(("registration is incomplete (%s); etcd is running; run `etcd-bootstrap finish` again to retry")
+			:format(why))
 	end
 	return ok, why
 end
@@ -300,7 +300,7 @@ end
 ---@param run Run
 ---@return true|nil, string?
 function register.now(run)
-	if not run.policy.register then return nil, "the policy has no register" end
+	if not run.policy.register then return nil, "the policy does not set `register`" end
 	local watch <close> = look.begin(run.policy, run.state, { thorough = true, timeout = AT_ONCE })
 	local f = look.look(watch)
 	return settle(watch, f, math.max(0, look.left(watch)), true)

@@ -1,9 +1,8 @@
--- all_of.lua - the machines of several providers together, for a cluster over two clouds.
+-- Combines several providers, for a cluster that spans groups or clouds.
 --
 --	all_of { gcp.mig { name = "etcd", region = "europe-west1" }, hetzner.labels { role = "etcd" } }
 --
--- The list is complete if all of them are.  A machine counts as forgotten if every one of them says that it does not
--- know it: one that cannot tell may be the one that has it.
+-- The inventory is complete only if every provider's is. An instance counts as deleted only if all of them confirm it.
 -- SPDX-License-Identifier: MIT
 local inventory = require "sdk.inventory"
 local options = require "sdk.options"

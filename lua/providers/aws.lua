@@ -1,11 +1,11 @@
--- aws.lua - the machines are those of an Auto Scaling group or a CloudFormation stack, or those that bear some tags.
+-- Discovers EC2 instances by Auto Scaling group, CloudFormation stack or tags.
 --
---	aws.asg()                                          this machine's own group
+--	aws.asg()                                          this instance's group
 --	aws.asg { name = "etcd", regions = { "eu-west-1", "eu-central-1" } }
---	aws.stack()                                        all groups of this machine's own CloudFormation stack
---	aws.tags { role = "etcd", stage = "prod" }         machines that have all of them
+--	aws.stack()                                        all groups of this instance's CloudFormation stack
+--	aws.tags { role = "etcd", stage = "prod" }         instances with all of these tags
 --
--- public = true, for a group or a stack: its regions reach each other by public addresses alone.
+-- Set public = true on a group or stack whose regions reach each other only by public addresses.
 --
 -- This file maps states. providers.aws.discovery queries AWS, and providers.aws.roster merges the responses.
 -- SPDX-License-Identifier: MIT
@@ -64,8 +64,8 @@ local STACK_OPTIONS = { name = options.text, regions = aws.regions, public = opt
 
 local function group_options(given)
 	local o = options.read("aws.asg", given == nil and {} or given, GROUP_OPTIONS, 3)
-	if o.region and o.regions then error("aws.asg: region or regions, not both", 3) end
-	if not o.name and (o.region or o.regions) then error("aws.asg: name the group as well as the region", 3) end
+	if o.region and o.regions then error("aws.asg: set region or regions, not both", 3) end
+	if not o.name and (o.region or o.regions) then error("aws.asg: name is required with region or regions", 3) end
 	return { what = "aws.asg", name = o.name, regions = o.regions or o.region and { o.region }, public = o.public }
 end
 
@@ -76,7 +76,7 @@ local function stack_options(given)
 end
 
 local function tag(value, key)
-	if key == "" or type(value) ~= "string" then return "the value of a tag, as in role = \"etcd\"," end
+	if key == "" or type(value) ~= "string" then return "a string tag value, as in role = \"etcd\"," end
 end
 
 local TAG_OPTIONS = { regions = aws.regions, ["*"] = tag }
@@ -85,7 +85,7 @@ local function tag_options(given)
 	local tags = options.read("aws.tags", given, TAG_OPTIONS, 3)
 	local where = tags.regions
 	tags.regions = nil
-	if next(tags) == nil then error("aws.tags: one tag at least expected, as in role = \"etcd\"", 3) end
+	if next(tags) == nil then error("aws.tags: at least one tag is required, such as role = \"etcd\"", 3) end
 	return { what = "aws.tags", tags = tags, regions = where }
 end
 

@@ -1,14 +1,14 @@
--- names.lua - the machines are the addresses of one host name, or of several:
+-- Discovers one node per address of one or more host names. The address is the node's ID.
 --
 --	names { "etcd.example.com", desired = 3 }
 --
---	desired   how many machines there should be; without it nothing is founded, unless the policy has a size
---	server    the ADDRESS or ADDRESS:PORT of a name server, instead of the system's
---	timeout   seconds for each question, 5
---	self      this machine's address, where no local interface has it
+--	desired   cluster size; bootstrap needs this or the policy's `size`
+--	server    ADDRESS[:PORT] of a name server; default: the system resolver
+--	timeout   per query; default 5 s
+--	self      this node's address, if no local interface has it
 --
--- Each address is a machine, and its own id.  A name's IPv6 addresses count only where it has no IPv4
--- address: nothing tells which of both families belong together.  DNS cannot tell that a machine is dead.
+-- IPv6 addresses are used only for a name without IPv4 addresses, so that a dual-stack node is not counted twice.
+-- DNS cannot prove that a node is dead, so a missing record never causes an eviction.
 -- SPDX-License-Identifier: MIT
 local dns = require "sdk.dns"
 local inventory = require "sdk.inventory"
@@ -39,7 +39,7 @@ local OPTIONS = {
 return setmetatable({}, {
 	__call = function(_, given)
 		local o = options.read("names", given, OPTIONS)
-		if not o[1] then error("names: no host name is given", 2) end
+		if not o[1] then error("names: at least one host name is required", 2) end
 		return function(ask)
 			local list, why, code = discover(o, ask)
 			if not list then return nil, ("names %s: %s"):format(o[1], why), code end

@@ -1,15 +1,15 @@
--- srv.lua - the machines are the targets of SRV records:
+-- Discovers nodes from the targets of DNS SRV records.
 --
 --	srv { domain = "example.com", desired = 3 }     _etcd-server._tcp.example.com, and -ssl, as etcd's own discovery
 --
---	service   of the records, _SERVICE._tcp.DOMAIN
---	txt       true: a TXT record "name=NAME" beside each target's addresses says what the machine is called
---	desired   how many machines there should be; without it nothing is founded, unless the policy has a size
---	server    the ADDRESS or ADDRESS:PORT of a name server, instead of the system's
---	timeout   seconds for each question, 5
---	self      this machine, by its name or address, where no local interface has it
+--	service   query _SERVICE._tcp.DOMAIN instead
+--	txt       name each node by its target's TXT record "name=NAME" instead of by the target
+--	desired   cluster size; bootstrap needs this or the policy's `size`
+--	server    ADDRESS[:PORT] of a name server; default: the system resolver
+--	timeout   per query; default 5 s
+--	self      this node's name or address, if no local interface has the address
 --
--- Without txt a machine is called as its target.  DNS cannot tell that a machine is dead.
+-- DNS cannot prove that a node is dead, so a missing record never causes an eviction.
 -- SPDX-License-Identifier: MIT
 local dns = require "sdk.dns"
 local inventory = require "sdk.inventory"
@@ -26,7 +26,7 @@ end
 -- The targets, each once, and the records -> list, records | nil, message, code
 local function targets(o)
 	local names = services(o)
-	local got, why, code = task.map(names, function(name) return dns.lookup(name, "SRV", o, "the SRV records") end)
+	local got, why, code = task.map(names, function(name) return dns.lookup(name, "SRV", o, "SRV lookup") end)
 	if not got then return nil, why, code end
 	local list, seen, records = {}, {}, {}
 	for _, some in ipairs(got) do
@@ -39,7 +39,7 @@ local function targets(o)
 	end
 	table.sort(list) -- name servers give them in another order each time
 	if list[1] then return list, records end
-	return nil, ("there is no SRV record %s"):format(table.concat(names, " or ")), "missing"
+	return nil, ("no SRV record found for %s"):format(table.concat(names, " or ")), "missing"
 end
 
 -- What TXT records call a machine.

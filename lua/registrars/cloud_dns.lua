@@ -29,7 +29,7 @@ end
 local function set_of(rrset)
 	local set = { name = dns.normalize(rrset.name), type = rrset.type, ttl = rrset.ttl, values = rrset.rrdatas or {} }
 	set.rrset = { name = rrset.name, type = rrset.type, ttl = rrset.ttl, rrdatas = rrset.rrdatas }
-	if rrset.routingPolicy or not set.values[1] then set.special = "one with a routing policy" end
+	if rrset.routingPolicy or not set.values[1] then set.special = "part of a routing policy" end
 	return set
 end
 

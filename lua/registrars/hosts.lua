@@ -1,13 +1,12 @@
--- hosts.lua - the healthy members in this machine's own hosts file:
+-- Publishes the healthy members in this node's hosts file.
 --
 --	register = { hosts { name = "etcd.example.com" } }
 --
 --	path      default "/etc/hosts"
---	name      stands for the address of every member
+--	name      resolves to the address of every member
 --	members   true: also MEMBER.NAME for the address of each; or function(member) -> label
 --
--- The lines stand between two marks, and the rest of the file stays as it is, byte for byte.  A file that a
--- container has mounted there cannot be replaced as a whole; then the error says so.
+-- Only the block between two comment lines changes. The file is replaced atomically, so it cannot be a bind mount.
 -- SPDX-License-Identifier: MIT
 local dns = require "sdk.dns"
 local fs = require "fs"
@@ -15,7 +14,7 @@ local options = require "sdk.options"
 local subprocess = require "sdk.subprocess"
 
 local function marks(name)
-	local words = "# %s of what etcd-bootstrap keeps for %s"
+	local words = "# %s of what etcd-bootstrap keeps for %s" -- existing files have this text: do not reword it
 	return words:format("begin", name), words:format("end", name)
 end
 
@@ -24,7 +23,7 @@ local function find_line(text, line)
 	local found, after
 	for at, one, next_one in text:gmatch "()([^\n]*)\n?()" do
 		if one:gsub("%s+$", "") == line then
-			if found then return nil, ("the line %q stands there twice: remove what is not wanted"):format(line) end
+			if found then return nil, ("the line %q occurs twice; remove the duplicate"):format(line) end
 			found, after = at, next_one
 		end
 	end
@@ -41,7 +40,7 @@ local function split(text, name)
 	if not from and not to then
 		return text .. (text:find "[^\n]$" and "\n" or ""), "", ""
 	elseif not from or not to or to < from then
-		return nil, ("of the lines %q and %q one is missing, or they are the wrong way round: put them right, or remove both")
+		return nil, ("the delimiters %q and %q are unpaired or out of order; fix them, or remove the block")
 			:format(first, last), "conflict"
 	end
 	return text:sub(1, from - 1), text:sub(lines, to - 1), text:sub(after)
@@ -73,7 +72,7 @@ local function compare(text, o, wanted)
 	end
 	local other, name = find_other(before .. after, names)
 	if other then
-		return nil, ("etcd-bootstrap did not write the line %q, which is about %s: remove it, or register another name")
+		return nil, ("the entry %q for %s was not written by etcd-bootstrap; remove it, or register another name")
 			:format(other, name), "conflict"
 	end
 	local new, first, last = table.concat(lines, "\n") .. "\n", marks(o.name)

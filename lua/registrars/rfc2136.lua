@@ -1,15 +1,14 @@
--- rfc2136.lua - the healthy members in a zone of one's own name server, by dynamic updates:
+-- Publishes the healthy members in a DNS zone by dynamic updates (RFC 2136).
 --
 --	register = { rfc2136 { server = "10.0.0.53", zone = "example.com", name = "etcd", key_file = "/etc/etcd.key" } }
 --
 --	server    ADDRESS or ADDRESS:PORT of the zone's primary server
 --	zone      the zone's name
---	name      A and AAAA records of all members stand here; a bare label is completed by the zone's name
---	key_file  the key that signs, as tsig-keygen writes it; without one the server must know us by our address
+--	name      name of the A and AAAA records; a single label is relative to the zone
+--	key_file  TSIG key; without it, the server must allow updates by address
 --	ttl, srv, members, adopt    as for route53
 --
--- What is there is read first, and only what differs is written, in one update that the server refuses where
--- somebody else has changed the same records meanwhile.  sdk/dns/records.lua says whose records are whose.
+-- Differences are written in one atomic update, which fails if the records have changed since they were read.
 -- SPDX-License-Identifier: MIT
 local dns = require "sdk.dns"
 local options = require "sdk.options"
@@ -98,7 +97,7 @@ end
 local OPTIONS = dns.zone_options {
 	server = { dns.server, needed = true }, key_file = options.text,
 	zone = { function(value)
-		if dns.hostname(value) then return "a zone's name" end
+		if dns.hostname(value) then return "a zone name" end
 		return nil, dns.normalize(value)
 	end, needed = true },
 }

@@ -1,18 +1,16 @@
--- route53.lua - the healthy members in a zone of Amazon Route 53:
+-- Publishes the healthy members in an Amazon Route 53 hosted zone.
 --
 --	register = { route53 { zone = "Z3M3LMPEXAMPLE", name = "etcd.prod.example.com" } }
 --
---	zone     the hosted zone's id, or its name, as "example.com", where only one has it
---	name     A and AAAA records of all members stand here; a bare label is completed by the zone's own name,
---	relative true: so is any other name
---	ttl      seconds of every record, 60
---	srv      true: SRV records _etcd-server._tcp.NAME and _etcd-client._tcp.NAME, with -ssl where that is https;
---	         { "etcd" }: _etcd._tcp.NAME for clients as well
---	members  true: a record of its own for each member, MEMBER.NAME; or function(member) -> label
---	adopt    true: records of these names that somebody else wrote are taken over
+--	zone      ID of the hosted zone, or its name if that is unique
+--	name      name of the A and AAAA records; a single label is relative to the zone
+--	relative  treat a name with dots as relative too
+--	ttl       default 60 s
+--	srv       true: also write etcd's SRV records; { "etcd" } adds _etcd._tcp.NAME
+--	members   true, or function(member) -> label: also write MEMBER.NAME for each member
+--	adopt     take over records that this cluster did not write
 --
--- What is there is read first, and only what differs is written, in one batch.  sdk/dns/records.lua says
--- whose records are whose.
+-- Differences are written in one atomic batch. docs/reference/registration.md explains record ownership.
 -- SPDX-License-Identifier: MIT
 local aws = require "sdk.aws"
 local dns = require "sdk.dns"
@@ -49,8 +47,8 @@ local function zone_of(name, deadline)
 		if dns.normalize(one.Name or "") == name then table.insert(found, bare(one.Id or "")) end
 	end
 	if #found == 1 then return found[1] end
-	if not found[1] then return nil, "there is no zone of this name", "missing" end
-	return nil, ("these zones have this name: %s; give the id of one"):format(table.concat(found, ", ")), "conflict"
+	if not found[1] then return nil, "hosted zone not found", "missing" end
+	return nil, ("several zones have this name: %s; set zone to an ID"):format(table.concat(found, ", ")), "conflict"
 end
 
 -- The name with all its labels -> name | nil, message, code
@@ -60,7 +58,7 @@ local function full_name(call)
 		shape = { GetHostedZoneResponse = { HostedZone = { Name = true } } } })
 	if not t then return nil, why, code end
 	local hosted = t.GetHostedZoneResponse.HostedZone
-	if not hosted or not hosted.Name then return nil, "the zone's answer has no name", "parse" end
+	if not hosted or not hosted.Name then return nil, "the GetHostedZone response has no Name", "parse" end
 	return dns.normalize(call.o.name .. "." .. hosted.Name)
 end
 
@@ -78,7 +76,7 @@ local function set_of(t)
 	local list = t.ResourceRecords and t.ResourceRecords.ResourceRecord or {}
 	for i, record in ipairs(list) do set.values[i] = record.Value end
 	if t.SetIdentifier then
-		set.special = ("one of several (set identifier %s)"):format(t.SetIdentifier)
+		set.special = ("part of a routing policy (set identifier %s)"):format(t.SetIdentifier)
 	elseif t.AliasTarget or not set.ttl then
 		set.special = "an alias"
 	end
@@ -93,10 +91,10 @@ local function page(call, from)
 	})
 	if not t then return nil, why, code end
 	local answer, sets = t.ListResourceRecordSetsResponse, {}
-	if not answer.ResourceRecordSets then return nil, "the list of records is missing in the answer", "parse" end
+	if not answer.ResourceRecordSets then return nil, "the response has no ResourceRecordSets", "parse" end
 	for i, one in ipairs(answer.ResourceRecordSets.ResourceRecordSet) do sets[i] = set_of(one) end
 	if answer.IsTruncated ~= "true" then return sets end
-	if not answer.NextRecordName then return nil, "the answer is cut, and does not say where", "parse" end
+	if not answer.NextRecordName then return nil, "the response is truncated but has no NextRecordName", "parse" end
 	return sets, { answer.NextRecordName, answer.NextRecordType, answer.NextRecordIdentifier }
 end
 
@@ -141,7 +139,7 @@ local function read(call, names)
 		end
 		from = open[first] and rest or nil
 	end
-	return nil, ("the records of zone %s come in no order that is known"):format(call.o.zone), "parse"
+	return nil, ("the record listing of zone %s exceeded %d pages"):format(call.o.zone, PAGES), "parse"
 end
 
 -- Writing ---------------------------------------------------------------------------------------
@@ -207,7 +205,7 @@ local OPTIONS = dns.zone_options {
 	zone = { function(value)
 		local name = not dns.hostname(value) and dns.normalize(value)
 		if name and name:find(".", 1, true) then return nil, name end
-		if type(value) ~= "string" or not bare(value):find "^%w+$" then return "the id or the name of a hosted zone" end
+		if type(value) ~= "string" or not bare(value):find "^%w+$" then return "a hosted zone ID or name" end
 		return nil, bare(value)
 	end, needed = true },
 }

@@ -1,17 +1,15 @@
--- target_group.lua - the healthy members as targets of an Elastic Load Balancing target group:
+-- Registers the healthy members in an Elastic Load Balancing target group.
 --
 --	register = { target_group { name = "etcd-clients" } }
 --
---	name, arn    of the group; its target type says whether addresses or instance ids are registered
+--	name, arn    the target group, of type ip or instance
 --	port         the port of the targets; default etcd.client_port
---	region       default: this machine's own
---	outside_vpc  true: the addresses are not of the group's VPC (on premises, peered)
---	adopt        true: every target on this port that is no member is stale, whoever registered it
+--	region       default: this instance's
+--	outside_vpc  the addresses are outside the group's VPC
+--	adopt        deregister every non-member on this port, even if this cluster did not register it
 --
--- A target that is missing is registered, one that is ours and stale is deregistered, all others stay.
--- Which are ours is written in the group's tags, etcd-bootstrap/ID/PORT with the cluster's id as value,
--- for a machine that is gone from every list has left no other trace.  Where the credentials may not
--- read tags, ours are those alone that are on machines that the provider lists.
+-- The group's tags, etcd-bootstrap/ID/PORT = CLUSTER_ID, record which targets this cluster registered. Without
+-- permission for tags, only targets on instances that the provider lists are deregistered.
 -- SPDX-License-Identifier: MIT
 local aws = require "sdk.aws"
 local hex = require "ids".hex
@@ -53,7 +51,7 @@ local function members_of(kind, want)
 		local id = id_of(kind, member)
 		if not id then
 			local what = kind == "ip" and "address" or "instance"
-			return nil, ("the %s of member %s is not known"):format(what, member.name), "missing"
+			return nil, ("the %s of member %s is unknown"):format(what, member.name), "missing"
 		end
 		staying[id] = true
 		if member.state ~= "leaving" and member.state ~= "dead" then table.insert(wanted, id) end
@@ -110,7 +108,7 @@ local function ask(call, action, params, shape)
 	}
 	if not t then return nil, why, aws.error_code(code, response) end
 	local result = t[action .. "Response"][action .. "Result"]
-	if not result then return nil, ("%s: the answer has no result"):format(action), "parse" end
+	if not result then return nil, ("%s: the response has no result"):format(action), "parse" end
 	return result
 end
 
@@ -123,11 +121,11 @@ local function find(call)
 	local groups = t.TargetGroups and t.TargetGroups.member or {}
 	local group = groups[1]
 	if #groups ~= 1 or not group.TargetGroupArn then
-		return nil, ("%d groups have that name"):format(#groups), "missing"
+		return nil, ("expected one target group, found %d"):format(#groups), "missing"
 	end
 	local kind = group.TargetType or "instance"
 	if not KINDS[kind] then
-		return nil, ("it takes targets of type %s: a group of type ip or instance is needed"):format(kind), "usage"
+		return nil, ("unsupported target type %s; use a group of type ip or instance"):format(kind), "usage"
 	end
 	return { arn = group.TargetGroupArn, kind = kind }
 end
@@ -139,11 +137,11 @@ local function targets_of(call, group)
 		} },
 	})
 	if not t then return nil, why, code end
-	if not t.TargetHealthDescriptions then return nil, "the list of targets is missing in the answer", "parse" end
+	if not t.TargetHealthDescriptions then return nil, "the response has no TargetHealthDescriptions", "parse" end
 	local list = {}
 	for i, one in ipairs(t.TargetHealthDescriptions.member) do
 		local target = one.Target or {}
-		if not target.Id then return nil, "a target in the answer has no id", "parse" end
+		if not target.Id then return nil, "a target in the response has no Id", "parse" end
 		list[i] = {
 			id = net.address(target.Id) or target.Id, port = math.tointeger(tonumber(target.Port)),
 			state = one.TargetHealth and one.TargetHealth.State,
@@ -234,7 +232,7 @@ local OPTIONS = {
 
 local function make(_, given)
 	local o = options.read("target_group", given, OPTIONS)
-	if (o.name == nil) == (o.arn == nil) then error("target_group: either name or arn is needed", 2) end
+	if (o.name == nil) == (o.arn == nil) then error("target_group: set either name or arn", 2) end
 	return function(want)
 		local mine = { name = o.name, arn = o.arn, port = o.port or want.client_port, region = o.region,
 			outside_vpc = o.outside_vpc, adopt = o.adopt }

@@ -1,7 +1,4 @@
--- discovery.lua - asks AWS for the machines of a group, or for those that bear some tags.
---
--- Everything that does not need another's answer is asked at once.  EC2 says who lives; the group, who
--- belongs to it.  A list that one of them contradicts is not complete.
+-- Queries EC2 for instance states and Auto Scaling for group membership. Independent requests run concurrently.
 -- SPDX-License-Identifier: MIT
 local aws = require "sdk.aws"
 local http = require "http"
@@ -20,12 +17,12 @@ end
 
 -- The name of this machine's own CloudFormation stack.
 local function own_stack(here, deadline)
-	if not here.self then return nil, "aws.stack: this is no machine of EC2: name the stack", "missing" end
+	if not here.self then return nil, "aws.stack: this node is not an EC2 instance; set name to the stack's name", "missing" end
 	local found, why, code = aws.instances { ids = { here.self }, region = here.region, deadline = deadline }
 	if not found then return nil, why, code end
 	local name = found[1] and found[1].tags[STACK]
 	if name then return name end
-	return nil, ("aws.stack: this machine, %s, has no tag %s: name the stack"):format(here.self, STACK), "missing"
+	return nil, ("aws.stack: instance %s has no tag %s; set name to the stack's name"):format(here.self, STACK), "missing"
 end
 
 -- Who this machine is, its group where nobody named one, where to ask, and the keys to ask with.  elsewhere: it may be

@@ -1,5 +1,4 @@
--- roster.lua - combines what EC2 and Auto Scaling said into one list of machines, and decides whether this list is
--- complete.  Pure.
+-- Merges the EC2 and Auto Scaling responses into one inventory, which is incomplete if they disagree. No I/O.
 -- SPDX-License-Identifier: MIT
 local aws = require "sdk.aws"
 local options = require "sdk.options"
@@ -42,14 +41,14 @@ local function why_leaving(part, machine, regions)
 	if part.group then
 		local word = part.group.lifecycle[machine.id]
 		if word then return ("is %s in the group %s"):format(word, part.name) end
-		return ("is not in the group %s of %s"):format(part.name, part.region)
+		return ("is not in the group %s in %s"):format(part.name, part.region)
 	end
 	for _, key in ipairs(options.sorted(part.tags or {})) do
 		local has, wanted = machine.tags[key], part.tags[key]
 		if not has then return ("has no tag %s = %q"):format(key, wanted) end
-		if has ~= wanted then return ("has the tag %s = %q, and %q is asked for"):format(key, has, wanted) end
+		if has ~= wanted then return ("has the tag %s = %q instead of %q"):format(key, has, wanted) end
 	end
-	return ("is in %s, and only %s is asked"):format(part.region, table.concat(regions, ", "))
+	return ("is in %s, but discovery covers only %s"):format(part.region, table.concat(regions, ", "))
 end
 
 -- Adds a region's machines -> what shows that some are missing, nil when nothing does
@@ -67,7 +66,7 @@ local function add(list, part, regions, states)
 		if belongs(part, machine) then
 			-- A dead one may have been let go already.
 			if not list.by_id[machine.id] and machine.state ~= "dead" then
-				doubt = machine.id .. " belongs to them, and EC2 does not select it yet"
+				doubt = machine.id .. " matches, but EC2's filtered listing does not include it yet"
 			end
 			take(machine, state_in(part, machine, states))
 		else -- It lives elsewhere: no founding counts it in, and none goes on without it.
@@ -79,7 +78,7 @@ local function add(list, part, regions, states)
 		if word == "Terminated" then take({ id = id, name = id, region = part.region }, "dead") end
 		if not list.by_id[id] and (not lacking or id < lacking) then lacking = id end
 	end
-	return lacking and lacking .. " is in the group, and EC2 does not list it yet" or doubt
+	return lacking and lacking .. " is in the group, but EC2 does not list it yet" or doubt
 end
 
 -- A machine that runs or boots, but has no address yet.

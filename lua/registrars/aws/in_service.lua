@@ -1,13 +1,11 @@
--- in_service.lua - lets new machines into service: a lifecycle hook of their Auto Scaling group holds each of them back
--- at its launch, until its etcd is a healthy voter and the next machine may be replaced.
+-- Completes an Auto Scaling launch hook once the new member is a healthy voter and the next node can be replaced.
 --
 --	register = { aws.in_service { hook = "voter" } }
 --
 --	hook  the name of the hook, whose transition is autoscaling:EC2_INSTANCE_LAUNCHING
 --
--- A machine that is a voter already is held back for as long as another member is not well: to let it go, or to have it
--- terminated, could cost the majority.  One that never becomes a voter is no member to register, so nothing is said for
--- it, and the hook ends by its own timeout.
+-- While another member is unhealthy, the hook is extended: continuing or abandoning the launch could cost quorum.
+-- If the instance never becomes a voter, the hook times out.
 -- SPDX-License-Identifier: MIT
 local aws = require "sdk.aws"
 local options = require "sdk.options"
@@ -35,7 +33,7 @@ local function see_to(o, want, region, one)
 		group = one.group, hook = o.hook, id = one.id, region = region, deadline = want.deadline, complete = not want.held,
 	}
 	if not ok then return nil, why, code end
-	if want.held then return nil, ("%s is not let into service yet: %s"):format(one.id, want.held), "quorum" end
+	if want.held then return nil, ("holding %s in Pending:Wait: %s"):format(one.id, want.held), "quorum" end
 	return true
 end
 

@@ -1,18 +1,16 @@
--- ingress.lua - lets the machines of each region through the security groups of the other regions, for regions that
--- reach each other by public addresses alone:
+-- Opens each region's security groups to the public addresses of the nodes in the other regions.
 --
 --	register = { aws.ingress { tags = { role = "etcd" }, regions = { "eu-west-1", "eu-central-1" } } }
 --
---	tags     that the security groups have
---	regions  in which they are
---	ports    the first and the last port, { 2379, 2380 }
+--	tags     select the security groups
+--	regions  regions to search
+--	ports    first and last port; default { 2379, 2380 }
 --
--- The description of a rule says for which machine it was written, "etcd-bootstrap/REGION/ID".  Such a rule is removed
--- when EC2 says that the machine is gone, or when it has another address.  All other rules stay.
+-- Rules have the description "etcd-bootstrap/REGION/ID", and are revoked when that instance is terminated or changes
+-- its address. Other rules are left alone.
 --
--- Machines that do not reach each other cannot found a cluster, and registrars are called only when there is one.  So
--- the `discover` of a policy calls this function too, with its list of machines, if `ask.acts` is set: then it lets in
--- this machine alone.
+-- Registrars run only once a cluster exists, but bootstrap needs the rules. So also call this from `discover`, with the
+-- inventory, if `ask.acts` is set. It then adds the rules for this node only.
 -- SPDX-License-Identifier: MIT
 local aws = require "sdk.aws"
 local options = require "sdk.options"
@@ -33,7 +31,7 @@ local function visitors(list, self)
 		if wanted and address then
 			table.insert(found, { id = one.id, region = one.region, cidr = address .. "/32" })
 		elseif wanted and one.state == "live" then
-			return nil, ("machine %s has no public address, by which other regions could let it in"):format(one.id), "missing"
+			return nil, ("instance %s has no public IPv4 address to allow in the other regions"):format(one.id), "missing"
 		end
 	end
 	return found
@@ -96,7 +94,7 @@ local function groups_in(o, region, deadline)
 		}
 		if not answer then return nil, why, code end
 		local body, list = answer.DescribeSecurityGroupsResponse, {}
-		if not body.securityGroupInfo then return nil, "the answer has no set of security groups", "parse" end
+		if not body.securityGroupInfo then return nil, "the response has no securityGroupInfo", "parse" end
 		for i, one in ipairs(items(body.securityGroupInfo)) do list[i] = group_of(o, region, one) end
 		return list, body.nextToken
 	end)
@@ -170,7 +168,7 @@ end
 -- The maker -------------------------------------------------------------------------------------
 
 local function tags(value)
-	local words = "tags by name, as in { role = \"etcd\" },"
+	local words = "a map of tags such as { role = \"etcd\" },"
 	if type(value) ~= "table" or next(value) == nil then return words end
 	for key, one in pairs(value) do
 		if type(key) ~= "string" or type(one) ~= "string" then return words end
@@ -180,7 +178,7 @@ end
 local function ports(value)
 	local first, last = type(value) == "table" and value[1], type(value) == "table" and value[2]
 	if options.port(first) or options.port(last) or first > last then
-		return "the first and the last port, as { 2379, 2380 },"
+		return "a port range such as { 2379, 2380 },"
 	end
 end
 

@@ -66,7 +66,7 @@ function groups.read(o)
 		if group.AutoScalingGroupName == o.name then return groups.of(group) end
 	end
 	if not all then return nil, why, code end
-	return nil, ("there is no Auto Scaling group %q in %s"):format(o.name, o.region), "missing"
+	return nil, ("Auto Scaling group %q not found in %s"):format(o.name, o.region), "missing"
 end
 
 -- (waits) The groups of a CloudFormation stack, as if they were one.  A region may have none: a stack is deployed in
@@ -112,8 +112,8 @@ function groups.own(o)
 	for _, one in ipairs(list) do
 		if one.id == o.id then return one.group end
 	end
-	return nil, ("this machine, %s, is in no Auto Scaling group in %s; name one, or select by tags"):format(o.id,
-		o.region), "missing"
+	return nil, ("instance %s is not in an Auto Scaling group in %s; set name in aws.asg, or use aws.tags")
+		:format(o.id, o.region), "missing"
 end
 
 -- (waits) Has a lifecycle hook let a machine go, or hold it back for as long once more -> true | nil, message, code

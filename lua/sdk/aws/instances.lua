@@ -131,12 +131,12 @@ end
 -- seem to be gone.
 local function machines_of(answer, where)
 	if not answer.reservationSet then
-		return nil, ("ec2 DescribeInstances in %s: the answer has no set of machines"):format(where), "parse"
+		return nil, ("ec2 DescribeInstances in %s: the response has no reservationSet"):format(where), "parse"
 	end
 	local list = {}
 	for _, reservation in ipairs(items(answer.reservationSet)) do
 		for _, machine in ipairs(items(reservation.instancesSet)) do
-			if not some(machine.instanceId) then return nil, "EC2 lists an instance without an id", "parse" end
+			if not some(machine.instanceId) then return nil, "EC2 returned an instance without an ID", "parse" end
 			table.insert(list, machine)
 		end
 	end

@@ -15,12 +15,12 @@ local HOSTS = { ipv4 = "http://169.254.169.254", ipv6 = "http://[fd00:ec2::254]"
 local TTL = "21600" -- seconds, the most that is given
 local LIMIT = 1 << 20 -- bytes of an answer
 local DOCUMENT = "/latest/dynamic/instance-identity/document"
-local HOPS = "the answer may not travel further than the instance's hop limit allows, and a container "
-	.. "is one hop away: raise it to 2 (aws ec2 modify-instance-metadata-options --http-put-response-hop-limit 2)"
-local DISABLED = "it is disabled for this instance, or something in between refuses it: enable it "
+local HOPS = "in a container, raise the metadata hop limit to 2 "
+	.. "(aws ec2 modify-instance-metadata-options --http-put-response-hop-limit 2)"
+local DISABLED = "the metadata service is disabled or blocked; enable it "
 	.. "(aws ec2 modify-instance-metadata-options --http-endpoint enabled)"
-local WHERE = "only a machine on EC2 has this service, and only where it is switched on "
-	.. "(AWS_EC2_METADATA_SERVICE_ENDPOINT names another)"
+local WHERE = "check that this node is an EC2 instance with the metadata service enabled, "
+	.. "or set AWS_EC2_METADATA_SERVICE_ENDPOINT"
 
 -- How this process asks, with the options above as `o`: { text = token } | { first = true: without a token (IMDSv1),
 -- lost = a token was asked for and its answer never came }; nil: not decided yet.
@@ -41,7 +41,7 @@ local function host()
 	mode, why, code = settings.text "AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE"
 	if code then return nil, why, code end
 	url = HOSTS[(mode or "IPv4"):lower()]
-	if not url then return nil, ("%s: IPv4 or IPv6 is expected, not %s"):format(why, check.shown(mode)), "usage" end
+	if not url then return nil, ("%s: expected IPv4 or IPv6, got %s"):format(why, check.shown(mode)), "usage" end
 	return url
 end
 
@@ -84,7 +84,7 @@ end
 
 local function fall_back(o, why, never_came)
 	if not o.strict then return { first = true, lost = never_came } end
-	why = ("no token (%s), and AWS_EC2_METADATA_V1_DISABLED forbids to ask without one"):format(why)
+	why = ("cannot get an IMDSv2 token (%s), and AWS_EC2_METADATA_V1_DISABLED is set"):format(why)
 	return nil, never_came and why .. "; " .. HOPS or why, never_came and "timeout" or "denied"
 end
 
@@ -101,9 +101,9 @@ local function decide(o)
 	if status == 403 or status == 404 or status == 405 then
 		return fall_back(o, "status " .. status, false)
 	elseif status ~= 200 then
-		return nil, ("a token was refused with status %d"):format(status), "http"
+		return nil, ("the IMDSv2 token request failed with status %d"):format(status), "http"
 	elseif not response.body:find "^[%w+/=_-]+$" then
-		return nil, "the answer is not a valid token", "parse"
+		return nil, "the response is not a valid IMDSv2 token", "parse"
 	end
 	log.secret(response.body)
 	return { text = response.body }
@@ -126,14 +126,14 @@ end
 local function conclude(response)
 	local status = response.status
 	if status == 200 then return response.body end
-	if status == 404 then return nil, "nothing is there", "missing" end
+	if status == 404 then return nil, "not found", "missing" end
 	if status == 403 then return nil, "status 403: " .. DISABLED, "denied" end
 	return nil, ("status %d"):format(status), status == 429 and "throttled" or "http"
 end
 
 local function get(path)
 	if (settings.variable "AWS_EC2_METADATA_DISABLED" or ""):lower() == "true" then
-		return nil, "switched off by AWS_EC2_METADATA_DISABLED", "denied"
+		return nil, "disabled by AWS_EC2_METADATA_DISABLED", "denied"
 	end
 	local held, response, why, code
 	for _ = 1, 2 do
@@ -148,8 +148,8 @@ local function get(path)
 		forget(held)
 		if held.first then break end
 	end
-	return nil, held.lost and "a token is needed, but the request for one got no answer: " .. HOPS
-		or "status 401: the token was not accepted", "auth"
+	return nil, held.lost and "IMDSv2 is required, but the token request timed out; " .. HOPS
+		or "status 401: the IMDSv2 token was rejected", "auth"
 end
 
 local fly = task.shared(function(path)
@@ -185,7 +185,7 @@ function metadata.document()
 	for name, field in pairs(FIELDS) do
 		local value = type(body) == "table" and body[field]
 		if type(value) ~= "string" or value == "" then
-			return nil, ("metadata %s: no %s in it"):format(DOCUMENT, field), "parse"
+			return nil, ("metadata %s: the response has no %s"):format(DOCUMENT, field), "parse"
 		end
 		document[name] = value
 	end

@@ -53,14 +53,14 @@ local PATHS = {
 	{ "autoscaling/target-lifecycle-state", function(text)
 		local ends = text:find "Terminated" ~= nil
 		if not ends and not text:find "^Warmed:" then return end
-		local why = "its Auto Scaling group " .. (ends and "terminates it" or "puts it into the warm pool")
+		local why = "Auto Scaling is " .. (ends and "terminating this instance" or "moving this instance to the warm pool")
 		return { at = task.time(), why = why, done = complete, busy = hold, returns = not ends }
 	end },
 	{ "spot/instance-action", function(text)
 		local said = json.decode(text)
 		if type(said) ~= "table" or type(said.action) ~= "string" then return end
 		local at = said.action == "terminate" and (date.parse(tostring(said.time)) or task.time()) or nil
-		return { at = at, why = ("the spot market takes it back (%s at %s)"):format(said.action, tostring(said.time)) }
+		return { at = at, why = ("EC2 Spot interruption notice: %s at %s"):format(said.action, tostring(said.time)) }
 	end },
 	{ "events/maintenance/scheduled", function(text)
 		local list = json.decode(text)
@@ -68,13 +68,13 @@ local PATHS = {
 			local over = event.State ~= "active" or tostring(event.Description):find "^%[C"
 			if not over and (event.Code == "instance-stop" or event.Code == "instance-retirement") then
 				local when = tostring(event.NotBefore)
-				return { at = date.http("Day, " .. when), why = ("AWS has scheduled its end (%s, not before %s)"):format(
+				return { at = date.http("Day, " .. when), why = ("EC2 scheduled event: %s, not before %s"):format(
 					event.Code, when) }
 			end
 		end
 	end },
 	{ "events/recommendations/rebalance", function()
-		return { why = "the spot market may take it back soon" }
+		return { why = "EC2 rebalance recommendation: this Spot instance may be interrupted soon" }
 	end },
 }
 

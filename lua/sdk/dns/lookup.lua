@@ -58,7 +58,7 @@ local function ask(name, kind, o)
 	if not bytes then return nil, why, code end
 	local m
 	m, why, code = message.read(bytes)
-	if m and refers(m) then return nil, "the name server refers to others instead of asking them", "dns" end
+	if m and refers(m) then return nil, "the name server returned a referral; use a recursive resolver", "dns" end
 	return m, why, code
 end
 
@@ -72,7 +72,7 @@ end
 ---@return table[]|nil, string?, Code?
 function lookup.records(name, kind, o, what)
 	local at = name:lower():gsub("%.$", "")
-	what = what or ("the %s records of %s"):format(kind, name)
+	what = what or ("%s lookup of %s"):format(kind, name)
 	for _ = 1, ALIASES do
 		local m, why, code = ask(at, kind, o)
 		if not m then return nil, ("%s: %s"):format(what, why), code end
@@ -80,7 +80,7 @@ function lookup.records(name, kind, o, what)
 		if found[1] or last == at or m.code ~= 0 then return found end
 		at = last
 	end
-	return nil, what .. ": there are too many aliases (CNAME), or they form a loop", "dns"
+	return nil, what .. ": the CNAME chain is too long or forms a loop", "dns"
 end
 
 local function is_private(address)
@@ -116,7 +116,7 @@ end
 ---@param name string
 ---@param o {server: string?, timeout: number?}
 function lookup.addresses(name, o)
-	local what = "the addresses of " .. name
+	local what = "address lookup of " .. name
 	local got, why, code = tasks.map({ "A", "AAAA" }, function(kind) return lookup.records(name, kind, o, what) end)
 	if not got then return nil, why, code end
 	return { v4 = in_order(got[1]), v6 = in_order(got[2]), records = table.move(got[2], 1, #got[2], #got[1] + 1, got[1]) }

@@ -15,17 +15,17 @@ local TYPES = {} -- by number
 for name, number in pairs(message.types) do TYPES[number] = name end
 
 local REASONS = {
-	"the server calls the message malformed (FORMERR)", "the server failed (SERVFAIL)", "there is no such name (NXDOMAIN)",
-	"the server does not do this (NOTIMP)", "the server refuses (REFUSED)", "a name exists that should not (YXDOMAIN)",
-	"records exist that should not (YXRRSET)", "records that should exist do not (NXRRSET)",
-	"the server does not keep this zone, or does not accept the key (NOTAUTH)", "a name is not in the zone (NOTZONE)",
+	"malformed request (FORMERR)", "server failure (SERVFAIL)", "no such name (NXDOMAIN)",
+	"not implemented by the server (NOTIMP)", "refused by the server (REFUSED)", "the name already exists (YXDOMAIN)",
+	"the record set already exists (YXRRSET)", "the record set does not exist (NXRRSET)",
+	"the server is not authoritative for the zone, or rejected the key (NOTAUTH)", "a name is not in the zone (NOTZONE)",
 }
 
 -- What a response code means, in words.
 ---@param code integer
 ---@return string
 function message.reason(code)
-	return REASONS[code] or ("the server answered with code %d"):format(code)
+	return REASONS[code] or ("the server returned RCODE %d"):format(code)
 end
 
 -- Names -----------------------------------------------------------------------------------------
@@ -55,7 +55,7 @@ local function read_name(bytes, at)
 		local length = (">B"):unpack(bytes, at)
 		if length >= 0xC0 then
 			local to = ((">I2"):unpack(bytes, at) & 0x3FFF) + 1
-			if to >= start then error "a name points forward" end
+			if to >= start then error "a compression pointer points forward" end
 			after = after or at + 2
 			at, start = to, to
 		elseif length > 63 then
@@ -82,7 +82,7 @@ local function read_text(bytes, at, after)
 		one, at = (">s1"):unpack(bytes, at)
 		table.insert(strings, one)
 	end
-	if at ~= after then error "a text is longer than its record" end
+	if at ~= after then error "a TXT string is longer than its record" end
 	return table.concat(strings)
 end
 
@@ -99,7 +99,7 @@ end
 
 local function read_address(size, form, word)
 	return function(bytes, at, after)
-		if after - at ~= size then error "an address has another length" end
+		if after - at ~= size then error "an address has the wrong length" end
 		return (net.address(form:format((word):unpack(bytes, at))))
 	end
 end
@@ -168,7 +168,7 @@ local function read_record(bytes, at)
 	local kind, length
 	kind, record.class, record.ttl, length, at = (">I2I2I4I2"):unpack(bytes, at)
 	local after = at + length
-	if after > #bytes + 1 then error "a record is cut" end
+	if after > #bytes + 1 then error "a record is truncated" end
 	record.type = TYPES[kind] or kind
 	record.data = bytes:sub(at, after - 1)
 	local read = READ[record.type]
@@ -202,7 +202,7 @@ end
 function message.read(bytes)
 	local fine, m = pcall(read, bytes)
 	if fine then return m end
-	return nil, "the answer is damaged: " .. tostring(m):gsub("^.-:%d+: ", ""), "parse"
+	return nil, "malformed DNS response: " .. tostring(m):gsub("^.-:%d+: ", ""), "parse"
 end
 
 local function write_record(record)

@@ -100,7 +100,7 @@ local function own_names(o, members)
 	for _, member in ipairs(members) do
 		local label = label_of(o, member)
 		if type(label) ~= "string" or not records.valid(label) or label:find "_" then
-			return nil, ("member %s: %s is not a valid label of a host name"):format(member.name, tostring(label)), "usage"
+			return nil, ("member %s: %s is not a valid DNS label"):format(member.name, tostring(label)), "usage"
 		elseif taken[label:lower()] then
 			return nil, ("members %s and %s would share the record %s"):format(taken[label:lower()], member.name, label),
 				"conflict"
@@ -146,7 +146,7 @@ function records.wanted(o, want)
 	local own, problem, what = own_names(o, o.members and want.members or {})
 	if not own then return nil, problem, what end
 	for _, member in ipairs(want.members) do
-		if not member.address then return nil, ("the address of member %s is not known"):format(member.name), "missing" end
+		if not member.address then return nil, ("the address of member %s is unknown"):format(member.name), "missing" end
 		add_address(sets, o.name, member.address)
 		if o.members then add_address(sets, own[member.id], member.address) end
 	end
@@ -223,10 +223,10 @@ local function find_owner(o, want, at)
 	if not set then return { keeps = {} } end
 	local owner = owner_of(set)
 	if not owner or set.special then
-		return conflict("the TXT record %s is not what etcd-bootstrap writes: remove it, or register another name", set.name)
+		return conflict("the TXT record %s was not written by etcd-bootstrap; remove it, or register another name", set.name)
 	elseif owner.cluster ~= etcd.hex(want.cluster_id) and not o.adopt then
-		return conflict("the records belong to cluster %s (token %s), as the TXT record %s says, and this is cluster %s: "
-			.. "register another name or, if that cluster is no more, set adopt = true",
+		return conflict("the records belong to cluster %s (token %s) according to TXT record %s, not to this cluster (%s); "
+			.. "register another name or, if that cluster no longer exists, set adopt = true",
 			owner.cluster, owner.token, set.name, etcd.hex(want.cluster_id))
 	end
 	return owner
@@ -237,8 +237,8 @@ local function is_served(o, at, name)
 	for _, one in ipairs { name, table.unpack(above(o, name)) } do
 		if at["SOA " .. one] then return true end
 		if at["NS " .. one] then
-			return conflict("%s is delegated to a zone of its own, so nobody would see records of %s in this "
-				.. "one: give that zone's id, or register another name", one, name)
+			return conflict("%s is delegated to another zone, so records for %s would not resolve; "
+				.. "set zone to that zone, or register another name", one, name)
 		end
 	end
 	return true
@@ -252,10 +252,10 @@ local function may_have(o, owner, at, set)
 		return conflict("%s is a CNAME for %s: remove it, or register another name", set.name,
 			table.concat(alias.values, ", "))
 	elseif there and there.special then
-		return conflict("the %s record of %s is %s, which etcd-bootstrap does not touch: remove it, or register another name",
+		return conflict("the %s record of %s is %s, which etcd-bootstrap never modifies; remove it, or register another name",
 			set.type, set.name, there.special)
 	elseif there and not owner.keeps[key(set)] and not o.adopt then
-		return conflict("there is a %s record of %s that etcd-bootstrap did not write (%s): remove it, register another "
+		return conflict("the %s record of %s was not written by etcd-bootstrap (%s); remove it, register another "
 			.. "name, or set adopt = true to take it over", set.type, set.name, table.concat(there.values, ", "))
 	end
 	return is_served(o, at, set.name)
@@ -311,7 +311,7 @@ function records.compare(o, want, wanted, seen)
 	end
 	local mark = owner_set(o, want, wanted)
 	if at["CNAME " .. mark.name] then
-		return conflict("%s is a CNAME, and the TXT record that says whose the records are needs this name: remove it, "
+		return conflict("%s is a CNAME, but the ownership TXT record needs this name; remove it, "
 			.. "or register another name", mark.name)
 	end
 	local known = at[key(mark)]

@@ -16,9 +16,9 @@ local FUDGE = 300 -- seconds that both clocks may differ
 local BADTIME = 18
 local ALGORITHMS = { ["hmac-sha256"] = "sha256", ["hmac-sha512"] = "sha512" }
 local REASONS = {
-	[16] = "it does not accept the signature (BADSIG): the secret in the key file is another one",
-	[17] = "it does not know the key (BADKEY)",
-	[BADTIME] = "its clock and this machine's are too far apart (BADTIME)",
+	[16] = "the server rejected the TSIG signature (BADSIG); check the secret in key_file",
+	[17] = "the server does not know the TSIG key (BADKEY); check the key name in key_file",
+	[BADTIME] = "too much clock skew between this node and the server (BADTIME)",
 }
 
 update.key = key_file.read
@@ -52,15 +52,15 @@ end
 local function verify(bytes, m, key, mac)
 	local record = m.additional[#m.additional]
 	local fine, stamp = pcall(read_stamp, bytes, record or {})
-	if not fine or record.type ~= "TSIG" then return nil, "its answer is not signed", "auth" end
+	if not fine or record.type ~= "TSIG" then return nil, "the response is not signed", "auth" end
 	local unsigned = (">I2"):pack(stamp.id) .. bytes:sub(3, 10) .. (">I2"):pack(#m.additional - 1)
 		.. bytes:sub(13, record.at - 1)
 	local right = stamp.mac == digest(key, mac, unsigned, stamp)
 	local theirs = right and stamp.error == BADTIME and #stamp.other == 6 and (">I6"):unpack(stamp.other) or nil
 	if stamp.error ~= 0 then
-		return nil, REASONS[stamp.error] or ("it refuses the signature with code %d"):format(stamp.error), "auth", theirs
+		return nil, REASONS[stamp.error] or ("the server returned TSIG error %d"):format(stamp.error), "auth", theirs
 	end
-	if not right then return nil, "the signature of its answer is wrong", "auth" end
+	if not right then return nil, "the response has an invalid TSIG signature", "auth" end
 	return true
 end
 
@@ -75,7 +75,7 @@ local function once(server, bytes, now)
 	local m
 	m, why, code = message.read(answer)
 	if not m then return nil, why, code end
-	if m.id ~= (">I2"):unpack(bytes) then return nil, "the answer is to another question", "parse" end
+	if m.id ~= (">I2"):unpack(bytes) then return nil, "the response ID does not match the request", "parse" end
 	if not key then return m end
 	local fine, theirs
 	fine, why, code, theirs = verify(answer, m, key, mac)
@@ -116,7 +116,7 @@ function update.read(server, zone, name)
 	if not m then return nil, why, code end
 	if m.code ~= 0 and m.code ~= 3 then return nil, ("%s: %s"):format(name, message.reason(m.code)), "dns" end
 	if is_referral(m, zone) then return m.authority end
-	if not m.authoritative then return nil, ("%s: this server does not keep its zone"):format(name), "dns" end
+	if not m.authoritative then return nil, ("%s: this server is not authoritative for the zone"):format(name), "dns" end
 	return m.answers
 end
 
@@ -151,8 +151,9 @@ function update.write(server, zone, before, after)
 	if not answer then return nil, why, code end
 	if answer.code == 0 then return true end
 	local changed = answer.code == 7 or answer.code == 8
-	if changed then return nil, "somebody else has changed the same records meanwhile", "conflict", true end
-	return nil, "the update: " .. message.reason(answer.code), (answer.code == 5 or answer.code == 9) and "denied" or "dns"
+	if changed then return nil, "the records were modified concurrently", "conflict", true end
+	local denied = answer.code == 5 or answer.code == 9
+	return nil, "update failed: " .. message.reason(answer.code), denied and "denied" or "dns"
 end
 
 return update

@@ -12,17 +12,17 @@ local TRIES = 3 -- of a change, others being at it as well
 -- The checks of options that registrars of names have.
 
 function zone.name(value)
-	if type(value) ~= "string" or not records.valid(records.name(value)) then return "a host's name" end
+	if type(value) ~= "string" or not records.valid(records.name(value)) then return "a host name" end
 end
 
 function zone.members(value)
 	if type(value) ~= "boolean" and type(value) ~= "function" then
-		return "true, or a function that makes a label of a member,"
+		return "true, or a function that returns a member's DNS label,"
 	end
 end
 
 function zone.srv(value)
-	local words = "true, or a list of further names of the clients' service, as { \"etcd\" },"
+	local words = "true, or a list of additional client service names such as { \"etcd\" },"
 	if type(value) == "boolean" then return end
 	if check.texts(value) then return words end
 	for _, name in ipairs(value) do

@@ -13,7 +13,7 @@ arguments.region = regions.one
 
 -- A bucket's name becomes a label of the host name, or the first part of the path.
 function arguments.bucket(value)
-	if type(value) ~= "string" or not value:find "^[%w_-][%w._-]*$" then return "the name of a bucket" end
+	if type(value) ~= "string" or not value:find "^[%w_-][%w._-]*$" then return "a bucket name" end
 end
 
 function arguments.text(value)
@@ -21,7 +21,7 @@ function arguments.text(value)
 end
 
 function arguments.deadline(value)
-	if not math.type(value) or value ~= value then return "a time by task.now()" end
+	if not math.type(value) or value ~= value then return "a time on the task.now() clock" end
 end
 
 -- fine(name, value): whether they may stand there.
@@ -37,7 +37,7 @@ local function action(value)
 end
 
 local function params(value)
-	return by_name(value, function() return true end, 'a table by name, as in { InstanceId = { "i-1" } },')
+	return by_name(value, function() return true end, 'a map such as { InstanceId = { "i-1" } },')
 end
 
 local function method(value)
@@ -54,18 +54,18 @@ end
 local function names(value)
 	return by_name(value, function(_, one)
 		return type(one) == "string" or type(one) == "boolean" or math.type(one)
-	end, "a table of strings, numbers or booleans by name")
+	end, "a map of strings, numbers or booleans")
 end
 
 local function headers(value)
 	return by_name(value, function(name, one)
 		return name:find "^[%w!#$%%&'*+.^_`|~-]+$" and type(one) == "string" and not one:find "%c"
-	end, "a table of strings of one line by name")
+	end, "a map of single-line strings")
 end
 
 local function shape(value)
 	if type(value) ~= "table" or not pcall(xml.decode, "<_/>", value) then
-		return "a shape as xml.decode takes it, such as { DescribeTagsResponse = { ... } },"
+		return "a shape for xml.decode, such as { DescribeTagsResponse = { ... } },"
 	end
 end
 
@@ -96,11 +96,11 @@ local function kinds_for(name)
 	local kinds, asks = {}, query.speaks(name)
 	local function take(list, mine, whose)
 		for key, kind in pairs(list) do
-			kinds[key] = mine and kind or function() return ("nothing (it is for %s)"):format(whose) end
+			kinds[key] = mine and kind or function() return ("no value (only for %s)"):format(whose) end
 		end
 	end
 	take(EACH, true)
-	take(QUERY, asks, "services that are asked by action and params")
+	take(QUERY, asks, "Query API services")
 	take(REST, not asks, "route53 and s3")
 	take(S3, name == "s3", "s3")
 	return kinds

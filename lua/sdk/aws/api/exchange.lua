@@ -164,7 +164,7 @@ local function conclude(call, response, keys)
 	local found = errors.read(response.body)
 	response.error = found
 	if status < 300 and not found then
-		local message = ("%s%s: the answer cannot be read, %s: %s"):format(call.what, place(call), decoded,
+		local message = ("%s%s: cannot parse the response, %s: %s"):format(call.what, place(call), decoded,
 			remote.excerpt(response.body))
 		return { message = message, code = "parse", retry = "transient", response = response }
 	end
@@ -237,7 +237,7 @@ function exchange.run(o, supply)
 		if verdict.response then
 			call.heard = message
 		elseif verdict.code == "timeout" and call.heard then -- it may have had the rest of the time alone
-			message = ("%s; before that: %s"):format(message, call.heard)
+			message = ("%s; previous error: %s"):format(message, call.heard)
 		end
 		if call.stale then
 			keys, why, code = in_time(call, supply, call.stale)
@@ -248,7 +248,7 @@ function exchange.run(o, supply)
 			local wait = verdict.retry and pause(call, verdict)
 			if not wait or task.now() + wait >= call.deadline then return nil, message, verdict.code, verdict.response end
 			call.retries = call.retries + 1
-			if call.retries == ALOUD then log.info(verdict.message .. "; it is asked again") end
+			if call.retries == ALOUD then log.info(verdict.message .. "; retrying") end
 			task.sleep(wait)
 		end
 	end

@@ -22,7 +22,7 @@ function region.get(default)
 	local document
 	document, where, code = metadata.document()
 	if document then return regions.check(document.region, "metadata") end
-	return nil, ("the AWS region is not known: AWS_REGION and AWS_DEFAULT_REGION are not set, "
+	return nil, ("cannot determine the AWS region: AWS_REGION and AWS_DEFAULT_REGION are not set, "
 		.. "the profile %q has no region; %s"):format(profiles.name(), where), code
 end
 

@@ -8,16 +8,16 @@ local regions = {}
 ---@return string|nil, string?, Code?
 function regions.check(name, where)
 	if name:find "^%w[%w-]*$" then return name end
-	return nil, ("%s: %s is not the name of a region"):format(where, check.shown(name)), "usage"
+	return nil, ("%s: %s is not a valid region name"):format(where, check.shown(name)), "usage"
 end
 
 -- For tables of options: what was expected instead, or nil, as util/check.lua has it.
 function regions.one(value)
-	if type(value) ~= "string" or not regions.check(value, "") then return "the name of a region" end
+	if type(value) ~= "string" or not regions.check(value, "") then return "a region name" end
 end
 
 function regions.list(value)
-	local words, seen = "a list of regions, each once,", {}
+	local words, seen = "a list of distinct regions", {}
 	if type(value) ~= "table" or #value == 0 then return words end
 	for _, name in ipairs(value) do
 		if seen[name] then return words, nil, check.shown(name) .. " twice" end

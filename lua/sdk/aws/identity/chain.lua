@@ -69,7 +69,7 @@ local function source_of(all, name, seen)
 		if found == false then return bad(name, "it is its own source_profile and has no keys") end
 		return found, why, code
 	elseif from then
-		if not all.profiles[from] then return bad(name, "source_profile: there is no profile %q", from) end
+		if not all.profiles[from] then return bad(name, "source_profile: profile %q not found", from) end
 		local found, why, code = resolve(all, from, seen)
 		if found == false then return bad(name, "source_profile: the profile %q has no credentials", from) end
 		return found, why, code
@@ -78,7 +78,7 @@ local function source_of(all, name, seen)
 		return bad(name, "credential_source: Environment, EcsContainer or Ec2InstanceMetadata expected")
 	end
 	local found, why, code = SOURCES[kind]()
-	if found == false then return bad(name, "credential_source: nothing from %s", kind) end
+	if found == false then return bad(name, "credential_source: %s provided no credentials", kind) end
 	return found, why, code
 end
 
@@ -98,7 +98,7 @@ local function role(all, name, seen)
 		role = profile.role_arn, session = profile.role_session_name, duration = profile.duration_seconds,
 		external_id = profile.external_id, source = ("the role %s of the profile %q"):format(profile.role_arn, name),
 	}
-	if profile.mfa_serial then return bad(name, "mfa_serial: there is nobody here to type a code") end
+	if profile.mfa_serial then return bad(name, "mfa_serial: MFA is not supported, because it needs interactive input") end
 	local from, why, code = source_of(all, name, seen)
 	if not from then return nil, why, code end
 	return sts.assume(o, from)
@@ -112,7 +112,7 @@ function resolve(all, name, seen)
 	if profile[1] then return nil, profile[1], "parse" end
 	local wrong = odd(profile)
 	if wrong then return bad(name, "%s", wrong) end
-	if seen[name] then return bad(name, "its source_profile leads back to it") end
+	if seen[name] then return bad(name, "source_profile forms a loop") end
 	local is_source = next(seen) ~= nil
 	seen[name] = true
 	if is_source and (profile.keys or profile.config_keys) then return own_keys(profile, name) end
@@ -125,7 +125,7 @@ function resolve(all, name, seen)
 	local found, why, code = own_keys(profile, name)
 	if found ~= false then return found, why, code end
 	if profile.sso_session or profile.sso_start_url then
-		return bad(name, "SSO is not supported, since nobody is here to log in; use credential_process")
+		return bad(name, "SSO is not supported, because it needs an interactive login; use credential_process")
 	end
 	return false
 end

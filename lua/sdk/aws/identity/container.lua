@@ -11,7 +11,7 @@ local container = {}
 
 local ECS = "http://169.254.170.2"
 local TIMEOUT, ATTEMPTS, LIMIT = 2, 3, 1 << 20
-local SOURCE = "the container's service"
+local SOURCE = "the container credential endpoint"
 local SECRET = 12 -- letters of what is hidden, at least: "credentials" has eleven
 
 -- The hosts that may be asked for keys without TLS: this machine, and the services of ECS and EKS.
@@ -31,7 +31,7 @@ function container.allowed(url)
 	for _, network in ipairs(ALLOWED) do
 		if net.inside(parsed.host, network) then return true end
 	end
-	return bad(("AWS_CONTAINER_CREDENTIALS_FULL_URI: https is needed to ask %s"):format(parsed.host), "usage")
+	return bad(("AWS_CONTAINER_CREDENTIALS_FULL_URI: https is required for host %s"):format(parsed.host), "usage")
 end
 
 -- The end of the path is a secret itself, an id that nobody can guess or a query: whoever knows it gets the keys.
@@ -43,7 +43,7 @@ end
 local function place()
 	local relative = settings.variable "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"
 	if relative then
-		if relative:sub(1, 1) ~= "/" then return bad("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI: a path expected", "usage") end
+		if relative:sub(1, 1) ~= "/" then return bad("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI must start with /", "usage") end
 		hide(relative)
 		return ECS .. relative
 	end
@@ -68,7 +68,7 @@ local function authorization()
 	end
 	if not text then return false end
 	log.secret(text)
-	if text:find "[\r\n]" then return bad("the authorization token is more than one line", "usage") end
+	if text:find "[\r\n]" then return bad("the authorization token contains a line break", "usage") end
 	return text
 end
 

@@ -29,7 +29,7 @@ local function web_identity()
 		return nil, "credentials from the web identity: AWS_WEB_IDENTITY_TOKEN_FILE is set and AWS_ROLE_ARN is not", "auth"
 	end
 	return sts.web_identity { role = role, file = file, session = settings.variable "AWS_ROLE_SESSION_NAME",
-		source = "the web identity of the environment" }
+		source = "the web identity in AWS_WEB_IDENTITY_TOKEN_FILE" }
 end
 
 local function find()
@@ -40,7 +40,7 @@ local function find()
 	local keys, why, code = instance.get()
 	if keys then return keys end
 	return nil, ("no AWS credentials: none in the environment (AWS_ACCESS_KEY_ID, AWS_WEB_IDENTITY_TOKEN_FILE), "
-		.. "in the profile %q or from a container's service; %s"):format(profiles.name(), why), code
+		.. "in the profile %q or from a container credential endpoint; %s"):format(profiles.name(), why), code
 end
 
 -- When the next keys are to be fetched.
@@ -62,13 +62,13 @@ local fetch = task.shared(function()
 	if keys then
 		memo = { keys = keys, due = due(keys) }
 		if keys.expires and keys.expires <= clock.now() then
-			log.warn(("the credentials from %s have expired according to this machine's clock, and are still used")
+			log.warn(("AWS credentials from %s have expired by the local clock; using them anyway")
 				:format(keys.source))
 		end
 		return keys
 	end
 	if not usable(memo) then return nil, why, code end
-	log.warn(("%s; the present credentials from %s are still used"):format(why, memo.keys.source))
+	log.warn(("%s; continuing with the cached credentials from %s"):format(why, memo.keys.source))
 	memo.due = task.now() + AGAIN
 	return memo.keys
 end)

@@ -15,11 +15,11 @@ local function role_name()
 	local text
 	text, why, code = metadata.get(PATH, { fresh = true })
 	if not text then
-		if code == "missing" then why = why .. "; no instance profile is attached to this machine" end
+		if code == "missing" then why = why .. "; no instance profile is attached to this instance" end
 		return nil, why, code
 	end
 	name = text:match "^%s*([%w+=,.@_-]+)"
-	if not name then return nil, ("metadata %s: it does not name a role"):format(PATH), "parse" end
+	if not name then return nil, ("metadata %s: the response has no IAM role name"):format(PATH), "parse" end
 	return name
 end
 

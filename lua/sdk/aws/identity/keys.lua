@@ -13,8 +13,8 @@ local SHOWN = 200 -- bytes of what a source says itself
 local function wrong(what, value, longest)
 	if value == nil or value == json.null or value == "" then return what .. " is missing" end
 	if type(value) ~= "string" or #value > longest or value:find "[^!-~]" then
-		local blank = type(value) == "string" and value:find "%s" and ": there is a blank or the end of a line in it" or ""
-		return ("%s is there but malformed%s"):format(what, blank)
+		local blank = type(value) == "string" and value:find "%s" and ": it contains whitespace" or ""
+		return ("%s is malformed%s"):format(what, blank)
 	end
 end
 
@@ -26,7 +26,7 @@ function keys.make(source, o)
 		if type(secret) == "string" then log.secret(secret) end
 	end
 	local problem = wrong("the access key", o.access_key, 128) or wrong("the secret key", o.secret_key, 256)
-		or token and wrong("the token", token, TOKEN_MOST)
+		or token and wrong("the session token", token, TOKEN_MOST)
 	if problem then return nil, ("credentials from %s: %s"):format(source, problem), "auth" end
 	local expires = type(o.expires) == "string" and date.parse(o.expires) or nil
 	if o.expires ~= nil and o.expires ~= json.null and not expires then
@@ -43,7 +43,7 @@ end
 function keys.decode(source, text)
 	local t = json.decode(text)
 	if type(t) ~= "table" then
-		return nil, ("credentials from %s: the answer is not a JSON object"):format(source), "parse"
+		return nil, ("credentials from %s: the response is not a JSON object"):format(source), "parse"
 	end
 	local code = t.Code or t.code
 	if type(code) == "string" and code ~= "Success" then

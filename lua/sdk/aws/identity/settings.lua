@@ -33,7 +33,7 @@ end
 -- A line that is indented below a key of the shared files is a part of its value, and may hold a secret.
 local function one_line(value, where)
 	if not value:find "[\r\n]" then return value, where end
-	return nil, ("%s: one line is expected, not %s"):format(where, check.shown(value)), "usage"
+	return nil, ("%s: expected a single line, got %s"):format(where, check.shown(value)), "usage"
 end
 
 -- A setting, and where it was found -> text, where | nil: not set | nil, message, code
@@ -48,9 +48,9 @@ function settings.text(name)
 	if not profile and name ~= "AWS_REGION" and code ~= "usage" then return nil end
 	if not profile then return nil, why, code end
 	value = profile[KEYS[name]]
-	local where = ("%s of the profile %q"):format(KEYS[name], (profiles.name()))
+	local where = ("%s in profile %q"):format(KEYS[name], (profiles.name()))
 	if type(value) == "table" then
-		return nil, where .. ": it has no value but the lines that are indented below it", "usage"
+		return nil, where .. ": expected a value on the same line, got an indented block", "usage"
 	end
 	if value and value ~= "" then return one_line(value, where) end
 end
@@ -63,7 +63,7 @@ function settings.is_base(value, where)
 	local authority = value:match "^(https?://[^/?#]+)[^?#]*$"
 	if authority and net.url(authority) then return true end
 	local shown = value:gsub("[?#].*", "..."):gsub("^(%a*:?/*).*@", "%1...@")
-	return nil, ("%s: http://HOST or https://HOST is expected, not %s"):format(where, check.shown(shown)), "usage"
+	return nil, ("%s: expected http://HOST or https://HOST, got %s"):format(where, check.shown(shown)), "usage"
 end
 
 -- A setting that is true or false -> boolean | nil, message, code
@@ -73,7 +73,7 @@ function settings.flag(name)
 	if code then return nil, where, code end
 	local word = value and value:lower()
 	if word and word ~= "true" and word ~= "false" then
-		return nil, ("%s: true or false is expected, not %s"):format(where, check.shown(value)), "usage"
+		return nil, ("%s: expected true or false, got %s"):format(where, check.shown(value)), "usage"
 	end
 	return word == "true"
 end
@@ -87,7 +87,7 @@ function settings.number(name, default, whole)
 	local n = value and tonumber(value) or default
 	if value and not tonumber(value) or n <= 0 or n ~= n or n > 1e6 or whole and n % 1 ~= 0 then
 		local kind = whole and "whole number" or "number"
-		return nil, ("%s: a %s above 0 is expected, not %s"):format(where, kind, check.shown(value)), "usage"
+		return nil, ("%s: expected a positive %s, got %s"):format(where, kind, check.shown(value)), "usage"
 	end
 	return n
 end
