@@ -156,10 +156,10 @@ describe("register.all", function()
 			"unknown key chnged; did you mean changed?", "usage" },
 		{ "fails", function() return nil, "the zone is gone", "missing" end, "the zone is gone", "missing" },
 		{ "raises", function() error "oh" end, "oh", "usage" },
-		{ "returns something else", function() return true end, "a registration, which is", "usage" },
-		{ "returns half of it", function() return { what = "x", values = {} } end, "no registration", "usage" },
+		{ "returns something else", function() return true end, "a table { what, values, wanted, changed } expected", "usage" },
+		{ "returns half of it", function() return { what = "x", values = {} } end, "invalid result", "usage" },
 		{ "does not say what it is", function() return { values = {}, wanted = {} } end, "what: a non-empty, single-line string expected, got nothing", "usage" },
-		{ "hangs", function() task.sleep(600) end, " s, by the function at spec/cluster/registration_spec.lua:", "timeout" },
+		{ "hangs", function() task.sleep(600) end, " s in the registrar at spec/cluster/registration_spec.lua:", "timeout" },
 	}
 	for _, case in ipairs(wrong) do
 		it("goes on when one " .. case[1], function()
@@ -238,7 +238,7 @@ describe("register.finish", function()
 		end
 		local ok, why = finish(always())
 		assert.same({ nil, 3 }, { ok, looks })
-		assert.matches("^dns changed again right after it was written: ", why)
+		assert.matches("^dns changed again right after it was written; ", why)
 		assert.is_true((finish(always(true))))
 
 		local run = { policy = { etcd = ETCD, register = { always() } }, memory = {}, once = once.new() }
@@ -253,7 +253,7 @@ describe("register.finish", function()
 
 	it("says once what became of each", function()
 		local answers = { { changed = true }, { changed = false } }
-		assert.same({ "info: dns is registered: 1", "info: dns needs no change: 1" }, (scratch.logged(finish, function()
+		assert.same({ "info: dns is registered: 1", "info: dns is up to date: 1" }, (scratch.logged(finish, function()
 			return registration(table.remove(answers, 1))()
 		end)))
 		local lines = scratch.logged(finish, function() return nil, "slower", "throttled" end)
@@ -308,7 +308,7 @@ describe("register.finish", function()
 		end } } }
 		look.begin = begin
 		assert.same({ true, { thorough = true, timeout = 10 }, "a b c" }, { done, asked, members })
-		assert.same({ nil, "the policy has no register" }, { register.now { policy = {} } })
+		assert.same({ nil, "the policy does not set `register`" }, { register.now { policy = {} } })
 	end)
 
 	describe("of a keeper", function()
@@ -370,6 +370,6 @@ describe("register.finish", function()
 			return nil, "timed out after 20 s", "timeout"
 		end)
 		assert.same({ nil, 2 }, { ok, tries })
-		assert.equal("register[1] is not registered: timed out after 20 s; before that: dns prod: slower", why)
+		assert.equal("register[1] is not registered: timed out after 20 s; previous error: dns prod: slower", why)
 	end)
 end)

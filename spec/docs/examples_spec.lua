@@ -177,7 +177,7 @@ ETCD_PEER_KEY_FILE=/pk
 		refuses("sky-uk", "aws -r lb", "-r lb needs --lb-target-group-name")
 		refuses("sky-uk", "aws -rroute53", "-r route53 needs --r53-zone-id")
 		refuses("sky-uk", "-route53-zone-id Z1", "-route53-zone-id needs -domain-name")
-		refuses("sky-uk", "--version", "ask etcd-bootstrap --version")
+		refuses("sky-uk", "--version", "run etcd-bootstrap --version")
 	end)
 
 	describe("etcd-aws-cluster", function()
@@ -337,7 +337,7 @@ ETCD_PROXY="on"
 				.. "-vmodule a=1 -log_backtrace_at a.go:1 -log_dir /var/log" .. HTTP)
 			log.warn = warn
 			assert.truthy(p)
-			assert.matches("^%-stderrthreshold changes nothing", said[1])
+			assert.matches("^%-stderrthreshold is ignored", said[1])
 			assert.equal(4, #said)
 		end)
 
@@ -376,7 +376,7 @@ ETCD_PROXY="on"
 			local p = load("stups", "", { ETCD_DATA_DIR = "/dev/shm/data" })
 			log.warn = warn
 			assert.truthy(p)
-			assert.same({ "/dev/shm is kept in memory: etcd's data is lost when this machine stops; mount a disk there" }, said)
+			assert.same({ "/dev/shm is a tmpfs, so etcd's data is lost when this node stops; mount a disk there" }, said)
 		end)
 
 		it("uses public names and addresses between regions", function()
@@ -386,6 +386,6 @@ ETCD_PROXY="on"
 			assert.equal(2, #load("stups", "", { ACTIVE_REGIONS = "eu-west-1", HOSTED_ZONE = "example.com" }).register)
 		end)
 
-		refuses("stups", "", "regions: a list of regions, each once, expected", { ACTIVE_REGIONS = "eu-west-1,eu-west-1" })
+		refuses("stups", "", "regions: a list of distinct regions expected", { ACTIVE_REGIONS = "eu-west-1,eu-west-1" })
 	end)
 end)

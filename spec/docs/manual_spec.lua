@@ -30,11 +30,11 @@ describe("the manual's unit", function()
 	end)
 end)
 
-describe("the page on AWS", function()
+describe("the Lua API reference", function()
 	it("has every function of aws.s3, and no other", function()
-		local file <close> = assert(io.open "docs/aws.md")
+		local file <close> = assert(io.open "docs/reference/lua-api.md")
 		local written, there = {}, {}
-		for name in file:read "a":gmatch "\n| `aws%.s3%.(%l+)%(" do written[name] = true end
+		for name in file:read "a":gmatch "`s3%.(%l+)" do written[name] = true end
 		for name in pairs(require "sdk.aws.s3") do there[name] = true end
 		assert.same(there, written)
 	end)

@@ -21,11 +21,11 @@ local BINARY = os.getenv "ETCD_BOOTSTRAP" or "build/etcd-bootstrap"
 local ADDRESSES = "127.71.0."
 local DOCUMENTS = {
 	"docs/reference/safety.md", "docs/reference/decision-rules.md",
-	"README.md", "docs/manual.md", "docs/aws.md", "docs/guides/vsphere.md", "docs/reference/outputs.md", "docs/guides/testing.md",
+	"README.md", "docs/manual.md", "docs/guides/aws.md", "docs/guides/vsphere.md", "docs/reference/outputs.md", "docs/guides/testing.md",
 	"docs/guides/recording.md", "docs/reference/supervisor.md", "docs/reference/metrics.md",
-	"docs/runbooks/upgrade.md", "docs/runbooks/replacing-nodes.md", "docs/reference/backups.md", "docs/reference/providers.md", "docs/dns.md",
+	"docs/runbooks/upgrade.md", "docs/runbooks/replacing-nodes.md", "docs/reference/backups.md", "docs/reference/providers.md",
 	"docs/guides/docker.md", "docs/guides/kubernetes.md",
-	"docs/cookbook.md",
+	"examples/README.md", "docs/reference/aws.md", "docs/reference/registration.md", "docs/guides/migration.md",
 }
 
 -- The fenced blocks of a document: {kind, text, line}[]
@@ -242,7 +242,7 @@ local function policies(text)
 end
 
 describe("the manual", function()
-	for _, document in ipairs { "docs/manual.md", "docs/aws.md", "docs/guides/vsphere.md", "docs/reference/outputs.md",
+	for _, document in ipairs { "docs/manual.md", "docs/guides/vsphere.md", "docs/reference/outputs.md",
 		"docs/reference/supervisor.md", "docs/runbooks/upgrade.md" } do
 		it("has only Lua that loads, and policies that check: " .. document, function()
 			local here, checked = scratch.new(), 0

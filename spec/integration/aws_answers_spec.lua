@@ -35,7 +35,7 @@ end
 local function tells(w, one, words, env, seconds)
 	local code, all = plan(w, one, env, seconds or 5)
 	assert.equal(3, code, all)
-	assert.is_nil(all:find("settled", 1, true), all)
+	assert.is_nil(all:find("must stay unchanged", 1, true), all)
 	for _, word in ipairs(words) do
 		assert.is_truthy(all:find(word, 1, true), ("%q is said: %s"):format(word, all))
 	end
@@ -224,7 +224,7 @@ cloud.describe("A4 trouble that passes, and trouble that does not", function(it)
 		tells(w, one, { "RequestLimitExceeded" }, nil, 2)
 		c:heal()
 		c:fault { action = "DescribeInstances", html = true }
-		tells(w, one, { "ec2", "it is asked again" }, nil, 2)
+		tells(w, one, { "ec2", "retrying" }, nil, 2)
 		assert.is_true(#c:log(ME) >= 3)
 	end)
 

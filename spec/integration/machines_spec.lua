@@ -87,10 +87,10 @@ cloud.describe("A6 machines", function(it)
 	it("of no group, or one that does not exist, are unknown", function(w, c)
 		local one = c:instance { tags = { role = "etcd" } }
 		local _, why, code = run(w, c, one, "aws.asg()")
-		assert.truthy(why:find(one.id .. ", is in no Auto Scaling group", 1, true), why)
+		assert.truthy(why:find(one.id .. " is not in an Auto Scaling group", 1, true), why)
 		assert.equal("missing", code)
 		_, why, code = run(w, c, one, "aws.asg { name = 'etc' }")
-		assert.truthy(why:find("there is no Auto Scaling group \"etc\"", 1, true), why)
+		assert.truthy(why:find("Auto Scaling group \"etc\" not found", 1, true), why)
 		assert.equal("missing", code)
 	end)
 

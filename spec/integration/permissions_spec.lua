@@ -1,4 +1,4 @@
--- permissions_spec.lua - the smallest policies of docs/aws.md: what AWS was asked, by the proxy's log, is
+-- permissions_spec.lua - the smallest policies of docs/reference/aws.md: what AWS was asked, by the proxy's log, is
 -- exactly what each allows, and it is enough where moto checks it.
 -- SPDX-License-Identifier: MIT
 
@@ -11,7 +11,7 @@ local world = require "spec.integration.world"
 
 -- The policy below a heading of the manual, JSON.
 local function policy(heading)
-	local text = assert(world.read(world.here .. "/docs/aws.md"))
+	local text = assert(world.read(world.here .. "/docs/reference/aws.md"))
 	local section = assert(text:match("\n### " .. heading:gsub("%p", "%%%0") .. "\n(.-)\n```\n"), heading)
 	return assert(section:match "```json\n(.*)$", heading)
 end
@@ -59,10 +59,10 @@ cloud.describe("the permissions", function(it)
 		end)
 	end
 
-	finds_machines("Of a group", "etcd", "aws.asg()")
-	finds_machines("Of a group", nil, "aws.asg { name = \"etcd\" }")
-	finds_machines("Of a group that the metadata does not name", nil, "aws.asg()")
-	finds_machines("Of tags", nil, "aws.tags { role = \"etcd\" }", { role = "etcd" })
+	finds_machines("Auto Scaling group or stack", "etcd", "aws.asg()")
+	finds_machines("Auto Scaling group or stack", nil, "aws.asg { name = \"etcd\" }")
+	finds_machines("aws.asg() without instance metadata tags", nil, "aws.asg()")
+	finds_machines("Tags", nil, "aws.tags { role = \"etcd\" }", { role = "etcd" })
 
 	-- A cluster of one on a machine of EC2 that a list of the test's own names.
 	local function founded(w, c, role, marker)
@@ -79,21 +79,21 @@ cloud.describe("the permissions", function(it)
 		assert.is_nil(run:log():find("warn", 1, true), run:log())
 	end
 
-	it("Of the marker in S3", function(w, c)
+	it("S3 marker", function(w, c)
 		c.moto:rest("s3", "PUT", "/etcd-prod", ("<CreateBucketConfiguration><LocationConstraint>%s</LocationConstraint>"
 			.. "</CreateBucketConfiguration>"):format(moto.region))
-		local one = founded(w, c, only(c, "Of the marker in S3"), "s3 { bucket = \"etcd-prod\", key = \"marker.json\" }")
+		local one = founded(w, c, only(c, "S3 marker"), "s3 { bucket = \"etcd-prod\", key = \"marker.json\" }")
 		finish(w, one)
-		local actions = allowed(policy "Of the marker in S3")
+		local actions = allowed(policy "S3 marker")
 		assert.equal("s3:ListBucket", table.remove(actions, 2))
 		assert.same(actions, asked(c))
 		assert.is_truthy(c.moto:rest("s3", "GET", "/etcd-prod/marker.json"):find('"confirmed":true', 1, true))
 	end)
 
-	it("Of backups in S3", function(w, c)
+	it("S3 backups", function(w, c)
 		c.moto:rest("s3", "PUT", "/etcd-prod", ("<CreateBucketConfiguration><LocationConstraint>%s</LocationConstraint>"
 			.. "</CreateBucketConfiguration>"):format(moto.region))
-		local one = founded(w, c, only(c, "Of backups in S3"))
+		local one = founded(w, c, only(c, "S3 backups"))
 		for i = 1, 7 do w:must_put(one.id, "k" .. i, ("v"):rep(1000000)) end -- more than one part of an upload
 		local more = { policy = { backup = "{ to = s3 { bucket = \"etcd-prod\", prefix = \"backups/\" }, keep = 1 }" } }
 		for _ = 1, 2 do
@@ -112,32 +112,32 @@ cloud.describe("the permissions", function(it)
 	end)
 
 	-- moto refuses every GET to Route 53 once it checks signatures.
-	it("Of Route 53", function(w, c)
+	it("Route 53", function(w, c)
 		local text = c.moto:rest("route53", "POST", "/2013-04-01/hostedzone", "<CreateHostedZoneRequest "
 			.. "xmlns=\"https://route53.amazonaws.com/doc/2013-04-01/\"><Name>example.com</Name><CallerReference>1"
 			.. "</CallerReference></CreateHostedZoneRequest>")
 		local one = founded(w, c)
 		finish(w, one, ("{ route53 { zone = %q, name = \"etcd.example.com\", srv = true, members = true } }"):format(
 			moto.values(text, "Id")[1]))
-		assert.same(allowed(policy "Of Route 53"), asked(c))
+		assert.same(allowed(policy "Route 53"), asked(c))
 	end)
 
-	it("Of a target group", function(w, c)
+	it("Target group", function(w, c)
 		local function elb(action, params)
 			return c.moto:call("elasticloadbalancing", action, params)
 		end
 		local arn = moto.values(elb("CreateTargetGroup", { Name = "etcd-clients", Protocol = "TCP", Port = 2379,
 			VpcId = c.moto.vpc, TargetType = "ip" }), "TargetGroupArn")[1]
-		local one = founded(w, c, only(c, "Of a target group"))
+		local one = founded(w, c, only(c, "Target group"))
 		-- One that this cluster registered, and whose machine is gone.
 		elb("RegisterTargets", { TargetGroupArn = arn, ["Targets.member.1.Id"] = w.net .. ".99", ["Targets.member.1.Port"] = 2379 })
 		elb("AddTags", { ["ResourceArns.member.1"] = arn, ["Tags.member.1.Key"] = ("etcd-bootstrap/%s.99/2379"):format(w.net),
 			["Tags.member.1.Value"] = etcd.hex(w:members(one.id).cluster_id) })
 		finish(w, one, "{ target_group { name = \"etcd-clients\" } }")
-		assert.same(allowed(policy "Of a target group"), asked(c))
+		assert.same(allowed(policy "Target group"), asked(c))
 	end)
 
-	it("Of security groups", function(w, c)
+	it("Security groups", function(w, c)
 		local id = moto.values(c.moto:call("ec2", "CreateSecurityGroup", { GroupName = "nodes", GroupDescription = "nodes",
 			VpcId = c.moto.vpc, ["TagSpecification.1.ResourceType"] = "security-group", ["TagSpecification.1.Tag.1.Key"] = "role",
 			["TagSpecification.1.Tag.1.Value"] = "etcd" }), "groupId")[1]
@@ -145,13 +145,13 @@ cloud.describe("the permissions", function(it)
 		c.moto:call("ec2", "AuthorizeSecurityGroupIngress", { GroupId = id, ["IpPermissions.1.IpProtocol"] = "tcp",
 			["IpPermissions.1.FromPort"] = 2379, ["IpPermissions.1.ToPort"] = 2380, ["IpPermissions.1.IpRanges.1.CidrIp"] = "192.0.2.1/32",
 			["IpPermissions.1.IpRanges.1.Description"] = "etcd-bootstrap/eu-west-1/i-0123456789abcdef0" })
-		local one = founded(w, c, only(c, "Of security groups"))
+		local one = founded(w, c, only(c, "Security groups"))
 		local open = "aws.ingress { tags = { role = \"etcd\" }, regions = { \"eu-west-1\" } }"
 		finish(w, one, ([[{ function(want)
 			want.instances[1].region, want.instances[1].addresses.public_v4 = "eu-central-1", "192.0.2.2"
 			return %s(want)
 		end }]]):format(open))
-		assert.same(allowed(policy "Of security groups"), asked(c))
+		assert.same(allowed(policy "Security groups"), asked(c))
 		local text = c.moto:call("ec2", "DescribeSecurityGroups", { ["GroupId.1"] = id })
 		assert.same({ "192.0.2.2/32" }, moto.values(text:match "<ipPermissions>.*</ipPermissions>", "cidrIp"))
 	end)

@@ -82,7 +82,7 @@ describe("finish registers", function()
 		has(w, "a b c")
 		code, run = beside(w, "c", "finish", "{ book }")
 		assert.equal(0, code)
-		run:says "book needs no change"
+		run:says "book is up to date"
 		assert.equal("w", world.read(w.root .. "/book.writes"))
 		assert.is_false(registrations((select(2, beside(w, "a", "status", "{ book }", "--json"))))[1].changed)
 
@@ -108,13 +108,13 @@ describe("finish registers", function()
 		has(w, "a b c")
 		run:says "register[1] is not registered: the zone Z1 is unknown"
 		run:says "register[3] is not registered"
-		run:says "etcd works, so `finish` does not fail for this"
+		run:says "etcd is running; run `etcd-bootstrap finish` again"
 
 		code, run = beside(w, "a", "status", "{ silent, book }", "--json")
 		assert.equal(0, code)
 		local list = registrations(run)
 		assert.same({ false, true }, { list[1].ok, list[2].ok })
-		assert.truthy(list[1].why:find("no answer within 5 s", 1, true))
+		assert.truthy(list[1].why:find("timed out after 5 s", 1, true))
 
 		w:stop "b"
 		w:kill "c"
@@ -139,7 +139,7 @@ describe("the event output", function()
 		w:boot_all("a b", { prelude = prelude(w) })
 		w:converge "a b"
 		assert.is_nil(book(w))
-		w.machines.a.run:says "now: no cluster with quorum is seen, so nothing is registered"
+		w.machines.a.run:says "now: registration skipped: no cluster with quorum is reachable"
 
 		w:list { "a", "b", "c" }
 		w:boot("c", { prelude = prelude(w) })
@@ -155,7 +155,7 @@ describe("the event output", function()
 	world.it("without a register in the policy says so, and run asks who registers where nobody does", function(w)
 		w:list { "a" }
 		local _, run = w:ends("a", { "--no-exec", policy = { on = REGISTERS } })
-		run:says "now: the policy has no register"
+		run:says "now: the policy does not set `register`"
 		_, run = w:ends("a", { "--no-exec", prelude = prelude(w), policy = { register = "{ book }" } })
 		run:says "`run` does not register the members"
 		_, run = w:ends("a", { "--no-exec", prelude = prelude(w), policy = { register = "{ book }", finish = "true" } })

@@ -115,7 +115,7 @@ cloud.describe("route53", function(it)
 		assert.same(expected(1, 2, 3), zone_lines(c, id))
 		assert.same({ "ChangeResourceRecordSets 200" }, route53_changes(c))
 		c:forget()
-		finish(w, ids[2], REGISTER):says("route53 " .. NAME .. " needs no change")
+		finish(w, ids[2], REGISTER):says("route53 " .. NAME .. " is up to date")
 		assert.same({}, route53_changes(c))
 
 		w:stop(ids[3])
@@ -133,7 +133,7 @@ cloud.describe("route53", function(it)
 		seed(c, id, "A etcd.example.com 300 10.9.9.9")
 		local function register(more) return ("{ route53 { zone = %q, name = 'etcd', ttl = 300%s } }"):format(id, more or "") end
 		local run = finish(w, ids[1], register())
-		run:says "A record of etcd.example.com that etcd-bootstrap did not write (10.9.9.9)"
+		run:says "A record of etcd.example.com was not written by etcd-bootstrap (10.9.9.9)"
 		assert.same({ "A etcd.example.com 300 10.9.9.9" }, zone_lines(c, id))
 		assert.same({}, route53_changes(c))
 
@@ -154,7 +154,7 @@ cloud.describe("route53", function(it)
 		finish(w, ids[1], REGISTER):says "NoSuchHostedZone"
 		c:fault { service = "route53", hang = true }
 		local run = finish(w, ids[1], REGISTER, "--timeout", "1")
-		run:says "etcd works, so `finish` does not fail for this"
+		run:says "etcd is running; run `etcd-bootstrap finish` again"
 		local code, status = beside(w, ids[1], "status", REGISTER, "--json")
 		assert.equal(0, code)
 		local told = json.decode(status:stdout()).registrations[1]
@@ -207,7 +207,7 @@ cloud.describe("target_group", function(it)
 			assert.same(expected(group), targets(c, arn))
 			assert.same({ "AddTags 200", "RegisterTargets 200" }, group_changes(c))
 			c:forget()
-			finish(w, ids[2], REGISTER):says "needs no change"
+			finish(w, ids[2], REGISTER):says "is up to date"
 			assert.same({}, group_changes(c))
 
 			-- One is silent: the load balancer sees that by itself.

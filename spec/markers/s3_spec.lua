@@ -68,8 +68,8 @@ describe("markers.s3", function()
 
 	it("is in a bucket, under a key or below a prefix", function()
 		local make = require "markers.s3"
-		assert.error_matches(function() make { key = "m" } end, "s3: bucket: the name of a bucket expected, got nothing")
-		assert.error_matches(function() make { prefix = "b/" } end, "s3: bucket: the name of a bucket expected, got nothing")
+		assert.error_matches(function() make { key = "m" } end, "s3: bucket: a bucket name expected, got nothing")
+		assert.error_matches(function() make { prefix = "b/" } end, "s3: bucket: a bucket name expected, got nothing")
 		assert.error_matches(function() make { bucket = "etcd-prod" } end, "s3: key: the marker's key, or for backups a prefix .* expected, got nothing")
 	end)
 

@@ -109,7 +109,7 @@ describe("machines in DNS", function()
 	case("are the targets of one name alone where that is no etcd's own, or the one for TLS", function()
 		local found = assert(ask(srv, { domain = "example.com", service = "etcd-server-ssl", self = "10.0.0.2" }))
 		assert.equal("b.example.com=10.0.0.2 c.example.com=fd00::3", told(found))
-		assert.same({ nil, "srv example.com: there is no SRV record _nothing._tcp.example.com", "missing" },
+		assert.same({ nil, "srv example.com: no SRV record found for _nothing._tcp.example.com", "missing" },
 			{ ask(srv, { domain = "example.com", service = "nothing" }) })
 	end)
 
@@ -132,8 +132,8 @@ describe("machines in DNS", function()
 	end)
 
 	for service, words in pairs {
-		unnamed = "c.example.com has no TXT record", nothing = "there is no SRV record _nothing._tcp.example.com",
-		off = "there is no SRV record", twins = "have the same address", away = "refers to others",
+		unnamed = "c.example.com has no TXT record", nothing = "no SRV record found for _nothing._tcp.example.com",
+		off = "no SRV record found for", twins = "have the same address", away = "returned a referral",
 	} do
 		case("are unknown, with the reason: " .. words, function()
 			local found, problem, code = ask(srv, { domain = "example.com", service = service, txt = service == "unnamed", self = "10.0.0.1" })
@@ -186,7 +186,7 @@ describe("machines in DNS", function()
 			["srv: domain: a non-empty, single-line string expected, got nothing"] = function() srv {} end,
 			["srv: unknown option serwer"] = function() srv { domain = "x", serwer = "127.0.0.1" } end,
 			["srv: server: the ADDRESS or ADDRESS:PORT"] = function() srv { domain = "x", server = "ns.example.com" } end,
-			["names: no host name is given"] = function() names { desired = 3 } end,
+			["names: at least one host name is required"] = function() names { desired = 3 } end,
 			["names: desired: a whole number of instances"] = function() names { "x", desired = 1.5 } end,
 		} do
 			local fine, problem = pcall(make)

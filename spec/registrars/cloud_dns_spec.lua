@@ -69,7 +69,7 @@ served.describe("cloud_dns", function(s)
 		for _, more in ipairs { { routingPolicy = { wrr = {} } }, { rrdatas = json.list {} } } do
 			local _, why, code = settle({}, { build.with({ name = ETCD.name, type = "A", ttl = 60, rrdatas = { "10.0.0.9" } }, more) })
 			assert.equal("conflict", code)
-			assert.matches("one with a routing policy, which etcd-bootstrap does not touch", why, 1, true)
+			assert.matches("part of a routing policy, which etcd-bootstrap never modifies", why, 1, true)
 		end
 	end)
 

@@ -61,11 +61,11 @@ describe("hosts", function()
 	end)
 
 	for title, case in pairs {
-		["a line of somebody else's about the name"] = { "10.9.9.9 www Etcd.Example.com # x\n", "did not write the line" },
-		["a block without an end"] = { BEGIN .. "10.0.0.1 etcd.example.com\n", "one is missing" },
-		["an end without a beginning"] = { END, "one is missing" },
-		["an end before the beginning"] = { END .. BEGIN, "wrong way round" },
-		["two blocks"] = { BEGIN .. END .. BEGIN .. END, "stands there twice" },
+		["a line of somebody else's about the name"] = { "10.9.9.9 www Etcd.Example.com # x\n", "was not written by etcd" },
+		["a block without an end"] = { BEGIN .. "10.0.0.1 etcd.example.com\n", "unpaired" },
+		["an end without a beginning"] = { END, "unpaired" },
+		["an end before the beginning"] = { END .. BEGIN, "out of order" },
+		["two blocks"] = { BEGIN .. END .. BEGIN .. END, "occurs twice" },
 	} do
 		it("leaves the file alone for " .. title, function()
 			local text, done, why, code = after(case[1], want("10.0.0.1"))
@@ -75,7 +75,7 @@ describe("hosts", function()
 	end
 
 	it("needs a name", function()
-		assert.error_matches(function() hosts {} end, "hosts: name: a host's name expected, got nothing")
+		assert.error_matches(function() hosts {} end, "hosts: name: a host name expected, got nothing")
 	end)
 
 	it("makes a file that is not there, but no directory", function()

@@ -60,7 +60,7 @@ describe("rfc2136", function()
 
 	for words, o in pairs {
 		["server: the ADDRESS or ADDRESS:PORT of a name server expected, got nothing"] = { zone = "example.com", name = "etcd" },
-		["zone: a zone's name expected, got nothing"] = { server = "10.0.0.53", name = "etcd" },
+		["zone: a zone name expected, got nothing"] = { server = "10.0.0.53", name = "etcd" },
 		["name: etcd.example.org is not in the zone example.com"] = { server = "10.0.0.53", zone = "example.com", name = "etcd.example.org" },
 	} do
 		it("says " .. words, function()
@@ -72,7 +72,7 @@ describe("rfc2136", function()
 		case("writes nothing below a zone that is kept by " .. where, function()
 			local done, why, code = register("etcd.prod.example.com", "prod NS ns.prod\nns.prod A 127.0.0.1\n", others)
 			assert.same({ nil, "conflict" }, { done, code }, why)
-			assert.matches("prod.example.com is delegated to a zone of its own", why, 1, true)
+			assert.matches("prod.example.com is delegated to another zone", why, 1, true)
 		end)
 	end
 end)

@@ -128,7 +128,7 @@ describe("route53", function()
 		for i = 1, 3 do zone.sets[i] = set("A", ("a%d.example.com."):format(i), "10.9.9.9") end
 		local done, why, code = register {}
 		assert.same({ nil, "parse" }, { done, code })
-		assert.matches("route53 etcd.example.com in the zone Z1: .*no order", why)
+		assert.matches("route53 etcd.example.com in the zone Z1: .*exceeded 50 pages", why)
 	end)
 
 	it("writes what differs in one batch, with what is deleted as it is", function()
@@ -222,7 +222,7 @@ describe("route53", function()
 		zone = { sets = {}, page = 100, order = reversed ".", names = { "www.example.com.", "example.com." } }
 		assert.is_true(assert(register { zone = "Example.com." }).changed)
 		assert.same({ "ListHostedZonesByName", "/2013-04-01/hostedzone/Z2/rrset/" }, { calls[1], zone.place })
-		for names, wanted in pairs { [{ "example.com.", "example.com." }] = "Z1, Z2; give the id", [{ "example.org." }] = "no zone of this name" } do
+		for names, wanted in pairs { [{ "example.com.", "example.com." }] = "Z1, Z2; set zone to an ID", [{ "example.org." }] = "hosted zone not found" } do
 			zone.names = names
 			local done, why = register { zone = "example.com" }
 			assert.is_nil(done)
@@ -231,10 +231,10 @@ describe("route53", function()
 	end)
 
 	local wrong = {
-		{ nil, "a table of options expected" }, { { name = "a" }, "zone: the id or the name of a hosted zone expected, got nothing" },
-		{ { zone = "Z/1", name = "a" }, "zone: " }, { { zone = "Z1" }, "name: a host's name expected, got nothing" },
+		{ nil, "a table of options expected" }, { { name = "a" }, "zone: a hosted zone ID or name expected, got nothing" },
+		{ { zone = "Z/1", name = "a" }, "zone: " }, { { zone = "Z1" }, "name: a host name expected, got nothing" },
 		{ { zone = "Z1", name = "a b" }, "name: " }, { { zone = "Z1", name = "a", tll = 1 }, "unknown option tll; did you mean ttl%?" },
-		{ { zone = "Z1", name = "a", ttl = 1.5 }, "ttl: " }, { { zone = "Z1", name = "a", srv = 1 }, "srv: true, or a list of further names" },
+		{ { zone = "Z1", name = "a", ttl = 1.5 }, "ttl: " }, { { zone = "Z1", name = "a", srv = 1 }, "srv: true, or a list of additional client service names" },
 		{ { zone = "Z1", name = "a", members = "x" }, "members: true, or" },
 	}
 	for i, case in ipairs(wrong) do

@@ -114,7 +114,7 @@ describe("target_group.compare", function()
 
 	it("does nothing where a member has no such id", function()
 		local plan, why, code = compare { { { name = "a", address = "10.0.0.1" } }, {}, {}, {}, {}, { kind = "instance" } }
-		assert.same({ nil, "the instance of member a is not known", "missing" }, { plan, why, code })
+		assert.same({ nil, "the instance of member a is unknown", "missing" }, { plan, why, code })
 	end)
 end)
 
@@ -208,11 +208,11 @@ describe("target_group at a load balancer", function()
 	end)
 
 	for title, case in pairs {
-		["no such group"] = { function() balancer.groups = {} end, "0 groups have that name", "missing" },
-		["two of them"] = { function() balancer.groups = { GROUP, GROUP } end, "2 groups have that name", "missing" },
+		["no such group"] = { function() balancer.groups = {} end, "expected one target group, found 0", "missing" },
+		["two of them"] = { function() balancer.groups = { GROUP, GROUP } end, "expected one target group, found 2", "missing" },
 		["a group of functions"] = { function() balancer.groups = { { TargetGroupArn = "arn:g", TargetType = "lambda" } } end,
-			"it takes targets of type lambda", "usage" },
-		["a target without an id"] = { function() balancer.targets = { {} } end, "a target in the answer has no id", "parse" },
+			"unsupported target type lambda", "usage" },
+		["a target without an id"] = { function() balancer.targets = { {} } end, "a target in the response has no Id", "parse" },
 		["targets that may not be read"] = { function() balancer.denied = { DescribeTargetHealth = true } end, "DescribeTargetHealth: no", "denied" },
 		["targets that may not be changed"] = { function() balancer.denied = { RegisterTargets = true } end, "RegisterTargets: no", "denied" },
 	} do

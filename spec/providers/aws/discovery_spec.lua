@@ -100,14 +100,14 @@ describe("providers.aws", function()
 		local list, why, code = aws.asg() {}
 		assert.is_nil(list)
 		assert.equal("missing", code)
-		assert.truthy(why:find(SELF .. ", is in no Auto Scaling group in here-1", 1, true), why)
+		assert.truthy(why:find(SELF .. " is not in an Auto Scaling group in here-1", 1, true), why)
 	end)
 
 	it("says that there is no such group", function()
 		local list, why, code = aws.asg { name = "etc" } {}
 		assert.is_nil(list)
 		assert.equal("missing", code)
-		assert.truthy(why:find("there is no Auto Scaling group \"etc\" in here-1", 1, true), why)
+		assert.truthy(why:find("Auto Scaling group \"etc\" not found in here-1", 1, true), why)
 	end)
 
 	it("asks everything of a step at once", function()
@@ -251,7 +251,7 @@ describe("providers.aws", function()
 
 	it("says that it is in no stack", function()
 		function said.request() return described(machine(SELF)) end
-		assert.same({ nil, "aws.stack: this machine, i-0000000a, has no tag aws:cloudformation:stack-name: name the stack", "missing" },
+		assert.same({ nil, "aws.stack: instance i-0000000a has no tag aws:cloudformation:stack-name; set name to the stack's name", "missing" },
 			{ aws.stack() {} })
 	end)
 
@@ -272,7 +272,7 @@ describe("providers.aws", function()
 		end end, "throttled", "throttled" },
 		{ "an instance without an id", function() said.request = function(o)
 			return o.action == "DescribeInstances" and described { instanceState = { name = "running" } } or everything(o)
-		end end, "EC2 lists an instance without an id", "parse" },
+		end end, "EC2 returned an instance without an ID", "parse" },
 	}
 	for _, case in ipairs(failures) do
 		it("is unknown without " .. case[1], function()
@@ -300,15 +300,15 @@ describe("providers.aws", function()
 		{ "asg", "etcd", "aws.asg: a table of options expected" }, { "asg", { nmae = "x" }, "aws.asg: unknown option nmae; did you mean name" },
 		{ "asg", { name = "" }, "aws.asg: name: a non-empty, single-line string" }, { "asg", { name = 7 }, "aws.asg: name: a non-empty, single-line string" },
 		{ "asg", { name = "x", region = "a", regions = { "a" } }, "region or regions, not both" },
-		{ "asg", { region = "here-1" }, "name the group as well as the region" },
-		{ "asg", { name = "x", region = "eu west" }, "aws.asg: region: the name of a region expected, got \"eu west\"" },
-		{ "asg", { name = "x", regions = {} }, "aws.asg: regions: a list of regions, each once, expected" },
-		{ "asg", { name = "x", regions = { "a", "a" } }, "each once, expected, got \"a\" twice" },
-		{ "asg", { name = "x", regions = { 1 } }, "aws.asg: regions: a list of regions, each once, expected, got 1" },
-		{ "tags", nil, "aws.tags: a table of options expected" }, { "tags", {}, "one tag at least" },
+		{ "asg", { region = "here-1" }, "name is required with region or regions" },
+		{ "asg", { name = "x", region = "eu west" }, "aws.asg: region: a region name expected, got \"eu west\"" },
+		{ "asg", { name = "x", regions = {} }, "aws.asg: regions: a list of distinct regions expected" },
+		{ "asg", { name = "x", regions = { "a", "a" } }, "distinct regions expected, got \"a\" twice" },
+		{ "asg", { name = "x", regions = { 1 } }, "aws.asg: regions: a list of distinct regions expected, got 1" },
+		{ "tags", nil, "aws.tags: a table of options expected" }, { "tags", {}, "at least one tag" },
 		{ "tags", { "etcd" }, "aws.tags: 1: a key is missing before \"etcd\"" },
-		{ "tags", { role = { "a" } }, "aws.tags: role: the value of a tag" }, { "tags", { regions = { "a" } }, "one tag at least" },
-		{ "tags", { role = "x", regions = "a" }, "aws.tags: regions: a list of regions, each once, expected" },
+		{ "tags", { role = { "a" } }, "aws.tags: role: a string tag value" }, { "tags", { regions = { "a" } }, "at least one tag" },
+		{ "tags", { role = "x", regions = "a" }, "aws.tags: regions: a list of distinct regions expected" },
 	}
 	for _, case in ipairs(wrong) do
 		it("refuses what is wrong in the policy: " .. case[3], function()

@@ -108,12 +108,12 @@ describe("a list of machines", function()
 				if one.id == id(name) then return one.why end
 			end
 		end
-		assert.equal("is not in the group etcd of here", why({ known = "a", selected = "b", group = group "b" }, "a"))
+		assert.equal("is not in the group etcd in here", why({ known = "a", selected = "b", group = group "b" }, "a"))
 		assert.equal("is Terminating:Wait in the group etcd", why({ selected = "a b", group = group "a b=Terminating:Wait" }, "b"))
 		assert.equal('has no tag role = "etcd"', why({ known = "a", tags = { role = "etcd" } }, "a"))
-		assert.equal('has the tag role = "web", and "etcd" is asked for',
+		assert.equal('has the tag role = "web" instead of "etcd"',
 			why({ known = "a", more = { tags = { a = "b", role = "web" } }, tags = { a = "b", role = "etcd" } }, "a"))
-		assert.equal("is in there, and only here is asked", why({ selected = "b", tags = { role = "etcd" },
+		assert.equal("is in there, but discovery covers only here", why({ selected = "b", tags = { role = "etcd" },
 			elsewhere = { region = "there", selected = {}, known = machines "a" } }, "a"))
 		assert.is_nil(why({ selected = "a b:leaving", group = group "ab" }, "b"))
 	end)
@@ -132,10 +132,10 @@ describe("a list of machines", function()
 		{ "several of the group, the first of which is named", { selected = "a", group = group "abcd" }, id "b" .. " is in the group" },
 		{ "one that is leaving the group, and EC2 does not list it", { selected = "a b", group = group "ab c=Terminating" }, id "c" .. " is in the group" },
 		{ "one of the group that EC2 knows by id alone", { selected = "a b", known = "c", group = group "abc", missing = { id "c" } },
-			id "c" .. " belongs to them" },
+			id "c" .. " matches, but" },
 		{ "one that has the tags and was not selected", { selected = "a", known = "b", known_more = { tags = { role = "etcd", x = "y" } },
-			tags = { role = "etcd" }, missing = { id "b" } }, id "b" .. " belongs to them" },
-		{ "myself, by id alone", { selected = "b", known = "a", group = group "ab" }, id "a" .. " belongs to them" },
+			tags = { role = "etcd" }, missing = { id "b" } }, id "b" .. " matches, but" },
+		{ "myself, by id alone", { selected = "b", known = "a", group = group "ab" }, id "a" .. " matches, but" },
 		{ "one without an address", { parts = { { region = "here", known = {}, group = group "ab",
 			selected = { machine "a", machine("b", "booting", { addresses = {} }) } } } }, id "b" .. " has no address yet" },
 	}

@@ -92,12 +92,12 @@ end)
 describe("aws.ingress", function()
 	local TAGS, REGIONS = { role = "etcd" }, { "east-1" }
 	local wrong = {
-		{ nil, "a table of options expected" }, { { regions = REGIONS }, "tags: tags by name" },
-		{ { tags = { "etcd" }, regions = REGIONS }, "tags: tags by name" }, { { tags = TAGS }, "regions: a list of regions" },
-		{ { tags = TAGS, regions = REGIONS, ports = { 2380, 2379 } }, "ports: the first and the last port" },
-		{ { tags = TAGS, regions = REGIONS, ports = { 2379 } }, "ports: the first and the last port" },
-		{ { tags = TAGS, regions = REGIONS, ports = { 0, 2380 } }, "ports: the first and the last port" },
-		{ { tags = TAGS, regions = REGIONS, ports = 2379 }, "ports: the first and the last port" },
+		{ nil, "a table of options expected" }, { { regions = REGIONS }, "tags: a map of tags" },
+		{ { tags = { "etcd" }, regions = REGIONS }, "tags: a map of tags" }, { { tags = TAGS }, "regions: a list of distinct regions" },
+		{ { tags = TAGS, regions = REGIONS, ports = { 2380, 2379 } }, "ports: a port range" },
+		{ { tags = TAGS, regions = REGIONS, ports = { 2379 } }, "ports: a port range" },
+		{ { tags = TAGS, regions = REGIONS, ports = { 0, 2380 } }, "ports: a port range" },
+		{ { tags = TAGS, regions = REGIONS, ports = 2379 }, "ports: a port range" },
 		{ { tags = TAGS, regions = REGIONS, port = 1 }, "unknown option port; did you mean ports%?" },
 	}
 	for i, case in ipairs(wrong) do
@@ -179,14 +179,14 @@ describe("aws.ingress", function()
 
 	it("says whose public address is missing", function()
 		local open = ingress { tags = TAGS, regions = REGIONS }
-		assert.same({ nil, "aws.ingress: machine a has no public address, by which other regions could let it in", "missing" },
+		assert.same({ nil, "aws.ingress: instance a has no public IPv4 address to allow in the other regions", "missing" },
 			{ open { members = {}, instances = { { id = "a", region = "west-1", state = "live", addresses = {} } } } })
 	end)
 end)
 
 describe("the manual's policy for several regions", function()
 	it("lets a machine in when it runs, and changes nothing where somebody only looks", function()
-		local file <close>, opened = assert(io.open "docs/aws.md"), 0
+		local file <close>, opened = assert(io.open "docs/guides/aws.md"), 0
 		local text = assert(file:read "a":match "```lua\n(%-%- regions%.lua.-)```")
 		local list = { instances = {} }
 		local aws = {

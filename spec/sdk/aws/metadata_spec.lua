@@ -104,7 +104,7 @@ describe("sdk.aws.metadata", function()
 	it("speaks of the hop limit when the token was lost and is needed, and tries again next time", function()
 		impatient()
 		service:say(token({ ["do"] = "hang" }, { body = "T" }), guarded(ID, "T", "i-1"), REFUSED)
-		fails(ID, "auth", "metadata " .. ID, "hop limit", "raise it to 2")
+		fails(ID, "auth", "metadata " .. ID, "hop limit", "hop limit to 2")
 		assert.equal("i-1", metadata.get(ID))
 	end)
 
@@ -121,7 +121,7 @@ describe("sdk.aws.metadata", function()
 		service:say(token { status = 400 }, page(ID, { body = "i-1" }))
 		fails(ID, "http", "status 400")
 		env.AWS_EC2_METADATA_SERVICE_ENDPOINT = service.refused
-		fails(ID, "refused", service.refused .. "/latest/api/token", "only a machine on EC2 has this service")
+		fails(ID, "refused", service.refused .. "/latest/api/token", "check that this node is an EC2 instance")
 	end)
 
 	it("takes no page for a token", function()
@@ -167,13 +167,13 @@ describe("sdk.aws.metadata", function()
 		env.AWS_EC2_METADATA_DISABLED, env.AWS_METADATA_SERVICE_TIMEOUT = nil, "never"
 		fails(ID, "usage", "AWS_METADATA_SERVICE_TIMEOUT")
 		env.AWS_METADATA_SERVICE_TIMEOUT, env.AWS_METADATA_SERVICE_NUM_ATTEMPTS = nil, "0.5"
-		fails(ID, "usage", 'AWS_METADATA_SERVICE_NUM_ATTEMPTS: a whole number above 0 is expected, not "0.5"')
+		fails(ID, "usage", 'AWS_METADATA_SERVICE_NUM_ATTEMPTS: expected a positive whole number, got "0.5"')
 		env.AWS_METADATA_SERVICE_NUM_ATTEMPTS = nil
 		env.AWS_EC2_METADATA_SERVICE_ENDPOINT, env.AWS_METADATA_SERVICE_TIMEOUT = nil, nil
 		env.AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE = "IPv5"
 		fails(ID, "usage", "AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE", "IPv5")
 		env.AWS_PROFILE = "nobody"
-		assert.matches('^AWS_PROFILE: there is no profile "nobody"', (select(2, metadata.get(ID))))
+		assert.matches('^AWS_PROFILE: profile "nobody" not found', (select(2, metadata.get(ID))))
 		assert.same({}, service:asked())
 	end)
 

@@ -1,4 +1,4 @@
--- docs/dns.md: what it tells the owner of a name server to type makes a zone that takes the updates of the policy there.
+-- docs/reference/registration.md: what it tells the owner of a name server to type makes a zone that takes the updates of the policy there.
 -- SPDX-License-Identifier: MIT
 local bind = require "spec.support.bind"
 local fs = require "core.fs"
@@ -6,10 +6,8 @@ local proc = require "core.proc"
 local scratch = require "spec.support.scratch"
 local task = require "core.task"
 
-local OPTIONS <const> = { "rfc2136", "hosts" }
-
-describe("docs/dns.md", function()
-	local text = assert(fs.read "docs/dns.md")
+describe("docs/reference/registration.md", function()
+	local text = assert(fs.read "docs/reference/registration.md")
 
 	it("sets up a zone that the registrar can write", function()
 		local missing = bind.missing()
@@ -36,20 +34,5 @@ describe("docs/dns.md", function()
 	it("has an example that is right", function()
 		local checked = assert(proc.run { os.getenv "ETCD_BOOTSTRAP" or "build/etcd-bootstrap", "check", "examples/dns.lua", timeout = 20 })
 		assert.same({ 0, "examples/dns.lua: ok\n" }, { checked.status, checked.stdout }, checked.stderr)
-	end)
-
-	it("has policies that load", function()
-		local free = {}
-		for _, name in ipairs(OPTIONS) do
-			free[name] = require("registrars." .. name)
-		end
-		local count = 0
-		for block in text:gmatch "```lua\n(.-)```" do
-			for line in block:gmatch "[^\n]+" do
-				assert(load("return { " .. line .. "\n}", "=docs/dns.md", "t", free))()
-				count = count + 1
-			end
-		end
-		assert.equal(2, count)
 	end)
 end)

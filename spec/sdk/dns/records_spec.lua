@@ -102,8 +102,8 @@ describe("records.wanted", function()
 		{ "SRV records without host names", { srv = true }, want(A), "member a has no host name, .* set members = true", "missing" },
 		{ "two members of one label", { members = true }, want(member("n.1", "10.0.0.1"), member("n-1", "10.0.0.2")), "the record n%-1", "conflict" },
 		{ "a name of which nothing is left", { members = true }, want(member("__", "10.0.0.1")), "member __: ", "usage" },
-		{ "a label that is none", { members = function() return "a b" end }, want(A), "member a: a b is not a valid label", "usage" },
-		{ "no label", { members = function() end }, want(A), "member a: nil is not a valid label", "usage" },
+		{ "a label that is none", { members = function() return "a b" end }, want(A), "member a: a b is not a valid DNS label", "usage" },
+		{ "no label", { members = function() end }, want(A), "member a: nil is not a valid DNS label", "usage" },
 	}
 	for _, case in ipairs(wrong) do
 		it("are an error for " .. case[1], function()
@@ -192,10 +192,10 @@ describe("records.compare", function()
 		{ "an alias", { adopt = true }, { set("A", NAME, {}, { special = "an alias" }) }, "is an alias, which" },
 		{ "an alias in the place of ours", {}, { set("A", NAME, {}, { special = "an alias" }), MINE }, "is an alias, which" },
 		{ "a CNAME", { adopt = true }, { set("CNAME", NAME, { "lb.example.com" }) }, "CNAME for lb.example.com" },
-		{ "a zone of its own", { adopt = true }, { set("NS", NAME, { "ns." }) }, "zone of its own" },
+		{ "a zone of its own", { adopt = true }, { set("NS", NAME, { "ns." }) }, "delegated to another zone" },
 		{ "a zone of its own above the name", { adopt = true, name = "etcd.a.prod.example.com" },
 			{ set("NS", "prod.example.com", { "ns." }), set("NS", "example.com", { "ns." }), set("SOA", "example.com", { "ns." }) },
-			"^prod.example.com is delegated to a zone of its own" },
+			"^prod.example.com is delegated to another zone" },
 		{ "a CNAME in the place of the owner's record", { adopt = true }, { set("CNAME", OWNER, { "x.example.com" }) },
 			"_etcd%-bootstrap.etcd.example.com is a CNAME" },
 	}
@@ -229,7 +229,7 @@ describe("records.compare", function()
 		assert.same({ "_tcp.example.com", "_tcp.example.com" }, records.kept_names(o, wanted, {}))
 		local _, why, code = records.compare(o, w, wanted, { set("NS", "_tcp.example.com", { "ns." }) })
 		assert.equal("conflict", code)
-		assert.matches("^_tcp.example.com is delegated to a zone of its own", why)
+		assert.matches("^_tcp.example.com is delegated to another zone", why)
 	end)
 
 	it("leaves alone what was its own and is an alias by now", function()

@@ -87,9 +87,9 @@ describe("sdk.dns.update", function()
 	end
 
 	for what, alter in pairs {
-		["its answer is not signed"] = bare(0x8400), ["the server refuses (REFUSED)"] = bare(0x8405),
-		["the signature of its answer is wrong"] = function(answer) return (answer:gsub("\10\0\0", "\10\9\9")) end,
-		["the answer is to another question"] = function(answer) return "\0\0" .. answer:sub(3) end,
+		["the response is not signed"] = bare(0x8400), ["refused by the server (REFUSED)"] = bare(0x8405),
+		["the response has an invalid TSIG signature"] = function(answer) return (answer:gsub("\10\0\0", "\10\9\9")) end,
+		["the response ID does not match the request"] = function(answer) return "\0\0" .. answer:sub(3) end,
 	} do
 		case("takes no answer but that of the server that knows the key: " .. what, function()
 			local got = with_answer(alter)

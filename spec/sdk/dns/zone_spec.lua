@@ -40,7 +40,7 @@ describe("sdk.dns.zone", function()
 	it("believes a record of somebody else's that is seen twice", function()
 		local count, done, why, code = settle { ADDRESS }
 		assert.same({ 2, nil, "conflict" }, { count, done, code })
-		assert.truthy(why:find("there is a A record of etcd.example.com that etcd-bootstrap did not write", 1, true), why)
+		assert.truthy(why:find("the A record of etcd.example.com was not written by etcd-bootstrap", 1, true), why)
 	end)
 
 	-- A zone that holds sets, and takes changes as long as `refusals` has none.
@@ -98,7 +98,7 @@ describe("sdk.dns.zone", function()
 
 	it("needs a name, and has records live for a minute", function()
 		local options = zone.options {}
-		assert.error_matches(function() check.read("dns", {}, options) end, "name: a host's name expected, got nothing")
+		assert.error_matches(function() check.read("dns", {}, options) end, "name: a host name expected, got nothing")
 		assert.equal(60, check.read("dns", { name = "a.b" }, options).ttl)
 		assert.equal(2147483647, check.read("dns", { name = "a.b", ttl = 2147483647 }, options).ttl)
 		assert.error_matches(function() check.read("dns", { name = "a.b", ttl = 2147483648 }, options) end, "ttl: a duration of 0 to 2147483647 whole seconds expected")

@@ -75,12 +75,12 @@ describe("sdk.aws.api.endpoints", function()
 	end)
 
 	local wrong = {
-		{ { AWS_ENDPOINT_URL = "ftp://x" }, "AWS_ENDPOINT_URL: http://HOST" },
-		{ { AWS_ENDPOINT_URL_EC2 = "http://me:pw@x" }, "AWS_ENDPOINT_URL_EC2: http://HOST" },
+		{ { AWS_ENDPOINT_URL = "ftp://x" }, "AWS_ENDPOINT_URL: expected http://HOST" },
+		{ { AWS_ENDPOINT_URL_EC2 = "http://me:pw@x" }, "AWS_ENDPOINT_URL_EC2: expected http://HOST" },
 		{ { AWS_ENDPOINT_URL = "http://x", AWS_USE_FIPS_ENDPOINT = "true" }, "AWS_ENDPOINT_URL and AWS_USE_FIPS_ENDPOINT" },
 		{ { AWS_ENDPOINT_URL = "http://x", AWS_USE_DUALSTACK_ENDPOINT = "true" }, "AWS_USE_DUALSTACK_ENDPOINT" },
-		{ { AWS_USE_FIPS_ENDPOINT = "1" }, "AWS_USE_FIPS_ENDPOINT: true or false" },
-		{ { AWS_PROFILE = "p" }, "no section [services none]" },
+		{ { AWS_USE_FIPS_ENDPOINT = "1" }, "AWS_USE_FIPS_ENDPOINT: expected true or false" },
+		{ { AWS_PROFILE = "p" }, "section [services none] not found" },
 	}
 	for _, case in ipairs(wrong) do
 		it("refuses " .. case[2], function()

@@ -135,7 +135,7 @@ describe("sdk.aws.api.request", function()
 	it("says aloud that it is asked again, once", function()
 		answers(ec2_error(503, "Unavailable"), ec2_error(503, "Unavailable"), ec2_error(503, "Unavailable"), ec2_error(400, "ValidationError"))
 		local lines, _, why = scratch.logged(ask)
-		assert.same({ "info: ec2 DescribeTags in eu-west-1: status 503: Unavailable: because; it is asked again" }, lines)
+		assert.same({ "info: ec2 DescribeTags in eu-west-1: status 503: Unavailable: because; retrying" }, lines)
 		assert.equal("ec2 DescribeTags in eu-west-1: status 400: ValidationError: because", why)
 	end)
 
@@ -156,7 +156,7 @@ describe("sdk.aws.api.request", function()
 			assert(ask())
 			answers(case[2])
 			local why = fails("parse", ask { deadline = task.now() + 20 })
-			assert.matches("ec2 DescribeTags in eu-west-1: the answer cannot be read", why, 1, true)
+			assert.matches("ec2 DescribeTags in eu-west-1: cannot parse the response", why, 1, true)
 		end)
 	end
 
@@ -177,7 +177,7 @@ describe("sdk.aws.api.request", function()
 		assert.matches("status 503: RequestLimitExceeded: slower", why, 1, true)
 		answers { ["do"] = "hang" }
 		why = fails("timeout", ask { deadline = task.now() + 1 })
-		assert.matches("no answer within", why, 1, true)
+		assert.matches("no response within", why, 1, true)
 		env.AWS_ENDPOINT_URL = service.refused
 		fails("refused", ask { deadline = task.now() + 60 })
 	end)
@@ -189,7 +189,7 @@ describe("sdk.aws.api.request", function()
 		local _, why, code = ask { deadline = task.now() + 2 }
 		math.random = random -- luacheck: ignore
 		assert.equal("timeout", code)
-		assert.matches("within %d%.?%d* s; before that: ec2 DescribeTags in eu%-west%-1: status 503: RequestLimitExceeded: slower$", why)
+		assert.matches("within %d%.?%d* s; previous error: ec2 DescribeTags in eu%-west%-1: status 503: RequestLimitExceeded: slower$", why)
 	end)
 
 	it("waits as long as it is asked to, within bounds", function()
@@ -256,7 +256,7 @@ describe("sdk.aws.api.request", function()
 		env.AWS_ENDPOINT_URL = "nowhere"
 		assert.matches("AWS_ENDPOINT_URL", fails("usage", ask()))
 		env.AWS_REGION = nil
-		assert.matches("^ec2 DescribeTags: the AWS region is not known", fails("denied", ask()))
+		assert.matches("^ec2 DescribeTags: cannot determine the AWS region", fails("denied", ask()))
 		env.AWS_REGION, env.AWS_SECRET_ACCESS_KEY = "eu-west-1", nil
 		request = fake.fresh "sdk.aws.api.request"
 		assert.matches("^ec2 DescribeTags: credentials from the environment", fails("auth", ask()))
@@ -299,7 +299,7 @@ describe("sdk.aws.api.request", function()
 			end
 		end
 		for _, bucket in ipairs { "evil.example/", "a@b", "a:80", "a#", "a?", "..", "", "a b", "a\n" } do
-			assert.error_matches(function() request { service = "s3", bucket = bucket, path = "/x" } end, "aws.request: bucket: the name of a bucket")
+			assert.error_matches(function() request { service = "s3", bucket = bucket, path = "/x" } end, "aws.request: bucket: a bucket name")
 		end
 		assert.same({}, asked)
 		for _, o in ipairs { { bucket = "my-bucket", path = "//evil.example/x" }, { bucket = "my-bucket", path = "/@evil.example/x" },
@@ -362,11 +362,11 @@ describe("sdk.aws.api.request", function()
 
 		it("gives up when those have ended too, or do not come", function()
 			both({ key "AKOLD", key "AKNEW" }, { ec2_error(400, "ExpiredToken") })
-			assert.matches("ExpiredToken: because; the credentials are from the container's service$", fails("auth", ask()))
+			assert.matches("ExpiredToken: because; the credentials are from the container credential endpoint$", fails("auth", ask()))
 			assert.equal(4, #service:asked())
 			request = fake.fresh "sdk.aws.api.request"
 			both({ key "AKOLD", { status = 400 } }, { ec2_error(400, "ExpiredToken") })
-			assert.matches("^ec2 DescribeTags: credentials from the container's service", fails("auth", ask()))
+			assert.matches("^ec2 DescribeTags: credentials from the container credential endpoint", fails("auth", ask()))
 			request = fake.fresh "sdk.aws.api.request"
 			both({ key "AKOLD", { ["do"] = "hang" } }, { ec2_error(400, "ExpiredToken") })
 			assert.matches("^ec2 DescribeTags: timed out after", fails("timeout", ask { deadline = task.now() + 2 }))
@@ -463,10 +463,10 @@ describe("sdk.aws.api.request", function()
 		end)
 
 		it("raises for a caller's bug", function()
-			for words, o in pairs { ["bucket: the name of a bucket expected, got nothing"] = {},
+			for words, o in pairs { ["bucket: a bucket name expected, got nothing"] = {},
 				["key: a string that is not empty expected, got nothing"] = { bucket = "b" }, ["bucket: the name"] = { bucket = "a/b", key = "k" },
 				["key: a string"] = { bucket = "b", key = "" }, ["unknown option regoin; did you mean region?"] = { bucket = "b", key = "k", regoin = "x" },
-				["region: the name of"] = { bucket = "b", key = "k", region = "a.b" }, ["deadline: a time"] = { bucket = "b", key = "k", deadline = "x" } } do
+				["region: a region name"] = { bucket = "b", key = "k", region = "a.b" }, ["deadline: a time"] = { bucket = "b", key = "k", deadline = "x" } } do
 				local fine, why = pcall(s3.get, o)
 				assert.is_false(fine)
 				assert.matches("aws.s3.get: " .. words, why, 1, true)

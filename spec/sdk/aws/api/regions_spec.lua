@@ -6,7 +6,7 @@ describe("sdk.aws.api.regions", function()
 	it("are a list of names, each once", function()
 		assert.is_nil(regions.list { "eu-west-1", "us-east-1" })
 		for _, wrong in ipairs { 7, "eu-west-1", {}, { "a.b/" }, { 1 } } do
-			assert.matches("^a list of regions, each once", (regions.list(wrong)))
+			assert.matches("^a list of distinct regions", (regions.list(wrong)))
 		end
 		assert.equal('"a" twice', (select(3, regions.list { "a", "b", "a" })))
 	end)

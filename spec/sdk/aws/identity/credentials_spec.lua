@@ -88,11 +88,11 @@ describe("sdk.aws.identity.credentials", function()
 
 		it("cannot bring lines of their own into a request", function()
 			env.AWS_ACCESS_KEY_ID, env.AWS_SECRET_ACCESS_KEY, env.AWS_SESSION_TOKEN = "AKENV", "secret-of-AKENV", "a\nb"
-			fails("auth", "the environment", "the token is there but malformed: there is a blank or the end of a line in it")
+			fails("auth", "the environment", "the session token is malformed: it contains whitespace")
 			env.AWS_SECRET_ACCESS_KEY = "secret-of-AKENV\n"
-			fails("auth", "the environment", "the secret key is there but malformed: there is a blank or the end of a line in it")
+			fails("auth", "the environment", "the secret key is malformed: it contains whitespace")
 			env.AWS_ACCESS_KEY_ID = ("A"):rep(129)
-			fails("auth", "the access key is there but malformed")
+			fails("auth", "the access key is malformed")
 		end)
 	end)
 
@@ -235,18 +235,18 @@ describe("sdk.aws.identity.credentials", function()
 		end)
 
 		local wrong = {
-			{ "[profile p]\nrole_arn = a\nsource_profile = q\n[profile q]\nrole_arn = b\nsource_profile = p\n", "leads back" },
-			{ "[profile p]\nrole_arn = a\nsource_profile = q\n", 'there is no profile "q"' },
+			{ "[profile p]\nrole_arn = a\nsource_profile = q\n[profile q]\nrole_arn = b\nsource_profile = p\n", "forms a loop" },
+			{ "[profile p]\nrole_arn = a\nsource_profile = q\n", 'profile "q" not found' },
 			{ "[profile p]\nrole_arn = a\nsource_profile = q\n[profile q]\nregion = x\n", '"q" has no credentials' },
 			{ "[profile p]\nrole_arn = a\nsource_profile = p\n", "has no keys" },
 			{ "[profile p]\nrole_arn = a\n", "needs source_profile" },
 			{ "[profile p]\nrole_arn = a\nsource_profile = p\ncredential_source = Environment\n", "both set" },
 			{ "[profile p]\nrole_arn = a\ncredential_source = Moon\n", "Ec2InstanceMetadata expected" },
-			{ "[profile p]\nrole_arn = a\ncredential_source = EcsContainer\n", "nothing from EcsContainer" },
+			{ "[profile p]\nrole_arn = a\ncredential_source = EcsContainer\n", "EcsContainer provided no credentials" },
 			{ "[profile p]\nrole_arn = a\nsource_profile = p\nmfa_serial = b\n", "mfa_serial" },
 			{ "[profile p]\nsso_session = x\n", "SSO is not supported" },
 			{ "[profile p]\nsso_start_url = x\n", "SSO is not supported" },
-			{ "[profile q]\n", 'no profile "p"', "usage" },
+			{ "[profile q]\n", 'profile "p" not found', "usage" },
 		}
 		for _, case in ipairs(wrong) do
 			it("are refused: " .. case[2], function()
@@ -275,7 +275,7 @@ describe("sdk.aws.identity.credentials", function()
 
 			local broken = {
 				{ "#!/bin/sh\necho no luck >&2; exit 3", "spawn", "status 3: no luck" },
-				{ "#!/bin/sh\necho '{\"Version\":2,\"AccessKeyId\":\"secret-of\"}'", "parse", "not of version 1" },
+				{ "#!/bin/sh\necho '{\"Version\":2,\"AccessKeyId\":\"secret-of\"}'", "parse", "must have \"Version\": 1" },
 				{ "#!/bin/sh\necho secret-of", "parse", "not a JSON object" },
 				{ "#!/bin/sh\necho '{\"Version\":1,\"AccessKeyId\":\"A\"}'", "auth", "is missing" },
 				{ "#!/bin/sh\necho '{\"Version\":1,\"AccessKeyId\":\"A\",\"SecretAccessKey\":\"secret-of\",\"Expiration\":\"soon\"}'", "parse", "not a valid time" },
@@ -298,7 +298,7 @@ describe("sdk.aws.identity.credentials", function()
 				profile "[profile p]\ncredential_process = /nonexistent/keys secret-of\n"
 				fails("missing", "/nonexistent/keys")
 				profile "[profile p]\ncredential_process = keys 'secret-of\n"
-				fails("usage", "a quote is not closed")
+				fails("usage", "unterminated quote")
 			end)
 		end)
 	end)
@@ -322,11 +322,11 @@ describe("sdk.aws.identity.credentials", function()
 		it("are asked for with the token in a file, read each time, or with the one given", function()
 			env.AWS_CONTAINER_AUTHORIZATION_TOKEN = "Basic given"
 			service:say(page("/keys?x=1", { body = pair "AKC" }))
-			gives("AKC", "the container's service")
+			gives("AKC", "the container credential endpoint")
 			assert.equal("Basic given", service:asked()[1].headers.authorization)
 			env.AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE = here:write("token", "Bearer file\n")
 			credentials = fake.fresh "sdk.aws.identity.credentials"
-			gives("AKC", "the container's service")
+			gives("AKC", "the container credential endpoint")
 			assert.equal("Bearer file", service:asked()[2].headers.authorization)
 		end)
 
@@ -338,7 +338,7 @@ describe("sdk.aws.identity.credentials", function()
 				asked = o
 				return { status = 200, headers = {}, body = pair "AKC" }
 			end
-			gives("AKC", "the container's service")
+			gives("AKC", "the container credential endpoint")
 			http.request = request
 			assert.same({ "http://169.254.170.2/v2/credentials/x" }, { asked.url, asked.proxy })
 		end)
@@ -355,17 +355,17 @@ describe("sdk.aws.identity.credentials", function()
 
 		it("are asked for again where the service fails for a moment", function()
 			service:say(page("/keys", { status = 500 }, { ["do"] = "close" }, { body = pair "AKC" }))
-			gives("AKC", "the container's service")
+			gives("AKC", "the container credential endpoint")
 		end)
 
 		it("fail rather than be the machine's", function()
 			service:say(page("/keys", { status = 400, body = '{"code":"InvalidToken","message":"no"}' }), page("/", { body = "T" }))
-			fails("auth", "the container's service", "InvalidToken: no", "status 400")
+			fails("auth", "the container credential endpoint", "InvalidToken: no", "status 400")
 			service:say(page("/keys", { status = 404, body = "<html>" }), page("/", { body = "T" }))
-			fails("auth", "the container's service", "status 404")
+			fails("auth", "the container credential endpoint", "status 404")
 			assert.same({ "GET /keys?x=1" }, service:paths())
 			env.AWS_CONTAINER_AUTHORIZATION_TOKEN = "a\r\nb"
-			fails("usage", "more than one line")
+			fails("usage", "contains a line break")
 			env.AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE = here:path "none"
 			fails("missing", here:path "none")
 		end)
@@ -381,7 +381,7 @@ describe("sdk.aws.identity.credentials", function()
 				assert.is_nil((container.allowed(url)), url)
 			end
 			env.AWS_CONTAINER_CREDENTIALS_FULL_URI = "http://example.com/a"
-			fails("usage", "AWS_CONTAINER_CREDENTIALS_FULL_URI: https is needed to ask example.com")
+			fails("usage", "AWS_CONTAINER_CREDENTIALS_FULL_URI: https is required for host example.com")
 		end)
 	end)
 
@@ -460,7 +460,7 @@ describe("sdk.aws.identity.credentials", function()
 			gives("AKOLD", "r")
 			later(3100, function()
 				local lines = scratch.logged(function() gives("AKOLD", "r") end)
-				assert.matches("^warn: .*status 500; the present credentials from the instance role r are still used$", lines[1])
+				assert.matches("^warn: .*status 500; continuing with the cached credentials from the instance role r$", lines[1])
 				gives("AKOLD", "r")
 				assert.equal(2, count())
 			end)

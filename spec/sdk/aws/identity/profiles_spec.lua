@@ -50,14 +50,14 @@ describe("sdk.aws.identity.profiles", function()
 
 	it("names file and line of a key without a section, and shows nothing of it", function()
 		local found, why, code = profiles.parse("\nAKIASECRET = b", "/x/config")
-		assert.same({ nil, "/x/config:2: a line such as [default] is expected before the first key", "parse" }, { found, why, code })
+		assert.same({ nil, "/x/config:2: expected a section header such as [default] before the first key", "parse" }, { found, why, code })
 	end)
 
 	it("minds a wrong line for its own profile alone, and shows nothing of it", function()
 		here:write(".aws/config", "[default]\nregion = a\n[profile p]\nAKIASECRET\n[profile q\n")
 		assert.equal("a", profiles.current().region)
 		env.AWS_PROFILE = "p"
-		assert.same({ nil, here:path ".aws/config" .. ":4: KEY = VALUE is expected", "parse" }, { profiles.current() })
+		assert.same({ nil, here:path ".aws/config" .. ":4: expected KEY = VALUE", "parse" }, { profiles.current() })
 	end)
 
 	it("takes a usual file that cannot be read for absent, warns once, and refuses a named one", function()
@@ -134,13 +134,13 @@ describe("sdk.aws.identity.profiles", function()
 		env.AWS_PROFILE = "nobody"
 		local found, why, code = profiles.current()
 		assert.same({ nil, "usage" }, { found, code })
-		assert.matches('no profile "nobody" in ' .. here.dir .. "/.aws/config", why, 1, true)
+		assert.matches('profile "nobody" not found in ' .. here.dir .. "/.aws/config", why, 1, true)
 	end)
 
 	describe("settings", function()
 		it("come from the environment, else from the profile; what is empty says nothing", function()
 			here:write(".aws/config", "[default]\nca_bundle = /d\n[profile p]\nca_bundle = /p\nuse_fips_endpoint = True\n")
-			assert.same({ "/d", 'ca_bundle of the profile "default"' }, { settings.text "AWS_CA_BUNDLE" })
+			assert.same({ "/d", 'ca_bundle in profile "default"' }, { settings.text "AWS_CA_BUNDLE" })
 			env.AWS_PROFILE = "p"
 			assert.equal("/p", (settings.text "AWS_CA_BUNDLE"))
 			env.AWS_CA_BUNDLE = ""
@@ -168,7 +168,7 @@ describe("sdk.aws.identity.profiles", function()
 		it("are refused by name when they are no yes or no, or no number", function()
 			env.AWS_USE_FIPS_ENDPOINT, env.AWS_METADATA_SERVICE_TIMEOUT = "yes", "soon"
 			local cases = { { settings.flag "AWS_USE_FIPS_ENDPOINT" }, { settings.number("AWS_METADATA_SERVICE_TIMEOUT", 1) } }
-			for i, name in ipairs { "AWS_USE_FIPS_ENDPOINT: true or false", "AWS_METADATA_SERVICE_TIMEOUT: a number" } do
+			for i, name in ipairs { "AWS_USE_FIPS_ENDPOINT: expected true or false", "AWS_METADATA_SERVICE_TIMEOUT: expected a positive number" } do
 				assert.same({ nil, "usage" }, { cases[i][1], cases[i][3] })
 				assert.matches(name, cases[i][2], 1, true)
 			end
@@ -177,7 +177,7 @@ describe("sdk.aws.identity.profiles", function()
 
 		it("are refused where they have no value but lines below them", function()
 			here:write(".aws/config", "[default]\nregion =\n  output = json\n")
-			assert.same({ nil, 'region of the profile "default": it has no value but the lines that are indented below it', "usage" },
+			assert.same({ nil, 'region in profile "default": expected a value on the same line, got an indented block', "usage" },
 				{ settings.text "AWS_REGION" })
 		end)
 	end)
