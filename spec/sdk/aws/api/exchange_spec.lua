@@ -464,7 +464,7 @@ describe("sdk.aws.api.request", function()
 
 		it("raises for a caller's bug", function()
 			for words, o in pairs { ["bucket: a bucket name expected, got nothing"] = {},
-				["key: a string that is not empty expected, got nothing"] = { bucket = "b" }, ["bucket: the name"] = { bucket = "a/b", key = "k" },
+				["key: a string that is not empty expected, got nothing"] = { bucket = "b" }, ["bucket: a bucket name"] = { bucket = "a/b", key = "k" },
 				["key: a string"] = { bucket = "b", key = "" }, ["unknown option regoin; did you mean region?"] = { bucket = "b", key = "k", regoin = "x" },
 				["region: a region name"] = { bucket = "b", key = "k", region = "a.b" }, ["deadline: a time"] = { bucket = "b", key = "k", deadline = "x" } } do
 				local fine, why = pcall(s3.get, o)
