@@ -5,8 +5,8 @@ exclude_files = { "lua/types.lua", "lua/globals.lua", "spec/fixtures" }
 files["spec"] = { std = "+busted", max_line_length = 165 }
 files["tools/bench"] = { max_line_length = 165, read_globals = { "args", "static" } }
 files["examples"] = {
-	read_globals = { "all_of", "args", "aws", "azure", "cautious", "cloud_dns", "command", "consul", "digitalocean", "directory",
-		"flags", "fs", "gcp", "hetzner", "hosts", "http", "inherited", "inventory", "json", "kubernetes", "linode", "log",
+	read_globals = { "all_of", "args", "aws", "azure", "azure_blob", "cautious", "cloud_dns", "command", "consul", "digitalocean", "directory",
+		"flags", "fs", "gcp", "gcs", "hetzner", "hosts", "http", "inherited", "inventory", "json", "kubernetes", "linode", "log",
 		"names", "net", "nomad",
 		"openstack", "options", "provider", "rfc2136", "route53", "s3", "srv", "standby", "static", "steady", "target_group", "task",
 		"template", "vsphere", "xml" },

@@ -107,6 +107,10 @@ file = nil
 directory = nil
 ---@type fun(o: {bucket: string, key: string?, prefix: string?, region: string?}): MarkerStore|BackupStore  a marker with a key, a place for backups with a prefix
 s3 = nil
+---@type fun(o: {bucket: string, key: string?, prefix: string?, endpoint: string?, ca: string?}): MarkerStore|BackupStore
+gcs = nil
+---@type fun(o: {account: string?, container: string, key: string?, prefix: string?, endpoint: string?, ca: string?, account_key_file: string?, sas_token_file: string?, client_id: string?}): MarkerStore|BackupStore
+azure_blob = nil
 
 -- Libraries -----------------------------------------------------------------------------------------
 

@@ -948,6 +948,9 @@ function crypto.sha1(s) end
 --- For Content-MD5 only.  Fails if OpenSSL has no provider for MD5.
 ---@return string|nil, string?, Code?
 function crypto.md5(s) end
+--- Like md5, but incremental.
+---@return Digest|nil, string?, Code?
+function crypto.md5_digest() end
 ---@return string digest
 function crypto.sha256(s) end
 --- SHA-256 of what comes in parts.

@@ -57,6 +57,8 @@ local PROVIDERS = {
 	azure = {
 		title = "Azure", discover = "azure.vmss()",
 		comment = "This VM's scale set. Its managed identity needs the Reader role.",
+		store_comment = "The managed identity needs Storage Blob Data Contributor on this container.",
+		store = 'azure_blob { account = "example", container = "etcd", prefix = "prod/" }',
 	},
 	consul = {
 		title = "Consul", discover = 'consul.service { "etcd" }', size = SIZE,
@@ -69,6 +71,8 @@ local PROVIDERS = {
 	gcp = {
 		title = "Google Cloud", discover = "gcp.mig()",
 		comment = "This VM's managed instance group. Its service account needs roles/compute.viewer.",
+		store_comment = "Needs roles/storage.objectUser on this bucket, and the storage-rw access scope.",
+		store = 'gcs { bucket = "example-etcd-backups", prefix = "prod/" }',
 	},
 	hetzner = {
 		title = "Hetzner Cloud", discover = 'hetzner.labels { role = "etcd" }', size = SIZE,

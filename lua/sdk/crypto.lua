@@ -17,6 +17,10 @@ crypto.sha256 = core.sha256
 ---@type fun(): Digest
 crypto.digest = core.digest
 
+---Starts an incremental MD5 digest, for upload checksums. Fails if OpenSSL does not provide MD5.
+---@type fun(): Digest?, string?, Code?
+crypto.md5_digest = core.md5_digest
+
 ---Returns an HMAC; the default algorithm is SHA-256.
 ---@type fun(key: string, data: string, algorithm: "sha256"|"sha512"|nil): string
 crypto.hmac = core.hmac

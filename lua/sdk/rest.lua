@@ -37,13 +37,14 @@ local rest = {}
 ---@field timeout number?  seconds per attempt; default 30
 ---@field pause number?  initial backoff in seconds; default 0.2
 ---@field busy table<integer, boolean>?  additional statuses to retry
+---@field retry_for number?  seconds during which temporary failures are retried; default 8
 ---@field once boolean?  do not retry temporary failures
 ---@field quiet table?  an empty table shared by requests, so that Retry-After applies to all of them
 ---@field direct boolean?  bypass the proxy
 ---@field ca string?  CA certificate file
 ---@field tls Tls?  as for http.request; replaces `ca`
 
----Sends a request.  Retries temporary failures for up to 8 s, and renews a rejected token once.
+---Sends a request.  Retries temporary failures, and renews a rejected token once.
 ---@param request rest.Request
 ---@return any body  decoded JSON, or nil on failure
 ---@return any response  { status, headers, body }, or the error message

@@ -17,6 +17,7 @@ local LONGEST <const> = 65536 -- bytes of a body that is kept
 local NAMES = {
 	"password", "passwd", "passphrase", "secret", "token", "authorization", "credential", "privatekey", "signature",
 	"cookie", "apikey", "accesskey", "session", "assertion", "userdata", "customdata", "keydata",
+	"accountkey", "storagekey", "connectionstring", "uploadid",
 }
 local EXACT = { pass = true, pw = true, pwd = true, sig = true, auth = true, jwt = true }
 

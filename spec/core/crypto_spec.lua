@@ -34,6 +34,13 @@ describe("digests", function()
 		assert.equal(crypto.sha256 "abc", digest:value())
 	end)
 
+	it("include an incremental MD5", function()
+		local digest = assert(crypto.md5_digest())
+		digest:add "a"
+		digest:add "bc"
+		assert.equal("900150983cd24fb0d6963f7d28e17f72", crypto.hex(digest:value())) -- RFC 1321
+	end)
+
 	it("take NUL as any other byte", function()
 		assert.not_equal(crypto.sha256 "a", crypto.sha256 "a\0")
 	end)

@@ -1,11 +1,16 @@
--- The store contract, for every shipped store. Object stores run against a real server.
+-- The store contract, for every shipped store. Object stores run against a real server or an emulator.
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
 local aws = require "sdk.aws"
 local cleanup = require "util.cleanup"
 local contract = require "spec.support.store_contract"
 local crypto = require "core.crypto"
+local emulators = require "spec.integration.emulators"
+local fake = require "spec.sdk.aws.fake"
+local http = require "core.http"
+local json = require "core.json"
 local minio = require "spec.integration.minio"
+local proc = require "core.proc"
 local stored = require "spec.support.stored"
 local stream = require "backup.stream"
 local world = require "spec.integration.world"
@@ -26,6 +31,128 @@ describe("the store", function()
 	describe("file", function()
 		contract.marker(function() return require "markers.file" { path = servers.root .. "/" .. unique() } end)
 	end)
+
+	-- cloud: location (options as Lua source), absent (options for a missing bucket), start, environment, more (specs).
+	local function describe_cloud(name, cloud)
+		describe(name, function()
+			local getenv, send = os.getenv, http.request
+			local server, metadata, env
+
+			local function source(options) return ("%s { %s, ca = %q, %s }"):format(name, cloud.location, server.ca, options) end
+
+			local function new(options, ...)
+				return load("return " .. source(options:format(...)), name, "t", { [name] = require("markers." .. name) })()
+			end
+
+			lazy_setup(function()
+				server = cloud.start(servers)
+				world.succeed("mkdir", servers.root .. "/metadata-" .. name)
+				metadata = fake.start(servers.root .. "/metadata-" .. name)
+			end)
+			lazy_teardown(function() metadata:stop() end)
+			before_each(function()
+				env = cloud.environment(server)
+				env.GCE_METADATA_HOST, env.AZURE_POD_IDENTITY_AUTHORITY_HOST = metadata.url:match "//(.*)", metadata.url
+				rawset(os, "getenv", function(key) return env[key] or not key:find "^AZURE_" and getenv(key) or nil end)
+			end)
+			after_each(function()
+				rawset(os, "getenv", getenv)
+				http.request = send
+			end)
+
+			contract.backups(function() return new("prefix = %q", unique() .. "/a b+c&é{x}/") end)
+			contract.marker(function() return new("key = %q", unique() .. "/marker") end)
+
+			it("has no backups but an unknown marker without its bucket, and verifies TLS", function()
+				assert.same({}, new("prefix = '', %s", cloud.absent).list())
+				assert.equal("http", select(3, new("key = 'm', %s", cloud.absent).read()))
+				assert.equal("tls", select(3, new "prefix = '', ca = nil".list()))
+			end)
+
+			it("stores an empty file and one of exactly one part", function()
+				for _, size in ipairs { 0, 4 << 20 } do
+					local store, text = new("prefix = %q", unique()), ("x"):rep(size)
+					assert(store.put("a", stream.of(text)))
+					assert.is_true(text == assert(stored.read_all(store.get "a")))
+				end
+			end)
+
+			it("recognizes its own write when a retry conflicts with it", function()
+				http.request = function(request)
+					local response = assert(send(request))
+					if request.method == "PUT" then response.status = 412 end
+					return response
+				end
+				assert(new("prefix = %q", unique()).put("a", stream.of "a"))
+			end)
+
+			if cloud.more then cloud.more(new, function() return server, env, metadata end) end
+
+			world.it("holds the marker and backups of a cluster, and no secret is logged or recorded", function(w)
+				env.AZURE_STORAGE_CONNECTION_STRING = server.sas and ("BlobEndpoint=%s;SharedAccessSignature=%s"):format(server.endpoint, server.sas)
+				w.policy.marker, w.policy.backup = source "key = 'marker'", ("{ keep = 1, to = %s }"):format(source "prefix = 'b/'")
+				w:machine("a", { address = world.range() .. ".200", env = env })
+				local function command(verb, ...)
+					local run = w:beside("a", verb, { "--log-level", "debug", ... })
+					assert.equal(0, run:exit(60), run:log())
+					return run:stdout():match "%S+"
+				end
+				w:list { "a" }
+				command("run", "--no-exec", "--timeout", "60", "--record", w.root .. "/recording")
+				assert.matches(server.endpoint, world.read(w.root .. "/recording/exchanges.jsonl"), 1, true)
+				w:founded "a"
+				command "backup"
+				w:must_put("a", "k", "v")
+				local backup = command "backup"
+				assert.same({ backup, (backup:gsub("db$", "json")) }, new "prefix = 'b/'".list())
+				w:kill "a"
+				w:wipe "a"
+				command("restore", "latest")
+				w:boot "a"
+				assert.equal(w:converge "a", new "key = 'marker'".read().cluster_id)
+				w:must_get("a", "k", "v")
+				local leaks = assert(proc.run { "grep", "-rIE", "(sig|upload_id)=[%[:alnum:]]", w.root, timeout = 60 })
+				assert.same({ 1, "" }, { leaks.status, leaks.stdout })
+			end)
+		end)
+	end
+
+	describe_cloud("gcs", {
+		location = "bucket = 'etcd'", absent = "bucket = 'absent'", start = emulators.gcs,
+		environment = function(server) return { STORAGE_EMULATOR_HOST = server.endpoint } end,
+	})
+
+	describe_cloud("azure_blob", {
+		location = "account = 'etcdaccount', container = 'etcd'", absent = "container = 'absent'", start = emulators.azure,
+		environment = function(server)
+			return { AZURE_STORAGE_CONNECTION_STRING = ("AccountKey=%s;BlobEndpoint=%s/etcdaccount;"):format(server.key, server.endpoint) }
+		end,
+		more = function(new, current)
+			it("authenticates by managed identity, variables and files", function()
+				local server, env, metadata = current()
+				local function put(options)
+					return new("prefix = %q, endpoint = %q, %s", unique(), server.endpoint, options or "").put("a", stream.of "a")
+				end
+				local function segment(t) return (crypto.base64(json.encode(t)):gsub("[+/=]", { ["+"] = "-", ["/"] = "_", ["="] = "" })) end
+				local claims = { aud = "https://storage.azure.com/", iss = "https://sts.windows.net/1/", iat = 1, nbf = 1, exp = os.time() + 3600 }
+				metadata:say { answers = {
+					{ body = json.encode { access_token = segment { typ = "JWT" } .. "." .. segment(claims) .. ".c2ln" } },
+				} }
+				env.AZURE_STORAGE_CONNECTION_STRING, env.AZURE_CLIENT_ID = nil, "chosen"
+				assert(put())
+				env.AZURE_STORAGE_SAS_TOKEN = "?" .. server.sas
+				assert(put())
+				env.AZURE_STORAGE_KEY = crypto.base64 "not the account's key"
+				assert.matches("InvalidAuthenticationInfo; .*AZURE_STORAGE_KEY", (select(2, put())))
+				for option, text in pairs { account_key_file = server.key, sas_token_file = server.sas } do
+					world.write(servers.root .. "/secret", "\u{FEFF}" .. text .. "\r\n")
+					assert(put(("%s = %q"):format(option, servers.root .. "/secret")))
+				end
+				assert.equal(1, #metadata:asked())
+				assert.matches("storage.azure.com%2F&client_id=chosen", metadata:paths()[1], 1, true)
+			end)
+		end,
+	})
 
 	describe("s3", function()
 		local getenv, server = os.getenv, nil

@@ -411,6 +411,18 @@ static int crypto_digest(lua_State *L)
 	return 1;
 }
 
+/* crypto.md5_digest() -> digest | nil, message, code */
+static int crypto_md5_digest(lua_State *L)
+{
+	crypto_digest(L);
+	const struct held *h = lua_touserdata(L, -1);
+	EVP_MD *md5 = EVP_MD_fetch(NULL, "MD5", "-fips");
+	int ok = md5 && EVP_DigestInit_ex(h->thing, md5, NULL);
+
+	EVP_MD_free(md5);
+	return ok ? 1 : fail(L, "missing", "this system's OpenSSL does not provide MD5");
+}
+
 /* digest:add(s) */
 static int digest_add(lua_State *L)
 {
@@ -459,6 +471,7 @@ int luaopen_core_crypto(lua_State *L)
 		{ "hmac", crypto_hmac },
 		{ "matches", crypto_matches },
 		{ "md5", crypto_md5 },
+		{ "md5_digest", crypto_md5_digest },
 		{ "random", crypto_random },
 		{ "sha1", crypto_sha1 },
 		{ "sha256", crypto_sha256 },

@@ -69,6 +69,10 @@ void credentials_register(lua_State *L, const char *name, const char *value)
 	size_t scheme = strspn(value, UNRESERVED), gap = strspn(value + scheme, " \t");
 	const char *rest = value + scheme + gap;
 
+	/* Azure's ACCOUNT:SIGNATURE. Messages need the account name. */
+	const char *colon = strchr(rest, ':');
+	if (colon && strncmp(value, "SharedKey ", 10) == 0)
+		rest = colon + 1;
 	log_recent_secret(L, value, strlen(value));
 	register_with_fragments(L, gap && *rest ? rest : value);
 	if (strncasecmp(value, "Basic ", 6) == 0)

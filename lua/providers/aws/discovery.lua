@@ -17,7 +17,7 @@ end
 
 -- The name of this machine's own CloudFormation stack.
 local function own_stack(here, deadline)
-	if not here.self then return nil, "aws.stack: this node is not an EC2 instance; set name to the stack's name", "missing" end
+	if not here.self then return nil, "aws.stack: this node is not an EC2 instance; set the name option", "missing" end
 	local found, why, code = aws.instances { ids = { here.self }, region = here.region, deadline = deadline }
 	if not found then return nil, why, code end
 	local name = found[1] and found[1].tags[STACK]

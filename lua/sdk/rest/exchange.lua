@@ -119,7 +119,7 @@ end
 ---@return any, any, Code?, table?
 function exchange.ask(q)
 	local deadline = q.deadline or task.now() + DEADLINE
-	local last = math.min(deadline, task.now() + PATIENCE) -- of the attempts
+	local last = math.min(deadline, task.now() + (q.retry_for or PATIENCE)) -- of the attempts
 	local place = path_of(q.url)
 	if not place then return nil, q.what .. ": invalid endpoint; expected a URL such as https://HOST:PORT", "usage" end
 	local name = ("%s %s %s"):format(q.what, q.method or "GET", place)

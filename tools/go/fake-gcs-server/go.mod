@@ -1,6 +1,6 @@
-module fake-gcs-server
+module etcd-bootstrap/tools/go/fake-gcs-server
 
-go 1.26.8
+go 1.26.0
 
 tool github.com/fsouza/fake-gcs-server
 
