@@ -103,6 +103,7 @@
 ---@field member_id Id
 ---@field token string?        founding
 ---@field list Founder[]?      founding
+---@field backup RestoreBackup?  founding: the cluster is restored from it
 
 ---@class Founder              one line of an initial cluster, list sorted bytewise by name
 ---@field id Id?               of founders that a log names
@@ -116,6 +117,7 @@
 ---@field cluster_id Id?
 ---@field member_id Id?
 ---@field unused boolean       the log holds nothing but the bootstrap entries of its founding list
+---@field staged boolean?      the claim's backup is downloaded and ready to install
 ---@field used boolean?        the log holds more than that: known while etcd runs as well
 ---@field founders Founder[]?  those that the log's first entries name; of an unused log all of them
 ---@field locked boolean       another process holds the lock of the database: an etcd, or a tool that changes it
@@ -192,6 +194,7 @@
 ---@field marker_unknown string?  why it could not be read: it is not known then whether there is one
 ---@field backups BackupFacts?  only without data and without a cluster to join; nil: the policy has no store
 ---@field previous_cluster {evidence: string, advice: string}?  why a cluster may have existed before, and what to do
+---@field restore RestoreFacts?  with backup.restore = "auto", if the store has a backup and no cluster has quorum
 ---@field restore_command string?  set with previous_cluster: the command that restores a backup
 ---@field rebootstrap boolean?  the policy or --override disables the rule previous-cluster
 ---@field desired integer?     the policy's size, else the inventory's
@@ -255,7 +258,7 @@
 ---@field turn integer
 
 ---@class Plan
----@field action "claim"|"new"|"add"|"remove"|"promote"|"update"|"aside"|"start"|"standby"|"wait"|"fail"|"retire"|"leave"  leave: of the verb alone, no policy's
+---@field action "claim"|"new"|"restore"|"add"|"remove"|"promote"|"update"|"aside"|"start"|"standby"|"wait"|"fail"|"retire"|"leave"  leave: of the verb alone, no policy's
 ---@field reason string        one sentence for a person
 ---@field member Id?           of remove, promote, update, leave
 ---@field own boolean?         remove, leave: my own slot
@@ -297,6 +300,8 @@
 ---@field clock (fun(): number)?  the monotonic clock by which facts are judged, if not the present one
 ---@field noted (fun(step: Step))?  is told of each change of the membership that was tried, and of each refusal
 ---@field start (fun(argv: string[], env: table<string,string>): any, string?)?  starts etcd, in the place of exec; nil, message: it could not
+---@field restorer table?      backup.auto.restorer; without it, backup.restore is ignored
+---@field announce (fun(text: string))?  adds a line to the supervisor's recent events
 ---@class Run                  what the turns of a verb share; nothing of it changes but `memory`, and `deadline` where a machine is kept for longer
 ---@field policy Policy
 ---@field state State          this machine's memory over runs
@@ -307,6 +312,13 @@
 ---@field memory Memory
 ---@class Memory               what the turns of a run leave to the next ones; lost with the process
 ---@field turn integer         the number of the last look
+---@field restore RestoreFacts?  of the last pass
+---@field backups_expire number?  until when `backups` and `restore` are reused
+---@field restore_choice {key: string, choice: RestoreFacts}?  the backup selected for a listing of the store
+---@field restore_retry {name: string, failures: integer, at: number}?  the backoff after a failed download
+---@field restore_ready number?  when a restore was first permitted
+---@field first_backup_due number?  when to check again that the restored cluster has a backup
+---@field finisher Child?      the `finish` that `run` started after a restore
 ---@field thorough boolean?    as the mode's, or since a quick look did not suffice
 ---@field journal Journal
 ---@field history Step[]       the last steps, see cluster/apply/history.lua
@@ -531,7 +543,10 @@ function Permit:take(action) end
 ---@field wanted string[]
 
 ---@class Event                what the policy's `on` is told
----@field kind "plan"|"change"|"refusal"|"output"
+---@field kind "plan"|"change"|"refusal"|"output"|"restore"
+---@field backup string?       of "restore": the name
+---@field revision integer?    of "restore"
+---@field age integer?         of "restore": seconds since the backup was taken
 ---@field action string
 ---@field reason string
 ---@field member Id?
@@ -863,6 +878,10 @@ function gate.seconds() end
 ---@param facts Facts
 ---@return {evidence: string, advice: string}?
 function gate.previous_cluster(facts) end
+--- Returns why the rule restore would refuse to restore `facts.restore.backup`.
+---@param facts Facts
+---@return string?
+function gate.restore_blocked(facts) end
 
 ---@class core.net
 local net = {}

@@ -1,6 +1,7 @@
 -- The output of `backup --list`.
 -- SPDX-License-Identifier: MIT
 local backups = require "cluster.backups"
+local duration = require "util.duration"
 local format_size = require "cluster.report.members".size
 local json = require "core.json"
 local log = require "core.log"
@@ -36,19 +37,13 @@ function listing.entries(store)
 	end, CONCURRENCY)
 end
 
-local function age(seconds)
-	if seconds >= 86400 then return ("%dd%dh"):format(seconds // 86400, seconds % 86400 // 3600) end
-	if seconds >= 3600 then return ("%dh%dm"):format(seconds // 3600, seconds % 3600 // 60) end
-	return seconds >= 60 and seconds // 60 .. "m" or seconds .. "s"
-end
-
 ---@param entries ListedBackup[]
 ---@return string
 function listing.text(entries)
 	local rows = { { "NAME", "AGE", "SIZE", "REVISION", "CLUSTER" } }
 	for i, entry in ipairs(entries) do
 		local size = entry.size == json.null and "unknown" or format_size(entry.size)
-		rows[i + 1] = { entry.name, age(entry.age), size, tostring(entry.revision), entry.cluster_id }
+		rows[i + 1] = { entry.name, duration.format(entry.age), size, tostring(entry.revision), entry.cluster_id }
 	end
 	return table.concat(terminal.columns(rows, terminal.painter()), "\n")
 end

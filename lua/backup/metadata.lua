@@ -15,6 +15,7 @@ local LIMIT = 1 << 20 -- bytes
 ---@field encrypted boolean?
 ---@field life string?  see backup/lives.lua
 ---@field public protected string[]?  the last backup of each earlier life
+---@field restored_from string?  see backup/lineage.lua
 
 local function optional(value, validate)
 	return value == nil or not validate(value)
@@ -25,7 +26,7 @@ local function describes(document, backup)
 		and math.type(document.size) == "integer" and type(document.sha256) == "string"
 		and optional(document.version, check.version) and optional(document.compress, check.text)
 		and optional(document.encrypted, check.boolean) and optional(document.life, check.text)
-		and optional(document.protected, check.texts)
+		and optional(document.protected, check.texts) and optional(document.restored_from, check.text)
 end
 
 ---(waits) Returns the metadata; false and a message if it is damaged; nil, message, code if it cannot be read or has a

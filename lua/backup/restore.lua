@@ -92,21 +92,15 @@ end
 ---@field token string
 ---@field now integer  Unix time, for the name of data that is moved aside
 
----(waits) Runs etcdutl, moves existing data to member.aside-TIME, and renames the new data into place.
----@param staged StagedSnapshot
----@param target RestoreTarget
----@return true?, string?, Code?
-function restore.install(staged, target)
-	local meta, me = staged.source.metadata, nil
+local function own_member(target)
 	for _, member in ipairs(target.members) do
-		if member.name == target.name then me = member end
+		if member.name == target.name then return member end
 	end
-	local script = commands.on_machine({
-		lost = etcd.decimal(meta and meta.cluster_id or staged.sha256:sub(1, 16)), founders = target.members,
-		etcd = { data_dir = target.data_dir, extra = {} }, wal_dir = target.wal_dir, best = not staged.disarmed,
-		mark = os.date("!%Y%m%dT%H%M%SZ", target.now),
-	}, assert(me), target.token, staged.file)
-	local result, message, code = proc.run { "sh", "-ec", table.concat(script, "\n"), timeout = TIMEOUT }
+	error(target.name .. " is not a member of the new cluster")
+end
+
+local function execute(staged, command)
+	local result, message, code = proc.run(command)
 	if not result then return nil, message, code end
 	if result.status ~= 0 then
 		return nil, result.stderr:match "([^\n]+)\n*$" or "etcdutl failed without a message", "spawn"
@@ -116,6 +110,30 @@ function restore.install(staged, target)
 			.. "--quota-backend-bytes, so raise the quota or compact and defragment")
 	end
 	return true
+end
+
+---(waits) Only runs etcdutl. The target's directories must not exist yet.
+---@param staged StagedSnapshot
+---@param target RestoreTarget
+---@return true?, string?, Code?
+function restore.build(staged, target)
+	local line = commands.etcdutl({ founders = target.members, best = not staged.disarmed }, own_member(target),
+		target.token, staged.file, target.data_dir, target.wal_dir)
+	return execute(staged, { "sh", "-c", "exec " .. line, timeout = TIMEOUT, kept = true })
+end
+
+---(waits) Runs etcdutl, moves existing data to member.aside-TIME, and renames the new data into place.
+---@param staged StagedSnapshot
+---@param target RestoreTarget
+---@return true?, string?, Code?
+function restore.install(staged, target)
+	local meta = staged.source.metadata
+	local script = commands.on_machine({
+		lost = etcd.decimal(meta and meta.cluster_id or staged.sha256:sub(1, 16)), founders = target.members,
+		etcd = { data_dir = target.data_dir, extra = {} }, wal_dir = target.wal_dir, best = not staged.disarmed,
+		mark = os.date("!%Y%m%dT%H%M%SZ", target.now),
+	}, own_member(target), target.token, staged.file)
+	return execute(staged, { "sh", "-ec", table.concat(script, "\n"), timeout = TIMEOUT })
 end
 
 return restore

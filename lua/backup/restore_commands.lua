@@ -56,6 +56,17 @@ local function aside(path, mark)
 	return ("test ! -e %s || mv -T %s %s"):format(word(path), word(path), to)
 end
 
+-- Returns the command that builds a data directory at `made`, and a separate WAL directory at `made_wal`.
+function restore.etcdutl(o, founder, token, file, made, made_wal)
+	local line = ("etcdutl snapshot restore %s --name=%s --initial-cluster=%s --initial-cluster-token=%s "
+		.. "--initial-advertise-peer-urls=%s --data-dir=%s"):format(word(file), word(founder.name),
+		word(initial_cluster(o.founders)), word(token), word(table.concat(founder.peer_urls, ",")), word(made))
+	if made_wal then line = line .. " --wal-dir=" .. word(made_wal) end
+	line = line .. (" --bump-revision=%d --mark-compacted"):format(BUMP)
+	if not o.best then line = line .. " --skip-hash-check" end
+	return line
+end
+
 -- What is to be run on the machine of one founder.  A restore that failed leaves its directory behind, which the next
 -- one would refuse.
 -- o: {lost = id of the cluster that the snapshot is of, founders, etcd = the policy's, best = anything: the snapshot
@@ -69,12 +80,7 @@ function restore.on_machine(o, founder, token, file)
 	local set, dir = o.etcd, o.etcd.data_dir or "DATA_DIR"
 	local wal, suffix = o.wal_dir or set.extra.ETCD_WAL_DIR, ".restoring-" .. etcd.hex(o.lost)
 	local made, made_wal = dir .. "/member" .. suffix, wal and wal .. suffix
-	local line = ("etcdutl snapshot restore %s --name=%s --initial-cluster=%s --initial-cluster-token=%s "
-		.. "--initial-advertise-peer-urls=%s --data-dir=%s"):format(word(file), word(founder.name),
-		word(initial_cluster(o.founders)), word(token), word(table.concat(founder.peer_urls, ",")), word(made))
-	if wal then line = line .. " --wal-dir=" .. word(made_wal) end
-	line = line .. (" --bump-revision=%d --mark-compacted"):format(BUMP)
-	if not o.best then line = line .. " --skip-hash-check" end
+	local line = restore.etcdutl(o, founder, token, file, made, made_wal)
 	local list = { "mkdir -p -m 700 " .. word(dir), "rm -rf " .. words(made, made_wal), line }
 	-- A log of its own place is the first to go and the last to come.  Cut short anywhere, this leaves no log beside the
 	-- database of another cluster: etcd would start on both, and serve the old data.  `mv -T` overwrites nothing that

@@ -8,6 +8,7 @@ local etcdutl = require "backup.etcdutl"
 local gateway = require "etcd.gateway"
 local last_backup = require "backup.last"
 local lease = require "etcd.lease"
+local lineage = require "backup.lineage"
 local task = require "util.task"
 
 local schedule = {}
@@ -30,7 +31,8 @@ local function count_failure(node)
 end
 
 local function take(node, f)
-	local name, result = backup.take(node.policy.backup, gateway.via(node.run, f.cluster), f.cluster)
+	local origin = lineage.origin(node.store, f.cluster.id)
+	local name, result = backup.take(node.policy.backup, gateway.via(node.run, f.cluster), f.cluster, origin)
 	if name then
 		lease.learn(node.seat, { taken = result.taken, size = result.size, name = name })
 		publish(node, f)
@@ -80,7 +82,7 @@ function schedule.on_schedule(node, f, delay)
 	local every = options.every + (delay or 0)
 	node.backup_due = began + math.min(RETRY, every)
 	local last, other = find_newest(node, f)
-	if other then warn_of_other_cluster(node, f, other) end
+	if other and not lineage.origin(node.store, f.cluster.id) then warn_of_other_cluster(node, f, other) end
 	local age = last and task.time() - last.at or every
 	-- A backup dated in the future must not postpone the next one until then.
 	if age <= -CLOCK_SKEW or age >= every then

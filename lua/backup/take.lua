@@ -7,6 +7,7 @@ local filter = require "backup.filter"
 local format_size = require "cluster.report.members".size
 local gateway = require "etcd.gateway"
 local json = require "core.json"
+local lineage = require "backup.lineage"
 local lives = require "backup.lives"
 local log = require "core.log"
 local progress = require "backup.progress"
@@ -64,12 +65,20 @@ local function describe(settings, cluster, status)
 	}
 end
 
--- Adds `life` and `protected` to the metadata, and returns the backups that the new one makes obsolete.
+-- A node that joined after the restore learns of it from the cluster's earlier backups.
+local function inherit_origin(store, list, meta)
+	if meta.restored_from or not list[1] or list[1].cluster_id == meta.cluster_id then return end
+	local earlier = lineage.find(store, list, meta.cluster_id)
+	meta.restored_from = earlier and earlier.restored_from
+end
+
+-- Adds the cluster's history to the metadata, and returns the backups that the new one makes obsolete.
 local function plan_retention(settings, via, cluster, name, meta)
 	local list, protected, message
 	meta.life, message = lives.current(via, cluster.id)
 	if meta.life then list, message = backups.list(settings.to) end
 	if not list then return nil, message end
+	inherit_origin(settings.to, list, meta)
 	local new, history = { name = name, at = meta.taken, whole = true }, {}
 	for _, other in ipairs(list) do
 		if other.cluster_id == meta.cluster_id and backups.older(other, new) then history[#history + 1] = other end
@@ -80,10 +89,11 @@ local function plan_retention(settings, via, cluster, name, meta)
 	return retention.expired(history, settings.keep, protected)
 end
 
-local function take_from(settings, via, cluster)
+local function take_from(settings, via, cluster, origin)
 	local status, message, code = member_status(via)
 	if not status then return nil, message, code end
 	local meta = describe(settings, cluster, status)
+	meta.restored_from = origin and origin.from
 	local name = backups.name(meta)
 	local stored, ok
 	stored, message, code = upload(settings, via, name .. ".db", tonumber(status.dbSize) or 0)
@@ -105,13 +115,14 @@ end
 ---@param settings BackupSettings
 ---@param via Via
 ---@param cluster Cluster
+---@param origin Origin?
 ---@return string? name, any metadata_or_message, Code? code
-function backup.take(settings, via, cluster)
+function backup.take(settings, via, cluster, origin)
 	local name, result, code
 	for i = #via.endpoints, 1, -1 do
 		local member = { endpoints = { via.endpoints[i] }, api = via.api, tls = via.tls, login = via.login }
 		for _ = 1, NAME_ATTEMPTS do
-			name, result, code = take_from(settings, member, cluster)
+			name, result, code = take_from(settings, member, cluster, origin)
 			if code ~= "conflict" then break end
 			task.sleep(1)
 		end

@@ -34,7 +34,8 @@ return {
 	exec = { "etcd" },$keep
 
 	-- $store_comment
-	backup = { to = $store, every = "1h", keep = 48 },
+	-- With restore = "auto", the newest backup is restored when every node has lost its data.
+	backup = { to = $store, every = "1h", keep = 48, restore = "manual" },
 }
 ]]
 

@@ -5,6 +5,8 @@ local exit = require "cluster.exit"
 local observe = require "cluster.observe.observe"
 local registration = require "cluster.registration"
 local task = require "core.task"
+local lazy = require "util.lazy"
+local restorer = lazy "backup.auto.restorer"
 
 local REGISTRAR_TIMEOUT = 5 -- seconds
 
@@ -13,7 +15,7 @@ local REGISTRAR_TIMEOUT = 5 -- seconds
 ---@param mode? {await_election: boolean}  probe again while a leader election may be in progress
 ---@return Run, Facts, table[] registrations, integer status
 return function(policy, options, mode)
-	local run = boot.begin_readonly(policy, options, { thorough = true })
+	local run = boot.begin_readonly(policy, options, { thorough = true, restorer = restorer })
 	local f = observe.look(run)
 	while mode and mode.await_election and f.electing and observe.left(run) > 0 do
 		task.sleep(0.5)

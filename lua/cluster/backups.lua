@@ -30,6 +30,8 @@ end
 ---@return boolean
 function backups.older(a, b)
 	if a.at ~= b.at then return a.at < b.at end
+	local first, second = a.name:match "%-%d+" or "", b.name:match "%-%d+" or ""
+	if first ~= second then return first < second end
 	return a.name < b.name
 end
 

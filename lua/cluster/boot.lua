@@ -3,6 +3,7 @@
 local certificates = require "etcd.certificates"
 local datadir = require "etcd.storage.datadir"
 local exit = require "cluster.exit"
+local fs = require "core.fs"
 local log = require "core.log"
 local observe = require "cluster.observe.observe"
 local policies = require "config.load"
@@ -14,6 +15,7 @@ local handover = lazy "cluster.launch.handover"
 local history = lazy "cluster.apply.history"
 local program = lazy "cluster.launch.program"
 local registration = lazy "cluster.registration"
+local staging = lazy "etcd.storage.staging"
 
 local boot = {}
 
@@ -61,10 +63,23 @@ function boot.memory_for(policy)
 	return states.open(policy.state_dir, { readonly = true }), why
 end
 
+local function complete_restore(place)
+	local claim = place.wal_dir and datadir.parse_claim(fs.read(place.claim) or "")
+	if not claim or not claim.backup then return end
+	local ok, why = staging.complete(place, claim.cluster_id)
+	if not ok then log.warn("cannot complete the interrupted restore: " .. why) end
+end
+
+local function discard_staged(place)
+	local ok, why = staging.discard(place)
+	if not ok then log.warn("cannot delete the temporary files of a restore: " .. why) end
+end
+
 -- Cleans up after an earlier version or a power failure.
 local function repair_data_dir(place)
 	local moved, why = claims.move_claim(place)
 	if not moved then log.warn("cannot move claim.json into the WAL directory: " .. why) end
+	complete_restore(place)
 	local doubt = datadir.doubt(place)
 	if doubt then log.warn(doubt) end
 end
@@ -92,6 +107,7 @@ end
 ---@return true?, string?, Code?  the code "missing" means that a retry may succeed
 function boot.hand_over(run, turn)
 	observe.stop(run)
+	if run.policy.backup and run.place.path then discard_staged(run.place) end
 	local made, why, code = handover.write(run, turn)
 	if not made then return nil, why, code end
 	if run.policy.register then registration.remind(run.policy) end

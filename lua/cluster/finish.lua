@@ -11,7 +11,13 @@ local finish = {}
 -- Whether this machine's etcd is in a founding that has not had quorum.  A cluster that was stopped in its first
 -- seconds says so as well; then the log tells.
 local function founding(f, probe)
-	return probe.verdict == "founding" and not f.data_dir.used
+	if f.data_dir.used then return false end
+	if probe.verdict ~= "no-quorum" or f.data_dir.state ~= "member" then return probe.verdict == "founding" end
+	-- A restored database has a cluster version from the start, so only the members show that there was no quorum yet.
+	for _, member in ipairs(probe.members or {}) do
+		if member.started then return false end
+	end
+	return probe.members ~= nil
 end
 
 -- Rows 3 and 4: the working cluster is not, or no longer, this etcd's.  An etcd whose own cluster has had quorum would

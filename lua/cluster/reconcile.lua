@@ -35,7 +35,8 @@ end
 local function unreserved(turn)
 	local f, rule = turn.facts, turn.refusal and turn.refusal.rule
 	if not f.marker_configured then return false end
-	return turn.plan.action == "new" and rule == "marker" or f.found == "refused" and rule == "roll-call"
+	local bootstraps = turn.plan.action == "new" or turn.plan.action == "restore"
+	return bootstraps and rule == "marker" or f.found == "refused" and rule == "roll-call"
 end
 
 -- The marker is reserved in a step of its own, before the one that is planned.  The step passes every rule that `new`

@@ -7,6 +7,7 @@ local check = require "util.check"
 ---@field every number  seconds
 ---@field keep BackupKeep
 ---@field before_change boolean
+---@field restore "manual"|"auto"
 ---@field compress "zstd"?
 ---@field encrypt string[]?  a filter command
 ---@field decrypt string[]?
@@ -27,6 +28,6 @@ end
 
 return {
 	to = { check.store, needed = true }, every = { check.seconds, default = 3600 }, keep = { keep, default = 48 },
-	before_change = { check.boolean, default = true },
+	before_change = { check.boolean, default = true }, restore = { check.one_of("manual", "auto"), default = "manual" },
 	compress = check.one_of "zstd", encrypt = check.argv, decrypt = check.argv,
 }

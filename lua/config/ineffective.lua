@@ -103,6 +103,11 @@ function ineffective.find(policy, given)
 	if policy.backup and not policy.keep.house then
 		warn "backup.every has no effect on this node: with keep.house = false it takes no scheduled backups"
 	end
+	local obstacle = policy.found == "refused" and 'found = "refused"' or policy.rebootstrap and "rebootstrap = true"
+		or etcd.data_dir == false and "etcd.data_dir = false"
+	if obstacle and policy.backup and policy.backup.restore == "auto" then
+		warn('backup.restore = "auto" has no effect with %s; remove one of the two', obstacle)
+	end
 	check_outputs(policy, warn)
 	return warnings, plaintext[1] and table.concat(plaintext, "; ")
 end

@@ -24,6 +24,7 @@ local eviction = rules_of "eviction"
 local join = rules_of "join"
 local promotion = rules_of "promotion"
 local resize = rules_of "resize"
+local restore = rules_of "restore"
 
 -- Under `supervise`, one running member is the coordinator, and maintains the membership.
 local function on_coordinator(rule)
@@ -53,6 +54,7 @@ local RULES = {
 	-- From here on the data directory is empty, or hidden by etcd.data_dir = false.
 	{ 7, plan.split_brain, "two clusters have quorum" },
 	{ 8, join.leaving, "this instance is leaving" },
+	{ 9, restore.resume, "this node's restore has begun on another node" },
 	{ 9, bootstrap.resume, "this node's bootstrap has begun on another node" },
 	{ 10, join.added, "this node was added and has not started yet" },
 	{ 11, join.missing_vote, "a cluster without quorum needs this newly added voter" },
@@ -67,6 +69,7 @@ local RULES = {
 	{ 17, bootstrap.no_quorum, "there is a cluster without quorum" },
 	{ 18, bootstrap.probe_errors, "a probe failed with a TLS, authentication or HTTP error" },
 	{ 19, bootstrap.data_elsewhere, "etcd data exists outside etcd.data_dir" },
+	{ 19, restore.from_backup, "backup.restore is auto, and the store has a backup" },
 	{ 19, bootstrap.marker, "the marker records a cluster, or cannot be read" },
 	{ 20, bootstrap.new_cluster, "no cluster was found" },
 }

@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
 local clusters = require "sdk.facts.clusters"
+local duration = require "util.duration"
 local etcd = require "core.etcd"
 local rule = require "sdk.plan.rule"
 
@@ -80,6 +81,10 @@ end
 ---Formats a cluster or member ID as etcd does.
 ---@type fun(id: Id): string
 plan.hex = etcd.hex
+
+---Formats a number of seconds: "45s", "3h20m".
+---@type fun(seconds: integer): string
+plan.age = duration.format
 
 ---Formats a member as "NAME (ID)".
 ---@param member Member

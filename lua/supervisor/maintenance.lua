@@ -14,6 +14,7 @@ local certificates = require "etcd.certificates"
 local coordinator = require "supervisor.coordinator"
 local facts = require "sdk.facts.clusters"
 local finish = require "cluster.finish"
+local first_backup = require "backup.auto.first_backup"
 local lease = require "etcd.lease"
 local leave = require "cluster.leave"
 local look = require "cluster.observe.observe"
@@ -64,6 +65,7 @@ house.jobs = { confirm = confirm, registrations = registrations, backup = backup
 -- What every machine does in each round.
 house.chores = {
 	certificates = look_at_certificates, notice = notice.see, upgrade = upgrade.see, ["backup tracking"] = backup.track,
+	["backup after a restore"] = function(kept, f) first_backup.ensure(kept.run, f) end,
 }
 
 local function begin(kept, jobs, f)

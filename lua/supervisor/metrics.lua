@@ -3,8 +3,10 @@
 -- A row: the name behind `etcd_bootstrap_`, its type, what it means, and a function of Kept that returns a number or a
 -- list of {value, label = text}; nothing: there is no such sample yet.
 -- SPDX-License-Identifier: MIT
+local backups = require "cluster.backups"
 local endings = require "supervisor.exit_reasons"
 local gate = require "core.gate"
+local lineage = require "backup.lineage"
 local operations = require "supervisor.operations"
 
 local metrics = {}
@@ -77,6 +79,15 @@ local function registered(kept)
 	return list
 end
 
+-- Returns a sampler for a value of the restore that created this node's cluster.
+local function restored(value)
+	return function(kept)
+		local origin = kept.facts and lineage.origin(kept.store, kept.facts.data_dir.cluster_id)
+		local backup = origin and backups.parse(origin.from .. ".db")
+		return backup and value(backup, origin.at)
+	end
+end
+
 metrics.rows = {
 	{ "info", "gauge", "The etcd-bootstrap version.", function(kept) return { { 1, version = kept.version } } end },
 	{ "state", "gauge", "1 for the supervisor's current state.", function(kept)
@@ -110,6 +121,11 @@ metrics.rows = {
 		function(kept) return kept.seat.backup and kept.seat.backup.size end },
 	{ "backup_failures_total", "counter", "Failed backup attempts on this node.",
 		function(kept) return kept.policy.backup and (kept.counts.backup_failures or 0) end },
+	{ "restored_revision", "gauge", "Revision of the backup that this node restored.",
+		restored(function(backup) return backup.revision end) },
+	{ "restored_backup_age_seconds", "gauge", "Age of that backup when it was restored.",
+		restored(function(backup, at) return math.max(0, at - backup.at) end) },
+	{ "restored_timestamp_seconds", "gauge", "Unix time of the restore.", restored(function(_, at) return at end) },
 	{ "registration_current", "gauge", "Whether the last update of this registrar succeeded.", registered },
 	{ "look_seconds", "summary", "Time spent on discovery and member probes.", function(kept)
 		return { { kept.counts.seconds, suffix = "_sum" }, { kept.counts.looks, suffix = "_count" } }

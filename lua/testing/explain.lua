@@ -106,6 +106,10 @@ explain.seen = {
 	["previous-cluster"] = function(f)
 		return f.previous_cluster and f.previous_cluster.evidence or "no evidence of a previous cluster"
 	end,
+	restore = function(f)
+		local backup = f.restore and f.restore.backup or f.data_dir.claim and f.data_dir.claim.backup
+		return backup and "backup " .. backup.name or "no backup to restore"
+	end,
 	["data-dir"] = disk, ["not-proven-dead"] = whose,
 	["quorum-after"] = voters, pending = unstarted,
 	resize = function(f)

@@ -74,6 +74,7 @@ local WORDS = {
 	desired = check.whole(0, 1000), list = { check.table, default = {} }, etcd = { check.table, default = {} },
 	finish = { check.boolean, default = false }, found = check.one_of("rollcall", "refused"),
 	previous = check.one_of("member", "seen", "backup", "unknown"),
+	restore = check.one_of("selected", "ready", "damaged"),
 }
 
 -- Facts that nothing else follows from are given as they are.
@@ -284,6 +285,30 @@ local function add_evidence(kind, f)
 	f.restore_command = f.previous_cluster and "etcd-bootstrap restore POLICY latest"
 end
 
+-- Adds an automatic restore of the newest backup, at the stage that the option `restore` names.
+local function add_restore(stage, f)
+	local newest = f.backups and f.backups.newest
+	if not newest or f.cluster or f.data_dir.state ~= "empty" then return end
+	local backup = { name = newest.name, sha256 = ("0"):rep(64), cluster_id = etcd.decimal(newest.cluster_id),
+		revision = newest.revision, taken = newest.at }
+	f.restore = { backup = backup, ancestors = {}, peer_urls = {}, probes = {},
+		problem = stage == "damaged" and backup.name .. " is damaged" or nil }
+	f.founding = conclude.founding(f.inventory, f.me, f.restore)
+	local id = f.founding and f.founding.cluster_id
+	local claimed = stage == "ready" and id or nil
+	if claimed then
+		local claim = guarded.copy(f.founding)
+		claim.kind, claim.backup = "founding", guarded.copy(backup)
+		f.data_dir.claim, f.data_dir.staged = claim, true
+	end
+	for _, probe in pairs(f.probes) do
+		local answer = probe.answer
+		if answer then answer.cluster_id, answer.claim, answer.ready = id, claimed, claimed ~= nil end
+	end
+	f.roll_call = heard(f, f.founding)
+	f.restore.blocked = gate.restore_blocked(f)
+end
+
 local function shows_no_quorum(f)
 	for _, probe in pairs(f.probes) do
 		if probe.verdict == "no-quorum" then return f.cluster == nil end
@@ -312,7 +337,8 @@ function build.facts(words)
 	f.roll_call = w.roll_call or heard(f, conclude.founding(list, me), cluster)
 	conclude.facts(f)
 	f.journal = journal_of(w, f)
-	add_evidence(w.previous, f)
+	add_evidence(w.previous or w.restore and not w.backups and "backup", f)
+	if w.restore then add_restore(w.restore, f) end
 	if f.electing == nil then f.electing = shows_no_quorum(f) end
 	return f
 end

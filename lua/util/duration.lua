@@ -1,4 +1,4 @@
--- duration.lua - converts durations such as "500ms", "1h30m" and "7d" to seconds.
+-- duration.lua - converts durations such as "500ms", "1h30m" and "7d" to seconds and back.
 -- SPDX-License-Identifier: MIT
 local duration = {}
 
@@ -25,6 +25,15 @@ end
 ---@return any
 function duration.seconds(value)
 	return type(value) == "string" and duration.parse(value) or value
+end
+
+---Formats an age, rounded down: "45s", "3h20m". A negative one, from clock skew, is "0s".
+---@param seconds integer
+---@return string
+function duration.format(seconds)
+	if seconds >= 86400 then return ("%dd%dh"):format(seconds // 86400, seconds % 86400 // 3600) end
+	if seconds >= 3600 then return ("%dh%dm"):format(seconds // 3600, seconds % 3600 // 60) end
+	return seconds >= 60 and seconds // 60 .. "m" or math.max(0, seconds) .. "s"
 end
 
 return duration

@@ -911,6 +911,11 @@ local cases = {
 	{ "resize", "any size without keep.resize", joining, add_learner, function(f) f.desired = 2 end },
 	{ "resize", "an operator's leave", leaving, leave "c", function(f) f.resize, f.desired = true, 3 end },
 
+	{ "restore", "the claim names a backup", founding, new, function(f)
+		f.rebootstrap, f.data_dir.claim.backup = true, { name = "b" }
+	end, true },
+	{ "restore", "the claim names no backup", founding, new, function() end },
+
 	{ "previous-cluster", "a cluster was seen", founding, new, function(f) f.journal.seen = "7" end, true },
 	{ "previous-cluster", "an empty backup store", founding, new, function(f) f.backups = { store = "/b", count = 0 } end },
 }
@@ -957,8 +962,8 @@ describe("gate", function()
 			if not rule.override then kept[#kept + 1] = rule.name end
 		end
 		assert.same({ "paused", "version", "one-at-a-time", "rivals", "incomplete-list", "desired-size", "leaving", "roll-call",
-			"claim", "marker", "amnesia", "data-dir", "previous-cluster", "not-proven-dead", "quorum-after", "pending", "resize" }, names)
-		assert.same({ "rivals", "amnesia", "data-dir" }, kept)
+			"claim", "marker", "amnesia", "data-dir", "previous-cluster", "restore", "not-proven-dead", "quorum-after", "pending", "resize" }, names)
+		assert.same({ "rivals", "amnesia", "data-dir", "restore" }, kept)
 		local f = founding()
 		f.paused, f.desired, f.inventory.complete = true, nil, false
 		assert.equal("paused", select(3, gate.check(f, new)))

@@ -1,4 +1,4 @@
--- backup_spec.lua - K10: real clusters are backed up, lost, and made anew as docs/reference/backups.md has it.
+-- backup_spec.lua - K10: real clusters are backed up, lost, and made anew as docs/runbooks/all-data-lost.md has it.
 -- SPDX-License-Identifier: MIT
 local busted = require "busted"
 local assert = require "luassert"
@@ -30,7 +30,7 @@ end
 
 -- The commands of the page, by the machine's name.
 local function follow(w, names)
-	local page = world.read "docs/reference/backups.md":match "\n## Restoring a cluster.*"
+	local page = world.read "docs/runbooks/all-data-lost.md":match "\n## Restore manually.*"
 	local steps = 0
 	for block in page:gmatch "```sh\n(.-)```" do
 		for name in names:gmatch "%S+" do

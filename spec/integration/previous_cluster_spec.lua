@@ -108,6 +108,14 @@ describe("previous-cluster", function()
 		w:converge "a"
 	end)
 
+	world.it("with rebootstrap = true bootstraps although the store hangs", function(w)
+		w:list { "a" }
+		w.policy.rebootstrap = "true"
+		w.policy.backup = [[{ to = { what = "hung", list = function() require "task".sleep(600) end,
+			get = next, put = next, remove = next } }]]
+		assert.equal(0, (w:ends("a", { "--no-exec", "--timeout", "60" })))
+	end)
+
 	world.it("with data_dir = false starts intact data, and etcd exits without it", function(w)
 		w:founded "a"
 		w:must_put("a", "key", "value")

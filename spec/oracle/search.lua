@@ -385,8 +385,8 @@ oracle.layers = {
 	{ "pending", "quorum-after", "departing", "leave" },
 }
 
--- Rules whose worlds are not of this model: pure specs show them.
-oracle.excepted = { paused = true, version = true }
+-- Rules whose worlds are not of this model: pure specs show them, and restores.lua.
+oracle.excepted = { paused = true, restore = true, version = true }
 
 -- The first loss of the family with this rule off.
 function oracle.without(rule, family, action)

@@ -342,6 +342,9 @@ bool rule_marker(const struct view *v, const struct plan *p, struct why *why)
 	if (!v->marker.given)
 		return !v->marker.configured || p->reserve ||
 		       rule_no(why, "the marker is not reserved for cluster %" PRIx64 " yet", id);
+	const struct backup *restored = &v->data.claim.backup;
+	if (p->reserve && restored->name && v->marker.cluster == restored->cluster)
+		return true;
 	if (v->marker.cluster != id && p->reserve && !v->marker.confirmed && !resumes)
 		return abandoned(v, why);
 	if (v->marker.cluster != id)

@@ -122,8 +122,12 @@ bool seen_resumes(const struct view *v)
 {
 	const struct claim *c = &v->data.claim;
 
-	if (v->data.state != DATA_EMPTY || !c->given || !c->founding || v->nquorum)
+	if (v->data.state != DATA_EMPTY || !c->given || !c->founding)
 		return false;
+	if (v->nquorum) { /* an empty member would join, but a restored one brings its own data */
+		const struct member *own = seen_member(v->roster, c->member);
+		return c->backup.name && v->u == c->cluster && own && !own->started;
+	}
 	const struct member *m = seen_without_quorum(v, c->cluster, c->member, true);
 	return m ? !m->started : founding_blank(v, c->cluster);
 }

@@ -40,6 +40,7 @@ static const struct asked {
 	{ "claim", CLAIM, POLICY },
 	{ "reserve", NEW, OURS },
 	{ "new", NEW, POLICY },
+	{ "restore", NEW, POLICY },
 	{ "add", ADD, POLICY },
 	{ "remove", REMOVE, POLICY },
 	{ "promote", PROMOTE, POLICY },
@@ -75,6 +76,7 @@ static const struct rule {
 	{ "amnesia", START, false, rule_amnesia },
 	{ "data-dir", NEW | CLAIM | START | ASIDE | UPDATE | LEAVE, false, rule_data_dir },
 	{ "previous-cluster", CLAIM | NEW, true, rule_previous_cluster },
+	{ "restore", CLAIM | NEW | START, false, rule_restore },
 	{ "not-proven-dead", REMOVE | PROMOTE | UPDATE | LEAVE, true, rule_not_proven_dead },
 	{ "quorum-after", REMOVE | ADD | PROMOTE | LEAVE, true, rule_quorum_after },
 	{ "pending", ADD | LEAVE, true, rule_pending },
@@ -147,6 +149,7 @@ static struct plan read_plan(lua_State *L, int index)
 	p.action = asked->action;
 	p.reserve = !strcmp(name, "reserve");
 	p.retire = !strcmp(name, "retire");
+	p.restore = !strcmp(name, "restore");
 	lua_getfield(L, index, "learner");
 	p.learner = lua_toboolean(L, -1);
 	lua_getfield(L, index, "member");
@@ -211,6 +214,8 @@ static void allow_founding(lua_State *L, const struct view *v, const struct plan
 	copy_field(L, "token", outer, inner, "token");
 	copy_field(L, "cluster_id", outer, inner, "cluster_id");
 	copy_field(L, "member_id", outer, inner, "member_id");
+	if (claimed || v->restore.backup.name)
+		copy_field(L, "backup", claimed ? outer : "restore", inner, "backup");
 }
 
 static void push_allowed(lua_State *L, const struct view *v, const struct plan *p)
@@ -321,6 +326,19 @@ static int gate_previous_cluster(lua_State *L)
 	return 1;
 }
 
+/* gate.restore_blocked(facts) -> message | nil */
+static int gate_restore_blocked(lua_State *L)
+{
+	struct view v = { 0 };
+	struct why why = { "" };
+
+	lua_settop(L, 1);
+	lua_newtable(L);
+	view_read(L, &v, 2);
+	lua_pushstring(L, rule_restorable(&v, &why) ? NULL : why.text);
+	return 1;
+}
+
 static void set_flag(lua_State *L, const char *key, bool value)
 {
 	lua_pushboolean(L, value);
@@ -395,7 +413,8 @@ int luaopen_core_gate(lua_State *L)
 	static const luaL_Reg none[] = { { NULL, NULL } };
 	static const luaL_Reg methods[] = { { "take", permit_take }, { NULL, NULL } };
 	static const luaL_Reg functions[] = { { "actions", gate_actions }, { "check", gate_check },
-		{ "previous_cluster", gate_previous_cluster }, { "rules", gate_rules },
+		{ "previous_cluster", gate_previous_cluster },
+		{ "restore_blocked", gate_restore_blocked }, { "rules", gate_rules },
 		{ "seconds", gate_seconds },
 #ifdef GATE_TEST
 		{ "off", gate_off },

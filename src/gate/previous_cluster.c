@@ -32,8 +32,7 @@ static bool never_started(const struct view *v, size_t entry)
 	return v->data.interrupted && entry == v->nown - 1;
 }
 
-/* Returns the last cluster that this node was a member of, or 0. */
-static uint64_t former_cluster(const struct view *v)
+uint64_t rule_former_cluster(const struct view *v)
 {
 	for (size_t i = v->nown; i > 0; i--)
 		if (!never_started(v, i - 1))
@@ -43,7 +42,7 @@ static uint64_t former_cluster(const struct view *v)
 
 static void journal_evidence(const struct view *v, struct why *why)
 {
-	uint64_t former = former_cluster(v), seen = v->seen_cluster;
+	uint64_t former = rule_former_cluster(v), seen = v->seen_cluster;
 
 	/* Old journals lack `seen`, but track members only of a cluster with quorum. */
 	if (!seen && v->nasked)
@@ -72,6 +71,11 @@ bool rule_evidence(const struct view *v, struct why *why)
 	else if (v->backups.newest)
 		append(why, "%s%.600s holds backup %s", separator, v->backups.store,
 		    v->backups.newest);
+	else if (v->data.claim.backup.name)
+		append(why, "%sthis node agreed to restore backup %s", separator,
+		    v->data.claim.backup.name);
+	else if (v->marker.given && !v->marker.confirmed && rule_token_backup(v->marker.token))
+		append(why, "%sthe marker is reserved for the restore of a backup", separator);
 	return why->text[0] != '\0';
 }
 
@@ -90,6 +94,8 @@ bool rule_previous_cluster(const struct view *v, const struct plan *p, struct wh
 {
 	struct why evidence;
 
+	if (v->restore.backup.name) /* the rule restore sees to it that the cluster is not empty */
+		return true;
 	if (v->rebootstrap || (p->action == NEW && seen_resumes(v)) || !rule_evidence(v, &evidence))
 		return true;
 	rule_no(why, "an empty cluster could replace one that had data: %s; ", evidence.text);

@@ -28,6 +28,7 @@ struct plan {
 	bool learner;       /* of ADD: the newcomer has no vote yet */
 	bool reserve;       /* of NEW: its marker alone, before all else */
 	bool retire;        /* of LEAVE: proposed by a policy, so the rule resize applies */
+	bool restore;       /* of NEW: install the claimed backup instead of starting empty */
 };
 
 struct why {
@@ -44,6 +45,7 @@ bool rule_incomplete_list(const struct view *v, const struct plan *p, struct why
 bool rule_desired_size(const struct view *v, const struct plan *p, struct why *why);
 bool rule_leaving(const struct view *v, const struct plan *p, struct why *why);
 bool rule_previous_cluster(const struct view *v, const struct plan *p, struct why *why);
+bool rule_restore(const struct view *v, const struct plan *p, struct why *why);
 bool rule_roll_call(const struct view *v, const struct plan *p, struct why *why);
 bool rule_claim(const struct view *v, const struct plan *p, struct why *why);
 bool rule_marker(const struct view *v, const struct plan *p, struct why *why);
@@ -63,5 +65,12 @@ const struct member *rule_slot(const struct view *v, uint64_t *cluster);
 bool rule_evidence(const struct view *v, struct why *why);
 /* Appends the two ways past previous-cluster: the restore command and the override. */
 void rule_remedy(const struct view *v, struct why *why);
+/* Returns the last cluster that this node was a member of, or 0. */
+uint64_t rule_former_cluster(const struct view *v);
+
+/* restore.c: returns whether the selected backup may be restored once the roll call is complete. */
+bool rule_restorable(const struct view *v, struct why *why);
+/* Returns the "NAME-SHA256" that ends the token of a restore, or NULL for any other token. */
+const char *rule_token_backup(const char *token);
 
 #endif

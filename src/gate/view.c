@@ -331,21 +331,22 @@ static void read_inventory(struct reader *r, struct view *v)
 	lua_pop(r->L, 1);
 }
 
-static void read_probes(struct reader *r, struct view *v)
+static struct probe *probes(struct reader *r, size_t *count)
 {
 	static const char *const verdicts[] = { "unknown", "refused", "waiting", "founding",
 		"no-quorum", "learner", "quorum", NULL };
 
 	need(r, "probes");
-	v->probes = keep(r, pairs_in(r), sizeof *v->probes);
+	struct probe *list = keep(r, pairs_in(r), sizeof *list);
 	for (lua_pushnil(r->L); lua_next(r->L, -2); lua_pop(r->L, 1)) {
 		const char *key = key_of(r, "probes");
 		luaL_argcheck(r->L, lua_istable(r->L, -1), 1, "facts: probes: tables expected");
-		v->probes[v->nprobes++] = (struct probe){ .key = key,
+		list[(*count)++] = (struct probe){ .key = key,
 			.url = word(r, "peer_url"),
 			.version = text(r, "version"),
 			.cluster_version = text(r, "cluster_version"),
 			.downgrading = flag(r, "downgrading"),
+			.tls_error = !strcmp(word(r, "code"), "tls"),
 			.verdict = (enum verdict)index_of(word(r, "verdict"), verdicts),
 			.cluster = id(r, "cluster_id"),
 			.member = id(r, "member_id"),
@@ -353,10 +354,21 @@ static void read_probes(struct reader *r, struct view *v)
 			.applied = -1,
 			.list = members(r, "members"),
 			.answer = answer(r, "answer") };
-		number(r, "sent", &v->probes[v->nprobes - 1].sent);
-		number(r, "applied", &v->probes[v->nprobes - 1].applied);
+		number(r, "sent", &list[*count - 1].sent);
+		number(r, "applied", &list[*count - 1].applied);
 	}
 	lua_pop(r->L, 1);
+	return list;
+}
+
+static struct backup backup(struct reader *r)
+{
+	if (!enter(r, "backup"))
+		return (struct backup){ 0 };
+	struct backup b = { word(r, "name"), word(r, "sha256"), id(r, "cluster_id"), 0 };
+	number(r, "taken", &b.taken);
+	lua_pop(r->L, 1);
+	return b;
 }
 
 static void read_data(struct reader *r, struct view *v)
@@ -381,6 +393,7 @@ static void read_data(struct reader *r, struct view *v)
 			.cluster = id(r, "cluster_id"),
 			.founding = !strcmp(word(r, "kind"), "founding"),
 			.member = id(r, "member_id"),
+			.backup = backup(r),
 			.list = founders(r, "list") };
 		lua_pop(r->L, 1);
 	}
@@ -488,6 +501,19 @@ static void read_backups(struct reader *r, struct view *v)
 	lua_pop(r->L, 1);
 }
 
+static void read_restore(struct reader *r, struct view *v)
+{
+	if (!enter(r, "restore"))
+		return;
+	v->restore.backup = backup(r);
+	v->restore.problem = text(r, "problem");
+	v->restore.ancestors = texts(r, "ancestors");
+	v->restore.peer_urls = texts(r, "peer_urls");
+	if (v->restore.peer_urls.n)
+		v->restore.probes = probes(r, &v->restore.nprobes);
+	lua_pop(r->L, 1);
+}
+
 bool view_id(const char *s, uint64_t *id)
 {
 	char *end;
@@ -508,17 +534,19 @@ void view_read(lua_State *L, struct view *v, int anchor)
 		luaL_error(L, "facts: now and clock must be numbers");
 	read_me(&r, v);
 	read_inventory(&r, v);
-	read_probes(&r, v);
+	v->probes = probes(&r, &v->nprobes);
 	read_data(&r, v);
 	if ((v->founding.given = enter(&r, "founding"))) {
 		v->founding.cluster = id(&r, "cluster_id");
 		v->founding.member = id(&r, "member_id");
+		v->founding.token = word(&r, "token");
 		v->founding.list = founders(&r, "list");
 		lua_pop(L, 1);
 	}
 	if ((v->marker.given = enter(&r, "marker"))) {
 		v->marker.cluster = id(&r, "cluster_id");
 		v->marker.confirmed = flag(&r, "confirmed");
+		v->marker.token = word(&r, "token");
 		v->marker.list = founders(&r, "list");
 		lua_pop(L, 1);
 	}
@@ -528,6 +556,7 @@ void view_read(lua_State *L, struct view *v, int anchor)
 	read_journal(&r, v);
 	read_history(&r, v);
 	read_backups(&r, v);
+	read_restore(&r, v);
 	v->restore_command = text(&r, "restore_command");
 	v->rebootstrap = flag(&r, "rebootstrap");
 	v->found_refused = !strcmp(word(&r, "found"), "refused");

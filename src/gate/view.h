@@ -59,6 +59,7 @@ struct probe {                       /* what answered at one address */
 	const char *cluster_version; /* of its cluster, NULL when not said */
 	enum verdict verdict;        /* what it is */
 	bool downgrading;            /* its cluster is on its way to an older version */
+	bool tls_error;              /* something listens, but the TLS handshake failed */
 	uint64_t cluster, member;    /* ids that it says of itself */
 	double sent;                 /* when it was asked */
 	double applied;              /* index of the last entry that it has applied, -1: not said */
@@ -108,12 +109,20 @@ struct heard {            /* of one machine, in this run's roll call */
 	double proof_sent; /* when it was asked for */
 };
 
+struct backup {
+	const char *name;   /* NULL if there is none */
+	const char *sha256; /* of the stored file */
+	uint64_t cluster;   /* that it was taken of */
+	double taken;       /* on the wall clock */
+};
+
 struct claim {                /* what an empty disk is promised to become */
 	bool given;           /* there is one */
 	bool founding;        /* of a cluster that is being founded; else of one that was joined */
 	uint64_t cluster;     /* id of that cluster */
 	uint64_t member;      /* id of the member */
 	struct founders list; /* of a founding: all of them */
+	struct backup backup; /* the initial contents, if the bootstrap is a restore */
 };
 
 enum data { DATA_UNKNOWN, DATA_EMPTY, DATA_MEMBER, DATA_DAMAGED, DATA_HIDDEN };
@@ -159,6 +168,7 @@ struct view {
 		bool given;               /* the list allows one */
 		uint64_t cluster, member; /* ids that etcd would compute from it */
 		struct founders list;     /* who would found */
+		const char *token;        /* the cluster token */
 	} founding;
 	struct {                      /* what is remembered outside of the machines */
 		bool configured;      /* the policy names one */
@@ -167,6 +177,7 @@ struct view {
 		const char *unknown;  /* why it could not be read, or NULL */
 		uint64_t cluster;     /* that it remembers */
 		struct founders list; /* who founded it */
+		const char *token;    /* its cluster token */
 	} marker;
 	struct {                     /* what this run has heard */
 		uint64_t cluster;    /* that its answers are for */
@@ -180,6 +191,14 @@ struct view {
 		const char *newest;  /* name of its newest complete backup, or NULL */
 		const char *unknown; /* why it could not be listed, or NULL */
 	} backups;
+	struct {                        /* the automatic restore that replaces an empty bootstrap */
+		struct backup backup;   /* the selected one */
+		const char *problem;    /* why none is usable, or NULL */
+		struct texts ancestors; /* IDs of the clusters that it descends from */
+		struct texts peer_urls; /* of its members */
+		struct probe *probes;   /* of those URLs */
+		size_t nprobes;         /* how many */
+	} restore;
 	const char *restore_command;  /* for messages, or NULL */
 	bool rebootstrap;             /* an empty cluster may replace a previous one */
 	uint64_t seen_cluster;        /* the last cluster known to have had quorum */

@@ -35,6 +35,7 @@ local function run_seed(name, scenario, seed)
 end
 
 io.stdout:setvbuf "line"
+if os.getenv "CHAOS_PRIVATE" then world.succeed("ip", "link", "set", "lo", "up") end
 local name, first, runs, passed = os.getenv "SCENARIO", setting("SEED", os.time()), setting("RUNS", 10), 0
 local scenario = require("tools.chaos.scenarios." .. name)
 for seed = first, first + runs - 1 do

@@ -9,6 +9,7 @@ local exit = require "cluster.exit"
 local facts = require "sdk.facts.clusters"
 local gateway = require "etcd.gateway"
 local last = require "backup.last"
+local lineage = require "backup.lineage"
 local listing = require "backup.listing"
 local log = require "core.log"
 local selection = require "backup.selection"
@@ -24,7 +25,8 @@ local function take(policy, options, state)
 		log.error "cannot take a backup: no cluster with quorum is reachable; run etcd-bootstrap diagnose"
 		return exit.TIMEOUT
 	end
-	local name, result = backup.take(policy.backup, gateway.via(run, f.cluster), f.cluster)
+	local origin = lineage.origin(state, f.cluster.id)
+	local name, result = backup.take(policy.backup, gateway.via(run, f.cluster), f.cluster, origin)
 	if not name then return exit.failed(result) end
 	last.write(policy.state_dir, name, result)
 	io.stdout:write(name, ".db\n")

@@ -9,6 +9,7 @@ local observe = require "cluster.observe.observe"
 local reconcile = require "cluster.reconcile"
 local replacement = require "cluster.replacement"
 local lazy = require "util.lazy"
+local first_backup = lazy "backup.auto.first_backup"
 local marker = lazy "cluster.marker"
 local registration = lazy "cluster.registration"
 local operation_lock = lazy "cluster.operation_lock"
@@ -45,5 +46,6 @@ return function(policy, options)
 	if not turn.final or turn.plan.action ~= "start" then return exit.give_up(run, turn) end
 	confirm(policy, turn.facts)
 	registration.finish(run, turn.facts)
+	if policy.backup then first_backup.ensure(run, turn.facts) end
 	return options.gate and wait_for_others(run) or exit.OK
 end

@@ -7,12 +7,14 @@ local handover = require "cluster.launch.handover"
 local log = require "core.log"
 local reconcile = require "cluster.reconcile"
 local report = require "cluster.report.plan"
+local lazy = require "util.lazy"
+local restorer = lazy "backup.auto.restorer"
 
 ---@param policy Policy
 ---@param options cli.Options
 ---@return integer status
 return function(policy, options)
-	local run, broken = boot.begin_readonly(policy, options, { thorough = options.facts })
+	local run, broken = boot.begin_readonly(policy, options, { thorough = options.facts, restorer = restorer })
 	if boot.blocked_by_tls(run, broken) then return exit.FAILED end
 	local turn, why, code = reconcile.take(run)
 	if not turn then return exit.failed(why, code) end

@@ -6,6 +6,7 @@ local etcd = require "core.etcd"
 local exit = require "cluster.exit"
 local fs = require "core.fs"
 local last = require "backup.last"
+local lineage = require "backup.lineage"
 local log = require "core.log"
 local marker = require "cluster.marker"
 local ownership = require "backup.ownership"
@@ -92,7 +93,10 @@ local function rebuild(run, f, options, from, stored)
 		now = f.now,
 	})
 	if not ok then return abort(exit.FAILED, ("%s: %s"):format(from.name, message)) end
-	if from.metadata then remember(run.memory.journal.clusters, etcd.decimal(from.metadata.cluster_id)) end
+	if from.metadata then
+		remember(run.memory.journal.clusters, etcd.decimal(from.metadata.cluster_id))
+		lineage.record(run.state, { cluster_id = cluster_id, from = from.name, at = f.now })
+	end
 	if run.policy.marker then update_marker(run.policy.marker, f, cluster_id, token) end
 	log.info(("%s was restored as new cluster %s; %s"):format(from.name, etcd.hex(cluster_id), members[2]
 		and ("restore it on all %d nodes, then start the service on each"):format(#members) or "start the service"))

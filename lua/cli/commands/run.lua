@@ -7,6 +7,8 @@ local observe = require "cluster.observe.observe"
 local reconcile = require "cluster.reconcile"
 local task = require "core.task"
 local lazy = require "util.lazy"
+local first_backup = lazy "backup.auto.first_backup"
+local restorer = lazy "backup.auto.restorer"
 local roll_call_client = lazy "cluster.observe.rollcall"
 local rollcall = lazy "sdk.facts.rollcall"
 
@@ -33,13 +35,14 @@ return function(policy, options)
 	if policy.upgrade then log.warn "upgrade has no effect with run, which starts exec directly; use supervise" end
 	local state <close>, state_error = boot.memory_for(policy)
 	if not state then return exit.failed(state_error) end
-	local run <close>, status = boot.enter(policy, options, state, { unkept = state_error })
+	local run <close>, status = boot.enter(policy, options, state, { unkept = state_error, restorer = restorer })
 	if not run then return status or exit.FAILED end
 	local settle = policy.exec and not options.no_exec and reconcile.settle or settle_together
 	while true do
 		local turn, why, code = settle(run)
 		if not turn then return exit.failed(why, code) end
 		if not turn.final or turn.plan.action == "fail" then return exit.give_up(run, turn) end
+		if state:recall "restored" then first_backup.delegate(run, turn.facts) end
 		local done, failure, cause = boot.hand_over(run, turn)
 		if done then return exit.OK end
 		if cause ~= "missing" then return exit.failed(failure) end

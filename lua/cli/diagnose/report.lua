@@ -42,7 +42,8 @@ local function told_log(log)
 end
 
 local function told_claim(claim)
-	return ("%s, as member %s of cluster %s"):format(claim.kind == "founding" and "bootstrap" or claim.kind,
+	local kind = claim.kind == "founding" and "bootstrap" or claim.kind
+	return ("%s, as member %s of cluster %s"):format(claim.backup and "restore of " .. claim.backup.name or kind,
 		hex(claim.member_id), hex(claim.cluster_id))
 end
 
@@ -182,7 +183,8 @@ end
 
 local function claim_object(claim)
 	if not claim then return json.null end
-	return { cluster_id = hex(claim.cluster_id), kind = claim.kind, member_id = hex(claim.member_id) }
+	return { cluster_id = hex(claim.cluster_id), kind = claim.kind, member_id = hex(claim.member_id),
+		backup = claim.backup and claim.backup.name }
 end
 
 local function data_object(d)

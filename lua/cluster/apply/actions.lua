@@ -29,7 +29,12 @@ end
 local function claim(run, turn)
 	local saved, err = forget_unfinished(run, turn.facts.data_dir)
 	if not saved then return nil, err end
+	if turn.facts.restore and turn.facts.restore.backup then return run.mode.restorer.claim(run, turn) end
 	return claims.claim(turn.permit, run.place)
+end
+
+local function restore(run, turn)
+	return run.mode.restorer.install(run, turn)
 end
 
 -- The founding's marker, which is kept outside of the machines.
@@ -42,7 +47,7 @@ local function reserve(run, turn)
 	end
 	if not id then return nil end
 	log.info(("the marker is reserved for cluster %s"):format(etcd.hex(id)))
-	if not run.policy.finish then
+	if not run.policy.finish and not turn.facts.restore then
 		log.warn("`run` does not confirm the marker, so it will not prevent an empty cluster after the loss of all nodes; "
 			.. "set finish = true and run etcd-bootstrap finish after etcd starts")
 	end
@@ -85,6 +90,7 @@ return {
 	claim = { rehearse = rehearse_outputs, perform = claim },
 	reserve = { rehearse = rehearse, perform = reserve },
 	new = { final = true },
+	restore = { rehearse = rehearse, perform = restore },
 	add = { changes = true, rehearse = rehearse, perform = change },
 	remove = { member = true, changes = true, rehearse = rehearse, perform = change },
 	promote = { member = true, changes = true, rehearse = rehearse, perform = change },

@@ -64,7 +64,7 @@ end
 
 -- (waits) Tells the policy's own listener.  Its failure is a warning, and so is a wait without end.
 ---@param run Run
----@param kind "plan"|"change"|"refusal"|"output"
+---@param kind "plan"|"change"|"refusal"|"output"|"restore"
 ---@param plan Plan
 ---@param more table?  other fields of the event
 function steps.event(run, kind, plan, more)

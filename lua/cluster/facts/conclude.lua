@@ -23,14 +23,16 @@ end
 -- the list is not known, or does not contain this machine as a founder
 ---@param inventory Inventory?
 ---@param me Me
+---@param restore RestoreFacts?  nodes that selected different backups get different cluster IDs
 ---@return Founding?
-function conclude.founding(inventory, me)
+function conclude.founding(inventory, me, restore)
 	if not inventory or not inventory.complete then return nil end
 	for _, instance in ipairs(inventory.instances) do
 		if facts.counts_in(instance) and not instance.peer_url then return nil end
 	end
 	local list = facts.founders(inventory)
-	local token = token_of(list, me.token)
+	local token, backup = token_of(list, me.token), restore and restore.backup
+	if backup then token = ("%s-%s-%s"):format(token, backup.name, backup.sha256) end
 	local cluster_id, ids = etcd.identify(list, token)
 	for i, founder in ipairs(list) do
 		if founder.name == me.name then
@@ -78,7 +80,7 @@ end
 function conclude.facts(seen)
 	complete(seen)
 	seen.desired = seen.desired or seen.inventory and seen.inventory.desired
-	seen.founding = conclude.founding(seen.inventory, seen.me)
+	seen.founding = conclude.founding(seen.inventory, seen.me, seen.restore)
 	seen.me.running = running_here(seen)
 	seen.clusters = facts.clusters(seen.probes, seen.me)
 	seen.cluster = facts.one_quorum(seen.clusters)

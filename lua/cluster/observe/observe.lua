@@ -225,6 +225,15 @@ local function unready(run, f)
 	return datadir.unfit(run.place, cluster.members, new)
 end
 
+-- (waits) The selected backup is part of the cluster ID, so a new selection needs a new roll call.
+local function observe_backups(run, f)
+	local before = f.founding and f.founding.cluster_id
+	previous_cluster.observe(run, f, machines.patience(run))
+	if f.cluster or not f.founding or f.founding.cluster_id == before then return calling.update(run, f) end
+	calling.prepare(run, f)
+	calling.call(run, f, probes.connection(run))
+end
+
 -- (waits) One look -> Facts
 ---@param run Run
 ---@return Facts
@@ -250,8 +259,7 @@ function look.look(run)
 			ask_by_id(run, f, asking)
 		end
 		if f.data_dir.state == "empty" or f.data_dir.state == "hidden" then
-			previous_cluster.observe(run, f, machines.patience(run))
-			calling.update(run, f)
+			observe_backups(run, f)
 		end
 	end
 	f.me.etcd_version = version:join()

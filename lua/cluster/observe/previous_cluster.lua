@@ -4,7 +4,9 @@
 local gate = require "core.gate"
 local lazy = require "util.lazy"
 local backups = lazy "cluster.backups"
+local conclude = require "cluster.facts.conclude"
 local guarded = require "util.guarded"
+local policy_command = lazy "config.command"
 local quote = lazy "sdk.template.quote"
 local secrets = lazy "util.secrets"
 local task = require "util.task"
@@ -19,10 +21,11 @@ local task = require "util.task"
 local previous_cluster = {}
 
 local LIST_TIMEOUT <const> = 10 -- seconds
+local SLOW <const>, REUSE <const> = 1.5, 5 -- seconds
 
 ---@param store BackupStore
 ---@param timeout number
----@return BackupFacts
+---@return BackupFacts, Stored[]?
 local function list_store(store, timeout)
 	local list, err = task.within(timeout, guarded.call, "backup.to", function() return backups.list(store) end)
 	local found = { store = store.what }
@@ -35,7 +38,7 @@ local function list_store(store, timeout)
 	for _, backup in ipairs(complete) do
 		if backup.revision > found.newest.revision then found.ambiguous = true end
 	end
-	return found
+	return found, list
 end
 
 -- `latest` makes restore check the choice against the journal and the store's history, so a backup is named only
@@ -46,19 +49,28 @@ end
 local function restore_command(policy, f)
 	local newest = f.backups and not f.backups.ambiguous and not f.journal.clusters[1] and f.backups.newest
 	local source = newest and newest.name or f.backups and "latest" or "/path/to/snapshot.db"
-	local argv = { "etcd-bootstrap", "restore", policy.path, source }
-	local function add(option, value) table.move({ option, value }, 1, 2, #argv + 1, argv) end
-	local args, settings = policy.args or {}, {}
-	for _, dir in ipairs(policy.search or {}) do add("--path", dir) end
-	for key, value in pairs(args) do
-		if type(key) == "string" then table.insert(settings, key .. "=" .. value) end
-	end
-	table.sort(settings)
-	for _, setting in ipairs(settings) do add("--set", setting) end
-	if args[1] then table.insert(argv, "--") end
-	argv = secrets.words(table.move(args, 1, #args, #argv + 1, argv))
+	local argv = secrets.words(policy_command(policy, "etcd-bootstrap", "restore", source))
 	for i, word in ipairs(argv) do argv[i] = word:match "^[%w_@%%+=:,./-]+$" or quote.sh(word) end
 	return table.concat(argv, " ")
+end
+
+local function restores_automatically(run, f)
+	return run.mode.restorer and run.policy.backup.restore == "auto" and not f.rebootstrap and f.found == "rollcall"
+		and f.data_dir.state == "empty"
+end
+
+-- A slow result is reused for the next pass. Otherwise the instance list would always be too old for the gate.
+local function read_store(run, f, timeout)
+	local memory, began = run.memory, task.now()
+	if memory.backups and began < (memory.backups_expire or 0) then return end
+	local list
+	memory.backups, memory.restore = nil, nil
+	if not run.policy.backup or f.me.running then return end
+	memory.backups, list = list_store(run.policy.backup.to, math.min(timeout, LIST_TIMEOUT))
+	if memory.backups.newest and restores_automatically(run, f) then
+		memory.restore = run.mode.restorer.observe(run, f, list)
+	end
+	memory.backups_expire = task.now() - began > SLOW and task.now() + REUSE + 1.5 * run.policy.interval or nil
 end
 
 --- Adds the evidence that is known without I/O.  A store that has not been listed yet counts as unknown.
@@ -67,6 +79,8 @@ end
 function previous_cluster.recall(run, f)
 	local policy = run.policy
 	f.backups = policy.backup and (run.memory.backups or { store = policy.backup.to.what, unknown = "not listed yet" })
+	f.restore = run.memory.restore
+	f.founding = conclude.founding(f.inventory, f.me, f.restore)
 	f.restore_command = gate.previous_cluster(f) and restore_command(policy, f)
 	f.previous_cluster = f.restore_command and gate.previous_cluster(f)
 end
@@ -78,11 +92,13 @@ end
 function previous_cluster.observe(run, f, timeout)
 	if f.cluster then
 		run.memory.backups, f.backups, f.restore_command, f.previous_cluster = nil, nil, nil, nil
+		run.memory.restore, f.restore = nil, nil
+		f.founding = conclude.founding(f.inventory, f.me)
 		return
 	end
-	local store = run.policy.backup and not f.me.running and run.policy.backup.to
-	run.memory.backups = store and list_store(store, math.min(timeout, LIST_TIMEOUT)) or nil
+	read_store(run, f, timeout)
 	previous_cluster.recall(run, f)
+	if f.restore then f.restore.blocked = gate.restore_blocked(f) end
 end
 
 return previous_cluster

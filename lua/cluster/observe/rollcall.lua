@@ -33,7 +33,8 @@ end
 local function answer(run, f, asking)
 	if not calling.answers(run) then return end
 	local a = rollcall.answer(run.memory.roll_call, f.me, f.data_dir.claim, asking or {})
-	if f.previous_cluster and not f.rebootstrap then a.ready = false end -- so one witness stops every node
+	local permitted = f.rebootstrap or f.restore and not f.restore.blocked
+	if f.previous_cluster and not permitted then a.ready = false end -- so one witness stops every node
 	run.memory.calling.server:set("/bootstrap", json.encode {
 		name = a.name, data = a.data, ready = a.ready, counts = json.list(a.counts),
 		cluster_id = a.cluster_id and etcd.hex(a.cluster_id) or json.null,

@@ -70,7 +70,7 @@ local function cluster_of(f, plan, made)
 	local data = f.data_dir
 	if data.cluster_id then return data.cluster_id end
 	if data.claim then return data.claim.cluster_id end
-	if plan.action == "claim" or plan.action == "new" then
+	if plan.action == "claim" or plan.action == "new" or plan.action == "restore" then
 		return f.founding and f.founding.cluster_id
 	end
 end

@@ -29,8 +29,10 @@ end
 
 -- Write a claim into the log's directory, durable before it returns -> true | nil, message, code
 local function promise(place, claim)
+	local backup = claim.backup
 	local text = json.encode {
-		kind = claim.kind,
+		kind = backup and "restore" or claim.kind,
+		backup = backup and { name = backup.name, sha256 = backup.sha256, revision = backup.revision, taken = backup.taken },
 		cluster_id = etcd.hex(claim.cluster_id),
 		member_id = etcd.hex(claim.member_id),
 		token = claim.token,
@@ -92,9 +94,14 @@ end
 
 -- Writes the claim for the founding that the permit allows -> true | nil, message, code
 function claims.claim(permit, place)
-	local allowed = permit:take "claim"
+	return claims.write(place, permit:take "claim")
+end
+
+-- The same, for a permit that was taken already.
+function claims.write(place, allowed)
 	return promise(place, {
 		kind = "founding",
+		backup = allowed.backup,
 		cluster_id = allowed.cluster_id,
 		member_id = allowed.member_id,
 		token = allowed.token,

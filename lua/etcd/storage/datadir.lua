@@ -14,6 +14,7 @@ local told = require "etcd.overrides"
 local later = require "util.lazy"
 local db = later "etcd.storage.database"
 local mounts = require "etcd.storage.mounts"
+local staging = later "etcd.storage.staging"
 local wal = later "etcd.storage.wal"
 local format = later "util.format"
 
@@ -67,12 +68,26 @@ local function well_formed(claim)
 	return not list or #list > 0
 end
 
+-- In memory, a restore claim is a founding claim with a backup. On disk it has a kind of its own, which earlier
+-- releases reject; they would ignore an extra field and start an empty etcd.
+local function decode_restore(claim)
+	local backup = claim.backup
+	claim.backup = nil
+	if claim.kind ~= "restore" or type(backup) ~= "table" then return end
+	backup.cluster_id = type(backup.name) == "string" and etcd.decimal(backup.name:match "^%x*") or nil
+	local numbers = math.type(backup.revision) == "integer" and math.type(backup.taken) == "integer"
+	if backup.cluster_id and numbers and type(backup.sha256) == "string" then
+		claim.kind, claim.backup = "founding", backup
+	end
+end
+
 -- The text of a claim file -> Claim | nil, message, whether its format is newer
 function datadir.parse_claim(text)
 	local claim, why = json.decode(text)
 	if why then return nil, why end
 	local supported, unsupported = format.check(claim, "the claim")
 	if not supported then return nil, unsupported, true end
+	if type(claim) == "table" then decode_restore(claim) end
 	if not well_formed(claim) then return nil, "not a valid claim file" end
 	for _, key in ipairs { "cluster_id", "member_id" } do
 		local id = type(claim[key]) == "string" and etcd.decimal(claim[key])
@@ -272,6 +287,7 @@ local function look(place, dir, last)
 	dir.claim, why, newer = read_claim(place)
 	if why then return newer and "unknown" or "damaged", why end
 	dir.claimed = dir.claim and written and written.mtime or nil
+	dir.staged = dir.claim and dir.claim.backup and staging.exists(place, dir.claim.cluster_id)
 	dir.interrupted = database and not dir.claim or nil
 	dir.elsewhere = data_elsewhere(place)
 	return "empty", ""

@@ -274,7 +274,7 @@ function bootstrap.new_cluster(f)
 	local step = wait_for_inventory(f) or next_step(f)
 	if step.action ~= "wait" then return step end
 	-- The safety gate will refuse this bootstrap.  Say so now, rather than once every node is up.
-	local previous = not f.rebootstrap and f.previous_cluster
+	local previous = not f.rebootstrap and not f.restore and f.previous_cluster
 	if previous then
 		step.advice = "start any member that still has its data; " .. previous.advice
 		step.reason = ("%s; bootstrap is also blocked because %s; %s"):format(step.reason, previous.evidence, step.advice)

@@ -21,7 +21,7 @@ end
 ---@return Plan?
 function join.added(f)
 	local claim, cluster = f.data_dir.claim, f.cluster
-	if not claim or not cluster or cluster.id ~= claim.cluster_id then return nil end
+	if not claim or claim.backup or not cluster or cluster.id ~= claim.cluster_id then return nil end
 	local member = facts.find(cluster.members, claim.member_id)
 	if not member or member.started or not facts.at_own_address(f, member) then return nil end
 	-- In both cases a removal may be in flight, so the node is added again instead.

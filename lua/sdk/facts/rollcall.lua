@@ -144,7 +144,8 @@ function rollcall.all_empty(f)
 		if not entry.last then return silence(f, founder) end
 		if entry.last.cluster_id == nil then return "has not finished discovery yet" end
 		if entry.last.cluster_id ~= f.founding.cluster_id then
-			return "has a different instance list or etcd.token"
+			return f.restore and "has a different newest backup, instance list or etcd.token"
+				or "has a different instance list or etcd.token"
 		end
 		return "has not acknowledged this node yet"
 	end)

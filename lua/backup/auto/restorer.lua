@@ -1,0 +1,125 @@
+-- Carries out an automatic restore. The reconcile loop is in a lower layer, and gets this module as `mode.restorer`.
+-- Everything slow or likely to fail happens before the claim, so a node that reports ready has only a rename left.
+-- SPDX-License-Identifier: MIT
+local backoff = require "util.backoff"
+local backups = require "cluster.backups"
+local candidate = require "backup.auto.candidate"
+local claims = require "etcd.storage.claims"
+local duration = require "util.duration"
+local etcd = require "core.etcd"
+local history = require "cluster.apply.history"
+local lineage = require "backup.lineage"
+local log = require "core.log"
+local observe = require "cluster.observe.observe"
+local restore = require "backup.restore"
+local roll_call_server = require "cluster.observe.rollcall"
+local rollcall = require "sdk.facts.rollcall"
+local source = require "backup.source"
+local staging = require "etcd.storage.staging"
+local task = require "util.task"
+
+local restorer = { observe = candidate.observe }
+
+local RETRY = { base = 2, cap = 300, jitter = 0.5 } -- seconds between downloads
+local ROLL_CALL_GRACE = 10 -- seconds
+
+local function build(run, f, allowed)
+	local name = allowed.backup.name
+	local stored = run.policy.backup and backups.parse(name .. ".db")
+	if not stored then return nil, "the policy has no backup store with " .. name end
+	local from, unreadable = source.stored(run.policy.backup, stored)
+	if not from then return nil, unreadable end
+	if from.metadata.sha256 ~= allowed.backup.sha256 then return nil, name .. " has changed since it was selected" end
+	return staging.create(run.place, allowed.cluster_id, function(data_dir, wal_dir, scratch)
+		local snapshot <close>, message, code = restore.stage(from, scratch, f.me.etcd_version)
+		if not snapshot then return nil, message, code end
+		return restore.build(snapshot, {
+			data_dir = data_dir, wal_dir = wal_dir, members = allowed.members, name = f.me.name, token = allowed.token,
+			now = f.now,
+		})
+	end)
+end
+
+-- Downloads, verifies and stages the backup. Returns nil without a message during the backoff after a failure.
+local function prepare(run, f, allowed)
+	local memory, name = run.memory, allowed.backup.name
+	local retry = memory.restore_retry and memory.restore_retry.name == name and memory.restore_retry
+	if retry and task.now() < retry.at then return nil end
+	-- In a task of its own, so that an error raised by a custom store is only a failed download.
+	local ok, message, code = task.race(function() return build(run, f, allowed) end)
+	if ok then
+		run.state:remember("restore_failure", nil)
+		return true
+	end
+	if code == "parse" then message = candidate.damaged(backups.list(run.policy.backup.to) or {}, name, message) end
+	local failures = retry and retry.failures + 1 or 1
+	memory.restore_retry = { name = name, failures = failures, at = task.now() + backoff.delay(failures, RETRY) }
+	memory.restore_choice = nil
+	run.state:remember("restore_failure", { name = name, message = log.escape(message) })
+	return nil, message
+end
+
+local function check_unchanged(run, f)
+	local now, before = observe.disk(run), f.data_dir.claim
+	local same_claim = (now.claim and now.claim.cluster_id) == (before and before.cluster_id)
+	if now.state == "empty" and not now.locked and same_claim then return true end
+	return nil, "the data directory changed after it was read"
+end
+
+---(waits) The action `claim` for a restore.
+---@param run Run
+---@param turn Turn
+---@return true?, string?
+function restorer.claim(run, turn)
+	local allowed = turn.permit:take "claim"
+	run.memory.journal.seen = allowed.backup.cluster_id -- blocks an empty bootstrap even if the store is lost too
+	local ok, message = run.state:save()
+	if ok and not staging.exists(run.place, allowed.cluster_id) then ok, message = prepare(run, turn.facts, allowed) end
+	if ok then ok, message = claims.rehearse(run.place) end
+	if ok then ok, message = check_unchanged(run, turn.facts) end
+	if ok then ok, message = claims.write(run.place, allowed) end
+	return ok, message
+end
+
+-- If something else starts etcd, it may wait for `run` to exit on all nodes first. So each node serves the roll call
+-- until its peers know that it is ready.
+local function peers_unaware(run, f)
+	if run.policy.exec and not run.mode.no_exec then return false end
+	run.memory.restore_ready = run.memory.restore_ready or task.now()
+	local waited = task.now() - run.memory.restore_ready
+	return waited < ROLL_CALL_GRACE and rollcall.unheard(f, waited < roll_call_server.PATIENCE)
+end
+
+local function report(run, turn, allowed)
+	local backup = allowed.backup
+	local age = math.max(0, turn.facts.now - backup.taken)
+	local text = ("restored revision %d from backup %s, which was %s old, as cluster %s; later writes are lost"):format(
+		backup.revision, backup.name, duration.format(age), etcd.hex(allowed.cluster_id))
+	log.warn(text)
+	if run.mode.announce then run.mode.announce(text) end
+	history.event(run, "restore", turn.plan,
+		{ message = text, backup = backup.name, revision = backup.revision, age = age })
+end
+
+---(waits) The action `restore`.
+---@param run Run
+---@param turn Turn
+---@return true?, string?
+function restorer.install(run, turn)
+	local f, allowed = turn.facts, turn.permit:take "restore"
+	-- After a download the permit is out of date, so the next pass decides again.
+	if not staging.exists(run.place, allowed.cluster_id) then return prepare(run, f, allowed) end
+	if peers_unaware(run, f) then return nil end
+	roll_call_server.stop(run)
+	local _, members = etcd.identify(allowed.members, allowed.token)
+	local origin = { cluster_id = allowed.cluster_id, from = allowed.backup.name, at = f.now, members = members }
+	local ok, message = lineage.record(run.state, origin)
+	if ok then ok, message = check_unchanged(run, f) end
+	if ok then ok, message = staging.install(run.place, allowed.cluster_id) end
+	if not ok then return nil, message end
+	run.memory.roll_call = rollcall.new() -- responses from before the other nodes' claims would look like a withdrawal
+	report(run, turn, allowed)
+	return true
+end
+
+return restorer

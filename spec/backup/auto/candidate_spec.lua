@@ -1,0 +1,59 @@
+-- Which backup an automatic restore selects, and when it leaves the choice to an operator.
+-- SPDX-License-Identifier: MIT
+local backups = require "cluster.backups"
+local candidate = require "backup.auto.candidate"
+local json = require "core.json"
+local stream = require "backup.stream"
+
+-- Each entry is a cluster ID and fields of its metadata, oldest first; `lacks` names a missing file.
+local function choose(entries, known)
+	local files, listing = {}, {}
+	for i, entry in ipairs(entries) do
+		local meta = { cluster_id = entry[1], revision = entry.revision or i, taken = entry.taken or i * 3600,
+			size = 1, sha256 = entry.sha256 or ("0"):rep(64), restored_from = entry.from,
+			members = entry.members or { { peer_urls = { "http://10.0.0.1:2380" } } } }
+		for kind, text in pairs { db = "x", json = entry.text or json.encode(meta) } do
+			local name = backups.name(meta) .. "." .. kind
+			if entry.lacks ~= kind then files[name], listing[#listing + 1] = text, name end
+		end
+	end
+	local store = { what = "the store", list = function() return listing end,
+		get = function(name) return stream.of(files[name]) end } --[[@as BackupStore]]
+	return candidate.select(store, assert(backups.list(store)), known)
+end
+
+describe("the backup for an automatic restore", function()
+	it("is the newest complete one", function()
+		local choice = assert(choose { { "a" }, { "a" }, { "a", lacks = "json" } })
+		assert.same({ 2, "10", { "http://10.0.0.1:2380" } }, { choice.backup.revision, choice.backup.cluster_id, choice.peer_urls })
+	end)
+
+	it("follows a line of restores, also past backups that do not record it", function()
+		local choice = assert(choose { { "a" }, { "b", from = "a-1" }, { "b" }, { "c" }, { "c", from = "b" } })
+		assert.same({ 5, { "11", "10" } }, { choice.backup.revision, choice.ancestors })
+	end)
+
+	it("is the restored cluster's if both were backed up in the same second", function()
+		assert.equal(2, assert(choose { { "b", taken = 5 }, { "a", taken = 5, from = "b" } }).backup.revision)
+	end)
+
+	local NEXT = "the next newest is a-00000000000000000001-"
+	for what, case in pairs {
+		["clusters are unrelated"] = { "one line", { { "a" }, { "b" } } },
+		["a cluster was restored twice"] = { "one line", { { "a" }, { "b", from = "a" }, { "c", from = "a" } } },
+		["the old cluster lived on"] = { "one line", { { "a" }, { "b", from = "a" }, { "a" }, { "b", from = "a" } } },
+		["the revision went down"] = { "higher revision", { { "a", revision = 9 }, { "a" } } },
+		["the node knows a newer one"] = { "knows of a newer", { { "a" } }, { cluster_id = "a", taken = 9999 } },
+		["the snapshot is missing"] = { NEXT, { { "a" }, { "a", lacks = "db" } } },
+		["the metadata is truncated"] = { NEXT, { { "a" }, { "a", text = "{" } } },
+		["the members are invalid"] = { NEXT, { { "a" }, { "a", members = { 1 } } } },
+		["the only checksum is invalid"] = { "no older backup", { { "a", sha256 = "x" } } },
+		["the format is newer"] = { "format", { { "a" }, { "a", text = '{"format":2}' } } },
+	} do
+		it("is an operator's choice if " .. what, function()
+			local choice, message = choose(case[2], case[3])
+			assert.is_nil(choice)
+			assert.matches(case[1], message, 1, true)
+		end)
+	end
+end)

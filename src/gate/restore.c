@@ -1,0 +1,190 @@
+/* restore.c - the rule restore: what an automatic restore needs on top of the rules of a bootstrap.
+ * SPDX-License-Identifier: MIT
+ */
+#include "gate/rules.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+/* The token of a restore ends in "-CLUSTER-REVISION-TIME-SHA256". */
+enum { REVISION_LENGTH = 20, TIME_LENGTH = 16, SHA256_LENGTH = 64 };
+
+const char *rule_token_backup(const char *token)
+{
+	size_t length = strlen(token), tail = REVISION_LENGTH + TIME_LENGTH + SHA256_LENGTH + 3;
+
+	if (length <= tail || token[length - tail] != '-' ||
+	    strspn(token + length - tail + 1, "0123456789") != REVISION_LENGTH ||
+	    strncmp(token + length - SHA256_LENGTH - 2, "Z-", 2) != 0)
+		return NULL;
+	const char *name = token + length - tail;
+	while (name > token && name[-1] != '-')
+		name--;
+	return name;
+}
+
+static bool token_names(const char *token, const struct backup *backup)
+{
+	const char *name = rule_token_backup(token);
+	size_t length = strlen(backup->name);
+
+	return name && !strncmp(name, backup->name, length) && name[length] == '-' &&
+	       !strcmp(name + length + 1, backup->sha256);
+}
+
+static bool in_lineage(const struct view *v, uint64_t cluster)
+{
+	uint64_t id;
+
+	for (size_t i = 0; i < v->restore.ancestors.n; i++)
+		if (view_id(v->restore.ancestors.at[i], &id) && id == cluster)
+			return true;
+	return cluster == v->restore.backup.cluster;
+}
+
+/* This also keeps an ID from being used twice, if a restored cluster is lost before its backup. */
+static bool nothing_newer(const struct view *v, struct why *why)
+{
+	const uint64_t known[] = { rule_former_cluster(v), v->seen_cluster };
+	const struct backup *claimed = &v->data.claim.backup;
+
+	for (size_t i = 0; i < sizeof known / sizeof *known; i++)
+		if (known[i] && !in_lineage(v, known[i]))
+			return rule_no(why,
+			    "the state directory records cluster %" PRIx64
+			    ", but the newest backup is of cluster %" PRIx64
+			    "; check that the data volume is mounted, or restore manually",
+			    known[i], v->restore.backup.cluster);
+	if (claimed->name && claimed->taken > v->restore.backup.taken)
+		return rule_no(why,
+		    "the newer backup %s has disappeared from the store; put it back, or restore "
+		    "manually",
+		    claimed->name);
+	return true;
+}
+
+/* A reservation for a restore is all that is left of the marker that it replaced. */
+static bool marker_matches(const struct view *v, struct why *why)
+{
+	const struct backup *backup = &v->restore.backup;
+
+	if (!v->marker.given || v->marker.cluster == backup->cluster)
+		return true;
+	const char *reserved = v->marker.confirmed ? NULL : rule_token_backup(v->marker.token);
+	if (reserved && strtoull(reserved, NULL, 16) == backup->cluster &&
+	    strncmp(reserved, backup->name, strlen(backup->name)) <= 0)
+		return true;
+	return rule_no(why,
+	    "the marker names cluster %" PRIx64 ", whose data is not in backup %s; bring that "
+	    "cluster back, or restore manually",
+	    v->marker.cluster, backup->name);
+}
+
+static const struct probe *probe_at(const struct probe *probes, size_t count, const char *url)
+{
+	for (size_t i = 0; i < count; i++)
+		if (!strcmp(probes[i].url, url))
+			return &probes[i];
+	return NULL;
+}
+
+/* A timeout must pass here, because that is how a terminated instance looks. */
+static bool members_gone(const struct view *v, struct why *why)
+{
+	for (size_t i = 0; i < v->restore.peer_urls.n; i++) {
+		const char *url = v->restore.peer_urls.at[i];
+		const struct probe *p = probe_at(v->restore.probes, v->restore.nprobes, url);
+
+		if (!p)
+			return rule_no(why, "the backup's member at %s has not been probed", url);
+		if (p->cluster == v->restore.backup.cluster)
+			return rule_no(why,
+			    "a member of the backup's cluster %" PRIx64
+			    " is still running at %s; recover from that member, or give a separate "
+			    "cluster its own backup store",
+			    p->cluster, url);
+		if (!p->cluster && p->tls_error)
+			return rule_no(why,
+			    "the backup's member at %s may still be running: the TLS handshake "
+			    "failed; check that host, or restore manually",
+			    url);
+	}
+	return true;
+}
+
+static bool no_other_cluster(const struct view *v, uint64_t cluster, struct why *why)
+{
+	for (size_t i = 0; i < v->nprobes; i++)
+		if (v->probes[i].cluster && v->probes[i].cluster != cluster)
+			return rule_no(why,
+			    "%s has data of cluster %" PRIx64
+			    ", which may be newer than the backup; run etcd-bootstrap diagnose "
+			    "there",
+			    v->probes[i].key, v->probes[i].cluster);
+	return true;
+}
+
+/* The roll call remembers responses, and a download leaves time for a volume to come back.  Only a
+ * node that reported ready may refuse connections, as it does just before its etcd starts. */
+static bool nodes_reachable(const struct view *v, struct why *why)
+{
+	for (size_t i = 0; i < v->founding.list.n; i++) {
+		const struct founder *f = &v->founding.list.at[i];
+		const struct heard *h = seen_heard(v, f->name);
+		const struct probe *p =
+		    f->urls.n ? probe_at(v->probes, v->nprobes, f->urls.at[0]) : NULL;
+		bool ready = h && h->last && h->last->ready;
+
+		if (seen_myself(v, f) ||
+		    (p && (p->verdict == WAITING || (p->verdict == REFUSED && ready))))
+			continue;
+		return rule_no(why,
+		    "%s is not responding to the roll call and may have data; start etcd-bootstrap "
+		    "there, or terminate that instance",
+		    f->name);
+	}
+	return true;
+}
+
+bool rule_restorable(const struct view *v, struct why *why)
+{
+	if (v->restore.problem)
+		return rule_no(why, "%s", v->restore.problem);
+	if (!v->restore.backup.name)
+		return rule_no(why, "no backup is selected; check backup.restore and the store");
+	if (v->found_refused || v->roll_call_waived)
+		return rule_no(
+		    why, "an automatic restore requires the roll call; restore manually");
+	return nothing_newer(v, why) && marker_matches(v, why) && members_gone(v, why) &&
+	       no_other_cluster(v, 0, why) && nodes_reachable(v, why);
+}
+
+bool rule_restore(const struct view *v, const struct plan *p, struct why *why)
+{
+	const struct claim *c = &v->data.claim;
+	bool starts_etcd = p->action == START || (p->action == NEW && !p->reserve && !p->restore);
+
+	if (starts_etcd && c->backup.name)
+		return rule_no(why,
+		    "this node agreed to restore backup %s, so etcd must not start empty; the "
+		    "policy "
+		    "must plan restore",
+		    c->backup.name);
+	if (p->restore && !c->backup.name)
+		return rule_no(why, "the policy must plan claim for a backup before restore");
+	if (p->action == START)
+		return true;
+	if (p->action == NEW && seen_resumes(v))
+		return !c->backup.name || v->nquorum || no_other_cluster(v, c->cluster, why);
+	if (!p->restore && !v->restore.backup.name)
+		return true;
+	if (!rule_restorable(v, why))
+		return false;
+	if (starts_etcd || !v->founding.given ||
+	    !token_names(v->founding.token, &v->restore.backup))
+		return rule_no(why,
+		    "the planned cluster would not contain backup %s; the policy "
+		    "must plan claim, then restore",
+		    v->restore.backup.name);
+	return true;
+}
