@@ -21,6 +21,7 @@ locals {
     return {
       discover = aws.asg(),
       exec = { "etcd" },
+      keep = { resize = true },
       backup = { to = s3 { bucket = "${aws_s3_bucket.backups.bucket}", prefix = "etcd/" } },
       register = { aws.in_service { hook = "voter" } },
       ${var.extra_policy}
@@ -154,7 +155,8 @@ resource "aws_launch_template" "node" {
   }
 }
 
-# A changed launch template applies to new instances only. Start an instance refresh to replace the others.
+# A changed launch template applies to new instances only. To replace the others, start an instance refresh with
+# MinHealthyPercentage=100.
 resource "aws_autoscaling_group" "nodes" {
   name                = var.name
   min_size            = var.size

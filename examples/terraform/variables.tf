@@ -43,7 +43,7 @@ variable "install_commands" {
 }
 
 variable "extra_policy" {
-  description = "Further policy keys as Lua source, such as etcd = { tls = { ... } }. User data is no place for secrets."
+  description = "Further policy keys as Lua source, such as etcd = { tls = { ... } }. A keep table must repeat resize = true. User data is no place for secrets."
   type        = string
   default     = ""
 }

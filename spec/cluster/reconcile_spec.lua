@@ -230,6 +230,15 @@ describe("turns.step", function()
 		assert.same({ build.client "b", build.client "c", build.client "a" }, says.via.endpoints)
 	end)
 
+	it("prefers a new leader that is not leaving, and retires only after the transfer", function()
+		local f = joining { inventory = { instances = { { id = "c", state = "leaving" } } } }
+		f.probes.c = build.with(build.etcd("c", "quorum", build.members "abc"), { key = "c", applied = 99 })
+		f.probes.a.leader, says.transfer = build.id "a", table.pack(nil, "timed out")
+		assert.is_nil(step(a_run(), f, { action = "retire", reason = "", member = build.id "a" }))
+		assert.same({ { "save", "transfer" }, build.id "b" }, { did, says.heir[2] })
+		assert.is_true(step(a_run(), f, { action = "leave", reason = "", member = build.id "a" }))
+	end)
+
 	it("hands on no leadership that the leaver does not have, and none to nobody", function()
 		local f = joining()
 		for _, name in ipairs { "a", "b" } do f.probes[name].leader = build.id "b" end
