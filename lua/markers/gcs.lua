@@ -18,7 +18,7 @@ local MAX_STALLS = 3 -- consecutive chunks of which the server stored nothing
 -- Returns the base URL, and the token source unless requests are anonymous.
 local function service(o)
 	local emulator = not o.endpoint and rest.getenv "STORAGE_EMULATOR_HOST"
-	if emulator then return emulator:match "^https?://[^/]+" or "http://" .. emulator:match "^[^/]*" end
+	if emulator then return emulator:match "^https?://[^/]+" or ("http://" .. emulator:match "^[^/]*") end
 	local url = (o.endpoint or "https://storage.googleapis.com"):gsub("/storage/v1$", "")
 	local explicit = rest.getenv "GOOGLE_APPLICATION_CREDENTIALS" or rest.getenv "GCE_METADATA_HOST"
 	if url:find "^http:" and not explicit then return url end

@@ -85,8 +85,8 @@ cloud.describe(TEMPLATE, function(it)
 		deploy(c)
 		boot_script(w, c)
 		local text = world.read(w.root .. "/etc/systemd/system/etcd.service")
-		local manual = world.read(world.here .. "/docs/manual.md"):match "```ini\n#[^\n]*\n(.-)```"
-		assert.equal(manual, (text:gsub(w.root:gsub("%p", "%%%0") .. "/etc/", "/etc/")))
+		local unit = world.read(world.here .. "/examples/etcd.service"):match "\n(.*)"
+		assert.equal(unit, (text:gsub(w.root:gsub("%p", "%%%0") .. "/etc/", "/etc/")))
 	end)
 
 	it("its machines found a cluster, and are replaced one by one", function(w, c)
