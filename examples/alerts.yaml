@@ -14,6 +14,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "etcd has a {{ $labels.type }} alarm and rejects writes; run etcd-bootstrap diagnose"
+          description: "For NOSPACE, compact the history and run etcd-bootstrap defrag. See docs/runbooks/nospace.md."
       - alert: EtcdStateDirUnusable
         expr: etcd_bootstrap_state_dir_usable == 0
         for: 5m

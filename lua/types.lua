@@ -86,6 +86,9 @@
 ---@field applied integer?     raft's applied index
 ---@field raft_index integer?  Raft commit index; also known without quorum
 ---@field db_size integer?     database size in bytes
+---@field db_size_in_use integer?  the same without free pages
+---@field quota integer?       space quota in bytes; only for policies.rules.defrag under an alarm, like the next
+---@field compactions integer?  finished since etcd started
 ---@field passed_over integer? a database has applied up to this entry already, and this etcd's log, which was cut short, is not there yet: new writes are silently ignored
 ---@field alarms Alarm[]?     alarms of the cluster that this node knows of; nil without one, and where it does not tell
 ---@field answer Answer?       with verdict "waiting"
@@ -1044,6 +1047,9 @@ function fs.append(path, data) end
 --- Removes a file (not a directory) and fsyncs its directory; missing is fine.
 ---@return true|nil, string?, Code?
 function fs.remove(path) end
+--- Free bytes on the file system of a path, without those reserved for root.
+---@return integer|nil, string?, Code?
+function fs.available(path) end
 --- Names in a directory, sorted, without . and ..
 ---@return string[]|nil, string?, Code?
 function fs.list(path) end

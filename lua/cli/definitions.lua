@@ -113,6 +113,12 @@ definitions.commands = {
 		example = "leave",
 	},
 	{
+		name = "defrag", summary = "defragment every member and clear a NOSPACE alarm",
+		description = "One member at a time, the leader last. Prints the sizes before and after. Never compacts history.",
+		policy = "load", options = "timeout",
+		example = "defrag --timeout 10m",
+	},
+	{
 		name = "backup", summary = "take, list or verify backups",
 		description = "Writes a snapshot to the policy's `backup.to` store and prints its name.",
 		policy = "load", options = "list verify json timeout",

@@ -31,7 +31,13 @@ return {
 			peer_client_auth = true,
 		},
 	},
-	exec = { "etcd" },$keep
+	exec = { "etcd" },
+
+	keep = {$keep
+		defrag = true, -- reclaim space after compactions, and clear NOSPACE
+		restart_hung = "2m", -- restart an etcd that is unresponsive for this long
+		-- resize = true, -- replace nodes launch-first, and shrink with the group
+	},
 
 	-- $store_comment
 	-- With restore = "auto", the newest backup is restored when every node has lost its data.
@@ -84,7 +90,7 @@ local PROVIDERS = {
 		comment = "The StatefulSet's headless Service. See examples/kubernetes.yaml for the manifests.",
 		data_dir = '"/data/etcd"', subject = "the pod's DNS name",
 		etcd = ' -- mount the persistent volume at /data\n\t\taddress = "hostname",\n\t\tlisten = "any",',
-		keep = '\n\tkeep = { listen = "0.0.0.0:2382" }, -- serves /readyz to the kubelet',
+		keep = '\n\t\tlisten = "0.0.0.0:2382", -- serves /readyz to the kubelet',
 	},
 	openstack = {
 		title = "OpenStack", discover = 'openstack.metadata { role = "etcd" }', size = SIZE,

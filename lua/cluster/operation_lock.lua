@@ -3,8 +3,9 @@
 -- The lock is a leased key. It is called "upgrade" because earlier releases take that key to upgrade etcd. They revoke
 -- it unless its `name` is a member's, so a holder that is not a member borrows the name of one.
 --
--- Under NOSPACE etcd grants no lease. The lock then goes only to a caller that the cluster's state singles out, so that
--- every node reaches the same result without a write: see LockRequest.sole_candidate.
+-- Under NOSPACE etcd grants no lease. The members then take turns by the clock of one of them: an operation may start
+-- only early in its member's time slot, and only if no member reports a defragmentation. That needs no write, and a
+-- holder that dies leaves nothing behind.
 -- SPDX-License-Identifier: MIT
 local task = require "core.task"
 local backend = require "etcd.backend"
@@ -19,12 +20,13 @@ local tasks = require "util.task"
 ---@class LockRequest
 ---@field timeout number?  seconds after which the lock is no longer renewed; default 600
 ---@field manual boolean?  the holder is a command, not the node's supervisor
----@field sole_candidate boolean?  the facts allow no other operation and no other target, so NOSPACE does not block it
+---@field member Id?  the member to be disrupted; without it the lock is unavailable under NOSPACE
 
 ---@class OperationLock
 ---@field package seat Seat
 ---@field package via Via
 ---@field package deadline number
+---@field package start_by number?  under NOSPACE
 ---@field package renewal Task?  nil if the lock has no lease
 local Lock = {}
 Lock.__index = Lock
@@ -33,6 +35,7 @@ local operation_lock = {}
 
 local KEY = "upgrade"
 local TTL, RENEW_INTERVAL, REQUEST_TIMEOUT, DEFAULT_TIMEOUT = 15, 3, 2, 600 -- seconds
+local SLOT, START_WITHIN, CLOCK_INTERVAL = 4, 2.5, 0.25 -- seconds; a slot is entered during its first second
 local ACTIVITY = {
 	defrag = "defragmenting etcd", upgrade = "upgrading etcd", resize = "resizing the cluster",
 	restart = "restarting etcd",
@@ -57,6 +60,12 @@ end
 ---@return boolean
 function Lock:held()
 	return task.now() < self.deadline and (not self.renewal or lease.held(self.seat))
+end
+
+---Returns whether a defragmentation may be requested now. Under NOSPACE it must be visible before the next time slot.
+---@return boolean
+function Lock:may_start()
+	return self:held() and task.now() < (self.start_by or math.huge)
 end
 
 ---Releases the lock in the background, so it can be called from a task that is being cancelled.
@@ -96,16 +105,41 @@ end
 
 -- A defragmentation outlives a holder that dies, has no lease under NOSPACE, or may have been started with etcdctl.
 local function defragmenting(via)
-	for _, endpoint in ipairs(via.endpoints) do
-		local metrics, message, code = backend.metrics(via, endpoint)
-		if code == "timeout" then return message end
-		if metrics and metrics.defragmenting then return endpoint .. " is being defragmented" end
+	for endpoint, metrics in pairs(backend.metrics(via)) do
+		if metrics.defragmenting then return endpoint .. " is being defragmented" end
+		if metrics.timed_out then return endpoint .. "/metrics timed out, so it may be defragmenting" end
 	end
+end
+
+-- Returns the second of the day on the member with the lowest URL, so that clock skew between nodes does not matter.
+local function shared_clock(via)
+	local endpoint = via.endpoints[1]
+	for _, other in ipairs(via.endpoints) do endpoint = other < endpoint and other or endpoint end
+	local response, message = gateway.request(via, endpoint, { url = endpoint .. "/version", method = "GET" })
+	local hour, minute, second = (response and response.headers.date or ""):match "(%d+):(%d+):(%d+)"
+	if not hour then return nil, message or endpoint .. " sent no Date header" end
+	return 3600 * tonumber(hour) + 60 * tonumber(minute) + tonumber(second)
+end
+
+-- Waits for a member's time slot. Returns the time by which its operation must have started.
+local function await_slot(via, members, id)
+	if #members == 1 then return math.huge end
+	local cycle, offset = SLOT * #members, 0
+	for _, member in ipairs(members) do offset = offset + (member.id < id and SLOT or 0) end
+	local deadline = task.now() + 2 * cycle
+	while task.now() < deadline do
+		local requested, second, message = task.now(), shared_clock(via)
+		if not second then return nil, message end
+		local remaining = (offset - second) % cycle
+		if remaining == 0 then return requested + START_WITHIN end
+		task.sleep(math.max(remaining - 1, CLOCK_INTERVAL))
+	end
+	return nil, "missed this member's time slot because etcd responds slowly"
 end
 
 local function blocking_alarm(cluster, request)
 	for _, alarm in ipairs(cluster.alarms) do
-		if alarm.alarm ~= "NOSPACE" or not request.sole_candidate then return ("alarm %s is active"):format(alarm.alarm) end
+		if alarm.alarm ~= "NOSPACE" or not request.member then return ("alarm %s is active"):format(alarm.alarm) end
 	end
 end
 
@@ -121,13 +155,19 @@ function operation_lock.acquire(run, f, kind, request)
 	local holder, lease_id, read_code = lease.read(via, seat.key)
 	if holder == nil then return nil, lease_id, read_code end
 	if holder and not is_abandoned(holder, f, request) then return nil, describe(holder), "conflict" end
-	local obstacle = blocking_alarm(f.cluster, request) or defragmenting(via)
+	local obstacle, start_by = blocking_alarm(f.cluster, request), nil
+	if not obstacle and f.cluster.alarms[1] then
+		start_by, obstacle = await_slot(via, f.cluster.members, request.member)
+		-- The alarm may have been cleared meanwhile, and the key taken.
+		obstacle = obstacle or not holder and operation_lock.in_progress(run, f.cluster) or nil
+	end
+	obstacle = obstacle or defragmenting(via)
 	if obstacle then return nil, obstacle, "conflict" end
 	if holder then gateway.call(via, "/lease/revoke", { ID = lease_id }) end
 
 	local deadline = task.now() + (request.timeout or DEFAULT_TIMEOUT)
-	local lock = setmetatable({ seat = seat, via = via, deadline = deadline }, Lock)
-	if f.cluster.alarms[1] then return lock end
+	local lock = setmetatable({ seat = seat, via = via, deadline = deadline, start_by = start_by }, Lock)
+	if start_by then return lock end
 	seat.name, seat.seconds = member_name(f), TTL
 	local taken, message, code = lease.take(seat, via,
 		{ name = seat.name, node = f.me.name, operation = kind, manual = request.manual })

@@ -4,6 +4,7 @@
 local check = require "util.check"
 local ineffective = require "config.ineffective"
 local sandbox = require "config.sandbox"
+local maintenance = require "config.maintenance"
 local modules = require "config.modules"
 local net = require "core.net"
 local proposal = require "config.proposal"
@@ -71,6 +72,7 @@ end
 local KEEP = {
 	interval = { check.seconds, default = 10 }, house = { check.boolean, default = true },
 	lease = { check.whole_seconds(2, 3600), default = 30 },
+	defrag = maintenance.defrag, restart_hung = maintenance.restart_hung,
 	prefix = { check.text, default = "/etcd-bootstrap/" },
 	listen = { public, default = { address = "127.0.0.1", port = 2382 } },
 	stop_timeout = { check.seconds, default = 90 }, restart = { backoff, default = { 1, 60 } },

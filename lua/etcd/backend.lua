@@ -1,7 +1,14 @@
--- backend.lua - reads the size and quota of one member's database, and defragments it.
+-- backend.lua - maintenance requests for the members' databases: quota, defragmentation and the NOSPACE alarm.
 -- SPDX-License-Identifier: MIT
 local json = require "core.json"
 local gateway = require "etcd.gateway"
+local tasks = require "util.task"
+
+---@class BackendMetrics
+---@field quota integer?  bytes
+---@field compactions integer?  finished since etcd started
+---@field defragmenting boolean
+---@field timed_out boolean
 
 local backend = {}
 
@@ -15,20 +22,25 @@ local function request(via, endpoint, options)
 	return nil, ("%s: status %d: %s"):format(options.url, response.status, gateway.said(response)), "http"
 end
 
-local function gauge(text, name)
-	return math.tointeger(tonumber(text:match("\n" .. name .. " (%S+)")))
+local function sample(text, name)
+	return text and math.tointeger(tonumber(text:match("\n" .. name .. " (%S+)")))
 end
 
----Reads a member's /metrics. Its status has no quota before etcd 3.6, and never shows a running defragmentation.
+---Reads each endpoint's /metrics. The status API has no quota before etcd 3.6, and none of the rest.
 ---@param via Via
----@param endpoint string
----@return {quota: integer?, defragmenting: boolean}?, string?, Code?
-function backend.metrics(via, endpoint)
-	local text, message, code = request(via, endpoint, { url = endpoint .. "/metrics", method = "GET" })
-	if not text then return nil, message, code end
-	return {
-		quota = gauge(text, "etcd_server_quota_backend_bytes"), defragmenting = gauge(text, "etcd_disk_defrag_inflight") == 1,
-	}
+---@return table<string, BackendMetrics>  by endpoint
+function backend.metrics(via)
+	local all = {}
+	tasks.map(via.endpoints, function(endpoint)
+		local text, _, code = request(via, endpoint, { url = endpoint .. "/metrics", method = "GET" })
+		all[endpoint] = {
+			quota = sample(text, "etcd_server_quota_backend_bytes"),
+			compactions = sample(text, "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds_count"),
+			defragmenting = sample(text, "etcd_disk_defrag_inflight") == 1, timed_out = code == "timeout",
+		}
+		return true
+	end)
+	return all
 end
 
 ---Defragments one member, which serves no reads or writes meanwhile. etcd continues if the request is cancelled.
@@ -40,6 +52,27 @@ function backend.defragment(via, endpoint)
 		url = endpoint .. via.api .. "/maintenance/defragment", body = json.encode {}, timeout = backend.DEFRAG_TIMEOUT,
 	})
 	return body and true, message, code
+end
+
+---Clears every NOSPACE alarm, unless there is another alarm: etcd would then accept writes despite that one.
+---@param via Via
+---@return boolean? cleared  false if there was none
+---@return string?, Code?
+function backend.clear_nospace(via)
+	local active, message, code = gateway.call(via, "/maintenance/alarm", { action = "GET" })
+	if not active then return nil, "cannot list the alarms: " .. message, code end
+	for _, alarm in ipairs(active.alarms or {}) do
+		if alarm.alarm ~= "NOSPACE" then return nil, ("alarm %s is active"):format(alarm.alarm), "conflict" end
+	end
+	local cleared = false
+	for _, alarm in ipairs(active.alarms or {}) do
+		local response
+		response, message, code = gateway.call(via, "/maintenance/alarm",
+			{ action = "DEACTIVATE", alarm = "NOSPACE", memberID = alarm.memberID })
+		if not response then return nil, "cannot clear alarm NOSPACE: " .. message, code end
+		cleared = cleared or response.alarms ~= nil
+	end
+	return cleared
 end
 
 return backend

@@ -49,7 +49,7 @@ local ADVICE = {
 }
 
 -- All that an ending may be called; the first three are for those that no row fits.
-endings.CLASSES = { "crash", "killed", "ended" }
+endings.CLASSES = { "crash", "killed", "ended", "hung" }
 for name in pairs(ADVICE) do table.insert(endings.CLASSES, name) end
 
 -- The line with the words, as far as a person reads it.

@@ -12,6 +12,7 @@ local actions = require "cluster.apply.actions"
 local backup = require "backup.schedule"
 local certificates = require "etcd.certificates"
 local coordinator = require "supervisor.coordinator"
+local defrag = require "supervisor.defrag"
 local facts = require "sdk.facts.clusters"
 local finish = require "cluster.finish"
 local first_backup = require "backup.auto.first_backup"
@@ -66,6 +67,7 @@ house.jobs = { confirm = confirm, registrations = registrations, backup = backup
 house.chores = {
 	certificates = look_at_certificates, notice = notice.see, upgrade = upgrade.see, ["backup tracking"] = backup.track,
 	["backup after a restore"] = function(kept, f) first_backup.ensure(kept.run, f) end,
+	defrag = defrag,
 }
 
 local function begin(kept, jobs, f)

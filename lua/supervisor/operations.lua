@@ -29,7 +29,7 @@ local VERBS = {
 }
 
 ---The kinds whose metrics start at 0.
-operations.KINDS = { "defrag", "upgrade", "resize", "restart" }
+operations.KINDS = { "defrag", "disarm", "upgrade", "resize", "restart" }
 
 ---@param node Kept|{operations: Operations?}
 ---@return Operations
@@ -68,6 +68,12 @@ end
 ---@return boolean
 function Operation:held()
 	return self.lock:held()
+end
+
+---See OperationLock:may_start.
+---@return boolean
+function Operation:may_start()
+	return self.lock:may_start()
 end
 
 ---Releases the lock without recording a result. Does not wait.

@@ -22,7 +22,7 @@ local supervise = {}
 -- Handlers that apply unless a state has its own, or drops the event with `false`.
 local DEFAULTS = {
 	term = stop.shut_down, hup = reload.on_signal, exited = restart.on_exit, retry = machine.resume,
-	takeover = suspended.begin,
+	takeover = suspended.begin, hung = running.on_hung,
 }
 
 ---@return SupervisorState

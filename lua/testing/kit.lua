@@ -8,6 +8,7 @@ local date = require "util.date"
 local fs = require "core.fs"
 local handover = require "cluster.launch.handover"
 local inventory = require "sdk.inventory"
+local maintenance = require "config.maintenance"
 local policies = require "config.load"
 local register = require "cluster.registration"
 local replay = require "testing.replay"
@@ -33,6 +34,13 @@ local function callable(p)
 	function mine.discover(ask)
 		ask = ask or { missing = {}, deadline = task.now() + PATIENCE }
 		return guarded.read("discover", p.discover, inventory.read, guarded.call("discover", p.discover, ask))
+	end
+	for name, default in pairs { defrag = {}, restart_hung = { unresponsive_for = 0 } } do
+		mine[name] = function(f, state)
+			local plan, why = maintenance.decide(p, name, f, state or default)
+			if why then error(why, 2) end
+			return plan
+		end
 	end
 	function mine.output(as) return testing.render(mine, as) end
 	function mine.register(f) return register.all(p, f, { deadline = task.now() + PATIENCE }) end

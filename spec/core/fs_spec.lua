@@ -11,6 +11,14 @@ end
 
 local root = shell "id -u" == "0"
 
+describe("fs.available", function()
+	it("returns the free bytes of a file system", function()
+		local df = assert(require "core.proc".run { "df", "-B1", "--output=avail", "/dev", timeout = 20 })
+		assert.equal(tonumber(df.stdout:match "%d+"), fs.available "/dev")
+		assert.equal("missing", select(3, fs.available "/no/such/path"))
+	end)
+end)
+
 describe("core.fs", function()
 	local dir
 

@@ -24,6 +24,7 @@ local DOCUMENTS = {
 	"README.md", "docs/manual.md", "docs/guides/aws.md", "docs/guides/vsphere.md", "docs/reference/outputs.md", "docs/guides/testing.md",
 	"docs/guides/recording.md", "docs/reference/supervisor.md", "docs/reference/metrics.md",
 	"docs/runbooks/upgrade.md", "docs/runbooks/replacing-nodes.md", "docs/reference/backups.md", "docs/reference/providers.md",
+	"docs/reference/maintenance.md", "docs/runbooks/nospace.md",
 	"docs/guides/docker.md", "docs/guides/kubernetes.md",
 	"examples/README.md", "docs/reference/aws.md", "docs/reference/registration.md", "docs/guides/migration.md",
 }

@@ -11,9 +11,9 @@
 
 #define ETCD_ID 21 /* room of a decimal id */
 
-/* Shown by `status`; no decision depends on it. */
+/* For `status` and defragmentation; no membership decision depends on it. */
 struct etcd_usage {
-	lua_Integer db_size, raft_index; /* not positive if unknown */
+	lua_Integer db_size, db_size_in_use, raft_index; /* not positive if unknown */
 };
 
 struct etcd_status {

@@ -368,6 +368,7 @@ bool etcd_read_status(
 		ok = bad(why, n, "not an etcd status");
 	if (ok) {
 		get_counter(L, "dbSize", &status->usage.db_size);
+		get_counter(L, "dbSizeInUse", &status->usage.db_size_in_use);
 		get_counter(L, "raftIndex", &status->usage.raft_index);
 	}
 	if (ok && !push_alarms(L))

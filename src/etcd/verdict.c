@@ -145,6 +145,7 @@ static void report_probe(lua_State *L, struct target *t)
 	set_flag(L, "downgrading", t->downgrading);
 	set(L, "api", t->api);
 	set_positive(L, "db_size", t->status.usage.db_size);
+	set_positive(L, "db_size_in_use", t->status.usage.db_size_in_use);
 	set_positive(L, "raft_index", t->status.usage.raft_index);
 	if (*t->status.version && t->status.applied >= 0) {
 		lua_pushinteger(L, t->status.applied);

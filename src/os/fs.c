@@ -15,6 +15,7 @@
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #define FILE_TYPE "core.fs.lock"
@@ -380,6 +381,18 @@ static int compare_names(const struct dirent **a, const struct dirent **b)
 	return strcmp((*a)->d_name, (*b)->d_name);
 }
 
+/* fs.available(path) -> bytes | nil, message, code */
+static int fs_available(lua_State *L)
+{
+	const char *path = check_path(L, 1);
+	struct statvfs st;
+
+	if (statvfs(path, &st) != 0)
+		return fail_errno(L, "stat", path, errno);
+	lua_pushinteger(L, (lua_Integer)(st.f_bavail * st.f_frsize));
+	return 1;
+}
+
 /* fs.list(path) -> names | nil, message, code */
 static int fs_list(lua_State *L)
 {
@@ -524,6 +537,7 @@ int luaopen_core_fs(lua_State *L)
 	};
 	static const luaL_Reg functions[] = {
 		{ "append", fs_append },
+		{ "available", fs_available },
 		{ "create", fs_create },
 		{ "cwd", fs_cwd },
 		{ "fits", fs_fits },

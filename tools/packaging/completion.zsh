@@ -14,6 +14,7 @@ _etcd-bootstrap() {
 		'pause:stop this node from changing the cluster'
 		'resume:let a paused node change the cluster again'
 		'leave:remove this node'\''s member from the cluster'
+		'defrag:defragment every member and clear a NOSPACE alarm'
 		'backup:take, list or verify backups'
 		'restore:rebuild this node'\''s data directory from a backup'
 		'init:print a production policy to start from'
@@ -54,6 +55,7 @@ _etcd-bootstrap() {
 	pause,*,-*) offers='--set --path --log-level --log-format --help' kind='' ;;
 	resume,*,-*) offers='--set --path --log-level --log-format --help' kind='' ;;
 	leave,*,-*) offers='--timeout --override --record --trace --set --path --log-level --log-format --help' kind='' ;;
+	defrag,*,-*) offers='--timeout --set --path --log-level --log-format --help' kind='' ;;
 	backup,*,-*) offers='--list --verify --json --timeout --set --path --log-level --log-format --help' kind='' ;;
 	restore,*,-*) offers='--token --aside --owner --timeout --set --path --log-level --log-format --help' kind='' ;;
 	restore,*) offers='latest' kind='file' ;;
@@ -63,12 +65,12 @@ _etcd-bootstrap() {
 	render,*,-*) offers='--as --output --json --set --path --log-level --log-format --help' kind='' ;;
 	modules,*,-*) offers='--luarc --set --path --log-level --log-format --help' kind='' ;;
 	export,*,-*) offers='--help' kind='' ;;
-	export,*) offers='markers.directory markers.file markers.s3 policies.cautious policies.rules.bootstrap policies.rules.data policies.rules.eviction policies.rules.join policies.rules.promotion policies.rules.resize policies.rules.restore policies.standby policies.steady providers.all_of providers.aws providers.aws.discovery providers.aws.roster providers.azure providers.command providers.consul providers.digitalocean providers.gcp providers.hetzner providers.kubernetes providers.linode providers.names providers.nomad providers.openstack providers.provider providers.srv providers.static providers.static.hostnames providers.vsphere registrars.aws.in_service registrars.aws.ingress registrars.cloud_dns registrars.hosts registrars.rfc2136 registrars.route53 registrars.target_group templates.docker templates.env templates.flags templates.json templates.shell templates.static-pod templates.systemd templates.systemd-unit templates.upstart templates.yaml' kind='' ;;
+	export,*) offers='markers.azure_blob markers.azure_blob.credentials markers.azure_blob.request markers.common.objects markers.directory markers.file markers.gcs markers.s3 policies.cautious policies.rules.bootstrap policies.rules.data policies.rules.defrag policies.rules.eviction policies.rules.join policies.rules.promotion policies.rules.resize policies.rules.restart_hung policies.rules.restore policies.standby policies.steady providers.all_of providers.aws providers.aws.discovery providers.aws.roster providers.azure providers.command providers.consul providers.digitalocean providers.gcp providers.hetzner providers.kubernetes providers.linode providers.names providers.nomad providers.openstack providers.provider providers.srv providers.static providers.static.hostnames providers.vsphere registrars.aws.in_service registrars.aws.ingress registrars.cloud_dns registrars.hosts registrars.rfc2136 registrars.route53 registrars.target_group templates.docker templates.env templates.flags templates.json templates.shell templates.static-pod templates.systemd templates.systemd-unit templates.upstart templates.yaml' kind='' ;;
 	test,*,-*) offers='--path --help' kind='' ;;
 	lua,*,-*) offers='--replay --path --help' kind='' ;;
 	version,*,-*) offers='--json --help' kind='' ;;
 	help,*,-*) offers='--help' kind='' ;;
-	help,*) offers='run supervise finish status plan diagnose pause resume leave backup restore init check render modules export test lua version help' kind='' ;;
+	help,*) offers='run supervise finish status plan diagnose pause resume leave defrag backup restore init check render modules export test lua version help' kind='' ;;
 	*) offers='' kind='lua' ;;
 	esac
 	[[ -z $offers ]] || compadd -- ${=offers}

@@ -46,8 +46,8 @@ end
 local REMEDY = {}
 
 function REMEDY.NOSPACE()
-	return ("compact the history (etcdctl compact REVISION) and defragment each member (etcdctl defrag --cluster), or "
-		.. "raise --quota-backend-bytes; then %s"):format(CLEAR)
+	return "compact the history (etcdctl compact REVISION) or raise --quota-backend-bytes; then run etcd-bootstrap "
+		.. "defrag, which also clears the alarm (keep.defrag does this automatically)"
 end
 
 -- Where nobody else has the data there is nobody to learn it from.

@@ -4,10 +4,12 @@ local log = require "core.log"
 local task = require "core.task"
 local coordinator = require "supervisor.coordinator"
 local endpoints = require "supervisor.endpoints"
+local hung = require "supervisor.hung"
 local intervention = require "supervisor.states.intervention"
 local machine = require "supervisor.machine"
 local maintenance = require "supervisor.maintenance"
 local reconcile = require "cluster.reconcile"
+local restart = require "supervisor.states.restart"
 local state_dir = require "supervisor.state_dir"
 local stop = require "supervisor.states.stop"
 local tasks = require "util.task"
@@ -15,6 +17,13 @@ local tasks = require "util.task"
 local running = {}
 
 local PASS_TIMEOUT = 300 -- seconds
+
+local function hung_reason(node, turn)
+	if not node.policy.keep.restart_hung then return hung.reset(node) end
+	local reason, message = tasks.within(PASS_TIMEOUT, hung.check, node, turn)
+	if node.once("hung", message) then log.error("cannot check for a hung etcd: " .. message) end
+	return reason
+end
 
 -- Runs passes until one yields an event. A failed pass is logged and never stops etcd.
 local function loop(node, sleep, event_for)
@@ -24,6 +33,8 @@ local function loop(node, sleep, event_for)
 		if state_dir.check(node) then return "retry" end
 		endpoints.tell(node)
 		if turn and turn.plan.action == "fail" then return "misplaced", turn.plan.reason end
+		local reason = turn and hung_reason(node, turn)
+		if reason then return "hung", reason end
 		local event = event_for(turn)
 		if event then return event end
 		if not turn or not result then sleep() end
@@ -74,6 +85,17 @@ function running.on_upgrade(node)
 	log.info(node.snapshot == "wanted" and "restarting etcd to force a Raft snapshot before the upgrade"
 		or "restarting etcd with the new version")
 	stop.etcd(node, machine.resume)
+end
+
+---A hung etcd would not act on SIGTERM.
+---@param node Supervisor
+---@param reason string
+function running.on_hung(node, reason)
+	log.warn(reason .. "; killing and restarting it (keep.restart_hung)")
+	stop.etcd(node, function()
+		restart.record_exit(node, "hung")
+		machine.resume(node)
+	end, "KILL")
 end
 
 return running

@@ -67,7 +67,7 @@ local cases = {
 		probes = { b = { verdict = "unknown", cluster_id = "255", login = true, why = "login needed" } } }, { plan = WAIT },
 		"cluster ff may have quorum, but this node cannot verify it: login needed" },
 	{ "a full database", raised { alarm = "NOSPACE", member_id = "7" }, { plan = WAIT },
-		"raise --quota-backend-bytes; then clear the alarm with etcdctl alarm disarm" },
+		"raise --quota-backend-bytes; then run etcd-bootstrap defrag, which also clears the alarm" },
 	{ "an alarm of a later etcd", raised { alarm = "NEW" }, { plan = WAIT }, "fix the cause, then clear the alarm" },
 	{ "what holds the plan up", facts(), { plan = { action = "wait", reason = "", advice = "repair b" } }, "repair b" },
 	{ "a lock, where quorum is lost as well", facts { data_dir = { state = "member", locked = true } },

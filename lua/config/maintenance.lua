@@ -1,0 +1,68 @@
+-- maintenance.lua - validates keep.defrag and keep.restart_hung, and calls the editable rules behind them.
+-- SPDX-License-Identifier: MIT
+local check = require "util.check"
+local guarded = require "util.guarded"
+local modules = require "config.modules"
+
+---@class MaintenancePlan
+---@field action "defrag"|"disarm"|"restart"|"wait"|"refuse"
+---@field reason string
+---@field member Id?  the member to defragment
+---@field warning string?  logged once before the operation
+
+local maintenance = {}
+
+local function fraction(value)
+	if type(value) == "number" and value > 0 and value < 1 then return nil end
+	return "a fraction between 0 and 1"
+end
+
+local DEFRAG = {
+	min_free = { fraction, default = 0.5 },
+	min_size = { check.whole(0, 1 << 50, "a number of bytes"), default = 100000000 },
+}
+local ACTIONS = { defrag = { "defrag", "disarm", "wait", "refuse" }, restart_hung = { "restart", "wait" } }
+
+---Validates keep.defrag.
+---@param value any
+---@return string? expected, table? settings, string? got
+function maintenance.defrag(value)
+	local expected = "true, false or { min_free = 0.5, min_size = BYTES }"
+	if value == false then return nil end
+	if value ~= true and type(value) ~= "table" then return expected end
+	local settings, faults = check.fields(value == true and {} or value, DEFRAG)
+	if faults then return expected, nil, check.told(faults[1]) end
+	return nil, settings
+end
+
+---Validates keep.restart_hung.
+---@param value any
+---@return string? expected, number? seconds
+function maintenance.restart_hung(value)
+	if value == false then return nil end
+	return check.seconds(value)
+end
+
+---Calls policies.rules.NAME. Returns its plan, nil if nothing is due, or nil and a message if the rule is broken.
+---@param policy Policy
+---@param name "defrag"|"restart_hung"
+---@param f Facts
+---@param state DefragState|HungState
+---@return MaintenancePlan?, string?
+function maintenance.decide(policy, name, f, state)
+	local module = "policies.rules." .. name
+	local settings = policy.keep[name] or state.done and check.fields({}, DEFRAG)
+	if not settings or name == "defrag" and not f.cluster then return nil end
+	local loaded, rule = pcall(modules.require, module)
+	if not loaded then return nil, tostring(rule) end
+	local result, message = guarded.pure(module, rule.decide, f, settings, state)
+	if not result then return nil, message end
+	local invalid, plan = check.options("the plan of " .. module, result, {
+		action = { check.one_of(table.unpack(ACTIONS[name])), needed = true }, reason = { check.text, needed = true },
+		member = check.text, warning = check.text,
+	})
+	if invalid then return nil, invalid end
+	return plan
+end
+
+return maintenance

@@ -1,0 +1,28 @@
+-- When keep.restart_hung restarts the local etcd. Consulted only while that responds on neither port.
+-- Whatever this file returns, the engine requires the operation lock and quorum among the other members.
+-- SPDX-License-Identifier: MIT
+local plan = require "sdk.plan"
+
+---@class HungState
+---@field unresponsive_for number  seconds; starts again after an activity or a loss of quorum
+---@field activity "start-up"|"defragmentation"|"snapshot transfer"|nil  a reason for etcd not to respond
+
+local restart_hung = {}
+
+---Returns a "restart" or "wait" plan, or nil if a restart is not in question.
+---@param f Facts
+---@param timeout number  keep.restart_hung in seconds
+---@param state HungState
+---@return MaintenancePlan|Plan|nil
+function restart_hung.decide(f, timeout, state)
+	if state.activity == "start-up" then return nil end
+	if state.activity then return plan.wait(("local etcd is unresponsive during %s"):format(state.activity)) end
+	if not f.cluster or not f.cluster.strong then
+		return plan.wait "local etcd is unresponsive, but the other members have no quorum"
+	end
+	if state.unresponsive_for < timeout then return nil end
+	if f.paused then return plan.wait "this node is paused; run etcd-bootstrap resume" end
+	return { action = "restart", reason = ("local etcd is hung: no response for %.0f s"):format(state.unresponsive_for) }
+end
+
+return restart_hung

@@ -1,0 +1,24 @@
+-- Reading quotas and clearing NOSPACE.
+-- SPDX-License-Identifier: MIT
+local backend = require "etcd.backend"
+local testing = require "testing.kit"
+
+local URL = "http://127.0.0.1:2379"
+local VIA = { endpoints = { URL }, api = "/v3" }
+
+describe("etcd.backend", function()
+	after_each(testing.forget)
+
+	it("reads metrics, also in exponent notation", function()
+		testing.http { ["GET " .. URL .. "/metrics"] = "# TYPE etcd_disk_defrag_inflight gauge\netcd_disk_defrag_inflight 1\n"
+			.. "etcd_server_quota_backend_bytes 2.147483648e+09\n" }
+		assert.same({ quota = 1 << 31, defragmenting = true, timed_out = false }, backend.metrics(VIA)[URL])
+	end)
+
+	it("clears nothing while CORRUPT is active", function()
+		local etcd = testing.http { ["POST " .. URL .. "/v3/maintenance/alarm"] =
+			'{"alarms":[{"memberID":"1","alarm":"NOSPACE"},{"memberID":"2","alarm":"CORRUPT"}]}' }
+		assert.same({ nil, "alarm CORRUPT is active", "conflict" }, { backend.clear_nospace(VIA) })
+		assert.equal(1, #etcd.calls)
+	end)
+end)

@@ -1,0 +1,78 @@
+-- maintained.lua - a supervised cluster of three with a continuous writer, for the maintenance specs and benchmarks.
+-- SPDX-License-Identifier: MIT
+local assert = require "luassert"
+local crypto = require "core.crypto"
+local cluster = require "spec.integration.cluster"
+local kept = require "spec.integration.kept"
+local world = require "spec.integration.world"
+local writer = require "tools.chaos.writer"
+
+local maintained = { NAMES = { "a", "b", "c" }, QUOTA = 8000000 }
+
+local VALUE = crypto.base64(("x"):rep(250000))
+
+---Starts the cluster.
+---@param w table  a world
+---@param settings string  Lua source of further fields of `keep`
+---@param quota integer?
+function maintained.start(w, settings, quota)
+	w.etcd.extra = ("{ ETCD_QUOTA_BACKEND_BYTES = '%d' }"):format(quota or maintained.QUOTA)
+	w:list(maintained.NAMES)
+	for _, name in ipairs(maintained.NAMES) do
+		kept.keep(w, name, { keep = ("{ interval = 0.5, listen = '%s:2382', %s }"):format(w:address(name), settings) })
+	end
+	w:converge "a b c"
+	for _, name in ipairs(maintained.NAMES) do
+		world.wait(function() return kept.ready(w, name) end, 20, name .. " is ready")
+	end
+end
+
+---Overwrites one key with 250 kB, `count` times or until the quota is exceeded.
+---@param count integer?
+function maintained.fill(w, count)
+	world.wait(function()
+		local ok, message = cluster.call(w:client "a", "/v3/kv/put", { key = crypto.base64 "big", value = VALUE }, w.tls)
+		count = count and count - (ok and 1 or 0)
+		return count == 0 or not ok and tostring(message):find "space exceeded", message
+	end, 60, "the database is filled", 0.02)
+end
+
+function maintained.compact(w)
+	local revision = assert(cluster.status(w:client "a", w.tls)).header.revision
+	assert(cluster.call(w:client "a", "/v3/kv/compaction", { revision = revision, physical = true }, w.tls, 60))
+end
+
+---Returns how many operations of a kind a node's metrics count as done.
+---@return number?
+function maintained.done(w, name, kind)
+	local body = assert(kept.get(w, name, "/metrics")).body
+	return tonumber(body:match(('operations_total{operation="%s",result="done"} (%%d+)'):format(kind)))
+end
+
+---Waits until a node has done an operation of a kind.
+function maintained.await(w, name, kind)
+	world.wait(function() return maintained.done(w, name, kind) > 0 end, 60, ("%s has done a %s"):format(name, kind))
+end
+
+local function await_writes(writing)
+	local count = writing.count
+	world.wait(function() return writing.count > count + 10 end, 60, "writes are acknowledged")
+end
+
+---Calls `body` under a continuous writer, waits for writes to resume, and checks that every member has all of them.
+---@param body fun()
+---@return number seconds  the longest write pause
+function maintained.while_writing(w, body)
+	local clients = { w:client "a", w:client "b", w:client "c" }
+	local writing = writer.start(function() return clients end)
+	local _ <close> = setmetatable({}, { __close = function() writing:stop() end })
+	await_writes(writing)
+	body()
+	await_writes(writing)
+	for _, client in ipairs(clients) do
+		assert.same({}, world.wait(function() return writing:missing(client) end, 20, client .. " serves reads"))
+	end
+	return writing:longest_pause()
+end
+
+return maintained
