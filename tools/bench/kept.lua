@@ -15,7 +15,7 @@ local world = require "spec.integration.world"
 local what, seconds = ...
 
 local function idle(w)
-	local keep = ("{ listen = %q }"):format("%s:2382")
+	local keep = ("{ listen = %q, defrag = true, restart_hung = '2m', resize = true }"):format("%s:2382")
 	w:list { "a", "b", "c" }
 	for _, name in ipairs { "a", "b", "c" } do kept.keep(w, name, { keep = keep:format(w:address(name)) }) end
 	w:converge "a b c"

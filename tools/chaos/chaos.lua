@@ -13,6 +13,7 @@ local fleet = require "tools.chaos.fleet"
 local writer = require "tools.chaos.writer"
 local autopsy = require "tools.chaos.autopsy"
 local backups = require "tools.chaos.backups"
+local maintenance = require "tools.chaos.maintenance"
 local removals = require "tools.chaos.removals"
 
 local first <const> = math.tointeger(tonumber(os.getenv "SEED")) or os.time()
@@ -141,6 +142,7 @@ end
 
 local function under_supervision(f)
 	return ("; %d left in order, %d keepers were frozen over a change, %d backups"):format(f.left, f.caught, f.backed_up)
+		.. maintenance.summary(f)
 end
 
 local function keep(f, seed, drawn, what)

@@ -11,7 +11,7 @@
 local schedule = {}
 
 schedule.kinds = { "boot", "kill", "wipe", "pause", "partition", "replace", "stale", "partial", "unmount", "alarm",
-	"odd", "name", "orphan", "freeze", "notice" }
+	"odd", "name", "orphan", "freeze", "notice", "fragment", "hang" }
 
 local ANYWHERE <const> = 12 -- the kinds after these take a supervisor
 
@@ -102,6 +102,14 @@ end
 function make.notice()
 	return { lasts = between(12, 25), off = between(0.2, 2), listed = math.random(3) > 1, same = false,
 		withdrawn = math.random(3) == 1 and between(0.5, 4) or nil }
+end
+
+function make.fragment()
+	return { wait = "written" }
+end
+
+function make.hang()
+	return { wait = "written", pause = between(2, 10), lasts = between(12, 20) }
 end
 
 local function act(kind, size, slot)
@@ -272,6 +280,7 @@ function schedule.draw(seed, size, keep)
 	local drawn = { start, acts, snapshots = math.random(2) == 1, listed = listed, volumes = math.random(2) == 1 }
 	if keep then
 		drawn[3], drawn[4] = under_supervision(size)
+		table.insert(drawn, { founded(), act("fragment", size), act("hang", size), act("fragment", size) })
 	end
 	return drawn
 end
