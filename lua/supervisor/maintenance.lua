@@ -66,8 +66,8 @@ house.jobs = { confirm = confirm, registrations = registrations, backup = backup
 -- What every machine does in each round.
 house.chores = {
 	certificates = look_at_certificates, notice = notice.see, upgrade = upgrade.see, ["backup tracking"] = backup.track,
-	["backup after a restore"] = function(kept, f) first_backup.ensure(kept.run, f) end,
 	defrag = defrag,
+	["backup after a restore"] = first_backup.maintain,
 }
 
 local function begin(kept, jobs, f)

@@ -106,6 +106,7 @@ local function of_file(path, text)
 end
 
 local function of_shared(path, result)
+	if result == true then return { path = path }, { bytes = 0 } end -- further results may be part of a backup
 	return of_file(path, type(result) == "string" and result or nil)
 end
 
@@ -139,7 +140,7 @@ end
 -- Whether a file reads as it did when it was last told of: some are read in each look, or more often.
 local function unchanged(known, exchange)
 	local path, answer = exchange.ask.path, exchange.answer
-	local says = answer.body or answer.message
+	local says = answer.body or answer.message or true
 	local same = exchange.kind == "file" and known[path] == says
 	if exchange.kind == "file" then known[path] = says end
 	return same

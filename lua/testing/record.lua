@@ -218,6 +218,8 @@ function record.start(dir, verb, options, diagnosis)
 	} }
 	exchanges.watch(function(exchange)
 		exchange.turn = self.turn
+		-- It would not be written, and the parts of a backup must not pile up in memory until then.
+		if #(exchange.answer.body or "") > secrets.longest_body then exchange.answer.body = nil end
 		self.exchanges[#self.exchanges + 1] = exchange
 	end)
 	while_reading(self)

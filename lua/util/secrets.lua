@@ -11,7 +11,7 @@ local secrets = {
 }
 
 local MARK <const> = secrets.MARK
-local LONGEST <const> = 65536 -- bytes of a body that is kept
+secrets.longest_body = 65536 -- bytes of a body that is kept
 
 -- A name with one of these in it, written in small letters without - and _, is that of a secret; so is one of `EXACT`.
 local NAMES = {
@@ -167,7 +167,7 @@ end
 ---@param text string
 ---@return string?
 function secrets.body(text)
-	if #text > LONGEST then return nil end
+	if #text > secrets.longest_body then return nil end
 	local tree = text:find "^%s*[%[{]" and json.decode(text)
 	if type(tree) == "table" then return json.encode(secrets.tree(tree)) end
 	return text:find "^%s*<" and secrets.text(text) or nil

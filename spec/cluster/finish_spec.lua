@@ -37,7 +37,13 @@ end
 
 local ABC <const> = members "abc"
 
+local UNSTARTED <const> = members "abc"
+for _, member in ipairs(UNSTARTED) do member.started = false end
+
 local cases = {
+	{ "fails for a restored member whose peers were replaced before quorum",
+		seen({ a = "no-quorum", b = "waiting", c = "waiting" }, UNSTARTED), "fail" },
+	{ "waits if that cluster has had quorum", seen({ a = "no-quorum", b = "waiting", c = "waiting" }, ABC), "wait" },
 	{ "a voter of a working cluster: done", seen({ a = "quorum", b = "quorum" }, ABC), "start" },
 	{ "a learner: promoted", seen({ a = "learner", b = "quorum", c = "quorum" }, members("abc", "a")), "promote" },
 	{ "a learner that no voter tells of: waits", seen({ a = "learner" }, members("abc", "a")), "wait" },

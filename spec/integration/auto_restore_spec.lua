@@ -1,9 +1,11 @@
 -- Automatic restore on real etcd, and docs/runbooks/all-data-lost.md. `make chaos SCENARIO=total_loss` adds faults.
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
+local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
 local fs = require "core.fs"
 local json = require "core.json"
+local pki = require "spec.integration.pki"
 local supervised = require "spec.integration.kept"
 local world = require "spec.integration.world"
 
@@ -159,6 +161,25 @@ describe("after the loss of all data", function()
 			w.root .. "/recording"), 1, true)
 	end)
 
+	world.it("a second fleet that shares the store waits, even if it cannot authenticate to the first", function(w)
+		local function tls(name)
+			local dir = pki.authority(w.root .. "/ca-" .. name)
+			pki.issue(dir, "peer", { w:address(name) })
+			return ('{ peer_ca = "@/ca.crt", peer_cert = "@/peer.crt", peer_key = "@/peer.key", peer_client_auth = true }')
+				:gsub("@", dir)
+		end
+		w.etcd = { peer_scheme = '"https"', tls = tls "a" }
+		lose_cluster(w, { "d" })
+		w:boot "a"
+		w:must_work "a"
+		w.etcd.tls = tls "d"
+		w:boot "d":says "the TLS handshake failed"
+		assert.falsy(w:claimed "d")
+		w:stop "a"
+		w:must_get("d", "key", "newest")
+		stop(w, "d")
+	end)
+
 	world.it("a restore claim never starts an empty etcd, and outlasts its staged data", function(w)
 		lose_cluster(w, { "d" })
 		assert.equal(4, (w:ends("d", { policy = { decide = HOLD } })))
@@ -168,9 +189,41 @@ describe("after the loss of all data", function()
 			assert.equal(4, (w:ends("d", { "--timeout", "1", policy = policy })))
 			assert.falsy(w:has_log "d" or w:output "d")
 		end
+		assert.same({}, fs.list(w.machines.d.data .. "/member/claim.json"))
 		world.succeed("rm", "-r", w.machines.d.data .. "/member.staged")
 		w:boot("d", { policy = { finish = "true" } })
 		w:must_get("d", "key", "newest")
+	end)
+
+	world.it("a recording holds nothing of the database", function(w)
+		lose_cluster(w, { "d" })
+		assert.matches("run etcd-bootstrap finish", output(w, "d", 0, "run", "--no-exec", "--record", w.root .. "/r"), 1, true)
+		local exchanges = assert(world.read(w.root .. "/r/exchanges.jsonl"))
+		assert.matches("Z.db", exchanges, 1, true)
+		assert.not_matches("newest", exchanges, 1, true)
+	end)
+
+	world.it("restored data counts as unused only if it is automatic and has no writes", function(w)
+		local function unused(name) return datadir.read(datadir.at(w.machines[name].data)).unused end
+		lose_cluster(w, { "d" })
+		output(w, "d", 0, "run", "--no-exec")
+		assert.is_true(unused "d")
+		w:process("d", { world.etcd, env = w:env "d" })
+		w:must_put("d", "key", "later")
+		w:kill "d"
+		assert.is_false(unused "d")
+		w:list { "e" }
+		output(w, "e", 0, "restore", "latest")
+		assert.is_false(unused "e")
+	end)
+
+	world.it("the WAL directory may be set to its default location", function(w)
+		local node = w:machine "d"
+		node.wal = node.data .. "/member/wal"
+		lose_cluster(w, { "d" })
+		assert.equal(0, (w:ends("d", { "--no-exec", "--timeout", "20" })))
+		assert.same({ "member" }, fs.list(node.data))
+		assert.truthy(w:has_log "d")
 	end)
 
 	world.it("a crash between the renames of the database and a separate WAL is completed", function(w)
@@ -182,5 +235,6 @@ describe("after the loss of all data", function()
 		w:boot "d"
 		w:must_get("d", "key", "newest")
 		assert.falsy(w:claimed "d")
+		stop(w, "d")
 	end)
 end)

@@ -41,7 +41,8 @@ rule leaving for new: instances: 1 booting, 2 live: allows it
 rule roll-call for new: b is ready, c is empty, d responded earlier: allows it
 rule marker for new: the marker names cluster ff: allows it
 rule data-dir for new: data directory: empty: allows it
-rule previous-cluster for new: no evidence of a previous cluster: allows it]], overrides = { paused = true } },
+rule previous-cluster for new: no evidence of a previous cluster: allows it
+rule restore for new: no backup to restore: allows it]], overrides = { paused = true } },
 		{ "where nothing is known", founding { inventory = false, desired = false, marker_unknown = "no route" }, { action = "reserve" }, [[
 rule paused for reserve: no pause file: allows it
 rule rivals for reserve: no cluster found: allows it
@@ -51,7 +52,8 @@ rule leaving for reserve: no instances known: allows it
 rule roll-call for reserve: no other node has responded to the roll call: allows it
 rule marker for reserve: the marker cannot be read: allows it
 rule data-dir for reserve: data directory: empty: allows it
-rule previous-cluster for reserve: no evidence of a previous cluster: allows it]] },
+rule previous-cluster for reserve: no evidence of a previous cluster: allows it
+rule restore for reserve: no backup to restore: allows it]] },
 		{ "for a removal", changing(), { action = "remove", member = build.id "c" }, [[
 rule paused for remove: no pause file: allows it
 rule version for remove: etcd 3.4.23 here, cluster version 3.4.0: allows it
@@ -78,7 +80,8 @@ rule quorum-after for promote: no cluster with quorum: allows it]] },
 		{ "for a start", changing { data_dir = { state = "member", cluster_id = "255", member_id = "101", claim = CLAIM } }, { action = "start" }, [[
 rule version for start: etcd 3.4.23 here, cluster version 3.4.0: allows it
 rule amnesia for start: data of member 65 of cluster ff; a claim for cluster ff: allows it
-rule data-dir for start: data of member 65 of cluster ff: allows it]] },
+rule data-dir for start: data of member 65 of cluster ff: allows it
+rule restore for start: no backup to restore: allows it]] },
 		{ "where none is asked", changing(), { action = "wait" }, "no safety rule applies to wait" },
 	}
 	for _, case in ipairs(cases) do

@@ -7,7 +7,8 @@ local json = require "core.json"
 -- As a claim is written to disk.
 local function written(claim)
 	return json.encode {
-		kind = claim.kind,
+		kind = claim.backup and "restore" or claim.kind,
+		backup = claim.backup,
 		cluster_id = etcd.hex(claim.cluster_id),
 		member_id = etcd.hex(claim.member_id),
 		token = claim.token,
@@ -29,6 +30,7 @@ return function(text)
 		return
 	end
 	assert(claim.kind == "founding" or claim.kind == "join")
+	assert((json.decode(text).kind == "restore") == (claim.backup ~= nil))
 	if claim.kind == "founding" then
 		assert(type(claim.token) == "string" and #claim.list > 0)
 		for _, who in ipairs(claim.list) do

@@ -120,7 +120,8 @@ end
 local function download_failure(run, name)
 	local failure, retry = run.state:recall "restore_failure", run.memory.restore_retry
 	if type(failure) ~= "table" or failure.name ~= name then return nil end
-	return (not run.mode.acts or retry and task.now() < retry.at) and tostring(failure.message) or nil
+	if run.mode.acts and not (retry and task.now() < retry.at) then return nil end
+	return "the last attempt failed: " .. tostring(failure.message)
 end
 
 ---(waits)

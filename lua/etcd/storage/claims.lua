@@ -16,6 +16,13 @@ claims.ASIDES_KEPT = 10
 local LOG_LEAST = 64000000 -- bytes that etcd sets aside for its log at its first start (SegmentSizeBytes, 3.4 to 3.7)
 local DATABASE_LEAST = 1 << 20 -- bytes; more than an etcd needs for its database until it has joined
 
+-- The first release looks only at the claim's former location, and does not start if it cannot read that. So a restore
+-- claim comes with a directory there; the second release would delete a file.
+local function remove_guard(place)
+	local stat = fs.stat(place.earlier)
+	return stat and stat.type == "directory" and os.remove(place.earlier)
+end
+
 -- A claim in a newer format is never replaced or removed -> true | nil, message, code
 local function replaceable(path)
 	return format.check(json.decode(fs.read(path, 1 << 20) or ""), path)
@@ -43,8 +50,10 @@ local function promise(place, claim)
 	if not ok then return nil, why, code end
 	local whose = states.owner_of(place.path)
 	ok, why, code = fs.mkdir(place.claim:match "^(.*)/", { mode = "0700", inherit = true, owner = whose })
-	if not ok then return nil, why, code end
-	return fs.write(place.claim, text .. "\n", { mode = "0600", owner = whose })
+	if ok and backup then ok, why, code = fs.mkdir(place.earlier, { mode = "0700", owner = whose }) end
+	if ok then ok, why, code = fs.write(place.claim, text .. "\n", { mode = "0600", owner = whose }) end
+	if ok and not backup then remove_guard(place) end
+	return ok, why, code
 end
 
 local function same_directory(one, other)
@@ -123,6 +132,7 @@ function claims.move_claim(place)
 	if not fs.stat(place.earlier) then return true end
 	local dir = datadir.read(place)
 	if dir.state == "unknown" then return nil, dir.why, "io" end
+	if dir.claim and dir.claim.backup or remove_guard(place) then return true end
 	if dir.claim and not fs.stat(place.claim) then
 		local ok, why, code = promise(place, dir.claim)
 		if not ok then return nil, why, code end

@@ -208,13 +208,22 @@ local function idle(place)
 	return locked == false or code == "missing"
 end
 
+-- Returns whether an automatic restore built this WAL, and nothing was added to it since. What an operator restored
+-- always counts as used, so it is never moved aside.
+local function only_restored(place, dir, names, log)
+	local entries = #log.founders
+	if names[2] or (dir.applied or math.huge) > entries or not staging.installed(place) then return false end
+	local extent = wal.extent(place.wal, names)
+	return extent ~= nil and extent.index == entries and extent.committed == entries
+end
+
 local function look_at_log(place, dir, names, last)
 	local damage = idle(place) and wal.damage(place.wal, names, place.snap, dir.applied)
 	if damage and idle(place) then return "damaged", damage end
 	local log, why, code = wal.read(place.wal, names)
 	if not log then return code and "unknown" or "damaged", why end
 	dir.claim = not dir.locked and unsaved(place, names) and promised(log, last) or nil
-	log.unused = log.unused or dir.claim ~= nil
+	log.unused = log.unused or dir.claim ~= nil or only_restored(place, dir, names, log)
 	local list = log.unused and founding_list(log, last) or nil
 	dir.cluster_id, dir.member_id = log.cluster_id, log.member_id
 	dir.unused, dir.founders = list ~= nil and not dir.locked, list or log.founders

@@ -9,12 +9,14 @@ local proc = require "core.proc"
 local staging = {}
 
 local TIMEOUT = 600 -- seconds for rm, chown or sync
+local MARK = "/member/auto-restored"
 local FIRST_SEGMENT = "/0000000000000000-0000000000000000.wal"
 
 ---@return string data, string? wal
 local function paths(place, name)
 	local suffix = name and ".staged/" .. name or ".staged"
-	return place.path .. "/member" .. suffix, place.wal_dir and place.wal_dir .. suffix
+	local separate = place.wal:gsub("/+", "/") ~= (place.path .. "/member/wal"):gsub("/+", "/")
+	return place.path .. "/member" .. suffix, separate and place.wal .. suffix or nil
 end
 
 local function execute(argv)
@@ -31,6 +33,13 @@ end
 function staging.exists(place, cluster_id)
 	local data, wal = paths(place, etcd.hex(cluster_id))
 	return fs.stat(data .. "/member/snap/db") ~= nil and fs.stat((wal or data .. "/member/wal") .. FIRST_SEGMENT) ~= nil
+end
+
+---Returns whether the member's data comes from an automatic restore.
+---@param place table
+---@return boolean
+function staging.installed(place)
+	return fs.stat(place.path .. MARK) ~= nil
 end
 
 ---(waits) Deletes whatever is staged.
@@ -57,9 +66,10 @@ function staging.create(place, cluster_id, build)
 	if ok then ok, message = fs.mkdir(root, { mode = "0700", inherit = true }) end
 	if ok and wal_root then ok, message = fs.mkdir(wal_root, { mode = "0700", inherit = true }) end
 	if ok then ok, message, code = build(data, wal, root) end
+	if ok then ok, message = fs.write(data .. MARK, "", { mode = "0600" }) end
 	local owner = ok and proc.uid() == 0 and fs.stat(place.path, { follow = true })
 	if owner then ok, message = execute { "chown", "-R", "--", owner.uid .. ":" .. owner.gid, root, wal_root } end
-	if ok then ok, message = execute { "sync", "--", data, data .. "/member", data .. "/member/snap" } end
+	if ok then ok, message = execute { "sync", "--", data, data .. "/member/snap" } end
 	if ok and wal then ok, message = fs.rename(wal, final_wal) end
 	if ok then ok, message = fs.rename(data, final_data) end
 	if not ok then staging.discard(place) end
@@ -75,6 +85,7 @@ function staging.complete(place, cluster_id)
 	local moved = fs.stat(data) and not fs.stat(data .. "/member") and fs.stat(place.database)
 	if not moved or not wal or not fs.stat(wal .. FIRST_SEGMENT) then return true end
 	local ok, message = fs.rename(wal .. FIRST_SEGMENT, place.wal .. FIRST_SEGMENT)
+	if ok then os.remove(place.earlier) end
 	if ok then ok, message = fs.remove(place.claim) end
 	return ok, message
 end
@@ -94,8 +105,7 @@ end
 ---@return true?, string?
 function staging.install(place, cluster_id)
 	local member = place.path .. "/member"
-	local ok, message = place.wal_dir ~= nil or nil, nil
-	if not ok then ok, message = fs.remove(place.claim) end
+	local ok, message = fs.remove(member .. "/wal/claim.json") -- one in a separate WAL directory stays until the end
 	if ok and not remove_empty(member) then ok, message = fs.rename(member, member .. os.date "!.aside-%Y%m%dT%H%M%SZ") end
 	if ok then ok, message = fs.rename(paths(place, etcd.hex(cluster_id)) .. "/member", member) end
 	if not ok then return nil, message end
