@@ -273,6 +273,7 @@
 ---@field row integer?         of steady's plans: the row of the decision table, for diagnose to name it
 ---@field waiting_for {instance: string, why: string}[]?  wait
 ---@class Allowed              what permit:take returns
+---@field backup RestoreBackup  only of the claim and the restore of a backup
 ---@field action string
 ---@field cluster_id Id?
 ---@field member_id Id?        remove, promote, update, leave: whose; claim, new, start: mine where known
@@ -308,7 +309,7 @@
 ---@class Run                  what the turns of a verb share; nothing of it changes but `memory`, and `deadline` where a machine is kept for longer
 ---@field policy Policy
 ---@field state State          this machine's memory over runs
----@field place Place          where its data is
+---@field place table          where its data is
 ---@field mode Mode
 ---@field deadline number      clock
 ---@field once fun(key: string, text: any): boolean  whether a text is to be said; see util/once.lua

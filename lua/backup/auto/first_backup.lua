@@ -61,7 +61,7 @@ end
 ---@param node Kept
 ---@param f Facts
 function first_backup.maintain(node, f)
-	local run = node.run
+	local run = assert(node.run)
 	local origin = f.cluster and automatic_origin(run, f.cluster.id)
 	if not origin or task.now() < (run.memory.first_backup_due or 0) then return end
 	local meta, message = find_or_take(run, f, origin)
