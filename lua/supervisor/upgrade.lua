@@ -61,7 +61,7 @@ local function answers(f)
 	return by_id
 end
 
-local function of_members(f, new)
+local function of_members(kept, f, new)
 	local said, mine, behind = answers(f), f.me.running.member_id, 0
 	for _, member in ipairs(f.cluster.members) do
 		local probe = said[member.id]
@@ -74,7 +74,9 @@ local function of_members(f, new)
 		end
 		if version ~= new and member.id ~= mine then behind = behind + 1 end
 	end
-	if f.cluster.leader == mine and behind > 0 then return "the leader is upgraded last" end
+	-- A member that won an election after its restart for a snapshot must finish: the others wait for its lock.
+	local begun = kept.snapshot == "taken" and operations.current(kept, "upgrade")
+	if f.cluster.leader == mine and behind > 0 and not begun then return "the leader is upgraded last" end
 end
 
 -- (waits) Why this machine's etcd is not to be upgraded now -> message | nil
@@ -89,7 +91,7 @@ local function refusal(kept, f)
 		return ("the cluster version is %s, and a minor version cannot be skipped"):format(
 			f.cluster.version or "unknown")
 	end
-	local why = of_members(f, new)
+	local why = of_members(kept, f, new)
 	if why then return why end
 	local entry = kept.snapshot == "taken" and datadir.unreadable(place, new)
 	if entry then
@@ -135,6 +137,7 @@ function upgrade.see(kept, f)
 		if operation then operation:finish(true, "local etcd upgraded to " .. mine.version) end
 		return operations.waiting(kept, "upgrade", nil)
 	end
+	if operation and not operation:held() then operation:finish(false, "the operation lock expired") end
 	local why = refusal(kept, f)
 	if why then return operations.waiting(kept, "upgrade", why) end
 	if not prepare(kept, f) then return end

@@ -243,7 +243,7 @@ describe("an upgrade", function()
 		w:stop "a"
 		local code, run = w:ends("a", { "--timeout", "1", policy = { exec = ("{ %q }"):format(BINARY["3.6"]) } })
 		assert.equal(4, code)
-		assert.matches("take [abc, ]+ for removed, [^\n]*stay on etcd 3.5, and replace these members", run:log())
+		assert.matches("marks [abc, ]+ as removed, [^\n]*stay on etcd 3.5 and replace these members", run:log())
 		want(w, 2, 0)
 		keep(w, "a")
 		assert.equal(id, w:converge "a b c")

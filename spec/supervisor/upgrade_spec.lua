@@ -172,6 +172,26 @@ describe("an upgrade", function()
 		assert.is_nil(kept.snapshot, "the next upgrade may want one")
 	end)
 
+	it("continues if it became the leader during the restart for a snapshot, since the others wait for its lock", function()
+		local says = { unreadable = 7 }
+		local upgrade, kept, f = machine(says)
+		upgrade.see(kept, f)
+		upgrade.choose(kept, { "etcd" }, {})
+		says.unreadable, f.cluster.leader = nil, build.id "b"
+		upgrade.see(kept, f)
+		assert.is_true(kept.switch)
+	end)
+
+	it("counts as failed if it is still blocked when its lock expires", function()
+		local says = { unreadable = 7 }
+		local upgrade, kept, f = machine(says)
+		upgrade.see(kept, f)
+		upgrade.choose(kept, { "etcd" }, {})
+		says.late = true
+		upgrade.see(kept, f)
+		assert.same({ 1 }, { kept.operations.failed.upgrade, kept.operations.current })
+	end)
+
 	it("waits where the newer etcd would take a living member for removed", function()
 		local here, upgrade, kept, f = scratch.new(), machine {}
 		local function database(id)
