@@ -108,8 +108,9 @@ function make.fragment()
 	return { wait = "written" }
 end
 
+-- Late, because most other faults rule a restart out.
 function make.hang()
-	return { wait = "written", pause = between(2, 10), lasts = between(12, 20) }
+	return { wait = "written", pause = between(20, 40), lasts = between(20, 30) }
 end
 
 local function act(kind, size, slot)
