@@ -591,6 +591,8 @@ function Permit:take(action) end
 ---@field prefix string
 ---@field listen {address: string, port: integer}|false
 ---@field resize boolean?
+---@field defrag {min_free: number, min_size: integer}|false|nil
+---@field restart_hung number|false|nil
 ---@field stop_timeout number
 ---@field restart number[]     the first pause and the longest
 ---@field person "wait"|"exit"

@@ -137,6 +137,7 @@ local function await_slot(via, members, id)
 	return nil, "missed this member's time slot because etcd responds slowly"
 end
 
+---@return string?
 local function blocking_alarm(cluster, request)
 	for _, alarm in ipairs(cluster.alarms) do
 		if alarm.alarm ~= "NOSPACE" or not request.member then return ("alarm %s is active"):format(alarm.alarm) end

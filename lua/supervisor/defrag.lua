@@ -21,7 +21,7 @@ local function disarm(node, f, plan)
 	operations.waiting(node, "defrag", nil)
 	local cleared, message = backend.clear_nospace(gateway.via(node.run, f.cluster))
 	if cleared == false then return end
-	operations.record(node, "disarm", cleared, message or "cleared alarm NOSPACE: " .. plan.reason)
+	operations.record(node, "disarm", cleared, message or ("cleared alarm NOSPACE: " .. plan.reason))
 end
 
 ---Runs after each reconcile pass.

@@ -67,6 +67,13 @@ Local etcd is a voter, and the cluster has quorum.
 ]=] .. CLUSTER, shown(page.html(kept())))
 	end)
 
+	it("shows running and waiting operations, escaped", function()
+		local html = page.html(kept { operations = {
+			current = { kind = "defrag", since = 1e9, detail = "<a>" }, waiting = { upgrade = "<b>" },
+		} })
+		assert.matches("defrag</td><td>running since 2001%-09%-09.-&lt;a&gt;.-upgrade.-waiting.-&lt;b&gt;", html)
+	end)
+
 	it("says what is waited for, what is refused, and what was done", function()
 		local plan = { action = "wait", reason = "b is silent", waiting_for = {
 			{ instance = "i-b", why = "no answer" }, { instance = "i-c", why = "an error" } } }
