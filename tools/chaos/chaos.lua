@@ -15,6 +15,7 @@ local autopsy = require "tools.chaos.autopsy"
 local backups = require "tools.chaos.backups"
 local maintenance = require "tools.chaos.maintenance"
 local removals = require "tools.chaos.removals"
+local resizing = require "tools.chaos.resizing"
 
 local first <const> = math.tointeger(tonumber(os.getenv "SEED")) or os.time()
 local size <const> = math.tointeger(tonumber(os.getenv "SIZE")) or 3
@@ -60,7 +61,7 @@ end
 
 -- The cluster is well again; what is to be said of the way there -> as verdict
 local function judged(f, w)
-	local removed = removals(f)
+	local removed = removals(f) or resizing.wrongly_retired(f)
 	if removed then
 		return "ousted", removed
 	end
@@ -142,7 +143,7 @@ end
 
 local function under_supervision(f)
 	return ("; %d left in order, %d keepers were frozen over a change, %d backups"):format(f.left, f.caught, f.backed_up)
-		.. maintenance.summary(f)
+		.. maintenance.summary(f) .. (", %d retired"):format(f.retired)
 end
 
 local function keep(f, seed, drawn, what)

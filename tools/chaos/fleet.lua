@@ -95,7 +95,11 @@ function Fleet:entries()
 	local list = json.list {}
 	for i = 1, self.listed do
 		local m = self.slots[i]
-		table.insert(list, { id = m.name, name = m.name, address = m.address, state = "live" })
+		table.insert(list, { id = m.name, name = m.name, address = m.address, state = m.leaving and "leaving" or "live" })
+	end
+	local old = self.outgoing -- its successor already has its slot
+	if old then
+		table.insert(list, { id = old.name, name = old.name, address = old.address, state = "leaving" })
 	end
 	for _, m in ipairs(self.dead) do
 		table.insert(list, { id = m.name, name = m.name, address = m.address, state = "dead" })
@@ -105,11 +109,15 @@ end
 
 --- A list as the provider words it.
 function Fleet:told(list, complete)
-	return json.encode { instances = list, desired = self.listed, complete = complete, lag = schedule.lag }
+	return json.encode { instances = list, desired = self.desired or self.listed, complete = complete,
+		lag = schedule.lag }
 end
 
 function Fleet:publish()
 	local text = self:told(self:entries(), true)
+	if self.outgoing then
+		world.write(self.outgoing.list, text)
+	end
 	for _, m in ipairs(self.slots) do
 		if not m.stale and not m.partial then
 			world.write(m.list, text)
@@ -221,7 +229,7 @@ end
 --- (each machine runs `supervise`).
 function fleet.new(o)
 	local w = world.new { policy = {
-		keep = "{ defrag = { min_size = 1000000 }, restart_hung = 2, "
+		keep = "{ defrag = { min_size = 1000000 }, restart_hung = 2, resize = true, "
 			.. "interval = 0.5, lease = 3, listen = false, stop_timeout = 20, restart = { 0.2, 1 } }",
 		finish = "true", interval = "0.3", timeout = "45",
 		exec = ("{ %q, \"--logger=zap\"%s }"):format(o.etcd, o.snapshots and ", \"--snapshot-count=60\"" or ""),
@@ -231,7 +239,7 @@ function fleet.new(o)
 	w.policy.backup = o.keep and ("{ to = directory { path = %q }, every = 3, keep = 1000 }"):format(backups) or nil
 	local f = setmetatable({ world = w, net = network.new(w.root, w.net), slots = {}, dead = {}, made = 0,
 		services = {}, ends = {}, counts = {}, destroyed = {}, spared = 0, skipped = 0,
-		left = 0, caught = 0, backed_up = 0, before = o.before or {},
+		left = 0, retired = 0, caught = 0, backed_up = 0, before = o.before or {},
 		listed = o.listed, volumes = o.volumes, growing = o.listed < o.size, lose = o.lose, keep = o.keep,
 		etcd = o.etcd, backups = backups,
 		begun = task.now(), log = assert(io.open(w.root .. "/events", "w")) }, Fleet)

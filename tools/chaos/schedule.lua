@@ -11,7 +11,7 @@
 local schedule = {}
 
 schedule.kinds = { "boot", "kill", "wipe", "pause", "partition", "replace", "stale", "partial", "unmount", "alarm",
-	"odd", "name", "orphan", "freeze", "notice", "fragment", "hang" }
+	"odd", "name", "orphan", "freeze", "notice", "fragment", "hang", "succeed", "shrink" }
 
 local ANYWHERE <const> = 12 -- the kinds after these take a supervisor
 
@@ -111,6 +111,14 @@ end
 -- Late, because most other faults rule a restart out.
 function make.hang()
 	return { wait = "written", pause = between(20, 40), lasts = between(20, 30) }
+end
+
+function make.succeed()
+	return { lasts = between(15, 40), off = between(0.2, 2) }
+end
+
+function make.shrink()
+	return { early = between(0, LAG + 2), lasts = between(10, 25), off = between(0.2, 2), listed = true }
 end
 
 local function act(kind, size, slot)
@@ -255,6 +263,15 @@ local function under_supervision(size)
 	return removing, leaving
 end
 
+-- A resize, and a fault that is timed to interrupt it.
+local function resizes(size)
+	local resize = act(math.random(2) == 1 and "succeed" or "shrink", size)
+	resize.wait, resize.patience = "resizable", 60
+	local fault = act(({ "kill", "boot", "pause", "orphan", "partition", "stale" })[math.random(6)], size)
+	fault.wait, fault.patience, fault.pause = "resizing", 120, between(0, LAG + 2)
+	return resize, { fault }
+end
+
 local sagas = {
 	latecomer, latecomer, witness, function(size)
 		return witness(size, true)
@@ -282,6 +299,9 @@ function schedule.draw(seed, size, keep)
 	if keep then
 		drawn[3], drawn[4] = under_supervision(size)
 		table.insert(drawn, { founded(), act("fragment", size), act("hang", size), act("fragment", size) })
+		local resize, interruption = resizes(size)
+		table.insert(drawn[4], resize)
+		table.insert(drawn, interruption)
 	end
 	return drawn
 end
