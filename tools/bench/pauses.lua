@@ -3,6 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local kept = require "spec.integration.kept"
 local maintained = require "spec.integration.maintained"
+local resizing = require "spec.integration.resizing"
 local world = require "spec.integration.world"
 
 local pattern = ...
@@ -31,10 +32,19 @@ local function nospace(w)
 	return pause
 end
 
+local function resize(names, change)
+	return function(w)
+		resizing.bootstrap(w, names)
+		return resizing.observe(w, function() return change(w) end).pause
+	end
+end
+
 -- Label, goal in ms, and a function of a world that returns the pause in seconds.
 local SCENARIOS = {
 	{ "defragmenting 105 MB to 20 MB", "< 1000", defragment },
 	{ "NOSPACE, compacted at once", "", nospace },
+	{ "resizing 5 to 3 to 1 to 3", "< 1000", resize("a b c d e", resizing.shrink_and_grow) },
+	{ "resizing to replace all nodes", "< 1000", resize("a b c", resizing.replace_all) },
 }
 
 for _, scenario in ipairs(SCENARIOS) do

@@ -48,7 +48,7 @@ function resize.retire(f)
 	if not f.desired then
 		return plan.wait "this instance is leaving, but the desired cluster size is unknown; set size in the policy"
 	end
-	local needed = math.max(f.desired, 1)
+	local needed = f.desired > 0 and f.desired or 1
 	local healthy, waiting_for = others(f, own)
 	if healthy < needed then
 		return plan.wait(("this instance is leaving, but only %d of %s would remain; waiting for a successor%s"):format(
