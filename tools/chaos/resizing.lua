@@ -1,4 +1,4 @@
--- resizing.lua - the acts of keep.resize: replacing a node launch-first, and shrinking. Each returns whether it happened.
+-- resizing.lua - the acts of keep.resize: replacing a node launch-first, and shrinking.
 -- SPDX-License-Identifier: MIT
 local task = require "core.task"
 local faults = require "tools.chaos.faults"
