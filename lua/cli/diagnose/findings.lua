@@ -8,7 +8,7 @@ local datadir = require "etcd.storage.datadir"
 local finish = require "cluster.finish"
 local marker = require "cluster.marker"
 local restore = require "backup.restore_commands"
-local survivors = require "cli.diagnose.survivors"
+local survivors = require "backup.recovery.survivors"
 
 local diagnose = {}
 

@@ -2,7 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local build = require "spec.support.build"
 local fresh = require "spec.support.fresh"
-local survivors = require "cli.diagnose.survivors"
+local survivors = require "backup.recovery.survivors"
 
 local function cluster(id, quorum) return { id = id, quorum = quorum or false, members = {}, lists = {}, alarms = {} } end
 
@@ -34,7 +34,7 @@ describe("survivors", function()
 
 	-- Who is left as far as the facts tell; what each says of itself is in `said`, by its name.
 	local function rank(said, f)
-		return fresh("cli.diagnose.survivors", {
+		return fresh("backup.recovery.survivors", {
 			["core.http"] = { request = function(o)
 				assert.same({ "bearer", "/ca" }, { o.headers.authorization, o.tls.ca })
 				for name, body in pairs(said) do
