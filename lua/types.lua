@@ -66,6 +66,7 @@
 ---@field counts string[]
 
 ---@class Probe                what one address answered; made by core.etcd alone
+---@field progress RaftProgress?  only during `recover`
 ---@field key string           the target's key; a learnt target's is its peer URL
 ---@field name string?         the name that the list gives for this address
 ---@field peer_url string
@@ -178,6 +179,8 @@
 ---@field withdrawn number?    clock since when this machine answers ready:false, its claim being for another list
 
 ---@class Facts
+---@field successor {id: Id, command: string}?  the recovered cluster that replaced this data's, and how to join it
+---@field recovery RecoveryFacts?  only during `recover`
 ---@field now integer        Unix time, whole seconds, as os.date wants it
 ---@field clock number         set again right before the gate
 ---@field me Me
@@ -445,7 +448,6 @@ function Permit:take(action) end
 ---@field file string          of the snapshot
 ---@field cluster_id Id        of the new cluster
 ---@field snapshot string[]
----@field asked boolean        whether a member is asked for the snapshot, and not its database copied
 ---@field machines {name: string, commands: string[]}[]
 
 ---@alias Check fun(value: any, key: any): string?, any?, string?  nothing: the value is right; nil, the value to use; or what is expected, nil, which part of it is not that
@@ -884,6 +886,10 @@ function gate.seconds() end
 ---@param facts Facts
 ---@return {evidence: string, advice: string}?
 function gate.previous_cluster(facts) end
+--- Returns the responding cluster that `recover` created to replace the one of this node's data.
+---@param facts Facts
+---@return Id?
+function gate.successor(facts) end
 --- Returns why the rule restore would refuse to restore `facts.restore.backup`.
 ---@param facts Facts
 ---@return string?
@@ -1138,8 +1144,9 @@ function wal.sound(paths) end
 ---@return {type: integer, data: string}[]|nil, string?, Code?
 function wal.records(path) end
 --- CRC-32C.
+---@param previous integer?  the checksum of the preceding bytes
 ---@return integer
-function wal.sum(text) end
+function wal.sum(text, previous) end
 
 ---@class core.proc
 local proc = {}

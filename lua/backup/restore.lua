@@ -113,11 +113,12 @@ local function execute(staged, command)
 end
 
 ---(waits) Only runs etcdutl. The target's directories must not exist yet.
----@param staged StagedSnapshot
+---@param staged StagedSnapshot|{file: string, disarmed: boolean}  a snapshot, or a copy of a database
 ---@param target RestoreTarget
 ---@return true?, string?, Code?
 function restore.build(staged, target)
-	local line = commands.etcdutl({ founders = target.members, best = not staged.disarmed }, own_member(target),
+	local has_checksum = staged.sha256 and not staged.disarmed
+	local line = commands.etcdutl({ founders = target.members, best = has_checksum }, own_member(target),
 		target.token, staged.file, target.data_dir, target.wal_dir)
 	return execute(staged, { "sh", "-c", "exec " .. line, timeout = TIMEOUT, kept = true })
 end

@@ -124,8 +124,6 @@ function restore.commands(o)
 	local dir = set.data_dir or "/var/tmp/etcd"
 	local file = ("%s.%s.snapshot"):format(dir, hex)
 	local made = { token = ("%s-after-%s"):format(o.token, hex), file = file, snapshot = {}, machines = {} }
-	made.asked = o.best ~= nil
-	made.tool = restore.tool(o.version)
 	made.cluster_id = etcd.identify(o.founders, made.token)
 	if o.best then
 		table.insert(made.snapshot, ("%setcdctl --endpoints=%s%s snapshot save %s"):format(

@@ -11,6 +11,8 @@ local arguments = {}
 ---@class cli.Options
 ---@field policy? string  path of the policy file
 ---@field path string[]
+---@field yes? boolean
+---@field rejoin? boolean
 ---@field args table<string|integer, string>
 ---@field overrides table<string, boolean>
 ---@field allow_io? boolean  the policy's top level may write files, send requests and run programs

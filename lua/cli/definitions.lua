@@ -132,6 +132,12 @@ definitions.commands = {
 		example = "restore latest --aside",
 	},
 	{
+		name = "recover", summary = "create a new cluster from this node after quorum loss",
+		description = "Run it on one surviving member. Without `--yes` it only shows what may be lost.",
+		policy = "load", options = "yes rejoin timeout override",
+		example = "recover --yes",
+	},
+	{
 		name = "init", summary = "print a production policy to start from",
 		description = "The policy enables mutual TLS and hourly backups.",
 		operands = { { key = "provider", label = "PROVIDER", required = true,
@@ -214,6 +220,8 @@ definitions.options = {
 	{ name = "verify", value = "NAME", help = "check the integrity of a stored backup instead of taking one" },
 	{ name = "token", value = "TOKEN", parse = values.token,
 		help = "cluster token for the restored cluster, the same on every node; by default derived from the backup" },
+	{ name = "yes", help = "make the change instead of showing it" },
+	{ name = "rejoin", help = "move this node's old data aside to join a recovered cluster" },
 	{ name = "aside", help = "move existing data to `member.aside-TIME` first" },
 	{ name = "owner", value = "USER[:GROUP]",
 		help = "owner of the restored files; the default is the data directory's owner" },

@@ -16,6 +16,7 @@ local history = lazy "cluster.apply.history"
 local program = lazy "cluster.launch.program"
 local registration = lazy "cluster.registration"
 local staging = lazy "etcd.storage.staging"
+local swap = lazy "etcd.storage.swap"
 
 local boot = {}
 
@@ -75,8 +76,15 @@ local function discard_staged(place)
 	if not ok then log.warn("cannot delete the temporary files of a restore: " .. why) end
 end
 
+local function undo_recovery(place)
+	if not place.path or not fs.stat(place.path .. "/swap.json") then return end
+	local ok, why = swap.repair(place)
+	if not ok then log.warn("cannot undo the interrupted recovery: " .. why) end
+end
+
 -- Cleans up after an earlier version or a power failure.
 local function repair_data_dir(place)
+	undo_recovery(place)
 	local moved, why = claims.move_claim(place)
 	if not moved then log.warn("cannot move claim.json into the WAL directory: " .. why) end
 	complete_restore(place)
@@ -107,7 +115,7 @@ end
 ---@return true?, string?, Code?  the code "missing" means that a retry may succeed
 function boot.hand_over(run, turn)
 	observe.stop(run)
-	if run.policy.backup and run.place.path then discard_staged(run.place) end
+	if run.place.path and fs.stat(run.place.path .. "/member.staged") then discard_staged(run.place) end
 	local made, why, code = handover.write(run, turn)
 	if not made then return nil, why, code end
 	if run.policy.register then registration.remind(run.policy) end

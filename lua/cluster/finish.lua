@@ -23,6 +23,7 @@ end
 -- Rows 3 and 4: the working cluster is not, or no longer, this etcd's.  An etcd whose own cluster has had quorum would
 -- be started on the same data again, so it is not to be stopped for another cluster: its own may be electing a leader.
 local function out_of_place(f, probe)
+	if f.successor then return plan.replaced(f) end
 	local cluster = f.cluster
 	if not cluster then return end
 	if cluster.id ~= probe.cluster_id and not founding(f, probe) then

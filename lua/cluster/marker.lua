@@ -39,6 +39,9 @@ local function write(store, m, tag)
 	return nil, "the marker's write function must return a string tag, got " .. check.shown(new), "parse"
 end
 
+-- (waits) Replaces the version with this tag, or creates the marker if the tag is nil. Returns the new tag.
+marker.write = write
+
 -- (waits) What the facts say of the marker -> {marker, marker_tag, marker_unknown}
 ---@param store MarkerStore
 ---@param left number?  seconds that the look has for it

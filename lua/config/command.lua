@@ -4,10 +4,10 @@
 ---@param policy Policy
 ---@param program string
 ---@param command string
----@param operand string?
+---@param ... string  operands and options
 ---@return table argv
-return function(policy, program, command, operand)
-	local argv = { program, command, policy.path, operand }
+return function(policy, program, command, ...)
+	local argv = { program, command, policy.path, ... }
 	local function add(option, value) table.move({ option, value }, 1, 2, #argv + 1, argv) end
 	local args, settings = policy.args or {}, {}
 	for _, dir in ipairs(policy.search or {}) do add("--path", dir) end

@@ -58,16 +58,17 @@ local function candidates(run)
 	return names
 end
 
-local function find(run)
+-- (waits) Returns the version and the path of the etcd that would be started.
+function etcd_version.find(run)
 	for _, name in ipairs(candidates(run)) do
 		local path = etcd_version.path(name)
 		local print = path and print_of(path)
 		local known = run.state:recall "etcd"
-		if print and known and known.print == print then return known.version end
+		if print and known and known.print == print then return known.version, path end
 		local version = print and ask(path)
 		if version then
 			if run.mode.acts then run.state:remember("etcd", { print = print, version = version }) end
-			return version
+			return version, path
 		end
 	end
 end
@@ -77,7 +78,7 @@ function etcd_version.ask(run)
 	return task.spawn(function()
 		if run.policy.etcd.version then return run.policy.etcd.version end
 		local memory = run.memory
-		if memory.version == nil then memory.version = find(run) or false end
+		if memory.version == nil then memory.version = etcd_version.find(run) or false end
 		if not memory.version and run.once("version", true) then
 			log.warn "cannot determine the installed etcd version; set etcd.version to enable the compatibility check"
 		end

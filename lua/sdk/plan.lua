@@ -50,6 +50,16 @@ function plan.split_brain(f)
 	end
 end
 
+---Returns a `fail` plan if `recover` has replaced the cluster of this node's data.
+---@param f Facts
+---@return Plan?
+function plan.replaced(f)
+	if not f.successor then return nil end
+	local advice = "to move this node's old data aside and join, run: " .. f.successor.command
+	return plan.of("fail", ("cluster %s lost quorum and was recovered as cluster %s; %s"):format(
+		etcd.hex(f.data_dir.cluster_id), etcd.hex(f.successor.id), advice), { advice = advice })
+end
+
 ---Returns the plan of the first rule that applies.
 ---@param rules DecisionRule[]
 ---@param f Facts

@@ -90,7 +90,7 @@ end
 ---@return Takeover? takeover  to be closed
 ---@return string?, Code?
 function takeover.begin(policy, command)
-	local supervised = fs.locked(policy.state_dir .. SUPERVISOR_LOCK) == true
+	local supervised = takeover.offered(policy.state_dir)
 	local self = setmetatable({ policy = policy, command = command, supervised = supervised }, Takeover)
 	local _ <close> = setmetatable({}, { __close = function()
 		if not self.state then self:close() end
@@ -112,6 +112,13 @@ function takeover.offer(dir)
 	-- Created here so that it belongs to the service user, even if root runs the command.
 	local _ <close> = fs.lock(dir .. COMMAND_LOCK)
 	return fs.lock(dir .. SUPERVISOR_LOCK)
+end
+
+---Returns whether a supervisor is running.
+---@param dir string
+---@return boolean
+function takeover.offered(dir)
+	return fs.locked(dir .. SUPERVISOR_LOCK) == true
 end
 
 ---Returns whether a command holds the node, or is waiting for it.

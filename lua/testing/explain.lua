@@ -111,7 +111,7 @@ explain.seen = {
 		return backup and "backup " .. backup.name or "no backup to restore"
 	end,
 	["data-dir"] = disk, ["not-proven-dead"] = whose,
-	["quorum-after"] = voters, pending = unstarted,
+	["quorum-after"] = voters, pending = unstarted, recovery = clusters, survivors = clusters,
 	resize = function(f)
 		return f.resize and ("%s; desired size %s"):format(voters(f), f.desired or "unknown") or "keep.resize is off"
 	end,

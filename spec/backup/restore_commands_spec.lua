@@ -48,7 +48,7 @@ describe("restore", function()
 			local r = commands { version = case[1] }
 			assert.equal(case[2] .. "--endpoints", r.snapshot[1]:sub(1, #case[2] + 11))
 			assert.equal("etcdutl snapshot restore ", r.machines[1].commands[3]:sub(1, 25))
-			assert.equal(("etcdutl %s or later"):format(case[3]), r.tool)
+			assert.equal(("etcdutl %s or later"):format(case[3]), restore.tool(case[1]))
 		end)
 	end
 

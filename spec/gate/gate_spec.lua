@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local build = require "spec.support.build"
 local gate = require "core.gate"
+local recovered_id = require "spec.oracle.recovery".id
 local task = require "core.task"
 
 local C0 <const>, OTHER <const>, FOUNDING <const> = build.CLUSTER, "700", build.FOUNDING
@@ -56,6 +57,26 @@ local function joining()
 	f.probes["i-c"] = etcd("c", "quorum", members "abc")
 	return f
 end
+
+-- a and b survive of five members, with the same log.
+local function surviving()
+	local f = facts("a", "abcde")
+	f.data_dir = { state = "member", why = "", cluster_id = C0, member_id = id "a" }
+	f.recovery = { progress = { committed = 9, last = 9, term = 2 } }
+	f.probes["i-b"] = etcd("b", "no-quorum", members "abcde")
+	f.probes["i-b"].progress = { committed = 9, term = 5 }
+	return f
+end
+
+-- Gives the running cluster this ID, and adds a member of C0 without quorum.
+local function beside_old_member(cluster_id)
+	return function(f)
+		for _, one in pairs(f.probes) do one.cluster_id = one.cluster_id and cluster_id end
+		f.probes["i-e"] = etcd("e", "no-quorum", members "aef")
+	end
+end
+
+local recover = { action = "recover" }
 
 -- c before abc, its disk empty; or with a promise of its own addition.
 local function lost()
@@ -906,6 +927,31 @@ local cases = {
 	end, true },
 	{ "pending", "nobody", joining, add_learner, function() end },
 
+	{ "recovery", "a minority", surviving, recover, function() end },
+	{ "recovery", "during an election", surviving, recover, function(f) f.electing = true end, true },
+	{ "recovery", "an unfinished bootstrap", surviving, recover, function(f) f.data_dir.unused = true end, true },
+	{ "recovery", "a member from before the last recovery", surviving, recover, function(f)
+		f.data_dir.cluster_id = recovered_id("a", C0)
+	end },
+	{ "paused", "a recovery", surviving, recover, function(f) f.paused = true end, true },
+	{ "survivors", "discovery failed", surviving, recover, function(f) f.inventory = nil end, true },
+	{ "survivors", "the same leader committed this node's tail", surviving, recover, function(f)
+		f.recovery.progress.committed, f.probes["i-b"].progress.term = 8, 2
+	end },
+	{ "survivors", "the revisions were never compared", surviving, recover, function(f)
+		f.probes["i-b"].progress = { revision = 1 }
+	end, true },
+	{ "marker", "left by this node's interrupted recovery", surviving, recover, function(f)
+		f.marker = { cluster_id = recovered_id("a", C0) }
+	end },
+	{ "marker", "of a recovery that this node has already started", surviving, recover, function(f)
+		f.marker, f.journal.clusters = { cluster_id = recovered_id("a", C0) }, { recovered_id("a", C0) }
+	end, true },
+	{ "rivals", "a member of the replaced cluster", joining, add_learner, beside_old_member(recovered_id("f", C0)) },
+	{ "rivals", "a member from two recoveries ago", joining, add_learner,
+		beside_old_member(recovered_id("b", recovered_id("a", C0))) },
+	{ "rivals", "another cluster was recovered", joining, add_learner, beside_old_member(recovered_id("a", OTHER)), true },
+
 	{ "resize", "one extra learner", joining, add_learner, function(f) f.resize, f.desired = true, 3 end },
 	{ "resize", "a second extra member", joining, add_learner, function(f) f.resize, f.desired = true, 2 end, true },
 	{ "resize", "any size without keep.resize", joining, add_learner, function(f) f.desired = 2 end },
@@ -962,8 +1008,8 @@ describe("gate", function()
 			if not rule.override then kept[#kept + 1] = rule.name end
 		end
 		assert.same({ "paused", "version", "one-at-a-time", "rivals", "incomplete-list", "desired-size", "leaving", "roll-call",
-			"claim", "marker", "amnesia", "data-dir", "previous-cluster", "restore", "not-proven-dead", "quorum-after", "pending", "resize" }, names)
-		assert.same({ "rivals", "amnesia", "data-dir", "restore" }, kept)
+			"claim", "recovery", "survivors", "marker", "amnesia", "data-dir", "previous-cluster", "restore", "not-proven-dead", "quorum-after", "pending", "resize" }, names)
+		assert.same({ "rivals", "recovery", "amnesia", "data-dir", "restore" }, kept)
 		local f = founding()
 		f.paused, f.desired, f.inventory.complete = true, nil, false
 		assert.equal("paused", select(3, gate.check(f, new)))

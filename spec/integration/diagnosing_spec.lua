@@ -1,5 +1,5 @@
 -- diagnosing_spec.lua - `diagnose`: why nothing happens, and a lost cluster made anew by the commands that
--- it prints, on the oldest and on the newest etcd.
+-- its JSON lists, on the oldest and on the newest etcd.
 -- SPDX-License-Identifier: MIT
 
 local assert = require "luassert"
@@ -27,20 +27,6 @@ local function has(text, part)
 	assert.is_truthy(text:find(part, 1, true), part .. " in:\n" .. text)
 end
 
--- Commands that are printed below this line, up to the next that is none.
-local function printed(text, heading)
-	local list = {}
-	local _, at = text:find(heading .. "[^\n]*\n")
-	assert.is_truthy(at, heading .. " in:\n" .. text)
-	for line in text:sub(at + 1):gmatch "([^\n]*)\n" do
-		local command = line:match "^    (.*)"
-		if not command then break end
-		list[#list + 1] = command
-	end
-	assert.is_truthy(list[1], "commands below " .. heading)
-	return list
-end
-
 local function literally(text)
 	return (text:gsub("%p", "%%%0"))
 end
@@ -53,6 +39,10 @@ local function follow(w, name, list, tools, from)
 		local ran = assert(proc.run { "sh", "-ec", command, timeout = 60, env = { PATH = tools .. ":" .. os.getenv "PATH" } })
 		assert.equal(0, ran.status, command .. "\n" .. ran.stderr)
 	end
+end
+
+local function restore_all(w, seen, tools)
+	for _, node in ipairs(seen.restore.machines) do follow(w, node.name, node.commands, tools, "a") end
 end
 
 local function plain(w)
@@ -108,21 +98,18 @@ local function restored(binary)
 		assert.is_true(seen.survivors[1].revision >= 2)
 		local _, text = diagnose(w, "a")
 		assert.is_truthy(text:find("needs 2 of its 3 voters: start them on their data; unreachable: b %(%x+%), c %(%x+%); "), text)
-		has(text, "remove the marker, which names the lost cluster")
-		local snapshot = printed(text, "  1%. on a")
-		local commands = {}
-		for name in ("a b c"):gmatch "%S" do commands[name] = printed(text, "  on " .. name .. ":") end
-		has(commands.b[3], "etcdutl snapshot restore ")
-		has(text, ("using etcdutl 3.%d or later regardless of the etcd version:"):format(binary == "etcd-3.7" and 7 or 6))
-		_, text = diagnose(w, "b") -- an empty machine knows the same
+		has(text, "run this on a; it shows what may be lost, and acts only with --yes\n    " .. seen.recover .. "\n")
+		local snapshot = seen.restore.snapshot
+		has(seen.restore.machines[2].commands[3], "etcdutl snapshot restore ")
+		local _, from_empty = found(w, "b")
 		local theirs = literally(w:machine("b").data) .. "%f[.]"
-		assert.same(snapshot, { (printed(text, "  1%. on a")[1]:gsub(theirs, w:machine("a").data)) })
+		assert.same(snapshot, { (from_empty.restore.snapshot[1]:gsub(theirs, w:machine("a").data)) })
 
 		follow(w, "a", snapshot, tools)
 		local lost = w:members "a"
 		w:stop "a"
-		world.succeed("mkdir", "-p", commands.a[2]:match "^rm %-rf (%S+)$" .. "/member/wal") -- of a try that failed
-		for name in ("a b c"):gmatch "%S" do follow(w, name, commands[name], tools, "a") end
+		world.succeed("mkdir", "-p", seen.restore.machines[1].commands[2]:match "^rm %-rf (%S+)$" .. "/member/wal") -- of a try that failed
+		restore_all(w, seen, tools)
 		assert(fs.remove(w.root .. "/marker.json"))
 		w:boot_all "a b c"
 		local id = w:converge "a b c"
@@ -146,7 +133,7 @@ end
 
 describe("diagnosing", function()
 	for version, binary in pairs { ["3.4"] = "etcd", ["3.5"] = "etcd-3.5", ["3.6"] = "etcd-3.6", ["3.7"] = "etcd-3.7" } do
-		world.it(("etcd %s: a majority of the disks is lost, and the printed commands bring the cluster back"):format(version),
+		world.it(("etcd %s: a majority of the disks is lost, and the JSON commands bring the cluster back"):format(version),
 			restored(binary))
 	end
 
@@ -170,16 +157,15 @@ describe("diagnosing", function()
 		assert.same(seen.survivors[1].log, seen.data_dir.log)
 		local _, text = diagnose(w, "b")
 		has(text, "a: status unavailable, run etcd-bootstrap diagnose there")
-		_, text = diagnose(w, "a")
 		w:stop "a"
-		follow(w, "a", printed(text, "  1%. on the node with the highest WAL index"), tools)
-		for name in ("a b c"):gmatch "%S" do follow(w, name, printed(text, "  on " .. name .. ":"), tools, "a") end
+		follow(w, "a", seen.restore.snapshot, tools)
+		restore_all(w, seen, tools)
 		w:boot_all "a b c"
 		w:converge "a b c"
 		w:must_get("c", "k", "v")
 	end)
 
-	world.it("with a login, which nobody gets without quorum, the database is copied, and the printed commands restore it", function(w)
+	world.it("with a login, which nobody gets without quorum, the database is copied, and the JSON commands restore it", function(w)
 		local tools = assert(tools_of(w))
 		w.policy.timeout = "30"
 		w:founded "a b c"
@@ -194,10 +180,10 @@ describe("diagnosing", function()
 		world.wait(function() return not w:health "a" end, 30, "a has noticed")
 		w:wipe "b"
 		w:wipe "c"
-		local _, text = diagnose(w, "a")
+		local _, seen = found(w, "a")
 		w:stop "a"
-		follow(w, "a", printed(text, "  1%. on [^\n]*stop"), tools)
-		for name in ("a b c"):gmatch "%S" do follow(w, name, printed(text, "  on " .. name .. ":"), tools, "a") end
+		follow(w, "a", seen.restore.snapshot, tools)
+		restore_all(w, seen, tools)
 		w:boot_all "a b c"
 		for name in ("a b c"):gmatch "%S" do w:must_work(name) end
 		assert.matches("^k\nv\n", world.succeed(ctl[1], "--endpoints=" .. w:client "c", "--user=root:pw", "get", "k"))
@@ -253,12 +239,12 @@ describe("diagnosing", function()
 		run = w:beside("c", "diagnose", { "--timeout", "1" }) -- which is too short to know
 		assert.equal(3, run:exit(60))
 		has(run:stdout(), "retry in a few seconds")
-		assert.is_nil(run:stdout():find("restore", 1, true), run:stdout())
+		assert.is_nil(run:stdout():find "restore" or run:stdout():find "recover", run:stdout())
 		-- One that is elected while diagnose looks on leaves nothing to restore.
 		run = w:beside("a", "diagnose", { etcd = { extra = "{ ETCD_ELECTION_TIMEOUT = \"10000\" }" } })
 		w:boot "b"
 		assert.equal(0, run:exit(60))
-		assert.is_nil(run:stdout():find("restore", 1, true), run:stdout())
+		assert.is_nil(run:stdout():find "restore" or run:stdout():find "recover", run:stdout())
 	end)
 
 	world.it("says what run would do, by which row, and what holds it back", function(w)
@@ -271,7 +257,7 @@ describe("diagnosing", function()
 		has(text, "waits for b: not started yet (connection refused)")
 		has(text, ("remove %s.state/pause"):format(w.machines.a.data))
 		has(text, "with the same instance list, on b")
-		assert.is_nil(text:find("snapshot", 1, true))
+		assert.is_nil(text:find("recover", 1, true))
 	end)
 
 	world.it("finds nothing wrong where nothing is", function(w)

@@ -4,6 +4,7 @@
 local gate = require "core.gate"
 local keepers = require "spec.oracle.keepers"
 local oracle = require "spec.oracle.search"
+local recovery = require "spec.oracle.recovery"
 
 local function tell(...)
 	io.write(string.format(...), "\n")
@@ -77,9 +78,23 @@ describe("oracle", function()
 		end)
 	end
 
+	it("permits recoveries, and none that loses a reachable write or creates a second cluster", function()
+		local harm, permitted = recovery.search()
+		assert.is_nil(harm)
+		for action, count in pairs(permitted) do assert.is_true(count > 100, action) end
+	end)
+
+	for _, rule in ipairs(recovery.rules) do
+		it("finds a harmful recovery without " .. rule, function()
+			gate.off(rule)
+			assert.is_string((recovery.search()))
+		end)
+	end
+
 	it("covers every rule, but for those that pure specs show", function()
 		local covered = {}
 		for _, case in ipairs(oracle.protects) do covered[case[1]] = true end
+		for _, rule in ipairs(recovery.rules) do covered[rule] = true end
 		for _, pair in ipairs(oracle.layers) do covered[pair[1]] = true end
 		for _, rule in ipairs(gate.rules()) do
 			assert.truthy(covered[rule.name] or oracle.excepted[rule.name], rule.name)

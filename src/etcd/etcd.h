@@ -53,6 +53,9 @@ void etcd_read_error(lua_State *L, const char *body, size_t length, char *messag
 /* Text of n digits in base 10 or 16 as a decimal id; false for zero, other bytes, 65 bits. */
 bool etcd_id(const char *text, size_t n, int base, char id[ETCD_ID]);
 
+/* Returns the ID of a cluster bootstrapped by one member, or 0 if the arguments are too long. */
+uint64_t etcd_single_cluster_id(const char *peer_url, const char *token);
+
 /* Entry points in ids.c. */
 int etcd_founded(lua_State *L);
 int etcd_identify(lua_State *L);

@@ -6,6 +6,7 @@
 #include "etcd/etcd.h"
 #include "runtime/core.h"
 
+#include <endian.h>
 #include <inttypes.h>
 #include <openssl/sha.h>
 #include <stdio.h>
@@ -58,6 +59,17 @@ static uint64_t hash(const void *bytes, size_t n)
 	for (int i = 0; i < 8; i++)
 		v = v << 8 | digest[i];
 	return v;
+}
+
+uint64_t etcd_single_cluster_id(const char *peer_url, const char *token)
+{
+	char text[512];
+	int length = snprintf(text, sizeof text, "%s%s", peer_url, token);
+
+	if (length < 0 || (size_t)length >= sizeof text)
+		return 0;
+	uint64_t member = htobe64(hash(text, (size_t)length));
+	return hash(&member, sizeof member);
 }
 
 static int by_text(const void *a, const void *b)

@@ -326,13 +326,14 @@ static int wal_records(lua_State *L)
 	return 1;
 }
 
-/* wal.sum(text) -> integer */
+/* wal.sum(text, previous) -> integer */
 static int wal_sum(lua_State *L)
 {
 	size_t n;
 	const char *text = luaL_checklstring(L, 1, &n);
+	uint32_t previous = (uint32_t)luaL_optinteger(L, 2, 0);
 
-	lua_pushinteger(L, frame_sum(0, (const unsigned char *)text, n));
+	lua_pushinteger(L, frame_sum(previous, (const unsigned char *)text, n));
 	return 1;
 }
 

@@ -334,6 +334,8 @@ bool rule_marker(const struct view *v, const struct plan *p, struct why *why)
 	bool resumes = seen_resumes(v);
 	uint64_t id = resumes ? v->data.claim.cluster : v->founding.cluster;
 
+	if (p->action == RECOVER)
+		return rule_recovery_marker(v, why);
 	if (v->marker.unknown)
 		return rule_no(why,
 		    "cannot tell whether a cluster was bootstrapped before: %s; check the marker's "

@@ -371,6 +371,11 @@ bool rule_data_dir(const struct view *v, const struct plan *p, struct why *why)
 {
 	bool begins = p->action == START || p->action == NEW || p->action == CLAIM;
 
+	if (p->action == START && !v->me.running && seen_successor(v))
+		return rule_no(why,
+		    "cluster %" PRIx64 " was recovered as cluster %" PRIx64
+		    "; to join it, run etcd-bootstrap recover with --rejoin",
+		    v->data.cluster, seen_successor(v));
 	if (begins && !disk_free(v, why))
 		return false;
 	switch ((int)p->action) {

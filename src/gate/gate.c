@@ -52,6 +52,8 @@ static const struct asked {
 	{ "fail", FAIL, POLICY },
 	{ "leave", LEAVE, OURS },
 	{ "retire", LEAVE, POLICY },
+	{ "recover", RECOVER, OURS },
+	{ "rejoin", REJOIN, OURS },
 };
 
 #define ACTIONS (sizeof actions / sizeof *actions)
@@ -63,7 +65,7 @@ static const struct rule {
 	bool override;
 	bool (*holds)(const struct view *v, const struct plan *p, struct why *why);
 } rules[] = {
-	{ "paused", CHANGES | CLAIM | NEW, true, rule_paused },
+	{ "paused", CHANGES | CLAIM | NEW | RECOVER | REJOIN, true, rule_paused },
 	{ "version", ADD | REMOVE | PROMOTE | START, true, rule_version },
 	{ "one-at-a-time", CHANGES, true, rule_one_at_a_time },
 	{ "rivals", CHANGES | CLAIM | NEW, false, rule_rivals },
@@ -72,7 +74,9 @@ static const struct rule {
 	{ "leaving", CLAIM | NEW, true, rule_leaving },
 	{ "roll-call", CLAIM | NEW, true, rule_roll_call },
 	{ "claim", CLAIM, true, rule_claim },
-	{ "marker", NEW, true, rule_marker },
+	{ "recovery", RECOVER | REJOIN, false, rule_recovery },
+	{ "survivors", RECOVER, true, rule_survivors },
+	{ "marker", NEW | RECOVER, true, rule_marker },
 	{ "amnesia", START, false, rule_amnesia },
 	{ "data-dir", NEW | CLAIM | START | ASIDE | UPDATE | LEAVE, false, rule_data_dir },
 	{ "previous-cluster", CLAIM | NEW, true, rule_previous_cluster },
@@ -239,6 +243,11 @@ static void push_allowed(lua_State *L, const struct view *v, const struct plan *
 	} else if (p->action == START) {
 		const struct member *m = rule_slot(v, &cluster);
 		member = m ? m->id : 0;
+	} else if (p->action == RECOVER) {
+		struct recovered recovered = rule_recovered(v);
+		cluster = recovered.cluster;
+		lua_pushstring(L, recovered.token);
+		lua_setfield(L, -2, "token");
 	}
 	push_id(L, cluster);
 	lua_setfield(L, -2, "cluster_id");
@@ -339,6 +348,18 @@ static int gate_restore_blocked(lua_State *L)
 	return 1;
 }
 
+/* gate.successor(facts) -> cluster ID | nil */
+static int gate_successor(lua_State *L)
+{
+	struct view v = { 0 };
+
+	lua_settop(L, 1);
+	lua_newtable(L);
+	view_read(L, &v, 2);
+	push_id(L, seen_successor(&v));
+	return 1;
+}
+
 static void set_flag(lua_State *L, const char *key, bool value)
 {
 	lua_pushboolean(L, value);
@@ -415,7 +436,7 @@ int luaopen_core_gate(lua_State *L)
 	static const luaL_Reg functions[] = { { "actions", gate_actions }, { "check", gate_check },
 		{ "previous_cluster", gate_previous_cluster },
 		{ "restore_blocked", gate_restore_blocked }, { "rules", gate_rules },
-		{ "seconds", gate_seconds },
+		{ "seconds", gate_seconds }, { "successor", gate_successor },
 #ifdef GATE_TEST
 		{ "off", gate_off },
 #endif

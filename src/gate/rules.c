@@ -142,7 +142,8 @@ bool rule_rivals(const struct view *v, const struct plan *p, struct why *why)
 		    v->ids[0], v->ids[1]);
 	for (size_t i = 0; v->nquorum && i < v->nprobes; i++) {
 		const struct probe *q = &v->probes[i];
-		if (q->verdict == NO_QUORUM && q->cluster != v->ids[0])
+		if (q->verdict == NO_QUORUM && q->cluster != v->ids[0] &&
+		    !seen_replaces(v, v->u, q->cluster))
 			return rule_no(why,
 			    "possible split brain: %s belongs to cluster %" PRIx64
 			    ", which has no quorum, while cluster %" PRIx64

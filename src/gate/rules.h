@@ -19,6 +19,8 @@ enum action {
 	WAIT = 1 << 9,
 	FAIL = 1 << 10,
 	LEAVE = 1 << 11, /* this machine's own member is removed: leave and retire */
+	RECOVER = 1 << 12,
+	REJOIN = 1 << 13,
 	CHANGES = ADD | REMOVE | PROMOTE | UPDATE | LEAVE,
 };
 
@@ -55,11 +57,23 @@ bool rule_not_proven_dead(const struct view *v, const struct plan *p, struct why
 bool rule_quorum_after(const struct view *v, const struct plan *p, struct why *why);
 bool rule_pending(const struct view *v, const struct plan *p, struct why *why);
 bool rule_resize(const struct view *v, const struct plan *p, struct why *why);
+bool rule_recovery(const struct view *v, const struct plan *p, struct why *why);
+bool rule_survivors(const struct view *v, const struct plan *p, struct why *why);
 /* A rule's no: keeps the sentence and returns false. */
 bool rule_no(struct why *why, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
 /* data_dir.c: the slot that an etcd without data, or with data that cannot be seen, would take. */
 const struct member *rule_slot(const struct view *v, uint64_t *cluster);
+
+/* recovery.c */
+struct recovered {
+	uint64_t cluster; /* 0 if this node has used every token */
+	char token[40];
+};
+/* Returns the cluster that a recovery on this node would create. */
+struct recovered rule_recovered(const struct view *v);
+/* The rule marker, for a recovery. */
+bool rule_recovery_marker(const struct view *v, struct why *why);
 
 /* previous_cluster.c: returns whether a cluster may have existed, and describes the evidence. */
 bool rule_evidence(const struct view *v, struct why *why);

@@ -331,6 +331,20 @@ static void read_inventory(struct reader *r, struct view *v)
 	lua_pop(r->L, 1);
 }
 
+static struct progress progress(struct reader *r)
+{
+	struct progress p = { -1, -1, -1, -1 };
+
+	if (!enter(r, "progress"))
+		return p;
+	number(r, "committed", &p.committed);
+	number(r, "revision", &p.revision);
+	number(r, "term", &p.term);
+	number(r, "last", &p.last);
+	lua_pop(r->L, 1);
+	return p;
+}
+
 static struct probe *probes(struct reader *r, size_t *count)
 {
 	static const char *const verdicts[] = { "unknown", "refused", "waiting", "founding",
@@ -352,6 +366,8 @@ static struct probe *probes(struct reader *r, size_t *count)
 			.member = id(r, "member_id"),
 			.sent = -1e9,
 			.applied = -1,
+			.healthy = flag(r, "healthy"),
+			.progress = progress(r),
 			.list = members(r, "members"),
 			.answer = answer(r, "answer") };
 		number(r, "sent", &list[*count - 1].sent);
@@ -514,6 +530,17 @@ static void read_restore(struct reader *r, struct view *v)
 	lua_pop(r->L, 1);
 }
 
+static void read_recovery(struct reader *r, struct view *v)
+{
+	v->recovery.electing = flag(r, "electing");
+	if (!enter(r, "recovery"))
+		return;
+	v->recovery.own = progress(r);
+	v->recovery.competitor = text(r, "competitor");
+	v->recovery.preliminary = flag(r, "preliminary");
+	lua_pop(r->L, 1);
+}
+
 bool view_id(const char *s, uint64_t *id)
 {
 	char *end;
@@ -557,6 +584,7 @@ void view_read(lua_State *L, struct view *v, int anchor)
 	read_history(&r, v);
 	read_backups(&r, v);
 	read_restore(&r, v);
+	read_recovery(&r, v);
 	v->restore_command = text(&r, "restore_command");
 	v->rebootstrap = flag(&r, "rebootstrap");
 	v->found_refused = !strcmp(word(&r, "found"), "refused");

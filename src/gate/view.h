@@ -52,6 +52,10 @@ struct answer {              /* of a machine that waits, to the roll call */
 
 enum verdict { UNKNOWN, REFUSED, WAITING, FOUNDING, NO_QUORUM, LEARNER, QUORUM };
 
+struct progress { /* see RaftProgress in lua/backup/recovery/survey.lua; -1 is unknown */
+	double committed, revision, term, last;
+};
+
 struct probe {                       /* what answered at one address */
 	const char *key;             /* id of the listed machine there, else the peer URL */
 	const char *url;             /* the peer URL that was asked */
@@ -63,8 +67,10 @@ struct probe {                       /* what answered at one address */
 	uint64_t cluster, member;    /* ids that it says of itself */
 	double sent;                 /* when it was asked */
 	double applied;              /* index of the last entry that it has applied, -1: not said */
-	struct members list;         /* of members, as it gave it */
-	struct answer *answer;       /* to the roll call, NULL without one */
+	bool healthy;             /* it passed its health check, although the verdict is unknown */
+	struct progress progress; /* only during recover */
+	struct members list;      /* of members, as it gave it */
+	struct answer *answer;    /* to the roll call, NULL without one */
 };
 
 enum state { ODD, BOOTING, LIVE, LEAVING, DEAD };
@@ -223,6 +229,13 @@ struct view {
 	bool roll_call_waived; /* the rule roll-call is overridden */
 	double changed_at;     /* when the last permit for a change was taken, -1e9: never */
 
+	struct {
+		struct progress own;
+		const char *competitor; /* another node that is running recover, or NULL */
+		bool preliminary;       /* the WAL has not been replayed yet */
+		bool electing;          /* a leader election may still succeed */
+	} recovery;
+
 	/* what follows from the above, see clusters.c */
 	uint64_t u;                   /* the one cluster id with quorum, 0 where none or two */
 	size_t nquorum;               /* ids with quorum */
@@ -290,6 +303,12 @@ size_t seen_votes(const struct view *v, const struct members *list, uint64_t exc
 size_t seen_majority(size_t n);
 /* Whether the text is one of them. */
 bool seen_holds(const struct texts *t, const char *s);
+
+/* recovery.c */
+/* Returns whether `cluster` was created from `old` by one or two recoveries. */
+bool seen_replaces(const struct view *v, uint64_t cluster, uint64_t old);
+/* Returns the responding cluster that replaced the one of this node's data, or 0. */
+uint64_t seen_successor(const struct view *v);
 
 /* hosts.c */
 /* Whether two URLs, or bare addresses, are of one host, names resolved. */

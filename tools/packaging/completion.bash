@@ -9,7 +9,7 @@ _etcd_bootstrap() {
 	case "$verb,$previous,$current" in
 	*,--timeout,*) offers='' kind='' ;;
 	*,--output,*) offers='' kind='file' ;;
-	*,--override,*) offers='paused version one-at-a-time incomplete-list desired-size leaving roll-call claim marker previous-cluster not-proven-dead quorum-after pending resize' kind='' ;;
+	*,--override,*) offers='paused version one-at-a-time incomplete-list desired-size leaving roll-call claim survivors marker previous-cluster not-proven-dead quorum-after pending resize' kind='' ;;
 	*,--record,*) offers='' kind='directory' ;;
 	*,--replay,*) offers='' kind='directory' ;;
 	*,--trace,*) offers='' kind='file' ;;
@@ -34,6 +34,7 @@ _etcd_bootstrap() {
 	backup,*,-*) offers='--list --verify --json --timeout --set --path --log-level --log-format --help' kind='' ;;
 	restore,*,-*) offers='--token --aside --owner --timeout --set --path --log-level --log-format --help' kind='' ;;
 	restore,*) offers='latest' kind='file' ;;
+	recover,*,-*) offers='--yes --rejoin --timeout --override --set --path --log-level --log-format --help' kind='' ;;
 	init,*,-*) offers='--help' kind='' ;;
 	init,*) offers='aws azure consul digitalocean gcp hetzner kubernetes openstack srv static vsphere' kind='' ;;
 	check,*,-*) offers='--output --set --path --log-level --log-format --help' kind='' ;;
@@ -45,10 +46,10 @@ _etcd_bootstrap() {
 	lua,*,-*) offers='--replay --path --help' kind='' ;;
 	version,*,-*) offers='--json --help' kind='' ;;
 	help,*,-*) offers='--help' kind='' ;;
-	help,*) offers='run supervise finish status plan diagnose pause resume leave defrag backup restore init check render modules export test lua version help' kind='' ;;
+	help,*) offers='run supervise finish status plan diagnose pause resume leave defrag backup restore recover init check render modules export test lua version help' kind='' ;;
 	*) offers='' kind='lua' ;;
 	esac
-	[ "$COMP_CWORD" != 1 ] || offers='run supervise finish status plan diagnose pause resume leave defrag backup restore init check render modules export test lua version help' kind=''
+	[ "$COMP_CWORD" != 1 ] || offers='run supervise finish status plan diagnose pause resume leave defrag backup restore recover init check render modules export test lua version help' kind=''
 	[ -z "$kind" ] || compopt -o filenames
 	mapfile -t COMPREPLY < <(
 		compgen -W "$offers" -- "$current"

@@ -17,6 +17,7 @@ _etcd-bootstrap() {
 		'defrag:defragment every member and clear a NOSPACE alarm'
 		'backup:take, list or verify backups'
 		'restore:rebuild this node'\''s data directory from a backup'
+		'recover:create a new cluster from this node after quorum loss'
 		'init:print a production policy to start from'
 		'check:validate a policy offline'
 		'render:print the outputs for a sample node'
@@ -34,7 +35,7 @@ _etcd-bootstrap() {
 	case "$verb,$previous,$current" in
 	*,--timeout,*) offers='' kind='' ;;
 	*,--output,*) offers='' kind='file' ;;
-	*,--override,*) offers='paused version one-at-a-time incomplete-list desired-size leaving roll-call claim marker previous-cluster not-proven-dead quorum-after pending resize' kind='' ;;
+	*,--override,*) offers='paused version one-at-a-time incomplete-list desired-size leaving roll-call claim survivors marker previous-cluster not-proven-dead quorum-after pending resize' kind='' ;;
 	*,--record,*) offers='' kind='directory' ;;
 	*,--replay,*) offers='' kind='directory' ;;
 	*,--trace,*) offers='' kind='file' ;;
@@ -59,6 +60,7 @@ _etcd-bootstrap() {
 	backup,*,-*) offers='--list --verify --json --timeout --set --path --log-level --log-format --help' kind='' ;;
 	restore,*,-*) offers='--token --aside --owner --timeout --set --path --log-level --log-format --help' kind='' ;;
 	restore,*) offers='latest' kind='file' ;;
+	recover,*,-*) offers='--yes --rejoin --timeout --override --set --path --log-level --log-format --help' kind='' ;;
 	init,*,-*) offers='--help' kind='' ;;
 	init,*) offers='aws azure consul digitalocean gcp hetzner kubernetes openstack srv static vsphere' kind='' ;;
 	check,*,-*) offers='--output --set --path --log-level --log-format --help' kind='' ;;
@@ -70,7 +72,7 @@ _etcd-bootstrap() {
 	lua,*,-*) offers='--replay --path --help' kind='' ;;
 	version,*,-*) offers='--json --help' kind='' ;;
 	help,*,-*) offers='--help' kind='' ;;
-	help,*) offers='run supervise finish status plan diagnose pause resume leave defrag backup restore init check render modules export test lua version help' kind='' ;;
+	help,*) offers='run supervise finish status plan diagnose pause resume leave defrag backup restore recover init check render modules export test lua version help' kind='' ;;
 	*) offers='' kind='lua' ;;
 	esac
 	[[ -z $offers ]] || compadd -- ${=offers}

@@ -39,8 +39,8 @@ local function integer(text)
 	return type(text) == "string" and math.tointeger(tonumber(text)) or nil
 end
 
--- What an etcd says of itself, quorum or not -> {revision, applied, term} | nil, message
-local function status(run, url)
+-- What an etcd says of itself, quorum or not -> {revision, applied, term, committed} | nil, message
+function survivors.status(run, url)
 	local response, why = http.request {
 		url = url .. "/v3/maintenance/status", method = "POST", body = "{}", timeout = PATIENCE,
 		tls = certificates.for_clients(run.policy.etcd.tls),
@@ -53,7 +53,7 @@ local function status(run, url)
 	end
 	return {
 		revision = integer(body.header.revision) or 0, applied = integer(body.raftAppliedIndex),
-		term = integer(body.raftTerm),
+		term = integer(body.raftTerm), committed = integer(body.raftIndex),
 	}
 end
 
@@ -92,7 +92,7 @@ function survivors.rank(run, f, lost)
 	tasks.map(list, function(one)
 		if one.mine then one.log = datadir.extent(run.place) end
 		local said, why = nil, one.why or "it has no client URL"
-		if one.client_url then said, why = status(run, one.client_url) end
+		if one.client_url then said, why = survivors.status(run, one.client_url) end
 		for key, value in pairs(said or { why = why }) do one[key] = value end
 		return one
 	end)

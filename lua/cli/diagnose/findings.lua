@@ -4,6 +4,7 @@
 local etcd = require "core.etcd"
 local advice = require "cli.diagnose.advice"
 local claims = require "etcd.storage.claims"
+local command_line = require "cluster.report.command_line"
 local datadir = require "etcd.storage.datadir"
 local finish = require "cluster.finish"
 local marker = require "cluster.marker"
@@ -41,6 +42,7 @@ local function version(f, lost)
 	end
 end
 
+-- The manual equivalent of a recovery, for the JSON field `restore`.
 local function remedy(run, f, lost, ranking)
 	local list = founders(f, lost)
 	if not list[1] then return nil end
@@ -61,11 +63,12 @@ function diagnose.examine(run, turn, registered)
 	local f = turn.facts
 	look_at_marker(run, f)
 	local d = { turn = turn, facts = f, registered = registered }
-	d.lost = not f.electing and survivors.lost(f) or nil
+	d.lost = not f.electing and not f.successor and survivors.lost(f) or nil
 	d.after = f.me.running and finish.decide(f) or nil
 	if d.lost then
 		d.survivors = survivors.rank(run, f, d.lost)
 		d.restore = remedy(run, f, d.lost, d.survivors)
+		d.recover = command_line(run.policy, "recover")
 	end
 	if f.data_dir.state == "member" then d.log, d.log_why = datadir.extent(run.place) end
 	d.asides = claims.asides(run.place)

@@ -85,44 +85,13 @@ local function told_survivor(one)
 	return text
 end
 
-local function commands(lines, list)
-	for _, command in ipairs(list) do table.insert(lines, "    " .. printable(command)) end
-end
-
-local WHY_SO = [[
-  etcdctl and older versions of etcdutl leave the old members in the data: etcd 3.6 panics on it, and 3.7 dials them.
-  The revision is bumped and marked compacted, so that clients which saw later revisions discard their caches.]]
-
-local function tell_restore(lines, d)
-	local r = d.restore
-	local function say(...) table.insert(lines, (...):format(select(2, ...))) end
-	local only = "only if a majority has permanently lost its data: "
-	for _, probe in pairs(d.facts.probes) do only = probe.passed_over and "" or only end
-	say("\n%srestore the cluster from a snapshot; the latest writes may be lost", only)
-	if not r then
-		say("  the nodes are unknown; fix discovery first")
-		return
-	end
-	local best = d.survivors[1]
-	if r.asked then
-		say("  1. on %s, or any node that reaches it, take a snapshot of the most up-to-date member:",
-			printable(best.name))
-	elseif best and best.revision then
-		say("  1. on %s, the most up-to-date member, stop etcd and copy the database (authentication needs quorum):",
-			printable(best.name))
-	else
-		say("  1. on the node with the highest WAL index, start etcd once more, stop it, and copy the database:")
-	end
-	commands(lines, r.snapshot)
-	say("  2. stop etcd on every node, and do not let it restart on its old data")
-	say("  3. copy %s to each node and run these commands, using %s regardless of the etcd version:", r.file, r.tool)
-	for _, machine in ipairs(r.machines) do
-		say("  on %s:", printable(machine.name))
-		commands(lines, machine.commands)
-	end
-	say("  4. %sstart etcd on every node; the new cluster ID is %s", d.facts.marker_configured
-		and "remove the marker, which names the lost cluster; then " or "", hex(r.cluster_id))
-	table.insert(lines, WHY_SO)
+local function recommend_recovery(lines, d)
+	local condition, best = "only if a majority has permanently lost its data: ", d.survivors[1]
+	for _, probe in pairs(d.facts.probes) do condition = probe.passed_over and "" or condition end
+	table.insert(lines, ("\n%srun this on %s; it shows what may be lost, and acts only with --yes"):format(condition,
+		best and (best.revision or not d.survivors[2]) and best.name and printable(best.name)
+		or "the node with the highest WAL term and index"))
+	table.insert(lines, "    " .. printable(d.recover or "etcd-bootstrap recover POLICY")) -- older recordings lack it
 end
 
 local function tell_disk(say, d)
@@ -161,7 +130,7 @@ function diagnosis.text(d)
 		table.insert(lines, ("\nsurviving members of cluster %s, most up-to-date first:")
 			:format(hex(d.lost.id)))
 		for _, one in ipairs(d.survivors) do table.insert(lines, "  " .. printable(told_survivor(one))) end
-		tell_restore(lines, d)
+		recommend_recovery(lines, d)
 	end
 	return table.concat(lines, "\n") .. "\n"
 end
@@ -239,6 +208,7 @@ function diagnosis.json(d)
 	o.marker, o.paused = marker_object(d.facts), d.facts.paused
 	o.plan, o.row = report.plan_object(d.turn), or_null(d.turn.plan.row)
 	o.lost, o.survivors, o.restore = hex_or_null(d.lost and d.lost.id), survivor_objects(d), restore_object(d.restore)
+	o.recover = or_null(d.recover)
 	return json.encode(o) .. "\n"
 end
 

@@ -98,6 +98,8 @@ return {
 	leave = { member = true, changes = true, rehearse = rehearse, perform = change },
 	retire = { member = true, changes = true, rehearse = rehearse, perform = change },
 	aside = { rehearse = rehearse, perform = aside },
+	recover = { final = true },
+	rejoin = { final = true },
 	start = { final = true },
 	standby = { final = true },
 	wait = {},

@@ -6,6 +6,7 @@ local crypto = require "core.crypto"
 local etcd = require "core.etcd"
 local alive = require "sdk.facts.liveness"
 local facts = require "sdk.facts.clusters"
+local gate = require "core.gate"
 local journal = require "sdk.facts.journal"
 local rollcall = require "sdk.facts.rollcall"
 
@@ -63,6 +64,16 @@ local function running_here(f)
 	end
 end
 
+-- Returns the cluster that `recover` created to replace the one of this node's data, if it responds.
+local function successor(f)
+	for _, probe in pairs(f.data_dir.state == "member" and f.probes or {}) do
+		if probe.cluster_id and probe.cluster_id ~= f.data_dir.cluster_id then
+			local id = gate.successor(f)
+			return id and { id = id, command = "etcd-bootstrap recover POLICY --rejoin --yes" }
+		end
+	end
+end
+
 -- Fills in the values of facts that were not given.
 local function complete(seen)
 	seen.clock, seen.turn = seen.clock or seen.now, seen.turn or 1
@@ -85,6 +96,7 @@ function conclude.facts(seen)
 	seen.clusters = facts.clusters(seen.probes, seen.me)
 	seen.cluster = facts.one_quorum(seen.clusters)
 	alive.match(seen.inventory, seen.cluster)
+	seen.successor = successor(seen)
 	return seen
 end
 

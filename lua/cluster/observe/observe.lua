@@ -9,6 +9,7 @@ local etcd_version = require "etcd.version"
 local calling = require "cluster.observe.rollcall"
 local certificates = require "etcd.certificates"
 local later = require "util.lazy"
+local command_line = later "cluster.report.command_line"
 local conclude = later "cluster.facts.conclude"
 local datadir = require "etcd.storage.datadir"
 local alive = require "sdk.facts.liveness"
@@ -191,6 +192,7 @@ local function put_together(run, f)
 	f.data_dir = look.disk(run) -- the provider may have taken its time
 	locate(run, f)
 	conclude.facts(f)
+	if f.successor then f.successor.command = command_line(run.policy, "recover", "--rejoin", "--yes") end
 	tell_oddities(run, f)
 	remember(run, f)
 	f.electing = electing(run, f)

@@ -4,11 +4,9 @@
 local gate = require "core.gate"
 local lazy = require "util.lazy"
 local backups = lazy "cluster.backups"
+local command_line = lazy "cluster.report.command_line"
 local conclude = require "cluster.facts.conclude"
 local guarded = require "util.guarded"
-local policy_command = lazy "config.command"
-local quote = lazy "sdk.template.quote"
-local secrets = lazy "util.secrets"
 local task = require "util.task"
 
 ---@class BackupFacts  The contents of the policy's backup store.
@@ -49,9 +47,7 @@ end
 local function restore_command(policy, f)
 	local newest = f.backups and not f.backups.ambiguous and not f.journal.clusters[1] and f.backups.newest
 	local source = newest and newest.name or f.backups and "latest" or "/path/to/snapshot.db"
-	local argv = secrets.words(policy_command(policy, "etcd-bootstrap", "restore", source))
-	for i, word in ipairs(argv) do argv[i] = word:match "^[%w_@%%+=:,./-]+$" or quote.sh(word) end
-	return table.concat(argv, " ")
+	return command_line(policy, "restore", source)
 end
 
 local function restores_automatically(run, f)

@@ -51,6 +51,15 @@ local function roll_call_tls(tls)
 	return { cert = tls.peer_cert, key = tls.peer_key, ca = tls.peer_client_auth and tls.peer_ca or nil }
 end
 
+-- Serves these bodies, keyed by path, on this node's peer port.
+function calling.listen(run, f, bodies)
+	local url = net.url(identity.peer_listen(run.policy, f))
+	return serve.listen {
+		address = url.host, port = url.port, bodies = bodies,
+		tls = url.scheme == "https" and roll_call_tls(run.policy.etcd.tls) or nil,
+	}
+end
+
 local function start_answering(run, f)
 	if calling.answers(run) or not run.mode.acts or not f.me.peer_urls[1] then return end
 	local tls, url = run.policy.etcd.tls, net.url(identity.peer_listen(run.policy, f))
@@ -58,9 +67,7 @@ local function start_answering(run, f)
 	if secure and not (tls.verify and not tls.peer_auto) and run.once("forged roll call", true) then
 		log.warn "peer certificates are not verified: any host on this network can impersonate a node during bootstrap"
 	end
-	local server, why, code = serve.listen {
-		address = url.host, port = url.port, bodies = {}, tls = secure and roll_call_tls(tls) or nil,
-	}
+	local server, why, code = calling.listen(run, f, {})
 	run.memory.calling.server, run.memory.calling.taken = server, code == "conflict" and why or nil
 	if run.once("deaf", not server and why or nil) then log.warn("cannot serve the bootstrap roll call on "
 		.. "the peer port: " .. why) end

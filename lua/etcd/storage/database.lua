@@ -183,6 +183,11 @@ function database.written(path)
 	return first ~= nil and #first >= HEADER and string.unpack("<I2", first, 11) > 0
 end
 
+-- Returns whether the database records the removal of this member.
+function database.removed(path, id)
+	return at_one_time(path, function(file, from) return in_bucket(file, from, "members_removed", etcd.hex(id)) end) ~= nil
+end
+
 -- Why etcd 3.MINOR must not start on this database -> message | nil
 -- After an upgrade from 3.4 etcd 3.5 may have noted living members as removed, which 3.6 believes.
 ---@param path string

@@ -268,6 +268,10 @@ local function look(place, dir, last)
 	if fs.stat(place.path .. "/proxy") then
 		return "damaged", place.path .. "/proxy exists: this directory belonged to an etcd v2 proxy"
 	end
+	if fs.stat(place.path .. "/swap.json") then -- see swap.lua
+		return "unknown", "etcd-bootstrap recover has not finished moving the data; if it was interrupted, restart the "
+			.. "service or run it again with --yes"
+	end
 	local link = dangling(place.snap) or dangling(place.wal)
 	if link then return "unknown", link .. " is a dangling symbolic link: mount its volume, or remove the link" end
 	local names, is_log, database

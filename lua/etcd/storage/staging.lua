@@ -19,6 +19,8 @@ local function paths(place, name)
 	return place.path .. "/member" .. suffix, separate and place.wal .. suffix or nil
 end
 
+staging.paths = paths
+
 local function execute(argv)
 	argv.timeout = TIMEOUT
 	local result, message = proc.run(argv)
@@ -56,8 +58,9 @@ end
 ---@param place table
 ---@param cluster_id Id
 ---@param build fun(data: string, wal: string?, scratch: string): true?, string?, Code?
+---@param options {manual: boolean}?  manual: for `recover`, whose data is never moved aside automatically
 ---@return true?, string?, Code?
-function staging.create(place, cluster_id, build)
+function staging.create(place, cluster_id, build, options)
 	local root, wal_root = paths(place)
 	local data, wal = paths(place, "tmp-" .. crypto.hex(crypto.random(4)))
 	local final_data, final_wal = paths(place, etcd.hex(cluster_id))
@@ -66,10 +69,10 @@ function staging.create(place, cluster_id, build)
 	if ok then ok, message = fs.mkdir(root, { mode = "0700", inherit = true }) end
 	if ok and wal_root then ok, message = fs.mkdir(wal_root, { mode = "0700", inherit = true }) end
 	if ok then ok, message, code = build(data, wal, root) end
-	if ok then ok, message = fs.write(data .. MARK, "", { mode = "0600" }) end
+	if ok and not (options and options.manual) then ok, message = fs.write(data .. MARK, "", { mode = "0600" }) end
 	local owner = ok and proc.uid() == 0 and fs.stat(place.path, { follow = true })
 	if owner then ok, message = execute { "chown", "-R", "--", owner.uid .. ":" .. owner.gid, root, wal_root } end
-	if ok then ok, message = execute { "sync", "--", data, data .. "/member/snap" } end
+	if ok then ok, message = execute { "sync", "--", data, data .. "/member", data .. "/member/snap" } end
 	if ok and wal then ok, message = fs.rename(wal, final_wal) end
 	if ok then ok, message = fs.rename(data, final_data) end
 	if not ok then staging.discard(place) end

@@ -353,4 +353,6 @@ function wal.extent(dir, names)
 	return found
 end
 
+wal.message, wal.segment_of = message, segment_of
+
 return wal

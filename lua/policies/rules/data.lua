@@ -99,6 +99,7 @@ end
 ---@return Plan?
 function data.other_cluster(f)
 	local dir, cluster = f.data_dir, f.cluster
+	if f.successor and not dir.unused then return plan.replaced(f) end -- old members must not regain quorum
 	if dir.state ~= "member" or not cluster or cluster.id == dir.cluster_id then return nil end
 	local own, live = plan.hex(dir.cluster_id), plan.hex(cluster.id)
 	if dir.unused then

@@ -9,7 +9,7 @@ describe("diagnose", function()
 	before_each(function()
 		f = build.facts("c", "abc")
 		place = { path = "/d", wal_dir = "/wal" }
-		run = { policy = { state_dir = "/state", etcd = { data_dir = "/d", extra = {}, tls = {}, scheme = "http" } }, place = place }
+		run = { policy = { path = "/p.lua", state_dir = "/state", etcd = { data_dir = "/d", extra = {}, tls = {}, scheme = "http" } }, place = place }
 	end)
 
 	-- Everything that is found, where the survivors are these, the furthest first.
@@ -35,6 +35,7 @@ describe("diagnose", function()
 		local d = examined { { name = "a", revision = 7, client_url = build.client "a" } }
 		assert.same({ "c", "d" }, { d.restore.machines[1].name, d.restore.machines[2].name })
 		assert.matches("etcdctl --endpoints=" .. build.client "a" .. " snapshot save /d.ff.snapshot", d.restore.snapshot[1], 1, true)
+		assert.equal("etcd-bootstrap recover /p.lua", d.recover)
 		assert.equal("t-after-ff", d.restore.token)
 		assert.matches("--wal-dir=/wal.restoring-ff", d.restore.machines[1].commands[3], 1, true)
 		f.me.token = nil
@@ -55,8 +56,8 @@ describe("diagnose", function()
 	it("has the tools of the etcd that the lost cluster ran, where this machine's is not known", function()
 		f.me.etcd_version = nil
 		f.probes = { a = build.etcd("a", "no-quorum", {}, "255"), b = build.etcd("b", "quorum", {}, "16") }
-		f.probes.a.version, f.probes.b.version = "3.7.1", "3.8.0"
-		assert.equal("etcdutl 3.7 or later", examined({}).restore.tool)
+		f.probes.a.version, f.probes.b.version = "3.3.1", "3.8.0"
+		assert.matches("^ETCDCTL_API=3 ", examined({ { revision = 7, client_url = build.client "a" } }).restore.snapshot[1])
 	end)
 
 	it("reads the log of a member, and asks finish where its etcd runs", function()

@@ -24,7 +24,8 @@ local LOST <const> = {
 		{ name = "b", revision = 7, applied = "9", term = "2", member_id = "102", client_url = build.client "b" },
 		{ name = "c", why = "no answer" }, { name = "a", why = "etcd is off", mine = true, log = { index = 5, term = 1 } },
 	},
-	restore = { file = "/snap", tool = "etcdutl 3.6 or later", token = "t", cluster_id = "254", asked = true, snapshot = { "save it" },
+	recover = "etcd-bootstrap recover /p.lua",
+	restore = { file = "/snap", token = "t", cluster_id = "254", snapshot = { "save it" },
 		machines = { { name = "a", commands = { "restore it" } } } },
 }
 
@@ -69,7 +70,7 @@ journal  started as a member of cluster fe
 ]])
 	end)
 
-	it("tells a lost cluster's members, and every step of its restoration", function()
+	it("lists the survivors and recommends recover on the best one", function()
 		says(found(LOST), [[
 
 surviving members of cluster ff, most up-to-date first:
@@ -77,32 +78,21 @@ surviving members of cluster ff, most up-to-date first:
   c: status unavailable, run etcd-bootstrap diagnose there: no answer
   a: status unavailable: etcd is off; WAL: last index 5, term 1, commit index 0
 
-only if a majority has permanently lost its data: restore the cluster from a snapshot; the latest writes may be lost
-  1. on b, or any node that reaches it, take a snapshot of the most up-to-date member:
-    save it
-  2. stop etcd on every node, and do not let it restart on its old data
-  3. copy /snap to each node and run these commands, using etcdutl 3.6 or later regardless of the etcd version:
-  on a:
-    restore it
-  4. start etcd on every node; the new cluster ID is fe
-  etcdctl and older versions of etcdutl]])
-		says(found(LOST, { marker_configured = true }), "4. remove the marker, which names the lost cluster; then start etcd")
+only if a majority has permanently lost its data: run this on b; it shows what may be lost, and acts only with --yes
+    etcd-bootstrap recover /p.lua
+]])
 	end)
 
-	it("has a snapshot made of a stopped etcd's database where no etcd answers, and no commands where no machine is known", function()
-		local stopped = { survivors = { { name = "a", why = "etcd is off", mine = true } } }
-		says(found(build.with({ lost = LOST.lost, restore = build.with(LOST.restore, { asked = false }) }, stopped)),
-			"1. on the node with the highest WAL index, start etcd once more, stop it, and copy the database:\n    save it\n")
-		says(found(build.with(LOST, { restore = build.with(LOST.restore, { asked = false }) })),
-			"1. on b, the most up-to-date member, stop etcd and copy the database (authentication needs quorum):\n    save it\n")
-		assert.matches("the nodes are unknown; fix discovery first\n$", says(found(build.with({ lost = LOST.lost }, stopped))))
+	it("refers to the WAL if no survivor reports its revision", function()
+		says(found { lost = LOST.lost, survivors = { LOST.survivors[2], LOST.survivors[3] } },
+			"run this on the node with the highest WAL term and index;", "    etcd-bootstrap recover POLICY\n")
 	end)
 
 	it("has the cluster restored, whatever the disks hold, where an etcd keeps nothing of what is written", function()
 		local probes = { ["i-b"] = build.probe("b", "no-quorum") }
-		says(found(LOST, { probes = probes }), "\nonly if a majority has permanently lost its data: restore")
+		says(found(LOST, { probes = probes }), "\nonly if a majority has permanently lost its data: run this")
 		probes["i-b"].passed_over = true
-		says(found(LOST, { probes = probes }), "\nrestore the cluster from a snapshot")
+		says(found(LOST, { probes = probes }), "\nrun this on b")
 	end)
 
 	it("is the same for programs", function()

@@ -1,0 +1,135 @@
+-- Turns the data of a stopped survivor into a new cluster of one member, or moves it aside to rejoin such a cluster.
+-- SPDX-License-Identifier: MIT
+local database = require "etcd.storage.database"
+local etcd = require "core.etcd"
+local etcd_version = require "etcd.version"
+local etcdutl = require "backup.etcdutl"
+local fs = require "core.fs"
+local lineage = require "backup.lineage"
+local log = require "core.log"
+local marker = require "cluster.marker"
+local nospace = require "backup.nospace"
+local replay = require "backup.recovery.replay"
+local restore = require "backup.restore"
+local staging = require "etcd.storage.staging"
+local swap = require "etcd.storage.swap"
+
+local rebuild = {}
+
+---(waits) Checks that etcd and etcdutl can read the data, and returns the absolute path of etcd.
+---@param run Run
+---@return string?, string?
+function rebuild.tools(run)
+	local needed = database.cluster_version(run.place.database)
+	local version, path = etcd_version.find(run)
+	if not path or (etcd_version.minor(version) or 0) < (etcd_version.minor(needed) or 0) then
+		return nil, ("replaying the WAL requires the cluster's version of etcd, but the policy's exec and PATH have %s; "
+			.. "install it from an etcd release archive"):format(version or "none")
+	end
+	local ok, message = etcdutl.check(version)
+	return ok and (path:find "^/" and path or fs.cwd() .. "/" .. path), message
+end
+
+-- Returns the replayed copy and its revision, or nil and a message.
+---@return string?, any
+local function replayed(place, dir, binary, last)
+	local source, message = replay.source(place, last)
+	if not source then return nil, message end
+	log.info(("copying the database; requests to replay from the WAL: %d"):format(#source.requests))
+	local file, revision
+	file, message = replay.apply(source, dir, binary)
+	if file then revision, message = replay.revision(file) end
+	return revision and file, revision or message
+end
+
+-- Uncommitted entries must not count when this node is compared with a survivor that reports only its revision.
+local function needs_committed_revision(f)
+	local own = f.recovery.progress
+	if own.revision or (own.last or 0) <= own.committed then return false end
+	for _, probe in pairs(f.probes) do
+		if probe.progress and not probe.progress.committed then return true end
+	end
+	return false
+end
+
+local function members(f)
+	return { { name = f.me.name, peer_urls = { f.me.peer_urls[1] } } }
+end
+
+---(waits) Stages the new cluster's data beside the old, and completes `f.recovery.progress`.
+---@param run Run
+---@param f Facts
+---@param permit Permit
+---@param binary string
+---@return integer? revision  before the bump
+---@return string?
+function rebuild.stage(run, f, permit, binary)
+	local allowed, own, revision = permit:take "recover", f.recovery.progress, nil
+	local ok, message = staging.create(run.place, allowed.cluster_id, function(data_dir, wal_dir)
+		if needs_committed_revision(f) then
+			local file, result = replayed(run.place, data_dir .. ".committed", binary, own.committed)
+			if not file then return nil, result end
+			own.revision = result
+			fs.remove(file)
+		end
+		local file, result = replayed(run.place, data_dir .. ".replay", binary)
+		if not file then return nil, result end
+		revision = result
+		if (own.last or 0) <= own.committed then own.revision = math.max(own.revision or 0, revision) end
+		local disarmed, alarm_error = nospace.disarm(file)
+		if disarmed == nil then return nil, alarm_error end
+		return restore.build({ file = file, disarmed = disarmed }, {
+			data_dir = data_dir, wal_dir = wal_dir, members = members(f), name = f.me.name, token = allowed.token, now = f.now,
+		})
+	end, { manual = true })
+	return ok and revision, message
+end
+
+local function replace_data(run, f, cluster_id, reason)
+	local path, message = swap.perform(run.place, f.now, cluster_id)
+	if not path then return nil, message end
+	table.insert(run.memory.journal.asides, { path = path, why = reason, at = f.now })
+	log.info("the old data is kept in " .. path)
+	return true
+end
+
+-- Of two nodes that cannot reach each other, only one can replace the version of the marker that both have read.
+local function take_marker(run, f, allowed)
+	if not run.policy.marker or f.marker and f.marker.cluster_id == allowed.cluster_id then return true end
+	local tag, message, code = marker.write(run.policy.marker, { cluster_id = allowed.cluster_id, token = allowed.token,
+		list = members(f), founder = f.me.name, time = f.now, confirmed = true }, f.marker_tag)
+	if tag then return true end
+	if not run.mode.overrides.marker or code == "conflict" and not f.marker_unknown then
+		return nil, "cannot update the marker: " .. message
+	end
+	log.warn(("cannot update the marker: %s; delete it, or empty nodes will not join"):format(message))
+	return true
+end
+
+---(waits) Updates the marker, moves the old data aside and installs the staged data.
+---@param run Run
+---@param f Facts
+---@param permit Permit
+---@return Id? cluster_id, string?
+function rebuild.install(run, f, permit)
+	local allowed = permit:take "recover"
+	local id = assert(allowed.cluster_id)
+	if not staging.exists(run.place, id) then return nil, "this node's address changed during the recovery; retry" end
+	local ok, message = take_marker(run, f, allowed)
+	if ok then
+		ok, message = lineage.record(run.state, { cluster_id = id, from = etcd.hex(f.data_dir.cluster_id), at = f.now })
+	end
+	if ok then ok, message = replace_data(run, f, id, "recovered as cluster " .. etcd.hex(id)) end
+	return ok and id, message
+end
+
+---Moves the data of a replaced cluster aside, so that the node joins like an empty one.
+---@param run Run
+---@param f Facts
+---@param permit Permit
+---@return true?, string?
+function rebuild.rejoin(run, f, permit)
+	return replace_data(run, f, nil, "replaced by cluster " .. etcd.hex(permit:take "rejoin".cluster_id))
+end
+
+return rebuild

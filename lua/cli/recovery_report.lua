@@ -1,0 +1,60 @@
+-- What `recover` prints before it acts: the survivors, and what may be lost. Pure.
+-- SPDX-License-Identifier: MIT
+local plan = require "sdk.plan"
+local terminal = require "util.terminal"
+
+local report = {}
+
+local function row(name, progress, state)
+	return { name, tostring(progress.revision or "-"), tostring(progress.committed or "-"), state }
+end
+
+local function nodes(f)
+	local rows, unreachable = {}, {}
+	for key, probe in pairs(f.probes) do
+		if probe.peer_url ~= f.me.peer_urls[1] then
+			table.insert(rows, row(probe.name or key, probe.progress or {}, plan.describe(probe)))
+			if not probe.cluster_id and probe.verdict ~= "waiting" then table.insert(unreachable, probe.name or key) end
+		end
+	end
+	table.sort(rows, function(a, b) return a[1] < b[1] end)
+	table.sort(unreachable)
+	local own = f.recovery.progress
+	table.insert(rows, 1, row(f.me.name or "-", own,
+		("this node; its WAL ends at index %d, term %d"):format(own.last or 0, own.term or 0)))
+	table.insert(rows, 1, { "NODE", "REVISION", "COMMIT INDEX", "STATE" })
+	return table.concat(terminal.columns(rows), "\n"), terminal.escape(table.concat(unreachable, ", "))
+end
+
+local RECOVER = [[
+Cluster %s has no quorum.
+
+%s
+
+Recovery creates a cluster with a new ID from this node's data, and keeps the old data directory.
+Kept: every write that reached this node. Uncommitted WAL entries that will be applied: %d.
+May be lost: writes that the other members acknowledged without this node.
+]]
+
+local UNREACHABLE = [[
+Not compared: %s. Make sure that they are down, not cut off by the network.
+If a majority still has its data, start those members instead: that loses nothing.
+]]
+
+local REJOIN = [[
+Cluster %s was recovered as cluster %s.
+Rejoining moves this node's data aside. Writes that only this node has are lost to the cluster.
+]]
+
+---@param f Facts
+---@return string  empty if there is no lost cluster to describe
+function report.text(f)
+	local own, data = f.recovery.progress, f.data_dir
+	if f.successor then return REJOIN:format(plan.hex(data.cluster_id), plan.hex(f.successor.id)) end
+	if not own.committed then return "" end
+	local rows, unreachable = nodes(f)
+	return RECOVER:format(plan.hex(data.cluster_id), rows, math.max(0, (own.last or 0) - own.committed))
+		.. (unreachable ~= "" and UNREACHABLE:format(unreachable) or "")
+end
+
+return report

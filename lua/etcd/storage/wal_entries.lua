@@ -1,0 +1,165 @@
+-- Reads the Raft entries that a database has not applied, and appends entries to a WAL that etcd has not opened yet.
+-- SPDX-License-Identifier: MIT
+local core = require "core.wal"
+local wal = require "etcd.storage.wal"
+
+local entries = {}
+
+local ENTRY, STATE, SNAPSHOT = 2, 3, 5 -- walpb record types
+local NORMAL, CONF_CHANGE = 0, 1 -- raftpb.EntryType
+local REMOVE_NODE = 1 -- raftpb.ConfChangeType
+local V2_REQUEST, FIRST_MEMBERSHIP_REQUEST = 2, 1300 -- fields of etcdserverpb.InternalRaftRequest
+local TERM = 1 -- of a WAL that etcdutl created
+
+---@class WalEntry
+---@field index integer
+---@field term integer
+---@field request boolean  a client's request, as opposed to a membership or version change
+---@field path string  of the segment
+---@field offset integer  of the record
+
+-- Returns the fields of the record at this offset, and the next offset. core.wal has verified the checksums.
+local function read_record(file, offset)
+	local size = file:seek "end"
+	local header = file:seek("set", offset) and file:read(8)
+	if not header or #header < 8 then return nil end
+	local length, padding = string.unpack("<I7B", header)
+	if length == 0 or length > size - offset - 8 then return nil end
+	return wal.message(file:read(length) or ""), offset + 8 + length + (padding > 127 and padding & 7 or 0)
+end
+
+local function nested(bytes)
+	return type(bytes) == "string" and wal.message(bytes) or {}
+end
+
+local function integer(value)
+	return type(value) == "number" and value or 0
+end
+
+local function is_request(entry)
+	if integer(entry[1]) ~= NORMAL or type(entry[4]) ~= "string" or entry[4] == "" then return false end
+	for field in pairs(nested(entry[4])) do
+		if field == V2_REQUEST or field >= FIRST_MEMBERSHIP_REQUEST then return false end
+	end
+	return true
+end
+
+local function truncate(list, index)
+	while list[1] and list[#list].index >= index do list[#list] = nil end
+end
+
+---Adds a segment's entries after `applied` to the list, and drops those that a later leader replaced.
+---@param path string
+---@param list WalEntry[]
+---@param applied integer
+---@param limit integer?  the offset at which the valid records end
+---@return true?, string?
+function entries.scan(path, list, applied, limit)
+	local file <close>, message = io.open(path, "rb")
+	if not file then return nil, message end
+	local offset = 0
+	while offset < (limit or math.huge) do
+		local record, following = read_record(file, offset)
+		if not record and (limit or following) then return nil, ("%s: invalid record at byte %d"):format(path, offset) end
+		if not record then break end
+		local fields = nested(record[3])
+		local term, index = integer(fields[2]), integer(fields[record[1] == ENTRY and 3 or 1])
+		if record[1] == ENTRY then
+			truncate(list, index)
+			if index > applied then
+				table.insert(list, { index = index, term = term, request = is_request(fields), path = path, offset = offset })
+			end
+		elseif record[1] == SNAPSHOT and index <= applied and list[1] and list[1].term < term then
+			truncate(list, 0) -- a leader's snapshot replaced this log
+		end
+		offset = assert(following)
+	end
+	return true
+end
+
+---Returns the entries after `applied`, whether committed or not. Fails if any is missing.
+---@param dir string
+---@param names string[]  the segments
+---@param applied integer
+---@return WalEntry[]?, string?
+function entries.after(dir, names, applied)
+	local paths, list = {}, {}
+	for i = wal.segment_of(names, applied) or 1, #names do table.insert(paths, dir .. "/" .. names[i]) end
+	local valid, message = core.sound(paths)
+	if not valid then return nil, message end
+	if valid.why then return nil, ("%s: record at byte %d %s"):format(paths[valid.segment], valid.offset, valid.why) end
+	for i, path in ipairs(paths) do
+		local ok, scan_error = entries.scan(path, list, applied, i == #paths and valid.offset or nil)
+		if not ok then return nil, scan_error end
+	end
+	for i = 1, math.max(#list, (valid.committed or 0) - applied) do
+		if not list[i] or list[i].index ~= applied + i then
+			return nil, ("entry %d is in neither the database nor the WAL in %s"):format(applied + i, dir)
+		end
+	end
+	return list
+end
+
+local function varint(value)
+	return value >> 7 == 0 and string.char(value) or string.char(value & 0x7f | 0x80) .. varint(value >> 7)
+end
+
+-- Encodes integers and strings as the protobuf fields 1, 2 and so on.
+local function encode(...)
+	local parts = {}
+	for field, value in ipairs { ... } do
+		parts[field] = type(value) == "string" and varint(field << 3 | 2) .. varint(#value) .. value
+			or varint(field << 3) .. varint(value)
+	end
+	return table.concat(parts)
+end
+
+-- Returns a function that appends a record, and the index of the last entry.
+local function appender(file)
+	local offset, checksum, index = 0, 0, 0
+	while true do
+		local record, following = read_record(file, offset)
+		if not record then break end
+		if record[1] == ENTRY then index = integer(nested(record[3])[3]) end
+		offset, checksum = assert(following), integer(record[2])
+	end
+	file:seek("set", offset)
+	return function(kind, data)
+		checksum = core.sum(data, checksum)
+		local record = encode(kind, checksum, data)
+		local padding = -#record % 8
+		return file:write(string.pack("<I7B", #record, padding > 0 and 0x80 | padding or 0), record, ("\0"):rep(padding))
+	end, index
+end
+
+local function request_of(entry)
+	local file <close> = io.open(entry.path, "rb")
+	local record = file and read_record(file, entry.offset)
+	return record and nested(record[3])[4]
+end
+
+---Appends the requests, and then the removal of a member, as committed entries.
+---@param path string  the only segment of a WAL that etcdutl has just created
+---@param requests WalEntry[]
+---@param member integer
+---@return true?, string?
+function entries.append(path, requests, member)
+	local file <close>, message = io.open(path, "r+b")
+	if not file then return nil, message end
+	local write, index = appender(file)
+	local ok
+	for i, entry in ipairs(requests) do
+		local request = request_of(entry)
+		if not request then return nil, ("cannot read entry %d from %s"):format(entry.index, entry.path) end
+		ok, message = write(ENTRY, encode(NORMAL, TERM, index + i, request))
+		if not ok then return nil, ("cannot write %s: %s"):format(path, message) end
+	end
+	index = index + #requests + 1
+	ok, message = write(ENTRY, encode(CONF_CHANGE, TERM, index, encode(0, REMOVE_NODE, member)))
+	if ok then ok, message = write(STATE, encode(TERM, 0, index)) end
+	if ok then ok, message = file:flush() end
+	if not ok then return nil, ("cannot write %s: %s"):format(path, message) end
+	return true
+end
+
+return entries

@@ -1,0 +1,107 @@
+-- Enumerates a cluster of five around a quorum loss, and checks every plan that the gate permits against the real logs.
+-- SPDX-License-Identifier: MIT
+local build = require "spec.support.build"
+local etcd = require "core.etcd"
+local gate = require "core.gate"
+
+local recovery = {}
+
+-- Each digit is the term of one write. The cluster committed "1122"; "11111" is the log of a deposed leader.
+local LOGS = {
+	{ entries = "1", committed = 1 }, { entries = "11", committed = 1 }, { entries = "11111", committed = 2 },
+	{ entries = "1122", committed = 3 }, { entries = "1122", committed = 4 },
+}
+
+local PEERS = {}
+for state in ("down empty quorum learner login tls recovering recovered starting marked foreign"):gmatch "%S+" do
+	table.insert(PEERS, { state = state })
+end
+for _, log in ipairs(LOGS) do
+	for state in ("running restarted mute"):gmatch "%S+" do table.insert(PEERS, { state = state, log = log }) end
+end
+
+local OLD_QUORUM = { quorum = true, learner = true, login = true }
+local VERDICTS = { down = "unknown", empty = "waiting", quorum = "quorum", learner = "learner", login = "unknown",
+	tls = "unknown", recovering = "unknown", recovered = "quorum", marked = "refused", foreign = "quorum" }
+
+---Returns the ID of the cluster that a node recovers from `old`, computed without the gate.
+---@param name string
+---@param old Id
+---@return Id
+function recovery.id(name, old)
+	return (etcd.identify(build.founders(name), ("recovered-%s-1"):format(etcd.hex(old))))
+end
+
+local function observe(f, name, peer)
+	local state, log, new = peer.state, peer.log, recovery.id(name, build.CLUSTER)
+	local probe = build.probe(name, VERDICTS[state] or "no-quorum")
+	if log or OLD_QUORUM[state] then
+		probe.cluster_id, probe.members, probe.healthy = build.CLUSTER, build.members "abcde", state == "login"
+	elseif state == "recovered" or state == "starting" or state == "foreign" then
+		probe.cluster_id, probe.members = state == "foreign" and "700" or new, build.members(name)
+	end
+	if state == "running" then probe.progress = { committed = log.committed, term = tonumber(log.entries:sub(-1)) } end
+	if state == "restarted" then probe.progress = { revision = log.committed } end
+	if state == "tls" then probe.code = "tls" end
+	if state == "recovering" then f.recovery.competitor = name end
+	if state == "marked" then f.marker = { cluster_id = new, confirmed = true } end
+	f.probes["i-" .. name] = probe
+end
+
+local function facts(own, b, c)
+	local f = build.facts("a", "abcde")
+	f.recovery, f.journal.clusters = {}, { build.CLUSTER }
+	if own then
+		f.data_dir = { state = "member", why = "", cluster_id = build.CLUSTER, member_id = build.id "a" }
+		f.recovery.progress = { committed = own.committed, revision = own.committed, last = #own.entries,
+			term = tonumber(own.entries:sub(-1)) }
+	end
+	observe(f, "b", b)
+	observe(f, "c", c)
+	return f
+end
+
+local HARM = {}
+
+function HARM.recover(own, b, c)
+	if not own then return "an empty cluster" end
+	for _, peer in ipairs { b, c } do
+		local log = peer.log
+		if not log and peer.state ~= "down" and peer.state ~= "empty" then return "a second cluster" end
+		if log and own.entries:sub(1, log.committed) ~= log.entries:sub(1, log.committed) then return "a lost write" end
+	end
+	return b.log and c.log and "a majority with data is abandoned"
+end
+
+function HARM.rejoin(_, b, c)
+	if OLD_QUORUM[b.state] or OLD_QUORUM[c.state] then return "a working cluster loses a member" end
+	return b.state ~= "recovered" and c.state ~= "recovered" and "data is moved that nothing has replaced"
+end
+
+function HARM.start(_, b, c)
+	return (b.state == "recovered" or b.state == "starting") and c.log and "the old cluster may regain quorum"
+end
+
+---Returns the first harm that the gate permits, if any, and how often it permitted each action.
+---@return string?, table<string, integer>
+function recovery.search()
+	local permitted = { recover = 0, rejoin = 0, start = 0 }
+	for own = 0, #LOGS do
+		for pair = 0, #PEERS * #PEERS - 1 do
+			local b, c = PEERS[pair // #PEERS + 1], PEERS[pair % #PEERS + 1]
+			local f = facts(LOGS[own], b, c)
+			for action, judge in pairs(HARM) do
+				local permit = gate.check(f, { action = action })
+				local harm = permit and judge(LOGS[own], b, c)
+				if harm then return ("%s: %s with log %d, b %s, c %s"):format(harm, action, own, b.state, c.state), permitted end
+				permitted[action] = permitted[action] + (permit and 1 or 0)
+			end
+		end
+	end
+	return nil, permitted
+end
+
+---The rules without which `search` finds harm.
+recovery.rules = { "recovery", "survivors", "marker", "data-dir" }
+
+return recovery
