@@ -41,15 +41,30 @@ local function descendants(pid, list)
 	return list
 end
 
+local function in_state(pid, states)
+	local stat = world.read(("/proc/%s/stat"):format(pid))
+	return not stat or stat:find("%) [" .. states .. "] ")
+end
+
+-- Signals take effect later: the parent must stop forking before its children are listed.
+local function kill_tree(run)
+	run:kill "STOP"
+	world.wait(function() return in_state(run.pid, "TZX") end, 20, run.name .. " is stopped", 0.002)
+	local pids = descendants(run.pid, {})
+	proc.run { "kill", "-KILL", table.unpack(pids) }
+	for _, pid in ipairs(pids) do
+		world.wait(function() return in_state(pid, "ZX") end, 20, "process " .. pid .. " has exited", 0.002)
+	end
+	run:exit(20)
+end
+
 ---Kills every process of each node, as a power failure does.
 ---@param names string
 function Site:kill(names)
 	for name in names:gmatch "%S+" do
 		for _, run in ipairs(self.world.runs) do
 			if run.name == name and not run.done then
-				run:kill "STOP"
-				proc.run(descendants(run.pid, { "kill", "-KILL" }))
-				run:exit(20)
+				kill_tree(run)
 			end
 		end
 	end
