@@ -41,11 +41,12 @@ local function running(w)
 	return urls
 end
 
--- Returns the number of members and of voters whose etcd responds, or nil if the membership changed meanwhile.
+-- Returns the number of members and the URLs of the voters that respond, or nil if the membership changed meanwhile.
 local function census(w, url)
-	local before, up = cluster.members(url), 0
+	local before, up = cluster.members(url), {}
 	for _, member in ipairs(before and before.all or {}) do
-		if member.started and not member.learner and cluster.status(w:client(member.name)) then up = up + 1 end
+		local client = member.started and not member.learner and w:client(member.name)
+		if client and cluster.status(client) then table.insert(up, client) end
 	end
 	local after = before and cluster.members(url)
 	if before and after and before.ids == after.ids and before.waiting == after.waiting then return #before.all, up end
@@ -62,12 +63,13 @@ end
 ---@return ResizeRecord
 function resizing.observe(w, change)
 	local record = { fewest_voters = math.huge, most_members = 0, pause = 0 }
-	local writes = writer.start(function() return running(w) end)
+	local voters = running(w) -- like an etcd client, the writer skips learners
+	local writes = writer.start(function() return voters end)
 	local watcher = task.spawn(function()
 		while not writes.stopped do
-			local urls = running(w)
-			local members, up = census(w, urls[math.random(#urls)])
-			record.fewest_voters = math.min(record.fewest_voters, up or math.huge)
+			local members, up = census(w, voters[math.random(#voters)])
+			voters = up or voters
+			record.fewest_voters = math.min(record.fewest_voters, #voters)
 			record.most_members = math.max(record.most_members, members or 0)
 			task.sleep(0.1)
 		end

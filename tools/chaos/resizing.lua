@@ -29,9 +29,16 @@ local function await_retirement(f, m, seconds)
 	f.destroyed = faults.lost_with(f, m)
 end
 
+-- An alarm that could not be cleared for lack of quorum would hold up every resize, so that is retried.
 function faults.conditions.resizable(f, act)
-	local whole = faults.conditions.whole(f, act)
-	return function() return not f.growing and f.world:has_log(f.slots[act.slot].name) and whole() end
+	local whole, retry = faults.conditions.whole(f, act), task.now() + 10
+	return function()
+		if task.now() > retry then
+			faults.disarm(f)
+			retry = task.now() + 10
+		end
+		return not f.growing and f.world:has_log(f.slots[act.slot].name) and whole()
+	end
 end
 
 function faults.conditions.resizing(f)
