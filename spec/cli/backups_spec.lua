@@ -19,6 +19,7 @@ describe("restore", function()
 		f.founding = { list = build.founders "ab" }
 		run = { place = { path = here.dir, wal_dir = "/wal" }, memory = { journal = f.journal } }
 		policy = { path = "p.lua", marker = {}, etcd = { data_dir = here.dir, extra = {}, tls = {} }, backup = { to = stored.place { "ff 9 1" } } }
+		run.state = require "etcd.storage.state".open(here.dir, { readonly = true })
 		run.policy, policy.state_dir, known = policy, here.dir, nil
 	end)
 	after_each(function() here:remove() end)
@@ -65,6 +66,7 @@ describe("restore", function()
 		assert.falsy(ran:find("skip-hash", 1, true))
 		assert.matches("t-" .. crypto.hex(crypto.sha256(TEXT)):sub(1, 8), marked.token, 1, true)
 		assert.same({ "b", true, { "255" } }, { marked.founder, marked.confirmed, f.journal.clusters })
+		assert.same({ cluster_id = marked.cluster_id, from = stored.name "ff 9 1", at = f.now }, run.state:recall "restored")
 		assert.equal(0, (restore "latest"))
 		assert.same({ "255" }, f.journal.clusters)
 	end)
@@ -226,7 +228,7 @@ describe("backup", function()
 		})
 		local command = fresh("cli.commands.backup", {
 			["cli.backup_common"] = common, ["backup.last"] = { write = function() end }, ["backup.etcdutl"] = { warn = function() end },
-			["etcd.storage.state"] = { open = function(_, o) return o and o.readonly and "without the lock" end },
+			["etcd.storage.state"] = { open = function(_, o) return { readonly = o and o.readonly, recall = function() end } end },
 			["backup.take"] = { take = function() return table.unpack(taken, 1, 2) end },
 		})
 		rawset(io, "stdout", { write = function(_, ...) printed = { ... } end })
@@ -237,7 +239,7 @@ describe("backup", function()
 
 	it("prints the name of the one that it has taken, also beside a supervisor", function()
 		local status, text, how = backup({ backup = {} }, { endpoints = {} }, { "ff-9", {} })
-		assert.same({ 0, "ff-9.db\n", { "without the lock", true } }, { status, text, how })
+		assert.same({ 0, "ff-9.db\n", true, true }, { status, text, how[1].readonly, how[2] })
 	end)
 
 	it("says what it lacks: a place, a cluster with quorum, or a member that gives one", function()

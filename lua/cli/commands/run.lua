@@ -42,7 +42,7 @@ return function(policy, options)
 		local turn, why, code = settle(run)
 		if not turn then return exit.failed(why, code) end
 		if not turn.final or turn.plan.action == "fail" then return exit.give_up(run, turn) end
-		if state:recall "restored" then first_backup.delegate(run, turn.facts) end
+		if policy.backup and state:recall "restored" then first_backup.delegate(run, turn.facts) end
 		local done, failure, cause = boot.hand_over(run, turn)
 		if done then return exit.OK end
 		if cause ~= "missing" then return exit.failed(failure) end
