@@ -25,7 +25,7 @@ static struct {
 	int last;
 } lines;
 
-static char ours[32]; /* the chunk under test */
+static char ours[64]; /* the chunk under test */
 
 static bool is_ours(const lua_Debug *ar)
 {
