@@ -232,19 +232,19 @@ describe("diagnosing", function()
 		local code, run = w:ends("c", { policy = { timeout = "2" } })
 		assert.equal(3, code)
 		has(run:log(), "shows no quorum at the moment: it may be electing a leader, or fewer than 2 of its 3 voters are running")
-		assert.is_nil(run:log():find("restore", 1, true), run:log())
+		assert.is_nil(run:log():find "restore" or run:log():find "recover", run:log())
 		code, run = w:ends("c", { policy = { timeout = "8" } })
 		assert.equal(3, code)
-		has(run:log(), "restore a backup if their data is lost")
+		has(run:log(), "run recover on a survivor")
 		run = w:beside("c", "diagnose", { "--timeout", "1" }) -- which is too short to know
 		assert.equal(3, run:exit(60))
 		has(run:stdout(), "retry in a few seconds")
-		assert.is_nil(run:stdout():find "restore" or run:stdout():find "recover", run:stdout())
+		assert.is_nil(run:stdout():find "restore%f[%A]" or run:stdout():find "recover", run:stdout())
 		-- One that is elected while diagnose looks on leaves nothing to restore.
 		run = w:beside("a", "diagnose", { etcd = { extra = "{ ETCD_ELECTION_TIMEOUT = \"10000\" }" } })
 		w:boot "b"
 		assert.equal(0, run:exit(60))
-		assert.is_nil(run:stdout():find "restore" or run:stdout():find "recover", run:stdout())
+		assert.is_nil(run:stdout():find "restore%f[%A]" or run:stdout():find "recover", run:stdout())
 	end)
 
 	world.it("says what run would do, by which row, and what holds it back", function(w)

@@ -24,7 +24,7 @@ local function claims_health()
 end
 
 describe("hanging", function()
-	world.it("a log cut short beside its database: finish and status are not fooled, and diagnose restores", function(w)
+	world.it("a log cut short beside its database: finish and status are not fooled, and recover repairs it", function(w)
 		w.policy.finish = "true"
 		w:founded "a"
 		for i = 1, 400 do w:must_put("a", "k" .. i, "v") end -- on 3.4 each question for its health makes up for one
@@ -46,9 +46,14 @@ describe("hanging", function()
 			has(told:log(), "local etcd reports healthy, but its database has already applied entry ")
 			has(seen:stdout(), "new writes are silently ignored")
 			has(found:stdout(), "stop client writes: etcd reports healthy but discards them")
-			has(found:stdout(), "etcdutl snapshot restore")
+			has(found:stdout(), "etcd-bootstrap recover ")
 		end
 		assert.is_nil(w:put("a", "after", "x") or nil)
+		w:kill "a"
+		assert.equal(0, (w:ends("a", { "--yes", verb = "recover" })))
+		w:boot "a"
+		w:must_get("a", "k400", "v")
+		w:must_put("a", "after", "y")
 	end)
 
 	world.it("a cluster whose logs were all cut short: no machine takes the others for a cluster that works", function(w)
@@ -63,9 +68,9 @@ describe("hanging", function()
 		for name in ("a b c"):gmatch "%S" do assert.equal(3, w:beside(name, "status"):exit(60)) end
 		local found = w:beside("a", "diagnose")
 		assert.equal(3, found:exit(60))
-		has(found:stdout(), "discards them; restore the cluster from this etcd's snapshot")
-		has(found:stdout(), "\nrestore the cluster from a snapshot")
-		has(found:stdout(), "etcdutl snapshot restore")
+		has(found:stdout(), "discards them; stop etcd on every node and run recover")
+		has(found:stdout(), "\nrun this on ")
+		has(found:stdout(), "etcd-bootstrap recover ")
 		assert.is_nil(found:stdout():find("no restore is needed", 1, true), found:stdout())
 	end)
 

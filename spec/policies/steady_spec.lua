@@ -345,7 +345,7 @@ local TABLE = {
 	{ "17", "a cluster without quorum, and another that is silent", { members = ABC, see = { "refused", "no-quorum",
 		{ verdict = "unknown", code = "timeout", cluster_id = "100", member_id = "3", members = ABC } } },
 		"wait", { reason = "cluster 64 has no quorum: 2 of its 3 voters must run; start them, "
-			.. "or restore a backup if their data is lost" } },
+			.. "or if their data is lost, run recover on a survivor" } },
 	{ "18", "not found on either API", { see = { "refused", { verdict = "unknown", code = "missing" }, "refused" } }, "wait", { exit = 4 } },
 	{ "18", "a TLS failure", { see = { "refused", { verdict = "unknown", code = "tls" }, "refused" } }, "wait", { exit = 4 } },
 	{ "19", "a confirmed marker, and all are here and empty", { marker = marker("256", true), roll_call = called(answer "b", answer "c") },

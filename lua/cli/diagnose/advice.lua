@@ -74,8 +74,8 @@ function advice.of(turn, o)
 	if mine and mine.passed_over then
 		add("stop client writes: etcd reports healthy but discards them; " .. (f.cluster
 			and "run diagnose on the other nodes; if none reports this, stop this etcd and move its member directory away so "
-				.. "that it rejoins; otherwise restore from this etcd's snapshot"
-			or "restore the cluster from this etcd's snapshot"))
+				.. "that it rejoins; otherwise stop etcd on every node and run recover here"
+			or "stop etcd on every node and run recover"))
 	end
 	-- What has to be done on this machine comes first.
 	local here = f.data_dir.state == "damaged" or f.data_dir.locked or f.me.running

@@ -86,8 +86,9 @@ local function describe_outage(f, cluster)
 		return ("cluster %s shows no quorum at the moment: it may be electing a leader, or fewer than %s are running")
 			:format(id, needed), "retry in a few seconds: the cluster may be electing a leader"
 	end
-	return ("cluster %s has no quorum: %s must run; start them, or restore a backup if their data is lost"):format(id,
-		needed), ("start the voters of cluster %s; if it is being restored from a backup, restore this node too"):format(id)
+	return ("cluster %s has no quorum: %s must run; start them, or if their data is lost, run recover on a survivor")
+		:format(id, needed),
+		("start the voters of cluster %s; if it is being restored from a backup, restore this node too"):format(id)
 end
 
 ---Waits for a cluster without quorum.  One whose probes failed may well have quorum, and is left to the next rule.
