@@ -259,7 +259,7 @@ describe("examples", function()
 			assert.same({ 0, path .. ": ok\n", "" }, { result.status, result.stdout, result.stderr })
 			local text = assert(fs.read(path))
 			local _, lines = text:gsub("\n", "")
-			assert.truthy(lines <= (text:find "^%-%- In place of" and 102 or 25), lines .. " lines")
+			assert.truthy(lines <= (text:find "^%-%- Replaces " and 102 or 25), lines .. " lines")
 		end)
 	end
 
