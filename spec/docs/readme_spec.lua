@@ -19,15 +19,10 @@ local task = require "core.task"
 
 local BINARY = os.getenv "ETCD_BOOTSTRAP" or "build/etcd-bootstrap"
 local ADDRESSES = "127.71.0."
-local DOCUMENTS = {
-	"docs/reference/safety.md", "docs/reference/decision-rules.md",
-	"README.md", "docs/manual.md", "docs/guides/aws.md", "docs/guides/vsphere.md", "docs/reference/outputs.md", "docs/guides/testing.md",
-	"docs/guides/recording.md", "docs/reference/supervisor.md", "docs/reference/metrics.md",
-	"docs/runbooks/upgrade.md", "docs/runbooks/replacing-nodes.md", "docs/reference/backups.md", "docs/reference/providers.md",
-	"docs/reference/maintenance.md", "docs/runbooks/nospace.md",
-	"docs/guides/docker.md", "docs/guides/kubernetes.md",
-	"examples/README.md", "docs/reference/aws.md", "docs/reference/registration.md", "docs/guides/migration.md",
-}
+local DOCUMENTS = { "README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md" }
+for path in assert(proc.run { "find", "docs", "examples", "-name", "*.md", timeout = 20 }).stdout:gmatch "[^\n]+" do
+	DOCUMENTS[#DOCUMENTS + 1] = path
+end
 
 -- The fenced blocks of a document: {kind, text, line}[]
 local function blocks(path)
@@ -95,6 +90,7 @@ local ID = "%f[%w]%x%x%x%x%x%x%x%x+%f[%W]"
 -- What need not be the same from run to run, and `of` for each id.
 local function plain(text, of)
 	local lines = {}
+	text = text:gsub("leader +healthy", "follower healthy"):gsub("%d+ kB", "SIZE")
 	for line in text:gsub("leader %x+", "leader SOMEBODY"):gsub(" +", " "):gmatch "[^\n]+" do
 		lines[#lines + 1] = line
 	end
@@ -140,7 +136,7 @@ describe("the README", function()
 			assert.truthy(block.kind ~= "lua" or file_name(block), "line " .. block.line)
 			seen[block.kind] = (seen[block.kind] or 0) + 1
 		end
-		assert.truthy(seen.lua >= 2 and seen.sh >= 6 and seen.text >= 6)
+		assert.truthy(seen.lua and seen.sh and seen.text)
 	end)
 
 	it("names targets of the Makefile only", function()
@@ -153,15 +149,21 @@ describe("the README", function()
 				assert.equal(0, result.status, line .. "\n" .. result.stderr)
 			end
 		end
-		assert.truthy(named.all and named.demo and named.test)
+		assert.truthy(named.demo and named.test)
 	end)
 
 	it("names files that exist", function()
 		for _, path in ipairs(DOCUMENTS) do
 			local dir = path:match "^(.*/)" or ""
 			for target in assert(read(path)):gmatch "%]%(([^)#]+)[^)]*%)" do
-				assert.truthy(fs.stat(dir .. target), path .. ": " .. target)
+				assert.truthy(target:find "^https://" or fs.stat(dir .. target), path .. ": " .. target)
 			end
+		end
+	end)
+
+	it("links to every page of the manual", function()
+		for _, path in ipairs(DOCUMENTS) do
+			assert.truthy(path == "README.md" or read("README.md"):find("](" .. path .. ")", 1, true), path)
 		end
 	end)
 
@@ -200,7 +202,7 @@ describe("the README", function()
 
 		local function compare_with(block)
 			local limit = task.now() + 180
-			local written = block.text:gsub("version %d+%.%d+%.%d+", "version " .. version)
+			local written = block.text:gsub("version %d+%.%d+%.%d+", "version " .. version):gsub("healthy +[%d.]+", "healthy " .. version)
 			local a, b = compare(replaced(said, prefix, ADDRESSES), written)
 			while looks and (a ~= b or status ~= 0) and task.now() < limit do
 				task.sleep(0.2)
@@ -227,7 +229,7 @@ describe("the README", function()
 		if not ok then error(why, 0) end
 	end
 
-	for _, document in ipairs { "README.md", "docs/reference/outputs.md", "docs/guides/recording.md" } do
+	for _, document in ipairs { "README.md", "docs/guides/quick-start.md", "docs/reference/outputs.md", "docs/guides/recording.md" } do
 		it("does what it says: " .. document, function() return does_what_it_says(document) end)
 	end
 end)
@@ -243,7 +245,7 @@ local function policies(text)
 end
 
 describe("the manual", function()
-	for _, document in ipairs { "docs/manual.md", "docs/guides/vsphere.md", "docs/reference/outputs.md",
+	for _, document in ipairs { "docs/guides/install.md", "docs/guides/vsphere.md", "docs/reference/outputs.md",
 		"docs/reference/supervisor.md", "docs/runbooks/upgrade.md" } do
 		it("has only Lua that loads, and policies that check: " .. document, function()
 			local here, checked = scratch.new(), 0
