@@ -135,7 +135,7 @@ $(BUILD):
 
 -include $(OBJECTS:.o=.d)
 
-deps: ## install what is missing on this machine (tools/deps GROUP...)
+deps: ## install missing dependencies (tools/deps GROUP...)
 	@tools/deps all
 
 test: ## run the unit specs and the main integration specs on real etcd
@@ -144,7 +144,7 @@ test: ## run the unit specs and the main integration specs on real etcd
 test-all: ## run every spec; SUITE=rest leaves out those of `make test`
 	@BUILD=$(BUILD) SUITE=$(SUITE) tools/test
 
-check: ## formatting, lints, analysers, house rules
+check: ## run the format check, linters, static analyzers and repository checks
 	@tools/check
 
 demo: ## bootstrap a local cluster, lose a node and replace it; BREAK=step skips a step

@@ -83,8 +83,8 @@ local function sought_elsewhere(f, probe)
 	if not member or not facts.moved(member, f.me, f.inventory and f.inventory.resolved) then return "" end
 	return ("; its registered peer URL is %s, but it now uses %s"):format(table.concat(member.peer_urls, ","),
 		table.concat(f.me.peer_urls, ",")), "if most peer URLs changed at once, revert the addresses, etcd.peer_scheme and "
-			.. "etcd.peer_port, restart etcd on all nodes, then change one node at a time; if the old addresses are gone, the "
-			.. "cluster must be restored"
+			.. "etcd.peer_port, restart etcd on all nodes, then change one node at a time; if the old addresses are gone, "
+			.. "run etcd-bootstrap recover"
 end
 
 -- The other members work, and this machine's etcd runs without them: they cannot reach each other, or its log, a copy

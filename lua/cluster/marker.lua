@@ -34,7 +34,7 @@ end
 local function write(store, m, tag)
 	local new, why, code = tasks.within(PATIENCE + OVER, guarded.call, "marker", store.write, guarded.copy(m), tag,
 		until_when(PATIENCE))
-	if new == nil then return nil, why or "the marker's write returned nothing", code or "usage" end
+	if new == nil then return nil, why or "the marker's write function returned nothing", code or "usage" end
 	if type(new) == "string" then return new end
 	return nil, "the marker's write function must return a string tag, got " .. check.shown(new), "parse"
 end

@@ -134,7 +134,7 @@ local function await_slot(via, members, id)
 		if remaining == 0 then return requested + START_WITHIN end
 		task.sleep(math.max(remaining - 1, CLOCK_INTERVAL))
 	end
-	return nil, "missed this member's time slot because etcd responds slowly"
+	return nil, "etcd responds too slowly to coordinate maintenance during the NOSPACE alarm"
 end
 
 ---@return string?

@@ -85,8 +85,8 @@ local function confirm(run, f)
 	local known, cluster = f.marker, f.cluster
 	if not known or not cluster or known.confirmed then return end
 	local ok, why = marker.confirm(run.policy.marker, cluster.id)
-	if ok then log.info(("the marker is confirmed: cluster %s has quorum"):format(etcd.hex(cluster.id))) end
-	if run.once("unconfirmed", not ok and why or nil) then log.warn("the marker is not confirmed: " .. why) end
+	if ok then log.info(("recorded in the marker that cluster %s has quorum"):format(etcd.hex(cluster.id))) end
+	if run.once("unconfirmed", not ok and why or nil) then log.warn("cannot confirm the marker: " .. why) end
 end
 
 -- (waits) Looks and judges.  No plan but `start` may rest on a quick look, which leaves much out: then all are asked.

@@ -1,6 +1,6 @@
--- command.lua - a program of the user's prints the list of machines as JSON.
+-- Discovers instances by running a program that prints them as JSON.
 --
---	command { "/usr/local/bin/machines", "--json", timeout = 10 }
+--	command { "/usr/local/bin/list-nodes", "--json", timeout = 10 }
 -- SPDX-License-Identifier: MIT
 local inventory = require "sdk.inventory"
 local options = require "sdk.options"

@@ -19,7 +19,7 @@ function child.start(argv, env)
 	local o = table.move(argv, 1, #argv, 1, { kept = true, stdout = "memory", stderr = "memory", env = {} })
 	for name, value in pairs(env) do o.env[name] = value end
 	for _, name in ipairs(OURS) do o.env[name] = false end
-	log.info("starts " .. table.concat(argv, " "))
+	log.info("starting " .. table.concat(argv, " "))
 	return proc.spawn(o)
 end
 

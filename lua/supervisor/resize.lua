@@ -59,7 +59,7 @@ end
 ---@param f Facts
 function resize.idle(node, f)
 	local held_up = f.supervised and resize.leaving(f)
-	operations.waiting(node, "resize", held_up and "this instance is leaving, but its member cannot retire yet" or nil)
+	operations.waiting(node, "resize", held_up and "this instance is leaving, but cannot be removed safely yet" or nil)
 end
 
 ---Like reconcile.step, but a resize takes the lock first and is decided again, since another may just have finished.

@@ -1,4 +1,4 @@
--- docker.lua - a file for `docker run --env-file` and podman: KEY=value, without quotes, which these would keep.
+-- Renders an --env-file for Docker and Podman: KEY=value, unquoted because both treat quotes as part of the value.
 -- SPDX-License-Identifier: MIT
 local template = require "sdk.template"
 

@@ -1,5 +1,5 @@
--- env.lua - KEY=value lines without quotes, for systemd's EnvironmentFile=, docker --env-file and a shell's
--- `set -a; . FILE`.  A value that needs quotes is refused, because these readers understand quotes differently.
+-- Renders unquoted KEY=value lines for systemd's EnvironmentFile=, docker --env-file and `set -a; . FILE`.
+-- A value that needs quoting is rejected, because each of these parses quotes differently.
 -- SPDX-License-Identifier: MIT
 local template = require "sdk.template"
 

@@ -1,4 +1,4 @@
--- flags.lua - etcd's flags in one line, quoted for a shell: `eval "exec etcd $(cat FILE)"`.
+-- Renders etcd's flags on one shell-quoted line, for `eval "exec etcd $(cat FILE)"`.
 -- SPDX-License-Identifier: MIT
 local template = require "sdk.template"
 

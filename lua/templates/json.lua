@@ -1,4 +1,4 @@
--- json.lua - one JSON object on one line: the ETCD_* values, role, name, cluster_id and endpoints.
+-- Renders one JSON object on one line: the ETCD_* values, role, name, cluster_id and endpoints.
 -- SPDX-License-Identifier: MIT
 local ids = require "ids"
 local json = require "json"

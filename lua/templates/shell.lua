@@ -1,4 +1,4 @@
--- shell.lua - a file for `. FILE` in any POSIX shell, which exports each variable with exactly its value.
+-- Renders quoted export statements, for `. FILE` in any POSIX shell.
 -- SPDX-License-Identifier: MIT
 local template = require "sdk.template"
 

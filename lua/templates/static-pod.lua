@@ -1,5 +1,5 @@
--- static-pod.lua - a Pod that the kubelet starts by itself, as /etc/kubernetes/manifests/etcd.yaml.  It has the
--- directories of the data and the certificates from the machine, at the same paths.
+-- Renders a static Pod manifest, such as /etc/kubernetes/manifests/etcd.yaml.
+-- The data and certificate directories are mounted from the host at the same paths.
 -- SPDX-License-Identifier: MIT
 local template = require "sdk.template"
 

@@ -1,4 +1,4 @@
--- systemd-unit.lua - a whole unit that starts etcd with these variables, as /etc/systemd/system/etcd.service.
+-- Renders a complete systemd unit for etcd, such as /etc/systemd/system/etcd.service.
 -- SPDX-License-Identifier: MIT
 local drop_in = require "templates.systemd"
 local template = require "sdk.template"

@@ -1,4 +1,4 @@
--- systemd.lua - a drop-in for the unit that starts etcd, as /etc/systemd/system/etcd.service.d/cluster.conf.
+-- Renders a drop-in for an existing etcd unit, such as /etc/systemd/system/etcd.service.d/cluster.conf.
 -- SPDX-License-Identifier: MIT
 local template = require "sdk.template"
 

@@ -1,4 +1,4 @@
--- upstart.lua - a job that starts etcd with these variables, as /etc/init/etcd.conf.
+-- Renders an Upstart job for etcd, such as /etc/init/etcd.conf.
 -- SPDX-License-Identifier: MIT
 local template = require "sdk.template"
 

@@ -1,5 +1,5 @@
--- yaml.lua - the file that `etcd --config-file` reads: etcd's own keys, those of TLS in sections of their own.
--- A variable that etcd has no key for is refused, for etcd would pass over it without a word.
+-- Renders the file for `etcd --config-file`, with the TLS settings in their nested sections.
+-- A variable with no configuration key is rejected, because etcd would silently ignore it.
 -- SPDX-License-Identifier: MIT
 local template = require "sdk.template"
 

@@ -106,7 +106,7 @@ describe("finish", function()
 		f.probes.a.peer_url = f.me.peer_urls[1]
 		local plan = finish.decide(f)
 		assert.matches("; its registered peer URL is http://127.9.0.1:2380, but it now uses https://127.9.0.1:2380", plan.reason, 1, true)
-		assert.matches("one node at a time; if the old addresses are gone, the cluster must be restored", plan.advice)
+		assert.matches("one node at a time; if the old addresses are gone, run etcd%-bootstrap recover", plan.advice)
 	end)
 
 	it("says why no etcd is seen here", function()

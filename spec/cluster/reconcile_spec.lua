@@ -441,7 +441,7 @@ describe("turns.take", function()
 		run.mode.acts, did = true, {}
 		turns.take(run)
 		assert.same({ "look", "confirm" }, did)
-		assert.equal("info: the marker is confirmed: cluster ff has quorum", said[1])
+		assert.equal("info: recorded in the marker that cluster ff has quorum", said[1])
 		did = {}
 		f.marker.confirmed = true
 		turns.take(run)

@@ -81,7 +81,7 @@ describe("a backup", function()
 		assert.is_true(revision(w, "e") > 1000000000)
 		assert.equal(1, #w:asides "c")
 		w:boot("a", { "--timeout", "5" })
-		w.machines.a.run:says "starts"
+		w.machines.a.run:says "info: starting "
 		w:converge "c d e"
 	end)
 

@@ -145,7 +145,7 @@ describe("damaged", function()
 		world.succeed("rm", "-r", m.data .. "/member")
 		local run = w:boot("a", o)
 		run:says "is older: etcd 3.7 will not start"
-		run:says "starts "
+		run:says "info: starting "
 	end)
 
 	world.it("D4 a log with oddities: run starts what etcd starts, and calls damaged what etcd refuses", function(w)
@@ -229,7 +229,7 @@ describe("damaged", function()
 		local told = w:beside("c", "diagnose")
 		assert.equal(3, told:exit(60))
 		has(told:stdout(), ": damaged, ")
-		has(told:stdout(), "restore the cluster from another member or a backup")
+		has(told:stdout(), "run recover on another member or restore a backup")
 		assert.is_nil(told:stdout():find("; WAL: ", 1, true))
 	end)
 

@@ -97,7 +97,7 @@ local function restored(binary)
 		assert.same({ "a", "a" }, { seen.survivors[1].name, seen.restore.machines[1].name })
 		assert.is_true(seen.survivors[1].revision >= 2)
 		local _, text = diagnose(w, "a")
-		assert.is_truthy(text:find("needs 2 of its 3 voters: start them on their data; unreachable: b %(%x+%), c %(%x+%); "), text)
+		assert.is_truthy(text:find("needs 2 of its 3 voters: start etcd on them; unreachable: b %(%x+%), c %(%x+%); "), text)
 		has(text, "run this on a; it shows what may be lost, and acts only with --yes\n    " .. seen.recover .. "\n")
 		local snapshot = seen.restore.snapshot
 		has(seen.restore.machines[2].commands[3], "etcdutl snapshot restore ")
@@ -145,7 +145,7 @@ describe("diagnosing", function()
 		w:wipe "b"
 		w:wipe "c"
 		w:boot "a"
-		w.machines.a.run:says "starts etcd"
+		w.machines.a.run:says "info: starting etcd"
 		local code, seen
 		world.wait(function()
 			code, seen = found(w, "a")
@@ -253,8 +253,8 @@ describe("diagnosing", function()
 		world.write(w.machines.a.data .. ".state/pause", "")
 		local code, text = diagnose(w, "a")
 		assert.equal(3, code)
-		has(text, "run would now (row 20 of the decision table):\n  wait: waiting to bootstrap: 1 of 2 nodes confirmed an empty data directory\n")
-		has(text, "waits for b: not started yet (connection refused)")
+		has(text, "next step of run (row 20 of the decision table):\n  wait: waiting to bootstrap: 1 of 2 nodes confirmed an empty data directory\n")
+		has(text, "waiting for b: not started yet (connection refused)")
 		has(text, ("remove %s.state/pause"):format(w.machines.a.data))
 		has(text, "with the same instance list, on b")
 		assert.is_nil(text:find("recover", 1, true))

@@ -133,7 +133,7 @@ describe("evicting", function()
 		w:kill "c"
 		w:list { "a", "b", "c", "d", desired = 3 }
 		local _, run = nothing_removed(w, "d", { "--timeout", "6" })
-		assert.is_truthy(run:log():find("an unmatched instance may be this member\netcd-bootstrap: info: waits for c: ", 1, true), run:log())
+		assert.is_truthy(run:log():find("an unmatched instance may be this member\netcd-bootstrap: info: waiting for c: ", 1, true), run:log())
 		assert.is_truthy(run:log():find("an unmatched instance may be this member", 1, true), run:log())
 		-- Its disk is lost: it says so itself, and the one that took its place is not needed any more.
 		w:wipe "c"

@@ -81,7 +81,7 @@ describe("testing.facts", function()
 
 		w:list { "a", "b", "c", "d" }
 		w:boot_all "a b c"
-		for name in ("abc"):gmatch "." do w.machines[name].run:says "waits for d" end
+		for name in ("abc"):gmatch "." do w.machines[name].run:says "waiting for d" end
 		compare {}
 
 		for name in ("abc"):gmatch "." do w:kill(name) end

@@ -356,7 +356,7 @@ describe("founding", function()
 	world.it("F9 the desired size changes while the first machines wait: one cluster", function(w)
 		resized(w, "d a c b e", function()
 			w:boot "a"
-			w:boot("b"):says "waits for c"
+			w:boot("b"):says "waiting for c"
 		end)
 	end)
 

@@ -116,7 +116,7 @@ describe("keeping", function()
 		w:founded "a b c"
 		for name in ("a b c"):gmatch "%S" do w:stop(name) end
 		w:boot "a"
-		w.machines.a.run:says "starts etcd"
+		w.machines.a.run:says "info: starting etcd"
 		local run = w:beside("a", "finish", { "--timeout", "5" })
 		assert.equal(3, run:exit(30))
 		assert.is_truthy(run:log():find("error: gave up after 5 s: local etcd is running, but cluster %x+ has no quorum yet\n"), run:log())

@@ -189,7 +189,7 @@ describe("a marker", function()
 		w:list { "a", "b", "c", "d" }
 		w:boot "d"
 		w:converge "a b c d"
-		w.machines.d.run:says "the marker is not confirmed: the marker names cluster 1234"
+		w.machines.d.run:says "cannot confirm the marker: the marker names cluster 1234"
 		assert.same(m, kept(w))
 
 		m.confirmed = true
@@ -201,7 +201,7 @@ describe("a marker", function()
 		assert.equal("a b c d", w:members("a").names)
 		code, run = beside(w, "a", "finish")
 		assert.equal(0, code)
-		assert.truthy(run:log():find("the marker is not confirmed", 1, true))
+		assert.truthy(run:log():find("cannot confirm the marker", 1, true))
 		assert.same(m, kept(w))
 		w:stop "b"
 		w:boot "b"

@@ -47,7 +47,7 @@ describe("names", function()
 	it("N1 intact data that is listed by a name which leads here keeps it, at every restart", function(w)
 		local wraps = founded(w)
 		w:stop "c"
-		for _, why in ipairs { ", which has quorum", "whose members list it" } do -- the second start is a quick one
+		for _, why in ipairs { ", which has quorum", "confirmed by its member list" } do -- the second start is a quick one
 			local run = w:boot("c", { wrap = wraps.c })
 			world.wait(function() return w:health "c" end, 30, "c is back")
 			assert.is_falsy(run:log():find("peer URL changed", 1, true), run:log())
@@ -70,7 +70,7 @@ describe("names", function()
 		founded(w)
 		w:stop "c"
 		local run = w:boot("c", { wrap = hosts(w, "a b c", { c = "" }).c })
-		run:says("starts", 30)
+		run:says("info: starting ", 30)
 		assert.is_falsy(run:log():find("peer URL changed", 1, true), run:log())
 		still_by_name(w, "c")
 	end)
@@ -85,7 +85,7 @@ describe("names", function()
 		local finish = w:beside("c", "finish", { wrap = wraps.c, etcd = etcd, "--timeout", "20" })
 		assert.equal(0, finish:exit(60), finish:log())
 		w:stop "c"
-		w:boot("c", { wrap = wraps.c, etcd = etcd }):says("whose members list it", 30) -- without a look at the provider
+		w:boot("c", { wrap = wraps.c, etcd = etcd }):says("confirmed by its member list", 30) -- without a look at the provider
 		w:must_work "c"
 		assert.equal(w:peer "c", w:env("c").ETCD_LISTEN_PEER_URLS)
 	end)
@@ -126,8 +126,8 @@ describe("names", function()
 	it("N3 a member is where its name leads, and where it leads nowhere it may be anywhere", function(w)
 		local wraps = third(w)
 		kept(w, wraps.d)
-		kept(w, hosts(w, "a b c d", { c = "" }).d, "an unmatched instance may be this member\netcd-bootstrap: info: waits for c: ")
-		kept(w, hosts(w, "a b c d", { c = "192.0.2.1" }).d, "an unmatched instance may be this member\netcd-bootstrap: info: waits for c: ")
+		kept(w, hosts(w, "a b c d", { c = "" }).d, "an unmatched instance may be this member\netcd-bootstrap: info: waiting for c: ")
+		kept(w, hosts(w, "a b c d", { c = "192.0.2.1" }).d, "an unmatched instance may be this member\netcd-bootstrap: info: waiting for c: ")
 		w:list { "a", "b", "d", desired = 3 }
 		w:boot("d", { wrap = wraps.d })
 		w:converge "a b d"
@@ -139,7 +139,7 @@ describe("names", function()
 		for _, name in ipairs { "a", "b", "c" } do table.insert(lines, w:address(name) .. " all.test") end
 		assert(cluster.change(w:client "a", "/v3/cluster/member/update",
 			{ ID = w:members("a").by.a.id, peerURLs = json.list { "http://all.test:2380" } }))
-		kept(w, w:hosts("d", lines), "an unmatched instance may be this member\netcd-bootstrap: info: waits for c: ")
+		kept(w, w:hosts("d", lines), "an unmatched instance may be this member\netcd-bootstrap: info: waiting for c: ")
 	end)
 
 	it("a resolver that hangs holds up nothing but what asks it, and is named", function(w)

@@ -163,13 +163,13 @@ describe("recover", function()
 		w:kill "d"
 		assert.matches("b is further ahead %(commit index.*%[survivors%]", (recover(w, "a", 4, { "--yes" })))
 		w:stop "b"
-		w:boot("b"):says "starts etcd"
+		w:boot("b"):says "info: starting etcd"
 		world.wait(function() return datadir.read(datadir.at(w:machine("b").data)).locked end, 20, "b runs")
 		assert.matches("stop its service", (recover(w, "b", 4, { "--yes" })))
 		assert.matches("b is further ahead", (recover(w, "a", 4, { "--yes" })))
 		assert.same({ "member" }, fs.list(w:machine("a").data))
 		w:stop "b"
-		w:boot("a"):says "starts etcd"
+		w:boot("a"):says "info: starting etcd"
 		recover(w, "b", 0, { "--yes" })
 		w:wipe "c"
 		w:boot_all "b c"

@@ -247,9 +247,9 @@ describe("refusing", function()
 		local code, run = w:ends("a", { "--timeout", "1.5", etcd = { data_dir = "\"/proc/none/a\"" },
 			policy = { state_dir = ("%q"):format(w.root .. "/a.state") } })
 		assert.equal(1, code)
-		local _, times = run:log():gsub("error: claim failed: cannot make", "")
+		local _, times = run:log():gsub("error: claim failed: cannot create directory", "")
 		assert.equal(1, times)
-		assert.matches("gave up after 1.5 s: claim failed: cannot make [^\n]*\n*$", run:log())
+		assert.matches("gave up after 1.5 s: claim failed: cannot create directory [^\n]*\n*$", run:log())
 	end)
 
 	world.it("the last words say why etcd refused the last change: a user without a role", function(w)
@@ -338,7 +338,7 @@ describe("refusing", function()
 		w:founded "a b c"
 		w:stop "c"
 		w:boot("c", { env = { ETCD_FORCE_NEW_CLUSTER = "true" } })
-		w.machines.c.run:says "starts etcd"
+		w.machines.c.run:says "info: starting etcd"
 		assert.matches("warn: overriding ETCD_FORCE_NEW_CLUSTER from the environment", w.machines.c.run:log())
 		w:must_put("c", "k", "v")
 		w:must_get("a", "k", "v")

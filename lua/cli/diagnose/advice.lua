@@ -23,7 +23,7 @@ local function about_quorum(f, lost)
 	local silent = quiet(f, lost)
 	local needs = "a majority of its voters"
 	if n > 0 then needs = ("%d of its %s"):format(facts.majority(n), plans.count(n, "voter")) end
-	local text = ("cluster %s needs %s: start them on their data"):format(plans.hex(lost.id), needs)
+	local text = ("cluster %s needs %s: start etcd on them"):format(plans.hex(lost.id), needs)
 	return text .. (silent[1] and "; unreachable: " .. table.concat(silent, ", ") or "")
 		.. "; no restore is needed while a majority still has its data"
 end

@@ -111,10 +111,10 @@ end
 local function tell_plan(lines, d)
 	local plan = d.turn.plan
 	local row = plan.row and ("row %d of the decision table"):format(plan.row) or "custom policy rule"
-	table.insert(lines, ("run would now (%s):"):format(row))
+	table.insert(lines, ("next step of run (%s):"):format(row))
 	for _, text in ipairs(report.telling(d.turn)) do table.insert(lines, "  " .. text) end
 	if not d.after then return end
-	table.insert(lines, "finish would now:")
+	table.insert(lines, "next step of finish:")
 	for _, text in ipairs(report.telling { plan = d.after }) do table.insert(lines, "  " .. text) end
 end
 

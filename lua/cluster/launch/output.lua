@@ -190,7 +190,7 @@ function output.write(config, specs, o)
 	local changed, shown = changes(list)
 	local fine
 	fine, why, code = files.replace(changed, o.journal, function()
-		for _, one in ipairs(changed) do log.info(("output %s is written"):format(one.path)) end
+		for _, one in ipairs(changed) do log.info(("wrote output %s"):format(one.path)) end
 		return write_stdout(shown)
 	end)
 	if not fine and not serve(changed, shown, o) then return nil, why, code end

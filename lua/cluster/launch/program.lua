@@ -369,7 +369,7 @@ function program.become(argv, env, start)
 	leave_proxies_out(argv, env)
 	farewell.wait()
 	if start then return start(argv, env) end -- logs the command itself: during an upgrade it picks another binary
-	log.info("starts " .. table.concat(argv, " "))
+	log.info("starting " .. table.concat(argv, " "))
 	while true do
 		local started, why, code = proc.exec(argv, env)
 		if code ~= "cancelled" then return started, why end

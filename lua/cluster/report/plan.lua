@@ -46,7 +46,7 @@ function report.telling(turn)
 	local plan = turn.plan
 	local lines = { ("%s: %s"):format(plan.action, report.one_line(plan.reason)) }
 	for _, one in ipairs(plan.waiting_for or {}) do
-		lines[#lines + 1] = ("waits for %s: %s"):format(report.one_line(one.instance), report.one_line(one.why))
+		lines[#lines + 1] = ("waiting for %s: %s"):format(report.one_line(one.instance), report.one_line(one.why))
 	end
 	if turn.refusal then lines[#lines + 1] = report.refusal(turn.refusal) end
 	return lines

@@ -44,7 +44,7 @@ function bootstrap.only_learners(f)
 	for _, probe in pairs(f.probes) do
 		if probe.verdict == "learner" then
 			return plan.wait(("a learner of cluster %s responds, but no voter does"):format(plan.hex(probe.cluster_id)),
-				{ advice = "start the voters of that cluster on their data" })
+				{ advice = "start etcd on the voters of that cluster" })
 		end
 	end
 end

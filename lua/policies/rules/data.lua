@@ -52,7 +52,7 @@ function data.damaged(f)
 	return plan.of("fail", ("the data in %s is damaged: %s; if the other members have quorum, move it away and this node "
 		.. "will rejoin; otherwise run etcd-bootstrap diagnose"):format(dir.path, dir.why), {
 			advice = ("move %s/member away (do not delete it); this node rejoins if the other members have quorum; otherwise "
-				.. "restore the cluster from another member or a backup"):format(dir.path),
+				.. "run recover on another member or restore a backup"):format(dir.path),
 		})
 end
 
@@ -152,7 +152,7 @@ function data.intact(f)
 		if member and f.electing and not f.me.uncovered and facts.address_changed(f, member) then
 			return plan.wait "this node's peer URL changed; waiting for a leader election before updating it"
 		elseif member then
-			return plan.of("start", identity(dir) .. ", whose members list it")
+			return plan.of("start", identity(dir) .. ", confirmed by its member list")
 		end
 	end
 	return plan.of("start", identity(dir) .. "; starting without confirmation from other members")

@@ -103,7 +103,9 @@ end
 -- Returns the event that ends this state after a reconcile pass, or nil.
 local function outcome(node, turn)
 	local stale = stale_hidden_data(node, turn.facts)
-	if node.leave_requested and (stale or turn.action == "aside") then return "retired", "leave had requested it" end
+	if node.leave_requested and (stale or turn.action == "aside") then
+		return "retired", "an operator ran etcd-bootstrap leave"
+	end
 	local retired = (stale or node.removed) and retirement_reason(node, turn.facts)
 	if retired and termination.returned(node, turn.facts) then
 		node.removed = nil -- the provider's list may lag behind its notice

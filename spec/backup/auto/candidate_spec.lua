@@ -39,9 +39,9 @@ describe("the backup for an automatic restore", function()
 
 	local NEXT = "the next newest is a-00000000000000000001-"
 	for what, case in pairs {
-		["clusters are unrelated"] = { "one line", { { "a" }, { "b" } } },
-		["a cluster was restored twice"] = { "one line", { { "a" }, { "b", from = "a" }, { "c", from = "a" } } },
-		["the old cluster lived on"] = { "one line", { { "a" }, { "b", from = "a" }, { "a" }, { "b", from = "a" } } },
+		["clusters are unrelated"] = { "not restored from one another", { { "a" }, { "b" } } },
+		["a cluster was restored twice"] = { "not restored from one another", { { "a" }, { "b", from = "a" }, { "c", from = "a" } } },
+		["the old cluster lived on"] = { "not restored from one another", { { "a" }, { "b", from = "a" }, { "a" }, { "b", from = "a" } } },
 		["the revision went down"] = { "higher revision", { { "a", revision = 9 }, { "a" } } },
 		["the node knows a newer one"] = { "knows of a newer", { { "a" } }, { cluster_id = "a", taken = 9999 } },
 		["the snapshot is missing"] = { NEXT, { { "a" }, { "a", lacks = "db" } } },

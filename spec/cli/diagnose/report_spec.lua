@@ -39,7 +39,7 @@ pause    no
 
 ]] .. overview.text(build.facts("a", "abc")) .. [[
 
-run would now (row 19 of the decision table):
+next step of run (row 19 of the decision table):
   wait: b is silent
 
 what to do:
@@ -58,7 +58,7 @@ what to do:
 		local d = found({ after = { action = "promote", reason = "this member is a learner" }, asides = 2 },
 			{ data_dir = { claim = { kind = "join", cluster_id = "255", member_id = "10" }, locked = true } })
 		d.facts.journal = { asked_remove = { { member_id = "11", cluster_id = "255" } }, asides = { { path = "/d/member.aside-1" } }, clusters = { "254" } }
-		says(d, "finish would now:\n  promote: this member is a learner\n", [[
+		says(d, "next step of finish:\n  promote: this member is a learner\n", [[
 data     /d: empty, in use
 claim    join, as member a of cluster ff
 asides   2 (old data directories; the limit is 10)

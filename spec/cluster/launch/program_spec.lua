@@ -79,8 +79,8 @@ describe("program", function()
 		proc.exec = function() return nil, "noted" end
 		local function lines(argv) return scratch.logged(program.become, argv, { ETCD_NAME = "a" }) end
 		assert.same({ "warn: ETCD_LOG_LEVEL is set in the environment, but etcd reads only /f; set it in etcd.extra",
-			"info: starts etcd --config-file /f" }, lines { "etcd", "--config-file", "/f" })
-		assert.same({ "info: starts etcd" }, lines { "etcd" })
+			"info: starting etcd --config-file /f" }, lines { "etcd", "--config-file", "/f" })
+		assert.same({ "info: starting etcd" }, lines { "etcd" })
 		inherited = { ETCD_NAME = "z" }
 		assert.matches("^warn: overriding ETCD_NAME from the environment", lines { "etcd" }[1])
 		proc.exec = exec
