@@ -56,3 +56,11 @@ describe("docs/reference/lua-api.md", function()
 		end)
 	end
 end)
+
+describe("the sdk.aws section", function()
+	it("lists exactly the functions of aws.s3", function()
+		local listed = {}
+		for name in PAGE:gmatch "`s3%.(%l+)" do listed[name] = true end
+		assert.same(sorted((require "sdk.aws.s3")), sorted(listed))
+	end)
+end)

@@ -81,7 +81,7 @@ cloud.describe(TEMPLATE, function(it)
 		assert.is_truthy(boot_script(w, c, 3):find("cfn-signal --exit-code 3", 1, true))
 	end)
 
-	it("its unit is the manual's", function(w, c)
+	it("its unit is the example unit", function(w, c)
 		deploy(c)
 		boot_script(w, c)
 		local text = world.read(w.root .. "/etc/systemd/system/etcd.service")
@@ -113,7 +113,7 @@ cloud.describe(TEMPLATE, function(it)
 end)
 
 cloud.describe(SUPERVISED, function(it)
-	it("its machines start the manual's unit, and signal when the next may be replaced", function(w, c)
+	it("its machines start the example unit, and signal when the next may be replaced", function(w, c)
 		deploy(c, SUPERVISED)
 		local finish = ("etcd-bootstrap finish --gate --timeout 600 %s/etc/etcd-bootstrap.lua\n"):format(w.root)
 		assert.equal("systemctl daemon-reload\nsystemctl enable --now etcd\n" .. finish

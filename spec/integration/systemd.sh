@@ -33,8 +33,8 @@ unshare --mount --pid --fork --cgroup --uts true 2>/dev/null || cannot "no right
 mkdir -p "$dir/cgroup" "$dir/run/lock" "$dir/var/lib" "$dir/usr/local/bin"
 mount -t cgroup2 cgroup2 "$dir/cgroup" 2>/dev/null || cannot "no cgroup2"
 here=$dir/cgroup$(sed -n 's/^0:://p' /proc/self/cgroup)
-group=$here/etcd-bootstrap-$$
-mkdir "$group" 2>/dev/null || cannot "no rights to make a cgroup"
+group=$(mktemp -d "$here/etcd-bootstrap-XXXXXX" 2>/dev/null) || cannot "no rights to make a cgroup"
+chmod 0755 "$group"
 # shellcheck disable=SC2317 # the trap calls it
 leave() {
 	kill -KILL "$(cat "$dir/pid" 2>/dev/null)" 2>/dev/null || true

@@ -2,7 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
 local kept = require "spec.integration.kept"
-local proc = require "core.proc"
+local systemd = require "spec.integration.systemd"
 local world = require "spec.integration.world"
 
 local PACKAGED = "tools/packaging/etcd-bootstrap.service"
@@ -22,16 +22,11 @@ local function machine(w, unit)
 	world.succeed("mkdir", "-p", dir .. "/units/etcd.service.d")
 	world.write(dir .. "/units/etcd.service", world.read(unit or PACKAGED))
 	local etcd = world.succeed("sh", "-c", "command -v " .. world.etcd):gsub("%s+$", "")
-	local run = w:process("a", { "spec/integration/systemd.sh", dir, world.binary, etcd })
+	local enter, run = systemd.boot(w, "a", etcd)
 	world.write(dir .. "/units/etcd.service.d/test.conf", DROP_IN:format(run.err))
 
-	local function systemctl(...)
-		return assert(proc.run { "nsenter", "-t", (world.read(dir .. "/pid"):gsub("%s", "")), "-m", "-p", "-r", "systemctl", timeout = 20, ... })
-	end
-	world.wait(function()
-		if run.done and run.done.status == 125 then pending(run:log():match "[^\n]+") end
-		return world.read(dir .. "/pid") and systemctl("is-active", "basic.target").status == 0
-	end, 30, "systemd is there")
+	local function systemctl(...) return enter("systemctl", ...) end
+	assert.equal(0, systemctl("daemon-reload").status)
 	return systemctl, function(more)
 		world.write(dir .. "/etc/etcd-bootstrap.lua", ([[return {
 			discover = static { { id = "a", address = %q }, self = "a" }, output = { ["/run/etcd/etcd.env"] = "env" },

@@ -28,9 +28,24 @@ describe("modules --luarc", function()
 	end)
 end)
 
-describe("the unit that is installed", function()
-	it("is the one of the manual", function()
-		assert.equal(read "docs/manual.md":match "```ini\n(.-)```", read "examples/etcd.service")
+describe("the example units", function()
+	it("pass systemd-analyze verify", function()
+		local tool = proc.run { "systemd-analyze", "--version", timeout = 20 }
+		if not tool or tool.status ~= 0 then pending "no systemd-analyze here" end
+		local here = scratch.new()
+		finally(function() here:remove() end)
+		for _, path in ipairs { "examples/etcd.service", "examples/etcd-supervised.service" } do
+			local text = read(path):gsub("(Exec%w+=)%S+", "%1/bin/true")
+			local result = assert(proc.run { "systemd-analyze", "verify", here:write("etcd.service", text), timeout = 60 })
+			assert.same({ 0, "" }, { result.status, result.stderr })
+		end
+	end)
+
+	it("start run, etcd and finish in that order, as the guide shows", function()
+		local unit, order = read "examples/etcd.service", {}
+		for key, command in unit:gmatch "\n(Exec%w+)=%S+/(%S+ ?%l*)" do table.insert(order, key .. " " .. command) end
+		assert.same({ "ExecStartPre etcd-bootstrap run", "ExecStart etcd", "ExecStartPost etcd-bootstrap finish" }, order)
+		assert.matches(read "docs/guides/without-supervisor.md":match "```ini\n(.-)```", unit, 1, true)
 	end)
 end)
 
