@@ -55,7 +55,7 @@ local function follow(w, names)
 end
 
 describe("a backup", function()
-	world.it("K10 brings a lost cluster back on new machines, as the manual says, and no old disk comes back", function(w)
+	world.it("K10 brings a lost cluster back on new machines, as the runbook says, and no old disk comes back", function(w)
 		kept(w)
 		w.policy.marker = ("file { path = %q }"):format(w.root .. "/marker.json")
 		local id = w:founded "a b c"
