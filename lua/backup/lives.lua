@@ -39,6 +39,14 @@ end
 -- Retrying does not help with these errors, so the backup counts as one that records no life.
 local PERMANENT = { parse = true, usage = true, missing = true, denied = true }
 
+-- A stored list omits backups that were copied into the store later. Those of an earlier life sort first.
+local function is_list_complete(store, older, last, life)
+	for _, backup in ipairs(older) do
+		if not last[backup.name] then return (metadata.read(store, backup) or {}).life == life end
+	end
+	return true
+end
+
 ---(waits) Returns the names of the backups that may be the last of an earlier life. Each backup stores this list,
 ---because pruning deletes the neighbours that show where a life ended.
 ---@param store BackupStore
@@ -52,7 +60,7 @@ function lives.last_backups(store, older, current)
 		if backup.revision > (older[i + 1] or current).revision then last[backup.name] = true end
 	end
 	-- Earlier releases record no life. The newest of a run of such backups is kept unless one life surrounds the run.
-	local life, unknown = current.life, {}
+	local life, unknown, read_all = current.life, {}, false
 	for i = #older, 1, -1 do
 		local name = older[i].name
 		local meta, message, code = metadata.read(store, older[i])
@@ -61,7 +69,10 @@ function lives.last_backups(store, older, current)
 			if meta.life ~= life then last[name], last[unknown.valid or name], last[unknown.any or name] = true, true, true end
 			life, unknown = meta.life, {}
 			for _, inherited in ipairs(meta.protected or {}) do last[inherited] = exists[inherited] end
-			if meta.protected and life == current.life then break end
+			if meta.protected and life == current.life and not read_all then
+				if is_list_complete(store, older, last, life) then break end
+				read_all = true
+			end
 		else
 			unknown.any, unknown.valid = unknown.any or name, unknown.valid or meta and name or nil
 		end

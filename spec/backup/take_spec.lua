@@ -122,6 +122,17 @@ describe("a backup", function()
 		end)
 	end
 
+	for history, left in pairs { ["21"] = "21 64", ["10* 21*"] = "21 64", ["10 lost 21"] = "10 21 64" } do
+		it("keeps the last of each life that is copied back into the store: " .. history, function()
+			play(history)
+			local moved = {}
+			for name, text in pairs(to.files) do moved[name], to.files[name] = text, nil end
+			assert.equal("62", play "lost 61 62")
+			for name, text in pairs(moved) do to.files[name] = text end
+			assert.equal(left, play "63 64")
+		end)
+	end
+
 	it("prunes nothing while metadata cannot be read, and catches up afterwards", function()
 		local get = to.get
 		play "21 lost"
