@@ -11,7 +11,7 @@ local lineage = {}
 ---@field cluster_id Id  of the new cluster
 ---@field from string  a backup name, or the hexadecimal ID of the previous cluster
 ---@field at integer  Unix time of the restore
----@field members Id[]?  the initial members, after an automatic restore
+---@field members Id[]?  the initial members, if one of them must take a backup at once
 
 ---@param state table  an open state directory
 ---@param origin Origin

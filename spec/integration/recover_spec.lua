@@ -116,6 +116,31 @@ describe("recover", function()
 			world.read(("%s/backups/%s.json"):format(w.root, backup:stdout():match "[%w-]+")))
 	end)
 
+	world.it("is followed by a backup that an automatic restore can use, without a supervisor", function(w)
+		local store = w.root .. "/backups"
+		local function await_backup(id)
+			world.wait(function()
+				local finish = kept.child(w, "a")
+				return table.concat(assert(fs.list(store)), " "):find(etcd.hex(id) .. "%S+%.json%f[ \0]")
+					and (not finish or (world.read(("/proc/%d/environ"):format(finish)) or "") == "")
+			end, 20, "finish has backed up the new cluster and exited")
+		end
+		hurry(w)
+		w.policy.backup = ('{ to = directory { path = %q }, restore = "auto" }'):format(store)
+		w:founded "a"
+		assert.equal(0, w:beside("a", "backup"):exit())
+		w:must_put("a", "after the backup", "v")
+		w:stop "a"
+		recover(w, "a", 0, { "--yes" })
+		w:boot "a"
+		await_backup(w:converge "a")
+		w:stop "a"
+		w:wipe "a"
+		w:boot "a"
+		await_backup(w:converge "a")
+		w:must_get("a", "after the backup", "v")
+	end)
+
 	world.it("works as root beside an unprivileged supervisor, with mutual TLS and authentication", function(w)
 		if proc.uid() ~= 0 then pending "requires root" end
 		hurry(w)

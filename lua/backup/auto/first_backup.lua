@@ -1,5 +1,5 @@
--- Backs up an automatically restored cluster as soon as it has quorum. Until then, a second loss would select the same
--- backup, and on the same nodes the same cluster ID.
+-- Backs up an automatically restored or a recovered cluster as soon as it has quorum. Until then, a second loss would
+-- select the old backup, and on the same nodes the same cluster ID.
 -- SPDX-License-Identifier: MIT
 local backup = require "backup.take"
 local backups = require "cluster.backups"

@@ -106,6 +106,15 @@ local function take_marker(run, f, allowed)
 	return true
 end
 
+-- Only this node knows which cluster the new one continues. An automatic restore needs a backup that records it.
+local function record_origin(run, f, allowed)
+	local origin = { cluster_id = allowed.cluster_id, from = etcd.hex(f.data_dir.cluster_id), at = f.now }
+	if run.policy.backup and run.policy.backup.restore == "auto" then
+		origin.members = select(2, etcd.identify(members(f), allowed.token))
+	end
+	return lineage.record(run.state, origin)
+end
+
 ---(waits) Updates the marker, moves the old data aside and installs the staged data.
 ---@param run Run
 ---@param f Facts
@@ -116,9 +125,7 @@ function rebuild.install(run, f, permit)
 	local id = assert(allowed.cluster_id)
 	if not staging.exists(run.place, id) then return nil, "this node's address changed during the recovery; retry" end
 	local ok, message = take_marker(run, f, allowed)
-	if ok then
-		ok, message = lineage.record(run.state, { cluster_id = id, from = etcd.hex(f.data_dir.cluster_id), at = f.now })
-	end
+	if ok then ok, message = record_origin(run, f, allowed) end
 	if ok then ok, message = replace_data(run, f, id, "recovered as cluster " .. etcd.hex(id)) end
 	return ok and id, message
 end
