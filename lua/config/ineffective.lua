@@ -105,8 +105,11 @@ function ineffective.find(policy, given)
 	end
 	local obstacle = policy.found == "refused" and 'found = "refused"' or policy.rebootstrap and "rebootstrap = true"
 		or etcd.data_dir == false and "etcd.data_dir = false"
-	if obstacle and policy.backup and policy.backup.restore == "auto" then
+	local restores = policy.backup and policy.backup.restore == "auto"
+	if restores and obstacle then
 		warn('backup.restore = "auto" has no effect with %s; remove one of the two', obstacle)
+	elseif restores and policy.backup.encrypt and not policy.backup.decrypt then
+		warn 'backup.restore = "auto" cannot restore encrypted backups; set backup.decrypt'
 	end
 	check_outputs(policy, warn)
 	return warnings, plaintext[1] and table.concat(plaintext, "; ")

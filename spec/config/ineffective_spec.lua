@@ -28,6 +28,7 @@ describe("a setting without effect", function()
 		{ "etcd.image", 'image = "etcd"' },
 		{ "upgrade .* backup", "", 'upgrade = { from = "/old/etcd" }' },
 		{ "keep.house", "", 'keep = { house = false }, backup = { to = directory { path = "/backups" } }' },
+		{ "backup.decrypt", "", 'backup = { to = directory { path = "/backups" }, restore = "auto", encrypt = { "cat" } }' },
 		{ "reload", "", 'output = { ["-"] = { reload = { "true" } } }' },
 		{ "%./e.yml and e.yml are the same file", "", 'output = { ["./e.yml"] = "yaml", ["e.yml"] = "json" }' },
 		{ "etcd.data_dir .* relative", "", 'output = { e = "env" }' },
