@@ -3,6 +3,7 @@
 local json = require "core.json"
 local keys = require "sdk.aws.identity.keys"
 local proc = require "core.proc"
+local textfile = require "util.textfile"
 
 local process = {}
 
@@ -61,11 +62,12 @@ function process.get(command, source)
 	result, why, code = proc.run(words)
 	if not result then return nil, ("credentials from %s: %s"):format(what, why), code end
 	if result.status ~= 0 then return nil, ("credentials from %s: %s"):format(what, ending(result)), "spawn" end
-	local t = json.decode(result.stdout)
+	local output = textfile.normalize(result.stdout, what) or result.stdout
+	local t = json.decode(output)
 	if type(t) == "table" and t.Version ~= 1 then
 		return nil, ("credentials from %s: the output must have \"Version\": 1"):format(what), "parse"
 	end
-	return keys.decode(what, result.stdout)
+	return keys.decode(what, output)
 end
 
 return process

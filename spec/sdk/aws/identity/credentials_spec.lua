@@ -273,6 +273,14 @@ describe("sdk.aws.identity.credentials", function()
 				assert.same({ "t", 4070908800 }, { keys.token, keys.expires })
 			end)
 
+			local OUTPUT = '{"Version":1,"AccessKeyId":"AKX","SecretAccessKey":"secret-of-AKX"}\r\n'
+			for name, bytes in pairs { ["UTF-8"] = "\xEF\xBB\xBF" .. OUTPUT, ["UTF-16"] = "\xFF\xFE" .. OUTPUT:gsub(".", "%0\0") } do
+				it("may start with the byte order mark of " .. name, function()
+					program("#!/bin/sh\ncat " .. here:write("keys.json", bytes))
+					gives("AKX", "credential_process")
+				end)
+			end
+
 			local broken = {
 				{ "#!/bin/sh\necho no luck >&2; exit 3", "spawn", "status 3: no luck" },
 				{ "#!/bin/sh\necho '{\"Version\":2,\"AccessKeyId\":\"secret-of\"}'", "parse", "must have \"Version\": 1" },
