@@ -41,7 +41,7 @@ local function find_keys(text)
 	end
 	-- Knot allows a section to repeat, whereas in YAML the last one would replace the others.
 	for section in ("\n" .. text):gsub("\n%f[%a]", "\n\0"):gmatch "\0key:([^\0]*)" do
-		local entries = yaml.decode(section)
+		local entries = yaml.decode((section:gsub("(%sid: +)([%w._-]+)%f[%s\0]", '%1"%2"'))) -- 2026 is a name, too
 		for _, entry in ipairs(type(entries) == "table" and entries or { {} }) do
 			entry = type(entry) == "table" and entry or {}
 			table.insert(keys, { name = entry.id, algorithm = entry.algorithm, secret = entry.secret })

@@ -33,6 +33,12 @@ describe("a TSIG key file", function()
 		end)
 	end
 
+	it("keeps a Knot key name that YAML would read as a number or null", function()
+		for _, name in ipairs { "20260101", "007", "2026.10", "null" } do
+			assert.equal(name, assert(key_file.parse((FORMATS["keymgr -t"]:gsub("ddns", name)))).name)
+		end
+	end)
+
 	it("is refused with two keys in one Knot section", function()
 		assert.matches("2 TSIG keys", select(2, key_file.parse("key:\n" .. ENTRY .. ENTRY)), nil)
 	end)
