@@ -105,11 +105,10 @@ describe("the coordinator lease", function()
 	end)
 
 	it("is taken by another machine only after it was free for long", function()
-		kept.facts.cluster.leader = "102"
+		kept.facts.cluster.leader, kept.seat.seconds, kept.policy.keep.interval = "102", 3600, 0.001
 		assert.equal("look look look", sit(3))
-		local last = task.now() + 10
-		while did[#did] ~= "take" and task.now() < last do sit(#did + 1) end
-		assert.equal("take", did[#did])
+		kept.seat.free_since, did = kept.seat.free_since - 2 * 3600, {}
+		assert.equal("look take", sit(2))
 	end)
 
 	it("is nobody's whose etcd is in no working cluster", function()
