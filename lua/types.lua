@@ -1053,6 +1053,12 @@ function fs.rename(from, to) end
 --- Puts bytes at the end of a file and fsyncs it; one that is missing is made, mode 0600.
 ---@return true|nil, string?, Code?
 function fs.append(path, data) end
+--- Copies standard input to a new file, 0600, and flushes it.  Blocks, so call it in a child process.
+---@return true|nil, string?, Code?
+function fs.from_stdin(path) end
+--- Copies a file to standard output, starting at `offset`.  Blocks, so call it in a child process.
+---@return true|nil, string?, Code?
+function fs.to_stdout(path, offset) end
 --- Removes a file (not a directory) and fsyncs its directory; missing is fine.
 ---@return true|nil, string?, Code?
 function fs.remove(path) end

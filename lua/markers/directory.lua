@@ -52,17 +52,8 @@ local function put(path, name, read)
 	local _ <close> = setmetatable({}, { __close = function() -- a cancelled task cannot wait
 		if not settled then subprocess.spawn { function() fs.remove(partial) end, stdout = "null" } end
 	end })
-	while ok and not settled do
-		local bytes
-		bytes, message, code = read()
-		if message then break end
-		if bytes then
-			ok, message, code = subprocess.call(path, fs.append, partial, bytes)
-		else
-			ok, message, code = subprocess.call(path, fs.rename, partial, path .. "/" .. name)
-			settled = ok
-		end
-	end
+	if ok then ok, message, code = store.write_file(partial, read) end
+	if ok then settled, message, code = subprocess.call(path, fs.rename, partial, path .. "/" .. name) end
 	if settled then return true end
 	settled = code ~= "timeout" and subprocess.call(path, fs.remove, partial)
 	return nil, message, code

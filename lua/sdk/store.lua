@@ -1,11 +1,8 @@
 -- sdk.store: building blocks for marker stores and backup stores.
 -- SPDX-License-Identifier: MIT
-local fork = require "util.fork"
-local fs = require "core.fs"
+local file_stream = require "util.file_stream"
 local marker_format = require "etcd.marker_format"
 local mounts = require "etcd.storage.mounts"
-
-local PART = 1 << 20 -- bytes
 
 ---@class sdk.store
 local store = {}
@@ -37,29 +34,12 @@ function store.not_mounted(location, mountinfo, fstab)
 	return dir and dir .. " is in /etc/fstab and is not mounted"
 end
 
--- The bytes are the second result because a recording stores the first.
-local function read_part(path, offset)
-	local file <close>, message = io.open(path, "rb")
-	if not file then return nil, "cannot read " .. message, select(3, fs.read(path, 0)) or "io" end
-	local position, bytes
-	position, message = file:seek("set", offset)
-	if position then bytes, message = file:read(PART) end
-	if message then return nil, ("cannot read %s: %s"):format(path, message), "io" end
-	return true, bytes
-end
+---Returns a reader of a file of any size. A child process reads it, so a hung mount only causes a timeout.
+---@type fun(path: string): Parts
+store.file_reader = file_stream.reader
 
----Returns a reader of a file of any size. Each read runs in a child process, so a hung mount only causes a timeout.
----@param path string
----@return Parts
-function store.file_reader(path)
-	local offset, ended = 0, false
-	return function()
-		if ended then return nil end
-		local ok, result, code = fork.call(path, read_part, path, offset)
-		if not ok then return nil, result, code end
-		offset, ended = offset + PART, #(result or "") < PART
-		return result
-	end
-end
+---(waits) Creates a file with mode 0600 from a reader, also in a child process. A failure may leave a partial file.
+---@type fun(path: string, read: Parts): true?, string?, Code?
+store.write_file = file_stream.write
 
 return store

@@ -57,8 +57,9 @@ describe("a directory for backups", function()
 	it("is not waited for where its disk stops to answer in the middle of a backup", function()
 		local hurried = setmetatable({ within = function(_, ...) return task.within(0.2, ...) end }, { __index = task })
 		local hangs = fresh("markers.directory", {
-			["sdk.subprocess"] = fresh("sdk.subprocess", { ["util.fork"] = fresh("util.fork", { ["util.task"] = hurried }) }),
-			fs = setmetatable({ append = function() io.open(here:path "hangs") end }, { __index = fs }),
+			["sdk.store"] = fresh("sdk.store", { ["util.file_stream"] = fresh("util.file_stream", {
+				["util.task"] = hurried, ["core.fs"] = { from_stdin = function() io.open(here:path "hangs") end },
+			}) }),
 		})
 		os.execute("mkfifo " .. here:path "hangs")
 		store = hangs { path = here:path "b" }

@@ -46,6 +46,12 @@ bool disk_create(
 /* Put these bytes at the end of a file, which is made if missing, 0600. */
 bool disk_append(const char *path, const char *data, size_t n, struct trouble *t);
 
+/* Copy standard input to a new file, 0600, and flush it. */
+bool disk_from_stdin(const char *path, struct trouble *t);
+
+/* Copy a file to standard output, starting at offset. */
+bool disk_to_stdout(const char *path, off_t offset, struct trouble *t);
+
 /* Remove the temporary files that writers which were killed have left beside path. */
 bool disk_sweep(const char *path, struct trouble *t);
 

@@ -360,6 +360,28 @@ static int fs_append(lua_State *L)
 	return finish(L, "write", path, &t);
 }
 
+/* fs.from_stdin(path) -> true | nil, message, code   blocks; for a child process */
+static int fs_from_stdin(lua_State *L)
+{
+	const char *path = check_path(L, 1);
+	struct trouble t = { 0 };
+
+	no_effect(L, "fs.from_stdin");
+	disk_from_stdin(path, &t);
+	return finish(L, "write", path, &t);
+}
+
+/* fs.to_stdout(path, offset) -> true | nil, message, code   blocks; for a child process */
+static int fs_to_stdout(lua_State *L)
+{
+	const char *path = check_path(L, 1);
+	struct trouble t = { 0 };
+
+	no_effect(L, "fs.to_stdout");
+	disk_to_stdout(path, (off_t)luaL_checkinteger(L, 2), &t);
+	return finish(L, "read", path, &t);
+}
+
 /* fs.remove(path) -> true | nil, message, code */
 static int fs_remove(lua_State *L)
 {
@@ -541,6 +563,7 @@ int luaopen_core_fs(lua_State *L)
 		{ "create", fs_create },
 		{ "cwd", fs_cwd },
 		{ "fits", fs_fits },
+		{ "from_stdin", fs_from_stdin },
 		{ "list", fs_list },
 		{ "lock", fs_lock },
 		{ "locked", fs_locked },
@@ -551,6 +574,7 @@ int luaopen_core_fs(lua_State *L)
 		{ "rename", fs_rename },
 		{ "stat", fs_stat },
 		{ "sweep", fs_sweep },
+		{ "to_stdout", fs_to_stdout },
 		{ "write", fs_write },
 		{ NULL, NULL },
 	};

@@ -1,0 +1,137 @@
+-- Streams a file through a pipe to or from one child process, so that a hung mount only causes a timeout.
+-- SPDX-License-Identifier: MIT
+local fork = require "util.fork"
+local fs = require "core.fs"
+local pipe = require "core.pipe"
+local proc = require "core.proc"
+local task = require "util.task"
+
+local file_stream = {}
+
+local TIMEOUT = 10 -- seconds without progress
+local MAX_FLUSH_TIMEOUT = 300 -- seconds
+local MIB = 1 << 20
+
+local function stop(job)
+	local _ <close> = job.pipe
+	local _ <close> = job.child
+end
+
+local Job = { __close = stop, __gc = stop }
+
+local function start(path, direction, copy, offset)
+	local channel, name = pipe.open()
+	if not channel then return nil, name, "io" end
+	local command = { stdout = "null", stderr = "pipe", function()
+		local ok, message, code = copy(path, offset)
+		return ok and "" or error(code .. " " .. message, 0)
+	end }
+	command[direction] = name
+	local child, message, code = proc.spawn(command)
+	if not child then return nil, message, code end
+	return setmetatable({ path = path, pipe = channel, child = child }, Job)
+end
+
+local function await(job, seconds, f)
+	local ok, message, code = task.within(seconds, f, job)
+	if code ~= "timeout" then return ok, message, code end
+	return nil, (job.path:match "(.+)/" or job.path) .. " is unresponsive; check the mount and its server", code
+end
+
+local function exited(job)
+	local result, message, code = job.child:wait()
+	if not result then return nil, message, code end
+	if result.status == 0 then return true end
+	code, message = result.stderr:match "^(%l+) (cannot .*)"
+	return nil, message or ("the child process accessing %s failed: %s"):format(job.path,
+		result.signal and "killed by signal " .. result.signal or result.stderr), code or "io"
+end
+
+local function readable(job)
+	return job.pipe:wait "read"
+end
+
+-- This process holds both ends of the pipe, so a failed child causes no EPIPE.
+local function writable(job)
+	return task.race(function() return job.pipe:wait "write" end, function() return exited(job) end)
+end
+
+local function send(job, bytes)
+	local offset = 0
+	while true do
+		local ok, message, code
+		offset, message, code = job.pipe:write(bytes, offset)
+		if not offset or offset == #bytes then return offset, message, code end
+		ok, message, code = await(job, TIMEOUT, writable)
+		if not ok then return nil, message, code end
+	end
+end
+
+---(waits) Creates a file with mode 0600 from a reader, and flushes it. A failure may leave a partial file.
+---@param path string
+---@param read Parts
+---@return true?, string?, Code?
+function file_stream.write(path, read)
+	local job <close>, message, code = start(path, "stdin", fs.from_stdin)
+	if not job then return nil, message, code end
+	local size = 0
+	while true do
+		local bytes, sent
+		bytes, message, code = read(1) -- joining small parts would only cost time
+		if not bytes and not message then break end
+		if bytes then sent, message, code = send(job, bytes) end
+		if not sent then return nil, message, code end
+		size = size + sent
+	end
+	job.pipe:shutdown()
+	return await(job, math.min(TIMEOUT + size / MIB, MAX_FLUSH_TIMEOUT), exited)
+end
+
+-- Always waits first, so that a fast disk does not starve other tasks.
+local function receive(job)
+	local ok, message, code = await(job, TIMEOUT, readable)
+	if not ok then return nil, message, code end
+	local bytes
+	bytes, message, code = job.pipe:read()
+	if bytes or message then return bytes, message, code end
+	return nil, select(2, await(job, TIMEOUT, exited))
+end
+
+-- The bytes are the second result because a recording stores the first.
+local function read_head(path)
+	local file <close>, message = io.open(path, "rb")
+	if not file then return nil, "cannot read " .. message, select(3, fs.read(path, 0)) or "io" end
+	local bytes
+	bytes, message = file:read(MIB)
+	if message then return nil, ("cannot read %s: %s"):format(path, message), "io" end
+	return true, bytes
+end
+
+---Returns a reader of a file. The first part, up to 1 MiB, leaves no process running. If the reader is abandoned later,
+---its process ends when it is garbage collected.
+---@param path string
+---@return Parts
+function file_stream.reader(path)
+	local started, ended, job, message, code
+	return function()
+		if ended then return nil, message, code end
+		if not started then
+			local ok, result, head_code = fork.call(path, read_head, path)
+			if not ok then return nil, result, head_code end
+			started, ended = true, #(result or "") < MIB
+			return result
+		end
+		if not job then
+			job, message, code = start(path, "stdout", fs.to_stdout, MIB)
+			if not job then return nil, message, code end
+			job.pipe:shutdown()
+		end
+		local bytes
+		bytes, message, code = receive(job)
+		ended = not bytes
+		if ended then stop(job) end
+		return bytes, message, code
+	end
+end
+
+return file_stream
