@@ -353,11 +353,6 @@
 ---@field tls Tls?
 ---@field login table?         etcd/login.lua's
 
----@class Snapshot             of a member's database, being read; see etcd/snapshot.lua
----@field size integer         bytes, as far as it was read
----@field sha256 string?       of the whole, in hex, once it was read to its end
----@field read fun(self: Snapshot, least: integer?): string?, string?, Code?
-
 ---@class Notice               that a machine is about to end
 ---@field at number?           Unix time of the end; nil: it may never come, and the machine stays a member
 ---@field why string
@@ -763,11 +758,17 @@ function http.request(o) end
 --- A transfer whose body is read as it comes.  o as for request, but `timeout` is for the seconds in which nothing comes.
 ---@return Stream  to be closed; a <close> variable does it
 function http.open(o) end
+--- Like open, with HTTP/2: by prior knowledge for http, and for https if the server agrees.  Fails if libcurl lacks it.
+---@return Stream|nil, string?, Code?
+function http.open_http2(o) end
 ---@class Stream
 local Stream = {}
 --- (waits) What has come since, "" at the end, and the status of the response.
 ---@return string|nil bytes, integer|string status_or_message, Code?
 function Stream:read() end
+--- Returns the headers and trailers received so far, with lower-case names.
+---@return table<string,string>
+function Stream:headers() end
 function Stream:close() end
 --- While it is held, a request with keep = true uses the connection that an earlier one with keep left.  Where that has
 --- died meanwhile, the request is sent once more: keep is for what may be asked twice.

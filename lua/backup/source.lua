@@ -1,7 +1,7 @@
 -- Reads a snapshot back, from the store or a local file: decrypts, decompresses and verifies it as a stream.
 -- SPDX-License-Identifier: MIT
+local checksum = require "etcd.snapshot_checksum"
 local compression = require "backup.compression"
-local crypto = require "core.crypto"
 local filter = require "backup.filter"
 local fs = require "core.fs"
 local metadata = require "backup.metadata"
@@ -11,7 +11,6 @@ local stream = require "backup.stream"
 
 local source = {}
 
-local TRAILER = 32 -- bytes: etcd ends a snapshot with the SHA-256 of the database
 local BOLT_MAGIC = "\xed\xda\x0c\xed" -- at offset 16 of a database
 
 ---@class SnapshotSource
@@ -61,20 +60,17 @@ function source.file(path, settings)
 end
 
 local function check_snapshot(read, write)
-	local digest, tail = crypto.digest(), ""
+	local sum = checksum.new()
 	local ok, message, code = stream.drain(read, function(bytes)
-		tail = tail .. bytes
-		digest:add(tail:sub(1, -TRAILER - 1))
-		tail = tail:sub(-TRAILER)
+		sum:add(bytes)
 		if write then return write(bytes) end
 		return true
 	end)
-	if not ok or digest:value() == tail then return ok, message, code end
+	if not ok or sum:finish() then return ok, message, code end
 	return nil, "the SHA-256 checksum that ends an etcd snapshot is missing or wrong", "parse"
 end
 
 local function decompress(read, write)
-	read = stream.buffered(read)
 	local head, message, code = read()
 	if not head then return nil, message or "the file is empty", code or "parse" end
 	local first = stream.of(head)
@@ -90,10 +86,12 @@ end
 local function decode(from, read, write)
 	if not from.encrypted then return decompress(read, write) end
 	if from.decrypt then
-		return filter.run("backup.decrypt", from.decrypt, read, function(plain) return decompress(plain, write) end)
+		return filter.run("backup.decrypt", from.decrypt, read, function(plain)
+			return decompress(stream.buffered(plain), write)
+		end)
 	end
 	if write then return nil, "it is encrypted; set backup.decrypt in the policy", "usage" end
-	return stream.drain(stream.buffered(read))
+	return stream.drain(read)
 end
 
 local function mismatch(meta, totals)
@@ -110,7 +108,7 @@ end
 function source.read(from, write)
 	local measured, totals = stream.measured(from.open())
 	local read, _ <close> = progress.track(write and "restoring" or "verifying", from.size, measured)
-	local ok, message, code = decode(from, read, write)
+	local ok, message, code = decode(from, stream.buffered(read), write)
 	local damage = mismatch(from.metadata, totals) or code == "parse" and not totals.failure and message
 	if damage then return nil, ("%s is damaged: %s"):format(from.name, damage), "parse" end
 	if ok then return totals.sha256 end

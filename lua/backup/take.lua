@@ -38,9 +38,16 @@ local function encode(settings, read, consume)
 	return encrypt(read)
 end
 
+local function client_urls(cluster, id)
+	for _, member in ipairs(cluster.members) do
+		if member.id == id then return member.client_urls end
+	end
+end
+
 -- Returns the size and SHA-256 of the stored file.
-local function upload(settings, via, file, expected_size)
-	local source <close> = snapshot.open(via, via.endpoints[1])
+local function upload(settings, via, cluster, status, file)
+	local source <close> = snapshot.open(via, via.endpoints[1], client_urls(cluster, status.header.member_id))
+	local expected_size = tonumber(status.dbSize) or 0
 	local read, _ <close> = progress.track("backing up", expected_size, function(least) return source:read(least) end)
 	return encode(settings, read, function(encoded)
 		local totals = source --[[@as StreamTotals]]
@@ -96,7 +103,7 @@ local function take_from(settings, via, cluster, origin)
 	meta.restored_from = origin and origin.from
 	local name = backups.name(meta)
 	local stored, ok
-	stored, message, code = upload(settings, via, name .. ".db", tonumber(status.dbSize) or 0)
+	stored, message, code = upload(settings, via, cluster, status, name .. ".db")
 	if not stored then return nil, message, code end
 	meta.size, meta.sha256 = stored.size, stored.sha256
 	local expired, obstacle = plan_retention(settings, via, cluster, name, meta)

@@ -1,4 +1,4 @@
--- A snapshot as a member sends it: line after line, its own digest at the end.
+-- Snapshots over gRPC and through the gateway.
 -- SPDX-License-Identifier: MIT
 local crypto = require "core.crypto"
 local fresh = require "spec.support.fresh"
@@ -10,7 +10,7 @@ local WHOLE <const> = DATABASE .. crypto.sha256(DATABASE)
 local function line(bytes) return json.encode { result = { blob = crypto.base64(bytes) } } .. "\n" end
 
 describe("snapshot", function()
-	local opened, closed, login, answers
+	local opened, closed, login, answers, calls, replies, warnings
 
 	-- Each answer: a status and its pieces; the last piece may be a failure {message, code}.
 	local function stream(status, ...)
@@ -25,11 +25,22 @@ describe("snapshot", function()
 		}
 	end
 
+	local http = {}
+	function http.open(o)
+		opened[#opened + 1] = { o.method, o.url, o.headers.authorization }
+		return stream(table.unpack(table.remove(answers, 1)))
+	end
+	function http.open_http2(o)
+		local reply = table.remove(replies, 1)
+		if not reply then return nil, "libcurl was built without HTTP/2", "http" end
+		calls[#calls + 1] = { o.url, o.headers.authorization }
+		return rawset(stream(200, table.unpack(reply)), "headers", function() return reply.headers or {} end)
+	end
+
 	local snapshot = fresh("etcd.snapshot", {
-		["core.http"] = { open = function(o)
-			opened[#opened + 1] = { o.method, o.url, o.headers.authorization }
-			return stream(table.unpack(table.remove(answers, 1)))
-		end },
+		["etcd.snapshot_gateway"] = fresh("etcd.snapshot_gateway", { ["core.http"] = http }),
+		["etcd.snapshot_grpc"] = fresh("etcd.snapshot_grpc", { ["core.http"] = http }),
+		["core.log"] = { warn = function() warnings = warnings + 1 end },
 		["etcd.login"] = {
 			wanted = function(text) return text:find("user name is empty", 1, true) ~= nil end,
 			renew = function(l)
@@ -39,7 +50,7 @@ describe("snapshot", function()
 		},
 	})
 
-	before_each(function() opened, closed, login, answers = {}, 0, nil, {} end)
+	before_each(function() opened, closed, login, answers, calls, replies, warnings = {}, 0, nil, {}, {}, {}, 0 end)
 
 	-- All of it -> bytes, snapshot | nil, message, code
 	local function read(...)
@@ -95,6 +106,50 @@ describe("snapshot", function()
 		assert.same({ nil, "the snapshot from http://a: wrong password", "auth" }, { read(EMPTY) })
 		login = nil
 		assert.equal("http", select(3, read(EMPTY)))
+	end)
+
+	describe("over gRPC", function()
+		local function reply(bytes, status, message)
+			local frames = {
+				headers = { ["content-type"] = "application/grpc", ["grpc-status"] = status, ["grpc-message"] = message },
+			}
+			for i = 1, #bytes, 50 do
+				frames[#frames + 1] = string.pack(">Bs4", 0, string.pack("Bs1", 0x1a, bytes:sub(i, i + 49)))
+			end
+			return frames
+		end
+
+		it("logs in after a trailers-only refusal", function()
+			login, replies = { next = "token" }, { reply("", "3", "user%20name is empty"), reply(WHOLE, "0") }
+			local all, s = read()
+			assert.same({ WHOLE, crypto.hex(crypto.sha256(WHOLE)), 2 }, { all, s.sha256, closed })
+			assert.same({ "http://a/etcdserverpb.Maintenance/Snapshot", "token" }, calls[2])
+		end)
+
+		it("fails without a fallback unless the status and the checksum are right", function()
+			for _, case in ipairs {
+				{ reply(WHOLE), "http", "without a grpc-status" },
+				{ reply(WHOLE, "14", "stopped"), "http", "gRPC status 14: stopped" },
+				{ reply("", "13", "a%0Ab"), "http", "gRPC status 13: a b" },
+				{ reply("", "7", "permission denied"), "auth", "permission denied" },
+				{ reply("D" .. WHOLE:sub(2), "0"), "parse", "SHA-256" },
+				{ reply("", "0"), "parse", "SHA-256" },
+				{ { { "not trusted", "tls" } }, "tls", "not trusted" },
+			} do
+				replies = { case[1] }
+				local all, message, code = read()
+				assert.same({ nil, case[2], {} }, { all, code, opened })
+				assert.matches(case[3], message, 1, true)
+			end
+		end)
+
+		it("falls back with a warning if the server does not speak it", function()
+			replies = { { "Not Found" }, { { "connection lost", "http" } } }
+			for i = 1, 2 do
+				assert.equal(WHOLE, (read { 200, line(WHOLE) }))
+				assert.equal(i, warnings)
+			end
+		end)
 	end)
 
 	it("comes in parts as large as asked for", function()

@@ -301,10 +301,8 @@ static int http_request(lua_State *L)
 	return loop_wait(L, &r->op);
 }
 
-/* http.open{as http.request} -> Stream */
-static int http_open(lua_State *L)
+static int start_stream(lua_State *L, struct request *r)
 {
-	struct request *r = make_request(L, "http.open", STREAM);
 	int top = lua_gettop(L);
 
 	lua_createtable(L, top, 0); /* what is borrowed lives as long as the stream */
@@ -318,6 +316,25 @@ static int http_open(lua_State *L)
 		return luaL_error(L, "out of memory");
 	lua_settop(L, 2);
 	return 1;
+}
+
+/* http.open{as http.request} -> Stream */
+static int http_open(lua_State *L)
+{
+	return start_stream(L, make_request(L, "http.open", STREAM));
+}
+
+/* http.open_http2{as http.request} -> Stream | nil, message, code */
+static int http_open_http2(lua_State *L)
+{
+	struct request *r = make_request(L, "http.open_http2", STREAM);
+	bool plain = strncasecmp(option_text(L, 1, "url"), "http:", 5) == 0;
+	long version = plain ? CURL_HTTP_VERSION_2_PRIOR_KNOWLEDGE : CURL_HTTP_VERSION_2TLS;
+
+	if (curl_easy_setopt(r->transfer.easy, CURLOPT_HTTP_VERSION, version) == CURLE_OK)
+		return start_stream(L, r);
+	http_end(&r->transfer);
+	return fail(L, "http", "libcurl was built without HTTP/2");
 }
 
 static int push_part(lua_State *L, struct op *op)
@@ -344,6 +361,15 @@ static int stream_read(lua_State *L)
 	luaL_argcheck(L, r->transfer.easy, 1, "the stream is closed");
 	r->op.push = push_part;
 	return loop_wait(L, &r->op);
+}
+
+/* stream:headers() -> {name = value}   the headers and trailers received so far */
+static int stream_headers(lua_State *L)
+{
+	const struct request *r = luaL_checkudata(L, 1, STREAM);
+
+	push_headers(L, r->transfer.head.s);
+	return 1;
 }
 
 /* http.hold() -> Hold: the connections of requests with keep=true stay open for the next of them
@@ -381,11 +407,13 @@ int luaopen_core_http(lua_State *L)
 	};
 	static const luaL_Reg stream[] = {
 		{ "close", request_gc },
+		{ "headers", stream_headers },
 		{ "read", stream_read },
 		{ NULL, NULL },
 	};
 	static const luaL_Reg functions[] = { { "hold", http_keep }, { "lead", lead_to },
-		{ "open", http_open }, { "request", http_request }, { NULL, NULL } };
+		{ "open", http_open }, { "open_http2", http_open_http2 },
+		{ "request", http_request }, { NULL, NULL } };
 
 	new_type(L, REQUEST, meta, NULL);
 	new_type(L, STREAM, meta, stream);
