@@ -1054,12 +1054,6 @@ function fs.rename(from, to) end
 --- Puts bytes at the end of a file and fsyncs it; one that is missing is made, mode 0600.
 ---@return true|nil, string?, Code?
 function fs.append(path, data) end
---- Copies standard input to a new file, 0600, and flushes it.  Blocks, so call it in a child process.
----@return true|nil, string?, Code?
-function fs.from_stdin(path) end
---- Copies a file to standard output, starting at `offset`.  Blocks, so call it in a child process.
----@return true|nil, string?, Code?
-function fs.to_stdout(path, offset) end
 --- Removes a file (not a directory) and fsyncs its directory; missing is fine.
 ---@return true|nil, string?, Code?
 function fs.remove(path) end
@@ -1111,6 +1105,12 @@ local pipe = {}
 --- Creates a non-blocking pipe.  The second result is its path, for `stdin` or `stdout` of proc.spawn.
 ---@return Pipe|nil, string, Code?
 function pipe.open() end
+--- Copies standard input to a new file, 0600, and flushes it.  Blocks, so call it in a child process.
+---@return true|nil, string?, Code?
+function pipe.from_stdin(path) end
+--- Copies a file to standard output, starting at `offset`.  Blocks, so call it in a child process.
+---@return true|nil, string?, Code?
+function pipe.to_stdout(path, offset) end
 ---@class Pipe
 local Pipe = {}
 --- Returns the bytes that are ready, "" if there are none yet, and nil once every writer has closed.

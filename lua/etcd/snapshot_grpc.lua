@@ -30,6 +30,7 @@ function grpc.responded(stream)
 end
 
 -- A call that fails at once has its status in the headers; stream:headers() includes the trailers.
+---@return nil, string?, Code?
 local function check_status(headers)
 	local status = headers["grpc-status"]
 	if status == "0" then return nil end

@@ -19,6 +19,7 @@ end
 
 local Job = { __close = stop, __gc = stop }
 
+---@return table?, string?, Code?
 local function start(path, direction, copy, offset)
 	local channel, name = pipe.open()
 	if not channel then return nil, name, "io" end
@@ -57,7 +58,7 @@ local function writable(job)
 end
 
 local function send(job, bytes)
-	local offset = 0
+	local offset = 0 ---@type integer?
 	while true do
 		local ok, message, code
 		offset, message, code = job.pipe:write(bytes, offset)
@@ -72,7 +73,7 @@ end
 ---@param read Parts
 ---@return true?, string?, Code?
 function file_stream.write(path, read)
-	local job <close>, message, code = start(path, "stdin", fs.from_stdin)
+	local job <close>, message, code = start(path, "stdin", pipe.from_stdin)
 	if not job then return nil, message, code end
 	local size = 0
 	while true do
@@ -122,7 +123,7 @@ function file_stream.reader(path)
 			return result
 		end
 		if not job then
-			job, message, code = start(path, "stdout", fs.to_stdout, MIB)
+			job, message, code = start(path, "stdout", pipe.to_stdout, MIB)
 			if not job then return nil, message, code end
 			job.pipe:shutdown()
 		end

@@ -58,7 +58,8 @@ describe("a directory for backups", function()
 		local hurried = setmetatable({ within = function(_, ...) return task.within(0.2, ...) end }, { __index = task })
 		local hangs = fresh("markers.directory", {
 			["sdk.store"] = fresh("sdk.store", { ["util.file_stream"] = fresh("util.file_stream", {
-				["util.task"] = hurried, ["core.fs"] = { from_stdin = function() io.open(here:path "hangs") end },
+				["util.task"] = hurried,
+				["core.pipe"] = { open = require "core.pipe".open, from_stdin = function() io.open(here:path "hangs") end },
 			}) }),
 		})
 		os.execute("mkfifo " .. here:path "hangs")

@@ -2,6 +2,7 @@
  * reads keeps its descriptor in a userdata, which a Lua error cannot lose.
  * SPDX-License-Identifier: MIT
  */
+#include "os/fs.h"
 #include "os/disk.h"
 #include "runtime/core.h"
 
@@ -360,24 +361,24 @@ static int fs_append(lua_State *L)
 	return finish(L, "write", path, &t);
 }
 
-/* fs.from_stdin(path) -> true | nil, message, code   blocks; for a child process */
-static int fs_from_stdin(lua_State *L)
+/* pipe.from_stdin(path) -> true | nil, message, code   blocks; for a child process */
+int pipe_from_stdin(lua_State *L)
 {
 	const char *path = check_path(L, 1);
 	struct trouble t = { 0 };
 
-	no_effect(L, "fs.from_stdin");
+	no_effect(L, "pipe.from_stdin");
 	disk_from_stdin(path, &t);
 	return finish(L, "write", path, &t);
 }
 
-/* fs.to_stdout(path, offset) -> true | nil, message, code   blocks; for a child process */
-static int fs_to_stdout(lua_State *L)
+/* pipe.to_stdout(path, offset) -> true | nil, message, code   blocks; for a child process */
+int pipe_to_stdout(lua_State *L)
 {
 	const char *path = check_path(L, 1);
 	struct trouble t = { 0 };
 
-	no_effect(L, "fs.to_stdout");
+	no_effect(L, "pipe.to_stdout");
 	disk_to_stdout(path, (off_t)luaL_checkinteger(L, 2), &t);
 	return finish(L, "read", path, &t);
 }
@@ -563,7 +564,6 @@ int luaopen_core_fs(lua_State *L)
 		{ "create", fs_create },
 		{ "cwd", fs_cwd },
 		{ "fits", fs_fits },
-		{ "from_stdin", fs_from_stdin },
 		{ "list", fs_list },
 		{ "lock", fs_lock },
 		{ "locked", fs_locked },
@@ -574,7 +574,6 @@ int luaopen_core_fs(lua_State *L)
 		{ "rename", fs_rename },
 		{ "stat", fs_stat },
 		{ "sweep", fs_sweep },
-		{ "to_stdout", fs_to_stdout },
 		{ "write", fs_write },
 		{ NULL, NULL },
 	};

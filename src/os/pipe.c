@@ -4,6 +4,7 @@
  * file description, so the child's end blocks while ours does not.
  * SPDX-License-Identifier: MIT
  */
+#include "os/fs.h"
 #include "runtime/core.h"
 #include "runtime/loop.h"
 
@@ -147,7 +148,9 @@ int luaopen_core_pipe(lua_State *L)
 		{ NULL, NULL },
 	};
 	static const luaL_Reg functions[] = {
+		{ "from_stdin", pipe_from_stdin },
 		{ "open", pipe_open },
+		{ "to_stdout", pipe_to_stdout },
 		{ NULL, NULL },
 	};
 
