@@ -15,17 +15,16 @@ function wire.messages(read)
 
 	-- Returns fewer bytes only at the end of the body.
 	local function take(count)
-		local pieces = {}
+		local taken = ""
 		while true do
-			local piece = buffer:sub(position, position + count - 1)
-			pieces[#pieces + 1], position, count = piece, position + #piece, count - #piece
-			if count == 0 then break end
+			local piece = buffer:sub(position, position + count - #taken - 1)
+			taken, position = taken .. piece, position + #piece
+			if #taken == count then return taken end
 			local bytes, message, code = read()
 			if message then return nil, message, code end
-			if not bytes then break end
+			if not bytes then return taken end
 			buffer, position = bytes, 1
 		end
-		return pieces[2] and table.concat(pieces) or pieces[1]
 	end
 
 	return function()

@@ -30,7 +30,8 @@ local function start(path, direction, copy, offset)
 	command[direction] = name
 	local child, message, code = proc.spawn(command)
 	if not child then return nil, message, code end
-	return setmetatable({ path = path, pipe = channel, child = child }, Job)
+	local job = setmetatable({ path = path, pipe = channel, child = child }, Job)
+	return job
 end
 
 local function await(job, seconds, f)

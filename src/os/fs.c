@@ -412,7 +412,7 @@ static int fs_available(lua_State *L)
 
 	if (statvfs(path, &st) != 0)
 		return fail_errno(L, "stat", path, errno);
-	lua_pushinteger(L, (lua_Integer)(st.f_bavail * st.f_frsize));
+	lua_pushinteger(L, (lua_Integer)st.f_bavail * (lua_Integer)st.f_frsize);
 	return 1;
 }
 
