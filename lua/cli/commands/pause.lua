@@ -9,7 +9,8 @@ local states = require "etcd.storage.state"
 local function create(policy, path)
 	local dir, data_dir = policy.state_dir, policy.etcd.data_dir
 	if not fs.stat(dir) then
-		local ok, why = fs.mkdir(dir, { mode = "0700", owner = data_dir and states.owner_of(data_dir) or nil })
+		local owner = data_dir and states.owner_of(data_dir) or nil
+		local ok, why = fs.mkdir(dir, { mode = "0700", inherit = true, owner = owner })
 		if not ok then return nil, why end
 	end
 	return fs.write(path, "", { mode = "0600", owner = states.owner_of(dir) })

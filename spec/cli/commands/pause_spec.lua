@@ -42,6 +42,13 @@ describe("pause", function()
 		assert.same({ 1234, 1234 }, { fs.stat(here:path "data.state").uid, fs.stat(here:path "data.state/pause").uid })
 	end)
 
+	it("gives a new state directory to the owner of its parent before the first start", function()
+		if proc.uid() ~= 0 then pending "needs root" end
+		assert(proc.run { "chown", "1234", here.dir })
+		assert.equal(0, call "pause".status)
+		assert.same({ 1234, 1234 }, { fs.stat(here:path "data.state").uid, fs.stat(here:path "data.state/pause").uid })
+	end)
+
 	it("is unknown to a user who cannot read the state directory", function()
 		if proc.uid() ~= 0 then pending "needs root" end
 		assert(fs.mkdir(here:path "data.state", { mode = "0700" }))
