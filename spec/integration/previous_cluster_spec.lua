@@ -113,7 +113,9 @@ describe("previous-cluster", function()
 		w.policy.rebootstrap = "true"
 		w.policy.backup = [[{ to = { what = "hung", list = function() require "task".sleep(600) end,
 			get = next, put = next, remove = next } }]]
-		assert.equal(0, (w:ends("a", { "--no-exec", "--timeout", "60" })))
+		local status, run = w:ends("a", { "--no-exec", "--timeout", "60" })
+		assert.equal(0, status)
+		assert.matches("cannot list hung: timed out after 2 s", run:log())
 	end)
 
 	world.it("with data_dir = false starts intact data, and etcd exits without it", function(w)

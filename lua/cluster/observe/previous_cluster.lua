@@ -19,6 +19,7 @@ local task = require "util.task"
 local previous_cluster = {}
 
 local LIST_TIMEOUT <const> = 10 -- seconds
+local WARNING_TIMEOUT <const> = 2 -- seconds; if the rule is disabled, the listing only serves a warning
 local SLOW <const>, REUSE <const> = 1.5, 5 -- seconds
 
 ---@param store BackupStore
@@ -62,7 +63,8 @@ local function read_store(run, f, timeout)
 	local list
 	memory.backups, memory.restore = nil, nil
 	if not run.policy.backup or f.me.running then return end
-	memory.backups, list = list_store(run.policy.backup.to, math.min(timeout, LIST_TIMEOUT))
+	local limit = f.rebootstrap and WARNING_TIMEOUT or LIST_TIMEOUT
+	memory.backups, list = list_store(run.policy.backup.to, math.min(timeout, limit))
 	if memory.backups.newest and restores_automatically(run, f) then
 		memory.restore = run.mode.restorer.observe(run, f, list)
 	end
