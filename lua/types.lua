@@ -45,6 +45,8 @@
 ---@field missing Member[]    members of U, else founders of this disk's founding, for whose name or address no booting or live machine was listed
 ---@field deadline number     clock at which the run ends
 ---@field acts boolean?       the run may change things; without it the verb only looks, and a provider changes nothing
+---@field issues boolean?      may obtain a certificate with etcd.tls.issue; `acts` implies it
+---@field on_renewal (fun(report: RenewalReport))?  replaces the logging of renewals
 ---@field part boolean?       the list is a part of another, so that this machine need not be in it: inventory { self = false }
 
 ---@class Member
@@ -143,6 +145,7 @@
 ---@field token string         as configured
 ---@field addresses string[]?  of this machine: the provider's, the interfaces', those of its own names
 ---@field uncovered string?    why its certificate would not do at its peer URL
+---@field no_certificate string?  why etcd.tls.issue could not provide a usable certificate
 ---@field etcd_version string? what the binary says
 ---@field running Running?     an etcd that answers on my own ports, understood or, with my data locked, not
 ---@class Running
@@ -318,6 +321,7 @@
 ---@field once fun(key: string, text: any): boolean  whether a text is to be said; see util/once.lua
 ---@field memory Memory
 ---@class Memory               what the turns of a run leave to the next ones; lost with the process
+---@field certificate table    the cache and backoff of cluster.tls.renewal
 ---@field turn integer         the number of the last look
 ---@field restore RestoreFacts?  of the last pass
 ---@field backups_expire number?  until when `backups` and `restore` are reused
@@ -385,6 +389,7 @@
 ---@field before {member: Id, at: number}?  what an earlier keeper had begun, and since when that is known
 
 ---@class Kept                 what supervise knows of this machine
+---@field certificate CertificateState?
 ---@field policy Policy
 ---@field options table        of the command line
 ---@field load fun(options: table): Policy?, string?  reads the policy again
@@ -612,6 +617,7 @@ function Permit:take(action) end
 ---@field extra table<string, string>
 ---@field image string?       of a container that runs etcd
 ---@class PolicyTls
+---@field issue IssueSettings?
 ---@field ca string?
 ---@field cert string?
 ---@field key string?
@@ -1126,6 +1132,24 @@ function Pipe:wait(direction) end
 --- Closes this process's write end.
 function Pipe:shutdown() end
 
+---@class core.x509  arguments and results are PEM
+local x509 = {}
+--- Generates an ECDSA P-256 key.
+---@return string|nil, string?, Code?
+function x509.key() end
+--- Creates a signing request for server and client authentication.
+---@param hosts string[]  DNS names and IP addresses
+---@param common_name string?
+---@return string|nil, string?, Code?
+function x509.request(key, hosts, common_name) end
+--- Signs a request with all its extensions, so pass only one made by x509.request.
+---@param ca string?  certificates, one of which belongs to `key`; nil to self-sign
+---@return string|nil, string?, Code?
+function x509.sign(request, key, ca, not_before, not_after) end
+--- Verifies a chain, leaf first, for server and client authentication.
+---@return {pem: string, not_after: integer}|nil, string?, Code?  the chain without its root, and the earliest expiry
+function x509.verify(chain, ca, time) end
+
 ---@class core.zstd
 local zstd = {}
 ---@return ZstdCodec
@@ -1165,7 +1189,7 @@ function proc.spawn(o) end
 --- (waits) Spawns, captures stdout and stderr, kills it (whole process group) after `timeout` seconds.
 --- More than `limit` bytes of stdout are an error; of stderr so many are kept.  A function in the place of the words is
 --- called in the child, where it cannot wait; the text that it returns is the child's stdout, an error its stderr.
----@param o {[integer]: string|function, timeout: number?, env: table?, limit: integer?}
+---@param o {[integer]: string|function, timeout: number?, env: table?, limit: integer?, input: string?}  input: its stdin
 ---@return {status: integer?, signal: integer?, stdout: string, stderr: string}|nil, string?, Code?
 function proc.run(o) end
 --- Replaces this process; returns only when that failed.

@@ -12,6 +12,7 @@ local preconditions = {}
 function preconditions.node(f, options)
 	local data = f.data_dir
 	if f.me.running or data.locked then return "etcd is running on this node; stop it on every node first" end
+	if f.me.no_certificate then return "cannot check for running members: " .. f.me.no_certificate end
 	if f.cluster then
 		local foreign = data.cluster_id and data.cluster_id ~= f.cluster.id
 		return ("cluster %s has quorum; to join it, %sstart the service; to roll it back, stop etcd on every node first")

@@ -28,7 +28,7 @@ end
 ---@param state State
 ---@return Run, Facts
 function common.observe(policy, options, state)
-	local run = boot.begin(policy, options, state, { thorough = true })
+	local run = boot.begin(policy, options, state, { thorough = true, issues = not state.readonly })
 	local f = observe.look(run)
 	while f.electing and observe.left(run) > 0 do
 		task.sleep(0.5)

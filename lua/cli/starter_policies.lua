@@ -16,20 +16,7 @@ return {
 
 	etcd = {
 		data_dir = $data_dir,$etcd
-		scheme = "https",
-		peer_scheme = "https",
-		-- Certificates must allow both server and client authentication, and cover
-		-- $subject and 127.0.0.1.
-		tls = {
-			ca = pki .. "ca.crt",
-			cert = pki .. "server.crt",
-			key = pki .. "server.key",
-			client_auth = true,
-			peer_ca = pki .. "ca.crt",
-			peer_cert = pki .. "peer.crt",
-			peer_key = pki .. "peer.key",
-			peer_client_auth = true,
-		},
+$tls
 	},
 	exec = { "etcd" },
 
@@ -45,8 +32,31 @@ return {
 }
 ]]
 
+local OWN_CERTIFICATES = [[
+		scheme = "https",
+		peer_scheme = "https",
+		-- Certificates must allow both server and client authentication, and cover
+		-- the node's address and 127.0.0.1.
+		tls = {
+			ca = pki .. "ca.crt",
+			cert = pki .. "server.crt",
+			key = pki .. "server.key",
+			client_auth = true,
+			peer_ca = pki .. "ca.crt",
+			peer_cert = pki .. "peer.crt",
+			peer_key = pki .. "peer.key",
+			peer_client_auth = true,
+		},]]
+
+local ISSUED_CERTIFICATES = [[
+		-- Each node signs and renews a certificate for its own address. To keep the CA
+		-- key off the nodes, replace ca_key with a command that calls Vault or step-ca.
+		tls = {
+			issue = { ca_cert = pki .. "ca.crt", ca_key = pki .. "ca.key", lifetime = "30d" },
+		},]]
+
 local DEFAULTS = {
-	size = "", etcd = "", keep = "", data_dir = '"/var/lib/etcd"', subject = "the node's address",
+	size = "", etcd = "", keep = "", data_dir = '"/var/lib/etcd"', tls = ISSUED_CERTIFICATES,
 	store_comment = "Mount storage here that all nodes share and that outlives them.",
 	store = 'directory { path = "/mnt/etcd-backups" }',
 }
@@ -88,7 +98,7 @@ local PROVIDERS = {
 	kubernetes = {
 		title = "Kubernetes", discover = 'kubernetes.endpoints { service = "etcd" }',
 		comment = "The StatefulSet's headless Service. See examples/kubernetes.yaml for the manifests.",
-		data_dir = '"/data/etcd"', subject = "the pod's DNS name",
+		data_dir = '"/data/etcd"',
 		etcd = ' -- mount the persistent volume at /data\n\t\taddress = "hostname",\n\t\tlisten = "any",',
 		keep = '\n\t\tlisten = "0.0.0.0:2382", -- serves /readyz to the kubelet',
 	},
@@ -98,11 +108,11 @@ local PROVIDERS = {
 	},
 	srv = {
 		title = "DNS discovery", discover = 'srv { domain = "example.com", desired = 3 }',
-		comment = "The targets of this domain's etcd SRV records.",
+		comment = "The targets of this domain's etcd SRV records.", tls = OWN_CERTIFICATES,
 	},
 	static = {
 		title = "a fixed list of nodes", discover = 'static { "10.0.0.11", "10.0.0.12", "10.0.0.13" }',
-		comment = "All nodes, this one included. Use three or five.",
+		comment = "All nodes, this one included. Use three or five.", tls = OWN_CERTIFICATES,
 	},
 	vsphere = {
 		title = "vSphere",

@@ -15,6 +15,7 @@ local handover = lazy "cluster.launch.handover"
 local history = lazy "cluster.apply.history"
 local program = lazy "cluster.launch.program"
 local registration = lazy "cluster.registration"
+local renewal = lazy "cluster.tls.renewal"
 local staging = lazy "etcd.storage.staging"
 local swap = lazy "etcd.storage.swap"
 
@@ -35,7 +36,9 @@ function boot.begin(policy, options, state, mode)
 	for rule in pairs(mode.overrides) do
 		log.warn(("safety rule %s is overridden and will not protect the cluster during this run"):format(rule))
 	end
-	return observe.begin(policy, state, mode), certificates.tell(policy.etcd, task.time())
+	local run = observe.begin(policy, state, mode)
+	if policy.etcd.tls.issue and not (mode.acts or mode.issues) then renewal.warn_if_unusable(run) end
+	return run, certificates.tell(policy.etcd, task.time())
 end
 
 ---Creates a run that neither locks nor writes the state directory.

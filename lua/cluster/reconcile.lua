@@ -58,6 +58,13 @@ local function without_memory(plan, why)
 		plan.action, plan.reason, why) }
 end
 
+-- A new member without a usable certificate would count towards quorum but never connect.
+local function without_certificate(plan, f)
+	local data = f.data_dir.state
+	if data == "member" or plan.action == "fail" or data == "hidden" and plan.action == "start" then return plan end
+	return { action = "wait", reason = f.me.no_certificate }
+end
+
 -- What is to be done about these facts: `mode.propose` proposes, the gate has the last word.  Nothing is asked and
 -- nothing changed, and no run is needed: recorded facts are judged like those of a look.
 ---@param mode Mode
@@ -67,6 +74,7 @@ function turns.judge(mode, f)
 	local plan, why = mode.propose(f)
 	if not plan and f.data_dir.state ~= "member" then return nil, why, "usage" end
 	plan = plan or { action = "start", reason = why .. "; starting anyway because the data is intact", warn = true }
+	if f.me.no_certificate then plan = without_certificate(plan, f) end
 	if mode.unkept then plan = without_memory(plan, mode.unkept) end
 	if f.rebootstrap and f.previous_cluster and (plan.action == "claim" or plan.action == "new") then
 		plan = guarded.copy(plan)

@@ -43,7 +43,7 @@ local function check_listener(etcd, given, listener, warn)
 			warn("etcd.tls.%sclient_auth = false has no effect: etcd requires %s certificates whenever etcd.tls.%s is set",
 				prefix, listener.name, verifies)
 		end
-	elseif given[scheme] == "https" and enables_tls then
+	elseif (given[scheme] == "https" or tls.issue) and enables_tls then
 		warn("etcd.tls.%s has no effect: etcd.listen.%s has no https URL", enables_tls, listener.name)
 	elseif given[scheme] == nil then
 		local key = enables_tls or first_set(tls, { "ca", "probe_cert" }, prefix)

@@ -11,6 +11,7 @@ local proposal = require "config.proposal"
 local source = require "util.source"
 local task = require "core.task"
 local template = require "config.template"
+local tls_issue = require "config.tls_issue"
 local guarded = require "util.guarded"
 
 local policy = { call = guarded.call, pure = guarded.pure, copy = guarded.copy }
@@ -24,7 +25,7 @@ local TLS = {
 	ca = check.text, cert = check.text, key = check.text, client_auth = check.boolean,
 	peer_ca = check.text, peer_cert = check.text, peer_key = check.text,
 	peer_client_auth = check.boolean, probe_cert = check.text, probe_key = check.text,
-	auto = check.boolean, peer_auto = check.boolean, verify = { check.boolean, default = true },
+	auto = check.boolean, peer_auto = check.boolean, verify = { check.boolean, default = true }, issue = check.table,
 }
 
 local ETCD = {
@@ -89,7 +90,10 @@ local OUTPUT = {
 }
 
 -- The fields of each table of a policy, by its path. docs/reference/policy.md must list them all.
-policy.schema = { [""] = KEYS, etcd = ETCD, ["etcd.tls"] = TLS, keep = KEEP, backup = BACKUP, upgrade = UPGRADE }
+policy.schema = {
+	[""] = KEYS, etcd = ETCD, ["etcd.tls"] = TLS, ["etcd.tls.issue"] = tls_issue.fields, keep = KEEP, backup = BACKUP,
+	upgrade = UPGRADE,
+}
 
 -- Faults ------------------------------------------------------------------------------------------
 
@@ -171,8 +175,14 @@ local function etcd_of(t)
 	}
 	local etcd = read.etcd
 	etcd.tls = read.tls
-	needs_certificate(etcd, etcd.tls, "scheme", "")
-	needs_certificate(etcd, etcd.tls, "peer_scheme", "peer_")
+	if etcd.tls.issue then
+		etcd.tls.issue = checked(etcd.tls.issue, tls_issue.fields, { "etcd", "tls", "issue" })
+		local path, conflict = tls_issue.conflict(t)
+		if path then fault(path, "%s", conflict) end
+	else
+		needs_certificate(etcd, etcd.tls, "scheme", "")
+		needs_certificate(etcd, etcd.tls, "peer_scheme", "peer_")
+	end
 	login_of(etcd)
 	etcd.extra = etcd.extra or {}
 	for _, name in ipairs(check.sorted(etcd.extra)) do
@@ -287,6 +297,7 @@ local function policy_of(path, returned, options)
 	p.path, p.etcd, p.output, p.register, p.decide = path, read.etcd, read.output, read.register, p.decide or read.decide
 	p.keep, p.backup, p.upgrade = read.keep, read.backup, read.upgrade
 	p.state_dir = p.state_dir or state_dir(p.etcd.data_dir)
+	if p.etcd.tls.issue then tls_issue.apply(p.etcd, p.state_dir) end
 	p.args, p.search = options.args, options.path
 	p.timeout = options.timeout or p.timeout
 	p.warnings, p.plaintext = ineffective.find(p, below "etcd" or {})

@@ -1,11 +1,11 @@
--- maintenance.lua - validates keep.defrag and keep.restart_hung, and calls the editable rules behind them.
+-- maintenance.lua - validates keep.defrag and keep.restart_hung, and calls the editable maintenance rules.
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
 local guarded = require "util.guarded"
 local modules = require "config.modules"
 
 ---@class MaintenancePlan
----@field action "defrag"|"disarm"|"restart"|"wait"|"refuse"
+---@field action "defrag"|"disarm"|"restart"|"renew"|"wait"|"refuse"
 ---@field reason string
 ---@field member Id?  the member to defragment
 ---@field warning string?  logged once before the operation
@@ -21,7 +21,10 @@ local DEFRAG = {
 	min_free = { fraction, default = 0.5 },
 	min_size = { check.whole(0, 1 << 50, "a number of bytes"), default = 100000000 },
 }
-local ACTIONS = { defrag = { "defrag", "disarm", "wait", "refuse" }, restart_hung = { "restart", "wait" } }
+local ACTIONS = {
+	defrag = { "defrag", "disarm", "wait", "refuse" }, restart_hung = { "restart", "wait" },
+	certificate = { "renew", "wait" },
+}
 
 ---Validates keep.defrag.
 ---@param value any
@@ -45,13 +48,14 @@ end
 
 ---Calls policies.rules.NAME. Returns its plan, nil if nothing is due, or nil and a message if the rule is broken.
 ---@param policy Policy
----@param name "defrag"|"restart_hung"
+---@param name "defrag"|"restart_hung"|"certificate"
 ---@param f Facts
----@param state DefragState|HungState
+---@param state DefragState|HungState|CertificateState
 ---@return MaintenancePlan?, string?
 function maintenance.decide(policy, name, f, state)
 	local module = "policies.rules." .. name
-	local settings = policy.keep[name] or state.done and check.fields({}, DEFRAG)
+	local settings = name == "certificate" and policy.etcd.tls.issue or policy.keep[name]
+		or state.done and check.fields({}, DEFRAG)
 	if not settings or name == "defrag" and not f.cluster then return nil end
 	local loaded, rule = pcall(modules.require, module)
 	if not loaded then return nil, tostring(rule) end

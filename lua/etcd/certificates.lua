@@ -64,7 +64,7 @@ local function read(found, key, path)
 end
 
 local function look_at(found, set, key, now)
-	local path = set.tls[key]
+	local path = key == "issue.ca_cert" and set.tls.issue.ca_cert or set.tls[key]
 	local name = "etcd.tls." .. key
 	local pem = path and read(found, name, path)
 	if not pem then return end
@@ -73,7 +73,7 @@ local function look_at(found, set, key, now)
 		table.insert(found, { level = "error", broken = true, text = ("%s: %s: %s"):format(name, path, why) })
 		return
 	end
-	local one = decisive(list, key:find "ca$" ~= nil)
+	local one = decisive(list, key:find "%f[%a]ca%f[%A]" ~= nil)
 	local level, text = judge(one, now)
 	if level then
 		text = ("%s: the certificate in %s (%s) %s"):format(name, path, one.subject, text)
@@ -109,7 +109,10 @@ end
 ---@return {level: "warn"|"error", text: string, broken: boolean?}[]
 function certificates.check(set, now)
 	local found = {}
-	for _, prefix in ipairs { "", "peer_", "probe_" } do
+	local issue = set.tls.issue -- its certificate is checked by cluster.tls.renewal
+	if issue then look_at(found, set, "issue.ca_cert", now) end
+	if issue and set.tls.ca ~= issue.ca_cert then look_at(found, set, "ca", now) end
+	for _, prefix in ipairs(issue and { "probe_" } or { "", "peer_", "probe_" }) do
 		look_at(found, set, prefix .. "ca", now)
 		look_at_key(found, set, prefix .. "key", look_at(found, set, prefix .. "cert", now))
 	end
@@ -127,6 +130,8 @@ local function covers(names, host)
 	end
 	return false
 end
+
+certificates.covers = covers
 
 local function misnamed(found, set, key, url)
 	local pem = set.tls[key] and fs.read(set.tls[key])

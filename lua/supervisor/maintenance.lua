@@ -25,6 +25,7 @@ local plan = require "sdk.plan"
 local policies = require "config.load"
 local program = require "cluster.launch.program"
 local register = require "cluster.registration"
+local renewal = require "supervisor.renewal"
 local resize = require "supervisor.resize"
 local turns = require "cluster.reconcile"
 local upgrade = require "supervisor.upgrade"
@@ -66,7 +67,7 @@ house.jobs = { confirm = confirm, registrations = registrations, backup = backup
 -- What every machine does in each round.
 house.chores = {
 	certificates = look_at_certificates, notice = notice.see, upgrade = upgrade.see, ["backup tracking"] = backup.track,
-	defrag = defrag,
+	defrag = defrag, ["certificate renewal"] = renewal.maintain,
 	["backup after a restore"] = first_backup.maintain,
 }
 

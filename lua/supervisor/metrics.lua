@@ -104,6 +104,8 @@ metrics.rows = {
 		function(kept) return by_result("operation", operations.KINDS, operations.of(kept)) end },
 	{ "operation_running", "gauge", "Whether this node is running this operation.", running_operation },
 	{ "operation_waiting", "gauge", "Whether this operation is due but cannot start.", waiting_operations },
+	{ "certificate_expiry_timestamp_seconds", "gauge", "Unix time when the issued certificate expires; 0 if unusable.",
+		function(kept) return kept.certificate and (kept.certificate.problem and 0 or kept.certificate.expires) end },
 	{ "refusals_total", "counter", "Actions refused by a safety rule.",
 		function(kept) return by("rule", RULES, kept.counts.refusals) end },
 	{ "members", "gauge", "Cluster members, by kind.", members },

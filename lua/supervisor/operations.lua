@@ -26,10 +26,11 @@ local operations = {}
 
 local VERBS = {
 	defrag = "defragment etcd", upgrade = "upgrade etcd", resize = "resize the cluster", restart = "restart etcd",
+	certificate = "renew the certificate",
 }
 
 ---The kinds whose metrics start at 0.
-operations.KINDS = { "defrag", "disarm", "upgrade", "resize", "restart" }
+operations.KINDS = { "defrag", "disarm", "upgrade", "resize", "restart", "certificate" }
 
 ---@param node Kept|{operations: Operations?}
 ---@return Operations

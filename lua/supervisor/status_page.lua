@@ -179,6 +179,11 @@ local function summary(kept, unready)
 		("<p class=dim>Coordinator: %s</p>"):format(kept.keeps() and "this node" or text(kept.seat.holder or "none known")),
 		("<p class=dim>Last backup: %s</p>"):format(kept.seat.backup and time(kept.seat.backup.taken) or "none"),
 	}
+	local certificate = kept.certificate
+	if certificate then
+		parts[#parts + 1] = certificate.problem and ("<p class=bad>TLS: %s</p>"):format(text(certificate.problem))
+			or ("<p class=dim>Certificate expires: %s</p>"):format(time(certificate.expires))
+	end
 	if f and f.paused then
 		parts[#parts + 1] = "<p class=wait>Changes are paused on this node. Run etcd-bootstrap resume to continue.</p>"
 	end

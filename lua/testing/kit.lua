@@ -35,7 +35,9 @@ local function callable(p)
 		ask = ask or { missing = {}, deadline = task.now() + PATIENCE }
 		return guarded.read("discover", p.discover, inventory.read, guarded.call("discover", p.discover, ask))
 	end
-	for name, default in pairs { defrag = {}, restart_hung = { unresponsive_for = 0 } } do
+	for name, default in pairs {
+		defrag = {}, restart_hung = { unresponsive_for = 0 }, certificate = { problem = "this node has no certificate" },
+	} do
 		mine[name] = function(f, state)
 			local plan, why = maintenance.decide(p, name, f, state or default)
 			if why then error(why, 2) end

@@ -4,6 +4,7 @@ local assert = require "luassert"
 local crypto = require "core.crypto"
 local cluster = require "spec.integration.cluster"
 local kept = require "spec.integration.kept"
+local pki = require "spec.integration.pki"
 local world = require "spec.integration.world"
 local writer = require "tools.chaos.writer"
 
@@ -64,7 +65,7 @@ end
 ---@return number seconds  the longest write pause
 function maintained.while_writing(w, body)
 	local clients = { w:client "a", w:client "b", w:client "c" }
-	local writing = writer.start(function() return clients end)
+	local writing = writer.start(function() return clients end, w.tls)
 	local _ <close> = setmetatable({}, { __close = function() writing:stop() end })
 	await_writes(writing)
 	body()
@@ -73,6 +74,29 @@ function maintained.while_writing(w, body)
 		assert.same({}, world.wait(function() return writing:missing(client) end, 20, client .. " serves reads"))
 	end
 	return writing:longest_pause()
+end
+
+---Bootstraps with issued certificates, and writes until every node has renewed three times without a restart.
+---@param lifetime integer  seconds
+---@return number seconds  the longest write pause
+function maintained.renew_three_times(w, lifetime)
+	pki.self_issuing(w, "lifetime = " .. lifetime)
+	maintained.start(w, "")
+	local before = {}
+	for _, name in ipairs(maintained.NAMES) do
+		before[name] = { pid = kept.child(w, name), count = maintained.done(w, name, "certificate") }
+	end
+	local pause = maintained.while_writing(w, function()
+		for name, node in pairs(before) do
+			world.wait(function() return maintained.done(w, name, "certificate") >= node.count + 3 end, 3 * lifetime + 20,
+				name .. " has renewed three times")
+		end
+	end)
+	for name, node in pairs(before) do
+		assert.equal(node.pid, kept.child(w, name))
+		assert.not_matches("does not match public key", w.machines[name].run:log())
+	end
+	return pause
 end
 
 return maintained

@@ -34,4 +34,20 @@ function pki.issue(dir, name, addresses, usage)
 	request(words)
 end
 
+--- Switches a world to etcd.tls.issue with a new CA, and returns the CA's directory.
+--- settings: Lua source of further fields of `issue`.
+function pki.self_issuing(w, settings)
+	local dir = pki.authority(w.root .. "/ca")
+	pki.issue(dir, "client", { "127.0.0.1", "10.77.255.254" }) -- peer ports check the source address
+	w.scheme, w.tls = "https", { ca = dir .. "/ca.crt", cert = dir .. "/client.crt", key = dir .. "/client.key" }
+	w.etcd.tls = ("{ issue = { ca_cert = %q, ca_key = %q, %s } }"):format(w.tls.ca, dir .. "/ca.key", settings or "")
+	return dir
+end
+
+--- Returns an issuer command that signs with the CA in `dir`; further arguments go to openssl.
+function pki.command(dir, ...)
+	return { "openssl", "x509", "-req", "-CA", dir .. "/ca.crt", "-CAkey", dir .. "/ca.key", "-days", "1",
+		"-copy_extensions", "copy", ... }
+end
+
 return pki

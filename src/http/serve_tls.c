@@ -70,6 +70,8 @@ static int demand(lua_State *L, SSL_CTX *ctx, const char *ca)
 		sk_X509_NAME_pop_free(names, X509_NAME_free);
 		return fail(L, "tls", "cannot load CA certificates from %s: %s", ca, reason());
 	}
+	/* Like etcd and libcurl, accept an intermediate CA as a trust anchor. */
+	X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(ctx), X509_V_FLAG_PARTIAL_CHAIN);
 	SSL_CTX_set_client_CA_list(ctx, names);
 	SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
 	return 0;

@@ -17,6 +17,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
+#include <sys/mman.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -219,6 +220,17 @@ static int open_stream(int i, const char *where, struct capture *c, int *fd)
 	return *fd < 0 ? errno : 0;
 }
 
+/* Unlike a pipe, a file in memory cannot block us if the child does not read. */
+static int open_input(const char *bytes, size_t n, int *fd)
+{
+	*fd = memfd_create("input", MFD_CLOEXEC);
+	ssize_t written = *fd < 0 ? -1 : pwrite(*fd, bytes, n, 0);
+
+	if (written < 0)
+		return errno;
+	return (size_t)written == n ? 0 : ENOSPC;
+}
+
 static const char *option(lua_State *L, const char *name, const char *otherwise)
 {
 	lua_getfield(L, 1, name);
@@ -261,6 +273,9 @@ static int start(lua_State *L, const char *streams[3], bool group, struct child 
 	lua_getfield(L, 1, "limit");
 	lua_Integer limit = luaL_optinteger(L, -1, LIMIT);
 	luaL_argcheck(L, limit >= 0, 1, "a negative limit");
+	size_t input_size;
+	lua_getfield(L, 1, "input");
+	const char *input = luaL_optlstring(L, -1, NULL, &input_size);
 	struct child *c = *made = push_child(L, (size_t)limit);
 	if (!c)
 		return ENOMEM;
@@ -269,7 +284,9 @@ static int start(lua_State *L, const char *streams[3], bool group, struct child 
 
 	for (int i = 0; i < 3; i++)
 		p.fd[i] = -1;
-	for (int i = 0; i < 3 && !error; i++)
+	if (input)
+		error = open_input(input, input_size, &p.fd[0]);
+	for (int i = input ? 1 : 0; i < 3 && !error; i++)
 		error = open_stream(i, streams[i], captures[i], &p.fd[i]);
 	if (!error)
 		error = proc_launch(&p, &c->pid);
@@ -429,7 +446,7 @@ static int proc_spawn(lua_State *L)
 	return 1;
 }
 
-/* proc.run{argv..., timeout=, env=, limit=} -> {status=, signal=, stdout=, stderr=} |
+/* proc.run{argv..., timeout=, env=, limit=, input=} -> {status=, signal=, stdout=, stderr=} |
  * nil, message, code   (waits) */
 static int proc_run(lua_State *L)
 {

@@ -61,6 +61,7 @@ int luaopen_core_serve(lua_State *L);
 int luaopen_core_sigv4(lua_State *L);
 int luaopen_core_task(lua_State *L);
 int luaopen_core_wal(lua_State *L);
+int luaopen_core_x509(lua_State *L);
 int luaopen_core_xml(lua_State *L);
 int luaopen_core_yaml(lua_State *L);
 int luaopen_core_zstd(lua_State *L);

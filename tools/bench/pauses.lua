@@ -39,12 +39,19 @@ local function resize(names, change)
 	end
 end
 
+local function renew(w)
+	local pause = maintained.renew_three_times(w, 60)
+	kept.stop_all(w, "a b c")
+	return pause
+end
+
 -- Label, goal in ms, and a function of a world that returns the pause in seconds.
 local SCENARIOS = {
 	{ "defragmenting 105 MB to 20 MB", "< 1000", defragment },
 	{ "NOSPACE, compacted at once", "", nospace },
 	{ "resizing 5 to 3 to 1 to 3", "< 1000", resize("a b c d e", resizing.shrink_and_grow) },
 	{ "resizing to replace all nodes", "< 1000", resize("a b c", resizing.replace_all) },
+	{ "renewing a 60 s certificate 3 times", "< 1000", renew },
 }
 
 for _, scenario in ipairs(SCENARIOS) do

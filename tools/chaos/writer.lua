@@ -15,9 +15,9 @@ Writer.__index = Writer
 local HANDS <const> = 3
 local PAUSE <const> = 0.05
 
-local function put(base, key)
+local function put(base, key, tls)
 	local response = http.request { url = base .. "/v3/kv/put", method = "POST", timeout = 1, proxy = false,
-		headers = { ["Content-Type"] = "application/json" },
+		headers = { ["Content-Type"] = "application/json" }, tls = tls,
 		body = json.encode { key = crypto.base64(key), value = crypto.base64(key) } }
 	local value = response and response.status == 200 and json.decode(response.body)
 	local header = value and value.header
@@ -34,7 +34,7 @@ local function write(w, hand, clients)
 		local begun = task.now()
 		local id, revision
 		if base then
-			id, revision = put(base, key)
+			id, revision = put(base, key, w.tls)
 		end
 		if id then
 			w.count = w.count + 1
@@ -47,8 +47,8 @@ local function write(w, hand, clients)
 end
 
 --- Starts to write; `clients` gives the client URLs of the machines that there are.
-function writer.start(clients)
-	local w = setmetatable({ acked = {}, clusters = {}, count = 0, next = 1, hands = {} }, Writer)
+function writer.start(clients, tls)
+	local w = setmetatable({ acked = {}, clusters = {}, count = 0, next = 1, hands = {}, tls = tls }, Writer)
 	for hand = 1, HANDS do
 		w.hands[hand] = task.spawn(write, w, hand, clients)
 	end
@@ -90,7 +90,7 @@ end
 function Writer:missing(base, revision)
 	local asked = task.now()
 	local answer, why = cluster.call(base, "/v3/kv/range",
-		{ key = crypto.base64 "k", range_end = crypto.base64 "l", keys_only = true })
+		{ key = crypto.base64 "k", range_end = crypto.base64 "l", keys_only = true }, self.tls)
 	if not answer then
 		return nil, why
 	end

@@ -5,6 +5,7 @@ local deferred_checks = require "util.deferred_checks"
 local etcdutl = require "backup.etcdutl"
 local exit = require "cluster.exit"
 local handover = require "cluster.launch.handover"
+local issuer = require "cluster.tls.issuer"
 local log = require "core.log"
 
 ---@param policy Policy
@@ -15,6 +16,8 @@ return function(policy, options)
 	local ok, why = handover.try(policy)
 	if not ok then return exit.usage(options.policy .. ": " .. why) end
 	local checks = deferred_checks.take()
+	local issue = policy.etcd.tls.issue
+	if issue and issue.ca_key then checks["etcd.tls.issue"] = function() return issuer.check(issue) end end
 	for _, name in ipairs(check.sorted(checks)) do
 		local valid, message, code = checks[name]()
 		if code == "denied" or code == "conflict" then

@@ -18,7 +18,8 @@ end
 return function(policy, options)
 	local node <close>, lock_error = takeover.begin(policy, "leave")
 	if not node then return exit.failed(lock_error) end
-	local run <close> = boot.begin(policy, options, node.state, { thorough = true, propose = leave.decide })
+	local run <close> = boot.begin(policy, options, node.state,
+		{ thorough = true, issues = true, propose = leave.decide })
 	local turn, why, code = reconcile.settle(run)
 	if not turn then return exit.failed(why, code) end
 	if not turn.final or turn.plan.action ~= "standby" then return exit.give_up(run, turn) end

@@ -102,7 +102,7 @@ local function act(policy, options)
 	local ok
 	if node then ok, message = swap.repair(datadir.of(policy)) end
 	if not node or not ok then return abort(exit.FAILED, message) end
-	local run <close> = boot.begin(policy, options, node.state, { thorough = true })
+	local run <close> = boot.begin(policy, options, node.state, { thorough = true, issues = true })
 	local f = survey.take(run)
 	local status, binary = review(run, f, options)
 	if status then return status end

@@ -1,6 +1,6 @@
 -- observe.lua - one look at the world: disk, provider, etcd and roll call, put together as facts.
--- Looking changes nothing but this machine's own answer to the roll call; what failed is inside the
--- facts as unknown, with its reason.
+-- Looking changes nothing but this machine's own answer to the roll call and its issued certificate;
+-- what failed is inside the facts as unknown, with its reason.
 -- SPDX-License-Identifier: MIT
 local http = require "core.http"
 local task = require "core.task"
@@ -24,6 +24,7 @@ local oddities = later "cluster.facts.peer_urls"
 local once = require "util.once"
 local previous_cluster = later "cluster.observe.previous_cluster"
 local probes = require "cluster.observe.probes"
+local renewal = later "cluster.tls.renewal"
 local restart = later "cluster.observe.restart"
 local rollcall = require "sdk.facts.rollcall"
 local told = require "etcd.overrides"
@@ -47,7 +48,7 @@ function look.begin(policy, state, mode)
 			turn = 0, thorough = mode.thorough, journal = state:journal(), history = {}, roll_call = rollcall.new(),
 			machines = machines.new(), calling = {}, names = {}, silent = {},
 			login = policy.etcd.user and login.new(policy.etcd, certificates.for_clients(policy.etcd.tls)) or {},
-			connections = http.hold(),
+			connections = http.hold(), certificate = {},
 		},
 	}
 	return setmetatable(run, { __close = look.stop })
@@ -148,6 +149,12 @@ local function begin_facts(run)
 	}
 end
 
+-- (waits) The roll call server holds its certificate in memory, so it must restart after a renewal.
+local function obtain_certificate(run, f)
+	local allowed = run.policy.etcd.tls.issue and (run.mode.acts or run.mode.issues)
+	if allowed and renewal.prepare(run, f) then calling.stop(run) end
+end
+
 -- (waits) Who the machines are, and which of them this one is.
 local function identify(run, f, asking)
 	local left = machines.patience(run)
@@ -158,6 +165,7 @@ local function identify(run, f, asking)
 	f.me = mine
 	if problem then f.inventory, f.inventory_why = nil, problem end
 	names.lead_home(run, f)
+	obtain_certificate(run, f)
 	if mine.peer_urls[1] and run.once("certificates", true) then
 		for _, text in ipairs(certificates.misnamed(run.policy.etcd, mine)) do log.warn(text) end
 	end
@@ -264,6 +272,7 @@ function look.look(run)
 			observe_backups(run, f)
 		end
 	end
+	if restarts then obtain_certificate(run, f) end -- the member list may name another host of this node
 	f.me.etcd_version = version:join()
 	f.data_dir.unready = unready(run, f)
 	return f

@@ -14,6 +14,7 @@ local machine = require "supervisor.machine"
 local plan = require "sdk.plan"
 local resize = require "supervisor.resize"
 local reconcile = require "cluster.reconcile"
+local renewal = require "supervisor.renewal"
 local restorer = require "backup.auto.restorer"
 local startup = require "cluster.boot"
 local state_dir = require "supervisor.state_dir"
@@ -124,6 +125,7 @@ function boot.work(node)
 	local run, _, tls_error = startup.enter(node.policy, node.options, node.store, {
 		unkept = node.unkept, noted = node.noted, start = function(argv, env) return start_etcd(node, argv, env) end,
 		restorer = restorer, announce = function(text) history.event(node, text) end,
+		on_renewal = function(report) renewal.publish(node, report) end,
 	})
 	if tls_error then return "bad_tls", tls_error end
 	if not run then return "broken", "cannot start etcd on this node" end

@@ -1,0 +1,146 @@
+-- Reads, verifies and writes the certificate and key of etcd.tls.issue.
+--
+-- etcd reads the certificate and then the key at every handshake, so no way of replacing both is atomic for it.
+-- A renewal therefore keeps the key and replaces only the certificate.
+-- SPDX-License-Identifier: MIT
+local certificates = require "etcd.certificates"
+local crypto = require "core.crypto"
+local fs = require "core.fs"
+local x509 = require "core.x509"
+
+---@class VerifiedCertificate
+---@field pem string  the leaf and its intermediate CA certificates
+---@field subject string
+---@field names string[]
+---@field not_before integer
+---@field not_after integer  the earliest expiry in the chain
+
+local keypair = {}
+
+local KEY_LIMIT = 1 << 20 -- bytes
+
+---@param time number
+---@return string
+function keypair.date(time)
+	return tostring(os.date("!%Y-%m-%d %H:%M:%S UTC", math.floor(time)))
+end
+
+---Reads a private key. Avoids fs.read, whose results are recorded: redaction recognizes only PEM.
+---@param path string
+---@return string?, string?, Code?
+function keypair.read_key(path)
+	local stat, message, code = fs.stat(path, { follow = true })
+	if not stat then return nil, message, code end
+	if stat.type ~= "file" or stat.size > KEY_LIMIT then return nil, path .. " is not a file of at most 1 MiB", "io" end
+	local file <close>, open_error = io.open(path, "rb")
+	if not file then return nil, "cannot read " .. open_error, "denied" end
+	local key, read_error = file:read "a"
+	if not key then return nil, ("cannot read %s: %s"):format(path, read_error), "io" end
+	return key
+end
+
+---Checks a chain against its key, the clock and the CA certificates. The message continues "the certificate ...".
+---@param chain string
+---@param key string
+---@param ca string
+---@param now number
+---@return VerifiedCertificate?, string?
+function keypair.verify(chain, key, ca, now)
+	local leaf = crypto.certificate(chain)
+	if not leaf or not leaf.not_before or not leaf.not_after then return nil, "is not a PEM certificate" end
+	if not crypto.matches(chain, key) then return nil, "does not match this node's private key" end
+	if leaf.not_after <= now then return nil, "expired at " .. keypair.date(leaf.not_after) end
+	if leaf.not_before > now then
+		return nil, ("is not valid before %s; check the system clock"):format(keypair.date(leaf.not_before))
+	end
+	local path, message = x509.verify(chain, ca, math.floor(now))
+	if not path then return nil, "fails verification against ca_cert: " .. message end
+	return {
+		pem = path.pem, subject = leaf.subject, names = leaf.names, not_before = leaf.not_before, not_after = path.not_after,
+	}
+end
+
+---Returns why a valid certificate does not suit this node, or nil. The message continues "the certificate ...".
+---@param etcd PolicyEtcd
+---@param certificate VerifiedCertificate
+---@param hosts string[]
+---@return string?
+function keypair.unsuitable(etcd, certificate, hosts)
+	for _, host in ipairs(hosts) do
+		if not certificates.covers(certificate.names, host) then return "does not cover " .. host end
+	end
+	if etcd.user and not etcd.tls.probe_cert and certificate.subject:find "%f[%w]CN ?= ?" then
+		return "has a Common Name, which etcd's HTTP gateway rejects when authentication is enabled"
+	end
+end
+
+-- Verification takes milliseconds, so an idle supervisor repeats it only when a file changes.
+local function verify_cached(cache, chain, key, ca, now)
+	local digest, known = crypto.sha256(chain .. key .. ca), cache.verified
+	if known and cache.digest == digest and known.not_before <= now and now < known.not_after then return known end
+	local verified, message = keypair.verify(chain, key, ca, now)
+	cache.digest, cache.verified = digest, verified
+	return verified, message
+end
+
+---Returns the state of the installed certificate, and the hosts that it covers.
+---@param etcd PolicyEtcd
+---@param hosts string[]  required
+---@param now number
+---@param cache table  kept by the caller between calls
+---@return CertificateState, string[]?
+function keypair.inspect(etcd, hosts, now, cache)
+	local tls = etcd.tls
+	local chain, message, code = fs.read(tls.cert)
+	if not chain then return { problem = code == "missing" and "this node has no certificate" or message } end
+	local key, key_error = keypair.read_key(tls.key)
+	local ca, ca_error = fs.read(tls.issue.ca_cert)
+	local stat, stat_error = fs.stat(tls.cert, { follow = true })
+	if not key or not ca or not stat then return { problem = key_error or ca_error or stat_error } end
+	local verified, problem = verify_cached(cache, chain, key, ca, now)
+	if not verified then
+		local leaf = crypto.certificate(chain)
+		return { problem = "the current certificate " .. problem }, leaf and leaf.names
+	end
+	problem = keypair.unsuitable(etcd, verified, hosts)
+	return {
+		problem = problem and "the current certificate " .. problem, expires = verified.not_after,
+		-- Issuers backdate not_before, which would make a short-lived certificate due at once.
+		issued = math.max(verified.not_before, stat.mtime < verified.not_after and math.floor(stat.mtime) or 0),
+	}, verified.names
+end
+
+---Returns the installed key, or a new one if that is missing or damaged.
+---@param tls PolicyTls
+---@return string?, string?
+function keypair.key(tls)
+	local key, message, code = keypair.read_key(tls.key)
+	if not key and code ~= "missing" then return nil, message end
+	if key and x509.request(key, { "localhost" }) then return key end
+	key, message = x509.key()
+	return key, message
+end
+
+---Returns whether etcd can load the installed files, be they trusted or not.
+---@param tls PolicyTls
+---@return boolean
+function keypair.loadable(tls)
+	return crypto.matches(fs.read(tls.cert) or "", keypair.read_key(tls.key) or "") == true
+end
+
+---Installs a chain and, if it is new, its key. Root gives the files to the owner of their directory.
+---@param tls PolicyTls
+---@param chain string
+---@param key string
+---@return true?, string?, Code?
+function keypair.install(tls, chain, key)
+	if keypair.read_key(tls.key) ~= key then
+		local ok, message = fs.mkdir(tls.issue.dir, { mode = "0700", inherit = true })
+		if ok then ok, message = fs.remove(tls.cert) end
+		if ok then ok, message = fs.write(tls.key, key, { mode = "0600", inherit = true }) end
+		if not ok then return nil, message end
+	end
+	return fs.write(tls.cert, chain, { mode = "0644", inherit = true })
+end
+
+return keypair

@@ -1,0 +1,118 @@
+-- Applies policies.rules.certificate, at a start and beside a running etcd, with backoff after failures.
+-- SPDX-License-Identifier: MIT
+local backoff = require "util.backoff"
+local fs = require "core.fs"
+local hosts = require "cluster.tls.hosts"
+local issuer = require "cluster.tls.issuer"
+local keypair = require "cluster.tls.keypair"
+local log = require "core.log"
+local maintenance = require "config.maintenance"
+local task = require "core.task"
+
+---@class RenewalReport
+---@field state CertificateState  after the attempt, if there was one
+---@field renewed string?  describes the new certificate
+---@field failed string?  why this attempt failed
+---@field waiting string?  why a renewal that is due was not attempted
+
+local renewal = {}
+
+local TIMEOUT = 30 -- seconds for the issuer command
+local RESTART_TIMEOUT = 10 -- the same, while intact data is waiting to start
+local MAX_BACKOFF = 60 -- seconds
+
+-- Returns the reason to renew, or nil and the reason to wait.
+local function decide(run, f, state, starting)
+	if starting and state.problem then return state.problem end
+	if starting and run.mode.start and f.data_dir.state == "member" then return nil end -- the supervisor renews later
+	local plan, broken = maintenance.decide(run.policy, "certificate", f, state)
+	if plan and plan.action == "wait" then return nil, plan.reason end
+	local reason = plan and plan.reason or broken and state.problem
+	if reason and f.paused then return nil, "this node is paused; run etcd-bootstrap resume" end
+	return reason, broken
+end
+
+local function back_off(memory, state, message)
+	local cap = state.expires and (state.expires - state.issued) / 20 or MAX_BACKOFF / 4
+	memory.failures, memory.error = (memory.failures or 0) + 1, message
+	memory.retry_at = task.now() + backoff.delay(memory.failures,
+		{ base = 1, cap = math.max(1, math.min(MAX_BACKOFF, cap)), jitter = 0.5 })
+end
+
+---(waits) Renews the certificate if that is due.
+---@param run Run
+---@param f Facts
+---@param when "starting"|"running"
+---@return RenewalReport
+function renewal.attempt(run, f, when)
+	local etcd, memory, starting = run.policy.etcd, run.memory.certificate, when == "starting"
+	local required = hosts.required(etcd, f, not starting and run.state:recall "me" or nil)
+	local state, covered = keypair.inspect(etcd, required, task.time(), memory)
+	local reason, waiting = decide(run, f, state, starting)
+	if not reason then return { state = state, waiting = waiting } end
+	if task.now() < (memory.retry_at or 0) then return { state = state, waiting = memory.error } end
+	local certificate, message = issuer.renew(etcd, {
+		required = required, requested = hosts.requested(etcd, f, required, covered),
+		timeout = starting and f.data_dir.state == "member" and RESTART_TIMEOUT or TIMEOUT,
+	})
+	if not certificate then
+		back_off(memory, state, message)
+		return { state = state, failed = message }
+	end
+	memory.failures, memory.error = nil, nil
+	return {
+		state = keypair.inspect(etcd, required, task.time(), memory),
+		renewed = ("obtained a certificate for %s, valid until %s (%s)"):format(table.concat(required, ", "),
+			keypair.date(certificate.not_after), reason),
+	}
+end
+
+local function log_report(run, report)
+	local obstacle = report.failed or report.waiting
+	if report.renewed then log.info(report.renewed) end
+	if run.once("renewal", obstacle) then log.warn("cannot obtain a certificate: " .. obstacle) end
+end
+
+local function ensure_loadable(run)
+	local tls = run.policy.etcd.tls
+	if keypair.loadable(tls) then return end
+	local ok, message = issuer.install_placeholder(tls)
+	message = ok and "using a self-signed certificate so that etcd can start; peers and clients will reject it"
+		or "cannot write a temporary certificate: " .. message
+	if run.once("placeholder", message) then log.warn(message) end
+end
+
+local function warn_if_unreadable(run)
+	local path = run.policy.etcd.tls.key
+	local key, data = fs.stat(path), run.place.path and fs.stat(run.place.path, { follow = true })
+	if key and data and key.uid == 0 and data.uid ~= 0 and run.once("key owner", true) then
+		log.warn(("only root can read %s, but the data directory belongs to user %d; set etcd.tls.issue.dir to a "
+			.. "directory that etcd's user owns"):format(path, data.uid))
+	end
+end
+
+---(waits) Provides the certificate before etcd starts. Sets f.me.no_certificate if there is no usable one.
+---@param run Run
+---@param f Facts
+---@return boolean renewed
+function renewal.prepare(run, f)
+	if not f.me.address then return false end
+	local report = renewal.attempt(run, f, "starting")
+	if run.mode.on_renewal then run.mode.on_renewal(report) else log_report(run, report) end
+	local problem, data = report.state.problem, f.data_dir.state
+	f.me.no_certificate = problem and ("%s; %s"):format(problem, report.failed or report.waiting or "retrying")
+	if problem and run.mode.acts and (data == "member" or data == "hidden") then ensure_loadable(run) end
+	warn_if_unreadable(run)
+	return report.renewed ~= nil
+end
+
+---Explains why the probes of a read-only command may fail.
+---@param run Run
+function renewal.warn_if_unusable(run)
+	local problem = keypair.inspect(run.policy.etcd, {}, task.time(), {}).problem
+	if problem then
+		log.warn(("etcd.tls.issue: %s, so members cannot be queried; run and supervise obtain a new one"):format(problem))
+	end
+end
+
+return renewal

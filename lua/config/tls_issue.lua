@@ -1,0 +1,85 @@
+-- Validates etcd.tls.issue and derives the TLS settings that it implies.
+-- SPDX-License-Identifier: MIT
+local check = require "util.check"
+local net = require "core.net"
+
+---@class IssueSettings
+---@field ca_cert string
+---@field ca_key string?
+---@field command string[]?
+---@field lifetime integer?  seconds; always set with ca_key
+---@field names string[]?
+---@field common_name string?
+---@field dir string
+
+local tls_issue = {}
+
+local DAY = 86400
+local REPLACED = { "cert", "key", "auto", "peer_ca", "peer_cert", "peer_key", "peer_auto" }
+local IMPLIED = { "client_auth", "peer_client_auth", "verify" }
+
+---Returns an IP address or DNS name in the form that a certificate holds, or nil if it is neither.
+---@param text any
+---@return string?
+function tls_issue.host(text)
+	if type(text) ~= "string" or #text > 253 then return nil end
+	local name = text:lower():gsub("%.$", "")
+	local rest = (name .. "."):gsub("^%*%.%f[%w]", ""):gsub("[%w_][%w_-]*%.", "")
+	return net.address(text) or rest == "" and name or nil
+end
+
+local function hosts(value)
+	local expected = "a list of DNS names or IP addresses"
+	if type(value) ~= "table" then return expected end
+	for i, key in ipairs(check.sorted(value)) do
+		if not tls_issue.host(value[i]) then return expected, nil, check.shown(value[i] or key) end
+	end
+end
+
+local function common_name(value)
+	if check.text(value) or (utf8.len(value) or math.huge) > 64 then return "a string of 1 to 64 characters" end
+end
+
+tls_issue.fields = {
+	ca_cert = { check.text, needed = true }, ca_key = check.text, command = check.argv,
+	lifetime = check.whole_seconds(3, 36500 * DAY), names = hosts, common_name = common_name, dir = check.text,
+}
+
+---Returns the path of a key that contradicts etcd.tls.issue and a message, or nothing.
+---@param given table  the policy's `etcd` table without defaults
+---@return string[]?, string?
+function tls_issue.conflict(given)
+	local tls, message = given.tls, "conflicts with etcd.tls.issue, which sets up mutual TLS on both ports; remove it"
+	if (tls.issue.ca_key == nil) == (tls.issue.command == nil) then
+		return { "etcd", "tls", "issue" }, "set exactly one of ca_key and command"
+	end
+	for _, key in ipairs { "ca_cert", "ca_key" } do
+		if (tls.issue[key] or ""):find("-----BEGIN", 1, true) then
+			return { "etcd", "tls", "issue", key }, "a path expected, got PEM data"
+		end
+	end
+	for _, key in ipairs(REPLACED) do
+		if tls[key] then return { "etcd", "tls", key }, message end
+	end
+	for _, key in ipairs(IMPLIED) do
+		if tls[key] == false then return { "etcd", "tls", key }, message end
+	end
+	for _, key in ipairs { "scheme", "peer_scheme" } do
+		if given[key] == "http" then return { "etcd", key }, message end
+	end
+end
+
+---Sets the schemes, file paths and client authentication.
+---@param etcd PolicyEtcd
+---@param state_dir string
+function tls_issue.apply(etcd, state_dir)
+	local tls, issue = etcd.tls, assert(etcd.tls.issue)
+	issue.dir = issue.dir or state_dir
+	issue.lifetime = issue.lifetime or issue.ca_key and 30 * DAY or nil
+	etcd.scheme, etcd.peer_scheme = "https", "https"
+	tls.ca, tls.cert, tls.key = tls.ca or issue.ca_cert, issue.dir .. "/node.crt", issue.dir .. "/node.key"
+	tls.peer_ca, tls.peer_cert, tls.peer_key = issue.ca_cert, tls.cert, tls.key
+	tls.client_auth, tls.peer_client_auth = true, true
+end
+
+return tls_issue

@@ -1,0 +1,318 @@
+/* x509.c - core.x509: generates keys and signing requests, and signs and verifies certificates.
+ *
+ * Arguments and results are PEM strings.  A call keeps its OpenSSL objects in one to-be-closed
+ * userdata, so every return and every Lua error frees them.
+ * SPDX-License-Identifier: MIT
+ */
+#include "crypto/crypto.h"
+#include "runtime/core.h"
+
+#include <limits.h>
+#include <openssl/err.h>
+#include <openssl/pem.h>
+#include <openssl/x509v3.h>
+#include <time.h>
+
+#define SCOPE "core.x509.scope"
+#define SERIAL_BITS 127
+
+struct scope {
+	BIO *in, *out;
+	EVP_PKEY *key;
+	X509_REQ *request;
+	X509 *certificate;
+	GENERAL_NAMES *names;
+	STACK_OF(X509_EXTENSION) * extensions;
+	STACK_OF(X509) * chain, *trusted;
+	X509_STORE_CTX *verifier;
+};
+
+static char no_password[] = ""; /* or OpenSSL prompts on the terminal */
+
+static struct scope *push_scope(lua_State *L, int arguments)
+{
+	lua_settop(L, arguments);
+	struct scope *s = lua_newuserdatauv(L, sizeof *s, 0);
+
+	*s = (struct scope){ 0 };
+	luaL_setmetatable(L, SCOPE);
+	lua_toclose(L, -1);
+	ERR_clear_error();
+	if (!(s->out = BIO_new(BIO_s_mem())))
+		luaL_error(L, "out of memory");
+	return s;
+}
+
+static BIO *input(lua_State *L, struct scope *s, int arg)
+{
+	size_t n;
+	const char *pem = luaL_checklstring(L, arg, &n);
+
+	luaL_argcheck(L, n < INT_MAX, arg, "input is too long");
+	BIO_free(s->in);
+	if (!(s->in = BIO_new_mem_buf(pem, (int)n)))
+		luaL_error(L, "out of memory");
+	return s->in;
+}
+
+static int failed(lua_State *L, const char *code, const char *what)
+{
+	return fail(L, code, "%s (%s)", what, crypto_reason(ERR_peek_error()));
+}
+
+/* Returns NULL if there is no certificate. */
+static STACK_OF(X509) * read_certificates(BIO *in)
+{
+	STACK_OF(X509) *list = sk_X509_new_null();
+
+	for (X509 *x; list && (x = PEM_read_bio_X509(in, NULL, NULL, no_password));)
+		if (!sk_X509_push(list, x))
+			X509_free(x);
+	if (sk_X509_num(list) > 0) {
+		ERR_clear_error(); /* the end of the input */
+		return list;
+	}
+	sk_X509_free(list);
+	return NULL;
+}
+
+static bool add_name(GENERAL_NAMES *names, const char *host)
+{
+	ASN1_OCTET_STRING *ip = a2i_IPADDRESS(host);
+	GENERAL_NAME *name = a2i_GENERAL_NAME(NULL, NULL, NULL, ip ? GEN_IPADD : GEN_DNS, host, 0);
+
+	ASN1_OCTET_STRING_free(ip);
+	if (name && sk_GENERAL_NAME_push(names, name))
+		return true;
+	GENERAL_NAME_free(name);
+	return false;
+}
+
+static bool add_subject(X509_REQ *request, const char *field, const char *value)
+{
+	return X509_NAME_add_entry_by_txt(X509_REQ_get_subject_name(request), field, MBSTRING_UTF8,
+	    (const unsigned char *)value, -1, -1, 0);
+}
+
+static bool add_extension(struct scope *s, X509V3_CTX *context, int nid, const char *value)
+{
+	X509_EXTENSION *extension = X509V3_EXT_nconf_nid(NULL, context, nid, value);
+	bool ok = extension && X509v3_add_ext(&s->extensions, extension, -1);
+
+	X509_EXTENSION_free(extension);
+	return ok;
+}
+
+static bool set_serial(X509 *x)
+{
+	BIGNUM *n = BN_new();
+	bool ok = n && BN_rand(n, SERIAL_BITS, BN_RAND_TOP_ONE, BN_RAND_BOTTOM_ANY) &&
+		  BN_to_ASN1_INTEGER(n, X509_get_serialNumber(x));
+
+	BN_free(n);
+	return ok;
+}
+
+static bool copy_request(struct scope *s, X509 *issuer)
+{
+	X509 *x = s->certificate;
+	X509V3_CTX context = { 0 };
+
+	s->extensions = X509_REQ_get_extensions(s->request);
+	X509V3_set_ctx(&context, issuer, x, NULL, NULL, 0);
+	bool ok = X509_set_subject_name(x, X509_REQ_get_subject_name(s->request)) &&
+		  X509_set_issuer_name(x, X509_get_subject_name(issuer)) &&
+		  X509_set_pubkey(x, X509_REQ_get0_pubkey(s->request)) &&
+		  add_extension(s, &context, NID_basic_constraints, "critical,CA:FALSE") &&
+		  add_extension(s, &context, NID_subject_key_identifier, "hash");
+	if (ok && issuer != x && X509_get0_subject_key_id(issuer))
+		ok = add_extension(s, &context, NID_authority_key_identifier, "keyid");
+	for (int i = 0; ok && i < sk_X509_EXTENSION_num(s->extensions); i++)
+		ok = X509_add_ext(x, sk_X509_EXTENSION_value(s->extensions, i), -1);
+	return ok;
+}
+
+static X509 *find_issuer(const struct scope *s)
+{
+	for (int i = 0; i < sk_X509_num(s->trusted); i++)
+		if (X509_check_private_key(sk_X509_value(s->trusted, i), s->key) == 1)
+			return sk_X509_value(s->trusted, i);
+	return NULL;
+}
+
+/* Returns NULL, or why the chain is invalid for this purpose. */
+static const char *verify(struct scope *s, int purpose, time_t at)
+{
+	X509_STORE_CTX_free(s->verifier);
+	s->verifier = X509_STORE_CTX_new();
+	if (!s->verifier ||
+	    !X509_STORE_CTX_init(s->verifier, NULL, sk_X509_value(s->chain, 0), s->chain) ||
+	    !X509_STORE_CTX_set_purpose(s->verifier, purpose))
+		return "out of memory";
+	X509_STORE_CTX_set0_trusted_stack(s->verifier, s->trusted);
+	X509_STORE_CTX_set_time(s->verifier, 0, at);
+	/* Like etcd, accept an intermediate CA as a trust anchor, and reject SHA-1. */
+	X509_STORE_CTX_set_flags(s->verifier, X509_V_FLAG_PARTIAL_CHAIN);
+	X509_VERIFY_PARAM_set_auth_level(X509_STORE_CTX_get0_param(s->verifier), 1);
+	if (X509_verify_cert(s->verifier) == 1)
+		return NULL;
+	int error = X509_STORE_CTX_get_error(s->verifier);
+	if (error == X509_V_ERR_INVALID_PURPOSE)
+		return "it must allow both server and client authentication";
+	if (error == X509_V_ERR_CERT_HAS_EXPIRED && X509_STORE_CTX_get_error_depth(s->verifier))
+		return "a CA certificate has expired";
+	return X509_verify_cert_error_string(error);
+}
+
+static int push_output(lua_State *L, struct scope *s)
+{
+	char *pem = NULL;
+	long n = BIO_get_mem_data(s->out, &pem);
+
+	lua_pushlstring(L, pem, (size_t)n);
+	return 1;
+}
+
+static int push_chain(lua_State *L, struct scope *s)
+{
+	STACK_OF(X509) *chain = X509_STORE_CTX_get0_chain(s->verifier);
+	lua_Integer not_after = LUA_MAXINTEGER;
+
+	for (int i = 0; i < sk_X509_num(chain); i++) {
+		X509 *x = sk_X509_value(chain, i);
+		struct tm tm;
+
+		if (ASN1_TIME_to_tm(X509_get0_notAfter(x), &tm) && timegm(&tm) < not_after)
+			not_after = timegm(&tm);
+		if ((i == 0 || X509_self_signed(x, 0) != 1) && !PEM_write_bio_X509(s->out, x))
+			return failed(L, "tls", "cannot encode the certificate");
+	}
+	lua_createtable(L, 0, 2);
+	push_output(L, s);
+	lua_setfield(L, -2, "pem");
+	lua_pushinteger(L, not_after);
+	lua_setfield(L, -2, "not_after");
+	return 1;
+}
+
+static int scope_gc(lua_State *L)
+{
+	struct scope *s = luaL_checkudata(L, 1, SCOPE);
+
+	X509_STORE_CTX_free(s->verifier);
+	sk_X509_pop_free(s->chain, X509_free);
+	sk_X509_pop_free(s->trusted, X509_free);
+	sk_X509_EXTENSION_pop_free(s->extensions, X509_EXTENSION_free);
+	GENERAL_NAMES_free(s->names);
+	X509_free(s->certificate);
+	X509_REQ_free(s->request);
+	EVP_PKEY_free(s->key);
+	BIO_free(s->in);
+	BIO_free(s->out);
+	*s = (struct scope){ 0 };
+	ERR_clear_error();
+	return 0;
+}
+
+/* x509.key() -> key | nil, message, code */
+static int x509_key(lua_State *L)
+{
+	struct scope *s = push_scope(L, 0);
+
+	s->key = EVP_EC_gen("P-256");
+	if (!s->key || !PEM_write_bio_PrivateKey(s->out, s->key, NULL, NULL, 0, NULL, NULL))
+		return failed(L, "tls", "cannot generate a P-256 key");
+	return push_output(L, s);
+}
+
+/* x509.request(key, hosts, common_name?) -> request | nil, message, code */
+static int x509_request(lua_State *L)
+{
+	luaL_checktype(L, 2, LUA_TTABLE);
+	const char *common_name = luaL_optstring(L, 3, NULL);
+	struct scope *s = push_scope(L, 3);
+
+	if (!(s->key = PEM_read_bio_PrivateKey(input(L, s, 1), NULL, NULL, no_password)))
+		return failed(L, "parse", "no unencrypted PEM private key found");
+	s->names = GENERAL_NAMES_new();
+	s->request = X509_REQ_new();
+	bool ok = s->names && s->request;
+	for (lua_Integer i = 1; ok && lua_rawgeti(L, 2, i) != LUA_TNIL; i++) {
+		ok = add_name(s->names, luaL_checkstring(L, -1));
+		lua_pop(L, 1);
+	}
+	ok = ok && add_subject(s->request, "O", "etcd-bootstrap") &&
+	     add_subject(s->request, "OU", "node") &&
+	     (!common_name || add_subject(s->request, "CN", common_name)) &&
+	     X509V3_add1_i2d(&s->extensions, NID_subject_alt_name, s->names, 0, 0) == 1 &&
+	     add_extension(s, NULL, NID_key_usage, "critical,digitalSignature") &&
+	     add_extension(s, NULL, NID_ext_key_usage, "serverAuth,clientAuth") &&
+	     X509_REQ_add_extensions(s->request, s->extensions) &&
+	     X509_REQ_set_pubkey(s->request, s->key) &&
+	     X509_REQ_sign(s->request, s->key, NULL) > 0 &&
+	     PEM_write_bio_X509_REQ(s->out, s->request);
+	return ok ? push_output(L, s) : failed(L, "tls", "cannot create the signing request");
+}
+
+/* x509.sign(request, key, ca?, not_before, not_after) -> certificate | nil, message, code */
+static int x509_sign(lua_State *L)
+{
+	time_t not_before = luaL_checkinteger(L, 4), not_after = luaL_checkinteger(L, 5);
+	struct scope *s = push_scope(L, 5);
+
+	if (!(s->request = PEM_read_bio_X509_REQ(input(L, s, 1), NULL, NULL, no_password)))
+		return failed(L, "parse", "no PEM signing request found");
+	if (!(s->key = PEM_read_bio_PrivateKey(input(L, s, 2), NULL, NULL, no_password)))
+		return failed(L, "parse", "no unencrypted PEM private key found");
+	if (!lua_isnil(L, 3) && !(s->trusted = read_certificates(input(L, s, 3))))
+		return failed(L, "parse", "no PEM CA certificate found");
+	X509 *x = s->certificate = X509_new();
+	if (!x)
+		return luaL_error(L, "out of memory");
+	X509 *issuer = s->trusted ? find_issuer(s) : x;
+	if (!issuer)
+		return fail(L, "tls", "the key does not match the CA certificate");
+	ERR_clear_error();
+	/* A NULL digest selects the key's default: SHA-256, or none for Ed25519. */
+	bool ok = X509_set_version(x, X509_VERSION_3) && set_serial(x) &&
+		  ASN1_TIME_set(X509_getm_notBefore(x), not_before) &&
+		  ASN1_TIME_set(X509_getm_notAfter(x), not_after) && copy_request(s, issuer) &&
+		  X509_sign(x, s->key, NULL) > 0 && PEM_write_bio_X509(s->out, x);
+	return ok ? push_output(L, s) : failed(L, "tls", "cannot sign the certificate");
+}
+
+/* x509.verify(chain, ca, time) -> {pem=, not_after=} | nil, message, code */
+static int x509_verify(lua_State *L)
+{
+	time_t at = luaL_checkinteger(L, 3);
+	struct scope *s = push_scope(L, 3);
+
+	if (!(s->chain = read_certificates(input(L, s, 1))))
+		return failed(L, "parse", "no PEM certificate found");
+	if (!(s->trusted = read_certificates(input(L, s, 2))))
+		return failed(L, "parse", "no PEM CA certificate found");
+	const char *problem = verify(s, X509_PURPOSE_SSL_SERVER, at);
+	if (!problem)
+		problem = verify(s, X509_PURPOSE_SSL_CLIENT, at);
+	return problem ? fail(L, "tls", "%s", problem) : push_chain(L, s);
+}
+
+int luaopen_core_x509(lua_State *L)
+{
+	static const luaL_Reg meta[] = {
+		{ "__close", scope_gc },
+		{ "__gc", scope_gc },
+		{ NULL, NULL },
+	};
+	static const luaL_Reg functions[] = {
+		{ "key", x509_key },
+		{ "request", x509_request },
+		{ "sign", x509_sign },
+		{ "verify", x509_verify },
+		{ NULL, NULL },
+	};
+
+	new_type(L, SCOPE, meta, NULL);
+	luaL_newlib(L, functions);
+	return 1;
+}
