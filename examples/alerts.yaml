@@ -50,6 +50,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "cannot register the healthy members in {{ $labels.what }}"
+      - alert: EtcdCertificateNotRenewed
+        expr: etcd_bootstrap_operation_waiting{operation="certificate"} == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "the certificate of {{ $labels.instance }} is due, but the issuer fails or the node is paused"
       - alert: EtcdBackupOld
         expr: time() - max(etcd_bootstrap_last_backup_timestamp_seconds) > 3 * 3600
         for: 10m

@@ -82,7 +82,7 @@ describe("etcd.tls.issue", function()
 		w:list { "a", "b" }
 		kept.keep(w, "b")
 		await_ready(w, "b")
-		assert.is_nil((w:put("b", "anonymous", "v")))
+		assert.is_false((w:put("b", "anonymous", "v")))
 		kept.stop_all(w, "a b")
 	end)
 

@@ -1,0 +1,67 @@
+-- Runs the commands of docs/runbooks/expired-certificates.md against a real etcd.
+-- SPDX-License-Identifier: MIT
+local assert = require "luassert"
+local kept = require "spec.integration.kept"
+local pki = require "spec.integration.pki"
+local proc = require "core.proc"
+local world = require "spec.integration.world"
+
+local PAGE = assert(world.read "docs/runbooks/expired-certificates.md")
+
+-- Runs the shell blocks under a heading in the CA's directory.
+local function follow(w, heading)
+	local script, dir = "", w.root .. "/ca"
+	for block in (PAGE .. "\n## "):match("# " .. heading .. "\n(.-)\n## "):gmatch "```sh\n(.-)```" do
+		script = script .. block:gsub("/etc/etcd%-bootstrap.lua", w.machines.a.dir .. "/policy.lua")
+			:gsub("/etc/etcd/pki", dir):gsub("^etcd%-bootstrap", '"$0"')
+	end
+	local binary = world.succeed("realpath", world.binary):match "[^\n]+"
+	return assert(proc.run { "sh", "-ec", script, binary, dir = dir, timeout = 60 })
+end
+
+local function await_status(w, status, pattern)
+	world.wait(function()
+		local result = follow(w, "Certificates have expired")
+		return result.status == status and (result.stdout .. result.stderr):find(pattern), result.stderr
+	end, 30, "status prints " .. pattern, 0.5)
+end
+
+local function expire(path, ...)
+	world.write(path, world.succeed("openssl", "x509", "-in", path, "-days", "0", ...))
+end
+
+describe("the runbook for expired certificates", function()
+	world.it("renews the operator's own certificates and CA", function(w)
+		local dir = pki.self_issuing(w)
+		for _, use in ipairs { "server", "peer" } do pki.issue(dir, use, { w:address "a" }) end
+		w.etcd.scheme, w.etcd.peer_scheme = "'https'", "'https'"
+		w.etcd.tls = ([[{ ca = "@/ca.crt", cert = "@/server.crt", key = "@/server.key", client_auth = true,
+			peer_ca = "@/ca.crt", peer_cert = "@/peer.crt", peer_key = "@/peer.key" }]]):gsub("@", dir)
+		w:founded "a"
+		for _, base in ipairs { dir .. "/server", dir .. "/peer" } do
+			expire(base .. ".crt", "-key", base .. ".key") -- openssl certifies only a self-signed input
+			expire(base .. ".crt", "-CA", w.tls.ca, "-CAkey", dir .. "/ca.key")
+		end
+		await_status(w, 3, "etcd.tls.cert: the certificate in .- expired on")
+		assert.equal(PAGE:match "```text\n(.-)```", follow(w, "Your own certificates").stdout)
+		await_status(w, 0, " healthy")
+
+		expire(w.tls.ca, "-key", dir .. "/ca.key")
+		await_status(w, 3, "etcd.tls.ca: the certificate in .- expired on")
+		assert.equal(0, follow(w, "The CA certificate").status)
+		w:stop "a"
+		w:boot "a"
+		await_status(w, 0, " healthy")
+	end)
+
+	world.it("renews an issued certificate that expired during a pause", function(w)
+		pki.self_issuing(w, "lifetime = 5")
+		kept.founded(w, "a")
+		assert.equal(0, w:beside("a", "pause"):exit())
+		w.machines.a.run:says "waiting to renew the certificate: this node is paused"
+		await_status(w, 3, "etcd.tls.issue: the current certificate expired at")
+		assert.equal(0, follow(w, "Issued certificates").status)
+		await_status(w, 0, " healthy")
+		kept.stop_all(w, "a")
+	end)
+end)
