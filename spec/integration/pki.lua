@@ -38,7 +38,7 @@ end
 --- settings: Lua source of further fields of `issue`.
 function pki.self_issuing(w, settings)
 	local dir = pki.authority(w.root .. "/ca")
-	pki.issue(dir, "client", { "127.0.0.1", "10.77.255.254" }) -- peer ports check the source address
+	pki.issue(dir, "client", { "127.0.0.1", "10.77.255.254" }) -- our source addresses, for specs and chaos
 	w.scheme, w.tls = "https", { ca = dir .. "/ca.crt", cert = dir .. "/client.crt", key = dir .. "/client.key" }
 	w.etcd.tls = ("{ issue = { ca_cert = %q, ca_key = %q, %s } }"):format(w.tls.ca, dir .. "/ca.key", settings or "")
 	return dir

@@ -20,7 +20,8 @@ local function disks(f)
 end
 
 local function members(f, m)
-	local response = http.request { url = f.world:peer(m.name) .. "/members", timeout = 2, proxy = false }
+	local response = http.request { url = f.world:peer(m.name) .. "/members", timeout = 2, proxy = false,
+		tls = f.world.tls }
 	local list = response and response.status == 200 and json.decode(response.body)
 	return type(list) == "table" and list[1] and list
 end

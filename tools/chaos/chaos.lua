@@ -24,9 +24,10 @@ local runs <const> = math.tointeger(tonumber(os.getenv "RUNS")) or (broken and 2
 local build <const> = os.getenv "BUILD" or "build"
 local patience <const> = broken and 40 or 120 -- seconds to converge in
 
-local function settings(drawn)
+local function settings(drawn, seed)
 	local o = { size = size, listed = drawn.listed, etcd = os.getenv "ETCD" or "etcd", snapshots = drawn.snapshots,
 		volumes = drawn.volumes, lose = os.getenv "LOSE" ~= nil, keep = os.getenv "KEEP" ~= nil }
+	o.tls = o.keep and seed % 2 == 1
 	if broken then
 		o.before = { build .. "/test/etcd-bootstrap", "lua", world.here .. "/tools/chaos/broken.lua", broken }
 		o.decide = ("require \"careless\"(%q)"):format(broken)
@@ -156,10 +157,10 @@ end
 
 local function run_seed(seed)
 	local drawn = schedule.draw(seed, size, os.getenv "KEEP" ~= nil)
-	local f = fleet.new(settings(drawn))
+	local f = fleet.new(settings(drawn, seed))
 	local w = writer.start(function()
 		return f:clients()
-	end)
+	end, f.world.tls)
 	f.writer = w
 	local ok, how, why = pcall(function()
 		play(f, drawn)

@@ -136,7 +136,7 @@ end
 local function ask(f, path, body)
 	local why
 	for _, base in ipairs(f:clients()) do
-		local answer, message = cluster.call(base, path, body)
+		local answer, message = cluster.call(base, path, body, f.world.tls)
 		if answer then
 			return answer
 		end
@@ -148,7 +148,7 @@ end
 -- The member that stands in this slot, when it is one that votes.
 local function voter(f, m)
 	for _, base in ipairs(f:clients()) do
-		local seen = cluster.members(base)
+		local seen = cluster.members(base, f.world.tls)
 		local member = seen and seen.by[m.name]
 		if member then
 			return not member.learner and member or nil
@@ -381,7 +381,7 @@ end
 
 function acts.name(f, m)
 	local member = m.host and voter(f, m)
-	return member and update(f, member, { ("http://%s:2380"):format(m.host) })
+	return member and update(f, member, { ("%s://%s:2380"):format(f.world.scheme, m.host) })
 end
 
 -- The provider is told to have all machines, and knows them from now on.

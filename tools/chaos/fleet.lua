@@ -9,6 +9,7 @@ local schedule = require "tools.chaos.schedule"
 local faults = require "tools.chaos.faults"
 local keeping = require "tools.chaos.keeping"
 local network = require "tools.chaos.network"
+local pki = require "spec.integration.pki"
 
 local fleet = {}
 local Fleet = {}
@@ -226,7 +227,7 @@ end
 
 --- The machines of one seed, all off.  o: size, listed (how many the provider knows at first), etcd,
 --- before (command line before the binary), decide, snapshots, volumes (logs on a disk of their own), keep
---- (each machine runs `supervise`).
+--- (each machine runs `supervise`), tls (with short-lived issued certificates).
 function fleet.new(o)
 	local w = world.new { policy = {
 		keep = "{ defrag = { min_size = 1000000 }, restart_hung = 2, resize = true, "
@@ -235,6 +236,7 @@ function fleet.new(o)
 		exec = ("{ %q, \"--logger=zap\"%s }"):format(o.etcd, o.snapshots and ", \"--snapshot-count=60\"" or ""),
 		decide = o.decide,
 	} }
+	if o.tls then pki.self_issuing(w, "lifetime = 12") end
 	local backups = w.root .. "/backups"
 	w.policy.backup = o.keep and ("{ to = directory { path = %q }, every = 3, keep = 1000 }"):format(backups) or nil
 	local f = setmetatable({ world = w, net = network.new(w.root, w.net), slots = {}, dead = {}, made = 0,

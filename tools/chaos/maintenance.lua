@@ -35,13 +35,15 @@ end
 ---Counts the operations in the supervisors' logs.
 ---@return string
 function maintenance.summary(fleet)
-	local defrags, restarts = 0, 0
+	local defrags, restarts, renewals = 0, 0, 0
 	for _, run in ipairs(fleet.world.runs) do
 		local log = run:log()
 		defrags = defrags + select(2, log:gsub(": defragmented ", ""))
+		renewals = renewals + select(2, log:gsub("%(scheduled renewal%)", ""))
 		restarts = restarts + select(2, log:gsub("%(keep%.restart_hung%)", ""))
 	end
-	return (", %d defragmentations, %d restarts of a hung etcd"):format(defrags, restarts)
+	return (", %d defragmentations, %d restarts of a hung etcd, %d certificate renewals"):format(defrags, restarts,
+		renewals)
 end
 
 return maintenance
