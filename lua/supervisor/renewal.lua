@@ -33,9 +33,8 @@ end
 ---(waits) Runs until cancelled. It has its own timer, so slow probes or a long keep.interval cannot delay a renewal.
 ---@param node Kept
 function renewal.maintain(node)
-	local run = assert(node.run)
-	while run == node.run and run.policy.etcd.tls.issue do
-		local report = tls_renewal.attempt(run, current_facts(node), "running")
+	while node.run and node.run.policy.etcd.tls.issue do
+		local report = tls_renewal.attempt(node.run, current_facts(node), "running")
 		renewal.publish(node, report)
 		local lifetime = report.state.expires and report.state.expires - report.state.issued or math.huge
 		task.sleep(math.min(node.policy.keep.interval, math.max(0.25, lifetime / CHECKS_PER_LIFETIME)))

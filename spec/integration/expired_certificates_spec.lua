@@ -39,8 +39,9 @@ describe("the runbook for expired certificates", function()
 			peer_ca = "@/ca.crt", peer_cert = "@/peer.crt", peer_key = "@/peer.key" }]]):gsub("@", dir)
 		w:founded "a"
 		for _, base in ipairs { dir .. "/server", dir .. "/peer" } do
-			expire(base .. ".crt", "-key", base .. ".key") -- openssl certifies only a self-signed input
-			expire(base .. ".crt", "-CA", w.tls.ca, "-CAkey", dir .. "/ca.key")
+			world.write(base .. ".crt", world.succeed("openssl", "x509", "-x509toreq", "-in", base .. ".crt",
+				"-key", base .. ".key", "-copy_extensions", "copy"))
+			expire(base .. ".crt", "-req", "-copy_extensions", "copy", "-CA", w.tls.ca, "-CAkey", dir .. "/ca.key")
 		end
 		await_status(w, 3, "etcd.tls.cert: the certificate in .- expired on")
 		assert.equal(PAGE:match "```text\n(.-)```", follow(w, "Your own certificates").stdout)

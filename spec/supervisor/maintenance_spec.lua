@@ -21,7 +21,7 @@ local function house(says)
 		f.probes = { ["i-a"] = build.etcd("a", says.mine or "quorum", members), ["i-b"] = build.etcd("b", "quorum", members) }
 		return f
 	end
-	local run = { once = once.new(), memory = {}, policy = { keep = { house = true } } }
+	local run = { once = once.new(), memory = {}, policy = { keep = { house = true }, etcd = { tls = {} } } }
 	run.state = { save = function() run.saved = true end }
 	local kept = { run = run, seat = seat, jobs = {}, once = once.new(), policy = run.policy, options = {}, seen = function() end, notice = says.notice }
 	local made = fresh("supervisor.maintenance", {

@@ -32,11 +32,18 @@ local function decide(run, f, state, starting)
 	return reason, broken
 end
 
-local function back_off(memory, state, message)
+local function timeout_at_start(run, f)
+	local limit = f.data_dir.state == "member" and RESTART_TIMEOUT or TIMEOUT
+	return math.max(1, math.min(limit, run.deadline - task.now()))
+end
+
+-- A slow failure lengthens the delay, so that a hung issuer does not hold up every reconcile pass of a start.
+local function back_off(memory, state, message, elapsed)
 	local cap = state.expires and (state.expires - state.issued) / 20 or MAX_BACKOFF / 4
 	memory.failures, memory.error = (memory.failures or 0) + 1, message
-	memory.retry_at = task.now() + backoff.delay(memory.failures,
+	local delay = backoff.delay(memory.failures,
 		{ base = 1, cap = math.max(1, math.min(MAX_BACKOFF, cap)), jitter = 0.5 })
+	memory.retry_at = task.now() + math.max(delay, 2 * elapsed)
 end
 
 ---(waits) Renews the certificate if that is due.
@@ -51,12 +58,13 @@ function renewal.attempt(run, f, when)
 	local reason, waiting = decide(run, f, state, starting)
 	if not reason then return { state = state, waiting = waiting } end
 	if task.now() < (memory.retry_at or 0) then return { state = state, waiting = memory.error } end
+	local began = task.now()
 	local certificate, message = issuer.renew(etcd, {
 		required = required, requested = hosts.requested(etcd, f, required, covered),
-		timeout = starting and f.data_dir.state == "member" and RESTART_TIMEOUT or TIMEOUT,
+		timeout = starting and timeout_at_start(run, f) or TIMEOUT,
 	})
 	if not certificate then
-		back_off(memory, state, message)
+		back_off(memory, state, message, task.now() - began)
 		return { state = state, failed = message }
 	end
 	memory.failures, memory.error = nil, nil

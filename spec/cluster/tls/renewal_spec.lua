@@ -36,7 +36,7 @@ describe("certificate renewal", function()
 		return {
 			policy = assert(policies.of("p.lua", { discover = function() end, state_dir = here.dir, etcd = etcd })),
 			memory = { certificate = {} }, mode = { acts = true }, place = {}, once = once.new(),
-			state = states.open(here.dir, { readonly = true }),
+			state = states.open(here.dir, { readonly = true }), deadline = task.now() + 60,
 		}
 	end
 
@@ -125,9 +125,12 @@ describe("certificate renewal", function()
 		end)
 	end
 
-	it("kills an issuer that hangs", function()
-		local etcd = new_run { command = { "sleep", "600" } }.policy.etcd
-		assert.matches("timed out", (select(2, issuer.renew(etcd, { required = {}, requested = { "a" }, timeout = 0.05 }))))
+	it("kills an issuer that hangs, and gives intact data a certificate to start with", function()
+		local run = new_run { command = { "sleep", "600" } }
+		run.deadline = task.now()
+		scratch.logged(renewal.prepare, run, f)
+		assert.matches("timed out", f.me.no_certificate)
+		assert.is_true(crypto.matches(assert(fs.read(cert)), assert(fs.read(key))))
 	end)
 
 	it("waits for a certificate from an issuer whose clock is slightly ahead", function()
