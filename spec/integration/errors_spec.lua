@@ -31,7 +31,7 @@ end
 
 local answers = {
 	["404"] = { "404" }, ["500"] = { "500" }, ["401"] = { "401" }, ["403"] = { "403" },
-	cut = { "json", "pars", "cut", "body" }, short = { "json", "cut", "body", "clos", "transfer" },
+	cut = { "json", "pars", "cut", "body" }, short = { "truncated" },
 	html = { "html", "json", "pars", "body" }, empty = { "empty", "json", "body" },
 	nothing = { "empty", "clos", "nothing", "reply" }, garbage = { "http", "tls", "body", "pars" },
 	deep = { "json", "deep", "depth", "nest", "body" }, redirect = { "302", "redirect" },

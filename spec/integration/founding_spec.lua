@@ -444,13 +444,19 @@ describe("founding", function()
 	end)
 
 	-- Their state directory knows the cluster of the image's machine, whose data was on a disk of its own.
-	world.it("machines from the image of a member found their own cluster, and leave its cluster alone", function(w)
+	world.it("nodes from the image of a member bootstrap only with rebootstrap, and leave its cluster alone", function(w)
 		local theirs = w:founded "a b"
 		for name in ("d e f"):gmatch "%S" do
 			world.succeed("cp", "-a", w.machines.a.data .. ".state", w:machine(name).data .. ".state")
 		end
 		w:list { "d", "e", "f" }
 		w:boot_all("d e f", { etcd = { token = '"another"' } })
+		for name in ("d e f"):gmatch "%S" do w.machines[name].run:says "--override previous-cluster" end
+		for name in ("d e f"):gmatch "%S" do
+			assert.is_false(w:claimed(name))
+			w:kill(name)
+		end
+		w:boot_all("d e f", { etcd = { token = '"another"' }, policy = { rebootstrap = "true" } })
 		assert.not_equal(theirs, w:converge "d e f")
 		assert.equal("a b", w:members("a").names)
 	end)
