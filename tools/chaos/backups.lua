@@ -33,7 +33,8 @@ local function restored(f, path)
 	f.world:process("restored", { f.etcd, "--logger=zap", "--name", "restored", "--data-dir", m.data,
 		"--listen-peer-urls", peer, "--listen-client-urls", client, "--advertise-client-urls", client })
 	world.wait(function()
-		faults.disarm { clients = function() return { client } end } -- an alarm that was raised then is in the backup
+		-- An alarm that was active at the time is in the backup.
+		faults.disarm { world = f.world, clients = function() return { client } end }
 		return cluster.healthy(client)
 	end, 30, "the restored etcd is healthy")
 	return client
