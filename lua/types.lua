@@ -45,8 +45,6 @@
 ---@field missing Member[]    members of U, else founders of this disk's founding, for whose name or address no booting or live machine was listed
 ---@field deadline number     clock at which the run ends
 ---@field acts boolean?       the run may change things; without it the verb only looks, and a provider changes nothing
----@field issues boolean?      may obtain a certificate with etcd.tls.issue; `acts` implies it
----@field on_renewal (fun(report: RenewalReport))?  replaces the logging of renewals
 ---@field part boolean?       the list is a part of another, so that this machine need not be in it: inventory { self = false }
 
 ---@class Member
@@ -303,6 +301,8 @@
 ---@field overrides table<string, boolean>?  rules of the gate that are set aside
 ---@field timeout number       seconds
 ---@field acts boolean?        this machine is to become a member: it answers the roll call and tries what it will need
+---@field issues boolean?      may obtain a certificate with etcd.tls.issue; `acts` implies it
+---@field on_renewal (fun(report: RenewalReport))?  replaces the logging of renewals
 ---@field thorough boolean?    everybody is asked in every look, even where less would decide
 ---@field no_exec boolean?     nothing is started
 ---@field words (fun(policy: Policy): string[]?)?  what the policy's exec will be, where that is a function
