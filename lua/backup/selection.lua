@@ -50,7 +50,7 @@ function selection.find(store, list, wanted, node)
 	for _, backup in ipairs(list) do
 		if backup.name == name and backup.whole then return backup end
 		if backup.name == name then
-			return nil, ("%s is incomplete: its .db or .json file is missing from %s"):format(name, store.what), "parse"
+			return nil, ("backup %s is incomplete: its .db or .json file is missing from %s"):format(name, store.what), "parse"
 		end
 	end
 	if not complete[1] then return nil, "there is no backup in " .. store.what, "missing" end
@@ -98,7 +98,7 @@ local function check_latest(store, list, newest, node)
 			:format(#clusters, selection.summary(clusters)), "usage"
 	end
 	if known and backups.older(newest, { at = known.taken, name = known.name or "" }) then
-		return nil, ("the latest backup in %s is %s, but this node knows of a newer one, %s; copy that one into the store, "
+		return nil, ("the latest backup in %s is %s, but this node knows of a newer one, %s; copy it to the backup store, "
 			.. "or name the older one to accept the data loss"):format(store.what, newest.name,
 			known.name or os.date("!taken at %Y%m%dT%H%M%SZ", known.taken)), "conflict"
 	end

@@ -56,7 +56,7 @@ local function upload(settings, via, cluster, status, file)
 		if not ok then return nil, message, code end
 		if totals.sha256 then return totals end
 		settings.to.remove(file) -- a custom store has ignored the reader's error
-		return nil, totals.failure or "the store's put function returned before the end of the snapshot", "io"
+		return nil, totals.failure or "the backup store's put function returned before the end of the snapshot", "io"
 	end)
 end
 

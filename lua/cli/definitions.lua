@@ -66,9 +66,9 @@ definitions.commands = {
 		example = "supervise --log-format journald",
 	},
 	{
-		name = "finish", summary = "wait for the local etcd, then promote and register it",
+		name = "finish", summary = "promote the local learner and update DNS or load balancers",
 		description = "Run it after etcd has started, for example as ExecStartPost. It promotes the local learner, "
-			.. "confirms the marker and registers the healthy members. `supervise` does this itself.",
+			.. "confirms the bootstrap marker and registers the healthy members. `supervise` does this itself.",
 		policy = "load", options = "timeout gate override record trace",
 		example = "finish --gate --timeout 15m",
 	},
@@ -81,7 +81,7 @@ definitions.commands = {
 		example = "status --json",
 	},
 	{
-		name = "plan", summary = "show what run would do next, and why",
+		name = "plan", summary = "show what the run command would do next, and why",
 		description = "Changes nothing. Exits with status 0 if `run` would proceed, 3 if it would wait, "
 			.. "and 4 if a safety rule would refuse.",
 		policy = "load", options = "explain facts json timeout output override record replay trace",

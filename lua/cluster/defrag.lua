@@ -84,7 +84,7 @@ local function catch_up(run, f, id)
 		if probe and probe.db_size and committed and (probe.applied or 0) >= committed then return probe end
 		task.sleep(POLL_INTERVAL)
 	until task.now() > deadline
-	return nil, ("it did not catch up with the leader within %d s"):format(CATCH_UP_TIMEOUT)
+	return nil, ("the member did not catch up with the leader within %d s"):format(CATCH_UP_TIMEOUT)
 end
 
 ---Carries out a "defrag" plan if it still holds now that the lock is taken.
@@ -108,7 +108,9 @@ function defrag.apply(run, f, plan, state, lock)
 		local moved, message = hand_over(via, f, before)
 		if not moved then return nil, "cannot transfer leadership: " .. message end
 	end
-	if not lock:may_start() then return nil, "the operation lock expired during the final check" end
+	if not lock:may_start() then
+		return nil, "the cluster-wide operation lock expired before defragmentation could start"
+	end
 
 	if run.once("defrag warning", plan.warning) then log.warn(plan.warning) end
 	log.info("defragmenting: " .. again.reason)

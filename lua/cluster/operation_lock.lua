@@ -117,7 +117,9 @@ local function shared_clock(via)
 	for _, other in ipairs(via.endpoints) do endpoint = other < endpoint and other or endpoint end
 	local response, message = gateway.request(via, endpoint, { url = endpoint .. "/version", method = "GET" })
 	local hour, minute, second = (response and response.headers.date or ""):match "(%d+):(%d+):(%d+)"
-	if not hour then return nil, message or endpoint .. " sent no Date header" end
+	if not hour then
+		return nil, message or endpoint .. " sent no Date header, which is needed to coordinate maintenance"
+	end
 	return 3600 * tonumber(hour) + 60 * tonumber(minute) + tonumber(second)
 end
 
@@ -172,7 +174,7 @@ function operation_lock.acquire(run, f, kind, request)
 	seat.name, seat.seconds = member_name(f), TTL
 	local taken, message, code = lease.take(seat, via,
 		{ name = seat.name, node = f.me.name, operation = kind, manual = request.manual })
-	if not taken then return nil, message or "another node took the operation lock first", code or "conflict" end
+	if not taken then return nil, message or "another node started a maintenance operation first", code or "conflict" end
 	lock.renewal = task.spawn(keep_alive, lock)
 	return lock
 end
@@ -183,7 +185,7 @@ end
 ---@return string?
 function operation_lock.in_progress(run, cluster)
 	local holder, message = lease.read(gateway.via(run, cluster), lease.new(run.policy.keep, KEY).key)
-	if holder == nil then return "cannot check for an operation in progress: " .. message end
+	if holder == nil then return "cannot check whether another node is doing maintenance: " .. message end
 	return holder and is_member(cluster, holder.name) and describe(holder) or nil
 end
 

@@ -62,7 +62,9 @@ function backend.clear_nospace(via)
 	local active, message, code = gateway.call(via, "/maintenance/alarm", { action = "GET" })
 	if not active then return nil, "cannot list the alarms: " .. message, code end
 	for _, alarm in ipairs(active.alarms or {}) do
-		if alarm.alarm ~= "NOSPACE" then return nil, ("alarm %s is active"):format(alarm.alarm), "conflict" end
+		if alarm.alarm ~= "NOSPACE" then
+			return nil, ("alarm %s is active; resolve it first"):format(alarm.alarm), "conflict"
+		end
 	end
 	local cleared = false
 	for _, alarm in ipairs(active.alarms or {}) do

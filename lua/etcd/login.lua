@@ -65,7 +65,7 @@ local function conclude(l, url, response)
 		return true
 	end
 	local refused = text:find("authentication failed", 1, true) or response.status == 401 or response.status == 403
-	local why = ("login as %s on %s: status %d: %s"):format(l.user, url, response.status, text)
+	local why = ("etcd login as %s on %s: status %d: %s"):format(l.user, url, response.status, text)
 	return nil, why, refused and "auth" or "http"
 end
 

@@ -39,8 +39,8 @@ local FIELDS = {
 
 -- Why a value is not a Marker; nil where it is one.
 local function not_a_marker(value)
-	if type(value) ~= "table" then return "an object expected" end
-	local supported, why = format.check(value, "the marker")
+	if type(value) ~= "table" then return "a JSON object expected" end
+	local supported, why = format.check(value, "the bootstrap marker")
 	if not supported then return why end
 	for key, holds in pairs(FIELDS) do
 		if not holds(value[key]) then return key .. " is missing or invalid" end

@@ -66,7 +66,7 @@ function Snapshot:read(least)
 	while size < math.max(least or PART, 1) do
 		garbage.limit()
 		local bytes, message, code = read_blob(self)
-		if message then return nil, ("the snapshot from %s: %s"):format(self.endpoint, message), code end
+		if message then return nil, ("cannot download the snapshot from %s: %s"):format(self.endpoint, message), code end
 		if not bytes then break end
 		self.checksum:add(bytes)
 		blobs[#blobs + 1], size = bytes, size + #bytes

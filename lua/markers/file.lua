@@ -25,7 +25,7 @@ local function present(o)
 	mountinfo, why, code = fs.read "/proc/self/mountinfo"
 	if not mountinfo then return nil, why, code end
 	why = store.not_mounted(o, mountinfo, fs.read "/etc/fstab" or "")
-	if why then return nil, ("cannot read the marker %s: %s"):format(o.path, why), "missing" end
+	if why then return nil, ("cannot read the bootstrap marker %s: %s"):format(o.path, why), "missing" end
 	return true
 end
 
@@ -39,7 +39,7 @@ local function newest(path)
 	if not stat and code == "missing" then return false end
 	if not stat then return nil, why, code end
 	if stat.type ~= "file" then
-		return nil, ("cannot read the marker %s: it is not a regular file, but a %s"):format(path, stat.type), "io"
+		return nil, ("cannot read the bootstrap marker %s: it is not a regular file, but a %s"):format(path, stat.type), "io"
 	end
 	local text, tag
 	local at = path
@@ -51,7 +51,7 @@ local function newest(path)
 		text, tag = newer, tag_of(newer)
 		at = path .. "." .. tag
 	end
-	return nil, ("cannot read the marker %s: it has more than %d versions"):format(path, VERSIONS), "io"
+	return nil, ("cannot read the bootstrap marker %s: it has more than %d versions"):format(path, VERSIONS), "io"
 end
 
 -- The text of the marker, its tag -> text, tag | false | nil, message, code
@@ -70,7 +70,7 @@ local function read(o)
 	if not text then return text, tag, code end
 	local m, why
 	m, why, code = store.decode_marker(text)
-	if not m then return nil, ("cannot read the marker %s: %s"):format(o.path, why), code end
+	if not m then return nil, ("cannot read the bootstrap marker %s: %s"):format(o.path, why), code end
 	return m, tag
 end
 
@@ -78,13 +78,14 @@ local function write(o, text, tag)
 	local known, now, code = find(o)
 	if known == nil then return nil, now, code end
 	if (known and now or nil) ~= tag then
-		return nil, ("the marker %s was changed by another node"):format(o.path), "conflict"
+		return nil, ("the bootstrap marker %s was changed by another node"):format(o.path), "conflict"
 	end
 	-- A version must never lead back to an earlier one, or readers would follow the versions without end.
 	local new = tag_of(text)
 	if new == tag then return tag end
 	if fs.stat(o.path .. "." .. new) then
-		return nil, ("cannot write the marker %s: an earlier version has the same contents"):format(o.path), "conflict"
+		return nil, ("cannot write the bootstrap marker %s: an earlier version has the same contents"):format(o.path),
+			"conflict"
 	end
 	local done, why
 	done, why, code = fs.create(tag and o.path .. "." .. tag or o.path, text, { inherit = true })

@@ -22,7 +22,7 @@ local function object(o, key, deadline)
 end
 
 local function label(o)
-	return ("the marker s3://%s/%s"):format(o.bucket, o.key)
+	return ("the bootstrap marker s3://%s/%s"):format(o.bucket, o.key)
 end
 
 local function is_blank(text)
@@ -48,7 +48,7 @@ local function test_conditions(o, put, text, conditions)
 			return nil, ("%s cannot be trusted: the server ignores conditional writes; use one that supports If-None-Match "
 				.. "and If-Match"):format(label(o)), "usage"
 		elseif code ~= "conflict" then
-			return nil, "cannot test whether the server supports conditional writes: " .. message, code
+			return nil, "cannot test whether the S3 server supports conditional writes: " .. message, code
 		end
 	end
 	return true

@@ -35,7 +35,7 @@ local function update_lease(node, f)
 	seat.name = f.me.name or ""
 	if seat.id then
 		if eligible and (is_leader or cluster.leader == seat.leader) then return lease.renew(seat, via) end
-		log.info("this node is no longer the coordinator: "
+		log.info("this node is no longer the coordinator of cluster maintenance: "
 			.. (eligible and "the etcd leader changed" or "keep.house is false"))
 		lease.leave(seat, via)
 		return true
@@ -51,7 +51,7 @@ local function update_lease(node, f)
 	local acquired, message = lease.take(seat, via)
 	if acquired then
 		seat.leader, seat.free_since = cluster.leader, nil
-		log.info "this node is now the coordinator"
+		log.info "this node is now the coordinator of cluster maintenance"
 	end
 	return acquired, message
 end
@@ -67,7 +67,7 @@ function coordinator.campaign(node)
 			local repeated = ok == nil and node.seat.failed -- a single failure may be a leader election
 			node.seat.failed = ok == nil
 			if node.run.once("seat", repeated and message or nil) then
-				log.warn("cannot acquire or renew the coordinator lease: " .. message)
+				log.warn("cannot acquire or renew the etcd lease for coordinating maintenance: " .. message .. "; retrying")
 			end
 		end
 		task.sleep(math.min(node.seat.seconds / 3, node.policy.keep.interval))

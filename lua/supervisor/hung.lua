@@ -60,7 +60,7 @@ local function finish_restart(node, turn)
 	if operation and turn.healthy then
 		operation:finish(true, "the hung etcd was restarted and is healthy")
 	elseif operation and not operation:held() then
-		operation:finish(false, "etcd was not healthy when the operation lock expired")
+		operation:finish(false, "etcd did not become healthy in time; check its log")
 	end
 end
 

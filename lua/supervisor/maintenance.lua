@@ -45,7 +45,9 @@ local function confirm(kept, f)
 	if not kept.policy.marker or kept.confirmed == f.cluster.id then return end
 	local ok, why = marker.confirm(kept.policy.marker, f.cluster.id, f)
 	if ok then kept.confirmed = f.cluster.id end
-	if kept.run.once("marker", not ok and why or nil) then log.warn("cannot confirm the marker: " .. why) end
+	if kept.run.once("marker", not ok and why or nil) then
+		log.warn("cannot confirm the bootstrap marker: " .. why)
+	end
 end
 
 local function registrations(kept, f)
@@ -104,7 +106,7 @@ local function propose(kept, f)
 	local allowed = f.keeps and BY_KEEPER or resize.leaving(f) and BY_LEAVER
 	if not allowed then return own end
 	local wanted, why = policies.decide(kept.policy, f)
-	if not wanted then return plan.of("start", own.reason .. "; but " .. why, { warn = true }) end
+	if not wanted then return plan.of("start", own.reason .. "; skipping membership changes: " .. why, { warn = true }) end
 	return allowed[wanted.action] and (wanted.action == "retire" or not wanted.own) and wanted or own
 end
 
@@ -152,12 +154,12 @@ local function intend(kept, turn)
 	if begun == nil then return nil, why end
 	local other = begun_before(kept, turn.facts.cluster, begun, wanted.member)
 	if other then
-		return nil, ("the previous coordinator's change to member %s may still take effect"):format(plan.hex(other))
+		return nil, ("another node's recent change to member %s may still take effect"):format(plan.hex(other))
 	end
 	if wanted.action == "remove" and not backed_up(kept, turn.facts, wanted.member) then return nil end
 	local mine
 	mine, why = lease.intend(seat, via, wanted)
-	if not mine then return nil, why or "this node lost the coordinator lease" end
+	if not mine then return nil, why or "this node lost the etcd lease for coordinating maintenance" end
 	kept.run.deadline = task.now() + PATIENCE
 	local again = turns.take(kept.run)
 	local same = again and again.permit and again.plan.action == wanted.action and again.plan.member == wanted.member

@@ -115,7 +115,7 @@ metrics.rows = {
 		function(kept) return kept.facts and kept.facts.paused and 1 or 0 end },
 	{ "state_dir_usable", "gauge", "Whether the supervisor can lock and write its state directory.",
 		function(kept) return kept.state_dir_error and 0 or 1 end },
-	{ "keeper", "gauge", "Whether this node is the coordinator.",
+	{ "keeper", "gauge", "Whether this node coordinates cluster maintenance.",
 		function(kept) return kept.keeps() and 1 or 0 end },
 	{ "last_backup_timestamp_seconds", "gauge", "Unix time of the cluster's last backup.",
 		function(kept) return kept.seat.backup and kept.seat.backup.taken end },
@@ -125,10 +125,11 @@ metrics.rows = {
 		function(kept) return kept.policy.backup and (kept.counts.backup_failures or 0) end },
 	{ "restored_revision", "gauge", "Revision of the backup that this node restored.",
 		restored(function(backup) return backup.revision end) },
-	{ "restored_backup_age_seconds", "gauge", "Age of that backup when it was restored.",
+	{ "restored_backup_age_seconds", "gauge", "Age of the restored backup at the time of the restore.",
 		restored(function(backup, at) return math.max(0, at - backup.at) end) },
 	{ "restored_timestamp_seconds", "gauge", "Unix time of the restore.", restored(function(_, at) return at end) },
-	{ "registration_current", "gauge", "Whether the last update of this registrar succeeded.", registered },
+	{ "registration_current", "gauge", "Whether the last update of this DNS or other registration succeeded.",
+		registered },
 	{ "look_seconds", "summary", "Time spent on discovery and member probes.", function(kept)
 		return { { kept.counts.seconds, suffix = "_sum" }, { kept.counts.looks, suffix = "_count" } }
 	end },

@@ -80,10 +80,12 @@ function resize.step(node, turn)
 	local again = reconcile.take(run)
 	if not again or not again.permit or again.action ~= turn.action or not operation:held() then return nil end
 	if not reconcile.step(run, again) then
-		operation:finish(false, run.memory.held and run.memory.held.text or run.memory.refused or "the change had no effect")
+		operation:finish(false, run.memory.held and run.memory.held.text or run.memory.refused
+			or ("this node was not %s the member list; retrying"):format(retiring and "removed from" or "added to"))
 		return nil
 	end
-	operation:finish(true, retiring and "the local member has retired" or "this node was added as an extra member")
+	operation:finish(true, retiring and "the local member was removed from the cluster"
+		or "this node was added as an extra member")
 	return not retiring or nil -- a retired member's etcd is about to exit
 end
 

@@ -23,9 +23,11 @@ local function adopt(node, store, message)
 		local lock, lock_error, code = takeover.offer(node.policy.state_dir)
 		if code == "conflict" then
 			store:close()
-			return nil, "another supervisor is running on " .. node.policy.state_dir
+			return nil, "another supervisor is running on the state directory " .. node.policy.state_dir
 		end
-		if not lock then log.warn("commands such as leave cannot run beside this supervisor: " .. lock_error) end
+		if not lock then
+			log.warn("etcd-bootstrap leave and recover will need this supervisor stopped first: " .. lock_error)
+		end
 		node.presence = lock
 	end
 	node.store, node.unkept = store, message

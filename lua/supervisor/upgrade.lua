@@ -137,7 +137,9 @@ function upgrade.see(kept, f)
 		if operation then operation:finish(true, "local etcd upgraded to " .. mine.version) end
 		return operations.waiting(kept, "upgrade", nil)
 	end
-	if operation and not operation:held() then operation:finish(false, "the operation lock expired") end
+	if operation and not operation:held() then
+		operation:finish(false, "the cluster-wide operation lock expired before the upgrade finished; check etcd's log")
+	end
 	local why = refusal(kept, f)
 	if why then return operations.waiting(kept, "upgrade", why) end
 	if not prepare(kept, f) then return end

@@ -216,7 +216,7 @@ describe("commands", function()
 		says["confirm 255"], says.turns = { nil, "denied" }, { turn "start" }
 		assert.equal(0, verb "finish")
 		POLICY.marker = nil
-		assert.truthy(said[#said]:find("cannot confirm the marker: denied", 1, true))
+		assert.truthy(said[#said]:find("cannot confirm the bootstrap marker: denied", 1, true))
 		says.turns = { turn "start" }
 		says.turns[1][1].facts.cluster = nil
 		POLICY.marker = {}
@@ -303,7 +303,7 @@ describe("commands", function()
 		assert.equal(1, verb "plan")
 		says.turns[1][1].facts.data_dir.state = "member"
 		assert.equal(0, verb "plan")
-		assert.truthy(said[#said]:find("a template raised; run starts", 1, true))
+		assert.truthy(said[#said]:find("a template raised; etcd-bootstrap run starts", 1, true))
 		says.broken = true
 		assert.equal(1, verb "plan")
 	end)

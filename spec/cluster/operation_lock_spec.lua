@@ -100,7 +100,7 @@ describe("the operation lock", function()
 		assert.is_nil(in_progress { name = "removed" })
 		assert.equal("c is upgrading etcd", in_progress { name = "c" })
 		etcd.error = "timed out"
-		assert.matches("in progress: timed out", in_progress())
+		assert.matches("doing maintenance: timed out", in_progress())
 	end)
 
 	it("gives each member a time slot of its own under NOSPACE, without a write", function()

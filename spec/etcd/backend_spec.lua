@@ -15,10 +15,10 @@ describe("etcd.backend", function()
 		assert.same({ quota = 1 << 31, defragmenting = true, timed_out = false }, backend.metrics(VIA)[URL])
 	end)
 
-	it("clears nothing while CORRUPT is active", function()
+	it("clears nothing while CORRUPT is active; resolve it first", function()
 		local etcd = testing.http { ["POST " .. URL .. "/v3/maintenance/alarm"] =
 			'{"alarms":[{"memberID":"1","alarm":"NOSPACE"},{"memberID":"2","alarm":"CORRUPT"}]}' }
-		assert.same({ nil, "alarm CORRUPT is active", "conflict" }, { backend.clear_nospace(VIA) })
+		assert.same({ nil, "alarm CORRUPT is active; resolve it first", "conflict" }, { backend.clear_nospace(VIA) })
 		assert.equal(1, #etcd.calls)
 	end)
 end)

@@ -58,7 +58,7 @@ describe("login", function()
 		for _ = 1, 3 do
 			local ok, why, code = login.renew(l, { "https://a:1", "https://b:1" })
 			assert.same({ nil, "auth" }, { ok, code })
-			assert.equal("login as root on https://a:1/v3/auth/authenticate: status 400: "
+			assert.equal("etcd login as root on https://a:1/v3/auth/authenticate: status 400: "
 				.. "etcdserver: authentication failed, invalid user ID or password", why)
 		end
 		assert.equal(1, #asked)

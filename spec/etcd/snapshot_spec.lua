@@ -90,9 +90,9 @@ describe("snapshot", function()
 		for _, answer in ipairs { { 200, refusal }, { 200, line(WHOLE:sub(1, 700)) .. refusal }, { 500, '{"message":"etcdserver:', ' corrupt"}' } } do
 			local all, why, code = read(answer)
 			assert.same({ nil, "http" }, { all, code })
-			assert.matches("^the snapshot from http://a: .*etcdserver: corrupt$", why)
+			assert.matches("^cannot download the snapshot from http://a: .*etcdserver: corrupt$", why)
 		end
-		assert.same({ nil, "the snapshot from http://a: silence", "timeout" }, { read { 200, line(WHOLE), { "silence", "timeout" } } })
+		assert.same({ nil, "cannot download the snapshot from http://a: silence", "timeout" }, { read { 200, line(WHOLE), { "silence", "timeout" } } })
 		assert.equal("parse", select(3, read { 200, "<html>\n" }))
 	end)
 
@@ -103,7 +103,7 @@ describe("snapshot", function()
 		assert.same({ nil, "token" }, { opened[1][3], opened[2][3] })
 		assert.equal(2, closed)
 		login = {}
-		assert.same({ nil, "the snapshot from http://a: wrong password", "auth" }, { read(EMPTY) })
+		assert.same({ nil, "cannot download the snapshot from http://a: wrong password", "auth" }, { read(EMPTY) })
 		login = nil
 		assert.equal("http", select(3, read(EMPTY)))
 	end)

@@ -58,7 +58,7 @@ describe("etcd.tls.issue", function()
 
 		world.write(sealed, "")
 		assert(fs.remove(state_file(w, "a", "node.key")))
-		kept.keep(w, "a"):says "certificate failed: etcd.tls.issue.command: sh exited with status 2: CA is sealed"
+		kept.keep(w, "a"):says "failed to renew the certificate: etcd.tls.issue.command: sh exited with status 2: CA is sealed"
 		local unverified = { cert = w.tls.cert, key = w.tls.key, verify = false }
 		world.wait(function() return cluster.healthy(w:client "a", unverified) end, 30, "etcd runs")
 		assert.matches('operation="certificate",result="failed"} [1-9]', page(w, "a", "/metrics"))

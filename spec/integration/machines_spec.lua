@@ -267,7 +267,7 @@ cloud.describe("the marker in S3", function(it)
 		local m, why, code = run(w, c, c:instance(), "s3 { bucket = 'none', key = 'k' }", { verb = "read" })
 		assert.is_nil(m)
 		assert.equal("http", code)
-		assert.truthy(why:find("cannot read the marker s3://none/k", 1, true), why)
+		assert.truthy(why:find("cannot read the bootstrap marker s3://none/k", 1, true), why)
 		c.moto:rest("s3", "PUT", "/etcd/a%20dir/marker.json", "<html>")
 		m, why, code = store "read"
 		assert.is_nil(m)

@@ -201,7 +201,7 @@ describe("a marker", function()
 		assert.equal("a b c d", w:members("a").names)
 		code, run = beside(w, "a", "finish")
 		assert.equal(0, code)
-		assert.truthy(run:log():find("cannot confirm the marker", 1, true))
+		assert.truthy(run:log():find("cannot confirm the bootstrap marker", 1, true))
 		assert.same(m, kept(w))
 		w:stop "b"
 		w:boot "b"

@@ -60,7 +60,7 @@ describe("markers.s3", function()
 		local tag = assert(its.write(marker "a"))
 		local writes, get = store.writes, store.get
 		store.get = function() return nil, "not allowed", "denied" end
-		assert.same({ nil, "cannot read the marker s3://etcd-prod/m: not allowed", "denied" }, { its.write(marker "b", tag) })
+		assert.same({ nil, "cannot read the bootstrap marker s3://etcd-prod/m: not allowed", "denied" }, { its.write(marker "b", tag) })
 		assert.equal(writes, store.writes)
 		store.get = get
 		assert.equal("a", its.read().founder)

@@ -126,20 +126,20 @@ describe("the coordinator lease", function()
 		assert.same({}, said)
 		says.silent = function() return true end
 		sit(#did + 4)
-		assert.same({ "warn: cannot acquire or renew the coordinator lease: no answer" }, said)
+		assert.same({ "warn: cannot acquire or renew the etcd lease for coordinating maintenance: no answer; retrying" }, said)
 		says = { denied = "no role" }
 		sit(#did + 4)
-		assert.same({ "warn: cannot acquire or renew the coordinator lease: no role" }, said)
+		assert.same({ "warn: cannot acquire or renew the etcd lease for coordinating maintenance: no role; retrying" }, said)
 	end)
 
 	it("is given up where etcd leads no more, or nobody wants it here, and at the end", function()
 		kept.seat.id, kept.policy.keep.house = "1", false
 		assert.equal("leave look", sit(2))
-		assert.matches("no longer the coordinator: keep.house is false$", said[1])
+		assert.matches("no longer the coordinator of cluster maintenance: keep.house is false$", said[1])
 		did, kept.policy.keep.house = {}, true
 		kept.seat.id, kept.seat.leader, kept.facts.cluster.leader = "1", "101", "102"
 		assert.equal("leave look", sit(2))
-		assert.matches("no longer the coordinator: the etcd leader changed$", said[1])
+		assert.matches("no longer the coordinator of cluster maintenance: the etcd leader changed$", said[1])
 		did = {}
 		made.resign(kept)
 		assert.same({}, did)

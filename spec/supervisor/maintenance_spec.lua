@@ -282,7 +282,7 @@ describe("the house", function()
 	it("harms no etcd where the policy fails, and says so", function()
 		local _, turn = round { keeper = true, plans = {}, fault = "decide failed: oh" }
 		assert.same({ "start", true }, { turn.plan.action, turn.plan.warn })
-		assert.matches("is a voter of cluster .*; but decide failed: oh$", turn.plan.reason)
+		assert.matches("is a voter of cluster .*; skipping membership changes: decide failed: oh$", turn.plan.reason)
 	end)
 
 	it("promotes this machine's member, and has it leave before the machine ends, without the seat", function()

@@ -7,9 +7,9 @@ _etcd-bootstrap() {
 	local -a described=(
 		'run:bootstrap or join the cluster, then start etcd'
 		'supervise:run etcd as a child process and maintain the cluster'
-		'finish:wait for the local etcd, then promote and register it'
+		'finish:promote the local learner and update DNS or load balancers'
 		'status:show members, instances and registrations'
-		'plan:show what run would do next, and why'
+		'plan:show what the run command would do next, and why'
 		'diagnose:explain what is wrong and how to recover'
 		'pause:stop this node from changing the cluster'
 		'resume:let a paused node change the cluster again'

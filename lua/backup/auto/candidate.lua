@@ -40,9 +40,11 @@ function candidate.damaged(list, name, message)
 		if backup.name == name then break end
 		fallback = backup.whole and backup.name or fallback
 	end
-	if not fallback then return message .. "; the store has no older backup" end
-	return ("%s; the next newest is %s; to accept the additional data loss, restore that one manually"):format(message,
-		fallback)
+	if not fallback then
+		return message .. "; there is no older backup; run etcd-bootstrap restore with an intact snapshot file"
+	end
+	return ("%s; the next newest is %s; to accept the additional data loss, restore that one manually with "
+		.. "etcd-bootstrap restore"):format(message, fallback)
 end
 
 local function peer_urls(meta)
@@ -64,9 +66,9 @@ local function read_newest(store, list)
 	for _, backup in ipairs(list) do newest = backup.json and backup or newest end
 	local meta, message = metadata.read(store, newest)
 	if meta == nil then return nil, message end
-	if meta and not newest.whole then message = newest.name .. " is damaged: its .db file is missing" end
+	if meta and not newest.whole then message = "backup " .. newest.name .. " is damaged: its .db file is missing" end
 	if meta and not (peer_urls(meta) and meta.sha256:find("^" .. ("%x"):rep(64) .. "$")) then
-		message = newest.name .. " is damaged: its .json file lacks valid members or a valid sha256"
+		message = "backup " .. newest.name .. " is damaged: its .json file lacks valid members or a valid sha256"
 	end
 	if message then return nil, candidate.damaged(list, newest.name, message) end
 	return newest, meta

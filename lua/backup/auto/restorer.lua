@@ -26,10 +26,12 @@ local ROLL_CALL_GRACE = 10 -- seconds
 local function build(run, f, allowed)
 	local name = allowed.backup.name
 	local stored = run.policy.backup and backups.parse(name .. ".db")
-	if not stored then return nil, "the policy has no backup store with " .. name end
+	if not stored then return nil, ("cannot find backup %s; check backup.to in the policy"):format(name) end
 	local from, unreadable = source.stored(run.policy.backup, stored)
 	if not from then return nil, unreadable end
-	if from.metadata.sha256 ~= allowed.backup.sha256 then return nil, name .. " has changed since it was selected" end
+	if from.metadata.sha256 ~= allowed.backup.sha256 then
+		return nil, "backup " .. name .. " has changed since it was selected"
+	end
 	return staging.create(run.place, allowed.cluster_id, function(data_dir, wal_dir, scratch)
 		local snapshot <close>, message, code = restore.stage(from, scratch, f.me.etcd_version)
 		if not snapshot then return nil, message, code end

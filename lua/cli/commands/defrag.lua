@@ -29,7 +29,7 @@ local function defragment(run, f, plan, state)
 		{ manual = true, member = plan.member, timeout = defrag.TIMEOUT })
 	if not lock then return code == "auth" and give_up(exit.FAILED, reason) or nil, reason end
 	if run.once("disk space", not state.disk_free or nil) then
-		log.warn "free disk space is not checked, because etcd.data_dir is not readable here"
+		log.warn "free disk space is not checked, because etcd.data_dir is not readable by this process"
 	end
 	local attempt, message = defrag.apply(run, f, plan, state, lock)
 	if not attempt then return nil, message end

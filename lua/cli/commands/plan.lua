@@ -27,6 +27,8 @@ return function(policy, options)
 	if status then return status end
 	local broken_output = handover.preview(run, turn, made)
 	if broken_output and turn.facts.data_dir.state ~= "member" then return exit.failed(broken_output) end
-	if broken_output then log.warn(broken_output .. "; run starts etcd anyway because the data is intact") end
+	if broken_output then
+		log.warn(broken_output .. "; etcd-bootstrap run starts etcd anyway because the data is intact")
+	end
 	return exit.OK
 end

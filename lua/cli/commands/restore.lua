@@ -75,7 +75,8 @@ local function update_marker(store, f, cluster_id, token)
 	local ok, message = marker.replace(store, {
 		cluster_id = cluster_id, token = token, list = f.founding.list, founder = f.me.name, time = f.now, confirmed = true,
 	})
-	if not ok then log.warn("cannot update the marker, which still names the lost cluster: " .. message) end
+	if not ok then log.warn("cannot update the bootstrap marker, which still names the lost cluster: " .. message
+			.. "; delete the marker, or new nodes will not join") end
 end
 
 local function rebuild(run, f, options, from, stored)

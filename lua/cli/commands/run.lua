@@ -32,7 +32,9 @@ end
 ---@param options cli.Options
 ---@return integer status
 return function(policy, options)
-	if policy.upgrade then log.warn "upgrade has no effect with run, which starts exec directly; use supervise" end
+	if policy.upgrade then
+		log.warn "the policy's upgrade setting has no effect with etcd-bootstrap run; use etcd-bootstrap supervise"
+	end
 	local state <close>, state_error = boot.memory_for(policy)
 	if not state then return exit.failed(state_error) end
 	local run <close>, status = boot.enter(policy, options, state, { unkept = state_error, restorer = restorer })

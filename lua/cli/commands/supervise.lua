@@ -8,6 +8,6 @@ local supervise = require "supervisor.supervise"
 ---@param options cli.Options
 ---@return integer status
 return function(policy, options)
-	if options.no_exec then return exit.usage "supervise always starts etcd; use run --no-exec instead" end
+	if options.no_exec then return exit.usage "supervise always starts etcd; use etcd-bootstrap run --no-exec instead" end
 	return supervise.run(policy, options, policy_file.reload)
 end

@@ -66,7 +66,7 @@ local function reload(list)
 		if result and result.status ~= 0 then
 			why = result.signal and "signal " .. result.signal or "status " .. result.status
 		end
-		if why then log.warn(("output %s: reload %s failed: %s"):format(one.path, argv[1], why)) end
+		if why then log.warn(("output %s: reload command %s failed: %s"):format(one.path, argv[1], why)) end
 	end
 end
 
@@ -91,7 +91,7 @@ local function note(journal, list)
 	if not journal or not list[1] or not list[2] and not list[1].reload then return end
 	local fine, why = fs.write(journal, json.encode(with_texts(list, crypto.base64)) .. "\n",
 		{ mode = "0600", inherit = true })
-	if not fine then log.warn(why .. "; a crash now could leave the outputs partly updated") end
+	if not fine then log.warn(why .. "; a crash now could leave the output files partly updated") end
 end
 
 local function is_replacement(one)
@@ -159,7 +159,7 @@ function files.resume(journal, outdated)
 	local list = read(journal)
 	if not list then return end
 	if outdated and outdated() then
-		log.warn "rolling back the outputs of an interrupted run: the data directory has been lost since"
+		log.warn "rolling back the outputs of an interrupted run: the data directory has been lost since that run"
 		put_back(list)
 		fs.remove(journal)
 		return

@@ -29,7 +29,7 @@ local MAX_FILE = 16 << 20 -- bytes; the next run could not read a larger file ba
 local function render(spec, config)
 	local text, why, code = template.render(spec.template, config)
 	if text and spec.path ~= "-" and #text > MAX_FILE then
-		text, why, code = nil, ("the result exceeds the limit of %d bytes"):format(MAX_FILE), "usage"
+		text, why, code = nil, ("the rendered text exceeds the limit of %d bytes"):format(MAX_FILE), "usage"
 	end
 	if not text then return nil, ("output %s: %s"):format(spec.path, why), code end
 	return text

@@ -47,8 +47,8 @@ local function misread(policy, argv, file)
 	for i = 2, #argv do
 		local flag = argv[i]:match "^%-%-?([%w-]+)"
 		if flag and flag ~= "config-file" then
-			return ("exec has --%s, but etcd ignores all other flags with --config-file; set ETCD_%s in etcd.extra instead")
-				:format(flag, flag:upper():gsub("-", "_"))
+			return ("the policy's exec has --%s, but etcd ignores all other flags with --config-file; set ETCD_%s in "
+				.. "etcd.extra instead"):format(flag, flag:upper():gsub("-", "_"))
 		end
 	end
 end
@@ -91,15 +91,15 @@ function program.disagrees(policy, argv, env)
 	for i = 2, #argv do
 		local flag = argv[i]:match "^%-%-?([%w-]+)"
 		if flag and (flag:find "^discovery" or flag == "proxy") then
-			return ("exec has %s, which conflicts with the ETCD_INITIAL_CLUSTER that etcd-bootstrap sets; remove the flag")
-				:format(argv[i]:match "^[^=]*")
+			return ("the policy's exec has %s, which conflicts with the ETCD_INITIAL_CLUSTER that etcd-bootstrap sets; "
+				.. "remove the flag"):format(argv[i]:match "^[^=]*")
 		elseif flag == "wal-dir" and type(policy.exec) == "function" then
 			return "exec is a function that returns --wal-dir, but the WAL is inspected before exec is called; set ETCD_WAL_DIR "
 				.. "in etcd.extra instead"
 		end
 		local name = flag and "ETCD_" .. flag:upper():gsub("-", "_")
 		if name and (env[name] or os.getenv(name)) then
-			return ("exec has %s, and %s is %s: etcd does not start when both are set; remove one of them"):format(
+			return ("the policy's exec has %s, and %s is %s: etcd does not start when both are set; remove one of them"):format(
 				argv[i]:match "^[^=]*", name, env[name] and "set by this policy" or "in the environment")
 		end
 	end
@@ -112,7 +112,8 @@ local FORCE = "ETCD_FORCE_NEW_CLUSTER"
 local function forces(argv)
 	for _, word in ipairs(argv) do
 		if word:find "^%-%-?force%-new%-cluster" then
-			return ("exec has %s, which would remove all other members on every start; use it once, manually"):format(word)
+			return ("the policy's exec has %s, which would remove all other members on every start; use it once, manually")
+				:format(word)
 		end
 	end
 end

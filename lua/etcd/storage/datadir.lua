@@ -88,7 +88,9 @@ function datadir.parse_claim(text)
 	local supported, unsupported = format.check(claim, "the claim")
 	if not supported then return nil, unsupported, true end
 	if type(claim) == "table" then decode_restore(claim) end
-	if not well_formed(claim) then return nil, "not a valid claim file" end
+	if not well_formed(claim) then
+		return nil, "not a valid claim file (etcd-bootstrap's record of a pending bootstrap or join)"
+	end
 	for _, key in ipairs { "cluster_id", "member_id" } do
 		local id = type(claim[key]) == "string" and etcd.decimal(claim[key])
 		if not id then return nil, key .. " is not a hexadecimal ID" end

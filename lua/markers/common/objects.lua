@@ -95,7 +95,7 @@ end
 
 local function marker_store(client, key)
 	local function failed(action, message, code)
-		return nil, ("cannot %s the marker %s/%s: %s"):format(action, client.url, key, message), code
+		return nil, ("cannot %s the bootstrap marker %s/%s: %s"):format(action, client.url, key, message), code
 	end
 	return {
 		read = function(ask)

@@ -68,7 +68,7 @@ local function stale_hidden_data(node, f)
 	if f.data_dir.state ~= "hidden" or not id or not cluster or not cluster.strong then return nil end
 	if facts.listed(cluster, id) then return nil end
 	return ("local member %s was removed from the cluster, but with data_dir = false its data cannot be moved aside; "
-		.. "move it manually, then reload to rejoin"):format(plan.hex(id))
+		.. "move it manually, then reload the service to rejoin"):format(plan.hex(id))
 end
 
 local function port_conflict(run, turn)

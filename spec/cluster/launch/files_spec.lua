@@ -142,7 +142,7 @@ describe("files", function()
 			local list = { { path = here:path "a", new = { text = "a" }, reload = { "/bin/sh", "-c", script } } }
 			local lines, ok = scratch.logged(files.replace, list, nil, function() return true end)
 			assert.same({ true, "a" }, { ok, fs.read(here:path "a") })
-			assert.same({ text and ("warn: output %s: reload /bin/sh failed: %s"):format(here:path "a", text) or nil }, lines)
+			assert.same({ text and ("warn: output %s: reload command /bin/sh failed: %s"):format(here:path "a", text) or nil }, lines)
 		end
 	end)
 end)

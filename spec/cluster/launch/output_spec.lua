@@ -193,7 +193,7 @@ describe("output", function()
 		spec.template, spec.reload = "json", { "/bin/sh", "-c", "exit 7" }
 		local lines, ok = write { spec }
 		assert.is_true(ok)
-		assert.truthy(lines[#lines]:find("^warn: .*reload /bin/sh failed: status 7"), lines[#lines])
+		assert.truthy(lines[#lines]:find("^warn: .*reload command /bin/sh failed: status 7"), lines[#lines])
 		spec.template, spec.reload = "env", { here:path "none" }
 		lines, ok = write { spec }
 		assert.is_true(ok)
