@@ -79,10 +79,12 @@ end
 ---@param before_start boolean?  this machine's etcd is about to be started
 ---@return Want|nil, string?, Code?
 function register.want(policy, f, before_start)
-	if not f.cluster then return nil, "registration skipped: no cluster with quorum is reachable", "quorum" end
+	if not f.cluster then
+		return nil, "endpoint registration skipped: no cluster with quorum is reachable", "quorum"
+	end
 	local members, silent = voters(f, before_start)
 	if #members < facts.majority(#members + #silent) then -- they would not be taken out for being out of our sight
-		return nil, ("registration skipped: only %d of %d voters are healthy"):format(#members,
+		return nil, ("endpoint registration skipped: only %d of %d voters are healthy"):format(#members,
 			#members + #silent), "quorum"
 	end
 	local etcd = policy.etcd
@@ -148,7 +150,7 @@ local function words(r)
 	if r.ok then
 		return ("%s %s: %s"):format(r.what, r.changed and "is registered" or "is up to date", table.concat(r.values, ", "))
 	end
-	return r.code == "quorum" and r.why or ("%s is not registered: %s"):format(r.what, r.why)
+	return r.code == "quorum" and r.why or ("cannot register etcd endpoints (policy key %s): %s"):format(r.what, r.why)
 end
 
 -- Logs each text only once, since every try produces the same ones.
@@ -238,8 +240,8 @@ end
 -- Warns that `run` itself registers nobody, since its etcd does not run yet.
 function register.remind(policy)
 	if policy.register and not policy.finish and not policy.on then
-		log.warn("`run` does not register the members; run `etcd-bootstrap finish` after etcd starts, and set finish = true "
-			.. "in the policy")
+		log.warn("`etcd-bootstrap run` does not register the members; run `etcd-bootstrap finish` after etcd starts, "
+			.. "and set finish = true in the policy")
 	end
 end
 

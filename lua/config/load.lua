@@ -196,11 +196,11 @@ local function etcd_of(t)
 	end
 	for _, key in ipairs { "client_port", "peer_port" } do
 		if etcd.http_port == etcd[key] then
-			fault({ "etcd", "http_port" }, "etcd.http_port and etcd.%s are both %d", key, etcd[key])
+			fault({ "etcd", "http_port" }, "etcd.http_port and etcd.%s are both %d; use different ports", key, etcd[key])
 		end
 	end
 	if etcd.client_port == etcd.peer_port then
-		fault({ "etcd", "peer_port" }, "etcd.client_port and etcd.peer_port are both %d",
+		fault({ "etcd", "peer_port" }, "etcd.client_port and etcd.peer_port are both %d; use different ports",
 			etcd.client_port)
 	end
 	return etcd

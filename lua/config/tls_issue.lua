@@ -55,7 +55,7 @@ function tls_issue.conflict(given)
 	end
 	for _, key in ipairs { "ca_cert", "ca_key" } do
 		if (tls.issue[key] or ""):find("-----BEGIN", 1, true) then
-			return { "etcd", "tls", "issue", key }, "a path expected, got PEM data"
+			return { "etcd", "tls", "issue", key }, "a path expected, got PEM data; save it to a file"
 		end
 	end
 	for _, key in ipairs(REPLACED) do

@@ -41,7 +41,8 @@ local function entries(body, here, headers)
 		return body, ("Consul ACLs hide some nodes; grant service:read and node:read to %s"):format(here.token)
 	end
 	if body[1] or here.part then return body end
-	return body, ("service %s is not registered, or %s lacks service:read or node:read"):format(here.service, here.token)
+	return body, ("Consul service %s is not registered, or %s lacks service:read or node:read")
+		:format(here.service, here.token)
 end
 
 local function service(given)

@@ -39,7 +39,9 @@ local function instances(answer)
 		local part = answer.items[zone]
 		table.move(part.instances or {}, 1, #(part.instances or {}), #list + 1, list)
 		local warning = part.warning and part.warning.code
-		if warning and warning ~= "NO_RESULTS_ON_PAGE" then doubt = ("cannot list %s (%s)"):format(zone, warning) end
+		if warning and warning ~= "NO_RESULTS_ON_PAGE" then
+			doubt = ("cannot list the instances in %s (%s)"):format(zone, warning)
+		end
 	end
 	for _, zone in ipairs(answer.unreachables or {}) do doubt = zone .. " is unreachable" end
 	return list, doubt
@@ -115,7 +117,7 @@ end
 
 local function belongs(item, also, here)
 	if managed(item, also) then return true end
-	return false, "is not in the group " .. tail(here.group)
+	return false, "is not in the managed instance group " .. tail(here.group)
 end
 
 -- The names that the group has given, also to machines that are still to be made.

@@ -19,9 +19,11 @@ end
 
 local function registrations(body, here, headers)
 	if body[1] == nil and next(body) then return nil end
-	if headers["x-nomad-knownleader"] == "false" then return body, "Nomad has no leader, so its list may be stale" end
+	if headers["x-nomad-knownleader"] == "false" then
+		return body, "Nomad has no leader, so its service list may be stale"
+	end
 	if body[1] or here.part then return body end
-	return body, ("service %s is not registered in namespace %s, or the token cannot read it")
+	return body, ("Nomad service %s is not registered in namespace %s, or the token cannot read it")
 		:format(here.service, here.namespace or "default")
 end
 

@@ -32,7 +32,8 @@ local function servers(body)
 			table.insert(list, server)
 		end
 	end
-	return list, incomplete, rest.get(body, NEXT_PAGE) and "Nova omits unreachable cells from a list of several pages"
+	return list, incomplete,
+		rest.get(body, NEXT_PAGE) and "the server list has several pages, and Nova omits unreachable cells from such lists"
 end
 
 -- The first address of this kind in the network, or in any.

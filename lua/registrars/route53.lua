@@ -47,7 +47,7 @@ local function zone_of(name, deadline)
 		if dns.normalize(one.Name or "") == name then table.insert(found, bare(one.Id or "")) end
 	end
 	if #found == 1 then return found[1] end
-	if not found[1] then return nil, "hosted zone not found", "missing" end
+	if not found[1] then return nil, "hosted zone not found; check the zone option and the AWS account", "missing" end
 	return nil, ("several zones have this name: %s; set zone to an ID"):format(table.concat(found, ", ")), "conflict"
 end
 

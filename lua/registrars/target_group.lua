@@ -121,7 +121,7 @@ local function find(call)
 	local groups = t.TargetGroups and t.TargetGroups.member or {}
 	local group = groups[1]
 	if #groups ~= 1 or not group.TargetGroupArn then
-		return nil, ("expected one target group, found %d"):format(#groups), "missing"
+		return nil, ("expected one target group, found %d; check name or arn, and the region"):format(#groups), "missing"
 	end
 	local kind = group.TargetType or "instance"
 	if not KINDS[kind] then

@@ -189,7 +189,7 @@ local function find_self(instances)
 	end
 	if #found == 1 then return found[1] end
 	if #found > 1 then
-		return bad("more than one instance has a local address (%s); set `self` in the provider",
+		return bad("cannot identify this node: more than one instance has a local address (%s); set `self` in the provider",
 			table.concat(found, ", "))
 	end
 	return nil, "cannot identify this node: no instance has a local address (127.x does not count); set `self` in "
@@ -218,7 +218,8 @@ local function check_self(id, instances)
 			if address == at then return one.id end
 		end
 	end
-	local why = ("this node, %s, is not in the list, which has %s"):format(check.shown(id), listed(instances))
+	local why = ("this node, %s, is not in the instance list, which has %s; check the provider's options and `self`")
+		:format(check.shown(id), listed(instances))
 	return nil, why, "conflict"
 end
 
@@ -291,7 +292,9 @@ function inventory.read(value)
 	end
 	local made, why, code = inventory.make(value)
 	if not made then return nil, why, code end
-	if not made.self then return bad("this node is not in the list (self = false is valid only inside all_of)") end
+	if not made.self then
+		return bad("this node is not in the instance list (self = false is valid only inside all_of)")
+	end
 	return made
 end
 

@@ -34,7 +34,9 @@ return function(config)
 	local sections = { ["client-transport-security"] = "", ["peer-transport-security"] = "" }
 	local text, why, code = template.each(config, function(key, value)
 		local found = template.config_key(key)
-		if not found then return nil, "etcd's configuration file has no key for it", "usage" end
+		if not found then
+			return nil, "etcd's configuration file has no key for this variable; remove it, or use another template", "usage"
+		end
 		local word, wrong = KINDS[found.kind](value)
 		if not word then return nil, wrong or ("%q is not a valid %s"):format(value, found.kind), "usage" end
 		local line = ("%s: %s\n"):format(found.key, word)

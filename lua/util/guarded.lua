@@ -91,7 +91,7 @@ end
 local function finish(what, f, ok, value, second, third)
 	if not ok then
 		local where = type(value) == "string" and what or named(what, f)
-		return failure(what, f, ("%s failed: %s"):format(where, guarded.raised(value)), "usage")
+		return failure(what, f, ("Lua error in %s: %s"):format(where, guarded.raised(value)), "usage")
 	elseif value == nil then
 		return failure(what, f, second, third)
 	end

@@ -14,11 +14,12 @@ local function read(what, ask)
 		table.move(items, 1, #items, #all + 1, all)
 		if not next_token or next_token == "" then return all end
 		if seen[next_token] then
-			return nil, what .. ": pagination loop: the server repeated a page token", "parse"
+			return nil, what .. ": pagination loop: the server repeated a page token; check the API endpoint", "parse"
 		end
 		seen[next_token], token = true, next_token
 	end
-	return nil, ("%s: the listing has more than %d pages"):format(what, MOST), "parse"
+	return nil, ("%s: the listing has more than %d pages; narrow the query, or check the API endpoint")
+		:format(what, MOST), "parse"
 end
 
 -- (waits) The items of all pages.  ask(token): those of one page and the token of the next, which is

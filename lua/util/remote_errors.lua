@@ -51,7 +51,9 @@ function remote.intruder(response, url)
 	end
 	if response.status // 100 ~= 3 then return nil end
 	local host = (response.headers.location or ""):match "^%a+://([^/?#]+)"
-	if host then return ("the response redirects to %s, which is not followed"):format(host:match "[^@]*$") end
+	if host then
+		return ("the response redirects to %s, which is not followed; check the endpoint URL"):format(host:match "[^@]*$")
+	end
 end
 
 return remote

@@ -26,7 +26,7 @@ describe("the command line", function()
 		local rest = "discover = static { '127.0.0.2', self = '127.0.0.2' }, timeout = 0, interval = 0.01, etcd = { data_dir = '"
 			.. here:path "data" .. "', client_port = 1, peer_port = 2, version = '3.5.0', %s }"
 		for _, case in ipairs {
-			{ "output = { ['/x'] = function(c) return c.no.such end }, ", "output /x: template (.*/p.lua:1) failed: " },
+			{ "output = { ['/x'] = function(c) return c.no.such end }, ", "output /x: Lua error in template %(.*/p.lua:1%): " },
 			{ "output = { ['/x'] = function() fs.write('/x', '') end }, ", "fs.write is not allowed in template" },
 			{ "output = { ['/x'] = function() return 7 end }, ", "a string expected, got 7" },
 			{ "exec = function() return { 1 } end, ", "exec .*a list of strings .* expected, got 1 as item 1" },
@@ -35,11 +35,11 @@ describe("the command line", function()
 			local text = ("return { %s%s }"):format(case[1], rest:format(case[3] or ""))
 			local r = call("check", policy(text))
 			assert.equal(2, r.status)
-			assert.truthy(r.stderr:find(case[2]:gsub("%(%.%*", "%%(.*"):gsub("1%) f", "1%%) f")), r.stderr)
+			assert.truthy(r.stderr:find(case[2]), r.stderr)
 			r = call("plan", policy(text))
 			assert.truthy(r.stdout:find("^claim: "), r.stdout)
 			assert.equal(1, r.status)
-			assert.truthy(r.stderr:find(case[2]:gsub("%(%.%*", "%%(.*"):gsub("1%) f", "1%%) f")), r.stderr)
+			assert.truthy(r.stderr:find(case[2]), r.stderr)
 		end
 	end)
 

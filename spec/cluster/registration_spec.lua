@@ -200,7 +200,7 @@ describe("register.finish", function()
 			tries = tries + 1
 			return nil, "dns prod: slower", "throttled"
 		end)
-		assert.same({ nil, "register[1] is not registered: dns prod: slower", true }, { ok, why, tries >= 4 and tries <= 9 })
+		assert.same({ nil, "cannot register etcd endpoints (policy key register[1]): dns prod: slower", true }, { ok, why, tries >= 4 and tries <= 9 })
 		for i, pause in ipairs(pauses) do
 			local most = math.min(8, 0.5 * 2 ^ (i - 1))
 			assert.is_true(pause >= most / 2 and pause <= most, pause)
@@ -257,7 +257,7 @@ describe("register.finish", function()
 			return registration(table.remove(answers, 1))()
 		end)))
 		local lines = scratch.logged(finish, function() return nil, "slower", "throttled" end)
-		assert.same({ 2, "warn: register[1] is not registered: slower" }, { #lines, lines[1] })
+		assert.same({ 2, "warn: cannot register etcd endpoints (policy key register[1]): slower" }, { #lines, lines[1] })
 	end)
 
 	it("waits for a quorum that is not there yet", function()
@@ -280,7 +280,7 @@ describe("register.finish", function()
 		end } } }
 		assert.is_true(register.once(run, facts { member("1", "a") }))
 		answer = function() return nil, "slower", "throttled" end
-		assert.same({ nil, "register[1] is not registered: slower" }, { register.once(run, facts { member("1", "a") }) })
+		assert.same({ nil, "cannot register etcd endpoints (policy key register[1]): slower" }, { register.once(run, facts { member("1", "a") }) })
 	end)
 
 	it("is remembered where `run` would leave it out", function()
@@ -354,7 +354,7 @@ describe("register.finish", function()
 			answer = { changed = true }
 			assert.same({ 1, "info: dns is registered: 1" }, round(1, a))
 			answer = { why = "no" }
-			assert.same({ 2, "warn: register[1] is not registered: no" }, round(31, a))
+			assert.same({ 2, "warn: cannot register etcd endpoints (policy key register[1]): no" }, round(31, a))
 			assert.same({ 3 }, round(31, a))
 			answer = { changed = false }
 			assert.same({ 4 }, round(31, a))
@@ -370,6 +370,6 @@ describe("register.finish", function()
 			return nil, "timed out after 20 s", "timeout"
 		end)
 		assert.same({ nil, 2 }, { ok, tries })
-		assert.equal("register[1] is not registered: timed out after 20 s; previous error: dns prod: slower", why)
+		assert.equal("cannot register etcd endpoints (policy key register[1]): timed out after 20 s; previous error: dns prod: slower", why)
 	end)
 end)

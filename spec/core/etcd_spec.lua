@@ -323,7 +323,7 @@ local bent = {
 	end, "waiting", "", { answer = { name = "a", data = "empty", ready = true, counts = { "b" }, cluster_id = CLUSTER } } },
 	{ "the roll call of another", function(p)
 		p.client, p.peer = { ["*"] = page("", 404) }, { ["/bootstrap"] = answer { name = "z" } }
-	end, "unknown", 'from node "z", expected "a"' },
+	end, "unknown", 'as node "z", expected "a"' },
 	{ "a client certificate with a CommonName, and auth on", function(p)
 		p.client["/v3/cluster/member/list"] = page("CommonName of client sending a request against gateway will be ignored "
 			.. "and not used as expected\n", 400)
@@ -338,7 +338,7 @@ for what, o in pairs {
 } do
 	bent[#bent + 1] = { "a roll call with " .. what, function(p)
 		p.client, p.peer = { ["*"] = page("", 404) }, { ["/bootstrap"] = answer(o) }
-	end, "unknown", "not a roll call response" }
+	end, "unknown", "not from etcd%-bootstrap" }
 end
 
 local function open_all()

@@ -45,7 +45,7 @@ describe("the boundary to a policy's functions", function()
 		{ "return { instances = {} }", "discover %(.*p.lua:%d+%): .*no instance has a local address" },
 		{ "return nil, 5", "discover %(.*p.lua:%d+%) returned nil and 5 instead of an error message" },
 		{ "return", "discover %(.*p.lua:%d+%) returned nothing" },
-		{ "local l = inventory(LIST) table.remove(l.instances, 1) return l", "p.lua:%d+%): this node, \"a\", is not in the list" },
+		{ "local l = inventory(LIST) table.remove(l.instances, 1) return l", "p.lua:%d+%): this node, \"a\", is not in the instance list" },
 		{ "LIST.desired = '3' return LIST", "p.lua:%d+%): desired: a whole number of instances expected, got \"3\"" },
 		{ "LIST.complete = 1 return LIST", "p.lua:%d+%): complete: true or false expected, got 1" },
 		{ "LIST.lag = 0/0 return LIST", "p.lua:%d+%): lag: a duration, .* expected" },
@@ -53,7 +53,7 @@ describe("the boundary to a policy's functions", function()
 		{ "LIST.instances[1].zone = '\\xff' return LIST", "p.lua:%d+%): instance a: zone: a string of one line .* got \"\\255\"" },
 		{ "LIST.me = LIST return LIST", "p.lua:%d+%) returned a table nested too deeply" },
 		{ "return setmetatable({}, { __index = error, __pairs = error, __len = error })", "an inventory expected, got a table: return inventory {" },
-		{ "error(setmetatable({}, { __tostring = error }))", "p.lua:%d+%) failed: a table was raised" },
+		{ "error(setmetatable({}, { __tostring = error }))", "Lua error in .*p.lua:%d+%): a table was raised" },
 		{ "local t = task.spawn(error, setmetatable({}, { __tostring = error })) return t:join()", "a table was raised" },
 	}
 	for _, case in ipairs(providers) do

@@ -58,7 +58,7 @@ describe("DNS", function()
 		end
 		for _, run in ipairs(runs) do
 			assert.equal(0, run:exit())
-			assert.is_nil(run:log():find("not registered", 1, true), run:log())
+			assert.is_nil(run:log():find("cannot register", 1, true), run:log())
 		end
 		assert.equal(("%s %s %s"):format(w:address "a", w:address "b", w:address "c"), server:dig("A", "etcd.members.test"))
 		assert.equal("0 0 2379 a.etcd.members.test. 0 0 2379 b.etcd.members.test. 0 0 2379 c.etcd.members.test.",

@@ -211,7 +211,7 @@ describe("refusing", function()
 			{ policy = { output = ("{ [%q] = \"env\" }"):format(w.root .. "/none/d.env") }, says = "create its directory first" },
 			{ policy = { output = ("{ [%q] = { owner = \"no-such-user\" } }"):format(file) }, says = "no%-such%-user" },
 			{ policy = { output = ("{ [%q] = function() error \"oh\" end }"):format(file) }, says = "oh" },
-			{ policy = { exec = "function() error \"oh\" end" }, says = "exec failed: .*oh" },
+			{ policy = { exec = "function() error \"oh\" end" }, says = "Lua error in exec: .*oh" },
 			{ etcd = { name = "\"c c\"" }, says = "ETCD_NAME contains" },
 			{ env = { ETCD_HEARTBEAT_INTERVAL = "abc" }, says = "would not start: invalid value \"abc\" for ETCD_HEARTBEAT" },
 			{ env = { ETCD_ELECTION_TIMEOUT = "50" }, says = "would not start: %-%-election%-timeout" },

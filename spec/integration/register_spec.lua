@@ -106,8 +106,8 @@ describe("finish registers", function()
 		local code, run = beside(w, "a", "finish", "{ broken, book, function() error 'oh' end }")
 		assert.equal(0, code)
 		has(w, "a b c")
-		run:says "register[1] is not registered: the zone Z1 is unknown"
-		run:says "register[3] is not registered"
+		run:says "cannot register etcd endpoints (policy key register[1]): the zone Z1 is unknown"
+		run:says "cannot register etcd endpoints (policy key register[3])"
 		run:says "etcd is running; run `etcd-bootstrap finish` again"
 
 		code, run = beside(w, "a", "status", "{ silent, book }", "--json")
@@ -139,7 +139,7 @@ describe("the event output", function()
 		w:boot_all("a b", { prelude = prelude(w) })
 		w:converge "a b"
 		assert.is_nil(book(w))
-		w.machines.a.run:says "now: registration skipped: no cluster with quorum is reachable"
+		w.machines.a.run:says "now: endpoint registration skipped: no cluster with quorum is reachable"
 
 		w:list { "a", "b", "c" }
 		w:boot("c", { prelude = prelude(w) })
@@ -157,8 +157,8 @@ describe("the event output", function()
 		local _, run = w:ends("a", { "--no-exec", policy = { on = REGISTERS } })
 		run:says "now: the policy does not set `register`"
 		_, run = w:ends("a", { "--no-exec", prelude = prelude(w), policy = { register = "{ book }" } })
-		run:says "`run` does not register the members"
+		run:says "`etcd-bootstrap run` does not register the members"
 		_, run = w:ends("a", { "--no-exec", prelude = prelude(w), policy = { register = "{ book }", finish = "true" } })
-		assert.falsy(run:log():find("`run` does not register", 1, true))
+		assert.falsy(run:log():find("`etcd-bootstrap run` does not register", 1, true))
 	end)
 end)

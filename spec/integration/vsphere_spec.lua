@@ -103,7 +103,7 @@ vcsim.describe("vsphere", function(it)
 			end
 			local list, why = ask(v, { self = "etcd-" })
 			assert.is_nil(list)
-			assert.matches('this node, "etcd%-", is not in the list', why)
+			assert.matches('this node, "etcd%-", is not in the instance list', why)
 			list = assert(ask(v, { self = "127.9.0.7" }))
 			assert.matches("web:leaving:127.9.0.7", listed(list))
 		end)

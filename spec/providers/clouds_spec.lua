@@ -184,7 +184,7 @@ contract["refuses two machines with one address, and a list without this machine
 	say(cloud, ok(cloud, { three[2], three[3] }))
 	_, why, code = look(provider(cloud))
 	assert.equal("conflict", code)
-	assert.truthy(why:find("this node, .-1\", is not in the list"), why)
+	assert.truthy(why:find("this node, .-1\", is not in the instance list"), why)
 end
 
 contract["says of a member without a machine what can be proven"] = function(cloud)

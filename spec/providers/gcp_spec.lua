@@ -92,7 +92,7 @@ served.describe("gcp", function(s)
 	it("waits for a machine that the group has named and not made", function()
 		say({ machine(1), machine(2, { action = "CREATING" }) }, { machine(1) })
 		local inventory = assert(look("mig", {}))
-		assert.same({ false, "etcd-a002 is in the group but not yet in the instance list", 2 },
+		assert.same({ false, "etcd-a002 is in the instance group but not yet in the instance list", 2 },
 			{ inventory.complete, inventory.why, inventory.desired })
 	end)
 
@@ -110,7 +110,7 @@ served.describe("gcp", function(s)
 		local inventory = assert(look("mig", {}, nil, { { name = "etcd-a009", peer_urls = { "http://10.99.0.9:2380" } },
 			{ name = "x", peer_urls = { "http://10.99.0.3:2380" } } }))
 		assert.equal("1 live, 3 leaving", served.states(inventory))
-		assert.equal("is not in the group etcd", inventory.instances[2].why)
+		assert.equal("is not in the managed instance group etcd", inventory.instances[2].why)
 		assert.same({ "etcd-a009" }, inventory.forgotten)
 	end)
 
@@ -131,7 +131,7 @@ served.describe("gcp", function(s)
 		body.items["zones/europe-west1-c"].warning.code = "UNREACHABLE"
 		say({ machine(1) }, { machine(1) }, nil, { body = json.encode(body) })
 		local inventory = assert(look("labels", { role = "etcd", environment = "prod" }))
-		assert.same({ false, "cannot list zones/europe-west1-c (UNREACHABLE)" }, { inventory.complete, inventory.why })
+		assert.same({ false, "cannot list the instances in zones/europe-west1-c (UNREACHABLE)" }, { inventory.complete, inventory.why })
 		body.items["zones/europe-west1-c"], body.unreachables = nil, { "zones/us-east1-b" }
 		say({ machine(1) }, { machine(1) }, nil, { body = json.encode(body) })
 		inventory = assert(look("labels", { role = "etcd", environment = "prod" }))

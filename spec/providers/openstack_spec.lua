@@ -117,7 +117,7 @@ clouds:
 		assert.equal("[secret]", log.redact "t0ken-of-mine")
 		local _, why, code = s:look(with(s.here:path "none"), variables)
 		assert.equal("missing", code)
-		assert.matches("no token: .*/none", why)
+		assert.matches("no API token: .*/none", why)
 	end)
 
 	it("trusts the authorities that a variable or clouds.yaml names, for the login and for the servers", function()

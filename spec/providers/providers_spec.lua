@@ -134,7 +134,7 @@ describe("providers.command", function()
 		{ "kill -KILL $$", "spawn", "was killed by signal 9" },
 		{ [[echo '{"self":"a","instances":[']], "parse", "command /bin/sh: " },
 		{ "true", "parse", "command /bin/sh: " },
-		{ [[echo '{"self":"z","instances":[{"id":"a"}]}']], "parse", "this node, \"z\", is not in the list" },
+		{ [[echo '{"self":"z","instances":[{"id":"a"}]}']], "parse", "this node, \"z\", is not in the instance list" },
 	}
 	for _, case in ipairs(failing) do
 		it("is unknown after " .. case[1], function()

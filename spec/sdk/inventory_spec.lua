@@ -55,7 +55,7 @@ describe("inventory", function()
 		assert.equal("b", assert(inventory { self = "127.0.0.3", instances = list }).self)
 		for _, self in ipairs { "127.0.0.4", "127.0.0.5", "none" } do
 			local _, why = inventory { self = self, instances = list }
-			assert.matches("is not in the list, which has a, b, c", why)
+			assert.matches("is not in the instance list, which has a, b, c", why)
 		end
 	end)
 
@@ -116,7 +116,7 @@ describe("inventory", function()
 		assert.is_nil(inventory.own(nil))
 		local part = assert(inventory { self = false, instances = { { id = "a" } } })
 		assert.is_nil(part.self)
-		assert.matches("this node is not in the list", (select(2, inventory.read { self = false, instances = { { id = "a" } } })))
+		assert.matches("this node is not in the instance list", (select(2, inventory.read { self = false, instances = { { id = "a" } } })))
 	end)
 
 	it("does not take i-1 for i-12, nor 10.0.2.15 for 10.0.2.150", function()
@@ -127,11 +127,11 @@ describe("inventory", function()
 
 	it("wants this machine in the list", function()
 		local _, why = inventory { self = "z", instances = { { id = "a" } } }
-		assert.equal("this node, \"z\", is not in the list, which has a", why)
+		assert.equal("this node, \"z\", is not in the instance list, which has a; check the provider's options and `self`", why)
 		local many = {}
 		for i = 1, 7 do many[i] = { id = "m" .. i } end
 		_, why = inventory { self = "z", instances = many }
-		assert.equal("this node, \"z\", is not in the list, which has m1, m2, m3, m4, m5 and 2 more", why)
+		assert.equal("this node, \"z\", is not in the instance list, which has m1, m2, m3, m4, m5 and 2 more; check the provider's options and `self`", why)
 		_, why = inventory { instances = { { id = "a", address = "127.0.0.1" } } }
 		assert.truthy(why:find("no instance has a local address", 1, true), why)
 	end)

@@ -109,7 +109,7 @@ describe("templates", function()
 	end
 
 	local refused = {
-		{ "yaml", { "ETCD_PEER_CRL_FILE", "/x" }, "^ETCD_PEER_CRL_FILE: etcd's configuration file has no key for it$" },
+		{ "yaml", { "ETCD_PEER_CRL_FILE", "/x" }, "^ETCD_PEER_CRL_FILE: etcd's configuration file has no key for this variable; remove it, or use another template$" },
 		{ "yaml", { "ETCD_SNAPSHOT_COUNT", "many" }, '^ETCD_SNAPSHOT_COUNT: "many" is not a valid number$' },
 		{ "yaml", { "ETCD_PRE_VOTE", "1" }, '^ETCD_PRE_VOTE: "1" is not a valid boolean$' },
 		{ "yaml", { "ETCD_GRPC_KEEPALIVE_INTERVAL", "2 weeks" }, '"2 weeks" is not a valid duration$' },

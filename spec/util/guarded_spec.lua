@@ -50,10 +50,10 @@ describe("guarded", function()
 
 	it("tells what a function raised, and where it is if that does not say it", function()
 		local _, why, code = guarded.call("f", function() error "oh" end)
-		assert.matches("^f failed: .*guarded_spec.lua:%d+: oh$", why)
+		assert.matches("^Lua error in f: .*guarded_spec.lua:%d+: oh$", why)
 		assert.equal("usage", code)
 		_, why = guarded.call("f", function() error {} end)
-		assert.matches("^f %(.*guarded_spec.lua:%d+%) failed: a table was raised", why)
+		assert.matches("^Lua error in f %(.*guarded_spec.lua:%d+%): a table was raised", why)
 	end)
 
 	it("gives a function that only computes copies of its arguments", function()

@@ -52,7 +52,7 @@ describe("remote", function()
 			return remote.intruder({ status = status, headers = { location = location } }, "http://ec2.example.com/")
 		end
 		assert.equal("the proxy requires authentication (http_proxy is http://10.0.0.1:3128)", intruder(407))
-		assert.equal("the response redirects to login.example.com, which is not followed",
+		assert.equal("the response redirects to login.example.com, which is not followed; check the endpoint URL",
 			intruder(302, "https://me:hush@login.example.com/page?token=hush"))
 		for _, other in ipairs { { 302 }, { 302, "/page" }, { 200, "http://h/" }, { 403 } } do
 			assert.is_nil(intruder(table.unpack(other)))

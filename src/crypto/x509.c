@@ -158,7 +158,7 @@ static const char *verify(struct scope *s, int purpose, time_t at)
 		return NULL;
 	int error = X509_STORE_CTX_get_error(s->verifier);
 	if (error == X509_V_ERR_INVALID_PURPOSE)
-		return "it must allow both server and client authentication";
+		return "its extended key usage must allow both server and client authentication";
 	if (error == X509_V_ERR_CERT_HAS_EXPIRED && X509_STORE_CTX_get_error_depth(s->verifier))
 		return "a CA certificate has expired";
 	return X509_verify_cert_error_string(error);

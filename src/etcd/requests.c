@@ -323,7 +323,7 @@ static void read_bootstrap(lua_State *L, struct line *l)
 		etcd_hang_up(l, FINE);
 	} else {
 		etcd_give_up(l, "conflict",
-		    "roll call response is from node \"%s\", expected \"%s\"; check for a "
+		    "etcd-bootstrap responded as node \"%s\", expected \"%s\"; check for a "
 		    "duplicate address",
 		    lua_tostring(L, -1), lua_isnil(L, -2) ? "" : lua_tostring(L, -2));
 	}

@@ -456,7 +456,7 @@ bool etcd_read_answer(lua_State *L, const char *body, size_t length, char *why, 
 	lua_setfield(L, answer, "counts");
 	ok = move_id(L, from, "cluster_id") && move_id(L, from, "claim") && ok;
 	if (!ok)
-		bad(why, n, "not a roll call response");
+		bad(why, n, "not from etcd-bootstrap");
 	lua_remove(L, from);
 	lua_settop(L, ok ? top + 1 : top);
 	return ok;

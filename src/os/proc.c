@@ -272,7 +272,7 @@ static int start(lua_State *L, const char *streams[3], bool group, struct child 
 	}
 	lua_getfield(L, 1, "limit");
 	lua_Integer limit = luaL_optinteger(L, -1, LIMIT);
-	luaL_argcheck(L, limit >= 0, 1, "a negative limit");
+	luaL_argcheck(L, limit >= 0, 1, "limit must not be negative");
 	size_t input_size;
 	lua_getfield(L, 1, "input");
 	const char *input = luaL_optlstring(L, -1, NULL, &input_size);
@@ -340,7 +340,7 @@ static struct child *check_child(lua_State *L)
 {
 	struct child *c = *(struct child **)luaL_checkudata(L, 1, CHILD);
 
-	luaL_argcheck(L, c, 1, "a child that was closed");
+	luaL_argcheck(L, c, 1, "the process handle is closed");
 	return c;
 }
 
@@ -395,7 +395,7 @@ static struct memory *check_memory(lua_State *L)
 {
 	struct memory *m = &check_child(L)->memory;
 
-	luaL_argcheck(L, m->fd >= 0, 1, "a child that does not write into memory");
+	luaL_argcheck(L, m->fd >= 0, 1, "the process's output is not captured");
 	return m;
 }
 

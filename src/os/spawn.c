@@ -21,7 +21,7 @@ char **proc_argv(lua_State *L, int index)
 {
 	lua_Integer n = luaL_len(L, index);
 
-	luaL_argcheck(L, n > 0, index, "an empty command");
+	luaL_argcheck(L, n > 0, index, "the command is empty");
 	char **argv = lua_newuserdatauv(L, ((size_t)n + 1) * sizeof *argv, 0);
 	for (lua_Integer i = 0; i < n; i++) {
 		if (lua_geti(L, index, i + 1) != LUA_TSTRING)
@@ -44,7 +44,7 @@ char **proc_env(lua_State *L, int index)
 		luaL_checktype(L, index, LUA_TTABLE);
 		for (lua_pushnil(L); lua_next(L, index); lua_pop(L, 1)) {
 			if (lua_type(L, -2) != LUA_TSTRING)
-				luaL_error(L, "a name in an environment is not a string");
+				luaL_error(L, "an environment variable name must be a string");
 			if (lua_isboolean(L, -1) && !lua_toboolean(L, -1))
 				continue;
 			lua_pushfstring(L, "%s=%s", lua_tostring(L, -2), luaL_checkstring(L, -1));
@@ -195,6 +195,7 @@ int proc_exec(lua_State *L)
 	sigprocmask(SIG_SETMASK, &before, NULL);
 	loop_catch_again();
 	if (interrupted)
-		return fail(L, "cancelled", "cannot start %s: interrupted by a signal", argv[0]);
+		return fail(L, "cancelled",
+		    "cannot start %s: etcd-bootstrap was interrupted by a signal", argv[0]);
 	return proc_failed(L, argv[0], error);
 }

@@ -40,8 +40,8 @@ end
 local function why_leaving(part, machine, regions)
 	if part.group then
 		local word = part.group.lifecycle[machine.id]
-		if word then return ("is %s in the group %s"):format(word, part.name) end
-		return ("is not in the group %s in %s"):format(part.name, part.region)
+		if word then return ("is %s in the Auto Scaling group %s"):format(word, part.name) end
+		return ("is not in the Auto Scaling group %s in %s"):format(part.name, part.region)
 	end
 	for _, key in ipairs(options.sorted(part.tags or {})) do
 		local has, wanted = machine.tags[key], part.tags[key]
@@ -66,7 +66,7 @@ local function add(list, part, regions, states)
 		if belongs(part, machine) then
 			-- A dead one may have been let go already.
 			if not list.by_id[machine.id] and machine.state ~= "dead" then
-				doubt = machine.id .. " matches, but EC2's filtered listing does not include it yet"
+				doubt = machine.id .. " matches the selector, but EC2's filtered listing does not include it yet"
 			end
 			take(machine, state_in(part, machine, states))
 		else -- It lives elsewhere: no founding counts it in, and none goes on without it.
@@ -78,7 +78,7 @@ local function add(list, part, regions, states)
 		if word == "Terminated" then take({ id = id, name = id, region = part.region }, "dead") end
 		if not list.by_id[id] and (not lacking or id < lacking) then lacking = id end
 	end
-	return lacking and lacking .. " is in the group, but EC2 does not list it yet" or doubt
+	return lacking and lacking .. " is in the Auto Scaling group, but EC2 does not list it yet" or doubt
 end
 
 -- A machine that runs or boots, but has no address yet.

@@ -33,7 +33,9 @@ local function see_to(o, want, region, one)
 		group = one.group, hook = o.hook, id = one.id, region = region, deadline = want.deadline, complete = not want.held,
 	}
 	if not ok then return nil, why, code end
-	if want.held then return nil, ("holding %s in Pending:Wait: %s"):format(one.id, want.held), "quorum" end
+	if want.held then
+		return nil, ("holding instance %s in the Auto Scaling state Pending:Wait: %s"):format(one.id, want.held), "quorum"
+	end
 	return true
 end
 

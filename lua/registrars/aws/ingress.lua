@@ -161,7 +161,9 @@ local function once(o, machines, want)
 			sum.changed, count = sum.changed or done.changed, count + 1
 		end
 	end
-	if count == 0 then return nil, "no security group has these tags in any of the regions", "missing" end
+	if count == 0 then
+		return nil, "no security group has the configured tags in any of the regions; check the tags option", "missing"
+	end
 	return sum
 end
 

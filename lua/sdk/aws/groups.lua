@@ -66,7 +66,7 @@ function groups.read(o)
 		if group.AutoScalingGroupName == o.name then return groups.of(group) end
 	end
 	if not all then return nil, why, code end
-	return nil, ("Auto Scaling group %q not found in %s"):format(o.name, o.region), "missing"
+	return nil, ("Auto Scaling group %q not found in %s; check its name and region"):format(o.name, o.region), "missing"
 end
 
 -- (waits) The groups of a CloudFormation stack, as if they were one.  A region may have none: a stack is deployed in

@@ -155,7 +155,7 @@ end
 local fly = task.shared(function(path)
 	local text, why, code = get(path)
 	if code == "usage" then return nil, why, code end -- a setting, which names itself
-	if not text then return nil, ("metadata %s: %s"):format(path, why), code end
+	if not text then return nil, ("EC2 metadata %s: %s"):format(path, why), code end
 	known[path] = text
 	return text
 end)
@@ -185,7 +185,7 @@ function metadata.document()
 	for name, field in pairs(FIELDS) do
 		local value = type(body) == "table" and body[field]
 		if type(value) ~= "string" or value == "" then
-			return nil, ("metadata %s: the response has no %s"):format(DOCUMENT, field), "parse"
+			return nil, ("EC2 metadata %s: the response has no %s"):format(DOCUMENT, field), "parse"
 		end
 		document[name] = value
 	end

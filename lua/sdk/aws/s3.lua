@@ -73,7 +73,7 @@ function s3.get(o)
 	o = check.read("aws.s3.get", o, GET)
 	local body, response, code = ask(o, {
 		action = "GetObject", expect = { 404 },
-		permission = "s3:GetObject (or s3:ListBucket, without which a key that is missing is denied too)",
+		permission = "s3:GetObject (or s3:ListBucket, without which S3 reports a missing object as access denied)",
 	})
 	if body == nil then return nil, response, code ~= "missing" and code or "http" end
 	local what = ("s3 GetObject %s/%s"):format(o.bucket, query.path(o.key))

@@ -15,7 +15,7 @@ local TYPES = {} -- by number
 for name, number in pairs(message.types) do TYPES[number] = name end
 
 local REASONS = {
-	"malformed request (FORMERR)", "server failure (SERVFAIL)", "no such name (NXDOMAIN)",
+	"the name server rejected the request as malformed (FORMERR)", "server failure (SERVFAIL)", "no such name (NXDOMAIN)",
 	"not implemented by the server (NOTIMP)", "refused by the server (REFUSED)", "the name already exists (YXDOMAIN)",
 	"the record set already exists (YXRRSET)", "the record set does not exist (NXRRSET)",
 	"the server is not authoritative for the zone, or rejected the key (NOTAUTH)", "a name is not in the zone (NOTZONE)",

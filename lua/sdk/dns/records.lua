@@ -100,9 +100,11 @@ local function own_names(o, members)
 	for _, member in ipairs(members) do
 		local label = label_of(o, member)
 		if type(label) ~= "string" or not records.valid(label) or label:find "_" then
-			return nil, ("member %s: %s is not a valid DNS label"):format(member.name, tostring(label)), "usage"
+			return nil, ("member %s: %s is not a valid DNS label; set members to a function that returns a valid label")
+				:format(member.name, tostring(label)), "usage"
 		elseif taken[label:lower()] then
-			return nil, ("members %s and %s would share the record %s"):format(taken[label:lower()], member.name, label),
+			return nil, ("members %s and %s would share the record %s; set members to a function that returns distinct labels")
+				:format(taken[label:lower()], member.name, label),
 				"conflict"
 		end
 		taken[label:lower()] = member.name

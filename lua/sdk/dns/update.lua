@@ -18,7 +18,7 @@ local ALGORITHMS = { ["hmac-sha256"] = "sha256", ["hmac-sha512"] = "sha512" }
 local REASONS = {
 	[16] = "the server rejected the TSIG signature (BADSIG); check the secret in key_file",
 	[17] = "the server does not know the TSIG key (BADKEY); check the key name in key_file",
-	[BADTIME] = "too much clock skew between this node and the server (BADTIME)",
+	[BADTIME] = "too much clock skew between this node and the server (BADTIME); synchronize their clocks",
 }
 
 update.key = key_file.read
@@ -52,7 +52,9 @@ end
 local function verify(bytes, m, key, mac)
 	local record = m.additional[#m.additional]
 	local fine, stamp = pcall(read_stamp, bytes, record or {})
-	if not fine or record.type ~= "TSIG" then return nil, "the response is not signed", "auth" end
+	if not fine or record.type ~= "TSIG" then
+		return nil, "the response is not signed; check that the name server has the TSIG key", "auth"
+	end
 	local unsigned = (">I2"):pack(stamp.id) .. bytes:sub(3, 10) .. (">I2"):pack(#m.additional - 1)
 		.. bytes:sub(13, record.at - 1)
 	local right = stamp.mac == digest(key, mac, unsigned, stamp)
@@ -60,7 +62,7 @@ local function verify(bytes, m, key, mac)
 	if stamp.error ~= 0 then
 		return nil, REASONS[stamp.error] or ("the server returned TSIG error %d"):format(stamp.error), "auth", theirs
 	end
-	if not right then return nil, "the response has an invalid TSIG signature", "auth" end
+	if not right then return nil, "the response has an invalid TSIG signature; check the secret in key_file", "auth" end
 	return true
 end
 
@@ -116,7 +118,10 @@ function update.read(server, zone, name)
 	if not m then return nil, why, code end
 	if m.code ~= 0 and m.code ~= 3 then return nil, ("%s: %s"):format(name, message.reason(m.code)), "dns" end
 	if is_referral(m, zone) then return m.authority end
-	if not m.authoritative then return nil, ("%s: this server is not authoritative for the zone"):format(name), "dns" end
+	if not m.authoritative then
+		return nil, ("%s: this server is not authoritative for the zone; set server to the zone's primary name server")
+			:format(name), "dns"
+	end
 	return m.answers
 end
 
@@ -153,7 +158,8 @@ function update.write(server, zone, before, after)
 	local changed = answer.code == 7 or answer.code == 8
 	if changed then return nil, "the records were modified concurrently", "conflict", true end
 	local denied = answer.code == 5 or answer.code == 9
-	return nil, "update failed: " .. message.reason(answer.code), denied and "denied" or "dns"
+	return nil, ("DNS update failed: %s; check the name server's log"):format(message.reason(answer.code)),
+		denied and "denied" or "dns"
 end
 
 return update

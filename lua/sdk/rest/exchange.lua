@@ -67,7 +67,7 @@ local function refusal(q, response, name, held)
 	local said = remote.excerpt(words(json.decode(body)) or body)
 	local message = ("%s: status %d%s"):format(name, status, said ~= "" and ": " .. said or "")
 	if status // 100 == 3 then
-		message = ("%s: status %d redirects to %s, which is not followed"):format(name, status,
+		message = ("%s: status %d redirects to %s, which is not followed; check the endpoint URL"):format(name, status,
 			remote.excerpt(response.headers.location or "(no Location header)"))
 	elseif held and CODES[status] then
 		message = ("%s; the token is from %s"):format(message, held.where)

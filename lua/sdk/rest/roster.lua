@@ -140,7 +140,7 @@ end
 local function doubt_of(o, list, seen)
 	local names = names_of(list)
 	for _, name in ipairs(o.expected and o.expected(seen.also, seen.here) or {}) do
-		if not names[name] then return name .. " is in the group but not yet in the instance list" end
+		if not names[name] then return name .. " is in the instance group but not yet in the instance list" end
 	end
 	for _, one in ipairs(list.instances) do
 		local runs = one.state == "booting" or one.state == "live"
@@ -153,7 +153,9 @@ end
 local function missed(list, count)
 	for i = 1, count do
 		local one = list.instances[i]
-		if not list.met[one.id] then return one.name .. " matches the selector but is missing from the full list" end
+		if not list.met[one.id] then
+			return one.name .. " matches the selector but is missing from the provider's instance list"
+		end
 	end
 end
 

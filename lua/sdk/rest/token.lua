@@ -40,14 +40,14 @@ end
 function token.find(o)
 	if o.file then
 		local text, why, code = textfile.read(o.file, LONGEST)
-		if not text then return nil, "no token: " .. why, code end
+		if not text then return nil, "no API token: " .. why, code end
 		return text:match "^%s*(.-)%s*$", "the file " .. o.file
 	end
 	for _, name in ipairs(o.variables or {}) do
 		local text = os.getenv(name)
 		if text and text ~= "" then return text, "the variable " .. name end
 	end
-	return nil, ("no token: set token_file, or the environment variable %s")
+	return nil, ("no API token: set token_file, or the environment variable %s")
 		:format(table.concat(o.variables, " or ")), "auth"
 end
 

@@ -92,7 +92,9 @@ local function render(parts, config)
 			if not value then return nil, ("%s: %s: %s"):format(part.location, part.name, message), code end
 		end
 		output[i], size = value, size + #value
-		if size > MAX_OUTPUT then return nil, ("the result exceeds the limit of %d bytes"):format(MAX_OUTPUT), "usage" end
+		if size > MAX_OUTPUT then
+			return nil, ("the rendered template exceeds the limit of %d bytes"):format(MAX_OUTPUT), "usage"
+		end
 	end
 	return table.concat(output)
 end

@@ -77,7 +77,7 @@ function properties.read(session, o)
 				if expired == nil then expired = response.body:find(EXPIRED) ~= nil end
 				if expired then
 					session.fault = "NotAuthenticated"
-					return nil, session.o.url .. ": the session has expired", "auth", session.fault
+					return nil, session.o.url .. ": the vSphere session has expired", "auth", session.fault
 				end
 				local denied = one.fault and one.fault.fault and one.fault.fault.privilegeId
 				if denied then return refused(session, object.obj, one.path, denied) end

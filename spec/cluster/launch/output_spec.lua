@@ -162,7 +162,7 @@ describe("output", function()
 		local bad = {
 			{ { path = here:path "none/b", template = "env" }, "none/b: .*; create its directory first" },
 			{ { path = here:path "b", template = "env", owner = "no-such-user" }, "no such user or group: \"no%-such%-user\"" },
-			{ { path = here:path "b", template = function() error "oh" end }, "output .*/b: template .* failed: .*oh" },
+			{ { path = here:path "b", template = function() error "oh" end }, "output .*/b: Lua error in template .*: .*oh" },
 			{ { path = here.dir, template = "env" }, "it is a directory$" },
 			{ { path = "/dev/stdout", template = "env" }, "output /dev/stdout: .*; use %- for standard output" },
 			{ { path = "/dev/null", template = "env" }, "; use %- for standard output" },

@@ -120,7 +120,7 @@ describe("program", function()
 			return program.unfit({ exec = exec, output = {}, etcd = POLICY.etcd }, config_)
 		end
 		assert.is_nil(unfit(function() error "oh" end))
-		assert.matches("exec failed: .*oh", unfit(function() error "oh" end, made))
+		assert.matches("Lua error in exec: .*oh", unfit(function() error "oh" end, made))
 		assert.matches("a list of strings", unfit(function() return {} end, made))
 		assert.matches("exec: no%-such%-etcd was not found", unfit(function() return { "no-such-etcd" } end, made))
 		assert.is_nil(unfit(function(c) return { "sh", c.name } end, made))

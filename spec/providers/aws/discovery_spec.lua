@@ -178,7 +178,7 @@ describe("providers.aws", function()
 		end
 		local list, why = aws.asg { name = "etcd" } {}
 		assert.is_nil(list)
-		assert.equal("aws.asg: this node, \"i-0000000a\", is not in the list, which has i-0000000b, i-0000000c", why)
+		assert.equal("aws.asg: this node, \"i-0000000a\", is not in the instance list, which has i-0000000b, i-0000000c; check the provider's options and `self`", why)
 	end)
 
 	it("selects by tags as they are written", function()

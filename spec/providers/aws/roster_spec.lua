@@ -108,8 +108,8 @@ describe("a list of machines", function()
 				if one.id == id(name) then return one.why end
 			end
 		end
-		assert.equal("is not in the group etcd in here", why({ known = "a", selected = "b", group = group "b" }, "a"))
-		assert.equal("is Terminating:Wait in the group etcd", why({ selected = "a b", group = group "a b=Terminating:Wait" }, "b"))
+		assert.equal("is not in the Auto Scaling group etcd in here", why({ known = "a", selected = "b", group = group "b" }, "a"))
+		assert.equal("is Terminating:Wait in the Auto Scaling group etcd", why({ selected = "a b", group = group "a b=Terminating:Wait" }, "b"))
 		assert.equal('has no tag role = "etcd"', why({ known = "a", tags = { role = "etcd" } }, "a"))
 		assert.equal('has the tag role = "web" instead of "etcd"',
 			why({ known = "a", more = { tags = { a = "b", role = "web" } }, tags = { a = "b", role = "etcd" } }, "a"))
@@ -128,14 +128,14 @@ describe("a list of machines", function()
 	end
 
 	local doubtful = {
-		{ "one of the group that EC2 does not list", { selected = "a b", group = group "abc" }, id "c" .. " is in the group" },
-		{ "several of the group, the first of which is named", { selected = "a", group = group "abcd" }, id "b" .. " is in the group" },
-		{ "one that is leaving the group, and EC2 does not list it", { selected = "a b", group = group "ab c=Terminating" }, id "c" .. " is in the group" },
+		{ "one of the group that EC2 does not list", { selected = "a b", group = group "abc" }, id "c" .. " is in the Auto Scaling group" },
+		{ "several of the group, the first of which is named", { selected = "a", group = group "abcd" }, id "b" .. " is in the Auto Scaling group" },
+		{ "one that is leaving the group, and EC2 does not list it", { selected = "a b", group = group "ab c=Terminating" }, id "c" .. " is in the Auto Scaling group" },
 		{ "one of the group that EC2 knows by id alone", { selected = "a b", known = "c", group = group "abc", missing = { id "c" } },
-			id "c" .. " matches, but" },
+			id "c" .. " matches the selector, but" },
 		{ "one that has the tags and was not selected", { selected = "a", known = "b", known_more = { tags = { role = "etcd", x = "y" } },
-			tags = { role = "etcd" }, missing = { id "b" } }, id "b" .. " matches, but" },
-		{ "myself, by id alone", { selected = "b", known = "a", group = group "ab" }, id "a" .. " matches, but" },
+			tags = { role = "etcd" }, missing = { id "b" } }, id "b" .. " matches the selector, but" },
+		{ "myself, by id alone", { selected = "b", known = "a", group = group "ab" }, id "a" .. " matches the selector, but" },
 		{ "one without an address", { parts = { { region = "here", known = {}, group = group "ab",
 			selected = { machine "a", machine("b", "booting", { addresses = {} }) } } } }, id "b" .. " has no address yet" },
 	}
@@ -150,7 +150,7 @@ describe("a list of machines", function()
 	it("is none without myself", function()
 		local made, why = inventory.make(seen { selected = "b c", group = group "bc" })
 		assert.is_nil(made)
-		assert.truthy(why:find("is not in the list", 1, true), why)
+		assert.truthy(why:find("is not in the instance list", 1, true), why)
 	end)
 
 	it("calls forgotten whom it asked for by id and nobody knows", function()

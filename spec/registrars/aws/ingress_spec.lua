@@ -146,7 +146,7 @@ describe("aws.ingress", function()
 		assert.same({ { cidr = "192.0.2.1/32", description = "etcd-bootstrap/west-1/a" } }, ec2.groups["east-1"][1].rules)
 		assert.same({ what = "aws.ingress", changed = false, values = wanted, wanted = wanted }, open(want))
 		ec2.groups = {}
-		assert.same({ nil, "aws.ingress: no security group has these tags in any of the regions", "missing" }, { open(want) })
+		assert.same({ nil, "aws.ingress: no security group has the configured tags in any of the regions; check the tags option", "missing" }, { open(want) })
 	end)
 
 	it("removes the rules that it made for machines that are gone, at its own ports", function()

@@ -87,8 +87,8 @@ describe("sdk.dns.update", function()
 	end
 
 	for what, alter in pairs {
-		["the response is not signed"] = bare(0x8400), ["refused by the server (REFUSED)"] = bare(0x8405),
-		["the response has an invalid TSIG signature"] = function(answer) return (answer:gsub("\10\0\0", "\10\9\9")) end,
+		["the response is not signed; check that the name server has the TSIG key"] = bare(0x8400), ["refused by the server (REFUSED)"] = bare(0x8405),
+		["the response has an invalid TSIG signature; check the secret in key_file"] = function(answer) return (answer:gsub("\10\0\0", "\10\9\9")) end,
 		["the response ID does not match the request"] = function(answer) return "\0\0" .. answer:sub(3) end,
 	} do
 		case("takes no answer but that of the server that knows the key: " .. what, function()

@@ -44,7 +44,7 @@ describe("sdk.rest.token", function()
 		local path = here:write("token", " secret\n")
 		assert.same({ "secret", "the file " .. path }, { token.find { file = path, variables = { "B" } } })
 		assert.equal("missing", (select(3, token.find { file = here:path "none", variables = { "B" } })))
-		assert.same({ nil, "no token: set token_file, or the environment variable A or D", "auth" }, { token.find { variables = { "A", "D" } } })
+		assert.same({ nil, "no API token: set token_file, or the environment variable A or D", "auth" }, { token.find { variables = { "A", "D" } } })
 	end)
 
 	it("is not shown again for a while after it was refused, until it is another one", function()

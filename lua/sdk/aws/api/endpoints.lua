@@ -78,7 +78,7 @@ function endpoints.resolve(o)
 	local found = { service = o.service, signing_region = global and partition.global or o.region, custom = o.url ~= nil }
 	if not o.url then
 		if o.service == "s3" and o.fips and partition.name == "aws-cn" then
-			return nil, "AWS_USE_FIPS_ENDPOINT: S3 has no FIPS endpoint in China", "usage"
+			return nil, "AWS_USE_FIPS_ENDPOINT: S3 has no FIPS endpoint in China; unset the variable", "usage"
 		end
 		local make = global and global_host(partition, o.fips, o.dualstack)
 			or regional_host(o.service, o.region, partition, o.fips, o.dualstack)

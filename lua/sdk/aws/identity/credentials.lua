@@ -62,7 +62,7 @@ local fetch = task.shared(function()
 	if keys then
 		memo = { keys = keys, due = due(keys) }
 		if keys.expires and keys.expires <= clock.now() then
-			log.warn(("AWS credentials from %s have expired by the local clock; using them anyway")
+			log.warn(("AWS credentials from %s have expired by the local clock; using them anyway; check this node's clock")
 				:format(keys.source))
 		end
 		return keys

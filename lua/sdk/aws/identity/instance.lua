@@ -19,7 +19,7 @@ local function role_name()
 		return nil, why, code
 	end
 	name = text:match "^%s*([%w+=,.@_-]+)"
-	if not name then return nil, ("metadata %s: the response has no IAM role name"):format(PATH), "parse" end
+	if not name then return nil, ("EC2 metadata %s: the response has no IAM role name"):format(PATH), "parse" end
 	return name
 end
 
