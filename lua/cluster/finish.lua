@@ -112,7 +112,7 @@ function finish.decide(f)
 			plan.hex(probe.cluster_id)))
 	end
 	if probe.passed_over then
-		return plan.wait(("local etcd reports healthy, but %s; its WAL was truncated; run "
+		return plan.wait(("local etcd reports healthy, but its WAL was truncated (%s); stop client writes and run "
 			.. "etcd-bootstrap diagnose"):format(probe.why))
 	end
 	if f.cluster then return apart(f, probe) end

@@ -44,7 +44,7 @@ local function without_data(f)
 		if facts.is_mine(member, f.me, f.data_dir.claim) then
 			if f.data_dir.state == "hidden" then
 				return plan.of("fail", ("with data_dir = false, etcd must be running to identify the local member; start it, or "
-					.. "remove %s with etcdctl"):format(plan.who(member)))
+					.. "remove %s with etcdctl member remove"):format(plan.who(member)))
 			end
 			return plan.of("remove", ("%s belongs to this node, whose data directory is empty"):format(plan.who(member)),
 				{ member = member.id, own = true })

@@ -22,7 +22,7 @@ end
 local function read(store, seconds)
 	local m, tag, code = tasks.within(seconds + OVER, guarded.call, "marker", store.read, until_when(seconds))
 	if m == false then return false end
-	if code == "timeout" then return nil, "cannot read the marker: " .. tag, code end
+	if code == "timeout" then return nil, "cannot read the bootstrap marker: " .. tag, code end
 	if m == nil then
 		return nil, tag or "the marker's read function returned nothing; it must return false if there is no marker", code
 	end
@@ -103,8 +103,8 @@ function marker.confirm(store, cluster_id, f)
 		m = m or f and of_cluster(f)
 		if not m then return nil, "there is no marker" end
 		if m.cluster_id ~= cluster_id then
-			return nil, ("the marker names cluster %s, but cluster %s has quorum: either the marker is stale or there is a "
-				.. "split brain; check for a second cluster before deleting the marker")
+			return nil, ("the bootstrap marker names cluster %s, but cluster %s has quorum: either the marker is stale "
+				.. "or there is a split brain; check for a second cluster before deleting the marker")
 				:format(etcd.hex(m.cluster_id), etcd.hex(cluster_id))
 		end
 		if m.confirmed then return true end

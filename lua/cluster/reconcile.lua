@@ -45,7 +45,7 @@ local function reserve_first(mode, turn)
 	local first = weigh(mode, turn.facts, turn.plan, "reserve")
 	if not first.permit then return first end
 	first.plan = guarded.copy(turn.plan)
-	first.plan.reason = turn.plan.reason .. "; reserving the marker first"
+	first.plan.reason = turn.plan.reason .. "; reserving the bootstrap marker first"
 	return first
 end
 
@@ -78,8 +78,8 @@ function turns.judge(mode, f)
 	if mode.unkept then plan = without_memory(plan, mode.unkept) end
 	if f.rebootstrap and f.previous_cluster and (plan.action == "claim" or plan.action == "new") then
 		plan = guarded.copy(plan)
-		plan.warn, plan.reason = true, ("%s; previous-cluster is disabled, so the cluster starts empty although %s"):format(
-			plan.reason, f.previous_cluster.evidence)
+		plan.warn, plan.reason = true, ("%s; safety rule previous-cluster is disabled, so the cluster starts empty "
+			.. "although %s"):format(plan.reason, f.previous_cluster.evidence)
 	end
 	f.clock = (mode.clock or task.now)()
 	local turn = weigh(mode, f, plan, plan.action)
@@ -93,8 +93,8 @@ local function confirm(run, f)
 	local known, cluster = f.marker, f.cluster
 	if not known or not cluster or known.confirmed then return end
 	local ok, why = marker.confirm(run.policy.marker, cluster.id)
-	if ok then log.info(("recorded in the marker that cluster %s has quorum"):format(etcd.hex(cluster.id))) end
-	if run.once("unconfirmed", not ok and why or nil) then log.warn("cannot confirm the marker: " .. why) end
+	if ok then log.info(("recorded in the bootstrap marker that cluster %s has quorum"):format(etcd.hex(cluster.id))) end
+	if run.once("unconfirmed", not ok and why or nil) then log.warn("cannot confirm the bootstrap marker: " .. why) end
 end
 
 -- (waits) Looks and judges.  No plan but `start` may rest on a quick look, which leaves much out: then all are asked.

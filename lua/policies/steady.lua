@@ -37,8 +37,8 @@ end
 
 -- Row number, rule, and the condition that `plan --explain` prints.
 local RULES = {
-	{ 13, on_coordinator(promotion.promote), "this node is the coordinator, and a learner responds" },
-	{ 14, on_coordinator(eviction.evict), "this node is the coordinator, and a member's instance is dead" },
+	{ 13, on_coordinator(promotion.promote), "this node coordinates maintenance, and a learner responds" },
+	{ 14, on_coordinator(eviction.evict), "this node coordinates maintenance, and a member's instance is dead" },
 	{ 21, on_resize(resize.retire), "keep.resize is set, and this supervised member's instance is leaving" },
 
 	{ 0, data.running, "etcd is already running on this node" },
@@ -69,8 +69,8 @@ local RULES = {
 	{ 17, bootstrap.no_quorum, "there is a cluster without quorum" },
 	{ 18, bootstrap.probe_errors, "a probe failed with a TLS, authentication or HTTP error" },
 	{ 19, bootstrap.data_elsewhere, "etcd data exists outside etcd.data_dir" },
-	{ 19, restore.from_backup, "backup.restore is auto, and the store has a backup" },
-	{ 19, bootstrap.marker, "the marker records a cluster, or cannot be read" },
+	{ 19, restore.from_backup, "backup.restore is auto, and the backup store has a backup" },
+	{ 19, bootstrap.marker, "the bootstrap marker records a cluster, or cannot be read" },
 	{ 20, bootstrap.new_cluster, "no cluster was found" },
 }
 

@@ -43,10 +43,11 @@ function plan.split_brain(f)
 	end
 	local marker, cluster = f.marker, f.cluster
 	if cluster and marker and marker.confirmed and marker.cluster_id ~= cluster.id then
-		return plan.of("fail", ("possible split brain: cluster %s has quorum, but the marker names %s; if the running "
-			.. "cluster was restored from a backup, remove the marker")
+		return plan.of("fail", ("possible split brain: cluster %s has quorum, but the bootstrap marker names cluster "
+			.. "%s; if the running cluster was restored from a backup, remove the marker (see marker in the policy); "
+			.. "otherwise look for a second cluster")
 			:format(etcd.hex(cluster.id), etcd.hex(marker.cluster_id)),
-			{ exit = 5, advice = "if the cluster was restored, remove the marker; otherwise " .. stop_one })
+			{ exit = 5, advice = "if the cluster was restored, remove the bootstrap marker; otherwise " .. stop_one })
 	end
 end
 
@@ -81,7 +82,8 @@ end
 function plan.policy(name, schema, make)
 	local function construct(_, options)
 		if type(options) == "table" and options.data_dir and options.probes then
-			error(("%s { ... } takes options, not facts; call %s.decide(facts)"):format(name, name), 2)
+			error(("%s { ... } takes options, not the argument of decide; in a decide function, call %s.decide(facts)")
+				:format(name, name), 2)
 		end
 		return make(check.read(name, options == nil and {} or options, schema))
 	end

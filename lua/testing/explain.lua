@@ -40,7 +40,7 @@ local function clusters(f)
 end
 
 local function versions(f)
-	return ("etcd %s here, cluster version %s"):format(f.me.etcd_version or "of unknown version",
+	return ("local etcd %s, cluster version %s"):format(f.me.etcd_version or "of unknown version",
 		f.cluster and f.cluster.version or "unknown")
 end
 
@@ -52,7 +52,7 @@ local function roll_call(f)
 		words[#words + 1] = ("%s %s"):format(name, what)
 	end
 	table.sort(words)
-	return words[1] and table.concat(words, ", ") or "no other node has responded to the roll call"
+	return words[1] and table.concat(words, ", ") or "no other node has responded to the bootstrap check"
 end
 
 local function claim(f)
@@ -61,10 +61,10 @@ local function claim(f)
 end
 
 local function marker(f)
-	if not f.marker_configured then return "no marker is configured" end
-	if f.marker_unknown then return "the marker cannot be read" end
-	if not f.marker then return "the marker does not exist yet" end
-	return ("the marker names cluster %s"):format(plans.hex(f.marker.cluster_id))
+	if not f.marker_configured then return "no bootstrap marker is configured" end
+	if f.marker_unknown then return "the bootstrap marker cannot be read" end
+	if not f.marker then return "the bootstrap marker does not exist yet" end
+	return ("the bootstrap marker names cluster %s"):format(plans.hex(f.marker.cluster_id))
 end
 
 local function disk(f)
@@ -128,7 +128,7 @@ function explain.gate(turn, overrides)
 	for _, rule in ipairs(gate.rules()) do
 		if rule.actions[turn.action] then
 			local refuses = refusal and refusal.rule == rule.name
-			local word = refuses and "refuses" or overrides[rule.name] and "is overridden" or "allows it"
+			local word = refuses and "refuses" or overrides[rule.name] and "is overridden" or "passes"
 			lines[#lines + 1] = ("rule %s for %s: %s: %s"):format(rule.name, turn.action,
 				explain.seen[rule.name](turn.facts, turn.plan), word)
 			if refuses then return lines end

@@ -312,7 +312,7 @@ describe("turns.step", function()
 		assert.truthy(said[#said]:find("another was faster", 1, true))
 		says = { reserve = { nil, "the store is silent", "timeout" } }
 		step(run, joining(), plan, "reserve")
-		assert.truthy(run.memory.refused:find("cannot reserve the marker: the store is silent", 1, true))
+		assert.truthy(run.memory.refused:find("cannot reserve the bootstrap marker: the store is silent", 1, true))
 		assert.is_nil(run.memory.held) -- nothing on this machine is in the way
 	end)
 
@@ -372,7 +372,7 @@ describe("turns.judge", function()
 		local turn = judge(plan, f)
 		assert.same({ "new", "reserve", false }, { turn.plan.action, turn.action, turn.final })
 		assert.same({ "permit for reserve" }, turn.permit)
-		assert.equal("all are here; reserving the marker first", turn.plan.reason)
+		assert.equal("all are here; reserving the bootstrap marker first", turn.plan.reason)
 		assert.equal("all are here", plan.reason)
 		says.gate = refusing { new = "marker", reserve = "paused" }
 		turn = judge(plan, f)
@@ -441,7 +441,7 @@ describe("turns.take", function()
 		run.mode.acts, did = true, {}
 		turns.take(run)
 		assert.same({ "look", "confirm" }, did)
-		assert.equal("info: recorded in the marker that cluster ff has quorum", said[1])
+		assert.equal("info: recorded in the bootstrap marker that cluster ff has quorum", said[1])
 		did = {}
 		f.marker.confirmed = true
 		turns.take(run)
@@ -584,7 +584,7 @@ describe("turns.tell", function()
 		tell(REMOVE, { rule = "quorum-after", message = "two needed" })
 		tell { action = "fail", reason = "damaged" }
 		tell { action = "start", reason = "odd", warn = true }
-		assert.same({ "info: wait: b is silent", "warn: remove: c is dead", "warn: refused: two needed [quorum-after]",
+		assert.same({ "info: wait: b is silent", "warn: remove: c is dead", "warn: refused: cannot remove the member: two needed [quorum-after]",
 			"warn: fail: damaged", "warn: start: odd" }, said)
 		assert.same({ kind = "plan", action = "wait", reason = "b is silent" }, heard[1])
 		assert.same({ kind = "refusal", action = "remove", reason = "c is dead", member = build.id "c", rule = "quorum-after",

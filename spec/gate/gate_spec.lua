@@ -1050,7 +1050,7 @@ describe("gate", function()
 		local f = lost()
 		f.me.running = { cluster_id = C0, member_id = id "c" }
 		local _, message = gate.check(f, start)
-		assert.truthy(message:find("is running here.*take a backup now"), message)
+		assert.truthy(message:find("is running on this node.*take a backup now"), message)
 	end)
 end)
 

@@ -66,7 +66,7 @@ describe("an automatic restore", function()
 		["is still running at " .. OLD_URL] = old_member { cluster_id = LOST },
 		["TLS handshake"] = old_member { code = "tls" },
 		["has not been probed"] = old_member(),
-		["b is not responding"] = function(f) f.probes.b.verdict = "unknown" end,
+		["b has not confirmed an empty data directory"] = function(f) f.probes.b.verdict = "unknown" end,
 		["b has data of cluster abcdef"] = function(f) f.probes.b.cluster_id = LOST end,
 		["records cluster 7"] = function(f) f.journal.clusters = { LOST, "7" } end,
 		["records cluster 8"] = function(f) f.journal.seen = "8" end,

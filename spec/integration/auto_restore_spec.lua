@@ -99,7 +99,7 @@ describe("after the loss of all data", function()
 			if e.kind == "restore" then require "log".info(("hook %s %d %d"):format(e.backup, e.revision, e.age)) end
 		end]]
 		supervised.keep(w, "d")
-		supervised.keep(w, "e"):says "f is not responding to the roll call"
+		supervised.keep(w, "e"):says "f has not confirmed an empty data directory and may have data"
 		assert.falsy(w:claimed "d" or w:claimed "e")
 		local run = supervised.keep(w, "f")
 		local id = w:converge "d e f"
@@ -148,7 +148,7 @@ describe("after the loss of all data", function()
 	world.it("plan and diagnose change nothing, name the backup after a damaged one, and replay", function(w)
 		local newest, older = lose_cluster(w, { "d" })
 		local plan = output(w, "d", 0, "plan", "--explain", "--record", w.root .. "/recording")
-		assert.matches("rule restore for claim: backup " .. newest .. ": allows it", plan, 1, true)
+		assert.matches("rule restore for claim: backup " .. newest .. ": passes", plan, 1, true)
 		assert.falsy(w:exists("d", "data"))
 		assert(fs.append(("%s/store/%s.db"):format(w.root, newest), "x"))
 		w:boot "d":says "cannot restore automatically"

@@ -229,7 +229,7 @@ describe("damaged", function()
 		local told = w:beside("c", "diagnose")
 		assert.equal(3, told:exit(60))
 		has(told:stdout(), ": damaged, ")
-		has(told:stdout(), "run recover on another member or restore a backup")
+		has(told:stdout(), "run etcd-bootstrap recover on another member or restore a backup")
 		assert.is_nil(told:stdout():find("; WAL: ", 1, true))
 	end)
 

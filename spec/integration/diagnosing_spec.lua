@@ -235,7 +235,7 @@ describe("diagnosing", function()
 		assert.is_nil(run:log():find "restore" or run:log():find "recover", run:log())
 		code, run = w:ends("c", { policy = { timeout = "8" } })
 		assert.equal(3, code)
-		has(run:log(), "run recover on a survivor")
+		has(run:log(), "run etcd-bootstrap recover on a survivor")
 		run = w:beside("c", "diagnose", { "--timeout", "1" }) -- which is too short to know
 		assert.equal(3, run:exit(60))
 		has(run:stdout(), "retry in a few seconds")

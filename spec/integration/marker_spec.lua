@@ -74,7 +74,7 @@ describe("a marker", function()
 		assert.same({ id, false, 3 }, { m.cluster_id, m.confirmed, #m.list })
 		local reserved = 0
 		for name in ("a b c"):gmatch "%S" do
-			local _, n = w.machines[name].run:log():gsub("the marker is reserved for cluster", "")
+			local _, n = w.machines[name].run:log():gsub("the bootstrap marker is reserved for cluster", "")
 			reserved = reserved + n
 		end
 		assert.equal(1, reserved)
@@ -169,7 +169,7 @@ describe("a marker", function()
 		w:list { "b" }
 		local code, run = w:ends("b", { "--timeout", "3", wrap = hanging })
 		assert.equal(3, code)
-		assert.truthy(run:log():find("cannot read the marker: timed out after", 1, true), run:log())
+		assert.truthy(run:log():find("cannot read the bootstrap marker: timed out after", 1, true), run:log())
 		assert.is_false(w:claimed "b")
 	end)
 
@@ -189,7 +189,7 @@ describe("a marker", function()
 		w:list { "a", "b", "c", "d" }
 		w:boot "d"
 		w:converge "a b c d"
-		w.machines.d.run:says "cannot confirm the marker: the marker names cluster 1234"
+		w.machines.d.run:says "cannot confirm the bootstrap marker: the bootstrap marker names cluster 1234"
 		assert.same(m, kept(w))
 
 		m.confirmed = true
@@ -214,7 +214,7 @@ describe("a marker", function()
 		w:list { "a" }
 		local code, run = w:ends("a", { "--no-exec" })
 		assert.equal(0, code)
-		assert.falsy(run:log():find("does not confirm the marker", 1, true))
+		assert.falsy(run:log():find("does not confirm the bootstrap marker", 1, true))
 		assert.is_true(w:claimed "a")
 		assert.is_true(json.decode((select(2, w:ends("a", { "--json", verb = "plan" }))):stdout()).final)
 		assert(fs.remove(path(w)))
@@ -222,7 +222,7 @@ describe("a marker", function()
 		assert.equal(0, code)
 		local plan = json.decode(run:stdout())
 		assert.same({ "new", false, json.null }, { plan.action, plan.final, plan.rule })
-		assert.truthy(plan.reason:find("reserving the marker first", 1, true))
+		assert.truthy(plan.reason:find("reserving the bootstrap marker first", 1, true))
 		assert.is_nil(fs.stat(path(w)))
 		assert(fs.remove(w:machine("a").data .. "/member/wal/claim.json"))
 		code, run = w:ends("a", { "--timeout", "5", policy = { marker = "{ read = function() error 'broken' end, write = next }" } })
@@ -237,7 +237,7 @@ describe("a marker", function()
 		marked(w)
 		local code, run = w:ends("a", { "--timeout", "40", "--no-exec" })
 		assert.equal(0, code)
-		local reserved, claimed = run:log():find("the marker is reserved", 1, true), run:log():find("new: ", 1, true)
+		local reserved, claimed = run:log():find("the bootstrap marker is reserved", 1, true), run:log():find("new: ", 1, true)
 		assert.truthy(reserved and claimed and reserved < claimed)
 		assert.equal("new", w:env("a").ETCD_INITIAL_CLUSTER_STATE)
 		assert.is_true(w:claimed "a")

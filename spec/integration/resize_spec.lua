@@ -48,7 +48,7 @@ describe("keep.resize", function()
 		resizing.list(w, 3, "b c", "a")
 		passes(w, "a b c")
 		assert.equal(1, metric(w, "a", WAITING))
-		assert.matches("waiting for a successor", kept.get(w, "a", "/").body)
+		assert.matches("waiting for a replacement node", kept.get(w, "a", "/").body)
 
 		assert.equal(0, w:beside("a", "pause"):exit())
 		resizing.list(w, 2, "b c", "a")

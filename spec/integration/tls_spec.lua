@@ -350,6 +350,6 @@ describe("addresses", function()
 		local env = w:env "a"
 		assert.same({ "http://localhost:" .. port + 1, "http://127.0.0.1:" .. port + 1 },
 			{ env.ETCD_INITIAL_ADVERTISE_PEER_URLS, env.ETCD_LISTEN_PEER_URLS })
-		assert.is_nil(w.machines.a.run:log():find("cannot serve the bootstrap roll call on the peer port", 1, true))
+		assert.is_nil(w.machines.a.run:log():find("cannot answer the other nodes' bootstrap checks on the peer port", 1, true))
 	end)
 end)

@@ -345,12 +345,12 @@ local TABLE = {
 	{ "17", "a cluster without quorum, and another that is silent", { members = ABC, see = { "refused", "no-quorum",
 		{ verdict = "unknown", code = "timeout", cluster_id = "100", member_id = "3", members = ABC } } },
 		"wait", { reason = "cluster 64 has no quorum: 2 of its 3 voters must run; start them, "
-			.. "or if their data is lost, run recover on a survivor" } },
+			.. "or if their data is lost, run etcd-bootstrap recover on a survivor" } },
 	{ "18", "not found on either API", { see = { "refused", { verdict = "unknown", code = "missing" }, "refused" } }, "wait", { exit = 4 } },
 	{ "18", "a TLS failure", { see = { "refused", { verdict = "unknown", code = "tls" }, "refused" } }, "wait", { exit = 4 } },
 	{ "19", "a confirmed marker, and all are here and empty", { marker = marker("256", true), roll_call = called(answer "b", answer "c") },
-		"wait", { reason = "the marker records that cluster 100 was bootstrapped before, by x, y; "
-			.. "start its members or restore a backup; to discard that cluster, remove the marker" } },
+		"wait", { reason = "the bootstrap marker records that cluster 100 was bootstrapped before, by x, y; "
+			.. "start its members or restore a backup; to discard that cluster, remove the marker (see marker in the policy)" } },
 	{ "19", "a confirmed marker of this very list", { marker = marker("900", true), data_dir = empty(founding_claim "900"),
 		roll_call = called(answer("b", READY), answer("c", READY)) }, "wait" },
 	{ "19", "an etcd has kept its data elsewhere, and all are here and empty", { data_dir = build.with(empty(), { elsewhere = "/data/default" }),

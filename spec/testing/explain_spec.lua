@@ -25,63 +25,63 @@ local CLAIM <const> = { cluster_id = "255", member_id = "101" }
 describe("the rules of the gate are explained", function()
 	local cases = {
 		{ "up to the one that refuses", founding(), { action = "claim" }, [[
-rule paused for claim: no pause file: allows it
-rule rivals for claim: no cluster found: allows it
-rule incomplete-list for claim: a list of 3 instances, complete, settled: allows it
-rule desired-size for claim: instances: 1 booting, 2 live; desired size 3: allows it
-rule leaving for claim: instances: 1 booting, 2 live: allows it
-rule roll-call for claim: no other node has responded to the roll call: refuses]], refuses = "roll-call" },
+rule paused for claim: no pause file: passes
+rule rivals for claim: no cluster found: passes
+rule incomplete-list for claim: a list of 3 instances, complete, settled: passes
+rule desired-size for claim: instances: 1 booting, 2 live; desired size 3: passes
+rule leaving for claim: instances: 1 booting, 2 live: passes
+rule roll-call for claim: no other node has responded to the bootstrap check: refuses]], refuses = "roll-call" },
 		{ "for a founding", founding { paused = true, marker = CLAIM, data_dir = { state = "empty", claim = CLAIM },
 			roll_call = { heard = { c = { last = build.blank "c" }, b = { last = build.answer "b" }, d = {} } } }, { action = "new" }, [[
 rule paused for new: the pause file exists: is overridden
-rule rivals for new: no cluster found: allows it
-rule incomplete-list for new: a list of 3 instances, complete, settled: allows it
-rule desired-size for new: instances: 1 booting, 2 live; desired size 3: allows it
-rule leaving for new: instances: 1 booting, 2 live: allows it
-rule roll-call for new: b is ready, c is empty, d responded earlier: allows it
-rule marker for new: the marker names cluster ff: allows it
-rule data-dir for new: data directory: empty: allows it
-rule previous-cluster for new: no evidence of a previous cluster: allows it
-rule restore for new: no backup to restore: allows it]], overrides = { paused = true } },
+rule rivals for new: no cluster found: passes
+rule incomplete-list for new: a list of 3 instances, complete, settled: passes
+rule desired-size for new: instances: 1 booting, 2 live; desired size 3: passes
+rule leaving for new: instances: 1 booting, 2 live: passes
+rule roll-call for new: b is ready, c is empty, d responded earlier: passes
+rule marker for new: the bootstrap marker names cluster ff: passes
+rule data-dir for new: data directory: empty: passes
+rule previous-cluster for new: no evidence of a previous cluster: passes
+rule restore for new: no backup to restore: passes]], overrides = { paused = true } },
 		{ "where nothing is known", founding { inventory = false, desired = false, marker_unknown = "no route" }, { action = "reserve" }, [[
-rule paused for reserve: no pause file: allows it
-rule rivals for reserve: no cluster found: allows it
-rule incomplete-list for reserve: the instance list is unknown: allows it
-rule desired-size for reserve: no instances known; desired size unknown: allows it
-rule leaving for reserve: no instances known: allows it
-rule roll-call for reserve: no other node has responded to the roll call: allows it
-rule marker for reserve: the marker cannot be read: allows it
-rule data-dir for reserve: data directory: empty: allows it
-rule previous-cluster for reserve: no evidence of a previous cluster: allows it
-rule restore for reserve: no backup to restore: allows it]] },
+rule paused for reserve: no pause file: passes
+rule rivals for reserve: no cluster found: passes
+rule incomplete-list for reserve: the instance list is unknown: passes
+rule desired-size for reserve: no instances known; desired size unknown: passes
+rule leaving for reserve: no instances known: passes
+rule roll-call for reserve: no other node has responded to the bootstrap check: passes
+rule marker for reserve: the bootstrap marker cannot be read: passes
+rule data-dir for reserve: data directory: empty: passes
+rule previous-cluster for reserve: no evidence of a previous cluster: passes
+rule restore for reserve: no backup to restore: passes]] },
 		{ "for a removal", changing(), { action = "remove", member = build.id "c" }, [[
-rule paused for remove: no pause file: allows it
-rule version for remove: etcd 3.4.23 here, cluster version 3.4.0: allows it
-rule one-at-a-time for remove: cluster 7ce66c50e2840001 with quorum: allows it
-rule rivals for remove: cluster 7ce66c50e2840001 with quorum: allows it
-rule incomplete-list for remove: a list of 3 instances, complete, settled: allows it
-rule not-proven-dead for remove: c (67); a list of 3 instances, complete, settled: allows it
-rule quorum-after for remove: 2 voters, 1 healthy: allows it]] },
+rule paused for remove: no pause file: passes
+rule version for remove: local etcd 3.4.23, cluster version 3.4.0: passes
+rule one-at-a-time for remove: cluster 7ce66c50e2840001 with quorum: passes
+rule rivals for remove: cluster 7ce66c50e2840001 with quorum: passes
+rule incomplete-list for remove: a list of 3 instances, complete, settled: passes
+rule not-proven-dead for remove: c (67); a list of 3 instances, complete, settled: passes
+rule quorum-after for remove: 2 voters, 1 healthy: passes]] },
 		{ "for an addition", changing(), { action = "add" }, [[
-rule paused for add: no pause file: allows it
-rule version for add: etcd 3.4.23 here, cluster version 3.4.0: allows it
-rule one-at-a-time for add: cluster 7ce66c50e2840001 with quorum: allows it
-rule rivals for add: cluster 7ce66c50e2840001 with quorum: allows it
-rule quorum-after for add: 2 voters, 1 healthy: allows it
-rule pending for add: 1 member unstarted or a learner: allows it
-rule resize for add: keep.resize is off: allows it]] },
+rule paused for add: no pause file: passes
+rule version for add: local etcd 3.4.23, cluster version 3.4.0: passes
+rule one-at-a-time for add: cluster 7ce66c50e2840001 with quorum: passes
+rule rivals for add: cluster 7ce66c50e2840001 with quorum: passes
+rule quorum-after for add: 2 voters, 1 healthy: passes
+rule pending for add: 1 member unstarted or a learner: passes
+rule resize for add: keep.resize is off: passes]] },
 		{ "for a promotion, where no cluster works", changing { cluster = false }, { action = "promote", member = "5" }, [[
-rule paused for promote: no pause file: allows it
-rule version for promote: etcd 3.4.23 here, cluster version unknown: allows it
-rule one-at-a-time for promote: cluster 7ce66c50e2840001 with quorum: allows it
-rule rivals for promote: cluster 7ce66c50e2840001 with quorum: allows it
-rule not-proven-dead for promote: no member is named: allows it
-rule quorum-after for promote: no cluster with quorum: allows it]] },
+rule paused for promote: no pause file: passes
+rule version for promote: local etcd 3.4.23, cluster version unknown: passes
+rule one-at-a-time for promote: cluster 7ce66c50e2840001 with quorum: passes
+rule rivals for promote: cluster 7ce66c50e2840001 with quorum: passes
+rule not-proven-dead for promote: no member is named: passes
+rule quorum-after for promote: no cluster with quorum: passes]] },
 		{ "for a start", changing { data_dir = { state = "member", cluster_id = "255", member_id = "101", claim = CLAIM } }, { action = "start" }, [[
-rule version for start: etcd 3.4.23 here, cluster version 3.4.0: allows it
-rule amnesia for start: data of member 65 of cluster ff; a claim for cluster ff: allows it
-rule data-dir for start: data of member 65 of cluster ff: allows it
-rule restore for start: no backup to restore: allows it]] },
+rule version for start: local etcd 3.4.23, cluster version 3.4.0: passes
+rule amnesia for start: data of member 65 of cluster ff; a claim for cluster ff: passes
+rule data-dir for start: data of member 65 of cluster ff: passes
+rule restore for start: no backup to restore: passes]] },
 		{ "where none is asked", changing(), { action = "wait" }, "no safety rule applies to wait" },
 	}
 	for _, case in ipairs(cases) do

@@ -71,13 +71,14 @@ static bool knows_members(const struct view *v, struct why *why)
 			return rule_no(why,
 			    "member %" PRIx64
 			    " (%s) responds but is missing from the instance list, so the list "
-			    "cannot prove that any instance is gone; check the provider's filter",
+			    "cannot prove that any instance is gone; check the discover filter in "
+			    "the policy",
 			    m->id, seen_name(m));
 	}
 	if (voters && known < seen_majority(voters))
 		return rule_no(why,
 		    "the instance list covers only %zu of the cluster's %zu voters, so it cannot "
-		    "prove that any instance is gone; check the provider's filter",
+		    "prove that any instance is gone; check the discover filter in the policy",
 		    known, voters);
 	return true;
 }
@@ -93,8 +94,10 @@ bool rule_incomplete_list(const struct view *v, const struct plan *p, struct why
 	    (!*m->name || (v->me.name && !strcmp(m->name, v->me.name))))
 		return true;
 	if (missing)
-		return rule_no(
-		    why, "the instance list is not complete: %s; check the provider", missing);
+		return rule_no(why,
+		    "the instance list is not complete: %s; check the provider in the policy's "
+		    "discover setting",
+		    missing);
 	if (p->action == REMOVE)
 		return knows_members(v, why);
 	if (!seen_settled(v))
@@ -185,7 +188,7 @@ static bool by_refusals(const struct view *v, const struct plan *p, struct why *
 		return true;
 	return rule_no(why,
 	    "all other nodes refuse connections, which does not prove that they have no data; "
-	    "configure a marker, or use --override roll-call if no node ever held data");
+	    "configure a bootstrap marker, or use --override roll-call if no node ever held data");
 }
 
 static bool may_claim(const struct view *v, const struct founder *f)
@@ -243,8 +246,8 @@ bool rule_roll_call(const struct view *v, const struct plan *p, struct why *why)
 	}
 	if (p->action == NEW &&
 	    (!c->given || c->cluster != v->founding.cluster || v->roll_call.withdrawn))
-		return rule_no(why,
-		    "this node is not ready to bootstrap; the policy must plan claim before new");
+		return rule_no(why, "this node is not ready to bootstrap; the policy must return "
+				    "the action 'claim' before 'new'");
 	return true;
 }
 
@@ -294,7 +297,7 @@ bool rule_claim(const struct view *v, const struct plan *p, struct why *why)
 			    c->cluster, c->list.at[i].name);
 	return c->list.n ? true
 			 : rule_no(why,
-			       "the claim for cluster %" PRIx64
+			       "the bootstrap record for cluster %" PRIx64
 			       " lists no members; remove claim.json from the WAL directory",
 			       c->cluster);
 }
@@ -320,13 +323,15 @@ static bool abandoned(const struct view *v, struct why *why)
 		if (!gone(v, f, v->marker.cluster, list) &&
 		    !(listed(v, &now) && (seen_myself(v, &now) || may_found(v, &now))))
 			return rule_no(why,
-			    "the marker is reserved for cluster %" PRIx64
+			    "the bootstrap marker is reserved for cluster %" PRIx64
 			    ", whose initial member %s is neither terminated nor ready for this "
 			    "bootstrap; start etcd-bootstrap there, or remove the marker if that "
 			    "cluster is gone",
 			    v->marker.cluster, f->name);
 	}
-	return list->n ? true : rule_no(why, "the marker lists no members; remove it");
+	return list->n ? true
+		       : rule_no(why, "the bootstrap marker lists no members; remove it from the "
+				      "location in the policy's marker setting");
 }
 
 bool rule_marker(const struct view *v, const struct plan *p, struct why *why)
@@ -338,12 +343,15 @@ bool rule_marker(const struct view *v, const struct plan *p, struct why *why)
 		return rule_recovery_marker(v, why);
 	if (v->marker.unknown)
 		return rule_no(why,
-		    "cannot tell whether a cluster was bootstrapped before: %s; check the marker's "
-		    "storage",
+		    "cannot tell whether a cluster was bootstrapped before: %s; check access to "
+		    "the location in the policy's marker setting",
 		    v->marker.unknown);
 	if (!v->marker.given)
 		return !v->marker.configured || p->reserve ||
-		       rule_no(why, "the marker is not reserved for cluster %" PRIx64 " yet", id);
+		       rule_no(why,
+			   "the bootstrap marker is not reserved for cluster %" PRIx64
+			   " yet; etcd-bootstrap run reserves it automatically",
+			   id);
 	const struct backup *restored = &v->data.claim.backup;
 	if (p->reserve && restored->name && v->marker.cluster == restored->cluster)
 		return true;
@@ -351,14 +359,16 @@ bool rule_marker(const struct view *v, const struct plan *p, struct why *why)
 		return abandoned(v, why);
 	if (v->marker.cluster != id)
 		return rule_no(why,
-		    "the marker is for cluster %" PRIx64 ", not %" PRIx64
-		    "; bring that cluster back, or remove the marker if it is permanently lost",
+		    "the bootstrap marker is for cluster %" PRIx64 ", not %" PRIx64
+		    "; bring that cluster back, or remove the marker (see marker in the policy) if "
+		    "the cluster is permanently lost",
 		    v->marker.cluster, id);
 	if (v->marker.confirmed && !resumes)
 		return rule_no(why,
-		    "the marker records that cluster %" PRIx64
-		    " had quorum; restore it, or remove the marker if it is permanently lost",
+		    "the bootstrap marker records that cluster %" PRIx64
+		    " had quorum; restore it, or remove the marker (see marker in the policy) if "
+		    "the cluster is permanently lost",
 		    id);
 	return !p->reserve ||
-	       rule_no(why, "the marker is already reserved for cluster %" PRIx64, id);
+	       rule_no(why, "the bootstrap marker is already reserved for cluster %" PRIx64, id);
 }

@@ -77,8 +77,8 @@ bool rule_amnesia(const struct view *v, const struct plan *p, struct why *why)
 	if (v->me.running && v->me.member == m->id)
 		return rule_no(why,
 		    "member %" PRIx64 " of cluster %" PRIx64
-		    " is running here, but its data directory is empty; deleted data is lost when "
-		    "etcd exits, so take a backup now, then restart one node at a time",
+		    " is running on this node, but its data directory is empty; deleted data is "
+		    "lost when etcd exits, so take a backup now, then restart one node at a time",
 		    m->id, cluster);
 	return rule_no(why,
 	    "cannot start member %" PRIx64 " of cluster %" PRIx64
@@ -209,13 +209,13 @@ static bool disk_founds(const struct view *v, const struct plan *p, struct why *
 					 : rule_no(why, "cannot bootstrap because the initial "
 							"members are unknown; check the provider");
 	if (!c->given || !c->founding || !c->list.n)
-		return rule_no(why, "the data directory has no bootstrap claim; the policy must "
-				    "plan claim before new");
+		return rule_no(why, "the data directory has no bootstrap claim (claim.json); the "
+				    "policy must return the action 'claim' before 'new'");
 	if (!seen_resumes(v) && c->cluster != v->founding.cluster)
 		return rule_no(why,
 		    "this node agreed to bootstrap cluster %" PRIx64
 		    ", but the instance list now yields cluster %" PRIx64
-		    "; the policy must plan claim again",
+		    "; the policy must return the action 'claim' again",
 		    c->cluster, v->founding.cluster);
 	return true;
 }
@@ -341,7 +341,8 @@ static bool leaves_itself(const struct view *v, const struct plan *p, struct why
 	if (!m || (!seen && !hidden) || cluster != v->u ||
 	    (seen ? v->data.member : v->me.member) != m->id)
 		return rule_no(why,
-		    "member %" PRIx64 " does not belong to this node; run leave on its own node, "
+		    "member %" PRIx64
+		    " does not belong to this node; run etcd-bootstrap leave on its own node, "
 		    "or use etcdctl member remove",
 		    p->member);
 	if (seen && !runs_on_data(v, why))

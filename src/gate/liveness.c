@@ -23,7 +23,7 @@ const char *seen_incomplete(const struct view *v)
 		if ((a->state == BOOTING || a->state == LIVE) && (!a->url || !a->name))
 			return "a live or booting instance has no address yet";
 	}
-	return me ? NULL : "this node is not in it";
+	return me ? NULL : "this node is not listed";
 }
 
 /* A provider that was asked for a machine by id and does not know it may be the wrong one to ask

@@ -110,7 +110,7 @@ bool rule_not_proven_dead(const struct view *v, const struct plan *p, struct why
 	if (!seen_silent(v, m))
 		return rule_no(why,
 		    "member %" PRIx64 " (%s) is dead according to the provider, but it still "
-		    "responds or was not probed; check the provider's filter",
+		    "responds or was not probed; check the discover filter in the policy",
 		    m->id, seen_name(m));
 	if (v->inventory.lag > 0 && seen_younger(v, m))
 		return rule_no(why,

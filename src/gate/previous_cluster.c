@@ -75,13 +75,14 @@ bool rule_evidence(const struct view *v, struct why *why)
 		append(why, "%sthis node agreed to restore backup %s", separator,
 		    v->data.claim.backup.name);
 	else if (v->marker.given && !v->marker.confirmed && rule_token_backup(v->marker.token))
-		append(why, "%sthe marker is reserved for the restore of a backup", separator);
+		append(why, "%sthe bootstrap marker is reserved for the restore of a backup",
+		    separator);
 	return why->text[0] != '\0';
 }
 
 void rule_remedy(const struct view *v, struct why *why)
 {
-	const char *first = v->backups.unknown ? "repair access to the store, " : "";
+	const char *first = v->backups.unknown ? "repair access to the backup store, " : "";
 
 	append(why,
 	    "to restore a backup, %sstop the service on every node and run `%s` on each; to "

@@ -115,7 +115,8 @@ static bool no_competitor(const struct view *v, struct why *why)
 		    !seen_replaces(v, v->data.cluster, p->cluster))
 			return rule_no(why,
 			    "%s runs another cluster, %" PRIx64
-			    ", which may have newer data; recover there, or stop that etcd",
+			    ", which may have newer data; run etcd-bootstrap recover there, or "
+			    "stop that etcd",
 			    p->key, p->cluster);
 	}
 	return true;
@@ -127,8 +128,9 @@ static bool has_data(const struct view *v, struct why *why)
 		return true;
 	if (*v->data.why)
 		return rule_no(why, "the data directory is not usable: %s", v->data.why);
-	return rule_no(why, "this node has no data; run recover on a surviving member, or restore "
-			    "a backup if there is none");
+	return rule_no(why,
+	    "this node has no data; run etcd-bootstrap recover on a surviving member, or restore "
+	    "a backup if there is none");
 }
 
 bool rule_recovery(const struct view *v, const struct plan *p, struct why *why)
@@ -163,7 +165,8 @@ static bool not_ahead(const struct view *v, const struct probe *p, struct why *w
 
 	if (other->committed > index)
 		return rule_no(why,
-		    "%s is further ahead (commit index %.0f, this node %.0f); run recover there",
+		    "%s is further ahead (commit index %.0f, this node %.0f); run etcd-bootstrap "
+		    "recover there",
 		    p->key, other->committed, index);
 	if (other->committed >= 0)
 		return true;
@@ -177,8 +180,8 @@ static bool not_ahead(const struct view *v, const struct probe *p, struct why *w
 	if (other->revision <= own->revision || (own->revision < 0 && v->recovery.preliminary))
 		return true;
 	return rule_no(why,
-	    "%s is further ahead (revision %.0f, this node %.0f); run recover there", p->key,
-	    other->revision, own->revision);
+	    "%s is further ahead (revision %.0f, this node %.0f); run etcd-bootstrap recover there",
+	    p->key, other->revision, own->revision);
 }
 
 static bool is_survivor(const struct view *v, const struct probe *p)
@@ -241,13 +244,15 @@ bool rule_recovery_marker(const struct view *v, struct why *why)
 
 	if (v->marker.unknown)
 		return rule_no(why,
-		    "%s; without the marker, a recovery on another node cannot be ruled out",
+		    "%s; without the bootstrap marker, a recovery on another node cannot be ruled "
+		    "out",
 		    v->marker.unknown);
 	if (!v->marker.given || named == v->data.cluster || named == rule_recovered(v).cluster ||
 	    seen_replaces(v, v->data.cluster, named))
 		return true;
 	return rule_no(why,
-	    "the marker names another cluster, %" PRIx64 ", created on %s; finish the recovery "
-	    "there, or pass --override marker if that cluster is permanently lost",
+	    "the bootstrap marker names another cluster, %" PRIx64
+	    ", created on %s; finish the recovery there, or pass --override marker if that cluster "
+	    "is permanently lost",
 	    named, v->marker.list.n ? v->marker.list.at[0].name : "another node");
 }

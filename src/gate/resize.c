@@ -10,8 +10,10 @@ static bool reported_leaving(const struct view *v, struct why *why)
 	const char *missing = seen_incomplete(v);
 
 	if (missing)
-		return rule_no(
-		    why, "the instance list is not complete: %s; check the provider", missing);
+		return rule_no(why,
+		    "the instance list is not complete: %s; check the provider in the policy's "
+		    "discover setting",
+		    missing);
 	if (!seen_settled(v) || !seen_fresh(v))
 		return rule_no(why,
 		    "the instance list must be current and unchanged for %g seconds before a "
@@ -32,7 +34,7 @@ static bool enough_remain(
 	if ((double)healthy < v->desired)
 		return rule_no(why,
 		    "without member %" PRIx64 " the cluster would have %zu of %.0f desired healthy "
-		    "voters; start a successor, or lower the desired size",
+		    "voters; start a replacement node, or lower the desired size",
 		    p->member, healthy, v->desired);
 	return true;
 }

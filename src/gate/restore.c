@@ -53,12 +53,13 @@ static bool nothing_newer(const struct view *v, struct why *why)
 			return rule_no(why,
 			    "the state directory records cluster %" PRIx64
 			    ", but the newest backup is of cluster %" PRIx64
-			    "; check that the data volume is mounted, or restore manually",
+			    "; check that the data volume is mounted, or run etcd-bootstrap "
+			    "restore",
 			    known[i], v->restore.backup.cluster);
 	if (claimed->name && claimed->taken > v->restore.backup.taken)
 		return rule_no(why,
-		    "the newer backup %s has disappeared from the store; put it back, or restore "
-		    "manually",
+		    "the newer backup %s has disappeared from the backup store; put it back, or "
+		    "run etcd-bootstrap restore",
 		    claimed->name);
 	return true;
 }
@@ -75,8 +76,9 @@ static bool marker_matches(const struct view *v, struct why *why)
 	    strncmp(reserved, backup->name, strlen(backup->name)) <= 0)
 		return true;
 	return rule_no(why,
-	    "the marker names cluster %" PRIx64 ", whose data is not in backup %s; bring that "
-	    "cluster back, or restore manually",
+	    "the bootstrap marker names cluster %" PRIx64
+	    ", whose data is not in backup %s; bring that cluster back, or run etcd-bootstrap "
+	    "restore",
 	    v->marker.cluster, backup->name);
 }
 
@@ -106,7 +108,7 @@ static bool members_gone(const struct view *v, struct why *why)
 		if (!p->cluster && p->tls_error)
 			return rule_no(why,
 			    "the backup's member at %s may still be running: the TLS handshake "
-			    "failed; check that host, or restore manually",
+			    "failed; check that host, or run etcd-bootstrap restore",
 			    url);
 	}
 	return true;
@@ -139,8 +141,8 @@ static bool nodes_reachable(const struct view *v, struct why *why)
 		    (p && (p->verdict == WAITING || (p->verdict == REFUSED && ready))))
 			continue;
 		return rule_no(why,
-		    "%s is not responding to the roll call and may have data; start etcd-bootstrap "
-		    "there, or terminate that instance",
+		    "%s has not confirmed an empty data directory and may have data; start "
+		    "etcd-bootstrap there, or terminate that instance",
 		    f->name);
 	}
 	return true;
@@ -151,10 +153,11 @@ bool rule_restorable(const struct view *v, struct why *why)
 	if (v->restore.problem)
 		return rule_no(why, "%s", v->restore.problem);
 	if (!v->restore.backup.name)
-		return rule_no(why, "no backup is selected; check backup.restore and the store");
+		return rule_no(why, "no backup is selected; check backup.restore and backup.to");
 	if (v->found_refused || v->roll_call_waived)
-		return rule_no(
-		    why, "an automatic restore requires the roll call; restore manually");
+		return rule_no(why,
+		    "an automatic restore requires every node to confirm that it has no data "
+		    "(the roll call), which is disabled; run etcd-bootstrap restore");
 	return nothing_newer(v, why) && marker_matches(v, why) && members_gone(v, why) &&
 	       no_other_cluster(v, 0, why) && nodes_reachable(v, why);
 }
@@ -167,11 +170,11 @@ bool rule_restore(const struct view *v, const struct plan *p, struct why *why)
 	if (starts_etcd && c->backup.name)
 		return rule_no(why,
 		    "this node agreed to restore backup %s, so etcd must not start empty; the "
-		    "policy "
-		    "must plan restore",
+		    "policy must return the action 'restore'",
 		    c->backup.name);
 	if (p->restore && !c->backup.name)
-		return rule_no(why, "the policy must plan claim for a backup before restore");
+		return rule_no(
+		    why, "the policy must return the action 'claim' for a backup before 'restore'");
 	if (p->action == START)
 		return true;
 	if (p->action == NEW && seen_resumes(v))
@@ -183,8 +186,8 @@ bool rule_restore(const struct view *v, const struct plan *p, struct why *why)
 	if (starts_etcd || !v->founding.given ||
 	    !token_names(v->founding.token, &v->restore.backup))
 		return rule_no(why,
-		    "the planned cluster would not contain backup %s; the policy "
-		    "must plan claim, then restore",
+		    "the planned cluster would not contain backup %s; the policy must return the "
+		    "action 'claim', then 'restore'",
 		    v->restore.backup.name);
 	return true;
 }

@@ -37,9 +37,9 @@ local function about_ailing(f)
 	end
 	if not list[1] then return nil end
 	local n = #facts.voters(f.cluster)
-	return ("unhealthy voters: %s; start etcd or run diagnose there, because quorum needs %d of the %d voters. If an "
-		.. "instance is permanently gone, the supervisor or a joining node removes its member; otherwise run etcdctl "
-		.. "member remove ID"):format(table.concat(list, ", "),
+	return ("unhealthy voters: %s; start etcd or run etcd-bootstrap diagnose there, because quorum needs %d of the "
+		.. "%d voters. If an instance is permanently gone, the supervisor or a joining node removes its member; "
+		.. "otherwise run etcdctl member remove ID"):format(table.concat(list, ", "),
 		facts.majority(n), n)
 end
 
@@ -73,9 +73,10 @@ function advice.of(turn, o)
 	local mine = facts.probe_at(f, f.me.peer_urls and f.me.peer_urls[1])
 	if mine and mine.passed_over then
 		add("stop client writes: etcd reports healthy but discards them; " .. (f.cluster
-			and "run diagnose on the other nodes; if none reports this, stop this etcd and move its member directory away so "
-				.. "that it rejoins; otherwise stop etcd on every node and run recover here"
-			or "stop etcd on every node and run recover"))
+			and "run etcd-bootstrap diagnose on the other nodes; if none reports this, stop this etcd and move its "
+				.. "member directory away so that it rejoins; otherwise stop etcd on every node and run "
+				.. "etcd-bootstrap recover on this one"
+			or "stop etcd on every node and run etcd-bootstrap recover"))
 	end
 	-- What has to be done on this machine comes first.
 	local here = f.data_dir.state == "damaged" or f.data_dir.locked or f.me.running

@@ -41,15 +41,16 @@ end
 local function reserve(run, turn)
 	local id, why, code = marker.reserve(turn.permit, run.policy.marker, turn.facts)
 	if code == "conflict" then
-		log.info(why .. "; reading the marker again")
+		log.info(why .. "; reading the bootstrap marker again")
 	elseif not id then
-		steps.refused(run, "cannot reserve the marker: " .. why, "retrying")
+		steps.refused(run, "cannot reserve the bootstrap marker: " .. why, "retrying")
 	end
 	if not id then return nil end
-	log.info(("the marker is reserved for cluster %s"):format(etcd.hex(id)))
+	log.info(("the bootstrap marker is reserved for cluster %s, which prevents the bootstrap of a second cluster")
+		:format(etcd.hex(id)))
 	if not run.policy.finish and not turn.facts.restore then
-		log.warn("`run` does not confirm the marker, so it will not prevent an empty cluster after the loss of all nodes; "
-			.. "set finish = true and run etcd-bootstrap finish after etcd starts")
+		log.warn("etcd-bootstrap run does not confirm the bootstrap marker, so the marker will not prevent an empty "
+			.. "cluster after the loss of all nodes; set finish = true and run etcd-bootstrap finish after etcd starts")
 	end
 	return true
 end

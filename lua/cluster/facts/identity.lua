@@ -63,7 +63,8 @@ end
 local function url(scheme, address, port)
 	local fine, text = pcall(net.join, scheme, address, port)
 	if fine then return text end
-	return bad("%s is not a valid IP address or host name", check.shown(address))
+	return bad("instance address %s is not a valid IP address or host name; check the provider and etcd.address",
+		check.shown(address))
 end
 
 -- Writes etcd_name, peer_url and client_url into one instance.

@@ -69,7 +69,7 @@ local function start_answering(run, f)
 	end
 	local server, why, code = calling.listen(run, f, {})
 	run.memory.calling.server, run.memory.calling.taken = server, code == "conflict" and why or nil
-	if run.once("deaf", not server and why or nil) then log.warn("cannot serve the bootstrap roll call on "
+	if run.once("deaf", not server and why or nil) then log.warn("cannot answer the other nodes' bootstrap checks on "
 		.. "the peer port: " .. why) end
 end
 

@@ -33,10 +33,19 @@ end
 
 -- plan ------------------------------------------------------------------------------------------
 
--- The gate's words, which end in the rule's name.
+local REFUSED_ACTIONS <const> = {
+	claim = "bootstrap", new = "bootstrap", restore = "restore the backup", start = "start etcd", add = "add this node",
+	remove = "remove the member", promote = "promote the learner", update = "update the peer URL",
+	leave = "leave the cluster", retire = "leave the cluster", aside = "move the data aside",
+}
+
+-- Formats a refusal of the safety gate. The line ends with the rule's name.
 ---@param refusal Refusal
-function report.refusal(refusal)
-	return ("refused: %s [%s]"):format(report.one_line(refusal.message), refusal.rule)
+---@param action string?  named in the line, unless the message already begins with "cannot"
+function report.refusal(refusal, action)
+	local message, verb = report.one_line(refusal.message), REFUSED_ACTIONS[action]
+	if verb and not message:find "^cannot " then message = ("cannot %s: %s"):format(verb, message) end
+	return ("refused: %s [%s]"):format(message, refusal.rule)
 end
 
 -- "wait: REASON", then a line for each machine waited for, then the gate's refusal.
@@ -48,7 +57,7 @@ function report.telling(turn)
 	for _, one in ipairs(plan.waiting_for or {}) do
 		lines[#lines + 1] = ("waiting for %s: %s"):format(report.one_line(one.instance), report.one_line(one.why))
 	end
-	if turn.refusal then lines[#lines + 1] = report.refusal(turn.refusal) end
+	if turn.refusal then lines[#lines + 1] = report.refusal(turn.refusal, plan.action) end
 	return lines
 end
 

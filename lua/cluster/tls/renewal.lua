@@ -119,7 +119,8 @@ end
 function renewal.warn_if_unusable(run)
 	local problem = keypair.inspect(run.policy.etcd, {}, task.time(), {}).problem
 	if problem then
-		log.warn(("etcd.tls.issue: %s, so members cannot be queried; run and supervise obtain a new one"):format(problem))
+		log.warn(("etcd.tls.issue: %s, so members cannot be queried; etcd-bootstrap run or supervise obtains a new one")
+			:format(problem))
 	end
 end
 

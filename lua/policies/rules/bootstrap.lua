@@ -86,8 +86,8 @@ local function describe_outage(f, cluster)
 		return ("cluster %s shows no quorum at the moment: it may be electing a leader, or fewer than %s are running")
 			:format(id, needed), "retry in a few seconds: the cluster may be electing a leader"
 	end
-	return ("cluster %s has no quorum: %s must run; start them, or if their data is lost, run recover on a survivor")
-		:format(id, needed),
+	return ("cluster %s has no quorum: %s must run; start them, or if their data is lost, run "
+		.. "etcd-bootstrap recover on a survivor"):format(id, needed),
 		("start the voters of cluster %s; if it is being restored from a backup, restore this node too"):format(id)
 end
 
@@ -132,16 +132,17 @@ end
 function bootstrap.marker(f)
 	if f.marker_unknown then
 		return plan.wait("cannot tell whether a cluster was bootstrapped before: " .. f.marker_unknown,
-			{ advice = "check that this node can read the marker's storage" })
+			{ advice = "check that this node can read the location in the policy's marker setting" })
 	end
 	if not f.marker or not f.marker.confirmed then return nil end
 	local names = {}
 	for i, member in ipairs(f.marker.list) do names[i] = member.name end
-	local advice = "start its members or restore a backup; to discard that cluster, remove the marker"
+	local advice = "start its members or restore a backup; to discard that cluster, remove the marker "
+		.. "(see marker in the policy)"
 	if f.previous_cluster and not f.rebootstrap then
 		advice = ("%s; in addition, %s; %s"):format(advice, f.previous_cluster.evidence, f.previous_cluster.advice)
 	end
-	return plan.wait(("the marker records that cluster %s was bootstrapped before, by %s; %s"):format(
+	return plan.wait(("the bootstrap marker records that cluster %s was bootstrapped before, by %s; %s"):format(
 		plan.hex(f.marker.cluster_id), table.concat(names, ", "), advice), { advice = advice })
 end
 
@@ -201,7 +202,7 @@ local function new(f, grounds)
 		return plan.of("new", ("%s; bootstrapping cluster %s"):format(grounds, id), { members = members })
 	end
 	local risk = (f.marker_configured or f.backups) and ""
-		or "; without a backup or a marker, the loss of its disk would go unnoticed"
+		or "; without a backup or a bootstrap marker, the loss of its disk would go unnoticed"
 	return plan.of("new", ("bootstrapping single-node cluster %s%s"):format(id, risk), { members = members, warn = true })
 end
 

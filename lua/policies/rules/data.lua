@@ -52,7 +52,7 @@ function data.damaged(f)
 	return plan.of("fail", ("the data in %s is damaged: %s; if the other members have quorum, move it away and this node "
 		.. "will rejoin; otherwise run etcd-bootstrap diagnose"):format(dir.path, dir.why), {
 			advice = ("move %s/member away (do not delete it); this node rejoins if the other members have quorum; otherwise "
-				.. "run recover on another member or restore a backup"):format(dir.path),
+				.. "run etcd-bootstrap recover on another member or restore a backup"):format(dir.path),
 		})
 end
 

@@ -51,8 +51,8 @@ function resize.retire(f)
 	local needed = f.desired > 0 and f.desired or 1
 	local healthy, waiting_for = others(f, own)
 	if healthy < needed then
-		return plan.wait(("this instance is leaving, but only %d of %s would remain; waiting for a successor%s"):format(
-			healthy, plan.count(needed, "healthy voter"), needed > 1 and " or a lower desired size" or ""),
+		return plan.wait(("this instance is leaving, but only %d of %s would remain; waiting for a replacement node%s")
+			:format(healthy, plan.count(needed, "healthy voter"), needed > 1 and " or a lower desired size" or ""),
 			{ waiting_for = waiting_for })
 	elseif not facts.settled(f) then
 		return plan.wait(("this instance is leaving; the instance list must stay unchanged for %g s to confirm this"):format(

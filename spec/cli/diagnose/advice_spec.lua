@@ -31,7 +31,7 @@ local cases = {
 		cluster = { id = "255", members = build.members "abcde" },
 		probes = { b = build.etcd("b", "quorum", {}), c = build.etcd("c", "quorum", {}), d = build.etcd("d", "no-quorum", {}) } },
 		{ plan = START, after = { action = "start" } },
-		"unhealthy voters: d (68), e (69); start etcd or run diagnose there, because quorum needs 3 of the 5 voters" },
+		"unhealthy voters: d (68), e (69); start etcd or run etcd-bootstrap diagnose there, because quorum needs 3 of the 5 voters" },
 	{ "my etcd runs in one of two clusters with quorum", facts { me = { running = {} }, clusters = { { id = "1", quorum = true, alarms = {} },
 		{ id = "2", quorum = true, alarms = {} } } }, { plan = START, after = { action = "start" } }, "split brain: two clusters have quorum; find out" },
 	{ "my etcd does not work yet", facts { me = { running = {} } }, { plan = START, after = WAIT }, "nothing: no problem is visible from this node" },

@@ -84,8 +84,9 @@ describe("the roll call", function()
 			calling.prepare(run, founding())
 			calling.stop(run)
 		end
-		assert.same({ "cannot serve the bootstrap roll call on the peer port: taken", "cannot serve the bootstrap roll call on the peer port: denied",
-			"cannot serve the bootstrap roll call on the peer port: denied" }, warned)
+		assert.same({ "cannot answer the other nodes' bootstrap checks on the peer port: taken",
+			"cannot answer the other nodes' bootstrap checks on the peer port: denied",
+			"cannot answer the other nodes' bootstrap checks on the peer port: denied" }, warned)
 	end)
 
 	it("remembers that another process has its port, as long as it has it", function()

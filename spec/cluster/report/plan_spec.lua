@@ -21,7 +21,7 @@ end
 describe("report.telling", function()
 	it("is a line for the plan, for each machine waited for and for the refusal", function()
 		assert.same({ "wait: not every machine is there", "waiting for c: 127.0.0.3 refused both ports" }, report.telling { plan = WAIT })
-		assert.same({ "remove: b is dead", "refused: two of three needed [quorum-after]" },
+		assert.same({ "remove: b is dead", "refused: cannot remove the member: two of three needed [quorum-after]" },
 			report.telling { plan = { action = "remove", reason = "b is dead" }, refusal = refused("quorum-after", "two of three needed") })
 	end)
 end)
@@ -44,7 +44,7 @@ describe("report.plan_text", function()
 	it("has the env text of a final plan, not of one refused", function()
 		local plan = { action = "new", reason = "all are ready" }
 		assert.equal("new: all are ready\nETCD_NAME=a\n", report.plan_text({ plan = plan }, MADE))
-		assert.equal("new: all are ready\nrefused: no [roll-call]\n", report.plan_text { plan = plan, refusal = refused("roll-call", "no") })
+		assert.equal("new: all are ready\nrefused: cannot bootstrap: no [roll-call]\n", report.plan_text { plan = plan, refusal = refused("roll-call", "no") })
 		assert.equal("wait: not every machine is there\nwaiting for c: 127.0.0.3 refused both ports\n", report.plan_text { plan = WAIT })
 	end)
 
