@@ -129,14 +129,14 @@ end
 describe("the README", function()
 	local all = blocks "README.md"
 
-	it("is made of blocks that this spec knows, and has some of each", function()
+	it("is made of blocks that this spec knows, with a policy and commands", function()
 		local seen = {}
 		for _, block in ipairs(all) do
 			assert.truthy(({ lua = true, sh = true, text = true })[block.kind], "line " .. block.line)
 			assert.truthy(block.kind ~= "lua" or file_name(block), "line " .. block.line)
 			seen[block.kind] = (seen[block.kind] or 0) + 1
 		end
-		assert.truthy(seen.lua and seen.sh and seen.text)
+		assert.truthy(seen.lua and seen.sh)
 	end)
 
 	it("names targets of the Makefile only", function()

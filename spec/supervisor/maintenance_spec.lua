@@ -22,7 +22,7 @@ local function house(says)
 		return f
 	end
 	local run = { once = once.new(), memory = {}, policy = { keep = { house = true }, etcd = { tls = {} } } }
-	run.state = { save = function() run.saved = true end }
+	run.state = { recall = function() end, save = function() run.saved = true end }
 	local kept = { run = run, seat = seat, jobs = {}, once = once.new(), policy = run.policy, options = {}, seen = function() end, notice = says.notice }
 	local made = fresh("supervisor.maintenance", {
 		["cluster.observe.observe"] = { begin = function(_, _, mode) run.mode = mode return run end, stop = function() end },

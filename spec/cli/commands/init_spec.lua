@@ -15,7 +15,8 @@ describe("init", function()
 			local here = scratch.new()
 			finally(function() here:remove() end)
 			local path = here:write("p.lua", call("init", provider).stdout)
-			local result = call("check", path)
+			here:write("bin/etcdutl", "#!/bin/sh\necho 'etcdutl version: 3.7.0'\n", "0755") -- check warns without one
+			local result = assert(proc.run { BINARY, "check", path, timeout = 20, env = { PATH = here:path "bin" } })
 			assert.same({ 0, "" }, { result.status, result.stderr })
 			local policy = assert(policies.load(path))
 			local etcd = policy.etcd

@@ -56,7 +56,6 @@ for _, pair in ipairs {
 	{ "username: ops\npassword: hunter2\nproject_name: etcd\ndefault_domain_name: corp" },
 	{ "user_id: u1\npassword: hunter2" }, { "user_id: u1\npassword: hunter2\ndomain_id: d1" },
 	{ "user_id: u1\npassword: hunter2\ntrust_id: t1" }, { "user_id: u1\npassword: hunter2\nsystem_scope: all" },
-	{ "token: gAAAAB\nproject_id: p1", "auth_type: token" },
 	{ "application_credential_id: a1\napplication_credential_secret: hunter2", "auth_type: v3applicationcredential" },
 	{ LOGIN .. "auth_url: http://127.0.0.1:1/{region_name}/v3", "region_name: south" },
 } do
@@ -119,6 +118,13 @@ describe("clouds.yaml", function()
 			assert.same(expected[i], assert(login { HOME = here:path(i), OS_CLOUD = "prod" }))
 		end)
 	end
+
+	-- Not compared with openstacksdk, because Debian 13's release sends the string "None" as the token.
+	it("logs in with a token", function()
+		local home = write("token", { ["clouds.yaml"] = cloud("token: gAAAAB\nproject_id: p1", "auth_type: token") })
+		assert.same({ identity = { methods = { "token" }, token = { id = "gAAAAB" } }, scope = { project = { id = "p1" } } },
+			assert(login { HOME = home, OS_CLOUD = "prod" }).body.auth)
+	end)
 
 	it("uses the only cloud, and lets the environment override it", function()
 		local sent = assert(login {
