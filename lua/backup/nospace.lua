@@ -27,6 +27,15 @@ local function without_nospace(page)
 		.. table.concat(kept)
 end
 
+local function overwrite(path, offset, bytes)
+	local file <close>, message = io.open(path, "r+b")
+	if not file then return nil, message end
+	file:setvbuf "no" -- so that write reports the error
+	local position, seek_error = file:seek("set", offset)
+	if not position then return nil, seek_error end
+	return file:write(bytes)
+end
+
 ---Edits the file in place, which invalidates its trailing checksum. Other alarms stay.
 ---@param path string  never a database that etcd uses
 ---@return boolean? changed, string? message, Code? code
@@ -34,9 +43,9 @@ function nospace.disarm(path)
 	local page, offset = database.leaf_page(path, "alarm")
 	local patch = page and without_nospace(page)
 	if not patch then return false end
-	local file <close>, message = io.open(path, "r+b")
-	if file and file:seek("set", offset) and file:write(patch) and file:flush() then return true end
-	return nil, ("cannot clear the NOSPACE alarm in %s: %s"):format(path, message or "write failed"), "io"
+	local ok, message = overwrite(path, offset, patch)
+	if ok then return true end
+	return nil, ("cannot write to %s to clear the backup's NOSPACE alarm: %s"):format(path, message), "io"
 end
 
 return nospace

@@ -128,7 +128,8 @@ function selection.for_restore(store, list, wanted, node)
 	if not backup then return nil, message, code end
 	if node.clusters[1] and not is_own(node, backup) then
 		return nil, ("%s is a backup of cluster %s, which this node was never a member of; to restore it anyway, move the "
-			.. "state directory away first"):format(backup.name, backup.cluster_id), "usage"
+			.. "state directory away first (state_dir in the policy, by default DATA_DIR.state)")
+			:format(backup.name, backup.cluster_id), "usage"
 	end
 	if not wanted:find "^latest" then return backup end
 	return check_latest(store, backups.complete(list), backup, node)

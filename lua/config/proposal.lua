@@ -77,7 +77,7 @@ local function misfit(plan)
 	elseif plan.exec and plan.action ~= "standby" then
 		return "exec", "allowed only for standby; members use the policy's exec key"
 	elseif plan.exit and plan.action ~= "wait" and plan.action ~= "fail" then
-		return "exit", "allowed only for wait and fail"
+		return "exit", "this field is allowed only if the action is wait or fail"
 	end
 end
 

@@ -111,7 +111,7 @@ local function read(call, q, query, listing)
 		if not items then
 			local path = rest.url("", { path = q.path }, { values = call.here })
 			return nil, ("%s %s: the response has no instance list%s")
-				:format(call.o.what, path, type(q.items) == "string" and " at " .. q.items or ""), "parse"
+				:format(call.o.what, path, type(q.items) == "string" and " in its JSON field " .. q.items or ""), "parse"
 		end
 		listing.incomplete, listing.inconclusive = listing.incomplete or incomplete, listing.inconclusive or inconclusive
 		return items, next_of(q, body)

@@ -202,7 +202,8 @@ function check.texts(value)
 end
 
 function check.word(value)
-	if type(value) ~= "string" or value:find "\0" then return "a string without NUL bytes" end
+	if type(value) ~= "string" then return "a string" end
+	if value:find "\0" then return "a string without NUL bytes" end
 end
 
 function check.argv(value)

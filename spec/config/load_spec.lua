@@ -298,7 +298,7 @@ describe("policy", function()
 			{ "return { action = 'fail', reason = 'x', exit = 300 }", "exit: an exit status" },
 			{ "return { action = 'fail', reason = 'x', exit = 4.5 }", "exit: an exit status" },
 			{ "return { action = 'fail', reason = 'x', exit = '5' }", "exit: an exit status" },
-			{ "return { action = 'start', reason = 'x', exit = 5 }", "exit: allowed only for wait and fail" },
+			{ "return { action = 'start', reason = 'x', exit = 5 }", "exit: this field is allowed only if the action is wait or fail" },
 			{ "return { action = 'remove', reason = 'x', member = '0' }", "a member ID as a decimal string expected, got \"0\"" },
 			{ "return { action = 'remove', reason = 'x', member = '99999999999999999999' }", "a member ID as a decimal string" },
 			{ "return { action = 'add', reason = 'x', learner = 1 }", "learner: true or false expected, got 1" },

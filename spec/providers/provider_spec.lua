@@ -128,7 +128,7 @@ describe("provider.json", function()
 	it("says where the answer should have had a list", function()
 		server:say { path = "/list", answers = { { body = '{"of":{"a":1}}' } } }
 		local o = { endpoint = server.url, path = "/list", items = "of", self = "a", machine = { name = "name" }, what = "ours" }
-		assert.same({ nil, "ours /list: the response has no instance list at of", "parse" }, { provider.json(o) {} })
+		assert.same({ nil, "ours /list: the response has no instance list in its JSON field of", "parse" }, { provider.json(o) {} })
 	end)
 
 	it("asks the API through the environment's proxy, and the metadata never", function()

@@ -160,7 +160,7 @@ describe("providers.command", function()
 
 	local wrong = {
 		{ {}, "a program expected" }, { { "x", timeuot = 1 }, "unknown option timeuot; did you mean timeout?" },
-		{ { "x", timeout = 0 }, "timeout: a positive duration" }, { { "x", 7 }, "command: 2: a string without NUL bytes expected, got 7" },
+		{ { "x", timeout = 0 }, "timeout: a positive duration" }, { { "x", 7 }, "command: 2: a string expected, got 7" },
 	}
 	for i, case in ipairs(wrong) do
 		it(("raises for what is wrong in the policy (%d)"):format(i), function()

@@ -100,7 +100,7 @@ local function take_marker(run, f, allowed)
 		list = members(f), founder = f.me.name, time = f.now, confirmed = true }, f.marker_tag)
 	if tag then return true end
 	if not run.mode.overrides.marker or code == "conflict" and not f.marker_unknown then
-		return nil, "cannot update the bootstrap marker: " .. message
+		return nil, ("cannot update the bootstrap marker: %s; run etcd-bootstrap diagnose before retrying"):format(message)
 	end
 	log.warn(("cannot update the bootstrap marker: %s; delete the marker, or empty nodes will not join"):format(message))
 	return true

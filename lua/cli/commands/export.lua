@@ -26,7 +26,7 @@ return function(_, options)
 		return exit.usage(("export: no built-in script %s; %s"):format(check.shown(name),
 			meant and ("did you mean %s?"):format(meant) or "`etcd-bootstrap modules` lists them"))
 	end
-	if options.directory == "" then return exit.usage "export: DIR is empty; omit it to use the current directory" end
+	if options.directory == "" then return exit.usage "export: the DIR argument is an empty string; omit it" end
 	local path = ("%s/%s.lua"):format((options.directory or "."):gsub("/+$", ""), (name:gsub("%.", "/")))
 	if fs.stat(path) then
 		return exit.usage(("export: %s already exists; move it away or choose another directory"):format(path))

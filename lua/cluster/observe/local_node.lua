@@ -51,8 +51,9 @@ local function mistaken(run, mine, known)
 	local elsewhere = not set.listen and not set.extra.ETCD_LISTEN_PEER_URLS and net.address(mine.address or "")
 		and not identity.is_local(mine.address)
 	if not elsewhere or not known or not known.on_interface then return nil end
-	return ("the provider identifies this node as %s at %s, which is not a local address; it was %s at %s, and still has "
-		.. "that address"):format(mine.id, mine.address, known.id, known.address)
+	return ("the provider identifies this node as %s at %s, which is not a local address; this node was %s before and "
+		.. "still has the address %s; check the provider's `self` option and the instance metadata")
+		:format(mine.id, mine.address, known.id, known.address)
 end
 
 -- Who this machine is; an earlier list still says so while the provider is silent.

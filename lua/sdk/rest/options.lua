@@ -52,7 +52,7 @@ function options.labelled(labels, of, word)
 		local has = of(item)
 		for _, name in ipairs(check.sorted(labels)) do
 			local value = type(has) == "table" and has[name] or nil
-			if value == nil and name == labels[name] then return false, ("has no %s %s"):format(word, name) end
+			if value == nil and name == labels[name] then return false, ("lacks the required %s %s"):format(word, name) end
 			if value == nil then return false, ("has no %s %s = %q"):format(word, name, labels[name]) end
 			if value ~= labels[name] then
 				return false, ("has the %s %s = %q instead of %q"):format(word, name, tostring(value), labels[name])
