@@ -135,7 +135,8 @@ describe("evicting", function()
 		local _, run = nothing_removed(w, "d", { "--timeout", "6" })
 		assert.is_truthy(run:log():find("an unmatched instance may be this member\netcd-bootstrap: info: waiting for c: ", 1, true), run:log())
 		assert.is_truthy(run:log():find("an unmatched instance may be this member", 1, true), run:log())
-		-- Its disk is lost: it says so itself, and the one that took its place is not needed any more.
+		-- Once c reports an empty data directory, it cannot be that member.
+		w:list { "a", "b", "c", "d" }
 		w:wipe "c"
 		w:boot "c"
 		w:boot "d"
@@ -144,21 +145,16 @@ describe("evicting", function()
 			return seen and not seen.by.third
 		end, 30, "the lost member is removed")
 		assert.is_falsy(w:members("a").ids:find(third, 1, true))
-		world.wait(function()
-			return w:members("a").names:find("^a b [cd]$")
-		end, 30, "one of the two takes its place")
+		w:converge "a b c d"
 	end)
 
 	for _, found in ipairs { "rollcall", "refused" } do
 		world.it(("E6 two that wait to join beside a dead member do not hold each other up, found = %q"):format(found), function(w)
 			w:founded "a b c"
 			w:kill "c"
-			w:list { "a", "b", "d", "e", desired = 3 }
+			w:list { "a", "b", "d", "e" }
 			w:boot_all("d e", { policy = { found = ("%q"):format(found) } })
-			world.wait(function()
-				local seen = w:members "a"
-				return seen and not seen.by.c and seen.names:find "^a b [de]$"
-			end, 40, "one of them takes the dead one's place")
+			w:converge "a b d e"
 		end)
 	end
 
