@@ -37,7 +37,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "the cluster has no coordinator: dead members are not removed and registrations are not updated"
+          summary: "no supervisor is running cluster maintenance: dead members are not removed and registrations are not updated"
       - alert: EtcdChangeRefused
         expr: increase(etcd_bootstrap_refusals_total[30m]) > 0
         for: 1h
@@ -55,7 +55,7 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "the certificate of {{ $labels.instance }} is due, but the issuer fails or the node is paused"
+          summary: "the certificate of {{ $labels.instance }} is due for renewal, but the issuer fails or the node is paused"
       - alert: EtcdBackupOld
         expr: time() - max(etcd_bootstrap_last_backup_timestamp_seconds) > 3 * 3600
         for: 10m

@@ -12,7 +12,7 @@ end
 local function decide(facts)
 	local plan = steady.decide(facts)
 	if plan.action ~= "remove" or plan.own or approved(facts, plan.member) then return plan end
-	return { action = "wait", reason = ("to approve, add the member's name to %s: %s"):format(path, plan.reason) }
+	return { action = "wait", reason = ("%s; to approve, add the member's name to %s"):format(plan.reason, path) }
 end
 
 return { discover = aws.asg(), decide = decide, output = { ["/run/etcd.env"] = "env" }, exec = { "etcd" } }

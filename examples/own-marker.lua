@@ -4,9 +4,9 @@ local url = args.store or "https://store.example.com/etcd/marker.json"
 local function ask(o)
 	local answer, why, code = http.request { url = url, method = o.method, body = o.body, headers = o.headers }
 	if not answer then return nil, why, code end
-	if answer.status == 412 then return nil, url .. " was changed by another node", "conflict" end
+	if answer.status == 412 then return nil, ("another node changed the marker at %s"):format(url), "conflict" end
 	if answer.status < 300 or answer.status == 404 then return answer end
-	return nil, ("%s returned status %d"):format(url, answer.status), "http"
+	return nil, ("%s %s failed with HTTP status %d"):format(o.method, url, answer.status), "http"
 end
 
 local function read()
