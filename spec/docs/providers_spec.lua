@@ -23,7 +23,9 @@ local function examples(text)
 end
 
 describe("the provider documentation", function()
-	for page, least in pairs { ["reference/providers"] = 20, ["guides/vsphere"] = 2, ["guides/kubernetes"] = 1, ["guides/docker"] = 1 } do
+	for page, least in pairs {
+		["reference/providers"] = 19, ["guides/writing-a-provider"] = 1, ["guides/vsphere"] = 2, ["guides/kubernetes"] = 1, ["guides/docker"] = 1,
+	} do
 		it("has examples that load: " .. page, function()
 			local dir, sources = scratch.new(), examples(assert(fs.read("docs/" .. page .. ".md")))
 			finally(function() dir:remove() end)
