@@ -1040,17 +1040,19 @@ describe("gate", function()
 	it("names machines, and members in hex", function()
 		local _, message = gate.check(replacing(), remove "b")
 		assert.truthy(message:find("member 66 (b)", 1, true), message)
+		assert.matches("etcdctl member remove 66$", message)
 		local f = founding()
 		f.roll_call.heard.a = nil
 		_, message = gate.check(f, claim)
-		assert.truthy(message:find("^a has not confirmed"), message)
+		assert.truthy(message:find("^node a has not confirmed"), message)
 	end)
 
 	it("has nobody stop an etcd whose data was removed while it ran, before there is a backup", function()
 		local f = lost()
 		f.me.running = { cluster_id = C0, member_id = id "c" }
+		f.data_dir.path = "/srv/etcd"
 		local _, message = gate.check(f, start)
-		assert.truthy(message:find("is running on this node.*take a backup now"), message)
+		assert.truthy(message:find("is running on this node.* /srv/etcd is empty.*take a backup now"), message)
 	end)
 end)
 
@@ -1146,7 +1148,7 @@ describe("gate, given nonsense", function()
 	end)
 
 	it("raises at an override that does not exist", function()
-		raises("no such rule", function() end, add_learner, { everything = true })
+		raises("'everything': no such rule", function() end, add_learner, { everything = true })
 		for _, rule in ipairs { "rivals", "data-dir", "amnesia" } do
 			raises("cannot be overridden", function() end, add_learner, { [rule] = true })
 		end

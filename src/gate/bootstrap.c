@@ -27,36 +27,39 @@ static bool lists_agree(const struct view *v, struct why *why)
 	size_t n = 0;
 
 	if (!v->founding.given || !v->founding.cluster)
-		return rule_no(why,
-		    "cannot derive the initial cluster from the instance list; retrying discovery");
+		return rule_no(why, "cannot derive the initial cluster (ETCD_INITIAL_CLUSTER) from "
+				    "the provider's instance list; retrying discovery");
 	for (size_t i = 0; i < in->n; i++) {
 		if (!expected(&in->at[i]))
 			continue;
 		n++;
 		if (!in_founding(v, &in->at[i]))
 			return rule_no(why,
-			    "instance %s is not in the initial cluster as %s at %s; retrying "
-			    "discovery",
+			    "the provider lists instance %s as %s at %s, but the planned initial "
+			    "cluster has no such member; retrying discovery",
 			    in->at[i].id, in->at[i].name, in->at[i].url);
 		for (size_t j = 0; j < i; j++)
 			if (expected(&in->at[j]) && (!strcmp(in->at[i].name, in->at[j].name) ||
 							!strcmp(in->at[i].url, in->at[j].url)))
 				return rule_no(why,
-				    "instances %s and %s have the same name or address; make them "
-				    "unique",
-				    in->at[i].id, in->at[j].id);
+				    "instances %s and %s have the same name or address (%s at %s, "
+				    "%s at %s); make them unique at the provider, or with "
+				    "etcd.name and etcd.address in the policy",
+				    in->at[i].id, in->at[j].id, in->at[i].name, in->at[i].url,
+				    in->at[j].name, in->at[j].url);
 		if (v->me.id && !strcmp(in->at[i].id, v->me.id) &&
 		    (!v->me.name || strcmp(in->at[i].name, v->me.name) != 0 ||
 			!seen_holds(&v->me.urls, in->at[i].url)))
 			return rule_no(why,
-			    "the provider lists this node as %s at %s, which is not its name and "
-			    "address; retrying discovery",
-			    in->at[i].name, in->at[i].url);
+			    "the provider lists this node as %s at %s, but this node has the name "
+			    "%s and the peer URL %s; retrying discovery",
+			    in->at[i].name, in->at[i].url, v->me.name ? v->me.name : "(unknown)",
+			    v->me.urls.n ? v->me.urls.at[0] : "(unknown)");
 	}
 	if (n != v->founding.list.n)
 		return rule_no(why,
-		    "the initial cluster has %zu members, but the provider lists %zu instances; "
-		    "retrying discovery",
+		    "the planned initial cluster has %zu members, but the provider lists %zu "
+		    "running or booting instances; retrying discovery",
 		    v->founding.list.n, n);
 	return true;
 }
@@ -71,14 +74,15 @@ static bool knows_members(const struct view *v, struct why *why)
 			return rule_no(why,
 			    "member %" PRIx64
 			    " (%s) responds but is missing from the instance list, so the list "
-			    "cannot prove that any instance is gone; check the discover filter in "
-			    "the policy",
+			    "cannot prove that any instance is gone; make the policy's discover "
+			    "setting select every member's instance",
 			    m->id, seen_name(m));
 	}
 	if (voters && known < seen_majority(voters))
 		return rule_no(why,
 		    "the instance list covers only %zu of the cluster's %zu voters, so it cannot "
-		    "prove that any instance is gone; check the discover filter in the policy",
+		    "prove that any instance is gone; make the policy's discover setting select "
+		    "every member's instance",
 		    known, voters);
 	return true;
 }
@@ -94,19 +98,19 @@ bool rule_incomplete_list(const struct view *v, const struct plan *p, struct why
 	    (!*m->name || (v->me.name && !strcmp(m->name, v->me.name))))
 		return true;
 	if (missing)
-		return rule_no(why,
-		    "the instance list is not complete: %s; check the provider in the policy's "
-		    "discover setting",
-		    missing);
+		return rule_no(why, "the instance list is not complete: %s", missing);
 	if (p->action == REMOVE)
 		return knows_members(v, why);
 	if (!seen_settled(v))
 		return rule_no(why,
-		    "the instance list must stay unchanged for %g seconds before a bootstrap",
+		    "the provider's instance list must stay unchanged for %g seconds before a "
+		    "bootstrap; retrying discovery",
 		    v->inventory.lag);
 	if (!seen_fresh(v))
-		return rule_no(why, "the instance list is %.0f seconds old; retrying discovery",
-		    v->clock - v->inventory.read);
+		return rule_no(why,
+		    "the provider's instance list is %.0f seconds old, and a bootstrap needs one "
+		    "that is at most %d seconds old; retrying discovery",
+		    v->clock - v->inventory.read, FRESH);
 	return lists_agree(v, why);
 }
 
@@ -123,9 +127,10 @@ bool rule_desired_size(const struct view *v, const struct plan *p, struct why *w
 				    "or the desired capacity at the provider");
 	if ((double)n != v->desired)
 		return rule_no(why,
-		    "%zu instance%s live or booting, but %.0f %s desired; a bootstrap needs "
-		    "exactly the desired number",
-		    n, n == 1 ? " is" : "s are", v->desired, v->desired == 1 ? "is" : "are");
+		    "the provider lists %zu running or booting instance%s, but a bootstrap needs "
+		    "exactly the desired cluster size, %.0f; wait until the numbers match, or "
+		    "correct size in the policy",
+		    n, n == 1 ? "" : "s", v->desired);
 	return true;
 }
 
@@ -135,11 +140,17 @@ bool rule_leaving(const struct view *v, const struct plan *p, struct why *why)
 		return true;
 	for (size_t i = 0; i < v->inventory.n; i++) {
 		const struct instance *in = &v->inventory.at[i];
-		if (in->state == LEAVING || in->state == ODD)
+		if (in->state == LEAVING)
 			return rule_no(why,
-			    "instance %s is %s and may still hold cluster data; wait until it is "
-			    "terminated",
-			    in->id, in->state == LEAVING ? "leaving" : "in an unknown state");
+			    "the provider reports that instance %s is being taken out of service, "
+			    "but it may still hold cluster data; wait until it is terminated",
+			    in->id);
+		if (in->state == ODD)
+			return rule_no(why,
+			    "the provider reports instance %s in an unknown state, and it may "
+			    "still hold cluster data; start that instance, or terminate it if its "
+			    "data is not needed",
+			    in->id);
 	}
 	return true;
 }
@@ -165,12 +176,16 @@ static bool all_refused(const struct view *v, struct why *why)
 	const struct founders *list = &v->founding.list;
 
 	if (!seen_settled(v))
-		return rule_no(why, "the instance list changed recently; waiting for it to settle");
+		return rule_no(why,
+		    "the provider's instance list changed recently; waiting until it has been "
+		    "unchanged for %g seconds",
+		    v->inventory.lag);
 	for (size_t i = 0; i < list->n; i++)
 		if (!seen_myself(v, &list->at[i]) && !refused_long(v, &list->at[i]))
 			return rule_no(why,
-			    "with found = \"refused\", %s must refuse connections for %d seconds "
-			    "first; check that the node is up",
+			    "the policy sets found = \"refused\", so node %s must refuse "
+			    "connections for %d seconds to show that it runs no etcd; check that "
+			    "the node is up and that no firewall drops the connections",
 			    list->at[i].name, REFUSING);
 	return true;
 }
@@ -186,9 +201,9 @@ static bool by_refusals(const struct view *v, const struct plan *p, struct why *
 		return false;
 	if (marked(v) || p->reserve || v->roll_call_waived)
 		return true;
-	return rule_no(why,
-	    "all other nodes refuse connections, which does not prove that they have no data; "
-	    "configure a bootstrap marker, or use --override roll-call if no node ever held data");
+	return rule_no(why, "all other nodes refuse connections, which does not prove that they "
+			    "have no data; set marker in the policy to record bootstraps on shared "
+			    "storage, or use --override roll-call if no node ever held data");
 }
 
 static bool may_claim(const struct view *v, const struct founder *f)
@@ -222,11 +237,14 @@ bool rule_roll_call(const struct view *v, const struct plan *p, struct why *why)
 		return true;
 	if (v->nquorum)
 		return rule_no(why,
-		    "cluster %" PRIx64 " has quorum; join it instead of bootstrapping another",
+		    "cluster %" PRIx64
+		    " already has quorum, so this node must join it; the policy's decide function "
+		    "must not return 'claim' or 'new' while a cluster is running",
 		    v->ids[0]);
 	if (!v->founding.given)
 		return rule_no(why,
-		    "cannot bootstrap because the initial members are unknown; check the provider");
+		    "cannot bootstrap because the initial members are unknown; run etcd-bootstrap "
+		    "status to see which instances the policy's discover setting finds");
 	if (v->found_refused)
 		return by_refusals(v, p, why);
 	for (size_t i = 0; i < list->n; i++) {
@@ -235,19 +253,21 @@ bool rule_roll_call(const struct view *v, const struct plan *p, struct why *why)
 			continue;
 		if (p->action == CLAIM && !may_claim(v, f))
 			return rule_no(why,
-			    "%s has not confirmed an empty data directory and the same initial "
-			    "cluster; start etcd-bootstrap there",
+			    "node %s has not confirmed an empty data directory and the same "
+			    "initial cluster; start etcd-bootstrap on that node, with the same "
+			    "policy",
 			    f->name);
 		if (p->action == NEW && !may_found(v, f))
 			return rule_no(why,
-			    "%s has not reported that it is ready to bootstrap; check "
-			    "etcd-bootstrap there",
+			    "node %s has not reported that it is ready to bootstrap; run "
+			    "etcd-bootstrap diagnose on that node to see why",
 			    f->name);
 	}
 	if (p->action == NEW &&
 	    (!c->given || c->cluster != v->founding.cluster || v->roll_call.withdrawn))
-		return rule_no(why, "this node is not ready to bootstrap; the policy must return "
-				    "the action 'claim' before 'new'");
+		return rule_no(why,
+		    "this node has not yet agreed to bootstrap with the current instance list; the "
+		    "policy's decide function must return the action 'claim' before 'new'");
 	return true;
 }
 
@@ -283,8 +303,8 @@ bool rule_claim(const struct view *v, const struct plan *p, struct why *why)
 	if (!c->founding)
 		return rule_no(why,
 		    "this node was already added to cluster %" PRIx64 " as member %" PRIx64
-		    "; bring that cluster back, or remove claim.json from the WAL directory if it "
-		    "is permanently lost",
+		    "; start that cluster's members, or if it is permanently lost, remove "
+		    "claim.json from this node's WAL directory",
 		    c->cluster, c->member);
 	if (v->found_refused)
 		return all_refused(v, why);
@@ -292,14 +312,15 @@ bool rule_claim(const struct view *v, const struct plan *p, struct why *why)
 		if (!seen_myself(v, &c->list.at[i]) && !released(v, &c->list.at[i]))
 			return rule_no(why,
 			    "this node already agreed to bootstrap cluster %" PRIx64
-			    ", and %s may still start that cluster; start etcd-bootstrap there, or "
-			    "terminate that instance",
+			    " with other initial members, and node %s may still start that "
+			    "cluster; start etcd-bootstrap on that node, or terminate its instance",
 			    c->cluster, c->list.at[i].name);
-	return c->list.n ? true
-			 : rule_no(why,
-			       "the bootstrap record for cluster %" PRIx64
-			       " lists no members; remove claim.json from the WAL directory",
-			       c->cluster);
+	return c->list.n
+		   ? true
+		   : rule_no(why,
+			 "claim.json, this node's record of the pending bootstrap of cluster "
+			 "%" PRIx64 ", lists no members; remove that file from the WAL directory",
+			 c->cluster);
 }
 
 static bool listed(const struct view *v, const struct founder *f)
@@ -323,15 +344,16 @@ static bool abandoned(const struct view *v, struct why *why)
 		if (!gone(v, f, v->marker.cluster, list) &&
 		    !(listed(v, &now) && (seen_myself(v, &now) || may_found(v, &now))))
 			return rule_no(why,
-			    "the bootstrap marker is reserved for cluster %" PRIx64
-			    ", whose initial member %s is neither terminated nor ready for this "
-			    "bootstrap; start etcd-bootstrap there, or remove the marker if that "
-			    "cluster is gone",
+			    "the bootstrap marker is reserved for another cluster, %" PRIx64
+			    ", which node %s may still start; start etcd-bootstrap on that node, "
+			    "or if that cluster is gone, delete the file or object that the "
+			    "policy's marker setting names",
 			    v->marker.cluster, f->name);
 	}
 	return list->n ? true
-		       : rule_no(why, "the bootstrap marker lists no members; remove it from the "
-				      "location in the policy's marker setting");
+		       : rule_no(why, "the bootstrap marker is invalid because it lists no "
+				      "members; if no cluster exists, delete the file or object "
+				      "that the policy's marker setting names");
 }
 
 bool rule_marker(const struct view *v, const struct plan *p, struct why *why)
@@ -350,7 +372,8 @@ bool rule_marker(const struct view *v, const struct plan *p, struct why *why)
 		return !v->marker.configured || p->reserve ||
 		       rule_no(why,
 			   "the bootstrap marker is not reserved for cluster %" PRIx64
-			   " yet; etcd-bootstrap run reserves it automatically",
+			   " yet, which must happen before etcd starts; etcd-bootstrap run "
+			   "reserves it automatically",
 			   id);
 	const struct backup *restored = &v->data.claim.backup;
 	if (p->reserve && restored->name && v->marker.cluster == restored->cluster)
@@ -360,15 +383,17 @@ bool rule_marker(const struct view *v, const struct plan *p, struct why *why)
 	if (v->marker.cluster != id)
 		return rule_no(why,
 		    "the bootstrap marker is for cluster %" PRIx64 ", not %" PRIx64
-		    "; bring that cluster back, or remove the marker (see marker in the policy) if "
-		    "the cluster is permanently lost",
+		    "; start the members of the marker's cluster, or if it is permanently lost, "
+		    "delete the file or object that the policy's marker setting names",
 		    v->marker.cluster, id);
 	if (v->marker.confirmed && !resumes)
 		return rule_no(why,
 		    "the bootstrap marker records that cluster %" PRIx64
-		    " had quorum; restore it, or remove the marker (see marker in the policy) if "
-		    "the cluster is permanently lost",
+		    " had quorum; start its members or restore a backup; to discard that cluster, "
+		    "delete the file or object that the policy's marker setting names",
 		    id);
-	return !p->reserve ||
-	       rule_no(why, "the bootstrap marker is already reserved for cluster %" PRIx64, id);
+	return !p->reserve || rule_no(why,
+				  "the bootstrap marker is already reserved for cluster %" PRIx64
+				  ", so it does not need to be written again",
+				  id);
 }

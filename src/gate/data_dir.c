@@ -77,14 +77,15 @@ bool rule_amnesia(const struct view *v, const struct plan *p, struct why *why)
 	if (v->me.running && v->me.member == m->id)
 		return rule_no(why,
 		    "member %" PRIx64 " of cluster %" PRIx64
-		    " is running on this node, but its data directory is empty; deleted data is "
+		    " is running on this node, but the data directory %s is empty; deleted data is "
 		    "lost when etcd exits, so take a backup now, then restart one node at a time",
-		    m->id, cluster);
+		    m->id, cluster, v->data.path);
 	return rule_no(why,
 	    "cannot start member %" PRIx64 " of cluster %" PRIx64
-	    " without data: it may have acknowledged writes before; remove that member and add "
-	    "this node again",
-	    m->id, cluster);
+	    " without data: it may have acknowledged writes that would be lost; mount its data "
+	    "volume, or run etcdctl member remove %" PRIx64
+	    " so that this node joins as a new member",
+	    m->id, cluster, m->id);
 }
 
 /* The URL of an etcd that answers as this disk's member while no etcd runs on this machine.  One
@@ -107,15 +108,16 @@ static bool runs_on_data(const struct view *v, struct why *why)
 	if (url)
 		return rule_no(why,
 		    "etcd at %s is already running as member %" PRIx64 " of cluster %" PRIx64
-		    ", whose data is also on this node: one disk is a copy of the other; move the "
-		    "copy away",
-		    url, v->data.member, v->data.cluster);
+		    ", whose data is also in %s on this node: one disk is a copy of the other; on "
+		    "the cloned node, move the member directory away",
+		    url, v->data.member, v->data.cluster, v->data.path);
 	if (v->me.running && v->me.member &&
 	    (v->me.cluster != v->data.cluster || v->me.member != v->data.member))
 		return rule_no(why,
 		    "etcd is running on this node as member %" PRIx64 " of cluster %" PRIx64
-		    ", but the data directory holds another member's data; stop that etcd",
-		    v->me.member, v->me.cluster);
+		    ", but %s holds another member's data; stop that etcd, or set etcd.data_dir to "
+		    "its data directory",
+		    v->me.member, v->me.cluster, v->data.path);
 	return true;
 }
 
@@ -131,18 +133,19 @@ static bool start_with_data(const struct view *v, struct why *why)
 		if (!seen_listings(v, v->data.member, &lists) && seen_strong(v))
 			return rule_no(why,
 			    "member %" PRIx64 " was removed from cluster %" PRIx64
-			    "; its data must be moved aside before this node rejoins",
-			    v->data.member, v->u);
+			    ", so etcd cannot use its data in %s; move the member directory away "
+			    "so that this node joins as a new member",
+			    v->data.member, v->u, v->data.path);
 		return true;
 	}
 	for (size_t i = 0; i < v->nown; i++)
 		if (v->own_clusters[i] == v->data.cluster)
 			return true;
 	return rule_no(why,
-	    "the data on this node belongs to cluster %" PRIx64
-	    ", but the running cluster is %" PRIx64
-	    "; mount the right volume, or move the data away",
-	    v->data.cluster, v->u);
+	    "the data in %s belongs to cluster %" PRIx64 ", but the running cluster is %" PRIx64
+	    "; mount the right volume, or move the data away (do not delete it) to join the "
+	    "running cluster",
+	    v->data.path, v->data.cluster, v->u);
 }
 
 static bool start_without_data(const struct view *v, struct why *why)
@@ -159,20 +162,25 @@ static bool start_without_data(const struct view *v, struct why *why)
 		return true;
 	if (!m)
 		return rule_no(why, "the data directory is empty and no cluster lists this node's "
-				    "address; the node must be added first");
+				    "address as a member; the policy's decide function must return "
+				    "the action 'add' before 'start'");
 	if (v->u && (seen_listings(v, m->id, &lists) < lists))
-		return rule_no(
-		    why, "member %" PRIx64 " is not in every member list yet; retrying", m->id);
+		return rule_no(why,
+		    "not all etcd members list member %" PRIx64
+		    " yet, so a membership change is still being applied; retrying",
+		    m->id);
 	if (asked_to_remove(v, cluster, m->id))
 		return rule_no(why,
-		    "this node requested the removal of member %" PRIx64
-		    ", which may still be applied; the node must be added again",
+		    "this node requested the removal of its member %" PRIx64
+		    ", and etcd may still apply it; once the member is removed, this node must "
+		    "join as a new member",
 		    m->id);
 	if (m->learner && v->data.claim.given && v->now - v->data.claimed >= PROMISED)
 		return rule_no(why,
-		    "learner %" PRIx64 " did not start in time, and another node may be removing "
-		    "it; this node must be added again",
-		    m->id);
+		    "learner %" PRIx64
+		    " did not start within %d seconds of being added, and another node may be "
+		    "removing it; once it is removed, this node must join as a new member",
+		    m->id, PROMISED);
 	return true;
 }
 
@@ -186,8 +194,9 @@ static bool disk_starts(const struct view *v, struct why *why)
 		return start_without_data(v, why);
 	default:
 		return rule_no(why,
-		    "the data directory is damaged or unreadable (%s); repair it, or move it away",
-		    v->data.why);
+		    "the data directory %s is damaged or unreadable (%s); repair it, or if the "
+		    "other members have quorum, move the data away so that this node rejoins",
+		    v->data.path, v->data.why);
 	}
 }
 
@@ -197,25 +206,37 @@ static bool disk_founds(const struct view *v, const struct plan *p, struct why *
 
 	if (v->data.state == DATA_HIDDEN && p->action == NEW && v->found_refused)
 		return true;
+	if (v->data.state == DATA_HIDDEN)
+		return rule_no(why,
+		    "the data directory is not known to be empty, because etcd.data_dir is "
+		    "false in the policy; set etcd.data_dir to the directory's path");
 	if (v->data.state != DATA_EMPTY)
 		return rule_no(why,
-		    "the data directory is not known to be empty%s%s; a bootstrap needs an empty "
-		    "one",
-		    *v->data.why ? ": " : "", v->data.why);
+		    "a bootstrap needs an empty data directory, but %s is not known to be empty: "
+		    "%s",
+		    v->data.path,
+		    *v->data.why ? v->data.why : "the directory holds the data of an etcd member");
 	if (v->me.running)
-		return rule_no(why, "etcd is already running on this node; stop it");
+		return rule_no(why,
+		    "etcd is already running on this node, although the data directory %s is "
+		    "empty; correct etcd.data_dir, or if the data was deleted, take a backup "
+		    "before etcd stops",
+		    v->data.path);
 	if (p->action == CLAIM || (p->reserve && v->found_refused))
-		return v->founding.given ? true
-					 : rule_no(why, "cannot bootstrap because the initial "
-							"members are unknown; check the provider");
+		return v->founding.given
+			   ? true
+			   : rule_no(why, "cannot bootstrap because the initial members are "
+					  "unknown; run etcd-bootstrap status to see which "
+					  "instances the policy's discover setting finds");
 	if (!c->given || !c->founding || !c->list.n)
-		return rule_no(why, "the data directory has no bootstrap claim (claim.json); the "
-				    "policy must return the action 'claim' before 'new'");
+		return rule_no(why, "this node has not recorded the pending bootstrap (claim.json "
+				    "in the WAL directory); the policy's decide function must "
+				    "return the action 'claim' before 'new'");
 	if (!seen_resumes(v) && c->cluster != v->founding.cluster)
 		return rule_no(why,
 		    "this node agreed to bootstrap cluster %" PRIx64
-		    ", but the instance list now yields cluster %" PRIx64
-		    "; the policy must return the action 'claim' again",
+		    ", but the instance list has changed and would create cluster %" PRIx64
+		    "; the policy's decide function must return the action 'claim' again",
 		    c->cluster, v->founding.cluster);
 	return true;
 }
@@ -260,11 +281,18 @@ static bool cannot_finish(const struct view *v, struct why *why)
 	for (size_t i = 0; i < list->n; i++)
 		lost +=
 		    !seen_myself(v, &list->at[i]) && elsewhere(v, &list->at[i], v->data.cluster);
-	if (!v->data.unused || !list->n || lost < need)
+	if (!v->data.unused || !list->n)
 		return rule_no(why,
-		    "cluster %" PRIx64 " may still reach quorum: only %zu of its initial members "
-		    "are known to be gone, not %zu; start etcd on this data",
-		    v->data.cluster, lost, need);
+		    "cluster %" PRIx64
+		    " may still reach quorum with the data in %s, which may hold writes; start "
+		    "etcd on this data, or run etcd-bootstrap diagnose if most members are lost",
+		    v->data.cluster, v->data.path);
+	if (lost < need)
+		return rule_no(why,
+		    "cluster %" PRIx64
+		    " may still reach quorum: only %zu of its initial members are known to be "
+		    "gone, and abandoning its bootstrap requires %zu; start etcd on the data in %s",
+		    v->data.cluster, lost, need, v->data.path);
 	return true;
 }
 
@@ -273,29 +301,37 @@ static bool disk_obsolete(const struct view *v, struct why *why)
 	size_t lists;
 
 	if (v->data.state != DATA_MEMBER)
-		return rule_no(
-		    why, "the data directory holds no readable data that could be moved aside");
+		return rule_no(why,
+		    "the data directory %s holds no readable etcd data to move; the policy's "
+		    "decide function must return the action 'aside' only for a member's data",
+		    v->data.path);
 	if (v->me.running || v->data.locked)
-		return rule_no(why, "etcd is using the data directory; stop it first");
+		return rule_no(why,
+		    "etcd is using the data directory %s; stop etcd on this node first",
+		    v->data.path);
 	if (v->nquorum == 2)
 		return rule_no(why,
 		    "split brain: two clusters have quorum, %" PRIx64 " and %" PRIx64
-		    "; stop the one that should not exist",
+		    "; find out which one the clients write to, then stop the other and keep its "
+		    "data",
 		    v->ids[0], v->ids[1]);
 	if (!v->nquorum)
 		return cannot_finish(v, why);
 	if (v->u != v->data.cluster)
-		return v->data.unused ? true
-				      : rule_no(why,
-					    "this node holds data of cluster %" PRIx64
-					    ", but the running cluster is %" PRIx64
-					    "; an operator must decide which to keep",
-					    v->data.cluster, v->u);
+		return v->data.unused
+			   ? true
+			   : rule_no(why,
+				 "%s holds data of cluster %" PRIx64
+				 ", but the running cluster is %" PRIx64
+				 "; mount the right volume, or move the data away yourself (do not "
+				 "delete it) to join the running cluster",
+				 v->data.path, v->data.cluster, v->u);
 	if (seen_listings(v, v->data.member, &lists) || !lists || !seen_strong(v))
 		return rule_no(why,
 		    "a majority of cluster %" PRIx64 " has not confirmed that member %" PRIx64
-		    " was removed, so its data stays in place; start etcd on this data",
-		    v->u, v->data.member);
+		    " was removed, so the cluster may still need the data in %s; start etcd on "
+		    "this data",
+		    v->u, v->data.member, v->data.path);
 	return true;
 }
 
@@ -308,12 +344,14 @@ static bool address_mine(const struct view *v, const struct plan *p, struct why 
 	    v->data.member != p->member || !m)
 		return rule_no(why,
 		    "cannot update the peer URL of member %" PRIx64
-		    ": this node does not hold its data",
+		    ": this node does not hold its data; run etcd-bootstrap on the member's own "
+		    "node, or use etcdctl member update",
 		    p->member);
 	if (m->learner)
 		return rule_no(why,
-		    "member %" PRIx64 " is a learner, and an update could turn it into a voter; "
-		    "remove it and add it again",
+		    "member %" PRIx64 " is a learner, and some etcd versions turn a learner into a "
+		    "voter when its peer URL is updated; remove it with etcdctl "
+		    "member remove, so that this node joins again",
 		    p->member);
 	if (seen_here(v, m))
 		return rule_no(why,
@@ -323,8 +361,8 @@ static bool address_mine(const struct view *v, const struct plan *p, struct why 
 		    p->member, m->urls.at[0]);
 	if (v->me.uncovered)
 		return rule_no(why,
-		    "%s; the other members would reject the new peer URL, so it stays %s",
-		    v->me.uncovered, m->urls.n ? m->urls.at[0] : "unknown");
+		    "the other members would reject the new peer URL, so it stays %s: %s",
+		    m->urls.n ? m->urls.at[0] : "unchanged", v->me.uncovered);
 	return runs_on_data(v, why);
 }
 
@@ -348,8 +386,10 @@ static bool leaves_itself(const struct view *v, const struct plan *p, struct why
 	if (seen && !runs_on_data(v, why))
 		return false;
 	if (seen_listings(v, m->id, &lists) < lists)
-		return rule_no(
-		    why, "member %" PRIx64 " is not in every member list yet; retrying", m->id);
+		return rule_no(why,
+		    "not all etcd members list member %" PRIx64
+		    " yet, so a membership change is still being applied; retrying",
+		    m->id);
 	if (!m->learner && seen_voters(v->roster) == 1)
 		return rule_no(why,
 		    "member %" PRIx64 " is the only voter of cluster %" PRIx64
@@ -364,8 +404,10 @@ static bool disk_free(const struct view *v, struct why *why)
 {
 	if (!v->data.locked || v->me.running)
 		return true;
-	return rule_no(why, "another process has locked the etcd database, and no etcd responds on "
-			    "this node; wait for that process or stop it");
+	return rule_no(why,
+	    "another process has locked the etcd database %s/member/snap/db, and no etcd responds "
+	    "on this node; find that process with fuser, then wait for it or stop it",
+	    v->data.path);
 }
 
 bool rule_data_dir(const struct view *v, const struct plan *p, struct why *why)
@@ -374,8 +416,10 @@ bool rule_data_dir(const struct view *v, const struct plan *p, struct why *why)
 
 	if (p->action == START && !v->me.running && seen_successor(v))
 		return rule_no(why,
-		    "cluster %" PRIx64 " was recovered as cluster %" PRIx64
-		    "; to join it, run etcd-bootstrap recover with --rejoin",
+		    "this node's data is from cluster %" PRIx64
+		    ", which was recovered as cluster %" PRIx64
+		    "; to join that cluster without the writes that only this node has, run "
+		    "etcd-bootstrap recover --rejoin --yes",
 		    v->data.cluster, seen_successor(v));
 	if (begins && !disk_free(v, why))
 		return false;

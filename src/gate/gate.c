@@ -127,9 +127,14 @@ static void read_overrides(lua_State *L, int index, bool *waived)
 		bool wanted = lua_toboolean(L, -1);
 
 		if (!r)
-			luaL_argerror(L, index, "no such rule to override");
+			luaL_error(L,
+			    "cannot override the safety rule '%s': no such rule; etcd-bootstrap "
+			    "help run lists the rules under --override",
+			    luaL_tolstring(L, -2, NULL));
 		else if (wanted && !r->override)
-			luaL_error(L, "rule %s cannot be overridden", r->name);
+			luaL_error(L,
+			    "safety rule %s cannot be overridden; remove it from the overrides",
+			    r->name);
 		else
 			waived[r - rules] = wanted;
 	}
@@ -147,7 +152,8 @@ static struct plan read_plan(lua_State *L, int index)
 		if (!strcmp(actions[i].name, name))
 			asked = &actions[i];
 	if (!asked) {
-		luaL_error(L, "plan: no such action '%s'", name);
+		luaL_error(
+		    L, "internal error: gate.check got an invalid plan: no such action '%s'", name);
 		return p;
 	}
 	p.action = asked->action;
@@ -159,7 +165,10 @@ static struct plan read_plan(lua_State *L, int index)
 	lua_getfield(L, index, "member");
 	if (lua_type(L, -1) == LUA_TSTRING ? !view_id(lua_tostring(L, -1), &p.member) || !p.member
 					   : !lua_isnil(L, -1) || p.action & OF_A_MEMBER)
-		luaL_error(L, "plan: %s needs the decimal id of a member", name);
+		luaL_error(L,
+		    "internal error: gate.check got an invalid plan: the action '%s' needs the "
+		    "decimal id of a member",
+		    name);
 	lua_pop(L, 3);
 	return p;
 }
@@ -264,13 +273,18 @@ static int permit_take(lua_State *L)
 	lua_getiuservalue(L, 1, 1);
 	lua_getfield(L, -1, "action");
 	if (strcmp(lua_tostring(L, -1), action) != 0)
-		return luaL_error(
-		    L, "this permit is for %s and not for %s", lua_tostring(L, -1), action);
+		return luaL_error(L,
+		    "internal error: Permit:take: the safety rules approved the action '%s', not "
+		    "'%s'",
+		    lua_tostring(L, -1), action);
 	if (permit->taken)
-		return luaL_error(L, "this permit for %s was taken already", action);
+		return luaL_error(L,
+		    "internal error: Permit:take: the approval of the action '%s' was already used",
+		    action);
 	if (permit->change && permit->changes != changes.count)
 		return luaL_error(L,
-		    "this permit for %s is from before another change; probe the cluster again",
+		    "internal error: Permit:take: the safety rules approved the action '%s' before "
+		    "another membership change, and must be checked again",
 		    action);
 	permit->taken = true;
 	if (permit->change) {

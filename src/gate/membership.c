@@ -91,38 +91,45 @@ bool rule_not_proven_dead(const struct view *v, const struct plan *p, struct why
 	if (p->action != REMOVE)
 		return !m || unshared(v, m, why);
 	if (!m)
-		return rule_no(
-		    why, "no cluster with quorum lists member %" PRIx64 "; retrying", p->member);
+		return rule_no(why,
+		    "no cluster with quorum lists member %" PRIx64
+		    ", so it may already be removed; retrying",
+		    p->member);
 	if (!unshared(v, m, why))
 		return false;
 	if (seen_listings(v, m->id, &lists) < lists)
 		return rule_no(why,
-		    "member %" PRIx64 " (%s) is not in every member list yet; retrying", m->id,
-		    seen_name(m));
+		    "not all etcd members list member %" PRIx64
+		    " (%s) yet, so a membership change is still being applied; retrying",
+		    m->id, seen_name(m));
 	if (own_slot(v, m) || idle_learner(v, m))
 		return true;
 	const char *alive = seen_alive(v, m->name, &m->urls);
 	if (alive)
 		return rule_no(why,
-		    "member %" PRIx64 " (%s) is not proven dead: %s; terminate its instance, or "
-		    "use etcdctl member remove",
-		    m->id, seen_name(m), alive);
+		    "member %" PRIx64
+		    " (%s) is not proven dead: %s; if the node is permanently lost, terminate its "
+		    "instance or run etcdctl member remove %" PRIx64,
+		    m->id, seen_name(m), alive, m->id);
 	if (!seen_silent(v, m))
 		return rule_no(why,
-		    "member %" PRIx64 " (%s) is dead according to the provider, but it still "
-		    "responds or was not probed; check the discover filter in the policy",
+		    "the provider reports the instance of member %" PRIx64
+		    " (%s) as gone, but the member still responds or was not probed; make sure "
+		    "that the policy's discover setting selects that instance",
 		    m->id, seen_name(m));
 	if (v->inventory.lag > 0 && seen_younger(v, m))
 		return rule_no(why,
-		    "member %" PRIx64 " (%s) is not proven dead: its instance is not listed, but "
-		    "the list may be older than the member; retrying discovery",
-		    m->id, seen_name(m));
+		    "member %" PRIx64
+		    " (%s) is not proven dead: its instance is not listed, but the provider may "
+		    "take %g seconds to list a new instance; retrying discovery",
+		    m->id, seen_name(m), v->inventory.lag);
 	const struct instance *in = seen_stranger_to(v, m);
 	if (in)
 		return rule_no(why,
 		    "member %" PRIx64
-		    " (%s) is not proven dead: unmatched instance %s may be this member under "
-		    "another name; start etcd-bootstrap there, or remove it from the instance list",
+		    " (%s) is not proven dead: instance %s matches no member, so it may be this "
+		    "member under another name; start etcd-bootstrap on that instance, or if it is "
+		    "not an etcd node, exclude it from discovery",
 		    m->id, seen_name(m), in->id);
 	return true;
 }
@@ -132,15 +139,18 @@ bool rule_not_proven_dead(const struct view *v, const struct plan *p, struct why
 bool rule_quorum_after(const struct view *v, const struct plan *p, struct why *why)
 {
 	if (!v->u || !v->roster->n)
-		return rule_no(
-		    why, "no cluster with quorum responds; bring a majority of its members back");
+		return rule_no(why,
+		    "no cluster with quorum responds, and a membership change needs quorum; "
+		    "start a majority of the members, or run etcd-bootstrap diagnose");
 	for (size_t i = 0; i < v->nprobes; i++) {
 		const struct members *list = &v->probes[i].list;
 		const struct member *m = seen_member(list, p->member);
 		if (v->probes[i].verdict != QUORUM || v->probes[i].cluster != v->u || !list->n)
 			continue;
 		if (p->action == PROMOTE && (!m || !m->learner))
-			return rule_no(why, "%s does not list %" PRIx64 " as a learner; retrying",
+			return rule_no(why,
+			    "etcd on %s does not list member %" PRIx64
+			    " as a learner, so it may already be promoted or removed; retrying",
 			    v->probes[i].key, p->member);
 		size_t after = seen_voters(list), up = seen_votes(v, list, p->member);
 		after -= p->action & (REMOVE | LEAVE) && m && !m->learner;
@@ -149,9 +159,10 @@ bool rule_quorum_after(const struct view *v, const struct plan *p, struct why *w
 		if (up < seen_majority(after))
 			return rule_no(why,
 			    "this change would leave %zu healthy voter%s in cluster %" PRIx64
-			    " out of %zu, and quorum needs %zu; bring voters back first%s",
+			    " out of %zu, and quorum needs %zu; start or repair any voters that "
+			    "are down first%s",
 			    up, up == 1 ? "" : "s", v->u, after, seen_majority(after),
-			    p->action == ADD ? ", or add a learner" : "");
+			    p->action == ADD ? ", or add this node as a learner" : "");
 	}
 	return true;
 }
@@ -164,12 +175,19 @@ bool rule_pending(const struct view *v, const struct plan *p, struct why *why)
 			continue;
 		for (size_t j = 0; j < list->n; j++) {
 			const struct member *m = &list->at[j];
-			if (m->id != p->member && (!m->started || m->learner))
+			if (m->id != p->member && m->learner)
 				return rule_no(why,
-				    "member %" PRIx64 " (%s) %s; wait until it is a voter", m->id,
-				    seen_name(m),
-				    m->learner ? "is still a learner"
-					       : "was added and has not started yet");
+				    "member %" PRIx64
+				    " (%s) is still a learner, and members join or leave one at a "
+				    "time; wait until it is promoted to a voter",
+				    m->id, seen_name(m));
+			if (m->id != p->member && !m->started)
+				return rule_no(why,
+				    "member %" PRIx64
+				    " (%s) was added and has not started yet, and members join or "
+				    "leave one at a time; start it, or if it will never start, "
+				    "remove it with etcdctl member remove",
+				    m->id, seen_name(m));
 		}
 	}
 	return true;

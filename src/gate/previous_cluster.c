@@ -56,7 +56,8 @@ static void journal_evidence(const struct view *v, struct why *why)
 		append(
 		    why, "the state directory records that cluster %" PRIx64 " had quorum", seen);
 	else if (v->ndead || v->npending)
-		append(why, "the state directory records members of a cluster that had quorum");
+		append(why,
+		    "the state directory records members of an earlier cluster that had quorum");
 }
 
 bool rule_evidence(const struct view *v, struct why *why)
@@ -66,29 +67,36 @@ bool rule_evidence(const struct view *v, struct why *why)
 	const char *separator = why->text[0] ? ", and " : "";
 
 	if (v->backups.unknown)
-		append(why, "%sthe backup store may hold a backup (%.600s)", separator,
-		    v->backups.unknown);
+		append(why, "%sthe backup store may hold a backup of an earlier cluster (%.600s)",
+		    separator, v->backups.unknown);
 	else if (v->backups.newest)
-		append(why, "%s%.600s holds backup %s", separator, v->backups.store,
-		    v->backups.newest);
+		append(why, "%sthe backup store %.600s holds backup %s", separator,
+		    v->backups.store, v->backups.newest);
 	else if (v->data.claim.backup.name)
-		append(why, "%sthis node agreed to restore backup %s", separator,
+		append(why, "%sthis node has an unfinished restore of backup %s", separator,
 		    v->data.claim.backup.name);
 	else if (v->marker.given && !v->marker.confirmed && rule_token_backup(v->marker.token))
-		append(why, "%sthe bootstrap marker is reserved for the restore of a backup",
+		append(why, "%sthe bootstrap marker records an unfinished restore of a backup",
 		    separator);
 	return why->text[0] != '\0';
 }
 
 void rule_remedy(const struct view *v, struct why *why)
 {
-	const char *first = v->backups.unknown ? "repair access to the backup store, " : "";
+	const char *command =
+	    v->restore_command ? v->restore_command : "etcd-bootstrap restore POLICY latest";
 
-	append(why,
-	    "to restore a backup, %sstop the service on every node and run `%s` on each; to "
-	    "bootstrap an empty cluster instead, rerun with --override previous-cluster",
-	    first,
-	    v->restore_command ? v->restore_command : "etcd-bootstrap restore POLICY latest");
+	if (v->backups.unknown)
+		append(why,
+		    "to restore a backup, repair access to the backup store, stop the service on "
+		    "every node and run `%s` on each; to bootstrap an empty cluster instead, rerun "
+		    "with --override previous-cluster",
+		    command);
+	else
+		append(why,
+		    "to restore a backup, stop the service on every node and run `%s` on each; to "
+		    "bootstrap an empty cluster instead, rerun with --override previous-cluster",
+		    command);
 }
 
 bool rule_previous_cluster(const struct view *v, const struct plan *p, struct why *why)

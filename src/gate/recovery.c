@@ -114,9 +114,9 @@ static bool no_competitor(const struct view *v, struct why *why)
 		if (p->cluster && p->cluster != v->data.cluster &&
 		    !seen_replaces(v, v->data.cluster, p->cluster))
 			return rule_no(why,
-			    "%s runs another cluster, %" PRIx64
-			    ", which may have newer data; run etcd-bootstrap recover there, or "
-			    "stop that etcd",
+			    "node %s runs another cluster, %" PRIx64
+			    ", which may have newer data; run etcd-bootstrap recover on that node, "
+			    "or stop its etcd",
 			    p->key, p->cluster);
 	}
 	return true;
@@ -127,10 +127,12 @@ static bool has_data(const struct view *v, struct why *why)
 	if (v->data.state == DATA_MEMBER && !v->data.unused)
 		return true;
 	if (*v->data.why)
-		return rule_no(why, "the data directory is not usable: %s", v->data.why);
+		return rule_no(
+		    why, "the data directory %s is not usable: %s", v->data.path, v->data.why);
 	return rule_no(why,
-	    "this node has no data; run etcd-bootstrap recover on a surviving member, or restore "
-	    "a backup if there is none");
+	    "this node has no data in %s to recover from; run etcd-bootstrap recover on a "
+	    "surviving member, or restore a backup if no member survived",
+	    v->data.path);
 }
 
 bool rule_recovery(const struct view *v, const struct plan *p, struct why *why)
@@ -138,20 +140,24 @@ bool rule_recovery(const struct view *v, const struct plan *p, struct why *why)
 	if (p->action == REJOIN) {
 		if (v->u && seen_successor(v) == v->u)
 			return true;
-		return rule_no(why,
-		    "this node has no data that a recovered cluster with quorum has "
-		    "replaced; run etcd-bootstrap diagnose");
+		return rule_no(why, "--rejoin needs a cluster with quorum that was recovered from "
+				    "the cluster of this node's data, and none responds; start the "
+				    "recovered node first, or run etcd-bootstrap diagnose");
 	}
 	if (!no_quorum(v, why) || !has_data(v, why) || !no_competitor(v, why))
 		return false;
 	if (v->recovery.electing)
-		return rule_no(why, "the cluster may be electing a leader; retry in a few seconds");
+		return rule_no(why, "the cluster may be electing a leader and regain quorum by "
+				    "itself; retry in a few seconds");
 	if (!v->me.name || !v->me.urls.n)
-		return rule_no(why, "this node's name or address is unknown; check the provider");
+		return rule_no(why,
+		    "this node's member name or peer URL is unknown; run etcd-bootstrap "
+		    "status to see whether the policy's discover setting finds this node");
 	if (!rule_recovered(v).cluster)
 		return rule_no(why,
 		    "this node has already recovered cluster %" PRIx64
-		    " %d times; use another survivor, or etcd-bootstrap restore",
+		    " %d times, which is the limit; run etcd-bootstrap recover on another "
+		    "surviving member, or restore a backup with etcd-bootstrap restore",
 		    v->data.cluster, ATTEMPTS);
 	return true;
 }
@@ -165,22 +171,23 @@ static bool not_ahead(const struct view *v, const struct probe *p, struct why *w
 
 	if (other->committed > index)
 		return rule_no(why,
-		    "%s is further ahead (commit index %.0f, this node %.0f); run etcd-bootstrap "
-		    "recover there",
+		    "node %s is further ahead (commit index %.0f, this node %.0f); run "
+		    "etcd-bootstrap recover on that node to lose fewer writes",
 		    p->key, other->committed, index);
 	if (other->committed >= 0)
 		return true;
 	if (other->revision < 0)
 		return rule_no(why,
-		    "%s does not report its revision and may be further ahead; compare the WAL "
-		    "lines of etcd-bootstrap diagnose on both nodes, and stop etcd on the older "
-		    "one",
+		    "node %s does not report its revision and may have newer data; run "
+		    "etcd-bootstrap diagnose on both nodes, stop etcd on the one whose WAL has the "
+		    "lower term or index, and recover on the other",
 		    p->key);
 	/* A stopped member's revision is known only after its WAL has been replayed. */
 	if (other->revision <= own->revision || (own->revision < 0 && v->recovery.preliminary))
 		return true;
 	return rule_no(why,
-	    "%s is further ahead (revision %.0f, this node %.0f); run etcd-bootstrap recover there",
+	    "node %s is further ahead (revision %.0f, this node %.0f); run etcd-bootstrap recover "
+	    "on that node to lose fewer writes",
 	    p->key, other->revision, own->revision);
 }
 
@@ -211,15 +218,19 @@ bool rule_survivors(const struct view *v, const struct plan *p, struct why *why)
 {
 	(void)p;
 	if (!v->inventory.given)
-		return rule_no(why, "cannot look for other survivors: %s; check the provider",
+		return rule_no(why,
+		    "cannot look for other survivors with newer data, because discovery failed "
+		    "(%s); repair discovery, or pass --override survivors to recover without "
+		    "comparing",
 		    v->inventory.why);
 	for (size_t i = 0; i < v->nprobes; i++) {
 		const struct probe *q = &v->probes[i];
 
 		if (q->tls_error && !seen_holds(&v->me.urls, q->url))
 			return rule_no(why,
-			    "the TLS handshake with %s failed, so it may have quorum or newer "
-			    "data; check the certificates",
+			    "the TLS handshake with node %s failed, so it is unknown whether that "
+			    "node has quorum or newer data; repair the certificates (etcd.tls in "
+			    "the policy), or pass --override survivors",
 			    q->key);
 		if (is_survivor(v, q) && !not_ahead(v, q, why))
 			return false;
@@ -244,15 +255,16 @@ bool rule_recovery_marker(const struct view *v, struct why *why)
 
 	if (v->marker.unknown)
 		return rule_no(why,
-		    "%s; without the bootstrap marker, a recovery on another node cannot be ruled "
-		    "out",
+		    "a recovery on another node cannot be ruled out, because the bootstrap marker "
+		    "is unreadable (%s); repair access to it, or pass --override marker if no "
+		    "other node has recovered",
 		    v->marker.unknown);
 	if (!v->marker.given || named == v->data.cluster || named == rule_recovered(v).cluster ||
 	    seen_replaces(v, v->data.cluster, named))
 		return true;
 	return rule_no(why,
 	    "the bootstrap marker names another cluster, %" PRIx64
-	    ", created on %s; finish the recovery there, or pass --override marker if that cluster "
-	    "is permanently lost",
+	    ", created on %s; finish the recovery on that node, or pass --override marker if that "
+	    "cluster is permanently lost",
 	    named, v->marker.list.n ? v->marker.list.at[0].name : "another node");
 }

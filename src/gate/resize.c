@@ -10,20 +10,17 @@ static bool reported_leaving(const struct view *v, struct why *why)
 	const char *missing = seen_incomplete(v);
 
 	if (missing)
-		return rule_no(why,
-		    "the instance list is not complete: %s; check the provider in the policy's "
-		    "discover setting",
-		    missing);
+		return rule_no(why, "the instance list is not complete: %s", missing);
 	if (!seen_settled(v) || !seen_fresh(v))
 		return rule_no(why,
-		    "the instance list must be current and unchanged for %g seconds before a "
-		    "member retires; retrying discovery",
+		    "the provider's instance list must be current and unchanged for %g seconds "
+		    "before this node removes its own member; retrying discovery",
 		    v->inventory.lag);
 	for (size_t i = 0; i < v->inventory.n; i++)
 		if (v->inventory.at[i].state == LEAVING && !strcmp(v->inventory.at[i].id, v->me.id))
 			return true;
-	return rule_no(why, "the provider does not report this instance as leaving; to remove its "
-			    "member anyway, run etcd-bootstrap leave");
+	return rule_no(why, "the provider does not report that this instance is being taken out of "
+			    "service; to remove its member anyway, run etcd-bootstrap leave");
 }
 
 static bool enough_remain(
@@ -33,8 +30,9 @@ static bool enough_remain(
 
 	if ((double)healthy < v->desired)
 		return rule_no(why,
-		    "without member %" PRIx64 " the cluster would have %zu of %.0f desired healthy "
-		    "voters; start a replacement node, or lower the desired size",
+		    "without member %" PRIx64
+		    " the cluster would have only %zu of %.0f desired healthy voters; start a "
+		    "replacement node, or lower the desired size",
 		    p->member, healthy, v->desired);
 	return true;
 }
@@ -49,8 +47,10 @@ static bool at_most_one_extra(
 		    v->u, list->n, v->desired);
 	if ((double)list->n == v->desired && !p->learner)
 		return rule_no(why,
-		    "cluster %" PRIx64 " has its desired size; add the extra member as a learner",
-		    v->u);
+		    "cluster %" PRIx64
+		    " already has its desired size of %.0f, so an extra member must join as a "
+		    "learner; the policy's decide function must return 'add' with learner = true",
+		    v->u, v->desired);
 	return true;
 }
 
@@ -60,7 +60,9 @@ bool rule_resize(const struct view *v, const struct plan *p, struct why *why)
 	if (!p->retire && !(p->action == ADD && v->resize && v->has_desired))
 		return true;
 	if (!v->resize)
-		return rule_no(why, "a member retires only with keep.resize = true");
+		return rule_no(why,
+		    "automatic removal of this node's member (the action 'retire') is disabled; "
+		    "set keep.resize = true in the policy, or run etcd-bootstrap leave");
 	if (!v->has_desired)
 		return rule_no(why, "the desired cluster size is unknown; set size in the policy");
 	if (p->retire && !reported_leaving(v, why))

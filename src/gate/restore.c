@@ -53,13 +53,14 @@ static bool nothing_newer(const struct view *v, struct why *why)
 			return rule_no(why,
 			    "the state directory records cluster %" PRIx64
 			    ", but the newest backup is of cluster %" PRIx64
-			    "; check that the data volume is mounted, or run etcd-bootstrap "
-			    "restore",
+			    " and may be outdated; check that the data volume is mounted, or "
+			    "restore a backup manually with etcd-bootstrap restore",
 			    known[i], v->restore.backup.cluster);
 	if (claimed->name && claimed->taken > v->restore.backup.taken)
 		return rule_no(why,
-		    "the newer backup %s has disappeared from the backup store; put it back, or "
-		    "run etcd-bootstrap restore",
+		    "the newer backup %s, which this node had begun to restore, has disappeared "
+		    "from the backup store; put it back, or restore an older one manually with "
+		    "etcd-bootstrap restore",
 		    claimed->name);
 	return true;
 }
@@ -77,8 +78,8 @@ static bool marker_matches(const struct view *v, struct why *why)
 		return true;
 	return rule_no(why,
 	    "the bootstrap marker names cluster %" PRIx64
-	    ", whose data is not in backup %s; bring that cluster back, or run etcd-bootstrap "
-	    "restore",
+	    ", whose data is not in backup %s; start that cluster's members, or restore a backup "
+	    "manually with etcd-bootstrap restore",
 	    v->marker.cluster, backup->name);
 }
 
@@ -98,17 +99,22 @@ static bool members_gone(const struct view *v, struct why *why)
 		const struct probe *p = probe_at(v->restore.probes, v->restore.nprobes, url);
 
 		if (!p)
-			return rule_no(why, "the backup's member at %s has not been probed", url);
+			return rule_no(why,
+			    "the backed-up cluster's member at %s has not been probed yet and may "
+			    "still be running; retrying",
+			    url);
 		if (p->cluster == v->restore.backup.cluster)
 			return rule_no(why,
 			    "a member of the backup's cluster %" PRIx64
-			    " is still running at %s; recover from that member, or give a separate "
-			    "cluster its own backup store",
+			    " is still running at %s and may have newer data; run etcd-bootstrap "
+			    "diagnose on that node, or if it belongs to another environment, "
+			    "change backup.to",
 			    p->cluster, url);
 		if (!p->cluster && p->tls_error)
 			return rule_no(why,
-			    "the backup's member at %s may still be running: the TLS handshake "
-			    "failed; check that host, or run etcd-bootstrap restore",
+			    "the backed-up cluster's member at %s may still be running: the port "
+			    "is open, but the TLS handshake failed; run etcd-bootstrap diagnose on "
+			    "that host, or if it has no etcd data, run etcd-bootstrap restore",
 			    url);
 	}
 	return true;
@@ -119,9 +125,9 @@ static bool no_other_cluster(const struct view *v, uint64_t cluster, struct why 
 	for (size_t i = 0; i < v->nprobes; i++)
 		if (v->probes[i].cluster && v->probes[i].cluster != cluster)
 			return rule_no(why,
-			    "%s has data of cluster %" PRIx64
-			    ", which may be newer than the backup; run etcd-bootstrap diagnose "
-			    "there",
+			    "node %s has data of cluster %" PRIx64
+			    ", which may be newer than the backup; run etcd-bootstrap diagnose on "
+			    "that node",
 			    v->probes[i].key, v->probes[i].cluster);
 	return true;
 }
@@ -141,8 +147,9 @@ static bool nodes_reachable(const struct view *v, struct why *why)
 		    (p && (p->verdict == WAITING || (p->verdict == REFUSED && ready))))
 			continue;
 		return rule_no(why,
-		    "%s has not confirmed an empty data directory and may have data; start "
-		    "etcd-bootstrap there, or terminate that instance",
+		    "node %s has not confirmed an empty data directory and may have data; start "
+		    "etcd-bootstrap on that node, or terminate its instance if it is permanently "
+		    "lost",
 		    f->name);
 	}
 	return true;
@@ -153,11 +160,14 @@ bool rule_restorable(const struct view *v, struct why *why)
 	if (v->restore.problem)
 		return rule_no(why, "%s", v->restore.problem);
 	if (!v->restore.backup.name)
-		return rule_no(why, "no backup is selected; check backup.restore and backup.to");
+		return rule_no(why,
+		    "no backup is selected for an automatic restore; the policy needs "
+		    "backup.restore = \"auto\" and a backup.to store that holds a backup");
 	if (v->found_refused || v->roll_call_waived)
 		return rule_no(why,
-		    "an automatic restore requires every node to confirm that it has no data "
-		    "(the roll call), which is disabled; run etcd-bootstrap restore");
+		    "an automatic restore requires every node to confirm that it has no data, "
+		    "but found = \"refused\" or --override roll-call disables that check; "
+		    "restore manually with etcd-bootstrap restore");
 	return nothing_newer(v, why) && marker_matches(v, why) && members_gone(v, why) &&
 	       no_other_cluster(v, 0, why) && nodes_reachable(v, why);
 }
@@ -170,11 +180,12 @@ bool rule_restore(const struct view *v, const struct plan *p, struct why *why)
 	if (starts_etcd && c->backup.name)
 		return rule_no(why,
 		    "this node agreed to restore backup %s, so etcd must not start empty; the "
-		    "policy must return the action 'restore'",
+		    "policy's decide function must return the action 'restore'",
 		    c->backup.name);
 	if (p->restore && !c->backup.name)
-		return rule_no(
-		    why, "the policy must return the action 'claim' for a backup before 'restore'");
+		return rule_no(why,
+		    "this node has not prepared a backup to restore; the policy's decide "
+		    "function must return the action 'claim' before 'restore'");
 	if (p->action == START)
 		return true;
 	if (p->action == NEW && seen_resumes(v))
@@ -186,8 +197,8 @@ bool rule_restore(const struct view *v, const struct plan *p, struct why *why)
 	if (starts_etcd || !v->founding.given ||
 	    !token_names(v->founding.token, &v->restore.backup))
 		return rule_no(why,
-		    "the planned cluster would not contain backup %s; the policy must return the "
-		    "action 'claim', then 'restore'",
+		    "the planned cluster would not contain backup %s; the policy's decide function "
+		    "must return the action 'claim', then 'restore'",
 		    v->restore.backup.name);
 	return true;
 }

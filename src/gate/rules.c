@@ -23,8 +23,8 @@ bool rule_paused(const struct view *v, const struct plan *p, struct why *why)
 {
 	(void)p;
 	if (v->paused)
-		return rule_no(why, "changes are paused by the pause file in the state directory; "
-				    "run etcd-bootstrap resume");
+		return rule_no(why, "changes are paused on this node by the pause file in the "
+				    "state directory; run etcd-bootstrap resume to allow them");
 	return true;
 }
 
@@ -105,8 +105,9 @@ bool rule_version(const struct view *v, const struct plan *p, struct why *why)
 		    v->u);
 	if (p->action == ADD && p->learner && compare(&theirs, &learners) < 0)
 		return rule_no(why,
-		    "cluster %" PRIx64 " runs version %d.%d, which does not support learners; add "
-		    "a voter, or upgrade the cluster",
+		    "cluster %" PRIx64
+		    " runs version %d.%d, which does not support learners; upgrade it to etcd 3.4 "
+		    "or later, or make the policy's decide function add a voter",
 		    v->u, theirs.major, theirs.minor);
 	if (p->action == START && v->data.unready)
 		return rule_no(why, "%s", v->data.unready);
@@ -127,7 +128,8 @@ bool rule_one_at_a_time(const struct view *v, const struct plan *p, struct why *
 	for (size_t i = 0; v->u && i < v->nprobes; i++)
 		if (v->probes[i].cluster == v->u && !(v->probes[i].sent > v->changed_at))
 			return rule_no(why,
-			    "%s has not been probed since the last membership change; retrying",
+			    "node %s has not been probed since the last membership change, so its "
+			    "member list may be outdated; retrying",
 			    v->probes[i].key);
 	return true;
 }
@@ -138,7 +140,8 @@ bool rule_rivals(const struct view *v, const struct plan *p, struct why *why)
 	if (v->nquorum == 2)
 		return rule_no(why,
 		    "split brain: two clusters have quorum, %" PRIx64 " and %" PRIx64
-		    "; stop the one that should not exist",
+		    "; find out which one the clients write to, then stop the other and keep its "
+		    "data",
 		    v->ids[0], v->ids[1]);
 	for (size_t i = 0; v->nquorum && i < v->nprobes; i++) {
 		const struct probe *q = &v->probes[i];
@@ -147,7 +150,8 @@ bool rule_rivals(const struct view *v, const struct plan *p, struct why *why)
 			return rule_no(why,
 			    "possible split brain: %s belongs to cluster %" PRIx64
 			    ", which has no quorum, while cluster %" PRIx64
-			    " has quorum; stop the etcd that should not exist",
+			    " has quorum; stop etcd in the cluster that the clients do not use, "
+			    "and keep its data",
 			    q->key, q->cluster, v->ids[0]);
 	}
 	return true;

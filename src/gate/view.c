@@ -46,8 +46,10 @@ static const char *text_at(struct reader *r, const char *what)
 	size_t n;
 
 	if (lua_type(r->L, -1) != LUA_TSTRING)
-		luaL_error(
-		    r->L, "facts: %s: string expected, got %s", what, luaL_typename(r->L, -1));
+		luaL_error(r->L,
+		    "internal error: core.gate got an invalid facts field %s: string expected, got "
+		    "%s",
+		    what, luaL_typename(r->L, -1));
 	const char *s = lua_tolstring(r->L, -1, &n);
 	return plain(r, s, n);
 }
@@ -75,8 +77,10 @@ static bool flag(struct reader *r, const char *key)
 	bool b = lua_toboolean(r->L, -1);
 
 	if (type != LUA_TNIL && type != LUA_TBOOLEAN)
-		luaL_error(
-		    r->L, "facts: %s: boolean expected, got %s", key, lua_typename(r->L, type));
+		luaL_error(r->L,
+		    "internal error: core.gate got an invalid facts field %s: boolean expected, "
+		    "got %s",
+		    key, lua_typename(r->L, type));
 	lua_pop(r->L, 1);
 	return b;
 }
@@ -86,8 +90,10 @@ static bool number(struct reader *r, const char *key, double *x)
 	int type = lua_getfield(r->L, -1, key);
 
 	if (type != LUA_TNIL && type != LUA_TNUMBER)
-		luaL_error(
-		    r->L, "facts: %s: number expected, got %s", key, lua_typename(r->L, type));
+		luaL_error(r->L,
+		    "internal error: core.gate got an invalid facts field %s: number expected, got "
+		    "%s",
+		    key, lua_typename(r->L, type));
 	if (type == LUA_TNUMBER)
 		*x = lua_tonumber(r->L, -1);
 	lua_pop(r->L, 1);
@@ -99,7 +105,10 @@ static uint64_t id_of(struct reader *r, const char *s, const char *what)
 	uint64_t n = 0;
 
 	if (s && !view_id(s, &n))
-		luaL_error(r->L, "facts: %s: a decimal id expected, got '%s'", what, s);
+		luaL_error(r->L,
+		    "internal error: core.gate got an invalid facts field %s: a decimal id "
+		    "expected, got '%s'",
+		    what, s);
 	return n;
 }
 
@@ -117,8 +126,10 @@ static bool enter(struct reader *r, const char *key)
 	if (type == LUA_TTABLE)
 		return true;
 	if (type != LUA_TNIL)
-		luaL_error(
-		    r->L, "facts: %s: table expected, got %s", key, lua_typename(r->L, type));
+		luaL_error(r->L,
+		    "internal error: core.gate got an invalid facts field %s: table expected, got "
+		    "%s",
+		    key, lua_typename(r->L, type));
 	lua_pop(r->L, 1);
 	return false;
 }
@@ -126,15 +137,20 @@ static bool enter(struct reader *r, const char *key)
 static void need(struct reader *r, const char *key)
 {
 	if (!enter(r, key))
-		luaL_error(r->L, "facts: %s: table expected, got nil", key);
+		luaL_error(r->L,
+		    "internal error: core.gate got an invalid facts field %s: table expected, got "
+		    "nil",
+		    key);
 }
 
 /* Push element i of the list on top. */
 static void element(struct reader *r, size_t i, const char *what)
 {
 	if (lua_geti(r->L, -1, (lua_Integer)i + 1) != LUA_TTABLE)
-		luaL_error(
-		    r->L, "facts: %s: tables expected, got %s", what, luaL_typename(r->L, -1));
+		luaL_error(r->L,
+		    "internal error: core.gate got an invalid facts field %s: tables expected as "
+		    "entries, got %s",
+		    what, luaL_typename(r->L, -1));
 }
 
 /* Of the list on top. */
@@ -143,7 +159,10 @@ static struct texts listed_texts(struct reader *r, const char *key)
 	struct texts t = { 0 };
 
 	if (!lua_istable(r->L, -1))
-		luaL_error(r->L, "facts: %s: table expected, got %s", key, luaL_typename(r->L, -1));
+		luaL_error(r->L,
+		    "internal error: core.gate got an invalid facts field %s: table expected, got "
+		    "%s",
+		    key, luaL_typename(r->L, -1));
 	t.n = (size_t)luaL_len(r->L, -1);
 	t.at = keep(r, t.n, sizeof *t.at);
 	for (size_t i = 0; i < t.n; i++) {
@@ -311,7 +330,7 @@ static void read_inventory(struct reader *r, struct view *v)
 {
 	const char *why = text(r, "inventory_why");
 
-	v->inventory.why = why ? why : "discovery has not run";
+	v->inventory.why = why ? why : "instance discovery has not run yet";
 	if (!enter(r, "inventory"))
 		return;
 	/* A time that is missing must not make a list fresh or settled. */
@@ -354,7 +373,9 @@ static struct probe *probes(struct reader *r, size_t *count)
 	struct probe *list = keep(r, pairs_in(r), sizeof *list);
 	for (lua_pushnil(r->L); lua_next(r->L, -2); lua_pop(r->L, 1)) {
 		const char *key = key_of(r, "probes");
-		luaL_argcheck(r->L, lua_istable(r->L, -1), 1, "facts: probes: tables expected");
+		luaL_argcheck(r->L, lua_istable(r->L, -1), 1,
+		    "internal error: core.gate got an invalid facts field probes: tables expected "
+		    "as entries");
 		list[(*count)++] = (struct probe){ .key = key,
 			.url = word(r, "peer_url"),
 			.version = text(r, "version"),
@@ -394,6 +415,8 @@ static void read_data(struct reader *r, struct view *v)
 
 	need(r, "data_dir");
 	v->data.state = (enum data)index_of(word(r, "state"), states);
+	const char *path = text(r, "path");
+	v->data.path = path ? path : "etcd.data_dir";
 	v->data.why = word(r, "why");
 	v->data.cluster = id(r, "cluster_id");
 	v->data.member = id(r, "member_id");
@@ -426,8 +449,9 @@ static void read_roll_call(struct reader *r, struct view *v)
 		for (lua_pushnil(r->L); lua_next(r->L, -2); lua_pop(r->L, 1)) {
 			const char *key = key_of(r, "heard");
 			struct heard *h = &v->roll_call.at[v->roll_call.n++];
-			luaL_argcheck(
-			    r->L, lua_istable(r->L, -1), 1, "facts: heard: tables expected");
+			luaL_argcheck(r->L, lua_istable(r->L, -1), 1,
+			    "internal error: core.gate got an invalid facts field heard: tables "
+			    "expected as entries");
 			*h = (struct heard){ .name = key,
 				.empty = answer(r, "empty"),
 				.last = answer(r, "last"),
@@ -450,7 +474,9 @@ static void read_absent(struct reader *r, struct view *v)
 	v->absent = keep(r, v->ndead, sizeof *v->absent);
 	for (lua_pushnil(r->L); lua_next(r->L, -2); lua_pop(r->L, 1)) {
 		struct since *one = &v->absent[v->nabsent];
-		luaL_argcheck(r->L, lua_istable(r->L, -1), 1, "facts: dead_since: tables expected");
+		luaL_argcheck(r->L, lua_istable(r->L, -1), 1,
+		    "internal error: core.gate got an invalid facts field dead_since: tables "
+		    "expected as entries");
 		one->member = id_of(r, key_of(r, "dead_since"), "dead_since");
 		v->nabsent += !flag(r, "word") && number(r, "at", &one->at);
 	}
@@ -558,7 +584,8 @@ void view_read(lua_State *L, struct view *v, int anchor)
 	luaL_checktype(L, 1, LUA_TTABLE);
 	lua_pushvalue(L, 1);
 	if (!number(&r, "now", &v->now) || !number(&r, "clock", &v->clock))
-		luaL_error(L, "facts: now and clock must be numbers");
+		luaL_error(L, "internal error: core.gate got invalid facts: the fields now and "
+			      "clock must be numbers");
 	read_me(&r, v);
 	read_inventory(&r, v);
 	v->probes = probes(&r, &v->nprobes);

@@ -160,6 +160,7 @@ struct view {
 	size_t nprobes;                   /* how many */
 	struct {                          /* this machine's disk */
 		enum data state;          /* what the data directory holds */
+		const char *path;         /* for messages; the policy key if there is no path */
 		const char *why;          /* more about it, for messages */
 		uint64_t cluster, member; /* that the data is of */
 		bool unused;              /* the log holds its founding and nothing else */
