@@ -169,11 +169,12 @@ function claims.aside(permit, place, now, claim)
 	permit:take "aside"
 	local kept = claims.asides(place)
 	if kept >= claims.ASIDES_KEPT then
-		return nil, ("%s already has %d member.aside-* directories; delete those that you no longer need")
-			:format(place.path, kept), "conflict"
+		return nil, ("cannot move the old data aside: %s already has %d member.aside-* directories, which is the limit; "
+			.. "delete those that you no longer need"):format(place.path, kept), "conflict"
 	end
 	if fs.stat(place.database) and fs.locked(place.database) ~= false then
-		return nil, place.path .. " is in use by a running etcd", "conflict"
+		return nil, ("cannot move the old data aside: %s is in use by a running etcd; stop that etcd first")
+			:format(place.path), "conflict"
 	end
 	local mark = ".aside-" .. os.date("!%Y%m%dT%H%M%SZ", math.floor(now))
 	if claim then return begin_anew(place, claim, mark) end

@@ -111,7 +111,7 @@ local function at_one_time(path, look)
 		local now = meta(file)
 		if found and now and now.tx - from.tx <= 1 then return found end
 	end
-	return nil, path .. ": not a readable etcd database"
+	return nil, ("%s is not a readable etcd database: the file is damaged or has another format"):format(path)
 end
 
 -- The index of the last entry that was applied, 0 for none -> integer | nil, message
@@ -203,8 +203,9 @@ function database.disowns(path, members, minor)
 		return names
 	end)
 	if not noted or not noted[1] then return nil end
-	return ("the local database marks %s as removed, so etcd 3.6 would shut them down permanently; stay on etcd 3.5 and "
-		.. "replace these members one at a time first"):format(table.concat(noted, ", "))
+	return ("the local database marks %s as removed, so etcd 3.6 would shut them down permanently, although they are "
+		.. "current members; stay on etcd 3.5 and replace these members one at a time first")
+		:format(table.concat(noted, ", "))
 end
 
 return database

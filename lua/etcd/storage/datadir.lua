@@ -85,7 +85,7 @@ end
 function datadir.parse_claim(text)
 	local claim, why = json.decode(text)
 	if why then return nil, why end
-	local supported, unsupported = format.check(claim, "the claim")
+	local supported, unsupported = format.check(claim, "the record of a pending bootstrap or join")
 	if not supported then return nil, unsupported, true end
 	if type(claim) == "table" then decode_restore(claim) end
 	if not well_formed(claim) then
@@ -93,7 +93,9 @@ function datadir.parse_claim(text)
 	end
 	for _, key in ipairs { "cluster_id", "member_id" } do
 		local id = type(claim[key]) == "string" and etcd.decimal(claim[key])
-		if not id then return nil, key .. " is not a hexadecimal ID" end
+		if not id then
+			return nil, ("the record of a pending bootstrap or join is invalid: %s is not a hexadecimal ID"):format(key)
+		end
 		claim[key] = id
 	end
 	return claim
@@ -238,8 +240,8 @@ end
 local function left_behind(place)
 	local usual = place.path .. "/member/wal"
 	if not place.wal_dir or not wal.segments(fs.list(usual) or {})[1] then return nil end
-	return ("the configured WAL directory %s has no WAL, but %s has one; if that WAL is current, move it, or remove "
-		.. "ETCD_WAL_DIR or --wal-dir"):format(place.wal, usual)
+	return ("the configured WAL directory %s has no WAL, but %s has one; if that WAL is current, move its files to "
+		.. "the configured directory, or remove ETCD_WAL_DIR or --wal-dir"):format(place.wal, usual)
 end
 
 -- Where else an etcd of this machine has kept what clients have written to it, while this directory is empty: where
@@ -266,16 +268,21 @@ end
 local function look(place, dir, last)
 	local stat, why, code = fs.stat(place.path, { follow = true })
 	if not stat and code ~= "missing" then return "unknown", why end
-	if stat and stat.type ~= "directory" then return "damaged", place.path .. " is not a directory" end
+	if stat and stat.type ~= "directory" then
+		return "damaged", ("%s is not a directory, but etcd.data_dir must name one"):format(place.path)
+	end
 	if fs.stat(place.path .. "/proxy") then
-		return "damaged", place.path .. "/proxy exists: this directory belonged to an etcd v2 proxy"
+		return "damaged", ("%s/proxy exists, so the data directory belonged to an etcd v2 proxy and cannot hold a member")
+			:format(place.path)
 	end
 	if fs.stat(place.path .. "/swap.json") then -- see swap.lua
 		return "unknown", "etcd-bootstrap recover has not finished moving the data; if it was interrupted, restart the "
-			.. "service or run it again with --yes"
+			.. "service or run etcd-bootstrap recover --yes again"
 	end
 	local link = dangling(place.snap) or dangling(place.wal)
-	if link then return "unknown", link .. " is a dangling symbolic link: mount its volume, or remove the link" end
+	if link then
+		return "unknown", ("%s is a dangling symbolic link: mount its volume, or remove the link"):format(link)
+	end
 	local names, is_log, database
 	names, is_log = datadir.segments(place)
 	if not names then return "unknown", is_log end
@@ -285,10 +292,13 @@ local function look(place, dir, last)
 	dir.applied = applied(place)
 	if names[1] then return look_at_log(place, dir, names, last) end
 	if is_log then
-		return "damaged", place.wal .. " has .wal files, but none is named like a WAL segment; etcd cannot start on it"
+		return "damaged", ("%s has .wal files, but none is named like a WAL segment (SEQUENCE-INDEX.wal); etcd cannot "
+			.. "start on it"):format(place.wal)
 	end
 	local volume = unmounted(place)
-	if volume then return "unknown", volume .. " is in /etc/fstab and is not mounted" end
+	if volume then
+		return "unknown", ("%s is in /etc/fstab and is not mounted, but may hold etcd's data; mount it"):format(volume)
+	end
 	local elsewhere = left_behind(place)
 	if elsewhere then return "unknown", elsewhere end
 	local written = fs.stat(place.claim)
@@ -318,9 +328,9 @@ function datadir.doubt(place)
 	local last = known and wal.ahead(place.wal, names, place.snap, known)
 	if not last then return nil end
 	return ("the WAL in %s has a snapshot at entry %d, but the database %s is older: etcd 3.7 will not start, and earlier "
-		.. "versions only if the WAL has all missing entries; if etcd fails and the other members have quorum, move the WAL "
-		.. "away so that this node rejoins"):format(
-		place.wal, last, place.database)
+		.. "versions only if the WAL has all missing entries; if etcd fails and the other members have quorum, move "
+		.. "%s/member and any separate WAL directory away so that this node rejoins")
+		:format(place.wal, last, place.database, place.path)
 end
 
 -- The last entry of the log that an etcd 3.MINOR cannot read when it starts on it -> its index | nil
@@ -346,7 +356,7 @@ end
 function datadir.extent(place)
 	local names, why = datadir.segments(place)
 	if not names then return nil, why end
-	if not names[1] then return nil, "there is no WAL" end
+	if not names[1] then return nil, ("there is no WAL in %s"):format(place.wal or "the data directory") end
 	return wal.extent(place.wal, names)
 end
 

@@ -25,7 +25,8 @@ local function execute(argv)
 	argv.timeout = TIMEOUT
 	local result, message = proc.run(argv)
 	if result and result.status == 0 then return true end
-	return nil, message or result and result.stderr:match "[^\n]+" or argv[1] .. " failed"
+	return nil, message or result and result.stderr:match "[^\n]+"
+		or ("the command `%s` failed without an error message"):format(table.concat(argv, " "))
 end
 
 ---Returns whether the data of this cluster is completely staged.

@@ -85,9 +85,11 @@ local function set_aside(path)
 	local to = ("%s.damaged-%d"):format(path, os.time())
 	local fine, why = fs.rename(path, to)
 	if not fine then
-		log.warn(("%s is damaged and cannot be moved aside: %s"):format(path, why))
+		log.warn(("the state file %s is damaged and cannot be moved aside, so etcd-bootstrap continues without its "
+			.. "contents: %s"):format(path, why))
 	else
-		log.warn(("%s was damaged and has been renamed to %s; its contents are not used"):format(path, to))
+		log.warn(("the state file %s was damaged and has been renamed to %s; etcd-bootstrap continues without its "
+			.. "contents, and etcd's data is not affected"):format(path, to))
 	end
 end
 
@@ -101,7 +103,7 @@ local function load(self, name, shape)
 	local path = self.dir .. "/" .. name
 	local text, why, code = fs.read(path)
 	if not text then
-		if code ~= "missing" then log.warn(why) end
+		if code ~= "missing" then log.warn("continuing without an unreadable state file: " .. why) end
 		return shape {}, text_of(shape {})
 	end
 	local t = json.decode(text)
@@ -113,7 +115,8 @@ local function load(self, name, shape)
 	local value = type(t) == "table" and shape(t)
 	if value then return value, text end
 	if self.readonly then
-		log.warn(path .. " is damaged; its contents are not used")
+		log.warn(("the state file %s is damaged; etcd-bootstrap continues without its contents, and etcd's data is not "
+			.. "affected"):format(path))
 	else
 		set_aside(path)
 	end
@@ -125,8 +128,8 @@ local function store(self, name, value)
 	if self.readonly then return true end
 	local held, text = pcall(text_of, value)
 	if not held then
-		return nil, ("cannot write %s/%s: %s"):format(self.dir, name,
-			text), "io"
+		return nil, ("cannot write %s/%s, because its contents cannot be encoded as JSON: %s")
+			:format(self.dir, name, text), "io"
 	end
 	if self.texts[name] == text then return true end
 	local fine, why, code = fs.write(self.dir .. "/" .. name, text, {
@@ -199,18 +202,20 @@ end
 -- Makes the directory and takes the lock.
 local function claim_dir(dir)
 	local fine, why, code = fs.mkdir(dir, { mode = "0700", inherit = true })
-	if code == "denied" then why = why .. "; create it for this user, or set state_dir in the policy" end
+	if code == "denied" then
+		why = ("%s; create the state directory for this user, or set state_dir in the policy"):format(why)
+	end
 	if not fine then return nil, why, code == "conflict" and "io" or code end -- a conflict is the lock's
 	local stat = fs.stat(dir, { follow = true })
 	if stat and stat.mode & 63 ~= 0 then
-		log.warn(("%s is accessible to other users; run chmod 700 %s"):format(dir, dir))
+		log.warn(("the state directory %s is accessible to other users; run chmod 700 %s"):format(dir, dir))
 	end
 	local lock
 	lock, why, code = fs.lock(dir .. "/lock")
 	if lock then return lock end
 	if code == "conflict" then
-		why = ("another run is in progress on this node (it holds %s/lock); wait for it, or stop the service if it is "
-			.. "the supervisor"):format(dir)
+		why = ("another run is in progress on this node: an etcd-bootstrap process holds %s/lock; wait for it to exit, "
+			.. "or if it is etcd-bootstrap supervise, stop the service, which also stops etcd"):format(dir)
 	end
 	return nil, why, code
 end

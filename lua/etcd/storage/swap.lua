@@ -37,7 +37,9 @@ local function read(path)
 	if not supported then return nil, unsupported end
 	local valid = type(record) == "table" and matches(record.time, "^%w+$")
 		and (record.cluster_id == nil or matches(record.cluster_id, "^%x+$"))
-	return valid and record or nil, path .. " is damaged; move the newest member.aside-TIME back if needed, then delete it"
+	return valid and record or nil, ("%s, the record of an interrupted etcd-bootstrap recover, is damaged; if the member "
+		.. "directory or a separate WAL directory is missing, put the newest .aside-TIME copies of both back; then delete "
+		.. "swap.json"):format(path)
 end
 
 ---Undoes an interrupted swap, if there is one. The caller holds the lock of the state directory.
@@ -50,7 +52,8 @@ function swap.repair(place)
 	local list = renames(place, record)
 	for _, step in ipairs(list) do
 		if not fs.stat(step.from) and not fs.stat(step.to) then
-			return nil, ("neither %s nor %s exists; mount its volume"):format(step.from, step.to)
+			return nil, ("an interrupted etcd-bootstrap recover was moving data, but neither %s nor %s exists; mount the "
+				.. "volume that holds these paths"):format(step.from, step.to)
 		end
 	end
 	for i = fs.stat(list[#list].from) and #list or 0, 1, -1 do
@@ -71,9 +74,13 @@ end
 function swap.perform(place, now, cluster_id)
 	local record = { time = os.date("!%Y%m%dT%H%M%SZ", now), cluster_id = cluster_id and etcd.hex(cluster_id) }
 	if select(2, staging.paths(place)) and place.wal:find(place.path .. "/member/", 1, true) == 1 then
-		return nil, ("the WAL directory %s is inside the member directory; move it elsewhere first"):format(place.wal)
+		return nil, ("cannot move the old data aside: the WAL directory %s is inside the member directory; move it out "
+			.. "of %s/member and update ETCD_WAL_DIR or --wal-dir"):format(place.wal, place.path)
 	end
-	if fs.locked(place.database) then return nil, place.path .. " is in use by a running etcd" end
+	if fs.locked(place.database) then
+		return nil, ("cannot move the old data aside: %s is in use by a running etcd; stop that etcd first")
+			:format(place.path)
+	end
 	local ok, message = fs.mkdir(place.path .. "/member", { mode = "0700", inherit = true }) -- only a WAL may be left
 	if ok then ok, message = fs.write(place.path .. FILE, json.encode(record), { mode = "0600", inherit = true }) end
 	for _, step in ipairs(renames(place, record)) do

@@ -89,7 +89,7 @@ function wal.segment(path)
 		local fields = message(record.data)
 		if record.type == METADATA and fields then
 			if math.type(fields[1]) ~= "integer" or math.type(fields[2]) ~= "integer" then
-				return nil, path .. ": the WAL metadata lacks the member ID or cluster ID"
+				return nil, ("the WAL segment %s is damaged: its metadata lacks the member ID or cluster ID"):format(path)
 			end
 			log.member_id, log.cluster_id = unsigned(fields[1]), unsigned(fields[2])
 		elseif record.type == ENTRY then
@@ -101,7 +101,9 @@ function wal.segment(path)
 			table.insert(log.founders, who)
 		end
 	end
-	if not (log.member_id and log.cluster_id) then return nil, path .. ": the WAL segment has no metadata" end
+	if not (log.member_id and log.cluster_id) then
+		return nil, ("%s: the WAL segment has no metadata, so its member and cluster are unknown"):format(path)
+	end
 	return log
 end
 
@@ -246,7 +248,7 @@ local function flaw(dir, names, index)
 		return ("%s: the WAL segment with entry %d is missing; etcd cannot start without it"):format(dir, index + 1)
 	end
 	if not in_order(names, first) then
-		return dir .. ": the WAL segment numbers have a gap; etcd cannot start on this WAL"
+		return ("%s: a .wal file is missing (the WAL segment numbers have a gap); etcd cannot start on this WAL"):format(dir)
 	end
 	local sound = read_from(dir, names, first)
 	if not sound then return nil end
@@ -331,11 +333,11 @@ function wal.unbegun(dir, names)
 	local first = records and records[1]
 	if not records or first and first.type == SUM then return nil end
 	if not first then
-		return path .. " is empty, probably after a power failure: etcd would write to it, then fail to restart after its "
-			.. "next snapshot; while etcd is stopped, move this file out of the WAL directory"
+		return ("%s is empty, probably after a power failure: etcd would write to it, then fail to restart after its "
+			.. "next snapshot; while etcd is stopped, move this file out of the WAL directory"):format(path)
 	end
-	return path .. " has no WAL header, probably after a power failure: etcd will fail to restart after its next "
-		.. "snapshot; replace this member, or back up and restore a single-member cluster"
+	return ("%s has no WAL header, probably after a power failure: etcd will fail to restart after its next "
+		.. "snapshot; replace this member, or back up and restore a single-member cluster"):format(path)
 end
 
 -- How far a log goes, whether etcd runs on it or not -> {term, index, committed} | nil, message
@@ -349,7 +351,7 @@ function wal.extent(dir, names)
 		for _, key in ipairs { "term", "index", "committed" } do found[key] = sound[key] or found[key] end
 		if not sound.why then break end
 	end
-	if not found.index then return nil, "the WAL has no entries" end
+	if not found.index then return nil, ("the WAL in %s has no entries"):format(dir) end
 	return found
 end
 

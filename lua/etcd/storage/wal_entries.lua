@@ -60,7 +60,9 @@ function entries.scan(path, list, applied, limit)
 	local offset = 0
 	while offset < (limit or math.huge) do
 		local record, following = read_record(file, offset)
-		if not record and (limit or following) then return nil, ("%s: invalid record at byte %d"):format(path, offset) end
+		if not record and (limit or following) then
+			return nil, ("the WAL segment %s is damaged: invalid record at byte %d"):format(path, offset)
+		end
 		if not record then break end
 		local fields = nested(record[3])
 		local term, index = integer(fields[2]), integer(fields[record[1] == ENTRY and 3 or 1])
@@ -87,14 +89,18 @@ function entries.after(dir, names, applied)
 	for i = wal.segment_of(names, applied) or 1, #names do table.insert(paths, dir .. "/" .. names[i]) end
 	local valid, message = core.sound(paths)
 	if not valid then return nil, message end
-	if valid.why then return nil, ("%s: record at byte %d %s"):format(paths[valid.segment], valid.offset, valid.why) end
+	if valid.why then
+		return nil, ("the WAL segment %s is damaged: the record at byte %d %s")
+			:format(paths[valid.segment], valid.offset, valid.why)
+	end
 	for i, path in ipairs(paths) do
 		local ok, scan_error = entries.scan(path, list, applied, i == #paths and valid.offset or nil)
 		if not ok then return nil, scan_error end
 	end
 	for i = 1, math.max(#list, (valid.committed or 0) - applied) do
 		if not list[i] or list[i].index ~= applied + i then
-			return nil, ("entry %d is in neither the database nor the WAL in %s"):format(applied + i, dir)
+			return nil, ("this node's data is incomplete: Raft entry %d is in neither the database nor the WAL in %s")
+				:format(applied + i, dir)
 		end
 	end
 	return list
@@ -150,15 +156,18 @@ function entries.append(path, requests, member)
 	local ok
 	for i, entry in ipairs(requests) do
 		local request = request_of(entry)
-		if not request then return nil, ("cannot read entry %d from %s"):format(entry.index, entry.path) end
+		if not request then
+			return nil, ("cannot read entry %d from the WAL segment %s, which has changed or become unreadable; make sure "
+				.. "that etcd is stopped, then run etcd-bootstrap recover again"):format(entry.index, entry.path)
+		end
 		ok, message = write(ENTRY, encode(NORMAL, TERM, index + i, request))
-		if not ok then return nil, ("cannot write %s: %s"):format(path, message) end
+		if not ok then return nil, ("cannot write the recovered WAL %s: %s"):format(path, message) end
 	end
 	index = index + #requests + 1
 	ok, message = write(ENTRY, encode(CONF_CHANGE, TERM, index, encode(0, REMOVE_NODE, member)))
 	if ok then ok, message = write(STATE, encode(TERM, 0, index)) end
 	if ok then ok, message = file:flush() end
-	if not ok then return nil, ("cannot write %s: %s"):format(path, message) end
+	if not ok then return nil, ("cannot write the recovered WAL %s: %s"):format(path, message) end
 	return true
 end
 

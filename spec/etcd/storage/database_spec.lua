@@ -83,7 +83,7 @@ describe("database", function()
 		for _, text in ipairs { "", "x", full "", meta(0, 3, 5), meta(0, -3, 5), meta(0, 3, 5) .. full(header(1, 2, 65535)) } do
 			local index, why = applied(text)
 			assert.is_nil(index)
-			assert.equal(path .. ": not a readable etcd database", why)
+			assert.matches(path .. " is not a readable etcd database", why, 1, true)
 		end
 		for _ = 1, 2000 do
 			local at = 3 * PAGE + math.random(1, 200)

@@ -47,7 +47,7 @@ describe("etcd.storage.swap", function()
 		local place = prepare(true)
 		pcall(crashing_after(4).perform, place, 0, "255")
 		assert(fs.rename(dir:path "disk", dir:path "unmounted"))
-		assert.matches("mount its volume", select(2, swap.repair(place)))
+		assert.matches("neither .*/wal nor .*/wal%.aside.* exists; mount the volume", select(2, swap.repair(place)))
 		assert.equal("new", fs.read(place.database))
 	end)
 
