@@ -19,7 +19,8 @@ local function request(via, endpoint, options)
 	local response, message, code = gateway.request(via, endpoint, options)
 	if not response then return nil, message, code end
 	if response.status == 200 then return response.body end
-	return nil, ("%s: status %d: %s"):format(options.url, response.status, gateway.said(response)), "http"
+	return nil, ("the etcd request to %s failed with HTTP status %d: %s")
+		:format(options.url, response.status, gateway.said(response)), "http"
 end
 
 local function sample(text, name)
@@ -60,10 +61,11 @@ end
 ---@return string?, Code?
 function backend.clear_nospace(via)
 	local active, message, code = gateway.call(via, "/maintenance/alarm", { action = "GET" })
-	if not active then return nil, "cannot list the alarms: " .. message, code end
+	if not active then return nil, "cannot list etcd's alarms: " .. message, code end
 	for _, alarm in ipairs(active.alarms or {}) do
 		if alarm.alarm ~= "NOSPACE" then
-			return nil, ("alarm %s is active; resolve it first"):format(alarm.alarm), "conflict"
+			return nil, ("cannot clear alarm NOSPACE while alarm %s is active, because etcd would then accept writes; find "
+				.. "the affected member with etcdctl alarm list and repair it first"):format(alarm.alarm), "conflict"
 		end
 	end
 	local cleared = false

@@ -25,7 +25,7 @@ local function chain_of(pem)
 		if not one then return nil, why end
 		list[#list + 1] = one
 	end
-	if not list[1] then return nil, "no PEM certificate found" end
+	if not list[1] then return nil, "no PEM certificate found; the file must contain a BEGIN CERTIFICATE block" end
 	return list
 end
 
@@ -41,14 +41,17 @@ local function decisive(list, authorities)
 end
 
 -- What to report about a certificate's validity -> level, text | nothing
-local function judge(one, now)
+local function judge(one, now, name, path)
 	if one.not_after <= now then
-		return "error", ("expired on %s: renew it"):format(day(one.not_after))
+		return "error", ("%s: the certificate in %s (%s) expired on %s: renew it")
+			:format(name, path, one.subject, day(one.not_after))
 	elseif one.not_before > now then
-		return "error", ("is not valid before %s: check the system clock"):format(day(one.not_before))
+		return "error", ("%s: the certificate in %s (%s) is not valid before %s: check the system clock")
+			:format(name, path, one.subject, day(one.not_before))
 	elseif one.not_after - now < SOON then
 		local days = (one.not_after - now) // DAY
-		return "warn", ("expires on %s, in %d day%s: renew it"):format(day(one.not_after), days, days == 1 and "" or "s")
+		return "warn", ("%s: the certificate in %s (%s) expires on %s, in %d day%s: renew it")
+			:format(name, path, one.subject, day(one.not_after), days, days == 1 and "" or "s")
 	end
 end
 
@@ -57,7 +60,8 @@ local function read(found, key, path)
 	-- etcd reads these files itself. Go's PEM decoder skips a block that does not start at the beginning of a line.
 	local for_etcd = key:find "^etcd%.tls%." and not key:find "probe_"
 	if text and for_etcd and textfile.has_bom(text) and not text:find "^\xEF\xBB\xBF[^-]" then
-		text, why = nil, path .. " starts with a byte order mark (BOM), which etcd cannot read; save it as plain ASCII"
+		text, why = nil, ("%s starts with a byte order mark (BOM), which etcd cannot read; save it as plain ASCII")
+			:format(path)
 	end
 	if not text then table.insert(found, { level = "error", broken = true, text = ("%s: %s"):format(key, why) }) end
 	return text
@@ -74,11 +78,8 @@ local function look_at(found, set, key, now)
 		return
 	end
 	local one = decisive(list, key:find "%f[%a]ca%f[%A]" ~= nil)
-	local level, text = judge(one, now)
-	if level then
-		text = ("%s: the certificate in %s (%s) %s"):format(name, path, one.subject, text)
-		table.insert(found, { level = level, text = text })
-	end
+	local level, text = judge(one, now, name, path)
+	if level then table.insert(found, { level = level, text = text }) end
 	return pem
 end
 
@@ -89,7 +90,8 @@ local function look_at_key(found, set, key, cert)
 	if not pem or not cert then return end
 	local same, why = crypto.matches(cert, pem)
 	if not same then
-		why = why or "the private key does not match " .. set.tls[key:gsub("key$", "cert")]
+		why = why or ("the private key does not match %s; install the key that this certificate was issued for")
+			:format(set.tls[key:gsub("key$", "cert")])
 		table.insert(found, { level = "error", broken = true, text = ("%s: %s: %s"):format(name, path, why) })
 	end
 end

@@ -53,7 +53,9 @@ function gateway.request(via, endpoint, o)
 	end
 	local ok
 	ok, why, code = login.renew(via.login, { endpoint }, via.api)
-	if not ok then return nil, ("%s: %s; %s"):format(o.url, gateway.said(response), why), code end
+	if not ok then
+		return nil, ("etcd rejected the request to %s: %s; %s"):format(o.url, gateway.said(response), why), code
+	end
 	return send(via, o)
 end
 
@@ -63,7 +65,7 @@ end
 ---@param body table
 ---@return table|nil answer, string?, Code?
 function gateway.call(via, path, body)
-	local why, code = "no cluster member is reachable", "quorum"
+	local why, code = "no cluster member is reachable; run etcd-bootstrap status to see the state of each member", "quorum"
 	for _, endpoint in ipairs(via.endpoints) do
 		local url = endpoint .. via.api .. path
 		local response
@@ -72,7 +74,8 @@ function gateway.call(via, path, body)
 		if type(answer) == "table" then return answer end
 		if response then
 			local denied = response.status == 401 or response.status == 403
-			return nil, ("%s: status %d: %s"):format(url, response.status, gateway.said(response)), denied and "auth" or "http"
+			return nil, ("the etcd request to %s failed with HTTP status %d: %s")
+				:format(url, response.status, gateway.said(response)), denied and "auth" or "http"
 		elseif code ~= "refused" then
 			return nil, why, code
 		end

@@ -30,14 +30,24 @@ function wire.messages(read)
 	return function()
 		local bytes, message, code = take(PREFIX)
 		if not bytes or bytes == "" then return nil, message, code end
-		if #bytes < PREFIX then return nil, "truncated gRPC message", "parse" end
+		if #bytes < PREFIX then
+			return nil, ("etcd's response is truncated: it ended after %d of the %d bytes of a gRPC message header")
+				:format(#bytes, PREFIX), "parse"
+		end
 		local flag, length = string.unpack(">BI4", bytes)
-		if flag ~= 0 then return nil, "compressed gRPC messages are not supported", "parse" end
+		if flag ~= 0 then
+			return nil, "etcd's response is compressed, and compressed gRPC messages are not supported; disable "
+				.. "compression in any proxy in front of etcd", "parse"
+		end
 		if length > MAX_MESSAGE then
-			return nil, ("gRPC message of %d bytes exceeds the limit of %d"):format(length, MAX_MESSAGE), "parse"
+			return nil, ("etcd's response is probably corrupted: a gRPC message of %d bytes exceeds the limit of %d bytes")
+				:format(length, MAX_MESSAGE), "parse"
 		end
 		bytes, message, code = take(length)
-		if bytes and #bytes < length then return nil, "truncated gRPC message", "parse" end
+		if bytes and #bytes < length then
+			return nil, ("etcd's response is truncated: it ended after %d of the %d bytes of a gRPC message")
+				:format(#bytes, length), "parse"
+		end
 		return bytes, message, code
 	end
 end
@@ -71,7 +81,9 @@ function wire.bytes_field(message, number)
 		local tag, start = varint(message, position)
 		local size
 		if tag then size, start = locate_value(message, start, tag & 7) end
-		if not size or size < 0 or size > #message - start + 1 then return nil, "malformed protobuf message", "parse" end
+		if not size or size < 0 or size > #message - start + 1 then
+			return nil, "etcd's response is corrupted: it contains a malformed protobuf message", "parse"
+		end
 		position = start + size
 		if tag == number << 3 | BYTES then found = message:sub(start, position - 1) end
 	end

@@ -34,7 +34,10 @@ local function password(l)
 	local text, why, code = textfile.read(l.file, PASSWORD_MOST)
 	if not text then return nil, "etcd.password_file: " .. why, code end
 	text = text:gsub("[\r\n]+$", "")
-	if text == "" then return nil, ("etcd.password_file: %s is empty"):format(l.file), "parse" end
+	if text == "" then
+		return nil, ("etcd.password_file: %s is empty; write the password of etcd user %s into it"):format(l.file, l.user),
+			"parse"
+	end
 	log.secret(text)
 	return text
 end
@@ -56,7 +59,10 @@ local function conclude(l, url, response)
 	local text = text_of(response)
 	if response.status == 200 then
 		local token = token_of(response)
-		if not token then return nil, ("%s: the authentication response has no token"):format(url), "parse" end
+		if not token then
+			return nil, ("etcd login as %s on %s failed: the authentication response has no token; check that etcd, not "
+				.. "another server, listens at that URL"):format(l.user, url), "parse"
+		end
 		log.secret(token)
 		l.token = token
 		return true
@@ -65,7 +71,8 @@ local function conclude(l, url, response)
 		return true
 	end
 	local refused = text:find("authentication failed", 1, true) or response.status == 401 or response.status == 403
-	local why = ("etcd login as %s on %s: status %d: %s"):format(l.user, url, response.status, text)
+	local why = ("etcd login as %s on %s failed with HTTP status %d: %s"):format(l.user, url, response.status, text)
+	if refused then why = ("%s; check etcd.user in the policy and the password in %s"):format(why, l.file) end
 	return nil, why, refused and "auth" or "http"
 end
 
@@ -81,20 +88,24 @@ end
 local function warn_of_clear_text(l)
 	if l.scheme == "https" or l.warned then return end
 	l.warned = true
-	log.warn(("the password of etcd user %s is sent in clear text because etcd.scheme is http"):format(l.user))
+	log.warn(("the password of etcd user %s is sent in clear text because etcd.scheme is http; set it to "
+		.. "https and configure etcd.tls"):format(l.user))
 end
 
 -- (waits) Log in at the first of these client URLs that says yes or no; l.token is the token then, nil where
 -- etcd wants none after all.  A password that was refused is left alone for a minute, unless it is another.
 ---@return true|nil, string?, Code?
 function login.renew(l, endpoints, api)
-	if not l.user then return nil, "set etcd.user and etcd.password_file", "auth" end
+	if not l.user then
+		return nil, "etcd requires a login, so set etcd.user and etcd.password_file in the policy", "auth"
+	end
 	local secret, why, code = password(l)
 	if not secret then return nil, why, code end
 	if secret == l.refused and task.now() < l.again then return nil, l.why, "auth" end
 	warn_of_clear_text(l)
 	local ok
-	why, code = "cannot authenticate: no cluster member is reachable over " .. l.scheme, "auth"
+	why, code = ("cannot authenticate to etcd: no cluster member is reachable over %s; set etcd.scheme to the scheme of "
+		.. "the members' client URLs"):format(l.scheme), "auth"
 	for _, endpoint in ipairs(endpoints) do
 		if endpoint:sub(1, #l.scheme + 1) == l.scheme .. ":" then
 			ok, why, code = ask(l, endpoint .. (api or "/v3") .. "/auth/authenticate", secret)

@@ -39,11 +39,13 @@ local FIELDS = {
 
 -- Why a value is not a Marker; nil where it is one.
 local function not_a_marker(value)
-	if type(value) ~= "table" then return "a JSON object expected" end
+	if type(value) ~= "table" then return "the bootstrap marker must be a JSON object" end
 	local supported, why = format.check(value, "the bootstrap marker")
 	if not supported then return why end
 	for key, holds in pairs(FIELDS) do
-		if not holds(value[key]) then return key .. " is missing or invalid" end
+		if not holds(value[key]) then
+			return ("the bootstrap marker's field %s is missing or invalid"):format(key)
+		end
 	end
 end
 

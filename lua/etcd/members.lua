@@ -108,7 +108,8 @@ local function refusal(action, url, response)
 	local meaning = members.meaning(action, text)
 	if meaning == "done" then return true end
 	local code = (response.status == 401 or response.status == 403) and "auth" or CODE[meaning] or "http"
-	return nil, ("%s on %s: status %d: %s"):format(action, url, response.status, text), code, meaning == "here"
+	return nil, ("etcd rejected the member %s request to %s with HTTP status %d: %s")
+		:format(action, url, response.status, text), code, meaning == "here"
 end
 
 -- The id of the member that was just added.
@@ -129,7 +130,8 @@ function members.transfer(via, endpoint, member_id)
 	local response, why, code = request_change(via, endpoint, url, "POST", json.encode { targetID = member_id })
 	if not response then return nil, why, code end
 	if response.status == 200 then return true end
-	return nil, ("%s: status %d: %s"):format(url, response.status, gateway.said(response)), "http"
+	return nil, ("the etcd request to %s failed with HTTP status %d: %s")
+		:format(url, response.status, gateway.said(response)), "http"
 end
 
 -- (waits) Make the change that the permit holds.
@@ -143,10 +145,11 @@ function members.change(permit, action, via)
 	local method, path, body
 	if request then method, path, body = request(allowed) end
 	if not method then
-		local what = allowed.learner and " a learner" or ""
-		return nil, ("this etcd supports only the API %s and cannot %s%s"):format(via.api, action, what), "usage"
+		return nil, ("this etcd supports only the API %s and cannot %s a learner; learners need etcd 3.4 or later with "
+			.. "the gRPC gateway enabled"):format(via.api, action), "usage"
 	end
-	local why, code = "no cluster member is available for membership changes", "quorum"
+	local why, code = "no cluster member is available for membership changes; run etcd-bootstrap status to see the state "
+		.. "of each member", "quorum"
 	for _, endpoint in ipairs(via.endpoints) do
 		local url = endpoint .. via.api .. path
 		local response

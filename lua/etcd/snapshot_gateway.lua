@@ -24,7 +24,9 @@ end
 
 local function decode(line)
 	local object = json.decode(line)
-	if type(object) ~= "table" then return nil, "the response has a line that is not JSON", "parse" end
+	if type(object) ~= "table" then
+		return nil, "the snapshot stream from etcd's JSON gateway is truncated or corrupted: a line is not JSON", "parse"
+	end
 	local result = object.result
 	if type(result) == "table" then return crypto.unbase64(type(result.blob) == "string" and result.blob or "") end
 	return nil, error_text { body = json.encode(type(object.error) == "table" and object.error or object) }, "http"
@@ -36,7 +38,8 @@ local function read_error(stream, text, status)
 		more = stream:read()
 		text = text .. (more or "")
 	end
-	return nil, ("status %d: %s"):format(status, error_text { body = text }), "http"
+	return nil, ("etcd's JSON gateway responded with HTTP status %d: %s")
+		:format(status, error_text { body = text }), "http"
 end
 
 ---Returns a reader of the snapshot's bytes.

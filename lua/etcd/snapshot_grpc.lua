@@ -34,11 +34,14 @@ end
 local function check_status(headers)
 	local status = headers["grpc-status"]
 	if status == "0" then return nil end
-	if not status then return nil, "the response ended without a grpc-status trailer", "http" end
-	local text = (headers["grpc-message"] or "no message"):gsub("%%(%x%x)", function(hex)
+	if not status then
+		return nil, "the snapshot may be truncated: etcd's response ended without a grpc-status trailer", "http"
+	end
+	local text = (headers["grpc-message"] or "etcd gave no reason"):gsub("%%(%x%x)", function(hex)
 		return string.char(tonumber(hex, 16))
 	end)
-	return nil, ("gRPC status %s: %s"):format(status, text:gsub("%c", " "):sub(1, 200)), CODES[status] or "http"
+	return nil, ("etcd ended the snapshot request with gRPC status %s: %s")
+		:format(status, text:gsub("%c", " "):sub(1, 200)), CODES[status] or "http"
 end
 
 ---Returns a reader of the snapshot's bytes.
@@ -50,7 +53,10 @@ function grpc.reader(stream)
 		local bytes, status, code = stream:read()
 		if not bytes then return nil, tostring(status), code end
 		responded = responded or grpc.responded(stream)
-		if not responded then return nil, ("the response is not gRPC (HTTP status %d)"):format(status), "http" end
+		if not responded then
+			return nil, ("the response is not gRPC (HTTP status %d); a proxy in front of etcd may not forward gRPC")
+				:format(status), "http"
+		end
 		if bytes ~= "" then return bytes end
 		return check_status(stream:headers())
 	end)

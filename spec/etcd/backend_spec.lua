@@ -18,7 +18,9 @@ describe("etcd.backend", function()
 	it("clears nothing while CORRUPT is active; resolve it first", function()
 		local etcd = testing.http { ["POST " .. URL .. "/v3/maintenance/alarm"] =
 			'{"alarms":[{"memberID":"1","alarm":"NOSPACE"},{"memberID":"2","alarm":"CORRUPT"}]}' }
-		assert.same({ nil, "alarm CORRUPT is active; resolve it first", "conflict" }, { backend.clear_nospace(VIA) })
+		local cleared, why, code = backend.clear_nospace(VIA)
+		assert.same({ nil, "conflict" }, { cleared, code })
+		assert.matches("NOSPACE while alarm CORRUPT is active.*etcdctl alarm list", why)
 		assert.equal(1, #etcd.calls)
 	end)
 end)

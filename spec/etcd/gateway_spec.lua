@@ -53,7 +53,8 @@ describe("gateway.request", function()
 
 	it("says what was refused, and why no login helps", function()
 		local _, response, why, code = request({ { BARE } }, { nil, "wrong password", "auth" })
-		assert.same({ nil, "http://a/x: etcdserver: invalid auth token; wrong password", "auth" }, { response, why, code })
+		assert.same({ nil, "auth" }, { response, code })
+		assert.matches("http://a/x: etcdserver: invalid auth token; wrong password$", why)
 	end)
 end)
 
@@ -75,7 +76,8 @@ describe("gateway.call", function()
 	it("tells who is not allowed from what does not work", function()
 		for status, expected in pairs { [401] = "auth", [403] = "auth", [400] = "http", [500] = "http", [200] = "http" } do
 			local _, none, why, code = call { { status = status, body = "no" } }
-			assert.same({ nil, ("http://a/v3/kv/range: status %d: no"):format(status), expected }, { none, why, code })
+			assert.same({ nil, expected }, { none, code })
+			assert.matches(("http://a/v3/kv/range .*status %d: no$"):format(status), why)
 		end
 		local _, none = call { { status = 500, body = "{}" } }
 		assert.is_nil(none)

@@ -18,7 +18,8 @@ describe("the gRPC parser", function()
 
 	it("refuses truncated, compressed and oversized messages", function()
 		for body, expected in pairs {
-			["\0\0"] = "truncated", ["\0\0\0\0\2a"] = "truncated", ["\1\0\0\0\1a"] = "compressed", ["\0\0\x40\0\1"] = "limit",
+			["\0\0"] = "truncated: it ended after 2 of the 5", ["\0\0\0\0\2a"] = "truncated: it ended after 1 of the 2",
+			["\1\0\0\0\1a"] = "compressed", ["\0\0\x40\0\1"] = "limit",
 		} do
 			local bytes, message, code = messages(body)()
 			assert.same({ nil, "parse" }, { bytes, code })

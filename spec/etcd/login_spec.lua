@@ -58,8 +58,8 @@ describe("login", function()
 		for _ = 1, 3 do
 			local ok, why, code = login.renew(l, { "https://a:1", "https://b:1" })
 			assert.same({ nil, "auth" }, { ok, code })
-			assert.equal("etcd login as root on https://a:1/v3/auth/authenticate: status 400: "
-				.. "etcdserver: authentication failed, invalid user ID or password", why)
+			assert.matches("login as root on https://a:1/v3/auth/authenticate .*status 400: "
+				.. "etcdserver: authentication failed, invalid user ID or password; .*the password in /.*/password$", why)
 		end
 		assert.equal(1, #asked)
 		here:write("password", "another one")
@@ -96,14 +96,15 @@ describe("login", function()
 	it("sends no password over http where the policy says https, and warns where it says http", function()
 		local ok, why, code = login.renew(new(), { "http://a:1", "httpsx://a:1" })
 		assert.same({ nil, "auth", 0 }, { ok, code, #asked })
-		assert.equal("cannot authenticate: no cluster member is reachable over https", why)
+		assert.matches("^cannot authenticate.*no cluster member is reachable over https; set etcd%.scheme", why)
 		local l = new(nil, "http")
 		answers = { TOKEN, TOKEN }
 		local said = scratch.logged(function()
 			assert(login.renew(l, { "http://a:1" }))
 			assert(login.renew(l, { "http://a:1" }))
 		end)
-		assert.same({ "warn: the password of etcd user root is sent in clear text because etcd.scheme is http" }, said)
+		assert.same({ "warn: the password of etcd user root is sent in clear text because etcd.scheme is http; "
+			.. "set it to https and configure etcd.tls" }, said)
 	end)
 
 	local bad = {
@@ -125,7 +126,7 @@ describe("login", function()
 
 	it("says what to set, and which file it cannot use", function()
 		local _, why = login.renew(login.new({ scheme = "http" }), { "http://a:1" })
-		assert.equal("set etcd.user and etcd.password_file", why)
+		assert.matches("set etcd.user and etcd.password_file", why, 1, true)
 		_, why = login.renew(login.new({ scheme = "http", user = "root", password_file = here:path "none" }), { "http://a:1" })
 		assert.matches("^etcd.password_file: cannot read .*none", why)
 		_, why = login.renew(new "\n", { "https://a:1" })
@@ -163,7 +164,7 @@ describe("login", function()
 			answers = { EMPTY }
 			local ok, why, code = change(login.new { scheme = "https" })
 			assert.same({ nil, "auth", 1 }, { ok, code, #asked })
-			assert.truthy(why:find("etcdserver: user name is empty; set etcd.user and etcd.password_file", 1, true), why)
+			assert.truthy(why:find "etcdserver: user name is empty; .*set etcd%.user and etcd%.password_file", why)
 		end)
 	end)
 end)

@@ -74,7 +74,9 @@ describe("members.transfer", function()
 		assert.is_true(transfer { status = 200 })
 		assert.same({ "http://a", "POST", "http://a/v3/maintenance/transfer-leadership", { targetID = "255" } }, sent)
 		assert.same({ nil, "silence", "timeout" }, { transfer(nil, "silence", "timeout") })
-		assert.same({ nil, "http://a/v3/maintenance/transfer-leadership: status 400: no", "http" }, { transfer { status = 400 } })
+		local moved, message, kind = transfer { status = 400 }
+		assert.same({ nil, "http" }, { moved, kind })
+		assert.matches("http://a/v3/maintenance/transfer%-leadership .*status 400: no$", message)
 	end)
 end)
 
