@@ -12,8 +12,11 @@ return plan.policy("standby", { gateway = listen_address }, function(settings)
 		local failure = plan.split_brain(f)
 		if failure then return failure end
 		if not f.cluster then
-			local cause = f.inventory and "" or "; discovery failed: " .. (f.inventory_why or "no reason given")
-			return plan.wait("no cluster with quorum found" .. cause, { waiting_for = plan.waiting_for(f) })
+			local reason = "cannot configure this standby node yet: no cluster with quorum found"
+			if not f.inventory then
+				reason = ("%s; discovery failed: %s"):format(reason, f.inventory_why or "the provider gave no reason")
+			end
+			return plan.wait(reason, { waiting_for = plan.waiting_for(f) })
 		end
 		local argv = settings.gateway and { "etcd", "gateway", "start", "--listen-addr=" .. settings.gateway,
 			"--endpoints=" .. table.concat(f.cluster.endpoints, ",") } or nil

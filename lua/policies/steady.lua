@@ -12,7 +12,8 @@ local function rules_of(file)
 	local loaded, module = pcall(require, name)
 	return setmetatable({}, { __index = function(_, key)
 		return loaded and module[key] or function(f, settings)
-			local rule = require(name)[key] or error(("%s does not define the function %s"):format(name, key), 0)
+			local rule = require(name)[key] or error(("the edited script %s does not define the function %s; add the "
+				.. "function, or delete the script to use the built-in one"):format(name, key), 0)
 			return rule(f, settings)
 		end
 	end })
@@ -37,35 +38,36 @@ end
 
 -- Row number, rule, and the condition that `plan --explain` prints.
 local RULES = {
-	{ 13, on_coordinator(promotion.promote), "this node coordinates maintenance, and a learner responds" },
-	{ 14, on_coordinator(eviction.evict), "this node coordinates maintenance, and a member's instance is dead" },
-	{ 21, on_resize(resize.retire), "keep.resize is set, and this supervised member's instance is leaving" },
+	{ 13, on_coordinator(promotion.promote), "this node runs the cluster's maintenance, and a learner responds" },
+	{ 14, on_coordinator(eviction.evict),
+		"this node runs the cluster's maintenance, and a member's instance is terminated or no longer listed" },
+	{ 21, on_resize(resize.retire), "keep.resize is set, and the provider is taking this instance out of service" },
 
 	{ 0, data.running, "etcd is already running on this node" },
-	{ 0, data.locked, "another process has locked the database" },
+	{ 0, data.locked, "another process has locked etcd's database file" },
 	{ 1, data.damaged, "the data directory is damaged" },
-	{ 2, data.listed, "the data belongs to a current member" },
-	{ 3, data.removed, "the data belongs to a removed member" },
-	{ 4, data.other_cluster, "the data belongs to another cluster" },
-	{ 5, data.abandoned, "the data is from a bootstrap that cannot finish" },
+	{ 2, data.listed, "the data directory belongs to a current member" },
+	{ 3, data.removed, "the data directory belongs to a removed member" },
+	{ 4, data.other_cluster, "the data directory belongs to another cluster" },
+	{ 5, data.abandoned, "the data directory is from a bootstrap that cannot finish" },
 	{ 6, data.intact, "the data directory holds member data" },
 	{ 6, data.unreadable, "the data directory cannot be read" },
 
 	-- From here on the data directory is empty, or hidden by etcd.data_dir = false.
 	{ 7, plan.split_brain, "two clusters have quorum" },
-	{ 8, join.leaving, "this instance is leaving" },
-	{ 9, restore.resume, "this node's restore has begun on another node" },
-	{ 9, bootstrap.resume, "this node's bootstrap has begun on another node" },
-	{ 10, join.added, "this node was added and has not started yet" },
+	{ 8, join.leaving, "the provider is taking this instance out of service" },
+	{ 9, restore.resume, "another node has already restored the backup that this node prepared to restore" },
+	{ 9, bootstrap.resume, "another node has already started the cluster that this node prepared to bootstrap" },
+	{ 10, join.added, "this node was added as a member, and its etcd has not started yet" },
 	{ 11, join.missing_vote, "a cluster without quorum needs this newly added voter" },
 	{ 11, join.hidden_vote, "a cluster without quorum lists this node, and etcd.data_dir is false" },
 	{ 12, join.replace_self, "the cluster has an old member entry for this node" },
-	{ 13, promotion.promote, "a learner responds" },
-	{ 14, eviction.evict, "a member's instance is dead" },
+	{ 13, promotion.promote, "a learner is running and may be ready for promotion" },
+	{ 14, eviction.evict, "a member's instance is terminated or no longer listed by the provider" },
 	{ 15, join.add, "there is a cluster with quorum to join" },
 
 	-- No cluster has quorum.
-	{ 16, bootstrap.only_learners, "only learners respond" },
+	{ 16, bootstrap.only_learners, "a learner responds, but no voting member does" },
 	{ 17, bootstrap.no_quorum, "there is a cluster without quorum" },
 	{ 18, bootstrap.probe_errors, "a probe failed with a TLS, authentication or HTTP error" },
 	{ 19, bootstrap.data_elsewhere, "etcd data exists outside etcd.data_dir" },

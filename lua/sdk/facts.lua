@@ -176,7 +176,8 @@ local STAGES <const> = { empty = rollcall.all_empty, ready = rollcall.all_ready,
 ---@param stage "empty"|"ready"|"released"  released: the node no longer relies on this node's outdated claim
 ---@return WaitingFor[]
 function facts.roll_call(f, stage)
-	local check = STAGES[stage] or error('facts.roll_call: the stage must be "empty", "ready" or "released"', 2)
+	local check = STAGES[stage]
+		or error(('facts.roll_call: the stage must be "empty", "ready" or "released", got %s'):format(tostring(stage)), 2)
 	return (select(2, check(f)))
 end
 

@@ -48,12 +48,12 @@ local cases = {
 		"mount the right volume, or move /data/member away" },
 	{ "the data of a cluster that was lost, and restored without this machine", with(beside "abc", { journal = { clusters = { "255" } },
 		data_dir = data("member", { cluster_id = "255", member_id = "1" }) }), "stop etcd on this node, move /data/member away and restart" },
-	{ "data that cannot be read", with(build.facts("d", "abcd"), { data_dir = data "unknown" }), "owner, permissions and mount" },
+	{ "data that cannot be read", with(build.facts("d", "abcd"), { data_dir = data "unknown" }), "owner, permissions and mount of the data directory /data" },
 	{ "a marker that names the cluster from whose snapshot this one was restored", with(beside "abc", { marker = { cluster_id = "255",
 		confirmed = true } }), "was restored, remove the bootstrap marker; otherwise find out" },
 	{ "two clusters", rivals(), "stop the other one and keep its data" },
 	{ "a machine that is leaving", with(build.facts("d", "abc"), { inventory = build.inventory("d", "abcd", { d = "leaving" }) }),
-		"unless the provider is wrong about this instance" },
+		"otherwise correct its state, group or tags at the provider" },
 	{ "a slot of mine, and too few voters to confirm it", with(beside("abd", nil, "bd"), { desired = 3 }),
 		"bring back the unreachable voters" },
 	{ "a voter that is silent", with(beside("abc", nil, "b"), { desired = 4 }), "repair or terminate i-b" },
@@ -61,13 +61,14 @@ local cases = {
 	{ "a learner before me", with(beside("abc", { c = { learner = true } }), { desired = 4 }),
 		"run etcd-bootstrap finish on the node of c (67)" },
 	{ "a member that never started", with(beside("abc", { c = { name = "", started = false } }, "c"), { desired = 4 }),
-		"check why an unnamed member at http://127.0.7.3:2380 (67) does not start" },
+		"check why an unnamed member at http://127.0.7.3:2380 (67) does not start, or remove it with etcdctl member remove 67" },
 	{ "enough members", beside "abc", "raise the desired size" },
-	{ "a learner alone", with(build.facts("d", "abcd"), { probes = { a = build.etcd("a", "learner") } }), "start etcd on the voters of that cluster" },
+	{ "a learner alone", with(build.facts("d", "abcd"), { probes = { a = build.etcd("a", "learner") } }), "start etcd on the voters of cluster 7ce66c50e2840001" },
 	{ "a cluster that may be electing a leader", without_quorum { electing = true }, "retry in a few seconds" },
 	{ "a cluster that wants a login", with(build.facts("d", "abcd"), { probes = { a = build.probe("a", "unknown", { code = "auth",
 		why = "login needed" }) } }), "credentials and ports used to reach a" },
-	{ "a marker that cannot be read", with(build.facts("d", "abcd"), { marker_unknown = "denied" }), "can read the location in the policy's marker setting" },
+	{ "a marker that cannot be read", with(build.facts("d", "abcd"), { marker_unknown = "denied" }),
+		"can read the bootstrap marker, at the location in the policy's marker setting" },
 	{ "a cluster that was founded before", with(build.facts("d", "abcd"), { marker = { cluster_id = "255", confirmed = true,
 		list = build.founders "x" } }), "to discard that cluster, remove the marker" },
 	{ "a claim for a list with a machine that may be gone", with(build.facts("a", "abc"), {
@@ -77,7 +78,7 @@ local cases = {
 	}), "if x will never run again, remove claim.json" },
 	{ "founders that do not answer", build.facts("a", "abc"), "with the same instance list, on b, c" },
 	{ "founders that refuse connections", with(build.facts("a", "abc"), { probes = { b = build.probe("b", "refused") } }),
-		"on b, c; if etcd already runs there, check the policy's ports" },
+		"on b, c; if etcd already runs on those nodes, check etcd.client_port and etcd.peer_port" },
 	{ "a bootstrap after a previous cluster", with(build.facts("a", "abc"), { previous_cluster = { evidence = "e", advice = "restore" } }),
 		"start any member that still has its data; restore" },
 }
@@ -95,6 +96,7 @@ describe("the decision table advises", function()
 		f.desired = nil
 		assert.truthy(steady.decide(f).advice:find("set size in the policy", 1, true))
 		f.inventory, f.inventory_why = nil, "this machine is not in the list"
-		assert.equal("the desired cluster size is unknown: this machine is not in the list", steady.decide(f).reason)
+		assert.equal("cannot join cluster 7ce66c50e2840001: the desired cluster size is unknown: this machine is not in the list",
+			steady.decide(f).reason)
 	end)
 end)

@@ -241,7 +241,8 @@ local TABLE = {
 		inventory = inventory({ "live", "live", "live" }, { gone = "unknown", forgotten = { "old" } }),
 		see = { "refused", "quorum", "quorum" } }, "remove", { member = "1", own = true } },
 	{ "12", "a member that answers elsewhere has my name", { members = { member(2, { name = "a" }), member(3) },
-		see = { "refused", "quorum", "quorum" } }, "wait", { reason = "a (2) is running on another node, at " .. url(2) .. ", under this node's name" } },
+		see = { "refused", "quorum", "quorum" } }, "wait", { reason = "cannot join: member a (2) is running on another node, at " .. url(2)
+			.. ", under this node's name; set etcd.name so that each node has a unique name" } },
 	{ "12", "a live machine's member at my address", { members = { member(1, { name = "c" }), member(2) },
 		see = { "refused", "quorum" }, inventory = inventory { "live", "live", "live" } }, "wait" },
 	{ "12", "a member at my address whose machine is not listed, while another machine is nobody else's", {
@@ -261,7 +262,7 @@ local TABLE = {
 		members = { member(2), member(3), member(4, { learner = true, name = "old", peer_urls = { "http://d.test:2380" } }) },
 		inventory = inventory({ "live", "live", "live" }, { resolved = { ["d.test"] = { "127.0.7.1", "127.0.7.2" } } }),
 		see = { "refused", "quorum", "quorum" } }, "wait",
-		{ reason = "old (4) was added to cluster 64 and has not been promoted yet; members join one at a time" } },
+		{ reason = "old (4) was added to cluster 64 and has not been promoted yet; members join one at a time, so this node waits" } },
 	{ "13", "a learner answers", { members = { member(2), member(3), member(4, { learner = true }) },
 		see = { [2] = "quorum", [3] = "quorum", [4] = "learner" }, desired = 4 }, "promote", { member = "4" } },
 	{ "14", "a dead and silent member, grace over", { members = { member(2), member(3), member(4) },
@@ -277,8 +278,8 @@ local TABLE = {
 	{ "14", "gone, while a silent machine is nobody else's", { members = { member(2), member(3), member(4) },
 		inventory = inventory { "live", "live", "live", false, "live" }, see = { [2] = "quorum", [3] = "quorum", [5] = "refused" },
 		journal = dead(false) },
-		"wait", { reason = "d (4) is unreachable and its instance is no longer listed, but it is not removed because "
-			.. "an unmatched instance may be this member" } },
+		"wait", { reason = "d (4) is unreachable and its instance is no longer listed by the provider, but the member is not removed because "
+			.. "it may be running under another name on the unmatched instance e; start etcd-bootstrap on that instance to identify it" } },
 	{ "14", "gone, while a silent machine is one of several where another member's name leads", {
 		members = { member(2, { peer_urls = { "http://all.test:2380" } }), member(3), member(4) },
 		inventory = inventory({ "live", "live", "live", false, "live" }, { resolved = { ["all.test"] = { "127.0.7.2", "127.0.7.5" } } }),
@@ -350,7 +351,7 @@ local TABLE = {
 	{ "18", "a TLS failure", { see = { "refused", { verdict = "unknown", code = "tls" }, "refused" } }, "wait", { exit = 4 } },
 	{ "19", "a confirmed marker, and all are here and empty", { marker = marker("256", true), roll_call = called(answer "b", answer "c") },
 		"wait", { reason = "the bootstrap marker records that cluster 100 was bootstrapped before, by x, y; "
-			.. "start its members or restore a backup; to discard that cluster, remove the marker (see marker in the policy)" } },
+			.. "start that cluster's members or restore a backup; to discard that cluster, remove the marker from the location set by marker in the policy" } },
 	{ "19", "a confirmed marker of this very list", { marker = marker("900", true), data_dir = empty(founding_claim "900"),
 		roll_call = called(answer("b", READY), answer("c", READY)) }, "wait" },
 	{ "19", "an etcd has kept its data elsewhere, and all are here and empty", { data_dir = build.with(empty(), { elsewhere = "/data/default" }),
@@ -476,7 +477,7 @@ describe("steady", function()
 	it("says what the provider says of a machine that it does not count", function()
 		local f = seen { members = BC, inventory = inventory { "leaving", "live", "live" }, see = { [2] = "quorum", [3] = "quorum" } }
 		f.inventory.instances[1].why = 'has no tag role = "etcd"'
-		assert.equal('not joining: this instance has no tag role = "etcd"', steady.decide(f).reason)
+		assert.equal('not joining the cluster: this instance has no tag role = "etcd"', steady.decide(f).reason)
 	end)
 
 	it("adds no machine without an address", function()
@@ -499,7 +500,7 @@ describe("steady", function()
 			journal = dead(false, 1000 - 599) }
 		local plan = steady {}(f)
 		assert.equal("wait", plan.action)
-		assert.matches("unreachable and its instance is no longer listed; it will be removed when its grace period ends", plan.reason, 1, true)
+		assert.matches("unreachable and its instance is no longer listed by the provider; the member will be removed when its grace period ends", plan.reason, 1, true)
 		assert.equal("remove", steady { evict_gone_after = 599 }(f).action)
 		assert.equal("wait", steady { evict_after = 0 }(f).action)
 	end)
@@ -544,8 +545,8 @@ describe("steady", function()
 			f.inventory.instances[i] = build.with(f.inventory.instances[i], { peer_url = false, addresses = addresses })
 		end
 		local waiting = steady.decide(f).waiting_for
-		assert.equal("has no address that matches etcd.address, only hostname, private_v6", waiting[1].why)
-		assert.equal("has no address yet", waiting[2].why)
+		assert.equal("the instance has no address that matches etcd.address, only hostname, private_v6", waiting[1].why)
+		assert.equal("the instance has no address yet", waiting[2].why)
 	end)
 
 	it("names the voter that is silent where there is no room", function()

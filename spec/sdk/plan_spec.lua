@@ -22,7 +22,7 @@ describe("plan", function()
 		for name in ("ade"):gmatch "%l" do f.probes["i-" .. name] = build.probe(name, "unknown", { why = "no route" }) end
 		f.probes["i-b"] = build.etcd("b", "founding")
 		f.probes["i-c"] = build.probe("c", "waiting")
-		assert.same({ { instance = "i-c", why = "waiting with an empty data directory" }, { instance = "i-e", why = "no route" } }, plan.waiting_for(f))
+		assert.same({ { instance = "i-c", why = "etcd-bootstrap is waiting with an empty data directory" }, { instance = "i-e", why = "no route" } }, plan.waiting_for(f))
 		f.inventory = nil
 		assert.same({}, plan.waiting_for(f))
 	end)

@@ -9,7 +9,7 @@ local plan = require "sdk.plan"
 local bootstrap = {}
 
 local function discovery_failed(f)
-	return plan.wait("discovery failed: " .. (f.inventory_why or "no reason given"))
+	return plan.wait("discovery failed: " .. (f.inventory_why or "the provider gave no reason"))
 end
 
 -- Returns whether a probed etcd is still waiting for the claim's member to start for the first time.
@@ -43,8 +43,9 @@ end
 function bootstrap.only_learners(f)
 	for _, probe in pairs(f.probes) do
 		if probe.verdict == "learner" then
-			return plan.wait(("a learner of cluster %s responds, but no voter does"):format(plan.hex(probe.cluster_id)),
-				{ advice = "start etcd on the voters of that cluster" })
+			local id = plan.hex(probe.cluster_id)
+			return plan.wait(("a learner of cluster %s responds, but no voter does, so this node cannot join; start etcd on "
+				.. "the voting members"):format(id), { advice = ("start etcd on the voters of cluster %s"):format(id) })
 		end
 	end
 end
@@ -79,7 +80,8 @@ end
 local function describe_outage(f, cluster)
 	local id, count = plan.hex(cluster.id), #facts.voters(cluster)
 	if count == 0 then
-		return ("cluster %s is being bootstrapped on %s"):format(id, table.concat(cluster.witnesses, ", "))
+		return ("cluster %s is being bootstrapped on %s; this node waits until that cluster has quorum"):format(id,
+			table.concat(cluster.witnesses, ", "))
 	end
 	local needed = ("%d of its %s"):format(facts.majority(count), plan.count(count, "voter"))
 	if f.electing then
@@ -109,10 +111,9 @@ end
 function bootstrap.probe_errors(f)
 	local failed = failed_probes(f)
 	if not failed[1] then return nil end
-	return plan.wait("cannot tell whether a cluster exists: a probe failed with a TLS, authentication or HTTP error", {
-		waiting_for = failed, exit = 4,
-		advice = ("check the certificates, credentials and ports used to reach %s"):format(plan.names(failed)),
-	})
+	local advice = ("check the certificates, credentials and ports used to reach %s"):format(plan.names(failed))
+	return plan.wait(("cannot tell whether a cluster exists: a probe failed with a TLS, authentication or HTTP error; %s")
+		:format(advice), { waiting_for = failed, exit = 4, advice = advice })
 end
 
 ---Waits if etcd.data_dir seems to name the wrong directory.
@@ -122,8 +123,8 @@ function bootstrap.data_elsewhere(f)
 	local other = f.data_dir.elsewhere
 	if not other then return nil end
 	local advice = ("set etcd.data_dir to %s, or move that data away"):format(other)
-	return plan.wait(("%s is empty, but %s holds etcd data; %s"):format(f.data_dir.path, other, advice),
-		{ advice = advice })
+	return plan.wait(("cannot bootstrap: the data directory %s is empty, but %s holds etcd data; %s"):format(
+		f.data_dir.path, other, advice), { advice = advice })
 end
 
 ---Waits if the marker records a cluster that had quorum, or cannot be read.
@@ -132,13 +133,13 @@ end
 function bootstrap.marker(f)
 	if f.marker_unknown then
 		return plan.wait("cannot tell whether a cluster was bootstrapped before: " .. f.marker_unknown,
-			{ advice = "check that this node can read the location in the policy's marker setting" })
+			{ advice = "check that this node can read the bootstrap marker, at the location in the policy's marker setting" })
 	end
 	if not f.marker or not f.marker.confirmed then return nil end
 	local names = {}
 	for i, member in ipairs(f.marker.list) do names[i] = member.name end
-	local advice = "start its members or restore a backup; to discard that cluster, remove the marker "
-		.. "(see marker in the policy)"
+	local advice = "start that cluster's members or restore a backup; to discard that cluster, remove the marker "
+		.. "from the location set by marker in the policy"
 	if f.previous_cluster and not f.rebootstrap then
 		advice = ("%s; in addition, %s; %s"):format(advice, f.previous_cluster.evidence, f.previous_cluster.advice)
 	end
@@ -151,22 +152,27 @@ local function wait_for_instances(f)
 	local unstable, unaddressed = {}, {}
 	for _, instance in ipairs(f.inventory.instances) do
 		if instance.state == "leaving" or instance.state == "unknown" then
-			table.insert(unstable, { instance = instance.id, why = instance.why or ("its state is " .. instance.state) })
+			table.insert(unstable, { instance = instance.id,
+				why = instance.why or ("the provider reports the instance's state as %s"):format(instance.state) })
 		elseif instance.state ~= "dead" and not instance.peer_url then
 			local kinds = table.concat(options.sorted(instance.addresses or {}), ", ")
 			table.insert(unaddressed, { instance = instance.id,
-				why = kinds == "" and "has no address yet" or "has no address that matches etcd.address, only " .. kinds })
+				why = kinds == "" and "the instance has no address yet"
+					or ("the instance has no address that matches etcd.address, only %s"):format(kinds) })
 		end
 	end
 	if unstable[1] then
-		return plan.wait("cannot bootstrap while an instance is leaving or in an unknown state", { waiting_for = unstable })
+		return plan.wait("cannot bootstrap while an instance is leaving service or in an unknown state; waiting until the "
+			.. "provider reports it as running or terminated", { waiting_for = unstable })
 	elseif f.founding then
 		return nil
 	elseif unaddressed[1] then
-		return plan.wait("waiting to bootstrap: an instance has no address yet", { waiting_for = unaddressed })
+		return plan.wait("waiting to bootstrap: an instance has no address yet, and every initial member needs one",
+			{ waiting_for = unaddressed })
 	end
 	local own = facts.instance(f, f.inventory.self)
-	return plan.wait("cannot bootstrap: the provider reports this instance as " .. (own and own.state or "missing"))
+	return plan.wait(("cannot bootstrap: the provider reports this instance as %s, but an initial member must be running; "
+		.. "check instance %s at the provider"):format(own and own.state or "missing", f.inventory.self))
 end
 
 -- Returns a `wait` plan unless the inventory is complete, has the desired size and has settled.
@@ -174,19 +180,21 @@ local function wait_for_inventory(f)
 	local inventory = f.inventory
 	if not inventory then return discovery_failed(f) end
 	if not inventory.complete then
-		return plan.wait("cannot bootstrap: the instance list may be incomplete"
-			.. (inventory.why and " (" .. inventory.why .. ")" or ""))
+		return plan.wait(("cannot bootstrap: the instance list may be incomplete (%s), so an existing cluster could be "
+			.. "missed"):format(inventory.why or "the provider did not return complete = true"))
 	end
-	if not f.desired then return plan.wait "the desired cluster size is unknown: set size in the policy" end
+	if not f.desired then
+		return plan.wait "cannot bootstrap: the desired cluster size is unknown: set size in the policy"
+	end
 	local wait = wait_for_instances(f)
 	if wait then return wait end
 	if #f.founding.list ~= f.desired then
-		return plan.wait(("waiting to bootstrap: found %s, but the desired size is %d"):format(
-			plan.count(#f.founding.list, "instance"), f.desired))
+		return plan.wait(("waiting to bootstrap: found %s, but the desired size is %d; the provider must list exactly "
+			.. "that many"):format(plan.count(#f.founding.list, "instance"), f.desired))
 	end
 	if not facts.settled(f) then
 		return plan.wait(("waiting to bootstrap: the instance list must stay unchanged for %g s"):format(inventory.lag),
-			{ advice = "start etcd-bootstrap on every node; it retries until the list has settled" })
+			{ advice = "start etcd-bootstrap on every node; it retries until the provider's instance list stops changing" })
 	end
 end
 
@@ -201,17 +209,18 @@ local function new(f, grounds)
 	if #members > 1 then
 		return plan.of("new", ("%s; bootstrapping cluster %s"):format(grounds, id), { members = members })
 	end
-	local risk = (f.marker_configured or f.backups) and ""
-		or "; without a backup or a bootstrap marker, the loss of its disk would go unnoticed"
-	return plan.of("new", ("bootstrapping single-node cluster %s%s"):format(id, risk), { members = members, warn = true })
+	local reason = (f.marker_configured or f.backups) and "bootstrapping single-node cluster %s"
+		or "bootstrapping single-node cluster %s; if its disk is lost, an empty cluster would replace it unnoticed; set "
+			.. "backup or marker in the policy to prevent that"
+	return plan.of("new", reason:format(id), { members = members, warn = true })
 end
 
 -- found = "refused": nodes cannot reach each other before etcd runs, so refused connections replace the roll call.
 local function without_roll_call(f, claimed)
 	local seconds = facts.limits.refusing
 	if not f.refused_since or f.clock - f.refused_since < seconds then
-		return plan.wait(("waiting to bootstrap: all other nodes must refuse connections for %d s"):format(seconds),
-			{ waiting_for = plan.waiting_for(f) })
+		return plan.wait(("waiting to bootstrap: all other nodes must refuse connections for %d s, to show that none of "
+			.. 'them runs etcd (found = "refused" in the policy)'):format(seconds), { waiting_for = plan.waiting_for(f) })
 	end
 	local grounds = ("for %d s all other nodes have refused connections or begun the same bootstrap"):format(seconds)
 	if f.data_dir.state ~= "hidden" then return claimed and new(f, grounds) or claim(f, grounds) end
@@ -233,15 +242,15 @@ local function wait_for_release(f)
 	for _, node in ipairs(waiting) do stuck = stuck and not listed[node.instance] end
 	local advice = stuck and ("if %s will never run again, remove claim.json from the WAL directory on each node that "
 		.. "logs this"):format(plan.names(waiting)) or nil
-	return plan.wait("the instance list changed during the bootstrap" .. (advice and "; " .. advice or ""),
+	return plan.wait(("the instance list changed during the bootstrap; %s"):format(
+		advice or "waiting until no other node can still bootstrap with the previous list"),
 		{ waiting_for = waiting, advice = advice })
 end
 
 -- Returns a `wait` plan until every node has reached a stage of the roll call.
-local function wait_for_stage(f, stage, description)
+local function wait_for_stage(f, stage, reason)
 	local waiting, size = facts.roll_call(f, stage), #f.founding.list
-	return waiting[1] and plan.wait(("waiting to bootstrap: %d of %d nodes %s"):format(size - #waiting, size, description),
-		{ waiting_for = waiting })
+	return waiting[1] and plan.wait(reason:format(size - #waiting, size), { waiting_for = waiting })
 end
 
 local function next_step(f)
@@ -250,21 +259,28 @@ local function next_step(f)
 	local current = has_claim and held.cluster_id == f.founding.cluster_id
 	if f.found == "refused" then return without_roll_call(f, current) end
 	if f.data_dir.state == "hidden" then
-		return plan.wait 'cannot confirm an empty data directory with etcd.data_dir = false; set found = "refused"'
+		return plan.wait("cannot bootstrap: cannot confirm an empty data directory with etcd.data_dir = false; set "
+			.. 'etcd.data_dir to its path, or set found = "refused" and marker in the policy')
 	end
-	if current then return wait_for_stage(f, "ready", "ready") or new(f, ("all %d nodes are ready"):format(size)) end
+	if current then
+		return wait_for_stage(f, "ready", "waiting to bootstrap: %d of %d nodes ready to start etcd")
+			or new(f, ("all %d nodes are ready"):format(size))
+	end
 	return has_claim and wait_for_release(f)
-		or wait_for_stage(f, "empty", "confirmed an empty data directory")
+		or wait_for_stage(f, "empty", "waiting to bootstrap: %d of %d nodes confirmed an empty data directory")
 		or claim(f, ("all %d nodes have an empty data directory"):format(size))
 end
 
 local function default_advice(f, waiting)
 	if not waiting or not waiting[1] then
-		return f.inventory and "check the provider's instance list and the desired size" or nil
+		return f.inventory and "compare the instances that etcd-bootstrap status lists with the desired size (size in the "
+			.. "policy, or the provider's capacity)" or nil
 	end
 	local advice = ("check that etcd-bootstrap is running, with the same instance list, on %s"):format(plan.names(waiting))
 	for _, probe in pairs(f.probes) do
-		if probe.verdict == "refused" then return advice .. "; if etcd already runs there, check the policy's ports" end
+		if probe.verdict == "refused" then
+			return ("%s; if etcd already runs on those nodes, check etcd.client_port and etcd.peer_port"):format(advice)
+		end
 	end
 	return advice
 end

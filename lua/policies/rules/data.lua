@@ -18,8 +18,8 @@ function data.running(f)
 	local running, dir = f.me.running, f.data_dir
 	if not running then return nil end
 	if dir.state == "empty" then
-		return plan.of("fail", "etcd is running on this node, but its data directory is empty: either etcd.data_dir is "
-			.. "wrong, or the data was deleted and will be lost when etcd exits", {
+		return plan.of("fail", ("etcd is running on this node, but its data directory is empty (%s): either etcd.data_dir is "
+			.. "wrong, or the data was deleted and will be lost when etcd exits, so take a backup now"):format(dir.path), {
 				advice = "correct etcd.data_dir; if the data was deleted, take a backup now, then restart one node at a time",
 			})
 	end
@@ -27,9 +27,9 @@ function data.running(f)
 		and (running.cluster_id == nil or running.cluster_id == dir.cluster_id)
 		and (running.member_id == nil or running.member_id == dir.member_id)
 	if same or dir.state == "hidden" then return plan.of("start", "etcd is already running on this node") end
+	local advice = "stop the running etcd, or set etcd.data_dir to its data directory"
 	return plan.of("fail", ("the etcd running on this node does not match the data in %s%s"):format(
-		dir.path or "the data directory", dir.why ~= "" and ": " .. dir.why or ""),
-		{ advice = "stop that etcd, or set etcd.data_dir to its data directory" })
+		dir.path or "the data directory", dir.why ~= "" and ": " .. dir.why or "; " .. advice), { advice = advice })
 end
 
 ---Waits for another process to release the database.  A second etcd would block on the lock forever.
@@ -39,7 +39,7 @@ function data.locked(f)
 	if not f.data_dir.locked or f.me.running then return nil end
 	local database = ("%s/member/snap/db"):format(f.data_dir.path)
 	return plan.wait(("another process has locked %s, and no etcd responds at %s; it may be etcd starting or stopping, or "
-		.. "a tool such as etcdutl"):format(database, f.me.peer_urls[1] or "this node's ports"),
+		.. "a tool such as etcdutl; find it with fuser"):format(database, f.me.peer_urls[1] or "this node's ports"),
 		{ advice = ("find the process that has %s open (fuser, lslocks); wait for it or stop it"):format(database) })
 end
 
@@ -61,13 +61,14 @@ local function follow_address(f, member)
 	local change = ("this node's peer URL changed from %s to %s"):format(table.concat(member.peer_urls, ","),
 		table.concat(f.me.peer_urls, ","))
 	if f.me.uncovered then
-		return plan.of("start", ("%s, but member %s is not updated because %s"):format(change, plan.hex(member.id),
+		return plan.of("start", ("%s, but member %s is not updated: %s"):format(change, plan.hex(member.id),
 			f.me.uncovered), { warn = true })
 	elseif member.learner and not facts.last_attempt(f, "remove", member.id) then
 		-- Some etcd versions turn a learner into a voter when it is updated.
-		return plan.of("remove", change .. "; a learner must be removed and added again", { member = member.id, own = true })
+		return plan.of("remove", ("%s; a learner must be removed and added again to change its URL"):format(change),
+			{ member = member.id, own = true })
 	elseif not member.learner and not facts.last_attempt(f, "update", member.id) then
-		return plan.of("update", change, { member = member.id })
+		return plan.of("update", ("%s; updating member %s"):format(change, plan.hex(member.id)), { member = member.id })
 	end
 end
 
@@ -103,14 +104,14 @@ function data.other_cluster(f)
 	if dir.state ~= "member" or not cluster or cluster.id == dir.cluster_id then return nil end
 	local own, live = plan.hex(dir.cluster_id), plan.hex(cluster.id)
 	if dir.unused then
-		return plan.of("aside", ("the data is from a bootstrap of cluster %s that never had quorum; moving it aside to join "
-			.. "cluster %s"):format(own, live))
+		return plan.of("aside", ("this node's data is from a bootstrap of cluster %s that never had quorum; moving it aside "
+			.. "to join cluster %s"):format(own, live))
 	end
 	for _, id in ipairs(f.journal.clusters) do
 		-- A stray cluster must not keep the real one down while that reboots.
 		if id == dir.cluster_id then
 			return plan.of("start", ("possible split brain: this node is a member of cluster %s, but cluster %s has quorum; "
-				.. "stop the one that should not exist"):format(own, live),
+				.. "starting etcd anyway; find out which cluster the clients use, and stop the other one"):format(own, live),
 				{ warn = true, advice = plan.rejoin_advice(dir, cluster.id) })
 		end
 	end
@@ -135,10 +136,10 @@ function data.abandoned(f)
 	if not lost then return nil end
 	local reason = ("the bootstrap of cluster %s can never finish: %d of its %s are gone or empty"):format(id, lost,
 		plan.count(#dir.founders, "node"))
-	if certain then return plan.of("aside", reason) end
+	if certain then return plan.of("aside", ("%s; moving this node's unused data aside to start over"):format(reason)) end
 	-- Once started, etcd would lock the data that is about to be moved.
-	return plan.wait(("%s; the instance list must stay unchanged for %g s to confirm this"):format(reason,
-		f.inventory.lag))
+	return plan.wait(("%s; the instance list must stay unchanged for %g s before this node's unused data is moved aside")
+		:format(reason, f.inventory.lag))
 end
 
 ---Starts any other intact data, and lets Raft decide.
@@ -150,7 +151,8 @@ function data.intact(f)
 	for _, cluster in ipairs(f.clusters) do
 		local member = cluster.id == dir.cluster_id and facts.find(cluster.members, dir.member_id)
 		if member and f.electing and not f.me.uncovered and facts.address_changed(f, member) then
-			return plan.wait "this node's peer URL changed; waiting for a leader election before updating it"
+			return plan.wait(("this node's peer URL changed; waiting for a leader election in cluster %s before updating the "
+				.. "member list"):format(plan.hex(cluster.id)))
 		elseif member then
 			return plan.of("start", identity(dir) .. ", confirmed by its member list")
 		end
@@ -164,7 +166,7 @@ end
 function data.unreadable(f)
 	if f.data_dir.state ~= "unknown" then return nil end
 	return plan.wait("cannot read the data directory: " .. f.data_dir.why,
-		{ advice = "check the data directory's owner, permissions and mount" })
+		{ advice = ("check the owner, permissions and mount of the data directory %s"):format(f.data_dir.path) })
 end
 
 return data

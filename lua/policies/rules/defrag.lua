@@ -42,6 +42,12 @@ local function refuse(reason, ...)
 	return { action = "refuse", reason = reason:format(...) }
 end
 
+---@param reason string  a format string
+---@return Plan
+local function wait(reason, ...)
+	return plan.wait(reason:format(...))
+end
+
 local function has_alarm(f, name)
 	for _, alarm in ipairs(f.cluster.alarms) do
 		if alarm.alarm == name then return true end
@@ -73,18 +79,29 @@ end
 
 local function check_cluster(f)
 	if f.paused then return refuse "this node is paused; run etcd-bootstrap resume" end
-	if has_alarm(f, "CORRUPT") then return refuse "alarm CORRUPT is active; run etcd-bootstrap diagnose" end
+	if has_alarm(f, "CORRUPT") then
+		return refuse "alarm CORRUPT is active, so no member is defragmented; run etcd-bootstrap diagnose"
+	end
 	local newest = 0
 	for _, member in ipairs(f.cluster.members) do
 		local probe, who = facts.probe(f, member), plan.who(member)
-		if member.learner then return plan.wait(who .. " is still a learner") end
-		if not probe or probe.verdict ~= "quorum" then return plan.wait(who .. " is unhealthy or unreachable") end
-		if not probe.db_size then return plan.wait(who .. " did not report its database size") end
-		if has_alarm(f, "NOSPACE") and not probe.quota then return plan.wait(who .. " did not report its quota") end
+		if member.learner then return wait("%s is still a learner; defragmentation starts after its promotion", who) end
+		if not probe or probe.verdict ~= "quorum" then
+			return wait("%s is unhealthy or unreachable, and defragmentation needs every member to be healthy; run "
+				.. "etcd-bootstrap diagnose", who)
+		end
+		if not probe.db_size then
+			return wait("member %s did not report its database size; check it with etcdctl endpoint status", who)
+		end
+		if has_alarm(f, "NOSPACE") and not probe.quota then
+			return wait("member %s did not report its quota, which is needed to clear NOSPACE; check that this node can "
+				.. "read /metrics at the member's client URL", who)
+		end
 		newest = math.max(newest, probe.applied or 0)
 	end
 	local behind = first(f, function(probe) return newest - (probe.applied or 0) > MAX_LAG end)
-	return behind and plan.wait(plan.who(behind) .. " has not caught up with the leader")
+	return behind and wait("member %s has not caught up with the leader: it is more than %d Raft entries behind",
+		plan.who(behind), MAX_LAG)
 end
 
 local function defragment(f, member, state)
@@ -96,10 +113,12 @@ local function defragment(f, member, state)
 	local in_use = db.db_size_in_use or db.db_size
 	local needed = 1.1 * in_use + WAL_SEGMENT
 	if state.disk_free and state.disk_free < needed then
-		return refuse("not enough free disk space in etcd.data_dir: %s needs %.0f MB", who, needed / MB)
+		return refuse("not enough free disk space in etcd.data_dir: defragmenting %s needs %.0f MB; free some space or "
+			.. "enlarge the volume", who, needed / MB)
 	end
 	return {
-		action = "defrag", member = member.id, reason = ("%s uses %s of %s"):format(who, mb(in_use), mb(db.db_size)),
+		action = "defrag", member = member.id,
+		reason = ("%s uses %s of its %s database file"):format(who, mb(in_use), mb(db.db_size)),
 		warning = predates(db.version, SNAPSHOT_FIXED) and ("etcd %s can corrupt a member that receives a Raft snapshot "
 			.. "during defragmentation; upgrade to 3.4.38, 3.5.23, 3.6.5 or later"):format(db.version) or nil,
 	}
@@ -120,9 +139,10 @@ end
 local function own_turn(f, own, state, is_due)
 	local next_up, last = first(f, is_due), state.last
 	if not is_due(facts.probe(f, own)) or own.id == f.cluster.leader and next_up.id ~= own.id then
-		return plan.wait(plan.who(next_up) .. " must be defragmented first; see the log of its node")
+		return wait("member %s must be defragmented first; if this persists, see the etcd-bootstrap log on its node",
+			plan.who(next_up))
 	elseif last and last.error and f.now < last.at + RETRY_AFTER_ERROR then
-		return plan.wait("the last attempt failed: " .. last.error)
+		return wait("the last attempt failed, and the next one follows %d s after it: %s", RETRY_AFTER_ERROR, last.error)
 	end
 	return defragment(f, own, state)
 end
@@ -159,7 +179,8 @@ function defrag.decide(f, settings, state)
 	local function is_due(db) return is_fragmented(db, settings) end
 	if not is_due(facts.probe(f, own)) then return nil end
 	if state.last and is_due(state.last) and f.now < state.last.at + RETRY_AFTER_NO_GAIN then
-		return plan.wait "the last defragmentation freed too little; raise keep.defrag.min_free"
+		return wait("the last defragmentation of %s freed too little space, so it is not repeated for %d s; raise "
+			.. "keep.defrag.min_free to avoid such attempts", plan.who(own), RETRY_AFTER_NO_GAIN)
 	end
 	return check_cluster(f) or own_turn(f, own, state, is_due)
 end

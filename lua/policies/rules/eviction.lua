@@ -27,11 +27,13 @@ local function assess(f, settings, member)
 	local how, since = facts.dead(f, member)
 	local unmatched = how == "absent" and facts.unmatched(f, member) or {}
 	if never_started(f, member) and (not how or unmatched[1]) then
-		return { why = "is a learner that has never started", due = f.now, unmatched = {} }
+		local why = ("%s is unreachable and is a learner that has never started"):format(plan.who(member))
+		return { why = why, due = f.now, unmatched = {} }
 	end
 	if not since then return nil end
 	return {
-		why = how == "terminated" and "its instance is terminated" or "its instance is no longer listed",
+		why = (how == "terminated" and "%s is unreachable and its instance is terminated"
+			or "%s is unreachable and its instance is no longer listed by the provider"):format(plan.who(member)),
 		due = since + grace_period(settings, how),
 		unmatched = unmatched,
 	}
@@ -58,16 +60,18 @@ function eviction.evict(f, settings)
 	for _, member in ipairs(in_eviction_order(f.cluster.members)) do
 		local candidate = assess(f, settings, member)
 		if candidate and candidate.due < math.huge then
-			local reason = ("%s is unreachable and %s"):format(plan.who(member), candidate.why)
+			local reason = candidate.why
 			local unmatched = plan.waiting_for(f, candidate.unmatched)
 			if f.now < candidate.due then
-				not_due = not_due or plan.wait(("%s; it will be removed when its grace period ends at %s UTC"):format(reason,
-					os.date("!%H:%M:%S", math.ceil(candidate.due))),
+				not_due = not_due or plan.wait(("%s; the member will be removed when its grace period ends at %s UTC"):format(
+					reason, os.date("!%H:%M:%S", math.ceil(candidate.due))),
 					{ waiting_for = unmatched, advice = "no action needed: the member is removed after its grace period" })
 			elseif unmatched[1] then
-				blocked = blocked or plan.wait(reason .. ", but it is not removed because an unmatched instance may be this member",
-					{ waiting_for = unmatched, advice = ("start etcd-bootstrap on %s so that it identifies itself, or terminate it")
-						:format(plan.names(unmatched)) })
+				local names = plan.names(unmatched)
+				local advice = ("start etcd-bootstrap on %s so that it identifies itself, or terminate it"):format(names)
+				blocked = blocked or plan.wait(("%s, but the member is not removed because it may be running under another name "
+					.. "on the unmatched instance %s; start etcd-bootstrap on that instance to identify it"):format(reason, names),
+					{ waiting_for = unmatched, advice = advice })
 			else
 				return plan.of("remove", reason, { member = member.id })
 			end

@@ -12,8 +12,10 @@ local join = {}
 function join.leaving(f)
 	local instance = f.inventory and facts.instance(f, f.inventory.self)
 	if not instance or instance.state ~= "leaving" then return nil end
-	return plan.wait("not joining: this instance " .. (instance.why or "is leaving, according to the provider"),
-		{ advice = "no action needed, unless the provider is wrong about this instance" })
+	local reason = instance.why and ("not joining the cluster: this instance %s"):format(instance.why)
+		or "not joining the cluster: the provider is taking this instance out of service"
+	return plan.wait(reason, { advice = "no action needed if this instance is meant to go out of service; otherwise "
+		.. "correct its state, group or tags at the provider" })
 end
 
 ---Starts the member that this node was added as.  The claim proves that it has never run.
@@ -40,15 +42,15 @@ function join.missing_vote(f)
 		local member = probe.verdict == "no-quorum" and probe.cluster_id == claim.cluster_id
 			and facts.find(probe.members or {}, claim.member_id)
 		if member and not member.learner and not member.started then
-			return plan.of("start", ("cluster %s has no quorum and lists this node as an unstarted voter; it may be the "
-				.. "missing vote"):format(plan.hex(claim.cluster_id)))
+			return plan.of("start", ("cluster %s has no quorum and lists this node as an unstarted voter; starting etcd, "
+				.. "because this node may be the missing vote"):format(plan.hex(claim.cluster_id)))
 		end
 	end
 end
 
 local function start_unverified(member, cluster_id)
-	return plan.of("start", ("this node is member %s of cluster %s; its data cannot be verified with "
-		.. "etcd.data_dir = false"):format(plan.hex(member.id), plan.hex(cluster_id)), { warn = member.started })
+	return plan.of("start", ("this node is member %s of cluster %s; starting etcd although its data cannot be verified "
+		.. "with etcd.data_dir = false"):format(plan.hex(member.id), plan.hex(cluster_id)), { warn = member.started })
 end
 
 ---With etcd.data_dir = false, starts a member of a cluster that has lost quorum.
@@ -67,16 +69,21 @@ end
 -- Returns why an entry at this node's address may belong to another live instance, and which instances to wait for.
 local function other_owner(f, member)
 	if member.name == "" or member.name == f.me.name then return nil end
-	if not f.inventory then return "discovery failed, so its instance may still exist" end
+	if not f.inventory then return "discovery failed, so the member's instance may still exist" end
 	for _, instance in ipairs(f.inventory.instances) do
 		if instance.etcd_name == member.name and instance.state ~= "dead" then
-			return ("instance %s has that name and is not terminated"):format(instance.id)
+			return ("instance %s has the member's name and is not terminated"):format(instance.id)
 		end
 	end
 	if facts.dead(f, member) == "terminated" then return nil end
-	if not facts.exhaustive(f, member.name) then return "the instance list cannot prove that its instance is gone" end
+	if not facts.exhaustive(f, member.name) then
+		return "the provider's instance list cannot prove that the member's instance is gone"
+	end
 	local unmatched = facts.unmatched(f, member)
-	if unmatched[1] then return "an unmatched instance may be that member", plan.waiting_for(f, unmatched) end
+	if not unmatched[1] then return nil end
+	local waiting_for = plan.waiting_for(f, unmatched)
+	return ("the member may be running under another name on the unmatched instance %s"):format(plan.names(waiting_for)),
+		waiting_for
 end
 
 ---Removes this node's old member entry.  A member that lost its data must not vote under the same ID again.
@@ -87,8 +94,9 @@ function join.replace_self(f)
 	if not cluster or not member then return nil end
 	local who = plan.who(member)
 	if member.name == f.me.name and facts.responds(f, member) then
-		return plan.wait(("%s is running on another node, at %s, under this node's name"):format(who,
-			member.peer_urls[1] or "an invalid URL"), { advice = "set etcd.name so that each node has a unique name" })
+		local advice = "set etcd.name so that each node has a unique name"
+		return plan.wait(("cannot join: member %s is running on another node, at %s, under this node's name; %s"):format(who,
+			member.peer_urls[1] or "an invalid URL", advice), { advice = advice })
 	end
 	if f.data_dir.state == "hidden" then
 		local add = facts.last_attempt(f, "add", member.id)
@@ -97,14 +105,16 @@ function join.replace_self(f)
 	end
 	if not cluster.strong then
 		return plan.wait(("cannot replace this node's old member entry, %s, until a majority of the voters of cluster %s "
-			.. "respond"):format(who, plan.hex(cluster.id)), { advice = "bring back the unreachable voters" })
+			.. "respond; etcd-bootstrap status shows which are unreachable"):format(who, plan.hex(cluster.id)),
+			{ advice = ("bring back the unreachable voters of cluster %s: start etcd on their nodes, or repair the "
+				.. "network"):format(plan.hex(cluster.id)) })
 	end
 	local why, waiting_for = other_owner(f, member)
 	if why then
-		return plan.wait(("%s has this node's address and cannot be removed: %s"):format(who, why), {
-			waiting_for = waiting_for,
-			advice = "if that member's instance is gone, terminate it at the provider or run etcdctl member remove",
-		})
+		local advice = ("if that member is gone for good, terminate its instance or run etcdctl member remove %s"):format(
+			plan.hex(member.id))
+		return plan.wait(("cannot join: member %s has this node's address and cannot be removed: %s; %s"):format(who, why,
+			advice), { waiting_for = waiting_for, advice = advice })
 	end
 	return plan.of("remove", ("this node has no data for %s; removing that member entry to rejoin"):format(who),
 		{ member = member.id, own = true })
@@ -118,17 +128,18 @@ local function unhealthy_voters(f)
 			table.insert(list, { instance = member.instance or plan.who(member), why = plan.describe(facts.probe(f, member)) })
 		end
 	end
-	return list, list[1] and ("repair or terminate %s; a member that is only unreachable is never replaced"):format(
-		plan.names(list))
+	return list, list[1] and ("repair or terminate %s; a member that is only unreachable is never replaced while its "
+		.. "instance exists"):format(plan.names(list))
 end
 
 -- Returns a member that is still joining, and advice.
 local function pending_member(cluster)
 	for _, member in ipairs(cluster.members) do
 		if member.learner then
-			return member, ("run etcd-bootstrap finish on the node of %s"):format(plan.who(member))
+			return member, ("run etcd-bootstrap finish on the node of %s to promote that learner"):format(plan.who(member))
 		elseif not member.started then
-			return member, ("check why %s does not start, or remove it with etcdctl member remove"):format(plan.who(member))
+			return member, ("check why %s does not start, or remove it with etcdctl member remove %s"):format(plan.who(member),
+				plan.hex(member.id))
 		end
 	end
 end
@@ -142,23 +153,28 @@ end
 -- Returns a `wait` plan unless the cluster can take this node now.
 local function wait_to_add(f, id, voters, extra)
 	if not f.me.peer_urls[1] then
-		return plan.wait("this node's address is unknown",
-			{ advice = "set etcd.address to a kind of address that the provider reports for this instance" })
+		local advice = "set etcd.address to a kind of address that the provider reports for this instance"
+		local cause = f.inventory and advice or "discovery failed: " .. (f.inventory_why or "the provider gave no reason")
+		return plan.wait(("cannot join cluster %s: this node's address is unknown; %s"):format(id, cause),
+			{ advice = advice })
 	elseif not f.desired and not f.inventory then
-		return plan.wait("the desired cluster size is unknown: " .. (f.inventory_why or "discovery failed"))
+		return plan.wait(("cannot join cluster %s: the desired cluster size is unknown: %s"):format(id,
+			f.inventory_why or "discovery failed"))
 	elseif not f.desired then
-		return plan.wait("the desired cluster size is unknown: set size in the policy",
+		return plan.wait(("cannot join cluster %s: the desired cluster size is unknown: set size in the policy"):format(id),
 			{ advice = "set size in the policy, or the desired capacity at the provider" })
 	end
 	local unhealthy, repair = unhealthy_voters(f)
 	local pending, finish = pending_member(f.cluster)
 	if voters >= f.desired and not extra then
-		return plan.wait(("cluster %s already has %s, and the desired size is %d"):format(id, plan.count(voters, "voter"),
-			f.desired), { waiting_for = unhealthy,
+		return plan.wait(("cluster %s already has %s, and the desired size is %d; this node joins once a member is removed "
+			.. "or the size is raised"):format(id, plan.count(voters, "voter"), f.desired), { waiting_for = unhealthy,
 				advice = repair or finish or "to let this node join, raise the desired size or remove a member" })
 	elseif pending then
-		return plan.wait(("%s was added to cluster %s and has not %s yet; members join one at a time"):format(
-			plan.who(pending), id, pending.learner and "been promoted" or "started"), { advice = finish })
+		local reason = pending.learner
+			and "%s was added to cluster %s and has not been promoted yet; members join one at a time, so this node waits"
+			or "%s was added to cluster %s and has not started yet; members join one at a time, so this node waits"
+		return plan.wait(reason:format(plan.who(pending), id), { advice = finish })
 	elseif unhealthy[1] then
 		return plan.wait(("every voter of cluster %s must be healthy before this node is added"):format(id),
 			{ waiting_for = unhealthy, advice = repair })
@@ -180,10 +196,11 @@ function join.add(f)
 	local reason = ("cluster %s has %d of %d voters, all healthy"):format(id, voters, f.desired)
 	local needs_learner, has_learners = voters < facts.majority(voters + 1), facts.supports_learners(f.cluster)
 	if needs_learner and not has_learners then
-		return plan.wait(reason .. ", but adding a voter would break quorum and it does not support learners",
-			{ advice = "upgrade the cluster to etcd 3.4 or later" })
+		local advice = "upgrade the cluster to etcd 3.4 or later"
+		return plan.wait(("%s, but adding a voter would break quorum and the cluster does not support learners; %s"):format(
+			reason, advice), { advice = advice })
 	elseif needs_learner and not f.promoter then
-		reason = reason .. "; joining as a learner to preserve quorum: run etcd-bootstrap finish after etcd starts"
+		reason = ("%s; joining as a learner to preserve quorum: run etcd-bootstrap finish after etcd starts"):format(reason)
 	end
 	return plan.of("add", reason, { learner = has_learners and (f.promoter or needs_learner) })
 end

@@ -18,7 +18,8 @@ end
 function promotion.promote(f)
 	for _, member in ipairs(f.cluster and f.cluster.members or {}) do
 		if member.learner and facts.responds(f, member, "learner") and not just_rejected(f, member) then
-			return plan.of("promote", ("learner %s is running"):format(plan.who(member)), { member = member.id })
+			return plan.of("promote", ("learner %s is running; promoting it to a voting member"):format(plan.who(member)),
+				{ member = member.id })
 		end
 	end
 end

@@ -18,7 +18,9 @@ end
 ---@return string?
 function resize.successor(f)
 	for _, member in ipairs(facts.voters(f.cluster)) do
-		if state(f, member.instance) == "leaving" then return ("%s is leaving"):format(plan.who(member)) end
+		if state(f, member.instance) == "leaving" then
+			return ("the provider is taking the instance of member %s out of service"):format(plan.who(member))
+		end
 	end
 	-- An AWS instance refresh keeps the old instance in service until the launch hook releases the new one, and that
 	-- hook waits for this node to vote.
@@ -46,19 +48,22 @@ function resize.retire(f)
 	local own = f.cluster and f.me.running and facts.find(f.cluster.members, f.me.running.member_id)
 	if not own or state(f, f.me.id) ~= "leaving" then return nil end
 	if not f.desired then
-		return plan.wait "this instance is leaving, but the desired cluster size is unknown; set size in the policy"
+		return plan.wait("the provider is taking this instance out of service, but its member is not removed because the "
+			.. "desired cluster size is unknown; set size in the policy")
 	end
 	local needed = f.desired > 0 and f.desired or 1
 	local healthy, waiting_for = others(f, own)
 	if healthy < needed then
-		return plan.wait(("this instance is leaving, but only %d of %s would remain; waiting for a replacement node%s")
+		return plan.wait(("the provider is taking this instance out of service, but without its member only %d of %s "
+			.. "would remain; waiting for a replacement node%s")
 			:format(healthy, plan.count(needed, "healthy voter"), needed > 1 and " or a lower desired size" or ""),
 			{ waiting_for = waiting_for })
 	elseif not facts.settled(f) then
-		return plan.wait(("this instance is leaving; the instance list must stay unchanged for %g s to confirm this"):format(
-			f.inventory.lag))
+		return plan.wait(("the provider is taking this instance out of service; its member is removed once the provider's "
+			.. "instance list has stayed unchanged for %g s"):format(f.inventory.lag))
 	end
-	return plan.of("retire", ("this instance is leaving; removing local member %s leaves %s, %d desired"):format(
+	return plan.of("retire", ("the provider is taking this instance out of service; removing local member %s leaves %s, "
+		.. "and the desired size is %d"):format(
 		plan.who(own), plan.count(healthy, "healthy voter"), f.desired), { member = own.id })
 end
 

@@ -16,9 +16,13 @@ local restart_hung = {}
 ---@return MaintenancePlan|Plan|nil
 function restart_hung.decide(f, timeout, state)
 	if state.activity == "start-up" then return nil end
-	if state.activity then return plan.wait(("local etcd is unresponsive during %s"):format(state.activity)) end
+	if state.activity then
+		return plan.wait(("local etcd is unresponsive during %s, which can block requests; it is not restarted until "
+			.. "that ends"):format(state.activity))
+	end
 	if not f.cluster or not f.cluster.strong then
-		return plan.wait "local etcd is unresponsive, but the other members have no quorum"
+		return plan.wait("local etcd is unresponsive, but the other members have no quorum, so it is not restarted; "
+			.. "run etcd-bootstrap diagnose")
 	end
 	if state.unresponsive_for < timeout then return nil end
 	if f.paused then return plan.wait "this node is paused; run etcd-bootstrap resume" end

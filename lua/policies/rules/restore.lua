@@ -26,12 +26,12 @@ function restore.resume(f)
 	if not claim or not claim.backup then return nil end
 	if not cluster then
 		local step = bootstrap.resume(f)
-		return step and step.action == "new" and install(f, "another node has started etcd") or step
+		return step and step.action == "new" and install(f, "another node has started etcd from the backup") or step
 	end
 	local member = cluster.id == claim.cluster_id and facts.find(cluster.members, claim.member_id)
 	-- Otherwise the node joins like any empty one.
 	if member and not member.started and f.data_dir.staged and not facts.removal_requested(f, member) then
-		return install(f, "the other nodes have quorum")
+		return install(f, "the other nodes have restored the backup and have quorum")
 	end
 end
 
@@ -48,7 +48,7 @@ function restore.from_backup(f)
 	local step = bootstrap.new_cluster(f)
 	if step.action == "new" then return install(f, "every node has verified the backup") end
 	if step.action == "claim" then
-		step.reason = "no node has data; preparing to restore " .. describe(f, f.restore.backup)
+		step.reason = ("no node has data; preparing to restore %s"):format(describe(f, f.restore.backup))
 	else
 		step.reason = ("automatic restore of backup %s: %s"):format(f.restore.backup.name, step.reason)
 	end

@@ -122,8 +122,8 @@ local function silence(f, founder)
 	local probe = facts.probe_at(f, founder.peer_urls[1])
 	if not probe then return "not probed yet" end
 	if probe.verdict == "refused" then return "not started yet (connection refused)" end
-	if probe.verdict == "waiting" then return "has not confirmed this instance list yet" end
-	if facts.is_etcd(probe) then return "runs an etcd of another cluster" end
+	if probe.verdict == "waiting" then return "the peer has not confirmed this instance list yet" end
+	if facts.is_etcd(probe) then return "the peer runs an etcd of another cluster; see etcd-bootstrap status" end
 	return probe.why
 end
 
@@ -142,12 +142,12 @@ function rollcall.all_empty(f)
 	return each(f, f.founding.list, function(entry, founder)
 		if entry.empty then return nil end
 		if not entry.last then return silence(f, founder) end
-		if entry.last.cluster_id == nil then return "has not finished discovery yet" end
+		if entry.last.cluster_id == nil then return "the peer has not finished discovery yet" end
 		if entry.last.cluster_id ~= f.founding.cluster_id then
-			return f.restore and "has a different newest backup, instance list or etcd.token"
-				or "has a different instance list or etcd.token"
+			return f.restore and "the peer has a different newest backup, instance list or etcd.token; all nodes must agree"
+				or "the peer has a different instance list or etcd.token; if this persists, compare the nodes' policy files"
 		end
-		return "has not acknowledged this node yet"
+		return "the peer has not acknowledged this node yet"
 	end)
 end
 
@@ -156,7 +156,7 @@ function rollcall.all_ready(f)
 	return each(f, f.founding.list, function(entry, founder)
 		if holds_ready(f.roll_call, entry) then return nil end
 		if not entry.last then return silence(f, founder) end
-		return "not ready yet; if this persists, check its log"
+		return "the peer is not ready yet; if this persists, check its etcd-bootstrap log"
 	end)
 end
 
@@ -168,7 +168,8 @@ function rollcall.unheard(f, early)
 	return not each(f, f.founding.list, function(entry, founder)
 		local probe = facts.probe_at(f, founder.peer_urls[1])
 		local answers = probe and probe.verdict == "waiting" and entry.last
-		return answers and (early or not counts(entry.last, f.me.name)) and "has not heard it" or nil
+		return answers and (early or not counts(entry.last, f.me.name))
+			and "the peer has not yet seen that this node is ready to bootstrap" or nil
 	end)
 end
 
@@ -181,7 +182,7 @@ function rollcall.may_change(f)
 		if asked.proof and f.roll_call.withdrawn then return nil end
 		local member = { name = founder.name, peer_urls = founder.peer_urls }
 		if alive.dead(member, f.inventory, f.cluster) then return nil end
-		return "may still bootstrap with the previous instance list"
+		return "the peer may still bootstrap with the previous instance list"
 	end)
 end
 

@@ -17,8 +17,8 @@ function rule.evaluate(row, f, options)
 	if not plan then return nil end
 	if type(plan) ~= "table" then
 		local source = debug.getinfo(row[2], "S")
-		error(("%s:%d: a rule must return a plan or nil, not a %s"):format(source.short_src, source.linedefined,
-			type(plan)), 0)
+		error(("%s:%d: a rule must return a plan or nil, not a %s; a plan is a table such as plan.wait(\"reason\")")
+			:format(source.short_src, source.linedefined, type(plan)), 0)
 	end
 	plan.row = row[1]
 	return plan

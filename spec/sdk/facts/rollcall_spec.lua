@@ -191,9 +191,9 @@ describe("rollcall.all_empty", function()
 	end)
 
 	local heard = {
-		{ build.blank("a", { cluster_id = false }), "a: has not finished discovery yet" },
-		{ build.blank("a", { cluster_id = OTHER }), "a: has a different instance list or etcd.token" },
-		{ build.answer("a", { counts = { "c" } }), "a: has not acknowledged this node yet" },
+		{ build.blank("a", { cluster_id = false }), "a: the peer has not finished discovery yet" },
+		{ build.blank("a", { cluster_id = OTHER }), "a: the peer has a different instance list or etcd.token; if this persists, compare the nodes' policy files" },
+		{ build.answer("a", { counts = { "c" } }), "a: the peer has not acknowledged this node yet" },
 	}
 	for _, case in ipairs(heard) do
 		it("tells " .. case[2], function()
@@ -207,8 +207,8 @@ describe("rollcall.all_empty", function()
 	local silent = {
 		{ nil, "b: not probed yet" },
 		{ build.probe("b", "refused"), "b: not started yet (connection refused)" },
-		{ build.probe("b", "waiting"), "b: has not confirmed this instance list yet" },
-		{ build.etcd("b", "no-quorum", {}), "b: runs an etcd of another cluster" },
+		{ build.probe("b", "waiting"), "b: the peer has not confirmed this instance list yet" },
+		{ build.etcd("b", "no-quorum", {}), "b: the peer runs an etcd of another cluster; see etcd-bootstrap status" },
 		{ build.probe("b", "unknown", { why = "no route" }), "b: no route" },
 	}
 	for _, case in ipairs(silent) do
@@ -217,7 +217,7 @@ describe("rollcall.all_empty", function()
 			rollcall.store(f.roll_call, build.blank "a", 1, f.me)
 			f.probes.b = case[1]
 			assert.same({ false, case[2] }, { waits(rollcall.all_empty(f)) })
-			assert.same({ false, "a: not ready yet; if this persists, check its log; " .. case[2] }, { waits(rollcall.all_ready(f)) })
+			assert.same({ false, "a: the peer is not ready yet; if this persists, check its etcd-bootstrap log; " .. case[2] }, { waits(rollcall.all_ready(f)) })
 		end)
 	end
 end)
@@ -229,7 +229,7 @@ describe("rollcall.all_ready", function()
 		rollcall.store(f.roll_call, build.answer "b", 1, f.me)
 		assert.is_true((rollcall.all_ready(f)))
 		rollcall.store(f.roll_call, build.blank "b", 2, f.me)
-		assert.same({ false, "b: not ready yet; if this persists, check its log" }, { waits(rollcall.all_ready(f)) })
+		assert.same({ false, "b: the peer is not ready yet; if this persists, check its etcd-bootstrap log" }, { waits(rollcall.all_ready(f)) })
 	end)
 end)
 
@@ -260,7 +260,7 @@ describe("rollcall.may_change", function()
 
 	it("holds when each has proven it after the withdrawal", function()
 		local f = changing()
-		assert.same({ false, "b: may still bootstrap with the previous instance list" }, { waits(rollcall.may_change(f)) })
+		assert.same({ false, "b: the peer may still bootstrap with the previous instance list" }, { waits(rollcall.may_change(f)) })
 		rollcall.store(f.roll_call, build.blank "b", 6, f.me)
 		assert.is_true((rollcall.may_change(f)))
 	end)
