@@ -26,7 +26,7 @@ local function told_me(me)
 end
 
 local function told_data(data)
-	if data.state == "hidden" then return "not inspected (data_dir = false)" end
+	if data.state == "hidden" then return "not inspected (etcd.data_dir = false in the policy)" end
 	local text = data.path .. ": " .. data.state
 	if data.state == "member" then
 		text = ("%s: member %s of cluster %s"):format(data.path, hex(data.member_id), hex(data.cluster_id))
@@ -43,7 +43,8 @@ end
 
 local function told_claim(claim)
 	local kind = claim.kind == "founding" and "bootstrap" or claim.kind
-	return ("%s, as member %s of cluster %s"):format(claim.backup and "restore of " .. claim.backup.name or kind,
+	return ("this node has prepared for a %s, as member %s of cluster %s"):format(
+		claim.backup and "restore of " .. claim.backup.name or kind,
 		hex(claim.member_id), hex(claim.cluster_id))
 end
 
@@ -51,9 +52,10 @@ local function told_marker(f)
 	if not f.marker_configured then return "not configured" end
 	if f.marker_unknown then return "unknown: " .. f.marker_unknown end
 	local m = f.marker
-	if not m then return "does not exist yet" end
-	return ("cluster %s, %s, by %s"):format(hex(m.cluster_id), m.confirmed and "confirmed" or "reserved and not confirmed",
-		m.founder)
+	if not m then return "the bootstrap marker does not exist yet" end
+	local text = m.confirmed and "cluster %s, confirmed to have had quorum; bootstrap marker written by %s"
+		or "cluster %s, not confirmed to have had quorum; bootstrap marker reserved by %s"
+	return text:format(hex(m.cluster_id), m.founder)
 end
 
 local function describe_backups(backups)
@@ -64,11 +66,13 @@ end
 local function told_journal(journal)
 	local list = {}
 	for _, asked in ipairs(journal.asked_remove) do
-		table.insert(list, ("requested the removal of member %s "
-			.. "of cluster %s"):format(hex(asked.member_id), hex(asked.cluster_id)))
+		table.insert(list, ("this node requested the removal of member %s of cluster %s"):format(hex(asked.member_id),
+			hex(asked.cluster_id)))
 	end
-	for _, aside in ipairs(journal.asides) do table.insert(list, ("moved data to %s"):format(aside.path)) end
-	for _, id in ipairs(journal.clusters) do table.insert(list, ("started as a member of cluster %s"):format(hex(id))) end
+	for _, aside in ipairs(journal.asides) do table.insert(list, ("this node moved data to %s"):format(aside.path)) end
+	for _, id in ipairs(journal.clusters) do
+		table.insert(list, ("this node started as a member of cluster %s"):format(hex(id)))
+	end
 	return list
 end
 
@@ -78,8 +82,8 @@ local function told_survivor(one)
 		text = ("%s: revision %d, applied index %s, term %s"):format(text, one.revision, one.applied or "unknown",
 			one.term or "unknown")
 	else
-		local there = one.mine and "" or ", run etcd-bootstrap diagnose there"
-		text = ("%s: status unavailable%s: %s"):format(text, there, one.why)
+		text = (one.mine and "%s: status unavailable: %s"
+			or "%s: status unavailable, run etcd-bootstrap diagnose on that node: %s"):format(text, one.why)
 	end
 	if one.log then text = text .. "; WAL: " .. told_log(one.log) end
 	return text
@@ -88,7 +92,8 @@ end
 local function recommend_recovery(lines, d)
 	local condition, best = "only if a majority has permanently lost its data: ", d.survivors[1]
 	for _, probe in pairs(d.facts.probes) do condition = probe.passed_over and "" or condition end
-	table.insert(lines, ("\n%srun this on %s; it shows what may be lost, and acts only with --yes"):format(condition,
+	table.insert(lines, ("\n%srun this on %s; it rebuilds the cluster from that node's data, shows what may be lost, and "
+		.. "acts only with --yes"):format(condition,
 		best and (best.revision or not d.survivors[2]) and best.name and printable(best.name)
 		or "the node with the highest WAL term and index"))
 	table.insert(lines, "    " .. printable(d.recover or "etcd-bootstrap recover POLICY")) -- older recordings lack it
@@ -100,8 +105,10 @@ local function tell_disk(say, d)
 	say("data", told_data(f.data_dir))
 	if f.data_dir.state == "member" then say("WAL", d.log and told_log(d.log) or d.log_why) end
 	if f.data_dir.claim then say("claim", told_claim(f.data_dir.claim)) end
-	if d.asides > 0 then say("asides", ("%d (old data directories; the "
-		.. "limit is %d)"):format(d.asides, claims.ASIDES_KEPT)) end
+	if d.asides > 0 then
+		say("asides", ("%d (old data directories, named member.aside-*; the limit is %d)"):format(d.asides,
+			claims.ASIDES_KEPT))
+	end
 	say("marker", told_marker(f))
 	if f.backups then say("backups", describe_backups(f.backups)) end
 	say("pause", f.paused and d.pause or "no")
@@ -111,10 +118,10 @@ end
 local function tell_plan(lines, d)
 	local plan = d.turn.plan
 	local row = plan.row and ("row %d of the decision table"):format(plan.row) or "custom policy rule"
-	table.insert(lines, ("next step of run (%s):"):format(row))
+	table.insert(lines, ("next step of etcd-bootstrap run (%s):"):format(row))
 	for _, text in ipairs(report.telling(d.turn)) do table.insert(lines, "  " .. text) end
 	if not d.after then return end
-	table.insert(lines, "next step of finish:")
+	table.insert(lines, "next step of etcd-bootstrap finish:")
 	for _, text in ipairs(report.telling { plan = d.after }) do table.insert(lines, "  " .. text) end
 end
 

@@ -7,8 +7,8 @@ local plans = require "sdk.plan"
 local alarms = {}
 
 local MEANS = {
-	CORRUPT = "its data differs from the other members', so etcd rejects writes",
-	NOSPACE = "its database exceeded the space quota, so etcd accepts only reads and deletes",
+	CORRUPT = "the member's data differs from the other members', so etcd rejects writes",
+	NOSPACE = "the member's database exceeded the space quota, so etcd accepts only reads and deletes",
 }
 local CLEAR = "clear the alarm with etcdctl alarm disarm"
 local COMPARE = "compare the members with etcdctl endpoint hashkv --cluster"
@@ -27,7 +27,7 @@ end
 ---@return string
 function alarms.line(cluster, alarm)
 	return ("alarm %s on %s: %s"):format(alarm.alarm, about(cluster, alarm),
-		MEANS[alarm.alarm] or "see the etcd documentation")
+		MEANS[alarm.alarm] or "etcd-bootstrap does not know this alarm; see the etcd documentation")
 end
 
 ---@param clusters Cluster[]
@@ -70,8 +70,8 @@ function alarms.advice(clusters)
 		for _, alarm in ipairs(cluster.alarms) do
 			local _, member = about(cluster, alarm)
 			local remedy = REMEDY[alarm.alarm]
-			table.insert(list, ("%s: %s"):format(alarms.line(cluster, alarm),
-				remedy and remedy(cluster, member) or "fix the cause, then " .. CLEAR))
+			table.insert(list, ("%s; %s"):format(alarms.line(cluster, alarm),
+				remedy and remedy(cluster, member) or ("find the cause in etcd's log and fix it, then %s"):format(CLEAR)))
 		end
 	end
 	return list

@@ -181,7 +181,8 @@ local function registration_line(one)
 	if not one.ok then return ("%s: lookup failed: %s"):format(one.what, one.why) end
 	local values = one.values[1] and table.concat(one.values, ", ") or "nothing"
 	if not one.changed then return ("%s: %s"):format(one.what, values) end
-	return ("%s: %s; out of date, should be %s"):format(one.what, values, table.concat(one.wanted, ", "))
+	return ("%s: %s; out of date, should be %s; etcd-bootstrap finish or supervise updates it"):format(one.what, values,
+		table.concat(one.wanted, ", "))
 end
 
 ---@param f Facts

@@ -39,7 +39,7 @@ pause    no
 
 ]] .. overview.text(build.facts("a", "abc")) .. [[
 
-next step of run (row 19 of the decision table):
+next step of etcd-bootstrap run (row 19 of the decision table):
   wait: b is silent
 
 what to do:
@@ -51,22 +51,22 @@ what to do:
 		says(found({ log = { index = 5, term = 2, committed = "4" } }, { marker_configured = true, paused = true,
 			marker = { cluster_id = "255", confirmed = true, founder = "b" }, data_dir = { state = "member", member_id = "10", cluster_id = "255" } }),
 			"data     /d: member a of cluster ff", "last index 5, term 2, commit index 4",
-			"cluster ff, confirmed, by b", "pause    pause: /x")
+			"cluster ff, confirmed to have had quorum; bootstrap marker written by b", "pause    pause: /x")
 	end)
 
 	it("says what finish would do where etcd runs, and what a killed or an earlier run has left", function()
 		local d = found({ after = { action = "promote", reason = "this member is a learner" }, asides = 2 },
 			{ data_dir = { claim = { kind = "join", cluster_id = "255", member_id = "10" }, locked = true } })
 		d.facts.journal = { asked_remove = { { member_id = "11", cluster_id = "255" } }, asides = { { path = "/d/member.aside-1" } }, clusters = { "254" } }
-		says(d, "next step of finish:\n  promote: this member is a learner\n", [[
+		says(d, "next step of etcd-bootstrap finish:\n  promote: this member is a learner\n", [[
 data     /d: empty, in use
-claim    join, as member a of cluster ff
-asides   2 (old data directories; the limit is 10)
+claim    this node has prepared for a join, as member a of cluster ff
+asides   2 (old data directories, named member.aside-*; the limit is 10)
 marker   not configured
 pause    no
-journal  requested the removal of member b of cluster ff
-journal  moved data to /d/member.aside-1
-journal  started as a member of cluster fe
+journal  this node requested the removal of member b of cluster ff
+journal  this node moved data to /d/member.aside-1
+journal  this node started as a member of cluster fe
 ]])
 	end)
 
@@ -75,10 +75,10 @@ journal  started as a member of cluster fe
 
 surviving members of cluster ff, most up-to-date first:
   b: revision 7, applied index 9, term 2
-  c: status unavailable, run etcd-bootstrap diagnose there: no answer
+  c: status unavailable, run etcd-bootstrap diagnose on that node: no answer
   a: status unavailable: etcd is off; WAL: last index 5, term 1, commit index 0
 
-only if a majority has permanently lost its data: run this on b; it shows what may be lost, and acts only with --yes
+only if a majority has permanently lost its data: run this on b; it rebuilds the cluster from that node's data, shows what may be lost, and acts only with --yes
     etcd-bootstrap recover /p.lua
 ]])
 	end)

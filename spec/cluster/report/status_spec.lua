@@ -150,10 +150,10 @@ cluster f000000000000000: quorum, 2 members, leader ff, version 3.4.23
 		local f = facts(setmetatable({ clusters = { cluster } }, { __index = SEEN }))
 		local text = overview.text(f)
 		assert.truthy(text:find([[
-  alarm CORRUPT on a (ff): its data differs from the other members', so etcd rejects writes
-  alarm CORRUPT on an unspecified member: its data differs from the other members', so etcd rejects writes
-  alarm NOSPACE on removed member 7: its database exceeded the space quota, so etcd accepts only reads and deletes
-  alarm NEW on an unspecified member: see the etcd documentation
+  alarm CORRUPT on a (ff): the member's data differs from the other members', so etcd rejects writes
+  alarm CORRUPT on an unspecified member: the member's data differs from the other members', so etcd rejects writes
+  alarm NOSPACE on removed member 7: the member's database exceeded the space quota, so etcd accepts only reads and deletes
+  alarm NEW on an unspecified member: etcd-bootstrap does not know this alarm; see the etcd documentation
 ]], 1, true), text)
 		assert.same({ { alarm = "CORRUPT", member = "ff" }, { alarm = "CORRUPT", member = json.null },
 			{ alarm = "NOSPACE", member = "7" }, { alarm = "NEW", member = json.null } },
@@ -180,7 +180,7 @@ cluster f000000000000000: quorum, 2 members, leader ff, version 3.4.23
 		assert.truthy(overview.text(facts(), REGISTERED):find([[
 
 dns: 1, 2
-lb: nothing; out of date, should be 3
+lb: nothing; out of date, should be 3; etcd-bootstrap finish or supervise updates it
 register[3]: lookup failed: no answer
 ]], 1, true))
 	end)
