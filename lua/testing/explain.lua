@@ -15,9 +15,9 @@ local explain = {}
 
 local function list(f)
 	local inventory = f.inventory
-	if not inventory then return "the instance list is unknown" end
-	return ("a list of %s, %s, %s"):format(plans.count(#inventory.instances, "instance"),
-		inventory.complete and "complete" or "not complete", facts.settled(inventory) and "settled" or "not settled")
+	if not inventory then return "the instance list is unknown because discovery failed" end
+	return ("the provider lists %s, and the list is %s and %s"):format(plans.count(#inventory.instances, "instance"),
+		inventory.complete and "complete" or "not complete", facts.settled(inventory) and "stable" or "not yet stable")
 end
 
 local function states(f)
@@ -48,7 +48,7 @@ local function roll_call(f)
 	local words = {}
 	for name, heard in pairs(f.roll_call.heard) do
 		local last = heard.last
-		local what = last and (last.ready and "is ready" or "is empty") or "responded earlier"
+		local what = last and (last.ready and "is ready to bootstrap" or "has no data") or "responded earlier"
 		words[#words + 1] = ("%s %s"):format(name, what)
 	end
 	table.sort(words)
@@ -57,7 +57,8 @@ end
 
 local function claim(f)
 	local known = f.data_dir.claim
-	return known and ("a claim for cluster %s"):format(plans.hex(known.cluster_id)) or "no claim"
+	return known and ("claim.json reserves this node for cluster %s"):format(plans.hex(known.cluster_id))
+		or "no claim.json reserves this node for a cluster"
 end
 
 local function marker(f)
@@ -70,7 +71,8 @@ end
 local function disk(f)
 	local data = f.data_dir
 	if data.state ~= "member" then return "data directory: " .. data.state end
-	return ("data of member %s of cluster %s"):format(plans.hex(data.member_id), plans.hex(data.cluster_id))
+	return ("the data directory belongs to member %s of cluster %s"):format(plans.hex(data.member_id),
+		plans.hex(data.cluster_id))
 end
 
 local function voters(f)
@@ -82,7 +84,7 @@ end
 
 local function whose(f, plan)
 	local member = plan.member and f.cluster and facts.find(f.cluster.members, plan.member)
-	if not member then return "no member is named" end
+	if not member then return "the action targets no current member" end
 	return ("%s; %s"):format(plans.who(member), list(f))
 end
 
@@ -91,7 +93,7 @@ local function unstarted(f)
 	for _, one in ipairs(f.cluster and f.cluster.members or {}) do
 		if one.learner or not one.started then n = n + 1 end
 	end
-	return ("%s unstarted or a learner"):format(plans.count(n, "member"))
+	return ("the cluster has %s in the unstarted or learner state"):format(plans.count(n, "member"))
 end
 
 -- By the names of the gate's rules.
@@ -151,7 +153,7 @@ function explain.start(say)
 			lines, decided = {}, nil
 			local turn, why, code = real(mode, f)
 			if turn and decided ~= turn.plan.action then
-				lines[#lines + 1] = ("the policy's own rule: %s"):format(turn.plan.action)
+				lines[#lines + 1] = ("the policy's decide function chose its own action: %s"):format(turn.plan.action)
 			end
 			table.move(turn and explain.gate(turn, mode.overrides or {}) or {}, 1, 100, #lines + 1, lines)
 			for i, line in ipairs(lines) do lines[i] = terminal.escape(line) end

@@ -34,16 +34,17 @@ local function listen()
 		local port = math.random(FIRST, LAST)
 		local server, why, code = serve.listen { address = "127.0.0.1", port = port, bodies = {}, whole = true }
 		if server then return server, port end
-		if code ~= "conflict" then error(why, 0) end
+		if code ~= "conflict" then error(("testing.http: cannot start the mock server: %s"):format(why), 0) end
 	end
-	error("testing.http: no free port on 127.0.0.1", 0)
+	error(("testing.http: cannot start the mock server: no free port on 127.0.0.1 from %d to %d"):format(FIRST, LAST), 0)
 end
 
 -- Each answer of a list once, the last one again and again.
 local function next_answer(answers, key, calls)
 	local given = answers[key]
 	if given == nil then
-		error(("testing.http has no response for %s%s"):format(key, nearest.hint(key, check.sorted(answers))), 0)
+		error(("the table passed to testing.http has no response for %s%s"):format(key,
+			nearest.hint(key, check.sorted(answers))), 0)
 	end
 	if type(given) == "string" then given = { body = given } end
 	if given[1] then given = given[math.min(calls[key] or 1, #given)] end
@@ -56,8 +57,8 @@ end
 function script.start(answers)
 	for key in pairs(answers) do
 		if not tostring(key):find "^%u+ %a+://" then
-			error(("testing.http: a method and a URL expected, such as \"GET https://cloud.example/machines\", got %s"):format(
-				check.shown(key)), 2)
+			error(("testing.http: a method and a URL expected as each key, such as \"GET https://cloud.example/machines\", "
+				.. "got %s"):format(check.shown(key)), 2)
 		end
 	end
 	script.stop()

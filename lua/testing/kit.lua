@@ -142,7 +142,9 @@ end
 function testing.render(policy, as)
 	as = as or "founder"
 	local wanted, _, got = check.one_of(table.unpack(config.roles))(as)
-	if wanted then error(("testing.render: %s expected, got %s"):format(wanted, got or check.shown(as)), 2) end
+	if wanted then
+		error(("testing.render: %s expected as the node's role, got %s"):format(wanted, got or check.shown(as)), 2)
+	end
 	local list, why = handover.render(loaded[policy] or policy, as)
 	if not list then error(why, 2) end
 	local texts = {}

@@ -122,7 +122,7 @@ local function try(self, f, ...)
 	local fine, why = pcall(f, self, ...)
 	if fine then return end
 	self.broken = true
-	log.warn(("recording to %s stopped: %s"):format(self.dir, why))
+	log.warn(("recording to %s stopped: %s; the command continues without --record"):format(self.dir, why))
 end
 
 -- A line of turns.jsonl.  `facts` is their text already: they are written as the policy gets them, and change later.
@@ -208,9 +208,12 @@ end
 ---@return (fun(status: integer))|nil, string?
 function record.start(dir, verb, options, diagnosis)
 	local made, why = fs.mkdir(dir, { mode = "0700" })
-	local names = made and fs.list(dir)
-	if not names then return nil, why or "cannot read " .. dir end
-	if names[1] then return nil, ("%s is not empty; use a new directory for each recording"):format(dir) end
+	if not made then return nil, ("cannot create the --record directory: %s"):format(why) end
+	local names, unreadable = fs.list(dir)
+	if not names then return nil, ("cannot read the --record directory: %s"):format(unreadable) end
+	if names[1] then
+		return nil, ("the --record directory %s is not empty; use a new directory for each recording"):format(dir)
+	end
 	local self = { dir = dir, turn = 1, exchanges = {}, files = {}, about = {
 		format = 1, version = proc.version(), verb = verb, path = options.policy, args = args_of(options.args),
 		search = json.list(options.path), overrides = options.overrides, environment = {}, stats = {}, lists = {},

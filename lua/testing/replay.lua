@@ -18,7 +18,7 @@ local turns = require "cluster.reconcile"
 local replay = {}
 
 local MOST <const> = 64 << 20 -- bytes of a file of a recording
-local SILENT <const> = "not available during a replay"
+local SILENT <const> = "not available during a replay, which reads only the recording"
 
 -- Reading -----------------------------------------------------------------------------------------
 
@@ -60,13 +60,19 @@ end
 
 local function read_manifest(path)
 	local text, why = textfile.read(path, MOST)
-	if not text then return nil, why end
+	if not text then return nil, ("cannot read the recording: %s; give a directory written by --record"):format(why) end
 	local about, malformed = decoded(text)
-	if type(about) ~= "table" then return nil, ("%s is corrupt: %s"):format(path, malformed or "not a JSON object") end
+	if type(about) ~= "table" then
+		return nil, ("the recording %s is corrupt: %s; make a new one with --record"):format(path,
+			malformed or "the file is not a JSON object")
+	end
 	local supported, newer = format.check(about, path)
 	if not supported then return nil, newer end
 	local field = invalid_field(about)
-	if field then return nil, ("%s is corrupt: missing or invalid field %s"):format(path, field) end
+	if field then
+		return nil, ("the recording %s is corrupt: missing or invalid field %s; make a new one with --record"):format(path,
+			field)
+	end
 	return about
 end
 
@@ -77,19 +83,20 @@ function replay.read(dir)
 	local about, why = read_manifest(dir .. "/recording.json")
 	if not about then return nil, why end
 	local lines, unreadable, code = textfile.read(dir .. "/turns.jsonl", MOST)
-	if not lines and code ~= "missing" then return nil, unreadable end
+	if not lines and code ~= "missing" then return nil, ("cannot read the recording: %s"):format(unreadable) end
 	about.turns = turns_of(lines or "")
 	if not about.turns[1] then
-		return nil, ("nothing to replay in %s: %s exited with status %s before probing the cluster"):format(dir,
-			about.verb, about.exit or "unknown")
+		return nil, ("nothing to replay in %s: the recorded command %s exited with status %s before probing the cluster")
+			:format(dir, about.verb, about.exit or "unknown")
 	end
 	about.args, about.texts = args_of(about.args), {}
 	for _, one in ipairs(about.files) do
 		if ("/" .. one.file .. "/"):find("/../", 1, true) then
-			return nil, ("%s: %s is outside the recording"):format(dir, one.file)
+			return nil, ("cannot replay %s: its recording.json lists the file %s, which is outside the recording"):format(dir,
+				one.file)
 		end
 		about.texts[one.path], why = fs.read(dir .. "/" .. one.file)
-		if not about.texts[one.path] then return nil, why end
+		if not about.texts[one.path] then return nil, ("cannot read a file of the recorded policy: %s"):format(why) end
 	end
 	return about
 end
@@ -145,7 +152,8 @@ local function world(recording, last, diagnosis)
 	end)
 	instead(certificates, "tell", function() return false end)
 	instead(handover, "lacking", function()
-		return recording.verb == "plan" and recording.exit == 1 and "a pre-start check failed on the recorded node" or nil
+		return recording.verb == "plan" and recording.exit == 1
+			and "the recorded node could not have started etcd; the recording lacks the cause, so run plan on that node" or nil
 	end)
 	instead(register, "all", function() return recording.registered or {} end)
 	for _, name in ipairs(diagnosis and { "text", "json" } or {}) do
@@ -173,8 +181,8 @@ function replay.start(dir, options, verb, diagnosis)
 	if not recording then return nil, why end
 	local last, given = recording.turns[#recording.turns], options.policy ~= nil
 	if verb ~= "plan" and last.facts.quick and not last.facts.inventory then
-		return nil, ("%s has no cluster state, because it recorded a restart that skipped discovery; replay it with "
-			.. "plan, or record %s on the node"):format(dir, verb)
+		return nil, ("the recording %s has no cluster state, because it recorded a restart that skipped discovery; replay "
+			.. "it with etcd-bootstrap plan, or run etcd-bootstrap %s --record DIR on the node"):format(dir, verb)
 	end
 	exchanges.silence(SILENT)
 	files(recording, given)
@@ -201,7 +209,7 @@ function replay.judge(recording, decide)
 	for i, turn in ipairs(recording.turns) do
 		local mode = { propose = decide, overrides = recording.overrides, clock = function() return turn.clock end }
 		local judged, why = turns.judge(mode, turn.facts)
-		if not judged then error(("reconcile pass %d: %s"):format(turn.turn, why), 0) end
+		if not judged then error(("the policy failed on recorded reconcile pass %d: %s"):format(turn.turn, why), 0) end
 		list[i] = judged
 	end
 	return list

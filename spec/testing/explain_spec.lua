@@ -27,7 +27,7 @@ describe("the rules of the gate are explained", function()
 		{ "up to the one that refuses", founding(), { action = "claim" }, [[
 rule paused for claim: no pause file: passes
 rule rivals for claim: no cluster found: passes
-rule incomplete-list for claim: a list of 3 instances, complete, settled: passes
+rule incomplete-list for claim: the provider lists 3 instances, and the list is complete and stable: passes
 rule desired-size for claim: instances: 1 booting, 2 live; desired size 3: passes
 rule leaving for claim: instances: 1 booting, 2 live: passes
 rule roll-call for claim: no other node has responded to the bootstrap check: refuses]], refuses = "roll-call" },
@@ -35,10 +35,10 @@ rule roll-call for claim: no other node has responded to the bootstrap check: re
 			roll_call = { heard = { c = { last = build.blank "c" }, b = { last = build.answer "b" }, d = {} } } }, { action = "new" }, [[
 rule paused for new: the pause file exists: is overridden
 rule rivals for new: no cluster found: passes
-rule incomplete-list for new: a list of 3 instances, complete, settled: passes
+rule incomplete-list for new: the provider lists 3 instances, and the list is complete and stable: passes
 rule desired-size for new: instances: 1 booting, 2 live; desired size 3: passes
 rule leaving for new: instances: 1 booting, 2 live: passes
-rule roll-call for new: b is ready, c is empty, d responded earlier: passes
+rule roll-call for new: b is ready to bootstrap, c has no data, d responded earlier: passes
 rule marker for new: the bootstrap marker names cluster ff: passes
 rule data-dir for new: data directory: empty: passes
 rule previous-cluster for new: no evidence of a previous cluster: passes
@@ -46,7 +46,7 @@ rule restore for new: no backup to restore: passes]], overrides = { paused = tru
 		{ "where nothing is known", founding { inventory = false, desired = false, marker_unknown = "no route" }, { action = "reserve" }, [[
 rule paused for reserve: no pause file: passes
 rule rivals for reserve: no cluster found: passes
-rule incomplete-list for reserve: the instance list is unknown: passes
+rule incomplete-list for reserve: the instance list is unknown because discovery failed: passes
 rule desired-size for reserve: no instances known; desired size unknown: passes
 rule leaving for reserve: no instances known: passes
 rule roll-call for reserve: no other node has responded to the bootstrap check: passes
@@ -59,8 +59,8 @@ rule paused for remove: no pause file: passes
 rule version for remove: local etcd 3.4.23, cluster version 3.4.0: passes
 rule one-at-a-time for remove: cluster 7ce66c50e2840001 with quorum: passes
 rule rivals for remove: cluster 7ce66c50e2840001 with quorum: passes
-rule incomplete-list for remove: a list of 3 instances, complete, settled: passes
-rule not-proven-dead for remove: c (67); a list of 3 instances, complete, settled: passes
+rule incomplete-list for remove: the provider lists 3 instances, and the list is complete and stable: passes
+rule not-proven-dead for remove: c (67); the provider lists 3 instances, and the list is complete and stable: passes
 rule quorum-after for remove: 2 voters, 1 healthy: passes]] },
 		{ "for an addition", changing(), { action = "add" }, [[
 rule paused for add: no pause file: passes
@@ -68,19 +68,19 @@ rule version for add: local etcd 3.4.23, cluster version 3.4.0: passes
 rule one-at-a-time for add: cluster 7ce66c50e2840001 with quorum: passes
 rule rivals for add: cluster 7ce66c50e2840001 with quorum: passes
 rule quorum-after for add: 2 voters, 1 healthy: passes
-rule pending for add: 1 member unstarted or a learner: passes
+rule pending for add: the cluster has 1 member in the unstarted or learner state: passes
 rule resize for add: keep.resize is off: passes]] },
 		{ "for a promotion, where no cluster works", changing { cluster = false }, { action = "promote", member = "5" }, [[
 rule paused for promote: no pause file: passes
 rule version for promote: local etcd 3.4.23, cluster version unknown: passes
 rule one-at-a-time for promote: cluster 7ce66c50e2840001 with quorum: passes
 rule rivals for promote: cluster 7ce66c50e2840001 with quorum: passes
-rule not-proven-dead for promote: no member is named: passes
+rule not-proven-dead for promote: the action targets no current member: passes
 rule quorum-after for promote: no cluster with quorum: passes]] },
 		{ "for a start", changing { data_dir = { state = "member", cluster_id = "255", member_id = "101", claim = CLAIM } }, { action = "start" }, [[
 rule version for start: local etcd 3.4.23, cluster version 3.4.0: passes
-rule amnesia for start: data of member 65 of cluster ff; a claim for cluster ff: passes
-rule data-dir for start: data of member 65 of cluster ff: passes
+rule amnesia for start: the data directory belongs to member 65 of cluster ff; claim.json reserves this node for cluster ff: passes
+rule data-dir for start: the data directory belongs to member 65 of cluster ff: passes
 rule restore for start: no backup to restore: passes]] },
 		{ "where none is asked", changing(), { action = "wait" }, "no safety rule applies to wait" },
 	}
@@ -110,7 +110,7 @@ describe("a plan is explained", function()
 	end)
 
 	it("by the policy's own rule where no row has decided so", function()
-		assert.same({ "the policy's own rule: wait", "no safety rule applies to wait" },
+		assert.same({ "the policy's decide function chose its own action: wait", "no safety rule applies to wait" },
 			lines_of(function() return { action = "wait", reason = "no" } end))
 	end)
 end)

@@ -133,7 +133,7 @@ describe("testing.http", function()
 
 	it("refuses an answer to an address without a method", function()
 		assert.error_matches(function() testing.http { ["http://x/machines"] = "" } end,
-			'testing.http: a method and a URL expected, .* got "http://x/machines"')
+			'testing.http: a method and a URL expected as each key, .* got "http://x/machines"')
 	end)
 end)
 
