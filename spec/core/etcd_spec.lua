@@ -42,10 +42,10 @@ local same = {
 	{ "cut JSON of full length", { pages = { ["*"] = page('{"health":"tr', 200, cluster_header) } },
 		"invalid response: .*health" },
 	{ "HTML", { pages = { ["*"] = page("<html>hello\27[31m</html>", 200, cluster_header) } },
-		"HTML instead of JSON: <html>hello%?%[31m</html>" },
+		"HTML instead of JSON %b(): <html>hello%?%[31m</html>" },
 	{ "an empty body", { pages = { ["*"] = page("", 200, cluster_header) } }, "invalid response: empty body" },
 	{ "JSON of another shape", { pages = { ["*"] = page('{"a":[1]}', 200, cluster_header) } },
-		"/members: invalid response: member list is missing", "invalid response: health field is missing" },
+		"/members: invalid response: etcd's member list is missing", "invalid response: the health field is missing" },
 	{ "no cluster id", { pages = { ["/members"] = page("[" .. member() .. "]"), ["*"] = page("{}", 500) } },
 		"no valid X%-Etcd%-Cluster%-Id" },
 	{ "a body cut by the connection", { kind = "cut" }, "response truncated after 10 bytes" },
@@ -196,7 +196,7 @@ local bent = {
 	{ "a downgrade that nobody can tell of", function(p) downgrade(p, "3.5.0", "failed linearized read", 500) end,
 		"quorum", "", { downgrading = NONE, cluster_version = "3.4.0" } },
 	{ "health without a gateway", function(p) p.client["/v3/cluster/member/list"] = nil end, "unknown",
-		"has no JSON gateway %(status 404%); start it without %-%-enable%-grpc%-gateway=false$",
+		"has no JSON gateway %(status 404%); restart that etcd without %-%-enable%-grpc%-gateway=false$",
 		{ healthy = true, code = "missing", member_id = ID, cluster_id = CLUSTER } },
 	{ "health beside a gateway that cannot reach etcd", function(p)
 		p.client["/v3/cluster/member/list"] = page('{"code":14,"message":"broken pipe"}', 503)
@@ -222,7 +222,7 @@ local bent = {
 	end, "learner", "" },
 	{ "a login wanted", function(p)
 		p.client["/v3/cluster/member/list"] = page('{"error":"x","message":"etcdserver: user name is empty","code":3}', 400)
-	end, "unknown", "%(etcd requires authentication; check etcd.user%): etcdserver: user name is empty", { login = true, code = "auth" } },
+	end, "unknown", "%(etcd requires authentication; check etcd.user [^)]*%): etcdserver: user name is empty", { login = true, code = "auth" } },
 	{ "health false", function(p) p.client[HEALTH] = page('{"health":"false","reason":"RAFT NO LEADER"}', 503) end,
 		"no-quorum", "etcd is not healthy: RAFT NO LEADER", { cluster_id = CLUSTER, member_id = ID } },
 	{ "an alarm that /health leaves out", function(p, _, status)
@@ -317,7 +317,7 @@ local bent = {
 	end, "unknown", "has no valid id" },
 	{ "a URL that is no text", function(p, list)
 		p.client["/v3/cluster/member/list"] = page((list:gsub('"peerURLs":%["[^"]*"', '"peerURLs":[7')))
-	end, "unknown", "peerURLs: a URL is not a string" },
+	end, "unknown", "a URL in a member's peerURLs is not a string" },
 	{ "the roll call", function(p)
 		p.client, p.peer = { ["*"] = page("", 404) }, { ["/bootstrap"] = answer { cluster_id = "cdf818194e3a8c32" } }
 	end, "waiting", "", { answer = { name = "a", data = "empty", ready = true, counts = { "b" }, cluster_id = CLUSTER } } },
@@ -327,7 +327,7 @@ local bent = {
 	{ "a client certificate with a CommonName, and auth on", function(p)
 		p.client["/v3/cluster/member/list"] = page("CommonName of client sending a request against gateway will be ignored "
 			.. "and not used as expected\n", 400)
-	end, "unknown", "set etcd.tls.probe_cert to one without%): CommonName of client", { code = "auth" } },
+	end, "unknown", "set etcd.tls.probe_cert to a certificate without one%): CommonName of client", { code = "auth" } },
 	{ "a login wanted by the status alone: its list has said enough", function(p)
 		p.client["/v3/maintenance/status"] = page('{"code":3,"message":"etcdserver: user name is empty"}', 400)
 	end, "quorum", "", { member_id = ID } },
@@ -534,8 +534,8 @@ describe("etcd.probe", function()
 		t.name = "a"
 		local function ask(authorization) return probe { targets = { t }, authorization = authorization }[1] end
 		assert.same({ "quorum", nil }, { ask("Tok.12").verdict, ask("Tok.12").login })
-		for given, words in pairs { none = "requires authentication; check etcd.user%): etcdserver: user name is empty",
-			["Tok.13"] = "requires authentication; check etcd.user%): etcdserver: invalid auth token" } do
+		for given, words in pairs { none = "requires authentication; check etcd.user [^)]*%): etcdserver: user name is empty",
+			["Tok.13"] = "requires authentication; check etcd.user [^)]*%): etcdserver: invalid auth token" } do
 			local p = ask(given ~= "none" and given or nil)
 			assert.same({ "unknown", true, "auth" }, { p.verdict, p.login, p.code })
 			assert.matches(words, p.why)
@@ -634,7 +634,7 @@ describe("etcd.probe of a real etcd", function()
 		assert.equal(cluster, etcd.founded { ids[2], ids[1] })
 		assert.not_equal(cluster, etcd.founded { ids[1] })
 		for _, bad in ipairs { { "x" }, { "0" }, { {} }, { "-1" } } do
-			assert.error_matches(function() etcd.founded(bad) end, "decimal IDs expected")
+			assert.error_matches(function() etcd.founded(bad) end, "member IDs as nonzero decimal strings expected")
 		end
 
 		start("b", "127.44.4.2", { cluster = list })

@@ -127,7 +127,8 @@ static const char *push_authorization(lua_State *L)
 		return NULL;
 	const char *token = luaL_checklstring(L, -1, &n);
 	if (!n || strlen(token) != n || strpbrk(token, "\r\n"))
-		luaL_error(L, "authorization must be one line");
+		luaL_error(L, "cannot probe etcd: the auth token for the Authorization header must "
+			      "be one line and not empty");
 	return lua_pushfstring(L, "Authorization: %s", token);
 }
 

@@ -93,7 +93,8 @@ static uint64_t member_id(lua_State *L, const char *token)
 	luaL_checktype(L, -1, LUA_TTABLE);
 	int urls = lua_gettop(L);
 	lua_Integer n = luaL_len(L, urls);
-	luaL_checkstack(L, (int)n + LUA_MINSTACK, "too many peer URLs");
+	luaL_checkstack(L, (int)n + LUA_MINSTACK,
+	    "cannot compute an etcd member ID: the member has too many peer URLs");
 	const char **sorted = lua_newuserdatauv(L, ((size_t)n + 1) * sizeof *sorted, 0);
 	for (lua_Integer i = 0; i < n; i++) {
 		lua_geti(L, urls, i + 1);
@@ -142,8 +143,8 @@ int etcd_founded(lua_State *L)
 		size_t length;
 		lua_geti(L, 1, i + 1);
 		const char *text = lua_tolstring(L, -1, &length);
-		luaL_argcheck(
-		    L, text && parse(text, length, 10, &ids[i]), 1, "decimal IDs expected");
+		luaL_argcheck(L, text && parse(text, length, 10, &ids[i]), 1,
+		    "a list of etcd member IDs as nonzero decimal strings expected");
 		lua_pop(L, 1);
 	}
 	push_cluster(L, ids, (size_t)n);
@@ -179,7 +180,8 @@ int etcd_hex(lua_State *L)
 	char hex[17];
 	uint64_t v;
 
-	luaL_argcheck(L, parse(text, n, 10, &v), 1, "decimal ID expected");
+	luaL_argcheck(L, parse(text, n, 10, &v), 1,
+	    "an etcd member or cluster ID as a nonzero decimal string expected");
 	snprintf(hex, sizeof hex, "%" PRIx64, v);
 	lua_pushstring(L, hex);
 	return 1;
@@ -193,7 +195,10 @@ int etcd_decimal(lua_State *L)
 	char id[ETCD_ID];
 
 	if (n > 16 || !etcd_id(text, n, 16, id))
-		return fail(L, "parse", "\"%.40s\" is not a hexadecimal ID", text);
+		return fail(L, "parse",
+		    "\"%.40s\" is not a hexadecimal ID of an etcd member or cluster (1 to 16 hex "
+		    "digits, not zero)",
+		    text);
 	lua_pushstring(L, id);
 	return 1;
 }

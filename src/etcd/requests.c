@@ -115,7 +115,7 @@ void etcd_send(struct line *l, enum question question)
 		if (!http_begin(x, url, peer ? &p->peer_tls : &p->tls) ||
 		    !http_header(x, "Content-Type: application/json") ||
 		    (!peer && p->authorization && !http_header(x, p->authorization))) {
-			etcd_give_up(l, "io", "out of memory");
+			etcd_give_up(l, "io", "cannot send the probe: out of memory on this node");
 			return;
 		}
 		curl_easy_setopt(x->easy, CURLOPT_BUFFERSIZE, 4096L);
@@ -123,7 +123,7 @@ void etcd_send(struct line *l, enum question question)
 	}
 	http_deadline(x, patience(t, question), t->sent + p->timeout * t->share - loop_now());
 	if (!http_again(x, url, form(question)) || !http_start(x))
-		etcd_give_up(l, "io", "out of memory");
+		etcd_give_up(l, "io", "cannot send the probe: out of memory on this node");
 }
 
 /* The transfer brought no response. */
@@ -139,8 +139,8 @@ static void explain(struct line *l)
 		outcome = SILENT;
 	else if (x->result == CURLE_COULDNT_CONNECT && x->os_errno == ECONNREFUSED)
 		fit(l->why, sizeof l->why,
-		    "connection refused by the last of the host's several addresses; the state of "
-		    "the others is unknown");
+		    "connection refused by the last address tried; the host name has several "
+		    "addresses, so etcd may still be running on another");
 	else if (x->result == CURLE_UNSUPPORTED_PROTOCOL && l == &l->target->client)
 		fit(l->why, sizeof l->why,
 		    "response is not HTTP; use https if this is a TLS port, or set etcd.http_port "
@@ -177,11 +177,13 @@ static void explain_status(lua_State *L, struct line *l)
 	if (wants_login(message)) {
 		l->target->login = true;
 		code = "auth";
-		hint = " (etcd requires authentication; check etcd.user)";
+		hint = " (etcd requires authentication; check etcd.user and etcd.password_file in "
+		       "the policy)";
 	} else if (refuses_common_name(message)) {
 		code = "auth";
 		hint = " (with authentication enabled, etcd's HTTP gateway rejects a client "
-		       "certificate with a CommonName; set etcd.tls.probe_cert to one without)";
+		       "certificate with a CommonName; set etcd.tls.probe_cert to a certificate "
+		       "without one)";
 	}
 	etcd_give_up(l, code, "%s: status %ld%s%s%s", paths[l->question], x->status, hint,
 	    *message ? ": " : "", message);
@@ -208,8 +210,10 @@ static bool cluster_header(struct line *l, char id[ETCD_ID])
 
 	if (text && n <= 16 && etcd_id(text, n, 16, id))
 		return true;
-	etcd_give_up(
-	    l, "parse", "%s: response has no valid X-Etcd-Cluster-Id header", paths[l->question]);
+	etcd_give_up(l, "parse",
+	    "%s: response has no valid X-Etcd-Cluster-Id header (is another service or a proxy on "
+	    "this port?)",
+	    paths[l->question]);
 	return false;
 }
 
@@ -323,8 +327,8 @@ static void read_bootstrap(lua_State *L, struct line *l)
 		etcd_hang_up(l, FINE);
 	} else {
 		etcd_give_up(l, "conflict",
-		    "etcd-bootstrap responded as node \"%s\", expected \"%s\"; check for a "
-		    "duplicate address",
+		    "etcd-bootstrap responded as node \"%s\", expected \"%s\"; check whether two "
+		    "instances have the same address",
 		    lua_tostring(L, -1), lua_isnil(L, -2) ? "" : lua_tostring(L, -2));
 	}
 	lua_pop(L, 4);
@@ -426,8 +430,8 @@ static void explain_gateway(lua_State *L, struct line *l)
 {
 	if (l->transfer.status == 404)
 		etcd_give_up(l, "missing",
-		    "etcd is healthy but has no JSON gateway (status 404); start it without "
-		    "--enable-grpc-gateway=false");
+		    "etcd is healthy but has no JSON gateway (status 404); restart that etcd "
+		    "without --enable-grpc-gateway=false");
 	else if (l->transfer.status == 503)
 		etcd_give_up(l, "http",
 		    "etcd is healthy but its JSON gateway cannot reach it (status 503); with "

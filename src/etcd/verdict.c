@@ -15,14 +15,17 @@ static bool is_voter(lua_State *L, struct target *t)
 	if (!t->healthy || !t->listed || t->learner || t->client.outcome != FINE)
 		return false;
 	if (!etcd_push_member(L, t, CLIENT_LISTS, t->status.member_id)) {
-		etcd_give_up(&t->client, "conflict", "member is missing from its own member list");
+		etcd_give_up(&t->client, "conflict",
+		    "this etcd member is missing from its own member list (was it removed from the "
+		    "cluster?)");
 		return false;
 	}
 	if (v2) {
 		lua_pop(L, 1);
 		if (!etcd_push_member(L, t, PEER_LISTS, t->status.member_id)) {
 			etcd_give_up(&t->client, "conflict",
-			    "cannot determine whether the member is a learner");
+			    "cannot determine whether the member is a learner: only etcd's v2 API "
+			    "responds, and the peer port did not list the member");
 			return false;
 		}
 	}
@@ -40,7 +43,8 @@ static const char *judge(lua_State *L, struct target *t)
 
 	if (foreign) {
 		etcd_give_up(&t->client, "conflict",
-		    "cluster ID mismatch: %llx on the client port, %llx on the peer port",
+		    "cluster ID mismatch: %llx on the client port, %llx on the peer port; the two "
+		    "URLs reach different etcd clusters",
 		    strtoull(t->status.cluster_id, NULL, 10), strtoull(t->peer_cluster, NULL, 10));
 		return "unknown";
 	}
@@ -64,7 +68,9 @@ static void push_why(lua_State *L, const struct target *t)
 	const struct line *peer = &t->peer, *client = &t->client;
 
 	if (!*peer->why && !*client->why)
-		lua_pushfstring(L, "peer port %s and client port %s report inconsistent states",
+		lua_pushfstring(L,
+		    "peer port %s and client port %s report inconsistent states, so the state of "
+		    "this etcd is unknown",
 		    t->peer_url, *t->client_url ? t->client_url : "(none)");
 	else if (!*client->why)
 		lua_pushfstring(L, "peer port %s: %s", t->peer_url, peer->why);
