@@ -147,7 +147,7 @@ describe("certificates", function()
 		assert.is_true(os.execute(command:format(directory, "node", "node", "node")))
 		assert.is_nil(os.execute(command:format(directory, "other", "other", "other")))
 		assert(os.execute(("cd %s && openssl genpkey -algorithm ed25519 -out curve.key 2>/dev/null"):format(directory)))
-		assert.same({ n = 3, nil, "the private key is not an RSA key", "parse" }, table.pack(crypto.sign(file "curve.key", text)))
+		assert.same({ n = 3, nil, "the private key is not an RSA key, which RS256 signing requires", "parse" }, table.pack(crypto.sign(file "curve.key", text)))
 		assert.matches("^no unencrypted private key in PEM", select(2, crypto.sign(file "node.crt", text)))
 	end)
 

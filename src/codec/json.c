@@ -110,9 +110,11 @@ static const char *check_string(struct reader *r, bool *escaped)
 		size_t n = escape ? read_escape(p, r->end, &point) : utf8_decode(p, left, &point);
 
 		if ((unsigned char)*p < 0x20)
-			return refuse(r, p, "unescaped control character"), NULL;
+			return refuse(r, p, "unescaped control character in a string"), NULL;
 		if (n == 0)
-			return refuse(r, p, escape ? "invalid escape sequence" : "invalid UTF-8"),
+			return refuse(r, p,
+				   escape ? "invalid escape sequence in a string"
+					  : "invalid UTF-8"),
 			       NULL;
 		*escaped = *escaped || escape;
 		p += n;
@@ -213,7 +215,7 @@ static bool read_number(struct reader *r)
 
 		lua_pop(r->L, 1);
 		if (isinf(value))
-			return refuse(r, r->at, "number out of range");
+			return refuse(r, r->at, "number out of range for a 64-bit float");
 		lua_pushnumber(r->L, value);
 	}
 	r->at = p;
@@ -259,7 +261,7 @@ static bool read_list(struct reader *r)
 static bool read_pair(struct reader *r)
 {
 	if (skip_space(r) != '"')
-		return refuse(r, r->at, "expected a key in quotes");
+		return refuse(r, r->at, "expected a key in double quotes");
 	const char *key = r->at;
 	if (!read_string(r))
 		return false;
@@ -303,7 +305,7 @@ static bool read_value(struct reader *r)
 
 	switch (c) {
 	case -1:
-		return refuse(r, r->at, "unexpected end of input");
+		return refuse(r, r->at, "unexpected end of input (the JSON is empty or truncated)");
 	case '"':
 		return read_string(r);
 	case 't':
@@ -335,7 +337,8 @@ static bool decode(lua_State *L, const char *text, size_t n, int depth)
 	luaL_checkstack(L, 8, NULL);
 	luaL_newmetatable(L, JSON_LIST);
 	lua_pop(L, 1);
-	if (read_value(&r) && (skip_space(&r) == -1 || refuse(&r, r.at, "trailing characters")))
+	if (read_value(&r) &&
+	    (skip_space(&r) == -1 || refuse(&r, r.at, "trailing characters after the JSON value")))
 		return true;
 	lua_settop(L, top);
 	struct position at = utf8_position(text, (size_t)(r.at - text));
@@ -360,7 +363,8 @@ static int json_decode_lua(lua_State *L)
 	const char *text = luaL_checklstring(L, 1, &n);
 	lua_Integer depth = luaL_optinteger(L, 2, JSON_DEPTH);
 
-	luaL_argcheck(L, depth >= 0 && depth <= DEPTH_MAX, 2, "depth out of range");
+	luaL_argcheck(
+	    L, depth >= 0 && depth <= DEPTH_MAX, 2, "depth out of range: must be from 0 to 1000");
 	if (decode(L, text, n, (int)depth))
 		return 1;
 	return fail(L, "parse", "%s", lua_tostring(L, -1));

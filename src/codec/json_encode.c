@@ -53,7 +53,8 @@ static void write_string(struct writer *w, const char *s, size_t n)
 
 		step = utf8_decode(s, n, &point);
 		if (step == 0)
-			luaL_error(w->L, "json.encode: string is not valid UTF-8");
+			luaL_error(w->L, "json.encode: string is not valid UTF-8; encode binary "
+					 "data with crypto.base64 first");
 		if (found)
 			put(w, escape, (size_t)sprintf(escape, "\\%c", letters[found - plain]));
 		else if (point < 0x20 || point == 0x7f)
@@ -76,7 +77,7 @@ static void write_number(struct writer *w)
 		return;
 	}
 	if (!isfinite(value))
-		luaL_error(w->L, "json.encode: number is not finite");
+		luaL_error(w->L, "json.encode: number is not finite; JSON has no NaN or infinity");
 	for (int digits = 15; digits <= 17; digits++) {
 		n = snprintf(text, sizeof text, "%.*g", digits, value);
 		if (strtod(text, NULL) == value)
@@ -116,8 +117,9 @@ static void write_object(struct writer *w, size_t n)
 	lua_pushnil(w->L);
 	while (lua_next(w->L, -3)) {
 		if (lua_type(w->L, -2) != LUA_TSTRING)
-			luaL_error(
-			    w->L, "json.encode: cannot encode a %s key", luaL_typename(w->L, -2));
+			luaL_error(w->L,
+			    "json.encode: cannot encode a %s key; JSON object keys must be strings",
+			    luaL_typename(w->L, -2));
 		keys[filled].s = lua_tolstring(w->L, -2, &keys[filled].n);
 		filled++;
 		lua_pop(w->L, 1);
@@ -158,7 +160,8 @@ static void write_table(struct writer *w)
 	else if (keys == n)
 		write_list(w, (lua_Integer)n);
 	else
-		luaL_error(L, "json.encode: list has holes or non-integer keys");
+		luaL_error(L, "json.encode: list has holes or non-integer keys; number the items "
+			      "from 1, and use json.null instead of nil");
 	w->depth++;
 }
 
@@ -189,7 +192,10 @@ static void write_value(struct writer *w)
 			return;
 		}
 	}
-	luaL_error(w->L, "json.encode: cannot encode a %s", luaL_typename(w->L, -1));
+	luaL_error(w->L,
+	    "json.encode: cannot encode a %s value; expected a string, number, boolean, table or "
+	    "json.null",
+	    luaL_typename(w->L, -1));
 }
 
 /* json.encode(value) -> string */

@@ -140,7 +140,7 @@ static void element_began(void *user, const xmlChar *name, const xmlChar *prefix
 	(void)prefix, (void)uri, (void)namespaces, (void)namespace;
 	(void)attributes, (void)defaulted, (void)attribute;
 	if (r->depth + r->unnamed == DEPTH) {
-		refuse(r, "elements are nested too deeply%s", "");
+		refuse(r, "elements are nested too deeply (limit: 64 levels)%s", "");
 		return;
 	}
 	const struct node *node = r->unnamed ? NULL : find(within, name);
@@ -199,7 +199,7 @@ static void doctype_came(
     void *user, const xmlChar *name, const xmlChar *public_id, const xmlChar *system_id)
 {
 	(void)name, (void)public_id, (void)system_id;
-	refuse(user, "a DOCTYPE is not allowed%s", "");
+	refuse(user, "a DOCTYPE is not allowed (is this an HTML page instead of XML?)%s", "");
 }
 
 #if LIBXML_VERSION >= 21200
@@ -225,12 +225,12 @@ static const char *look(const char *text, size_t n, size_t *at)
 	*at = n >= 3 && memcmp(text, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;
 	if (nul) {
 		*at = (size_t)(nul - text);
-		return "unexpected NUL byte";
+		return "unexpected NUL byte; the document must be UTF-8 text";
 	}
 	size_t start = *at + strspn(text + *at, " \t\r\n");
 	if (start == n || text[start] != '<')
-		return "document does not begin with <";
-	return n < INT_MAX ? NULL : "document exceeds 2 GiB";
+		return "document does not begin with <, so it is empty or not XML";
+	return n < INT_MAX ? NULL : "document exceeds the XML parser's limit of 2 GiB";
 }
 
 static void read_document(struct reader *r)
@@ -289,7 +289,8 @@ static void read_shape(lua_State *L, struct reader *r, struct node *node, int sh
 		lua_pop(L, 1);
 	}
 	if (!lua_istable(L, shape) || lua_rawlen(L, shape) > node->either)
-		luaL_error(L, "a shape must be true, a table of shapes by name, or { shape }");
+		luaL_error(L, "xml.decode: a shape (argument 2) must be true for text, a table of "
+			      "shapes by element name, or { shape } for a list");
 	read_fields(L, r, node, shape, depth);
 }
 
@@ -300,10 +301,15 @@ static void read_fields(lua_State *L, struct reader *r, struct node *node, int s
 
 	luaL_checkstack(L, 10, NULL);
 	if (depth == DEPTH)
-		luaL_error(L, "the shape is recursive or nested too deeply");
+		luaL_error(L,
+		    "xml.decode: the shape (argument 2) is recursive or nested too deeply (limit: "
+		    "%d levels)",
+		    DEPTH);
 	node->n = count(L, shape) - node->either;
 	if (node->n > FIELDS)
-		luaL_error(L, "the shape has more than %d names in one element", FIELDS);
+		luaL_error(L,
+		    "xml.decode: the shape (argument 2) has more than %d names in one element",
+		    FIELDS);
 	node->fields = lua_newuserdatauv(L, (node->n + 1) * sizeof *node->fields, 0);
 	memset(node->fields, 0, (node->n + 1) * sizeof *node->fields);
 	struct node *field = node->fields;
@@ -315,15 +321,16 @@ static void read_fields(lua_State *L, struct reader *r, struct node *node, int s
 			continue;
 		}
 		if (lua_type(L, key) != LUA_TSTRING)
-			luaL_error(
-			    L, "a shape must be true, a table of shapes by name, or { shape }");
+			luaL_error(L, "xml.decode: a shape (argument 2) must be true for text, a "
+				      "table of shapes by element name, or { shape } for a list");
 		const char *name = lua_tolstring(L, key, &length);
 		if (length > INT_MAX / 2)
-			luaL_error(L, "an element name in the shape is too long");
+			luaL_error(L, "xml.decode: an element name in the shape (argument 2) is "
+				      "too long (limit: 1 GiB)");
 		field->key = key;
 		field->name = xmlDictLookup(r->parser->dict, (const xmlChar *)name, (int)length);
 		if (!field->name)
-			luaL_error(L, "out of memory");
+			luaL_error(L, "cannot parse XML: out of memory");
 		read_shape(L, r, field++, key + 1, depth + 1);
 		luaL_checkstack(L, 10, NULL);
 		lua_pushvalue(L, key);
@@ -392,7 +399,8 @@ static int xml_decode(lua_State *L)
 
 	const char *text = luaL_checklstring(L, 1, &n);
 	luaL_checktype(L, 2, LUA_TTABLE);
-	luaL_argcheck(L, lua_rawlen(L, 2) == 0, 2, "the shape must name the root element");
+	luaL_argcheck(L, lua_rawlen(L, 2) == 0, 2,
+	    "the shape must name the root element, as in { Response = { Id = true } }");
 	lua_settop(L, 2);
 	struct reader *r = lua_newuserdatauv(L, sizeof *r, 0);
 	*r = (struct reader){ .frames = { { .node = &root } } };
@@ -400,13 +408,13 @@ static int xml_decode(lua_State *L)
 	lua_toclose(L, 3);
 	const char *wrong = look(text, n, &at);
 	if (!wrong && !(r->parser = xmlCreateMemoryParserCtxt(text + at, (int)(n - at))))
-		return luaL_error(L, "out of memory");
+		return luaL_error(L, "cannot parse XML: out of memory");
 	if (wrong)
 		return fail(L, "parse", "bad XML at byte %zu: %s", at + 1, wrong);
 	read_fields(L, r, &root, 2, 0);
 	read_document(r);
 	if (r->starved)
-		return luaL_error(L, "out of memory");
+		return luaL_error(L, "cannot parse XML: out of memory");
 	if (*r->wrong)
 		return fail(
 		    L, "parse", "bad XML at byte %zu: %s", at + (size_t)r->byte + 1, r->wrong);
@@ -433,8 +441,9 @@ static int xml_escape(lua_State *L)
 		step = utf8_decode(s, n, &point);
 		if (step == 0 || (point < ' ' && !strchr("\t\n\r", (int)point)) || point == 0 ||
 		    point == 0xfffe || point == 0xffff)
-			return luaL_error(
-			    L, "xml.escape: string contains a character that XML does not allow");
+			return luaL_error(L,
+			    "xml.escape: string contains a character that XML does not allow, "
+			    "such as a control character or invalid UTF-8");
 		if (found)
 			luaL_addstring(&b, instead[found - special]);
 		else

@@ -47,7 +47,7 @@ static bool advance(struct reader *r)
 	yaml_event_delete(&r->event);
 	if (yaml_parser_parse(&r->parser, &r->event))
 		return true;
-	r->problem = r->parser.problem ? r->parser.problem : "out of memory";
+	r->problem = r->parser.problem ? r->parser.problem : "the YAML parser ran out of memory";
 	r->mark = r->parser.problem_mark;
 	return false;
 }
@@ -56,7 +56,7 @@ static bool count_nodes(struct reader *r, lua_Integer n)
 {
 	r->nodes += n;
 	return r->nodes <= MAX_NODES ||
-	       refuse(r, "exceeds the limit of 1000000 values, with aliases expanded");
+	       refuse(r, "the document exceeds the limit of 1000000 values, with aliases expanded");
 }
 
 static bool is_one_of(const char *text, const char *const *list)
@@ -129,7 +129,8 @@ static bool push_alias(struct reader *r)
 	const char *anchor = (const char *)r->event.data.alias.anchor;
 
 	if (lua_getfield(r->L, ANCHORS, anchor) == LUA_TNIL)
-		return refuse(r, "undefined or recursive alias");
+		return refuse(r, "undefined or recursive alias; a *name must come after the "
+				 "complete value of its &name anchor");
 	lua_getfield(r->L, ANCHOR_NODES, anchor);
 	lua_Integer nodes = lua_tointeger(r->L, -1);
 	lua_pop(r->L, 1);
@@ -157,7 +158,7 @@ static bool merge_mapping(struct reader *r, int target)
 	int source = lua_gettop(L);
 
 	if (!lua_istable(L, source) || is_sequence(L))
-		return refuse(r, "<< requires a mapping or a list of mappings");
+		return refuse(r, "the merge key << requires a mapping or a list of mappings");
 	for (lua_pushnil(L); lua_next(L, source); lua_settop(L, source + 1)) {
 		lua_pushvalue(L, source + 1);
 		if (lua_rawget(L, target) != LUA_TNIL)
@@ -193,7 +194,8 @@ static bool push_mapping(struct reader *r, int depth)
 		if (!push_node(r, depth, true))
 			return false;
 		if (!lua_tostring(r->L, -1))
-			return refuse(r, "a key must be a string");
+			return refuse(
+			    r, "a mapping key must be a string, not a list, a mapping or null");
 		if (!advance(r) || !push_node(r, depth, false))
 			return false;
 		if (!merges)
@@ -258,7 +260,8 @@ static bool push_document(struct reader *r)
 		if (r->event.type != YAML_DOCUMENT_START_EVENT)
 			continue;
 		if (seen)
-			return refuse(r, "expected a single document");
+			return refuse(
+			    r, "expected a single document, but a second one starts here");
 		seen = true;
 		if (!advance(r) || !push_node(r, 0, false))
 			return false;
@@ -283,7 +286,10 @@ static int yaml_decode(lua_State *L)
 	const char *text = luaL_checklstring(L, 1, &n);
 
 	if (n > MAX_BYTES)
-		return fail(L, "parse", "YAML exceeds the limit of %d bytes", MAX_BYTES);
+		return fail(L, "parse",
+		    "cannot parse YAML: the document has %zu bytes, which exceeds the limit of %d "
+		    "bytes",
+		    n, MAX_BYTES);
 	lua_settop(L, 1);
 	struct reader *r = lua_newuserdatauv(L, sizeof *r, 0);
 	*r = (struct reader){ .L = L };

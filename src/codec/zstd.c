@@ -44,7 +44,7 @@ static int zstd_compressor(lua_State *L)
 
 	c->compressor = ZSTD_createCCtx();
 	if (!c->compressor)
-		return luaL_error(L, "out of memory");
+		return luaL_error(L, "cannot start zstd compression: out of memory");
 	ZSTD_CCtx_setParameter(c->compressor, ZSTD_c_checksumFlag, 1);
 	return 1;
 }
@@ -55,7 +55,8 @@ static int zstd_decompressor(lua_State *L)
 	struct codec *c = push_codec(L);
 
 	c->decompressor = ZSTD_createDCtx();
-	return c->decompressor ? 1 : luaL_error(L, "out of memory");
+	return c->decompressor ? 1
+			       : luaL_error(L, "cannot start zstd decompression: out of memory");
 }
 
 /* codec:step(input | nil at the end, offset) -> output, new offset, whether the frame is complete
@@ -68,15 +69,18 @@ static int codec_step(lua_State *L)
 	const char *input = luaL_optlstring(L, 2, "", &size);
 	lua_Integer offset = luaL_checkinteger(L, 3);
 
-	luaL_argcheck(L, c->compressor || c->decompressor, 1, "the codec is closed");
-	luaL_argcheck(L, offset >= 0 && (size_t)offset <= size, 3, "offset out of range");
+	luaL_argcheck(L, c->compressor || c->decompressor, 1,
+	    "the zstd codec is closed and cannot be used again");
+	luaL_argcheck(L, offset >= 0 && (size_t)offset <= size, 3,
+	    "offset out of range: must be from 0 to the length of the input");
 	ZSTD_inBuffer in = { input, size, (size_t)offset };
 	ZSTD_outBuffer out = { c->block, sizeof c->block, 0 };
 	ZSTD_EndDirective mode = end ? ZSTD_e_end : ZSTD_e_continue;
 	size_t left = c->compressor ? ZSTD_compressStream2(c->compressor, &out, &in, mode)
 				    : ZSTD_decompressStream(c->decompressor, &out, &in);
 	if (ZSTD_isError(left))
-		return fail(L, "parse", "zstd: %s", ZSTD_getErrorName(left));
+		return fail(L, "parse", "zstd: cannot %s the data: %s",
+		    c->compressor ? "compress" : "decompress", ZSTD_getErrorName(left));
 	lua_pushlstring(L, c->block, out.pos);
 	lua_pushinteger(L, (lua_Integer)in.pos);
 	lua_pushboolean(L, left == 0 && (end || c->decompressor));

@@ -38,7 +38,10 @@ static int push_digest(lua_State *L, const char *name)
 	const char *s = luaL_checklstring(L, 1, &n);
 
 	if (!EVP_Q_digest(NULL, name, NULL, s, n, digest, &length))
-		return luaL_error(L, "OpenSSL does not provide %s; check its configuration", name);
+		return luaL_error(L,
+		    "cannot compute a digest: OpenSSL does not provide %s; check the providers in "
+		    "openssl.cnf",
+		    name);
 	lua_pushlstring(L, (char *)digest, length);
 	return 1;
 }
@@ -51,7 +54,9 @@ static int crypto_md5(lua_State *L)
 	const char *s = luaL_checklstring(L, 1, &n);
 
 	if (!EVP_Q_digest(NULL, "MD5", "-fips", s, n, digest, &length))
-		return fail(L, "missing", "this system's OpenSSL does not provide MD5");
+		return fail(L, "missing",
+		    "cannot compute a checksum: this system's OpenSSL does not provide MD5 (is it "
+		    "restricted to FIPS algorithms?)");
 	lua_pushlstring(L, (char *)digest, length);
 	return 1;
 }
@@ -80,8 +85,10 @@ static int crypto_hmac(lua_State *L)
 
 	if (!EVP_Q_mac(NULL, "HMAC", NULL, name, NULL, key, keys, (const unsigned char *)s, n,
 		digest, sizeof digest, &length))
-		return luaL_error(
-		    L, "OpenSSL does not provide HMAC-%s; check its configuration", name);
+		return luaL_error(L,
+		    "cannot compute an HMAC: OpenSSL does not provide HMAC-%s; check the providers "
+		    "in openssl.cnf",
+		    name);
 	lua_pushlstring(L, (char *)digest, length);
 	return 1;
 }
@@ -172,7 +179,10 @@ static int crypto_unbase64(lua_State *L)
 	char *out = luaL_buffinitsize(L, &b, n);
 
 	if (!unbase64(s, n, out, &filled))
-		return fail(L, "parse", "string of %zu bytes is not valid base64", n);
+		return fail(L, "parse",
+		    "string of %zu bytes is not valid base64 (expected the standard alphabet, = "
+		    "padding and no whitespace)",
+		    n);
 	luaL_pushresultsize(&b, filled);
 	return 1;
 }
@@ -183,13 +193,16 @@ static int crypto_random(lua_State *L)
 	lua_Integer n = luaL_checkinteger(L, 1);
 	luaL_Buffer b;
 
-	luaL_argcheck(L, n >= 0 && n <= RANDOM_MAX, 1, "number of bytes out of range");
+	luaL_argcheck(L, n >= 0 && n <= RANDOM_MAX, 1,
+	    "number of bytes out of range: must be from 0 to 1048576");
 	char *out = luaL_buffinitsize(L, &b, (size_t)n);
 	for (size_t filled = 0; filled < (size_t)n;) {
 		ssize_t got = getrandom(out + filled, (size_t)n - filled, 0);
 
 		if (got < 0 && errno != EINTR)
-			return luaL_error(L, "cannot get random bytes: %s", strerror(errno));
+			return luaL_error(L,
+			    "cannot get random bytes from the kernel (getrandom): %s",
+			    strerror(errno));
 		filled += got > 0 ? (size_t)got : 0;
 	}
 	luaL_pushresultsize(&b, (size_t)n);
@@ -250,7 +263,7 @@ static BIO *memory(lua_State *L, int i)
 	size_t n;
 	const char *s = luaL_checklstring(L, i, &n);
 
-	luaL_argcheck(L, n < INT_MAX, i, "input is too long");
+	luaL_argcheck(L, n < INT_MAX, i, "the PEM input is too long (limit: 2 GiB)");
 	return in->thing = BIO_new_mem_buf(s, (int)n);
 }
 
@@ -385,7 +398,8 @@ static int crypto_sign(lua_State *L)
 	if (!key)
 		return bad_pem(L, "unencrypted private key");
 	if (!EVP_PKEY_is_a(key, "RSA"))
-		return fail(L, "parse", "the private key is not an RSA key");
+		return fail(
+		    L, "parse", "the private key is not an RSA key, which RS256 signing requires");
 	struct held *digest = hold(L, free_digest);
 	digest->thing = EVP_MD_CTX_new();
 	size_t length = (size_t)EVP_PKEY_get_size(key);
@@ -393,8 +407,8 @@ static int crypto_sign(lua_State *L)
 	if (!digest->thing ||
 	    !EVP_DigestSignInit_ex(digest->thing, NULL, "SHA256", NULL, NULL, key, NULL) ||
 	    EVP_DigestSign(digest->thing, out, &length, (const unsigned char *)s, n) != 1)
-		return luaL_error(L, "OpenSSL cannot sign with RSA-SHA256; check the key size and "
-				     "OpenSSL's configuration");
+		return luaL_error(L, "OpenSSL cannot sign with RSA-SHA256; check the size of the "
+				     "private key, and the providers in openssl.cnf");
 	lua_pushlstring(L, (char *)out, length);
 	return 1;
 }
@@ -407,7 +421,8 @@ static int crypto_digest(lua_State *L)
 	*h = (struct held){ .release = free_digest };
 	luaL_setmetatable(L, DIGEST);
 	if (!(h->thing = EVP_MD_CTX_new()) || !EVP_DigestInit_ex(h->thing, EVP_sha256(), NULL))
-		return luaL_error(L, "OpenSSL does not provide SHA256; check its configuration");
+		return luaL_error(L, "cannot compute a digest: OpenSSL does not provide SHA256; "
+				     "check the providers in openssl.cnf");
 	return 1;
 }
 
@@ -420,7 +435,10 @@ static int crypto_md5_digest(lua_State *L)
 	int ok = md5 && EVP_DigestInit_ex(h->thing, md5, NULL);
 
 	EVP_MD_free(md5);
-	return ok ? 1 : fail(L, "missing", "this system's OpenSSL does not provide MD5");
+	return ok ? 1
+		  : fail(L, "missing",
+			"cannot compute a checksum: this system's OpenSSL does not provide MD5 (is "
+			"it restricted to FIPS algorithms?)");
 }
 
 /* digest:add(s) */
@@ -446,7 +464,7 @@ static int digest_value(lua_State *L)
 		EVP_DigestFinal_ex(copy, value, &n);
 	EVP_MD_CTX_free(copy);
 	if (!n)
-		return luaL_error(L, "out of memory");
+		return luaL_error(L, "cannot compute a digest: out of memory");
 	lua_pushlstring(L, (char *)value, n);
 	return 1;
 }

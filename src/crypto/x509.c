@@ -39,7 +39,7 @@ static struct scope *push_scope(lua_State *L, int arguments)
 	lua_toclose(L, -1);
 	ERR_clear_error();
 	if (!(s->out = BIO_new(BIO_s_mem())))
-		luaL_error(L, "out of memory");
+		luaL_error(L, "cannot process a TLS key or certificate: out of memory");
 	return s;
 }
 
@@ -48,10 +48,10 @@ static BIO *input(lua_State *L, struct scope *s, int arg)
 	size_t n;
 	const char *pem = luaL_checklstring(L, arg, &n);
 
-	luaL_argcheck(L, n < INT_MAX, arg, "input is too long");
+	luaL_argcheck(L, n < INT_MAX, arg, "the PEM input is too long (limit: 2 GiB)");
 	BIO_free(s->in);
 	if (!(s->in = BIO_new_mem_buf(pem, (int)n)))
-		luaL_error(L, "out of memory");
+		luaL_error(L, "cannot parse a PEM key or certificate: out of memory");
 	return s->in;
 }
 
@@ -148,7 +148,7 @@ static const char *verify(struct scope *s, int purpose, time_t at)
 	if (!s->verifier ||
 	    !X509_STORE_CTX_init(s->verifier, NULL, sk_X509_value(s->chain, 0), s->chain) ||
 	    !X509_STORE_CTX_set_purpose(s->verifier, purpose))
-		return "out of memory";
+		return "OpenSSL ran out of memory while verifying the certificate";
 	X509_STORE_CTX_set0_trusted_stack(s->verifier, s->trusted);
 	X509_STORE_CTX_set_time(s->verifier, 0, at);
 	/* Like etcd, accept an intermediate CA as a trust anchor, and reject SHA-1. */
@@ -158,9 +158,11 @@ static const char *verify(struct scope *s, int purpose, time_t at)
 		return NULL;
 	int error = X509_STORE_CTX_get_error(s->verifier);
 	if (error == X509_V_ERR_INVALID_PURPOSE)
-		return "its extended key usage must allow both server and client authentication";
+		return "the certificate's extended key usage must allow both server and client "
+		       "authentication (serverAuth and clientAuth)";
 	if (error == X509_V_ERR_CERT_HAS_EXPIRED && X509_STORE_CTX_get_error_depth(s->verifier))
-		return "a CA certificate has expired";
+		return "a CA certificate has expired; renew that CA certificate, not only the "
+		       "node's certificate";
 	return X509_verify_cert_error_string(error);
 }
 
@@ -185,7 +187,8 @@ static int push_chain(lua_State *L, struct scope *s)
 		if (ASN1_TIME_to_tm(X509_get0_notAfter(x), &tm) && timegm(&tm) < not_after)
 			not_after = timegm(&tm);
 		if ((i == 0 || X509_self_signed(x, 0) != 1) && !PEM_write_bio_X509(s->out, x))
-			return failed(L, "tls", "cannot encode the certificate");
+			return failed(
+			    L, "tls", "OpenSSL cannot encode the certificate chain as PEM");
 	}
 	lua_createtable(L, 0, 2);
 	push_output(L, s);
@@ -221,7 +224,8 @@ static int x509_key(lua_State *L)
 
 	s->key = EVP_EC_gen("P-256");
 	if (!s->key || !PEM_write_bio_PrivateKey(s->out, s->key, NULL, NULL, 0, NULL, NULL))
-		return failed(L, "tls", "cannot generate a P-256 key");
+		return failed(
+		    L, "tls", "OpenSSL cannot generate a P-256 key for the TLS certificate");
 	return push_output(L, s);
 }
 
@@ -233,7 +237,9 @@ static int x509_request(lua_State *L)
 	struct scope *s = push_scope(L, 3);
 
 	if (!(s->key = PEM_read_bio_PrivateKey(input(L, s, 1), NULL, NULL, no_password)))
-		return failed(L, "parse", "no unencrypted PEM private key found");
+		return failed(L, "parse",
+		    "cannot create the certificate signing request: no unencrypted PEM private key "
+		    "found");
 	s->names = GENERAL_NAMES_new();
 	s->request = X509_REQ_new();
 	bool ok = s->names && s->request;
@@ -251,7 +257,8 @@ static int x509_request(lua_State *L)
 	     X509_REQ_set_pubkey(s->request, s->key) &&
 	     X509_REQ_sign(s->request, s->key, NULL) > 0 &&
 	     PEM_write_bio_X509_REQ(s->out, s->request);
-	return ok ? push_output(L, s) : failed(L, "tls", "cannot create the signing request");
+	return ok ? push_output(L, s)
+		  : failed(L, "tls", "OpenSSL cannot create the certificate signing request");
 }
 
 /* x509.sign(request, key, ca?, not_before, not_after) -> certificate | nil, message, code */
@@ -261,24 +268,30 @@ static int x509_sign(lua_State *L)
 	struct scope *s = push_scope(L, 5);
 
 	if (!(s->request = PEM_read_bio_X509_REQ(input(L, s, 1), NULL, NULL, no_password)))
-		return failed(L, "parse", "no PEM signing request found");
+		return failed(
+		    L, "parse", "internal error: x509.sign: no PEM signing request found");
 	if (!(s->key = PEM_read_bio_PrivateKey(input(L, s, 2), NULL, NULL, no_password)))
-		return failed(L, "parse", "no unencrypted PEM private key found");
+		return failed(L, "parse",
+		    "no unencrypted PEM private key found; the signing key must be a PEM file "
+		    "without a passphrase");
 	if (!lua_isnil(L, 3) && !(s->trusted = read_certificates(input(L, s, 3))))
-		return failed(L, "parse", "no PEM CA certificate found");
+		return failed(
+		    L, "parse", "no PEM CA certificate found; expected a BEGIN CERTIFICATE block");
 	X509 *x = s->certificate = X509_new();
 	if (!x)
-		return luaL_error(L, "out of memory");
+		return luaL_error(L, "cannot sign the certificate: out of memory");
 	X509 *issuer = s->trusted ? find_issuer(s) : x;
 	if (!issuer)
-		return fail(L, "tls", "the key does not match the CA certificate");
+		return fail(L, "tls",
+		    "the key does not match the CA certificate; ca_key and ca_cert must belong to "
+		    "the same CA");
 	ERR_clear_error();
 	/* A NULL digest selects the key's default: SHA-256, or none for Ed25519. */
 	bool ok = X509_set_version(x, X509_VERSION_3) && set_serial(x) &&
 		  ASN1_TIME_set(X509_getm_notBefore(x), not_before) &&
 		  ASN1_TIME_set(X509_getm_notAfter(x), not_after) && copy_request(s, issuer) &&
 		  X509_sign(x, s->key, NULL) > 0 && PEM_write_bio_X509(s->out, x);
-	return ok ? push_output(L, s) : failed(L, "tls", "cannot sign the certificate");
+	return ok ? push_output(L, s) : failed(L, "tls", "OpenSSL cannot sign the TLS certificate");
 }
 
 /* x509.verify(chain, ca, time) -> {pem=, not_after=} | nil, message, code */
@@ -288,9 +301,11 @@ static int x509_verify(lua_State *L)
 	struct scope *s = push_scope(L, 3);
 
 	if (!(s->chain = read_certificates(input(L, s, 1))))
-		return failed(L, "parse", "no PEM certificate found");
+		return failed(
+		    L, "parse", "no PEM certificate found; expected a BEGIN CERTIFICATE block");
 	if (!(s->trusted = read_certificates(input(L, s, 2))))
-		return failed(L, "parse", "no PEM CA certificate found");
+		return failed(
+		    L, "parse", "no PEM CA certificate found; expected a BEGIN CERTIFICATE block");
 	const char *problem = verify(s, X509_PURPOSE_SSL_SERVER, at);
 	if (!problem)
 		problem = verify(s, X509_PURPOSE_SSL_CLIENT, at);
