@@ -219,7 +219,7 @@ describe("net.resolve", function()
 		local none, message, code = net.resolve "nothing.invalid"
 		assert.is_nil(none)
 		assert.equal("dns", code)
-		assert.truthy(message:find("^nothing.invalid: "), message)
+		assert.truthy(message:find("^cannot resolve the host name nothing.invalid: "), message)
 		assert.has_error(function() net.resolve "" end)
 		assert.has_error(function() net.resolve "a\0b" end)
 		assert.has_error(function() net.resolve(("a"):rep(256)) end)

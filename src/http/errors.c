@@ -44,7 +44,10 @@ static const char *explain_connect(const struct transfer *t, char *why, size_t n
 	case ENFILE:
 	case ENOBUFS:
 	case ENOMEM:
-		fit(why, n, "could not open a connection: %s", strerror((int)t->os_errno));
+		fit(why, n,
+		    "could not open a connection because this node is out of file descriptors or "
+		    "memory: %s",
+		    strerror((int)t->os_errno));
 		return "io";
 	case ETIMEDOUT:
 		fit(why, n, "connection failed: %s", strerror(ETIMEDOUT));
@@ -142,7 +145,8 @@ static const char *explain_verify(const struct transfer *t, char *why, size_t n)
 	curl_easy_getinfo(t->easy, CURLINFO_SSL_VERIFYRESULT, &verified);
 	if (*t->thumbprint)
 		fit(why, n,
-		    "the server's certificate has the SHA-256 thumbprint %s, not the one expected",
+		    "the server's certificate has the SHA-256 thumbprint %s, not the one expected "
+		    "(the thumbprint option)",
 		    t->thumbprint);
 	else if (verified != X509_V_OK && verified != X509_V_ERR_UNSPECIFIED)
 		fit(why, n, "the server's certificate is not trusted (%s): %s",
@@ -156,7 +160,8 @@ static const char *explain_verify(const struct transfer *t, char *why, size_t n)
 static const char *explain_file(const struct transfer *t, char *why, size_t n)
 {
 	if (t->result == CURLE_SSL_CACERT_BADFILE)
-		fit(why, n, "cannot load CA certificates from %s",
+		fit(why, n,
+		    "cannot load CA certificates from %s: missing, unreadable or not in PEM format",
 		    t->tls->ca ? t->tls->ca : "the system CA store");
 	else
 		fit(why, n, "cannot use the certificate %s with the key %s: %s",
@@ -191,7 +196,8 @@ static const char *explain_broken(const struct transfer *t, char *why, size_t n)
 	if (t->result == CURLE_GOT_NOTHING || (ended && !t->head.n))
 		fit(why, n, "the connection was closed without a response%s", suspicion(t));
 	else if (t->result == CURLE_PARTIAL_FILE || ended)
-		fit(why, n, "response truncated after %zu bytes", t->body.n);
+		fit(why, n, "response truncated after %zu bytes: the connection was closed early",
+		    t->body.n);
 	else if (strstr(t->error, "reset by peer") || strstr(t->error, "getpeername"))
 		fit(why, n, "the connection was reset%s", suspicion(t));
 	else
@@ -202,7 +208,8 @@ static const char *explain_broken(const struct transfer *t, char *why, size_t n)
 const char *http_explain(const struct transfer *t, char *why, size_t n)
 {
 	if (t->overflow) {
-		fit(why, n, "response is larger than %zu bytes", t->limit);
+		fit(why, n, "response is larger than %zu bytes, the limit for this request",
+		    t->limit);
 		return "http";
 	}
 	switch (t->result) {
@@ -226,7 +233,7 @@ const char *http_explain(const struct transfer *t, char *why, size_t n)
 		return "usage";
 	case CURLE_UNSUPPORTED_PROTOCOL:
 		if (!t->sockets) {
-			fit(why, n, "only http and https are supported");
+			fit(why, n, "unsupported URL scheme: only http and https are supported");
 			return "usage";
 		} /* fallthrough */
 	case CURLE_WEIRD_SERVER_REPLY:
@@ -234,7 +241,7 @@ const char *http_explain(const struct transfer *t, char *why, size_t n)
 		return "http";
 	case CURLE_OUT_OF_MEMORY:
 	case CURLE_WRITE_ERROR:
-		fit(why, n, "out of memory");
+		fit(why, n, "the HTTP request failed: out of memory on this node");
 		return "io";
 	default:
 		return explain_broken(t, why, n);

@@ -122,7 +122,10 @@ void http_tls(lua_State *L, int o, const char *key, struct tls *tls)
 	if (type == LUA_TNIL)
 		return;
 	if (type != LUA_TTABLE)
-		luaL_error(L, "%s must be a table", key);
+		luaL_error(L,
+		    "option %s must be a table of TLS settings (ca, cert, key, verify, "
+		    "thumbprint), got %s",
+		    key, lua_typename(L, type));
 	option_names(L, at, key, names);
 	tls->ca = option_text(L, at, "ca");
 	tls->cert = option_text(L, at, "cert");
@@ -130,7 +133,9 @@ void http_tls(lua_State *L, int o, const char *key, struct tls *tls)
 	tls->thumbprint = option_text(L, at, "thumbprint");
 	tls->insecure = !option_flag(L, at, "verify", true);
 	if (!tls->cert != !tls->key)
-		luaL_error(L, "%s needs both cert and key", key);
+		luaL_error(L,
+		    "option %s needs both cert and key to present a client certificate, or neither",
+		    key);
 }
 
 /* Add one header, whose value is on top of the stack. */
@@ -139,14 +144,17 @@ static void add_line(lua_State *L, struct transfer *t, const char *name)
 	const char *value = lua_type(L, -1) == LUA_TSTRING ? lua_tostring(L, -1) : NULL;
 
 	if (strpbrk(name, "\r\n:") || !value || strpbrk(value, "\r\n")) {
-		luaL_error(L, "a header must be one line, or a list of lines");
+		luaL_error(L,
+		    "invalid HTTP request header %s; a header must be one line, or a list of "
+		    "lines, with no colon or line break in its name",
+		    lua_pushlstring(L, name, strcspn(name, "\r\n:")));
 		return;
 	}
 	credentials_register(L, name, value);
 	/* libcurl sends an empty value only when asked with a semicolon */
 	lua_pushfstring(L, *value ? "%s: %s" : "%s;", name, value);
 	if (!http_header(t, lua_tostring(L, -1)))
-		luaL_error(L, "out of memory");
+		luaL_error(L, "cannot send the HTTP request: out of memory");
 	lua_pop(L, 1);
 }
 
@@ -156,10 +164,13 @@ static void add_headers(lua_State *L, struct transfer *t)
 	int at = lua_gettop(L);
 
 	if (!lua_istable(L, at))
-		luaL_error(L, "headers must be a table");
+		luaL_error(L,
+		    "invalid HTTP request: headers must be a table of values by name, got %s",
+		    luaL_typename(L, at));
 	for (lua_pushnil(L); lua_next(L, at); lua_settop(L, at + 1)) {
 		if (lua_type(L, -2) != LUA_TSTRING)
-			luaL_error(L, "a header name must be a string");
+			luaL_error(L, "invalid HTTP request: a header name must be a string, as in "
+				      "headers = { accept = \"text/plain\" }");
 		const char *name = lua_tostring(L, -2);
 		if (lua_type(L, -1) != LUA_TTABLE)
 			add_line(L, t, name);
@@ -197,11 +208,14 @@ static void set_headers(lua_State *L, int o, struct transfer *t)
 		/* the path is signed with its dots */
 		curl_easy_setopt(t->easy, CURLOPT_PATH_AS_IS, 1L);
 	} else if (type != LUA_TNIL) {
-		luaL_error(L, "sign must be a table");
+		luaL_error(L,
+		    "invalid HTTP request: sign must be a table with service, region, access_key "
+		    "and secret_key, got %s",
+		    lua_typename(L, type));
 	}
 	for (size_t i = 0; i < sizeof unasked / sizeof *unasked; i++)
 		if (!has_header(t, unasked[i]) && !http_header(t, unasked[i]))
-			luaL_error(L, "out of memory");
+			luaL_error(L, "cannot send the HTTP request: out of memory");
 }
 
 static void set_method(lua_State *L, int o, CURL *easy)
@@ -212,7 +226,7 @@ static void set_method(lua_State *L, int o, CURL *easy)
 
 	if (method && strcmp(method, "HEAD") == 0) {
 		if (body)
-			luaL_error(L, "a HEAD request cannot have a body");
+			luaL_error(L, "invalid HTTP request: a HEAD request cannot have a body");
 		curl_easy_setopt(easy, CURLOPT_NOBODY, 1L);
 		return;
 	}
@@ -270,14 +284,17 @@ static struct request *make_request(lua_State *L, const char *function, const ch
 
 	luaL_checkstack(L, 20, NULL);
 	const char *url = option_text(L, 1, "url");
-	luaL_argcheck(L, url, 1, "url is missing");
+	luaL_argcheck(L, url, 1, "the url is missing from the HTTP request's options");
 	http_tls(L, 1, "tls", &r->tls);
 	double limit = option_number(L, 1, "limit", (double)HTTP_LIMIT);
-	luaL_argcheck(L, limit >= 1 && limit < 1e12, 1, "limit is out of range");
+	luaL_argcheck(L, limit >= 1 && limit < 1e12, 1,
+	    "limit is out of range: the response size limit must be at least 1 and below 1e12 "
+	    "bytes");
 	t->limit = (size_t)limit;
 	t->reuse = option_flag(L, 1, "keep", false) ? REUSE_ANY : REUSE_NONE;
 	if (!http_begin(t, url, &r->tls))
-		luaL_error(L, "out of memory");
+		luaL_error(
+		    L, "cannot send the HTTP request: out of memory, or the URL is too long");
 	http_deadline(
 	    t, option_number(L, 1, "connect_timeout", 2), option_number(L, 1, "timeout", 10));
 	/* A supervisor holds its pools for months, and the addresses of cloud APIs change. */
@@ -297,7 +314,7 @@ static int http_request(lua_State *L)
 
 	lua_toclose(L, 2); /* however this ends, the transfer ends with it */
 	if (!http_start(&r->transfer))
-		return luaL_error(L, "out of memory");
+		return luaL_error(L, "cannot send the HTTP request: out of memory");
 	return loop_wait(L, &r->op);
 }
 
@@ -313,7 +330,7 @@ static int start_stream(lua_State *L, struct request *r)
 	lua_setiuservalue(L, 2, 1);
 	http_stream(&r->transfer, stream_came, option_number(L, 1, "timeout", 10));
 	if (!http_start(&r->transfer))
-		return luaL_error(L, "out of memory");
+		return luaL_error(L, "cannot send the HTTP request: out of memory");
 	lua_settop(L, 2);
 	return 1;
 }
@@ -334,7 +351,8 @@ static int http_open_http2(lua_State *L)
 	if (curl_easy_setopt(r->transfer.easy, CURLOPT_HTTP_VERSION, version) == CURLE_OK)
 		return start_stream(L, r);
 	http_end(&r->transfer);
-	return fail(L, "http", "libcurl was built without HTTP/2");
+	return fail(L, "http",
+	    "cannot send a gRPC request: this system's libcurl was built without HTTP/2");
 }
 
 static int push_part(lua_State *L, struct op *op)
@@ -358,7 +376,8 @@ static int stream_read(lua_State *L)
 {
 	struct request *r = luaL_checkudata(L, 1, STREAM);
 
-	luaL_argcheck(L, r->transfer.easy, 1, "the stream is closed");
+	luaL_argcheck(
+	    L, r->transfer.easy, 1, "cannot read the HTTP response: the stream is closed");
 	r->op.push = push_part;
 	return loop_wait(L, &r->op);
 }
@@ -389,7 +408,8 @@ static int lead_to(lua_State *L)
 {
 	if (!http_lead(
 		luaL_checkstring(L, 1), (long)luaL_checkinteger(L, 2), luaL_checkstring(L, 3)))
-		return luaL_error(L, "out of memory");
+		return luaL_error(
+		    L, "cannot store the address of a host name for HTTP requests: out of memory");
 	return 0;
 }
 

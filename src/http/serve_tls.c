@@ -48,7 +48,10 @@ static int use_own(lua_State *L, SSL_CTX *ctx)
 
 	X509_free(x);
 	EVP_PKEY_free(key);
-	return ok ? 0 : fail(L, "tls", "cannot generate a self-signed certificate: %s", reason());
+	return ok ? 0
+		  : fail(L, "tls",
+			"cannot generate a self-signed certificate for the TLS listener: %s",
+			reason());
 }
 
 static int use_files(lua_State *L, SSL_CTX *ctx, const char *cert, const char *key)
@@ -91,7 +94,8 @@ int serve_tls(lua_State *L, int o, SSL_CTX **ctx)
 
 	ERR_clear_error();
 	if (!(*ctx = SSL_CTX_new(TLS_server_method())))
-		return fail(L, "tls", "cannot start TLS: %s", reason());
+		return fail(
+		    L, "tls", "cannot start TLS on the listener: OpenSSL reports: %s", reason());
 	SSL_CTX_set_min_proto_version(*ctx, TLS1_2_VERSION);
 	SSL_CTX_set_default_passwd_cb_userdata(*ctx, no_password);
 	/* A session is not resumed: without an id context that fails as soon as clients show a

@@ -27,13 +27,17 @@ static const char *line(lua_State *L, int o, const char *key, bool needed)
 	if (type == LUA_TNIL && !needed)
 		return NULL;
 	if (type != LUA_TSTRING)
-		luaL_error(L, "%s must be a string", key);
+		luaL_error(L, "cannot sign the AWS request: %s must be a string, got %s", key,
+		    lua_typename(L, type));
 	const char *s = lua_tolstring(L, -1, &n);
 	for (size_t i = 0; i < n; i++)
 		if ((unsigned char)s[i] < ' ' || s[i] == 0x7f)
-			luaL_error(L, "%s must be one line", key);
+			luaL_error(L,
+			    "cannot sign the AWS request: %s must be one line without control "
+			    "characters",
+			    key);
 	if (n == 0)
-		luaL_error(L, "%s must not be empty", key);
+		luaL_error(L, "cannot sign the AWS request: %s must not be empty", key);
 	return s;
 }
 
@@ -53,7 +57,8 @@ static void hash(lua_State *L, const char *s, size_t n, char out[2 * DIGEST + 1]
 	unsigned char digest[EVP_MAX_MD_SIZE];
 
 	if (!EVP_Q_digest(NULL, "SHA256", NULL, s, n, digest, NULL))
-		luaL_error(L, "OpenSSL does not provide SHA256; check its configuration");
+		luaL_error(L, "cannot sign the AWS request: OpenSSL does not provide SHA256; check "
+			      "the providers in openssl.cnf");
 	to_hex(digest, out);
 }
 
@@ -65,9 +70,13 @@ static void read_time(lua_State *L, int keys, double now, struct signing *s)
 	if (type == LUA_TNUMBER)
 		now = lua_tonumber(L, -1);
 	else if (type != LUA_TNIL)
-		luaL_error(L, "time must be a number");
+		luaL_error(L,
+		    "cannot sign the AWS request: time must be a number of seconds since 1970, got "
+		    "%s",
+		    lua_typename(L, type));
 	if (!(now >= 0 && now < LAST_TIME))
-		luaL_error(L, "time is missing or out of range");
+		luaL_error(L, "cannot sign the AWS request: time is missing or out of range; "
+			      "expected a Unix time between the years 1970 and 9999");
 	lua_pop(L, 1);
 	time_t seconds = (time_t)now;
 	gmtime_r(&seconds, &tm);
@@ -83,10 +92,12 @@ static void read_signing(lua_State *L, int request, int keys, double now, struct
 	luaL_checkstack(L, 40, NULL);
 	*s = (struct signing){ 0 };
 	if (lua_getfield(L, request, "url") != LUA_TSTRING)
-		luaL_error(L, "url must be a string");
+		luaL_error(L, "cannot sign the AWS request: url must be a string, got %s",
+		    luaL_typename(L, -1));
 	form_url(s, lua_tostring(L, -1));
 	if (lua_getfield(L, request, "body") != LUA_TNIL && lua_type(L, -1) != LUA_TSTRING)
-		luaL_error(L, "body must be a string");
+		luaL_error(L, "cannot sign the AWS request: body must be a string, got %s",
+		    luaL_typename(L, -1));
 	const char *body = lua_tolstring(L, -1, &n);
 	hash(L, body ? body : "", n, s->body);
 	s->method = line(L, request, "method", false);
@@ -98,7 +109,10 @@ static void read_signing(lua_State *L, int request, int keys, double now, struct
 	line(L, keys, "secret_key", true);
 	s->secret.s = lua_tolstring(L, -1, &s->secret.n);
 	if (s->secret.n > SECRET_MAX)
-		luaL_error(L, "secret_key is longer than %d bytes", SECRET_MAX);
+		luaL_error(L,
+		    "cannot sign the AWS request: secret_key is longer than %d bytes; an AWS "
+		    "secret access key has 40",
+		    SECRET_MAX);
 	s->token = line(L, keys, "token", false);
 	s->normalize = option_flag(L, keys, "normalize", strcmp(s->service, "s3") != 0);
 	s->sign_body = option_flag(L, keys, "sign_body", strcmp(s->service, "s3") == 0);
@@ -169,7 +183,8 @@ void sigv4_headers(lua_State *L, int request, int keys, double now)
 	push_canonical(L, &s, request, added);
 	const char *text = lua_tolstring(L, -1, &n), *names = lua_tostring(L, -3);
 	if (!sign(&s, text, n, signature))
-		luaL_error(L, "OpenSSL does not provide HMAC-SHA256; check its configuration");
+		luaL_error(L, "cannot sign the AWS request: OpenSSL does not provide HMAC-SHA256; "
+			      "check the providers in openssl.cnf");
 	lua_pushfstring(L,
 	    ALGORITHM " Credential=%s/%s/%s/%s/aws4_request, SignedHeaders=%s, Signature=%s",
 	    s.access_key, s.day, s.region, s.service, names, signature);

@@ -186,7 +186,7 @@ static void push_trimmed(lua_State *L, const char *name)
 	luaL_Buffer b;
 
 	if (memchr(s, '\0', n))
-		luaL_error(L, "header %s contains a NUL byte", name);
+		luaL_error(L, "cannot sign the AWS request: header %s contains a NUL byte", name);
 	while (end > s && is_space(end[-1]))
 		end--;
 	while (s < end && is_space(*s))
@@ -211,11 +211,16 @@ static void push_value(lua_State *L, const char *name)
 		return;
 	}
 	if (lua_type(L, value) != LUA_TTABLE || lua_rawlen(L, value) == 0)
-		luaL_error(L, "header %s must be a string or a list of strings", name);
+		luaL_error(L,
+		    "cannot sign the AWS request: header %s must be a string or a list of strings",
+		    name);
 	lua_pushliteral(L, "");
 	for (lua_Integer i = 1; lua_rawgeti(L, value, i) != LUA_TNIL; i++) {
 		if (lua_type(L, -1) != LUA_TSTRING)
-			luaL_error(L, "header %s must be a string or a list of strings", name);
+			luaL_error(L,
+			    "cannot sign the AWS request: header %s must be a string or a list of "
+			    "strings",
+			    name);
 		push_trimmed(L, name);
 		lua_remove(L, -2);
 		if (i > 1) {
@@ -235,7 +240,8 @@ static void put_field(lua_State *L, int fields, const char *name)
 	luaL_Buffer b;
 
 	if (!*name || name[strspn(name, ALNUM "!#$%&'*+-.^_`|~")])
-		luaL_error(L, "a header name contains an invalid character");
+		luaL_error(L, "cannot sign the AWS request: a header name contains an invalid "
+			      "character, such as a space or colon, or is empty");
 	for (size_t i = 0; i < sizeof unsent / sizeof *unsent; i++)
 		if (strcasecmp(name, unsent[i]) == 0) {
 			lua_pop(L, 1);
@@ -248,7 +254,10 @@ static void put_field(lua_State *L, int fields, const char *name)
 	luaL_pushresult(&b);
 	lua_pushvalue(L, -1);
 	if (lua_rawget(L, fields) != LUA_TNIL)
-		luaL_error(L, "header %s is set twice; pass multiple values as a list", name);
+		luaL_error(L,
+		    "cannot sign the AWS request: header %s is set twice; pass multiple values as "
+		    "a list",
+		    name);
 	lua_pop(L, 1);
 	lua_insert(L, -2);
 	lua_rawset(L, fields);
@@ -260,7 +269,9 @@ static void put_fields(lua_State *L, int fields, int from)
 {
 	for (lua_pushnil(L); lua_next(L, from);) {
 		if (lua_type(L, -2) != LUA_TSTRING)
-			luaL_error(L, "a header name must be a string");
+			luaL_error(L,
+			    "cannot sign the AWS request: a header name must be a string, got %s",
+			    luaL_typename(L, -2));
 		put_field(L, fields, lua_tostring(L, -2));
 	}
 }
@@ -273,10 +284,14 @@ static void push_fields(lua_State *L, const struct signing *s, int request, int 
 	if (lua_getfield(L, request, "headers") == LUA_TTABLE)
 		put_fields(L, fields, fields + 1);
 	else if (!lua_isnil(L, -1))
-		luaL_error(L, "headers must be a table");
+		luaL_error(L,
+		    "cannot sign the AWS request: headers must be a table of values by name, got "
+		    "%s",
+		    luaL_typename(L, -1));
 	lua_settop(L, fields);
 	if (lua_getfield(L, fields, "authorization") != LUA_TNIL)
-		luaL_error(L, "cannot sign a request that already has an Authorization header");
+		luaL_error(L, "cannot sign the AWS request: it already has an Authorization "
+			      "header; remove that header, which signing adds");
 	if (lua_getfield(L, fields, "host") == LUA_TNIL) {
 		lua_pushlstring(L, s->host.s, s->host.n);
 		if (s->port) {

@@ -165,16 +165,21 @@ static int push_answer(lua_State *L, struct op *op)
 		lua_pushlstring(L, (const char *)q->answer, q->n);
 		return 1;
 	}
+	lua_getfield(L, 1, "server");
+	const char *servers = luaL_optstring(L, -1, "the name servers in /etc/resolv.conf");
 	if (q->status == ARES_ETIMEOUT)
-		return fail(L, "timeout", "DNS query timed out");
+		return fail(L, "timeout", "DNS query timed out: no response from %s", servers);
 	if (q->status == ARES_EBADNAME)
-		return fail(L, "usage", "invalid DNS name");
+		return fail(L, "usage",
+		    "invalid DNS name: expected labels of 1 to 63 characters between dots, and at "
+		    "most 253 characters in all");
 	if (q->status ==
 	    ARES_ECONNREFUSED) /* which c-ares 1.18 also says of SERVFAIL and REFUSED */
 		return fail(L, "dns",
 		    "DNS query failed: every name server is unreachable or returned REFUSED or "
-		    "SERVFAIL");
-	return fail(L, "dns", "%s", ares_strerror(q->status));
+		    "SERVFAIL (tried %s)",
+		    servers);
+	return fail(L, "dns", "DNS query to %s failed: %s", servers, ares_strerror(q->status));
 }
 
 static int query_gc(lua_State *L)
@@ -204,7 +209,7 @@ static struct query *new_query(lua_State *L)
 	int status = ares_init_options(&q->channel, &options,
 	    ARES_OPT_FLAGS | ARES_OPT_TIMEOUTMS | ARES_OPT_EDNSPSZ | ARES_OPT_SOCK_STATE_CB);
 	if (status != ARES_SUCCESS)
-		luaL_error(L, "c-ares: %s", ares_strerror(status));
+		luaL_error(L, "cannot set up the DNS resolver (c-ares): %s", ares_strerror(status));
 	return q;
 }
 
@@ -219,13 +224,18 @@ static int dns_query(lua_State *L)
 	lua_settop(L, 1);
 	const char *name = option_text(L, 1, "name"), *server = option_text(L, 1, "server");
 	double type = option_number(L, 1, "type", 0), timeout = option_number(L, 1, "timeout", 5);
-	luaL_argcheck(L, name, 1, "name is missing");
-	luaL_argcheck(L, type >= 1 && type <= 65535, 1, "type must be a numeric DNS record type");
-	luaL_argcheck(L, timeout < 1e9, 1, "timeout is out of range");
+	luaL_argcheck(L, name, 1, "the name is missing from the DNS query's options");
+	luaL_argcheck(L, type >= 1 && type <= 65535, 1,
+	    "type must be a numeric DNS record type from 1 to 65535, such as 33 for SRV");
+	luaL_argcheck(
+	    L, timeout < 1e9, 1, "the DNS timeout is out of range: must be below 1e9 seconds");
 
 	struct query *q = new_query(L);
 	if (server && ares_set_servers_ports_csv(q->channel, server) != ARES_SUCCESS)
-		return luaL_error(L, "dns.query: server must be ADDRESS or ADDRESS:PORT");
+		return luaL_error(L,
+		    "dns.query: server must be ADDRESS or ADDRESS:PORT with an IP address, got "
+		    "\"%s\"",
+		    server);
 	q->deadline = loop_now() + timeout;
 	ask(q, name, (int)type);
 	arm(q);
@@ -246,7 +256,7 @@ int luaopen_core_dns(lua_State *L)
 	};
 
 	if (ares_library_init(ARES_LIB_INIT_ALL) != ARES_SUCCESS)
-		return luaL_error(L, "cannot initialize c-ares");
+		return luaL_error(L, "cannot initialize c-ares, the DNS resolver library");
 	new_type(L, QUERY, meta, NULL);
 	dns_exchange_type(L);
 	luaL_newlib(L, functions);

@@ -76,9 +76,12 @@ static int push_answer(lua_State *L, struct op *op)
 										 : "io";
 
 	if (x->error == ETIMEDOUT)
-		return fail(L, code, "request to the name server timed out");
+		return fail(L, code,
+		    "request to the name server timed out; check that it is reachable over TCP "
+		    "from this node");
 	if (x->error)
-		return fail(L, code, "request to the name server failed: %s", strerror(x->error));
+		return fail(
+		    L, code, "TCP request to the name server failed: %s", strerror(x->error));
 	lua_pushlstring(L, (const char *)x->in + 2, x->got - 2);
 	return 1;
 }
@@ -120,7 +123,7 @@ static void frame(lua_State *L, struct exchange *x, int i)
 	luaL_Buffer b;
 
 	lua_tolstring(L, i, &n);
-	luaL_argcheck(L, n > 0 && n <= 65535, 1, "message must have 1 to 65535 bytes");
+	luaL_argcheck(L, n > 0 && n <= 65535, 1, "a DNS message must have 1 to 65535 bytes");
 	luaL_buffinit(L, &b);
 	luaL_addchar(&b, (char)(n >> 8));
 	luaL_addchar(&b, (char)(n & 0xff));
@@ -141,9 +144,12 @@ int dns_exchange(lua_State *L)
 	lua_settop(L, 1);
 	const char *address = option_text(L, 1, "address"), *message = option_text(L, 1, "message");
 	double port = option_number(L, 1, "port", 53), timeout = option_number(L, 1, "timeout", 5);
-	luaL_argcheck(L, address && message, 1, "address and message are required");
-	luaL_argcheck(L, port >= 1 && port <= 65535, 1, "port is out of range");
-	luaL_argcheck(L, timeout < 1e9, 1, "timeout is out of range");
+	luaL_argcheck(L, address && message, 1,
+	    "the options address and message are required to send a DNS request");
+	luaL_argcheck(L, port >= 1 && port <= 65535, 1,
+	    "the name server's port is out of range: must be from 1 to 65535");
+	luaL_argcheck(
+	    L, timeout < 1e9, 1, "the DNS timeout is out of range: must be below 1e9 seconds");
 
 	struct exchange *x = lua_newuserdatauv(L, sizeof *x, 1);
 	memset(x, 0, offsetof(struct exchange, in));
@@ -158,7 +164,7 @@ int dns_exchange(lua_State *L)
 	if (!dial(x, address, (in_port_t)port))
 		end(x, errno);
 	else if (!loop_set(&x->timer, loop_now() + timeout))
-		return luaL_error(L, "out of memory");
+		return luaL_error(L, "cannot send the DNS request: out of memory");
 	return loop_wait(L, &x->op);
 }
 

@@ -116,27 +116,32 @@ static const char *parse_name(const char *s, size_t n, char *out)
 	size_t label = 0, last = 0;
 
 	if (n > 253)
-		return "the host name is too long";
+		return "the host name is too long (limit: 253 characters)";
 	for (size_t i = 0; i < n; i++) {
 		bool letter = (s[i] >= 'a' && s[i] <= 'z') || (s[i] >= 'A' && s[i] <= 'Z');
 
 		out[i] = (char)(letter ? s[i] | 0x20 : s[i]);
 		if (s[i] == '.' && (label == 0 || label > 63))
-			return "a label of the host name is empty or too long";
+			return "a label of the host name is empty or too long; each part between "
+			       "dots must have 1 to 63 characters";
 		if (!letter && (s[i] == '\0' || !strchr(DIGITS "-_.", s[i])))
-			return "the host name contains an invalid character";
+			return "the host name contains an invalid character; only letters, digits, "
+			       "-, _ and . are allowed";
 		label = s[i] == '.' ? 0 : label + 1;
 		if (label == 1)
 			last = i;
 	}
 	out[n] = '\0';
 	if (label > 63)
-		return "a label of the host name is empty or too long";
+		return "a label of the host name is empty or too long; each part between dots must "
+		       "have 1 to 63 characters";
 	if (strspn(out + last, DIGITS) > 0 && strspn(out + last, DIGITS) + (label == 0) == n - last)
-		return "the IPv4 address is not valid";
+		return "the IPv4 address is not valid; expected four decimal numbers from 0 to 255 "
+		       "without leading zeros";
 	if (strncmp(out + last, "0x", 2) == 0 &&
 	    strspn(out + last + 2, DIGITS "abcdef") + 2 + (label == 0) == n - last)
-		return "the IPv4 address is not valid";
+		return "the IPv4 address is not valid; expected four decimal numbers from 0 to 255 "
+		       "without leading zeros";
 	return NULL;
 }
 
@@ -146,7 +151,7 @@ static const char *parse_host(const char *s, size_t n, struct url *u)
 
 	u->v6 = false;
 	if (n == 0)
-		return "the host is empty";
+		return "the host is empty; expected a host name or IP address after ://";
 	if (*s == '[') {
 		if (s[n - 1] != ']' || !memchr(s, ':', n) || !parse_ip(s + 1, n - 2, &ip))
 			return "the address in brackets is not a valid IPv6 address";
@@ -155,7 +160,7 @@ static const char *parse_host(const char *s, size_t n, struct url *u)
 		return NULL;
 	}
 	if (memchr(s, ':', n))
-		return "an IPv6 address must be in brackets";
+		return "an IPv6 address must be in brackets, as in http://[fd00::1]:2380";
 	if (!parse_ip(s, n, &ip))
 		return parse_name(s, n, u->host);
 	write_ip(&ip, u->host);
@@ -184,23 +189,24 @@ static const char *parse_url(const char *s, size_t n, struct url *u)
 
 	for (size_t i = 0; i < n; i++)
 		if (s[i] <= ' ' || s[i] > '~')
-			return "contains a space or an invalid character";
+			return "the URL contains a space or an invalid character; only printable "
+			       "ASCII is allowed";
 	if (!slashes)
-		return "must begin with http:// or https://";
+		return "the URL must begin with http:// or https://";
 	if (slashes - s == 4 && strncasecmp(s, "http", 4) == 0)
 		u->scheme = "http";
 	else if (slashes - s == 5 && strncasecmp(s, "https", 5) == 0)
 		u->scheme = "https";
 	else
-		return "the scheme is neither http nor https";
+		return "the URL scheme is neither http nor https";
 	s = slashes + 3;
 	if (memchr(s, '@', (size_t)(end - s)))
-		return "must not contain a user name or password";
+		return "the URL must not contain a user name or password";
 	if (memchr(s, '?', (size_t)(end - s)) || memchr(s, '#', (size_t)(end - s)))
-		return "must not contain a query or a fragment";
+		return "the URL must not contain a query or a fragment (? or #)";
 	const char *path = memchr(s, '/', (size_t)(end - s));
 	if (path && path + 1 != end)
-		return "must not contain a path";
+		return "the URL must not contain a path, only scheme://host:port";
 	if (path)
 		end = path;
 	const char *colon = memrchr(s, ':', (size_t)(end - s));
@@ -402,7 +408,9 @@ static int net_interfaces(lua_State *L)
 	luaL_setmetatable(L, INTERFACES);
 	lua_toclose(L, -1);
 	if (getifaddrs(list) != 0)
-		return fail(L, "io", "cannot list the network interfaces: %s", strerror(errno));
+		return fail(L, "io",
+		    "cannot list the network interfaces to find this node's addresses: %s",
+		    strerror(errno));
 	lua_newtable(L);
 	for (struct ifaddrs *i = *list; i; i = i->ifa_next) {
 		if (!i->ifa_addr || !(i->ifa_flags & IFF_UP) || !net_sockaddr(i->ifa_addr, out))

@@ -94,7 +94,7 @@ static int push_found(lua_State *L, struct op *op)
 	lua_Integer n = 0;
 
 	if (l->error)
-		return fail(L, "dns", "%s: %s", l->host,
+		return fail(L, "dns", "cannot resolve the host name %s: %s", l->host,
 		    l->error == EAI_SYSTEM ? strerror(l->os_errno) : gai_strerror(l->error));
 	lua_newtable(L);
 	for (const struct addrinfo *a = l->found; a; a = a->ai_next)
@@ -124,28 +124,28 @@ int net_resolve(lua_State *L)
 	int error;
 
 	luaL_argcheck(L, n && n < sizeof((struct lookup *)0)->host && strlen(host) == n, 1,
-	    "host name expected");
+	    "host name expected: 1 to 255 bytes without a NUL byte");
 	struct resolving *r = lua_newuserdatauv(L, sizeof *r, 0);
 	*r = (struct resolving){ .op.push = push_found, .watch.ready = answered };
 	luaL_setmetatable(L, RESOLVING);
 	lua_toclose(L, -1);
 	struct lookup *l = calloc(1, sizeof *l);
 	if (!l)
-		return luaL_error(L, "out of memory");
+		return luaL_error(L, "cannot resolve the host name %s: out of memory", host);
 	atomic_init(&l->owners, 1);
 	memcpy(l->host, host, n + 1);
 	if ((l->answered = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)) < 0) {
 		error = errno;
 		free(l);
-		return fail(L, "io", "%s: %s", host, strerror(error));
+		return fail(L, "io", "cannot resolve the host name %s: %s", host, strerror(error));
 	}
 	r->lookup = l;
 	if (!loop_watch(&r->watch, l->answered, EPOLLIN))
-		return fail(L, "io", "%s: %s", host, strerror(errno));
+		return fail(L, "io", "cannot resolve the host name %s: %s", host, strerror(errno));
 	atomic_store(&l->owners, 2);
 	if ((error = begin(l))) {
 		atomic_store(&l->owners, 1);
-		return fail(L, "io", "%s: %s", host, strerror(error));
+		return fail(L, "io", "cannot resolve the host name %s: %s", host, strerror(error));
 	}
 	return loop_wait(L, &r->op);
 }
