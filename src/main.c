@@ -217,7 +217,7 @@ static int run_script(lua_State *L, const struct call *c)
 	lua_pushcfunction(L, trace);
 	if (load_script(L, c) != LUA_OK)
 		return LUA_ERRSYNTAX;
-	luaL_checkstack(L, c->argc, "too many arguments");
+	luaL_checkstack(L, c->argc, "cannot run the Lua script: too many command-line arguments");
 	for (int i = c->script + 1; i < c->argc; i++)
 		lua_pushstring(L, c->argv[i]);
 	return lua_pcall(L, c->argc - c->script - 1, 0, 1);
@@ -270,7 +270,9 @@ static bool open_standard(void)
 static int complain(const char *message, int status)
 {
 	fprintf(stderr, "etcd-bootstrap: error: %s\n",
-	    message ? message : "error value is not a string");
+	    message ? message
+		    : "a Lua script failed with an error value that is not a string; pass a string "
+		      "to error()");
 	return status;
 }
 
@@ -297,7 +299,9 @@ int main(int argc, char **argv)
 #endif
 	lua_State *L = open_standard() ? luaL_newstate() : NULL;
 	if (!L)
-		return complain("cannot start: out of memory or file descriptors", REFUSED);
+		return complain("cannot start: out of memory or file descriptors; check this "
+				"process's memory limit and ulimit -n",
+		    REFUSED);
 	int code = REFUSED;
 	int status = call(L, set_up, &c);
 	if (status == LUA_OK) {

@@ -68,7 +68,7 @@ describe("core.proc", function()
 				seconds = seconds * 2
 				local r, message, code = proc.run(sh("sleep 1000 & echo $! > " .. directory .. "/pid; wait", { timeout = seconds }))
 				assert.same({ nil, "timeout" }, { r, code })
-				assert.matches("^sh timed out", message)
+				assert.matches(("^sh timed out after %g s"):format(seconds), message)
 			until (fs.read(directory .. "/pid") or ""):find "\n"
 			local pid = fs.read(directory .. "/pid"):match "%d+"
 			listener.until_true("the end of the grandchild", function()
@@ -79,7 +79,7 @@ describe("core.proc", function()
 
 		it("ends one that writes more than the limit", function()
 			local r, message, code = proc.run { "yes", limit = 1000 }
-			assert.same({ nil, "yes wrote more than 1000 bytes to its standard output", "io" }, { r, message, code })
+			assert.same({ nil, "yes wrote more than 1000 bytes to its standard output, the limit for this command", "io" }, { r, message, code })
 			assert.equal(1000, #stdout("head -c 1000 /dev/zero", { limit = 1000 }))
 		end)
 
@@ -133,7 +133,7 @@ describe("core.proc", function()
 			local first = child:wait()
 			assert.equal(child.pid .. "\n", first.stdout)
 			assert.same(first, task.spawn(child.wait, child):join())
-			assert.same({ nil, "the process has exited", "missing" }, { child:kill() })
+			assert.same({ nil, ("cannot signal process %d: the process has exited"):format(child.pid), "missing" }, { child:kill() })
 		end)
 
 		it("kills by name and by number", function()
@@ -282,7 +282,7 @@ subprocess.run(sys.argv[2:], env=dict(os.environ, NOTIFY_SOCKET=name), stdout=su
 sys.stdout.write(s.recv(99).decode())' ]] .. ("%s %s lua %s"):format(name, listener.binary(), file))
 			assert.equal("READY=1\nSTATUS=well", said)
 		end
-		assert.matches("must be a path or an @name: x", stdout("NOTIFY_SOCKET=x " .. listener.binary() .. " lua " .. file))
+		assert.matches("NOTIFY_SOCKET must be an absolute path or an @name.*, got x", stdout("NOTIFY_SOCKET=x " .. listener.binary() .. " lua " .. file))
 	end)
 
 	it("tells the user whose rights it has", function()

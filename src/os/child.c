@@ -119,7 +119,10 @@ int proc_notify(lua_State *L)
 	}
 	length = strlen(name);
 	if ((*name != '/' && *name != '@') || length >= sizeof to.sun_path)
-		return fail(L, "usage", "NOTIFY_SOCKET must be a path or an @name: %s", name);
+		return fail(L, "usage",
+		    "cannot notify systemd: NOTIFY_SOCKET must be an absolute path or an @name of "
+		    "at most 107 bytes, got %s",
+		    name);
 	memcpy(to.sun_path, name, length);
 	if (*name == '@')
 		to.sun_path[0] = '\0';

@@ -89,7 +89,7 @@ static bool flush_parent(const char *path, struct trouble *t)
 
 	if (fd < 0)
 		return false;
-	bool ok = flush(fd, true) || stuck(t, "fsync of the parent directory", errno);
+	bool ok = flush(fd, true) || stuck(t, "fsync of the parent directory failed", errno);
 	close(fd);
 	return ok;
 }
@@ -112,13 +112,13 @@ static bool step_link(char path[PATH_MAX], struct trouble *t)
 	ssize_t n = readlink(path, link, sizeof link - 1);
 
 	if (n < 0)
-		return stuck(t, "resolving the symlink", errno);
+		return stuck(t, "resolving the symlink failed", errno);
 	link[n] = '\0';
 	if (*link == '/')
 		memcpy(path, link, (size_t)n + 1);
 	else if (!parent_of(path, parent) ||
 		 snprintf(path, PATH_MAX, "%s/%s", parent, link) >= PATH_MAX)
-		return stuck(t, "resolving the symlink", ENAMETOOLONG);
+		return stuck(t, "resolving the symlink failed", ENAMETOOLONG);
 	return true;
 }
 
@@ -132,17 +132,21 @@ static bool resolve(char path[PATH_MAX], struct trouble *t)
 		if (lstat(path, &st) != 0)
 			return errno == ENOENT || stuck(t, "stat", errno);
 		if (S_ISDIR(st.st_mode))
-			return stuck(t, "it is a directory", 0);
+			return stuck(t, "the path is a directory, not a file", 0);
 		if (S_ISREG(st.st_mode))
 			return true;
 		if (!S_ISLNK(st.st_mode))
-			return stuck(t, "it is not a regular file", 0);
+			return stuck(
+			    t, "the path is not a regular file but a device, FIFO or socket", 0);
 		if (!trusted_link(path, &st))
-			return stuck(t, "symlink owned by another user", EACCES);
+			return stuck(t,
+			    "refusing to follow a symlink owned by another user in a "
+			    "world-writable directory",
+			    EACCES);
 		if (!step_link(path, t))
 			return false;
 	}
-	return stuck(t, "resolving the symlink", ELOOP);
+	return stuck(t, "resolving the symlink failed", ELOOP);
 }
 
 void disk_inherit(int fd, const char *path)
@@ -204,7 +208,7 @@ static bool link_new(const char *from, const char *to, struct trouble *t)
 static bool has_room(int fd, off_t room, struct trouble *t)
 {
 	return room == 0 || fallocate(fd, 0, 0, room) == 0 || errno == EOPNOTSUPP ||
-	       stuck(t, "reserving disk space", errno);
+	       stuck(t, "reserving disk space for the file failed", errno);
 }
 
 /* What becomes of the finished file: it replaces what has the name, takes it if it is free, or was
@@ -239,10 +243,10 @@ static bool place(const char *target, const char *data, size_t n, const struct a
 
 	errno = ENAMETOOLONG;
 	if (!parent_of(target, temporary))
-		return stuck(t, "temporary file", errno);
+		return stuck(t, "creating a temporary file in the same directory failed", errno);
 	int fd = make_temporary(temporary);
 	if (fd < 0)
-		return stuck(t, "temporary file", errno);
+		return stuck(t, "creating a temporary file in the same directory failed", errno);
 	int lock = fcntl(fd, F_DUPFD_CLOEXEC, 0); /* holds the lock until the file has its name */
 	bool ok = give(fd, target, a, t) && fill(fd, data, n, t) && has_room(fd, a->room, t);
 	if (close(fd) != 0 && ok && errno != EINTR)
@@ -268,7 +272,7 @@ static bool place_durably(const char *target, const char *data, size_t n, const 
 		return false;
 	bool ok = place(target, data, n, a, way, t);
 	if (ok && way != REHEARSE && !flush(dir, true))
-		ok = stuck(t, "fsync of the parent directory", errno);
+		ok = stuck(t, "fsync of the parent directory failed", errno);
 	close(dir);
 	return ok;
 }
@@ -358,7 +362,8 @@ static bool ensure_directory(const char *path, const struct access *a, struct tr
 	struct stat st;
 
 	if (stat(path, &st) == 0)
-		return S_ISDIR(st.st_mode) || stuck(t, "not a directory", EEXIST);
+		return S_ISDIR(st.st_mode) ||
+		       stuck(t, "the path or one of its parents is not a directory", EEXIST);
 	if (errno != ENOENT)
 		return stuck(t, "stat", errno);
 	if (make_directory(path, a, t))
@@ -491,7 +496,7 @@ bool disk_rename(const char *from, const char *to, struct trouble *t)
 	bool ok = target >= 0 && rename_new(from, to, t);
 
 	if (ok && (!flush(target, true) || !flush(source, true)))
-		ok = stuck(t, "fsync of the parent directory", errno);
+		ok = stuck(t, "fsync of the parent directory failed", errno);
 	if (source >= 0)
 		close(source);
 	if (target >= 0)

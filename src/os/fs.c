@@ -50,14 +50,14 @@ static const char *code_of(int error)
 	}
 }
 
-static int fail_kind(lua_State *L, const char *verb, const char *path)
-{
-	return fail(L, "io", "cannot %s %s: it is not a regular file", verb, path);
-}
-
 static int fail_errno(lua_State *L, const char *verb, const char *path, int error)
 {
 	return fail(L, code_of(error), "cannot %s %s: %s", verb, path, strerror(error));
+}
+
+static int fail_lock_check(lua_State *L, const char *path, int error)
+{
+	return fail(L, code_of(error), "cannot check the lock on %s: %s", path, strerror(error));
 }
 
 static int finish(lua_State *L, const char *verb, const char *path, const struct trouble *t)
@@ -78,7 +78,8 @@ static const char *check_path(lua_State *L, int arg)
 	size_t n;
 	const char *path = luaL_checklstring(L, arg, &n);
 
-	luaL_argcheck(L, n > 0 && strlen(path) == n, arg, "a path is empty or holds a NUL");
+	luaL_argcheck(L, n > 0 && strlen(path) == n, arg,
+	    "a file path must not be empty or contain a NUL byte");
 	return path;
 }
 
@@ -135,7 +136,8 @@ static unsigned check_id(lua_State *L, int arg, const char *name)
 	lua_Integer id = lua_tointeger(L, -1);
 	bool number = lua_isinteger(L, -1) && id >= 0 && id < UINT_MAX;
 
-	luaL_argcheck(L, type == LUA_TNIL || number, arg, "uid and gid must be numbers");
+	luaL_argcheck(L, type == LUA_TNIL || number, arg,
+	    "the file owner's uid and gid must be numbers: integers from 0 to 4294967294");
 	lua_pop(L, 1);
 	return type == LUA_TNIL ? UINT_MAX : (unsigned)id;
 }
@@ -150,7 +152,7 @@ static void check_mode(lua_State *L, int arg, struct access *a)
 
 		a->mode = (mode_t)strtoul(mode, NULL, 8);
 		luaL_argcheck(L, n >= 3 && n <= 5 && !mode[n] && a->mode <= 07777, arg,
-		    "mode must be octal digits in quotes, like \"0644\"");
+		    "the file mode must be octal digits in quotes, like \"0644\"");
 	}
 	lua_pop(L, 1);
 }
@@ -179,11 +181,13 @@ static int check_access(lua_State *L, int arg, struct access *a)
 		const char *owner = lua_tolstring(L, -1, &n);
 
 		luaL_argcheck(L, owner && n > 0 && n < sizeof copy && strlen(owner) == n, arg,
-		    "owner must be \"user\", \"user:group\" or {uid=, gid=}");
+		    "the file owner must be \"user\", \"user:group\" or {uid=, gid=}");
 		memcpy(copy, owner, n + 1);
 		const char *unknown = find_owner(copy, a);
 		if (unknown)
-			results = fail(L, "missing", "owner \"%s\": no such user or group: \"%s\"",
+			results = fail(L, "missing",
+			    "file owner \"%s\": no such user or group: \"%s\"; create it on this "
+			    "node, or use a numeric ID",
 			    owner, unknown);
 	}
 	return results;
@@ -225,7 +229,8 @@ static int fs_cwd(lua_State *L)
 	char path[PATH_MAX];
 
 	if (!getcwd(path, sizeof path))
-		return fail_errno(L, "resolve", "the working directory", errno);
+		return fail(L, code_of(errno),
+		    "cannot resolve the working directory of this process: %s", strerror(errno));
 	lua_pushstring(L, path);
 	return 1;
 }
@@ -240,7 +245,7 @@ static int fs_read(lua_State *L)
 	struct stat st;
 	luaL_Buffer b;
 
-	luaL_argcheck(L, limit >= 0, 2, "limit out of range");
+	luaL_argcheck(L, limit >= 0, 2, "the file size limit must not be negative");
 	lua_toclose(L, -1);
 	f->fd = disk_open(path, O_RDONLY | O_NONBLOCK); /* a pipe without a writer would block */
 	if (f->fd < 0 || fstat(f->fd, &st) != 0)
@@ -248,7 +253,7 @@ static int fs_read(lua_State *L)
 	if (S_ISDIR(st.st_mode))
 		return fail(L, "io", "cannot read %s: it is a directory", path);
 	if (!S_ISREG(st.st_mode))
-		return fail_kind(L, "read", path);
+		return fail(L, "io", "cannot read %s: it is not a regular file", path);
 	luaL_buffinit(L, &b);
 	/* files of /proc have no size */
 	const size_t room = st.st_size < 1 << 16 ? (size_t)st.st_size + 4096 : 1 << 16;
@@ -264,8 +269,9 @@ static int fs_read(lua_State *L)
 		luaL_addsize(&b, (size_t)got);
 		n += got;
 		if (n > limit)
-			return fail(L, "io", "cannot read %s: it is longer than %lld bytes", path,
-			    (long long)limit);
+			return fail(L, "io",
+			    "cannot read %s: it is longer than %lld bytes, the limit for this file",
+			    path, (long long)limit);
 	}
 	luaL_pushresult(&b);
 	return 1;
@@ -309,7 +315,7 @@ static int fs_sweep(lua_State *L)
 
 	no_effect(L, "fs.sweep");
 	disk_sweep(path, &t);
-	return finish(L, "remove temporary files beside", path, &t);
+	return finish(L, "remove leftover temporary files from the directory of", path, &t);
 }
 
 /* fs.create(path, data, o) -> true | nil, message, code */
@@ -529,15 +535,15 @@ static int fs_locked(lua_State *L)
 	struct stat st;
 
 	if (fd < 0)
-		return fail_errno(L, "check the lock on", path, errno);
+		return fail_lock_check(L, path, errno);
 	bool regular = fstat(fd, &st) == 0 && S_ISREG(st.st_mode);
 	bool free_now = regular && lock_file(fd, LOCK_SH);
 	int error = errno;
 	close(fd); /* releases it */
 	if (!regular)
-		return fail_kind(L, "check the lock on", path);
+		return fail(L, "io", "cannot check the lock on %s: it is not a regular file", path);
 	if (!free_now && error != EWOULDBLOCK)
-		return fail_errno(L, "check the lock on", path, error);
+		return fail_lock_check(L, path, error);
 	lua_pushboolean(L, !free_now);
 	return 1;
 }

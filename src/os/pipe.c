@@ -46,7 +46,8 @@ static struct pipe *check_open(lua_State *L, enum end end)
 {
 	struct pipe *p = luaL_checkudata(L, 1, PIPE);
 
-	luaL_argcheck(L, p->fd[end] >= 0, 1, "the pipe is closed");
+	luaL_argcheck(
+	    L, p->fd[end] >= 0, 1, "the pipe is closed and cannot be read or written again");
 	return p;
 }
 
@@ -74,7 +75,8 @@ static int pipe_open(lua_State *L)
 	*p = (struct pipe){ .watch.ready = wake, .op.push = push_ready, .fd = { -1, -1 } };
 	luaL_setmetatable(L, PIPE);
 	if (pipe2(p->fd, O_CLOEXEC | O_NONBLOCK) != 0)
-		return fail(L, "io", "cannot create a pipe: %s", strerror(errno));
+		return fail(
+		    L, "io", "cannot create a pipe to a child process: %s", strerror(errno));
 	fcntl(p->fd[READ], F_SETPIPE_SZ, CAPACITY); /* if refused, the default is only slower */
 	lua_pushfstring(L, "/proc/self/fd/%d", p->fd[READ]);
 	return 2;
@@ -88,7 +90,8 @@ static int pipe_read(lua_State *L)
 	ssize_t n = read(p->fd[READ], bytes, sizeof bytes);
 
 	if (n < 0 && errno != EAGAIN)
-		return fail(L, "io", "cannot read from a pipe: %s", strerror(errno));
+		return fail(
+		    L, "io", "cannot read from the pipe of a child process: %s", strerror(errno));
 	if (n == 0)
 		lua_pushnil(L);
 	else
@@ -104,10 +107,12 @@ static int pipe_write(lua_State *L)
 	const char *bytes = luaL_checklstring(L, 2, &size);
 	lua_Integer offset = luaL_checkinteger(L, 3);
 
-	luaL_argcheck(L, offset >= 0 && (size_t)offset <= size, 3, "offset out of range");
+	luaL_argcheck(L, offset >= 0 && (size_t)offset <= size, 3,
+	    "offset out of range: must be from 0 to the length of the data");
 	ssize_t n = write(p->fd[WRITE], bytes + offset, size - (size_t)offset);
 	if (n < 0 && errno != EAGAIN)
-		return fail(L, "io", "cannot write to a pipe: %s", strerror(errno));
+		return fail(
+		    L, "io", "cannot write to the pipe of a child process: %s", strerror(errno));
 	lua_pushinteger(L, offset + (n > 0 ? n : 0));
 	return 1;
 }
@@ -121,7 +126,8 @@ static int pipe_wait(lua_State *L)
 
 	wake(&p->watch, 0); /* a cancelled wait may still watch the other end */
 	if (!loop_watch(&p->watch, p->fd[end], end == READ ? EPOLLIN : EPOLLOUT))
-		return fail(L, "io", "cannot wait for a pipe: %s", strerror(errno));
+		return fail(
+		    L, "io", "cannot wait for the pipe of a child process: %s", strerror(errno));
 	p->op.done = false;
 	return loop_wait(L, &p->op);
 }

@@ -192,7 +192,11 @@ static int check_signal(lua_State *L, int arg)
 	for (size_t i = 0; i < sizeof signal_names / sizeof *signal_names; i++)
 		if (strcmp(signal_names[i].name, name) == 0)
 			return signal_names[i].number;
-	return luaL_argerror(L, arg, "not the name of a signal");
+	return luaL_argerror(L, arg,
+	    lua_pushfstring(L,
+		"\"%s\" is not the name of a signal; expected HUP, INT, QUIT, KILL, USR1, USR2, "
+		"TERM, CONT, STOP, ABRT or a number",
+		name));
 }
 
 /* Where descriptor i of the child leads; opens what must be opened. */
@@ -272,7 +276,7 @@ static int start(lua_State *L, const char *streams[3], bool group, struct child 
 	}
 	lua_getfield(L, 1, "limit");
 	lua_Integer limit = luaL_optinteger(L, -1, LIMIT);
-	luaL_argcheck(L, limit >= 0, 1, "limit must not be negative");
+	luaL_argcheck(L, limit >= 0, 1, "the command's output limit must not be negative");
 	size_t input_size;
 	lua_getfield(L, 1, "input");
 	const char *input = luaL_optlstring(L, -1, NULL, &input_size);
@@ -326,12 +330,16 @@ static int push_run(lua_State *L, struct op *op)
 	struct child *c = (struct child *)op;
 
 	lua_geti(L, 1, 1);
-	const char *name = lua_tostring(L, -1);
+	const char *name = lua_isstring(L, -1) ? lua_tostring(L, -1) : "a child process";
+	lua_getfield(L, 1, "timeout");
 	if (c->late)
-		return fail(L, "timeout", "%s timed out", name);
+		return fail(L, "timeout", "%s timed out after %.5g s and was killed", name,
+		    lua_tonumber(L, -1));
 	if (c->out.overflow)
-		return fail(L, "io", "%s wrote more than %zu bytes to its standard output", name,
-		    c->out.limit);
+		return fail(L, "io",
+		    "%s wrote more than %zu bytes to its standard output, the limit for this "
+		    "command",
+		    name, c->out.limit);
 	push_end(L, c);
 	return 1;
 }
@@ -340,7 +348,7 @@ static struct child *check_child(lua_State *L)
 {
 	struct child *c = *(struct child **)luaL_checkudata(L, 1, CHILD);
 
-	luaL_argcheck(L, c, 1, "the process handle is closed");
+	luaL_argcheck(L, c, 1, "the child process handle is closed and cannot be used again");
 	return c;
 }
 
@@ -378,9 +386,11 @@ static int child_kill(lua_State *L)
 	int signo = check_signal(L, 2);
 
 	if (!c->alive)
-		return fail(L, "missing", "the process has exited");
+		return fail(
+		    L, "missing", "cannot signal process %d: the process has exited", (int)c->pid);
 	if (signal_child(c, signo) != 0)
-		return fail(L, "denied", "cannot signal %d: %s", (int)c->pid, strerror(errno));
+		return fail(
+		    L, "denied", "cannot signal process %d: %s", (int)c->pid, strerror(errno));
 	lua_pushboolean(L, 1);
 	return 1;
 }
@@ -395,7 +405,9 @@ static struct memory *check_memory(lua_State *L)
 {
 	struct memory *m = &check_child(L)->memory;
 
-	luaL_argcheck(L, m->fd >= 0, 1, "the process's output is not captured");
+	luaL_argcheck(L, m->fd >= 0, 1,
+	    "the process's output is not captured; start it with stdout or stderr set to "
+	    "\"memory\"");
 	return m;
 }
 
@@ -466,7 +478,7 @@ static int proc_run(lua_State *L)
 	c->op.push = push_run;
 	c->timer.fired = time_is_up;
 	if (timeout > 0 && !loop_set(&c->timer, loop_now() + timeout))
-		return luaL_error(L, "out of memory");
+		return luaL_error(L, "cannot set the timeout of a command: out of memory");
 	return loop_wait(L, &c->op);
 }
 

@@ -21,12 +21,15 @@ char **proc_argv(lua_State *L, int index)
 {
 	lua_Integer n = luaL_len(L, index);
 
-	luaL_argcheck(L, n > 0, index, "the command is empty");
+	luaL_argcheck(L, n > 0, index,
+	    "the command is empty; expected a list of a program and its arguments");
 	char **argv = lua_newuserdatauv(L, ((size_t)n + 1) * sizeof *argv, 0);
 	for (lua_Integer i = 0; i < n; i++) {
 		if (lua_geti(L, index, i + 1) != LUA_TSTRING)
-			luaL_error(L, "argument %I of a command is a %s, not a string", i,
-			    luaL_typename(L, -1));
+			luaL_error(L,
+			    "cannot start the command: argument %I is a %s, not a string (argument "
+			    "0 is the program)",
+			    i, luaL_typename(L, -1));
 		argv[i] = (char *)lua_tostring(L, -1);
 		lua_pop(L, 1);
 	}
@@ -44,7 +47,9 @@ char **proc_env(lua_State *L, int index)
 		luaL_checktype(L, index, LUA_TTABLE);
 		for (lua_pushnil(L); lua_next(L, index); lua_pop(L, 1)) {
 			if (lua_type(L, -2) != LUA_TSTRING)
-				luaL_error(L, "an environment variable name must be a string");
+				luaL_error(L,
+				    "cannot start the command: an environment variable name "
+				    "must be a string, as in env = { NAME = \"value\" }");
 			if (lua_isboolean(L, -1) && !lua_toboolean(L, -1))
 				continue;
 			lua_pushfstring(L, "%s=%s", lua_tostring(L, -2), luaL_checkstring(L, -1));
@@ -77,7 +82,8 @@ int proc_failed(lua_State *L, const char *what, int error)
 {
 	const char *code = error == ENOENT ? "missing" : error == EACCES ? "denied" : "spawn";
 
-	return fail(L, code, "cannot start %s: %s", what, strerror(error));
+	return fail(
+	    L, code, "cannot start %s: %s", what ? what : "a child process", strerror(error));
 }
 
 /* The terminal's signals are not for a kept child, and it does not outlive us.  The kernel sends

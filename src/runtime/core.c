@@ -58,14 +58,17 @@ const char *raised_text(lua_State *L)
 	if (type == LUA_TSTRING || type == LUA_TNUMBER)
 		return lua_tostring(L, -1);
 	if (!lua_checkstack(L, 4))
-		return "a non-string value was raised as an error; raise a string";
+		return "a non-string value was raised as an error in a Lua script; pass a string "
+		       "to error()";
 	lua_pushcfunction(L, text_of);
 	lua_pushvalue(L, -2);
 	if (lua_pcall(L, 1, 1, 0) == LUA_OK)
 		return lua_tostring(L, -1);
 	lua_pop(L, 1);
-	return type == LUA_TTABLE ? "a table was raised as an error; raise a string"
-				  : "a non-string value was raised as an error; raise a string";
+	return type == LUA_TTABLE
+		   ? "a table was raised as an error in a Lua script; pass a string to error()"
+		   : "a non-string value was raised as an error in a Lua script; pass a string to "
+		     "error()";
 }
 
 void new_type(lua_State *L, const char *name, const luaL_Reg *meta, const luaL_Reg *methods)
@@ -95,6 +98,7 @@ void no_effect(lua_State *L, const char *function)
 	if (computes)
 		luaL_error(L,
 		    "%s is not allowed in %s, which may only read local files; "
-		    "move the call to discover, register or on",
+		    "move the call to the policy's discover function, a registrar or the \"on\" "
+		    "event hook",
 		    function, computes);
 }

@@ -295,7 +295,9 @@ static int check_name(lua_State *L, const char *field, const char *const names[]
 		for (now = 0; names[now] && strcmp(names[now], name) != 0; now++)
 			;
 		if (!names[now])
-			luaL_error(L, "log.setup: unknown %s \"%s\"", field, name);
+			luaL_error(L, "log.setup: unknown %s \"%s\"; expected %s", field, name,
+			    names == levels ? "debug, info, warn or error"
+					    : "text, json or journald");
 		lua_pop(L, 1);
 	}
 	lua_pop(L, 1);

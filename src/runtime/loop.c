@@ -316,8 +316,8 @@ static int push_ended(lua_State *L, struct op *op)
 		return fail(L, "cancelled", "cancelled");
 	if (t->status != LUA_OK)
 		return fail(L, "usage", "%s", raised_text(t->co));
-	luaL_checkstack(t->co, n, "too many results");
-	luaL_checkstack(L, n, "too many results");
+	luaL_checkstack(t->co, n, "a Lua task returned too many results");
+	luaL_checkstack(L, n, "a Lua task returned too many results");
 	for (int i = 1; i <= n; i++)
 		lua_pushvalue(t->co, i);
 	lua_xmove(t->co, L, n);
@@ -335,7 +335,7 @@ static struct task *spawn(lua_State *L, int n)
 	luaL_setmetatable(L, TASK);
 	t->co = lua_newthread(L);
 	lua_setiuservalue(L, -2, 1);
-	luaL_checkstack(t->co, n + 1, "too many arguments");
+	luaL_checkstack(t->co, n + 1, "too many arguments for a new Lua task");
 	lua_rawgetp(L, LUA_REGISTRYINDEX, &loop);
 	lua_pushvalue(L, -2);
 	lua_rawsetp(L, -2, t); /* alive until it ends */
@@ -475,8 +475,9 @@ int loop_wait(lua_State *L, struct op *op)
 		return op->push(L, op);
 	}
 	if (L != t->co || !lua_isyieldable(L))
-		return luaL_error(L, "cannot wait here: not supported inside a user coroutine, a "
-				     "sort or gsub callback, a metamethod or a __close handler");
+		return luaL_error(L, "cannot wait here: a Lua call that waits (HTTP, commands, "
+				     "sleep) must be moved out of any user coroutine, sort or gsub "
+				     "callback, metamethod or __close handler");
 	t->waiting = op;
 	enlist(t, &op->waiters);
 	return lua_yieldk(L, 0, (lua_KContext)op, woken);
@@ -500,7 +501,7 @@ int loop_run(lua_State *L, int n)
 	loop.main = NULL;
 	status = t->status;
 	n = lua_gettop(t->co);
-	luaL_checkstack(L, n, "too many results");
+	luaL_checkstack(L, n, "a Lua task returned too many results");
 	lua_xmove(t->co, L, n);
 	lua_remove(L, -n - 1);
 	return status;
@@ -556,11 +557,14 @@ static void check_limits(lua_State *L, lua_Debug *ar)
 	const char *where = lua_tostring(L, -1);
 	if (late)
 		lua_pushfstring(L,
-		    "%sstopped after %f s: time limit exceeded; check for an infinite loop", where,
-		    allowed);
+		    "%sstopped after %f s: time limit exceeded; check the Lua script for an "
+		    "infinite loop",
+		    where, allowed);
 	else
-		lua_pushfstring(
-		    L, "%sstopped at %d MB of memory: limit exceeded", where, GUARD_MEMORY >> 10);
+		lua_pushfstring(L,
+		    "%sstopped at %d MB of memory: limit exceeded; check the Lua script for a "
+		    "table or string that grows without end",
+		    where, GUARD_MEMORY >> 10);
 	lua_error(L);
 }
 
@@ -577,7 +581,10 @@ static void explain_memory_error(lua_State *L, int status)
 	if (status != LUA_ERRMEM)
 		return;
 	lua_pop(L, 1);
-	lua_pushfstring(L, "out of memory; scripts are limited to %d MB", GUARD_MEMORY >> 10);
+	lua_pushfstring(L,
+	    "out of memory; scripts are limited to %d MB, so check the Lua script for a table or "
+	    "string that grows without end",
+	    GUARD_MEMORY >> 10);
 }
 
 static void set_limit(lua_State *L, double allowed)
@@ -610,7 +617,7 @@ static int task_guard(lua_State *L)
 {
 	double allowed = luaL_checknumber(L, 1);
 
-	luaL_argcheck(L, allowed > 0, 1, "a positive number of seconds expected");
+	luaL_argcheck(L, allowed > 0, 1, "the CPU time limit must be a positive number of seconds");
 	luaL_checkany(L, 2);
 	lua_pushnumber(L, *limit());
 	lua_replace(L, 1);
@@ -625,7 +632,7 @@ static int task_pure(lua_State *L)
 	const char *what = luaL_checkstring(L, 1);
 	double allowed = luaL_checknumber(L, 2), outside = *limit();
 
-	luaL_argcheck(L, allowed > 0, 2, "a positive number of seconds expected");
+	luaL_argcheck(L, allowed > 0, 2, "the CPU time limit must be a positive number of seconds");
 	luaL_checkany(L, 3);
 	const char *before = computing(what);
 	set_limit(L, allowed);
@@ -652,7 +659,8 @@ static int task_join(lua_State *L)
 {
 	struct task *t = luaL_checkudata(L, 1, TASK);
 
-	luaL_argcheck(L, t != loop.current, 1, "a task cannot join itself");
+	luaL_argcheck(L, t != loop.current, 1,
+	    "a task cannot join itself, since it would wait forever; call join from another task");
 	return loop_wait(L, &t->ended);
 }
 
@@ -661,7 +669,8 @@ static int task_cancel(lua_State *L)
 {
 	struct task *t = luaL_checkudata(L, 1, TASK);
 
-	luaL_argcheck(L, t != loop.current, 1, "a task cannot cancel itself");
+	luaL_argcheck(L, t != loop.current, 1,
+	    "a task cannot cancel itself; return from the task's function instead");
 	if (t->link)
 		cancel(t);
 	return 0;
@@ -710,13 +719,13 @@ static int task_sleep(lua_State *L)
 
 	no_effect(L, "task.sleep");
 
-	luaL_argcheck(L, !isnan(due), 1, "not a number");
+	luaL_argcheck(L, !isnan(due), 1, "the sleep time is not a number (NaN)");
 	struct sleep *s = lua_newuserdatauv(L, sizeof *s, 0);
 	*s = (struct sleep){ .op.push = push_true, .timer.fired = wake_sleeper };
 	luaL_setmetatable(L, SLEEP);
 	lua_toclose(L, -1);
 	if (!loop_set(&s->timer, due))
-		return luaL_error(L, "out of memory");
+		return luaL_error(L, "task.sleep: cannot set a timer: out of memory");
 	return loop_wait(L, &s->op);
 }
 
