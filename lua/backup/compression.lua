@@ -18,7 +18,7 @@ local function reader(codec, read)
 			if not output then return nil, second, third end
 			offset, complete = second, third
 			if output ~= "" then return output end
-			if not input and not complete then return nil, "zstd: the data is truncated", "parse" end
+			if not input and not complete then return nil, "the zstd-compressed snapshot is truncated", "parse" end
 		end
 	end
 end

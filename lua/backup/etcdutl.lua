@@ -15,7 +15,8 @@ function etcdutl.check(version)
 	local result = proc.run { "etcdutl", "version", timeout = TIMEOUT }
 	local installed = result and result.stdout:match "etcdutl version: (%d+%.%d+%.%d+)"
 	if installed and commands.fits(installed, version) then return true end
-	local found = installed and "PATH has " .. installed or result and "`etcdutl version` fails" or "there is none on PATH"
+	local found = installed and "PATH has etcdutl " .. installed
+		or result and "`etcdutl version` fails to print a version" or "there is no working etcdutl on PATH"
 	return nil, ("restoring a backup requires %s, but %s; install it from an etcd release archive"):format(
 		commands.tool(version), found), "missing"
 end

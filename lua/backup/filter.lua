@@ -32,7 +32,10 @@ local function await(job, f, ...)
 		job.active = false
 		local result, message, code = task.within(STALL_TIMEOUT, f, ...)
 		if code ~= "timeout" then return result, message, code end
-		if not job.active then return nil, ("%s made no progress for %d s"):format(job.name, STALL_TIMEOUT), code end
+		if not job.active then
+			return nil, ("%s made no progress for %d s and was killed; the command must read standard input and write "
+				.. "standard output without prompting"):format(job.name, STALL_TIMEOUT), code
+		end
 	end
 end
 
@@ -46,8 +49,14 @@ local function finish(job)
 		return nil, ("%s %s %d%s"):format(job.name, result.status and "exited with status" or "was killed by signal",
 			result.status or result.signal, stderr ~= "" and ": " .. stderr or ""), "spawn"
 	end
-	if not job.fed or job.input:read() then return nil, job.name .. " exited without reading all its input", "spawn" end
-	if not job.produced then return nil, job.name .. " wrote nothing to its standard output", "spawn" end
+	if not job.fed or job.input:read() then
+		return nil, ("%s exited without reading all its input; the command must read the whole snapshot from standard input")
+			:format(job.name), "spawn"
+	end
+	if not job.produced then
+		return nil, ("%s wrote nothing to its standard output; the command must write its result there, not to a file")
+			:format(job.name), "spawn"
+	end
 	return nil
 end
 

@@ -50,7 +50,9 @@ function last.write(state_dir, name, meta)
 		local text = json.encode { name = name, cluster_id = meta.cluster_id, taken = meta.taken, size = meta.size }
 		message = select(2, fs.write(state_dir .. FILE, text .. "\n", { mode = "0600", inherit = true }))
 	end
-	if message then log.warn("the backup is saved, but not recorded in the state directory: " .. message) end
+	if message then
+		log.warn(("backup %s is saved, but not recorded in the state directory as the newest one: %s"):format(name, message))
+	end
 end
 
 return last

@@ -40,14 +40,17 @@ function metadata.read(store, backup)
 		text = text .. bytes
 		return #text <= LIMIT
 	end)
-	if #text > LIMIT then return nil, file .. " is larger than the limit of 1 MiB", "usage" end
+	if #text > LIMIT then
+		return nil, ("cannot read the backup metadata file %s in %s: the file is larger than the limit of 1 MiB")
+			:format(file, store.what), "usage"
+	end
 	if not ok then return nil, message, code end
 	local document = json.decode(textfile.normalize(text, file) or "")
 	ok, message = format.check(document, file)
 	if not ok then return nil, message, "usage" end
 	if describes(document, backup) then return document end
-	return false, ("%s does not describe %s.db: it is damaged or belongs to another backup"):format(file, backup.name),
-		"parse"
+	return false, ("%s does not describe %s.db: this metadata file is damaged or belongs to another backup"):format(
+		file, backup.name), "parse"
 end
 
 return metadata

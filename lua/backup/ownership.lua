@@ -19,7 +19,8 @@ local function chown(policy, owner)
 	end
 	local result, message = proc.run(command)
 	if result and result.status == 0 then return true end
-	return nil, ("--owner %s: %s"):format(owner, result and result.stderr:match "[^\n]*" or message)
+	return nil, ("--owner %s: cannot change the owner of %s and %s: %s"):format(owner, policy.etcd.data_dir,
+		policy.state_dir, result and result.stderr:match "[^\n]*" or message)
 end
 
 ---Creates a missing directory for `owner`, or else for the owner of the data directory or of its parent.

@@ -12,12 +12,17 @@ local preconditions = {}
 function preconditions.node(f, options)
 	local data = f.data_dir
 	if f.me.running or data.locked then return "etcd is running on this node; stop it on every node first" end
-	if f.me.no_certificate then return "cannot check for running members: " .. f.me.no_certificate end
+	if f.me.no_certificate then
+		return "cannot check for running members without a TLS certificate: " .. f.me.no_certificate
+	end
 	if f.cluster then
 		local foreign = data.cluster_id and data.cluster_id ~= f.cluster.id
-		return ("cluster %s has quorum; to join it, %sstart the service; to roll it back, stop etcd on every node first")
-			:format(etcd.hex(f.cluster.id),
-				foreign and ("move %s/member (another cluster's data) away and "):format(data.path) or "")
+		if foreign then
+			return ("cluster %s has quorum; to join it, move %s/member (another cluster's data) away and start the service; "
+				.. "to roll it back, stop etcd on every node first"):format(etcd.hex(f.cluster.id), data.path)
+		end
+		return ("cluster %s has quorum; to join it, start the service; to roll it back, stop etcd on every node first")
+			:format(etcd.hex(f.cluster.id))
 	end
 	if data.state == "unknown" then return "the data directory cannot be read: " .. data.why end
 	if data.state ~= "empty" and not options.aside then
@@ -26,7 +31,8 @@ function preconditions.node(f, options)
 	end
 	if f.founding then return nil end
 	return "cannot determine the members of the new cluster: "
-		.. (f.inventory_why or f.inventory and f.inventory.why or "the node list is incomplete or lacks this node")
+		.. (f.inventory_why or f.inventory and f.inventory.why
+			or "the provider's instance list is incomplete or lacks this node; run etcd-bootstrap status to see the list")
 end
 
 ---Returns why a cluster with this ID must not be created, or nil. An ID is never reused: a node that missed the second

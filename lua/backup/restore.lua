@@ -57,7 +57,8 @@ function restore.stage(from, data_dir, etcd_version)
 	local staged = setmetatable({ source = from, file = data_dir .. "/restoring.db" }, Staged)
 	local original, leftover = not from.metadata and fs.stat(from.name, { follow = true }), fs.stat(staged.file)
 	if original and leftover and original.inode == leftover.inode and original.device == leftover.device then
-		return nil, ("restore uses %s as its temporary file; move the snapshot elsewhere"):format(staged.file), "usage"
+		return nil, ("the snapshot to restore is %s, which restore uses as its temporary file; move the snapshot elsewhere")
+			:format(staged.file), "usage"
 	end
 	local ok, message, code = check_versions(from.metadata and from.metadata.version, etcd_version)
 	if ok then ok, message, code = fs.mkdir(data_dir, { mode = "0700", inherit = true }) end
@@ -96,14 +97,16 @@ local function own_member(target)
 	for _, member in ipairs(target.members) do
 		if member.name == target.name then return member end
 	end
-	error(target.name .. " is not a member of the new cluster")
+	error(("internal error: restore.own_member: %s is not a member of the new cluster"):format(target.name))
 end
 
 local function execute(staged, command)
 	local result, message, code = proc.run(command)
 	if not result then return nil, message, code end
 	if result.status ~= 0 then
-		return nil, result.stderr:match "([^\n]+)\n*$" or "etcdutl failed without a message", "spawn"
+		local cause = result.stderr:match "([^\n]+)\n*$" or ("etcdutl failed without a message (%s %d)"):format(
+			result.status and "exit status" or "killed by signal", result.status or result.signal)
+		return nil, "cannot build the data directory from the snapshot: " .. cause, "spawn"
 	end
 	if staged.disarmed then
 		log.warn("cleared the NOSPACE alarm stored in the snapshot; etcd raises it again if the database exceeds "

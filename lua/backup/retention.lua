@@ -66,7 +66,9 @@ function retention.prune(store, expired)
 		failure = not ok and message or failure
 		if code == "timeout" then break end
 	end
-	if failure then log.warn("cannot delete expired backups: " .. failure) end
+	if failure then
+		log.warn(("cannot delete expired backups from %s: %s; retrying after the next backup"):format(store.what, failure))
+	end
 end
 
 return retention

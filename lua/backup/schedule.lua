@@ -23,7 +23,10 @@ local function publish(node, f)
 	local seat = node.seat
 	if not f.keeps or f.cluster.alarms[1] or not seat.backup or seat.backup == seat.published then return end
 	local _, message = lease.tell(seat, gateway.via(node.run, f.cluster), seat.backup)
-	if node.run.once("told", message) then log.warn("cannot record the last backup time in etcd: " .. message) end
+	if node.run.once("told", message) then
+		log.warn(("cannot record the last backup time in etcd for the other nodes: %s; the backup itself is not affected")
+			:format(message))
+	end
 end
 
 local function count_failure(node)
@@ -50,8 +53,8 @@ local function warn_of_other_cluster(node, f, other)
 	end
 	if not node.run.once("other cluster", other.name) then return end
 	log.warn(("%s has no backup of cluster %s, but has %s from another cluster; if this cluster replaced that one by "
-		.. "mistake, stop etcd on all nodes and restore that backup"):format(node.policy.backup.to.what,
-		etcd.hex(f.cluster.id), other.name))
+		.. "mistake, stop etcd on all nodes and run etcd-bootstrap restore with that backup"):format(
+		node.policy.backup.to.what, etcd.hex(f.cluster.id), other.name))
 end
 
 -- Lists the store. Returns the newest complete backup of this cluster, or nil and the newest of any other.

@@ -45,13 +45,13 @@ end
 function source.file(path, settings)
 	local stat, message, code = fs.stat(path, { follow = true })
 	if not stat then return nil, message, code end
-	if stat.type ~= "file" then return nil, path .. " is not a regular file", "io" end
+	if stat.type ~= "file" then return nil, ("the snapshot %s is not a regular file"):format(path), "io" end
 	local head
 	head, message, code = stores.file_reader(path)()
-	if not head then return nil, message or path .. " is empty", code or "parse" end
+	if not head then return nil, message or ("the snapshot %s is empty"):format(path), code or "parse" end
 	local plain, decrypt = head:sub(17, 20) == BOLT_MAGIC or is_compressed(head), settings and settings.decrypt
 	if not plain and not decrypt then
-		return nil, path .. " is not an etcd snapshot; if it is encrypted, set backup.decrypt in the policy", "parse"
+		return nil, ("%s is not an etcd snapshot; if it is encrypted, set backup.decrypt in the policy"):format(path), "parse"
 	end
 	return {
 		name = path, size = stat.size, encrypted = not plain, decrypt = decrypt,
@@ -67,12 +67,13 @@ local function check_snapshot(read, write)
 		return true
 	end)
 	if not ok or sum:finish() then return ok, message, code end
-	return nil, "the SHA-256 checksum that ends an etcd snapshot is missing or wrong", "parse"
+	return nil, "the SHA-256 checksum that ends an etcd snapshot is missing or wrong, so the file is truncated, corrupt "
+		.. "or a plain copy of member/snap/db", "parse"
 end
 
 local function decompress(read, write)
 	local head, message, code = read()
-	if not head then return nil, message or "the file is empty", code or "parse" end
+	if not head then return nil, message or "the snapshot file is empty", code or "parse" end
 	local first = stream.of(head)
 	local function rewound()
 		local bytes = first()
@@ -90,14 +91,18 @@ local function decode(from, read, write)
 			return decompress(stream.buffered(plain), write)
 		end)
 	end
-	if write then return nil, "it is encrypted; set backup.decrypt in the policy", "usage" end
+	if write then
+		return nil, "the backup is encrypted; set backup.decrypt in the policy to the command that decrypts it", "usage"
+	end
 	return stream.drain(read)
 end
 
 local function mismatch(meta, totals)
 	if not meta or not totals.sha256 then return nil end
-	if totals.size ~= meta.size then return ("it has %d bytes, expected %d"):format(totals.size, meta.size) end
-	return totals.sha256 ~= meta.sha256 and "its SHA-256 does not match its metadata" or nil
+	if totals.size ~= meta.size then
+		return ("the snapshot file has %d bytes, but its .json metadata file records %d"):format(totals.size, meta.size)
+	end
+	return totals.sha256 ~= meta.sha256 and "the snapshot file's SHA-256 does not match its .json metadata file" or nil
 end
 
 ---(waits) Passes the plain snapshot to `write`, and returns the SHA-256 of the stored file. What was written is valid

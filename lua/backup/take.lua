@@ -24,7 +24,8 @@ local function member_status(via)
 	local status, message, code = gateway.call(via, "/maintenance/status", {})
 	if not status then return nil, message, code end
 	if type(status.header) ~= "table" or not status.leader or status.leader == "0" then
-		return nil, via.endpoints[1] .. " has no leader, so its data may be stale", "quorum"
+		return nil, ("the etcd member at %s has no leader, so its data may be stale; run etcd-bootstrap diagnose")
+			:format(via.endpoints[1]), "quorum"
 	end
 	return status
 end
@@ -56,7 +57,8 @@ local function upload(settings, via, cluster, status, file)
 		if not ok then return nil, message, code end
 		if totals.sha256 then return totals end
 		settings.to.remove(file) -- a custom store has ignored the reader's error
-		return nil, totals.failure or "the backup store's put function returned before the end of the snapshot", "io"
+		return nil, totals.failure or "the backup store's put function returned before the end of the snapshot; put must "
+			.. "call its reader until that returns nil", "io"
 	end)
 end
 
@@ -113,7 +115,8 @@ local function take_from(settings, via, cluster, origin)
 	if expired then
 		retention.prune(settings.to, expired)
 	else
-		log.warn(("skipped deleting expired backups: %s"):format(obstacle))
+		log.warn(("skipped deleting expired backups from %s: %s; retrying after the next backup"):format(
+			settings.to.what, obstacle))
 	end
 	return name, meta
 end
@@ -136,7 +139,8 @@ function backup.take(settings, via, cluster, origin)
 		if name then return name, result end
 		if code == "spawn" then break end -- the filter would fail for every member
 	end
-	return nil, ("backup to %s failed: %s"):format(settings.to.what, result or "no member is reachable"), code or "quorum"
+	result = result or "no member is reachable to take a snapshot from; run etcd-bootstrap diagnose"
+	return nil, ("backup to %s failed: %s"):format(settings.to.what, result), code or "quorum"
 end
 
 return backup

@@ -31,7 +31,8 @@ describe("a filter command", function()
 	} do
 		it("fails if it " .. message, function()
 			for _, input in ipairs { SMALL, LARGE } do
-				assert.same({ nil, "backup.encrypt: sh " .. message, "spawn" }, { run(script, stream.of(input)) })
+				local output, why, code = run(script, stream.of(input))
+				assert.same({ nil, "backup.encrypt: sh " .. message, "spawn" }, { output, why:match "^[^;]*", code })
 			end
 		end)
 	end
@@ -58,6 +59,6 @@ describe("a filter command", function()
 	it("is killed when it stalls", function()
 		local hurried = setmetatable({ within = function(_, ...) return task.within(0.05, ...) end }, { __index = task })
 		local _, message, code = fresh("backup.filter", { ["util.task"] = hurried }).run("key", { "sleep", "600" }, stream.of "x", stored.read_all)
-		assert.same({ "key: sleep made no progress for 300 s", "timeout" }, { message, code })
+		assert.same({ "key: sleep made no progress for 300 s and was killed", "timeout" }, { message:match "^[^;]*", code })
 	end)
 end)

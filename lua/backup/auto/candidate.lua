@@ -41,7 +41,7 @@ function candidate.damaged(list, name, message)
 		fallback = backup.whole and backup.name or fallback
 	end
 	if not fallback then
-		return message .. "; there is no older backup; run etcd-bootstrap restore with an intact snapshot file"
+		return ("%s; there is no older backup; run etcd-bootstrap restore with an intact snapshot file"):format(message)
 	end
 	return ("%s; the next newest is %s; to accept the additional data loss, restore that one manually with "
 		.. "etcd-bootstrap restore"):format(message, fallback)
@@ -66,9 +66,11 @@ local function read_newest(store, list)
 	for _, backup in ipairs(list) do newest = backup.json and backup or newest end
 	local meta, message = metadata.read(store, newest)
 	if meta == nil then return nil, message end
-	if meta and not newest.whole then message = "backup " .. newest.name .. " is damaged: its .db file is missing" end
+	if meta and not newest.whole then
+		message = ("backup %s is damaged: its .db file is missing from %s"):format(newest.name, store.what)
+	end
 	if meta and not (peer_urls(meta) and meta.sha256:find("^" .. ("%x"):rep(64) .. "$")) then
-		message = "backup " .. newest.name .. " is damaged: its .json file lacks valid members or a valid sha256"
+		message = ("backup %s is damaged: its .json file lacks valid members or a valid sha256"):format(newest.name)
 	end
 	if message then return nil, candidate.damaged(list, newest.name, message) end
 	return newest, meta
@@ -86,7 +88,7 @@ function candidate.select(store, list, known)
 	if not ancestors then return nil, message end
 	local cluster_id = assert(etcd.decimal(newest.cluster_id))
 	local certain, doubt = selection.for_restore(store, list, "latest", { clusters = { cluster_id }, last = known })
-	if not certain then return nil, doubt .. " (etcd-bootstrap restore)" end
+	if not certain then return nil, doubt end
 	return { ancestors = ancestors, peer_urls = peer_urls(meta), backup = {
 		name = newest.name, sha256 = meta.sha256, cluster_id = cluster_id, revision = newest.revision, taken = newest.at,
 	} }
@@ -102,7 +104,8 @@ local function select_cached(run, list)
 	if unreadable then return nil, unreadable end
 	local choice, message, code = task.within(SELECT_TIMEOUT, candidate.select, run.policy.backup.to, list, known)
 	run.memory.restore_choice = choice and { key = key, choice = choice }
-	return choice, code and "cannot read the backup's metadata: " .. message or message
+	if not code then return choice, message end
+	return choice, ("cannot read the backup's metadata from %s: %s"):format(run.policy.backup.to.what, message)
 end
 
 local function probe_members(run, f, urls)
@@ -123,7 +126,7 @@ local function download_failure(run, name)
 	local failure, retry = run.state:recall "restore_failure", run.memory.restore_retry
 	if type(failure) ~= "table" or failure.name ~= name then return nil end
 	if run.mode.acts and not (retry and task.now() < retry.at) then return nil end
-	return "the last attempt failed: " .. tostring(failure.message)
+	return ("the last attempt to restore backup %s failed: %s"):format(name, tostring(failure.message))
 end
 
 ---(waits)

@@ -26,11 +26,14 @@ local ROLL_CALL_GRACE = 10 -- seconds
 local function build(run, f, allowed)
 	local name = allowed.backup.name
 	local stored = run.policy.backup and backups.parse(name .. ".db")
-	if not stored then return nil, ("cannot find backup %s; check backup.to in the policy"):format(name) end
+	if not stored then
+		return nil, ("cannot find backup %s; set backup.to in the policy to the store that holds it"):format(name)
+	end
 	local from, unreadable = source.stored(run.policy.backup, stored)
 	if not from then return nil, unreadable end
 	if from.metadata.sha256 ~= allowed.backup.sha256 then
-		return nil, "backup " .. name .. " has changed since it was selected"
+		return nil, ("backup %s has changed since it was selected for the automatic restore: %s now records another "
+			.. "SHA-256 for it"):format(name, run.policy.backup.to.what)
 	end
 	return staging.create(run.place, allowed.cluster_id, function(data_dir, wal_dir, scratch)
 		local snapshot <close>, message, code = restore.stage(from, scratch, f.me.etcd_version)
@@ -65,7 +68,8 @@ local function check_unchanged(run, f)
 	local now, before = observe.disk(run), f.data_dir.claim
 	local same_claim = (now.claim and now.claim.cluster_id) == (before and before.cluster_id)
 	if now.state == "empty" and not now.locked and same_claim then return true end
-	return nil, "the data directory changed after it was read"
+	return nil, ("the data directory %s changed after it was read, so it was left untouched; check whether another "
+		.. "process started etcd"):format(run.place.path)
 end
 
 ---(waits) The action `claim` for a restore.

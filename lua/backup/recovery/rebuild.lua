@@ -23,8 +23,8 @@ function rebuild.tools(run)
 	local needed = database.cluster_version(run.place.database)
 	local version, path = etcd_version.find(run)
 	if not path or (etcd_version.minor(version) or 0) < (etcd_version.minor(needed) or 0) then
-		return nil, ("replaying the WAL requires the cluster's version of etcd, but the policy's exec and PATH have %s; "
-			.. "install it from an etcd release archive"):format(version or "none")
+		return nil, ("replaying the WAL requires the cluster's version of etcd (%s), but the policy's exec and PATH have %s; "
+			.. "install it from an etcd release archive"):format(needed or "unknown", version and "etcd " .. version or "none")
 	end
 	local ok, message = etcdutl.check(version)
 	return ok and (path:find "^/" and path or fs.cwd() .. "/" .. path), message
@@ -35,7 +35,8 @@ end
 local function replayed(place, dir, binary, last)
 	local source, message = replay.source(place, last)
 	if not source then return nil, message end
-	log.info(("copying the database; requests to replay from the WAL: %d"):format(#source.requests))
+	log.info(("copying the database %s for the recovery; requests to replay from the WAL: %d"):format(source.database,
+		#source.requests))
 	local file, revision
 	file, message = replay.apply(source, dir, binary)
 	if file then revision, message = replay.revision(file) end
@@ -102,7 +103,8 @@ local function take_marker(run, f, allowed)
 	if not run.mode.overrides.marker or code == "conflict" and not f.marker_unknown then
 		return nil, ("cannot update the bootstrap marker: %s; run etcd-bootstrap diagnose before retrying"):format(message)
 	end
-	log.warn(("cannot update the bootstrap marker: %s; delete the marker, or empty nodes will not join"):format(message))
+	log.warn(("cannot update the bootstrap marker: %s; continuing because of --override marker; delete the file or object "
+		.. "named by the policy key marker, or empty nodes will not join"):format(message))
 	return true
 end
 
@@ -123,7 +125,10 @@ end
 function rebuild.install(run, f, permit)
 	local allowed = permit:take "recover"
 	local id = assert(allowed.cluster_id)
-	if not staging.exists(run.place, id) then return nil, "this node's address changed during the recovery; retry" end
+	if not staging.exists(run.place, id) then
+		return nil, "this node's address changed during the recovery, so the old data was left in place; run "
+			.. "etcd-bootstrap recover --yes again"
+	end
 	local ok, message = take_marker(run, f, allowed)
 	if ok then ok, message = record_origin(run, f, allowed) end
 	if ok then ok, message = replace_data(run, f, id, "recovered as cluster " .. etcd.hex(id)) end

@@ -43,9 +43,13 @@ end
 ---@return ReplaySource?, string?
 function replay.source(place, last)
 	local path, applied = current_database(place)
-	if not path then return nil, applied .. "; if it is missing, start etcd once to rebuild it from the WAL" end
+	if not path then
+		return nil, ("%s; if the database file is missing, start etcd once to rebuild it from the WAL"):format(applied)
+	end
 	local list, message = entries.after(place.wal, assert(datadir.segments(place)), applied --[[@as integer]])
-	if not list then return nil, message .. "; recover on another survivor, or restore a backup" end
+	if not list then
+		return nil, ("%s; run etcd-bootstrap recover on another surviving member, or restore a backup"):format(message)
+	end
 	local requests = {}
 	for _, entry in ipairs(list) do
 		if entry.request and entry.index <= (last or math.huge) then table.insert(requests, entry) end
@@ -53,10 +57,11 @@ function replay.source(place, last)
 	return { database = path, requests = requests }
 end
 
-local function etcdutl(...)
-	local result, message = proc.run { timeout = TIMEOUT, kept = true, "etcdutl", "snapshot", ... }
+local function etcdutl(command, path, ...)
+	local result, message = proc.run { timeout = TIMEOUT, kept = true, "etcdutl", "snapshot", command, path, ... }
 	if result and result.status == 0 then return result.stdout end
-	return nil, "etcdutl failed: " .. (message or result and result.stderr:match "([^\n]+)\n*$" or "no message")
+	return nil, ("etcdutl snapshot %s failed on %s: %s"):format(command, path,
+		message or result and result.stderr:match "([^\n]+)\n*$" or "etcdutl printed no error message")
 end
 
 -- With a configuration file, etcd ignores inherited variables and the flags of a wrapper script.
@@ -73,7 +78,8 @@ local function run_etcd(binary, dir)
 	local _ <close> = setmetatable({}, { __close = function() child:kill "KILL" end })
 	local result, timeout = tasks.within(TIMEOUT, child.wait, child)
 	local output = child:tail()
-	return not result and timeout or output:match "panic: [^\n]*" or output:match "([^\n]+)\n*$" or "it exited early"
+	return not result and timeout or output:match "panic: [^\n]*" or output:match "([^\n]+)\n*$"
+		or "etcd exited early without an error message"
 end
 
 ---(waits) Returns the path of the updated copy. The source is only read.
@@ -94,7 +100,8 @@ function replay.apply(source, dir, binary)
 	if not ok then return nil, append_error end
 	local last_output = run_etcd(binary, dir)
 	if database.removed(copy.database, member) then return copy.database end
-	return nil, ("%s did not apply the whole WAL: %s"):format(binary, last_output)
+	return nil, ("%s did not apply the whole WAL to a copy of the database (the original is unchanged): %s"):format(
+		binary, last_output)
 end
 
 ---(waits) Checks the integrity of a database and returns its revision.

@@ -49,7 +49,8 @@ function survivors.status(run, url)
 	if not response then return nil, why end
 	local body = json.decode(response.body)
 	if response.status ~= 200 or type(body) ~= "table" or type(body.header) ~= "table" then
-		return nil, ("%s: status %d: %s"):format(url, response.status, response.body:sub(1, 200))
+		return nil, ("etcd at %s did not report its status: HTTP status %d: %s"):format(url, response.status,
+			response.body:sub(1, 200))
 	end
 	return {
 		revision = integer(body.header.revision) or 0, applied = integer(body.raftAppliedIndex),
@@ -91,7 +92,7 @@ function survivors.rank(run, f, lost)
 	local list = candidates(f, lost)
 	tasks.map(list, function(one)
 		if one.mine then one.log = datadir.extent(run.place) end
-		local said, why = nil, one.why or "it has no client URL"
+		local said, why = nil, one.why or "no client URL is known for this member"
 		if one.client_url then said, why = survivors.status(run, one.client_url) end
 		for key, value in pairs(said or { why = why }) do one[key] = value end
 		return one
