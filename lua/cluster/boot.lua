@@ -71,25 +71,37 @@ local function complete_restore(place)
 	local claim = place.wal_dir and datadir.parse_claim(fs.read(place.claim) or "")
 	if not claim or not claim.backup then return end
 	local ok, why = staging.complete(place, claim.cluster_id)
-	if not ok then log.warn("cannot complete the interrupted restore: " .. why) end
+	if not ok then
+		log.warn(("cannot complete the interrupted restore into %s: %s; fix that and restart the service"):format(
+			place.path, why))
+	end
 end
 
 local function discard_staged(place)
 	local ok, why = staging.discard(place)
-	if not ok then log.warn("cannot delete the temporary files of a restore: " .. why) end
+	if not ok then
+		log.warn(("cannot delete the temporary files of a restore in %s/member.staged: %s; etcd does not use them")
+			:format(place.path, why))
+	end
 end
 
 local function undo_recovery(place)
 	if not place.path or not fs.stat(place.path .. "/swap.json") then return end
 	local ok, why = swap.repair(place)
-	if not ok then log.warn("cannot undo the interrupted recovery: " .. why) end
+	if not ok then
+		log.warn(("cannot undo the interrupted etcd-bootstrap recover in %s: %s; the next start tries again"):format(
+			place.path, why))
+	end
 end
 
 -- Cleans up after an earlier version or a power failure.
 local function repair_data_dir(place)
 	undo_recovery(place)
 	local moved, why = claims.move_claim(place)
-	if not moved then log.warn("cannot move claim.json into the WAL directory: " .. why) end
+	if not moved then
+		log.warn(("cannot move claim.json, which records this node's member ID until etcd first starts, into the WAL "
+			.. "directory: %s; the next start tries again"):format(why))
+	end
 	complete_restore(place)
 	local doubt = datadir.doubt(place)
 	if doubt then log.warn(doubt) end

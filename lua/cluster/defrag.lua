@@ -37,15 +37,19 @@ end
 
 -- Limits that an edited rule cannot lift.
 local function veto(f, plan, state)
-	if f.paused then return "this node is paused; run etcd-bootstrap resume" end
+	if f.paused then return "this node is paused; run etcd-bootstrap resume to allow maintenance" end
 	for _, member in ipairs(facts.voters(f.cluster)) do
-		if not healthy_probe(f, member.id) then return plans.who(member) .. " is unhealthy or unreachable" end
+		if not healthy_probe(f, member.id) then
+			return ("voter %s is unhealthy or unreachable, and defragmentation needs every voter healthy; run "
+				.. "etcd-bootstrap diagnose on that node"):format(plans.who(member))
+		end
 	end
 	if plan.action ~= "defrag" then return nil end
 	local allowed = state.done and not state.done[plan.member]
 		or not state.done and f.me.running and f.me.running.member_id == plan.member
 	if allowed and facts.find(facts.voters(f.cluster), plan.member) then return nil end
-	return "policies.rules.defrag chose a member that this node cannot defragment"
+	return "the script policies.rules.defrag chose a member that this node cannot defragment; it must choose a voter: "
+		.. "the local one under supervise, or one not yet defragmented under etcd-bootstrap defrag"
 end
 
 ---Returns the next step, or nil if nothing is due. Sets `state.disk_free`.
@@ -84,7 +88,8 @@ local function catch_up(run, f, id)
 		if probe and probe.db_size and committed and (probe.applied or 0) >= committed then return probe end
 		task.sleep(POLL_INTERVAL)
 	until task.now() > deadline
-	return nil, ("the member did not catch up with the leader within %d s"):format(CATCH_UP_TIMEOUT)
+	return nil, ("the member did not catch up with the leader within %d s after its defragmentation; check etcd's log on "
+		.. "that node"):format(CATCH_UP_TIMEOUT)
 end
 
 ---Carries out a "defrag" plan if it still holds now that the lock is taken.
@@ -100,16 +105,19 @@ function defrag.apply(run, f, plan, state, lock)
 	f = reprobe(run, f)
 	local again = defrag.decide(run, f, state)
 	if not again or again.action ~= "defrag" or again.member ~= plan.member or #f.cluster.alarms ~= alarms then
-		return nil, "the cluster state changed during the final check"
+		return nil, "the cluster state changed during the final check before defragmentation, so nothing was defragmented"
 	end
 	local via, before = gateway.via(run, f.cluster), healthy_probe(f, plan.member)
 	local who = plans.who(assert(facts.find(f.cluster.members, plan.member)))
 	if before.leader == plan.member then
 		local moved, message = hand_over(via, f, before)
-		if not moved then return nil, "cannot transfer leadership: " .. message end
+		if not moved then
+			return nil, ("cannot transfer leadership away from %s before defragmenting it: %s"):format(who, message)
+		end
 	end
 	if not lock:may_start() then
-		return nil, "the cluster-wide operation lock expired before defragmentation could start"
+		return nil, ("the cluster-wide operation lock expired before defragmentation could start, so %s was left unchanged")
+			:format(who)
 	end
 
 	if run.once("defrag warning", plan.warning) then log.warn(plan.warning) end

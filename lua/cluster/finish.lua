@@ -32,11 +32,11 @@ local function out_of_place(f, probe)
 			plan.hex(cluster.id)), { warn = true, advice = plan.rejoin_advice(f.data_dir, cluster.id) })
 	elseif cluster.id ~= probe.cluster_id then
 		return plan.of("fail", ("local etcd belongs to cluster %s, but cluster %s has quorum; restart the "
-			.. "service to join it"):format(plan.hex(probe.cluster_id), plan.hex(cluster.id)))
+			.. "service that runs etcd on this node to join it"):format(plan.hex(probe.cluster_id), plan.hex(cluster.id)))
 	end
 	if cluster.strong and f.data_dir.member_id and not facts.listed(cluster, f.data_dir.member_id) then
-		return plan.of("fail", ("member %s was removed from cluster %s; restart the service to rejoin"):format(
-			plan.hex(f.data_dir.member_id), plan.hex(cluster.id)))
+		return plan.of("fail", ("local member %s was removed from cluster %s; restart the service that runs etcd on this "
+			.. "node to rejoin"):format(plan.hex(f.data_dir.member_id), plan.hex(cluster.id)))
 	end
 end
 
@@ -46,24 +46,29 @@ local function unfinished(f, probe)
 	local gone, hopeless = alive.lost(f, probe.members, probe.cluster_id)
 	if not hopeless then return end
 	return plan.of("fail", ("the bootstrap of cluster %s cannot complete: %d of its %d initial members are gone or "
-		.. "empty; restart the service"):format(plan.hex(probe.cluster_id), gone, #probe.members))
+		.. "have lost their data; restart the service that runs etcd on this node to bootstrap again"):format(
+		plan.hex(probe.cluster_id), gone, #probe.members))
 end
 
 -- A learner is promoted; one that is not in sync yet is tried again.
 local function promote(f, probe)
 	local member = f.cluster and probe.member_id and facts.find(f.cluster.members, probe.member_id)
 	if not member then
-		return plan.wait("local etcd is a learner, and no voter of its cluster is reachable")
+		return plan.wait("local etcd is a learner, and no voter of its cluster is reachable to promote it; run "
+			.. "etcd-bootstrap status to see which members are down")
 	end
-	return plan.of("promote", ("local member %s is a running learner"):format(plan.hex(member.id)),
-		{ member = member.id })
+	return plan.of("promote", ("local member %s is a running learner; promoting it to a voter"):format(
+		plan.hex(member.id)), { member = member.id })
 end
 
 -- Why this machine's etcd is not seen to run.
 local function silence(f, probe)
-	if not probe then return f.inventory_why or "this node's address is unknown" end
-	if probe.verdict == "waiting" then return "etcd-bootstrap run has not started it yet" end
-	return probe.verdict == "refused" and "connection refused" or probe.why
+	if not probe then
+		return f.inventory_why or "this node's address is unknown; check that its instance has the address that "
+			.. "etcd.address selects"
+	end
+	if probe.verdict == "waiting" then return "etcd-bootstrap is still waiting to start etcd; see its log" end
+	return probe.verdict == "refused" and "connection refused at " .. probe.peer_url or probe.why
 end
 
 -- A voter that calls itself healthy, which etcd does after a read that a quorum has agreed to, and whose
@@ -81,10 +86,10 @@ end
 local function sought_elsewhere(f, probe)
 	local member = facts.find(probe.members or {}, f.data_dir.member_id)
 	if not member or not facts.moved(member, f.me, f.inventory and f.inventory.resolved) then return "" end
-	return ("; its registered peer URL is %s, but it now uses %s"):format(table.concat(member.peer_urls, ","),
-		table.concat(f.me.peer_urls, ",")), "if most peer URLs changed at once, revert the addresses, etcd.peer_scheme and "
-			.. "etcd.peer_port, restart etcd on all nodes, then change one node at a time; if the old addresses are gone, "
-			.. "run etcd-bootstrap recover"
+	return ("; the local member's registered peer URL is %s, but it now uses %s"):format(
+		table.concat(member.peer_urls, ","), table.concat(f.me.peer_urls, ",")),
+		"if most peer URLs changed at once, revert the addresses, etcd.peer_scheme and etcd.peer_port, restart etcd on all "
+			.. "nodes, then change one node at a time; if the old addresses are gone, run etcd-bootstrap recover"
 end
 
 -- The other members work, and this machine's etcd runs without them: they cannot reach each other, or its log, a copy

@@ -36,18 +36,20 @@ end
 local function without_data(f)
 	local data = f.data_dir
 	if data.state == "empty" and f.me.running then
-		return plan.of("fail", "etcd is running on this node, but its data directory is empty; check etcd.data_dir")
+		return plan.of("fail", ("cannot leave: etcd is running on this node, but its data directory is empty (%s); set "
+			.. "etcd.data_dir in the policy to the directory that etcd uses"):format(data.path))
 	elseif data.state == "empty" and data.locked then
-		return plan.wait(("another process has locked %s/member/snap/db; wait for it or stop it"):format(data.path))
+		return plan.wait(("another process has locked %s/member/snap/db; wait for that process or stop it (fuser shows "
+			.. "which one it is)"):format(data.path))
 	end
 	for _, member in ipairs(f.cluster.members) do
 		if facts.is_mine(member, f.me, f.data_dir.claim) then
 			if f.data_dir.state == "hidden" then
-				return plan.of("fail", ("with data_dir = false, etcd must be running to identify the local member; start it, or "
-					.. "remove %s with etcdctl member remove"):format(plan.who(member)))
+				return plan.of("fail", ("with etcd.data_dir = false, etcd must be running to identify the local member; "
+					.. "start it, or remove %s with etcdctl member remove"):format(plan.who(member)))
 			end
-			return plan.of("remove", ("%s belongs to this node, whose data directory is empty"):format(plan.who(member)),
-				{ member = member.id, own = true })
+			return plan.of("remove", ("%s belongs to this node, whose data directory is empty; removing that member entry")
+				:format(plan.who(member)), { member = member.id, own = true })
 		end
 	end
 	return gone(f.cluster)
@@ -55,9 +57,8 @@ end
 
 local function elsewhere(f, cluster_id)
 	if f.cluster.id == cluster_id then return end
-	return plan.of("fail", ("this node belongs to cluster %s, but cluster %s has quorum; run "
-		.. "etcd-bootstrap diagnose"):format(
-		plan.hex(cluster_id), plan.hex(f.cluster.id)))
+	return plan.of("fail", ("cannot leave: this node belongs to cluster %s, but a different cluster, %s, has quorum; run "
+		.. "etcd-bootstrap diagnose"):format(plan.hex(cluster_id), plan.hex(f.cluster.id)))
 end
 
 ---@param f Facts

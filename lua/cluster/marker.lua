@@ -22,21 +22,30 @@ end
 local function read(store, seconds)
 	local m, tag, code = tasks.within(seconds + OVER, guarded.call, "marker", store.read, until_when(seconds))
 	if m == false then return false end
-	if code == "timeout" then return nil, "cannot read the bootstrap marker: " .. tag, code end
-	if m == nil then
-		return nil, tag or "the marker's read function returned nothing; it must return false if there is no marker", code
+	if code == "timeout" then
+		return nil, ("cannot read the bootstrap marker: %s; check access to the store in the policy key marker"):format(tag),
+			code
 	end
-	local why = format.problem(m) or type(tag) ~= "string" and "the version tag is missing or not a string"
-	if why then return nil, "the marker's read function returned an invalid marker: " .. why, "parse" end
+	if m == nil then
+		return nil, tag or "the policy's marker.read function returned nothing; it must return the bootstrap marker, or "
+			.. "false if there is none", code
+	end
+	local why = format.problem(m)
+		or type(tag) ~= "string" and "the second result, the marker's version tag, is missing or not a string"
+	if why then return nil, "the policy's marker.read function returned an invalid bootstrap marker: " .. why, "parse" end
 	return format.known_fields(m), tag
 end
 
 local function write(store, m, tag)
 	local new, why, code = tasks.within(PATIENCE + OVER, guarded.call, "marker", store.write, guarded.copy(m), tag,
 		until_when(PATIENCE))
-	if new == nil then return nil, why or "the marker's write function returned nothing", code or "usage" end
+	if new == nil then
+		return nil, why or "the policy's marker.write function returned nothing; it must return the new version tag, or nil "
+			.. "and an error message", code or "usage"
+	end
 	if type(new) == "string" then return new end
-	return nil, "the marker's write function must return a string tag, got " .. check.shown(new), "parse"
+	return nil, ("the policy's marker.write function must return the new version tag as a string, got %s"):format(
+		check.shown(new)), "parse"
 end
 
 -- (waits) Replaces the version with this tag, or creates the marker if the tag is nil. Returns the new tag.
@@ -101,7 +110,10 @@ function marker.confirm(store, cluster_id, f)
 		local m, tag = read(store, PATIENCE)
 		if m == nil then return nil, tag end
 		m = m or f and of_cluster(f)
-		if not m then return nil, "there is no marker" end
+		if not m then
+			return nil, "there is no marker in the store named by the policy key marker; etcd-bootstrap finish or supervise "
+				.. "creates one once every member has started"
+		end
 		if m.cluster_id ~= cluster_id then
 			return nil, ("the bootstrap marker names cluster %s, but cluster %s has quorum: either the marker is stale "
 				.. "or there is a split brain; check for a second cluster before deleting the marker")

@@ -88,7 +88,8 @@ local function is_member(cluster, name)
 end
 
 local function describe(holder)
-	return ("%s is %s"):format(holder.node or holder.name, ACTIVITY[holder.operation or "upgrade"] or "doing maintenance")
+	return ("%s is %s, and only one maintenance operation runs at a time"):format(holder.node or holder.name,
+		ACTIVITY[holder.operation or "upgrade"] or "doing maintenance")
 end
 
 local function member_name(f)
@@ -106,8 +107,10 @@ end
 -- A defragmentation outlives a holder that dies, has no lease under NOSPACE, or may have been started with etcdctl.
 local function defragmenting(via)
 	for endpoint, metrics in pairs(backend.metrics(via)) do
-		if metrics.defragmenting then return endpoint .. " is being defragmented" end
-		if metrics.timed_out then return endpoint .. "/metrics timed out, so it may be defragmenting" end
+		if metrics.defragmenting then return ("the etcd member at %s is being defragmented"):format(endpoint) end
+		if metrics.timed_out then
+			return ("the request for %s/metrics timed out, so that etcd member may be defragmenting"):format(endpoint)
+		end
 	end
 end
 
@@ -118,7 +121,8 @@ local function shared_clock(via)
 	local response, message = gateway.request(via, endpoint, { url = endpoint .. "/version", method = "GET" })
 	local hour, minute, second = (response and response.headers.date or ""):match "(%d+):(%d+):(%d+)"
 	if not hour then
-		return nil, message or endpoint .. " sent no Date header, which is needed to coordinate maintenance"
+		return nil, message or ("%s/version sent no Date header, which the nodes need to take turns at maintenance during a "
+			.. "NOSPACE alarm; check for a proxy that removes it"):format(endpoint)
 	end
 	return 3600 * tonumber(hour) + 60 * tonumber(minute) + tonumber(second)
 end
@@ -136,13 +140,16 @@ local function await_slot(via, members, id)
 		if remaining == 0 then return requested + START_WITHIN end
 		task.sleep(math.max(remaining - 1, CLOCK_INTERVAL))
 	end
-	return nil, "etcd responds too slowly to coordinate maintenance during the NOSPACE alarm"
+	return nil, ("etcd responds too slowly to coordinate maintenance during the NOSPACE alarm: this member's turn was "
+		.. "missed for %d s; check the load on the members"):format(2 * cycle)
 end
 
 ---@return string?
 local function blocking_alarm(cluster, request)
 	for _, alarm in ipairs(cluster.alarms) do
-		if alarm.alarm ~= "NOSPACE" or not request.member then return ("alarm %s is active"):format(alarm.alarm) end
+		if alarm.alarm ~= "NOSPACE" or not request.member then
+			return ("etcd alarm %s is active; run etcd-bootstrap diagnose to see how to clear it"):format(alarm.alarm)
+		end
 	end
 end
 
@@ -153,7 +160,7 @@ end
 ---@param request LockRequest
 ---@return OperationLock?, string?, Code?  "conflict" if another operation or an alarm is in the way
 function operation_lock.acquire(run, f, kind, request)
-	if not f.cluster then return nil, "no cluster with quorum is reachable", "quorum" end
+	if not f.cluster then return nil, "no cluster with quorum is reachable; run etcd-bootstrap diagnose", "quorum" end
 	local via, seat = gateway.via(run, f.cluster), lease.new(run.policy.keep, KEY)
 	local holder, lease_id, read_code = lease.read(via, seat.key)
 	if holder == nil then return nil, lease_id, read_code end

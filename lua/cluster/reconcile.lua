@@ -73,7 +73,8 @@ end
 function turns.judge(mode, f)
 	local plan, why = mode.propose(f)
 	if not plan and f.data_dir.state ~= "member" then return nil, why, "usage" end
-	plan = plan or { action = "start", reason = why .. "; starting anyway because the data is intact", warn = true }
+	plan = plan or { action = "start", warn = true,
+		reason = why .. "; starting etcd anyway because the data directory is intact" }
 	if f.me.no_certificate then plan = without_certificate(plan, f) end
 	if mode.unkept then plan = without_memory(plan, mode.unkept) end
 	if f.rebootstrap and f.previous_cluster and (plan.action == "claim" or plan.action == "new") then
@@ -94,7 +95,10 @@ local function confirm(run, f)
 	if not known or not cluster or known.confirmed then return end
 	local ok, why = marker.confirm(run.policy.marker, cluster.id)
 	if ok then log.info(("recorded in the bootstrap marker that cluster %s has quorum"):format(etcd.hex(cluster.id))) end
-	if run.once("unconfirmed", not ok and why or nil) then log.warn("cannot confirm the bootstrap marker: " .. why) end
+	if run.once("unconfirmed", not ok and why or nil) then
+		log.warn(("cluster %s has quorum, but this node cannot confirm the bootstrap marker: %s"):format(
+			etcd.hex(cluster.id), why))
+	end
 end
 
 -- (waits) Looks and judges.  No plan but `start` may rest on a quick look, which leaves much out: then all are asked.
@@ -142,6 +146,13 @@ local function rehearse(run, turn)
 	return ok, why
 end
 
+-- How an error names the actions whose own names mean nothing to an operator.
+local STEPS <const> = {
+	claim = "preparing the data directory for the bootstrap", restore = "the automatic restore",
+	aside = "moving the old data out of the way", remove = "member remove", leave = "leaving the cluster",
+	retire = "leaving the cluster",
+}
+
 -- (waits) The step that a turn allows.  A turn whose plan waits, is final or was refused has none.
 ---@param run Run
 ---@param turn Turn
@@ -157,7 +168,7 @@ function turns.step(run, turn)
 	if not perform then return nil end
 	local ok, why = perform(run, turn)
 	if ok then steps.free(run) end
-	if why then steps.hold_up(run, turn.action, ("%s failed: %s"):format(turn.action, why)) end
+	if why then steps.hold_up(run, turn.action, ("%s failed: %s"):format(STEPS[turn.action] or turn.action, why)) end
 	if not ok then return nil end
 	-- What went through in the turn before as well has had no effect yet, and may never have one.
 	run.memory.stepped = turn.action .. " " .. (turn.plan.member or "")
@@ -188,7 +199,7 @@ function turns.next(run)
 		turn = weigh(run.mode, turn.facts, turn.plan, turn.action)
 	end
 	if turn.final and run.mode.acts and turn.facts.inventory_why then
-		log.warn("discovery failed: " .. turn.facts.inventory_why)
+		log.warn(("discovery failed: %s; continuing without the instance list"):format(turn.facts.inventory_why))
 	end
 	return turn
 end

@@ -84,8 +84,8 @@ function register.want(policy, f, before_start)
 	end
 	local members, silent = voters(f, before_start)
 	if #members < facts.majority(#members + #silent) then -- they would not be taken out for being out of our sight
-		return nil, ("endpoint registration skipped: only %d of %d voters are healthy"):format(#members,
-			#members + #silent), "quorum"
+		return nil, ("endpoint registration skipped: only %d of %d voters are healthy, which is not a majority; the "
+			.. "registered endpoints stay as they are"):format(#members, #members + #silent), "quorum"
 	end
 	local etcd = policy.etcd
 	return {
@@ -106,11 +106,11 @@ local REGISTRATION = {
 -- What a registrar returned -> Registration | nil, what is wrong with it, code, the field that is wrong
 local function registration(r)
 	if type(r) ~= "table" then
-		return nil, "a table { what, values, wanted, changed } expected, got " .. check.shown(r)
+		return nil, "the registrar must return a table { what, values, wanted, changed }, got " .. check.shown(r)
 	end
 	local made, faults = check.fields(r, REGISTRATION, true)
 	if not faults then return made end
-	return nil, "invalid result: " .. check.told(faults[1]), "usage", faults[1].key
+	return nil, "the registrar returned an invalid result: " .. check.told(faults[1]), "usage", faults[1].key
 end
 
 local function told(i, r, why, code)
@@ -138,7 +138,8 @@ function register.all(policy, f, o)
 		end
 		local function give_up()
 			task.sleep(seconds + GRACE)
-			return nil, ("timed out after %.2g s in the registrar at %s"):format(seconds, guarded.where(registrar)), "timeout"
+			return nil, ("timed out after %.2g s in the registrar at %s; check access to the DNS or load balancer API it calls")
+				:format(seconds, guarded.where(registrar)), "timeout"
 		end
 		return told(i, tasks.race(ask, give_up))
 	end)
@@ -240,8 +241,8 @@ end
 -- Warns that `run` itself registers nobody, since its etcd does not run yet.
 function register.remind(policy)
 	if policy.register and not policy.finish and not policy.on then
-		log.warn("`etcd-bootstrap run` does not register the members; run `etcd-bootstrap finish` after etcd starts, "
-			.. "and set finish = true in the policy")
+		log.warn("`etcd-bootstrap run` does not register the members in DNS or load balancers (policy key register); run "
+			.. "`etcd-bootstrap finish` after etcd starts, and set finish = true in the policy")
 	end
 end
 
@@ -250,7 +251,7 @@ function register.finish(run, f)
 	if not run.policy.register then return true end
 	local ok, why = settle(run, f, math.min(PATIENCE, math.max(LEAST, look.left(run))))
 	if not ok then
-		log.warn(("registration is incomplete (%s); etcd is running; run `etcd-bootstrap finish` again to retry")
+		log.warn(("endpoint registration is incomplete (%s); etcd is running; run `etcd-bootstrap finish` again to retry")
 			:format(why))
 	end
 	return ok, why
@@ -302,7 +303,9 @@ end
 ---@param run Run
 ---@return true|nil, string?
 function register.now(run)
-	if not run.policy.register then return nil, "the policy does not set `register`" end
+	if not run.policy.register then
+		return nil, "the policy does not set `register`, so event.register() has no registrar to run"
+	end
 	local watch <close> = look.begin(run.policy, run.state, { thorough = true, timeout = AT_ONCE })
 	local f = look.look(watch)
 	return settle(watch, f, math.max(0, look.left(watch)), true)

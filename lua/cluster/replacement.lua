@@ -9,15 +9,22 @@ local plan = require "sdk.plan"
 
 local replacing = {}
 
--- What is wrong with a member, as the end of a sentence.  Its machine may be held back in its launch until the answer
+-- What is wrong with a member.  Its machine may be held back in its launch until the answer
 -- to this question is yes, so one that is booting is fine.
 local function of_member(f, member)
-	if member.learner then return "is still a learner" end
-	if not facts.answered(member, f.probes, "quorum") then return "is unhealthy or unreachable" end
+	local who = plan.who(member)
+	if member.learner then return ("member %s is still a learner and must be promoted to a voter first"):format(who) end
+	if not facts.answered(member, f.probes, "quorum") then
+		return ("member %s is unhealthy or unreachable; run etcd-bootstrap diagnose on its node"):format(who)
+	end
 	local machine = facts.instance(f.inventory, member.instance)
-	if not machine then return "matches no instance listed by the provider" end
-	if not facts.counts_in(machine) then return ("runs on an instance that the provider "
-		.. "reports as %s"):format(machine.state) end
+	if not machine then
+		return ("member %s matches no instance listed by the provider; compare them with etcd-bootstrap status"):format(who)
+	end
+	if not facts.counts_in(machine) then
+		return ("member %s runs on an instance that the provider reports as %s; every member needs a running instance")
+			:format(who, machine.state)
+	end
 end
 
 -- Whether all members have a newer etcd than the cluster works as.  It follows within seconds, but not while a member
@@ -32,11 +39,14 @@ end
 
 -- What is under way, or not as it should be.
 local function unrest(f, cluster)
-	if cluster.alarms[1] then return ("alarm %s is active"):format(cluster.alarms[1].alarm) end
-	if not f.inventory then return "discovery failed: " .. (f.inventory_why or "no result") end
+	if cluster.alarms[1] then
+		return ("etcd alarm %s is active; run etcd-bootstrap diagnose to see how to clear it"):format(
+			cluster.alarms[1].alarm)
+	end
+	if not f.inventory then return "discovery failed: " .. (f.inventory_why or "the provider gave no instance list") end
 	for _, member in ipairs(cluster.members) do
 		local wrong = of_member(f, member)
-		if wrong then return ("%s %s"):format(plan.who(member), wrong) end
+		if wrong then return wrong end
 	end
 	for _, probe in pairs(f.probes) do
 		if probe.cluster_id == cluster.id and probe.downgrading then
@@ -44,14 +54,15 @@ local function unrest(f, cluster)
 		end
 	end
 	if trails(f, cluster) then
-		return ("the cluster version is still %s, although all members run a newer one"):format(cluster.version)
+		return ("the cluster version is still %s, although all members run a newer one; etcd normally raises it "
+			.. "within seconds"):format(cluster.version)
 	end
 end
 
 -- Why the next machine must not be replaced -> message, whether waiting changes nothing; nil: it may be.
 local function refusal(f, resize)
 	local cluster = f.cluster
-	if not cluster then return "no cluster with quorum is reachable" end
+	if not cluster then return "no cluster with quorum is reachable; run etcd-bootstrap diagnose" end
 	local why, count = unrest(f, cluster), #cluster.members
 	if why then return why end
 	if not f.desired then
@@ -60,7 +71,8 @@ local function refusal(f, resize)
 	if resize and (count == f.desired or count == f.desired + 1) then return nil end
 	if count ~= f.desired then
 		return ("the cluster has %s, but the desired size is %d%s"):format(plan.count(count, "member"), f.desired,
-			count > f.desired and "; run etcd-bootstrap leave on the extra nodes" or "")
+			count > f.desired and "; run etcd-bootstrap leave on the extra nodes"
+				or "; the missing nodes must join first")
 	end
 	if count - 1 < facts.majority(count) then
 		return ("a cluster of %d loses quorum when one member stops; grow it to three members first"):format(count), true

@@ -105,18 +105,18 @@ describe("finish", function()
 		f.me = { name = "a", peer_urls = { "https://127.9.0.1:2380" }, addresses = { "127.9.0.1" } }
 		f.probes.a.peer_url = f.me.peer_urls[1]
 		local plan = finish.decide(f)
-		assert.matches("; its registered peer URL is http://127.9.0.1:2380, but it now uses https://127.9.0.1:2380", plan.reason, 1, true)
+		assert.matches("; the local member's registered peer URL is http://127.9.0.1:2380, but it now uses https://127.9.0.1:2380", plan.reason, 1, true)
 		assert.matches("one node at a time; if the old addresses are gone, run etcd%-bootstrap recover", plan.advice)
 	end)
 
 	it("says why no etcd is seen here", function()
 		local function why(f) return finish.decide(f).reason:match "^local etcd is not responding yet: (.*)" end
-		assert.equal("connection refused", why(seen({ a = "refused" }, ABC)))
+		assert.equal("connection refused at http://127.9.0.1:2380", why(seen({ a = "refused" }, ABC)))
 		assert.equal("no route", why(seen({ a = "unknown" }, ABC)))
 		local f = seen({}, ABC)
 		assert.equal("nobody said", why(f))
 		f.inventory_why = nil
-		assert.equal("this node's address is unknown", why(f))
+		assert.matches("^this node's address is unknown; .*etcd%.address", why(f))
 	end)
 
 	it("warns of another cluster with quorum, which a person has to look at", function()
@@ -128,6 +128,6 @@ describe("finish", function()
 	it("says that run still waits beside it", function()
 		local f = seen({ a = "waiting", b = "waiting" }, ABC)
 		f.probes.a.why = ""
-		assert.equal("local etcd is not responding yet: etcd-bootstrap run has not started it yet", finish.decide(f).reason)
+		assert.matches("^local etcd is not responding yet: etcd%-bootstrap is still waiting to start etcd", finish.decide(f).reason)
 	end)
 end)

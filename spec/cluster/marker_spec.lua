@@ -184,7 +184,9 @@ describe("a marker that is confirmed", function()
 		s.write = function(m, tag) return write(m, tag or "0") end
 		local f = { now = 1700000000, me = { name = "a", token = "t-1" },
 			cluster = { id = "4660", members = { { id = "1", name = "", peer_urls = { "http://10.0.0.1:2380" } } } } }
-		assert.same({ nil, "there is no marker" }, { marker.confirm(s, "4660", f) })
+		local ok, why = marker.confirm(s, "4660", f)
+		assert.is_nil(ok)
+		assert.matches("^there is no marker .*once every member has started", why)
 		f.cluster.members[1].name = "a"
 		assert.is_true(marker.confirm(s, "4660", f))
 		assert.same({ "4660", true, "a", "t-1" }, { kept.cluster_id, kept.confirmed, kept.list[1].name, kept.token })

@@ -52,7 +52,8 @@ describe("the operation lock", function()
 
 	it("excludes others until it is released through any member", function()
 		local lock = acquire "b"
-		assert.same({ nil, "b is defragmenting etcd", "conflict" }, { acquire "c" })
+		assert.same({ nil, "b is defragmenting etcd, and only one maintenance operation runs at a time", "conflict" },
+			{ acquire "c" })
 		lock:release()
 		assert.is_false(lock:held())
 		assert.is_true(acquire("c"):held())
@@ -98,7 +99,7 @@ describe("the operation lock", function()
 		end
 		assert.is_nil(in_progress())
 		assert.is_nil(in_progress { name = "removed" })
-		assert.equal("c is upgrading etcd", in_progress { name = "c" })
+		assert.matches("^c is upgrading etcd,", in_progress { name = "c" })
 		etcd.error = "timed out"
 		assert.matches("doing maintenance: timed out", in_progress())
 	end)

@@ -251,7 +251,7 @@ describe("turns.step", function()
 	end)
 
 	local function data(more)
-		return build.with({ state = "member", member_id = "1", cluster_id = "2", unused = false, locked = false }, more)
+		return build.with({ state = "member", path = "/data", member_id = "1", cluster_id = "2", unused = false, locked = false }, more)
 	end
 	local ASIDE <const> = { action = "aside", reason = "removed" }
 
@@ -265,7 +265,7 @@ describe("turns.step", function()
 			did, says = {}, { data = data(now) }
 			assert.is_nil(step(run, joining { data_dir = data() }, ASIDE))
 			assert.same({ "disk" }, did)
-			assert.truthy(run.memory.held.text:find("changed after it was read", 1, true))
+			assert.truthy(run.memory.held.text:find("the data directory /data changed after it was read", 1, true))
 		end
 		assert.equal(1, #run.memory.journal.asides)
 	end)
@@ -287,7 +287,7 @@ describe("turns.step", function()
 		assert.truthy(run.memory.held.text:find("no room", 1, true))
 		says = { claim = { nil, "no room here either" } }
 		step(run, joining(), { action = "claim", reason = "" })
-		assert.equal("claim failed: no room here either", run.memory.held.text)
+		assert.equal("preparing the data directory for the bootstrap failed: no room here either", run.memory.held.text)
 		assert.equal("claim", run.memory.held.action)
 		says = {}
 		assert.is_true(step(run, joining(), { action = "claim", reason = "" }))
@@ -312,7 +312,7 @@ describe("turns.step", function()
 		assert.truthy(said[#said]:find("another was faster", 1, true))
 		says = { reserve = { nil, "the store is silent", "timeout" } }
 		step(run, joining(), plan, "reserve")
-		assert.truthy(run.memory.refused:find("cannot reserve the bootstrap marker: the store is silent", 1, true))
+		assert.truthy(run.memory.refused:find("cannot reserve the bootstrap marker for the new cluster: the store is silent", 1, true))
 		assert.is_nil(run.memory.held) -- nothing on this machine is in the way
 	end)
 
@@ -566,7 +566,7 @@ describe("turns.settle", function()
 		turns.settle(run)
 		run.mode.acts = nil
 		turns.settle(run)
-		assert.same({ "info: start: r", "warn: discovery failed: the cloud is silent" }, said)
+		assert.same({ "info: start: r", "warn: discovery failed: the cloud is silent; continuing without the instance list" }, said)
 	end)
 end)
 

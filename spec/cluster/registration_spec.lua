@@ -57,7 +57,7 @@ describe("register.want", function()
 		local want = assert(register.want(policy, f))
 		assert.equal("a b d", names(want))
 		assert.same({ 1, "c" }, { #want.silent, want.silent[1].name })
-		assert.matches("^c %(3%) is unhealthy", want.held)
+		assert.matches("^member c %(3%) is unhealthy", want.held)
 		assert.same({
 			id = "1", name = "a", instance = "a", address = "127.0.0.1", zone = "z1", state = "live",
 			addresses = { private_v4 = "10.0.0.1", hostname = "a.internal" },
@@ -156,7 +156,7 @@ describe("register.all", function()
 			"unknown key chnged; did you mean changed?", "usage" },
 		{ "fails", function() return nil, "the zone is gone", "missing" end, "the zone is gone", "missing" },
 		{ "raises", function() error "oh" end, "oh", "usage" },
-		{ "returns something else", function() return true end, "a table { what, values, wanted, changed } expected", "usage" },
+		{ "returns something else", function() return true end, "must return a table { what, values, wanted, changed }, got true", "usage" },
 		{ "returns half of it", function() return { what = "x", values = {} } end, "invalid result", "usage" },
 		{ "does not say what it is", function() return { values = {}, wanted = {} } end, "what: a non-empty, single-line string expected, got nothing", "usage" },
 		{ "hangs", function() task.sleep(600) end, " s in the registrar at spec/cluster/registration_spec.lua:", "timeout" },
@@ -308,7 +308,8 @@ describe("register.finish", function()
 		end } } }
 		look.begin = begin
 		assert.same({ true, { thorough = true, timeout = 10 }, "a b c" }, { done, asked, members })
-		assert.same({ nil, "the policy does not set `register`" }, { register.now { policy = {} } })
+		assert.same({ nil, "the policy does not set `register`, so event.register() has no registrar to run" },
+			{ register.now { policy = {} } })
 	end)
 
 	describe("of a keeper", function()

@@ -41,9 +41,10 @@ end
 local function reserve(run, turn)
 	local id, why, code = marker.reserve(turn.permit, run.policy.marker, turn.facts)
 	if code == "conflict" then
-		log.info(why .. "; reading the bootstrap marker again")
+		log.info(("another node may have written the bootstrap marker first: %s; reading the bootstrap marker again")
+			:format(why))
 	elseif not id then
-		steps.refused(run, "cannot reserve the bootstrap marker: " .. why, "retrying")
+		steps.refused(run, "cannot reserve the bootstrap marker for the new cluster: " .. why, "retrying")
 	end
 	if not id then return nil end
 	log.info(("the bootstrap marker is reserved for cluster %s, which prevents the bootstrap of a second cluster")
@@ -60,7 +61,8 @@ local function aside(run, turn)
 	local now, seen = look.disk(run), turn.facts.data_dir
 	if now.locked or now.member_id ~= seen.member_id or now.cluster_id ~= seen.cluster_id or now.unused ~= seen.unused
 		or (now.claim ~= nil) ~= (seen.claim ~= nil) then
-		return nil, "the data directory changed after it was read"
+		return nil, ("the data directory %s changed after it was read, so it was left untouched; check whether another "
+			.. "process started etcd"):format(seen.path)
 	end
 	local saved, err = forget_unfinished(run, now)
 	if not saved then return nil, err end

@@ -72,7 +72,9 @@ function steps.event(run, kind, plan, more)
 	local e = more or {}
 	e.kind, e.action, e.reason, e.member = kind, plan.action, plan.reason, plan.member
 	local ok, why = tasks.within(HOOK_PATIENCE, guarded.call, "on", run.policy.on, e)
-	if ok == nil and why then log.warn(why:find "^on[ :]" and why or "on: " .. why) end
+	if ok == nil and why then
+		log.warn(("the policy's on function failed for the %s event: %s; continuing"):format(kind, why))
+	end
 end
 
 return steps

@@ -49,7 +49,10 @@ local function transfer(f, leaver, via)
 	if not heir then return end
 	local ok, why = members.transfer(via, leaver.client_url, heir.member_id)
 	if ok then log.info(("transferred leadership to member %s"):format(etcd.hex(heir.member_id))) end
-	if not ok then return "cannot transfer leadership before leaving: " .. why end
+	if not ok then
+		return ("cannot transfer leadership to member %s before leaving the cluster: %s"):format(
+			etcd.hex(heir.member_id), why)
+	end
 end
 
 -- A removal that timed out may be applied later, so it is on the disk before it is asked for: this machine never
@@ -66,7 +69,10 @@ end
 local function claim(run, f, member_id)
 	if f.data_dir.state ~= "empty" then return end
 	local ok, why = claims.joined(run.place, f.cluster.id, member_id)
-	if not ok then log.error("cannot record the new member ID in claim.json: " .. why) end
+	if not ok then
+		log.error(("cannot record the new member ID %s in claim.json: %s; without that file, etcd is not started as "
+			.. "that member"):format(etcd.hex(member_id), why))
+	end
 end
 
 -- (waits) Makes the change that the permit allows -> true | nil, message where this machine is in its way
@@ -77,7 +83,10 @@ function membership.change(run, turn)
 	local f, plan = turn.facts, turn.plan
 	if REMOVES[plan.action] then
 		local ok, why = write_down(run, f.cluster.id, plan.member)
-		if not ok then return nil, "cannot record the removal in the state directory: " .. why end
+		if not ok then
+			return nil, ("cannot record the removal of member %s in the state directory, so the removal was not requested: %s")
+				:format(etcd.hex(plan.member), why)
+		end
 	end
 	local via = gateway.via(run, f.cluster)
 	local leaver
@@ -85,17 +94,17 @@ function membership.change(run, turn)
 	local still_leads = leaver and leaver.leader == leaver.member_id and transfer(f, leaver, via)
 	-- Removing the leader costs an election.  A leave may have a deadline; a retirement can wait.
 	if still_leads and plan.action == "retire" then return steps.refused(run, still_leads, "retrying") end
-	if still_leads then log.warn(still_leads) end
+	if still_leads then log.warn(still_leads .. "; leaving anyway, which causes a leader election") end
 	local done, member, code = members.change(turn.permit, plan.action, via)
 	if not done then
 		steps.note(run, plan, { ok = false, message = member })
-		steps.refused(run, ("member %s failed (%s): %s"):format(plan.action, code, member),
-			"retrying")
+		steps.refused(run, ("member %s failed (%s) in cluster %s: %s"):format(plan.action, code, etcd.hex(f.cluster.id),
+			member), "retrying")
 		return nil
 	end
 	steps.note(run, plan, { ok = true, member = member })
-	log.info(("%s done: member %s of cluster %s"):format(plan.action, member and etcd.hex(member) or "unknown",
-		etcd.hex(f.cluster.id)))
+	log.info(("membership change %s done: member %s of cluster %s"):format(plan.action,
+		member and etcd.hex(member) or "unknown", etcd.hex(f.cluster.id)))
 	steps.event(run, "change", plan)
 	if plan.action == "add" and member then claim(run, f, member) end
 	if plan.own then task.sleep(OWN_SLOT_PAUSE) end

@@ -32,8 +32,8 @@ local function member_name(policy, inventory, instance)
 	if name == nil and why then return nil, why, code end
 	local wanted = check.member_name(name)
 	if wanted then
-		return bad("instance %s: %s is not a valid member name (%s expected); see %s", instance.id, check.shown(name),
-			wanted, named("etcd.name", given))
+		return bad("instance %s: %s is not a valid member name (%s expected); make %s give a valid one", instance.id,
+			check.shown(name), wanted, named("etcd.name", given))
 	end
 	return name
 end
@@ -52,8 +52,8 @@ local function address_of(policy, instance)
 		local address, why, code = setting("etcd.address", wanted, instance)
 		local usable = type(address) == "string" and pcall(net.join, "http", address, 1)
 		if address == nil or usable then return address, why, code end
-		return bad("%s: an address expected for instance %s, got %s", named("etcd.address", wanted), instance.id,
-			check.shown(address))
+		return bad("%s: the function must return an IP address or host name for instance %s, got %s",
+			named("etcd.address", wanted), instance.id, check.shown(address))
 	end
 	if instance.by_hostname then return instance.addresses.hostname end
 	if wanted:find "/" then return inside(instance, wanted) end
@@ -99,9 +99,11 @@ function identity.derive(policy, inventory)
 		if instance.state ~= "dead" then
 			local name, peer = instance.etcd_name, instance.peer_url
 			if names[name] then
-				return bad("instances %s and %s have the same name, %q", names[name], instance.id, name)
+				return bad("instances %s and %s have the same name, %q, but etcd member names must be unique; rename one, or set "
+					.. "etcd.name to a function that returns unique names", names[name], instance.id, name)
 			elseif peer and taken[peer] then
-				return bad("instances %s and %s have the same address, %s", taken[peer], instance.id, peer)
+				return bad("instances %s and %s have the same address, %s, but etcd peer URLs must be unique; check the provider's "
+					.. "instance list and etcd.address", taken[peer], instance.id, peer)
 			end
 			names[name] = instance.id
 			if peer then taken[peer] = instance.id end

@@ -24,7 +24,7 @@ local function unusable(member)
 	end
 	if not list[1] then return nil end
 	return ("%s advertises the peer URL %s, which is invalid; correct it with etcdctl "
-		.. "member update"):format(who(member), table.concat(list, " and "))
+		.. "member update %s --peer-urls=URL"):format(who(member), table.concat(list, " and "), etcd.hex(member.id))
 end
 
 ---@param members Member[]

@@ -82,7 +82,7 @@ function config.unlistable(members)
 		local urls = advertised(member)
 		if #urls < #(member.advertised or member.peer_urls) then
 			return ("member %s advertises a peer URL with characters that cannot be written to ETCD_INITIAL_CLUSTER; fix it "
-				.. "with etcdctl member update"):format(etcd.hex(member.id))
+				.. "with etcdctl member update ID --peer-urls=URL"):format(etcd.hex(member.id))
 		end
 		for _, url in ipairs(urls) do
 			if taken[url] then
@@ -235,8 +235,9 @@ local function known_me(facts, members, my_id)
 	end
 	if not me.name or not me.address then
 		local what = me.name and "address" or "name"
-		return nil, ("cannot determine the %s of this node from discovery or from the state directory")
-			:format(what), "missing"
+		return nil, ("cannot determine the %s of this node from discovery or from the state directory; "
+			.. "check that the provider lists this node (etcd-bootstrap status) and that etcd.%s gives a value for it")
+			:format(what, what), "missing"
 	end
 	return me
 end

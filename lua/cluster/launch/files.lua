@@ -54,7 +54,10 @@ end
 local function put_back(list)
 	for _, one in ipairs(list) do
 		local fine, why = put(one.path, one.old)
-		if not fine then log.warn(("cannot roll back output %s: %s"):format(one.path, why)) end
+		if not fine then
+			log.warn(("cannot roll back output %s to its previous contents: %s; the file may not match the other outputs")
+				:format(one.path, why))
+		end
 	end
 end
 
@@ -64,9 +67,12 @@ local function reload(list)
 		local result, why
 		if argv then result, why = proc.run(argv) end
 		if result and result.status ~= 0 then
-			why = result.signal and "signal " .. result.signal or "status " .. result.status
+			why = result.signal and "killed by signal " .. result.signal or "exit status " .. result.status
 		end
-		if why then log.warn(("output %s: reload command %s failed: %s"):format(one.path, argv[1], why)) end
+		if why then
+			log.warn(("output %s: reload command %s failed: %s; the file was written, so run the command manually"):format(
+				one.path, argv[1], why))
+		end
 	end
 end
 
@@ -91,7 +97,10 @@ local function note(journal, list)
 	if not journal or not list[1] or not list[2] and not list[1].reload then return end
 	local fine, why = fs.write(journal, json.encode(with_texts(list, crypto.base64)) .. "\n",
 		{ mode = "0600", inherit = true })
-	if not fine then log.warn(why .. "; a crash now could leave the output files partly updated") end
+	if not fine then
+		log.warn(("cannot save the rollback record for the output files: %s; writing them anyway, but a crash now could "
+			.. "leave the output files partly updated"):format(why))
+	end
 end
 
 local function is_replacement(one)
@@ -116,8 +125,8 @@ local function read(journal)
 	local stat = fs.stat(journal)
 	if not stat then return nil end
 	if stat.uid ~= proc.uid() then
-		log.warn(("ignoring %s: it was left by an interrupted run of another user, whose next run will complete it")
-			:format(journal))
+		log.warn(("ignoring %s, the record of an interrupted update of the output files: it belongs to another user "
+			.. "(uid %d), whose next etcd-bootstrap run will complete the update"):format(journal, stat.uid))
 		return nil
 	end
 	local list, why = decode(journal)
@@ -125,7 +134,8 @@ local function read(journal)
 	if type(list) ~= "table" then return nil end
 	for _, one in ipairs(list) do
 		if not is_replacement(one) then
-			log.warn(journal .. " is damaged; ignoring it")
+			log.warn(("%s is damaged; ignoring it, so the interrupted update of the output files that it records is not "
+				.. "resumed"):format(journal))
 			return nil
 		end
 	end
@@ -159,7 +169,8 @@ function files.resume(journal, outdated)
 	local list = read(journal)
 	if not list then return end
 	if outdated and outdated() then
-		log.warn "rolling back the outputs of an interrupted run: the data directory has been lost since that run"
+		log.warn("rolling back the outputs of an interrupted run: the data directory has been lost since that run, so the "
+			.. "etcd configuration in those files is out of date")
 		put_back(list)
 		fs.remove(journal)
 		return

@@ -70,7 +70,9 @@ end
 local function become(run, argv, made)
 	if utf8.len(table.concat(argv, " ")) then run.state:remember("exec", argv) end
 	local ok, why = run.state:save()
-	if not ok then log.warn("cannot save the etcd command line to the state directory: " .. why) end
+	if not ok then
+		log.warn(("cannot save the etcd command line to the state directory: %s; starting etcd anyway"):format(why))
+	end
 	return program.become(argv, made.env, run.mode.start)
 end
 
@@ -81,8 +83,10 @@ local function exec_otherwise(run, made, why)
 	local ours = not last and program.may_own(run.policy.etcd.data_dir)
 	local argv = last or ours and { "etcd" } or nil
 	if not argv or program.unusable(argv) then return nil, why end
-	log.error(("%s; starting etcd anyway because the data directory is intact, %s"):format(why,
-		last and "with the command line of the last start" or "using the etcd on PATH"))
+	local text = last
+		and "%s; starting etcd anyway because the data directory is intact, with the command line of the last start"
+		or "%s; starting etcd anyway because the data directory is intact, using the etcd on PATH"
+	log.error(text:format(why))
 	return program.become(argv, made.env, run.mode.start)
 end
 
@@ -196,7 +200,7 @@ function handover.render(policy, as)
 	local made = told(policy, config.made_up(policy, as))
 	local texts, why, code = output.render(made, policy.output)
 	if texts then return texts end
-	return nil, ("rendering for a sample %s (node %s of three): %s"):format(as, made.name, why), code
+	return nil, ("cannot render the outputs for a sample node (role %s, name %s): %s"):format(as, made.name, why), code
 end
 
 -- Whether the outputs can be rendered for every kind of machine, and exec gives words -> true | nil, message
@@ -208,7 +212,7 @@ function handover.try(policy)
 		if not texts then return nil, why end
 	end
 	local why = told(policy, config.made_up(policy, "founder")).exec_why
-	if why then return nil, "rendering for a sample founder: " .. why end
+	if why then return nil, "cannot build the etcd command line for a sample initial member: " .. why end
 	return true
 end
 
@@ -244,7 +248,10 @@ function handover.write(run, turn)
 	if plan.action == "standby" then return made end
 	local problem
 	ok, problem = remember(run, f, made, texts)
-	if not ok then log.warn("cannot save the configuration to the state directory: " .. problem) end
+	if not ok then
+		log.warn(("cannot save the configuration to the state directory: %s; continuing, but the next start cannot fall "
+			.. "back on it if discovery fails"):format(problem))
+	end
 	return made
 end
 

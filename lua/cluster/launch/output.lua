@@ -19,7 +19,7 @@ local function remedy(path)
 	local stat = fs.stat(path, { follow = true })
 	local dir = path:match "^(.+)/[^/]*$"
 	if is_device(path) or stat and stat.type ~= "file" and stat.type ~= "directory" then
-		return "; use - for standard output"
+		return "; an output must be a regular file, or use - for standard output"
 	end
 	return (stat or not dir or fs.stat(dir, { follow = true })) and "" or "; create its directory first"
 end
@@ -29,7 +29,9 @@ local MAX_FILE = 16 << 20 -- bytes; the next run could not read a larger file ba
 local function render(spec, config)
 	local text, why, code = template.render(spec.template, config)
 	if text and spec.path ~= "-" and #text > MAX_FILE then
-		text, why, code = nil, ("the rendered text exceeds the limit of %d bytes"):format(MAX_FILE), "usage"
+		why = ("the rendered text exceeds the limit of %d bytes for an output file: the template produced %d"):format(
+			MAX_FILE, #text)
+		text, code = nil, "usage"
 	end
 	if not text then return nil, ("output %s: %s"):format(spec.path, why), code end
 	return text
@@ -91,7 +93,7 @@ function output.rehearse(config, specs)
 		if not todo then return nil, why end
 		local fine = true
 		if is_device(spec.path) then
-			fine, why = false, "not a regular file"
+			fine, why = false, "the path is a device, not a regular file"
 		elseif spec.path ~= "-" and todo.text ~= "" then
 			fine, why = fs.rehearse(spec.path, todo.text, { mode = spec.mode, owner = spec.owner })
 		end
@@ -163,7 +165,7 @@ end
 local function write_stdout(text)
 	local fine, why = io.stdout:write(text)
 	if fine then fine, why = io.stdout:flush() end
-	if not fine then return nil, "output -: " .. tostring(why), "io" end
+	if not fine then return nil, "output -: cannot write to standard output: " .. tostring(why), "io" end
 	return true
 end
 

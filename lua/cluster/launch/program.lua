@@ -112,16 +112,18 @@ local FORCE = "ETCD_FORCE_NEW_CLUSTER"
 local function forces(argv)
 	for _, word in ipairs(argv) do
 		if word:find "^%-%-?force%-new%-cluster" then
-			return ("the policy's exec has %s, which would remove all other members on every start; use it once, manually")
-				:format(word)
+			return ("the policy's exec has %s, which would remove all other members on every start; remove the flag, and "
+				.. "use etcd-bootstrap recover after a loss of quorum"):format(word)
 		end
 	end
 end
 
 local function read_words(value)
 	local wanted, _, got = check.argv(value)
-	if wanted then return nil, "a list of strings (program and arguments) "
-		.. "expected, got " .. (got or check.shown(value)) end
+	if wanted then
+		return nil, ("the function must return a list of strings (program and arguments), got %s"):format(
+			got or check.shown(value))
+	end
 	return value
 end
 
@@ -148,11 +150,11 @@ end
 local function unstartable(path)
 	local stat, file <close> = fs.stat(path, { follow = true }), io.open(path, "rb")
 	if stat.type ~= "file" or stat.size == 0 or stat.mode & EXECUTABLE == 0 then
-		return "is not an executable file: reinstall it or run chmod +x"
+		return ("exec: %s is not an executable file: reinstall it or run chmod +x"):format(path)
 	end
 	local interpreter = file and (file:read(256) or ""):match "^#!%s*(%S+)"
 	if interpreter and not fs.stat(interpreter, { follow = true }) then
-		return ("is a script for %s, which was not found: install that interpreter"):format(interpreter)
+		return ("exec: %s is a script for %s, which was not found: install that interpreter"):format(path, interpreter)
 	end
 end
 
@@ -160,11 +162,14 @@ end
 ---@param argv any
 ---@return string?
 function program.unusable(argv)
-	if check.argv(argv) then return "the saved command line of the last start is invalid" end
+	if check.argv(argv) then
+		return "the etcd command line saved in the state directory's memory.json is invalid: it is not a list of strings"
+	end
 	local path = etcd_version.path(argv[1])
-	if not path then return ("exec: %s was not found; install it or use its full path"):format(argv[1]) end
-	local why = unstartable(path)
-	return why and ("exec: %s %s"):format(path, why) or forces(argv)
+	if not path then
+		return ("exec: %s was not found; install it or use its full path in the policy's exec"):format(argv[1])
+	end
+	return unstartable(path) or forces(argv)
 end
 
 -- Whether we run as the user who owns this data.  An etcd started as root would make files that etcd's own user could
@@ -212,11 +217,17 @@ local NOWHERE <const> = "/proc/self/fdinfo" -- a directory in which nobody can m
 local function bad_token(argv, env)
 	local given = told.flag(argv, "auth-token") or env.ETCD_AUTH_TOKEN or os.getenv "ETCD_AUTH_TOKEN" or ""
 	local kind = given:match "^[^,]*"
-	if kind ~= "" and kind ~= "simple" and kind ~= "jwt" then return "auth-token: must start with simple or jwt" end
-	for key, path in given:gmatch "(%l+%-key)=([^,]+)" do
-		if not fs.stat(path, { follow = true }) then return ("auth-token: %s: %s does not exist"):format(key, path) end
+	if kind ~= "" and kind ~= "simple" and kind ~= "jwt" then
+		return "auth-token: the value of --auth-token or ETCD_AUTH_TOKEN must start with simple or jwt"
 	end
-	if kind == "jwt" and not given:find "sign%-method=" then return "auth-token: jwt needs a sign-method" end
+	for key, path in given:gmatch "(%l+%-key)=([^,]+)" do
+		if not fs.stat(path, { follow = true }) then
+			return ("auth-token: the %s file %s, named in --auth-token or ETCD_AUTH_TOKEN, does not exist"):format(key, path)
+		end
+	end
+	if kind == "jwt" and not given:find "sign%-method=" then
+		return "auth-token: jwt needs a sign-method; add one, such as sign-method=RS256, to --auth-token or ETCD_AUTH_TOKEN"
+	end
 end
 
 -- The variables with which etcd reads its settings, and ends before it has made its log.  It listens at its own
@@ -268,7 +279,7 @@ local function verdict(argv, env)
 		why = (result.stderr .. result.stdout):match(pattern)
 		if why then return why end
 	end
-	return result.signal and ("killed by signal %d"):format(result.signal) or nil
+	return result.signal and ("a trial run of etcd was killed by signal %d"):format(result.signal) or nil
 end
 
 -- (waits) Whether a binary is made for another kind of processor, which nothing here stands in for.
@@ -284,7 +295,8 @@ local function refused_by_etcd(argv, env)
 	local processor = made_for(etcd_version.path(argv[1]))
 	if not is_etcd(argv) or names_data(argv, env) or not processor then return nil end
 	local all = for_rehearsal(env)
-	local why = bad_token(argv, env) or is_foreign(argv[1], processor) and "it is built for another CPU architecture"
+	local why = bad_token(argv, env)
+		or is_foreign(argv[1], processor) and "the binary is built for another CPU architecture; install one for this node"
 		or verdict(argv, all)
 	local words, loud = aloud(argv, all)
 	if not why and words then why = verdict(words, loud) end
@@ -301,8 +313,8 @@ local function shuts_out(argv, env)
 	for host in hosts:gmatch "[^,]+" do
 		if host == "*" or host == url.host then return nil end
 	end
-	return ("host-whitelist is %s, so etcd would reject health checks to %s; add that host"):format(hosts,
-		url.host)
+	return ("etcd's host-whitelist is %s, so etcd would reject health checks to %s; add that host to --host-whitelist "
+		.. "or ETCD_HOST_WHITELIST"):format(hosts, url.host)
 end
 
 -- Why the policy's exec cannot start etcd; nil where it can.  It is asked before anything is changed.  Without a
@@ -325,8 +337,8 @@ local function warn_of_unheeded(argv, env)
 		if not env[name] and (os.getenv(name) or "") ~= "" then names[#names + 1] = name end
 	end
 	if names[1] then
-		log.warn(("%s is set in the environment, but etcd reads only %s; set it in etcd.extra"):format(
-			table.concat(names, ", "), file))
+		log.warn(("%s is set in the environment, but etcd reads only its --config-file %s and ignores the environment; "
+			.. "set it in the policy's etcd.extra"):format(table.concat(names, ", "), file))
 	end
 end
 
@@ -337,8 +349,8 @@ local function warn_of_overridden(env)
 		if inherited and inherited ~= env[name] then names[#names + 1] = name end
 	end
 	if names[1] then
-		log.warn(("overriding %s from the environment with the generated configuration"):format(
-			table.concat(names, ", ")))
+		log.warn(("overriding %s from the environment with the generated configuration; etcd does not get the inherited "
+			.. "value"):format(table.concat(names, ", ")))
 	end
 end
 

@@ -29,7 +29,8 @@ local function list_store(store, timeout)
 	local list, err = task.within(timeout, guarded.call, "backup.to", function() return backups.list(store) end)
 	local found = { store = store.what }
 	if not list then
-		found.unknown = err:find(found.store, 1, true) and err or ("cannot list %s: %s"):format(found.store, err)
+		found.unknown = err:find(found.store, 1, true) and err
+			or ("cannot list the backups in %s: %s"):format(found.store, err)
 		return found
 	end
 	local complete = backups.complete(list)
@@ -76,7 +77,8 @@ end
 ---@param f Facts
 function previous_cluster.recall(run, f)
 	local policy = run.policy
-	f.backups = policy.backup and (run.memory.backups or { store = policy.backup.to.what, unknown = "not listed yet" })
+	f.backups = policy.backup
+		and (run.memory.backups or { store = policy.backup.to.what, unknown = "the backups are not listed yet" })
 	f.restore = run.memory.restore
 	f.founding = conclude.founding(f.inventory, f.me, f.restore)
 	f.restore_command = gate.previous_cluster(f) and restore_command(policy, f)

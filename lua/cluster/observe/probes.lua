@@ -241,8 +241,11 @@ function probes.doubt(run, f)
 				probe.verdict, probe.passed_over = "no-quorum", applied
 				local own = probe.member_id == f.data_dir.member_id
 				-- Where the log is stays out of it: the same words each time are said once.
-				probe.why = ("%s database has already applied entry %d, but %s WAL ends before that: new writes are "
-					.. "silently ignored"):format(own and "its" or "this node's", applied, own and "its" or "that etcd's")
+				probe.why = (own
+					and "the local database has already applied entry %d, but the WAL ends before that: new writes are "
+						.. "silently ignored"
+					or "this node's database has already applied entry %d, but that member's WAL ends before that: new writes are "
+						.. "silently ignored"):format(applied)
 			end
 		end
 	end

@@ -66,7 +66,8 @@ end
 
 local function probe_of(f, got)
 	return {
-		key = got.key, peer_url = got.peer_url, verdict = "unknown", why = "only its member list was requested",
+		key = got.key, peer_url = got.peer_url, verdict = "unknown",
+		why = "health not checked: a restart with intact data requests only the member list",
 		cluster_id = got.cluster_id, members = got.members, sent = f.clock, at = task.now(),
 	}
 end

@@ -57,9 +57,11 @@ function issuer.renew(etcd, order)
 	local chain, sign_error = sign(etcd.tls.issue, key, ca, order.requested, order.timeout)
 	if not chain then return nil, sign_error end
 	await_validity(chain)
-	local verified, problem = keypair.verify(chain, key, ca, task.time())
-	if verified then problem = keypair.unsuitable(etcd, verified, order.required) end
-	if not verified or problem then return nil, "the issuer's output " .. problem end
+	local what = etcd.tls.issue.command and "the output of etcd.tls.issue.command"
+		or "the certificate signed with etcd.tls.issue.ca_key"
+	local verified, problem = keypair.verify(chain, key, ca, task.time(), what)
+	if verified then problem = keypair.unsuitable(etcd, verified, order.required, what) end
+	if not verified or problem then return nil, problem end
 	local ok, message = keypair.install(etcd.tls, verified.pem, key)
 	return ok and verified, message
 end
@@ -87,8 +89,8 @@ function issuer.check(settings)
 	local key = assert(x509.key())
 	local chain, sign_error, sign_code = sign(settings, key, ca, { "localhost" })
 	if not chain then return nil, sign_error, sign_code end
-	local verified, problem = keypair.verify(chain, key, ca, task.time())
-	if not verified then return nil, "etcd.tls.issue: a sample certificate " .. problem end
+	local verified, problem = keypair.verify(chain, key, ca, task.time(), "a test certificate signed with ca_key")
+	if not verified then return nil, "etcd.tls.issue: " .. problem end
 	return true
 end
 

@@ -31,46 +31,57 @@ end
 function keypair.read_key(path)
 	local stat, message, code = fs.stat(path, { follow = true })
 	if not stat then return nil, message, code end
-	if stat.type ~= "file" or stat.size > KEY_LIMIT then return nil, path .. " is not a file of at most 1 MiB", "io" end
+	if stat.type ~= "file" or stat.size > KEY_LIMIT then
+		return nil, ("cannot read the private key: %s is not a file of at most 1 MiB"):format(path), "io"
+	end
 	local file <close>, open_error = io.open(path, "rb")
-	if not file then return nil, "cannot read " .. open_error, "denied" end
+	if not file then return nil, "cannot read the private key " .. open_error, "denied" end
 	local key, read_error = file:read "a"
-	if not key then return nil, ("cannot read %s: %s"):format(path, read_error), "io" end
+	if not key then return nil, ("cannot read the private key %s: %s"):format(path, read_error), "io" end
 	return key
 end
 
----Checks a chain against its key, the clock and the CA certificates. The message continues "the certificate ...".
+---Checks a chain against its key, the clock and the CA certificates.
 ---@param chain string
 ---@param key string
 ---@param ca string
 ---@param now number
+---@param what string  names the certificate in messages
 ---@return VerifiedCertificate?, string?
-function keypair.verify(chain, key, ca, now)
+function keypair.verify(chain, key, ca, now, what)
 	local leaf = crypto.certificate(chain)
-	if not leaf or not leaf.not_before or not leaf.not_after then return nil, "is not a PEM certificate" end
-	if not crypto.matches(chain, key) then return nil, "does not match this node's private key" end
-	if leaf.not_after <= now then return nil, "expired at " .. keypair.date(leaf.not_after) end
+	if not leaf or not leaf.not_before or not leaf.not_after then
+		return nil, ("%s is not a PEM certificate"):format(what)
+	end
+	if not crypto.matches(chain, key) then return nil, ("%s does not match this node's private key"):format(what) end
+	if leaf.not_after <= now then return nil, ("%s expired at %s"):format(what, keypair.date(leaf.not_after)) end
 	if leaf.not_before > now then
-		return nil, ("is not valid before %s; check the system clock"):format(keypair.date(leaf.not_before))
+		return nil, ("%s is not valid before %s; check the system clock"):format(what, keypair.date(leaf.not_before))
 	end
 	local path, message = x509.verify(chain, ca, math.floor(now))
-	if not path then return nil, "fails verification against ca_cert: " .. message end
+	if not path then
+		return nil, ("%s fails verification against the CA in etcd.tls.issue.ca_cert: %s"):format(what, message)
+	end
 	return {
 		pem = path.pem, subject = leaf.subject, names = leaf.names, not_before = leaf.not_before, not_after = path.not_after,
 	}
 end
 
----Returns why a valid certificate does not suit this node, or nil. The message continues "the certificate ...".
+---Returns why a valid certificate does not suit this node, or nil.
 ---@param etcd PolicyEtcd
 ---@param certificate VerifiedCertificate
 ---@param hosts string[]
+---@param what string  names the certificate in messages
 ---@return string?
-function keypair.unsuitable(etcd, certificate, hosts)
+function keypair.unsuitable(etcd, certificate, hosts, what)
 	for _, host in ipairs(hosts) do
-		if not certificates.covers(certificate.names, host) then return "does not cover " .. host end
+		if not certificates.covers(certificate.names, host) then
+			return ("%s does not cover %s, which must be among its subject alternative names"):format(what, host)
+		end
 	end
 	if etcd.user and not etcd.tls.probe_cert and certificate.subject:find "%f[%w]CN ?= ?" then
-		return "has a Common Name, which etcd's HTTP gateway rejects when authentication is enabled"
+		return ("%s has a Common Name, which etcd's HTTP gateway rejects when authentication is enabled; issue it without "
+			.. "one, or set etcd.tls.probe_cert to a certificate without one"):format(what)
 	end
 end
 
@@ -78,7 +89,7 @@ end
 local function verify_cached(cache, chain, key, ca, now)
 	local digest, known = crypto.sha256(chain .. key .. ca), cache.verified
 	if known and cache.digest == digest and known.not_before <= now and now < known.not_after then return known end
-	local verified, message = keypair.verify(chain, key, ca, now)
+	local verified, message = keypair.verify(chain, key, ca, now, "the current certificate")
 	cache.digest, cache.verified = digest, verified
 	return verified, message
 end
@@ -92,7 +103,9 @@ end
 function keypair.inspect(etcd, hosts, now, cache)
 	local tls = etcd.tls
 	local chain, message, code = fs.read(tls.cert)
-	if not chain then return { problem = code == "missing" and "this node has no certificate" or message } end
+	if not chain then
+		return { problem = code == "missing" and "this node has no certificate at " .. tls.cert or message }
+	end
 	local key, key_error = keypair.read_key(tls.key)
 	local ca, ca_error = fs.read(tls.issue.ca_cert)
 	local stat, stat_error = fs.stat(tls.cert, { follow = true })
@@ -100,11 +113,11 @@ function keypair.inspect(etcd, hosts, now, cache)
 	local verified, problem = verify_cached(cache, chain, key, ca, now)
 	if not verified then
 		local leaf = crypto.certificate(chain)
-		return { problem = "the current certificate " .. problem }, leaf and leaf.names
+		return { problem = problem }, leaf and leaf.names
 	end
-	problem = keypair.unsuitable(etcd, verified, hosts)
+	problem = keypair.unsuitable(etcd, verified, hosts, "the current certificate")
 	return {
-		problem = problem and "the current certificate " .. problem, expires = verified.not_after,
+		problem = problem, expires = verified.not_after,
 		-- Issuers backdate not_before, which would make a short-lived certificate due at once.
 		issued = math.max(verified.not_before, stat.mtime < verified.not_after and math.floor(stat.mtime) or 0),
 	}, verified.names

@@ -28,7 +28,7 @@ local function decide(run, f, state, starting)
 	local plan, broken = maintenance.decide(run.policy, "certificate", f, state)
 	if plan and plan.action == "wait" then return nil, plan.reason end
 	local reason = plan and plan.reason or broken and state.problem
-	if reason and f.paused then return nil, "this node is paused; run etcd-bootstrap resume" end
+	if reason and f.paused then return nil, "this node is paused; run etcd-bootstrap resume to allow the renewal" end
 	return reason, broken
 end
 
@@ -78,15 +78,16 @@ end
 local function log_report(run, report)
 	local obstacle = report.failed or report.waiting
 	if report.renewed then log.info(report.renewed) end
-	if run.once("renewal", obstacle) then log.warn("cannot obtain a certificate: " .. obstacle) end
+	if run.once("renewal", obstacle) then log.warn("cannot obtain a certificate for etcd.tls.issue: " .. obstacle) end
 end
 
 local function ensure_loadable(run)
 	local tls = run.policy.etcd.tls
 	if keypair.loadable(tls) then return end
 	local ok, message = issuer.install_placeholder(tls)
-	message = ok and "using a self-signed certificate so that etcd can start; peers and clients will reject it"
-		or "cannot write a temporary certificate: " .. message
+	message = ok and "no TLS certificate could be obtained (etcd.tls.issue): using a self-signed certificate so that "
+		.. "etcd can start; peers and clients will reject it until a valid one is issued"
+		or "cannot write a temporary certificate (self-signed), which etcd needs in order to start: " .. message
 	if run.once("placeholder", message) then log.warn(message) end
 end
 

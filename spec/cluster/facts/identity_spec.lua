@@ -96,7 +96,7 @@ describe("a setting that is a function", function()
 	it("is named with its place where it gives nothing usable", function()
 		for _, wrong in ipairs { "a b", 7 } do
 			local _, why = derived({ address = function() return wrong end }, { id = "a", addresses = ADDRESSES })
-			assert.truthy(why:find("^etcd.address %(.*identity_spec.lua:%d+%): an address expected for instance a"), why)
+			assert.truthy(why:find("^etcd.address %(.*identity_spec.lua:%d+%): .* an IP address or host name for instance a"), why)
 		end
 		local _, why = derived({ name = "a b=" }, { id = "a", addresses = ADDRESSES })
 		assert.truthy(why:find("see etcd.name$"), why)

@@ -86,12 +86,12 @@ describe("files", function()
 		local list = { { path = here:path "a", new = { text = "a" } }, { path = here:path "b", new = { text = "b" } } }
 		local lines, ok = scratch.logged(files.replace, list, here:path "none/outputs.json", function() return true end)
 		assert.is_true(ok)
-		assert.matches("^warn: cannot write .*none/outputs.json: .*; a crash now", lines[1])
+		assert.matches("^warn: .*rollback record.*: cannot write .*none/outputs.json: .* a crash now", lines[1])
 		assert.equal("b", fs.read(here:path "b"))
 		if proc.uid() ~= 0 then pending "only root gives files away" end
 		assert(fs.write(here:path "outputs.json", '[{"path":"' .. here:path "c" .. '","new":{"text":"eA=="},"old":{}}]', { owner = "1" }))
 		lines = scratch.logged(files.resume, here:path "outputs.json")
-		assert.matches("of another user", lines[1])
+		assert.matches("outputs%.json.* belongs to another user %(uid 1%)", lines[1])
 		assert.same({ "a", "b", "outputs.json" }, fs.list(here.dir))
 		assert(fs.write(here:path "outputs.json", fs.read(here:path "outputs.json")))
 		assert.matches("^info: finished writing the outputs", scratch.logged(files.resume, here:path "outputs.json")[1])
@@ -138,11 +138,12 @@ describe("files", function()
 	end)
 
 	it("stay new where a reload fails, which is told", function()
-		for script, text in pairs { ["exit 3"] = "status 3", ["kill -9 $$"] = "signal 9", ["true"] = false } do
+		for script, text in pairs { ["exit 3"] = "exit status 3", ["kill -9 $$"] = "killed by signal 9", ["true"] = false } do
 			local list = { { path = here:path "a", new = { text = "a" }, reload = { "/bin/sh", "-c", script } } }
 			local lines, ok = scratch.logged(files.replace, list, nil, function() return true end)
 			assert.same({ true, "a" }, { ok, fs.read(here:path "a") })
-			assert.same({ text and ("warn: output %s: reload command /bin/sh failed: %s"):format(here:path "a", text) or nil }, lines)
+			assert.same({ text and ("warn: output %s: reload command /bin/sh failed: %s"):format(here:path "a", text) or nil },
+				{ lines[1] and lines[1]:match "^[^;]*", lines[2] })
 		end
 	end)
 end)

@@ -155,7 +155,8 @@ describe("handover", function()
 		it("only warns where it cannot remember", function()
 			says.save = { nil, "disk full" }
 			assert.equal(MADE, handover.write(run, turn "new"))
-			assert.same({ "warn: cannot save the configuration to the state directory: disk full" }, said)
+			assert.equal(1, #said)
+			assert.matches("^warn: cannot save the configuration to the state directory: disk full; continuing", said[1])
 		end)
 	end)
 

@@ -164,8 +164,8 @@ describe("output", function()
 			{ { path = here:path "b", template = "env", owner = "no-such-user" }, "no such user or group: \"no%-such%-user\"" },
 			{ { path = here:path "b", template = function() error "oh" end }, "output .*/b: Lua error in template .*: .*oh" },
 			{ { path = here.dir, template = "env" }, "it is a directory$" },
-			{ { path = "/dev/stdout", template = "env" }, "output /dev/stdout: .*; use %- for standard output" },
-			{ { path = "/dev/null", template = "env" }, "; use %- for standard output" },
+			{ { path = "/dev/stdout", template = "env" }, "output /dev/stdout: .*use %- for standard output" },
+			{ { path = "/dev/null", template = "env" }, "use %- for standard output" },
 		}
 		for _, case in ipairs(bad) do
 			local ok, why = rehearse(case[1])
@@ -193,7 +193,7 @@ describe("output", function()
 		spec.template, spec.reload = "json", { "/bin/sh", "-c", "exit 7" }
 		local lines, ok = write { spec }
 		assert.is_true(ok)
-		assert.truthy(lines[#lines]:find("^warn: .*reload command /bin/sh failed: status 7"), lines[#lines])
+		assert.truthy(lines[#lines]:find("^warn: .*reload command /bin/sh failed: exit status 7"), lines[#lines])
 		spec.template, spec.reload = "env", { here:path "none" }
 		lines, ok = write { spec }
 		assert.is_true(ok)

@@ -78,7 +78,8 @@ describe("program", function()
 		local exec = proc.exec
 		proc.exec = function() return nil, "noted" end
 		local function lines(argv) return scratch.logged(program.become, argv, { ETCD_NAME = "a" }) end
-		assert.same({ "warn: ETCD_LOG_LEVEL is set in the environment, but etcd reads only /f; set it in etcd.extra",
+		assert.same({ "warn: ETCD_LOG_LEVEL is set in the environment, but etcd reads only its --config-file /f and ignores "
+			.. "the environment; set it in the policy's etcd.extra",
 			"info: starting etcd --config-file /f" }, lines { "etcd", "--config-file", "/f" })
 		assert.same({ "info: starting etcd" }, lines { "etcd" })
 		inherited = { ETCD_NAME = "z" }
@@ -140,7 +141,7 @@ describe("program", function()
 		assert.matches("is a script for /no/bash, which was not found", unfit("starts-2", "#!/no/bash -e\n"))
 		assert(os.execute("ln -s /no/bash " .. here:path "bash"))
 		assert.matches("is a script for .*/bash, which was not found", unfit("starts-3", ("#!%s\n"):format(here:path "bash")))
-		assert.matches("would not start: it is built for another CPU", unfit("etcd-3", binary:sub(1, 18) .. "\xff\xff" .. binary:sub(21)))
+		assert.matches("would not start: the binary is built for another CPU", unfit("etcd-3", binary:sub(1, 18) .. "\xff\xff" .. binary:sub(21)))
 		assert.matches("would not start: ", unfit("etcd-4", binary:sub(1, 5000)))
 		assert.matches("was not found", program.unusable { here:path "none/etcd" })
 		here:remove()
@@ -227,8 +228,10 @@ describe("program", function()
 		local here = scratch.new()
 		local etcd, key = here:write("etcd", assert(fs.read(proc.run { "readlink", "-f", "/bin/true" }.stdout:match "[^\n]+")), "0755"), here:write("key", "")
 		for token, reason in pairs {
-			simple = false, [("jwt,sign-method=RS256,pub-key=%s"):format(key)] = false, ["jwt,pub-key=" .. key] = "jwt needs a sign-method",
-			["jwt,sign-method=RS256,pub-key=/none"] = "pub-key: /none does not exist", other = "must start with simple or jwt",
+			simple = false, [("jwt,sign-method=RS256,pub-key=%s"):format(key)] = false,
+			["jwt,pub-key=" .. key] = "jwt needs a sign-method; add one, such as sign-method=RS256, to --auth-token or ETCD_AUTH_TOKEN",
+			["jwt,sign-method=RS256,pub-key=/none"] = "the pub-key file /none, named in --auth-token or ETCD_AUTH_TOKEN, does not exist",
+			other = "the value of --auth-token or ETCD_AUTH_TOKEN must start with simple or jwt",
 		} do
 			for _, case in ipairs { { { etcd }, { ETCD_AUTH_TOKEN = token } }, { { etcd, "--auth-token=" .. token }, {} } } do
 				local text = program.unfit({ exec = case[1], output = {}, etcd = POLICY.etcd }, { env = case[2] })

@@ -135,7 +135,7 @@ describe("a provider's machines", function()
 		local got, why = ask()
 		task.sleep = sleep
 		assert.is_nil(got)
-		assert.equal("the provider did not respond within 5 s", why)
+		assert.matches("^the provider did not respond within 5 s;", why)
 		held:set()
 		assert.equal("i-a", ask().self)
 		assert.equal(1, #asked)

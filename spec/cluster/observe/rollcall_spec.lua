@@ -84,6 +84,7 @@ describe("the roll call", function()
 			calling.prepare(run, founding())
 			calling.stop(run)
 		end
+		for i, line in ipairs(warned) do warned[i] = line:match "^(.-);.*retrying$" end
 		assert.same({ "cannot answer the other nodes' bootstrap checks on the peer port: taken",
 			"cannot answer the other nodes' bootstrap checks on the peer port: denied",
 			"cannot answer the other nodes' bootstrap checks on the peer port: denied" }, warned)
