@@ -98,7 +98,8 @@ local function check_latest(store, list, newest, node)
 	local clusters, known = newest_of_each_cluster(list), node.last
 	if clusters[2] and not node.clusters[1] then
 		return nil, ("there are backups of %d clusters, and this node was a member of none; name the one to restore with "
-			.. "etcd-bootstrap restore NAME: %s"):format(#clusters, selection.summary(clusters)), "usage"
+			.. "etcd-bootstrap restore NAME; the newest of each cluster are %s"):format(#clusters,
+			selection.summary(clusters)), "usage"
 	end
 	if known and backups.older(newest, { at = known.taken, name = known.name or "" }) then
 		return nil, ("the latest backup in %s is %s, but this node knows of a newer one, %s; copy it to the backup store, "

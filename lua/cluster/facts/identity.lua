@@ -32,8 +32,8 @@ local function member_name(policy, inventory, instance)
 	if name == nil and why then return nil, why, code end
 	local wanted = check.member_name(name)
 	if wanted then
-		return bad("instance %s: %s is not a valid member name (%s expected); make %s give a valid one", instance.id,
-			check.shown(name), wanted, named("etcd.name", given))
+		return bad("instance %s: %s is not a valid member name (%s expected); rename the instance or correct %s",
+			instance.id, check.shown(name), wanted, named("etcd.name", given))
 	end
 	return name
 end

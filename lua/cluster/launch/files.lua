@@ -180,7 +180,8 @@ function files.resume(journal, outdated)
 		log.info(("finished writing the outputs of an interrupted run: %d files"):format(#list))
 		reload(list)
 	else
-		log.warn(("%s; rolling back all outputs of the interrupted run"):format(why))
+		log.warn(("cannot finish an interrupted update of the output files: %s; rolling back all outputs of the interrupted "
+			.. "run"):format(why))
 		put_back(list)
 	end
 	fs.remove(journal)
