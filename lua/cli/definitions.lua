@@ -60,20 +60,21 @@ definitions.commands = {
 	},
 	{
 		name = "supervise", summary = "run etcd as a child process and maintain the cluster",
-		description = "Starts as `run` does, then restarts etcd when it exits, maintains membership and takes backups. "
-			.. "SIGHUP reloads the policy; SIGTERM stops etcd.",
+		description = "Bootstraps or joins the cluster as `run` does, then restarts etcd when it exits, maintains "
+			.. "membership and takes backups. SIGHUP reloads the policy file; SIGTERM stops etcd.",
 		policy = "load", options = "timeout output override record trace",
 		example = "supervise --log-format journald",
 	},
 	{
 		name = "finish", summary = "promote the local learner and update DNS or load balancers",
 		description = "Run it after etcd has started, for example as ExecStartPost. It promotes the local learner, "
-			.. "confirms the bootstrap marker and registers the healthy members. `supervise` does this itself.",
+			.. "records in the bootstrap marker that the cluster has quorum, and registers the healthy members in DNS or "
+			.. "load balancers. `supervise` does this itself.",
 		policy = "load", options = "timeout gate override record trace",
 		example = "finish --gate --timeout 15m",
 	},
 	{
-		name = "status", summary = "show members, instances and registrations",
+		name = "status", summary = "show members, instances, and DNS or load balancer entries",
 		description = "Lists each member's role, health, version, database size, alarms and Raft lag, in entries "
 			.. "behind the leader. Exits with status 0 if one cluster has quorum, 3 if none has, "
 			.. "5 on split brain, and 1 if no node could be discovered.",
@@ -89,7 +90,8 @@ definitions.commands = {
 	},
 	{
 		name = "diagnose", summary = "explain what is wrong and how to recover",
-		description = "Changes nothing. Prints the recovery commands if quorum or data is lost. Exits as `status` does.",
+		description = "Changes nothing. Prints the recovery commands if quorum or data is lost. Exits with status 0 if one "
+			.. "cluster has quorum, 3 if none has, 5 on split brain, and 1 if no node could be discovered.",
 		policy = "load", options = "json timeout override record replay trace",
 		example = "diagnose --record /tmp/incident",
 	},
@@ -102,69 +104,72 @@ definitions.commands = {
 	},
 	{
 		name = "resume", summary = "let a paused node change the cluster again",
-		description = "Removes the pause file. Does nothing if the node is not paused.",
+		description = "Undoes `pause` by removing the file `pause` from the state directory. "
+			.. "Does nothing if the node is not paused.",
 		policy = "load",
 		example = "resume",
 	},
 	{
 		name = "leave", summary = "remove this node's member from the cluster",
-		description = "Works whether or not the local etcd is running. The data directory is kept.",
+		description = "The member is removed whether or not the local etcd is running. The data directory is kept.",
 		policy = "load", options = "timeout override record trace",
 		example = "leave",
 	},
 	{
 		name = "defrag", summary = "defragment every member and clear a NOSPACE alarm",
-		description = "One member at a time, the leader last. Prints the sizes before and after. Never compacts history.",
+		description = "Defragments one member at a time, the leader last, and prints each database size before and after. "
+			.. "Never compacts history.",
 		policy = "load", options = "timeout",
 		example = "defrag --timeout 10m",
 	},
 	{
 		name = "backup", summary = "take, list or verify backups",
-		description = "Writes a snapshot to the policy's `backup.to` store and prints its name.",
+		description = "Writes an etcd snapshot to the store that `backup.to` names in the policy, and prints its name.",
 		policy = "load", options = "list verify json timeout",
 		example = "backup --list",
 	},
 	{
 		name = "restore", summary = "rebuild this node's data directory from a backup",
-		description = "Stop etcd everywhere, then run it on every node with the same backup.",
+		description = "Stop etcd everywhere, then run `restore` on every node with the same backup.",
 		policy = "load", options = "token aside owner timeout",
 		operands = { { key = "backup", label = "NAME|latest|FILE", choices = list "latest" } },
 		example = "restore latest --aside",
 	},
 	{
 		name = "recover", summary = "create a new cluster from this node after quorum loss",
-		description = "Run it on one surviving member. Without `--yes` it only shows what may be lost.",
+		description = "Run `recover` on one surviving member. Without `--yes` it only shows which writes may be lost.",
 		policy = "load", options = "yes rejoin timeout override",
 		example = "recover --yes",
 	},
 	{
-		name = "init", summary = "print a production policy to start from",
+		name = "init", summary = "print a production policy (configuration file) to start from",
 		description = "The policy enables mutual TLS and hourly backups.",
 		operands = { { key = "provider", label = "PROVIDER", required = true,
 			choices = function() return require "cli.starter_policies".providers() end, list_choices = true } },
 		example = "init aws > /etc/etcd-bootstrap.lua",
 	},
 	{
-		name = "check", summary = "validate a policy offline",
-		description = "Loads the policy and renders its outputs for a sample node. Errors name the file, line and key.",
+		name = "check", summary = "validate a policy file offline",
+		description = "Loads the policy file and generates etcd's configuration for a sample node, without writing it. "
+			.. "Errors name the file, line and key.",
 		policy = "strict", options = "output",
 		example = "check policy.lua",
 	},
 	{
-		name = "render", summary = "print the outputs for a sample node",
-		description = "Sends no requests and writes no files.",
+		name = "render", summary = "print the etcd configuration for a sample node",
+		description = "Prints each file of the policy's `output` setting. Sends no requests and writes no files.",
 		policy = "strict", options = "as output json",
 		example = "render --as joiner --output -=yaml",
 	},
 	{
 		name = "modules", summary = "list the editable scripts and where each is loaded from",
-		description = "A script in the module path or beside the policy overrides the built-in one of the same name.",
+		description = "A script in the module path or beside the policy file overrides the built-in one of the same name.",
 		policy = "path", options = "luarc",
 		example = "modules policy.lua",
 	},
 	{
 		name = "export", summary = "copy a built-in script for editing",
-		description = "Writes it below DIR (default: the current directory), and never overwrites a file. "
+		description = "Writes the script NAME below DIR (default: the current directory), and never overwrites a file. "
 			.. "The copy overrides the built-in script if DIR is the policy's directory or in the module path.",
 		operands = {
 			{ key = "script", label = "NAME", required = true, choices = script_names },
@@ -173,14 +178,15 @@ definitions.commands = {
 		example = "export policies.rules.eviction /etc/etcd-bootstrap",
 	},
 	{
-		name = "test", summary = "run a policy's specs with busted",
+		name = "test", summary = "run a policy's unit tests with the Lua test runner busted",
 		description = "Runs `spec/`, or the `*_spec.lua` files of the current directory, unless files are given.",
 		synopsis = "[FILE|DIR...] [-- BUSTED_OPTION...]", options = "path",
 		example = "test -- --filter=eviction",
 	},
 	{
 		name = "lua", summary = "run a Lua file, or open an interactive prompt",
-		description = "The prompt has the libraries of a policy file. With `--replay` it also has the recorded facts.",
+		description = "The prompt offers the same libraries as a policy file. With `--replay` it also offers the "
+			.. "cluster state that `--record` saved.",
 		synopsis = "[FILE [ARG...] | --replay DIR [POLICY]]", options = "replay path",
 		operands = { { key = "policy", label = "[POLICY]" } },
 		example = "lua --replay /tmp/incident",
@@ -204,32 +210,32 @@ definitions.options = {
 	{ name = "timeout", value = "DURATION", parse = values.duration, anywhere = true,
 		help = "give up after this long, such as 90s or 10m; overrides the policy's `timeout`" },
 	{ name = "output", value = "PATH[=TEMPLATE]", parse = values.output, store = values.into "output", anywhere = true,
-		help = "use this output instead of the policy's; `-` is stdout; repeatable" },
+		help = "write etcd's configuration to PATH instead of the policy's `output` files; `-` is stdout; repeatable" },
 	{ name = "no-exec", anywhere = true, help = "write the configuration but do not start etcd" },
 	{ name = "override", value = "RULE", choices = values.overridable_rules, parse = values.rule,
 		store = values.into "overrides", anywhere = true, help = "disable a safety rule, risking data loss; repeatable" },
-	{ name = "json", anywhere = true, help = "print one JSON object" },
+	{ name = "json", anywhere = true, help = "print the result as one JSON object" },
 	{ name = "explain", help = "also print the result of each decision rule and safety rule" },
-	{ name = "facts", help = "print the policy's input as JSON instead of the plan" },
+	{ name = "facts", help = "print the observed state of the nodes and the cluster as JSON, instead of the next action" },
 	{ name = "record", value = "DIR", help = "save requests, responses and decisions to DIR, with secrets redacted" },
 	{ name = "replay", value = "DIR",
-		help = "read a recording instead of the network; POLICY defaults to the recorded one" },
+		help = "use the responses that `--record` saved in DIR instead of the network; POLICY defaults to the recorded one" },
 	{ name = "trace", value = "FILE", help = "write an SVG timeline of requests, changes and waits" },
 	{ name = "gate", help = "also wait until it is safe to replace the next node" },
 	{ name = "list", help = "list the stored backups instead of taking one" },
 	{ name = "verify", value = "NAME", help = "check the integrity of a stored backup instead of taking one" },
 	{ name = "token", value = "TOKEN", parse = values.token,
 		help = "cluster token for the restored cluster, the same on every node; by default derived from the backup" },
-	{ name = "yes", help = "make the change instead of showing it" },
-	{ name = "rejoin", help = "move this node's old data aside to join a recovered cluster" },
-	{ name = "aside", help = "move existing data to `member.aside-TIME` first" },
+	{ name = "yes", help = "carry out the recovery instead of only showing what it would do" },
+	{ name = "rejoin", help = "move this node's old data aside, so that it joins the cluster recovered on another node" },
+	{ name = "aside", help = "before restoring, rename the existing `member` directory to `member.aside-TIME`" },
 	{ name = "owner", value = "USER[:GROUP]",
 		help = "owner of the restored files; the default is the data directory's owner" },
 	{ name = "as", value = "ROLE", choices = list("founder", "joiner", "restarted", "standby"), anywhere = true,
 		help = "role of the sample node; the default, `founder`, is an initial member" },
-	{ name = "luarc", anywhere = true, help = "print a `.luarc.json` for completion in editors" },
+	{ name = "luarc", anywhere = true, help = "print a `.luarc.json` that lets editors complete policy files" },
 	{ name = "set", value = "KEY=VALUE", parse = values.assignment, store = values.into "args", anywhere = true,
-		help = "set `args.KEY` in the policy; repeatable" },
+		help = "pass VALUE to the policy file, which reads it as `args.KEY`; repeatable" },
 	{ name = "path", value = "DIR", store = function(options, dir) table.insert(options.path, dir) end, anywhere = true,
 		help = "search DIR first for Lua modules; repeatable" },
 	{ name = "log-level", value = "LEVEL", choices = list("debug", "info", "warn", "error"), anywhere = true,

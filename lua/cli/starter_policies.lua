@@ -21,9 +21,9 @@ $tls
 	exec = { "etcd" },
 
 	keep = {$keep
-		defrag = true, -- reclaim space after compactions, and clear NOSPACE
+		defrag = true, -- reclaim space after compactions, and clear a NOSPACE alarm
 		restart_hung = "2m", -- restart an etcd that is unresponsive for this long
-		-- resize = true, -- replace nodes launch-first, and shrink with the group
+		-- resize = true, -- add a replacement before removing the old member; allow scale-in
 	},
 
 	-- $store_comment
@@ -57,66 +57,66 @@ local ISSUED_CERTIFICATES = [[
 
 local DEFAULTS = {
 	size = "", etcd = "", keep = "", data_dir = '"/var/lib/etcd"', tls = ISSUED_CERTIFICATES,
-	store_comment = "Mount storage here that all nodes share and that outlives them.",
+	store_comment = "Backups go to this path: mount storage on it that all nodes share and that outlives them.",
 	store = 'directory { path = "/mnt/etcd-backups" }',
 }
 
 -- For providers that do not know the desired size.
-local SIZE = "\n\tsize = 3, -- bootstrap waits for this many nodes"
+local SIZE = "\n\tsize = 3, -- desired number of members; a new cluster waits for this many nodes"
 
 local PROVIDERS = {
 	aws = {
 		title = "AWS", discover = "aws.asg()",
-		comment = "This instance's Auto Scaling group. Its desired capacity is the cluster size.",
-		store_comment = "The instance role must be able to list, read, write and delete under this prefix.",
+		comment = "Finds the etcd nodes in this instance's Auto Scaling group, whose desired capacity is the cluster size.",
+		store_comment = "Backups go to S3. The instance role must be able to list, read, write and delete under this prefix.",
 		store = 's3 { bucket = "example-etcd-backups", prefix = "prod/" }',
 	},
 	azure = {
 		title = "Azure", discover = "azure.vmss()",
-		comment = "This VM's scale set. Its managed identity needs the Reader role.",
-		store_comment = "The managed identity needs Storage Blob Data Contributor on this container.",
+		comment = "Finds the etcd nodes in this VM's scale set. The VM's managed identity needs the Reader role.",
+		store_comment = "Backups go to this container. The managed identity needs Storage Blob Data Contributor on it.",
 		store = 'azure_blob { account = "example", container = "etcd", prefix = "prod/" }',
 	},
 	consul = {
 		title = "Consul", discover = 'consul.service { "etcd" }', size = SIZE,
-		comment = "The instances of this service. Reads CONSUL_HTTP_ADDR and CONSUL_HTTP_TOKEN.",
+		comment = "The etcd nodes are the instances of this Consul service. Reads CONSUL_HTTP_ADDR and CONSUL_HTTP_TOKEN.",
 	},
 	digitalocean = {
 		title = "DigitalOcean", discover = 'digitalocean.tag "etcd"', size = SIZE,
-		comment = "The Droplets with this tag. Reads DIGITALOCEAN_TOKEN.",
+		comment = "The etcd nodes are the Droplets with this tag. Reads the API token from DIGITALOCEAN_TOKEN.",
 	},
 	gcp = {
 		title = "Google Cloud", discover = "gcp.mig()",
-		comment = "This VM's managed instance group. Its service account needs roles/compute.viewer.",
-		store_comment = "Needs roles/storage.objectUser on this bucket, and the storage-rw access scope.",
+		comment = "Finds the etcd nodes in this VM's managed instance group. The service account needs roles/compute.viewer.",
+		store_comment = "Backups go to this bucket. The VM needs roles/storage.objectUser on it, and the storage-rw scope.",
 		store = 'gcs { bucket = "example-etcd-backups", prefix = "prod/" }',
 	},
 	hetzner = {
 		title = "Hetzner Cloud", discover = 'hetzner.labels { role = "etcd" }', size = SIZE,
-		comment = "The servers with these labels. Reads HCLOUD_TOKEN.",
+		comment = "The etcd nodes are the servers with these labels. Reads the API token from HCLOUD_TOKEN.",
 	},
 	kubernetes = {
 		title = "Kubernetes", discover = 'kubernetes.endpoints { service = "etcd" }',
-		comment = "The StatefulSet's headless Service. See examples/kubernetes.yaml for the manifests.",
+		comment = "Finds the etcd pods behind the StatefulSet's headless Service. Manifests: examples/kubernetes.yaml.",
 		data_dir = '"/data/etcd"',
 		etcd = ' -- mount the persistent volume at /data\n\t\taddress = "hostname",\n\t\tlisten = "any",',
 		keep = '\n\t\tlisten = "0.0.0.0:2382", -- serves /readyz to the kubelet',
 	},
 	openstack = {
 		title = "OpenStack", discover = 'openstack.metadata { role = "etcd" }', size = SIZE,
-		comment = "The project's servers with this metadata. Reads OS_* or clouds.yaml.",
+		comment = "The etcd nodes are the project's servers with this metadata. Reads credentials from OS_* or clouds.yaml.",
 	},
 	srv = {
 		title = "DNS discovery", discover = 'srv { domain = "example.com", desired = 3 }',
-		comment = "The targets of this domain's etcd SRV records.", tls = OWN_CERTIFICATES,
+		comment = "The etcd nodes are the targets of this domain's etcd SRV records.", tls = OWN_CERTIFICATES,
 	},
 	static = {
 		title = "a fixed list of nodes", discover = 'static { "10.0.0.11", "10.0.0.12", "10.0.0.13" }',
-		comment = "All nodes, this one included. Use three or five.", tls = OWN_CERTIFICATES,
+		comment = "The addresses of all etcd nodes, this one included. Use three or five.", tls = OWN_CERTIFICATES,
 	},
 	vsphere = {
 		title = "vSphere",
-		comment = "The VMs whose extraConfig has this tags_environment and tags_role.",
+		comment = "The etcd nodes are the VMs whose extraConfig keys tags_environment and tags_role have these values.",
 		discover = [[
 vsphere {
 		server = "vcenter.example.com",
