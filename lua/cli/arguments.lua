@@ -19,10 +19,10 @@ local arguments = {}
 ---@field signal? fun(name: string)  set by a command that handles signals itself
 ---@field [string] any
 
-local function unknown_option(flag)
+local function unknown_option(command, flag)
 	local flags = {}
 	for i, option in ipairs(definitions.options) do flags[i] = "--" .. option.name end
-	return ("unknown option %s%s"):format(flag, nearest.hint(flag, flags))
+	return ("unknown option %s%s (see etcd-bootstrap help %s)"):format(flag, nearest.hint(flag, flags), command.name)
 end
 
 local function misplaced_option(option)
@@ -31,11 +31,11 @@ local function misplaced_option(option)
 		if definitions.takes(command, option.name) then names[#names + 1] = command.name end
 	end
 	table.sort(names)
-	return ("--%s is for %s only"):format(option.name, table.concat(names, ", "))
+	return ("option --%s is for %s only; remove it from this command"):format(option.name, table.concat(names, ", "))
 end
 
 local function parse_value(option, text)
-	if not text or text == "" then return nil, "missing " .. option.value end
+	if not text or text == "" then return nil, ("missing %s: this option needs a value"):format(option.value) end
 	if option.parse then return option.parse(text) end
 	if option.choices then return values.choice(text, option.choices()) end
 	return text
@@ -46,14 +46,14 @@ local function take_option(command, options, argv, i)
 	local flag, text = argv[i]:match "^(%-%-[^=]+)=(.*)$"
 	flag = flag or argv[i]
 	local option = definitions.option(flag == "-h" and "help" or flag:match "^%-%-(.*)")
-	if not option then return nil, unknown_option(flag) end
+	if not option then return nil, unknown_option(command, flag) end
 	if not option.anywhere and not definitions.takes(command, option.name) then return nil, misplaced_option(option) end
 	local value, why = true, nil ---@type any, string?
 	if option.value then
 		if not text then i, text = i + 1, argv[i + 1] end
 		value, why = parse_value(option, text)
 	elseif text then
-		return nil, flag .. " takes no value"
+		return nil, ("option %s takes no value; pass it without \"=\""):format(flag)
 	end
 	if value == nil then return nil, ("%s: %s"):format(flag, why) end
 	if option.store then option.store(options, value) else options[option.name:gsub("%-", "_")] = value end
@@ -67,13 +67,15 @@ local function take_operands(command, options, words)
 		options.policy = table.remove(words, 1)
 	end
 	if #words > #operands then
-		return nil, ("unexpected argument %s%s"):format(words[#operands + 1],
-			command.policy and "; arguments for the policy go after --" or "")
+		local text = command.policy
+			and "unexpected argument %s; arguments for the policy go after -- (see etcd-bootstrap help %s)"
+			or "unexpected argument %s (see etcd-bootstrap help %s)"
+		return nil, text:format(words[#operands + 1], command.name)
 	end
 	for i, operand in ipairs(operands) do
 		if operand.required and not words[i] then
 			local choices = operand.list_choices and (" (%s)"):format(table.concat(operand.choices(), ", ")) or ""
-			return nil, ("missing %s%s; see etcd-bootstrap help %s"):format(operand.label, choices, command.name)
+			return nil, ("missing %s argument%s; see etcd-bootstrap help %s"):format(operand.label, choices, command.name)
 		end
 		options[operand.key] = words[i]
 	end

@@ -11,7 +11,8 @@ local common = {}
 ---@param policy Policy
 ---@return string
 function common.no_store(policy)
-	return policy.path .. ": no backup store is configured; add backup = { to = directory { path = \"/mnt/backups\" } }"
+	return ("%s: no backup store is configured; add backup = { to = directory { path = \"/mnt/backups\" } } to this "
+		.. "policy file"):format(policy.path)
 end
 
 ---Switches progress from log lines to a bar if stderr is a terminal.

@@ -45,9 +45,9 @@ end
 return function(verb, options)
 	local ends = {}
 	local diagnosis = verb == "diagnose" and require "cli.diagnose.report" or nil
-	if options.replay and options.record then return nil, "--record and --replay cannot be combined" end
+	if options.replay and options.record then return nil, "--record and --replay cannot be combined; pass only one" end
 	if options.explain and options.json then
-		return nil, "--explain and --json cannot be combined"
+		return nil, "--explain and --json cannot be combined; pass only one"
 	end
 	if options.replay then
 		local fine, why = replay.start(options.replay, options, verb, diagnosis)
@@ -59,7 +59,7 @@ return function(verb, options)
 	if options.record then
 		local over, why = record.start(options.record, verb, options, diagnosis)
 		if not over and WATCHES[verb] then return nil, why end
-		if not over then log.warn(("%s continues without recording: %s"):format(verb, why)) end
+		if not over then log.warn(("--record failed, so %s continues without recording: %s"):format(verb, why)) end
 		ends[#ends + 1] = over
 	end
 	local function over(status)

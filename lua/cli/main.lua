@@ -55,7 +55,7 @@ local function until_signal(command, options)
 	watcher:cancel()
 	if caught then return 128 + caught end
 	if math.type(status) == "integer" then return status end
-	return exit.failed(tostring(why or "internal error: the command returned no exit status"))
+	return exit.failed(tostring(why or ("internal error: cli.commands.%s returned no exit status"):format(command.name)))
 end
 
 local function dispatch(argv)

@@ -21,7 +21,8 @@ function policy_file.default()
 	local path = os.getenv "ETCD_BOOTSTRAP_POLICY"
 	if path and path ~= "" then return path end
 	if fs.stat(definitions.DEFAULT_POLICY) then return definitions.DEFAULT_POLICY end
-	return nil, "no policy file: pass its path, set ETCD_BOOTSTRAP_POLICY, or create " .. definitions.DEFAULT_POLICY
+	return nil, ("no policy file (the Lua configuration) was found: pass its path, set ETCD_BOOTSTRAP_POLICY, or create "
+		.. "%s; etcd-bootstrap init PROVIDER prints one"):format(definitions.DEFAULT_POLICY)
 end
 
 local function has_text_template(policy)
@@ -36,7 +37,10 @@ end
 local function load_overrides()
 	for _, name in ipairs(modules.nested_overrides()) do
 		local ok, raised = pcall(modules.require, name)
-		if not ok then return ("cannot load %s: %s"):format(name, guarded.raised(raised)) end
+		if not ok then
+			return ("cannot load %s: %s; fix this edited script, or move it away to use the built-in one")
+				:format(name, guarded.raised(raised))
+		end
 	end
 end
 
@@ -55,7 +59,7 @@ function policy_file.load(options, mode)
 	if broken then
 		broken = options.policy .. ": " .. broken
 		if mode == "strict" or datadir.read(datadir.of(policy)).state ~= "member" then return nil, broken end
-		log.error(broken .. "; the data directory is intact, so etcd can still start")
+		log.error(("%s; the data directory is intact, so etcd can still start despite this template error"):format(broken))
 	end
 	for _, text in ipairs(sandbox.unread()) do log.warn(text) end
 	return policy

@@ -37,13 +37,15 @@ May be lost: writes that the other members acknowledged without this node.
 ]]
 
 local UNREACHABLE = [[
-Not compared: %s. Make sure that they are down, not cut off by the network.
+Not compared: %s. These nodes did not report their data, which may be newer.
+Make sure that they are down, not cut off by the network.
 If a majority still has its data, start those members instead: that loses nothing.
 ]]
 
 local REJOIN = [[
 Cluster %s was recovered as cluster %s.
-Rejoining moves this node's data aside. Writes that only this node has are lost to the cluster.
+Rejoining moves this node's data aside (renames it, deleting nothing).
+Writes that only this node has are lost to the cluster.
 ]]
 
 ---@param f Facts

@@ -14,7 +14,7 @@ local values = {}
 function values.duration(text)
 	local seconds = tonumber(text) or duration.parse(text)
 	if seconds and seconds >= 0 and seconds < math.huge then return seconds end
-	return nil, text .. ": seconds or a duration expected, such as 90, 500ms or 1h30m"
+	return nil, ("%s: seconds or a duration expected, such as 90, 500ms or 1h30m"):format(text)
 end
 
 ---@param text string
@@ -22,7 +22,9 @@ end
 function values.output(text)
 	local path, template = text:match "^(.+)=([^=]+)$"
 	path = path or text
-	if path:find "^=" or path:find "=$" then return nil, text .. ": PATH or PATH=TEMPLATE expected" end
+	if path:find "^=" or path:find "=$" then
+		return nil, ("%s: PATH or PATH=TEMPLATE expected, such as /etc/etcd/etcd.yaml=yaml"):format(text)
+	end
 	return { key = path, value = template or "env" }
 end
 
@@ -30,7 +32,7 @@ end
 ---@return cli.Entry?, string?
 function values.assignment(text)
 	local key, value = text:match "^([^=]+)=(.*)$"
-	if not key then return nil, text .. ": KEY=VALUE expected" end
+	if not key then return nil, ("%s: KEY=VALUE expected, such as environment=prod"):format(text) end
 	return { key = key, value = value }
 end
 
@@ -38,7 +40,7 @@ end
 ---@return string?, string?
 function values.token(text)
 	if text:find "^[%w._-]+$" then return text end
-	return nil, ("%q: use only letters, digits, dots, hyphens and underscores"):format(text)
+	return nil, ("%q: use only letters, digits, dots, hyphens and underscores in a cluster token"):format(text)
 end
 
 ---@return string[]
@@ -55,7 +57,9 @@ end
 function values.rule(name)
 	for _, rule in ipairs(gate.rules()) do
 		if rule.name == name and rule.override then return { key = name, value = true } end
-		if rule.name == name then return nil, ("safety rule %s cannot be overridden"):format(name) end
+		if rule.name == name then
+			return nil, ("safety rule %s cannot be overridden; run etcd-bootstrap diagnose to see what to fix"):format(name)
+		end
 	end
 	return nil, ("unknown safety rule %s%s"):format(name, nearest.hint(name, values.overridable_rules()))
 end

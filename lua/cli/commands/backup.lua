@@ -49,7 +49,8 @@ local function verify(settings, wanted, state)
 	if from then sha256, message = source.read(from) end
 	if not from or not sha256 then return exit.failed(message) end
 	if from.encrypted and not from.decrypt then
-		log.warn "only the checksum of the encrypted file was verified; set backup.decrypt to verify its contents"
+		log.warn(("backup %s.db: only the checksum of the encrypted file was verified; set backup.decrypt in the policy to "
+			.. "verify its contents"):format(from.name))
 	end
 	io.stdout:write(from.name, ".db: ok\n")
 	return exit.OK
@@ -60,7 +61,7 @@ end
 ---@return integer status
 return function(policy, options)
 	if not policy.backup then return exit.usage(common.no_store(policy)) end
-	if options.list and options.verify then return exit.usage "backup: use either --list or --verify" end
+	if options.list and options.verify then return exit.usage "backup: use either --list or --verify, not both" end
 	if options.list then return list(policy.backup.to, options) end
 	local state = states.open(policy.state_dir, { readonly = true })
 	common.show_progress(options)

@@ -29,7 +29,8 @@ local function defragment(run, f, plan, state)
 		{ manual = true, member = plan.member, timeout = defrag.TIMEOUT })
 	if not lock then return code == "auth" and give_up(exit.FAILED, reason) or nil, reason end
 	if run.once("disk space", not state.disk_free or nil) then
-		log.warn "free disk space is not checked, because etcd.data_dir is not readable by this process"
+		log.warn("free disk space is not checked, because etcd.data_dir is not readable by this process; defragmenting "
+			.. "anyway, which needs room for a second copy of each member's database")
 	end
 	local attempt, message = defrag.apply(run, f, plan, state, lock)
 	if not attempt then return nil, message end
@@ -65,7 +66,9 @@ return function(policy, options)
 	while true do
 		local status, reason = step(run, state)
 		if status then return status end
-		if reason and observe.left(run) <= RETRY_INTERVAL then return give_up(exit.TIMEOUT, "timed out: " .. reason) end
+		if reason and observe.left(run) <= RETRY_INTERVAL then
+			return give_up(exit.TIMEOUT, ("timed out after %g s of waiting to defragment: %s"):format(run.mode.timeout, reason))
+		end
 		if run.once("defrag", reason) then log.info("waiting to defragment etcd: " .. reason) end
 		task.sleep(RETRY_INTERVAL)
 	end

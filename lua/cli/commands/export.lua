@@ -26,14 +26,16 @@ return function(_, options)
 		return exit.usage(("export: no built-in script %s; %s"):format(check.shown(name),
 			meant and ("did you mean %s?"):format(meant) or "`etcd-bootstrap modules` lists them"))
 	end
-	if options.directory == "" then return exit.usage "export: the DIR argument is an empty string; omit it" end
+	if options.directory == "" then
+		return exit.usage "export: the DIR argument is an empty string; omit it to write below the current directory"
+	end
 	local path = ("%s/%s.lua"):format((options.directory or "."):gsub("/+$", ""), (name:gsub("%.", "/")))
 	if fs.stat(path) then
 		return exit.usage(("export: %s already exists; move it away or choose another directory"):format(path))
 	end
 	local ok, message = fs.mkdir(path:match "^(.*)/")
 	if ok then ok, message = fs.create(path, embed.source(name)) end
-	if not ok then return exit.failed("export: " .. message) end
+	if not ok then return exit.failed(("export: cannot copy the built-in script %s: %s"):format(name, message)) end
 	io.stdout:write(path, "\n")
 	return exit.OK
 end

@@ -18,7 +18,10 @@ local operation_lock = lazy "cluster.operation_lock"
 local function confirm(policy, f)
 	if not policy.marker or not f.cluster then return end
 	local ok, why = marker.confirm(policy.marker, f.cluster.id, f)
-	if not ok then log.warn("cannot confirm the bootstrap marker: " .. why) end
+	if not ok then
+		log.warn(("cannot confirm the bootstrap marker: %s (etcd is not affected; run etcd-bootstrap finish again "
+			.. "once that is fixed)"):format(why))
+	end
 end
 
 -- Waits until the next node can be replaced, no operation is in progress and the members are registered.

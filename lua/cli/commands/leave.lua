@@ -9,7 +9,8 @@ local takeover = require "supervisor.takeover"
 
 local function log_departure(f)
 	local data = f.data_dir.state == "member" and ("; its data remains in " .. f.data_dir.path) or ""
-	log.info(("this node has left the cluster%s; disable the service, or its next start will rejoin"):format(data))
+	log.info(("this node has left the cluster%s; disable the service, or its next start will rejoin the cluster")
+		:format(data))
 end
 
 ---@param policy Policy

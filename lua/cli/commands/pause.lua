@@ -22,7 +22,7 @@ return function(policy)
 	local path = policy.state_dir .. "/pause"
 	if not fs.stat(path) then
 		local ok, why = create(policy, path)
-		if not ok then return exit.failed("cannot pause: " .. why) end
+		if not ok then return exit.failed("cannot pause membership changes on this node: " .. why) end
 	end
 	log.info(("paused (%s): this node makes no membership changes until you run etcd-bootstrap resume; "
 		.. "other nodes are not affected"):format(path))

@@ -19,7 +19,8 @@ local swap = require "etcd.storage.swap"
 local takeover = require "supervisor.takeover"
 local task = require "core.task"
 
-local RUNNING = "etcd is running on this node without etcd-bootstrap supervise; stop its service, then run this again"
+local RUNNING = "etcd is running on this node without etcd-bootstrap supervise; stop its service, then run this "
+	.. "etcd-bootstrap recover command again"
 
 local function abort(status, message)
 	log.error("cannot recover: " .. message)
@@ -57,8 +58,9 @@ local function preview(policy, options)
 	local status = review(run, f, options)
 	if status then return status end
 	local stop_first = f.data_dir.locked and not takeover.offered(policy.state_dir)
-	log.warn(("nothing was changed; to proceed, %srun this again with --yes"):format(
-		stop_first and "stop etcd on this node and " or ""))
+	log.warn(stop_first
+		and "recover was a dry run and nothing was changed; to proceed, stop etcd on this node and run this again with --yes"
+		or "recover was a dry run and nothing was changed; to proceed, run this again with --yes")
 	return exit.REFUSED
 end
 
@@ -74,13 +76,14 @@ local function recover(run, first, binary)
 	if not revision then return abort(exit.FAILED, stage_error) end
 	local f = survey.take(run, before.recovery.progress)
 	if f.data_dir.locked or f.recovery.progress.last ~= before.recovery.progress.last then
-		return abort(exit.REFUSED, "etcd was started on this node during the recovery; stop its service and retry")
+		return abort(exit.REFUSED, "etcd was started on this node during the recovery; stop its service and retry; "
+			.. "the old data is still in place")
 	end
 	permit = authorize(run, f, "recover")
 	if not permit then return exit.REFUSED end
 	local id, install_error = rebuild.install(run, f, permit)
 	if not id then return abort(exit.FAILED, install_error) end
-	io.stdout:write(("\nRecovered revision %d as cluster %s. Empty nodes join by themselves.\n"
+	io.stdout:write(("\nRecovered revision %d as cluster %s. Nodes without data join by themselves.\n"
 		.. "On every other node that has old data, run:\n  %s\n"):format(revision, etcd.hex(id),
 		command_line(run.policy, "recover", "--rejoin", "--yes"))):flush()
 	return exit.OK, id
@@ -112,7 +115,9 @@ local function act(policy, options)
 	local id
 	if options.rejoin then status = rejoin(run) else status, id = recover(run, f, binary) end
 	if swap.repair(run.place) then staging.discard(run.place) end
-	if status == exit.OK and not node.supervised then log.info "now start the service on this node" end
+	if status == exit.OK and not node.supervised then
+		log.info "recover has finished; now start the service on this node to run etcd"
+	end
 	return status, node.supervised and id or nil
 end
 
@@ -126,7 +131,8 @@ local function await_quorum(policy, options, id)
 		end
 		task.sleep(0.5)
 	until observe.left(run) <= 0
-	log.error(("the recovered cluster %s has no quorum yet; check the supervisor's log"):format(etcd.hex(id)))
+	log.error(("the recovered cluster %s has no quorum yet after %g s; look for the cause in the log of "
+		.. "etcd-bootstrap supervise on this node (journalctl -u etcd-bootstrap)"):format(etcd.hex(id), run.mode.timeout))
 	return exit.TIMEOUT
 end
 
@@ -134,7 +140,10 @@ end
 ---@param options cli.Options
 ---@return integer status
 return function(policy, options)
-	if not policy.etcd.data_dir then return exit.usage(policy.path .. ": recover needs etcd.data_dir") end
+	if not policy.etcd.data_dir then
+		return exit.usage(("%s: recover needs etcd.data_dir, which is false; set it to the path of etcd's data directory")
+			:format(policy.path))
+	end
 	if not options.yes then return preview(policy, options) end
 	local status, starting = act(policy, options)
 	return starting and await_quorum(policy, options, starting) or status

@@ -31,14 +31,18 @@ local function available(store)
 	local list, message = backups.list(store)
 	if not list then return message end
 	list = backups.complete(list)
-	return ("%s has %s"):format(store.what, list[1] and selection.summary(list) or "no backup")
+	if not list[1] then return ("the backup store %s has no backup"):format(store.what) end
+	return ("the backup store %s has %s"):format(store.what, selection.summary(list))
 end
 
 local function misuse(policy, options)
 	if not policy.backup and options.backup == "latest" then return common.no_store(policy) end
-	if not policy.etcd.data_dir then return policy.path .. ": restore needs etcd.data_dir" end
+	if not policy.etcd.data_dir then
+		return ("%s: restore needs etcd.data_dir, which is false; set it to the path of etcd's data directory")
+			:format(policy.path)
+	end
 	if not options.backup then
-		return "restore: pass a backup name, latest, or a snapshot file"
+		return "restore: no backup was named; pass a backup name, latest, or a snapshot file"
 			.. (policy.backup and "; " .. available(policy.backup.to) or "")
 	end
 	if not options.owner then return nil end
@@ -75,8 +79,10 @@ local function update_marker(store, f, cluster_id, token)
 	local ok, message = marker.replace(store, {
 		cluster_id = cluster_id, token = token, list = f.founding.list, founder = f.me.name, time = f.now, confirmed = true,
 	})
-	if not ok then log.warn("cannot update the bootstrap marker, which still names the lost cluster: " .. message
-			.. "; delete the marker, or new nodes will not join") end
+	if not ok then
+		log.warn(("cannot update the bootstrap marker, which still names the lost cluster: %s; delete the marker (the file "
+			.. "or object that the policy's marker setting names), or new nodes will not join"):format(message))
+	end
 end
 
 local function rebuild(run, f, options, from, stored)

@@ -9,11 +9,11 @@ local log = require "core.log"
 return function(policy)
 	local path = policy.state_dir .. "/pause"
 	if select(3, fs.stat(path)) == "missing" then
-		log.info "this node is not paused"
+		log.info "this node is not paused; nothing to resume"
 		return exit.OK
 	end
 	local ok, why = fs.remove(path)
-	if not ok then return exit.failed("cannot resume: " .. why) end
+	if not ok then return exit.failed("cannot resume membership changes, so this node stays paused: " .. why) end
 	log.info "resumed: this node may change membership again"
 	return exit.OK
 end

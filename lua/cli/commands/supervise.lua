@@ -8,6 +8,9 @@ local supervise = require "supervisor.supervise"
 ---@param options cli.Options
 ---@return integer status
 return function(policy, options)
-	if options.no_exec then return exit.usage "supervise always starts etcd; use etcd-bootstrap run --no-exec instead" end
+	if options.no_exec then
+		return exit.usage("supervise always starts etcd, so it does not accept --no-exec; to write only the configuration, "
+			.. "use etcd-bootstrap run --no-exec")
+	end
 	return supervise.run(policy, options, policy_file.reload)
 end

@@ -22,7 +22,9 @@ local function specs_here()
 	for _, name in ipairs(fs.list "." or {}) do
 		if name:find "_spec%.lua$" then list[#list + 1] = name end
 	end
-	if not list[1] then complain "no specs found: expected spec/ or *_spec.lua in the current directory" end
+	if not list[1] then
+		complain "no specs found: expected spec/ or *_spec.lua in the current directory; pass the test files as arguments"
+	end
 	return list
 end
 
@@ -39,9 +41,10 @@ local function parse(words)
 			dir = words[i]
 		end
 		if not dir and words[i]:find "^%-" then
-			complain(("unknown option %s; busted options go after --"):format(words[i]))
+			complain(("unknown option %s; busted options go after --, as in etcd-bootstrap test -- --filter=NAME")
+				:format(words[i]))
 		elseif not dir and not fs.stat(words[i]) then
-			complain(("no such file: %s"):format(words[i]))
+			complain(("no such file: %s; expected a spec file or a directory of specs"):format(words[i]))
 		end
 		table.insert(dir and dirs or files, dir or words[i])
 		i = i + 1
@@ -67,7 +70,8 @@ return function(...)
 	modules.offer()
 	local found, runner = pcall(require, "busted.runner")
 	if not found then
-		log.error "test: busted is not installed: apt-get install lua-busted, or luarocks --lua-version 5.4 install busted"
+		log.error("test: the Lua test runner busted is not installed; run apt-get install lua-busted, or luarocks "
+			.. "--lua-version 5.4 install busted")
 		os.exit(1, true)
 	end
 	package.preload["trial.prepare"] = prepare
