@@ -29,7 +29,7 @@ function public.unready(kept)
 	if runs and turn and turn.healthy then return nil end
 	if kept.person then return kept.person end
 	if last and turn and turn.healthy then return last.text end -- which came after that look
-	return turn and turn.plan.reason or "the first cluster check has not finished"
+	return turn and turn.plan.reason or "etcd-bootstrap has just started, and the first cluster check has not finished"
 end
 
 -- The same for who reads one line alone: with what is in the way, a safety rule, this machine, or the others.
@@ -74,7 +74,10 @@ local function open(kept)
 	if kept.server or not where then return end
 	local why
 	kept.server, why = serve.listen { address = where.address, port = where.port, bodies = {}, web = true }
-	if kept.once("listen", why) then log.warn(why .. "; health checks and metrics are unavailable; check keep.listen") end
+	if kept.once("listen", why) then
+		log.warn(("%s; the supervisor's health checks and metrics are unavailable, but etcd is not affected; set "
+			.. "keep.listen in the policy to a local address with a free port"):format(why))
+	end
 end
 
 local function notify(kept, text)
@@ -109,8 +112,10 @@ end
 ---@param kept Kept
 function public.tell(kept)
 	local fine, why = pcall(show, kept)
-	if kept.once("shown", not fine and why or nil) then log.error("cannot update the "
-		.. "HTTP endpoints: " .. tostring(why)) end
+	if kept.once("shown", not fine and why or nil) then
+		log.error(("internal error: endpoints.tell cannot update the HTTP endpoints: %s; /readyz, /metrics and /status "
+			.. "may be stale, but etcd is not affected"):format(tostring(why)))
+	end
 end
 
 -- The policy is read anew; READY follows by the next tell.

@@ -35,17 +35,18 @@ local ENDINGS = {
 }
 
 local ADVICE = {
-	removed = "confirming the removal with the other members",
-	["disk-full"] = "free up disk space",
-	port = "check that the listen address is local and its port is free",
-	flag = "fix exec, etcd.extra or the ETCD_* environment variables",
-	certificate = "check the certificate and key files in etcd.tls",
-	permission = "check that the user running etcd owns the data directory",
+	removed = "confirming the removal with the other members before this node moves its old data aside",
+	["disk-full"] = "free up disk space on the volume of the data directory DATA_DIR",
+	port = "check that the listen address is local and its port is free (ss -ltnp shows which process has it)",
+	flag = "etcd rejected its settings: fix exec or etcd.extra in the policy, or the ETCD_* environment variables",
+	certificate = "check the certificate and key files in etcd.tls: they must be readable PEM files that belong together",
+	permission = "check that the user running etcd owns the data directory DATA_DIR and may use the path or port in "
+		.. "this error",
 	version = "this etcd version is incompatible with the data or the cluster: install the version that last ran here, "
 		.. "or the next minor version",
 	data = "the data is damaged and was left untouched: if the other members have quorum, move DATA_DIR/member aside "
 		.. "and this node will rejoin",
-	members = "the member list changed during startup and will be read again",
+	members = "etcd's initial cluster setting no longer matches the cluster's member list, which will be read again",
 }
 
 -- All that an ending may be called; the first three are for those that no row fits.
@@ -62,7 +63,7 @@ end
 
 local function last_line(text)
 	local line = text:match "([^\n]+)\n*$"
-	return line and ("last log line: \"%s\""):format(line_with(line, 1)) or "no output"
+	return line and ("last log line: \"%s\""):format(line_with(line, 1)) or "etcd wrote no output"
 end
 
 -- What the first line of a panic says, before the trace.
@@ -76,21 +77,24 @@ end
 ---@param how {status: integer?, signal: integer?}
 ---@param text string  its last lines
 ---@param worked boolean?  it was a voter with quorum
+---@param data_dir string|false|nil  replaces DATA_DIR in the advice
 ---@return {class: string, answer: "again"|"person", why: string}
-function endings.read(how, text, worked)
+function endings.read(how, text, worked, data_dir)
 	local ended = how.signal and "signal " .. how.signal or "status " .. how.status
 	for _, row in ipairs(ENDINGS) do
 		local fits = not how.signal and (not row[2] or row[2] == how.status) and not (worked and row[3] == "person")
 		for i = 4, fits and #row or 0 do
 			local at = text:find(row[i])
 			if at then
+				local advice = (row.advice or ADVICE[row[1]]):gsub("DATA_DIR", { DATA_DIR = data_dir })
 				return { class = row[1], answer = row[3], why = ("etcd exited with %s: %s; %s"):format(ended, line_with(text, at),
-					row.advice or ADVICE[row[1]]) }
+					advice) }
 			end
 		end
 	end
+	local hint = how.signal == 9 and "; if nobody sent SIGKILL, look for the OOM killer in the kernel log (dmesg)" or ""
 	return { class = how.signal == 9 and "killed" or how.status == 0 and "ended" or "crash", answer = "again",
-		why = ("etcd exited with %s: %s"):format(ended, panic(text) or last_line(text)) }
+		why = ("etcd exited with %s: %s%s"):format(ended, panic(text) or last_line(text), hint) }
 end
 
 return endings

@@ -46,7 +46,7 @@ local function confirm(kept, f)
 	local ok, why = marker.confirm(kept.policy.marker, f.cluster.id, f)
 	if ok then kept.confirmed = f.cluster.id end
 	if kept.run.once("marker", not ok and why or nil) then
-		log.warn("cannot confirm the bootstrap marker: " .. why)
+		log.warn(("cannot confirm the bootstrap marker: %s (etcd is not affected; retrying)"):format(why))
 	end
 end
 
@@ -79,7 +79,9 @@ local function begin(kept, jobs, f)
 			kept.jobs[name] = task.spawn(function()
 				local _ <close> = setmetatable({}, { __close = function(_, fault)
 					kept.jobs[name] = nil
-					if kept.once("job " .. name, fault) then log.error(("%s failed: %s"):format(name, fault)) end
+					if kept.once("job " .. name, fault) then
+						log.error(("the supervisor's background job \"%s\" failed: %s; etcd keeps running"):format(name, fault))
+					end
 				end })
 				job(kept, f)
 			end)
@@ -106,7 +108,10 @@ local function propose(kept, f)
 	local allowed = f.keeps and BY_KEEPER or resize.leaving(f) and BY_LEAVER
 	if not allowed then return own end
 	local wanted, why = policies.decide(kept.policy, f)
-	if not wanted then return plan.of("start", own.reason .. "; skipping membership changes: " .. why, { warn = true }) end
+	if not wanted then
+		return plan.of("start", ("%s; skipping membership changes because the policy's decide function failed: %s")
+			:format(own.reason, why), { warn = true })
+	end
 	return allowed[wanted.action] and (wanted.action == "retire" or not wanted.own) and wanted or own
 end
 
@@ -154,18 +159,22 @@ local function intend(kept, turn)
 	if begun == nil then return nil, why end
 	local other = begun_before(kept, turn.facts.cluster, begun, wanted.member)
 	if other then
-		return nil, ("another node's recent change to member %s may still take effect"):format(plan.hex(other))
+		return nil, ("another node's recent change to member %s may still take effect; waiting up to %d s for it")
+			:format(plan.hex(other), UNANSWERED)
 	end
 	if wanted.action == "remove" and not backed_up(kept, turn.facts, wanted.member) then return nil end
 	local mine
 	mine, why = lease.intend(seat, via, wanted)
-	if not mine then return nil, why or "this node lost the etcd lease for coordinating maintenance" end
+	if not mine then
+		return nil, why or "this node lost the etcd lease for coordinating maintenance; its next holder decides again"
+	end
 	kept.run.deadline = task.now() + PATIENCE
 	local again = turns.take(kept.run)
 	local same = again and again.permit and again.plan.action == wanted.action and again.plan.member == wanted.member
 	if same and lease.held(seat) then return again end
 	lease.intend(seat, via, nil) -- the next keeper would wait for what nobody has asked for
-	return nil, not (again and again.plan.action == "start") and "the cluster state changed during the final check" or nil
+	return nil, not (again and again.plan.action == "start")
+		and "the cluster state changed during the final check before the membership change; checking again" or nil
 end
 
 -- (waits) The step that a turn allows -> whether it was made
@@ -176,7 +185,10 @@ local function step(kept, turn)
 		return turns.step(kept.run, turn)
 	end
 	local again, why = intend(kept, turn)
-	if kept.run.once("intent", why) then log.warn(("member %s postponed: %s"):format(turn.action, why)) end
+	if kept.run.once("intent", why) then
+		local target = turn.plan.member and "member ID " .. plan.hex(turn.plan.member) or "this node"
+		log.warn(("member %s postponed for %s: %s"):format(turn.action, target, why))
+	end
 	if not again or not turns.step(kept.run, again) then return nil end
 	lease.intend(kept.seat, gateway.via(kept.run, again.facts.cluster), nil)
 	return true
@@ -196,7 +208,7 @@ local function tell_of_provider(kept, f)
 	local why = f.inventory_why
 	local first = kept.once("machines", why and "unknown" or nil)
 	if kept.once("machines still", why and not first and "unknown" or nil) then
-		log.warn(("discovery failed, so dead members cannot be removed: %s"):format(why))
+		log.warn(("discovery failed, so dead members cannot be removed: %s (etcd keeps running; retrying)"):format(why))
 	end
 end
 

@@ -90,32 +90,34 @@ end
 
 metrics.rows = {
 	{ "info", "gauge", "The etcd-bootstrap version.", function(kept) return { { 1, version = kept.version } } end },
-	{ "state", "gauge", "1 for the supervisor's current state.", function(kept)
+	{ "state", "gauge", "1 for the supervisor's current state, 0 for the others.", function(kept)
 		local list = {}
 		for i, state in ipairs(STATES) do list[i] = { kept.state == state and 1 or 0, state = state } end
 		return list
 	end },
 	{ "child_restarts_total", "counter", "Unexpected exits of etcd, by cause.",
 		function(kept) return by("class", endings.CLASSES, kept.counts.restarts) end },
-	{ "turns_total", "counter", "Completed reconcile passes.", function(kept) return kept.counts.turns end },
-	{ "changes_total", "counter", "Membership changes requested by this node.",
+	{ "turns_total", "counter", "Completed checks of the cluster's state.", function(kept) return kept.counts.turns end },
+	{ "changes_total", "counter", "etcd membership changes requested by this node, by action and result.",
 		function(kept) return by_result("action", CHANGES, kept.counts) end },
-	{ "operations_total", "counter", "Maintenance operations that this node finished.",
+	{ "operations_total", "counter", "Finished maintenance operations on this node, such as defrag, by result.",
 		function(kept) return by_result("operation", operations.KINDS, operations.of(kept)) end },
-	{ "operation_running", "gauge", "Whether this node is running this operation.", running_operation },
-	{ "operation_waiting", "gauge", "Whether this operation is due but cannot start.", waiting_operations },
-	{ "certificate_expiry_timestamp_seconds", "gauge", "Unix time when the issued certificate expires; 0 if unusable.",
+	{ "operation_running", "gauge", "1 while this node runs the labeled maintenance operation.", running_operation },
+	{ "operation_waiting", "gauge", "1 while the labeled maintenance operation is due but cannot start.",
+		waiting_operations },
+	{ "certificate_expiry_timestamp_seconds", "gauge",
+		"Unix time when the TLS certificate issued for this node (etcd.tls.issue) expires; 0 if it is unusable.",
 		function(kept) return kept.certificate and (kept.certificate.problem and 0 or kept.certificate.expires) end },
-	{ "refusals_total", "counter", "Actions refused by a safety rule.",
+	{ "refusals_total", "counter", "Actions, such as membership changes, that a safety rule refused, by rule.",
 		function(kept) return by("rule", RULES, kept.counts.refusals) end },
-	{ "members", "gauge", "Cluster members, by kind.", members },
-	{ "instances", "gauge", "Instances listed by the provider, by state.", instances },
+	{ "members", "gauge", "etcd cluster members, by kind: voter or learner.", members },
+	{ "instances", "gauge", "Instances listed by the discovery provider, by state.", instances },
 	{ "alarm", "gauge", "Whether an etcd alarm of this type is active on any member.", alarms },
-	{ "paused", "gauge", "Whether changes are paused on this node.",
+	{ "paused", "gauge", "1 while etcd-bootstrap pause keeps this node from changing the cluster.",
 		function(kept) return kept.facts and kept.facts.paused and 1 or 0 end },
 	{ "state_dir_usable", "gauge", "Whether the supervisor can lock and write its state directory.",
 		function(kept) return kept.state_dir_error and 0 or 1 end },
-	{ "keeper", "gauge", "Whether this node coordinates cluster maintenance.",
+	{ "keeper", "gauge", "1 on the node that coordinates cluster maintenance, such as member removal and backups.",
 		function(kept) return kept.keeps() and 1 or 0 end },
 	{ "last_backup_timestamp_seconds", "gauge", "Unix time of the cluster's last backup.",
 		function(kept) return kept.seat.backup and kept.seat.backup.taken end },
@@ -123,14 +125,15 @@ metrics.rows = {
 		function(kept) return kept.seat.backup and kept.seat.backup.size end },
 	{ "backup_failures_total", "counter", "Failed backup attempts on this node.",
 		function(kept) return kept.policy.backup and (kept.counts.backup_failures or 0) end },
-	{ "restored_revision", "gauge", "Revision of the backup that this node restored.",
+	{ "restored_revision", "gauge", "etcd revision of the backup that this node restored.",
 		restored(function(backup) return backup.revision end) },
 	{ "restored_backup_age_seconds", "gauge", "Age of the restored backup at the time of the restore.",
 		restored(function(backup, at) return math.max(0, at - backup.at) end) },
-	{ "restored_timestamp_seconds", "gauge", "Unix time of the restore.", restored(function(_, at) return at end) },
-	{ "registration_current", "gauge", "Whether the last update of this DNS or other registration succeeded.",
+	{ "restored_timestamp_seconds", "gauge", "Unix time when this node restored its data from a backup.",
+		restored(function(_, at) return at end) },
+	{ "registration_current", "gauge", "1 if the last update of the labeled DNS record or other registration succeeded.",
 		registered },
-	{ "look_seconds", "summary", "Time spent on discovery and member probes.", function(kept)
+	{ "look_seconds", "summary", "Seconds spent on discovering instances and probing etcd members.", function(kept)
 		return { { kept.counts.seconds, suffix = "_sum" }, { kept.counts.looks, suffix = "_count" } }
 	end },
 }

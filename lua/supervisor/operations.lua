@@ -108,10 +108,11 @@ local function acquire(node, f, kind, request)
 	local state = operations.of(node)
 	if f.paused then return nil, "this node is paused; run etcd-bootstrap resume" end
 	if state.current and not state.current:held() then
-		state.current:finish(false, "the cluster-wide operation lock expired before it finished")
+		state.current:finish(false, "the cluster-wide operation lock expired before the operation finished, so other "
+			.. "maintenance may now start; check the members with etcd-bootstrap status")
 	end
 	local busy = state.acquiring or state.current and state.current.kind
-	if busy then return nil, ("another operation (%s) is running on this node"):format(busy) end
+	if busy then return nil, ("another operation (%s) is running on this node and must finish first"):format(busy) end
 	state.acquiring = kind
 	local _ <close> = setmetatable({}, { __close = function() state.acquiring = nil end })
 	return operation_lock.acquire(node.run, f, kind, request)

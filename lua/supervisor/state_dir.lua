@@ -23,10 +23,12 @@ local function adopt(node, store, message)
 		local lock, lock_error, code = takeover.offer(node.policy.state_dir)
 		if code == "conflict" then
 			store:close()
-			return nil, "another supervisor is running on the state directory " .. node.policy.state_dir
+			return nil, ("another supervisor is running on the state directory %s; stop that etcd-bootstrap supervise process, "
+				.. "or give each one its own state_dir"):format(node.policy.state_dir)
 		end
 		if not lock then
-			log.warn("etcd-bootstrap leave and recover will need this supervisor stopped first: " .. lock_error)
+			log.warn(("cannot take the lock by which other commands find this supervisor: %s; etcd is not affected, but "
+				.. "stop the service before running etcd-bootstrap leave or recover"):format(lock_error))
 		end
 		node.presence = lock
 	end

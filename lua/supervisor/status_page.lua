@@ -88,8 +88,8 @@ local function machines(f)
 			hex(one.member), ("<span class=%s>%s</span>"):format(COLOUR[verdict] or "dim", text(verdict)),
 		}
 	end
-	if rows[1] then return grid({ "Instance", "State", "Zone", "Member", "Probe" }, rows) end
-	return ("<p class=bad>Discovery failed: %s</p>"):format(text(f.inventory_why or "no result"))
+	if rows[1] then return grid({ "Instance", "Instance state", "Zone", "Member ID", "etcd probe" }, rows) end
+	return ("<p class=bad>Discovery failed: %s</p>"):format(text(f.inventory_why or "the provider listed no instances"))
 end
 
 local function members(statuses)
@@ -104,7 +104,8 @@ local function members(statuses)
 			text(table.concat(member.peer_urls, ", ")),
 		}
 	end
-	return grid({ "Name", "ID", "Role", "Health", "Version", "DB size", "Raft lag", "Alarms", "Peer URL" }, rows)
+	return grid({ "Name", "ID", "Role", "Health", "Version", "DB size", "Raft lag (entries)", "Alarms", "Peer URL" },
+		rows)
 end
 
 -- Also for a cluster without quorum, which is when the page is needed most.
@@ -112,7 +113,7 @@ local function cluster_section(f, cluster)
 	local statuses = member_status.of(f, cluster)
 	local parts = { ("<h2>Cluster %s</h2><p class=%s>Version %s, %s</p>"):format(hex(cluster.id),
 		cluster.quorum and "dim" or "bad", text(overview.version(f, cluster) or "unknown"),
-		cluster.quorum and "has quorum" or "no quorum seen") }
+		cluster.quorum and "has quorum" or "no quorum seen from this node") }
 	for _, alarm in ipairs(cluster.alarms) do
 		parts[#parts + 1] = ("<p class=bad>%s</p>"):format(text(alarms.line(cluster, alarm)))
 	end
@@ -125,7 +126,8 @@ local function registrations(kept)
 		rows[i] = { text(one.what), one.ok and "<span class=good>current</span>" or "<span class=bad>failed</span>",
 			text(one.ok and table.concat(one.values, ", ") or one.why) }
 	end
-	return rows[1] and "<h2>Registrations</h2>" .. grid({ "Registrar", "State", "Details" }, rows) or ""
+	return rows[1] and "<h2>Registrations in DNS and load balancers</h2>"
+		.. grid({ "Target", "State", "Details" }, rows) or ""
 end
 
 -- What is done or waited for beside a healthy etcd, and why.
@@ -176,7 +178,8 @@ local function summary(kept, unready)
 			not unready and "good" or kept.person and "bad" or "wait", LABEL[kept.state], time(kept.since)),
 		("<p>%s</p>"):format(text(unready or "Local etcd is a voter, and the cluster has quorum.")),
 		plans(kept, unready), kept.turn and waits(kept.turn.plan) or "",
-		("<p class=dim>Coordinator: %s</p>"):format(kept.keeps() and "this node" or text(kept.seat.holder or "none known")),
+		("<p class=dim>Coordinator of cluster maintenance: %s</p>"):format(
+			kept.keeps() and "this node" or text(kept.seat.holder or "none known")),
 		("<p class=dim>Last backup: %s</p>"):format(kept.seat.backup and time(kept.seat.backup.taken) or "none"),
 	}
 	local certificate = kept.certificate
@@ -185,10 +188,12 @@ local function summary(kept, unready)
 			or ("<p class=dim>Certificate expires: %s</p>"):format(time(certificate.expires))
 	end
 	if f and f.paused then
-		parts[#parts + 1] = "<p class=wait>Changes are paused on this node. Run etcd-bootstrap resume to continue.</p>"
+		parts[#parts + 1] = "<p class=wait>Changes are paused on this node: it makes no membership changes or upgrades. "
+			.. "Run etcd-bootstrap resume to continue.</p>"
 	end
 	if kept.state_dir_error then
-		parts[#parts + 1] = ("<p class=bad>The state directory is unusable: %s</p>"):format(text(kept.state_dir_error))
+		parts[#parts + 1] = ("<p class=bad>The state directory is unusable, so this node cannot remove members: %s</p>")
+			:format(text(kept.state_dir_error))
 	end
 	return "<div class=box>" .. table.concat(parts, "\n") .. "</div>"
 end

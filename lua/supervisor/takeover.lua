@@ -44,8 +44,9 @@ local function request(self, action)
 	local deadline = task.now() + timeout
 	while fs.stat(dir .. REQUEST) and fs.locked(dir .. SUPERVISOR_LOCK) do
 		if task.now() > deadline then
-			return nil, ("the supervisor did not respond to the %s request within %g s; check its log"):format(action,
-				timeout), "timeout"
+			return nil, ("the supervisor did not respond to the %s request of etcd-bootstrap %s within %g s; check the log "
+				.. "of etcd-bootstrap supervise on this node (journalctl -u etcd-bootstrap)"):format(action, self.command, timeout),
+				"timeout"
 		end
 		task.sleep(POLL_INTERVAL)
 	end
@@ -77,10 +78,13 @@ Takeover.__close = Takeover.close
 
 local function suspend_supervisor(self)
 	local lock, message, code = fs.lock(self.policy.state_dir .. COMMAND_LOCK)
-	if code == "conflict" then message = "another command has suspended the supervisor; wait for it to finish" end
+	if code == "conflict" then
+		message = "another command has suspended the supervisor: etcd-bootstrap leave or recover is already running on "
+			.. "this node; wait for it to finish"
+	end
 	if not lock then return nil, message, code end
 	self.lock = lock
-	log.info "suspending the supervisor on this node"
+	log.info(("suspending the supervisor on this node while etcd-bootstrap %s runs"):format(self.command))
 	return request(self, "suspend")
 end
 
@@ -140,7 +144,8 @@ function takeover.pending(dir)
 	if ok and type(decoded) == "table" and ACTIONS[decoded.action] and type(decoded.command) == "string" then
 		return decoded
 	end
-	return nil, message or ("ignoring an invalid request in " .. dir .. REQUEST)
+	return nil, message or ("ignoring an invalid request in %s, the file by which etcd-bootstrap leave and recover "
+		.. "suspend the supervisor; run that command with the same version as the service"):format(dir .. REQUEST)
 end
 
 ---Tells the command that its request has been carried out.

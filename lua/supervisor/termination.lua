@@ -38,7 +38,8 @@ local function read(value)
 	local fine = type(value) == "table" and type(value.why) == "string" and (value.at == nil or math.type(value.at))
 		and (value.done == nil or type(value.done) == "function")
 	if fine then return value end
-	return nil, "expected nil or a table such as { at = UNIX_TIME, why = \"node drained\" }"
+	return nil, "expected nil or a table such as { at = UNIX_TIME, why = \"node drained\" } from the policy's notice "
+		.. "function"
 end
 
 -- Whether this machine's member is to leave now.
@@ -58,8 +59,11 @@ local function hand_over(kept, f, mine)
 				local via = gateway.via(kept.run, f.cluster)
 				via.endpoints = { via.endpoints[1] } -- the leader's
 				local ok, why = gateway.call(via, "/maintenance/transfer-leadership", { targetID = member.id })
-				if ok then log.info(("transferred leadership to %s"):format(member.name)) end
-				if not ok then log.warn("leadership transfer failed: " .. why) end
+				if ok then log.info(("transferred leadership to %s because of the termination notice"):format(member.name)) end
+				if not ok then
+					log.warn(("leadership transfer failed: %s; this node has a termination notice and could not make %s the "
+						.. "etcd leader; retrying"):format(why, member.name))
+				end
 				return ok ~= nil
 			end
 		end
@@ -73,7 +77,10 @@ function notice.finish(kept)
 	if not told or not told.done or told.finished then return end
 	told.finished = true
 	local ok, why = task.within(FAREWELL, guarded.call, "notice.done", told.done)
-	if not ok and why then log.warn("cannot acknowledge the termination notice: " .. why) end
+	if not ok and why then
+		log.warn(("cannot acknowledge the termination notice: %s; not retrying, so the termination may be delayed until "
+			.. "the notice's own timeout"):format(why))
+	end
 end
 
 -- (waits) A machine that is only put away waits until it is needed again -> whether it is
@@ -99,10 +106,20 @@ function notice.see(kept, f)
 	local told, why
 	if ask then told, why = task.within(PATIENCE, guarded.call, "notice", ask) end
 	if told then told, why = guarded.read("notice", ask, read, told) end
-	if kept.once("notice", why) then log.warn("cannot check for a termination notice: " .. why) end
+	if kept.once("notice", why) then
+		log.warn(("cannot check for a termination notice: %s; retrying, and until then this node may be terminated "
+			.. "without leaving the cluster first"):format(why))
+	end
 	if why then return end
-	if kept.once("told", told and told.why) then log.warn("termination notice received: " .. told.why) end
-	if before and not told then log.info "the termination notice was withdrawn" end
+	if kept.once("told", told and told.why) then
+		log.warn((told.at
+			and "termination notice received: %s; this node will try to leave the cluster before it is terminated"
+			or "termination notice received: %s; this node stays a member, but gives up etcd leadership if it has it")
+			:format(told.why))
+	end
+	if before and not told then
+		log.info "the termination notice was withdrawn: this instance is no longer due to be interrupted or terminated"
+	end
 	if before and told and before.returns ~= told.returns then before = nil end -- it is terminated where it was put away
 	if told then
 		local near = told.at and told.at - task.time() < AHEAD
@@ -119,7 +136,8 @@ function notice.see(kept, f)
 	local held, problem
 	if told.busy and not told.finished then held, problem = told.busy() end
 	if kept.once("held", not held and problem or nil) then
-		log.warn("cannot delay the termination of this instance: " .. problem)
+		log.warn(("cannot delay the termination of this instance: %s; retrying, but the instance may be terminated "
+			.. "before its etcd member is removed"):format(problem))
 	end
 end
 

@@ -45,7 +45,8 @@ function upgrade.choose(kept, argv, env)
 		remember(kept, f.me.etcd_version)
 		return argv, env
 	end
-	log.info(("upgrade pending: using %s (upgrade.from) for now"):format(set.from))
+	log.info(("upgrade pending: using %s (upgrade.from), the older etcd binary, until it is this node's turn to upgrade")
+		:format(set.from))
 	argv = table.move(argv, 2, #argv, 2, { set.from })
 	if kept.snapshot ~= "wanted" then return argv, env end
 	kept.snapshot = "taken"
@@ -65,31 +66,41 @@ local function of_members(kept, f, new)
 	local said, mine, behind = answers(f), f.me.running.member_id, 0
 	for _, member in ipairs(f.cluster.members) do
 		local probe = said[member.id]
-		if member.learner then return ("%s is still a learner"):format(member.name) end
-		if not probe then return ("%s is unhealthy or unreachable"):format(member.name) end
-		if probe.downgrading then return "a cluster downgrade is in progress" end
+		if member.learner then return ("member %s is still a learner and must be promoted first"):format(member.name) end
+		if not probe then
+			return ("member %s is unhealthy or unreachable, and all members must be healthy; run etcd-bootstrap diagnose")
+				:format(member.name)
+		end
+		if probe.downgrading then
+			return "a cluster downgrade is in progress; let it finish, or abort it with etcdctl downgrade cancel"
+		end
 		local version = minor(probe.version)
 		if version ~= new and version ~= new - 1 then
-			return ("%s runs etcd %s, and a minor version cannot be skipped"):format(member.name, probe.version or "unknown")
+			return ("member %s runs etcd %s, and a minor version cannot be skipped: every member must run 3.%d or 3.%d")
+				:format(member.name, probe.version or "of an unknown version", new - 1, new)
 		end
 		if version ~= new and member.id ~= mine then behind = behind + 1 end
 	end
 	-- A member that won an election after its restart for a snapshot must finish: the others wait for its lock.
 	local begun = kept.snapshot == "taken" and operations.current(kept, "upgrade")
-	if f.cluster.leader == mine and behind > 0 and not begun then return "the leader is upgraded last" end
+	if f.cluster.leader == mine and behind > 0 and not begun then
+		return "the leader is upgraded last; this node is the leader, and other members still run the older version"
+	end
 end
 
 -- (waits) Why this machine's etcd is not to be upgraded now -> message | nil
 local function refusal(kept, f)
 	local new, place = minor(f.me.etcd_version), kept.run.place
-	if not new then return "cannot determine the version of the new etcd binary; set etcd.version" end
-	if not f.cluster or not f.me.running then return "no cluster with quorum is reachable" end
+	if not new then return "cannot determine the version of the new etcd binary; set etcd.version in the policy" end
+	if not f.cluster or not f.me.running then return "no cluster with quorum is reachable; run etcd-bootstrap diagnose" end
 	if f.paused then return "this node is paused; run etcd-bootstrap resume" end
-	if f.cluster.alarms[1] then return ("alarm %s is active"):format(f.cluster.alarms[1].alarm) end
+	if f.cluster.alarms[1] then
+		return ("alarm %s is active; etcd-bootstrap diagnose shows how to clear it"):format(f.cluster.alarms[1].alarm)
+	end
 	if not kept.policy.backup then return "an upgrade requires a backup; set backup in the policy" end
 	if minor(f.cluster.version) ~= new - 1 then
-		return ("the cluster version is %s, and a minor version cannot be skipped"):format(
-			f.cluster.version or "unknown")
+		return ("the cluster version is %s, and a minor version cannot be skipped: etcd 3.%d, the binary in the policy's "
+			.. "exec, can only replace 3.%d"):format(f.cluster.version or "unknown", new, new - 1)
 	end
 	local why = of_members(kept, f, new)
 	if why then return why end
@@ -113,7 +124,8 @@ local function prepare(kept, f)
 	local ready = false
 	local _ <close> = setmetatable({}, { __close = function() return ready or operation:cancel() end })
 	local name, why = backup.take(kept.policy.backup, gateway.via(kept.run, f.cluster), f.cluster)
-	why = not name and why or refusal(kept, kept.facts) or not operation:held() and "the operation lock expired" or nil
+	why = not name and why or refusal(kept, kept.facts) or not operation:held()
+		and "the cluster-wide operation lock expired during the backup before the upgrade; retrying" or nil
 	if why then operation:finish(false, why) end
 	ready = not why
 	return ready
@@ -138,7 +150,8 @@ function upgrade.see(kept, f)
 		return operations.waiting(kept, "upgrade", nil)
 	end
 	if operation and not operation:held() then
-		operation:finish(false, "the cluster-wide operation lock expired before the upgrade finished; check etcd's log")
+		operation:finish(false, ("the cluster-wide operation lock expired before the upgrade finished, and the local etcd "
+			.. "still runs %s; retrying; etcd's own lines in this log may show why"):format(mine.version or "the older version"))
 	end
 	local why = refusal(kept, f)
 	if why then return operations.waiting(kept, "upgrade", why) end

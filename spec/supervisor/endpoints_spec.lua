@@ -195,7 +195,7 @@ describe("public", function()
 		kept.seat = nil
 		local lines = said()
 		assert.equal(1, #lines)
-		assert.matches("^error: cannot update the HTTP endpoints: .*seat", lines[1])
+		assert.matches("^error: internal error: endpoints.tell cannot update the HTTP endpoints: .*seat", lines[1])
 	end)
 
 	it("says why nobody can see it, and goes on", function()
@@ -206,7 +206,8 @@ describe("public", function()
 		deaf.tell(kept)
 		deaf.tell(kept)
 		log.warn = warn
-		assert.same({ "cannot listen on 127.0.0.1 port 1: taken; health checks and metrics are unavailable; check keep.listen" }, lines)
+		assert.equal(1, #lines)
+		assert.matches("^cannot listen on 127.0.0.1 port 1: taken; .*health checks and metrics are unavailable.*keep%.listen", lines[1])
 	end)
 
 	it("counts by labels, and escapes what they hold", function()

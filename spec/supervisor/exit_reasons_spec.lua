@@ -53,7 +53,7 @@ describe("endings", function()
 	it("heeds no words where a signal ended it", function()
 		local read = endings.read({ signal = 9 }, "flag provided but not defined: -x\n")
 		assert.same({ "killed", "again" }, { read.class, read.answer })
-		assert.equal('etcd exited with signal 9: last log line: "flag provided but not defined: -x"', read.why)
+		assert.matches('^etcd exited with signal 9: last log line: "flag provided but not defined: %-x"; .*OOM killer', read.why)
 		assert.equal("crash", endings.read({ signal = 11 }, "").class)
 	end)
 
@@ -76,7 +76,13 @@ describe("endings", function()
 	end)
 
 	it("tells the cause, and not the place in the program", function()
-		assert.equal("etcd exited with status 1: listen tcp 127.0.0.1:2380: bind: address already in use; check that the listen address is local and its port is free",
-			endings.read({ status = 1 }, CASES[3][2]).why)
+		assert.matches("^etcd exited with status 1: listen tcp 127.0.0.1:2380: bind: address already in use; check that the listen address "
+			.. "is local and its port is free", endings.read({ status = 1 }, CASES[3][2]).why)
+	end)
+
+	it("names the data directory in its advice, if the policy has one", function()
+		local function why(data_dir) return endings.read({ status = 1 }, fatal "walpb: crc mismatch", false, data_dir).why end
+		assert.matches("move /data/100%/member aside", why "/data/100%", 1, true)
+		assert.matches("move DATA_DIR/member aside", why(false), 1, true)
 	end)
 end)

@@ -43,12 +43,12 @@ follower, unhealthy
 - [good] none circle at 325
 unnamed
 learner
-[wide] Name | ID | Role | Health | Version | DB size | Raft lag | Alarms | Peer URL
+[wide] Name | ID | Role | Health | Version | DB size | Raft lag (entries) | Alarms | Peer URL
 a | 65 | leader | [good] healthy | 3.4.23 | 2.1 MB | 0 | - | http://127.0.7.1:2380
 b | 66 | follower | [bad] unhealthy | - | - | 90 | - | http://127.0.7.2:2380
 | 67 | learner | [good] healthy | - | - | 30 | - | http://127.0.7.3:2380
 Instances
-[wide] Instance | State | Zone | Member | Probe
+[wide] Instance | Instance state | Zone | Member ID | etcd probe
 i-a [dim] (this node) | live | z | 65 | [good] quorum
 i-b | live | | - | [bad] no-quorum
 i-c | live | | - | [wait] learner
@@ -62,7 +62,7 @@ a: running
 [box] a
 [good] running [dim] since 2001-09-09 01:46:40 UTC
 Local etcd is a voter, and the cluster has quorum.
-[dim] Coordinator: this node
+[dim] Coordinator of cluster maintenance: this node
 [dim] Last backup: none
 ]=] .. CLUSTER, shown(page.html(kept())))
 	end)
@@ -89,11 +89,11 @@ no quorum
 [bad] refused: a person says so [paused]
 i-b: no answer
 i-c: an error
-[dim] Coordinator: c
+[dim] Coordinator of cluster maintenance: c
 [dim] Last backup: 2001-09-09 01:46:40 UTC
 ]=] .. CLUSTER .. [=[
-Registrations
-[wide] Registrar | State | Details
+Registrations in DNS and load balancers
+[wide] Target | State | Details
 dns | [good] current | 1, 2
 lb | [bad] failed | denied
 Recent events
@@ -111,7 +111,7 @@ etcd: manual intervention required
 [box] etcd
 [bad] manual intervention required [dim] since 2001-09-09 01:46:40 UTC
 correct exec
-[dim] Coordinator: none known
+[dim] Coordinator of cluster maintenance: none known
 [dim] Last backup: none
 ]=], shown(page.html(made, "correct exec")))
 	end)
@@ -121,7 +121,8 @@ correct exec
 		local f = made.facts
 		f.cluster.quorum, f.cluster.alarms = false, { { alarm = "NOSPACE", member_id = build.id "a" } }
 		f.cluster, f.paused = nil, true
-		for _, part in ipairs { "are paused", "unusable: /state/lock", "no quorum seen", "alarm NOSPACE on a", "| 0 | [bad] NOSPACE |" } do
+		for _, part in ipairs { "are paused", "unusable, so this node cannot remove members: /state/lock",
+			"no quorum seen", "alarm NOSPACE on a", "| 0 | [bad] NOSPACE |" } do
 			assert.matches(part, shown(page.html(made)), 1, true)
 		end
 	end)

@@ -494,7 +494,7 @@ describe("supervise", function()
 		m.child:finish({ status = 2 }, "panic: something\n")
 		m.comes_to "run"
 		assert.same({ 2, { "etcd" } }, { m.started, m.kept.words.argv })
-		assert.matches("cannot start /none/etcd; check upgrade.from; falling back to etcd", table.concat(said, "\n"), 1, true)
+		assert.matches("cannot start /none/etcd; check upgrade%.from[^\n]*; falling back to etcd", table.concat(said, "\n"))
 		m.options.signal "TERM"
 		ends(m, 0, "boot start run pause boot start run stop")
 	end)
@@ -598,7 +598,8 @@ describe("supervise", function()
 		while m.kept.counts.turns < turns + 3 do task.sleep(0.001) end
 		m.options.signal "TERM"
 		ends(m, 0, "boot")
-		assert.same({ 1, { "warn: termination notice received: it is replaced" } }, { may_end, said })
+		assert.same({ 1, 1 }, { may_end, #said })
+		assert.matches("^warn: termination notice received: it is replaced; this node will try to leave", said[1])
 	end)
 
 	it("does not end for a notice that was withdrawn after its member had left", function()

@@ -90,7 +90,9 @@ describe("a notice", function()
 		see()
 		assert.same({}, scratch.logged(notice.finish, kept))
 		kept.notice = { done = function() return nil, "denied" end }
-		assert.same({ "warn: cannot acknowledge the termination notice: denied" }, scratch.logged(notice.finish, kept))
+		local said = scratch.logged(notice.finish, kept)
+		assert.equal(1, #said)
+		assert.matches("^warn: cannot acknowledge the termination notice: denied; not retrying", said[1])
 	end)
 
 	it("of a machine that is put away is answered, and lasts until the machine is needed again or ends there", function()

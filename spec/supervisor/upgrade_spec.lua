@@ -140,7 +140,7 @@ describe("an upgrade", function()
 
 	for what, case in pairs {
 		["there is no backup"] = { { backup = { nil, "the disk is full" } }, "the disk is full" },
-		["the operation lock expired"] = { { late = true }, "the operation lock expired" },
+		["the operation lock expired"] = { { late = true }, "operation lock expired during the backup" },
 		["something has happened meanwhile"] = { { meanwhile = function(f) f.paused = true end }, "this node is paused" },
 	} do
 		it(("gives the turn back where %s after all"):format(what), function()
@@ -221,7 +221,8 @@ describe("an upgrade", function()
 		local upgrade, kept, f = machine {}
 		local function started() return table.concat(upgrade.choose(kept, { "etcd", "-x" }), " ") end
 		assert.equal("etcd-3.5 -x", started())
-		assert.same({ "upgrade pending: using etcd-3.5 (upgrade.from) for now" }, said)
+		assert.equal(1, #said)
+		assert.matches("^upgrade pending: using etcd%-3%.5 %(upgrade%.from%)", said[1])
 		f.cluster = nil
 		assert.equal("etcd-3.5 -x", started())
 		kept.turn.plan.action = "new"

@@ -32,7 +32,7 @@ local function start_etcd(node, argv, env)
 	local command, command_env = upgrade.choose(node, argv, env)
 	local child, message = children.start(command, command_env)
 	if not child and command ~= argv then
-		log.error(("%s; check upgrade.from; falling back to %s"):format(message, argv[1]))
+		log.error(("%s; check upgrade.from, the path of the older etcd binary; falling back to %s"):format(message, argv[1]))
 		command = argv
 		child, message = children.start(command, env)
 	end
@@ -42,7 +42,7 @@ local function start_etcd(node, argv, env)
 	history.event(node, "etcd started")
 	task.spawn(function()
 		local result, tail = children.watch(child)
-		machine.send(node, "exited", exit_reasons.read(result, tail, node.state == "run"), child)
+		machine.send(node, "exited", exit_reasons.read(result, tail, node.state == "run", node.policy.etcd.data_dir), child)
 	end)
 	return true
 end
@@ -53,7 +53,8 @@ local function retirement_reason(node, f)
 	if termination.due(node) then return "the instance is being terminated" end
 	local own = facts.myself(f.inventory)
 	if own and (own.state == "leaving" or own.state == "dead") then
-		return "the provider reports the instance as " .. own.state
+		return own.state == "dead" and "the provider reports the instance as dead (terminated)"
+			or "the provider reports the instance as leaving (being terminated)"
 	end
 	local absent, last = node.run.memory.machines.absent, node.run.memory.machines.last
 	local grace = math.max(ABSENCE_GRACE, last and last.lag or 0)
@@ -68,7 +69,8 @@ local function stale_hidden_data(node, f)
 	if f.data_dir.state ~= "hidden" or not id or not cluster or not cluster.strong then return nil end
 	if facts.listed(cluster, id) then return nil end
 	return ("local member %s was removed from the cluster, but with data_dir = false its data cannot be moved aside; "
-		.. "move it manually, then reload the service to rejoin"):format(plan.hex(id))
+		.. "move the member directory out of etcd's data directory manually, then reload the service to rejoin")
+		:format(plan.hex(id))
 end
 
 local function port_conflict(run, turn)
@@ -81,7 +83,8 @@ local function launch(node, turn)
 	if turn.plan.action == "fail" then return "failed", turn.plan.reason end
 	if turn.facts.me.running then
 		if run.once("occupied", true) then
-			log.warn "an unsupervised etcd is using this node's data directory or ports; waiting for it to exit"
+			log.warn("an unsupervised etcd is using this node's data directory or ports; waiting for it to exit; stop that "
+				.. "etcd when you want etcd-bootstrap to start its own")
 		end
 		return nil
 	end
@@ -128,7 +131,10 @@ function boot.work(node)
 		on_renewal = function(report) renewal.publish(node, report) end,
 	})
 	if tls_error then return "bad_tls", tls_error end
-	if not run then return "broken", "cannot start etcd on this node" end
+	if not run then
+		return "broken", ("cannot start etcd on this node with the exec command in %s; fix what the previous error "
+			.. "reports, then start the service again"):format(node.policy.path)
+	end
 	node.run = run
 	while true do
 		local began = task.now()
@@ -177,7 +183,7 @@ end
 ---@param reason string
 function boot.on_retired(node, reason)
 	termination.finish(node)
-	log.info(("the local member was removed and %s; exiting"):format(reason))
+	log.info(("the local member was removed and %s; exiting instead of rejoining the cluster"):format(reason))
 	machine.exit(node, exit.OK)
 end
 

@@ -21,7 +21,10 @@ local PASS_TIMEOUT = 300 -- seconds
 local function hung_reason(node, turn)
 	if not node.policy.keep.restart_hung then return hung.reset(node) end
 	local reason, message = tasks.within(PASS_TIMEOUT, hung.check, node, turn)
-	if node.once("hung", message) then log.error("cannot check for a hung etcd: " .. message) end
+	if node.once("hung", message) then
+		log.error(("cannot check for a hung etcd: %s; retrying, and until then keep.restart_hung has no effect")
+			:format(message))
+	end
 	return reason
 end
 
@@ -29,7 +32,9 @@ end
 local function loop(node, sleep, event_for)
 	while true do
 		local turn, result = tasks.within(PASS_TIMEOUT, maintenance.round, node)
-		if node.once("round", not turn and result or nil) then log.error("cluster check failed: " .. result) end
+		if node.once("round", not turn and result or nil) then
+			log.error(("the supervisor's periodic cluster check failed: %s; etcd keeps running; retrying"):format(result))
+		end
 		if state_dir.check(node) then return "retry" end
 		endpoints.tell(node)
 		if turn and turn.plan.action == "fail" then return "misplaced", turn.plan.reason end
@@ -75,7 +80,7 @@ function running.on_misplaced(node, reason)
 		node.misplaced = nil
 		return intervention.request(node, reason, function() return true end)
 	end
-	log.warn(reason .. "; stopping etcd to recheck its data directory")
+	log.warn(("%s; stopping etcd to recheck its data directory"):format(reason))
 	node.misplaced = reason
 	stop.etcd(node, machine.resume)
 end
@@ -91,7 +96,7 @@ end
 ---@param node Supervisor
 ---@param reason string
 function running.on_hung(node, reason)
-	log.warn(reason .. "; killing and restarting it (keep.restart_hung)")
+	log.warn(("%s; killing and restarting etcd, as keep.restart_hung in the policy requests"):format(reason))
 	stop.etcd(node, function()
 		restart.record_exit(node, "hung")
 		machine.resume(node)

@@ -58,7 +58,8 @@ end
 
 ---@param node Supervisor
 function stop.kill(node)
-	log.error "etcd did not stop in time (keep.stop_timeout); sending SIGKILL"
+	log.error(("etcd did not stop in time (keep.stop_timeout is %g s, or %d s after a second signal); sending SIGKILL")
+		:format(node.policy.keep.stop_timeout, SECOND_SIGNAL_TIMEOUT))
 	node.killed = true
 	node.child:kill "KILL"
 end

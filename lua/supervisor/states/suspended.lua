@@ -44,7 +44,8 @@ end
 function suspended.begin(node, command)
 	node.worker:cancel() -- or it would acquire the lease again
 	coordinator.resign(node)
-	announce(node, ("supervisor suspended while etcd-bootstrap %s runs"):format(command))
+	announce(node, ("supervisor suspended while etcd-bootstrap %s runs; it does no maintenance and does not restart "
+		.. "etcd meanwhile"):format(command))
 	enter(node)
 end
 
@@ -82,7 +83,9 @@ function suspended.work(node)
 			takeover.acknowledge(dir)
 		elseif not takeover.active(dir) then
 			local ok, message = state_dir.acquire(node)
-			if node.once("resume", message) then log.warn("cannot resume supervising yet: " .. message) end
+			if node.once("resume", message) then
+				log.warn(("cannot resume supervising yet after etcd-bootstrap leave or recover (retrying): %s"):format(message))
+			end
 			if ok then return "released" end
 		end
 		task.sleep(ACTIVE_POLL)
@@ -92,7 +95,7 @@ end
 ---@param node Supervisor
 ---@param request TakeoverRequest
 function suspended.on_stop_etcd(node, request)
-	announce(node, "stopping etcd for etcd-bootstrap " .. request.command)
+	announce(node, ("stopping etcd for etcd-bootstrap %s, which an operator is running"):format(request.command))
 	stop.etcd(node, enter)
 end
 
@@ -108,7 +111,8 @@ end
 ---@param reason {class: string, why: string}
 function suspended.on_exit(node, reason)
 	restart.record_exit(node, reason.class)
-	announce(node, reason.class == "removed" and "etcd exited because its member was removed" or reason.why)
+	announce(node, reason.class == "removed" and "etcd exited because its member was removed from the cluster"
+		or reason.why)
 	enter(node)
 end
 
@@ -121,7 +125,7 @@ function suspended.on_released(node)
 	for _, removal in ipairs(node.store:journal().asked_remove) do
 		if removal.member_id == own then node.leave_requested = true end
 	end
-	announce(node, "supervisor resumed")
+	announce(node, "supervisor resumed, because the command that suspended it has ended")
 	machine.resume(node)
 end
 
