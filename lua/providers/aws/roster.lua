@@ -40,15 +40,17 @@ end
 local function why_leaving(part, machine, regions)
 	if part.group then
 		local word = part.group.lifecycle[machine.id]
-		if word then return ("is %s in the Auto Scaling group %s"):format(word, part.name) end
+		if word then return ("has the lifecycle state %s in the Auto Scaling group %s"):format(word, part.name) end
 		return ("is not in the Auto Scaling group %s in %s"):format(part.name, part.region)
 	end
 	for _, key in ipairs(options.sorted(part.tags or {})) do
 		local has, wanted = machine.tags[key], part.tags[key]
-		if not has then return ("has no tag %s = %q"):format(key, wanted) end
-		if has ~= wanted then return ("has the tag %s = %q instead of %q"):format(key, has, wanted) end
+		if not has then return ("has no tag %s = %q, which discovery requires"):format(key, wanted) end
+		if has ~= wanted then
+			return ("has the tag %s = %q instead of %q, which discovery requires"):format(key, has, wanted)
+		end
 	end
-	return ("is in %s, but discovery covers only %s"):format(part.region, table.concat(regions, ", "))
+	return ("is in %s, but discovery covers only %s (the regions option)"):format(part.region, table.concat(regions, ", "))
 end
 
 -- Adds a region's machines -> what shows that some are missing, nil when nothing does
@@ -66,7 +68,8 @@ local function add(list, part, regions, states)
 		if belongs(part, machine) then
 			-- A dead one may have been let go already.
 			if not list.by_id[machine.id] and machine.state ~= "dead" then
-				doubt = machine.id .. " matches the selector, but EC2's filtered listing does not include it yet"
+				doubt = ("%s has the configured group or tags, but EC2's search by tag does not return it yet")
+					:format(machine.id)
 			end
 			take(machine, state_in(part, machine, states))
 		else -- It lives elsewhere: no founding counts it in, and none goes on without it.
@@ -78,14 +81,14 @@ local function add(list, part, regions, states)
 		if word == "Terminated" then take({ id = id, name = id, region = part.region }, "dead") end
 		if not list.by_id[id] and (not lacking or id < lacking) then lacking = id end
 	end
-	return lacking and lacking .. " is in the Auto Scaling group, but EC2 does not list it yet" or doubt
+	return lacking and ("%s is in the Auto Scaling group, but EC2 does not list it yet"):format(lacking) or doubt
 end
 
 -- A machine that runs or boots, but has no address yet.
 local function without_address(list)
 	for _, machine in ipairs(list) do
 		local runs = machine.state == "booting" or machine.state == "live"
-		if runs and next(machine.addresses) == nil then return machine.id .. " has no address yet" end
+		if runs and next(machine.addresses) == nil then return ("%s has no address yet in EC2"):format(machine.id) end
 	end
 end
 

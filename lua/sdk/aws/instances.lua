@@ -131,12 +131,16 @@ end
 -- seem to be gone.
 local function machines_of(answer, where)
 	if not answer.reservationSet then
-		return nil, ("ec2 DescribeInstances in %s: the response has no reservationSet"):format(where), "parse"
+		return nil, ("cannot list EC2 instances in %s: the DescribeInstances response has no reservationSet; "
+			.. "check any custom endpoint (AWS_ENDPOINT_URL) or proxy"):format(where), "parse"
 	end
 	local list = {}
 	for _, reservation in ipairs(items(answer.reservationSet)) do
 		for _, machine in ipairs(items(reservation.instancesSet)) do
-			if not some(machine.instanceId) then return nil, "EC2 returned an instance without an ID", "parse" end
+			if not some(machine.instanceId) then
+				return nil, ("cannot list EC2 instances in %s: EC2 returned an instance without an ID; "
+					.. "check any custom endpoint (AWS_ENDPOINT_URL) or proxy"):format(where), "parse"
+			end
 			table.insert(list, machine)
 		end
 	end

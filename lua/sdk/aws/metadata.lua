@@ -84,7 +84,7 @@ end
 
 local function fall_back(o, why, never_came)
 	if not o.strict then return { first = true, lost = never_came } end
-	why = ("cannot get an IMDSv2 token (%s), and AWS_EC2_METADATA_V1_DISABLED is set"):format(why)
+	why = ("cannot get an IMDSv2 token (%s), and AWS_EC2_METADATA_V1_DISABLED is set, which forbids IMDSv1"):format(why)
 	return nil, never_came and why .. "; " .. HOPS or why, never_came and "timeout" or "denied"
 end
 
@@ -101,9 +101,10 @@ local function decide(o)
 	if status == 403 or status == 404 or status == 405 then
 		return fall_back(o, "status " .. status, false)
 	elseif status ~= 200 then
-		return nil, ("the IMDSv2 token request failed with status %d"):format(status), "http"
+		return nil, ("the IMDSv2 token request failed with status %d from %s"):format(status, o.host), "http"
 	elseif not response.body:find "^[%w+/=_-]+$" then
-		return nil, "the response is not a valid IMDSv2 token", "parse"
+		return nil, ("the response is not a valid IMDSv2 token; check that %s is the EC2 metadata service")
+			:format(o.host), "parse"
 	end
 	log.secret(response.body)
 	return { text = response.body }
@@ -126,14 +127,14 @@ end
 local function conclude(response)
 	local status = response.status
 	if status == 200 then return response.body end
-	if status == 404 then return nil, "not found", "missing" end
+	if status == 404 then return nil, "not found (status 404)", "missing" end
 	if status == 403 then return nil, "status 403: " .. DISABLED, "denied" end
-	return nil, ("status %d"):format(status), status == 429 and "throttled" or "http"
+	return nil, ("the metadata service returned status %d"):format(status), status == 429 and "throttled" or "http"
 end
 
 local function get(path)
 	if (settings.variable "AWS_EC2_METADATA_DISABLED" or ""):lower() == "true" then
-		return nil, "disabled by AWS_EC2_METADATA_DISABLED", "denied"
+		return nil, "access is disabled by AWS_EC2_METADATA_DISABLED; on an EC2 instance, unset the variable", "denied"
 	end
 	local held, response, why, code
 	for _ = 1, 2 do
@@ -149,13 +150,13 @@ local function get(path)
 		if held.first then break end
 	end
 	return nil, held.lost and "IMDSv2 is required, but the token request timed out; " .. HOPS
-		or "status 401: the IMDSv2 token was rejected", "auth"
+		or "status 401: the IMDSv2 token was rejected or missing; check any proxy in front of the metadata service", "auth"
 end
 
 local fly = task.shared(function(path)
 	local text, why, code = get(path)
 	if code == "usage" then return nil, why, code end -- a setting, which names itself
-	if not text then return nil, ("EC2 metadata %s: %s"):format(path, why), code end
+	if not text then return nil, ("cannot read EC2 metadata %s: %s"):format(path, why), code end
 	known[path] = text
 	return text
 end)
@@ -185,7 +186,8 @@ function metadata.document()
 	for name, field in pairs(FIELDS) do
 		local value = type(body) == "table" and body[field]
 		if type(value) ~= "string" or value == "" then
-			return nil, ("EC2 metadata %s: the response has no %s"):format(DOCUMENT, field), "parse"
+			return nil, ("cannot identify this instance from EC2 metadata %s: the response has no %s; %s")
+				:format(DOCUMENT, field, WHERE), "parse"
 		end
 		document[name] = value
 	end

@@ -53,7 +53,8 @@ local PATHS = {
 	{ "autoscaling/target-lifecycle-state", function(text)
 		local ends = text:find "Terminated" ~= nil
 		if not ends and not text:find "^Warmed:" then return end
-		local why = "Auto Scaling is " .. (ends and "terminating this instance" or "moving this instance to the warm pool")
+		local why = ends and "Auto Scaling is terminating this instance"
+			or "Auto Scaling is moving this instance to the warm pool"
 		return { at = task.time(), why = why, done = complete, busy = hold, returns = not ends }
 	end },
 	{ "spot/instance-action", function(text)

@@ -11,7 +11,7 @@ local xml = require "core.xml"
 
 local s3 = {}
 
-local NO_TAG = ": the response has no ETag; check that the endpoint is an S3 server"
+local NO_TAG = "%s: the response has no ETag header; check that the endpoint is an S3 server"
 
 -- Errors which say that the version that was to be replaced is not the present one.
 local CONFLICT = { PreconditionFailed = true, ConditionalRequestConflict = true, NoSuchKey = true }
@@ -19,7 +19,7 @@ local CONFLICT = { PreconditionFailed = true, ConditionalRequestConflict = true,
 local regions = {} -- endpoint and bucket -> the region that it turned out to be in
 
 local function key(value)
-	if type(value) ~= "string" or value == "" then return "a string that is not empty" end
+	if type(value) ~= "string" or value == "" then return "a non-empty S3 object key" end
 end
 
 local GET = {
@@ -78,7 +78,7 @@ function s3.get(o)
 	if body == nil then return nil, response, code ~= "missing" and code or "http" end
 	local what = ("s3 GetObject %s/%s"):format(o.bucket, query.path(o.key))
 	if not body then return nil, refusal(what, response), response.error.code == "NoSuchKey" and "missing" or "http" end
-	if not response.headers.etag then return nil, what .. NO_TAG, "parse" end
+	if not response.headers.etag then return nil, NO_TAG:format(what), "parse" end
 	return body, response.headers.etag
 end
 
@@ -103,7 +103,7 @@ function s3.put(o)
 	if type(response) ~= "table" then return nil, response, code end
 	local what, refused = ("s3 PutObject %s/%s"):format(o.bucket, query.path(o.key)), response.error
 	local etag = response.headers.etag
-	if not refused then return etag, not etag and what .. NO_TAG or nil, not etag and "parse" or nil end
+	if not refused then return etag, not etag and NO_TAG:format(what) or nil, not etag and "parse" or nil end
 	etag = response.attempts > 1 and ours(o)
 	if etag then return etag end
 	return nil, refusal(what, response), CONFLICT[refused.code] and "conflict" or "http"
@@ -203,7 +203,9 @@ local function upload(o, id, number, read)
 		permission = "s3:PutObject",
 	})
 	if not body then return nil, response, code end
-	if not response.headers.etag then return nil, "s3 UploadPart" .. NO_TAG, "parse" end
+	if not response.headers.etag then
+		return nil, NO_TAG:format(("s3 UploadPart %s/%s"):format(o.bucket, o.key)), "parse"
+	end
 	return response.headers.etag
 end
 

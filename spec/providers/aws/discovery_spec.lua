@@ -251,7 +251,8 @@ describe("providers.aws", function()
 
 	it("says that it is in no stack", function()
 		function said.request() return described(machine(SELF)) end
-		assert.same({ nil, "aws.stack: instance i-0000000a has no tag aws:cloudformation:stack-name; set name to the stack's name", "missing" },
+		assert.same({ nil, "aws.stack: cannot detect the CloudFormation stack: instance i-0000000a has no tag aws:cloudformation:stack-name; "
+			.. "set name to the stack's name", "missing" },
 			{ aws.stack() {} })
 	end)
 
@@ -272,7 +273,8 @@ describe("providers.aws", function()
 		end end, "throttled", "throttled" },
 		{ "an instance without an id", function() said.request = function(o)
 			return o.action == "DescribeInstances" and described { instanceState = { name = "running" } } or everything(o)
-		end end, "EC2 returned an instance without an ID", "parse" },
+		end end, "cannot list EC2 instances in here-1: EC2 returned an instance without an ID; "
+			.. "check any custom endpoint (AWS_ENDPOINT_URL) or proxy", "parse" },
 	}
 	for _, case in ipairs(failures) do
 		it("is unknown without " .. case[1], function()
@@ -296,19 +298,20 @@ describe("providers.aws", function()
 		assert.is_true(list.complete)
 	end)
 
+	local REGIONS = 'regions: a list of distinct regions, such as { "eu-west-1", "eu-central-1" }, expected'
 	local wrong = {
 		{ "asg", "etcd", "aws.asg: a table of options expected" }, { "asg", { nmae = "x" }, "aws.asg: unknown option nmae; did you mean name" },
 		{ "asg", { name = "" }, "aws.asg: name: a non-empty, single-line string" }, { "asg", { name = 7 }, "aws.asg: name: a non-empty, single-line string" },
 		{ "asg", { name = "x", region = "a", regions = { "a" } }, "region or regions, not both" },
 		{ "asg", { region = "here-1" }, "name is required with region or regions" },
-		{ "asg", { name = "x", region = "eu west" }, "aws.asg: region: a region name expected, got \"eu west\"" },
-		{ "asg", { name = "x", regions = {} }, "aws.asg: regions: a list of distinct regions expected" },
-		{ "asg", { name = "x", regions = { "a", "a" } }, "distinct regions expected, got \"a\" twice" },
-		{ "asg", { name = "x", regions = { 1 } }, "aws.asg: regions: a list of distinct regions expected, got 1" },
+		{ "asg", { name = "x", region = "eu west" }, "aws.asg: region: a region name such as \"eu-west-1\" expected, got \"eu west\"" },
+		{ "asg", { name = "x", regions = {} }, "aws.asg: " .. REGIONS },
+		{ "asg", { name = "x", regions = { "a", "a" } }, REGIONS .. ", got \"a\" twice" },
+		{ "asg", { name = "x", regions = { 1 } }, "aws.asg: " .. REGIONS .. ", got 1" },
 		{ "tags", nil, "aws.tags: a table of options expected" }, { "tags", {}, "at least one tag" },
 		{ "tags", { "etcd" }, "aws.tags: 1: a key is missing before \"etcd\"" },
 		{ "tags", { role = { "a" } }, "aws.tags: role: a string tag value" }, { "tags", { regions = { "a" } }, "at least one tag" },
-		{ "tags", { role = "x", regions = "a" }, "aws.tags: regions: a list of distinct regions expected" },
+		{ "tags", { role = "x", regions = "a" }, "aws.tags: " .. REGIONS },
 	}
 	for _, case in ipairs(wrong) do
 		it("refuses what is wrong in the policy: " .. case[3], function()

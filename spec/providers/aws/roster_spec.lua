@@ -109,11 +109,11 @@ describe("a list of machines", function()
 			end
 		end
 		assert.equal("is not in the Auto Scaling group etcd in here", why({ known = "a", selected = "b", group = group "b" }, "a"))
-		assert.equal("is Terminating:Wait in the Auto Scaling group etcd", why({ selected = "a b", group = group "a b=Terminating:Wait" }, "b"))
-		assert.equal('has no tag role = "etcd"', why({ known = "a", tags = { role = "etcd" } }, "a"))
-		assert.equal('has the tag role = "web" instead of "etcd"',
+		assert.equal("has the lifecycle state Terminating:Wait in the Auto Scaling group etcd", why({ selected = "a b", group = group "a b=Terminating:Wait" }, "b"))
+		assert.equal('has no tag role = "etcd", which discovery requires', why({ known = "a", tags = { role = "etcd" } }, "a"))
+		assert.equal('has the tag role = "web" instead of "etcd", which discovery requires',
 			why({ known = "a", more = { tags = { a = "b", role = "web" } }, tags = { a = "b", role = "etcd" } }, "a"))
-		assert.equal("is in there, but discovery covers only here", why({ selected = "b", tags = { role = "etcd" },
+		assert.equal("is in there, but discovery covers only here (the regions option)", why({ selected = "b", tags = { role = "etcd" },
 			elsewhere = { region = "there", selected = {}, known = machines "a" } }, "a"))
 		assert.is_nil(why({ selected = "a b:leaving", group = group "ab" }, "b"))
 	end)
@@ -132,10 +132,10 @@ describe("a list of machines", function()
 		{ "several of the group, the first of which is named", { selected = "a", group = group "abcd" }, id "b" .. " is in the Auto Scaling group" },
 		{ "one that is leaving the group, and EC2 does not list it", { selected = "a b", group = group "ab c=Terminating" }, id "c" .. " is in the Auto Scaling group" },
 		{ "one of the group that EC2 knows by id alone", { selected = "a b", known = "c", group = group "abc", missing = { id "c" } },
-			id "c" .. " matches the selector, but" },
+			id "c" .. " has the configured group or tags, but" },
 		{ "one that has the tags and was not selected", { selected = "a", known = "b", known_more = { tags = { role = "etcd", x = "y" } },
-			tags = { role = "etcd" }, missing = { id "b" } }, id "b" .. " matches the selector, but" },
-		{ "myself, by id alone", { selected = "b", known = "a", group = group "ab" }, id "a" .. " matches the selector, but" },
+			tags = { role = "etcd" }, missing = { id "b" } }, id "b" .. " has the configured group or tags, but" },
+		{ "myself, by id alone", { selected = "b", known = "a", group = group "ab" }, id "a" .. " has the configured group or tags, but" },
 		{ "one without an address", { parts = { { region = "here", known = {}, group = group "ab",
 			selected = { machine "a", machine("b", "booting", { addresses = {} }) } } } }, id "b" .. " has no address yet" },
 	}

@@ -167,7 +167,7 @@ describe("sdk.aws.metadata", function()
 		env.AWS_EC2_METADATA_DISABLED, env.AWS_METADATA_SERVICE_TIMEOUT = nil, "never"
 		fails(ID, "usage", "AWS_METADATA_SERVICE_TIMEOUT")
 		env.AWS_METADATA_SERVICE_TIMEOUT, env.AWS_METADATA_SERVICE_NUM_ATTEMPTS = nil, "0.5"
-		fails(ID, "usage", 'AWS_METADATA_SERVICE_NUM_ATTEMPTS: expected a positive whole number, got "0.5"')
+		fails(ID, "usage", 'AWS_METADATA_SERVICE_NUM_ATTEMPTS: expected a positive whole number up to 1000000, got "0.5"')
 		env.AWS_METADATA_SERVICE_NUM_ATTEMPTS = nil
 		env.AWS_EC2_METADATA_SERVICE_ENDPOINT, env.AWS_METADATA_SERVICE_TIMEOUT = nil, nil
 		env.AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE = "IPv5"

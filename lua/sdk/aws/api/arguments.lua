@@ -13,7 +13,9 @@ arguments.region = regions.one
 
 -- A bucket's name becomes a label of the host name, or the first part of the path.
 function arguments.bucket(value)
-	if type(value) ~= "string" or not value:find "^[%w_-][%w._-]*$" then return "a bucket name" end
+	if type(value) ~= "string" or not value:find "^[%w_-][%w._-]*$" then
+		return 'a bucket name such as "etcd-prod", without s3:// or a path,'
+	end
 end
 
 function arguments.text(value)
@@ -21,7 +23,7 @@ function arguments.text(value)
 end
 
 function arguments.deadline(value)
-	if not math.type(value) or value ~= value then return "a time on the task.now() clock" end
+	if not math.type(value) or value ~= value then return "an absolute time such as task.now() + 60" end
 end
 
 -- fine(name, value): whether they may stand there.
@@ -33,44 +35,44 @@ local function by_name(value, fine, words)
 end
 
 local function action(value)
-	if type(value) ~= "string" or not value:find "^%w+$" then return 'a string such as "DescribeInstances"' end
+	if type(value) ~= "string" or not value:find "^%w+$" then return 'an API action such as "DescribeInstances"' end
 end
 
 local function params(value)
-	return by_name(value, function() return true end, 'a map such as { InstanceId = { "i-1" } },')
+	return by_name(value, function() return true end, 'a map of API parameters, such as { InstanceId = { "i-1" } },')
 end
 
 local function method(value)
-	if type(value) ~= "string" or not value:find "^%u+$" then return 'a string such as "GET"' end
+	if type(value) ~= "string" or not value:find "^%u+$" then return 'an HTTP method such as "GET"' end
 end
 
 -- After it nothing may follow but what query makes.
 local function path(value)
 	if type(value) ~= "string" or not value:find "^/[%w%-._~!$&'()*+,;=:@%%/]*$" then
-		return "an encoded path that begins with /"
+		return "a percent-encoded URL path that begins with /"
 	end
 end
 
 local function names(value)
 	return by_name(value, function(_, one)
 		return type(one) == "string" or type(one) == "boolean" or math.type(one)
-	end, "a map of strings, numbers or booleans")
+	end, "a map of query parameter names to strings, numbers or booleans")
 end
 
 local function headers(value)
 	return by_name(value, function(name, one)
 		return name:find "^[%w!#$%%&'*+.^_`|~-]+$" and type(one) == "string" and not one:find "%c"
-	end, "a map of single-line strings")
+	end, "a map of HTTP header names to single-line strings")
 end
 
 local function shape(value)
 	if type(value) ~= "table" or not pcall(xml.decode, "<_/>", value) then
-		return "a shape for xml.decode, such as { DescribeTagsResponse = { ... } },"
+		return "a table of the XML elements to return (see xml.decode), such as { DescribeTagsResponse = { ... } },"
 	end
 end
 
 local function expect(value)
-	local words = "a list of statuses, such as { 404 },"
+	local words = "a list of HTTP statuses, such as { 404 },"
 	if type(value) ~= "table" then return words end
 	for key, status in pairs(value) do
 		if not math.type(key) or math.type(status) ~= "integer" then return words end
@@ -96,11 +98,11 @@ local function kinds_for(name)
 	local kinds, asks = {}, query.speaks(name)
 	local function take(list, mine, whose)
 		for key, kind in pairs(list) do
-			kinds[key] = mine and kind or function() return ("no value (only for %s)"):format(whose) end
+			kinds[key] = mine and kind or function() return ("no value (this option is only for %s)"):format(whose) end
 		end
 	end
 	take(EACH, true)
-	take(QUERY, asks, "Query API services")
+	take(QUERY, asks, "autoscaling, ec2, elasticloadbalancing and sts")
 	take(REST, not asks, "route53 and s3")
 	take(S3, name == "s3", "s3")
 	return kinds

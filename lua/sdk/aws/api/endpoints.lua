@@ -88,7 +88,7 @@ function endpoints.resolve(o)
 	local fine, why, code = settings.is_base(o.url, o.where)
 	if not fine then return nil, why, code end
 	if o.fips or o.dualstack then
-		return nil, ("%s and %s are both set, but only one of them can be used"):format(o.where,
+		return nil, ("%s and %s are both set, but only one of them can be used; unset one"):format(o.where,
 			o.fips and "AWS_USE_FIPS_ENDPOINT" or "AWS_USE_DUALSTACK_ENDPOINT"), "usage"
 	end
 	found.url = o.url:gsub("/+$", "")
@@ -126,7 +126,8 @@ local function configured(service)
 	if not profile then return nil end -- as in settings.text
 	local section = all.services[profile.services]
 	if profile.services and not section then
-		return nil, ("profile %q: section [services %s] not found")
+		return nil, ("AWS profile %q: section [services %s] not found; add it to the AWS config file, "
+			.. "or remove the profile's services key")
 			:format((profiles.name()), tostring(profile.services):match "^[^\r\n]*"), "usage"
 	end
 	local own = section and section[names.key]

@@ -109,9 +109,10 @@ local function refusal(call, response, found, code, keys)
 	if not keys then return message end
 	local needed = permission(call, found)
 	if code == "denied" and needed then
-		return ("%s; the credentials from %s lack the permission %s"):format(message, keys.source, needed)
+		return ("%s; the credentials from %s lack the permission %s; allow it in IAM"):format(message, keys.source, needed)
 	elseif code == "denied" or code == "auth" then
-		return ("%s; the credentials are from %s"):format(message, keys.source)
+		return ("%s; the credentials are from %s; check that they are valid and permit this request")
+			:format(message, keys.source)
 	end
 	return message
 end
@@ -164,8 +165,8 @@ local function conclude(call, response, keys)
 	local found = errors.read(response.body)
 	response.error = found
 	if status < 300 and not found then
-		local message = ("%s%s: cannot parse the response, %s: %s"):format(call.what, place(call), decoded,
-			remote.excerpt(response.body))
+		local message = ('%s%s: cannot parse the response as AWS XML (%s), got "%s"; check any custom endpoint or proxy')
+			:format(call.what, place(call), decoded, remote.excerpt(response.body))
 		return { message = message, code = "parse", retry = "transient", response = response }
 	end
 	for _, expected in ipairs(call.o.expect or {}) do -- of theirs, and not of somebody in between

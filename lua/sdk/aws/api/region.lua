@@ -21,7 +21,7 @@ function region.get(default)
 	if default then return default end
 	local document
 	document, where, code = metadata.document()
-	if document then return regions.check(document.region, "metadata") end
+	if document then return regions.check(document.region, "EC2 metadata") end
 	return nil, ("cannot determine the AWS region: AWS_REGION and AWS_DEFAULT_REGION are not set, "
 		.. "the profile %q has no region; %s"):format(profiles.name(), where), code
 end

@@ -8,16 +8,17 @@ local regions = {}
 ---@return string|nil, string?, Code?
 function regions.check(name, where)
 	if name:find "^%w[%w-]*$" then return name end
-	return nil, ("%s: %s is not a valid region name"):format(where, check.shown(name)), "usage"
+	return nil, ("%s: %s is not a valid region name; expected an AWS region such as eu-west-1")
+		:format(where, check.shown(name)), "usage"
 end
 
 -- For tables of options: what was expected instead, or nil, as util/check.lua has it.
 function regions.one(value)
-	if type(value) ~= "string" or not regions.check(value, "") then return "a region name" end
+	if type(value) ~= "string" or not regions.check(value, "") then return 'a region name such as "eu-west-1"' end
 end
 
 function regions.list(value)
-	local words, seen = "a list of distinct regions", {}
+	local words, seen = 'a list of distinct regions, such as { "eu-west-1", "eu-central-1" },', {}
 	if type(value) ~= "table" or #value == 0 then return words end
 	for _, name in ipairs(value) do
 		if seen[name] then return words, nil, check.shown(name) .. " twice" end

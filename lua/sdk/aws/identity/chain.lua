@@ -14,7 +14,7 @@ local sts = later "sdk.aws.identity.sts"
 local chain = {}
 
 local function bad(name, fmt, ...)
-	return nil, ("credentials from the profile %q: " .. fmt):format(name, ...), "auth"
+	return nil, ("cannot get AWS credentials from the profile %q: " .. fmt):format(name, ...), "auth"
 end
 
 -- The keys in the environment -> keys | false: there are none | nil, message, code
@@ -25,7 +25,8 @@ function chain.environment()
 	if not access or not secret then
 		local given = access and "AWS_ACCESS_KEY_ID" or "AWS_SECRET_ACCESS_KEY"
 		local other = access and "AWS_SECRET_ACCESS_KEY" or "AWS_ACCESS_KEY_ID"
-		return nil, ("credentials from the environment: %s is set and %s is not"):format(given, other), "auth"
+		return nil, ("cannot get AWS credentials from the environment: %s is set and %s is not; set both or neither")
+			:format(given, other), "auth"
 	end
 	return keys.make("the environment", { access_key = access, secret_key = secret,
 		token = settings.variable "AWS_SECURITY_TOKEN" or settings.variable "AWS_SESSION_TOKEN" })
@@ -35,7 +36,7 @@ end
 local function of_file(found, name, file)
 	if not found then return false end
 	if not found.access_key or not found.secret_key then
-		return bad(name, "the %s file has only one of aws_access_key_id and aws_secret_access_key", file)
+		return bad(name, "the %s file has only one of aws_access_key_id and aws_secret_access_key; set both", file)
 	end
 	return keys.make(("the profile %q"):format(name), found)
 end
@@ -62,23 +63,38 @@ local resolve
 local function source_of(all, name, seen)
 	local profile = all.profiles[name]
 	local from, kind = profile.source_profile, profile.credential_source
-	if from and kind then return bad(name, "source_profile and credential_source are both set") end
-	if not from and not kind then return bad(name, "role_arn needs source_profile or credential_source") end
+	if from and kind then return bad(name, "source_profile and credential_source are both set; remove one of them") end
+	if not from and not kind then
+		return bad(name, "role_arn needs source_profile or credential_source; set one to say who assumes the role")
+	end
 	if from == name then
 		local found, why, code = own_keys(profile, name)
-		if found == false then return bad(name, "it is its own source_profile and has no keys") end
+		if found == false then
+			return bad(name, "the profile is its own source_profile and has no keys; "
+				.. "add aws_access_key_id and aws_secret_access_key, or name another profile")
+		end
 		return found, why, code
 	elseif from then
-		if not all.profiles[from] then return bad(name, "source_profile: profile %q not found", from) end
+		if not all.profiles[from] then
+			return bad(name, "source_profile: profile %q not found; add it to the AWS config or credentials file", from)
+		end
 		local found, why, code = resolve(all, from, seen)
-		if found == false then return bad(name, "source_profile: the profile %q has no credentials", from) end
+		if found == false then
+			return bad(name, "source_profile: the profile %q has no credentials; "
+				.. "give it access keys, credential_process or role_arn", from)
+		end
 		return found, why, code
 	end
 	if not SOURCES[kind] then
-		return bad(name, "credential_source: Environment, EcsContainer or Ec2InstanceMetadata expected")
+		return bad(name, "credential_source: Environment, EcsContainer or Ec2InstanceMetadata expected, got %s",
+			check.shown(kind))
 	end
 	local found, why, code = SOURCES[kind]()
-	if found == false then return bad(name, "credential_source: %s provided no credentials", kind) end
+	if found == false then
+		return bad(name, "credential_source: %s provided no credentials; set %s", kind, kind == "Environment"
+			and "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+			or "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI or AWS_CONTAINER_CREDENTIALS_FULL_URI")
+	end
 	return found, why, code
 end
 
@@ -98,7 +114,9 @@ local function role(all, name, seen)
 		role = profile.role_arn, session = profile.role_session_name, duration = profile.duration_seconds,
 		external_id = profile.external_id, source = ("the role %s of the profile %q"):format(profile.role_arn, name),
 	}
-	if profile.mfa_serial then return bad(name, "mfa_serial: MFA is not supported, because it needs interactive input") end
+	if profile.mfa_serial then
+		return bad(name, "mfa_serial: MFA is not supported, because it needs interactive input; use a role without MFA")
+	end
 	local from, why, code = source_of(all, name, seen)
 	if not from then return nil, why, code end
 	return sts.assume(o, from)
@@ -112,7 +130,7 @@ function resolve(all, name, seen)
 	if profile[1] then return nil, profile[1], "parse" end
 	local wrong = odd(profile)
 	if wrong then return bad(name, "%s", wrong) end
-	if seen[name] then return bad(name, "source_profile forms a loop") end
+	if seen[name] then return bad(name, "source_profile forms a loop; end the chain at a profile with credentials") end
 	local is_source = next(seen) ~= nil
 	seen[name] = true
 	if is_source and (profile.keys or profile.config_keys) then return own_keys(profile, name) end

@@ -18,7 +18,7 @@ local SECRET = 12 -- letters of what is hidden, at least: "credentials" has elev
 local ALLOWED = { "127.0.0.0/8", "::1/128", "169.254.170.2/32", "169.254.170.23/32", "fd00:ec2::23/128" }
 
 local function bad(why, code)
-	return nil, ("credentials from %s: %s"):format(SOURCE, why), code
+	return nil, ("cannot get AWS credentials from %s: %s"):format(SOURCE, why), code
 end
 
 -- Whether a URL may be asked -> true | nil, message, code
@@ -26,12 +26,13 @@ end
 function container.allowed(url)
 	local authority = url:match "^(https?://[^/?#]+)"
 	local parsed = authority and net.url(authority)
-	if not parsed then return bad("AWS_CONTAINER_CREDENTIALS_FULL_URI is not a URL", "usage") end
+	if not parsed then return bad("AWS_CONTAINER_CREDENTIALS_FULL_URI is not an http or https URL", "usage") end
 	if parsed.scheme == "https" or parsed.host == "localhost" then return true end
 	for _, network in ipairs(ALLOWED) do
 		if net.inside(parsed.host, network) then return true end
 	end
-	return bad(("AWS_CONTAINER_CREDENTIALS_FULL_URI: https is required for host %s"):format(parsed.host), "usage")
+	return bad(("AWS_CONTAINER_CREDENTIALS_FULL_URI: https is required for host %s; "
+		.. "http is allowed only for loopback, ECS and EKS addresses"):format(parsed.host), "usage")
 end
 
 -- The end of the path is a secret itself, an id that nobody can guess or a query: whoever knows it gets the keys.
@@ -68,7 +69,10 @@ local function authorization()
 	end
 	if not text then return false end
 	log.secret(text)
-	if text:find "[\r\n]" then return bad("the authorization token contains a line break", "usage") end
+	if text:find "[\r\n]" then
+		return bad(("the authorization token in %s contains a line break; the token must be a single line")
+			:format(path or "AWS_CONTAINER_AUTHORIZATION_TOKEN"), "usage")
+	end
 	return text
 end
 
@@ -96,6 +100,7 @@ function container.get()
 	if not response then return bad(why, code) end
 	if response.status == 200 then return keys.decode(SOURCE, response.body) end
 	local _, said = keys.decode(SOURCE, response.body)
+	if not said then return bad(("the request failed with status %d"):format(response.status), "auth") end
 	return nil, ("%s (status %d)"):format(said, response.status), "auth"
 end
 

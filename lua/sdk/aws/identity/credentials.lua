@@ -26,7 +26,8 @@ local function web_identity()
 	local file, role = settings.variable "AWS_WEB_IDENTITY_TOKEN_FILE", settings.variable "AWS_ROLE_ARN"
 	if not file then return false end
 	if not role then
-		return nil, "credentials from the web identity: AWS_WEB_IDENTITY_TOKEN_FILE is set and AWS_ROLE_ARN is not", "auth"
+		return nil, "cannot get AWS credentials from the web identity: AWS_WEB_IDENTITY_TOKEN_FILE is set and "
+			.. "AWS_ROLE_ARN is not; set AWS_ROLE_ARN to the IAM role to assume", "auth"
 	end
 	return sts.web_identity { role = role, file = file, session = settings.variable "AWS_ROLE_SESSION_NAME",
 		source = "the web identity in AWS_WEB_IDENTITY_TOKEN_FILE" }
@@ -68,7 +69,7 @@ local fetch = task.shared(function()
 		return keys
 	end
 	if not usable(memo) then return nil, why, code end
-	log.warn(("%s; continuing with the cached credentials from %s"):format(why, memo.keys.source))
+	log.warn(("%s; continuing with the cached AWS credentials from %s"):format(why, memo.keys.source))
 	memo.due = task.now() + AGAIN
 	return memo.keys
 end)

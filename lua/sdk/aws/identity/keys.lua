@@ -11,10 +11,12 @@ local SHOWN = 200 -- bytes of what a source says itself
 
 -- What is wrong with one part of the credentials, without showing it; nil where nothing is.
 local function wrong(what, value, longest)
-	if value == nil or value == json.null or value == "" then return what .. " is missing" end
+	if value == nil or value == json.null or value == "" then return ("%s is missing or empty"):format(what) end
 	if type(value) ~= "string" or #value > longest or value:find "[^!-~]" then
-		local blank = type(value) == "string" and value:find "%s" and ": it contains whitespace" or ""
-		return ("%s is malformed%s"):format(what, blank)
+		if type(value) == "string" and value:find "%s" then
+			return ("%s is malformed: the value contains whitespace, which is not allowed"):format(what)
+		end
+		return ("%s is malformed: expected a string of at most %d printable ASCII characters"):format(what, longest)
 	end
 end
 
@@ -27,10 +29,11 @@ function keys.make(source, o)
 	end
 	local problem = wrong("the access key", o.access_key, 128) or wrong("the secret key", o.secret_key, 256)
 		or token and wrong("the session token", token, TOKEN_MOST)
-	if problem then return nil, ("credentials from %s: %s"):format(source, problem), "auth" end
+	if problem then return nil, ("cannot use the AWS credentials from %s: %s"):format(source, problem), "auth" end
 	local expires = type(o.expires) == "string" and date.parse(o.expires) or nil
 	if o.expires ~= nil and o.expires ~= json.null and not expires then
-		return nil, ("credentials from %s: the expiry is not a valid time"):format(source), "parse"
+		return nil, ("cannot use the AWS credentials from %s: the expiry is not a valid time; "
+			.. "Expiration must be ISO 8601, such as 2030-01-02T03:04:05Z"):format(source), "parse"
 	end
 	return { access_key = o.access_key, secret_key = o.secret_key, token = token, expires = expires, source = source }
 end
@@ -43,13 +46,15 @@ end
 function keys.decode(source, text)
 	local t = json.decode(text)
 	if type(t) ~= "table" then
-		return nil, ("credentials from %s: the response is not a JSON object"):format(source), "parse"
+		return nil, ("cannot get AWS credentials from %s: the response is not a JSON object; "
+			.. "expected one with AccessKeyId and SecretAccessKey"):format(source), "parse"
 	end
 	local code = t.Code or t.code
 	if type(code) == "string" and code ~= "Success" then
 		local message = t.Message or t.message
 		message = type(message) == "string" and message or "no reason given"
-		return nil, ("credentials from %s: %s"):format(source, log.redact(code .. ": " .. message):sub(1, SHOWN)), "auth"
+		return nil, ("cannot get AWS credentials from %s: %s")
+			:format(source, log.redact(code .. ": " .. message):sub(1, SHOWN)), "auth"
 	end
 	return keys.make(source, {
 		access_key = t.AccessKeyId, secret_key = t.SecretAccessKey, token = t.Token or t.SessionToken, expires = t.Expiration,

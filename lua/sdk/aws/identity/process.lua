@@ -22,12 +22,12 @@ function process.words(text)
 			word = nil
 		elseif c == "'" then
 			local last = text:find("'", at + 1, true)
-			if not last then return nil, "unterminated quote" end
+			if not last then return nil, "the command has an unterminated quote" end
 			word, at = (word or "") .. text:sub(at + 1, last - 1), last
 		elseif c == '"' then
 			local last = text:find('["\\]', at + 1)
 			while last and text:sub(last, last) == "\\" do last = text:find('["\\]', last + 2) end
-			if not last then return nil, "unterminated quote" end
+			if not last then return nil, "the command has an unterminated quote" end
 			word, at = (word or "") .. text:sub(at + 1, last - 1):gsub('\\(["\\$`])', "%1"), last
 		elseif c == "\\" and at < #text then
 			word, at = (word or "") .. text:sub(at + 1, at + 1), at + 1
@@ -42,7 +42,8 @@ end
 
 -- How the program ended, with the first line of its stderr.
 local function ending(result)
-	local how = result.signal and ("killed by signal %d"):format(result.signal) or ("status %d"):format(result.status)
+	local how = result.signal and ("the command was killed by signal %d"):format(result.signal)
+		or ("the command exited with status %d"):format(result.status)
 	local line = result.stderr:match "[^\r\n]+"
 	return line and how .. ": " .. line or how
 end
@@ -54,18 +55,21 @@ end
 function process.get(command, source)
 	local words, why = process.words(command)
 	if not words or not words[1] then
-		return nil, ("credentials from %s: credential_process: %s"):format(source, why or "the command is empty"), "usage"
+		return nil, ("cannot get AWS credentials from %s: %s"):format(source, why or "the command is empty"), "usage"
 	end
 	local what = ("%s (%s)"):format(source, words[1])
 	words.timeout = PATIENCE
 	local result, code
 	result, why, code = proc.run(words)
-	if not result then return nil, ("credentials from %s: %s"):format(what, why), code end
-	if result.status ~= 0 then return nil, ("credentials from %s: %s"):format(what, ending(result)), "spawn" end
+	if not result then return nil, ("cannot get AWS credentials from %s: %s"):format(what, why), code end
+	if result.status ~= 0 then
+		return nil, ("cannot get AWS credentials from %s: %s"):format(what, ending(result)), "spawn"
+	end
 	local output = textfile.normalize(result.stdout, what) or result.stdout
 	local t = json.decode(output)
 	if type(t) == "table" and t.Version ~= 1 then
-		return nil, ("credentials from %s: the output must have \"Version\": 1"):format(what), "parse"
+		return nil, ("cannot get AWS credentials from %s: the command's JSON output must have \"Version\": 1")
+			:format(what), "parse"
 	end
 	return keys.decode(what, output)
 end

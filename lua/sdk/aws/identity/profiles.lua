@@ -89,8 +89,8 @@ function profiles.parse(text, path)
 			fine = continue(section, key, line)
 			local lost = (line:match "^([%w_]+)%s*[=:]" or ""):lower()
 			if IDENTITY[lost] then
-				section[1] = section[1] or ("%s:%d: %s is indented deeper than the key above it and would continue its value; "
-					.. "use the same indentation"):format(path, n, lost)
+				section[1] = section[1] or ("%s:%d: invalid AWS profile: %s is indented deeper than the key above it, so it "
+					.. "would be read as part of that key's value; use the same indentation"):format(path, n, lost)
 			end
 		elseif name then
 			sections[name] = sections[name] or {}
@@ -99,9 +99,10 @@ function profiles.parse(text, path)
 			key, indent = add(section, line), #blanks
 			fine = key ~= nil
 		else
-			return nil, ("%s:%d: expected a section header such as [default] before the first key"):format(path, n), "parse"
+			return nil, ("%s:%d: invalid AWS profile: expected a section header such as [default] before the first key")
+				:format(path, n), "parse"
 		end
-		if not fine then section[1] = section[1] or ("%s:%d: expected KEY = VALUE"):format(path, n) end
+		if not fine then section[1] = section[1] or ("%s:%d: invalid AWS profile: expected KEY = VALUE"):format(path, n) end
 	end
 	return inherit(sections)
 end
@@ -159,7 +160,7 @@ local function sections_of(path, named)
 	local text, why, code = text_of(path)
 	if not text and named then return nil, why, code end
 	if not text then
-		if not warned[path] then log.warn(why .. "; ignoring this file") end
+		if not warned[path] then log.warn(("%s; ignoring this file and the AWS profiles in it"):format(why)) end
 		warned[path] = true
 		return {}
 	end
@@ -223,8 +224,9 @@ function profiles.current()
 	local name, variable = profiles.name()
 	local profile = all.profiles[name]
 	if variable and not profile then
-		return nil, ("%s: profile %s not found in %s or %s"):format(variable, check.shown(name),
-			(place("AWS_CONFIG_FILE", "config")), (place("AWS_SHARED_CREDENTIALS_FILE", "credentials"))), "usage"
+		return nil, ("%s: profile %s not found in %s or %s; add the profile, or correct or unset the variable")
+			:format(variable, check.shown(name), place("AWS_CONFIG_FILE", "config") or "~/.aws/config",
+				place("AWS_SHARED_CREDENTIALS_FILE", "credentials") or "~/.aws/credentials"), "usage"
 	end
 	if profile and profile[1] then return nil, profile[1], "parse" end
 	return profile or {}, all

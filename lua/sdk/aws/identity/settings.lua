@@ -48,9 +48,9 @@ function settings.text(name)
 	if not profile and name ~= "AWS_REGION" and code ~= "usage" then return nil end
 	if not profile then return nil, why, code end
 	value = profile[KEYS[name]]
-	local where = ("%s in profile %q"):format(KEYS[name], (profiles.name()))
+	local where = ("%s in AWS profile %q"):format(KEYS[name], (profiles.name()))
 	if type(value) == "table" then
-		return nil, where .. ": expected a value on the same line, got an indented block", "usage"
+		return nil, ("%s: expected a value on the same line as the key, got an indented block"):format(where), "usage"
 	end
 	if value and value ~= "" then return one_line(value, where) end
 end
@@ -87,7 +87,7 @@ function settings.number(name, default, whole)
 	local n = value and tonumber(value) or default
 	if value and not tonumber(value) or n <= 0 or n ~= n or n > 1e6 or whole and n % 1 ~= 0 then
 		local kind = whole and "whole number" or "number"
-		return nil, ("%s: expected a positive %s, got %s"):format(where, kind, check.shown(value)), "usage"
+		return nil, ("%s: expected a positive %s up to 1000000, got %s"):format(where, kind, check.shown(value)), "usage"
 	end
 	return n
 end

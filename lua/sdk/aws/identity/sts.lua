@@ -24,7 +24,7 @@ local function ask(action, o, params, supply)
 		service = "sts", action = action, params = params,
 		shape = { [action .. "Response"] = { [action .. "Result"] = { Credentials = CREDENTIALS } } },
 	}, supply)
-	if not decoded then return nil, ("credentials from %s: %s"):format(o.source, why), code end
+	if not decoded then return nil, ("cannot get AWS credentials from %s: %s"):format(o.source, why), code end
 	local result = decoded[action .. "Response"][action .. "Result"]
 	local given = result and result.Credentials or {}
 	return keys.make(o.source, {
@@ -48,7 +48,8 @@ local function token_of(o)
 		log.secret(text)
 		return text
 	end
-	return nil, ("credentials from %s: %s"):format(o.source, why or o.file .. " is empty"), code or "auth"
+	return nil, ("cannot get AWS credentials from %s: %s")
+		:format(o.source, why or ("the web identity token file %s is empty"):format(o.file)), code or "auth"
 end
 
 -- (waits) Assumes a role with the token in a file.  The file is renewed by another program, so it is read each time,

@@ -6,18 +6,21 @@ describe("sdk.aws.api.arguments", function()
 	local EC2, ROUTE53 = { service = "ec2", action = "DescribeTags" }, { service = "route53", shape = { A = true } }
 	local bugs = {
 		{ false, "a table of options expected" }, { {}, "service: one of autoscaling ec2 .* expected, got nothing" },
-		{ { service = "ec3" }, "service: one of autoscaling ec2 .* expected, got \"ec3\"" }, { { service = "ec2" }, "action: a string such as" },
+		{ { service = "ec3" }, "service: one of autoscaling ec2 .* expected, got \"ec3\"" }, { { service = "ec2" }, "action: an API action such as" },
 		{ EC2, "unknown option parms; did you mean params%?", parms = {} }, { EC2, "unknown option regoin; did you mean region%?", regoin = "x" },
-		{ EC2, "region: a region name expected, got 5", region = 5 }, { EC2, "region: .*, got \"a.b/\"", region = "a.b/" },
-		{ EC2, "action: .* got \"A B\"", action = "A B" }, { EC2, "params: a map such as", params = "x" }, { EC2, "params: a map such as", params = { "x" } },
-		{ EC2, "params: a: a string", params = { a = print } }, { EC2, "shape: a shape", shape = "x" }, { EC2, "shape: a shape", shape = { A = 1 } },
-		{ EC2, "deadline: a time", deadline = "x" }, { EC2, "path: no value %(only for route53 and s3%) expected, got \"/x\"", path = "/x" },
-		{ EC2, "bucket: no value %(only for s3%)", bucket = "b" }, { { service = "s3" }, "bucket: a bucket name", bucket = 7 },
+		{ EC2, "region: a region name .* expected, got 5", region = 5 }, { EC2, "region: .*, got \"a.b/\"", region = "a.b/" },
+		{ EC2, "action: .* got \"A B\"", action = "A B" }, { EC2, "params: a map of API parameters, such as", params = "x" },
+		{ EC2, "params: a map of API parameters, such as", params = { "x" } },
+		{ EC2, "params: a: a string", params = { a = print } }, { EC2, "shape: a table of the XML elements", shape = "x" },
+		{ EC2, "shape: a table of the XML elements", shape = { A = 1 } },
+		{ EC2, "deadline: an absolute time", deadline = "x" }, { EC2, "path: no value %(this option is only for route53 and s3%) expected, got \"/x\"", path = "/x" },
+		{ EC2, "bucket: no value %(this option is only for s3%)", bucket = "b" }, { { service = "s3" }, "bucket: a bucket name", bucket = 7 },
 		{ ROUTE53, "bucket: no value", bucket = "b" }, { ROUTE53, "params: no value", params = {} },
-		{ ROUTE53, "method: a string such as \"GET\"", method = "get it" }, { ROUTE53, "query: a map", query = { a = {} } }, { ROUTE53, "body: a string", body = {} },
+		{ ROUTE53, "method: an HTTP method such as \"GET\"", method = "get it" }, { ROUTE53, "query: a map", query = { a = {} } },
+		{ ROUTE53, "body: a string", body = {} },
 		{ ROUTE53, "headers: a map", headers = "x" }, { ROUTE53, "headers: .* single%-line", headers = { ["x-a"] = "b\r\nEvil: 1" } },
-		{ ROUTE53, "headers: ", headers = { ["x-a:"] = "b" } }, { ROUTE53, "expect: a list of statuses", expect = 404 }, { ROUTE53, "expect: ", expect = { "404" } },
-		{ { service = "route53" }, "shape: a shape for xml.decode" }, { ROUTE53, "path: an encoded path .* got 5", path = 5 },
+		{ ROUTE53, "headers: ", headers = { ["x-a:"] = "b" } }, { ROUTE53, "expect: a list of HTTP statuses", expect = 404 }, { ROUTE53, "expect: ", expect = { "404" } },
+		{ { service = "route53" }, "shape: a table of the XML elements .*xml.decode" }, { ROUTE53, "path: a percent%-encoded URL path .* got 5", path = 5 },
 	}
 	for i, case in ipairs(bugs) do
 		it(("names what is wrong (%d)"):format(i), function()

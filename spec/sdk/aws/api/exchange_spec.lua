@@ -206,17 +206,17 @@ describe("sdk.aws.api.request", function()
 		answers(ec2_error(403, "UnauthorizedOperation", "You are not authorized. " .. ("x"):rep(500)), OK)
 		local why = fails("denied", ask())
 		assert.matches("^ec2 DescribeTags in eu%-west%-1: status 403: UnauthorizedOperation: You are not authorized%. x+%.%.%.; ", why)
-		assert.matches("the credentials from the environment lack the permission ec2:DescribeTags$", why)
+		assert.matches("the credentials from the environment lack the permission ec2:DescribeTags; allow it in IAM$", why)
 		assert.is_true(#why < 400)
 		answers(ec2_error(403, "AccessDenied", "User: arn:x is not authorized to perform: autoscaling:DescribeTags on resource: y"))
-		assert.matches("permission autoscaling:DescribeTags$", fails("denied", ask()))
+		assert.matches("permission autoscaling:DescribeTags; allow it in IAM$", fails("denied", ask()))
 		assert.equal(0, #pauses)
 	end)
 
 	for _, code in ipairs { "AuthFailure", "InvalidClientTokenId", "OptInRequired" } do
 		it(("does not repeat what %s will be said to"):format(code), function()
 			answers(ec2_error(401, code), OK)
-			assert.matches("the credentials are from the environment$", fails("auth", ask()))
+			assert.matches("the credentials are from the environment; check", fails("auth", ask()))
 			assert.equal(1, #service:asked())
 		end)
 	end
@@ -260,7 +260,7 @@ describe("sdk.aws.api.request", function()
 		assert.matches("^ec2 DescribeTags: cannot determine the AWS region", fails("denied", ask()))
 		env.AWS_REGION, env.AWS_SECRET_ACCESS_KEY = "eu-west-1", nil
 		request = fake.fresh "sdk.aws.api.request"
-		assert.matches("^ec2 DescribeTags: credentials from the environment", fails("auth", ask()))
+		assert.matches("^ec2 DescribeTags: cannot get AWS credentials from the environment", fails("auth", ask()))
 	end)
 
 	it("asks for region and role at the same time", function()
@@ -296,7 +296,7 @@ describe("sdk.aws.api.request", function()
 		env.AWS_ENDPOINT_URL = nil
 		for _, path in ipairs { ".evil.example/x", "@evil.example/x", ":8080/x", "", "x", "?x", "/x?y", "/x#y", "/x y", "/x\n", "\\evil.example" } do
 			for _, o in ipairs { { service = "s3", bucket = "my-bucket", path = path }, { service = "route53", shape = SHAPE, path = path } } do
-				assert.error_matches(function() request(o) end, "aws.request: path: an encoded path that begins with / expected, got ")
+				assert.error_matches(function() request(o) end, "aws.request: path: a percent%-encoded URL path that begins with / expected, got ")
 			end
 		end
 		for _, bucket in ipairs { "evil.example/", "a@b", "a:80", "a#", "a?", "..", "", "a b", "a\n" } do
@@ -363,11 +363,11 @@ describe("sdk.aws.api.request", function()
 
 		it("gives up when those have ended too, or do not come", function()
 			both({ key "AKOLD", key "AKNEW" }, { ec2_error(400, "ExpiredToken") })
-			assert.matches("ExpiredToken: because; the credentials are from the container credential endpoint$", fails("auth", ask()))
+			assert.matches("ExpiredToken: because; the credentials are from the container credential endpoint; check", fails("auth", ask()))
 			assert.equal(4, #service:asked())
 			request = fake.fresh "sdk.aws.api.request"
 			both({ key "AKOLD", { status = 400 } }, { ec2_error(400, "ExpiredToken") })
-			assert.matches("^ec2 DescribeTags: credentials from the container credential endpoint", fails("auth", ask()))
+			assert.matches("^ec2 DescribeTags: cannot get AWS credentials from the container credential endpoint", fails("auth", ask()))
 			request = fake.fresh "sdk.aws.api.request"
 			both({ key "AKOLD", { ["do"] = "hang" } }, { ec2_error(400, "ExpiredToken") })
 			assert.matches("^ec2 DescribeTags: timed out after", fails("timeout", ask { deadline = task.now() + 2 }))
@@ -464,10 +464,10 @@ describe("sdk.aws.api.request", function()
 		end)
 
 		it("raises for a caller's bug", function()
-			for words, o in pairs { ["bucket: a bucket name expected, got nothing"] = {},
-				["key: a string that is not empty expected, got nothing"] = { bucket = "b" }, ["bucket: a bucket name"] = { bucket = "a/b", key = "k" },
-				["key: a string"] = { bucket = "b", key = "" }, ["unknown option regoin; did you mean region?"] = { bucket = "b", key = "k", regoin = "x" },
-				["region: a region name"] = { bucket = "b", key = "k", region = "a.b" }, ["deadline: a time"] = { bucket = "b", key = "k", deadline = "x" } } do
+			for words, o in pairs { ['bucket: a bucket name such as "etcd-prod", without s3:// or a path, expected, got nothing'] = {},
+				["key: a non-empty S3 object key expected, got nothing"] = { bucket = "b" }, ["bucket: a bucket name"] = { bucket = "a/b", key = "k" },
+				["key: a non-empty"] = { bucket = "b", key = "" }, ["unknown option regoin; did you mean region?"] = { bucket = "b", key = "k", regoin = "x" },
+				["region: a region name"] = { bucket = "b", key = "k", region = "a.b" }, ["deadline: an absolute time"] = { bucket = "b", key = "k", deadline = "x" } } do
 				local fine, why = pcall(s3.get, o)
 				assert.is_false(fine)
 				assert.matches("aws.s3.get: " .. words, why, 1, true)

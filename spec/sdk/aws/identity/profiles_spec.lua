@@ -36,7 +36,7 @@ describe("sdk.aws.identity.profiles", function()
 			here:write(".aws/config", ("[default]\n%s\n    role_arn = arn:x\nregion = a\n[profile p]\nregion = b\n"):format(above))
 			local found, why, code = profiles.current()
 			assert.same({ nil, "parse" }, { found, code })
-			assert.matches("config:%d: role_arn is indented deeper than the key above it", why)
+			assert.matches("config:%d: invalid AWS profile: role_arn is indented deeper than the key above it", why)
 			env.AWS_PROFILE = "p"
 			assert.equal("b", profiles.current().region)
 			env.AWS_PROFILE = nil
@@ -50,14 +50,14 @@ describe("sdk.aws.identity.profiles", function()
 
 	it("names file and line of a key without a section, and shows nothing of it", function()
 		local found, why, code = profiles.parse("\nAKIASECRET = b", "/x/config")
-		assert.same({ nil, "/x/config:2: expected a section header such as [default] before the first key", "parse" }, { found, why, code })
+		assert.same({ nil, "/x/config:2: invalid AWS profile: expected a section header such as [default] before the first key", "parse" }, { found, why, code })
 	end)
 
 	it("minds a wrong line for its own profile alone, and shows nothing of it", function()
 		here:write(".aws/config", "[default]\nregion = a\n[profile p]\nAKIASECRET\n[profile q\n")
 		assert.equal("a", profiles.current().region)
 		env.AWS_PROFILE = "p"
-		assert.same({ nil, here:path ".aws/config" .. ":4: expected KEY = VALUE", "parse" }, { profiles.current() })
+		assert.same({ nil, here:path ".aws/config" .. ":4: invalid AWS profile: expected KEY = VALUE", "parse" }, { profiles.current() })
 	end)
 
 	it("takes a usual file that cannot be read for absent, warns once, and refuses a named one", function()
@@ -140,7 +140,7 @@ describe("sdk.aws.identity.profiles", function()
 	describe("settings", function()
 		it("come from the environment, else from the profile; what is empty says nothing", function()
 			here:write(".aws/config", "[default]\nca_bundle = /d\n[profile p]\nca_bundle = /p\nuse_fips_endpoint = True\n")
-			assert.same({ "/d", 'ca_bundle in profile "default"' }, { settings.text "AWS_CA_BUNDLE" })
+			assert.same({ "/d", 'ca_bundle in AWS profile "default"' }, { settings.text "AWS_CA_BUNDLE" })
 			env.AWS_PROFILE = "p"
 			assert.equal("/p", (settings.text "AWS_CA_BUNDLE"))
 			env.AWS_CA_BUNDLE = ""
@@ -177,7 +177,7 @@ describe("sdk.aws.identity.profiles", function()
 
 		it("are refused where they have no value but lines below them", function()
 			here:write(".aws/config", "[default]\nregion =\n  output = json\n")
-			assert.same({ nil, 'region in profile "default": expected a value on the same line, got an indented block', "usage" },
+			assert.same({ nil, 'region in AWS profile "default": expected a value on the same line as the key, got an indented block', "usage" },
 				{ settings.text "AWS_REGION" })
 		end)
 	end)
