@@ -25,7 +25,7 @@ local function discover(o, ask)
 			if not seen[address] then table.insert(instances, { id = address, address = address }) end
 			seen[address] = true
 		end
-		if not one.records[1] then lost = lost or o[i] .. " has no address in DNS" end
+		if not one.records[1] then lost = lost or ("%s has no address in DNS; add an A or AAAA record"):format(o[i]) end
 	end
 	if not instances[1] then return nil, lost, "missing" end
 	return inventory.make { instances = instances, self = inventory.own(o.self, ask), desired = o.desired,
@@ -39,7 +39,7 @@ local OPTIONS = {
 return setmetatable({}, {
 	__call = function(_, given)
 		local o = options.read("names", given, OPTIONS)
-		if not o[1] then error("names: at least one host name is required", 2) end
+		if not o[1] then error("names: at least one host name is required, as in names { \"etcd.example.com\" }", 2) end
 		return function(ask)
 			local list, why, code = discover(o, ask)
 			if not list then return nil, ("names %s: %s"):format(o[1], why), code end

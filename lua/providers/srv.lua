@@ -39,7 +39,8 @@ local function targets(o)
 	end
 	table.sort(list) -- name servers give them in another order each time
 	if list[1] then return list, records end
-	return nil, ("no SRV record found for %s"):format(table.concat(names, " or ")), "missing"
+	return nil, ("no SRV record found for %s; create one for each etcd node, or correct the domain and service options")
+		:format(table.concat(names, " or ")), "missing"
 end
 
 -- What TXT records call a machine.
@@ -58,9 +59,11 @@ local function machine(target, o)
 	end)
 	if not got then return nil, why, code end
 	local at, name = got[1], name_in(got[2])
-	local lost = not at.records[1] and target .. " has no address in DNS" or nil
+	local lost = not at.records[1] and ("%s has no address in DNS; add an A or AAAA record, or remove its SRV record")
+		:format(target) or nil
 	if o.txt and not name and not lost then
-		return nil, ("%s has no TXT record \"name=...\", which txt = true requires"):format(target), "missing"
+		return nil, ("%s has no TXT record \"name=...\", which txt = true requires; add one with the node's name")
+			:format(target), "missing"
 	end
 	return { records = at.records, lost = lost, instance = { id = name or target, why = lost, addresses = {
 		hostname = target, private_v4 = at.v4[1], public_v4 = at.v4[2], private_v6 = at.v6[1], public_v6 = at.v6[2],

@@ -109,7 +109,8 @@ describe("machines in DNS", function()
 	case("are the targets of one name alone where that is no etcd's own, or the one for TLS", function()
 		local found = assert(ask(srv, { domain = "example.com", service = "etcd-server-ssl", self = "10.0.0.2" }))
 		assert.equal("b.example.com=10.0.0.2 c.example.com=fd00::3", told(found))
-		assert.same({ nil, "srv example.com: no SRV record found for _nothing._tcp.example.com", "missing" },
+		assert.same({ nil, "srv example.com: no SRV record found for _nothing._tcp.example.com; "
+			.. "create one for each etcd node, or correct the domain and service options", "missing" },
 			{ ask(srv, { domain = "example.com", service = "nothing" }) })
 	end)
 
@@ -123,7 +124,7 @@ describe("machines in DNS", function()
 
 	case("S1: are no complete list while a target has no address", function()
 		local found = assert(ask(srv, { domain = "example.com", service = "lost", self = "10.0.0.1" }))
-		assert.same({ false, "none.example.com has no address in DNS" }, { found.complete, found.why })
+		assert.same({ false, "none.example.com has no address in DNS; add an A or AAAA record, or remove its SRV record" }, { found.complete, found.why })
 		assert.equal(2, #found.instances)
 	end)
 
@@ -164,7 +165,7 @@ describe("machines in DNS", function()
 		local found = assert(ask(names, { "alias.example.com.", "six.example.com", "etcd.example.com", self = "fd00::6" }))
 		assert.equal("10.0.0.1=10.0.0.1 10.0.0.2=10.0.0.2 10.0.0.3=10.0.0.3 203.0.113.1=203.0.113.1 fd00::6=fd00::6", told(found))
 		found = assert(ask(names, { "etcd.example.com", "none.example.com", self = "10.0.0.1" }))
-		assert.same({ false, "none.example.com has no address in DNS" }, { found.complete, found.why })
+		assert.same({ false, "none.example.com has no address in DNS; add an A or AAAA record" }, { found.complete, found.why })
 	end)
 
 	case("are unknown where names lead in circles, or the server says nothing", function()

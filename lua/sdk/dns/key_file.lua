@@ -70,7 +70,9 @@ function key_file.parse(text)
 		return nil, ("unsupported TSIG algorithm %s; use hmac-sha256 or hmac-sha512"):format(key.algorithm), "usage"
 	end
 	local secret = crypto.unbase64(key.secret)
-	if not secret or secret == "" then return nil, "the TSIG secret is not valid base64", "parse" end
+	if not secret or secret == "" then
+		return nil, "the TSIG secret is not valid base64; copy the key from the name server again", "parse"
+	end
 	return { name = key.name:lower(), algorithm = key.algorithm:lower(), secret = secret }
 end
 
@@ -82,7 +84,7 @@ function key_file.read(path)
 	if not text then return nil, message, code end
 	local key
 	key, message, code = key_file.parse(text)
-	if not key then return nil, ("%s: %s"):format(path, message), code end
+	if not key then return nil, ("cannot load the TSIG key file %s: %s"):format(path, message), code end
 	log.secret(crypto.base64(key.secret))
 	return key
 end

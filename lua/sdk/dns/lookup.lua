@@ -25,7 +25,7 @@ end
 
 -- The check of an option that names a server.
 function lookup.check_server(value)
-	if not lookup.server(value) then return "the ADDRESS or ADDRESS:PORT of a name server" end
+	if not lookup.server(value) then return "the ADDRESS or ADDRESS:PORT of a name server, not its host name," end
 end
 
 -- What the answer has of this type -> records, and the name at which its chain of aliases ends
@@ -58,7 +58,9 @@ local function ask(name, kind, o)
 	if not bytes then return nil, why, code end
 	local m
 	m, why, code = message.read(bytes)
-	if m and refers(m) then return nil, "the name server returned a referral; use a recursive resolver", "dns" end
+	if m and refers(m) then
+		return nil, "the name server returned a referral instead of an answer; set server to a recursive resolver", "dns"
+	end
 	return m, why, code
 end
 
@@ -75,12 +77,13 @@ function lookup.records(name, kind, o, what)
 	what = what or ("%s lookup of %s"):format(kind, name)
 	for _ = 1, ALIASES do
 		local m, why, code = ask(at, kind, o)
-		if not m then return nil, ("%s: %s"):format(what, why), code end
+		if not m then return nil, ("%s failed: %s"):format(what, why), code end
 		local found, last = follow(m, at, kind)
 		if found[1] or last == at or m.code ~= 0 then return found end
 		at = last
 	end
-	return nil, what .. ": the CNAME chain is too long or forms a loop", "dns"
+	return nil, ("%s failed: the CNAME chain is too long or forms a loop; correct the CNAME records of %s")
+		:format(what, name), "dns"
 end
 
 local function is_private(address)

@@ -15,17 +15,23 @@ local TYPES = {} -- by number
 for name, number in pairs(message.types) do TYPES[number] = name end
 
 local REASONS = {
-	"the name server rejected the request as malformed (FORMERR)", "server failure (SERVFAIL)", "no such name (NXDOMAIN)",
-	"not implemented by the server (NOTIMP)", "refused by the server (REFUSED)", "the name already exists (YXDOMAIN)",
-	"the record set already exists (YXRRSET)", "the record set does not exist (NXRRSET)",
-	"the server is not authoritative for the zone, or rejected the key (NOTAUTH)", "a name is not in the zone (NOTZONE)",
+	"the name server rejected the request as malformed (FORMERR)",
+	"the name server reported a server failure (SERVFAIL)",
+	"the name server has no such name (NXDOMAIN)",
+	"the name server does not support this type of request (NOTIMP)",
+	"the name server refused the request (REFUSED)",
+	"the DNS name already exists (YXDOMAIN)",
+	"the DNS record set already exists (YXRRSET)",
+	"the DNS record set does not exist (NXRRSET)",
+	"the name server is not authoritative for the zone, or rejected the TSIG key (NOTAUTH)",
+	"a record name is outside the zone being updated (NOTZONE)",
 }
 
 -- What a response code means, in words.
 ---@param code integer
 ---@return string
 function message.reason(code)
-	return REASONS[code] or ("the server returned RCODE %d"):format(code)
+	return REASONS[code] or ("the name server returned the error RCODE %d"):format(code)
 end
 
 -- Names -----------------------------------------------------------------------------------------
@@ -55,16 +61,16 @@ local function read_name(bytes, at)
 		local length = (">B"):unpack(bytes, at)
 		if length >= 0xC0 then
 			local to = ((">I2"):unpack(bytes, at) & 0x3FFF) + 1
-			if to >= start then error "a compression pointer points forward" end
+			if to >= start then error "a compression pointer points forward, but may only point to an earlier name" end
 			after = after or at + 2
 			at, start = to, to
 		elseif length > 63 then
-			error "a label is too long"
+			error "a label is too long (more than 63 bytes)"
 		elseif length == 0 then
 			return table.concat(labels, "."), after or at + 1
 		else
 			size = size + length + 1
-			if size > 255 then error "a name is too long" end
+			if size > 255 then error "a name is too long (more than 255 bytes)" end
 			table.insert(labels, escape((">s1"):unpack(bytes, at)))
 			at = at + length + 1
 		end
@@ -99,7 +105,7 @@ end
 
 local function read_address(size, form, word)
 	return function(bytes, at, after)
-		if after - at ~= size then error "an address has the wrong length" end
+		if after - at ~= size then error(("an address record has %d bytes instead of %d"):format(after - at, size)) end
 		return (net.address(form:format((word):unpack(bytes, at))))
 	end
 end
@@ -168,14 +174,14 @@ local function read_record(bytes, at)
 	local kind, length
 	kind, record.class, record.ttl, length, at = (">I2I2I4I2"):unpack(bytes, at)
 	local after = at + length
-	if after > #bytes + 1 then error "a record is truncated" end
+	if after > #bytes + 1 then error(("the record of %s is truncated"):format(record.name)) end
 	record.type = TYPES[kind] or kind
 	record.data = bytes:sub(at, after - 1)
 	local read = READ[record.type]
 	if read and length > 0 then
 		record.value = read(bytes, at, after)
 	elseif read and record.class == message.classes.IN then -- an answer repeats an update's empty ones, of other classes
-		error "a record is empty"
+		error(("the %s record of %s is empty"):format(record.type, record.name))
 	end
 	if record.type == "SRV" and record.value then record.data = WRITE.SRV(record.value) end
 	return record, after
@@ -202,7 +208,9 @@ end
 function message.read(bytes)
 	local fine, m = pcall(read, bytes)
 	if fine then return m end
-	return nil, "malformed DNS response: " .. tostring(m):gsub("^.-:%d+: ", ""), "parse"
+	local cause = tostring(m):gsub("^.-:%d+: ", "")
+	if cause:find "^bad argument" then cause = "the response is truncated" end -- string.unpack ran out of bytes
+	return nil, ("malformed DNS response: %s; check the name server and any DNS proxy"):format(cause), "parse"
 end
 
 local function write_record(record)

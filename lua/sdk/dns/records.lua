@@ -100,12 +100,11 @@ local function own_names(o, members)
 	for _, member in ipairs(members) do
 		local label = label_of(o, member)
 		if type(label) ~= "string" or not records.valid(label) or label:find "_" then
-			return nil, ("member %s: %s is not a valid DNS label; set members to a function that returns a valid label")
-				:format(member.name, tostring(label)), "usage"
+			return nil, ("cannot name the DNS record of member %s: %s is not a valid DNS label; set members to a function "
+				.. "that returns up to 63 letters, digits and hyphens"):format(member.name, tostring(label)), "usage"
 		elseif taken[label:lower()] then
-			return nil, ("members %s and %s would share the record %s; set members to a function that returns distinct labels")
-				:format(taken[label:lower()], member.name, label),
-				"conflict"
+			return nil, ("members %s and %s would share the DNS record %s; set the members option to a function that returns "
+				.. "distinct labels"):format(taken[label:lower()], member.name, label), "conflict"
 		end
 		taken[label:lower()] = member.name
 		names[member.id] = label:lower() .. "." .. o.name
@@ -148,7 +147,10 @@ function records.wanted(o, want)
 	local own, problem, what = own_names(o, o.members and want.members or {})
 	if not own then return nil, problem, what end
 	for _, member in ipairs(want.members) do
-		if not member.address then return nil, ("the address of member %s is unknown"):format(member.name), "missing" end
+		if not member.address then
+			return nil, ("the address of member %s is unknown, so no DNS record can point to it; "
+				.. "check that etcd-bootstrap status lists its instance with an IP address"):format(member.name), "missing"
+		end
 		add_address(sets, o.name, member.address)
 		if o.members then add_address(sets, own[member.id], member.address) end
 	end
@@ -227,8 +229,8 @@ local function find_owner(o, want, at)
 	if not owner or set.special then
 		return conflict("the TXT record %s was not written by etcd-bootstrap; remove it, or register another name", set.name)
 	elseif owner.cluster ~= etcd.hex(want.cluster_id) and not o.adopt then
-		return conflict("the records belong to cluster %s (token %s) according to TXT record %s, not to this cluster (%s); "
-			.. "register another name or, if that cluster no longer exists, set adopt = true",
+		return conflict("the DNS records belong to cluster %s (token %s) according to TXT record %s, not to this cluster "
+			.. "(%s); register another name or, if that cluster no longer exists, set adopt = true",
 			owner.cluster, owner.token, set.name, etcd.hex(want.cluster_id))
 	end
 	return owner

@@ -16,9 +16,9 @@ local FUDGE = 300 -- seconds that both clocks may differ
 local BADTIME = 18
 local ALGORITHMS = { ["hmac-sha256"] = "sha256", ["hmac-sha512"] = "sha512" }
 local REASONS = {
-	[16] = "the server rejected the TSIG signature (BADSIG); check the secret in key_file",
-	[17] = "the server does not know the TSIG key (BADKEY); check the key name in key_file",
-	[BADTIME] = "too much clock skew between this node and the server (BADTIME); synchronize their clocks",
+	[16] = "the name server rejected the TSIG signature (BADSIG); check the secret in key_file",
+	[17] = "the name server does not know the TSIG key (BADKEY); check the key name and algorithm in key_file",
+	[BADTIME] = "too much clock skew between this node and the name server (BADTIME); synchronize their clocks",
 }
 
 update.key = key_file.read
@@ -53,16 +53,20 @@ local function verify(bytes, m, key, mac)
 	local record = m.additional[#m.additional]
 	local fine, stamp = pcall(read_stamp, bytes, record or {})
 	if not fine or record.type ~= "TSIG" then
-		return nil, "the response is not signed; check that the name server has the TSIG key", "auth"
+		return nil, "the DNS response is not signed; check that the name server has the TSIG key in key_file", "auth"
 	end
 	local unsigned = (">I2"):pack(stamp.id) .. bytes:sub(3, 10) .. (">I2"):pack(#m.additional - 1)
 		.. bytes:sub(13, record.at - 1)
 	local right = stamp.mac == digest(key, mac, unsigned, stamp)
 	local theirs = right and stamp.error == BADTIME and #stamp.other == 6 and (">I6"):unpack(stamp.other) or nil
 	if stamp.error ~= 0 then
-		return nil, REASONS[stamp.error] or ("the server returned TSIG error %d"):format(stamp.error), "auth", theirs
+		return nil, REASONS[stamp.error]
+			or ("the name server rejected the request with TSIG error %d; check the name server's log"):format(stamp.error),
+			"auth", theirs
 	end
-	if not right then return nil, "the response has an invalid TSIG signature; check the secret in key_file", "auth" end
+	if not right then
+		return nil, "the DNS response has an invalid TSIG signature; check the secret in key_file", "auth"
+	end
 	return true
 end
 
@@ -77,11 +81,16 @@ local function once(server, bytes, now)
 	local m
 	m, why, code = message.read(answer)
 	if not m then return nil, why, code end
-	if m.id ~= (">I2"):unpack(bytes) then return nil, "the response ID does not match the request", "parse" end
+	if m.id ~= (">I2"):unpack(bytes) then
+		return nil, "invalid DNS response: the response ID does not match the request; "
+			.. "check for a DNS proxy in front of the name server", "parse"
+	end
 	if not key then return m end
 	local fine, theirs
 	fine, why, code, theirs = verify(answer, m, key, mac)
-	if not fine and not m.additional[1] and m.code ~= 0 then why = message.reason(m.code) end -- refused before it was read
+	if not fine and not m.additional[1] and m.code ~= 0 then -- refused before it was read
+		why = ("TSIG-signed DNS request failed: %s; check the name server's log"):format(message.reason(m.code))
+	end
 	return fine and m, why, code, theirs
 end
 
@@ -116,11 +125,14 @@ end
 function update.read(server, zone, name)
 	local m, why, code = exchange(server, { flags = 0, name = name, type = "ANY" })
 	if not m then return nil, why, code end
-	if m.code ~= 0 and m.code ~= 3 then return nil, ("%s: %s"):format(name, message.reason(m.code)), "dns" end
+	if m.code ~= 0 and m.code ~= 3 then
+		return nil, ("cannot read the DNS records of %s: %s; check the name server's log")
+			:format(name, message.reason(m.code)), "dns"
+	end
 	if is_referral(m, zone) then return m.authority end
 	if not m.authoritative then
-		return nil, ("%s: this server is not authoritative for the zone; set server to the zone's primary name server")
-			:format(name), "dns"
+		return nil, ("cannot read the DNS records of %s: the name server is not authoritative for the zone %s; "
+			.. "set server to the zone's primary name server"):format(name, zone), "dns"
 	end
 	return m.answers
 end
@@ -156,7 +168,10 @@ function update.write(server, zone, before, after)
 	if not answer then return nil, why, code end
 	if answer.code == 0 then return true end
 	local changed = answer.code == 7 or answer.code == 8
-	if changed then return nil, "the records were modified concurrently", "conflict", true end
+	if changed then
+		return nil, ("DNS update not applied: the records were modified concurrently; if this persists, "
+			.. "check what else updates the zone %s"):format(zone), "conflict", true
+	end
 	local denied = answer.code == 5 or answer.code == 9
 	return nil, ("DNS update failed: %s; check the name server's log"):format(message.reason(answer.code)),
 		denied and "denied" or "dns"

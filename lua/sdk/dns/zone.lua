@@ -12,7 +12,9 @@ local TRIES = 3 -- of a change, others being at it as well
 -- The checks of options that registrars of names have.
 
 function zone.name(value)
-	if type(value) ~= "string" or not records.valid(records.name(value)) then return "a host name" end
+	if type(value) ~= "string" or not records.valid(records.name(value)) then
+		return 'a host name such as "etcd.example.com"'
+	end
 end
 
 function zone.members(value)

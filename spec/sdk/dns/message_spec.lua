@@ -37,7 +37,7 @@ describe("sdk.dns.message", function()
 	end)
 
 	it("has words for what a server answers, also where nobody knows them", function()
-		assert.same({ "refused by the server (REFUSED)", "the server returned RCODE 15" }, { message.reason(5), message.reason(15) })
+		assert.same({ "the name server refused the request (REFUSED)", "the name server returned the error RCODE 15" }, { message.reason(5), message.reason(15) })
 		assert.equal('a "b" 1', message.text '"a \\"b\\" \\049"')
 	end)
 
@@ -52,10 +52,16 @@ describe("sdk.dns.message", function()
 		end
 	end)
 
+	it("reports a response that ends early as truncated", function()
+		local m, why, code = message.read(with {}:sub(1, 5))
+		assert.same({ nil, "parse" }, { m, code })
+		assert.matches("^malformed DNS response: the response is truncated", why)
+	end)
+
 	it("refuses a record without a value, but for those of an update", function()
 		for _, kind in ipairs { "A", "AAAA", "CNAME", "SRV", "TXT", "NS" } do
 			local _, why = message.read(with { { name = "a", type = kind } })
-			assert.equal("malformed DNS response: a record is empty", why)
+			assert.matches("^malformed DNS response: the " .. kind .. " record of a is empty", why)
 			assert.is_nil(assert(message.read(with { { name = "a", type = kind, class = message.classes.ANY } })).answers[1].value)
 		end
 	end)

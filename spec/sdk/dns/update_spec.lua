@@ -87,13 +87,14 @@ describe("sdk.dns.update", function()
 	end
 
 	for what, alter in pairs {
-		["the response is not signed; check that the name server has the TSIG key"] = bare(0x8400), ["refused by the server (REFUSED)"] = bare(0x8405),
-		["the response has an invalid TSIG signature; check the secret in key_file"] = function(answer) return (answer:gsub("\10\0\0", "\10\9\9")) end,
+		["the DNS response is not signed"] = bare(0x8400), ["the name server refused the request (REFUSED)"] = bare(0x8405),
+		["the DNS response has an invalid TSIG signature; check the secret in key_file"] = function(answer) return (answer:gsub("\10\0\0", "\10\9\9")) end,
 		["the response ID does not match the request"] = function(answer) return "\0\0" .. answer:sub(3) end,
 	} do
 		case("takes no answer but that of the server that knows the key: " .. what, function()
 			local got = with_answer(alter)
-			assert.same({ nil, what }, { got[1], got[2] })
+			assert.is_nil(got[1])
+			assert.matches(what, got[2], 1, true)
 		end)
 	end
 
