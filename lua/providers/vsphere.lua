@@ -27,7 +27,7 @@ end
 -- Options ---------------------------------------------------------------------------------------
 
 local function server(value)
-	if type(value) ~= "string" or not net.url("https://" .. value) then return "HOST or HOST:PORT" end
+	if type(value) ~= "string" or not net.url("https://" .. value) then return "HOST or HOST:PORT, without https://," end
 	return nil, "https://" .. value
 end
 
@@ -44,16 +44,19 @@ local function thumbprint(value)
 end
 
 local function by_name(value)
-	if type(value) ~= "table" then return "a table of strings with string keys" end
+	local words = "a table of strings with string keys, such as { role = \"etcd\" },"
+	if type(value) ~= "table" then return words end
 	for key, one in pairs(value) do
-		if options.text(key) or options.text(one) then return "a table of strings with string keys" end
+		if options.text(key) or options.text(one) then return words end
 	end
 end
 
 local function keys(value)
 	local wrong = by_name(value)
 	for key, one in pairs(wrong and {} or value) do
-		if key ~= "environment" and key ~= "role" or one:find '"' then wrong = "{ environment = KEY, role = KEY }" end
+		if key ~= "environment" and key ~= "role" or one:find '"' then
+			wrong = "{ environment = KEY, role = KEY }, where each KEY names a VM advanced setting,"
+		end
 	end
 	return wrong
 end
@@ -70,17 +73,19 @@ local OPTIONS = {
 -- The options as those who ask want them.
 local function read(given)
 	local o = options.read("vsphere", given, OPTIONS, 3)
-	if not (o.server or o.endpoint) then error("vsphere: server or endpoint is required", 3) end
+	if not (o.server or o.endpoint) then
+		error("vsphere: server or endpoint is required; set server to the vCenter or ESXi host name", 3)
+	end
 	if o.password and o.password_file then error("vsphere: set password or password_file, not both", 3) end
 	if o.insecure and (o.ca or o.thumbprint) then
-		error("vsphere: insecure cannot be combined with ca or thumbprint", 3)
+		error("vsphere: insecure cannot be combined with ca or thumbprint; remove insecure to verify the certificate", 3)
 	end
 	o.extra_config = {}
 	for _, name in ipairs { "environment", "role" } do
 		if o[name] then o.extra_config[o.keys[name] or "tags_" .. name] = o[name] end
 	end
 	if not (next(o.extra_config) or o.tags or o.folder or o.name) then
-		error("vsphere: a selector is required: environment, role, tags, folder or name", 3)
+		error("vsphere: a selector is required: environment, role, tags, folder or name; set one to select the etcd VMs", 3)
 	end
 	o.url = (o.endpoint or o.server):gsub("/+$", ""):gsub("^(https?://[^/]+)$", "%1/sdk")
 	return o
@@ -144,7 +149,7 @@ local function list_of(o, result, part)
 		local host = one.addresses.hostname
 		if host and hosts[host] then one.addresses.hostname, hosts[host].hostname = nil, nil end -- an image's own name
 		if host then hosts[host] = one.addresses end
-		if one.state == "booting" then doubt = one.id .. " has no address yet" end
+		if one.state == "booting" then doubt = ("%s has no address yet from VMware Tools"):format(one.id) end
 		instances[i] = one
 	end
 	if result.unreadable[1] then

@@ -17,13 +17,13 @@ describe("vsphere", function()
 	end
 
 	for words, more in pairs {
-		["unknown option rol; did you mean role?"] = { rol = "x" }, ["server: HOST or HOST:PORT expected"] = { server = "https://vc" },
+		["unknown option rol; did you mean role?"] = { rol = "x" }, ["server: HOST or HOST:PORT, without https://, expected"] = { server = "https://vc" },
 		["server or endpoint is required"] = { server = false }, ["user: a non-empty, single-line string"] = { user = false },
 		["set password or password_file, not both"] = { password_file = "/x" },
 		["insecure cannot be combined with ca or thumbprint"] = { insecure = true, ca = "/x" },
 		["a selector is required"] = { role = false },
 		["thumbprint: a SHA-1 or SHA-256 thumbprint"] = { thumbprint = "AA:BB" }, ["keys: { environment = KEY"] = { keys = { stage = "x" } },
-		["tags: a table of strings with string keys expected"] = { tags = { "x" } }, ["desired: a whole number"] = { desired = 0 },
+		['tags: a table of strings with string keys, such as { role = "etcd" }, expected'] = { tags = { "x" } }, ["desired: a whole number"] = { desired = 0 },
 		["endpoint: a URL"] = { server = false, endpoint = "https://me:pass@vc" },
 	} do
 		it("says " .. words, function()
@@ -100,7 +100,7 @@ describe("vsphere", function()
 		assert.is_true(assert(seeing(machines, { "vm-1" }) {}).complete)
 		machines["vm-2"].addresses = {}
 		local list = assert(seeing(machines, { "vm-1" }) {})
-		assert.same({ false, "etcd-2 has no address yet" }, { list.complete, list.why })
+		assert.same({ false, "etcd-2 has no address yet from VMware Tools" }, { list.complete, list.why })
 	end)
 
 	it("warns once of a password that others could read", function()

@@ -50,7 +50,7 @@ end
 
 -- What may not be read of one machine might be what makes it one of those that are looked for.
 local function refused(session, id, path, privilege)
-	return nil, ("%s: %s lacks the privilege %s to read %s of %s")
+	return nil, ("%s: %s lacks the privilege %s to read %s of %s; grant this user the Read-only role on that VM")
 		:format(session.o.url, session.o.user, privilege, path, id), "denied"
 end
 
@@ -77,7 +77,8 @@ function properties.read(session, o)
 				if expired == nil then expired = response.body:find(EXPIRED) ~= nil end
 				if expired then
 					session.fault = "NotAuthenticated"
-					return nil, session.o.url .. ": the vSphere session has expired", "auth", session.fault
+					return nil, ("%s: cannot read the VMs: the vSphere session has expired; the next attempt logs in again")
+						:format(session.o.url), "auth", session.fault
 				end
 				local denied = one.fault and one.fault.fault and one.fault.fault.privilegeId
 				if denied then return refused(session, object.obj, one.path, denied) end
@@ -88,7 +89,8 @@ function properties.read(session, o)
 		if not page.token then return true end
 		method, body = "ContinueRetrievePropertiesEx", "<token>" .. xml.escape(page.token) .. "</token>"
 	end
-	return nil, ("%s: VM listing exceeded %d pages"):format(session.o.url, PAGES), "parse"
+	return nil, ("%s: cannot list the VMs: the VM listing exceeded %d pages; check the vSphere server's log")
+		:format(session.o.url, PAGES), "parse"
 end
 
 return properties

@@ -45,11 +45,11 @@ end
 function selection.unfit(o, values)
 	for _, key in ipairs(check.sorted(o.options)) do
 		local has, wanted = option(values, key), o.options[key]
-		if not has then return ("has no %s = %q"):format(key, wanted) end
-		if has ~= wanted then return ("has %s = %q instead of %q"):format(key, has, wanted) end
+		if not has then return ("has no %s = %q in its VM advanced settings"):format(key, wanted) end
+		if has ~= wanted then return ("has %s = %q instead of %q in its VM advanced settings"):format(key, has, wanted) end
 	end
 	if o.name and not (values.name or ""):find(o.name) then
-		return ("has the non-matching name %q"):format(values.name or "")
+		return ("has the VM name %q, which does not match the name option of vsphere"):format(values.name or "")
 	end
 end
 

@@ -4,6 +4,7 @@
 -- SPDX-License-Identifier: MIT
 local farewell = require "util.cleanup"
 local http = require "core.http"
+local lockout = require "util.login_lockout"
 local log = require "core.log"
 local remote = require "util.remote_errors"
 local xml = require "core.xml"
@@ -46,7 +47,7 @@ local function privileges(denied)
 	for _, entity in ipairs(denied.missingPrivileges) do
 		table.move(entity.privilegeIds, 1, #entity.privilegeIds, #names + 1, names)
 	end
-	return names[1] and table.concat(names, ", ") or "required for this call"
+	return names[1] and table.concat(names, ", ") or "that this call requires"
 end
 
 -- What a fault means -> nil, message, code, its name.  An unknown one stays wrong when it is asked again.
@@ -54,13 +55,14 @@ local function explain(session, method, fault)
 	local name, detail = next(fault.detail or {})
 	name = name and name:gsub("Fault$", "")
 	session.fault = name
-	local why = fault.faultstring ~= "" and fault.faultstring or name or "unspecified SOAP fault"
+	local why = fault.faultstring ~= "" and fault.faultstring or name or "the server gave no reason"
 	if name == "InvalidLogin" then
-		why = ("%s cannot log in: incorrect password or locked account"):format(session.o.user)
+		why = ("%s cannot log in: incorrect password or locked account; %s"):format(session.o.user, lockout.WORDS)
 	elseif name == "NoPermission" then
-		why = ("%s lacks the privilege %s"):format(session.o.user, privileges(detail))
+		why = ("%s lacks the privilege %s; grant this user the Read-only role on the root folder, propagated to children")
+			:format(session.o.user, privileges(detail))
 	end
-	return nil, ("%s: %s: %s"):format(session.o.url, method, why), CODES[name] or "usage", name
+	return nil, ("%s: %s failed: %s"):format(session.o.url, method, why), CODES[name] or "usage", name
 end
 
 -- Exchanges -------------------------------------------------------------------------------------
@@ -74,7 +76,7 @@ local ENVELOPE = '<?xml version="1.0" encoding="UTF-8"?>'
 local function stranger(session, method, response, why)
 	local code = response.status == 429 and "throttled" or response.status == 200 and "parse" or "http"
 	session.busy = tonumber(response.headers["retry-after"])
-	return nil, ("%s: %s: status %d: %s (%s)")
+	return nil, ("%s: %s failed: status %d: %s (%s); check that the vSphere API is running at this URL")
 		:format(session.o.url, method, response.status, remote.excerpt(response.body), why), code
 end
 
@@ -92,8 +94,8 @@ function Session:request(request)
 	if again then self.pinned = true end
 	local seen = problem and problem:match "thumbprint ([%x:]+)"
 	if not seen then return again, problem, kind end
-	return nil, ("%s; its SHA-256 thumbprint is %s%s; verify it on the server and set thumbprint, or set ca")
-		:format(why, seen, o.thumbprint and ", which differs from the configured one" or ""), code
+	return nil, ("%s; the certificate's SHA-256 thumbprint is %s%s; verify it on the server and set thumbprint, "
+		.. "or set ca"):format(why, seen, o.thumbprint and ", which differs from the thumbprint option" or ""), code
 end
 
 -- (waits) Calls a method of an object -> what the shape names of its answer, the response | nil, message, code, fault
@@ -119,7 +121,7 @@ function Session:call(this, method, body, shape, timeout)
 	local inner = answer and answer.Envelope.Body or {}
 	if inner.Fault then return explain(self, method, inner.Fault) end
 	if response.status ~= 200 or not inner[name] then
-		return stranger(self, method, response, why or "no " .. name)
+		return stranger(self, method, response, why or ("the response has no %s element"):format(name))
 	end
 	return inner[name], response
 end
@@ -148,7 +150,10 @@ local function login(session)
 	end
 	if not answer then return nil, response, code, fault end
 	session.cookie = (response.headers["set-cookie"] or ""):match "vmware_soap_session=[^;]*"
-	if not session.cookie then return nil, session.o.url .. ": Login: no session cookie received", "parse" end
+	if not session.cookie then
+		return nil, ("%s: Login failed: no session cookie received; check that no proxy removes the Set-Cookie header")
+			:format(session.o.url), "parse"
+	end
 	log.secret(session.cookie:match '=\"?([^\"]*)')
 	return true
 end
@@ -157,7 +162,7 @@ local function logout(session)
 	if not session.cookie then return end
 	local out, why, _, fault = session:call("sessionManager", "Logout", nil, nil, PARTING)
 	if not out and fault ~= "NotAuthenticated" then
-		log.warn("vsphere: logout failed; the session stays open until it expires: " .. why)
+		log.warn(("vsphere: logout failed; the session stays open until it expires: %s"):format(why))
 	end
 end
 

@@ -22,8 +22,8 @@ local function below(session, path)
 	local answer, response, code = session:call("searchIndex", "FindByInventoryPath", body, { returnval = true })
 	if not answer then return nil, response, code end
 	if not answer.returnval then
-		return nil, ("%s: folder %q does not exist or is not visible to %s"):format(session.o.url, path, session.o.user),
-			"missing"
+		return nil, ("%s: folder %q does not exist or is not visible to %s; set folder to an inventory path such as "
+			.. "/DC1/vm/etcd that this user can read"):format(session.o.url, path, session.o.user), "missing"
 	end
 	-- The path may lead to a datacenter or a cluster.  The type is an attribute, which xml.decode does not return.
 	return properties.below(session, answer.returnval, response.body:match "returnval[^<>]-%stype=[\"'](%w+)")
@@ -74,7 +74,7 @@ local function describe(session, o, ids, chosen)
 	local fine, why, code = properties.read(session, {
 		from = properties.these(ids), paths = paths, lists = true, each = function(id, values)
 			local other = not chosen[id]
-				and (selection.unfit(o, values) or "is outside the selected folder or lacks a required tag") or nil
+				and (selection.unfit(o, values) or "is outside the folder or lacks a tag that discovery requires") or nil
 			found[id] = values["config.template"] ~= "true" and machine.describe(id, values, o.network, other) or nil
 		end,
 	})
@@ -125,12 +125,13 @@ function survey.read(session, o, missing)
 		if scan.uncertain[id] == "fault" or scan.uncertain[id] and vm.uuid == "" then
 			table.insert(unreadable, vm.name)
 			-- An unreadable role is not a removed role: this node must not conclude that it should leave.
-			if vms[id] then vms[id].connection_state, vms[id].mismatch = nil, "has an unreadable configuration" end
+			if vms[id] then vms[id].connection_state, vms[id].mismatch = nil, "has an unreadable configuration in vSphere" end
 		end
 	end
 	table.sort(unreadable)
 	if not next(vms) then
-		return nil, ("%s: no VM matches; check the selector and the permissions of %s")
+		return nil, ("%s: no VM matches the environment, role, tags, folder and name options; check them, "
+			.. "and the permissions of %s")
 			:format(session.o.url, session.o.user), "missing"
 	end
 	return { vms = vms, own = mine, deleted = lost.forgotten, unreadable = unreadable }

@@ -34,7 +34,10 @@ local function ask(rest, method, path, body)
 	local answer = response.status // 100 == 2 and json.decode(response.body)
 	if rest.api == REST then answer = type(answer) == "table" and answer.value end
 	if not answer then
-		return nil, ("%s %s: status %d"):format(method, url, response.status), CODES[response.status] or "http"
+		code = CODES[response.status] or "http"
+		local advice = (code == "denied" or code == "missing")
+			and "; the tags option needs vCenter and a global Read-only permission" or ""
+		return nil, ("cannot read vSphere tags: %s %s: status %d%s"):format(method, url, response.status, advice), code
 	end
 	return answer
 end
@@ -48,8 +51,8 @@ local function by_name(rest, kind, ids, name)
 	for i, one in ipairs(found) do
 		if one.name == name then return ids[i] end
 	end
-	return nil, ("%s: %s %q not found; check its name, and that the user has a global Read-only permission")
-		:format(rest.base, kind, name), "missing"
+	return nil, ("%s: %s %q not found; check the tags option, and that %s has a global Read-only permission")
+		:format(rest.base, kind, name, rest.session.o.user), "missing"
 end
 
 local function find_tag(rest, category, name)

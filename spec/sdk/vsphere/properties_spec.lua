@@ -71,7 +71,7 @@ describe("sdk.vsphere.properties", function()
 		assert.same({ ["vm-1"] = { name = "a" }, ["vm-2"] = { name = "b" } }, read {})
 		assert.same({ "ContinueRetrievePropertiesEx", "<token>t&amp;1</token>" }, { asked[2].method, asked[2].body })
 		answers = { page "again" }
-		assert.same({ nil, "https://vc/sdk: VM listing exceeded 10000 pages", "parse" }, { read {} })
+		assert.same({ nil, "https://vc/sdk: cannot list the VMs: the VM listing exceeded 10000 pages; check the vSphere server's log", "parse" }, { read {} })
 		answers = { "" } -- there is no machine
 		assert.same({}, read {})
 	end)
@@ -95,7 +95,8 @@ describe("sdk.vsphere.properties", function()
 		answers = { page(nil, missing "<name>name</name>") }
 		assert.same({ ["vm-1"] = { name = false } }, read {})
 		answers = { page(nil, missing "<privilegeId>System.Read</privilegeId>") }
-		assert.same({ nil, "https://vc/sdk: u lacks the privilege System.Read to read name of vm-1", "denied" }, { read {} })
+		assert.same({ nil, "https://vc/sdk: u lacks the privilege System.Read to read name of vm-1; "
+			.. "grant this user the Read-only role on that VM", "denied" }, { read {} })
 	end)
 
 	it("are not there where the server does not answer", function()

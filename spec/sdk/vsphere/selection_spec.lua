@@ -24,10 +24,11 @@ describe("selection", function()
 	it("says why a machine is none of them", function()
 		for _, case in ipairs {
 			{ keyed, { [ROLE] = { value = "etcd" }, [STAGE] = { value = "prod" } }, nil },
-			{ keyed, { [ROLE] = { value = "etcd" } }, 'has no stage = "prod"' },
-			{ keyed, { [ROLE] = { value = "web" } }, 'has role = "web" instead of "etcd"' },
-			{ unkeyed, whole { role = "etcd", stage = "prod", x = "y" }, nil }, { unkeyed, whole { role = "etcd" }, 'has no stage = "prod"' },
-			{ { options = {}, name = "^etcd" }, { name = "web" }, 'has the non-matching name "web"' },
+			{ keyed, { [ROLE] = { value = "etcd" } }, 'has no stage = "prod" in its VM advanced settings' },
+			{ keyed, { [ROLE] = { value = "web" } }, 'has role = "web" instead of "etcd" in its VM advanced settings' },
+			{ unkeyed, whole { role = "etcd", stage = "prod", x = "y" }, nil },
+			{ unkeyed, whole { role = "etcd" }, 'has no stage = "prod" in its VM advanced settings' },
+			{ { options = {}, name = "^etcd" }, { name = "web" }, 'has the VM name "web", which does not match the name option of vsphere' },
 		} do
 			assert.equal(case[3], (selection.unfit(case[1], case[2])))
 		end

@@ -69,7 +69,7 @@ describe("a vSphere session", function()
 
 	it("says that it stays open, unless the server has ended it", function()
 		for name, lines in pairs { NotAuthenticated = {},
-			RequestCanceled = { "warn: vsphere: logout failed; the session stays open until it expires: https://vc/sdk: Logout: no" } } do
+			RequestCanceled = { "warn: vsphere: logout failed; the session stays open until it expires: https://vc/sdk: Logout failed: no" } } do
 			says.Logout = fault(name)
 			local session = open()
 			assert.is_true(session:begin())
@@ -104,19 +104,20 @@ describe("a vSphere session", function()
 	end)
 
 	for what, case in pairs {
-		["a password that is wrong"] = { fault "InvalidLogin", "auth", "u cannot log in" },
+		["a password that is wrong"] = { fault "InvalidLogin", "auth",
+			"u cannot log in: incorrect password or locked account; " .. require "util.login_lockout".WORDS },
 		["a privilege that is missing"] = { fault("NoPermission", "<privilegeId>System.View</privilegeId>"), "denied", "lacks the privilege System.View" },
 		["two privileges that are missing"] = { fault("NoPermission", "<privilegeId>System.View</privilegeId><missingPrivileges><privilegeIds>Global.Tag"
 			.. "</privilegeIds><privilegeIds>System.Read</privilegeIds></missingPrivileges>"), "denied", "lacks the privilege System.View, Global.Tag, System.Read" },
-		["a privilege without a name"] = { fault "NoPermission", "denied", "lacks the privilege required for this call" },
-		["too many sessions"] = { fault "TooManyConcurrentLogins", "throttled", "Login: no" },
-		["a host that is silent"] = { fault "HostNotReachable", "http", "Login: no" },
-		["a host that does not answer the vCenter"] = { fault "HostCommunication", "http", "Login: no" },
-		["a request that was called off"] = { fault "RequestCanceled", "http", "Login: no" },
-		["a fault without words"] = { body "<Fault><faultstring/><detail><NotSupportedFault/></detail></Fault>", "usage", "Login: NotSupported" },
-		["a fault that is not known"] = { body "<Fault><faultstring/></Fault>", "usage", "unspecified SOAP fault" },
+		["a privilege without a name"] = { fault "NoPermission", "denied", "lacks the privilege that this call requires" },
+		["too many sessions"] = { fault "TooManyConcurrentLogins", "throttled", "Login failed: no" },
+		["a host that is silent"] = { fault "HostNotReachable", "http", "Login failed: no" },
+		["a host that does not answer the vCenter"] = { fault "HostCommunication", "http", "Login failed: no" },
+		["a request that was called off"] = { fault "RequestCanceled", "http", "Login failed: no" },
+		["a fault without words"] = { body "<Fault><faultstring/><detail><NotSupportedFault/></detail></Fault>", "usage", "Login failed: NotSupported" },
+		["a fault that is not known"] = { body "<Fault><faultstring/></Fault>", "usage", "the server gave no reason" },
 		["a page instead of an answer"] = { "<html>busy</html>", "parse", "status 200: <html>busy</html>" },
-		["another answer"] = { body "<Other/>", "parse", "(no LoginResponse)" },
+		["another answer"] = { body "<Other/>", "parse", "(the response has no LoginResponse element)" },
 		["a server that boots"] = { { status = 503, headers = {}, body = "wait" }, "http", "status 503: wait" },
 		["a server that is asked too often"] = { { status = 429, headers = { ["retry-after"] = "7" }, body = "" }, "throttled", "status 429", 7 },
 	} do
@@ -138,14 +139,14 @@ describe("a vSphere session", function()
 		local session = open()
 		assert.is_true(session:begin())
 		local _, why, code, name = session:call({ type = "Folder", id = "f" }, "Rename")
-		assert.same({ "https://vc/sdk: Rename: no", "auth", "NotAuthenticated", "NotAuthenticated" }, { why, code, name, session.fault })
+		assert.same({ "https://vc/sdk: Rename failed: no", "auth", "NotAuthenticated", "NotAuthenticated" }, { why, code, name, session.fault })
 		parting(session)
 	end)
 
 	it("takes a certificate that nobody vouches for only where it was named", function()
 		says.tls = true
 		local session = open()
-		assert.matches("its SHA%-256 thumbprint is AB:CD; verify it on the server", select(2, session:begin()))
+		assert.matches("certificate's SHA%-256 thumbprint is AB:CD; verify it on the server", select(2, session:begin()))
 		session:close()
 		session = open { thumbprint = "AB:CD" }
 		assert.is_true(session:begin())

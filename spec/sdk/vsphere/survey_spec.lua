@@ -66,7 +66,7 @@ describe("survey.read", function()
 		says.mine, says.known = { "v3" }, { "v5" }
 		local list, found = read()
 		assert.same({ "v1 selected, v2 selected, v3 other, v5 other", { "v3" } }, { list, found.own })
-		assert.equal('has role = "web" instead of "etcd"', found.vms.v3.mismatch)
+		assert.equal('has role = "web" instead of "etcd" in its VM advanced settings', found.vms.v3.mismatch)
 		assert.equal("FindAllByUuid <uuid>uuid</uuid>", says.asked)
 		says.mine = nil
 		assert.equal("v1 selected, v2 selected, v5 other", (read { self = "10.0.0.1" }))
@@ -82,12 +82,13 @@ describe("survey.read", function()
 		says.folder, says.below, says.prod, says.known = "below", { "v1", "v3" }, { v2 = true }, { "v2" }
 		local list, found = read { folder = "/DC/vm/etcd" }
 		assert.equal("v1 selected, v2 other", list)
-		assert.equal("is outside the selected folder or lacks a required tag", found.vms.v2.mismatch)
+		assert.equal("is outside the folder or lacks a tag that discovery requires", found.vms.v2.mismatch)
 		says.known = nil
 		assert.equal("v2 selected", (read { tags = { stage = "prod" } }))
 		says.folder = nil
 		local code, why = read { folder = "/DC/vm/none" }
-		assert.same({ "missing", 'https://vc/sdk: folder "/DC/vm/none" does not exist or is not visible to u' }, { code, why })
+		assert.same({ "missing", 'https://vc/sdk: folder "/DC/vm/none" does not exist or is not visible to u; '
+			.. "set folder to an inventory path such as /DC1/vm/etcd that this user can read" }, { code, why })
 	end)
 
 	it("reads the whole configuration where the server knows no paths with a key", function()
