@@ -24,10 +24,14 @@ local function list(o, prefix)
 		if not body then return nil, message, code end
 		local names, page = {}, rest.get(xml.decode(body, LISTING), "EnumerationResults")
 		if not page or not page.Blobs then
-			return nil, "azure_blob: the response is not a blob listing; check the endpoint", "parse"
+			return nil, ("azure_blob: cannot list the container %s: the response is not a blob listing; "
+				.. "check the endpoint option"):format(o.container), "parse"
 		end
 		for i, blob in ipairs(page.Blobs.Blob) do
-			if not blob.Name then return nil, "azure_blob: the listing has a blob without a name", "parse" end
+			if not blob.Name then
+				return nil, ("azure_blob: cannot list the container %s: the listing has a blob without a name; "
+					.. "check the endpoint option"):format(o.container), "parse"
+			end
 			names[i] = blob.Name
 		end
 		return names, page.NextMarker
@@ -45,7 +49,10 @@ local function commit(o, upload, request)
 	request.headers[upload.replaces and "if-match" or "if-none-match"] = upload.replaces or "*"
 	local ok, response, code = put(o, upload, request)
 	if not ok then return nil, response, code end
-	if not response.headers.etag then return nil, "azure_blob: the response has no ETag; check the endpoint", "parse" end
+	if not response.headers.etag then
+		return nil, ("azure_blob: cannot confirm the upload of %s: the response has no ETag; check the endpoint option")
+			:format(upload.name), "parse"
+	end
 	return response.headers.etag
 end
 

@@ -20,7 +20,7 @@ local VERSIONS = 1000 -- each bootstrap writes two
 local function present(o)
 	local dir = o.path:match "^(.*)/[^/]*$"
 	local stat, why, code = fs.stat(dir == "" and "/" or dir, { follow = true })
-	if not stat then return nil, why, code end
+	if not stat then return nil, ("cannot access the directory of the bootstrap marker: %s"):format(why), code end
 	local mountinfo
 	mountinfo, why, code = fs.read "/proc/self/mountinfo"
 	if not mountinfo then return nil, why, code end
@@ -39,7 +39,8 @@ local function newest(path)
 	if not stat and code == "missing" then return false end
 	if not stat then return nil, why, code end
 	if stat.type ~= "file" then
-		return nil, ("cannot read the bootstrap marker %s: it is not a regular file, but a %s"):format(path, stat.type), "io"
+		return nil, ("cannot read the bootstrap marker %s: the path is not a regular file (type: %s); "
+			.. "set the marker's path to the file itself"):format(path, stat.type), "io"
 	end
 	local text, tag
 	local at = path
@@ -51,7 +52,8 @@ local function newest(path)
 		text, tag = newer, tag_of(newer)
 		at = path .. "." .. tag
 	end
-	return nil, ("cannot read the bootstrap marker %s: it has more than %d versions"):format(path, VERSIONS), "io"
+	return nil, ("cannot read the bootstrap marker %s: more than %d versions are chained to it as %s.HASH files; "
+		.. "check these files for a loop"):format(path, VERSIONS, path), "io"
 end
 
 -- The text of the marker, its tag -> text, tag | false | nil, message, code
@@ -78,14 +80,15 @@ local function write(o, text, tag)
 	local known, now, code = find(o)
 	if known == nil then return nil, now, code end
 	if (known and now or nil) ~= tag then
-		return nil, ("the bootstrap marker %s was changed by another node"):format(o.path), "conflict"
+		return nil, ("the bootstrap marker %s was changed by another node since this node read it, so it was not overwritten")
+			:format(o.path), "conflict"
 	end
 	-- A version must never lead back to an earlier one, or readers would follow the versions without end.
 	local new = tag_of(text)
 	if new == tag then return tag end
 	if fs.stat(o.path .. "." .. new) then
-		return nil, ("cannot write the bootstrap marker %s: an earlier version has the same contents"):format(o.path),
-			"conflict"
+		return nil, ("cannot write the bootstrap marker %s: an earlier version has the same contents, and repeating it "
+			.. "would make the version history loop; the marker is unchanged"):format(o.path), "conflict"
 	end
 	local done, why
 	done, why, code = fs.create(tag and o.path .. "." .. tag or o.path, text, { inherit = true })

@@ -44,11 +44,15 @@ local function list(o, prefix, deadline)
 		if not page then return nil, message, code == "missing" and not no_bucket and "http" or code end
 		local names, items = {}, rest.get(page, "items") or {}
 		if page.kind ~= "storage#objects" or type(items) ~= "table" then
-			return nil, "gcs: the response is not an object listing; check the endpoint", "parse"
+			return nil, ("gcs: cannot list the bucket %s: the response is not an object listing; check the endpoint option")
+				:format(o.bucket), "parse"
 		end
 		for i, item in ipairs(items) do
 			names[i] = rest.text(rest.get(item, "name"))
-			if not names[i] then return nil, "gcs: the listing has an object without a name", "parse" end
+			if not names[i] then
+				return nil, ("gcs: cannot list the bucket %s: the listing has an object without a name; check the endpoint option")
+					:format(o.bucket), "parse"
+			end
 		end
 		return names, rest.text(page.nextPageToken)
 	end)
@@ -75,7 +79,10 @@ local function start_session(o, upload)
 	})
 	if not ok then return nil, response, code end
 	local session = (response.headers.location or ""):match "%?.*upload_id=.*"
-	if not session then return nil, "gcs: the response has no upload session URL; check the endpoint", "parse" end
+	if not session then
+		return nil, ("gcs: cannot upload %s: the response has no upload session URL; check the endpoint option")
+			:format(upload.name), "parse"
+	end
 	return session
 end
 
@@ -86,10 +93,14 @@ end
 
 local function verified_generation(name, object, md5)
 	if md5 and object.md5Hash and object.md5Hash ~= md5 then
-		return nil, ("gcs: checksum mismatch after uploading %s"):format(name), "parse"
+		return nil, ("gcs: checksum mismatch after uploading %s: the stored object's MD5 differs from the data sent, "
+			.. "so do not rely on that object"):format(name), "parse"
 	end
 	local generation = rest.text(object.generation)
-	if not generation then return nil, "gcs: the upload response has no generation", "parse" end
+	if not generation then
+		return nil, ("gcs: cannot confirm the upload of %s: the upload response has no generation number; "
+			.. "check the endpoint option"):format(name), "parse"
+	end
 	return generation
 end
 
@@ -123,11 +134,14 @@ local function upload_object(o, upload)
 		if stored < offset or stored > offset + size then break end
 		buffer, offset, stalls = buffer:sub(stored - offset + 1), stored, stored == offset and stalls + 1 or 0
 	end
-	return nil, ("gcs: the server did not acknowledge the upload of %s past byte %d"):format(upload.name, offset), "http"
+	return nil, ("gcs: upload failed: the server did not acknowledge the upload of %s past byte %d; "
+		.. "check the endpoint option and any proxy"):format(upload.name, offset), "http"
 end
 
 local function bucket(value)
-	if type(value) ~= "string" or not value:find "^%w[%w._-]*$" then return "a bucket name" end
+	if type(value) ~= "string" or not value:find "^%w[%w._-]*$" then
+		return 'a bucket name such as "etcd-prod", without gs:// or a path,'
+	end
 end
 
 return objects.constructor("gcs", { bucket = { bucket, needed = true } }, function(o)

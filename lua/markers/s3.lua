@@ -45,10 +45,10 @@ local function test_conditions(o, put, text, conditions)
 	for _, condition in ipairs(conditions) do
 		local written, message, code = put(text .. "\n", condition)
 		if written then
-			return nil, ("%s cannot be trusted: the server ignores conditional writes; use one that supports If-None-Match "
-				.. "and If-Match"):format(label(o)), "usage"
+			return nil, ("%s cannot be trusted: the server ignores conditional writes, so two nodes could each bootstrap "
+				.. "a cluster; use an S3 server that supports If-None-Match and If-Match"):format(label(o)), "usage"
 		elseif code ~= "conflict" then
-			return nil, "cannot test whether the S3 server supports conditional writes: " .. message, code
+			return nil, ("cannot test whether the S3 server supports conditional writes: %s"):format(message), code
 		end
 	end
 	return true
@@ -68,7 +68,8 @@ local function write(o, marker, tag, deadline)
 	local text, current, unread = aws.s3.get(object(o, o.key, deadline))
 	if not text and unread ~= "missing" then return nil, ("cannot read %s: %s"):format(label(o), current), unread end
 	if not text or current ~= (tag or current) or not tag and not is_blank(text) then
-		return nil, label(o) .. " was changed by another node", "conflict"
+		return nil, ("%s was changed by another node since this node read it, so it was not overwritten"):format(label(o)),
+			"conflict"
 	end
 	local ok, message, code = test_conditions(o, put, text, tag and { WRONG_VERSION } or { WRONG_VERSION, ABSENT })
 	if not ok then return nil, message, code end
@@ -90,7 +91,7 @@ local function backup_store(o)
 end
 
 local function key(value)
-	return options.text(value) and "the marker's key, or for backups a prefix such as \"etcd/\","
+	return options.text(value) and "the bootstrap marker's key, or for backups a prefix such as \"etcd/\","
 end
 
 local function prefix(value)

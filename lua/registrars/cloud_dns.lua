@@ -40,7 +40,10 @@ local function read_name(call, name)
 		local answer, wrong, kind = ask(call, path, {})
 		if not answer then return nil, wrong, kind end
 		local rrsets = answer.rrsets or {} -- Google APIs may omit an empty list
-		if type(rrsets) ~= "table" then return nil, "cloud_dns: rrsets in the response is not a list", "parse" end
+		if type(rrsets) ~= "table" then
+			return nil, ("cannot list the Cloud DNS records of %s: rrsets in the response is not a list; "
+				.. "check the endpoint option and any proxy"):format(name), "parse"
+		end
 		return rrsets, answer.nextPageToken
 	end)
 	if not all then return nil, why, code end
@@ -82,7 +85,10 @@ local function full_name(call)
 	if call.o.name:find(".", 1, true) then return dns.normalize(call.o.name) end
 	local answer, why, code = ask(call, "", {})
 	if not answer then return nil, why, code end
-	if type(answer.dnsName) ~= "string" then return nil, "cloud_dns: the managed zone response has no dnsName", "parse" end
+	if type(answer.dnsName) ~= "string" then
+		return nil, "cannot look up the zone's domain: the managed zone response has no dnsName; "
+			.. "check the endpoint option and any proxy", "parse"
+	end
 	return dns.normalize(call.o.name .. "." .. answer.dnsName)
 end
 

@@ -40,7 +40,7 @@ local function split(text, name)
 	if not from and not to then
 		return text .. (text:find "[^\n]$" and "\n" or ""), "", ""
 	elseif not from or not to or to < from then
-		return nil, ("the delimiters %q and %q are unpaired or out of order; fix them, or remove the block")
+		return nil, ("the comment lines %q and %q are unpaired or out of order; fix them, or remove the block they enclose")
 			:format(first, last), "conflict"
 	end
 	return text:sub(1, from - 1), text:sub(lines, to - 1), text:sub(after)

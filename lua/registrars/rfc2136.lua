@@ -97,7 +97,7 @@ end
 local OPTIONS = dns.zone_options {
 	server = { dns.server, needed = true }, key_file = options.text,
 	zone = { function(value)
-		if dns.hostname(value) then return "a zone name" end
+		if dns.hostname(value) then return "a zone name such as \"example.com\"" end
 		return nil, dns.normalize(value)
 	end, needed = true },
 }
@@ -108,7 +108,8 @@ local function read_options(given)
 	o.name = dns.normalize(o.name)
 	if not o.name:find(".", 1, true) then o.name = o.name .. "." .. o.zone end
 	if ("." .. o.name):sub(-#o.zone - 1) ~= "." .. o.zone then
-		error(("rfc2136: name: %s is not in the zone %s"):format(o.name, o.zone), 3)
+		error(("rfc2136: name: %s is not in the zone %s; use a name that ends in the zone, or a single label")
+			:format(o.name, o.zone), 3)
 	end
 	return o
 end

@@ -48,7 +48,8 @@ local function zone_of(name, deadline)
 	end
 	if #found == 1 then return found[1] end
 	if not found[1] then return nil, "hosted zone not found; check the zone option and the AWS account", "missing" end
-	return nil, ("several zones have this name: %s; set zone to an ID"):format(table.concat(found, ", ")), "conflict"
+	return nil, ("several hosted zones have this name: %s; set zone to an ID from this list")
+		:format(table.concat(found, ", ")), "conflict"
 end
 
 -- The name with all its labels -> name | nil, message, code
@@ -58,7 +59,10 @@ local function full_name(call)
 		shape = { GetHostedZoneResponse = { HostedZone = { Name = true } } } })
 	if not t then return nil, why, code end
 	local hosted = t.GetHostedZoneResponse.HostedZone
-	if not hosted or not hosted.Name then return nil, "the GetHostedZone response has no Name", "parse" end
+	if not hosted or not hosted.Name then
+		return nil, "cannot look up the hosted zone's domain: the GetHostedZone response has no Name; "
+			.. "check any custom endpoint (AWS_ENDPOINT_URL) or proxy", "parse"
+	end
 	return dns.normalize(call.o.name .. "." .. hosted.Name)
 end
 
@@ -91,10 +95,16 @@ local function page(call, from)
 	})
 	if not t then return nil, why, code end
 	local answer, sets = t.ListResourceRecordSetsResponse, {}
-	if not answer.ResourceRecordSets then return nil, "the response has no ResourceRecordSets", "parse" end
+	if not answer.ResourceRecordSets then
+		return nil, "cannot list the Route 53 records: the response has no ResourceRecordSets; "
+			.. "check any custom endpoint (AWS_ENDPOINT_URL) or proxy", "parse"
+	end
 	for i, one in ipairs(answer.ResourceRecordSets.ResourceRecordSet) do sets[i] = set_of(one) end
 	if answer.IsTruncated ~= "true" then return sets end
-	if not answer.NextRecordName then return nil, "the response is truncated but has no NextRecordName", "parse" end
+	if not answer.NextRecordName then
+		return nil, "cannot list the Route 53 records: the response is truncated but has no NextRecordName; "
+			.. "check any custom endpoint (AWS_ENDPOINT_URL) or proxy", "parse"
+	end
 	return sets, { answer.NextRecordName, answer.NextRecordType, answer.NextRecordIdentifier }
 end
 
@@ -139,7 +149,8 @@ local function read(call, names)
 		end
 		from = open[first] and rest or nil
 	end
-	return nil, ("the record listing of zone %s exceeded %d pages"):format(call.o.zone, PAGES), "parse"
+	return nil, ("cannot find the cluster's DNS records: the record listing of zone %s exceeded %d pages; "
+		.. "register a name in a smaller hosted zone"):format(call.o.zone, PAGES), "parse"
 end
 
 -- Writing ---------------------------------------------------------------------------------------

@@ -51,7 +51,8 @@ local function members_of(kind, want)
 		local id = id_of(kind, member)
 		if not id then
 			local what = kind == "ip" and "address" or "instance"
-			return nil, ("the %s of member %s is unknown"):format(what, member.name), "missing"
+			return nil, ("the %s of member %s is unknown, so it cannot be a load balancer target; "
+				.. "check that etcd-bootstrap status lists its instance"):format(what, member.name), "missing"
 		end
 		staying[id] = true
 		if member.state ~= "leaving" and member.state ~= "dead" then table.insert(wanted, id) end
@@ -101,6 +102,15 @@ end
 
 -- Requests --------------------------------------------------------------------------------------
 
+---Returns the failure for a response that lacks a required part.
+---@param action string
+---@param cause string
+---@return nil, string message, Code code
+local function malformed(action, cause)
+	return nil, ("invalid response to elasticloadbalancing %s: %s; check any custom endpoint (AWS_ENDPOINT_URL) or proxy")
+		:format(action, cause), "parse"
+end
+
 local function ask(call, action, params, shape)
 	local t, why, code, response = aws.request {
 		service = "elasticloadbalancing", action = action, params = params, region = call.o.region,
@@ -108,7 +118,7 @@ local function ask(call, action, params, shape)
 	}
 	if not t then return nil, why, aws.error_code(code, response) end
 	local result = t[action .. "Response"][action .. "Result"]
-	if not result then return nil, ("%s: the response has no result"):format(action), "parse" end
+	if not result then return malformed(action, "the response has no result element") end
 	return result
 end
 
@@ -137,11 +147,13 @@ local function targets_of(call, group)
 		} },
 	})
 	if not t then return nil, why, code end
-	if not t.TargetHealthDescriptions then return nil, "the response has no TargetHealthDescriptions", "parse" end
+	if not t.TargetHealthDescriptions then
+		return malformed("DescribeTargetHealth", "the response has no TargetHealthDescriptions")
+	end
 	local list = {}
 	for i, one in ipairs(t.TargetHealthDescriptions.member) do
 		local target = one.Target or {}
-		if not target.Id then return nil, "a target in the response has no Id", "parse" end
+		if not target.Id then return malformed("DescribeTargetHealth", "a target in the response has no Id") end
 		list[i] = {
 			id = net.address(target.Id) or target.Id, port = math.tointeger(tonumber(target.Port)),
 			state = one.TargetHealth and one.TargetHealth.State,
@@ -232,7 +244,7 @@ local OPTIONS = {
 
 local function make(_, given)
 	local o = options.read("target_group", given, OPTIONS)
-	if (o.name == nil) == (o.arn == nil) then error("target_group: set either name or arn", 2) end
+	if (o.name == nil) == (o.arn == nil) then error("target_group: set either name or arn, but not both", 2) end
 	return function(want)
 		local mine = { name = o.name, arn = o.arn, port = o.port or want.client_port, region = o.region,
 			outside_vpc = o.outside_vpc, adopt = o.adopt }

@@ -29,9 +29,11 @@ end
 ---@param fstab string  the contents of /etc/fstab
 ---@return string?
 function store.not_mounted(location, mountinfo, fstab)
-	if location.mount and not mounts.at(mountinfo)[location.mount] then return location.mount .. " is not mounted" end
+	if location.mount and not mounts.at(mountinfo)[location.mount] then
+		return ("%s is not mounted; mount the volume, or correct the mount option"):format(location.mount)
+	end
 	local dir = mounts.missing(mounts.expected(fstab, location.path), mountinfo)
-	return dir and dir .. " is in /etc/fstab and is not mounted"
+	return dir and ("%s is in /etc/fstab and is not mounted; run mount %s"):format(dir, dir)
 end
 
 ---Returns a reader of a file of any size. A child process reads it, so a hung mount only causes a timeout.

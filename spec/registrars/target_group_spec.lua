@@ -114,7 +114,8 @@ describe("target_group.compare", function()
 
 	it("does nothing where a member has no such id", function()
 		local plan, why, code = compare { { { name = "a", address = "10.0.0.1" } }, {}, {}, {}, {}, { kind = "instance" } }
-		assert.same({ nil, "the instance of member a is unknown", "missing" }, { plan, why, code })
+		assert.same({ nil, "missing" }, { plan, code })
+		assert.matches("^the instance of member a is unknown", why)
 	end)
 end)
 
@@ -212,7 +213,8 @@ describe("target_group at a load balancer", function()
 		["two of them"] = { function() balancer.groups = { GROUP, GROUP } end, "expected one target group, found 2", "missing" },
 		["a group of functions"] = { function() balancer.groups = { { TargetGroupArn = "arn:g", TargetType = "lambda" } } end,
 			"unsupported target type lambda", "usage" },
-		["a target without an id"] = { function() balancer.targets = { {} } end, "a target in the response has no Id", "parse" },
+		["a target without an id"] = { function() balancer.targets = { {} } end,
+			"invalid response to elasticloadbalancing DescribeTargetHealth: a target in the response has no Id", "parse" },
 		["targets that may not be read"] = { function() balancer.denied = { DescribeTargetHealth = true } end, "DescribeTargetHealth: no", "denied" },
 		["targets that may not be changed"] = { function() balancer.denied = { RegisterTargets = true } end, "RegisterTargets: no", "denied" },
 	} do

@@ -48,7 +48,8 @@ local function find(o)
 	local text = rest.getenv(CONNECTION_STRING)
 	if text then
 		local settings = parse(text)
-		return settings, settings and CONNECTION_STRING or CONNECTION_STRING .. " must have the form Name=value;Name=value"
+		return settings, settings and CONNECTION_STRING
+			or "AZURE_STORAGE_CONNECTION_STRING must have the form Name=value;Name=value"
 	end
 	for _, name in ipairs { "AZURE_STORAGE_KEY", "AZURE_STORAGE_ACCOUNT_KEY", "AZURE_STORAGE_SAS_TOKEN" } do
 		text = rest.getenv(name)
@@ -77,10 +78,13 @@ function credentials.resolve(o)
 	if not account or not account:find "^%w+$" then
 		return nil, "the storage account name is missing or invalid; set account or AZURE_STORAGE_ACCOUNT"
 	elseif named and named ~= account then
-		return nil, ("%s is for another storage account than %s"):format(source, account)
+		return nil, ("%s is for another storage account than %s; make it and the account option name the same account")
+			:format(source, account)
 	end
 	local found = { account = account, endpoint = endpoint_of(o, settings, account), source = source }
-	if not found.endpoint then return nil, source .. " has an invalid blob endpoint" end
+	if not found.endpoint then
+		return nil, ("%s has an invalid blob endpoint; expected an http or https URL without a query"):format(source)
+	end
 	if settings.accountkey then
 		log.secret(settings.accountkey)
 		found.key = crypto.unbase64(settings.accountkey)

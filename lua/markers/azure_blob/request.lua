@@ -82,7 +82,10 @@ return function(o, request)
 	if reason == "InvalidAuthenticationInfo" then code = "auth" end -- also sent with status 400
 	if failure and reason then
 		response = ("azure_blob %s %s: status %d: %s"):format(request.method, path, failure.status, reason)
-		if code == "denied" or code == "auth" then response = response .. "; the credentials are from " .. login.source end
+		if code == "denied" or code == "auth" then
+			response = ("%s; the credentials are from %s; check that they are valid and permit this request")
+				:format(response, login.source)
+		end
 	end
 	return nil, response, code, failure
 end

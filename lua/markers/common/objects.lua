@@ -52,9 +52,10 @@ local function reader(client, name)
 		local first, total = (response.headers["content-range"] or ""):match "^bytes (%d+)%-%d+/(%d+)$"
 		if response.status == 200 then first, total = 0, #body end
 		if tonumber(first) ~= offset or body == "" and total ~= 0 then
-			return nil, ("%s/%s: the server returned the wrong byte range"):format(client.url, name), "parse"
+			return nil, ("cannot download %s/%s: the server returned the wrong byte range for offset %d; "
+				.. "check that the endpoint and any proxy support Range requests"):format(client.url, name, offset), "parse"
 		elseif version and version ~= response.headers[client.version_header] then
-			return nil, ("%s/%s was replaced during the download"):format(client.url, name), "conflict"
+			return nil, ("%s/%s was replaced during the download; try again"):format(client.url, name), "conflict"
 		end
 		offset, size, version = offset + #body, tonumber(total), response.headers[client.version_header]
 		return body
@@ -103,7 +104,10 @@ local function marker_store(client, key)
 			if code == "missing" then return false end
 			if not text then return failed("read", response, code) end
 			local version = response.headers[client.version_header]
-			if not version then return failed("read", "the response has no " .. client.version_header, "parse") end
+			if not version then
+				return failed("read", ("the response has no %s header; check the endpoint option and any proxy")
+					:format(client.version_header), "parse")
+			end
 			local marker, message, invalid = store.decode_marker(text)
 			if not marker then return failed("read", message, invalid) end
 			return marker, version
@@ -122,7 +126,7 @@ end
 -- libcurl removes "." and ".." from a URL's path, which would name another object.
 local function object_name(value)
 	if type(value) ~= "string" or value:find "%c" or not utf8.len(value) or ("/" .. value .. "/"):find "/%.%.?/" then
-		return 'a name without control characters or "." and ".." segments'
+		return 'an object name without control characters or "." and ".." segments'
 	end
 end
 
@@ -130,7 +134,7 @@ end
 ---@type Validator
 function objects.endpoint(value)
 	if options.text(value) or not value:find "^https?://[^/%s@?#][^%s@?#]*$" then
-		return "an http or https URL without a query", nil, "another value" -- not shown: it may hold credentials
+		return "an http or https URL without a query", nil, "another value (hidden, as it may hold credentials)"
 	end
 	return nil, (value:gsub("/+$", ""))
 end
@@ -145,7 +149,7 @@ function objects.constructor(name, schema, connect)
 	return setmetatable({}, { __call = function(_, given)
 		local o = options.read(name, given, schema)
 		if (o.key == nil) == (o.prefix == nil) or o.key == "" then
-			error(name .. ': set either prefix (for backups, such as "etcd/") or key (for a marker)', 2)
+			error(name .. ': set either prefix (for backups, such as "etcd/") or key (for a bootstrap marker)', 2)
 		end
 		return o.key and marker_store(connect(o), o.key) or backup_store(connect(o), o.prefix)
 	end })

@@ -31,7 +31,8 @@ local function visitors(list, self)
 		if wanted and address then
 			table.insert(found, { id = one.id, region = one.region, cidr = address .. "/32" })
 		elseif wanted and one.state == "live" then
-			return nil, ("instance %s has no public IPv4 address to allow in the other regions"):format(one.id), "missing"
+			return nil, ("instance %s has no public IPv4 address to allow in the other regions' security groups; "
+				.. "assign it a public or Elastic IP address"):format(one.id), "missing"
 		end
 	end
 	return found
@@ -94,7 +95,10 @@ local function groups_in(o, region, deadline)
 		}
 		if not answer then return nil, why, code end
 		local body, list = answer.DescribeSecurityGroupsResponse, {}
-		if not body.securityGroupInfo then return nil, "the response has no securityGroupInfo", "parse" end
+		if not body.securityGroupInfo then
+			return nil, ("cannot list the security groups in %s: the response has no securityGroupInfo; "
+				.. "check any custom endpoint (AWS_ENDPOINT_URL) or proxy"):format(region), "parse"
+		end
 		for i, one in ipairs(items(body.securityGroupInfo)) do list[i] = group_of(o, region, one) end
 		return list, body.nextToken
 	end)
@@ -155,14 +159,17 @@ local function once(o, machines, want)
 	for _, part in ipairs(parts) do
 		for _, group in ipairs(part) do
 			local done, problem, kind, again = settle(o, group, machines, want)
-			if not done then return nil, ("%s in %s: %s"):format(group.id, group.region, problem), kind, again end
+			if not done then
+				return nil, ("cannot update the security group %s in %s: %s"):format(group.id, group.region, problem), kind, again
+			end
 			table.move(done.values, 1, #done.values, #sum.values + 1, sum.values)
 			table.move(done.wanted, 1, #done.wanted, #sum.wanted + 1, sum.wanted)
 			sum.changed, count = sum.changed or done.changed, count + 1
 		end
 	end
 	if count == 0 then
-		return nil, "no security group has the configured tags in any of the regions; check the tags option", "missing"
+		return nil, ("no security group has the configured tags in %s; check the tags and regions options")
+			:format(table.concat(o.regions, " or ")), "missing"
 	end
 	return sum
 end
