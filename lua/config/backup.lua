@@ -19,11 +19,11 @@ local TIERS = { hourly = tier, daily = tier, weekly = tier }
 local function keep(value)
 	if type(value) ~= "table" then return total(value) end
 	local tiers, faults = check.fields(value, TIERS)
-	if faults then return EXPECTED, nil, check.told(faults[1]) end
+	if faults then return EXPECTED, nil, ("a table with an invalid entry (%s)"):format(check.told(faults[1])) end
 	for _, count in pairs(tiers) do
 		if count > 0 then return nil, tiers end
 	end
-	return EXPECTED, nil, "a table that keeps no backup"
+	return EXPECTED, nil, "a table that keeps no backup (none of hourly, daily and weekly is above 0)"
 end
 
 return {

@@ -65,7 +65,7 @@ end
 -- Takes a word apart -> its flag, the flag's name, its value or nil, the rest of the word or nil | nil, message
 local function split(known, word)
 	local dashes, name, given = word:match "^(%-%-?)([^-=][^=]*)(=?.*)$"
-	if not name then return nil, "invalid flag " .. word end
+	if not name then return nil, ("invalid flag %s; write -NAME, --NAME or --NAME=VALUE"):format(word) end
 	if known[name] then return known[name], dashes .. name, given ~= "" and given:sub(2) or nil end
 	local short = dashes == "-" and known[name:sub(1, 1)]
 	if not short or is_long(known, name) then return unknown(known, dashes, name) end
@@ -83,7 +83,7 @@ local function take_flag(known, values, word, following)
 	elseif not text then
 		text, used = following, 2
 	end
-	if not text then return nil, name .. ": missing value" end
+	if not text then return nil, ("%s: missing value; pass the flag as %s VALUE"):format(name, name) end
 	local value, wanted = read(flag.default, text)
 	if value == nil then return nil, ("%s: %s expected, got %q"):format(name, wanted, text) end
 	values[flag.key] = value
@@ -106,7 +106,7 @@ function flags.parse(words, spec)
 			used, why = take_flag(known, values, words[i], words[i + 1])
 		else
 			local word = not values[1] and read(spec[1] or {}, words[i])
-			why = not word and ("unexpected argument %q"):format(words[i])
+			why = not word and ("unexpected argument %q among the arguments for the policy"):format(words[i])
 			values[1] = word
 		end
 		if why then return nil, why .. usage, "usage" end
@@ -120,7 +120,9 @@ end
 ---@param what string  the flag that asks for them
 function flags.needs(values, what, ...)
 	for _, name in ipairs { ... } do
-		if values[(name:gsub("-", "_"))] == "" then error(("%s needs --%s"):format(what, name), 2) end
+		if values[(name:gsub("-", "_"))] == "" then
+			error(("%s needs --%s, but that flag is missing or empty"):format(what, name), 2)
+		end
 	end
 end
 
@@ -132,7 +134,9 @@ function flags.environment(spec, getenv)
 		local text, wanted = (getenv or os.getenv)(name), nil
 		values[name] = type(default) == "table" and default[1] or default
 		if text and text ~= "" then values[name], wanted = read(default, text) end
-		if values[name] == nil then return nil, ("%s: %s expected, got %q"):format(name, wanted, text), "usage" end
+		if values[name] == nil then
+			return nil, ("environment variable %s: %s expected, got %q"):format(name, wanted, text), "usage"
+		end
 	end
 	return values
 end

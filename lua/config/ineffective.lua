@@ -40,11 +40,12 @@ local function check_listener(etcd, given, listener, warn)
 			warn("etcd.tls.%s has no effect with etcd.tls.%sauto: etcd does not authenticate %ss; set %scert and %skey instead",
 				verifies, prefix, listener.name, prefix, prefix)
 		elseif tls[prefix .. "client_auth"] == false and verifies then
-			warn("etcd.tls.%sclient_auth = false has no effect: etcd requires %s certificates whenever etcd.tls.%s is set",
-				prefix, listener.name, verifies)
+			warn("etcd.tls.%sclient_auth = false has no effect: etcd requires %s certificates whenever etcd.tls.%s is set; "
+				.. "remove one of the two", prefix, listener.name, verifies)
 		end
 	elseif (given[scheme] == "https" or tls.issue) and enables_tls then
-		warn("etcd.tls.%s has no effect: etcd.listen.%s has no https URL", enables_tls, listener.name)
+		warn("etcd.tls.%s has no effect: etcd.listen.%s has no https URL; change its URLs to https:// to enable TLS",
+			enables_tls, listener.name)
 	elseif given[scheme] == nil then
 		local key = enables_tls or first_set(tls, { "ca", "probe_cert" }, prefix)
 		local variable = first_set(etcd.extra, listener.extra)
@@ -69,12 +70,14 @@ local function check_outputs(policy, warn)
 			if seen[file] then warn("outputs %s and %s are the same file; remove one of them", seen[file], output.path) end
 			seen[file] = output.path
 			if relative and KEEPS_RELATIVE_PATHS[output.template] then
-				warn("etcd.data_dir is written to %s as a relative path; make it absolute unless etcd starts in this directory",
-					output.path)
+				warn("etcd.data_dir is written to %s as a relative path; make it absolute unless etcd starts in "
+					.. "the same working directory as etcd-bootstrap", output.path)
 			end
 		end
 	end
-	if policy.etcd.image and not uses_image then warn "etcd.image has no effect without a static-pod output" end
+	if policy.etcd.image and not uses_image then
+		warn "etcd.image has no effect without a static-pod output; remove it, or add an output with that template"
+	end
 end
 
 ---Returns all warnings about a policy, and separately those that forbid a bootstrap.
@@ -98,16 +101,17 @@ function ineffective.find(policy, given)
 		end
 	end
 	if policy.upgrade and not policy.backup then
-		warn "upgrade has no effect without backup: a rolling upgrade takes a snapshot first; set backup.to"
+		warn "the policy key upgrade has no effect without backup: a rolling upgrade takes a snapshot first; set backup.to"
 	end
 	if policy.backup and not policy.keep.house then
-		warn "backup.every has no effect on this node: with keep.house = false it takes no scheduled backups"
+		warn("backup.every has no effect on this node: with keep.house = false it takes no scheduled backups; "
+			.. "make sure that at least one node has keep.house = true")
 	end
 	local obstacle = policy.found == "refused" and 'found = "refused"' or policy.rebootstrap and "rebootstrap = true"
 		or etcd.data_dir == false and "etcd.data_dir = false"
 	local restores = policy.backup and policy.backup.restore == "auto"
 	if restores and obstacle then
-		warn('backup.restore = "auto" has no effect with %s; remove one of the two', obstacle)
+		warn('backup.restore = "auto" has no effect with %s in the policy; remove one of the two', obstacle)
 	elseif restores and policy.backup.encrypt and not policy.backup.decrypt then
 		warn 'backup.restore = "auto" cannot restore encrypted backups; set backup.decrypt'
 	end

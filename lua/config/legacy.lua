@@ -17,16 +17,16 @@ legacy.primitives = {
 	["core.proc"] = { "pid", "run", "spawn", "uid", "version" },
 }
 
-local PLAN = "return a plan from decide (see sdk.plan)"
+local PLAN = "return a plan from the policy's decide function (see sdk.plan)"
 
 local REPLACEMENTS = {
 	["core.etcd"] = "use ids.hex for IDs; to change membership, " .. PLAN,
 	["core.gate"] = PLAN .. "; specs can call testing.judge",
-	["core.serve"] = "use the supervisor's endpoints (keep.listen)",
+	["core.serve"] = "scripts cannot serve HTTP; use the supervisor's endpoints (policy key keep.listen)",
 	["core.sigv4"] = "use sdk.aws, or the sign option of http.request",
 	act = PLAN, members = PLAN, plan = "use sdk.plan", facts = "use sdk.facts", check = "use sdk.options",
 	nearest = "use sdk.options", records = "use sdk.dns",
-	coroutine = "use task", io = "use fs and sdk.subprocess",
+	coroutine = "use task.spawn or task.all", io = "use fs and sdk.subprocess",
 }
 
 ---Returns what to do instead of requiring a private module; nil if the name is not known as one.

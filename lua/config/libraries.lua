@@ -30,13 +30,14 @@ end
 ---@type table<string, table<string, string>>
 libraries.hidden = {
 	task = { pure = "use task.guard" },
-	http = { open = "use http.request", lead = "put the address in the URL" },
+	http = { open = "use http.request", lead = "put the address in the URL that you pass to http.request" },
 	inventory = { read = "use inventory { ... }" },
-	["core.proc"] = { exec = "it would bypass the safety gate; set the policy key exec" },
+	["core.proc"] = { exec = "starting etcd from a script would bypass the safety checks; set the policy key exec" },
 	os = {
-		exit = "call error(), or return a plan with action = \"fail\"", execute = "use sdk.subprocess",
+		exit = "call error(), or return a plan with action = \"fail\" from the policy's decide function",
+		execute = "use sdk.subprocess",
 		remove = "use fs.remove", rename = "use fs.rename", tmpname = "use fs.write, which is atomic",
-		setlocale = "it would change the locale of the whole process",
+		setlocale = "the call would change the locale of the whole process; remove the call",
 	},
 }
 libraries.hidden["sdk.inventory"] = libraries.hidden.inventory

@@ -144,11 +144,12 @@ end
 local function needs_certificate(etcd, tls, scheme, prefix)
 	local auto, cert = prefix .. "auto", prefix .. "cert"
 	if tls[auto] and tls[cert] then
-		fault({ "etcd", "tls", auto }, "conflicts with etcd.tls.%s; remove one of them", cert)
+		fault({ "etcd", "tls", auto }, "this key conflicts with etcd.tls.%s; remove one of them", cert)
 	elseif etcd[scheme] == "https" and not tls[auto] and not tls[cert] and type(etcd.listen) ~= "table" then
 		fault({ "etcd", scheme }, "https needs etcd.tls.%s and etcd.tls.%skey, or etcd.tls.%s", cert, prefix, auto)
 	elseif tls[prefix .. "client_auth"] and not tls[prefix .. "ca"] then
-		fault({ "etcd", "tls", prefix .. "client_auth" }, "etcd.tls.%sca is needed to verify certificates", prefix)
+		fault({ "etcd", "tls", prefix .. "client_auth" },
+			"etcd.tls.%sca is needed to verify certificates; set it to the path of the CA certificate", prefix)
 	end
 end
 
@@ -162,7 +163,8 @@ local function pairs_of_files(tls)
 	for _, prefix in ipairs { "", "peer_", "probe_" } do
 		local cert, key = prefix .. "cert", prefix .. "key"
 		if (tls[cert] == nil) ~= (tls[key] == nil) then
-			fault({ "etcd", "tls", tls[cert] and cert or key }, "%s and %s must both be set", cert, key)
+			fault({ "etcd", "tls", tls[cert] and cert or key }, "%s and %s must both be set, but etcd.tls.%s is missing",
+				cert, key, tls[cert] and key or cert)
 		end
 	end
 	return tls
@@ -187,11 +189,14 @@ local function etcd_of(t)
 	etcd.extra = etcd.extra or {}
 	for _, name in ipairs(check.sorted(etcd.extra)) do
 		if check.ours[name] then
-			fault({ "etcd", "extra", name }, "etcd-bootstrap sets this from other policy keys; remove it from etcd.extra")
+			fault({ "etcd", "extra", name }, "etcd-bootstrap sets this variable from other policy keys; "
+				.. "remove it from etcd.extra")
 		elseif check.contradicts[name] then
-			fault({ "etcd", "extra", name }, "conflicts with ETCD_INITIAL_CLUSTER, which etcd-bootstrap sets; remove it")
+			fault({ "etcd", "extra", name }, "this variable conflicts with ETCD_INITIAL_CLUSTER, which etcd-bootstrap sets; "
+				.. "remove it from etcd.extra")
 		elseif name == "ETCD_FORCE_NEW_CLUSTER" then
-			fault({ "etcd", "extra", name }, "would remove all other members at every start; run etcd with it once, manually")
+			fault({ "etcd", "extra", name }, "this variable would remove all other members at every start; "
+				.. "remove it from etcd.extra (after a quorum loss, run etcd-bootstrap diagnose)")
 		end
 	end
 	for _, key in ipairs { "client_port", "peer_port" } do
@@ -208,7 +213,8 @@ end
 
 local function output_of(key, path, spec)
 	if type(path) ~= "string" or path == "" then
-		fault({ key }, "a path or \"-\" expected, got %s", check.shown(path))
+		fault({ key }, "a path or \"-\" expected, got %s; each output needs the file to write, or \"-\" for stdout",
+			check.shown(path))
 	end
 	local above = key == "output" and { key, path } or { key .. " " .. path }
 	if type(spec) == "string" or type(spec) == "function" then spec = { template = spec } end
@@ -232,7 +238,7 @@ local function outputs_of(given, t)
 		parts[path] = function() return output_of(given and "--output" or "output", path, spec) end
 	end
 	for _, output in pairs(together(parts)) do list[#list + 1] = output end
-	if #list == 0 then fault({ "output" }, "must not be empty; omit the key to write to stdout") end
+	if #list == 0 then fault({ "output" }, "the table of outputs must not be empty; omit the key to write to stdout") end
 	table.sort(list, function(a, b) return a.path < b.path end)
 	return list
 end
@@ -265,13 +271,13 @@ end
 -- functions.
 local function taken(t)
 	if type(t) ~= "table" then
-		fault({}, "the policy must return a table, got %s", check.shown(t))
+		fault({}, "the policy must return a table, got %s; end the file with return { discover = ... }", check.shown(t))
 	end
 	local copy = {}
 	for key, value in next, t do
 		local made, wrong = value, nil
 		if key ~= "marker" then made, wrong = guarded.plain(value) end
-		if wrong then fault({ tostring(key) }, "%s", wrong) end
+		if wrong then fault({ tostring(key) }, "the value is %s", wrong) end
 		copy[key] = made
 	end
 	return copy
@@ -396,7 +402,7 @@ function policy.load(path, options)
 	local chunk, broken = source.compile(text, path, modules.env)
 	if not chunk then
 		local comma = broken:find "'}' expected" and not broken:find "near <eof>$"
-		return usage("%s%s", broken, comma and "; a comma may be missing before it" or "")
+		return usage("%s%s", broken, comma and "; a comma may be missing between two table entries" or "")
 	end
 	local what = "the top level of " .. path
 	local fine, result, messages = run(what .. " under check, plan, render or test", chunk, options.allow_io)

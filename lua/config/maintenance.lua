@@ -34,7 +34,7 @@ function maintenance.defrag(value)
 	if value == false then return nil end
 	if value ~= true and type(value) ~= "table" then return expected end
 	local settings, faults = check.fields(value == true and {} or value, DEFRAG)
-	if faults then return expected, nil, check.told(faults[1]) end
+	if faults then return expected, nil, ("a table with an invalid entry (%s)"):format(check.told(faults[1])) end
 	return nil, settings
 end
 
@@ -61,7 +61,7 @@ function maintenance.decide(policy, name, f, state)
 	if not loaded then return nil, tostring(rule) end
 	local result, message = guarded.pure(module, rule.decide, f, settings, state)
 	if not result then return nil, message end
-	local invalid, plan = check.options("the plan of " .. module, result, {
+	local invalid, plan = check.options(("the decide function of %s returned an invalid result"):format(module), result, {
 		action = { check.one_of(table.unpack(ACTIONS[name])), needed = true }, reason = { check.text, needed = true },
 		member = check.text, warning = check.text,
 	})

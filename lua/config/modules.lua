@@ -105,7 +105,7 @@ local function trusted(path, stat)
 		return nil, ("refusing to run world-writable %s as root; fix it with chmod o-w %s")
 			:format(path, path), "denied"
 	elseif stat.mode & 16 ~= 0 then
-		log.warn(("%s is group-writable and runs as root; fix it with chmod g-w"):format(path))
+		log.warn(("%s is group-writable and runs as root; fix it with chmod g-w %s"):format(path, path))
 	end
 	return true
 end
@@ -136,7 +136,7 @@ local script_realm = sealed.realm()
 -- The `require` of shipped scripts and their overrides. A library wins over a user's file of the same name here, so
 -- that an unrelated json.lua beside the policy cannot break a provider.
 local function script_require(name)
-	if type(name) ~= "string" then error("require: a module name expected", 2) end
+	if type(name) ~= "string" then error("require: a module name expected, got " .. type(name), 2) end
 	local library = libraries.get(name, script_realm)
 	if library then return library end
 	return modules.require(name)
@@ -179,8 +179,9 @@ local function unknown(name)
 	for library in pairs(libraries.globals) do known[#known + 1] = library end
 	for library in pairs(libraries.modules) do known[#known + 1] = library end
 	local replacement = legacy.replacement(name)
-	return ("no module %q in %s or in the public API%s")
-		:format(name, table.concat(modules.dirs, ", "), replacement and "; " .. replacement or nearest.hint(name, known))
+	local hint = replacement and "; " .. replacement or nearest.hint(name, known)
+	return ("no module %q in %s or in the public API%s"):format(name, table.concat(modules.dirs, ", "),
+		hint ~= "" and hint or "; if the module is yours, pass its directory with --path DIR")
 end
 
 -- Returns a script: the user's file if there is one, otherwise the built-in. Raises if it cannot be loaded.
@@ -190,7 +191,7 @@ function modules.require(name)
 	local stub = shipped.names[name] and package.loaded[name]
 	if stub and not produced[stub] and not modules.find(name) then return stub end
 	if loaded[name] == LOADING then
-		error(("module %q requires itself, directly or indirectly"):format(name), 2)
+		error(("module %q requires itself, directly or indirectly; remove the circular require"):format(name), 2)
 	elseif loaded[name] ~= nil then
 		return loaded[name]
 	end
@@ -222,7 +223,7 @@ local no_function, no_marker = instead_of(next), instead_of {
 
 -- The `require` of the user's files.
 function modules.reach(name)
-	if type(name) ~= "string" then error("require: a module name expected", 2) end
+	if type(name) ~= "string" then error("require: a module name expected, got " .. type(name), 2) end
 	local library, path = libraries.get(name), modules.find(name)
 	if library and path and path ~= modules.policy then
 		-- A user's os.lua or core/log.lua is their own module.

@@ -73,9 +73,9 @@ local FIELDS = {
 -- A field that the action lacks, or that does not belong to it -> key, why | nil
 local function misfit(plan)
 	if NEEDS_MEMBER[plan.action] and not plan.member then
-		return "member", ("%s requires a member ID"):format(plan.action)
+		return "member", ("the action %s requires a member ID"):format(plan.action)
 	elseif plan.exec and plan.action ~= "standby" then
-		return "exec", "allowed only for standby; members use the policy's exec key"
+		return "exec", "this field is allowed only for standby plans; set etcd's command line with the policy key exec"
 	elseif plan.exit and plan.action ~= "wait" and plan.action ~= "fail" then
 		return "exit", "this field is allowed only if the action is wait or fail"
 	end
@@ -84,7 +84,10 @@ end
 ---@param value any  plain, see guarded.plain
 ---@return Plan|nil, string? why, Code?, any key  the field that is wrong
 function proposal.read(value)
-	if type(value) ~= "table" then return nil, "a plan table expected, got " .. check.shown(value) end
+	if type(value) ~= "table" then
+		return nil, ('a plan table expected, got %s; return a table such as { action = "wait", reason = "..." }')
+			:format(check.shown(value))
+	end
 	local plan, faults = check.fields(value, FIELDS, true)
 	if faults then return nil, "invalid plan: " .. check.told(faults[1]), "usage", faults[1].key end
 	local key, why = misfit(plan)

@@ -11,8 +11,8 @@ local stdlib = require "config.stdlib"
 local sandbox = {}
 
 local INSTEAD = {
-	print = "stdout is for results; use log.info", io = "use fs.read and fs.write",
-	coroutine = "use task",
+	print = "stdout is reserved for the command's results; use log.info", io = "use fs.read and fs.write",
+	coroutine = "use task.spawn or task.all",
 }
 
 -- Every name that is known, for the hint in a message about an unknown one.
@@ -42,8 +42,8 @@ function sandbox.find(name)
 		local full = kind .. "." .. name
 		if modules.exists(full) then
 			if found then
-				return nil, ("%q is both %s and %s: write require %q or require %q"):format(name, described(found),
-					described(full), found, full)
+				return nil, ("ambiguous name: %q is both %s and %s: write require %q or require %q"):format(name,
+					described(found), described(full), found, full)
 			end
 			found = full
 		end
@@ -55,6 +55,7 @@ local function resolve(globals, name)
 	local found, why = sandbox.find(name)
 	if found == nil then
 		local hint = INSTEAD[name] and "; " .. INSTEAD[name] or nearest.hint(name, known_names(globals))
+		if hint == "" then hint = "; no local variable, library, provider or other script has that name" end
 		error(why or ("unknown name %q%s"):format(name, hint), 2)
 	end
 	globals[name] = found
@@ -90,7 +91,7 @@ function sandbox.unread()
 		if type(key) == "string" and not sandbox.asked[key] and not words[key] then
 			local meant = nearest.name(key, names)
 			messages[#messages + 1] = ("--set %s: nothing in the policy reads args.%s%s"):format(key, key,
-				meant and ("; did you mean %s?"):format(meant) or "")
+				meant and ("; did you mean %s?"):format(meant) or ", so the option has no effect")
 		end
 	end
 	table.sort(messages)

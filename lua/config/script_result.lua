@@ -17,7 +17,7 @@ local function expected_interface(builtin, value)
 	if type(value) ~= "table" then return "a table" end
 	for _, key in ipairs(check.sorted(builtin)) do
 		if type(builtin[key]) == "function" and not callable(value[key]) then
-			return "a table with the function " .. key, "a table without it"
+			return "a table with the function " .. key, "a table without that function"
 		end
 	end
 end
@@ -40,7 +40,9 @@ local function strict(path, constructor)
 		local first = results[2]
 		-- error(message, 2) in the constructor points at pcall, which has no position.
 		if not results[1] then error(first, type(first) == "string" and not first:find "^[^\n]-:%d+: " and 2 or 0) end
-		if first == nil then error(path .. ": the constructor returned nothing", 2) end
+		if first == nil then
+			error(path .. ": the constructor returned nothing; make it return the provider, policy, registrar or marker", 2)
+		end
 		return table.unpack(results, 2, results.n)
 	end)
 end

@@ -23,7 +23,9 @@ local function set_metatable(t, meta)
 		error("__gc is not available to scripts; use a <close> variable", 2)
 	end
 	local previous = type(t) == "table" and debug.getmetatable(t)
-	if previous and rawget(previous, "__metatable") ~= nil then error("cannot change a protected metatable", 2) end
+	if previous and rawget(previous, "__metatable") ~= nil then
+		error("setmetatable: cannot change a protected metatable, such as a library's; use a new table", 2)
+	end
 	if type(meta) == "table" then script_metatables[meta] = true end
 	return setmetatable(t, meta)
 end

@@ -52,7 +52,7 @@ function template.find(name)
 		local fine, made = pcall(modules.require, module)
 		if not fine then return usage("%s", guarded.raised(made)) end
 		if type(made) == "function" then return made end
-		return usage("%s must return a function", module)
+		return usage("the template module %s must return a function, got %s", module, check.shown(made))
 	end
 	local outside = ("/" .. name .. "/"):find("/../", 1, true) -- of the directories that are searched
 	local path = not outside and (modules.file("templates/" .. name) or modules.file(name))
@@ -74,7 +74,7 @@ end
 
 local function a_text(value)
 	if type(value) == "string" then return value end
-	return nil, "a string expected, got " .. check.shown(value)
+	return nil, ("a string expected, got %s; a template must return the text to write"):format(check.shown(value))
 end
 
 -- (waits)

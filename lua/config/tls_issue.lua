@@ -49,13 +49,15 @@ tls_issue.fields = {
 ---@param given table  the policy's `etcd` table without defaults
 ---@return string[]?, string?
 function tls_issue.conflict(given)
-	local tls, message = given.tls, "conflicts with etcd.tls.issue, which sets up mutual TLS on both ports; remove it"
+	local tls = given.tls
+	local message = "this key conflicts with etcd.tls.issue, which sets up mutual TLS on both ports; remove it"
 	if (tls.issue.ca_key == nil) == (tls.issue.command == nil) then
-		return { "etcd", "tls", "issue" }, "set exactly one of ca_key and command"
+		return { "etcd", "tls", "issue" }, "set exactly one of ca_key and command: the CA's private key file, "
+			.. "or a program that signs certificate requests"
 	end
 	for _, key in ipairs { "ca_cert", "ca_key" } do
 		if (tls.issue[key] or ""):find("-----BEGIN", 1, true) then
-			return { "etcd", "tls", "issue", key }, "a path expected, got PEM data; save it to a file"
+			return { "etcd", "tls", "issue", key }, "a path expected, got PEM data; save it to a file and give that path"
 		end
 	end
 	for _, key in ipairs(REPLACED) do

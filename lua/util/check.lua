@@ -77,7 +77,7 @@ end
 
 function check.marker(value)
 	if type(value) ~= "table" or type(value.read) ~= "function" or type(value.write) ~= "function" then
-		return "a marker store, such as file { path = \"/shared/etcd-marker.json\" },"
+		return "a bootstrap marker store, such as file { path = \"/shared/etcd-marker.json\" },"
 	end
 	return nil, { read = value.read, write = value.write }
 end
@@ -187,7 +187,7 @@ end
 
 function check.data_dir(value)
 	if value == false then return nil, false end
-	if check.text(value) then return "a directory, or false if etcd's data is not visible here," end
+	if check.text(value) then return "a directory, or false if etcd's data is not visible to etcd-bootstrap," end
 	return nil, value:find "^/+$" and "/" or (value:gsub("/+$", ""))
 end
 
@@ -266,7 +266,8 @@ function check.fields(t, fields, open)
 		if field then
 			take(key, field, value)
 		elseif type(key) == "number" and not open then
-			faults[#faults + 1] = { key = key, why = "a key is missing before " .. check.shown(value) }
+			local why = ("a key is missing before %s; write the entry as KEY = VALUE"):format(check.shown(value))
+			faults[#faults + 1] = { key = key, why = why }
 		elseif not open or type(key) == "string" and nearest.mistyped(key, names) then
 			local hint = nearest.hint(tostring(key), names)
 			meant[nearest.name(tostring(key), names) or 0] = true

@@ -37,7 +37,7 @@ end
 local function await(job, seconds, f)
 	local ok, message, code = task.within(seconds, f, job)
 	if code ~= "timeout" then return ok, message, code end
-	return nil, (job.path:match "(.+)/" or job.path) .. " is unresponsive; check the mount and its server", code
+	return nil, ("%s is unresponsive; check the mount and its server"):format(job.path:match "(.+)/" or job.path), code
 end
 
 local function exited(job)

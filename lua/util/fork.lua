@@ -35,7 +35,10 @@ function apart.call(path, f, ...)
 	end, limit = LIMIT })
 	if code == "timeout" then return nil, ("%s is unresponsive; check the mount and its server"):format(path), code end
 	if not ran then return nil, why, code end
-	if ran.status ~= 0 then error(("the child process accessing %s failed: %s"):format(path, ran.stderr), 0) end
+	if ran.status ~= 0 then
+		error(("the child process accessing %s failed: %s"):format(path,
+			ran.signal and "killed by signal " .. ran.signal or ran.stderr), 0)
+	end
 	return unpack(ran.stdout, 1)
 end
 

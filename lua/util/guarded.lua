@@ -54,7 +54,7 @@ function guarded.plain(value)
 		for k, v in next, one do
 			count = count + 1
 			if count > MOST then error(("a table with too many entries (limit: %d)"):format(MOST), 0) end
-			if type(k) == "table" then error("a table with a table as a key", 0) end
+			if type(k) == "table" then error("a table with a table as a key; use strings or numbers as keys", 0) end
 			twin[k] = copied(v, depth + 1)
 		end
 		return twin
@@ -125,7 +125,8 @@ end
 function guarded.read(what, f, read, value, why, code)
 	if value == nil then
 		if why then return nil, why, code end
-		return nil, named(what, f) .. " returned nothing", "usage"
+		return nil, ("%s returned nothing; it must return a result, or nil and an error message"):format(named(what, f)),
+			"usage"
 	end
 	local made, wrong, kind, key = read(value)
 	if made == nil then return nil, ("%s: %s"):format(named(what, f, key), wrong), kind or "usage" end

@@ -14,7 +14,8 @@ local function read(what, ask)
 		table.move(items, 1, #items, #all + 1, all)
 		if not next_token or next_token == "" then return all end
 		if seen[next_token] then
-			return nil, what .. ": pagination loop: the server repeated a page token; check the API endpoint", "parse"
+			return nil, ("%s: pagination loop: the server repeated a page token, so the list cannot be read to its end; "
+				.. "check the API endpoint URL"):format(what), "parse"
 		end
 		seen[next_token], token = true, next_token
 	end

@@ -47,7 +47,9 @@ end
 ---@return string?
 function remote.intruder(response, url)
 	if response.status == 407 then
-		return ("the proxy requires authentication (%s)"):format(remote.proxy(url) or "no proxy variable is set")
+		local proxy = remote.proxy(url)
+		return proxy and ("the proxy requires authentication (%s); put valid credentials in the proxy URL"):format(proxy)
+			or "the proxy requires authentication (no proxy variable is set); set https_proxy to its URL with credentials"
 	end
 	if response.status // 100 ~= 3 then return nil end
 	local host = (response.headers.location or ""):match "^%a+://([^/?#]+)"

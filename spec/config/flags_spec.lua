@@ -81,12 +81,12 @@ flags:
 	it("raises where a flag lacks another that it needs", function()
 		local o = assert(parse("-V", "--zone=z"))
 		flags.needs(o, "--verbose", "zone", "output-file")
-		assert.error_matches(function() flags.needs(assert(parse "-V"), "--verbose", "output-file", "zone") end, "--verbose needs %-%-zone$")
+		assert.error_matches(function() flags.needs(assert(parse "-V"), "--verbose", "output-file", "zone") end, "--verbose needs %-%-zone, but")
 	end)
 
 	it("takes no words where none are declared", function()
 		local _, why = flags.parse({ "aws" }, { debug = false })
-		assert.equal("unexpected argument \"aws\"\nflags:\n  -debug", why)
+		assert.equal("unexpected argument \"aws\" among the arguments for the policy\nflags:\n  -debug", why)
 	end)
 end)
 
@@ -106,7 +106,7 @@ describe("flags.environment", function()
 		local o, why, code = environment { PORT = "many" }
 		assert.is_nil(o)
 		assert.equal("usage", code)
-		assert.equal("PORT: a whole number expected, got \"many\"", why)
+		assert.equal("environment variable PORT: a whole number expected, got \"many\"", why)
 	end)
 
 	it("reads the process's own environment", function()

@@ -177,7 +177,8 @@ describe("a policy file", function()
 	end)
 
 	for text, wanted in pairs {
-		["print 'x'"] = 'unknown name "print"; stdout is for results; use log.info', ["x = 1"] = 'cannot assign global "x"; declare it with `local x`',
+		["print 'x'"] = 'unknown name "print"; stdout is reserved for the command\'s results; use log.info',
+			["x = 1"] = 'cannot assign global "x"; declare it with `local x`',
 		["local x = staitc {}"] = 'unknown name "staitc"; did you mean static?',
 		["local x = tonubmer '1'"] = 'unknown name "tonubmer"; did you mean tonumber?',
 	} do
@@ -214,7 +215,7 @@ describe("a policy file", function()
 		it("names both where a name could be ours and the file " .. case[1], function()
 			local path = here:write(case[1], "return function() return 'mine' end")
 			local _, why = load("local x = " .. case[2] .. REST)
-			assert.truthy(why:find(("p.lua:1: %q is both %s and %s: write require"):format(case[2]:match "^%w+", case[3], path), 1,
+			assert.truthy(why:find(("p.lua:1: ambiguous name: %q is both %s and %s: write require"):format(case[2]:match "^%w+", case[3], path), 1,
 				true), why)
 			assert(load(("assert(require %q() == 'mine')\nreturn { discover = require 'providers.static' { '127.0.0.2' } }")
 				:format(case[4])))

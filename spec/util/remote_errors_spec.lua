@@ -51,7 +51,8 @@ describe("remote", function()
 		local function intruder(status, location)
 			return remote.intruder({ status = status, headers = { location = location } }, "http://ec2.example.com/")
 		end
-		assert.equal("the proxy requires authentication (http_proxy is http://10.0.0.1:3128)", intruder(407))
+		assert.equal("the proxy requires authentication (http_proxy is http://10.0.0.1:3128); put valid credentials in the proxy URL",
+			intruder(407))
 		assert.equal("the response redirects to login.example.com, which is not followed; check the endpoint URL",
 			intruder(302, "https://me:hush@login.example.com/page?token=hush"))
 		for _, other in ipairs { { 302 }, { 302, "/page" }, { 200, "http://h/" }, { 403 } } do
