@@ -27,6 +27,7 @@ local KINDS = {
 	number = function(value) return value:match "^%d+$" end,
 	boolean = function(value) return (value == "true" or value == "false") and value or nil end,
 }
+local EXAMPLES = { duration = '"1m30s"', number = '"100"', boolean = '"true" or "false"' }
 
 ---@param config Config
 ---@return string|nil text, string?, Code?
@@ -38,7 +39,10 @@ return function(config)
 			return nil, "etcd's configuration file has no key for this variable; remove it, or use another template", "usage"
 		end
 		local word, wrong = KINDS[found.kind](value)
-		if not word then return nil, wrong or ("%q is not a valid %s"):format(value, found.kind), "usage" end
+		if not word then
+			return nil, wrong or ("%q is not a valid %s for etcd's configuration file; use a value such as %s")
+				:format(value, found.kind, EXAMPLES[found.kind]), "usage"
+		end
 		local line = ("%s: %s\n"):format(found.key, word)
 		if not found.section then return line end
 		sections[found.section] = sections[found.section] .. "  " .. line

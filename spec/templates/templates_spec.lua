@@ -110,10 +110,10 @@ describe("templates", function()
 
 	local refused = {
 		{ "yaml", { "ETCD_PEER_CRL_FILE", "/x" }, "^ETCD_PEER_CRL_FILE: etcd's configuration file has no key for this variable; remove it, or use another template$" },
-		{ "yaml", { "ETCD_SNAPSHOT_COUNT", "many" }, '^ETCD_SNAPSHOT_COUNT: "many" is not a valid number$' },
-		{ "yaml", { "ETCD_PRE_VOTE", "1" }, '^ETCD_PRE_VOTE: "1" is not a valid boolean$' },
-		{ "yaml", { "ETCD_GRPC_KEEPALIVE_INTERVAL", "2 weeks" }, '"2 weeks" is not a valid duration$' },
-		{ "yaml", { "ETCD_GRPC_KEEPALIVE_INTERVAL", "5" }, '"5" is not a valid duration$' },
+		{ "yaml", { "ETCD_SNAPSHOT_COUNT", "many" }, '^ETCD_SNAPSHOT_COUNT: "many" is not a valid number for .* such as "100"$' },
+		{ "yaml", { "ETCD_PRE_VOTE", "1" }, '^ETCD_PRE_VOTE: "1" is not a valid boolean for .* such as "true" or "false"$' },
+		{ "yaml", { "ETCD_GRPC_KEEPALIVE_INTERVAL", "2 weeks" }, '"2 weeks" is not a valid duration for .* such as "1m30s"$' },
+		{ "yaml", { "ETCD_GRPC_KEEPALIVE_INTERVAL", "5" }, '"5" is not a valid duration for .* such as "1m30s"$' },
 		{ "static-pod", { "ETCD_DATA_DIR", "data" }, "^ETCD_DATA_DIR: data: a Pod needs an absolute path" },
 		{ "static-pod", { "ETCD_CERT_FILE", "/a/../b/x.crt" }, "^ETCD_CERT_FILE: " },
 	}

@@ -9,15 +9,15 @@ local quote = {}
 -- Bytes of a line without its end: docker and podman read by Go's bufio.Scanner, which takes 64 KiB with it.
 local LONGEST = 65535
 
-local function refuse(what, reader)
-	return nil, ("the value has %s, which %s cannot read"):format(what, reader), "usage"
+local function refuse(message)
+	return nil, message, "usage"
 end
 
 -- For POSIX shells, in single quotes, where nothing but the quote itself has a meaning.
 ---@param value string
 ---@return string|nil word, string?, Code?
 function quote.sh(value)
-	if value:find "\0" then return refuse("a NUL byte", "a shell") end
+	if value:find "\0" then return refuse "the value has a NUL byte, which a shell cannot read" end
 	return "'" .. value:gsub("'", "'\\''") .. "'"
 end
 
@@ -26,11 +26,15 @@ end
 ---@param value string  or a whole line KEY=value
 ---@return string|nil word, string?, Code?
 function quote.docker(value)
-	local reader = "docker --env-file"
-	if value:find "[\n\0]" then return refuse(value:find "\n" and "a line break" or "a NUL byte", reader) end
-	if value:find "\r$" then return refuse("a carriage return at its end", reader) end
-	if not utf8.len(value) then return refuse("bytes that are not UTF-8", reader) end
-	if #value > LONGEST then return refuse("more than 64 KiB", reader) end
+	if value:find "\n" then return refuse "the value has a line break, which docker --env-file cannot read" end
+	if value:find "\0" then return refuse "the value has a NUL byte, which docker --env-file cannot read" end
+	if value:find "\r$" then
+		return refuse "the value has a carriage return at its end, which docker --env-file cannot read"
+	end
+	if not utf8.len(value) then
+		return refuse "the value has bytes that are not UTF-8, which docker --env-file cannot read"
+	end
+	if #value > LONGEST then return refuse "the value has more than 64 KiB, which docker --env-file cannot read" end
 	return value
 end
 
@@ -47,10 +51,13 @@ end
 ---@param value string  or a whole assignment KEY=value
 ---@return string|nil word, string?, Code?
 function quote.systemd(value)
+	if value:find "\n" then return refuse "the value has a line break, which a systemd unit cannot read" end
 	if value:find "[\0-\8\10-\31\127]" then
-		return refuse(value:find "\n" and "a line break" or "a control character", "a systemd unit")
+		return refuse "the value has a control character, which a systemd unit cannot read"
 	end
-	if not utf8.len(value) or has_noncharacter(value) then return refuse("bytes that are not UTF-8", "a systemd unit") end
+	if not utf8.len(value) or has_noncharacter(value) then
+		return refuse "the value has bytes that are not UTF-8, which a systemd unit cannot read"
+	end
 	return '"' .. value:gsub('[\\"]', "\\%0"):gsub("%%", "%%%%") .. '"'
 end
 
@@ -59,7 +66,8 @@ end
 ---@param value string
 ---@return string|nil word, string?, Code?
 function quote.upstart(value)
-	if value:find "[\n\0]" then return refuse(value:find "\n" and "a line break" or "a NUL byte", "upstart") end
+	if value:find "\n" then return refuse "the value has a line break, which upstart cannot read" end
+	if value:find "\0" then return refuse "the value has a NUL byte, which upstart cannot read" end
 	if not value:find '[\\"$`]' then return '"' .. value .. '"' end
 	return "'" .. value:gsub("['\\]", { ["'"] = [['"'"']], ["\\"] = [['\\']] }) .. "'"
 end
@@ -68,7 +76,7 @@ end
 ---@param value string
 ---@return string|nil word, string?, Code?
 function quote.yaml(value)
-	if not utf8.len(value) then return refuse("bytes that are not UTF-8", "YAML") end
+	if not utf8.len(value) then return refuse "the value has bytes that are not UTF-8, which YAML cannot read" end
 	local function escape(character)
 		local code = utf8.codepoint(character)
 		return (code > 0xFFFF and "\\U%08x" or "\\u%04x"):format(code)
