@@ -93,7 +93,7 @@ local function fetch_other_nics(vms, also, fetch)
 		if type(id) == "string" and id:find "^/" and not listed[id:lower()] then
 			local nic, message, code = fetch { path = rest.encode(id, "/"), query = { ["api-version"] = VERSION } }
 			nics[vm.id:lower()] = nic and { nic } or nics[vm.id:lower()]
-			if not nic and code ~= "missing" then failure = ("cannot read the NIC of %s: %s"):format(vm.name, message) end
+			if not nic and code ~= "missing" then failure = ("cannot read the NIC of VM %s: %s"):format(vm.name, message) end
 		end
 	end
 	return failure

@@ -10,9 +10,9 @@ local OPTIONS = { options.word, timeout = { options.seconds, default = 10 } }
 local MAX_OUTPUT = 16 << 20 -- bytes
 
 -- How it ended, with the first line of what it complained about.
-local function ending(result)
-	local how = result.signal and ("was killed by signal %d"):format(result.signal)
-		or ("exited with status %d"):format(result.status)
+local function ending(program, result)
+	local how = result.signal and ("command %s was killed by signal %d"):format(program, result.signal)
+		or ("command %s exited with status %d"):format(program, result.status)
 	local line = result.stderr:match "[^\r\n]+"
 	return line and how .. ": " .. line or how
 end
@@ -21,7 +21,7 @@ local function discover(o, ask)
 	local what = ("command %s"):format(o[1])
 	local result, why, code = subprocess.run(o)
 	if not result then return nil, ("%s: %s"):format(what, why), code end
-	if result.status ~= 0 then return nil, what .. " " .. ending(result), "spawn" end
+	if result.status ~= 0 then return nil, ending(o[1], result), "spawn" end
 	local inv
 	inv, why, code = inventory.decode(result.stdout, {
 		self = inventory.own(nil, ask), complete = false, gone = "unknown", lag = 0, source = "command",

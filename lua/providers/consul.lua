@@ -48,7 +48,7 @@ end
 local function service(given)
 	local o = rest.options("consul.service", type(given) == "string" and { given } or given,
 		{ options.text, tag = options.text, address = options.text, datacenter = options.text })
-	if not o[1] then error("consul.service: a service name is required", 2) end
+	if not o[1] then error('consul.service: a service name is required, as in consul.service "etcd"', 2) end
 	o.ca = o.ca or rest.getenv "CONSUL_CACERT"
 	o.token_file = o.token_file or rest.getenv "CONSUL_HTTP_TOKEN_FILE"
 	local variable = rest.getenv "CONSUL_HTTP_TOKEN" and "CONSUL_HTTP_TOKEN" -- a token is optional

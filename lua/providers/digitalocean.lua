@@ -13,7 +13,7 @@ local STATES = { new = "booting", active = "live" }
 
 local function tag(given)
 	local o = rest.options("digitalocean.tag", type(given) == "string" and { given } or given, { options.text })
-	if not o[1] then error("digitalocean.tag: a tag name is required", 2) end
+	if not o[1] then error('digitalocean.tag: a tag name is required, as in digitalocean.tag "etcd"', 2) end
 	local has_tag = rest.has_tags({ o[1] }, function(droplet) return droplet.tags end)
 	return provider.json(rest.configure(o, {
 		what = "digitalocean.tag", endpoint = "https://api.digitalocean.com",

@@ -40,10 +40,12 @@ local function instances(answer)
 		table.move(part.instances or {}, 1, #(part.instances or {}), #list + 1, list)
 		local warning = part.warning and part.warning.code
 		if warning and warning ~= "NO_RESULTS_ON_PAGE" then
-			doubt = ("cannot list the instances in %s (%s)"):format(zone, warning)
+			doubt = ("Compute Engine cannot list the instances in %s (%s)"):format(zone, warning)
 		end
 	end
-	for _, zone in ipairs(answer.unreachables or {}) do doubt = zone .. " is unreachable" end
+	for _, zone in ipairs(answer.unreachables or {}) do
+		doubt = ("Compute Engine reports that %s is unreachable"):format(zone)
+	end
 	return list, doubt
 end
 
@@ -88,7 +90,10 @@ local function labels_of(given)
 	local o, labels = rest.label_options("gcp.labels", given, { project = options.text })
 	local filter = {}
 	for i, name in ipairs(options.sorted(labels)) do
-		if (name .. labels[name]):find '["\\()]' then error("gcp.labels: " .. name .. ": invalid label character", 2) end
+		if (name .. labels[name]):find '["\\()]' then
+			error(("gcp.labels: %s: invalid label character; remove double quotes, backslashes and parentheses from the "
+				.. "label's name and value"):format(name), 2)
+		end
 		filter[i] = ('(labels.%s = "%s")'):format(name, labels[name])
 	end
 	local made = cloud(o, "gcp.labels")
@@ -134,12 +139,16 @@ local function group_of(o, ask)
 		if not here then return nil, why, code end
 		if o.name then
 			local zone = o.zone or here.zone
-			if not o.region and not zone then return nil, "gcp.mig: set the zone or region of the group", "usage" end
+			if not o.region and not zone then
+				return nil, ("gcp.mig: cannot locate the managed instance group %s; set the zone or region of the group")
+					:format(o.name), "usage"
+			end
 			local place = o.region and "regions/" .. o.region or "zones/" .. zone
 			here.group = ("projects/%s/%s/instanceGroupManagers/%s"):format(here.project, place, o.name)
 		end
 		if not here.group then
-			return nil, "gcp.mig: this instance is not in a managed instance group; set name, or use gcp.labels", "missing"
+			return nil, "gcp.mig: this instance is not in a managed instance group; set name to the group's name, "
+				.. "or use gcp.labels", "missing"
 		end
 		-- Names begin with the group's own unless somebody chose them; those are found by asking for all.
 		here.base = not o.name and here.name:match "^(.+)%-%w%w%w%w$" or tail(here.group)
@@ -151,7 +160,9 @@ local function mig(given)
 	local o = rest.options("gcp.mig", given == nil and {} or given,
 		{ name = options.text, zone = options.text, region = options.text, project = options.text })
 	if o.zone and o.region then error("gcp.mig: set zone or region, not both", 2) end
-	if not o.name and (o.zone or o.region) then error("gcp.mig: name is required with zone or region", 2) end
+	if not o.name and (o.zone or o.region) then
+		error("gcp.mig: name is required with zone or region; set it to the managed instance group's name", 2)
+	end
 	local made = cloud(o, "gcp.mig")
 	made.here, made.belongs, made.expected = group_of(o, made.here), belongs, expected
 	made.states, made.machine.state = nil, state

@@ -32,7 +32,10 @@ end
 local function selector(labels)
 	local words = {}
 	for name, value in pairs(labels) do
-		if (name .. value):find "[^%w._/-]" then error("hetzner.labels: " .. name .. ": invalid label character", 3) end
+		if (name .. value):find "[^%w._/-]" then
+			error(("hetzner.labels: %s: invalid label character; use only letters, digits and . _ / - in the label's name "
+				.. "and value"):format(name), 3)
+		end
 		words[#words + 1] = name .. "=" .. value
 	end
 	table.sort(words)

@@ -27,7 +27,7 @@ end
 
 local function tag(given)
 	local o = rest.options("linode.tag", type(given) == "string" and { given } or given, { options.text })
-	if not o[1] then error("linode.tag: a tag name is required", 2) end
+	if not o[1] then error('linode.tag: a tag name is required, as in linode.tag "etcd"', 2) end
 	return provider.json(rest.configure(o, {
 		what = "linode.tag", endpoint = "https://api.linode.com", token_variable = { "LINODE_TOKEN", "LINODE_CLI_TOKEN" },
 		path = "/v4/linode/instances", query = { page_size = 500 }, items = "data", page = "page",

@@ -30,7 +30,7 @@ end
 local function service(given)
 	local o = rest.options("nomad.service", type(given) == "string" and { given } or given,
 		{ options.text, namespace = options.text, address = rest.url_option })
-	if not o[1] then error("nomad.service: a service name is required", 2) end
+	if not o[1] then error('nomad.service: a service name is required, as in nomad.service "etcd"', 2) end
 	o.endpoint, o.ca = o.endpoint or o.address, o.ca or rest.getenv "NOMAD_CACERT"
 	local namespace = o.namespace or rest.getenv "NOMAD_NAMESPACE"
 	return provider.json(rest.configure(o, {

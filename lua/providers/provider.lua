@@ -26,7 +26,7 @@ local function variables(value)
 end
 
 local function self_of(value)
-	if type(value) ~= "string" and type(value) ~= "table" then return "an id, an address, or { url = ... }" end
+	if type(value) ~= "string" and type(value) ~= "table" then return "an id, an address, or { url = METADATA_URL }" end
 end
 
 -- What one question may say.
@@ -56,7 +56,7 @@ local STATES = { booting = true, live = true, leaving = true, dead = true, unkno
 
 -- What is wrong in the tables of the options, nil when nothing is.
 local function problem(o)
-	if o.tls and o.ca and o.tls.ca ~= o.ca then return "provider.json: ca has no effect with tls; set tls.ca" end
+	if o.tls and o.ca and o.tls.ca ~= o.ca then return "provider.json: ca has no effect with tls; set tls.ca instead" end
 	for name, question in pairs(o.also or {}) do
 		local _, wrong = options.validate("provider.json: also." .. tostring(name), question, ASKING)
 		if wrong then return wrong end
@@ -76,11 +76,17 @@ end
 -- One question of a look: what all of them share, and its own.
 local function ask(call, address, o)
 	local said = call.o
-	return rest.request {
+	local body, result, code, refused = rest.request {
 		what = said.what, url = address, method = o.method, body = o.body, headers = said.headers, token = said.token,
 		header = said.header, deadline = call.deadline, timeout = said.timeout, pause = said.pause, busy = said.busy,
 		ca = said.ca or call.here.ca, tls = said.tls or call.here.tls, quiet = said.quiet,
 	}
+	if refused and code == "auth" then
+		result = ("%s; check that the provider has valid, unexpired credentials"):format(result)
+	elseif refused and code == "denied" then
+		result = ("%s; check that the provider's credentials are valid and may read this resource"):format(result)
+	end
+	return body, result, code, refused
 end
 
 local function items_of(q, answer, here, headers)
@@ -110,7 +116,7 @@ local function read(call, q, query, listing)
 		local items, incomplete, inconclusive = items_of(q, body, call.here, response.headers)
 		if not items then
 			local path = rest.url("", { path = q.path }, { values = call.here })
-			return nil, ("%s %s: the response has no instance list%s")
+			return nil, ("%s %s: the response has no instance list%s; check that the provider's endpoint is the API's URL")
 				:format(call.o.what, path, type(q.items) == "string" and " in its JSON field " .. q.items or ""), "parse"
 		end
 		listing.incomplete, listing.inconclusive = listing.incomplete or incomplete, listing.inconclusive or inconclusive

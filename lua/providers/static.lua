@@ -106,10 +106,12 @@ return setmetatable({}, {
 		local o = options.read("static", given, OPTIONS)
 		if o.file and o[1] then error("static: set either `file = PATH` or a list of instances, not both", 2) end
 		if o.file then return from_file(o) end
-		if not o[1] then error("static: the list of instances is empty", 2) end
+		if not o[1] then error('static: the list of instances is empty; list the nodes, as in static { "10.0.0.11" }', 2) end
 		local listing = { instances = table.move(o, 1, #o, 1, {}) }
 		local valid, message, code = validate(listing, o)
-		if code == "conflict" and o.self then message = ("static: self = %q is not in the list"):format(o.self) end
+		if code == "conflict" and o.self then
+			message = ("static: self = %q is not in the list; set self to the id or address of this node's entry"):format(o.self)
+		end
 		if not valid then error(message, 2) end
 		return function(ask) return discover(listing, o, ask) end
 	end,

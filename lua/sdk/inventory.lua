@@ -16,7 +16,7 @@ local function bad(fmt, ...)
 end
 
 local function too_many()
-	return bad("the list exceeds the limit of %d instances", inventory.MAX_INSTANCES)
+	return bad("the list exceeds the limit of %d instances; list only the etcd nodes", inventory.MAX_INSTANCES)
 end
 
 -- What may be written ---------------------------------------------------------------------------
@@ -36,7 +36,7 @@ local function lines(value)
 	for key, one in pairs(value) do
 		local place = math.type(key) == "integer" and key >= 1 and key <= #value
 		if not place then return "a list of names", nil, "the key " .. check.shown(key) end
-		if line(one) then return "a list of names", nil, check.shown(one) .. " in it" end
+		if line(one) then return "a list of names", nil, ("%s as item %d"):format(check.shown(one), key) end
 	end
 	return nil, table.move(value, 1, #value, 1, {})
 end
@@ -60,7 +60,7 @@ local function host_name(value)
 end
 
 local function tags(value)
-	local words, out = "a table of strings by name", {}
+	local words, out = 'a table of strings by name, such as { role = "etcd" },', {}
 	if type(value) ~= "table" then return words end
 	for key, one in pairs(value) do
 		if type(key) ~= "string" or type(one) == "table" or type(one) == "function" then
@@ -121,7 +121,7 @@ local function instance(i, t)
 	if not made.addresses then return bad("%s", why) end
 	if made.address then made.addresses[made.address:find ":" and "private_v6" or "private_v4"] = made.address end
 	made.id = made.id or made.name or t.address or ""
-	if made.id == "" then return bad("%sit needs an id, a name or an address", what) end
+	if made.id == "" then return bad("%sthe entry in the instance list needs an id, a name or an address", what) end
 	made.name, made.tags, made.address = made.name or made.id, made.tags or {}, nil
 	return made
 end
@@ -153,17 +153,18 @@ end
 local function check_twins(instances)
 	local ids, names, taken = {}, {}, {}
 	for _, one in ipairs(instances) do
-		if ids[one.id] then return bad("two instances have the id %q", one.id) end
+		if ids[one.id] then return bad("two instances have the id %q; list each instance once, with a unique id", one.id) end
 		ids[one.id] = true
 		if one.state ~= "dead" then
 			if names[one.name] then
-				return bad("instances %s and %s have the same name, %q", names[one.name], one.id, one.name)
+				return bad("instances %s and %s have the same name, %q; give each a unique name",
+					names[one.name], one.id, one.name)
 			end
 			names[one.name] = one.id
 			for _, address in pairs(one.addresses) do
 				if taken[address] and taken[address] ~= one.id then
-					return bad("instances %s and %s have the same address, %s", taken[address], one.id,
-						address)
+					return bad("instances %s and %s have the same address, %s; each running instance needs its own address",
+						taken[address], one.id, address)
 				end
 				taken[address] = one.id
 			end
@@ -189,11 +190,11 @@ local function find_self(instances)
 	end
 	if #found == 1 then return found[1] end
 	if #found > 1 then
-		return bad("cannot identify this node: more than one instance has a local address (%s); set `self` in the provider",
-			table.concat(found, ", "))
+		return bad("cannot identify this node: more than one instance has a local address (%s); set `self` in the provider "
+			.. "to this node's instance ID", table.concat(found, ", "))
 	end
 	return nil, "cannot identify this node: no instance has a local address (127.x does not count); set `self` in "
-		.. "the provider", "conflict"
+		.. "the provider to this node's instance ID, or add this node to the instance list", "conflict"
 end
 
 -- The ids of a list as far as a message can hold them.
@@ -218,8 +219,8 @@ local function check_self(id, instances)
 			if address == at then return one.id end
 		end
 	end
-	local why = ("this node, %s, is not in the instance list, which has %s; check the provider's options and `self`")
-		:format(check.shown(id), listed(instances))
+	local why = ("this node, %s, is not in the instance list, which has %s; "
+		.. "make the provider list this node, or correct `self` if you set it"):format(check.shown(id), listed(instances))
 	return nil, why, "conflict"
 end
 
@@ -293,7 +294,8 @@ function inventory.read(value)
 	local made, why, code = inventory.make(value)
 	if not made then return nil, why, code end
 	if not made.self then
-		return bad("this node is not in the instance list (self = false is valid only inside all_of)")
+		return bad("this node is not in the instance list (self = false is valid only inside all_of); "
+			.. "list this node and set self to its instance ID")
 	end
 	return made
 end
@@ -309,15 +311,17 @@ end
 ---@param text string
 ---@return table?, string?, Code?
 function inventory.parse(text)
-	local normalized, why = textfile.normalize(text, "the list")
+	local normalized, why = textfile.normalize(text, "the instance list")
 	if not normalized then return bad("%s", why) end
 	local t
 	t, why = json.decode(normalized)
 	if t == nil then return bad("%s", why) end
-	if type(t) ~= "table" then return bad("a JSON object or list expected") end
+	if type(t) ~= "table" then return bad("a JSON object or list expected as the instance list, got a single value") end
 	if t[1] ~= nil then t = { instances = t } end
 	filled(t)
-	if type(t.instances) ~= "table" then return bad("the list `instances` is missing") end
+	if type(t.instances) ~= "table" then
+		return bad('the list `instances` is missing from the JSON; expected {"instances": [{"address": "10.0.0.11"}, ...]}')
+	end
 	if #t.instances > inventory.MAX_INSTANCES then return too_many() end
 	for i, one in ipairs(t.instances) do
 		if type(one) == "string" then t.instances[i] = { address = one } end

@@ -57,7 +57,8 @@ served.describe("azure", function(s)
 	it("does not take somebody else's metadata for Azure's", function()
 		for _, body in ipairs { "{}", '{"compute":{"subscriptionId":7}}', '{"compute":"x"}' } do
 			s.server:say { answers = { { body = body } } }
-			assert.same({ nil, "azure metadata: the response has no compute.subscriptionId", "parse" }, { look(azure.vmss) })
+			assert.same({ nil, "cannot identify this VM: the Azure instance metadata has no compute.subscriptionId; check that this node is an Azure VM", "parse" },
+				{ look(azure.vmss) })
 		end
 	end)
 

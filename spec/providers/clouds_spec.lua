@@ -173,7 +173,8 @@ end
 contract["does not call a list complete in which a machine that runs has no address"] = function(cloud)
 	say(cloud, ok(cloud, { three[1], machine(2, { address = false }) }))
 	local inventory = assert(look(provider(cloud)))
-	assert.same({ false, "etcd-2 has no address yet" }, { inventory.complete, inventory.why })
+	assert.is_false(inventory.complete)
+	assert.matches("etcd%-2 has no address yet", inventory.why)
 end
 
 contract["refuses two machines with one address, and a list without this machine"] = function(cloud)
@@ -274,6 +275,7 @@ with_token["names the token that may not do this"] = function(cloud)
 	local _, why, code = look(provider(cloud))
 	assert.equal("denied", code)
 	assert.truthy(why:find("status 403: not yours; the token is from " .. source(cloud), 1, true), why)
+	assert.matches("credentials are valid and may read this resource$", why)
 	assert.equal(1, listed(cloud))
 end
 

@@ -69,8 +69,9 @@ served.describe("gcp", function(s)
 		local others = MIG.others {}
 		others[1].answers[1].body = others[1].answers[1].body:gsub("created%-by", "x")
 		s.server:say(table.unpack(others))
-		assert.same({ nil, "gcp.mig: this instance is not in a managed instance group; set name, or use gcp.labels", "missing" }, { look("mig", {}) })
-		assert.same({ nil, "gcp.mig: set the zone or region of the group", "usage" }, { look("mig", { name = "db", project = "p", self = "1" }) })
+		assert.same({ nil, "gcp.mig: this instance is not in a managed instance group; set name to the group's name, or use gcp.labels", "missing" }, { look("mig", {}) })
+		assert.same({ nil, "gcp.mig: cannot locate the managed instance group db; set the zone or region of the group", "usage" },
+			{ look("mig", { name = "db", project = "p", self = "1" }) })
 	end)
 
 	it("lists another cloud's part without Google's metadata, where the project is known", function()
@@ -92,7 +93,7 @@ served.describe("gcp", function(s)
 	it("waits for a machine that the group has named and not made", function()
 		say({ machine(1), machine(2, { action = "CREATING" }) }, { machine(1) })
 		local inventory = assert(look("mig", {}))
-		assert.same({ false, "etcd-a002 is in the instance group but not yet in the instance list", 2 },
+		assert.same({ false, "instance etcd-a002 is in the instance group but the API does not list it yet", 2 },
 			{ inventory.complete, inventory.why, inventory.desired })
 	end)
 
@@ -131,11 +132,11 @@ served.describe("gcp", function(s)
 		body.items["zones/europe-west1-c"].warning.code = "UNREACHABLE"
 		say({ machine(1) }, { machine(1) }, nil, { body = json.encode(body) })
 		local inventory = assert(look("labels", { role = "etcd", environment = "prod" }))
-		assert.same({ false, "cannot list the instances in zones/europe-west1-c (UNREACHABLE)" }, { inventory.complete, inventory.why })
+		assert.same({ false, "Compute Engine cannot list the instances in zones/europe-west1-c (UNREACHABLE)" }, { inventory.complete, inventory.why })
 		body.items["zones/europe-west1-c"], body.unreachables = nil, { "zones/us-east1-b" }
 		say({ machine(1) }, { machine(1) }, nil, { body = json.encode(body) })
 		inventory = assert(look("labels", { role = "etcd", environment = "prod" }))
-		assert.same({ false, "zones/us-east1-b is unreachable" }, { inventory.complete, inventory.why })
+		assert.same({ false, "Compute Engine reports that zones/us-east1-b is unreachable" }, { inventory.complete, inventory.why })
 		assert.truthy(s.server:paths()[3]:find("filter=%28labels.environment%20%3D%20%22prod%22%29%20%28labels.role%20%3D%20%22etcd%22%29"
 			.. "&maxResults=500&returnPartialSuccess=true", 1, true), s.server:paths()[3])
 	end)

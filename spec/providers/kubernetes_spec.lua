@@ -102,7 +102,7 @@ served.describe("kubernetes", function(s)
 	end)
 
 	it("says what a policy lacks", function()
-		assert.has_error(function() kubernetes.endpoints {} end, "kubernetes.endpoints: the service option is required")
+		assert.error_matches(function() kubernetes.endpoints {} end, "kubernetes.endpoints: the service option is required")
 		local _, why = s:look(function(o)
 			o.service, o.token_file = "etcd", "/nonexistent/token"
 			return kubernetes.endpoints(o)

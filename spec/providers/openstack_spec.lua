@@ -54,7 +54,8 @@ clouds:
 		assert.same({ auth = { identity = { methods = { "application_credential" },
 			application_credential = { id = "a'b", secret = "s3cret" } } } }, json.decode(s.server:asked()[1].body))
 		local _, why, code = s:look(make, { OS_CLOUD = "test", OS_CLIENT_CONFIG_FILE = file })
-		assert.same({ "openstack.tags: " .. file .. " has no cloud test", "missing" }, { "openstack.tags: " .. why, code })
+		assert.same({ "openstack.tags: " .. file .. " has no cloud test; add that entry, or correct OS_CLOUD or the provider's cloud option", "missing" },
+			{ "openstack.tags: " .. why, code })
 	end)
 
 	it("does not try a login again that was refused, and never says the password", function()
@@ -139,7 +140,7 @@ clouds:
 		say()
 		local file = s.here:write("clouds.yaml", ("clouds:\n  prod:\n    interface: internal\n    auth:\n      auth_url: %s/identity\n"):format(s.server.url))
 		local variables = { OS_CLOUD = "prod", OS_CLIENT_CONFIG_FILE = file, OS_USERNAME = "u", OS_PASSWORD = "p" }
-		assert.matches("the catalog has no internal compute service; regions with one: R", select(2, s:look(make, variables)))
+		assert.matches("service catalog has no internal compute service; regions with one: R", select(2, s:look(make, variables)))
 		variables.OS_INTERFACE = "public"
 		assert(s:look(make, variables))
 	end)

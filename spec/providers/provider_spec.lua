@@ -47,7 +47,7 @@ describe("provider.json", function()
 		local list = assert(policy.discover { deadline = task.now() + 5, missing = { { name = "web" }, { name = "c" } } })
 		local found = {}
 		for i, one in ipairs(list.instances) do found[i] = ("%s %s %s"):format(one.name, one.state, one.why or one.addresses.private_v4) end
-		assert.same({ "a live 10.99.0.7", "web leaving does not match the selector tag etcd", "b unknown 10.99.0.9" }, found)
+		assert.same({ "a live 10.99.0.7", "web leaving does not match the provider's selector tag etcd", "b unknown 10.99.0.9" }, found)
 		assert.same({ "7", true, { "c" } }, { list.self, list.complete, list.forgotten })
 	end)
 
@@ -128,7 +128,8 @@ describe("provider.json", function()
 	it("says where the answer should have had a list", function()
 		server:say { path = "/list", answers = { { body = '{"of":{"a":1}}' } } }
 		local o = { endpoint = server.url, path = "/list", items = "of", self = "a", machine = { name = "name" }, what = "ours" }
-		assert.same({ nil, "ours /list: the response has no instance list in its JSON field of", "parse" }, { provider.json(o) {} })
+		assert.same({ nil, "ours /list: the response has no instance list in its JSON field of; check that the provider's endpoint is the API's URL", "parse" },
+			{ provider.json(o) {} })
 	end)
 
 	it("asks the API through the environment's proxy, and the metadata never", function()
@@ -239,7 +240,7 @@ describe("provider.json", function()
 		["endpoint: a non-empty string or a function expected, got nothing"] = { endpoint = false },
 		["path: a non-empty, single-line string expected, got nothing"] = { path = false },
 		["machine: a table expected, got nothing"] = { machine = false },
-		["self: an id, an address, or { url = ... } expected, got 7"] = { self = 7 },
+		["self: an id, an address, or { url = METADATA_URL } expected, got 7"] = { self = 7 },
 		["token_variable: an environment variable name expected"] = { token_variable = { 7 } },
 		["desired: a positive integer or a function expected, got 1.5"] = { desired = 1.5 },
 		["ca has no effect with tls"] = { ca = "/ca.pem", tls = { cert = "/client.pem" } },

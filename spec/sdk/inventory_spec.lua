@@ -30,7 +30,7 @@ describe("inventory", function()
 		{ { id = "b", addresses = { public_v4 = "127.0.0.2" } }, "the same address" },
 		{ { id = "b", address = "host.example" }, "b: address: an IP address .* expected" },
 		{ { id = "b", adress = "127.0.0.3" }, "b: unknown key adress; did you mean address" },
-		{ { zone = "z" }, "it needs an id, a name or an address" },
+		{ { zone = "z" }, "the entry in the instance list needs an id, a name or an address" },
 		{ { id = "b", since = "yesterday" }, "since: a Unix time, in seconds, expected" },
 		{ { id = "b", since = 1766289216000 }, "b: since: a Unix time, in seconds, expected, got 1766289216000" },
 		{ { id = "b", launched = 1766289216000000000 }, "b: launched: a Unix time, in seconds, expected" },
@@ -127,11 +127,12 @@ describe("inventory", function()
 
 	it("wants this machine in the list", function()
 		local _, why = inventory { self = "z", instances = { { id = "a" } } }
-		assert.equal("this node, \"z\", is not in the instance list, which has a; check the provider's options and `self`", why)
+		assert.equal("this node, \"z\", is not in the instance list, which has a; make the provider list this node, or correct `self` if you set it", why)
 		local many = {}
 		for i = 1, 7 do many[i] = { id = "m" .. i } end
 		_, why = inventory { self = "z", instances = many }
-		assert.equal("this node, \"z\", is not in the instance list, which has m1, m2, m3, m4, m5 and 2 more; check the provider's options and `self`", why)
+		assert.equal("this node, \"z\", is not in the instance list, which has m1, m2, m3, m4, m5 and 2 more; "
+			.. "make the provider list this node, or correct `self` if you set it", why)
 		_, why = inventory { instances = { { id = "a", address = "127.0.0.1" } } }
 		assert.truthy(why:find("no instance has a local address", 1, true), why)
 	end)

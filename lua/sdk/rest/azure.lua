@@ -29,7 +29,8 @@ function azure.instance(deadline)
 	local body, message, code = azure.metadata("instance?api-version=2021-02-01", deadline)
 	if not body then return nil, message, code end
 	if type(body.compute) ~= "table" or type(body.compute.subscriptionId) ~= "string" then
-		return nil, "azure metadata: the response has no compute.subscriptionId", "parse"
+		return nil, "cannot identify this VM: the Azure instance metadata has no compute.subscriptionId; "
+			.. "check that this node is an Azure VM", "parse"
 	end
 	return body.compute
 end
@@ -44,7 +45,8 @@ function azure.token(o)
 		local body, message, code = azure.metadata(path, deadline)
 		if not body then return nil, message .. "; check that this VM has a managed identity", code end
 		if type(body.access_token) ~= "string" then
-			return nil, "azure metadata: the response has no access_token", "parse"
+			return nil, "cannot authenticate to Azure: the instance metadata response has no access_token; "
+				.. "check that this VM has a managed identity", "parse"
 		end
 		return body.access_token, "this VM's managed identity"
 	end)

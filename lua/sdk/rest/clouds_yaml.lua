@@ -98,7 +98,7 @@ local function load_file(basename, section, override)
 			local text, message, code = textfile.read(path)
 			if text then
 				local document, problem = (path:find "%.json$" and json or yaml).decode(text)
-				if problem then return nil, ("%s: %s"):format(path, problem), "parse" end
+				if problem then return nil, ("cannot read the OpenStack settings in %s: %s"):format(path, problem), "parse" end
 				return { entries = mapping(mapping(document)[section]), path = path }
 			end
 			if code ~= "denied" then return nil, message, code end
@@ -142,11 +142,16 @@ local function load_cloud(name)
 	local clouds, path = merge(public.entries, secure.entries), public.path or secure.path
 	name = name or next(clouds, (next(clouds))) == nil and next(clouds) or nil
 	if not name then
-		return nil, "openstack: OS_AUTH_URL is not set and no cloud is selected; set OS_CLOUD or cloud = NAME", "auth"
+		return nil, "openstack: OS_AUTH_URL is not set and no cloud is selected; set OS_CLOUD or cloud = NAME "
+			.. "to an entry of clouds.yaml, or set OS_AUTH_URL", "auth"
 	elseif not is_mapping(clouds[name]) then
 		if public.denied then return nil, public.denied, "denied" end
-		return nil, path and ("%s has no cloud %s"):format(path, name) or ("cannot find clouds.yaml for cloud %s in ., "
-			.. "~/.config/openstack or /etc/openstack; set OS_CLIENT_CONFIG_FILE"):format(name), "missing"
+		if path then
+			return nil, ("%s has no cloud %s; add that entry, or correct OS_CLOUD or the provider's cloud option")
+				:format(path, name), "missing"
+		end
+		return nil, ("cannot find clouds.yaml for cloud %s in the working directory, ~/.config/openstack or /etc/openstack; "
+			.. "set OS_CLIENT_CONFIG_FILE to its path"):format(name), "missing"
 	end
 	local entry, profile = normalize_keys(clouds[name]), {}
 	entry.profile = scalar(entry.profile or entry.cloud)
@@ -202,8 +207,8 @@ function clouds_yaml.settings(name)
 	for _, key in ipairs(SCOPE_KEYS) do resolve(key, entry, auth) end
 	for _, key in ipairs(OTHER_KEYS) do resolve(key, auth, entry) end
 	if not settings.auth_url then
-		return nil, ("%s has no auth_url%s"):format(settings.source,
-			entry.profile and ("; set it, or define profile %s in clouds-public.yaml"):format(entry.profile) or ""), "auth"
+		return nil, ("%s has no auth_url; set it to the URL of OpenStack's identity service%s"):format(settings.source,
+			entry.profile and (", or define profile %s in clouds-public.yaml"):format(entry.profile) or ""), "auth"
 	end
 	for _, key in ipairs { "auth_url", "compute_endpoint_override", "cacert" } do
 		local value = scalar(settings[key])

@@ -164,11 +164,12 @@ function exchange.metadata(what, o, deadline, once)
 		timeout = 2, deadline = deadline, once = once,
 	}
 	if not answer then
-		return nil, why .. "; if this node runs outside that cloud, set self to its ID or address", code
+		return nil, why .. "; if this node runs outside that cloud, set self to its ID or address in the provider", code
 	end
 	local value = o.field and path.get(answer, o.field) or not o.field and answer:match "^%s*(.-)%s*$"
 	if path.text(value) then return path.text(value) end
-	return nil, ("%s metadata: the response %s"):format(what, o.field and "has no " .. o.field or "is empty"), "parse"
+	return nil, ("%s metadata: cannot identify this node: the response %s; set self to its ID or address in the provider")
+		:format(what, o.field and "has no " .. o.field or "is empty"), "parse"
 end
 
 return exchange

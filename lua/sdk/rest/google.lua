@@ -28,7 +28,8 @@ local function metadata(path, deadline, once)
 	}
 	if not answer then return nil, response, code end
 	if response.headers["metadata-flavor"] ~= "Google" then
-		return nil, ("google metadata: the server at %s is not Google's metadata service"):format(host), "parse"
+		return nil, ("google metadata: the server at %s is not Google's metadata service (no Metadata-Flavor: Google)")
+			:format(host), "parse"
 	end
 	return answer
 end
@@ -46,11 +47,12 @@ end
 function google.machine(deadline, once)
 	local all, why, code = metadata("?recursive=true&alt=json", deadline, once)
 	if not all then
-		return nil, why .. "; if this node runs outside Compute Engine, set project and self", code
+		return nil, why .. "; if this node runs outside Compute Engine, set project and self in the policy", code
 	end
 	local instance, project = all.instance, all.project
 	if type(instance) ~= "table" or type(project) ~= "table" or not instance.id or not project.projectId then
-		return nil, "google metadata: the response lacks instance.id or project.projectId", "parse"
+		return nil, "cannot identify this instance: Google's instance metadata lacks instance.id or project.projectId; "
+			.. "check that this node runs on Compute Engine", "parse"
 	end
 	local group = type(instance.attributes) == "table" and instance.attributes["created-by"] or ""
 	return {
@@ -71,7 +73,7 @@ local function credentials(path)
 	local text, why, code = textfile.read(path)
 	if not text then return nil, VARIABLE .. ": " .. why, code end
 	local found, problem = json.decode(text)
-	if problem then return nil, ("%s: %s: %s"):format(VARIABLE, path, problem), "parse" end
+	if problem then return nil, ("%s: cannot parse the key file %s: %s"):format(VARIABLE, path, problem), "parse" end
 	local kind = type(found) == "table" and found.type
 	if kind ~= "service_account" then
 		return nil, ("%s: %s has unsupported credential type %s; use a service_account key, or on "
@@ -79,7 +81,9 @@ local function credentials(path)
 			tostring(kind)), "auth"
 	end
 	for _, key in ipairs { "client_email", "private_key", "token_uri" } do
-		if type(found[key]) ~= "string" then return nil, ("%s: %s has no %s"):format(VARIABLE, path, key), "parse" end
+		if type(found[key]) ~= "string" then
+			return nil, ("%s: %s has no %s; use a complete service account key file"):format(VARIABLE, path, key), "parse"
+		end
 	end
 	log.secret(found.private_key)
 	return found
@@ -95,7 +99,7 @@ local function by_key(path, scope, deadline)
 		.. base64url(json.encode(claims))
 	local signature
 	signature, why, code = crypto.sign(key.private_key, text)
-	if not signature then return nil, ("%s: %s: private_key: %s"):format(VARIABLE, path, why), code end
+	if not signature then return nil, ("%s: %s: cannot sign with private_key: %s"):format(VARIABLE, path, why), code end
 	log.secret(base64url(signature)) -- who has it gets a token, too
 	local answer
 	answer, why, code = exchange.ask {
@@ -117,11 +121,15 @@ function google.token(scope)
 			answer, where, code = by_key(path, scope, deadline)
 		else
 			answer, where, code = metadata("instance/service-accounts/default/token", deadline)
-			if code == "missing" then where = where .. ": this instance has no service account" end
+			if code == "missing" then
+				where = ("%s: this instance has no service account; attach one, or set %s to a key file"):format(where, VARIABLE)
+			end
 			where = answer and "this instance's service account" or where
 		end
 		if not answer then return nil, where, code end
-		if type(answer.access_token) ~= "string" then return nil, "google token: no access_token in the response", "parse" end
+		if type(answer.access_token) ~= "string" then
+			return nil, ("cannot authenticate to Google Cloud with %s: no access_token in the response"):format(where), "parse"
+		end
 		return answer.access_token, where
 	end)
 end

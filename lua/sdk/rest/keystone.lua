@@ -25,7 +25,7 @@ local function method_of(settings)
 	for _, method in ipairs { asked or "application_credential", "application_credential", "password", "token" } do
 		if settings[SECRETS[method]] then
 			if method ~= "password" or settings.username or settings.user_id then return method end
-			return nil, "no username or user_id in " .. settings.source
+			return nil, ("no username or user_id in %s; set one in clouds.yaml, or set OS_USERNAME"):format(settings.source)
 		end
 	end
 	local key = SECRETS[asked or "password"]
@@ -92,9 +92,10 @@ local function compute_url(response, settings)
 	for _, interface in ipairs(settings.interfaces) do
 		if urls[interface] then return urls[interface] end
 	end
-	return nil, ("openstack: the catalog has no %s compute service%s; regions with one: %s"):format(
+	return nil, ("openstack: the Keystone service catalog has no %s compute service%s; regions with one: %s; "
+		.. "check OS_REGION_NAME and OS_INTERFACE, or region_name and interface in clouds.yaml"):format(
 		table.concat(settings.interfaces, " or "), region and " in " .. region or "",
-		table.concat(check.sorted(regions), " ")), "missing"
+		next(regions) and table.concat(check.sorted(regions), " ") or "none"), "missing"
 end
 
 ---Returns a session. `token` is a token source (see token.new); after it has logged in, `compute` is the URL of the
@@ -113,11 +114,12 @@ function keystone.session(o)
 		s.tls.ca = o.ca or s.tls.ca
 		s.tls.verify = s.tls.verify or o.ca ~= nil
 		if not s.tls.verify and not session.tls then
-			log.warn("openstack: TLS certificate verification is disabled by " .. s.source)
+			log.warn(("openstack: TLS certificate verification is disabled by %s; to enable it, set the provider's ca option "
+				.. "to the CA certificate file"):format(s.source))
 		end
 		session.tls = s.tls
 		local method, problem = method_of(s)
-		if not method then return nil, "openstack: " .. problem, "auth" end
+		if not method then return nil, "openstack: cannot log in: " .. problem, "auth" end
 		local secret = s[SECRETS[method]]
 		log.secret(secret)
 		local mark = secret .. "\0" .. (s.username or s.user_id or s.application_credential_id or "")
@@ -136,7 +138,7 @@ function keystone.session(o)
 		end
 		session.compute, why, code = compute_url(answer, s)
 		if not session.compute then return nil, why, code end
-		return response.headers["x-subject-token"] or "", "the login from " .. s.source
+		return response.headers["x-subject-token"] or "", "the Keystone login from " .. s.source
 	end)
 	return session
 end

@@ -53,9 +53,12 @@ function options.labelled(labels, of, word)
 		for _, name in ipairs(check.sorted(labels)) do
 			local value = type(has) == "table" and has[name] or nil
 			if value == nil and name == labels[name] then return false, ("lacks the required %s %s"):format(word, name) end
-			if value == nil then return false, ("has no %s %s = %q"):format(word, name, labels[name]) end
+			if value == nil then
+				return false, ("has no %s %s = %q, which the provider requires"):format(word, name, labels[name])
+			end
 			if value ~= labels[name] then
-				return false, ("has the %s %s = %q instead of %q"):format(word, name, tostring(value), labels[name])
+				return false, ("has the %s %s = %q instead of %q, which the provider requires")
+					:format(word, name, tostring(value), labels[name])
 			end
 		end
 		return true
@@ -100,7 +103,8 @@ end
 ---@return table
 function options.makers(name, makers)
 	return setmetatable(makers, { __index = function(_, key)
-		error(("%s has no %s%s"):format(name, tostring(key), nearest.hint(tostring(key), check.sorted(makers))), 2)
+		local hint = nearest.hint(tostring(key), check.sorted(makers))
+		error(("the module %s has no function %s%s"):format(name, tostring(key), hint), 2)
 	end })
 end
 

@@ -19,7 +19,9 @@ function path.get(value, place)
 	local at = 1
 	while at <= #place do
 		local name, following = place:match("^([^.%[]+)()", at)
-		if not name then error(("%q is not a valid JSON path such as \"meta.next\""):format(place), 2) end
+		if not name then
+			error(("%q is not a valid JSON path; join field names with dots, as in \"meta.next\""):format(place), 2)
+		end
 		if type(value) ~= "table" then return nil end
 		local below = value[name]
 		if below == nil then below = value[math.tointeger(tonumber(name))] end

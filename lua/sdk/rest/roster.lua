@@ -41,7 +41,10 @@ end
 local function machine(o, item, seen)
 	local function get(key) return value_of(item, o.machine[key], seen) end
 	local id = text(get "id") or text(get "name")
-	if not id then return nil, "the API returned an instance without an ID or name" end
+	if not id then
+		return nil, "the API returned an instance without an ID or name; in a custom provider, check the JSON paths "
+			.. "machine.id and machine.name"
+	end
 	local launched = get "launched"
 	local one = {
 		id = id, name = text(get "name") or id, zone = text(get "zone"), region = text(get "region"), addresses = {},
@@ -93,7 +96,7 @@ local function why_not(o, why)
 	if why then return why end
 	local words = {}
 	for _, key in ipairs(check.sorted(o.select or {})) do words[#words + 1] = key .. " " .. tostring(o.select[key]) end
-	return "does not match the selector " .. table.concat(words, ", ")
+	return "does not match the provider's selector " .. table.concat(words, ", ")
 end
 
 -- The same machine once more: Kubernetes lists one by each of its addresses, and a page may repeat what the page before
@@ -101,7 +104,8 @@ end
 local function complete(known, one)
 	for key, address in pairs(one.addresses) do
 		if (known.addresses[key] or address) ~= address then
-			return nil, ("duplicate instance ID %s, at %s and %s"):format(one.id, known.addresses[key], address)
+			return nil, ("the API returned a duplicate instance ID %s, at %s and %s; each instance needs a unique ID")
+				:format(one.id, known.addresses[key], address)
 		end
 		known.addresses[key] = address
 	end
@@ -140,11 +144,13 @@ end
 local function doubt_of(o, list, seen)
 	local names = names_of(list)
 	for _, name in ipairs(o.expected and o.expected(seen.also, seen.here) or {}) do
-		if not names[name] then return name .. " is in the instance group but not yet in the instance list" end
+		if not names[name] then
+			return ("instance %s is in the instance group but the API does not list it yet"):format(name)
+		end
 	end
 	for _, one in ipairs(list.instances) do
 		local runs = one.state == "booting" or one.state == "live"
-		if runs and next(one.addresses) == nil then return one.name .. " has no address yet" end
+		if runs and next(one.addresses) == nil then return ("instance %s has no address yet"):format(one.name) end
 	end
 	return o.doubt and o.doubt(seen.also, seen.here) or nil
 end
@@ -154,7 +160,7 @@ local function missed(list, count)
 	for i = 1, count do
 		local one = list.instances[i]
 		if not list.met[one.id] then
-			return one.name .. " matches the selector but is missing from the provider's instance list"
+			return ("instance %s matches the selector but is missing from the API's unfiltered instance list"):format(one.name)
 		end
 	end
 end
@@ -203,7 +209,7 @@ function roster.of(o, chosen, all, seen, doubt)
 	for _, one in ipairs(list.instances) do mine = mine or is(one, seen.self) and one.id or nil end
 	local deleted = o.gone == "dead" and (all or not o.select) and forgotten(list, seen, mine) or nil
 	if not doubt and seen.inconclusive and deleted and deleted[1] then
-		doubt = ("cannot confirm that the instance of %s was deleted: %s"):format(deleted[1], seen.inconclusive)
+		doubt = ("cannot confirm that the instance of member %s was deleted: %s"):format(deleted[1], seen.inconclusive)
 	end
 	if deleted and (seen.incomplete or seen.inconclusive) then deleted = {} end
 	local desired = o.desired

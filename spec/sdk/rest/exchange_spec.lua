@@ -169,9 +169,10 @@ describe("sdk.rest.exchange", function()
 		local function metadata(field) return exchange.metadata("spec", { url = "http://m/id", field = field }, clock + 5) end
 		answers = { { body = " i-1\n" }, { body = '{"a":{"id":6543210987654321987}}' }, { body = "" }, { body = "{}" }, { status = 404 } }
 		assert.same({ "i-1", "6543210987654321987" }, { metadata(), metadata "a.id" })
-		assert.same({ "spec metadata: the response is empty", "parse" }, failure(metadata()))
-		assert.same({ "spec metadata: the response has no a.id", "parse" }, failure(metadata "a.id"))
-		assert.same({ "spec metadata GET /id: status 404; if this node runs outside that cloud, set self to its ID or address", "missing" },
+		assert.same({ "spec metadata: cannot identify this node: the response is empty; set self to its ID or address in the provider", "parse" }, failure(metadata()))
+		assert.same({ "spec metadata: cannot identify this node: the response has no a.id; set self to its ID or address in the provider", "parse" },
+			failure(metadata "a.id"))
+		assert.same({ "spec metadata GET /id: status 404; if this node runs outside that cloud, set self to its ID or address in the provider", "missing" },
 			failure(metadata()))
 		assert.same({ 2, false }, { asked[1].timeout, asked[1].proxy })
 	end)

@@ -40,7 +40,8 @@ describe("sdk.rest.google", function()
 		for _, all in ipairs { {}, { instance = { id = 1 } }, { project = { projectId = "p" } }, { instance = {}, project = { projectId = "p" } },
 			{ instance = { id = 1 }, project = {} } } do
 			answer = all
-			assert.same({ nil, "google metadata: the response lacks instance.id or project.projectId", "parse" }, { google.machine(1) })
+			assert.same({ nil, "cannot identify this instance: Google's instance metadata lacks instance.id or project.projectId; "
+				.. "check that this node runs on Compute Engine", "parse" }, { google.machine(1) })
 		end
 	end)
 
@@ -62,9 +63,11 @@ describe("sdk.rest.google", function()
 		assert.same({ text = "by-machine", where = "this instance's service account" }, google.token "scope"(nil, 1))
 		assert.equal("http://169.254.169.254/computeMetadata/v1/instance/service-accounts/default/token", asked[1].url)
 		answer = {}
-		assert.same({ nil, "google token: no access_token in the response", "parse" }, { google.token "scope"(nil, 1) })
+		assert.same({ nil, "cannot authenticate to Google Cloud with this instance's service account: no access_token in the response", "parse" },
+			{ google.token "scope"(nil, 1) })
 		answer = nil
-		assert.same({ nil, "status 404: this instance has no service account", "missing" }, { google.token "scope"(nil, 1) })
+		assert.same({ nil, "status 404: this instance has no service account; attach one, or set GOOGLE_APPLICATION_CREDENTIALS to a key file", "missing" },
+			{ google.token "scope"(nil, 1) })
 	end)
 
 	it("gets a token by the key of a service account, and shows no part of the key", function()

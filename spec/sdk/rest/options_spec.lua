@@ -32,7 +32,7 @@ describe("sdk.rest.options", function()
 			["has no label role = \"etcd\""] = false, ["has no label stage = \"prod\""] = { role = "etcd" },
 			["has the label stage = \"test\" instead of \"prod\""] = { role = "etcd", stage = "test" },
 		} do
-			assert.same({ false, why }, { belongs { labels = labels } })
+			assert.same({ false, why .. ", which the provider requires" }, { belongs { labels = labels } })
 		end
 		assert.is_true(belongs { labels = { role = "etcd", stage = "prod", more = "" } })
 	end)
@@ -52,6 +52,6 @@ describe("sdk.rest.options", function()
 	it("names the maker that was meant", function()
 		local makers = options.makers("hetzner", { labels = print })
 		assert.equal(print, makers.labels)
-		assert.error_matches(function() return makers.label end, "hetzner has no label; did you mean labels%?")
+		assert.error_matches(function() return makers.label end, "hetzner has no function label; did you mean labels%?")
 	end)
 end)

@@ -7,7 +7,7 @@ describe("the address of a question", function()
 
 	it("has the words that are known, encoded", function()
 		assert.equal("http://h/x/v1/p%20q/list?a=x%20y&b=p%20q", url.of(url.base("http://h/x/", {}), q, { project = "p q" }))
-		assert.has_error(function() url.of("http://h", q, {}) end, "/v1/{project}/list: undefined placeholder {project}")
+		assert.error_matches(function() url.of("http://h", q, {}) end, "/v1/{project}/list: undefined placeholder {project}")
 	end)
 
 	it("of the next page stays with the service that has the token", function()
