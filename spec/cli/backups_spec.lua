@@ -90,7 +90,7 @@ describe("restore", function()
 		["the data cannot be read"] = { function() f.data_dir.state = "unknown" end, "the data directory cannot be read" },
 		["there is data"] = { function() f.data_dir.state, f.data_dir.path = "member", "/d" end, "/d holds data" },
 		["nobody says who the machines are"] = { function() f.founding, f.inventory_why = nil, "no answer" end, "members of the new cluster: no answer" },
-		["the list of the machines may lack some"] = { function() f.founding = nil end, "the node list is incomplete" },
+		["the list of the machines may lack some"] = { function() f.founding = nil end, "instance list is incomplete" },
 		["an etcd of another cluster runs"] = { function() f.probes.a = build.etcd("a", "no-quorum", {}, "16") end, "a member of cluster 10 is running" },
 	} do
 		it("is refused where " .. what, function()
@@ -172,9 +172,9 @@ describe("restore", function()
 		local name <const>, files = stored.name "ff 9 1", policy.backup.to.files
 		refused(1, "has no backup x; the newest are " .. name, "x")
 		files[name .. ".db"] = TEXT:sub(2)
-		refused(1, "it has 51 bytes, expected 52", name)
+		refused(1, "has 51 bytes, but its .json metadata file records 52", name)
 		files[name .. ".db"] = TEXT:upper()
-		refused(1, "its SHA-256 does not match", name .. ".db")
+		refused(1, "the snapshot file's SHA-256 does not match", name .. ".db")
 		local said = files[name .. ".json"]
 		files[name .. ".json"] = said:gsub('"ff"', '"ee"')
 		refused(1, "does not describe", name)
@@ -189,7 +189,7 @@ describe("restore", function()
 			failed = { status = 1, stderr = text }
 			local status, said = restore "latest"
 			assert.same({ 1, nil }, { status, marked })
-			assert.matches(stored.name "ff 9 1" .. ": " .. why, said, 1, true)
+			assert.matches(stored.name "ff 9 1" .. ": cannot build the data directory from the snapshot: " .. why, said, 1, true)
 		end
 	end)
 
@@ -206,9 +206,9 @@ describe("restore", function()
 
 	it("says which tool is missing", function()
 		tool = "3.5.0"
-		refused(1, "but PATH has 3.5.0", "latest")
+		refused(1, "but PATH has etcdutl 3.5.0", "latest")
 		tool = nil
-		refused(1, "there is none on PATH", "latest")
+		refused(1, "there is no working etcdutl on PATH", "latest")
 	end)
 end)
 

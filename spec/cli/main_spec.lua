@@ -29,7 +29,7 @@ describe("the command line", function()
 			{ "output = { ['/x'] = function(c) return c.no.such end }, ", "output /x: Lua error in template %(.*/p.lua:1%): " },
 			{ "output = { ['/x'] = function() fs.write('/x', '') end }, ", "fs.write is not allowed in template" },
 			{ "output = { ['/x'] = function() return 7 end }, ", "a string expected, got 7" },
-			{ "exec = function() return { 1 } end, ", "exec .*a list of strings .* expected, got 1 as item 1" },
+			{ "exec = function() return { 1 } end, ", "exec .*must return a list of strings .*, got 1 as item 1" },
 			{ "", "ETCD_X contains", "extra = { ETCD_X = 'a b' }" },
 		} do
 			local text = ("return { %s%s }"):format(case[1], rest:format(case[3] or ""))
@@ -139,7 +139,7 @@ describe("the command line", function()
 			assert.truthy(r.stdout:find("ETCD_INITIAL_CLUSTER_STATE=new", 1, true))
 			assert.is_nil(r.stderr:find("another user", 1, true))
 		end
-		assert.matches("cannot create directory /not%-mine: .*; create it for this user, or set state_dir",
+		assert.matches("cannot create directory /not%-mine: .*; create the state directory for this user, or set state_dir",
 			founds(here:path "other", mine, ", state_dir = '/not-mine'").stderr)
 	end)
 

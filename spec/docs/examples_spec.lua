@@ -386,6 +386,7 @@ ETCD_PROXY="on"
 			assert.equal(2, #load("stups", "", { ACTIVE_REGIONS = "eu-west-1", HOSTED_ZONE = "example.com" }).register)
 		end)
 
-		refuses("stups", "", "regions: a list of distinct regions expected", { ACTIVE_REGIONS = "eu-west-1,eu-west-1" })
+		refuses("stups", "", 'regions: a list of distinct regions, such as { "eu-west-1", "eu-central-1" }, expected',
+			{ ACTIVE_REGIONS = "eu-west-1,eu-west-1" })
 	end)
 end)

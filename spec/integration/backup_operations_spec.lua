@@ -117,7 +117,7 @@ describe("backups", function()
 	world.it("make check, backup and supervise warn if etcdutl is too old", function(w)
 		configure(w)
 		assert(fs.write(w.root .. "/etcdutl", "#!/bin/sh\necho etcdutl version: 3.5.0\n", { mode = "0755" }))
-		local env, warning = { PATH = w.root .. ":" .. os.getenv "PATH" }, "or later, but PATH has 3.5.0"
+		local env, warning = { PATH = w.root .. ":" .. os.getenv "PATH" }, "or later, but PATH has etcdutl 3.5.0"
 		w:list { "a" }
 		w:boot("a", { verb = "supervise", env = env, policy = { keep = "{ listen = false }" } }):says(warning)
 		w:converge "a"

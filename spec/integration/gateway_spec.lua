@@ -28,7 +28,7 @@ describe("a gateway that does not answer", function()
 		finished(w, "a b c", o)
 		local status = w:beside("a", "status", o)
 		status:exit(20)
-		assert.matches("start it without %-%-enable%-grpc%-gateway=false", status:stdout())
+		assert.matches("restart that etcd without %-%-enable%-grpc%-gateway=false", status:stdout())
 		assert.matches("cluster %x+: quorum unknown", status:stdout())
 		w:stop "b"
 		w:stop "c"

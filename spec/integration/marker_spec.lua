@@ -130,7 +130,7 @@ describe("a marker", function()
 		unproven(w, "d e f")
 		w:boot_all "d e f"
 		for name in ("d e f"):gmatch "%S" do
-			w.machines[name].run:says "initial member a is neither terminated nor ready for this bootstrap"
+			w.machines[name].run:says "which node a may still start"
 		end
 		for name in ("d e f"):gmatch "%S" do
 			w:stop(name)

@@ -115,7 +115,7 @@ describe("previous-cluster", function()
 			get = next, put = next, remove = next } }]]
 		local status, run = w:ends("a", { "--no-exec", "--timeout", "60" })
 		assert.equal(0, status)
-		assert.matches("cannot list hung: timed out after 2 s", run:log())
+		assert.matches("cannot list the backups in hung: timed out after 2 s", run:log())
 	end)
 
 	world.it("with data_dir = false starts intact data, and etcd exits without it", function(w)

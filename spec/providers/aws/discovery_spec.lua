@@ -178,7 +178,8 @@ describe("providers.aws", function()
 		end
 		local list, why = aws.asg { name = "etcd" } {}
 		assert.is_nil(list)
-		assert.equal("aws.asg: this node, \"i-0000000a\", is not in the instance list, which has i-0000000b, i-0000000c; check the provider's options and `self`", why)
+		assert.equal("aws.asg: this node, \"i-0000000a\", is not in the instance list, which has i-0000000b, i-0000000c; "
+			.. "make the provider list this node, or correct `self` if you set it", why)
 	end)
 
 	it("selects by tags as they are written", function()

@@ -141,7 +141,8 @@ describe("sdk.aws.api.request", function()
 
 	it("says who answers in the place of AWS", function()
 		answers { status = 407, body = "" }
-		assert.equal("ec2 DescribeTags in eu-west-1: status 407; the proxy requires authentication (no proxy variable is set)", fails("http", ask()))
+		assert.equal("ec2 DescribeTags in eu-west-1: status 407; the proxy requires authentication (no proxy variable is set); "
+			.. "set https_proxy to its URL with credentials", fails("http", ask()))
 		answers { status = 302, body = "", headers = { Location = "https://me:hush@login.example/x" } }
 		assert.equal("ec2 DescribeTags in eu-west-1: status 302; the response redirects to login.example, which is not followed; check the endpoint URL",
 			fails("http", ask()))
