@@ -43,7 +43,8 @@ function token.find(o)
 		if not text then return nil, "no API token: " .. why, code end
 		return text:match "^%s*(.-)%s*$", "the file " .. o.file
 	end
-	for _, name in ipairs(o.variables or {}) do
+	if not (o.variables and o.variables[1]) then return nil, "no API token: set token_file", "auth" end
+	for _, name in ipairs(o.variables) do
 		local text = os.getenv(name)
 		if text and text ~= "" then return text, "the variable " .. name end
 	end

@@ -45,6 +45,9 @@ describe("sdk.rest.token", function()
 		assert.same({ "secret", "the file " .. path }, { token.find { file = path, variables = { "B" } } })
 		assert.equal("missing", (select(3, token.find { file = here:path "none", variables = { "B" } })))
 		assert.same({ nil, "no API token: set token_file, or the environment variable A or D", "auth" }, { token.find { variables = { "A", "D" } } })
+		for _, source in ipairs { {}, { variables = {} } } do
+			assert.same({ nil, "no API token: set token_file", "auth" }, { token.find(source) })
+		end
 	end)
 
 	it("is not shown again for a while after it was refused, until it is another one", function()
