@@ -14,7 +14,7 @@ local values = {}
 function values.duration(text)
 	local seconds = tonumber(text) or duration.parse(text)
 	if seconds and seconds >= 0 and seconds < math.huge then return seconds end
-	return nil, ("%s: seconds or a duration expected, such as 90, 500ms or 1h30m"):format(text)
+	return nil, ("%s: expected seconds or a duration, such as 90, 500ms or 1h30m"):format(text)
 end
 
 ---@param text string
@@ -23,7 +23,7 @@ function values.output(text)
 	local path, template = text:match "^(.+)=([^=]+)$"
 	path = path or text
 	if path:find "^=" or path:find "=$" then
-		return nil, ("%s: PATH or PATH=TEMPLATE expected, such as /etc/etcd/etcd.yaml=yaml"):format(text)
+		return nil, ("%s: expected PATH or PATH=TEMPLATE, such as /etc/etcd/etcd.yaml=yaml"):format(text)
 	end
 	return { key = path, value = template or "env" }
 end
@@ -32,7 +32,7 @@ end
 ---@return cli.Entry?, string?
 function values.assignment(text)
 	local key, value = text:match "^([^=]+)=(.*)$"
-	if not key then return nil, ("%s: KEY=VALUE expected, such as environment=prod"):format(text) end
+	if not key then return nil, ("%s: expected KEY=VALUE, such as environment=prod"):format(text) end
 	return { key = key, value = value }
 end
 

@@ -85,7 +85,7 @@ local function take_flag(known, values, word, following)
 	end
 	if not text then return nil, ("%s: missing value; pass the flag as %s VALUE"):format(name, name) end
 	local value, wanted = read(flag.default, text)
-	if value == nil then return nil, ("%s: %s expected, got %q"):format(name, wanted, text) end
+	if value == nil then return nil, ("%s: expected %s, got %q"):format(name, wanted, text) end
 	values[flag.key] = value
 	if rest then return take_flag(known, values, rest, following) end
 	return used
@@ -135,7 +135,7 @@ function flags.environment(spec, getenv)
 		values[name] = type(default) == "table" and default[1] or default
 		if text and text ~= "" then values[name], wanted = read(default, text) end
 		if values[name] == nil then
-			return nil, ("environment variable %s: %s expected, got %q"):format(name, wanted, text), "usage"
+			return nil, ("environment variable %s: expected %s, got %q"):format(name, wanted, text), "usage"
 		end
 	end
 	return values

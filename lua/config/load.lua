@@ -67,7 +67,7 @@ local function backoff(value)
 	local _, first = check.seconds(pair[1])
 	local _, most = check.seconds(pair[2])
 	if first and most and first <= most then return nil, { first, most } end
-	return "the initial and maximum backoff, such as { \"1s\", \"1m\" },"
+	return "the initial and maximum backoff, such as { \"1s\", \"1m\" }"
 end
 
 local KEEP = {
@@ -213,13 +213,13 @@ end
 
 local function output_of(key, path, spec)
 	if type(path) ~= "string" or path == "" then
-		fault({ key }, "a path or \"-\" expected, got %s; each output needs the file to write, or \"-\" for stdout",
+		fault({ key }, "expected a path or \"-\", got %s; each output needs the file to write, or \"-\" for stdout",
 			check.shown(path))
 	end
 	local above = key == "output" and { key, path } or { key .. " " .. path }
 	if type(spec) == "string" or type(spec) == "function" then spec = { template = spec } end
 	if type(spec) ~= "table" then
-		fault(above, "a template name, a function or a table expected, got %s",
+		fault(above, "expected a template name, a function or a table, got %s",
 			check.shown(spec))
 	end
 	local out = checked(spec, OUTPUT, above)
@@ -246,9 +246,9 @@ end
 local function registrars_of(t)
 	for _, key in ipairs(check.sorted(t)) do
 		if math.type(key) ~= "integer" or key < 1 or key > #t then
-			fault({ "register" }, "a list of registrars expected, got the key %s", check.shown(key))
+			fault({ "register" }, "expected a list of registrars, got the key %s", check.shown(key))
 		elseif type(t[key]) ~= "function" then
-			fault({ "register" }, "entry %d: a registrar function expected, got %s", key, check.shown(t[key]))
+			fault({ "register" }, "entry %d: expected a registrar function, got %s", key, check.shown(t[key]))
 		end
 	end
 	return t[1] and t or nil

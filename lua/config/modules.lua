@@ -136,7 +136,7 @@ local script_realm = sealed.realm()
 -- The `require` of shipped scripts and their overrides. A library wins over a user's file of the same name here, so
 -- that an unrelated json.lua beside the policy cannot break a provider.
 local function script_require(name)
-	if type(name) ~= "string" then error("require: a module name expected, got " .. type(name), 2) end
+	if type(name) ~= "string" then error("require: expected a module name, got " .. type(name), 2) end
 	local library = libraries.get(name, script_realm)
 	if library then return library end
 	return modules.require(name)
@@ -223,7 +223,7 @@ local no_function, no_marker = instead_of(next), instead_of {
 
 -- The `require` of the user's files.
 function modules.reach(name)
-	if type(name) ~= "string" then error("require: a module name expected, got " .. type(name), 2) end
+	if type(name) ~= "string" then error("require: expected a module name, got " .. type(name), 2) end
 	local library, path = libraries.get(name), modules.find(name)
 	if library and path and path ~= modules.policy then
 		-- A user's os.lua or core/log.lua is their own module.

@@ -67,7 +67,7 @@ local FIELDS = {
 	member = id, own = check.boolean, learner = check.boolean, warn = check.boolean, row = check.row,
 	exit = check.status, exec = check.argv,
 	members = list(founder, "a list of { name =, peer_urls = {...} }"),
-	waiting_for = list(waited_for, "a list of { instance =, why = }, both strings,"),
+	waiting_for = list(waited_for, "a list of { instance =, why = }, both strings"),
 }
 
 -- A field that the action lacks, or that does not belong to it -> key, why | nil
@@ -85,7 +85,7 @@ end
 ---@return Plan|nil, string? why, Code?, any key  the field that is wrong
 function proposal.read(value)
 	if type(value) ~= "table" then
-		return nil, ('a plan table expected, got %s; return a table such as { action = "wait", reason = "..." }')
+		return nil, ('expected a plan table, got %s; return a table such as { action = "wait", reason = "..." }')
 			:format(check.shown(value))
 	end
 	local plan, faults = check.fields(value, FIELDS, true)

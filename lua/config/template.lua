@@ -74,7 +74,7 @@ end
 
 local function a_text(value)
 	if type(value) == "string" then return value end
-	return nil, ("a string expected, got %s; a template must return the text to write"):format(check.shown(value))
+	return nil, ("expected a string, got %s; a template must return the text to write"):format(check.shown(value))
 end
 
 -- (waits)

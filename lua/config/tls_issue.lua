@@ -57,7 +57,7 @@ function tls_issue.conflict(given)
 	end
 	for _, key in ipairs { "ca_cert", "ca_key" } do
 		if (tls.issue[key] or ""):find("-----BEGIN", 1, true) then
-			return { "etcd", "tls", "issue", key }, "a path expected, got PEM data; save it to a file and give that path"
+			return { "etcd", "tls", "issue", key }, "expected a path, got PEM data; save it to a file and give that path"
 		end
 	end
 	for _, key in ipairs(REPLACED) do

@@ -140,7 +140,7 @@ end
 
 local function bucket(value)
 	if type(value) ~= "string" or not value:find "^%w[%w._-]*$" then
-		return 'a bucket name such as "etcd-prod", without gs:// or a path,'
+		return 'a bucket name such as "etcd-prod", without gs:// or a path'
 	end
 end
 

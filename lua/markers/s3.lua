@@ -91,7 +91,7 @@ local function backup_store(o)
 end
 
 local function key(value)
-	return options.text(value) and "the bootstrap marker's key, or for backups a prefix such as \"etcd/\","
+	return options.text(value) and "the bootstrap marker's key, or for backups a prefix such as \"etcd/\""
 end
 
 local function prefix(value)

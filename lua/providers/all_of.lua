@@ -97,11 +97,11 @@ end
 
 return setmetatable({}, { __call = function(_, providers)
 	if type(providers) ~= "table" or #providers == 0 then
-		error('all_of: a list of providers expected, as in all_of { gcp.mig(), static { "10.0.0.11" } }', 2)
+		error('all_of: expected a list of providers, as in all_of { gcp.mig(), static { "10.0.0.11" } }', 2)
 	end
 	for key, one in pairs(providers) do
 		if math.type(key) ~= "integer" or options.func(one) then
-			error(("all_of: a list of providers, such as gcp.mig(), expected, got %s as entry %s")
+			error(("all_of: expected a list of providers, such as gcp.mig(), got %s as entry %s")
 				:format(options.shown(one), tostring(key)), 2)
 		end
 	end

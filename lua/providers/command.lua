@@ -33,7 +33,7 @@ end
 return setmetatable({}, {
 	__call = function(_, given)
 		local o = options.read("command", given, OPTIONS)
-		if #o == 0 then error("command: a program expected, as in command { \"/usr/local/bin/list-nodes\" }", 2) end
+		if #o == 0 then error("command: expected a program, as in command { \"/usr/local/bin/list-nodes\" }", 2) end
 		o.limit = MAX_OUTPUT
 		return function(ask) return discover(o, ask) end
 	end,

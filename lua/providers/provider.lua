@@ -63,7 +63,7 @@ local function problem(o)
 	end
 	for word, state in pairs(o.states or {}) do
 		if not STATES[state] then
-			return ("provider.json: states.%s: booting, live, leaving, dead or unknown expected, got %s"):format(tostring(word),
+			return ("provider.json: states.%s: expected booting, live, leaving, dead or unknown, got %s"):format(tostring(word),
 				options.shown(state))
 		end
 	end

@@ -27,7 +27,7 @@ end
 -- Options ---------------------------------------------------------------------------------------
 
 local function server(value)
-	if type(value) ~= "string" or not net.url("https://" .. value) then return "HOST or HOST:PORT, without https://," end
+	if type(value) ~= "string" or not net.url("https://" .. value) then return "HOST or HOST:PORT, without https://" end
 	return nil, "https://" .. value
 end
 
@@ -39,12 +39,12 @@ end
 
 local function thumbprint(value)
 	local digits = type(value) == "string" and value:gsub(":", "") or ""
-	if digits:find "%X" or #digits ~= 40 and #digits ~= 64 then return "a SHA-1 or SHA-256 thumbprint, AA:BB:...," end
+	if digits:find "%X" or #digits ~= 40 and #digits ~= 64 then return "a SHA-1 or SHA-256 thumbprint, AA:BB:..." end
 	return nil, digits:gsub("%x%x", "%0:"):sub(1, -2)
 end
 
 local function by_name(value)
-	local words = "a table of strings with string keys, such as { role = \"etcd\" },"
+	local words = "a table of strings with string keys, such as { role = \"etcd\" }"
 	if type(value) ~= "table" then return words end
 	for key, one in pairs(value) do
 		if options.text(key) or options.text(one) then return words end
@@ -55,7 +55,7 @@ local function keys(value)
 	local wrong = by_name(value)
 	for key, one in pairs(wrong and {} or value) do
 		if key ~= "environment" and key ~= "role" or one:find '"' then
-			wrong = "{ environment = KEY, role = KEY }, where each KEY names a VM advanced setting,"
+			wrong = "{ environment = KEY, role = KEY }, where each KEY names a VM advanced setting"
 		end
 	end
 	return wrong

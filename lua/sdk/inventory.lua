@@ -44,7 +44,7 @@ end
 local LATEST = 253402300799 -- Unix time of the end of the year 9999; whoever counts milliseconds is beyond it
 
 local function time(value)
-	if check.number(value) or value < 0 or value > LATEST then return "a Unix time, in seconds," end
+	if check.number(value) or value < 0 or value > LATEST then return "a Unix time, in seconds" end
 end
 
 local function ip_address(value)
@@ -60,7 +60,7 @@ local function host_name(value)
 end
 
 local function tags(value)
-	local words, out = 'a table of strings by name, such as { role = "etcd" },', {}
+	local words, out = 'a table of strings by name, such as { role = "etcd" }', {}
 	if type(value) ~= "table" then return words end
 	for key, one in pairs(value) do
 		if type(key) ~= "string" or type(one) == "table" or type(one) == "function" then
@@ -98,7 +98,7 @@ local ADDRESSES = {
 
 -- A copy of a table as its fields have it -> copy | nil, message, code; the message begins with `what`
 local function read(what, t, fields)
-	if type(t) ~= "table" then return bad("%sa table expected, got %s", what, check.shown(t)) end
+	if type(t) ~= "table" then return bad("%sexpected a table, got %s", what, check.shown(t)) end
 	local made, faults = check.fields(t, fields)
 	if faults then return bad("%s%s", what, check.told(faults[1])) end
 	return made
@@ -229,7 +229,7 @@ end
 ---@param self_id string?  this machine, where it is known
 ---@return Instance[]|nil, string?, Code?
 function inventory.instances(list, self_id)
-	if type(list) ~= "table" then return bad("instances: a list expected, got a %s", type(list)) end
+	if type(list) ~= "table" then return bad("instances: expected a list, got a %s", type(list)) end
 	if #list > inventory.MAX_INSTANCES then return too_many() end
 	local out = {}
 	for i, t in ipairs(list) do
@@ -239,7 +239,7 @@ function inventory.instances(list, self_id)
 	end
 	for key in pairs(list) do
 		if math.type(key) ~= "integer" or key < 1 or key > #out then
-			return bad("instances: a list expected, got the key %s", check.shown(key))
+			return bad("instances: expected a list, got the key %s", check.shown(key))
 		end
 	end
 	table.sort(out, function(a, b) return a.id < b.id end) -- so that a fault has the same words each time
@@ -288,7 +288,7 @@ end
 ---@param value any  plain, see guarded.plain
 function inventory.read(value)
 	if type(value) ~= "table" or value.instances == nil then
-		return bad("an inventory expected, got %s: return inventory { instances = { { id =, address = }, ... }, "
+		return bad("expected an inventory, got %s: return inventory { instances = { { id =, address = }, ... }, "
 			.. "complete = true }", check.shown(value))
 	end
 	local made, why, code = inventory.make(value)
@@ -316,7 +316,7 @@ function inventory.parse(text)
 	local t
 	t, why = json.decode(normalized)
 	if t == nil then return bad("%s", why) end
-	if type(t) ~= "table" then return bad("a JSON object or list expected as the instance list, got a single value") end
+	if type(t) ~= "table" then return bad("expected a JSON object or list as the instance list, got a single value") end
 	if t[1] ~= nil then t = { instances = t } end
 	filled(t)
 	if type(t.instances) ~= "table" then
@@ -354,7 +354,7 @@ end
 
 setmetatable(inventory --[[@as table]], {
 	__call = function(_, t)
-		if type(t) ~= "table" then error("inventory: a table expected, as in inventory { instances = { ... } }", 2) end
+		if type(t) ~= "table" then error("inventory: expected a table, as in inventory { instances = { ... } }", 2) end
 		return inventory.make(t)
 	end,
 })

@@ -32,7 +32,7 @@ local function word(known, key)
 	return function(value)
 		if type(value) == "table" then return end
 		local wanted, _, got = known(value)
-		if wanted then return wanted .. ", or a table of fields,", nil, got end
+		if wanted then return wanted .. ", or a table of fields", nil, got end
 		return nil, { [key] = value }
 	end
 end

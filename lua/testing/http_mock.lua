@@ -57,7 +57,7 @@ end
 function script.start(answers)
 	for key in pairs(answers) do
 		if not tostring(key):find "^%u+ %a+://" then
-			error(("testing.http: a method and a URL expected as each key, such as \"GET https://cloud.example/machines\", "
+			error(("testing.http: expected a method and a URL as each key, such as \"GET https://cloud.example/machines\", "
 				.. "got %s"):format(check.shown(key)), 2)
 		end
 	end

@@ -82,7 +82,7 @@ testing.facts = build.facts
 function testing.at(text)
 	local at = type(text) == "string" and date.parse((text:gsub("(T%d%d:%d%d)([^:])", "%1:00%2")))
 	if at then return at end
-	error(("testing.at: a time such as \"2026-12-01T10:00Z\" expected, got %s"):format(check.shown(text)), 2)
+	error(("testing.at: expected a time such as \"2026-12-01T10:00Z\", got %s"):format(check.shown(text)), 2)
 end
 
 --- What the gate says to a plan on these facts: true, or nil, why not, and the rule that refuses.
@@ -143,7 +143,7 @@ function testing.render(policy, as)
 	as = as or "founder"
 	local wanted, _, got = check.one_of(table.unpack(config.roles))(as)
 	if wanted then
-		error(("testing.render: %s expected as the node's role, got %s"):format(wanted, got or check.shown(as)), 2)
+		error(("testing.render: expected %s as the node's role, got %s"):format(wanted, got or check.shown(as)), 2)
 	end
 	local list, why = handover.render(loaded[policy] or policy, as)
 	if not list then error(why, 2) end

@@ -77,7 +77,7 @@ end
 
 function check.marker(value)
 	if type(value) ~= "table" or type(value.read) ~= "function" or type(value.write) ~= "function" then
-		return "a bootstrap marker store, such as file { path = \"/shared/etcd-marker.json\" },"
+		return "a bootstrap marker store, such as file { path = \"/shared/etcd-marker.json\" }"
 	end
 	return nil, { read = value.read, write = value.write }
 end
@@ -88,7 +88,7 @@ function check.store(value)
 	for _, name in ipairs { "list", "get", "put", "remove" } do
 		made[name] = type(value) == "table" and value[name] or nil
 		if type(made[name]) ~= "function" then
-			return "a backup store, such as directory { path = \"/mnt/backups\" } or s3 { bucket = \"b\", prefix = \"p/\" },"
+			return "a backup store, such as directory { path = \"/mnt/backups\" } or s3 { bucket = \"b\", prefix = \"p/\" }"
 		end
 	end
 	made.what = type(value.what) == "string" and value.what or "the backup store"
@@ -157,13 +157,13 @@ end
 -- Durations are seconds, or strings such as "1h30m". These checks return the value in seconds.
 function check.seconds(value)
 	value = duration.seconds(value)
-	if not number(value) or value <= 0 then return "a positive duration, such as 30 or \"10m\"," end
+	if not number(value) or value <= 0 then return "a positive duration, such as 30 or \"10m\"" end
 	return nil, value
 end
 
 function check.seconds_or_none(value)
 	value = duration.seconds(value)
-	if not number(value) or value < 0 then return "a duration, such as 0, 30 or \"10m\"," end
+	if not number(value) or value < 0 then return "a duration, such as 0, 30 or \"10m\"" end
 	return nil, value
 end
 
@@ -187,7 +187,7 @@ end
 
 function check.data_dir(value)
 	if value == false then return nil, false end
-	if check.text(value) then return "a directory, or false if etcd's data is not visible to etcd-bootstrap," end
+	if check.text(value) then return "a directory, or false if etcd's data is not visible to etcd-bootstrap" end
 	return nil, value:find "^/+$" and "/" or (value:gsub("/+$", ""))
 end
 
@@ -207,7 +207,7 @@ function check.word(value)
 end
 
 function check.argv(value)
-	local words = "a list of strings, the program first,"
+	local words = "a list of strings, the program first"
 	if type(value) ~= "table" then return words end
 	if next(value) == nil then return words, nil, "an empty list" end
 	for _, key in ipairs(check.sorted(value)) do
@@ -258,8 +258,10 @@ function check.fields(t, fields, open)
 		local wanted, used, got = field[1](value, key)
 		if used == nil then used = value end
 		if not wanted then made[key] = used return end
-		got = field.secret and value ~= nil and "an invalid value (redacted)" or got or check.shown(value)
-		faults[#faults + 1] = { key = key, why = ("%s expected, got %s"):format(wanted, got) }
+		local quoted = type(value) == "string" and (tonumber(value) or value == "true" or value == "false")
+		got = field.secret and value ~= nil and "an invalid value (redacted)" or got
+			or (quoted and "the string " or "") .. check.shown(value)
+		faults[#faults + 1] = { key = key, why = ("expected %s, got %s"):format(wanted, got) }
 	end
 	for key, value in pairs(t) do
 		local field = field_of(t, key, fields)
@@ -283,7 +285,7 @@ function check.fields(t, fields, open)
 	return made, faults[1] and faults or nil
 end
 
--- A fault in words: "port: a whole number from 1 to 65535 expected, got 0".
+-- A fault in words: "port: expected a whole number from 1 to 65535, got 0".
 ---@param fault {key: any, why: string, hint: string?}
 ---@param noun string?  what an unknown name is called: "key" unless given
 ---@return string
@@ -293,7 +295,7 @@ function check.told(fault, noun)
 end
 
 local function no_table(what, o)
-	return type(o) ~= "table" and ("%s: a table of options expected, got %s"):format(what, check.shown(o)) or nil
+	return type(o) ~= "table" and ("%s: expected a table of options, got %s"):format(what, check.shown(o)) or nil
 end
 
 -- What is wrong with the options of a maker, nil when nothing is; and the options, with the defaults filled in.
@@ -358,7 +360,7 @@ local function no_url(list)
 end
 
 function check.listen(value)
-	local words = "\"any\", an IP address or { client = {urls}, peer = {urls} } with URLs like \"http://10.0.0.1:2379\","
+	local words = "\"any\", an IP address or { client = {urls}, peer = {urls} } with URLs like \"http://10.0.0.1:2379\""
 	if type(value) == "string" then return value ~= "any" and not bindable(value) and words or nil end
 	if type(value) ~= "table" or next(value) == nil then return words end
 	for _, key in ipairs(check.sorted(value)) do

@@ -316,7 +316,7 @@ describe("a marker in a file", function()
 	it("may lie in the root directory, and nowhere without a path", function()
 		assert.is_false(file { path = "/none.json" }.read())
 		for _, given in ipairs { {}, { path = "m.json" }, { path = here:path "m.json", mount = 1 } } do
-			assert.error_matches(function() file(given) end, "an absolute path expected")
+			assert.error_matches(function() file(given) end, "expected an absolute path")
 		end
 	end)
 

@@ -158,7 +158,7 @@ describe("register.all", function()
 		{ "raises", function() error "oh" end, "oh", "usage" },
 		{ "returns something else", function() return true end, "must return a table { what, values, wanted, changed }, got true", "usage" },
 		{ "returns half of it", function() return { what = "x", values = {} } end, "invalid result", "usage" },
-		{ "does not say what it is", function() return { values = {}, wanted = {} } end, "what: a non-empty, single-line string expected, got nothing", "usage" },
+		{ "does not say what it is", function() return { values = {}, wanted = {} } end, "what: expected a non-empty, single-line string, got nothing", "usage" },
 		{ "hangs", function() task.sleep(600) end, " s in the registrar at spec/cluster/registration_spec.lua:", "timeout" },
 	}
 	for _, case in ipairs(wrong) do

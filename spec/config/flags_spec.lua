@@ -42,10 +42,10 @@ describe("flags.parse", function()
 	local wrong = {
 		{ { "-clout", "aws" }, "unknown flag -clout; did you mean -cloud?" },
 		{ { "--outputfile=/a" }, "unknown flag --outputfile; did you mean --output-file?" },
-		{ { "-peer-port", "x" }, "-peer-port: a whole number expected, got \"x\"" },
-		{ { "-peer-port", "99999999999999999999" }, "-peer-port: a whole number expected" },
-		{ { "-debug=maybe" }, "-debug: true or false expected, got \"maybe\"" },
-		{ { "--cloud", "azure" }, "--cloud: aws or gcp expected, got \"azure\"" },
+		{ { "-peer-port", "x" }, "-peer-port: expected a whole number, got \"x\"" },
+		{ { "-peer-port", "99999999999999999999" }, "-peer-port: expected a whole number" },
+		{ { "-debug=maybe" }, "-debug: expected true or false, got \"maybe\"" },
+		{ { "--cloud", "azure" }, "--cloud: expected aws or gcp, got \"azure\"" },
 		{ { "-o" }, "-o: missing value" }, { { "-Vo" }, "-o: missing value" }, { { "-Vx" }, "unknown flag -x" },
 		{ { "-outptu", "x" }, "unknown flag -outptu" }, { { "-verbsoe" }, "unknown flag -verbsoe; did you mean -verbose?" },
 		{ { "-vebrose" }, "unknown flag -vebrose; did you mean -verbose?" },
@@ -106,7 +106,7 @@ describe("flags.environment", function()
 		local o, why, code = environment { PORT = "many" }
 		assert.is_nil(o)
 		assert.equal("usage", code)
-		assert.equal("environment variable PORT: a whole number expected, got \"many\"", why)
+		assert.equal("environment variable PORT: expected a whole number, got \"many\"", why)
 	end)
 
 	it("reads the process's own environment", function()

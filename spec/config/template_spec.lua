@@ -63,9 +63,9 @@ describe("template", function()
 	it("tells the line that has a value quoted which is no text", function()
 		for name, quoted in pairs(template.quote) do
 			local _, why = pcall(function() return quoted(nil), 1 end)
-			assert.matches("^spec/config/template_spec.lua:%d+: template.quote." .. name .. ": a string expected, got nothing$", why)
+			assert.matches("^spec/config/template_spec.lua:%d+: template.quote." .. name .. ": expected a string, got nothing$", why)
 		end
-		assert.error_matches(function() return "" .. template.quote.sh(7) end, "a string expected, got 7$")
+		assert.error_matches(function() return "" .. template.quote.sh(7) end, "expected a string, got 7$")
 	end)
 
 	it("makes nothing of a text for a standby that has no such value", function()
@@ -83,7 +83,7 @@ describe("template", function()
 
 	local faults = {
 		{ "nonsense", "no template \"nonsense\"" }, { "../x", "no template" }, { "enf", "did you mean env%?" },
-		{ function() return 7 end, "template %(.*template_spec%.lua:%d+%): a string expected, got 7" },
+		{ function() return 7 end, "template %(.*template_spec%.lua:%d+%): expected a string, got 7" },
 		{ function() error "oh" end, "oh" }, { function(c) c.env.ETCD_NAME = "z" end, "returned nothing" },
 	}
 	for i, case in ipairs(faults) do

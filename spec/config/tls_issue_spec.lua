@@ -22,7 +22,7 @@ describe("etcd.tls.issue", function()
 		["issue: set exactly one"] = function(_, issue) issue.command = { "sign" } end,
 		["one of ca_key and command"] = function(_, issue) issue.ca_key = nil end,
 		["issue.ca_cert"] = function(_, issue) issue.ca_cert = nil end,
-		["a path expected"] = function(_, issue) issue.ca_key = "-----BEGIN PRIVATE KEY-----" end,
+		["expected a path"] = function(_, issue) issue.ca_key = "-----BEGIN PRIVATE KEY-----" end,
 		["issue.lifetime"] = function(_, issue) issue.lifetime = 0 end,
 		["issue.names"] = function(_, issue) issue.names = { "a,DNS:b" } end,
 		["peer_scheme: this key conflicts"] = function(etcd) etcd.peer_scheme = "http" end,

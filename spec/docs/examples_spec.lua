@@ -171,7 +171,7 @@ ETCD_PEER_KEY_FILE=/pk
 		end)
 
 		refuses("sky-uk", "-clout aws", "unknown flag -clout; did you mean -cloud?")
-		refuses("sky-uk", "aws --registration-provider dns", "--registration-provider: noop or lb or route53 expected")
+		refuses("sky-uk", "aws --registration-provider dns", "--registration-provider: expected noop or lb or route53")
 		refuses("sky-uk", "aws --enable-tls", "--enable-tls needs --tls-ca")
 		refuses("sky-uk", "aws --enable-tls --tls-ca /ca", "--enable-tls needs --tls-cert")
 		refuses("sky-uk", "aws -r lb", "-r lb needs --lb-target-group-name")
@@ -228,7 +228,7 @@ ETCD_PROXY=on
 
 		refuses("etcd-aws-cluster", "-h", "flags:\n  -d, -debug\n  -o, -output TEXT (-)")
 		refuses("etcd-aws-cluster", "--outptu x", "unknown flag --outptu; did you mean --output?")
-		refuses("etcd-aws-cluster", "", "ETCD_CLIENT_SCHEME: http or https expected", { ETCD_CLIENT_SCHEME = "ftp" })
+		refuses("etcd-aws-cluster", "", "ETCD_CLIENT_SCHEME: expected http or https", { ETCD_CLIENT_SCHEME = "ftp" })
 	end)
 
 	describe("ec2-tags", function()
@@ -269,7 +269,7 @@ ETCD_PROXY=on
 		end)
 
 		refuses("ec2-tags", "-sizes 3", "unknown flag -sizes; did you mean -size?")
-		refuses("ec2-tags", "", "CLNT_PORT: a whole number expected", { CLNT_PORT = "http" })
+		refuses("ec2-tags", "", "CLNT_PORT: expected a whole number", { CLNT_PORT = "http" })
 	end)
 
 	describe("etcd-discovery", function()
@@ -386,7 +386,7 @@ ETCD_PROXY="on"
 			assert.equal(2, #load("stups", "", { ACTIVE_REGIONS = "eu-west-1", HOSTED_ZONE = "example.com" }).register)
 		end)
 
-		refuses("stups", "", 'regions: a list of distinct regions, such as { "eu-west-1", "eu-central-1" }, expected',
+		refuses("stups", "", 'regions: expected a list of distinct regions, such as { "eu-west-1", "eu-central-1" }',
 			{ ACTIVE_REGIONS = "eu-west-1,eu-west-1" })
 	end)
 end)

@@ -131,7 +131,7 @@ describe("sky-uk.lua", function()
 
 	for line, words in pairs {
 		["vmware --vsphere-host x"] = "vmware needs --vsphere-username", ["gcp --project-id p"] = "gcp needs --environment",
-		["aws --instance-lookup-method srv"] = "srv needs --srv-domain-name", ["-cloud azure"] = "-cloud: aws or gcp or vmware expected",
+		["aws --instance-lookup-method srv"] = "srv needs --srv-domain-name", ["-cloud azure"] = "-cloud: expected aws or gcp or vmware",
 	} do
 		it("refuses " .. line, function()
 			local p, why = load(line)

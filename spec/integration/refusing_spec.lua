@@ -270,7 +270,8 @@ describe("refusing", function()
 		local code, run = w:ends("c", { policy = { timeout = "8" } })
 		assert.equal(3, code, run:log())
 		local last = run:log():match "gave up after 8 s: [^\n]*\n*$"
-		assert.matches("; member add failed %(%l+%) in cluster %x+: etcd rejected the member add request to http://[%d.:]+/v3/cluster/member/add with HTTP status %d+: .*permission denied",
+		assert.matches("; member add failed %(%l+%) in cluster %x+: etcd rejected the member add request to "
+			.. "http://[%d.:]+/v3/cluster/member/add with HTTP status %d+: .*permission denied",
 			last, nil, run:log())
 	end)
 

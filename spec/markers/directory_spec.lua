@@ -78,7 +78,7 @@ describe("a directory for backups", function()
 
 	it("wants an absolute path", function()
 		for _, given in ipairs { {}, { path = "b" } } do
-			assert.error_matches(function() require "markers.directory"(given) end, "path: an absolute path expected")
+			assert.error_matches(function() require "markers.directory"(given) end, "path: expected an absolute path")
 		end
 	end)
 end)

@@ -68,9 +68,9 @@ describe("markers.s3", function()
 
 	it("is in a bucket, under a key or below a prefix", function()
 		local make = require "markers.s3"
-		assert.error_matches(function() make { key = "m" } end, "s3: bucket: a bucket name .* expected, got nothing")
-		assert.error_matches(function() make { prefix = "b/" } end, "s3: bucket: a bucket name .* expected, got nothing")
-		assert.error_matches(function() make { bucket = "etcd-prod" } end, "s3: key: the bootstrap marker's key, or for backups a prefix .* expected, got nothing")
+		assert.error_matches(function() make { key = "m" } end, "s3: bucket: expected a bucket name .*, got nothing")
+		assert.error_matches(function() make { prefix = "b/" } end, "s3: bucket: expected a bucket name .*, got nothing")
+		assert.error_matches(function() make { bucket = "etcd-prod" } end, "s3: key: expected the bootstrap marker's key, or for backups a prefix .*, got nothing")
 	end)
 
 	it("keeps backups below a prefix", function()

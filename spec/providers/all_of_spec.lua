@@ -113,7 +113,7 @@ describe("all_of", function()
 			assert.error_matches(function()
 				local made = all_of(wrong)
 				return made
-			end, "all_of: a list of providers")
+			end, "all_of: expected a list of providers")
 		end
 	end)
 end)

@@ -184,11 +184,11 @@ describe("machines in DNS", function()
 
 	it("need options that are right", function()
 		for words, make in pairs {
-			["srv: domain: a non-empty, single-line string expected, got nothing"] = function() srv {} end,
+			["srv: domain: expected a non-empty, single-line string, got nothing"] = function() srv {} end,
 			["srv: unknown option serwer"] = function() srv { domain = "x", serwer = "127.0.0.1" } end,
-			["srv: server: the ADDRESS or ADDRESS:PORT"] = function() srv { domain = "x", server = "ns.example.com" } end,
+			["srv: server: expected the ADDRESS or ADDRESS:PORT"] = function() srv { domain = "x", server = "ns.example.com" } end,
 			["names: at least one host name is required"] = function() names { desired = 3 } end,
-			["names: desired: a whole number of instances"] = function() names { "x", desired = 1.5 } end,
+			["names: desired: expected a whole number of instances"] = function() names { "x", desired = 1.5 } end,
 		} do
 			local fine, problem = pcall(make)
 			assert.is_false(fine)

@@ -237,19 +237,19 @@ describe("provider.json", function()
 
 	local whole = { endpoint = "http://x", path = "/", machine = {} }
 	for what, change in pairs {
-		["endpoint: a non-empty string or a function expected, got nothing"] = { endpoint = false },
-		["path: a non-empty, single-line string expected, got nothing"] = { path = false },
-		["machine: a table expected, got nothing"] = { machine = false },
-		["self: an id, an address, or { url = METADATA_URL } expected, got 7"] = { self = 7 },
-		["token_variable: an environment variable name expected"] = { token_variable = { 7 } },
-		["desired: a positive integer or a function expected, got 1.5"] = { desired = 1.5 },
+		["endpoint: expected a non-empty string or a function, got nothing"] = { endpoint = false },
+		["path: expected a non-empty, single-line string, got nothing"] = { path = false },
+		["machine: expected a table, got nothing"] = { machine = false },
+		["self: expected an id, an address, or { url = METADATA_URL }, got 7"] = { self = 7 },
+		["token_variable: expected an environment variable name"] = { token_variable = { 7 } },
+		["desired: expected a positive integer or a function, got 1.5"] = { desired = 1.5 },
 		["ca has no effect with tls"] = { ca = "/ca.pem", tls = { cert = "/client.pem" } },
 		["unknown option itmes; did you mean items?"] = { itmes = "a" },
 		["machine: unknown option adress"] = { machine = { adress = "a" } },
-		["states.on: booting, live, leaving, dead or unknown expected, got \"up\""] = { states = { on = "up" } },
-		["next: a JSON path such as \"meta.next\", or a function expected, got \"a..b\""] = { next = "a..b" },
+		["states.on: expected booting, live, leaving, dead or unknown, got \"up\""] = { states = { on = "up" } },
+		["next: expected a JSON path such as \"meta.next\", or a function, got \"a..b\""] = { next = "a..b" },
 		["also.x: unknown option pth; did you mean path?"] = { also = { x = { pth = "/" } } },
-		["gone: \"dead\" or \"unknown\" expected"] = { gone = "alive" },
+		["gone: expected \"dead\" or \"unknown\""] = { gone = "alive" },
 	} do
 		it("says what is wrong in the table: " .. what, function()
 			local o = {}

@@ -54,9 +54,9 @@ describe("providers.static", function()
 	local wrong = {
 		{ {}, "the list of instances is empty" }, { { "127.0.0.2", slef = "x" }, "unknown option slef; did you mean self" },
 		{ { "127.0.0.2", self = "z" }, "self = \"z\" is not in the list" },
-		{ { "127.0.0.2", file = "x" }, "either `file = PATH` or a list" }, { { file = 7 }, "static: file: a non-empty, single-line string" },
-		{ { "127.0.0.2", "127.0.0.2" }, "two instances" }, { { "10.0.0.256" }, "address: an IP address" },
-		{ { { id = "a", stat = "live" } }, "instance a: unknown key stat" }, { { 7 }, "static: 1: an address, a host name or a table expected, got 7" },
+		{ { "127.0.0.2", file = "x" }, "either `file = PATH` or a list" }, { { file = 7 }, "static: file: expected a non-empty, single-line string" },
+		{ { "127.0.0.2", "127.0.0.2" }, "two instances" }, { { "10.0.0.256" }, "address: expected an IP address" },
+		{ { { id = "a", stat = "live" } }, "instance a: unknown key stat" }, { { 7 }, "static: 1: expected an address, a host name or a table, got 7" },
 	}
 	for i, case in ipairs(wrong) do
 		it(("raises for what is wrong in the policy (%d)"):format(i), function()
@@ -159,8 +159,8 @@ describe("providers.command", function()
 	end)
 
 	local wrong = {
-		{ {}, "a program expected" }, { { "x", timeuot = 1 }, "unknown option timeuot; did you mean timeout?" },
-		{ { "x", timeout = 0 }, "timeout: a positive duration" }, { { "x", 7 }, "command: 2: a string expected, got 7" },
+		{ {}, "expected a program" }, { { "x", timeuot = 1 }, "unknown option timeuot; did you mean timeout?" },
+		{ { "x", timeout = 0 }, "timeout: expected a positive duration" }, { { "x", 7 }, "command: 2: expected a string, got 7" },
 	}
 	for i, case in ipairs(wrong) do
 		it(("raises for what is wrong in the policy (%d)"):format(i), function()

@@ -17,14 +17,14 @@ describe("vsphere", function()
 	end
 
 	for words, more in pairs {
-		["unknown option rol; did you mean role?"] = { rol = "x" }, ["server: HOST or HOST:PORT, without https://, expected"] = { server = "https://vc" },
-		["server or endpoint is required"] = { server = false }, ["user: a non-empty, single-line string"] = { user = false },
+		["unknown option rol; did you mean role?"] = { rol = "x" }, ["server: expected HOST or HOST:PORT, without https://"] = { server = "https://vc" },
+		["server or endpoint is required"] = { server = false }, ["user: expected a non-empty, single-line string"] = { user = false },
 		["set password or password_file, not both"] = { password_file = "/x" },
 		["insecure cannot be combined with ca or thumbprint"] = { insecure = true, ca = "/x" },
 		["a selector is required"] = { role = false },
-		["thumbprint: a SHA-1 or SHA-256 thumbprint"] = { thumbprint = "AA:BB" }, ["keys: { environment = KEY"] = { keys = { stage = "x" } },
-		['tags: a table of strings with string keys, such as { role = "etcd" }, expected'] = { tags = { "x" } }, ["desired: a whole number"] = { desired = 0 },
-		["endpoint: a URL"] = { server = false, endpoint = "https://me:pass@vc" },
+		["thumbprint: expected a SHA-1 or SHA-256 thumbprint"] = { thumbprint = "AA:BB" }, ["keys: expected { environment = KEY"] = { keys = { stage = "x" } },
+		['tags: expected a table of strings with string keys, such as { role = "etcd" }'] = { tags = { "x" } }, ["desired: expected a whole number"] = { desired = 0 },
+		["endpoint: expected a URL"] = { server = false, endpoint = "https://me:pass@vc" },
 	} do
 		it("says " .. words, function()
 			local fine, why = pcall(function() local f = vsphere(given(more)) return f end)

@@ -77,7 +77,7 @@ served.describe("cloud_dns", function(s)
 		for key in pairs { zone = true, name = true } do
 			local o = { zone = "prod", name = "etcd" }
 			o[key] = nil
-			assert.error_matches(function() cloud_dns(o) end, "cloud_dns: " .. key .. ": .* expected, got nothing")
+			assert.error_matches(function() cloud_dns(o) end, "cloud_dns: " .. key .. ": expected .*, got nothing")
 		end
 	end)
 

@@ -75,7 +75,7 @@ describe("hosts", function()
 	end
 
 	it("needs a name", function()
-		assert.error_matches(function() hosts {} end, "hosts: name: a host name .* expected, got nothing")
+		assert.error_matches(function() hosts {} end, "hosts: name: expected a host name .*, got nothing")
 	end)
 
 	it("makes a file that is not there, but no directory", function()

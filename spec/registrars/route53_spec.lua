@@ -231,11 +231,11 @@ describe("route53", function()
 	end)
 
 	local wrong = {
-		{ nil, "a table of options expected" }, { { name = "a" }, "zone: a hosted zone ID or name expected, got nothing" },
-		{ { zone = "Z/1", name = "a" }, "zone: " }, { { zone = "Z1" }, "name: a host name .* expected, got nothing" },
+		{ nil, "expected a table of options" }, { { name = "a" }, "zone: expected a hosted zone ID or name, got nothing" },
+		{ { zone = "Z/1", name = "a" }, "zone: " }, { { zone = "Z1" }, "name: expected a host name .*, got nothing" },
 		{ { zone = "Z1", name = "a b" }, "name: " }, { { zone = "Z1", name = "a", tll = 1 }, "unknown option tll; did you mean ttl%?" },
-		{ { zone = "Z1", name = "a", ttl = 1.5 }, "ttl: " }, { { zone = "Z1", name = "a", srv = 1 }, "srv: true, or a list of additional client service names" },
-		{ { zone = "Z1", name = "a", members = "x" }, "members: true, or" },
+		{ { zone = "Z1", name = "a", ttl = 1.5 }, "ttl: " }, { { zone = "Z1", name = "a", srv = 1 }, "srv: expected true, or a list of additional client service names" },
+		{ { zone = "Z1", name = "a", members = "x" }, "members: expected true, or" },
 	}
 	for i, case in ipairs(wrong) do
 		it(("refuses wrong options (%d)"):format(i), function()

@@ -121,9 +121,9 @@ end)
 
 describe("target_group", function()
 	local wrong = {
-		{ nil, "a table of options expected" }, { {}, "either name or arn" }, { { name = "a", arn = "b" }, "either name or arn" },
-		{ { nam = "a" }, "unknown option nam; did you mean name%?" }, { { name = "" }, "name: a non%-empty, single%-line string" },
-		{ { name = "a", port = 0 }, "port: " }, { { name = "a", adopt = 1 }, "adopt: true or false" },
+		{ nil, "expected a table of options" }, { {}, "either name or arn" }, { { name = "a", arn = "b" }, "either name or arn" },
+		{ { nam = "a" }, "unknown option nam; did you mean name%?" }, { { name = "" }, "name: expected a non%-empty, single%-line string" },
+		{ { name = "a", port = 0 }, "port: " }, { { name = "a", adopt = 1 }, "adopt: expected true or false" },
 	}
 	for i, case in ipairs(wrong) do
 		it(("refuses wrong options (%d)"):format(i), function()

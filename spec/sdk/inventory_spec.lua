@@ -22,24 +22,24 @@ describe("inventory", function()
 	end)
 
 	local wrong = {
-		{ { id = "b", state = "runing" }, "b: state: one of .*, got \"runing\"" },
+		{ { id = "b", state = "runing" }, "b: state: expected one of .*, got \"runing\"" },
 		{ { id = "b", state = "lve" }, "did you mean live%?" },
 		{ { id = "a" }, "two instances have the id \"a\"" },
 		{ { id = "b", name = "a" }, "instances a and b have the same name" },
 		{ { id = "b", address = "127.0.0.2" }, "instances a and b have the same address, 127.0.0.2" },
 		{ { id = "b", addresses = { public_v4 = "127.0.0.2" } }, "the same address" },
-		{ { id = "b", address = "host.example" }, "b: address: an IP address .* expected" },
+		{ { id = "b", address = "host.example" }, "b: address: expected an IP address .*" },
 		{ { id = "b", adress = "127.0.0.3" }, "b: unknown key adress; did you mean address" },
 		{ { zone = "z" }, "the entry in the instance list needs an id, a name or an address" },
-		{ { id = "b", since = "yesterday" }, "since: a Unix time, in seconds, expected" },
-		{ { id = "b", since = 1766289216000 }, "b: since: a Unix time, in seconds, expected, got 1766289216000" },
-		{ { id = "b", launched = 1766289216000000000 }, "b: launched: a Unix time, in seconds, expected" },
+		{ { id = "b", since = "yesterday" }, "since: expected a Unix time, in seconds" },
+		{ { id = "b", since = 1766289216000 }, "b: since: expected a Unix time, in seconds, got 1766289216000" },
+		{ { id = "b", launched = 1766289216000000000 }, "b: launched: expected a Unix time, in seconds" },
 		{ { id = "b", addresses = { lan = "127.0.0.3" } }, "b: addresses: unknown key lan" },
-		{ { id = "b", addresses = { hostname = "a b" } }, "b: addresses: hostname: a host name expected" },
-		{ { id = "b", addresses = { hostname = "" } }, "b: addresses: hostname: a host name expected" },
-		{ { id = 7 }, "id: a string" }, { { id = "b", tags = { role = {} } }, "b: tags: a table of strings by name" },
-		{ { id = "b", tags = { "x" } }, "tags: a table of strings by name" },
-		{ { id = "b\n" }, "control characters" }, { { id = "b", why = "a\nb" }, "b: why: a string of one line" },
+		{ { id = "b", addresses = { hostname = "a b" } }, "b: addresses: hostname: expected a host name" },
+		{ { id = "b", addresses = { hostname = "" } }, "b: addresses: hostname: expected a host name" },
+		{ { id = 7 }, "id: expected a string" }, { { id = "b", tags = { role = {} } }, "b: tags: expected a table of strings by name" },
+		{ { id = "b", tags = { "x" } }, "tags: expected a table of strings by name" },
+		{ { id = "b\n" }, "control characters" }, { { id = "b", why = "a\nb" }, "b: why: expected a string of one line" },
 	}
 	for i, case in ipairs(wrong) do
 		it(("is none with a wrong instance (%d)"):format(i), function()
@@ -60,16 +60,16 @@ describe("inventory", function()
 	end)
 
 	it("is none without a list of machines", function()
-		assert.same({ nil, "instances: a table expected, got nothing", "parse" }, { inventory { self = "a" } })
-		assert.matches("instances: a list expected, got the key 3", (select(2, inventory { self = "a", instances = { { id = "a" }, [3] = { id = "b" } } })))
-		assert.error_matches(function() inventory(nil) end, "inventory: a table expected, as in inventory { instances")
+		assert.same({ nil, "instances: expected a table, got nothing", "parse" }, { inventory { self = "a" } })
+		assert.matches("instances: expected a list, got the key 3", (select(2, inventory { self = "a", instances = { { id = "a" }, [3] = { id = "b" } } })))
+		assert.error_matches(function() inventory(nil) end, "inventory: expected a table, as in inventory { instances")
 	end)
 
 	it("is none where a function returned something else", function()
 		for _, value in ipairs { {}, { complete = true }, 7, "x" } do
 			local inv, why = inventory.read(value)
 			assert.is_nil(inv)
-			assert.matches("^an inventory expected", why)
+			assert.matches("^expected an inventory", why)
 		end
 	end)
 
@@ -106,7 +106,7 @@ describe("inventory", function()
 		local inv = assert(inventory { self = "a", instances = { { id = "a", addresses = { hostname = "a.test" } } }, forgotten = { "b", "c" } })
 		assert.same({ { hostname = "a.test" }, { "b", "c" } }, { inv.instances[1].addresses, inv.forgotten })
 		for _, forgotten in ipairs { { "b", x = "c" }, { "b\n" }, { 7 } } do
-			assert.matches("forgotten: a list of names expected", (select(2, inventory { self = "a", instances = { { id = "a" } }, forgotten = forgotten })))
+			assert.matches("forgotten: expected a list of names", (select(2, inventory { self = "a", instances = { { id = "a" } }, forgotten = forgotten })))
 		end
 	end)
 

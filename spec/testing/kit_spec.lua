@@ -71,9 +71,9 @@ describe("testing.facts", function()
 	end)
 
 	local wrong = {
-		{ { machines = ABC }, "me: a non%-empty, single%-line string" }, { { me = "x", machines = ABC }, "me: x is not in machines" },
-		{ { me = "a", machines = { a = "lvie" } }, "machines: one of .* got a = \"lvie\"; did you mean live%?" },
-		{ { me = "a", machines = ABC, answers = { a = 7 } }, "answers: one of .* got a = 7" },
+		{ { machines = ABC }, "me: expected a non%-empty, single%-line string" }, { { me = "x", machines = ABC }, "me: x is not in machines" },
+		{ { me = "a", machines = { a = "lvie" } }, "machines: expected one of .* got a = \"lvie\"; did you mean live%?" },
+		{ { me = "a", machines = ABC, answers = { a = 7 } }, "answers: expected one of .* got a = 7" },
 		{ { me = "a", machines = ABC, answres = {} }, "unknown option answres; did you mean answers%?" },
 		{ { me = "a", machines = ABC, members = { "x" } }, "members: x is not in machines" },
 		{ { me = "a", machines = { a = { state = "live", zoen = "z" } } }, "instance a: unknown key zoen" },
@@ -133,7 +133,7 @@ describe("testing.http", function()
 
 	it("refuses an answer to an address without a method", function()
 		assert.error_matches(function() testing.http { ["http://x/machines"] = "" } end,
-			'testing.http: a method and a URL expected as each key, .* got "http://x/machines"')
+			'testing.http: expected a method and a URL as each key, .* got "http://x/machines"')
 	end)
 end)
 

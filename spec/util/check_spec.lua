@@ -20,17 +20,18 @@ describe("check.fields", function()
 	end)
 
 	local wrong = {
-		{ {}, "zone: a non-empty, single-line string expected, got nothing" },
+		{ {}, "zone: expected a non-empty, single-line string, got nothing" },
 		{ { zone = "z", prot = 1 }, "unknown key prot; did you mean port?" },
 		{ { zoen = "z" }, "unknown key zoen; did you mean zone?" },
-		{ { zone = "z", port = 0 }, "port: a whole number from 1 to 65535 expected, got 0" },
-		{ { zone = "z", 7 }, "1: a non-empty, single-line string expected, got 7" },
-		{ { zone = "z", key = "hunter2\n" }, "key: a non-empty, single-line string expected, got an invalid value (redacted)" },
-		{ { zone = print }, "zone: a non-empty, single-line string expected, got a function" },
+		{ { zone = "z", port = 0 }, "port: expected a whole number from 1 to 65535, got 0" },
+		{ { zone = "z", 7 }, "1: expected a non-empty, single-line string, got 7" },
+		{ { zone = "z", key = "hunter2\n" }, "key: expected a non-empty, single-line string, got an invalid value (redacted)" },
+		{ { zone = "z", port = "80" }, 'port: expected a whole number from 1 to 65535, got the string "80"' },
+	{ { zone = print }, "zone: expected a non-empty, single-line string, got a function" },
 		{ { zone = setmetatable({}, { __call = print }) },
-			"zone: a non-empty, single-line string expected, got an uncalled constructor; call it, as in NAME { ... }" },
-		{ { zone = ("x"):rep(80) .. "\n" }, 'zone: a non-empty, single-line string expected, got "' .. ("x"):rep(57) .. '..."' },
-		{ { zone = "\xff" }, 'zone: a non-empty, single-line string expected, got "\\255"' },
+			"zone: expected a non-empty, single-line string, got an uncalled constructor; call it, as in NAME { ... }" },
+		{ { zone = ("x"):rep(80) .. "\n" }, 'zone: expected a non-empty, single-line string, got "' .. ("x"):rep(57) .. '..."' },
+		{ { zone = "\xff" }, 'zone: expected a non-empty, single-line string, got "\\255"' },
 	}
 	for _, case in ipairs(wrong) do
 		it("tells " .. case[2], function()
@@ -61,13 +62,13 @@ end)
 describe("the options of a maker", function()
 	it("are a table, whose first fault is told, or all of them where they are raised", function()
 		local fields = { zone = { check.text, needed = true }, port = { check.port, default = 80 } }
-		assert.equal("cloud: a table of options expected, got 7", (check.options("cloud", 7, fields)))
+		assert.equal("cloud: expected a table of options, got 7", (check.options("cloud", 7, fields)))
 		assert.equal("cloud: unknown option prt; did you mean port?", (check.options("cloud", { zone = "z", prt = 1 }, fields)))
 		assert.same({ nil, { zone = "z", port = 80 } }, { check.options("cloud", { zone = "z" }, fields) })
 		assert.same({ zone = "z", port = 80 }, check.read("cloud", { zone = "z" }, fields))
-		assert.error_matches(function() check.read("cloud", nil, fields) end, "cloud: a table of options expected, got nothing")
+		assert.error_matches(function() check.read("cloud", nil, fields) end, "cloud: expected a table of options, got nothing")
 		assert.error_matches(function() check.read("cloud", { port = 0 }, fields) end,
-			"cloud: port: a whole number from 1 to 65535 expected, got 0\n.*cloud: zone: .* expected, got nothing")
+			"cloud: port: expected a whole number from 1 to 65535, got 0\n.*cloud: zone: expected .*, got nothing")
 	end)
 end)
 
@@ -159,7 +160,7 @@ return {
 	it("is told with the line of each option of a maker", function()
 		local _, why = policy.load(here:write("p.lua", "local x = 1 -- evict_afer = 2\nreturn { discover = next, decide = steady {\n"
 			.. "evict = x,\n\tevict_afer = 5 } }"))
-		assert.equal(("P:3: steady: evict: true or false expected, got 1\nP:4: steady: unknown option evict_afer; did you mean "
+		assert.equal(("P:3: steady: evict: expected true or false, got 1\nP:4: steady: unknown option evict_afer; did you mean "
 			.. "evict_after?"):gsub("P", (here:path "p.lua":gsub("%%", "%%%%"))), why)
 	end)
 
@@ -173,7 +174,7 @@ return {
 
 	it("is told once where no maker is to blame", function()
 		local _, why = policy.load(here:write("p.lua", "local d = static { '127.0.0.2' }\nlocal s = steady { evict = 7 }\nerror 'oh'"))
-		assert.equal(("P:2: steady: evict: true or false expected, got 7\nP:3: oh"):gsub("P", (here:path "p.lua")), why)
+		assert.equal(("P:2: steady: evict: expected true or false, got 7\nP:3: oh"):gsub("P", (here:path "p.lua")), why)
 		_, why = policy.load(here:write("p.lua", "local d = static { '127.0.0.2' }\nerror {}"))
 		assert.truthy(why:find("p.lua: a table was raised", 1, true), why)
 	end)
@@ -189,6 +190,6 @@ return {
 		local p = assert(policy.load(here:write("p.lua", "return { discover = static { '127.0.0.2', self = '127.0.0.2' },\n"
 			.. "decide = function() return {\n action = 'wait',\n reason = 5 } end }")))
 		local _, why = policy.decide(p, {})
-		assert.equal(("decide (%s:4): invalid plan: reason: a non-empty string expected, got 5"):format(here:path "p.lua"), why)
+		assert.equal(("decide (%s:4): invalid plan: reason: expected a non-empty string, got 5"):format(here:path "p.lua"), why)
 	end)
 end)

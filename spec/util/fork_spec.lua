@@ -24,6 +24,11 @@ describe("a function called in a process of its own", function()
 		assert.matches("^the child process accessing /mnt failed: spec/.*: no such thing$", why)
 	end)
 
+	it("names the signal that killed it", function()
+		local _, why = pcall(apart.call, "/mnt", function() os.execute "kill -9 $PPID" end)
+		assert.equal("the child process accessing /mnt failed: killed by signal 9", why)
+	end)
+
 	it("holds nobody up while its disk does not answer", function()
 		local here = scratch.new()
 		local hurried = setmetatable({ within = function(_, ...) return task.within(0.2, ...) end }, { __index = task })

@@ -32,7 +32,7 @@ local function member_name(policy, inventory, instance)
 	if name == nil and why then return nil, why, code end
 	local wanted = check.member_name(name)
 	if wanted then
-		return bad("instance %s: %s is not a valid member name (%s expected); rename the instance or correct %s",
+		return bad("instance %s: %s is not a valid member name (expected %s); rename the instance or correct %s",
 			instance.id, check.shown(name), wanted, named("etcd.name", given))
 	end
 	return name
@@ -145,7 +145,7 @@ function identity.me(policy, inventory)
 	me.token, why, code = setting("etcd.token", set.token, mine)
 	if me.token == nil and why then return nil, why, code end
 	local wanted = check.text(me.token)
-	if wanted then return bad("%s: %s expected, got %s", named("etcd.token", set.token), wanted, check.shown(me.token)) end
+	if wanted then return bad("%s: expected %s, got %s", named("etcd.token", set.token), wanted, check.shown(me.token)) end
 	me.address, why, code = address_of(policy, mine)
 	if not me.address then
 		if why then return nil, why, code end

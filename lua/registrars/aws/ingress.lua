@@ -177,7 +177,7 @@ end
 -- The maker -------------------------------------------------------------------------------------
 
 local function tags(value)
-	local words = "a map of tags such as { role = \"etcd\" },"
+	local words = "a map of tags such as { role = \"etcd\" }"
 	if type(value) ~= "table" or next(value) == nil then return words end
 	for key, one in pairs(value) do
 		if type(key) ~= "string" or type(one) ~= "string" then return words end
@@ -187,7 +187,7 @@ end
 local function ports(value)
 	local first, last = type(value) == "table" and value[1], type(value) == "table" and value[2]
 	if options.port(first) or options.port(last) or first > last then
-		return "a port range such as { 2379, 2380 },"
+		return "a port range such as { 2379, 2380 }"
 	end
 end
 

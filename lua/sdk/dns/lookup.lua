@@ -25,7 +25,7 @@ end
 
 -- The check of an option that names a server.
 function lookup.check_server(value)
-	if not lookup.server(value) then return "the ADDRESS or ADDRESS:PORT of a name server, not its host name," end
+	if not lookup.server(value) then return "the ADDRESS or ADDRESS:PORT of a name server, not its host name" end
 end
 
 -- What the answer has of this type -> records, and the name at which its chain of aliases ends

@@ -19,12 +19,12 @@ end
 
 function zone.members(value)
 	if type(value) ~= "boolean" and type(value) ~= "function" then
-		return "true, or a function that returns a member's DNS label,"
+		return "true, or a function that returns a member's DNS label"
 	end
 end
 
 function zone.srv(value)
-	local words = "true, or a list of additional client service names such as { \"etcd\" },"
+	local words = "true, or a list of additional client service names such as { \"etcd\" }"
 	if type(value) == "boolean" then return end
 	if check.texts(value) then return words end
 	for _, name in ipairs(value) do

@@ -88,7 +88,7 @@ end
 for name, quoted in pairs(quote) do
 	quote[name] = function(value)
 		if type(value) ~= "string" then
-			error(("template.quote.%s: a string expected, got %s"):format(name, check.shown(value)), 2)
+			error(("template.quote.%s: expected a string, got %s"):format(name, check.shown(value)), 2)
 		end
 		return quoted(value)
 	end

@@ -48,16 +48,16 @@ describe("an address", function()
 	it("of two machines is one address, however they are written", function()
 		local _, why = derived({ address = "private_v6" }, { id = "a", addresses = { private_v6 = "fd00::1" } },
 			{ id = "b", addresses = { private_v6 = "FD00:0::0:1" } })
-		assert.equal("instances a and b have the same address, fd00::1", why)
+		assert.equal("instances a and b have the same address, fd00::1; each running instance needs its own address", why)
 		_, why = derived({ address = "hostname" }, { id = "a", addresses = { hostname = "n" } }, { id = "b", addresses = { hostname = "N" } })
-		assert.equal("instances a and b have the same address, n", why)
+		assert.equal("instances a and b have the same address, n; each running instance needs its own address", why)
 	end)
 
 	it("that is no host name is refused where the provider tells it", function()
 		for _, name in ipairs { "a b", "a/b", "a:1", "u@a", "", "127.1" } do
 			local inv, why = inventory { self = "a", instances = { { id = "a", addresses = { hostname = name } } } }
 			assert.is_nil(inv, name)
-			assert.truthy(why:find("addresses: hostname: a host name expected", 1, true), why)
+			assert.truthy(why:find("addresses: hostname: expected a host name", 1, true), why)
 		end
 	end)
 end)

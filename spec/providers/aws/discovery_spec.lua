@@ -299,19 +299,20 @@ describe("providers.aws", function()
 		assert.is_true(list.complete)
 	end)
 
-	local REGIONS = 'regions: a list of distinct regions, such as { "eu-west-1", "eu-central-1" }, expected'
+	local REGIONS = 'regions: expected a list of distinct regions, such as { "eu-west-1", "eu-central-1" }'
 	local wrong = {
-		{ "asg", "etcd", "aws.asg: a table of options expected" }, { "asg", { nmae = "x" }, "aws.asg: unknown option nmae; did you mean name" },
-		{ "asg", { name = "" }, "aws.asg: name: a non-empty, single-line string" }, { "asg", { name = 7 }, "aws.asg: name: a non-empty, single-line string" },
+		{ "asg", "etcd", "aws.asg: expected a table of options" }, { "asg", { nmae = "x" }, "aws.asg: unknown option nmae; did you mean name" },
+		{ "asg", { name = "" }, "aws.asg: name: expected a non-empty, single-line string" },
+		{ "asg", { name = 7 }, "aws.asg: name: expected a non-empty, single-line string" },
 		{ "asg", { name = "x", region = "a", regions = { "a" } }, "region or regions, not both" },
 		{ "asg", { region = "here-1" }, "name is required with region or regions" },
-		{ "asg", { name = "x", region = "eu west" }, "aws.asg: region: a region name such as \"eu-west-1\" expected, got \"eu west\"" },
+		{ "asg", { name = "x", region = "eu west" }, "aws.asg: region: expected a region name such as \"eu-west-1\", got \"eu west\"" },
 		{ "asg", { name = "x", regions = {} }, "aws.asg: " .. REGIONS },
 		{ "asg", { name = "x", regions = { "a", "a" } }, REGIONS .. ", got \"a\" twice" },
 		{ "asg", { name = "x", regions = { 1 } }, "aws.asg: " .. REGIONS .. ", got 1" },
-		{ "tags", nil, "aws.tags: a table of options expected" }, { "tags", {}, "at least one tag" },
+		{ "tags", nil, "aws.tags: expected a table of options" }, { "tags", {}, "at least one tag" },
 		{ "tags", { "etcd" }, "aws.tags: 1: a key is missing before \"etcd\"" },
-		{ "tags", { role = { "a" } }, "aws.tags: role: a string tag value" }, { "tags", { regions = { "a" } }, "at least one tag" },
+		{ "tags", { role = { "a" } }, "aws.tags: role: expected a string tag value" }, { "tags", { regions = { "a" } }, "at least one tag" },
 		{ "tags", { role = "x", regions = "a" }, "aws.tags: " .. REGIONS },
 	}
 	for _, case in ipairs(wrong) do

@@ -92,12 +92,12 @@ end)
 describe("aws.ingress", function()
 	local TAGS, REGIONS = { role = "etcd" }, { "east-1" }
 	local wrong = {
-		{ nil, "a table of options expected" }, { { regions = REGIONS }, "tags: a map of tags" },
-		{ { tags = { "etcd" }, regions = REGIONS }, "tags: a map of tags" }, { { tags = TAGS }, "regions: a list of distinct regions" },
-		{ { tags = TAGS, regions = REGIONS, ports = { 2380, 2379 } }, "ports: a port range" },
-		{ { tags = TAGS, regions = REGIONS, ports = { 2379 } }, "ports: a port range" },
-		{ { tags = TAGS, regions = REGIONS, ports = { 0, 2380 } }, "ports: a port range" },
-		{ { tags = TAGS, regions = REGIONS, ports = 2379 }, "ports: a port range" },
+		{ nil, "expected a table of options" }, { { regions = REGIONS }, "tags: expected a map of tags" },
+		{ { tags = { "etcd" }, regions = REGIONS }, "tags: expected a map of tags" }, { { tags = TAGS }, "regions: expected a list of distinct regions" },
+		{ { tags = TAGS, regions = REGIONS, ports = { 2380, 2379 } }, "ports: expected a port range" },
+		{ { tags = TAGS, regions = REGIONS, ports = { 2379 } }, "ports: expected a port range" },
+		{ { tags = TAGS, regions = REGIONS, ports = { 0, 2380 } }, "ports: expected a port range" },
+		{ { tags = TAGS, regions = REGIONS, ports = 2379 }, "ports: expected a port range" },
 		{ { tags = TAGS, regions = REGIONS, port = 1 }, "unknown option port; did you mean ports%?" },
 	}
 	for i, case in ipairs(wrong) do

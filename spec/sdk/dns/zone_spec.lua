@@ -98,10 +98,10 @@ describe("sdk.dns.zone", function()
 
 	it("needs a name, and has records live for a minute", function()
 		local options = zone.options {}
-		assert.error_matches(function() check.read("dns", {}, options) end, "name: a host name .* expected, got nothing")
+		assert.error_matches(function() check.read("dns", {}, options) end, "name: expected a host name .*, got nothing")
 		assert.equal(60, check.read("dns", { name = "a.b" }, options).ttl)
 		assert.equal(2147483647, check.read("dns", { name = "a.b", ttl = 2147483647 }, options).ttl)
-		assert.error_matches(function() check.read("dns", { name = "a.b", ttl = 2147483648 }, options) end, "ttl: a duration of 0 to 2147483647 whole seconds expected")
+		assert.error_matches(function() check.read("dns", { name = "a.b", ttl = 2147483648 }, options) end, "ttl: expected a duration of 0 to 2147483647 whole seconds")
 	end)
 
 	it("reads the mark that says whose the records are", function()

@@ -14,7 +14,7 @@ arguments.region = regions.one
 -- A bucket's name becomes a label of the host name, or the first part of the path.
 function arguments.bucket(value)
 	if type(value) ~= "string" or not value:find "^[%w_-][%w._-]*$" then
-		return 'a bucket name such as "etcd-prod", without s3:// or a path,'
+		return 'a bucket name such as "etcd-prod", without s3:// or a path'
 	end
 end
 
@@ -39,7 +39,7 @@ local function action(value)
 end
 
 local function params(value)
-	return by_name(value, function() return true end, 'a map of API parameters, such as { InstanceId = { "i-1" } },')
+	return by_name(value, function() return true end, 'a map of API parameters, such as { InstanceId = { "i-1" } }')
 end
 
 local function method(value)
@@ -67,12 +67,12 @@ end
 
 local function shape(value)
 	if type(value) ~= "table" or not pcall(xml.decode, "<_/>", value) then
-		return "a table of the XML elements to return (see xml.decode), such as { DescribeTagsResponse = { ... } },"
+		return "a table of the XML elements to return (see xml.decode), such as { DescribeTagsResponse = { ... } }"
 	end
 end
 
 local function expect(value)
-	local words = "a list of HTTP statuses, such as { 404 },"
+	local words = "a list of HTTP statuses, such as { 404 }"
 	if type(value) ~= "table" then return words end
 	for key, status in pairs(value) do
 		if not math.type(key) or math.type(status) ~= "integer" then return words end
@@ -114,14 +114,14 @@ end
 function arguments.problem(o)
 	local what = "aws.request"
 	local wrong = type(o) == "table" and service(o.service)
-	if wrong then return ("%s: service: %s expected, got %s"):format(what, wrong, check.shown(o.service)) end
+	if wrong then return ("%s: service: expected %s, got %s"):format(what, wrong, check.shown(o.service)) end
 	wrong = check.options(what, o, kinds_for(type(o) == "table" and o.service))
 	if wrong then return wrong end
 	local asks = query.speaks(o.service)
-	if asks and not o.action then return ("%s: action: %s expected"):format(what, action()) end
+	if asks and not o.action then return ("%s: action: expected %s"):format(what, action()) end
 	-- Without a shape, a page from a proxy in between would pass for the answer.  Requests to S3 need none: they
 	-- check the answer's ETag instead.
-	if not asks and o.service ~= "s3" and not o.shape then return ("%s: shape: %s expected"):format(what, shape()) end
+	if not asks and o.service ~= "s3" and not o.shape then return ("%s: shape: expected %s"):format(what, shape()) end
 	if not asks then return end
 	local fine, why = pcall(query.form, o.service, o.action, o.params)
 	if not fine then return ("%s: params: %s"):format(what, why) end

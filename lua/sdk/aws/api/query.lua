@@ -31,7 +31,7 @@ local function text_of(name, value)
 	if kind == "integer" then return ("%d"):format(value) end
 	if kind == "float" then return ("%.14g"):format(value) end
 	if kind == "boolean" then return tostring(value) end
-	error(("%s: a string, a number or a boolean expected, got a %s"):format(name, type(value)), 0)
+	error(("%s: expected a string, a number or a boolean, got a %s"):format(name, type(value)), 0)
 end
 
 local function flatten(pairs_, name, value, element)

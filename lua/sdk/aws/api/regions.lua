@@ -18,7 +18,7 @@ function regions.one(value)
 end
 
 function regions.list(value)
-	local words, seen = 'a list of distinct regions, such as { "eu-west-1", "eu-central-1" },', {}
+	local words, seen = 'a list of distinct regions, such as { "eu-west-1", "eu-central-1" }', {}
 	if type(value) ~= "table" or #value == 0 then return words end
 	for _, name in ipairs(value) do
 		if seen[name] then return words, nil, check.shown(name) .. " twice" end

@@ -86,7 +86,7 @@ local function source_of(all, name, seen)
 		return found, why, code
 	end
 	if not SOURCES[kind] then
-		return bad(name, "credential_source: Environment, EcsContainer or Ec2InstanceMetadata expected, got %s",
+		return bad(name, "credential_source: expected Environment, EcsContainer or Ec2InstanceMetadata, got %s",
 			check.shown(kind))
 	end
 	local found, why, code = SOURCES[kind]()
@@ -104,7 +104,7 @@ local function odd(profile)
 	for _, key in ipairs { "role_arn", "source_profile", "credential_source", "web_identity_token_file",
 		"role_session_name", "external_id", "duration_seconds" } do
 		local wanted = profile[key] and check.text(profile[key])
-		if wanted then return ("%s: %s expected, got %s"):format(key, wanted, check.shown(profile[key])) end
+		if wanted then return ("%s: expected %s, got %s"):format(key, wanted, check.shown(profile[key])) end
 	end
 end
 

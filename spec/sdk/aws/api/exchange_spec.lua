@@ -297,11 +297,11 @@ describe("sdk.aws.api.request", function()
 		env.AWS_ENDPOINT_URL = nil
 		for _, path in ipairs { ".evil.example/x", "@evil.example/x", ":8080/x", "", "x", "?x", "/x?y", "/x#y", "/x y", "/x\n", "\\evil.example" } do
 			for _, o in ipairs { { service = "s3", bucket = "my-bucket", path = path }, { service = "route53", shape = SHAPE, path = path } } do
-				assert.error_matches(function() request(o) end, "aws.request: path: a percent%-encoded URL path that begins with / expected, got ")
+				assert.error_matches(function() request(o) end, "aws.request: path: expected a percent%-encoded URL path that begins with /, got ")
 			end
 		end
 		for _, bucket in ipairs { "evil.example/", "a@b", "a:80", "a#", "a?", "..", "", "a b", "a\n" } do
-			assert.error_matches(function() request { service = "s3", bucket = bucket, path = "/x" } end, "aws.request: bucket: a bucket name")
+			assert.error_matches(function() request { service = "s3", bucket = bucket, path = "/x" } end, "aws.request: bucket: expected a bucket name")
 		end
 		assert.same({}, asked)
 		for _, o in ipairs { { bucket = "my-bucket", path = "//evil.example/x" }, { bucket = "my-bucket", path = "/@evil.example/x" },
@@ -465,10 +465,11 @@ describe("sdk.aws.api.request", function()
 		end)
 
 		it("raises for a caller's bug", function()
-			for words, o in pairs { ['bucket: a bucket name such as "etcd-prod", without s3:// or a path, expected, got nothing'] = {},
-				["key: a non-empty S3 object key expected, got nothing"] = { bucket = "b" }, ["bucket: a bucket name"] = { bucket = "a/b", key = "k" },
-				["key: a non-empty"] = { bucket = "b", key = "" }, ["unknown option regoin; did you mean region?"] = { bucket = "b", key = "k", regoin = "x" },
-				["region: a region name"] = { bucket = "b", key = "k", region = "a.b" }, ["deadline: an absolute time"] = { bucket = "b", key = "k", deadline = "x" } } do
+			for words, o in pairs { ['bucket: expected a bucket name such as "etcd-prod", without s3:// or a path, got nothing'] = {},
+				["key: expected a non-empty S3 object key, got nothing"] = { bucket = "b" }, ["bucket: expected a bucket name"] = { bucket = "a/b", key = "k" },
+				["key: expected a non-empty"] = { bucket = "b", key = "" }, ["unknown option regoin; did you mean region?"] = { bucket = "b", key = "k", regoin = "x" },
+				["region: expected a region name"] = { bucket = "b", key = "k", region = "a.b" },
+				["deadline: expected an absolute time"] = { bucket = "b", key = "k", deadline = "x" } } do
 				local fine, why = pcall(s3.get, o)
 				assert.is_false(fine)
 				assert.matches("aws.s3.get: " .. words, why, 1, true)

@@ -21,7 +21,7 @@ describe("sdk.aws.api.query", function()
 
 	it("raises for what cannot be sent", function()
 		assert.has_error(function() query.form("ec2", "A", { Filter = { { Name = print } } }) end,
-			"Filter.1.Name: a string, a number or a boolean expected, got a function")
+			"Filter.1.Name: expected a string, a number or a boolean, got a function")
 	end)
 
 	it("encodes every byte that a signature would", function()

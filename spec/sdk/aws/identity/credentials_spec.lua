@@ -241,7 +241,7 @@ describe("sdk.aws.identity.credentials", function()
 			{ "[profile p]\nrole_arn = a\nsource_profile = p\n", "has no keys" },
 			{ "[profile p]\nrole_arn = a\n", "needs source_profile" },
 			{ "[profile p]\nrole_arn = a\nsource_profile = p\ncredential_source = Environment\n", "both set" },
-			{ "[profile p]\nrole_arn = a\ncredential_source = Moon\n", "Ec2InstanceMetadata expected" },
+			{ "[profile p]\nrole_arn = a\ncredential_source = Moon\n", "expected Environment, EcsContainer or Ec2InstanceMetadata" },
 			{ "[profile p]\nrole_arn = a\ncredential_source = EcsContainer\n", "EcsContainer provided no credentials" },
 			{ "[profile p]\nrole_arn = a\nsource_profile = p\nmfa_serial = b\n", "mfa_serial" },
 			{ "[profile p]\nsso_session = x\n", "SSO is not supported" },
