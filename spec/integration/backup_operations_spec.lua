@@ -145,8 +145,12 @@ describe("backups", function()
 
 		w:wipe "a"
 		assert(fs.mkdir(data, { owner = owner }))
-		command(w, 0, "restore", { "latest", "--token", "t" })
+		assert.not_matches("chown", (select(2, command(w, 0, "restore", { "latest", "--token", "t" }))))
 		assert_owned(data, data .. ".state")
+
+		w:wipe "a"
+		local _, log = command(w, 0, "restore", { "latest", "--token", "u" })
+		assert.matches(("chown -R USER: %s %s.state"):format(data, data), log, 1, true)
 
 		w:wipe "a"
 		command(w, 1, "restore", { "misspelt" }) -- leaves a state directory of root's

@@ -100,6 +100,11 @@ local function rebuild(run, f, options, from, stored)
 		now = f.now,
 	})
 	if not ok then return abort(exit.FAILED, ("%s: %s"):format(from.name, message)) end
+	local owner = states.owner_of(run.place.path)
+	if not options.owner and owner and owner.uid == 0 then
+		log.warn(("the restored files belong to root; if the service runs as another user, run chown -R USER: %s %s")
+			:format(run.place.path, run.policy.state_dir))
+	end
 	if from.metadata then
 		remember(run.memory.journal.clusters, etcd.decimal(from.metadata.cluster_id))
 		lineage.record(run.state, { cluster_id = cluster_id, from = from.name, at = f.now })
