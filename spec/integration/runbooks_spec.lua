@@ -1,0 +1,292 @@
+-- Runs the commands of the runbooks on the cluster of the production guide: mutual TLS, the packaged unit, user etcd.
+-- SPDX-License-Identifier: MIT
+local assert = require "luassert"
+local busted = require "busted"
+local cluster = require "spec.integration.cluster"
+local production = require "spec.integration.production"
+local world = require "spec.integration.world"
+
+local GUIDE = "docs/guides/production.md"
+local ISSUE = 'tls = { issue = { ca_cert = pki .. "ca.crt", ca_key = pki .. "ca.key" } },'
+
+local function read_runbook(w, name, heading)
+	return production.read(w, ("docs/runbooks/%s.md"):format(name), heading)
+end
+
+local function steps(w, name, heading)
+	return table.unpack((read_runbook(w, name, heading)))
+end
+
+local function replaced(text, pattern, replacement)
+	local result, count = text:gsub(pattern, replacement)
+	assert.is_true(count > 0, pattern)
+	return result
+end
+
+-- Edits the policy on every node that it lists, without reloading it.
+local function edit(nodes, pattern, replacement)
+	nodes.policy = replaced(nodes.policy, pattern, replacement)
+	for _, node in ipairs(nodes) do
+		if nodes.policy:find(node.address, 1, true) then production.install_policy(node, nodes.policy) end
+	end
+end
+
+local function await_output(node, script, pattern)
+	world.wait(function()
+		local output = node.try(script)
+		return output:find(pattern), output
+	end, 30, ("%s prints %s"):format(script, pattern), 0.3)
+end
+
+local function await_exit(node)
+	await_output(node, "systemctl is-active etcd-bootstrap", "^inactive")
+end
+
+-- Waits until exactly these nodes are the voters, and each serves the key that was written at the start.
+local function await_cluster(w, ...)
+	local nodes, addresses = { ... }, {}
+	for index, node in ipairs(nodes) do
+		addresses[index] = node.address
+		w:must_get(node.name, "greeting", "hello")
+	end
+	return world.wait(function()
+		local members, why = w:members(nodes[1].name)
+		return members and members.waiting == 0 and members.names == table.concat(addresses, " ") and members, why
+	end, 30, "the voters are " .. table.concat(addresses, " "))
+end
+
+-- Follows the guide on the first three nodes, with shorter timers.  `prepare` is called before they start.
+local function set_up(w, nodes, prepare)
+	local guide, policy = production.read(w, GUIDE)
+	local certificates, configure, start, verify, backup, _, use_etcdctl = table.unpack(guide)
+	certificates(nodes[1], w.root)
+	for index = 1, 3 do configure(nodes[index], w.root .. "/" .. nodes[index].address) end
+	for _, node in ipairs(nodes) do node.profile = use_etcdctl.script:match "^.*export .-\n" end
+	nodes.policy = replaced(policy, "keep = {", "%0 interval = 1, lease = 3,")
+	edit(nodes, "return {", "%0 interval = 0.5, decide = steady { evict_after = 2 },")
+	if prepare then prepare() end
+	for index = 1, 3 do start(nodes[index]) end
+	nodes[1].sh(verify.script)
+	w.scheme, w.tls = "https", { ca = w.root .. "/ca.crt", cert = w.root .. "/client.crt", key = w.root .. "/client.key" }
+	w:must_put(nodes[1].name, "greeting", "hello")
+	backup(nodes[1])
+	return table.unpack(nodes)
+end
+
+local function issue_certificates(w, nodes)
+	for _, node in ipairs(nodes) do
+		node.sh("rm /etc/etcd/pki/*; install -g etcd -m 0640 ca.crt ca.key /etc/etcd/pki", w.root)
+		node.profile = replaced(node.profile, "/etc/etcd/pki/server", "/var/lib/etcd.state/node")
+	end
+	edit(nodes, "tls = %b{},", ISSUE)
+end
+
+-- Sets up a node whose policy has been written, as the guide says for a later node.
+local function add_node(w, nodes, node)
+	local certificates, configure, start = table.unpack((production.read(w, GUIDE)))
+	node.sh(replaced(certificates.script, "for node in [^;]+", "for node in " .. node.address), w.root)
+	configure(node, w.root .. "/" .. node.address)
+	production.install_policy(node, nodes.policy)
+	start(node)
+end
+
+local function power_off(node)
+	node.sh "systemctl kill --signal=KILL etcd-bootstrap; systemctl stop etcd-bootstrap"
+end
+
+local function lose_disk(node)
+	power_off(node)
+	node.sh "rm -r /var/lib/etcd /var/lib/etcd.state"
+end
+
+local function start(node)
+	node.sh "systemctl start --no-block etcd-bootstrap"
+end
+
+local function upgrade_and_downgrade(w)
+	for _, program in ipairs { "etcd-3.5", "etcd-3.6", "etcdctl-3.6" } do
+		if not pcall(production.which, program) then busted.pending(program .. " is not installed") end
+	end
+	local nodes <close> = production.boot(w, 3, { etcd = "etcd-3.5", etcdctl = "etcdctl-3.6" })
+	for _, name in ipairs { "etcd-3.5", "etcd-3.6" } do
+		world.succeed("install", "-D", production.which(name), ("%s/opt/%s/etcd"):format(w.root, name))
+	end
+	for _, node in ipairs(nodes) do node.sh("mount --bind opt /opt", w.root) end
+	local a, b, c = set_up(w, nodes)
+	local ids = await_cluster(w, a, b, c).ids
+	local function await_version(version)
+		await_output(a, "etcd-bootstrap status", ("healthy +" .. version .. ".*"):rep(3))
+	end
+	steps(w, "upgrade", "Patch release")(b)
+
+	local upgrade, example = read_runbook(w, "upgrade", "Rolling upgrade")
+	edit(nodes, "exec = %b{},", example:match "exec += %b{},%s+upgrade += %b{},")
+	for _, node in ipairs(nodes) do upgrade[1](node) end
+	await_version "3%.6"
+	for _, node in ipairs(nodes) do node.run:says "local etcd upgraded" end
+	edit(nodes, "upgrade += %b{},", "")
+	for _, node in ipairs(nodes) do upgrade[1](node) end
+
+	local enable, show, restart = steps(w, "upgrade", "Downgrade")
+	await_output(a, show.script, ("| +3%.6%.%d+ | +3%.6%.0 |.*"):rep(3))
+	enable(a)
+	await_output(a, show.script, ("| +3%.6%.%d+ | +3%.5%.0 |.*"):rep(3))
+	edit(nodes, "/opt/etcd%-3%.6/", "/opt/etcd-3.5/")
+	local leader = w.machines[w:leader "infra1 infra2 infra3"]
+	for _, node in ipairs(nodes) do
+		if node ~= leader then restart(node) end
+	end
+	restart(leader)
+	await_version "3%.5"
+	a.sh "etcd-bootstrap finish --gate --timeout 2m"
+	assert.equal(ids, await_cluster(w, a, b, c).ids)
+end
+
+local function replace_and_remove(w)
+	local nodes <close> = production.boot(w, 4)
+	local a, b, c, d = set_up(w, nodes)
+	local failed, list = read_runbook(w, "replacing-nodes", "Replace a failed node")
+	local reload, gate = table.unpack(failed)
+	lose_disk(c)
+	await_output(a, "etcd-bootstrap status", "unreachable")
+	edit(nodes, "discover = [^\n]+\n", list)
+	for _, node in ipairs { a, b } do reload(node) end
+	add_node(w, nodes, d)
+	gate(b)
+	await_cluster(w, a, b, d)
+	local removed = steps(w, "upgrade", "A new node crashes with the new version")
+	await_output(a, removed.script, "%x+removed")
+
+	local launch_first
+	launch_first, list = read_runbook(w, "replacing-nodes", "Launch before terminating")
+	edit(nodes, "keep = {", "%0 resize = true,")
+	edit(nodes, "discover = [^\n]+\n", list)
+	for _, node in ipairs { a, b, d } do reload(node) end
+	add_node(w, nodes, c)
+	launch_first[1](b)
+	await_exit(a)
+	await_cluster(w, b, c, d)
+
+	steps(w, "replacing-nodes", "Remove a node or shrink the cluster")(d)
+	await_exit(d)
+	assert.equal("disabled\n", d.sh("systemctl is-enabled etcd-bootstrap", "/", 1))
+	await_cluster(w, b, c)
+end
+
+local function clear_alarms(w)
+	local nodes <close> = production.boot(w, 3)
+	local a, b, c = set_up(w, nodes, function()
+		edit(nodes, "etcd = {", '%0 extra = { ETCD_QUOTA_BACKEND_BYTES = "4000000" },')
+	end)
+	local symptom, compact, defrag = steps(w, "nospace", "NOSPACE: database space exceeded")
+	await_output(a, "head -c 500000 /dev/zero | etcdctl put filler", "database space exceeded")
+	await_output(a, symptom.script, "^alarm NOSPACE")
+	compact(a)
+	await_output(a, "etcdctl put filler 1", "^OK")
+	defrag(a)
+
+	-- Alters a value in one member's database, and raises the alarm as etcd's periodic check would.
+	local hashes, rejoin, disarm = steps(w, "nospace", "CORRUPT: members disagree")
+	local function await_hashes(same)
+		world.wait(function()
+			local output = a.try(hashes.script)
+			local first, second, third = output:match((":2379, (%d+).-"):rep(3))
+			return first and (first == second and second == third) == same, output
+		end, 30, same and "the hashes match" or "a hash differs", 0.3)
+	end
+	c.sh "systemctl stop etcd-bootstrap; sed -i s/hello/jello/g /var/lib/etcd/member/snap/db; systemctl start etcd-bootstrap"
+	local raise = { action = "ACTIVATE", alarm = "CORRUPT", memberID = w:members(a.name).by[c.address].id }
+	assert(cluster.change(w:client(a.name), "/v3/maintenance/alarm", raise, w.tls))
+	await_output(a, "etcd-bootstrap status", "alarm CORRUPT")
+	await_hashes(false)
+	rejoin(c)
+	await_hashes(true)
+	disarm(a)
+	a.sh "etcd-bootstrap finish --gate --timeout 2m"
+	await_cluster(w, a, b, c)
+end
+
+local function renew_certificates(w)
+	local nodes <close> = production.boot(w, 3)
+	local a, b, c = set_up(w, nodes)
+	local status = steps(w, "expired-certificates", "Certificates have expired")
+	local request, sign, install = steps(w, "expired-certificates", "Your own certificates")
+	local sign_expired = replaced(replaced(sign.script, "%-days 365", "-days 0"), "openssl verify[^\n]+", "")
+	for _, node in ipairs(nodes) do node.sh(request.script .. sign_expired .. install.script, w.root) end
+	await_output(a, status.script, "etcd.tls.cert: [^\n]+ expired")
+	for _, node in ipairs(nodes) do
+		node.sh(request.script .. sign.script .. install.script, w.root)
+	end
+	await_output(a, status.script, (" healthy.*"):rep(3))
+
+	local extend = steps(w, "expired-certificates", "The CA certificate")
+	local install_ca = ("%s; %s"):format(world.read "docs/runbooks/expired-certificates.md":match "`(install .-)`.-`(systemctl .-)`")
+	a.sh(replaced(extend.script, "%-days 3650", "-days 0"), w.root)
+	for _, node in ipairs(nodes) do power_off(node) end
+	for _, node in ipairs(nodes) do node.sh(install_ca, w.root) end
+	for _, node in ipairs(nodes) do await_output(node, "ps -o comm= -C etcd", "etcd") end
+	await_output(a, status.script, "etcd.tls.ca: [^\n]+ expired")
+	extend(a, w.root)
+	for _, node in ipairs(nodes) do node.sh(install_ca, w.root) end
+	await_cluster(w, a, b, c)
+end
+
+local function recover_and_restore(w, issued)
+	local nodes <close> = production.boot(w, 3)
+	local a, b, c = set_up(w, nodes, issued and function() issue_certificates(w, nodes) end)
+	local seen = { [await_cluster(w, a, b, c).cluster_id] = true }
+	local function await_new_cluster()
+		local id = await_cluster(w, a, b, c).cluster_id
+		assert.is_nil(seen[id])
+		seen[id] = true
+		a.sh "runuser -u etcd -- etcd-bootstrap backup"
+	end
+
+	-- The service has never started on the last node, so its directories do not exist.
+	for _, node in ipairs(nodes) do lose_disk(node) end
+	for _, node in ipairs { a, b } do
+		start(node)
+		await_output(node, "systemctl show -p SubState etcd-bootstrap", "=start\n")
+	end
+	local stop, restore, restart, status = steps(w, "all-data-lost", "Restore manually")
+	for _, node in ipairs(nodes) do stop(node) end
+	restore(a)
+	restore(b)
+	c.sh(replaced(restore.script, "\n", " --owner etcd"))
+	for _, node in ipairs(nodes) do restart(node) end
+	await_new_cluster()
+	status(a)
+
+	local preview, recover = steps(w, "quorum-lost", "Recover from one survivor")
+	power_off(b)
+	lose_disk(c)
+	start(c)
+	await_output(a, "etcd-bootstrap status || echo status $?", "status 3\n$")
+	preview(a, "/", 4)
+	recover(a)
+	await_cluster(w, a, c)
+	start(b)
+	await_output(b, "systemctl status etcd-bootstrap", "%-%-rejoin")
+	steps(w, "quorum-lost", "Rejoin the other survivors")(b)
+	await_new_cluster()
+
+	for _, node in ipairs(nodes) do lose_disk(node) end
+	for _, node in ipairs(nodes) do start(node) end
+	await_output(a, "etcd-bootstrap diagnose", "previous%-cluster")
+	edit(nodes, "backup = [^\n]+\n", select(2, read_runbook(w, "all-data-lost", "Restore automatically")))
+	for _, node in ipairs(nodes) do node.sh "systemctl restart --no-block etcd-bootstrap" end
+	await_new_cluster()
+
+	steps(w, "replacing-nodes", "Remove a node or shrink the cluster")(c)
+	await_exit(c)
+	await_cluster(w, a, b)
+end
+
+describe("the runbooks", function()
+	world.it("upgrade and downgrade etcd", upgrade_and_downgrade)
+	world.it("replace a failed node, launch before terminating, and remove a node", replace_and_remove)
+	world.it("clear NOSPACE and CORRUPT", clear_alarms)
+	world.it("renew expired certificates and an expired CA certificate", renew_certificates)
+	world.it("recover quorum and restore backups", recover_and_restore)
+	world.it("recover quorum and restore backups with issued certificates", function(w) recover_and_restore(w, true) end)
+end)
