@@ -71,7 +71,7 @@ describe("an automatic restore", function()
 		["records cluster 7"] = function(f) f.journal.clusters = { LOST, "7" } end,
 		["records cluster 8"] = function(f) f.journal.seen = "8" end,
 		["has disappeared"] = function(f) f.data_dir.claim.backup.taken = f.now end,
-		["would not contain"] = function(f) f.restore.backup.sha256 = ("1"):rep(64) end,
+		["without the data of backup"] = function(f) f.restore.backup.sha256 = ("1"):rep(64) end,
 	} do
 		it("is refused: " .. expected, function()
 			local f = facts "ready"

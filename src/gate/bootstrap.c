@@ -35,18 +35,22 @@ static bool lists_agree(const struct view *v, struct why *why)
 		n++;
 		if (!in_founding(v, &in->at[i]))
 			return rule_no(why,
-			    "the provider lists instance %s as %s at %s, but the planned initial "
-			    "cluster has no such member; retrying discovery",
+			    "instance %s (%s at %s) is missing from the planned "
+			    "ETCD_INITIAL_CLUSTER; retrying discovery",
 			    in->at[i].id, in->at[i].name, in->at[i].url);
-		for (size_t j = 0; j < i; j++)
-			if (expected(&in->at[j]) && (!strcmp(in->at[i].name, in->at[j].name) ||
-							!strcmp(in->at[i].url, in->at[j].url)))
+		for (size_t j = 0; j < i; j++) {
+			if (expected(&in->at[j]) && !strcmp(in->at[i].name, in->at[j].name))
 				return rule_no(why,
-				    "instances %s and %s have the same name or address (%s at %s, "
-				    "%s at %s); make them unique at the provider, or with "
-				    "etcd.name and etcd.address in the policy",
-				    in->at[i].id, in->at[j].id, in->at[i].name, in->at[i].url,
-				    in->at[j].name, in->at[j].url);
+				    "instances %s and %s have the same member name, \"%s\"; make "
+				    "the policy key `etcd.name` give each instance a unique name",
+				    in->at[i].id, in->at[j].id, in->at[i].name);
+			if (expected(&in->at[j]) && !strcmp(in->at[i].url, in->at[j].url))
+				return rule_no(why,
+				    "instances %s and %s have the same peer URL, %s; make the "
+				    "policy key `etcd.address` select a unique address for each "
+				    "instance",
+				    in->at[i].id, in->at[j].id, in->at[i].url);
+		}
 		if (v->me.id && !strcmp(in->at[i].id, v->me.id) &&
 		    (!v->me.name || strcmp(in->at[i].name, v->me.name) != 0 ||
 			!seen_holds(&v->me.urls, in->at[i].url)))
@@ -58,8 +62,8 @@ static bool lists_agree(const struct view *v, struct why *why)
 	}
 	if (n != v->founding.list.n)
 		return rule_no(why,
-		    "the planned initial cluster has %zu members, but the provider lists %zu "
-		    "running or booting instances; retrying discovery",
+		    "the planned ETCD_INITIAL_CLUSTER and the provider's list differ in size "
+		    "(members: %zu, running or booting instances: %zu); retrying discovery",
 		    v->founding.list.n, n);
 	return true;
 }
@@ -72,17 +76,16 @@ static bool knows_members(const struct view *v, struct why *why)
 		const struct member *m = &v->roster->at[i];
 		if (!seen_known(v, m) && seen_answers(v, m))
 			return rule_no(why,
-			    "member %" PRIx64
-			    " (%s) responds but is missing from the instance list, so the list "
-			    "cannot prove that any instance is gone; make the policy's discover "
-			    "setting select every member's instance",
+			    "discovery misses the running member %" PRIx64
+			    " (%s), so it cannot show which instances are gone; make the policy "
+			    "key `discover` select every member's instance",
 			    m->id, seen_name(m));
 	}
 	if (voters && known < seen_majority(voters))
 		return rule_no(why,
-		    "the instance list covers only %zu of the cluster's %zu voters, so it cannot "
-		    "prove that any instance is gone; make the policy's discover setting select "
-		    "every member's instance",
+		    "discovery finds only %zu of the cluster's %zu voters, so it cannot show which "
+		    "instances are gone; make the policy key `discover` select every member's "
+		    "instance",
 		    known, voters);
 	return true;
 }
@@ -123,13 +126,12 @@ bool rule_desired_size(const struct view *v, const struct plan *p, struct why *w
 	for (size_t i = 0; i < v->inventory.n; i++)
 		n += expected(&v->inventory.at[i]);
 	if (!v->has_desired)
-		return rule_no(why, "the desired cluster size is unknown; set size in the policy, "
-				    "or the desired capacity at the provider");
+		return rule_no(why, "the desired cluster size is unknown; set the policy key "
+				    "`size` to the number of members");
 	if ((double)n != v->desired)
 		return rule_no(why,
-		    "the provider lists %zu running or booting instance%s, but a bootstrap needs "
-		    "exactly the desired cluster size, %.0f; wait until the numbers match, or "
-		    "correct size in the policy",
+		    "the provider lists %zu running or booting instance%s, but the desired cluster "
+		    "size is %.0f; waiting until the numbers match (see the policy key `size`)",
 		    n, n == 1 ? "" : "s", v->desired);
 	return true;
 }
@@ -183,9 +185,9 @@ static bool all_refused(const struct view *v, struct why *why)
 	for (size_t i = 0; i < list->n; i++)
 		if (!seen_myself(v, &list->at[i]) && !refused_long(v, &list->at[i]))
 			return rule_no(why,
-			    "the policy sets found = \"refused\", so node %s must refuse "
-			    "connections for %d seconds to show that it runs no etcd; check that "
-			    "the node is up and that no firewall drops the connections",
+			    "node %s must refuse connections for %d seconds to show that it runs "
+			    "no etcd (policy setting `found = \"refused\"`); if this persists, "
+			    "check that the node is up and not firewalled",
 			    list->at[i].name, REFUSING);
 	return true;
 }
@@ -201,9 +203,9 @@ static bool by_refusals(const struct view *v, const struct plan *p, struct why *
 		return false;
 	if (marked(v) || p->reserve || v->roll_call_waived)
 		return true;
-	return rule_no(why, "all other nodes refuse connections, which does not prove that they "
-			    "have no data; set marker in the policy to record bootstraps on shared "
-			    "storage, or use --override roll-call if no node ever held data");
+	return rule_no(why, "all other nodes refuse connections, but they may still have data; if "
+			    "no node ever held etcd data, rerun with `--override roll-call`, or "
+			    "set the policy key `marker` so that bootstraps are recorded");
 }
 
 static bool may_claim(const struct view *v, const struct founder *f)
@@ -238,13 +240,12 @@ bool rule_roll_call(const struct view *v, const struct plan *p, struct why *why)
 	if (v->nquorum)
 		return rule_no(why,
 		    "cluster %" PRIx64
-		    " already has quorum, so this node must join it; the policy's decide function "
-		    "must not return 'claim' or 'new' while a cluster is running",
+		    " already has quorum, but the policy's custom `decide` function asked for a "
+		    "new cluster instead of joining; fix that function",
 		    v->ids[0]);
 	if (!v->founding.given)
-		return rule_no(why,
-		    "cannot bootstrap because the initial members are unknown; run etcd-bootstrap "
-		    "status to see which instances the policy's discover setting finds");
+		return rule_no(why, "the initial members are unknown; run `etcd-bootstrap status` "
+				    "to see which instances discovery finds");
 	if (v->found_refused)
 		return by_refusals(v, p, why);
 	for (size_t i = 0; i < list->n; i++) {
@@ -266,8 +267,8 @@ bool rule_roll_call(const struct view *v, const struct plan *p, struct why *why)
 	if (p->action == NEW &&
 	    (!c->given || c->cluster != v->founding.cluster || v->roll_call.withdrawn))
 		return rule_no(why,
-		    "this node has not yet agreed to bootstrap with the current instance list; the "
-		    "policy's decide function must return the action 'claim' before 'new'");
+		    "the policy's custom `decide` function tried to start a new cluster "
+		    "before the nodes had agreed on its members; fix that function");
 	return true;
 }
 
@@ -303,23 +304,24 @@ bool rule_claim(const struct view *v, const struct plan *p, struct why *why)
 	if (!c->founding)
 		return rule_no(why,
 		    "this node was already added to cluster %" PRIx64 " as member %" PRIx64
-		    "; start that cluster's members, or if it is permanently lost, remove "
-		    "claim.json from this node's WAL directory",
-		    c->cluster, c->member);
+		    "; start that cluster's members; only if that cluster is permanently lost, "
+		    "delete claim.json from the WAL directory (by default %s/member/wal)",
+		    c->cluster, c->member, v->data.path);
 	if (v->found_refused)
 		return all_refused(v, why);
 	for (size_t i = 0; i < c->list.n; i++)
 		if (!seen_myself(v, &c->list.at[i]) && !released(v, &c->list.at[i]))
 			return rule_no(why,
-			    "this node already agreed to bootstrap cluster %" PRIx64
-			    " with other initial members, and node %s may still start that "
-			    "cluster; start etcd-bootstrap on that node, or terminate its instance",
-			    c->cluster, c->list.at[i].name);
+			    "node %s may still start cluster %" PRIx64
+			    " from an earlier bootstrap attempt with different members; start "
+			    "etcd-bootstrap on that node so that it cancels the attempt, or "
+			    "terminate its instance",
+			    c->list.at[i].name, c->cluster);
 	return c->list.n
 		   ? true
 		   : rule_no(why,
-			 "claim.json, this node's record of the pending bootstrap of cluster "
-			 "%" PRIx64 ", lists no members; remove that file from the WAL directory",
+			 "internal error: rule_claim: the pending bootstrap of cluster %" PRIx64
+			 " has no members; please report this bug",
 			 c->cluster);
 }
 
@@ -344,16 +346,16 @@ static bool abandoned(const struct view *v, struct why *why)
 		if (!gone(v, f, v->marker.cluster, list) &&
 		    !(listed(v, &now) && (seen_myself(v, &now) || may_found(v, &now))))
 			return rule_no(why,
-			    "the bootstrap marker is reserved for another cluster, %" PRIx64
-			    ", which node %s may still start; start etcd-bootstrap on that node, "
-			    "or if that cluster is gone, delete the file or object that the "
-			    "policy's marker setting names",
-			    v->marker.cluster, f->name);
+			    "node %s began to bootstrap another cluster, %" PRIx64
+			    ", and may still start it; start etcd-bootstrap on that node; only if "
+			    "that cluster is gone, delete the file or object named by the policy "
+			    "key `marker`",
+			    f->name, v->marker.cluster);
 	}
 	return list->n ? true
-		       : rule_no(why, "the bootstrap marker is invalid because it lists no "
-				      "members; if no cluster exists, delete the file or object "
-				      "that the policy's marker setting names");
+		       : rule_no(why,
+			     "the bootstrap marker is invalid: it lists no members; if no cluster "
+			     "exists, delete the file or object named by the policy key `marker`");
 }
 
 bool rule_marker(const struct view *v, const struct plan *p, struct why *why)
@@ -364,16 +366,14 @@ bool rule_marker(const struct view *v, const struct plan *p, struct why *why)
 	if (p->action == RECOVER)
 		return rule_recovery_marker(v, why);
 	if (v->marker.unknown)
-		return rule_no(why,
-		    "cannot tell whether a cluster was bootstrapped before: %s; check access to "
-		    "the location in the policy's marker setting",
+		return rule_no(why, "cannot tell whether a cluster was bootstrapped before: %s",
 		    v->marker.unknown);
 	if (!v->marker.given)
 		return !v->marker.configured || p->reserve ||
 		       rule_no(why,
-			   "the bootstrap marker is not reserved for cluster %" PRIx64
-			   " yet, which must happen before etcd starts; etcd-bootstrap run "
-			   "reserves it automatically",
+			   "the new cluster %" PRIx64
+			   " must be recorded in the bootstrap marker before etcd starts; "
+			   "`etcd-bootstrap run` does that automatically",
 			   id);
 	const struct backup *restored = &v->data.claim.backup;
 	if (p->reserve && restored->name && v->marker.cluster == restored->cluster)
@@ -382,18 +382,18 @@ bool rule_marker(const struct view *v, const struct plan *p, struct why *why)
 		return abandoned(v, why);
 	if (v->marker.cluster != id)
 		return rule_no(why,
-		    "the bootstrap marker is for cluster %" PRIx64 ", not %" PRIx64
-		    "; start the members of the marker's cluster, or if it is permanently lost, "
-		    "delete the file or object that the policy's marker setting names",
-		    v->marker.cluster, id);
+		    "the bootstrap marker records an earlier cluster, %" PRIx64
+		    "; start its members; only if that cluster is permanently lost, delete the "
+		    "file or object named by the policy key `marker`",
+		    v->marker.cluster);
 	if (v->marker.confirmed && !resumes)
 		return rule_no(why,
 		    "the bootstrap marker records that cluster %" PRIx64
-		    " had quorum; start its members or restore a backup; to discard that cluster, "
-		    "delete the file or object that the policy's marker setting names",
+		    " had quorum; start its members or restore a backup; to discard that cluster "
+		    "instead, delete the file or object named by the policy key `marker`",
 		    id);
 	return !p->reserve || rule_no(why,
-				  "the bootstrap marker is already reserved for cluster %" PRIx64
-				  ", so it does not need to be written again",
+				  "the bootstrap marker already names cluster %" PRIx64
+				  " and is not written again; no action is needed",
 				  id);
 }

@@ -82,9 +82,9 @@ bool rule_amnesia(const struct view *v, const struct plan *p, struct why *why)
 		    m->id, cluster, v->data.path);
 	return rule_no(why,
 	    "cannot start member %" PRIx64 " of cluster %" PRIx64
-	    " without data: it may have acknowledged writes that would be lost; mount its data "
-	    "volume, or run etcdctl member remove %" PRIx64
-	    " so that this node joins as a new member",
+	    " without its data, because acknowledged writes could be lost; mount its data volume; "
+	    "if the data is gone, run `etcdctl member remove %" PRIx64
+	    "` so that this node joins as a new member",
 	    m->id, cluster, m->id);
 }
 
@@ -108,15 +108,14 @@ static bool runs_on_data(const struct view *v, struct why *why)
 	if (url)
 		return rule_no(why,
 		    "etcd at %s is already running as member %" PRIx64 " of cluster %" PRIx64
-		    ", whose data is also in %s on this node: one disk is a copy of the other; on "
-		    "the cloned node, move the member directory away",
+		    ", so one disk is a copy of the other; on the cloned node, move %s/member away",
 		    url, v->data.member, v->data.cluster, v->data.path);
 	if (v->me.running && v->me.member &&
 	    (v->me.cluster != v->data.cluster || v->me.member != v->data.member))
 		return rule_no(why,
 		    "etcd is running on this node as member %" PRIx64 " of cluster %" PRIx64
-		    ", but %s holds another member's data; stop that etcd, or set etcd.data_dir to "
-		    "its data directory",
+		    ", but %s holds another member's data; stop that etcd, or correct the policy "
+		    "key `etcd.data_dir`",
 		    v->me.member, v->me.cluster, v->data.path);
 	return true;
 }
@@ -133,8 +132,8 @@ static bool start_with_data(const struct view *v, struct why *why)
 		if (!seen_listings(v, v->data.member, &lists) && seen_strong(v))
 			return rule_no(why,
 			    "member %" PRIx64 " was removed from cluster %" PRIx64
-			    ", so etcd cannot use its data in %s; move the member directory away "
-			    "so that this node joins as a new member",
+			    ", so its data is obsolete; move %s/member away so that this node "
+			    "joins as a new member",
 			    v->data.member, v->u, v->data.path);
 		return true;
 	}
@@ -143,9 +142,9 @@ static bool start_with_data(const struct view *v, struct why *why)
 			return true;
 	return rule_no(why,
 	    "the data in %s belongs to cluster %" PRIx64 ", but the running cluster is %" PRIx64
-	    "; mount the right volume, or move the data away (do not delete it) to join the "
+	    "; mount the right volume, or move %s/member away (do not delete it) to join the "
 	    "running cluster",
-	    v->data.path, v->data.cluster, v->u);
+	    v->data.path, v->data.cluster, v->u, v->data.path);
 }
 
 static bool start_without_data(const struct view *v, struct why *why)
@@ -155,31 +154,32 @@ static bool start_without_data(const struct view *v, struct why *why)
 	const struct member *m = rule_slot(v, &cluster);
 
 	if (v->me.running && (v->data.state == DATA_EMPTY || !m || v->me.member != m->id))
-		return rule_no(why, "etcd is already running on this node with another data "
-				    "directory; stop it, or correct etcd.data_dir");
+		return rule_no(why,
+		    "etcd is already running on this node with another data directory; stop "
+		    "that etcd, or correct the policy key `etcd.data_dir`");
 	/* Hidden data may be intact.  With cluster state "existing", etcd exits if it is not. */
 	if (v->data.state == DATA_HIDDEN && v->nown && !v->nquorum && !cluster)
 		return true;
 	if (!m)
-		return rule_no(why, "the data directory is empty and no cluster lists this node's "
-				    "address as a member; the policy's decide function must return "
-				    "the action 'add' before 'start'");
+		return rule_no(why,
+		    "the policy's custom `decide` function tried to start etcd with an empty data "
+		    "directory before this node was added to a cluster; fix that function");
 	if (v->u && (seen_listings(v, m->id, &lists) < lists))
 		return rule_no(why,
-		    "not all etcd members list member %" PRIx64
-		    " yet, so a membership change is still being applied; retrying",
+		    "the members disagree on whether member %" PRIx64
+		    " exists, because a membership change is still being applied; retrying",
 		    m->id);
 	if (asked_to_remove(v, cluster, m->id))
 		return rule_no(why,
 		    "this node requested the removal of its member %" PRIx64
-		    ", and etcd may still apply it; once the member is removed, this node must "
-		    "join as a new member",
+		    ", and etcd may still apply that request; wait for the removal, after which "
+		    "this node joins as a new member",
 		    m->id);
 	if (m->learner && v->data.claim.given && v->now - v->data.claimed >= PROMISED)
 		return rule_no(why,
-		    "learner %" PRIx64
-		    " did not start within %d seconds of being added, and another node may be "
-		    "removing it; once it is removed, this node must join as a new member",
+		    "learner %" PRIx64 " did not start within %d seconds of being added, and "
+		    "another node may be removing it; wait for the removal, "
+		    "after which this node joins as a new member",
 		    m->id, PROMISED);
 	return true;
 }
@@ -193,10 +193,11 @@ static bool disk_starts(const struct view *v, struct why *why)
 	case DATA_HIDDEN:
 		return start_without_data(v, why);
 	default:
-		return rule_no(why,
-		    "the data directory %s is damaged or unreadable (%s); repair it, or if the "
-		    "other members have quorum, move the data away so that this node rejoins",
-		    v->data.path, v->data.why);
+		return rule_no(why, "the data directory %s is damaged or unreadable: %s%s",
+		    v->data.path, v->data.why,
+		    v->data.state == DATA_DAMAGED
+			? "; `etcd-bootstrap diagnose` shows how to recover"
+			: "");
 	}
 }
 
@@ -208,36 +209,37 @@ static bool disk_founds(const struct view *v, const struct plan *p, struct why *
 		return true;
 	if (v->data.state == DATA_HIDDEN)
 		return rule_no(why,
-		    "the data directory is not known to be empty, because etcd.data_dir is "
-		    "false in the policy; set etcd.data_dir to the directory's path");
-	if (v->data.state != DATA_EMPTY)
+		    "the policy sets `etcd.data_dir = false`, so existing data cannot be "
+		    "ruled out; set that key to the path of etcd's data directory");
+	if (v->data.state != DATA_EMPTY && !*v->data.why)
 		return rule_no(why,
-		    "a bootstrap needs an empty data directory, but %s is not known to be empty: "
-		    "%s",
-		    v->data.path,
-		    *v->data.why ? v->data.why : "the directory holds the data of an etcd member");
+		    "%s already holds the data of an etcd member, but the policy's custom `decide` "
+		    "function asked for a new cluster; fix that function",
+		    v->data.path);
+	if (v->data.state != DATA_EMPTY)
+		return rule_no(
+		    why, "the data directory %s may not be empty: %s", v->data.path, v->data.why);
 	if (v->me.running)
 		return rule_no(why,
 		    "etcd is already running on this node, although the data directory %s is "
-		    "empty; correct etcd.data_dir, or if the data was deleted, take a backup "
-		    "before etcd stops",
+		    "empty; correct the policy key `etcd.data_dir`; if the data was deleted, take "
+		    "a backup before etcd stops",
 		    v->data.path);
 	if (p->action == CLAIM || (p->reserve && v->found_refused))
 		return v->founding.given
 			   ? true
-			   : rule_no(why, "cannot bootstrap because the initial members are "
-					  "unknown; run etcd-bootstrap status to see which "
-					  "instances the policy's discover setting finds");
+			   : rule_no(why, "the initial members are unknown; run `etcd-bootstrap "
+					  "status` to see which instances discovery finds");
 	if (!c->given || !c->founding || !c->list.n)
-		return rule_no(why, "this node has not recorded the pending bootstrap (claim.json "
-				    "in the WAL directory); the policy's decide function must "
-				    "return the action 'claim' before 'new'");
+		return rule_no(why,
+		    "the policy's custom `decide` function tried to start a new cluster "
+		    "before the nodes had agreed on its members; fix that function");
 	if (!seen_resumes(v) && c->cluster != v->founding.cluster)
 		return rule_no(why,
-		    "this node agreed to bootstrap cluster %" PRIx64
-		    ", but the instance list has changed and would create cluster %" PRIx64
-		    "; the policy's decide function must return the action 'claim' again",
-		    c->cluster, v->founding.cluster);
+		    "the instance list has changed since the nodes agreed on cluster %" PRIx64
+		    ", but the policy's custom `decide` function tried to start the cluster "
+		    "anyway; fix that function",
+		    c->cluster);
 	return true;
 }
 
@@ -283,16 +285,15 @@ static bool cannot_finish(const struct view *v, struct why *why)
 		    !seen_myself(v, &list->at[i]) && elsewhere(v, &list->at[i], v->data.cluster);
 	if (!v->data.unused || !list->n)
 		return rule_no(why,
-		    "cluster %" PRIx64
-		    " may still reach quorum with the data in %s, which may hold writes; start "
-		    "etcd on this data, or run etcd-bootstrap diagnose if most members are lost",
+		    "cluster %" PRIx64 " may still need the data in %s to reach quorum; keep the "
+		    "data and start etcd on this node",
 		    v->data.cluster, v->data.path);
 	if (lost < need)
 		return rule_no(why,
 		    "cluster %" PRIx64
-		    " may still reach quorum: only %zu of its initial members are known to be "
-		    "gone, and abandoning its bootstrap requires %zu; start etcd on the data in %s",
-		    v->data.cluster, lost, need, v->data.path);
+		    " may still reach quorum with the data in %s (initial members known to be "
+		    "gone: %zu, needed to give up: %zu); keep the data and start etcd on this node",
+		    v->data.cluster, v->data.path, lost, need);
 	return true;
 }
 
@@ -302,8 +303,8 @@ static bool disk_obsolete(const struct view *v, struct why *why)
 
 	if (v->data.state != DATA_MEMBER)
 		return rule_no(why,
-		    "the data directory %s holds no readable etcd data to move; the policy's "
-		    "decide function must return the action 'aside' only for a member's data",
+		    "the data directory %s holds no readable etcd data, but the policy's custom "
+		    "`decide` function tried to move it; fix that function",
 		    v->data.path);
 	if (v->me.running || v->data.locked)
 		return rule_no(why,
@@ -312,8 +313,7 @@ static bool disk_obsolete(const struct view *v, struct why *why)
 	if (v->nquorum == 2)
 		return rule_no(why,
 		    "split brain: two clusters have quorum, %" PRIx64 " and %" PRIx64
-		    "; find out which one the clients write to, then stop the other and keep its "
-		    "data",
+		    "; stop etcd in the cluster that the clients do not use, and keep its data",
 		    v->ids[0], v->ids[1]);
 	if (!v->nquorum)
 		return cannot_finish(v, why);
@@ -323,14 +323,14 @@ static bool disk_obsolete(const struct view *v, struct why *why)
 			   : rule_no(why,
 				 "%s holds data of cluster %" PRIx64
 				 ", but the running cluster is %" PRIx64
-				 "; mount the right volume, or move the data away yourself (do not "
-				 "delete it) to join the running cluster",
-				 v->data.path, v->data.cluster, v->u);
+				 "; mount the right volume, or move %s/member away yourself (do "
+				 "not delete it) to join the running cluster",
+				 v->data.path, v->data.cluster, v->u, v->data.path);
 	if (seen_listings(v, v->data.member, &lists) || !lists || !seen_strong(v))
 		return rule_no(why,
 		    "a majority of cluster %" PRIx64 " has not confirmed that member %" PRIx64
-		    " was removed, so the cluster may still need the data in %s; start etcd on "
-		    "this data",
+		    " was removed, so the cluster may still need %s; keep the data and start etcd "
+		    "on this node",
 		    v->u, v->data.member, v->data.path);
 	return true;
 }
@@ -345,24 +345,22 @@ static bool address_mine(const struct view *v, const struct plan *p, struct why 
 		return rule_no(why,
 		    "cannot update the peer URL of member %" PRIx64
 		    ": this node does not hold its data; run etcd-bootstrap on the member's own "
-		    "node, or use etcdctl member update",
+		    "node, or use `etcdctl member update`",
 		    p->member);
 	if (m->learner)
 		return rule_no(why,
-		    "member %" PRIx64 " is a learner, and some etcd versions turn a learner into a "
-		    "voter when its peer URL is updated; remove it with etcdctl "
-		    "member remove, so that this node joins again",
-		    p->member);
+		    "member %" PRIx64 " is a learner, and some etcd versions would turn it into a "
+		    "voter; run `etcdctl member remove %" PRIx64
+		    "` so that this node joins again at its new address",
+		    p->member, p->member);
 	if (seen_here(v, m))
 		return rule_no(why,
-		    "the peer URL of member %" PRIx64
-		    ", %s, already leads to this node or cannot be resolved; to switch between a "
-		    "host name and an address, use etcdctl member update",
+		    "member %" PRIx64 " has the peer URL %s, which may still lead to this node; to "
+		    "change it anyway, use `etcdctl member update`",
 		    p->member, m->urls.at[0]);
 	if (v->me.uncovered)
-		return rule_no(why,
-		    "the other members would reject the new peer URL, so it stays %s: %s",
-		    m->urls.n ? m->urls.at[0] : "unchanged", v->me.uncovered);
+		return rule_no(why, "cannot change the peer URL from %s: %s",
+		    m->urls.n ? m->urls.at[0] : "its current value", v->me.uncovered);
 	return runs_on_data(v, why);
 }
 
@@ -379,16 +377,15 @@ static bool leaves_itself(const struct view *v, const struct plan *p, struct why
 	if (!m || (!seen && !hidden) || cluster != v->u ||
 	    (seen ? v->data.member : v->me.member) != m->id)
 		return rule_no(why,
-		    "member %" PRIx64
-		    " does not belong to this node; run etcd-bootstrap leave on its own node, "
-		    "or use etcdctl member remove",
+		    "member %" PRIx64 " does not belong to this node; run `etcd-bootstrap leave` "
+		    "on that member's own node, or use `etcdctl member remove`",
 		    p->member);
 	if (seen && !runs_on_data(v, why))
 		return false;
 	if (seen_listings(v, m->id, &lists) < lists)
 		return rule_no(why,
-		    "not all etcd members list member %" PRIx64
-		    " yet, so a membership change is still being applied; retrying",
+		    "the members disagree on whether member %" PRIx64
+		    " exists, because a membership change is still being applied; retrying",
 		    m->id);
 	if (!m->learner && seen_voters(v->roster) == 1)
 		return rule_no(why,
@@ -417,9 +414,9 @@ bool rule_data_dir(const struct view *v, const struct plan *p, struct why *why)
 	if (p->action == START && !v->me.running && seen_successor(v))
 		return rule_no(why,
 		    "this node's data is from cluster %" PRIx64
-		    ", which was recovered as cluster %" PRIx64
-		    "; to join that cluster without the writes that only this node has, run "
-		    "etcd-bootstrap recover --rejoin --yes",
+		    ", which disaster recovery replaced with cluster %" PRIx64
+		    "; run `etcd-bootstrap recover --rejoin --yes` to join the new cluster, which "
+		    "lacks any writes that only this node has",
 		    v->data.cluster, seen_successor(v));
 	if (begins && !disk_free(v, why))
 		return false;

@@ -128,8 +128,8 @@ static void read_overrides(lua_State *L, int index, bool *waived)
 
 		if (!r)
 			luaL_error(L,
-			    "cannot override the safety rule '%s': no such rule; etcd-bootstrap "
-			    "help run lists the rules under --override",
+			    "cannot override the safety rule '%s': no such rule; `etcd-bootstrap "
+			    "help run` lists the rules under --override",
 			    luaL_tolstring(L, -2, NULL));
 		else if (wanted && !r->override)
 			luaL_error(L,

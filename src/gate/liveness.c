@@ -15,19 +15,19 @@ const char *seen_incomplete(const struct view *v)
 	if (!in->given)
 		return in->why;
 	if (!in->complete)
-		return "the provider does not guarantee that it lists every instance; run "
-		       "etcd-bootstrap status to see which instances it lists";
+		return "the provider reports that instances may be missing; run `etcd-bootstrap "
+		       "status` to see which ones it lists";
 	for (size_t i = 0; i < in->n; i++) {
 		const struct instance *a = &in->at[i];
 		me = me || (v->me.id && in->self && !strcmp(in->self, v->me.id) &&
 			       !strcmp(a->id, v->me.id));
 		if ((a->state == BOOTING || a->state == LIVE) && (!a->url || !a->name))
-			return "a running or booting instance has no address yet; run "
-			       "etcd-bootstrap status to see which one";
+			return "a running or booting instance has no address yet; if this "
+			       "persists, run `etcd-bootstrap status` to see which one";
 	}
 	return me ? NULL
-		  : "this node is not listed by the provider; correct the filter or the self "
-		    "option of the policy's discover setting";
+		  : "this node is not listed by the provider; check the filter in the policy key "
+		    "`discover`, and the provider option `self` if it is set";
 }
 
 /* A provider that was asked for a machine by id and does not know it may be the wrong one to ask
@@ -56,7 +56,7 @@ const char *seen_alive(const struct view *v, const char *name, const struct text
 		const struct instance *a = &in->at[i];
 		bool named = *name && a->name && !strcmp(a->name, name);
 		if (named && a->state != DEAD)
-			return "the provider does not report the member's instance as terminated";
+			return "the provider does not report its instance as terminated";
 		listed = listed || named;
 		placed = placed || seen_lives_at(v, a, urls);
 	}
@@ -64,12 +64,12 @@ const char *seen_alive(const struct view *v, const char *name, const struct text
 		return NULL;
 	for (size_t i = 0; i < in->n; i++)
 		if (in->at[i].state != DEAD && seen_lives_at(v, &in->at[i], urls))
-			return "an instance that is not terminated has the member's address";
+			return "the provider still lists an instance at its address";
 	if (!*name && placed && seen_settled(v))
 		return NULL;
 	if (!absence_counts(v, name))
-		return "the member's instance is not listed, but the provider's list may be stale "
-		       "or partial";
+		return "its instance is not listed, but the provider's list may be stale or "
+		       "partial";
 	return NULL;
 }
 

@@ -79,7 +79,7 @@ static bool unshared(const struct view *v, const struct member *m, struct why *w
 	return !other || rule_no(why,
 			     "members %" PRIx64 " (%s) and %" PRIx64
 			     " (%s) have the same peer URL; remove the one that no longer exists "
-			     "with etcdctl member remove",
+			     "with `etcdctl member remove ID`",
 			     m->id, seen_name(m), other->id, seen_name(other));
 }
 
@@ -99,37 +99,46 @@ bool rule_not_proven_dead(const struct view *v, const struct plan *p, struct why
 		return false;
 	if (seen_listings(v, m->id, &lists) < lists)
 		return rule_no(why,
-		    "not all etcd members list member %" PRIx64
-		    " (%s) yet, so a membership change is still being applied; retrying",
+		    "the members disagree on whether member %" PRIx64
+		    " (%s) exists, because a membership change is still being applied; retrying",
 		    m->id, seen_name(m));
 	if (own_slot(v, m) || idle_learner(v, m))
 		return true;
 	const char *alive = seen_alive(v, m->name, &m->urls);
+	if (alive && !v->inventory.given)
+		return rule_no(why,
+		    "member %" PRIx64 " (%s) may still be running, and discovery cannot confirm "
+		    "that its instance is gone: %s",
+		    m->id, seen_name(m), alive);
 	if (alive)
 		return rule_no(why,
-		    "member %" PRIx64
-		    " (%s) is not proven dead: %s; if the node is permanently lost, terminate its "
-		    "instance or run etcdctl member remove %" PRIx64,
+		    "member %" PRIx64 " (%s) may still be running: %s; if the member is "
+		    "permanently lost, run `etcdctl member remove %" PRIx64 "`",
 		    m->id, seen_name(m), alive, m->id);
+	if (!seen_silent(v, m) && !seen_answers(v, m))
+		return rule_no(why,
+		    "member %" PRIx64
+		    " (%s) has not been probed yet and may still be running; retrying",
+		    m->id, seen_name(m));
 	if (!seen_silent(v, m))
 		return rule_no(why,
-		    "the provider reports the instance of member %" PRIx64
-		    " (%s) as gone, but the member still responds or was not probed; make sure "
-		    "that the policy's discover setting selects that instance",
+		    "member %" PRIx64
+		    " (%s) still responds, although discovery reports its instance as gone; make "
+		    "the policy key `discover` select that instance",
 		    m->id, seen_name(m));
 	if (v->inventory.lag > 0 && seen_younger(v, m))
 		return rule_no(why,
 		    "member %" PRIx64
-		    " (%s) is not proven dead: its instance is not listed, but the provider may "
+		    " (%s) may still be running: its instance is not listed, but the provider can "
 		    "take %g seconds to list a new instance; retrying discovery",
 		    m->id, seen_name(m), v->inventory.lag);
 	const struct instance *in = seen_stranger_to(v, m);
 	if (in)
 		return rule_no(why,
 		    "member %" PRIx64
-		    " (%s) is not proven dead: instance %s matches no member, so it may be this "
-		    "member under another name; start etcd-bootstrap on that instance, or if it is "
-		    "not an etcd node, exclude it from discovery",
+		    " (%s) may still be running under another name on instance %s, whose member is "
+		    "unknown; start etcd-bootstrap on that instance, or exclude the instance from "
+		    "discovery if it is not an etcd node",
 		    m->id, seen_name(m), in->id);
 	return true;
 }
@@ -141,7 +150,7 @@ bool rule_quorum_after(const struct view *v, const struct plan *p, struct why *w
 	if (!v->u || !v->roster->n)
 		return rule_no(why,
 		    "no cluster with quorum responds, and a membership change needs quorum; "
-		    "start a majority of the members, or run etcd-bootstrap diagnose");
+		    "run `etcd-bootstrap diagnose` to see which members are down");
 	for (size_t i = 0; i < v->nprobes; i++) {
 		const struct members *list = &v->probes[i].list;
 		const struct member *m = seen_member(list, p->member);
@@ -158,10 +167,10 @@ bool rule_quorum_after(const struct view *v, const struct plan *p, struct why *w
 		up += p->action == PROMOTE && seen_as(v, m, LEARNER);
 		if (up < seen_majority(after))
 			return rule_no(why,
-			    "this change would leave %zu healthy voter%s in cluster %" PRIx64
-			    " out of %zu, and quorum needs %zu; start or repair any voters that "
-			    "are down first%s",
-			    up, up == 1 ? "" : "s", v->u, after, seen_majority(after),
+			    "cluster %" PRIx64
+			    " would have only %zu healthy voter%s out of %zu, and quorum needs "
+			    "%zu; start or repair any voters that are down first%s",
+			    v->u, up, up == 1 ? "" : "s", after, seen_majority(after),
 			    p->action == ADD ? ", or add this node as a learner" : "");
 	}
 	return true;
@@ -185,9 +194,9 @@ bool rule_pending(const struct view *v, const struct plan *p, struct why *why)
 				return rule_no(why,
 				    "member %" PRIx64
 				    " (%s) was added and has not started yet, and members join or "
-				    "leave one at a time; start it, or if it will never start, "
-				    "remove it with etcdctl member remove",
-				    m->id, seen_name(m));
+				    "leave one at a time; start that member, or remove it with "
+				    "`etcdctl member remove %" PRIx64 "`",
+				    m->id, seen_name(m), m->id);
 		}
 	}
 	return true;

@@ -67,7 +67,7 @@ bool rule_evidence(const struct view *v, struct why *why)
 	const char *separator = why->text[0] ? ", and " : "";
 
 	if (v->backups.unknown)
-		append(why, "%sthe backup store may hold a backup of an earlier cluster (%.600s)",
+		append(why, "%sthe backup store may hold a backup of an earlier cluster: %.600s",
 		    separator, v->backups.unknown);
 	else if (v->backups.newest)
 		append(why, "%sthe backup store %.600s holds backup %s", separator,
@@ -88,14 +88,14 @@ void rule_remedy(const struct view *v, struct why *why)
 
 	if (v->backups.unknown)
 		append(why,
-		    "to restore a backup, repair access to the backup store, stop the service on "
-		    "every node and run `%s` on each; to bootstrap an empty cluster instead, rerun "
-		    "with --override previous-cluster",
+		    "repair access to the backup store first; to restore from it, stop the service "
+		    "on every node and run `%s` on each; to bootstrap an empty cluster instead, "
+		    "rerun with `--override previous-cluster`",
 		    command);
 	else
 		append(why,
 		    "to restore a backup, stop the service on every node and run `%s` on each; to "
-		    "bootstrap an empty cluster instead, rerun with --override previous-cluster",
+		    "bootstrap an empty cluster instead, rerun with `--override previous-cluster`",
 		    command);
 }
 

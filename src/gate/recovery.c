@@ -106,7 +106,7 @@ static bool no_competitor(const struct view *v, struct why *why)
 {
 	if (v->recovery.competitor)
 		return rule_no(why,
-		    "etcd-bootstrap recover is also running on %s; run it on one node only",
+		    "`etcd-bootstrap recover` is also running on %s; run it on one node only",
 		    v->recovery.competitor);
 	for (size_t i = 0; i < v->nprobes; i++) {
 		const struct probe *p = &v->probes[i];
@@ -115,8 +115,8 @@ static bool no_competitor(const struct view *v, struct why *why)
 		    !seen_replaces(v, v->data.cluster, p->cluster))
 			return rule_no(why,
 			    "node %s runs another cluster, %" PRIx64
-			    ", which may have newer data; run etcd-bootstrap recover on that node, "
-			    "or stop its etcd",
+			    ", which may have newer data; run `etcd-bootstrap recover` on that "
+			    "node instead, or stop etcd there to recover from this node",
 			    p->key, p->cluster);
 	}
 	return true;
@@ -130,7 +130,7 @@ static bool has_data(const struct view *v, struct why *why)
 		return rule_no(
 		    why, "the data directory %s is not usable: %s", v->data.path, v->data.why);
 	return rule_no(why,
-	    "this node has no data in %s to recover from; run etcd-bootstrap recover on a "
+	    "this node has no data in %s to recover from; run `etcd-bootstrap recover` on a "
 	    "surviving member, or restore a backup if no member survived",
 	    v->data.path);
 }
@@ -140,9 +140,9 @@ bool rule_recovery(const struct view *v, const struct plan *p, struct why *why)
 	if (p->action == REJOIN) {
 		if (v->u && seen_successor(v) == v->u)
 			return true;
-		return rule_no(why, "--rejoin needs a cluster with quorum that was recovered from "
-				    "the cluster of this node's data, and none responds; start the "
-				    "recovered node first, or run etcd-bootstrap diagnose");
+		return rule_no(why,
+		    "--rejoin found no recovered cluster with quorum to join; run `etcd-bootstrap "
+		    "recover` on one surviving member and start etcd there first");
 	}
 	if (!no_quorum(v, why) || !has_data(v, why) || !no_competitor(v, why))
 		return false;
@@ -151,13 +151,13 @@ bool rule_recovery(const struct view *v, const struct plan *p, struct why *why)
 				    "itself; retry in a few seconds");
 	if (!v->me.name || !v->me.urls.n)
 		return rule_no(why,
-		    "this node's member name or peer URL is unknown; run etcd-bootstrap "
-		    "status to see whether the policy's discover setting finds this node");
+		    "this node's member name or peer URL is unknown; run `etcd-bootstrap "
+		    "status` to see whether discovery finds this node");
 	if (!rule_recovered(v).cluster)
 		return rule_no(why,
 		    "this node has already recovered cluster %" PRIx64
-		    " %d times, which is the limit; run etcd-bootstrap recover on another "
-		    "surviving member, or restore a backup with etcd-bootstrap restore",
+		    " %d times, which is the limit; run `etcd-bootstrap recover` on another "
+		    "surviving member, or restore a backup",
 		    v->data.cluster, ATTEMPTS);
 	return true;
 }
@@ -172,22 +172,22 @@ static bool not_ahead(const struct view *v, const struct probe *p, struct why *w
 	if (other->committed > index)
 		return rule_no(why,
 		    "node %s is further ahead (commit index %.0f, this node %.0f); run "
-		    "etcd-bootstrap recover on that node to lose fewer writes",
+		    "`etcd-bootstrap recover` on that node to lose fewer writes",
 		    p->key, other->committed, index);
 	if (other->committed >= 0)
 		return true;
 	if (other->revision < 0)
 		return rule_no(why,
-		    "node %s does not report its revision and may have newer data; run "
-		    "etcd-bootstrap diagnose on both nodes, stop etcd on the one whose WAL has the "
-		    "lower term or index, and recover on the other",
+		    "node %s does not report its revision and may have newer data; compare the WAL "
+		    "term and index that `etcd-bootstrap diagnose` shows on both nodes, stop etcd "
+		    "on the node that is behind, and recover on the other",
 		    p->key);
 	/* A stopped member's revision is known only after its WAL has been replayed. */
 	if (other->revision <= own->revision || (own->revision < 0 && v->recovery.preliminary))
 		return true;
 	return rule_no(why,
-	    "node %s is further ahead (revision %.0f, this node %.0f); run etcd-bootstrap recover "
-	    "on that node to lose fewer writes",
+	    "node %s is further ahead (revision %.0f, this node %.0f); run `etcd-bootstrap "
+	    "recover` on that node to lose fewer writes",
 	    p->key, other->revision, own->revision);
 }
 
@@ -219,18 +219,17 @@ bool rule_survivors(const struct view *v, const struct plan *p, struct why *why)
 	(void)p;
 	if (!v->inventory.given)
 		return rule_no(why,
-		    "cannot look for other survivors with newer data, because discovery failed "
-		    "(%s); repair discovery, or pass --override survivors to recover without "
-		    "comparing",
+		    "cannot look for survivors with newer data (`--override survivors` skips this "
+		    "check): discovery failed: %s",
 		    v->inventory.why);
 	for (size_t i = 0; i < v->nprobes; i++) {
 		const struct probe *q = &v->probes[i];
 
 		if (q->tls_error && !seen_holds(&v->me.urls, q->url))
 			return rule_no(why,
-			    "the TLS handshake with node %s failed, so it is unknown whether that "
-			    "node has quorum or newer data; repair the certificates (etcd.tls in "
-			    "the policy), or pass --override survivors",
+			    "the TLS handshake with node %s failed, and that node may have quorum "
+			    "or newer data; repair the certificates in the policy key `etcd.tls`, "
+			    "or skip this check with `--override survivors`",
 			    q->key);
 		if (is_survivor(v, q) && !not_ahead(v, q, why))
 			return false;
@@ -242,8 +241,8 @@ bool rule_survivors(const struct view *v, const struct plan *p, struct why *why)
 		if (is_survivor(v, &v->probes[i]) && count >= seen_majority(voters))
 			return rule_no(why,
 			    "%zu of %zu voters still have their data, which is enough for quorum; "
-			    "start etcd on them and check the peer network, or stop etcd on the "
-			    "other nodes to recover anyway",
+			    "start etcd on them and check the peer network; to recover anyway, "
+			    "first stop etcd on every other node",
 			    count, voters);
 	}
 	return true;
@@ -255,16 +254,15 @@ bool rule_recovery_marker(const struct view *v, struct why *why)
 
 	if (v->marker.unknown)
 		return rule_no(why,
-		    "a recovery on another node cannot be ruled out, because the bootstrap marker "
-		    "is unreadable (%s); repair access to it, or pass --override marker if no "
-		    "other node has recovered",
+		    "cannot tell whether another node has already recovered (`--override marker` "
+		    "skips this check): %s",
 		    v->marker.unknown);
 	if (!v->marker.given || named == v->data.cluster || named == rule_recovered(v).cluster ||
 	    seen_replaces(v, v->data.cluster, named))
 		return true;
 	return rule_no(why,
-	    "the bootstrap marker names another cluster, %" PRIx64
-	    ", created on %s; finish the recovery on that node, or pass --override marker if that "
-	    "cluster is permanently lost",
+	    "the bootstrap marker shows that another cluster, %" PRIx64
+	    ", was created on %s; finish the recovery on that node; only if that cluster is "
+	    "permanently lost, pass `--override marker`",
 	    named, v->marker.list.n ? v->marker.list.at[0].name : "another node");
 }

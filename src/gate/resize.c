@@ -20,7 +20,7 @@ static bool reported_leaving(const struct view *v, struct why *why)
 		if (v->inventory.at[i].state == LEAVING && !strcmp(v->inventory.at[i].id, v->me.id))
 			return true;
 	return rule_no(why, "the provider does not report that this instance is being taken out of "
-			    "service; to remove its member anyway, run etcd-bootstrap leave");
+			    "service; to remove its member anyway, run `etcd-bootstrap leave`");
 }
 
 static bool enough_remain(
@@ -30,9 +30,8 @@ static bool enough_remain(
 
 	if ((double)healthy < v->desired)
 		return rule_no(why,
-		    "without member %" PRIx64
-		    " the cluster would have only %zu of %.0f desired healthy voters; start a "
-		    "replacement node, or lower the desired size",
+		    "without member %" PRIx64 " the cluster would have only %zu of %.0f desired "
+		    "healthy voters; start a replacement node first",
 		    p->member, healthy, v->desired);
 	return true;
 }
@@ -47,9 +46,9 @@ static bool at_most_one_extra(
 		    v->u, list->n, v->desired);
 	if ((double)list->n == v->desired && !p->learner)
 		return rule_no(why,
-		    "cluster %" PRIx64
-		    " already has its desired size of %.0f, so an extra member must join as a "
-		    "learner; the policy's decide function must return 'add' with learner = true",
+		    "cluster %" PRIx64 " already has its desired size of %.0f, so an extra member "
+		    "must join as a learner, but the policy's custom `decide` "
+		    "function tried to add a voter; fix that function",
 		    v->u, v->desired);
 	return true;
 }
@@ -61,10 +60,11 @@ bool rule_resize(const struct view *v, const struct plan *p, struct why *why)
 		return true;
 	if (!v->resize)
 		return rule_no(why,
-		    "automatic removal of this node's member (the action 'retire') is disabled; "
-		    "set keep.resize = true in the policy, or run etcd-bootstrap leave");
+		    "automatic removal of this node's member is disabled; set `keep.resize = "
+		    "true` in the policy, or run `etcd-bootstrap leave`");
 	if (!v->has_desired)
-		return rule_no(why, "the desired cluster size is unknown; set size in the policy");
+		return rule_no(why, "the desired cluster size is unknown; set the policy key "
+				    "`size` to the number of members");
 	if (p->retire && !reported_leaving(v, why))
 		return false;
 	for (size_t i = 0; i < v->nprobes; i++) {

@@ -54,13 +54,13 @@ static bool nothing_newer(const struct view *v, struct why *why)
 			    "the state directory records cluster %" PRIx64
 			    ", but the newest backup is of cluster %" PRIx64
 			    " and may be outdated; check that the data volume is mounted, or "
-			    "restore a backup manually with etcd-bootstrap restore",
+			    "restore manually with `etcd-bootstrap restore`",
 			    known[i], v->restore.backup.cluster);
 	if (claimed->name && claimed->taken > v->restore.backup.taken)
 		return rule_no(why,
 		    "the newer backup %s, which this node had begun to restore, has disappeared "
 		    "from the backup store; put it back, or restore an older one manually with "
-		    "etcd-bootstrap restore",
+		    "`etcd-bootstrap restore`",
 		    claimed->name);
 	return true;
 }
@@ -78,8 +78,8 @@ static bool marker_matches(const struct view *v, struct why *why)
 		return true;
 	return rule_no(why,
 	    "the bootstrap marker names cluster %" PRIx64
-	    ", whose data is not in backup %s; start that cluster's members, or restore a backup "
-	    "manually with etcd-bootstrap restore",
+	    ", whose data is not in backup %s; start that cluster's members, or restore manually "
+	    "with `etcd-bootstrap restore`",
 	    v->marker.cluster, backup->name);
 }
 
@@ -106,15 +106,15 @@ static bool members_gone(const struct view *v, struct why *why)
 		if (p->cluster == v->restore.backup.cluster)
 			return rule_no(why,
 			    "a member of the backup's cluster %" PRIx64
-			    " is still running at %s and may have newer data; run etcd-bootstrap "
-			    "diagnose on that node, or if it belongs to another environment, "
-			    "change backup.to",
+			    " is still running at %s and may have newer data; run `etcd-bootstrap "
+			    "diagnose` on that node; if the backup is another environment's, "
+			    "correct the policy key `backup.to`",
 			    p->cluster, url);
 		if (!p->cluster && p->tls_error)
 			return rule_no(why,
 			    "the backed-up cluster's member at %s may still be running: the port "
-			    "is open, but the TLS handshake failed; run etcd-bootstrap diagnose on "
-			    "that host, or if it has no etcd data, run etcd-bootstrap restore",
+			    "is open, but the TLS handshake failed; if that host has no etcd data, "
+			    "restore manually with `etcd-bootstrap restore`",
 			    url);
 	}
 	return true;
@@ -126,8 +126,8 @@ static bool no_other_cluster(const struct view *v, uint64_t cluster, struct why 
 		if (v->probes[i].cluster && v->probes[i].cluster != cluster)
 			return rule_no(why,
 			    "node %s has data of cluster %" PRIx64
-			    ", which may be newer than the backup; run etcd-bootstrap diagnose on "
-			    "that node",
+			    ", which may be newer than the backup; run `etcd-bootstrap diagnose` "
+			    "on that node",
 			    v->probes[i].key, v->probes[i].cluster);
 	return true;
 }
@@ -160,14 +160,15 @@ bool rule_restorable(const struct view *v, struct why *why)
 	if (v->restore.problem)
 		return rule_no(why, "%s", v->restore.problem);
 	if (!v->restore.backup.name)
-		return rule_no(why,
-		    "no backup is selected for an automatic restore; the policy needs "
-		    "backup.restore = \"auto\" and a backup.to store that holds a backup");
+		return rule_no(why, "no backup is selected for an automatic restore; set "
+				    "`backup.restore = \"auto\"` in the policy, and point "
+				    "`backup.to` at a store that holds a backup");
 	if (v->found_refused || v->roll_call_waived)
 		return rule_no(why,
-		    "an automatic restore requires every node to confirm that it has no data, "
-		    "but found = \"refused\" or --override roll-call disables that check; "
-		    "restore manually with etcd-bootstrap restore");
+		    "every node must confirm that it has no data, but %s disables that check; "
+		    "restore manually with `etcd-bootstrap restore`",
+		    v->found_refused ? "the policy setting `found = \"refused\"`"
+				     : "`--override roll-call`");
 	return nothing_newer(v, why) && marker_matches(v, why) && members_gone(v, why) &&
 	       no_other_cluster(v, 0, why) && nodes_reachable(v, why);
 }
@@ -179,13 +180,13 @@ bool rule_restore(const struct view *v, const struct plan *p, struct why *why)
 
 	if (starts_etcd && c->backup.name)
 		return rule_no(why,
-		    "this node agreed to restore backup %s, so etcd must not start empty; the "
-		    "policy's decide function must return the action 'restore'",
+		    "this node is restoring backup %s, but the policy's custom `decide` function "
+		    "tried to start an empty etcd; fix that function",
 		    c->backup.name);
 	if (p->restore && !c->backup.name)
 		return rule_no(why,
-		    "this node has not prepared a backup to restore; the policy's decide "
-		    "function must return the action 'claim' before 'restore'");
+		    "the policy's custom `decide` function tried to restore a backup that "
+		    "this node has not downloaded yet; fix that function");
 	if (p->action == START)
 		return true;
 	if (p->action == NEW && seen_resumes(v))
@@ -197,8 +198,8 @@ bool rule_restore(const struct view *v, const struct plan *p, struct why *why)
 	if (starts_etcd || !v->founding.given ||
 	    !token_names(v->founding.token, &v->restore.backup))
 		return rule_no(why,
-		    "the planned cluster would not contain backup %s; the policy's decide function "
-		    "must return the action 'claim', then 'restore'",
+		    "the policy's custom `decide` function tried to create a cluster without the "
+		    "data of backup %s; fix that function",
 		    v->restore.backup.name);
 	return true;
 }

@@ -100,14 +100,13 @@ bool rule_version(const struct view *v, const struct plan *p, struct why *why)
 	if (p->action & (ADD | REMOVE) && downgrading(v))
 		return rule_no(why,
 		    "a downgrade of cluster %" PRIx64
-		    " is in progress, and etcd accepts no new member until it is finished; finish "
-		    "it, or cancel it with etcdctl downgrade cancel",
+		    " is in progress, and etcd accepts no new member meanwhile; finish the "
+		    "downgrade, or run `etcdctl downgrade cancel`",
 		    v->u);
 	if (p->action == ADD && p->learner && compare(&theirs, &learners) < 0)
 		return rule_no(why,
-		    "cluster %" PRIx64
-		    " runs version %d.%d, which does not support learners; upgrade it to etcd 3.4 "
-		    "or later, or make the policy's decide function add a voter",
+		    "cluster %" PRIx64 " runs version %d.%d, which does not support learners; "
+		    "upgrade the cluster to etcd 3.4 or later",
 		    v->u, theirs.major, theirs.minor);
 	if (p->action == START && v->data.unready)
 		return rule_no(why, "%s", v->data.unready);
@@ -140,15 +139,14 @@ bool rule_rivals(const struct view *v, const struct plan *p, struct why *why)
 	if (v->nquorum == 2)
 		return rule_no(why,
 		    "split brain: two clusters have quorum, %" PRIx64 " and %" PRIx64
-		    "; find out which one the clients write to, then stop the other and keep its "
-		    "data",
+		    "; stop etcd in the cluster that the clients do not use, and keep its data",
 		    v->ids[0], v->ids[1]);
 	for (size_t i = 0; v->nquorum && i < v->nprobes; i++) {
 		const struct probe *q = &v->probes[i];
 		if (q->verdict == NO_QUORUM && q->cluster != v->ids[0] &&
 		    !seen_replaces(v, v->u, q->cluster))
 			return rule_no(why,
-			    "possible split brain: %s belongs to cluster %" PRIx64
+			    "possible split brain: node %s belongs to cluster %" PRIx64
 			    ", which has no quorum, while cluster %" PRIx64
 			    " has quorum; stop etcd in the cluster that the clients do not use, "
 			    "and keep its data",

@@ -47,8 +47,8 @@ static const char *text_at(struct reader *r, const char *what)
 
 	if (lua_type(r->L, -1) != LUA_TSTRING)
 		luaL_error(r->L,
-		    "internal error: core.gate got an invalid facts field %s: string expected, got "
-		    "%s",
+		    "internal error: core.gate got an invalid facts field %s: expected a string, "
+		    "got %s",
 		    what, luaL_typename(r->L, -1));
 	const char *s = lua_tolstring(r->L, -1, &n);
 	return plain(r, s, n);
@@ -78,7 +78,7 @@ static bool flag(struct reader *r, const char *key)
 
 	if (type != LUA_TNIL && type != LUA_TBOOLEAN)
 		luaL_error(r->L,
-		    "internal error: core.gate got an invalid facts field %s: boolean expected, "
+		    "internal error: core.gate got an invalid facts field %s: expected a boolean, "
 		    "got %s",
 		    key, lua_typename(r->L, type));
 	lua_pop(r->L, 1);
@@ -91,8 +91,8 @@ static bool number(struct reader *r, const char *key, double *x)
 
 	if (type != LUA_TNIL && type != LUA_TNUMBER)
 		luaL_error(r->L,
-		    "internal error: core.gate got an invalid facts field %s: number expected, got "
-		    "%s",
+		    "internal error: core.gate got an invalid facts field %s: expected a number, "
+		    "got %s",
 		    key, lua_typename(r->L, type));
 	if (type == LUA_TNUMBER)
 		*x = lua_tonumber(r->L, -1);
@@ -106,8 +106,8 @@ static uint64_t id_of(struct reader *r, const char *s, const char *what)
 
 	if (s && !view_id(s, &n))
 		luaL_error(r->L,
-		    "internal error: core.gate got an invalid facts field %s: a decimal id "
-		    "expected, got '%s'",
+		    "internal error: core.gate got an invalid facts field %s: expected a decimal "
+		    "id, got '%s'",
 		    what, s);
 	return n;
 }
@@ -127,8 +127,8 @@ static bool enter(struct reader *r, const char *key)
 		return true;
 	if (type != LUA_TNIL)
 		luaL_error(r->L,
-		    "internal error: core.gate got an invalid facts field %s: table expected, got "
-		    "%s",
+		    "internal error: core.gate got an invalid facts field %s: expected a table, "
+		    "got %s",
 		    key, lua_typename(r->L, type));
 	lua_pop(r->L, 1);
 	return false;
@@ -138,8 +138,8 @@ static void need(struct reader *r, const char *key)
 {
 	if (!enter(r, key))
 		luaL_error(r->L,
-		    "internal error: core.gate got an invalid facts field %s: table expected, got "
-		    "nil",
+		    "internal error: core.gate got an invalid facts field %s: expected a table, "
+		    "got nil",
 		    key);
 }
 
@@ -148,7 +148,7 @@ static void element(struct reader *r, size_t i, const char *what)
 {
 	if (lua_geti(r->L, -1, (lua_Integer)i + 1) != LUA_TTABLE)
 		luaL_error(r->L,
-		    "internal error: core.gate got an invalid facts field %s: tables expected as "
+		    "internal error: core.gate got an invalid facts field %s: expected tables as "
 		    "entries, got %s",
 		    what, luaL_typename(r->L, -1));
 }
@@ -160,8 +160,8 @@ static struct texts listed_texts(struct reader *r, const char *key)
 
 	if (!lua_istable(r->L, -1))
 		luaL_error(r->L,
-		    "internal error: core.gate got an invalid facts field %s: table expected, got "
-		    "%s",
+		    "internal error: core.gate got an invalid facts field %s: expected a table, "
+		    "got %s",
 		    key, luaL_typename(r->L, -1));
 	t.n = (size_t)luaL_len(r->L, -1);
 	t.at = keep(r, t.n, sizeof *t.at);
@@ -330,7 +330,7 @@ static void read_inventory(struct reader *r, struct view *v)
 {
 	const char *why = text(r, "inventory_why");
 
-	v->inventory.why = why ? why : "instance discovery has not run yet";
+	v->inventory.why = why ? why : "discovery has not finished yet; wait for it";
 	if (!enter(r, "inventory"))
 		return;
 	/* A time that is missing must not make a list fresh or settled. */
@@ -374,7 +374,7 @@ static struct probe *probes(struct reader *r, size_t *count)
 	for (lua_pushnil(r->L); lua_next(r->L, -2); lua_pop(r->L, 1)) {
 		const char *key = key_of(r, "probes");
 		luaL_argcheck(r->L, lua_istable(r->L, -1), 1,
-		    "internal error: core.gate got an invalid facts field probes: tables expected "
+		    "internal error: core.gate got an invalid facts field probes: expected tables "
 		    "as entries");
 		list[(*count)++] = (struct probe){ .key = key,
 			.url = word(r, "peer_url"),
@@ -450,8 +450,8 @@ static void read_roll_call(struct reader *r, struct view *v)
 			const char *key = key_of(r, "heard");
 			struct heard *h = &v->roll_call.at[v->roll_call.n++];
 			luaL_argcheck(r->L, lua_istable(r->L, -1), 1,
-			    "internal error: core.gate got an invalid facts field heard: tables "
-			    "expected as entries");
+			    "internal error: core.gate got an invalid facts field heard: expected "
+			    "tables as entries");
 			*h = (struct heard){ .name = key,
 				.empty = answer(r, "empty"),
 				.last = answer(r, "last"),
@@ -475,8 +475,8 @@ static void read_absent(struct reader *r, struct view *v)
 	for (lua_pushnil(r->L); lua_next(r->L, -2); lua_pop(r->L, 1)) {
 		struct since *one = &v->absent[v->nabsent];
 		luaL_argcheck(r->L, lua_istable(r->L, -1), 1,
-		    "internal error: core.gate got an invalid facts field dead_since: tables "
-		    "expected as entries");
+		    "internal error: core.gate got an invalid facts field dead_since: expected "
+		    "tables as entries");
 		one->member = id_of(r, key_of(r, "dead_since"), "dead_since");
 		v->nabsent += !flag(r, "word") && number(r, "at", &one->at);
 	}
