@@ -53,9 +53,7 @@ function gateway.request(via, endpoint, o)
 	end
 	local ok
 	ok, why, code = login.renew(via.login, { endpoint }, via.api)
-	if not ok then
-		return nil, ("etcd rejected the request to %s: %s; %s"):format(o.url, gateway.said(response), why), code
-	end
+	if not ok then return nil, why, code end
 	return send(via, o)
 end
 

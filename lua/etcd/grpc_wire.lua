@@ -6,6 +6,7 @@ local PREFIX = 5 -- bytes: a compression flag and the length
 local MAX_MESSAGE = 4 << 20 -- bytes: gRPC's default limit; etcd sends snapshots in messages of 32 KiB
 local VARINT, BYTES = 0, 2
 local FIXED_SIZES = { [1] = 8, [5] = 4 } -- by wire type
+local TRUNCATED = "etcd's response is truncated; check whether etcd restarted or a proxy closed the connection"
 
 ---Turns a reader of a response body into a reader of its messages.
 ---@param read Parts
@@ -30,24 +31,19 @@ function wire.messages(read)
 	return function()
 		local bytes, message, code = take(PREFIX)
 		if not bytes or bytes == "" then return nil, message, code end
-		if #bytes < PREFIX then
-			return nil, ("etcd's response is truncated: it ended after %d of the %d bytes of a gRPC message header")
-				:format(#bytes, PREFIX), "parse"
-		end
+		if #bytes < PREFIX then return nil, TRUNCATED, "parse" end
 		local flag, length = string.unpack(">BI4", bytes)
 		if flag ~= 0 then
-			return nil, "etcd's response is compressed, and compressed gRPC messages are not supported; disable "
-				.. "compression in any proxy in front of etcd", "parse"
+			return nil, "etcd's response is compressed, which is not supported; disable gRPC compression in any proxy in "
+				.. "front of etcd", "parse"
 		end
 		if length > MAX_MESSAGE then
-			return nil, ("etcd's response is probably corrupted: a gRPC message of %d bytes exceeds the limit of %d bytes")
+			return nil, ("etcd's response has a gRPC message of %d bytes, above the limit of %d; check whether a proxy in "
+				.. "front of etcd corrupts the response")
 				:format(length, MAX_MESSAGE), "parse"
 		end
 		bytes, message, code = take(length)
-		if bytes and #bytes < length then
-			return nil, ("etcd's response is truncated: it ended after %d of the %d bytes of a gRPC message")
-				:format(#bytes, length), "parse"
-		end
+		if bytes and #bytes < length then return nil, TRUNCATED, "parse" end
 		return bytes, message, code
 	end
 end
@@ -82,7 +78,7 @@ function wire.bytes_field(message, number)
 		local size
 		if tag then size, start = locate_value(message, start, tag & 7) end
 		if not size or size < 0 or size > #message - start + 1 then
-			return nil, "etcd's response is corrupted: it contains a malformed protobuf message", "parse"
+			return nil, "etcd's response is malformed protobuf; check whether a proxy in front of etcd corrupts it", "parse"
 		end
 		position = start + size
 		if tag == number << 3 | BYTES then found = message:sub(start, position - 1) end

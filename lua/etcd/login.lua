@@ -60,8 +60,8 @@ local function conclude(l, url, response)
 	if response.status == 200 then
 		local token = token_of(response)
 		if not token then
-			return nil, ("etcd login as %s on %s failed: the authentication response has no token; check that etcd, not "
-				.. "another server, listens at that URL"):format(l.user, url), "parse"
+			return nil, ("etcd login as %s on %s returned no token; check that the server at that URL is etcd")
+				:format(l.user, url), "parse"
 		end
 		log.secret(token)
 		l.token = token
@@ -71,9 +71,12 @@ local function conclude(l, url, response)
 		return true
 	end
 	local refused = text:find("authentication failed", 1, true) or response.status == 401 or response.status == 403
-	local why = ("etcd login as %s on %s failed with HTTP status %d: %s"):format(l.user, url, response.status, text)
-	if refused then why = ("%s; check etcd.user in the policy and the password in %s"):format(why, l.file) end
-	return nil, why, refused and "auth" or "http"
+	if refused then
+		return nil, ("etcd login as %s was rejected; check the policy key `etcd.user` and the password in %s; %s said: %s")
+			:format(l.user, l.file, url, text), "auth"
+	end
+	return nil, ("etcd login as %s on %s failed with HTTP status %d: %s")
+		:format(l.user, url, response.status, text), "http"
 end
 
 local function ask(l, url, secret)
@@ -88,8 +91,8 @@ end
 local function warn_of_clear_text(l)
 	if l.scheme == "https" or l.warned then return end
 	l.warned = true
-	log.warn(("the password of etcd user %s is sent in clear text because etcd.scheme is http; set it to "
-		.. "https and configure etcd.tls"):format(l.user))
+	log.warn(("the password of etcd user %s is sent in clear text; set `etcd.scheme = \"https\"` and `etcd.tls` in the "
+		.. "policy"):format(l.user))
 end
 
 -- (waits) Log in at the first of these client URLs that says yes or no; l.token is the token then, nil where
@@ -97,15 +100,15 @@ end
 ---@return true|nil, string?, Code?
 function login.renew(l, endpoints, api)
 	if not l.user then
-		return nil, "etcd requires a login, so set etcd.user and etcd.password_file in the policy", "auth"
+		return nil, "etcd requires a login; set etcd.user and etcd.password_file in the policy", "auth"
 	end
 	local secret, why, code = password(l)
 	if not secret then return nil, why, code end
 	if secret == l.refused and task.now() < l.again then return nil, l.why, "auth" end
 	warn_of_clear_text(l)
 	local ok
-	why, code = ("cannot authenticate to etcd: no cluster member is reachable over %s; set etcd.scheme to the scheme of "
-		.. "the members' client URLs"):format(l.scheme), "auth"
+	why, code = ("cannot log in to etcd: no member has a reachable %s:// client URL; set the policy key `etcd.scheme` "
+		.. "to the scheme that the members use"):format(l.scheme), "auth"
 	for _, endpoint in ipairs(endpoints) do
 		if endpoint:sub(1, #l.scheme + 1) == l.scheme .. ":" then
 			ok, why, code = ask(l, endpoint .. (api or "/v3") .. "/auth/authenticate", secret)

@@ -108,8 +108,8 @@ local function refusal(action, url, response)
 	local meaning = members.meaning(action, text)
 	if meaning == "done" then return true end
 	local code = (response.status == 401 or response.status == 403) and "auth" or CODE[meaning] or "http"
-	return nil, ("etcd rejected the member %s request to %s with HTTP status %d: %s")
-		:format(action, url, response.status, text), code, meaning == "here"
+	return nil, ("etcd rejected the request to %s with HTTP status %d: %s")
+		:format(url, response.status, text), code, meaning == "here"
 end
 
 -- The id of the member that was just added.
@@ -145,11 +145,10 @@ function members.change(permit, action, via)
 	local method, path, body
 	if request then method, path, body = request(allowed) end
 	if not method then
-		return nil, ("this etcd supports only the API %s and cannot %s a learner; learners need etcd 3.4 or later with "
-			.. "the gRPC gateway enabled"):format(via.api, action), "usage"
+		return nil, ("this cluster offers only etcd's %s API, which cannot %s a learner; use etcd 3.4 or later with "
+			.. "--enable-grpc-gateway"):format(via.api, action), "usage"
 	end
-	local why, code = "no cluster member is available for membership changes; run etcd-bootstrap status to see the state "
-		.. "of each member", "quorum"
+	local why, code = "no cluster member is available for membership changes", "quorum"
 	for _, endpoint in ipairs(via.endpoints) do
 		local url = endpoint .. via.api .. path
 		local response

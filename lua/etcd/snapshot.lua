@@ -52,7 +52,7 @@ local function read_blob(self)
 	if self.next_blob then return self.next_blob() end
 	local bytes, message, code = request_with_login(self, grpc, self.grpc_endpoint)
 	if not message or not grpc_unavailable(self, code) then return bytes, message, code end
-	log.warn(("gRPC is unavailable, so the snapshot from %s uses the slower JSON gateway: %s")
+	log.warn(("the snapshot from %s uses the slower JSON gateway, because gRPC is unavailable: %s")
 		:format(self.endpoint, message))
 	return request_with_login(self, gateway, self.endpoint)
 end
@@ -75,7 +75,8 @@ function Snapshot:read(least)
 	if size > 0 then return blobs[2] and table.concat(blobs) or blobs[1] end
 	self.sha256 = self.size % PAGE == checksum.SIZE and self.checksum:finish() or nil
 	if self.sha256 then return nil end
-	return nil, ("the snapshot from %s failed its SHA-256 check: it was truncated or corrupted in transit")
+	return nil, ("the snapshot from %s failed its SHA-256 check, so it was truncated or corrupted in transit; take the "
+		.. "backup again")
 		:format(self.endpoint), "parse"
 end
 

@@ -25,7 +25,8 @@ end
 local function decode(line)
 	local object = json.decode(line)
 	if type(object) ~= "table" then
-		return nil, "the snapshot stream from etcd's JSON gateway is truncated or corrupted: a line is not JSON", "parse"
+		return nil, "etcd's response is truncated or not JSON; check whether etcd restarted or a proxy closed the "
+			.. "connection", "parse"
 	end
 	local result = object.result
 	if type(result) == "table" then return crypto.unbase64(type(result.blob) == "string" and result.blob or "") end

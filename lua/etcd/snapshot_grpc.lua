@@ -8,6 +8,11 @@ local grpc = {}
 local EMPTY_REQUEST = "\0\0\0\0\0"
 local BLOB = 3 -- field of SnapshotResponse
 local CODES = { ["4"] = "timeout", ["7"] = "auth", ["16"] = "auth" } -- by gRPC status
+local STATUS_NAMES = {
+	"Canceled", "Unknown", "InvalidArgument", "DeadlineExceeded", "NotFound", "AlreadyExists", "PermissionDenied",
+	"ResourceExhausted", "FailedPrecondition", "Aborted", "OutOfRange", "Unimplemented", "Internal", "Unavailable",
+	"DataLoss", "Unauthenticated",
+}
 
 ---Starts the call. Fails if libcurl was built without HTTP/2.
 ---@param via Via
@@ -35,13 +40,15 @@ local function check_status(headers)
 	local status = headers["grpc-status"]
 	if status == "0" then return nil end
 	if not status then
-		return nil, "the snapshot may be truncated: etcd's response ended without a grpc-status trailer", "http"
+		return nil, "etcd's response ended without a grpc-status trailer and may be truncated; check that any proxy in "
+			.. "front of etcd forwards HTTP/2 trailers", "http"
 	end
-	local text = (headers["grpc-message"] or "etcd gave no reason"):gsub("%%(%x%x)", function(hex)
+	local text = (headers["grpc-message"] or ""):gsub("%%(%x%x)", function(hex)
 		return string.char(tonumber(hex, 16))
 	end)
-	return nil, ("etcd ended the snapshot request with gRPC status %s: %s")
-		:format(status, text:gsub("%c", " "):sub(1, 200)), CODES[status] or "http"
+	local name = STATUS_NAMES[tonumber(status)] or "nonstandard"
+	local detail = text == "" and "; see etcd's log on that node" or ": " .. text:gsub("%c", " "):sub(1, 200)
+	return nil, ("etcd responded with gRPC status %s (%s)%s"):format(status, name, detail), CODES[status] or "http"
 end
 
 ---Returns a reader of the snapshot's bytes.

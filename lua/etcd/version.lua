@@ -80,8 +80,8 @@ function etcd_version.ask(run)
 		local memory = run.memory
 		if memory.version == nil then memory.version = etcd_version.find(run) or false end
 		if not memory.version and run.once("version", true) then
-			log.warn("cannot determine the installed etcd version with etcd --version, so it is not checked against the "
-				.. "cluster's version; set etcd.version in the policy to enable that check")
+			log.warn("`etcd --version` gave no version, so the installed etcd is not checked against the cluster's "
+				.. "version; set the policy key `etcd.version` to enable that check")
 		end
 		return memory.version or nil
 	end)

@@ -51,10 +51,10 @@ describe("gateway.request", function()
 		assert.equal(1, #request({ { BARE } }, nil, { login = false }))
 	end)
 
-	it("says what was refused, and why no login helps", function()
+	it("says why the login failed", function()
 		local _, response, why, code = request({ { BARE } }, { nil, "wrong password", "auth" })
 		assert.same({ nil, "auth" }, { response, code })
-		assert.matches("http://a/x: etcdserver: invalid auth token; wrong password$", why)
+		assert.equal("wrong password", why)
 	end)
 end)
 

@@ -18,7 +18,7 @@ describe("the gRPC parser", function()
 
 	it("refuses truncated, compressed and oversized messages", function()
 		for body, expected in pairs {
-			["\0\0"] = "truncated: it ended after 2 of the 5", ["\0\0\0\0\2a"] = "truncated: it ended after 1 of the 2",
+			["\0\0"] = "is truncated", ["\0\0\0\0\2a"] = "is truncated",
 			["\1\0\0\0\1a"] = "compressed", ["\0\0\x40\0\1"] = "limit",
 		} do
 			local bytes, message, code = messages(body)()

@@ -58,8 +58,8 @@ describe("login", function()
 		for _ = 1, 3 do
 			local ok, why, code = login.renew(l, { "https://a:1", "https://b:1" })
 			assert.same({ nil, "auth" }, { ok, code })
-			assert.matches("login as root on https://a:1/v3/auth/authenticate .*status 400: "
-				.. "etcdserver: authentication failed, invalid user ID or password; .*the password in /.*/password$", why)
+			assert.matches("login as root was rejected; .*the password in /.*/password; https://a:1/v3/auth/authenticate "
+				.. "said: etcdserver: authentication failed, invalid user ID or password$", why)
 		end
 		assert.equal(1, #asked)
 		here:write("password", "another one")
@@ -96,21 +96,21 @@ describe("login", function()
 	it("sends no password over http where the policy says https, and warns where it says http", function()
 		local ok, why, code = login.renew(new(), { "http://a:1", "httpsx://a:1" })
 		assert.same({ nil, "auth", 0 }, { ok, code, #asked })
-		assert.matches("^cannot authenticate.*no cluster member is reachable over https; set etcd%.scheme", why)
+		assert.matches("^cannot log in.*no member has a reachable https:// client URL; .*etcd%.scheme", why)
 		local l = new(nil, "http")
 		answers = { TOKEN, TOKEN }
 		local said = scratch.logged(function()
 			assert(login.renew(l, { "http://a:1" }))
 			assert(login.renew(l, { "http://a:1" }))
 		end)
-		assert.same({ "warn: the password of etcd user root is sent in clear text because etcd.scheme is http; "
-			.. "set it to https and configure etcd.tls" }, said)
+		assert.same({ "warn: the password of etcd user root is sent in clear text; "
+			.. 'set `etcd.scheme = "https"` and `etcd.tls` in the policy' }, said)
 	end)
 
 	local bad = {
-		{ "a page", { 200, "<html>" }, "response has no token", "parse" },
-		{ "a token of two lines", { 200, { token = "a\r\nb" } }, "response has no token", "parse" },
-		{ "an empty token", { 200, { token = "" } }, "response has no token", "parse" },
+		{ "a page", { 200, "<html>" }, "returned no token", "parse" },
+		{ "a token of two lines", { 200, { token = "a\r\nb" } }, "returned no token", "parse" },
+		{ "an empty token", { 200, { token = "" } }, "returned no token", "parse" },
 		{ "an error in words", { 503, "no leader" }, "status 503: no leader", "http" },
 	}
 	for _, case in ipairs(bad) do
@@ -164,7 +164,7 @@ describe("login", function()
 			answers = { EMPTY }
 			local ok, why, code = change(login.new { scheme = "https" })
 			assert.same({ nil, "auth", 1 }, { ok, code, #asked })
-			assert.truthy(why:find "etcdserver: user name is empty; .*set etcd%.user and etcd%.password_file", why)
+			assert.truthy(why:find "requires a login; set etcd%.user and etcd%.password_file", why)
 		end)
 	end)
 end)

@@ -129,8 +129,10 @@ describe("snapshot", function()
 		it("fails without a fallback unless the status and the checksum are right", function()
 			for _, case in ipairs {
 				{ reply(WHOLE), "http", "without a grpc-status" },
-				{ reply(WHOLE, "14", "stopped"), "http", "gRPC status 14: stopped" },
-				{ reply("", "13", "a%0Ab"), "http", "gRPC status 13: a b" },
+				{ reply(WHOLE, "14", "stopped"), "http", "gRPC status 14 (Unavailable): stopped" },
+				{ reply(WHOLE, "14"), "http", "gRPC status 14 (Unavailable); see etcd's log" },
+				{ reply(WHOLE, "x"), "http", "gRPC status x (nonstandard)" },
+				{ reply("", "13", "a%0Ab"), "http", "gRPC status 13 (Internal): a b" },
 				{ reply("", "7", "permission denied"), "auth", "permission denied" },
 				{ reply("D" .. WHOLE:sub(2), "0"), "parse", "SHA-256" },
 				{ reply("", "0"), "parse", "SHA-256" },

@@ -74,8 +74,8 @@ end
 function claims.unusable(place)
 	if not place.path then return nil end
 	if (place.snap .. "/"):find(place.wal .. "/", 1, true) == 1 or place.wal:match("[^/]*$"):find "^%.%.?$" then
-		return ("the WAL directory %s must not contain other files, because etcd deletes and recreates it; use a "
-			.. "dedicated directory"):format(place.wal)
+		return ("%s cannot be the WAL directory, because etcd deletes that directory with everything in it at its first "
+			.. "start; set ETCD_WAL_DIR to a dedicated directory"):format(place.wal)
 	end
 	if not mounted(place.wal) then return nil end
 	return ("%s is a mount point, which etcd cannot use as its WAL directory; use a subdirectory such as %s/wal")
@@ -169,11 +169,11 @@ function claims.aside(permit, place, now, claim)
 	permit:take "aside"
 	local kept = claims.asides(place)
 	if kept >= claims.ASIDES_KEPT then
-		return nil, ("cannot move the old data aside: %s already has %d member.aside-* directories, which is the limit; "
-			.. "delete those that you no longer need"):format(place.path, kept), "conflict"
+		return nil, ("%s already has %d member.aside-* directories of old data, which is the limit; delete those that "
+			.. "you no longer need"):format(place.path, kept), "conflict"
 	end
 	if fs.stat(place.database) and fs.locked(place.database) ~= false then
-		return nil, ("cannot move the old data aside: %s is in use by a running etcd; stop that etcd first")
+		return nil, ("%s is in use by a running etcd; stop that etcd first")
 			:format(place.path), "conflict"
 	end
 	local mark = ".aside-" .. os.date("!%Y%m%dT%H%M%SZ", math.floor(now))

@@ -89,7 +89,7 @@ function datadir.parse_claim(text)
 	if not supported then return nil, unsupported, true end
 	if type(claim) == "table" then decode_restore(claim) end
 	if not well_formed(claim) then
-		return nil, "not a valid claim file (etcd-bootstrap's record of a pending bootstrap or join)"
+		return nil, "the record of a pending bootstrap or join has missing or invalid fields"
 	end
 	for _, key in ipairs { "cluster_id", "member_id" } do
 		local id = type(claim[key]) == "string" and etcd.decimal(claim[key])
@@ -240,8 +240,8 @@ end
 local function left_behind(place)
 	local usual = place.path .. "/member/wal"
 	if not place.wal_dir or not wal.segments(fs.list(usual) or {})[1] then return nil end
-	return ("the configured WAL directory %s has no WAL, but %s has one; if that WAL is current, move its files to "
-		.. "the configured directory, or remove ETCD_WAL_DIR or --wal-dir"):format(place.wal, usual)
+	return ("the configured WAL directory %s has no WAL, but the default one, %s, does; if that WAL is current, move "
+		.. "its files to the configured directory"):format(place.wal, usual)
 end
 
 -- Where else an etcd of this machine has kept what clients have written to it, while this directory is empty: where
@@ -269,15 +269,15 @@ local function look(place, dir, last)
 	local stat, why, code = fs.stat(place.path, { follow = true })
 	if not stat and code ~= "missing" then return "unknown", why end
 	if stat and stat.type ~= "directory" then
-		return "damaged", ("%s is not a directory, but etcd.data_dir must name one"):format(place.path)
+		return "damaged", ("%s is not a directory, but the policy key `etcd.data_dir` must name one"):format(place.path)
 	end
 	if fs.stat(place.path .. "/proxy") then
 		return "damaged", ("%s/proxy exists, so the data directory belonged to an etcd v2 proxy and cannot hold a member")
 			:format(place.path)
 	end
 	if fs.stat(place.path .. "/swap.json") then -- see swap.lua
-		return "unknown", "etcd-bootstrap recover has not finished moving the data; if it was interrupted, restart the "
-			.. "service or run etcd-bootstrap recover --yes again"
+		return "unknown", "`etcd-bootstrap recover` has not finished moving the data; if that command is no longer "
+			.. "running, restart the service"
 	end
 	local link = dangling(place.snap) or dangling(place.wal)
 	if link then
@@ -292,8 +292,7 @@ local function look(place, dir, last)
 	dir.applied = applied(place)
 	if names[1] then return look_at_log(place, dir, names, last) end
 	if is_log then
-		return "damaged", ("%s has .wal files, but none is named like a WAL segment (SEQUENCE-INDEX.wal); etcd cannot "
-			.. "start on it"):format(place.wal)
+		return "damaged", ("%s has .wal files, but none is named like a WAL segment (SEQUENCE-INDEX.wal)"):format(place.wal)
 	end
 	local volume = unmounted(place)
 	if volume then
@@ -305,8 +304,8 @@ local function look(place, dir, last)
 	local used, unread = remains(place, database, written ~= nil)
 	if unread then return "unknown", unread end
 	if used then
-		return "damaged", ("%s exists, but there is no WAL in %s: mount its volume or restore it; if the WAL is elsewhere, "
-			.. "set ETCD_WAL_DIR in etcd.extra"):format(used, place.wal)
+		return "damaged", ("%s exists, but there is no WAL in %s (is the WAL volume mounted, and ETCD_WAL_DIR correct?)")
+			:format(used, place.wal)
 	end
 	local newer
 	dir.claim, why, newer = read_claim(place)
@@ -327,10 +326,9 @@ function datadir.doubt(place)
 	local known = applied(place)
 	local last = known and wal.ahead(place.wal, names, place.snap, known)
 	if not last then return nil end
-	return ("the WAL in %s has a snapshot at entry %d, but the database %s is older: etcd 3.7 will not start, and earlier "
-		.. "versions only if the WAL has all missing entries; if etcd fails and the other members have quorum, move "
-		.. "%s/member and any separate WAL directory away so that this node rejoins")
-		:format(place.wal, last, place.database, place.path)
+	return ("the database %s is older than the WAL's snapshot at entry %d, which stops etcd 3.7 and may stop earlier "
+		.. "versions; if etcd fails and the other members have quorum, move %s/member%s away so that this node rejoins")
+		:format(place.database, last, place.path, place.wal_dir and " and " .. place.wal_dir or "")
 end
 
 -- The last entry of the log that an etcd 3.MINOR cannot read when it starts on it -> its index | nil

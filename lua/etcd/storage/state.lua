@@ -85,8 +85,8 @@ local function set_aside(path)
 	local to = ("%s.damaged-%d"):format(path, os.time())
 	local fine, why = fs.rename(path, to)
 	if not fine then
-		log.warn(("the state file %s is damaged and cannot be moved aside, so etcd-bootstrap continues without its "
-			.. "contents: %s"):format(path, why))
+		log.warn(("the state file %s is damaged and is ignored, which does not affect etcd's data; %s")
+			:format(path, why))
 	else
 		log.warn(("the state file %s was damaged and has been renamed to %s; etcd-bootstrap continues without its "
 			.. "contents, and etcd's data is not affected"):format(path, to))
@@ -128,7 +128,7 @@ local function store(self, name, value)
 	if self.readonly then return true end
 	local held, text = pcall(text_of, value)
 	if not held then
-		return nil, ("cannot write %s/%s, because its contents cannot be encoded as JSON: %s")
+		return nil, ("internal error: State:save cannot encode %s/%s as JSON: %s")
 			:format(self.dir, name, text), "io"
 	end
 	if self.texts[name] == text then return true end
@@ -203,7 +203,7 @@ end
 local function claim_dir(dir)
 	local fine, why, code = fs.mkdir(dir, { mode = "0700", inherit = true })
 	if code == "denied" then
-		why = ("%s; create the state directory for this user, or set state_dir in the policy"):format(why)
+		why = ("%s; create the state directory for this user, or set the policy key `state_dir`"):format(why)
 	end
 	if not fine then return nil, why, code == "conflict" and "io" or code end -- a conflict is the lock's
 	local stat = fs.stat(dir, { follow = true })
@@ -214,8 +214,8 @@ local function claim_dir(dir)
 	lock, why, code = fs.lock(dir .. "/lock")
 	if lock then return lock end
 	if code == "conflict" then
-		why = ("another run is in progress on this node: an etcd-bootstrap process holds %s/lock; wait for it to exit, "
-			.. "or if it is etcd-bootstrap supervise, stop the service, which also stops etcd"):format(dir)
+		why = ("another run is in progress on this node: an etcd-bootstrap process holds %s/lock; wait for it to exit; "
+			.. "if it is `etcd-bootstrap supervise`, stop the service, which also stops etcd"):format(dir)
 	end
 	return nil, why, code
 end

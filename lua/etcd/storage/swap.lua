@@ -37,9 +37,9 @@ local function read(path)
 	if not supported then return nil, unsupported end
 	local valid = type(record) == "table" and matches(record.time, "^%w+$")
 		and (record.cluster_id == nil or matches(record.cluster_id, "^%x+$"))
-	return valid and record or nil, ("%s, the record of an interrupted etcd-bootstrap recover, is damaged; if the member "
-		.. "directory or a separate WAL directory is missing, put the newest .aside-TIME copies of both back; then delete "
-		.. "swap.json"):format(path)
+	return valid and record or nil, ("%s, left by an interrupted `etcd-bootstrap recover`, is damaged; if the member "
+		.. "or WAL directory is missing, rename the newest *.aside-TIME copies of both back; then delete swap.json")
+		:format(path)
 end
 
 ---Undoes an interrupted swap, if there is one. The caller holds the lock of the state directory.
@@ -52,8 +52,7 @@ function swap.repair(place)
 	local list = renames(place, record)
 	for _, step in ipairs(list) do
 		if not fs.stat(step.from) and not fs.stat(step.to) then
-			return nil, ("an interrupted etcd-bootstrap recover was moving data, but neither %s nor %s exists; mount the "
-				.. "volume that holds these paths"):format(step.from, step.to)
+			return nil, ("neither %s nor %s exists; mount the volume that holds these paths"):format(step.from, step.to)
 		end
 	end
 	for i = fs.stat(list[#list].from) and #list or 0, 1, -1 do
@@ -74,11 +73,11 @@ end
 function swap.perform(place, now, cluster_id)
 	local record = { time = os.date("!%Y%m%dT%H%M%SZ", now), cluster_id = cluster_id and etcd.hex(cluster_id) }
 	if select(2, staging.paths(place)) and place.wal:find(place.path .. "/member/", 1, true) == 1 then
-		return nil, ("cannot move the old data aside: the WAL directory %s is inside the member directory; move it out "
-			.. "of %s/member and update ETCD_WAL_DIR or --wal-dir"):format(place.wal, place.path)
+		return nil, ("cannot move the old data: the WAL directory %s is inside %s/member; move the WAL directory "
+			.. "elsewhere and update ETCD_WAL_DIR or --wal-dir"):format(place.wal, place.path)
 	end
 	if fs.locked(place.database) then
-		return nil, ("cannot move the old data aside: %s is in use by a running etcd; stop that etcd first")
+		return nil, ("cannot move the old data: %s is in use by a running etcd; stop that etcd first")
 			:format(place.path)
 	end
 	local ok, message = fs.mkdir(place.path .. "/member", { mode = "0700", inherit = true }) -- only a WAL may be left

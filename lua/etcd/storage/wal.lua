@@ -89,7 +89,7 @@ function wal.segment(path)
 		local fields = message(record.data)
 		if record.type == METADATA and fields then
 			if math.type(fields[1]) ~= "integer" or math.type(fields[2]) ~= "integer" then
-				return nil, ("the WAL segment %s is damaged: its metadata lacks the member ID or cluster ID"):format(path)
+				return nil, ("the metadata of the WAL segment %s lacks the member ID or cluster ID"):format(path)
 			end
 			log.member_id, log.cluster_id = unsigned(fields[1]), unsigned(fields[2])
 		elseif record.type == ENTRY then
@@ -238,23 +238,23 @@ local function beginnings(sound, snap_dir)
 end
 
 local function told(sound)
-	return ("%s: the record at byte %d %s; etcd cannot start on this WAL"):format(sound.path, sound.offset, sound.why)
+	return ("%s: the record at byte %d %s"):format(sound.path, sound.offset, sound.why)
 end
 
 -- Why no etcd starts on the log after entry `index` -> message | nil: one does, or it is not certain
 local function flaw(dir, names, index)
 	local first = segment_of(names, index)
 	if not first then
-		return ("%s: the WAL segment with entry %d is missing; etcd cannot start without it"):format(dir, index + 1)
+		return ("%s: the WAL segment with entry %d is missing"):format(dir, index + 1)
 	end
 	if not in_order(names, first) then
-		return ("%s: a .wal file is missing (the WAL segment numbers have a gap); etcd cannot start on this WAL"):format(dir)
+		return ("%s: a .wal file is missing (the WAL segment numbers have a gap)"):format(dir)
 	end
 	local sound = read_from(dir, names, first)
 	if not sound then return nil end
 	if sound.why then return told(sound) end
 	if not sound.metadata then
-		return ("%s/%s: the WAL segment has no metadata; etcd cannot start on this WAL"):format(dir, names[first])
+		return ("%s/%s: the WAL segment has no metadata"):format(dir, names[first])
 	end
 end
 
@@ -271,7 +271,7 @@ function wal.damage(dir, names, snap_dir, applied)
 	for _, name in ipairs(names) do
 		local stat = fs.stat(dir .. "/" .. name, { follow = true })
 		local other = stat and stat.type ~= "file"
-		if other then return ("%s/%s is not a regular file; etcd cannot start on this WAL"):format(dir, name) end
+		if other then return ("%s/%s is not a regular file"):format(dir, name) end
 	end
 	local sound = read_from(dir, names, 1)
 	if not sound then return nil end
@@ -333,11 +333,11 @@ function wal.unbegun(dir, names)
 	local first = records and records[1]
 	if not records or first and first.type == SUM then return nil end
 	if not first then
-		return ("%s is empty, probably after a power failure: etcd would write to it, then fail to restart after its "
-			.. "next snapshot; while etcd is stopped, move this file out of the WAL directory"):format(path)
+		return ("%s is empty, probably after a power failure, and would break a later restart of etcd; stop etcd and "
+			.. "move this file out of the WAL directory"):format(path)
 	end
-	return ("%s has no WAL header, probably after a power failure: etcd will fail to restart after its next "
-		.. "snapshot; replace this member, or back up and restore a single-member cluster"):format(path)
+	return ("%s has no WAL header, probably after a power failure, so etcd will fail to restart after its next "
+		.. "snapshot; replace this member (in a single-member cluster, take a backup and restore it)"):format(path)
 end
 
 -- How far a log goes, whether etcd runs on it or not -> {term, index, committed} | nil, message

@@ -53,7 +53,7 @@ describe("etcd.storage.swap", function()
 
 	it("accepts ETCD_WAL_DIR at the default location, and at no other inside the member directory", function()
 		local place = prepare()
-		assert.matches("inside the member", select(2, swap.perform(datadir.at(place.path, place.wal .. "2"), 0, "255")))
+		assert.matches("is inside .*/member;", select(2, swap.perform(datadir.at(place.path, place.wal .. "2"), 0, "255")))
 		assert(swap.perform(datadir.at(place.path, place.wal), 0, "255"))
 		assert.equal("new", fs.read(place.wal .. "/log"))
 	end)
