@@ -4,7 +4,7 @@
 local plan = require "sdk.plan"
 
 local function listen_address(value)
-	if type(value) ~= "string" or not value:find ":%d+$" then return 'an address and a port, such as "127.0.0.1:2379",' end
+	if type(value) ~= "string" or not value:find ":%d+$" then return 'an address and a port, such as "127.0.0.1:2379"' end
 end
 
 return plan.policy("standby", { gateway = listen_address }, function(settings)
@@ -12,10 +12,8 @@ return plan.policy("standby", { gateway = listen_address }, function(settings)
 		local failure = plan.split_brain(f)
 		if failure then return failure end
 		if not f.cluster then
-			local reason = "cannot configure this standby node yet: no cluster with quorum found"
-			if not f.inventory then
-				reason = ("%s; discovery failed: %s"):format(reason, f.inventory_why or "the provider gave no reason")
-			end
+			local reason = f.inventory and "no cluster with quorum found yet; this standby node waits for one"
+				or "no cluster with quorum found; discovery failed: " .. (f.inventory_why or "the provider gave no reason")
 			return plan.wait(reason, { waiting_for = plan.waiting_for(f) })
 		end
 		local argv = settings.gateway and { "etcd", "gateway", "start", "--listen-addr=" .. settings.gateway,

@@ -38,10 +38,11 @@ end
 
 -- Row number, rule, and the condition that `plan --explain` prints.
 local RULES = {
-	{ 13, on_coordinator(promotion.promote), "this node runs the cluster's maintenance, and a learner responds" },
+	{ 13, on_coordinator(promotion.promote), "this node's supervisor manages membership, and a learner responds" },
 	{ 14, on_coordinator(eviction.evict),
-		"this node runs the cluster's maintenance, and a member's instance is terminated or no longer listed" },
-	{ 21, on_resize(resize.retire), "keep.resize is set, and the provider is taking this instance out of service" },
+		"this node's supervisor manages membership, and a member's instance is terminated or no longer listed" },
+	{ 21, on_resize(resize.retire),
+		"the policy sets keep.resize, and the provider is taking this instance out of service" },
 
 	{ 0, data.running, "etcd is already running on this node" },
 	{ 0, data.locked, "another process has locked etcd's database file" },
@@ -60,7 +61,7 @@ local RULES = {
 	{ 9, bootstrap.resume, "another node has already started the cluster that this node prepared to bootstrap" },
 	{ 10, join.added, "this node was added as a member, and its etcd has not started yet" },
 	{ 11, join.missing_vote, "a cluster without quorum needs this newly added voter" },
-	{ 11, join.hidden_vote, "a cluster without quorum lists this node, and etcd.data_dir is false" },
+	{ 11, join.hidden_vote, "a cluster without quorum lists this node, and the policy sets etcd.data_dir = false" },
 	{ 12, join.replace_self, "the cluster has an old member entry for this node" },
 	{ 13, promotion.promote, "a learner is running and may be ready for promotion" },
 	{ 14, eviction.evict, "a member's instance is terminated or no longer listed by the provider" },
@@ -70,8 +71,8 @@ local RULES = {
 	{ 16, bootstrap.only_learners, "a learner responds, but no voting member does" },
 	{ 17, bootstrap.no_quorum, "there is a cluster without quorum" },
 	{ 18, bootstrap.probe_errors, "a probe failed with a TLS, authentication or HTTP error" },
-	{ 19, bootstrap.data_elsewhere, "etcd data exists outside etcd.data_dir" },
-	{ 19, restore.from_backup, "backup.restore is auto, and the backup store has a backup" },
+	{ 19, bootstrap.data_elsewhere, "etcd data exists outside the configured data directory" },
+	{ 19, restore.from_backup, "the policy enables automatic restore, and the backup store has a backup" },
 	{ 19, bootstrap.marker, "the bootstrap marker records a cluster, or cannot be read" },
 	{ 20, bootstrap.new_cluster, "no cluster was found" },
 }

@@ -37,17 +37,16 @@ function plan.split_brain(f)
 	local stop_one = "find out which cluster the clients use, stop the other one and keep its data"
 	if clusters.two_with_quorum(f) then
 		local first, second = f.clusters[1], f.clusters[2]
-		return plan.of("fail", ("split brain: two clusters have quorum, %s on %s and %s on %s; stop one of them, the one "
-			.. "that the clients do not use, and keep its data"):format(
+		return plan.of("fail", ("split brain: two clusters have quorum, %s on %s and %s on %s; stop the cluster that the "
+			.. "clients do not use, and keep its data"):format(
 			etcd.hex(first.id), table.concat(first.witnesses, ", "), etcd.hex(second.id), table.concat(second.witnesses, ", ")),
 			{ exit = 5, advice = stop_one })
 	end
 	local marker, cluster = f.marker, f.cluster
 	if cluster and marker and marker.confirmed and marker.cluster_id ~= cluster.id then
 		return plan.of("fail", ("possible split brain: cluster %s has quorum, but the bootstrap marker names cluster "
-			.. "%s; if the running cluster was restored from a backup, remove the marker from the location set by "
-			.. "marker in the policy; otherwise look for a second cluster")
-			:format(etcd.hex(cluster.id), etcd.hex(marker.cluster_id)),
+			.. "%s; make sure that %s is gone for good, then remove the marker (see the policy key marker)")
+			:format(etcd.hex(cluster.id), etcd.hex(marker.cluster_id), etcd.hex(marker.cluster_id)),
 			{ exit = 5, advice = "if the cluster was restored, remove the bootstrap marker; otherwise " .. stop_one })
 	end
 end
@@ -57,7 +56,7 @@ end
 ---@return Plan?
 function plan.replaced(f)
 	if not f.successor then return nil end
-	local advice = "to move this node's old data aside and join, run: " .. f.successor.command
+	local advice = ("to move this node's old data aside and join, run `%s`"):format(f.successor.command)
 	return plan.of("fail", ("cluster %s lost quorum and was recovered as cluster %s; %s"):format(
 		etcd.hex(f.data_dir.cluster_id), etcd.hex(f.successor.id), advice), { advice = advice })
 end

@@ -66,19 +66,26 @@ local cases = {
 	{ "a learner alone", with(build.facts("d", "abcd"), { probes = { a = build.etcd("a", "learner") } }), "start etcd on the voters of cluster 7ce66c50e2840001" },
 	{ "a cluster that may be electing a leader", without_quorum { electing = true }, "retry in a few seconds" },
 	{ "a cluster that wants a login", with(build.facts("d", "abcd"), { probes = { a = build.probe("a", "unknown", { code = "auth",
-		why = "login needed" }) } }), "credentials and ports used to reach a" },
+		why = "login needed" }) } }), "credentials and the client certificate used to reach a" },
+	{ "a TLS error", with(build.facts("d", "abcd"), { probes = { a = build.probe("a", "unknown", { code = "tls",
+		why = "bad certificate" }) } }), "the CA and the URL scheme (http or https) used to reach a" },
+	{ "a response that is not etcd's", with(build.facts("d", "abcd"), { probes = { a = build.probe("a", "unknown", { code = "parse",
+		why = "not JSON" }) } }), "the etcd ports and the URL scheme (http or https) used to reach a" },
+	{ "a confirmed marker beside a backup", with(build.facts("d", "abcd"), { previous_cluster = { evidence = "e", advice = "restore" },
+		marker = { cluster_id = "255", confirmed = true, list = build.founders "x" } }),
+		"restore; an empty cluster also requires removing the bootstrap marker" },
 	{ "a marker that cannot be read", with(build.facts("d", "abcd"), { marker_unknown = "denied" }),
-		"can read the bootstrap marker, at the location in the policy's marker setting" },
+		"can read the bootstrap marker, at the location in the policy key marker" },
 	{ "a cluster that was founded before", with(build.facts("d", "abcd"), { marker = { cluster_id = "255", confirmed = true,
 		list = build.founders "x" } }), "to discard that cluster, remove the marker" },
 	{ "a claim for a list with a machine that may be gone", with(build.facts("a", "abc"), {
 		inventory = build.inventory("a", "abc", nil, { gone = "unknown" }),
 		roll_call = { heard = { b = { proof = {} } }, withdrawn = 1 },
 		data_dir = data("empty", { claim = { kind = "founding", cluster_id = "255", member_id = "1", list = build.founders "abx" } }),
-	}), "if x will never run again, remove claim.json" },
+	}), "if x will never run again, remove claim.json from the WAL directory (by default /data/member/wal)" },
 	{ "founders that do not answer", build.facts("a", "abc"), "with the same instance list, on b, c" },
 	{ "founders that refuse connections", with(build.facts("a", "abc"), { probes = { b = build.probe("b", "refused") } }),
-		"on b, c; if etcd already runs on those nodes, check etcd.client_port and etcd.peer_port" },
+		"on b, c; if etcd already runs there, check the policy keys etcd.client_port and etcd.peer_port" },
 	{ "a bootstrap after a previous cluster", with(build.facts("a", "abc"), { previous_cluster = { evidence = "e", advice = "restore" } }),
 		"start any member that still has its data; restore" },
 }
@@ -94,9 +101,9 @@ describe("the decision table advises", function()
 	it("to set the size where nobody says it", function()
 		local f = conclude.facts(beside "abc")
 		f.desired = nil
-		assert.truthy(steady.decide(f).advice:find("set size in the policy", 1, true))
+		assert.truthy(steady.decide(f).advice:find("set the policy key size", 1, true))
 		f.inventory, f.inventory_why = nil, "this machine is not in the list"
-		assert.equal("cannot join cluster 7ce66c50e2840001: the desired cluster size is unknown: this machine is not in the list",
+		assert.equal("the desired cluster size is unknown because discovery failed: this machine is not in the list",
 			steady.decide(f).reason)
 	end)
 end)

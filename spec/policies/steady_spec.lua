@@ -242,7 +242,7 @@ local TABLE = {
 		see = { "refused", "quorum", "quorum" } }, "remove", { member = "1", own = true } },
 	{ "12", "a member that answers elsewhere has my name", { members = { member(2, { name = "a" }), member(3) },
 		see = { "refused", "quorum", "quorum" } }, "wait", { reason = "cannot join: member a (2) is running on another node, at " .. url(2)
-			.. ", under this node's name; set etcd.name so that each node has a unique name" } },
+			.. ", under this node's name; set the policy key etcd.name so that each node has a unique name" } },
 	{ "12", "a live machine's member at my address", { members = { member(1, { name = "c" }), member(2) },
 		see = { "refused", "quorum" }, inventory = inventory { "live", "live", "live" } }, "wait" },
 	{ "12", "a member at my address whose machine is not listed, while another machine is nobody else's", {
@@ -278,8 +278,8 @@ local TABLE = {
 	{ "14", "gone, while a silent machine is nobody else's", { members = { member(2), member(3), member(4) },
 		inventory = inventory { "live", "live", "live", false, "live" }, see = { [2] = "quorum", [3] = "quorum", [5] = "refused" },
 		journal = dead(false) },
-		"wait", { reason = "d (4) is unreachable and its instance is no longer listed by the provider, but the member is not removed because "
-			.. "it may be running under another name on the unmatched instance e; start etcd-bootstrap on that instance to identify it" } },
+		"wait", { reason = "d (4) is unreachable and its instance is no longer listed by the provider, but the member "
+			.. "may be running under another name on e; start etcd-bootstrap there to rule that out and allow the removal" } },
 	{ "14", "gone, while a silent machine is one of several where another member's name leads", {
 		members = { member(2, { peer_urls = { "http://all.test:2380" } }), member(3), member(4) },
 		inventory = inventory({ "live", "live", "live", false, "live" }, { resolved = { ["all.test"] = { "127.0.7.2", "127.0.7.5" } } }),
@@ -338,27 +338,27 @@ local TABLE = {
 	{ "16", "a learner only", { members = { member(2, { learner = true }), member(3) }, see = { "refused", "learner" } }, "wait" },
 	{ "17", "a cluster without quorum", { members = ABC, see = { "refused", "no-quorum", "refused" } }, "wait" },
 	{ "17", "a cluster that may be electing a leader: nobody is told to restore", { members = ABC, electing = true,
-		see = { "refused", "no-quorum", "no-quorum" } }, "wait", { reason = "cluster 64 shows no quorum at the moment: "
-			.. "it may be electing a leader, or fewer than 2 of its 3 voters are running" } },
+		see = { "refused", "no-quorum", "no-quorum" } }, "wait", { reason = "cluster 64 shows no quorum at the moment "
+			.. "(2 of its 3 voters must run) and may be electing a leader; checking again" } },
 	{ "17", "a founding of others", { members = BC, see = { "refused", "founding", "refused" } }, "wait" },
 	{ "18", "a cluster that wants a login: whether it has quorum is not known", { see = { "refused",
 		{ verdict = "unknown", code = "auth", cluster_id = "100", member_id = "2", members = BC }, "refused" } }, "wait", { exit = 4 } },
 	{ "17", "a cluster without quorum, and another that is silent", { members = ABC, see = { "refused", "no-quorum",
 		{ verdict = "unknown", code = "timeout", cluster_id = "100", member_id = "3", members = ABC } } },
-		"wait", { reason = "cluster 64 has no quorum: 2 of its 3 voters must run; start them, "
+		"wait", { reason = "cluster 64 has no quorum: 2 of its 3 voters must run; start the stopped members, "
 			.. "or if their data is lost, run etcd-bootstrap recover on a survivor" } },
 	{ "18", "not found on either API", { see = { "refused", { verdict = "unknown", code = "missing" }, "refused" } }, "wait", { exit = 4 } },
 	{ "18", "a TLS failure", { see = { "refused", { verdict = "unknown", code = "tls" }, "refused" } }, "wait", { exit = 4 } },
 	{ "19", "a confirmed marker, and all are here and empty", { marker = marker("256", true), roll_call = called(answer "b", answer "c") },
-		"wait", { reason = "the bootstrap marker records that cluster 100 was bootstrapped before, by x, y; "
-			.. "start that cluster's members or restore a backup; to discard that cluster, remove the marker from the location set by marker in the policy" } },
+		"wait", { reason = "the bootstrap marker records that cluster 100 existed before, on x, y; "
+			.. "start the cluster's members or restore a backup; to discard that cluster, remove the marker (see the policy key marker)" } },
 	{ "19", "a confirmed marker of this very list", { marker = marker("900", true), data_dir = empty(founding_claim "900"),
 		roll_call = called(answer("b", READY), answer("c", READY)) }, "wait" },
 	{ "19", "an etcd has kept its data elsewhere, and all are here and empty", { data_dir = build.with(empty(), { elsewhere = "/data/default" }),
 		roll_call = called(answer "b", answer "c") }, "wait",
-		{ advice = "set etcd.data_dir to /data/default, or move that data away" } },
+		{ advice = "set the policy key etcd.data_dir to /data/default, or move that data away" } },
 	{ "19", "a marker that cannot be read, and all are here and empty", { marker_unknown = "denied", roll_call = called(answer "b", answer "c") },
-		"wait", { reason = "cannot tell whether a cluster was bootstrapped before: denied" } },
+		"wait", { reason = "cannot read the bootstrap marker: denied" } },
 	{ "19", "a marker that nobody confirmed", { marker = marker("256", false), roll_call = called(answer "b", answer "c") }, "claim" },
 	{ "20", "all are here and empty", { roll_call = called(answer "b", answer "c") }, "claim" },
 	{ "20", "one counts on me from before", { roll_call = called(answer "b", answer("c", { counts = { "a" } })) }, "wait" },
@@ -545,7 +545,7 @@ describe("steady", function()
 			f.inventory.instances[i] = build.with(f.inventory.instances[i], { peer_url = false, addresses = addresses })
 		end
 		local waiting = steady.decide(f).waiting_for
-		assert.equal("the instance has no address that matches etcd.address, only hostname, private_v6", waiting[1].why)
+		assert.equal("the instance has no address of the type that the policy key etcd.address selects; its address types are: hostname, private_v6", waiting[1].why)
 		assert.equal("the instance has no address yet", waiting[2].why)
 	end)
 

@@ -51,18 +51,23 @@ function bootstrap.only_learners(f)
 end
 
 -- Unlike a timeout, these error codes show that something is listening.
-local PROTOCOL_ERRORS = { tls = true, auth = true, denied = true, http = true, missing = true, parse = true }
+local TLS = { cause = "a TLS error", check = "the certificates, the CA and the URL scheme (http or https)" }
+local AUTH = { cause = "an authentication error", check = "the etcd credentials and the client certificate" }
+local HTTP = { cause = "an unexpected response", check = "the etcd ports and the URL scheme (http or https)" }
+local PROTOCOL_ERRORS = { tls = TLS, auth = AUTH, denied = AUTH, http = HTTP, missing = HTTP, parse = HTTP }
 
+-- Returns a `waiting_for` list of the probes with such an error, and the kind of error by instance.
 local function failed_probes(f, cluster_id)
-	local list = {}
+	local list, kinds = {}, {}
 	for _, probe in pairs(f.probes) do
 		local failed = probe.verdict == "unknown" and PROTOCOL_ERRORS[probe.code]
 		if failed and (not cluster_id or probe.cluster_id == cluster_id) then
 			table.insert(list, { instance = probe.name or probe.key, why = probe.why })
+			kinds[probe.name or probe.key] = failed
 		end
 	end
 	table.sort(list, function(a, b) return a.instance < b.instance end)
-	return list
+	return list, kinds
 end
 
 -- With found = "refused", later nodes find the first node's etcd running, and join its bootstrap.
@@ -83,12 +88,12 @@ local function describe_outage(f, cluster)
 		return ("cluster %s is being bootstrapped on %s; this node waits until that cluster has quorum"):format(id,
 			table.concat(cluster.witnesses, ", "))
 	end
-	local needed = ("%d of its %s"):format(facts.majority(count), plan.count(count, "voter"))
+	local needed = count == 1 and "its only voter" or ("%d of its %d voters"):format(facts.majority(count), count)
 	if f.electing then
-		return ("cluster %s shows no quorum at the moment: it may be electing a leader, or fewer than %s are running")
+		return ("cluster %s shows no quorum at the moment (%s must run) and may be electing a leader; checking again")
 			:format(id, needed), "retry in a few seconds: the cluster may be electing a leader"
 	end
-	return ("cluster %s has no quorum: %s must run; start them, or if their data is lost, run "
+	return ("cluster %s has no quorum: %s must run; start the stopped members, or if their data is lost, run "
 		.. "etcd-bootstrap recover on a survivor"):format(id, needed),
 		("start the voters of cluster %s; if it is being restored from a backup, restore this node too"):format(id)
 end
@@ -109,11 +114,13 @@ end
 ---@param f Facts
 ---@return Plan?
 function bootstrap.probe_errors(f)
-	local failed = failed_probes(f)
+	local failed, kinds = failed_probes(f)
 	if not failed[1] then return nil end
-	local advice = ("check the certificates, credentials and ports used to reach %s"):format(plan.names(failed))
-	return plan.wait(("cannot tell whether a cluster exists: a probe failed with a TLS, authentication or HTTP error; %s")
-		:format(advice), { waiting_for = failed, exit = 4, advice = advice })
+	local name = failed[1].instance
+	local kind = kinds[name]
+	return plan.wait(("cannot tell whether a cluster exists: probing etcd on %s failed with %s; check %s"):format(name,
+		kind.cause, kind.check), { waiting_for = failed, exit = 4,
+			advice = ("check %s used to reach %s"):format(kind.check, name) })
 end
 
 ---Waits if etcd.data_dir seems to name the wrong directory.
@@ -122,7 +129,7 @@ end
 function bootstrap.data_elsewhere(f)
 	local other = f.data_dir.elsewhere
 	if not other then return nil end
-	local advice = ("set etcd.data_dir to %s, or move that data away"):format(other)
+	local advice = ("set the policy key etcd.data_dir to %s, or move that data away"):format(other)
 	return plan.wait(("cannot bootstrap: the data directory %s is empty, but %s holds etcd data; %s"):format(
 		f.data_dir.path, other, advice), { advice = advice })
 end
@@ -132,19 +139,23 @@ end
 ---@return Plan?
 function bootstrap.marker(f)
 	if f.marker_unknown then
-		return plan.wait("cannot tell whether a cluster was bootstrapped before: " .. f.marker_unknown,
-			{ advice = "check that this node can read the bootstrap marker, at the location in the policy's marker setting" })
+		-- The error of a custom store may not say what failed.
+		local prefix = f.marker_unknown:find "marker" and "not bootstrapping: " or "cannot read the bootstrap marker: "
+		return plan.wait(prefix .. f.marker_unknown,
+			{ advice = "check that this node can read the bootstrap marker, at the location in the policy key marker" })
 	end
 	if not f.marker or not f.marker.confirmed then return nil end
 	local names = {}
 	for i, member in ipairs(f.marker.list) do names[i] = member.name end
-	local advice = "start that cluster's members or restore a backup; to discard that cluster, remove the marker "
-		.. "from the location set by marker in the policy"
+	local advice = "start the cluster's members or restore a backup; to discard that cluster, remove the marker (see the "
+		.. "policy key marker)"
+	local reason = ("the bootstrap marker records that cluster %s existed before, on %s; %s"):format(
+		plan.hex(f.marker.cluster_id), table.concat(names, ", "), advice)
 	if f.previous_cluster and not f.rebootstrap then
-		advice = ("%s; in addition, %s; %s"):format(advice, f.previous_cluster.evidence, f.previous_cluster.advice)
+		advice = ("start any member that still has its data; %s; an empty cluster also requires removing the bootstrap "
+			.. "marker (see the policy key marker)"):format(f.previous_cluster.advice)
 	end
-	return plan.wait(("the bootstrap marker records that cluster %s was bootstrapped before, by %s; %s"):format(
-		plan.hex(f.marker.cluster_id), table.concat(names, ", "), advice), { advice = advice })
+	return plan.wait(reason, { advice = advice })
 end
 
 -- Returns a `wait` plan if an instance's state or address keeps it from being an initial member.
@@ -158,7 +169,8 @@ local function wait_for_instances(f)
 			local kinds = table.concat(options.sorted(instance.addresses or {}), ", ")
 			table.insert(unaddressed, { instance = instance.id,
 				why = kinds == "" and "the instance has no address yet"
-					or ("the instance has no address that matches etcd.address, only %s"):format(kinds) })
+					or ("the instance has no address of the type that the policy key etcd.address selects; "
+						.. "its address types are: %s"):format(kinds) })
 		end
 	end
 	if unstable[1] then
@@ -172,7 +184,8 @@ local function wait_for_instances(f)
 	end
 	local own = facts.instance(f, f.inventory.self)
 	return plan.wait(("cannot bootstrap: the provider reports this instance as %s, but an initial member must be running; "
-		.. "check instance %s at the provider"):format(own and own.state or "missing", f.inventory.self))
+		.. "check instance %s at the provider"):format(
+		own and (own.state == "dead" and "terminated" or own.state) or "missing", f.inventory.self))
 end
 
 -- Returns a `wait` plan unless the inventory is complete, has the desired size and has settled.
@@ -184,7 +197,7 @@ local function wait_for_inventory(f)
 			.. "missed"):format(inventory.why or "the provider did not return complete = true"))
 	end
 	if not f.desired then
-		return plan.wait "cannot bootstrap: the desired cluster size is unknown: set size in the policy"
+		return plan.wait "cannot bootstrap: the desired cluster size is unknown; set the policy key size"
 	end
 	local wait = wait_for_instances(f)
 	if wait then return wait end
@@ -210,8 +223,8 @@ local function new(f, grounds)
 		return plan.of("new", ("%s; bootstrapping cluster %s"):format(grounds, id), { members = members })
 	end
 	local reason = (f.marker_configured or f.backups) and "bootstrapping single-node cluster %s"
-		or "bootstrapping single-node cluster %s; if its disk is lost, an empty cluster would replace it unnoticed; set "
-			.. "backup or marker in the policy to prevent that"
+		or "bootstrapping single-node cluster %s; if its disk is lost, an empty cluster would replace it unnoticed; to "
+			.. "prevent that, set the policy key backup or marker"
 	return plan.of("new", reason:format(id), { members = members, warn = true })
 end
 
@@ -225,9 +238,9 @@ local function without_roll_call(f, claimed)
 	local grounds = ("for %d s all other nodes have refused connections or begun the same bootstrap"):format(seconds)
 	if f.data_dir.state ~= "hidden" then return claimed and new(f, grounds) or claim(f, grounds) end
 	if f.previous_cluster and not f.rebootstrap and f.journal.clusters[1] and not f.clusters[1] then
-		return plan.of("start", "this node was a member before and etcd.data_dir is false: starting etcd as an existing "
-			.. "member, which fails if it has no data; to bootstrap an empty cluster, rerun with --override previous-cluster",
-			{ warn = true })
+		return plan.of("start", "this node was a member before, so etcd starts as an existing member without a data check "
+			.. "(etcd.data_dir = false) and fails if the data is gone; to bootstrap an empty cluster, rerun with --override "
+			.. "previous-cluster", { warn = true })
 	end
 	return new(f, grounds)
 end
@@ -240,8 +253,8 @@ local function wait_for_release(f)
 	for _, instance in ipairs(f.inventory.instances) do listed[instance.etcd_name or instance.id] = true end
 	local stuck = not f.journal.clusters[1]
 	for _, node in ipairs(waiting) do stuck = stuck and not listed[node.instance] end
-	local advice = stuck and ("if %s will never run again, remove claim.json from the WAL directory on each node that "
-		.. "logs this"):format(plan.names(waiting)) or nil
+	local advice = stuck and ("if %s will never run again, remove claim.json from the WAL directory (by default "
+		.. "%s/member/wal) on each node that logs this"):format(plan.names(waiting), f.data_dir.path) or nil
 	return plan.wait(("the instance list changed during the bootstrap; %s"):format(
 		advice or "waiting until no other node can still bootstrap with the previous list"),
 		{ waiting_for = waiting, advice = advice })
@@ -259,8 +272,8 @@ local function next_step(f)
 	local current = has_claim and held.cluster_id == f.founding.cluster_id
 	if f.found == "refused" then return without_roll_call(f, current) end
 	if f.data_dir.state == "hidden" then
-		return plan.wait("cannot bootstrap: cannot confirm an empty data directory with etcd.data_dir = false; set "
-			.. 'etcd.data_dir to its path, or set found = "refused" and marker in the policy')
+		return plan.wait("cannot bootstrap: the policy sets etcd.data_dir = false, so this node cannot confirm an empty "
+			.. 'data directory; set that key to the directory, or set found = "refused" together with the policy key marker')
 	end
 	if current then
 		return wait_for_stage(f, "ready", "waiting to bootstrap: %d of %d nodes ready to start etcd")
@@ -273,13 +286,13 @@ end
 
 local function default_advice(f, waiting)
 	if not waiting or not waiting[1] then
-		return f.inventory and "compare the instances that etcd-bootstrap status lists with the desired size (size in the "
-			.. "policy, or the provider's capacity)" or nil
+		return f.inventory and "compare the instances that etcd-bootstrap status lists with the desired size (the policy key "
+			.. "size, or the provider's capacity)" or nil
 	end
 	local advice = ("check that etcd-bootstrap is running, with the same instance list, on %s"):format(plan.names(waiting))
 	for _, probe in pairs(f.probes) do
 		if probe.verdict == "refused" then
-			return ("%s; if etcd already runs on those nodes, check etcd.client_port and etcd.peer_port"):format(advice)
+			return ("%s; if etcd already runs there, check the policy keys etcd.client_port and etcd.peer_port"):format(advice)
 		end
 	end
 	return advice
@@ -295,7 +308,8 @@ function bootstrap.new_cluster(f)
 	local previous = not f.rebootstrap and not f.restore and f.previous_cluster
 	if previous then
 		step.advice = "start any member that still has its data; " .. previous.advice
-		step.reason = ("%s; bootstrap is also blocked because %s; %s"):format(step.reason, previous.evidence, step.advice)
+		step.reason = ("%s; bootstrap is also blocked because %s; run etcd-bootstrap diagnose"):format(step.reason,
+			previous.evidence)
 	end
 	step.advice = step.advice or default_advice(f, step.waiting_for)
 	return step

@@ -18,16 +18,17 @@ function data.running(f)
 	local running, dir = f.me.running, f.data_dir
 	if not running then return nil end
 	if dir.state == "empty" then
-		return plan.of("fail", ("etcd is running on this node, but its data directory is empty (%s): either etcd.data_dir is "
-			.. "wrong, or the data was deleted and will be lost when etcd exits, so take a backup now"):format(dir.path), {
-				advice = "correct etcd.data_dir; if the data was deleted, take a backup now, then restart one node at a time",
+		return plan.of("fail", ("etcd is running on this node, but its data directory is empty (%s); take a backup now in "
+			.. "case the data was deleted, then check the policy key etcd.data_dir"):format(dir.path), {
+				advice = "check the policy key etcd.data_dir; if the data was deleted, take a backup now, then restart one node at "
+					.. "a time",
 			})
 	end
 	local same = dir.state == "member"
 		and (running.cluster_id == nil or running.cluster_id == dir.cluster_id)
 		and (running.member_id == nil or running.member_id == dir.member_id)
 	if same or dir.state == "hidden" then return plan.of("start", "etcd is already running on this node") end
-	local advice = "stop the running etcd, or set etcd.data_dir to its data directory"
+	local advice = "stop the running etcd, or set the policy key etcd.data_dir to the directory that it uses"
 	return plan.of("fail", ("the etcd running on this node does not match the data in %s%s"):format(
 		dir.path or "the data directory", dir.why ~= "" and ": " .. dir.why or "; " .. advice), { advice = advice })
 end
@@ -38,8 +39,8 @@ end
 function data.locked(f)
 	if not f.data_dir.locked or f.me.running then return nil end
 	local database = ("%s/member/snap/db"):format(f.data_dir.path)
-	return plan.wait(("another process has locked %s, and no etcd responds at %s; it may be etcd starting or stopping, or "
-		.. "a tool such as etcdutl; find it with fuser"):format(database, f.me.peer_urls[1] or "this node's ports"),
+	return plan.wait(("another process has locked %s, and no etcd responds at %s; waiting for the lock; if this persists, "
+		.. "find the process with fuser"):format(database, f.me.peer_urls[1] or "this node's ports"),
 		{ advice = ("find the process that has %s open (fuser, lslocks); wait for it or stop it"):format(database) })
 end
 
@@ -49,8 +50,8 @@ end
 function data.damaged(f)
 	local dir = f.data_dir
 	if dir.state ~= "damaged" then return nil end
-	return plan.of("fail", ("the data in %s is damaged: %s; if the other members have quorum, move it away and this node "
-		.. "will rejoin; otherwise run etcd-bootstrap diagnose"):format(dir.path, dir.why), {
+	return plan.of("fail", ("the data in %s is damaged: %s; etcd-bootstrap diagnose shows how to recover"):format(
+		dir.path, dir.why), {
 			advice = ("move %s/member away (do not delete it); this node rejoins if the other members have quorum; otherwise "
 				.. "run etcd-bootstrap recover on another member or restore a backup"):format(dir.path),
 		})
@@ -61,11 +62,11 @@ local function follow_address(f, member)
 	local change = ("this node's peer URL changed from %s to %s"):format(table.concat(member.peer_urls, ","),
 		table.concat(f.me.peer_urls, ","))
 	if f.me.uncovered then
-		return plan.of("start", ("%s, but member %s is not updated: %s"):format(change, plan.hex(member.id),
-			f.me.uncovered), { warn = true })
+		return plan.of("start", ("this node's new peer URL %s is not registered: %s"):format(
+			table.concat(f.me.peer_urls, ","), f.me.uncovered), { warn = true })
 	elseif member.learner and not facts.last_attempt(f, "remove", member.id) then
 		-- Some etcd versions turn a learner into a voter when it is updated.
-		return plan.of("remove", ("%s; a learner must be removed and added again to change its URL"):format(change),
+		return plan.of("remove", ("%s; removing this learner to add it again with the new URL"):format(change),
 			{ member = member.id, own = true })
 	elseif not member.learner and not facts.last_attempt(f, "update", member.id) then
 		return plan.of("update", ("%s; updating member %s"):format(change, plan.hex(member.id)), { member = member.id })
@@ -134,11 +135,11 @@ function data.abandoned(f)
 	local certain = facts.abandoned(f)
 	local lost = certain or facts.abandoned(f, { assume_settled = true })
 	if not lost then return nil end
-	local reason = ("the bootstrap of cluster %s can never finish: %d of its %s are gone or empty"):format(id, lost,
-		plan.count(#dir.founders, "node"))
+	local reason = ("the bootstrap of cluster %s can never finish: %d of its %s %s gone or empty"):format(id, lost,
+		plan.count(#dir.founders, "node"), lost == 1 and "is" or "are")
 	if certain then return plan.of("aside", ("%s; moving this node's unused data aside to start over"):format(reason)) end
 	-- Once started, etcd would lock the data that is about to be moved.
-	return plan.wait(("%s; the instance list must stay unchanged for %g s before this node's unused data is moved aside")
+	return plan.wait(("%s; this node starts over once the provider's instance list has been unchanged for %g s")
 		:format(reason, f.inventory.lag))
 end
 

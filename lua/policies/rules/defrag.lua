@@ -113,8 +113,8 @@ local function defragment(f, member, state)
 	local in_use = db.db_size_in_use or db.db_size
 	local needed = 1.1 * in_use + WAL_SEGMENT
 	if state.disk_free and state.disk_free < needed then
-		return refuse("not enough free disk space in etcd.data_dir: defragmenting %s needs %.0f MB; free some space or "
-			.. "enlarge the volume", who, needed / MB)
+		return refuse("not enough free disk space in this node's data directory: defragmenting %s needs %.0f MB; free some "
+			.. "space or enlarge the volume", who, needed / MB)
 	end
 	return {
 		action = "defrag", member = member.id,
@@ -142,7 +142,7 @@ local function own_turn(f, own, state, is_due)
 		return wait("member %s must be defragmented first; if this persists, see the etcd-bootstrap log on its node",
 			plan.who(next_up))
 	elseif last and last.error and f.now < last.at + RETRY_AFTER_ERROR then
-		return wait("the last attempt failed, and the next one follows %d s after it: %s", RETRY_AFTER_ERROR, last.error)
+		return wait("the last attempt failed (retrying %d s after the failure): %s", RETRY_AFTER_ERROR, last.error)
 	end
 	return defragment(f, own, state)
 end
@@ -179,8 +179,8 @@ function defrag.decide(f, settings, state)
 	local function is_due(db) return is_fragmented(db, settings) end
 	if not is_due(facts.probe(f, own)) then return nil end
 	if state.last and is_due(state.last) and f.now < state.last.at + RETRY_AFTER_NO_GAIN then
-		return wait("the last defragmentation of %s freed too little space, so it is not repeated for %d s; raise "
-			.. "keep.defrag.min_free to avoid such attempts", plan.who(own), RETRY_AFTER_NO_GAIN)
+		return wait("the last defragmentation of %s freed too little space, so it is not repeated for %d s; raise the policy "
+			.. "key keep.defrag.min_free to avoid such attempts", plan.who(own), RETRY_AFTER_NO_GAIN)
 	end
 	return check_cluster(f) or own_turn(f, own, state, is_due)
 end

@@ -68,9 +68,10 @@ function eviction.evict(f, settings)
 					{ waiting_for = unmatched, advice = "no action needed: the member is removed after its grace period" })
 			elseif unmatched[1] then
 				local names = plan.names(unmatched)
-				local advice = ("start etcd-bootstrap on %s so that it identifies itself, or terminate it"):format(names)
-				blocked = blocked or plan.wait(("%s, but the member is not removed because it may be running under another name "
-					.. "on the unmatched instance %s; start etcd-bootstrap on that instance to identify it"):format(reason, names),
+				local advice = ("start etcd-bootstrap on %s to show that %s is not running there"):format(names,
+					plan.who(member))
+				blocked = blocked or plan.wait(("%s, but the member may be running under another name on %s; start etcd-bootstrap "
+					.. "there to rule that out and allow the removal"):format(reason, names),
 					{ waiting_for = unmatched, advice = advice })
 			else
 				return plan.of("remove", reason, { member = member.id })

@@ -49,8 +49,9 @@ function join.missing_vote(f)
 end
 
 local function start_unverified(member, cluster_id)
-	return plan.of("start", ("this node is member %s of cluster %s; starting etcd although its data cannot be verified "
-		.. "with etcd.data_dir = false"):format(plan.hex(member.id), plan.hex(cluster_id)), { warn = member.started })
+	return plan.of("start", ("this node is member %s of cluster %s; starting etcd although its data cannot be verified, "
+		.. "because the policy sets etcd.data_dir = false"):format(plan.hex(member.id), plan.hex(cluster_id)),
+		{ warn = member.started })
 end
 
 ---With etcd.data_dir = false, starts a member of a cluster that has lost quorum.
@@ -69,21 +70,20 @@ end
 -- Returns why an entry at this node's address may belong to another live instance, and which instances to wait for.
 local function other_owner(f, member)
 	if member.name == "" or member.name == f.me.name then return nil end
-	if not f.inventory then return "discovery failed, so the member's instance may still exist" end
+	if not f.inventory then return "discovery failed, so its instance cannot be checked" end
 	for _, instance in ipairs(f.inventory.instances) do
 		if instance.etcd_name == member.name and instance.state ~= "dead" then
-			return ("instance %s has the member's name and is not terminated"):format(instance.id)
+			return ("its instance %s is not terminated"):format(instance.id)
 		end
 	end
 	if facts.dead(f, member) == "terminated" then return nil end
 	if not facts.exhaustive(f, member.name) then
-		return "the provider's instance list cannot prove that the member's instance is gone"
+		return "the provider does not confirm that its instance is gone"
 	end
 	local unmatched = facts.unmatched(f, member)
 	if not unmatched[1] then return nil end
 	local waiting_for = plan.waiting_for(f, unmatched)
-	return ("the member may be running under another name on the unmatched instance %s"):format(plan.names(waiting_for)),
-		waiting_for
+	return ("it may be running under another name on %s"):format(plan.names(waiting_for)), waiting_for
 end
 
 ---Removes this node's old member entry.  A member that lost its data must not vote under the same ID again.
@@ -94,7 +94,7 @@ function join.replace_self(f)
 	if not cluster or not member then return nil end
 	local who = plan.who(member)
 	if member.name == f.me.name and facts.responds(f, member) then
-		local advice = "set etcd.name so that each node has a unique name"
+		local advice = "set the policy key etcd.name so that each node has a unique name"
 		return plan.wait(("cannot join: member %s is running on another node, at %s, under this node's name; %s"):format(who,
 			member.peer_urls[1] or "an invalid URL", advice), { advice = advice })
 	end
@@ -111,9 +111,9 @@ function join.replace_self(f)
 	end
 	local why, waiting_for = other_owner(f, member)
 	if why then
-		local advice = ("if that member is gone for good, terminate its instance or run etcdctl member remove %s"):format(
+		local advice = ("if member %s is gone for good, run etcdctl member remove %s"):format(member.name,
 			plan.hex(member.id))
-		return plan.wait(("cannot join: member %s has this node's address and cannot be removed: %s; %s"):format(who, why,
+		return plan.wait(("cannot join: member %s has this node's address and may still be in use: %s; %s"):format(who, why,
 			advice), { waiting_for = waiting_for, advice = advice })
 	end
 	return plan.of("remove", ("this node has no data for %s; removing that member entry to rejoin"):format(who),
@@ -128,8 +128,8 @@ local function unhealthy_voters(f)
 			table.insert(list, { instance = member.instance or plan.who(member), why = plan.describe(facts.probe(f, member)) })
 		end
 	end
-	return list, list[1] and ("repair or terminate %s; a member that is only unreachable is never replaced while its "
-		.. "instance exists"):format(plan.names(list))
+	return list, list[1] and ("repair or terminate %s; an unhealthy member is not replaced "
+		.. "while its instance exists"):format(plan.names(list))
 end
 
 -- Returns a member that is still joining, and advice.
@@ -153,22 +153,22 @@ end
 -- Returns a `wait` plan unless the cluster can take this node now.
 local function wait_to_add(f, id, voters, extra)
 	if not f.me.peer_urls[1] then
-		local advice = "set etcd.address to a kind of address that the provider reports for this instance"
+		local advice = "set the policy key etcd.address to an address type that the provider reports for this instance"
 		local cause = f.inventory and advice or "discovery failed: " .. (f.inventory_why or "the provider gave no reason")
 		return plan.wait(("cannot join cluster %s: this node's address is unknown; %s"):format(id, cause),
 			{ advice = advice })
 	elseif not f.desired and not f.inventory then
-		return plan.wait(("cannot join cluster %s: the desired cluster size is unknown: %s"):format(id,
-			f.inventory_why or "discovery failed"))
+		return plan.wait(("the desired cluster size is unknown because discovery failed: %s"):format(
+			f.inventory_why or "the provider gave no reason"))
 	elseif not f.desired then
-		return plan.wait(("cannot join cluster %s: the desired cluster size is unknown: set size in the policy"):format(id),
-			{ advice = "set size in the policy, or the desired capacity at the provider" })
+		return plan.wait(("cannot join cluster %s: the desired cluster size is unknown; set the policy key size"):format(id),
+			{ advice = "set the policy key size, or the desired capacity at the provider" })
 	end
 	local unhealthy, repair = unhealthy_voters(f)
 	local pending, finish = pending_member(f.cluster)
 	if voters >= f.desired and not extra then
 		return plan.wait(("cluster %s already has %s, and the desired size is %d; this node joins once a member is removed "
-			.. "or the size is raised"):format(id, plan.count(voters, "voter"), f.desired), { waiting_for = unhealthy,
+			.. "or the desired size is raised"):format(id, plan.count(voters, "voter"), f.desired), { waiting_for = unhealthy,
 				advice = repair or finish or "to let this node join, raise the desired size or remove a member" })
 	elseif pending then
 		local reason = pending.learner
@@ -193,14 +193,18 @@ function join.add(f)
 	if extra then
 		return plan.of("add", ("joining cluster %s as an extra member because %s"):format(id, extra), { learner = true })
 	end
-	local reason = ("cluster %s has %d of %d voters, all healthy"):format(id, voters, f.desired)
+	local reason = ("cluster %s has %d of %d voters%s"):format(id, voters, f.desired,
+		voters > 1 and ", all healthy" or "")
 	local needs_learner, has_learners = voters < facts.majority(voters + 1), facts.supports_learners(f.cluster)
 	if needs_learner and not has_learners then
 		local advice = "upgrade the cluster to etcd 3.4 or later"
-		return plan.wait(("%s, but adding a voter would break quorum and the cluster does not support learners; %s"):format(
-			reason, advice), { advice = advice })
+		return plan.wait(("cannot join cluster %s: it does not support learners, and adding a second voter directly would "
+			.. "break quorum; %s"):format(id, advice), { advice = advice })
 	elseif needs_learner and not f.promoter then
-		reason = ("%s; joining as a learner to preserve quorum: run etcd-bootstrap finish after etcd starts"):format(reason)
+		reason = ("%s; joining as a learner to preserve quorum; after etcd starts, "
+			.. "run `etcd-bootstrap finish` to promote it"):format(reason)
+	else
+		reason = reason .. "; adding this node"
 	end
 	return plan.of("add", reason, { learner = has_learners and (f.promoter or needs_learner) })
 end

@@ -49,14 +49,14 @@ function resize.retire(f)
 	if not own or state(f, f.me.id) ~= "leaving" then return nil end
 	if not f.desired then
 		return plan.wait("the provider is taking this instance out of service, but its member is not removed because the "
-			.. "desired cluster size is unknown; set size in the policy")
+			.. "desired cluster size is unknown; set the policy key size")
 	end
 	local needed = f.desired > 0 and f.desired or 1
 	local healthy, waiting_for = others(f, own)
 	if healthy < needed then
-		return plan.wait(("the provider is taking this instance out of service, but without its member only %d of %s "
-			.. "would remain; waiting for a replacement node%s")
-			:format(healthy, plan.count(needed, "healthy voter"), needed > 1 and " or a lower desired size" or ""),
+		return plan.wait(("the provider is taking this instance out of service, but removing its member would leave %s, and "
+			.. "the cluster needs %d; waiting for a replacement node%s")
+			:format(plan.count(healthy, "healthy voter"), needed, needed > 1 and " or a lower desired size" or ""),
 			{ waiting_for = waiting_for })
 	elseif not facts.settled(f) then
 		return plan.wait(("the provider is taking this instance out of service; its member is removed once the provider's "

@@ -121,7 +121,7 @@ end
 local function silence(f, founder)
 	local probe = facts.probe_at(f, founder.peer_urls[1])
 	if not probe then return "not probed yet" end
-	if probe.verdict == "refused" then return "not started yet (connection refused)" end
+	if probe.verdict == "refused" then return "connection refused; etcd-bootstrap must be running on that node" end
 	if probe.verdict == "waiting" then return "the peer has not confirmed this instance list yet" end
 	if facts.is_etcd(probe) then return "the peer runs an etcd of another cluster; see etcd-bootstrap status" end
 	return probe.why
@@ -144,7 +144,8 @@ function rollcall.all_empty(f)
 		if not entry.last then return silence(f, founder) end
 		if entry.last.cluster_id == nil then return "the peer has not finished discovery yet" end
 		if entry.last.cluster_id ~= f.founding.cluster_id then
-			return f.restore and "the peer has a different newest backup, instance list or etcd.token; all nodes must agree"
+			return f.restore and "the peer has a different newest backup, instance list or etcd.token; if this persists, "
+				.. "compare the nodes' policy files"
 				or "the peer has a different instance list or etcd.token; if this persists, compare the nodes' policy files"
 		end
 		return "the peer has not acknowledged this node yet"

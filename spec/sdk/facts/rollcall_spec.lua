@@ -206,7 +206,7 @@ describe("rollcall.all_empty", function()
 
 	local silent = {
 		{ nil, "b: not probed yet" },
-		{ build.probe("b", "refused"), "b: not started yet (connection refused)" },
+		{ build.probe("b", "refused"), "b: connection refused; etcd-bootstrap must be running on that node" },
 		{ build.probe("b", "waiting"), "b: the peer has not confirmed this instance list yet" },
 		{ build.etcd("b", "no-quorum", {}), "b: the peer runs an etcd of another cluster; see etcd-bootstrap status" },
 		{ build.probe("b", "unknown", { why = "no route" }), "b: no route" },
