@@ -22,10 +22,10 @@ local function about_quorum(f, lost)
 	local n = #facts.voters(lost)
 	local silent = quiet(f, lost)
 	local id = plans.hex(lost.id)
-	local text = n == 0 and ("cluster %s needs a majority of its voters for quorum: start etcd on them"):format(id)
-		or ("cluster %s needs %d of its %s for quorum: start etcd on them"):format(id, facts.majority(n),
-			plans.count(n, "voter"))
-	return text .. (silent[1] and "; unreachable: " .. table.concat(silent, ", ") or "")
+	local needed = n == 0 and "a majority of its voters" or n == 1 and "its only voter"
+		or ("%d of its %d voters"):format(facts.majority(n), n)
+	return ("cluster %s needs %s for quorum: start etcd where it is stopped"):format(id, needed)
+		.. (silent[1] and "; unreachable: " .. table.concat(silent, ", ") or "")
 		.. "; no restore is needed while a majority still has its data"
 end
 
@@ -38,10 +38,11 @@ local function about_ailing(f)
 	end
 	if not list[1] then return nil end
 	local n = #facts.voters(f.cluster)
-	return ("unhealthy voters: %s; start etcd or run etcd-bootstrap diagnose on their nodes, because quorum needs %d of "
-		.. "the %d voters. If an instance is permanently gone, the supervisor or a joining node removes its member; "
-		.. "otherwise run etcdctl member remove ID"):format(table.concat(list, ", "),
-		facts.majority(n), n)
+	local text = list[2] and "voters %s are unhealthy, and quorum needs %d of %d; run etcd-bootstrap diagnose on their "
+			.. "nodes, or remove any that is lost for good with etcdctl member remove"
+		or "voter %s is unhealthy, and quorum needs %d of %d; run etcd-bootstrap diagnose on its node, or if that node is "
+			.. "lost for good, remove the voter with etcdctl member remove"
+	return text:format(table.concat(list, ", "), facts.majority(n), n)
 end
 
 -- What the plan of the verb is held up by.
@@ -69,16 +70,17 @@ function advice.of(turn, o)
 	end
 	if f.paused then add(("changes are paused: run etcd-bootstrap resume, or remove %s"):format(o.pause)) end
 	if not f.inventory then
-		add(("check the provider that the policy's discover key names: discovery failed (%s)"):format(
-			f.inventory_why or "the provider gave no reason"))
+		add("fix this discovery error: " .. (f.inventory_why or "the provider gave no reason"))
 	end
 	local mine = facts.probe_at(f, f.me.peer_urls and f.me.peer_urls[1])
-	if mine and mine.passed_over then
-		add(f.cluster and "stop client writes: etcd reports healthy but discards them; run etcd-bootstrap diagnose on the "
-				.. "other nodes; if none reports this, stop this etcd and move its member directory away so that it rejoins; "
-				.. "otherwise stop etcd on every node and run etcd-bootstrap recover on this one"
-			or "stop client writes: etcd reports healthy but discards them; stop etcd on every node and run "
-				.. "etcd-bootstrap recover")
+	if mine and mine.passed_over and f.cluster then
+		add "stop client writes: etcd reports healthy but discards them; run etcd-bootstrap diagnose on the other nodes too"
+		add(("if only this node discards writes, stop its etcd and move %s/member away so that it rejoins"):format(
+			f.data_dir.path or "DATA_DIR"))
+		add "if several nodes discard writes, stop etcd on every node and run etcd-bootstrap recover on this one"
+	elseif mine and mine.passed_over then
+		add("stop client writes: etcd reports healthy but discards them; stop etcd on every node and run "
+			.. "etcd-bootstrap recover")
 	end
 	-- What has to be done on this machine comes first.
 	local here = f.data_dir.state == "damaged" or f.data_dir.locked or f.me.running

@@ -42,19 +42,19 @@ local function told_log(log)
 end
 
 local function told_claim(claim)
-	local kind = claim.kind == "founding" and "bootstrap" or claim.kind
-	return ("this node has prepared for a %s, as member %s of cluster %s"):format(
-		claim.backup and "restore of " .. claim.backup.name or kind,
-		hex(claim.member_id), hex(claim.cluster_id))
+	local verb = claim.backup and ("restore backup %s into"):format(claim.backup.name)
+		or claim.kind == "founding" and "bootstrap" or claim.kind
+	return ("this node is prepared to %s cluster %s as member %s, but etcd has not started yet"):format(verb,
+		hex(claim.cluster_id), hex(claim.member_id))
 end
 
 local function told_marker(f)
-	if not f.marker_configured then return "not configured" end
+	if not f.marker_configured then return "the optional bootstrap marker is not configured" end
 	if f.marker_unknown then return "unknown: " .. f.marker_unknown end
 	local m = f.marker
 	if not m then return "the bootstrap marker does not exist yet" end
-	local text = m.confirmed and "cluster %s, confirmed to have had quorum; bootstrap marker written by %s"
-		or "cluster %s, not confirmed to have had quorum; bootstrap marker reserved by %s"
+	local text = m.confirmed and "the bootstrap marker records cluster %s, which has had quorum (written by %s)"
+		or "the bootstrap marker records that a bootstrap of cluster %s was begun (by %s), but not that it finished"
 	return text:format(hex(m.cluster_id), m.founder)
 end
 
@@ -82,8 +82,8 @@ local function told_survivor(one)
 		text = ("%s: revision %d, applied index %s, term %s"):format(text, one.revision, one.applied or "unknown",
 			one.term or "unknown")
 	else
-		text = (one.mine and "%s: status unavailable: %s"
-			or "%s: status unavailable, run etcd-bootstrap diagnose on that node: %s"):format(text, one.why)
+		text = ("%s: status unavailable: %s%s"):format(text, one.why,
+			one.mine and "" or "; run etcd-bootstrap diagnose on that node")
 	end
 	if one.log then text = text .. "; WAL: " .. told_log(one.log) end
 	return text
@@ -104,24 +104,23 @@ local function tell_disk(say, d)
 	say("node", told_me(f.me))
 	say("data", told_data(f.data_dir))
 	if f.data_dir.state == "member" then say("WAL", d.log and told_log(d.log) or d.log_why) end
-	if f.data_dir.claim then say("claim", told_claim(f.data_dir.claim)) end
+	if f.data_dir.claim then say("pending", told_claim(f.data_dir.claim)) end
 	if d.asides > 0 then
-		say("asides", ("%d (old data directories, named member.aside-*; the limit is %d)"):format(d.asides,
-			claims.ASIDES_KEPT))
+		say("old data", ("%d kept as %s/member.aside-* (at most %d); delete what you no longer need"):format(d.asides,
+			f.data_dir.path or "DATA_DIR", claims.ASIDES_KEPT))
 	end
 	say("marker", told_marker(f))
 	if f.backups then say("backups", describe_backups(f.backups)) end
-	say("pause", f.paused and d.pause or "no")
-	for _, text in ipairs(told_journal(f.journal)) do say("journal", text) end
+	say("paused", f.paused and ("yes (%s exists)"):format(d.pause) or "no")
+	for _, text in ipairs(told_journal(f.journal)) do say("history", text) end
 end
 
 local function tell_plan(lines, d)
-	local plan = d.turn.plan
-	local row = plan.row and ("row %d of the decision table"):format(plan.row) or "custom policy rule"
-	table.insert(lines, ("next step of etcd-bootstrap run (%s):"):format(row))
+	local custom = d.turn.plan.row and "" or " (chosen by the policy's decide function)"
+	table.insert(lines, ("what `etcd-bootstrap run` would do now%s:"):format(custom))
 	for _, text in ipairs(report.telling(d.turn)) do table.insert(lines, "  " .. text) end
 	if not d.after then return end
-	table.insert(lines, "next step of etcd-bootstrap finish:")
+	table.insert(lines, "what `etcd-bootstrap finish` would do now:")
 	for _, text in ipairs(report.telling { plan = d.after }) do table.insert(lines, "  " .. text) end
 end
 

@@ -13,11 +13,11 @@ local MEANS = {
 local CLEAR = "clear the alarm with etcdctl alarm disarm"
 local COMPARE = "compare the members with etcdctl endpoint hashkv --cluster"
 
--- The member that an alarm is about -> words, Member?
+-- The member that an alarm is about -> words
 local function about(cluster, alarm)
 	if not alarm.member_id then return "an unspecified member" end
 	local member = facts.find(cluster.members, alarm.member_id)
-	if member then return plans.who(member), member end
+	if member then return plans.who(member) end
 	return ("removed member %s"):format(plans.hex(alarm.member_id))
 end
 
@@ -47,18 +47,17 @@ local REMEDY = {}
 
 function REMEDY.NOSPACE()
 	return "compact the history (etcdctl compact REVISION) or raise --quota-backend-bytes; then run etcd-bootstrap "
-		.. "defrag, which also clears the alarm (keep.defrag does this automatically)"
+		.. "defrag, which also clears the alarm"
 end
 
 -- Where nobody else has the data there is nobody to learn it from.
-function REMEDY.CORRUPT(cluster, member)
-	if not member then return ("%s; if the hashes match, %s"):format(COMPARE, CLEAR) end
+function REMEDY.CORRUPT(cluster)
 	if #facts.voters(cluster) < 3 then
-		return ("%s; with fewer than three voters, restore a snapshot from before the corruption; then %s"):format(
+		return ("%s; if they differ, restore a snapshot from before the corruption; once the hashes match, %s"):format(
 			COMPARE, CLEAR)
 	end
-	return ("%s; on the node that differs, stop the service, move its member directory aside (do not delete it) and "
-		.. "start the service to rejoin; then %s"):format(COMPARE, CLEAR)
+	return ("%s; on a node that differs, stop the service, move its member directory aside (do not delete it) and start "
+		.. "the service to rejoin; once the hashes match, %s"):format(COMPARE, CLEAR)
 end
 
 -- What a person can do about them, alarm by alarm.
@@ -68,10 +67,9 @@ function alarms.advice(clusters)
 	local list = {}
 	for _, cluster in ipairs(clusters) do
 		for _, alarm in ipairs(cluster.alarms) do
-			local _, member = about(cluster, alarm)
 			local remedy = REMEDY[alarm.alarm]
 			table.insert(list, ("%s; %s"):format(alarms.line(cluster, alarm),
-				remedy and remedy(cluster, member) or ("find the cause in etcd's log and fix it, then %s"):format(CLEAR)))
+				remedy and remedy(cluster) or ("find the cause in etcd's log and fix it, then %s"):format(CLEAR)))
 		end
 	end
 	return list

@@ -31,7 +31,7 @@ local cases = {
 		cluster = { id = "255", members = build.members "abcde" },
 		probes = { b = build.etcd("b", "quorum", {}), c = build.etcd("c", "quorum", {}), d = build.etcd("d", "no-quorum", {}) } },
 		{ plan = START, after = { action = "start" } },
-		"unhealthy voters: d (68), e (69); start etcd or run etcd-bootstrap diagnose on their nodes, because quorum needs 3 of the 5 voters" },
+		"voters d (68), e (69) are unhealthy, and quorum needs 3 of 5; run etcd-bootstrap diagnose on their nodes" },
 	{ "my etcd runs in one of two clusters with quorum", facts { me = { running = {} }, clusters = { { id = "1", quorum = true, alarms = {} },
 		{ id = "2", quorum = true, alarms = {} } } }, { plan = START, after = { action = "start" } }, "split brain: two clusters have quorum; find out" },
 	{ "my etcd does not work yet", facts { me = { running = {} } }, { plan = START, after = WAIT }, "nothing: no problem is visible from this node" },
@@ -41,28 +41,28 @@ local cases = {
 		{ plan = { action = "claim", reason = "" }, rule = "incomplete-list" }, "existed before: a backup; restore it" },
 	{ "a rule refuses", facts(), { plan = { action = "remove", reason = "" }, rule = "quorum-after" }, "[quorum-after]" },
 	{ "no list of machines", { me = {}, probes = {}, clusters = {}, inventory_why = "no route", data_dir = {} }, { plan = WAIT },
-		"discovery failed (no route)" },
+		"discovery error: no route" },
 	{ "my etcd is a learner", facts { me = { running = {} } }, { plan = START, after = { action = "promote" } }, "run etcd-bootstrap finish" },
 	{ "my etcd was removed", facts { me = { running = {} } }, { plan = START, after = { action = "fail", reason = "stop it" } }, "stop it" },
 	{ "my etcd waits for what a person can do", facts { me = { running = {} } }, { plan = START, after = { action = "wait", advice = "put it back" } }, "put it back" },
 	{ "no quorum", facts(), { plan = WAIT, lost = { id = "255", members = { member "3", member "1", member "2" } } },
-		"cluster ff needs 2 of its 3 voters for quorum: start etcd on them; unreachable: m1 (1), m2 (2), m3 (3)" },
+		"cluster ff needs 2 of its 3 voters for quorum: start etcd where it is stopped; unreachable: m1 (1), m2 (2), m3 (3)" },
 	{ "no quorum, one member up and one on this machine", facts { me = { name = "a", peer_urls = { build.url "a" } },
 		probes = { b = build.etcd("b", "no-quorum", {}) } }, { plan = WAIT, lost = { id = "255", members = build.members "abc" } },
-		"needs 2 of its 3 voters for quorum: start etcd on them; unreachable: c (67); no restore is needed" },
+		"needs 2 of its 3 voters for quorum: start etcd where it is stopped; unreachable: c (67); no restore is needed" },
 	{ "damaged data, where quorum is lost as well", facts { data_dir = { state = "damaged", path = "/data", why = "" } },
 		{ plan = { action = "fail", reason = "", advice = "move it away" }, lost = { id = "255", members = {} } }, "move it away" },
 	{ "no quorum, nobody saying who the members are", facts(), { plan = WAIT, lost = { id = "255", members = {} } },
-		"cluster ff needs a majority of its voters for quorum: start etcd on them; no restore is needed" },
+		"cluster ff needs a majority of its voters for quorum: start etcd where it is stopped; no restore is needed" },
 	{ "no quorum of one", facts(), { plan = WAIT, lost = { id = "255", members = { member "3" } } },
-		"needs 1 of its 1 voter for quorum: start" },
+		"needs its only voter for quorum: start" },
 	{ "a corrupt member", raised { alarm = "CORRUPT", member_id = "7" }, { plan = WAIT },
 		"alarm CORRUPT on m7 (7): the member's data differs from the other members', so etcd rejects writes; compare the members with etcdctl endpoint "
-			.. "hashkv --cluster; on the node that differs, stop the service, move" },
+			.. "hashkv --cluster; on a node that differs, stop the service, move" },
 	{ "a corrupt member, and too few others", raised({ alarm = "CORRUPT", member_id = "7" }, 2), { plan = WAIT },
 		"restore a snapshot from before the corruption" },
 	{ "an alarm of a member that is gone", raised { alarm = "CORRUPT", member_id = "9" }, { plan = WAIT },
-		"if the hashes match, clear the alarm" },
+		"to rejoin; once the hashes match, clear the alarm" },
 	{ "a cluster that wants a login", facts { clusters = { { id = "255", quorum = false, alarms = {}, members = {} } },
 		probes = { b = { verdict = "unknown", cluster_id = "255", login = true, why = "login needed" } } }, { plan = WAIT },
 		"cluster ff may have quorum, but this node cannot verify it: login needed" },
@@ -94,6 +94,6 @@ describe("advice", function()
 
 	it("says once that the list of machines is not known", function()
 		local f = { me = {}, probes = {}, clusters = {}, inventory_why = "no route", data_dir = {} }
-		assert.same({ "check the provider that the policy's discover key names: discovery failed (no route)" }, of(f, { plan = WAIT }))
+		assert.same({ "fix this discovery error: no route" }, of(f, { plan = WAIT }))
 	end)
 end)

@@ -34,12 +34,12 @@ describe("cli.diagnose.report", function()
 		assert.equal([[
 node     a, peer http://127.0.7.1:2380, client http://127.0.7.1:2379, etcd 3.4.23, running
 data     /d: empty
-marker   not configured
-pause    no
+marker   the optional bootstrap marker is not configured
+paused   no
 
 ]] .. overview.text(build.facts("a", "abc")) .. [[
 
-next step of etcd-bootstrap run (row 19 of the decision table):
+what `etcd-bootstrap run` would do now:
   wait: b is silent
 
 what to do:
@@ -47,26 +47,26 @@ what to do:
 ]], diagnosis.text(found(nil, { me = build.with(build.facts("a", "a").me, { client_urls = { build.client "a" }, running = {} }) })))
 		local own = found()
 		own.turn.plan.row, own.facts.me = nil, { name = "a", peer_urls = {}, client_urls = {} }
-		says(own, "node     a, etcd of unknown version\n", "(custom policy rule)")
+		says(own, "node     a, etcd of unknown version\n", "(chosen by the policy's decide function)")
 		says(found({ log = { index = 5, term = 2, committed = "4" } }, { marker_configured = true, paused = true,
 			marker = { cluster_id = "255", confirmed = true, founder = "b" }, data_dir = { state = "member", member_id = "10", cluster_id = "255" } }),
 			"data     /d: member a of cluster ff", "last index 5, term 2, commit index 4",
-			"cluster ff, confirmed to have had quorum; bootstrap marker written by b", "pause    pause: /x")
+			"records cluster ff, which has had quorum (written by b)", "paused   yes (pause: /x exists)")
 	end)
 
 	it("says what finish would do where etcd runs, and what a killed or an earlier run has left", function()
 		local d = found({ after = { action = "promote", reason = "this member is a learner" }, asides = 2 },
 			{ data_dir = { claim = { kind = "join", cluster_id = "255", member_id = "10" }, locked = true } })
 		d.facts.journal = { asked_remove = { { member_id = "11", cluster_id = "255" } }, asides = { { path = "/d/member.aside-1" } }, clusters = { "254" } }
-		says(d, "next step of etcd-bootstrap finish:\n  promote: this member is a learner\n", [[
+		says(d, "what `etcd-bootstrap finish` would do now:\n  promote: this member is a learner\n", [[
 data     /d: empty, in use
-claim    this node has prepared for a join, as member a of cluster ff
-asides   2 (old data directories, named member.aside-*; the limit is 10)
-marker   not configured
-pause    no
-journal  this node requested the removal of member b of cluster ff
-journal  this node moved data to /d/member.aside-1
-journal  this node started as a member of cluster fe
+pending  this node is prepared to join cluster ff as member a, but etcd has not started yet
+old data 2 kept as /d/member.aside-* (at most 10); delete what you no longer need
+marker   the optional bootstrap marker is not configured
+paused   no
+history  this node requested the removal of member b of cluster ff
+history  this node moved data to /d/member.aside-1
+history  this node started as a member of cluster fe
 ]])
 	end)
 
@@ -75,7 +75,7 @@ journal  this node started as a member of cluster fe
 
 surviving members of cluster ff, most up-to-date first:
   b: revision 7, applied index 9, term 2
-  c: status unavailable, run etcd-bootstrap diagnose on that node: no answer
+  c: status unavailable: no answer; run etcd-bootstrap diagnose on that node
   a: status unavailable: etcd is off; WAL: last index 5, term 1, commit index 0
 
 only if a majority has permanently lost its data: run this on b; it rebuilds the cluster from that node's data, shows what may be lost, and acts only with --yes
