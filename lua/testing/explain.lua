@@ -57,8 +57,8 @@ end
 
 local function claim(f)
 	local known = f.data_dir.claim
-	return known and ("claim.json reserves this node for cluster %s"):format(plans.hex(known.cluster_id))
-		or "no claim.json reserves this node for a cluster"
+	return known and ("this node is prepared to start as a member of cluster %s"):format(plans.hex(known.cluster_id))
+		or "this node has no pending bootstrap or join"
 end
 
 local function marker(f)
@@ -115,7 +115,8 @@ explain.seen = {
 	["data-dir"] = disk, ["not-proven-dead"] = whose,
 	["quorum-after"] = voters, pending = unstarted, recovery = clusters, survivors = clusters,
 	resize = function(f)
-		return f.resize and ("%s; desired size %s"):format(voters(f), f.desired or "unknown") or "keep.resize is off"
+		return f.resize and ("%s; desired size %s"):format(voters(f), f.desired or "unknown")
+			or "the policy key keep.resize is off"
 	end,
 }
 

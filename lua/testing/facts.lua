@@ -134,7 +134,7 @@ local function cluster_of(w, policy, places)
 	for i, said in ipairs(w.members) do
 		local place = places[said.name]
 		if not place then
-			error(("testing.facts: members: %s is not in machines; add it to the machines table"):format(said.name), 3)
+			error(("testing.facts: members: %s is not a key of the option `machines`; add it there"):format(said.name), 3)
 		end
 		founders.instances[i] = { state = "live", etcd_name = place.etcd_name, peer_url = place.peer_url }
 		said_of[place.etcd_name] = said
@@ -323,7 +323,7 @@ end
 function build.facts(words)
 	local w = check.read("testing.facts", words, WORDS)
 	if not w.machines[w.me] then
-		error(("testing.facts: me: %s is not in machines; set me to a key of the machines table"):format(w.me), 2)
+		error(("testing.facts: me: expected a key of the option `machines`, got %s"):format(w.me), 2)
 	end
 	local policy = policies.of("testing.facts", { discover = next, etcd = w.etcd, finish = w.finish, found = w.found })
 	local list, places = machines_of(w, policy), {}

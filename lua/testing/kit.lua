@@ -143,7 +143,7 @@ function testing.render(policy, as)
 	as = as or "founder"
 	local wanted, _, got = check.one_of(table.unpack(config.roles))(as)
 	if wanted then
-		error(("testing.render: expected %s as the node's role, got %s"):format(wanted, got or check.shown(as)), 2)
+		error(("testing.render: role: expected %s, got %s"):format(wanted, got or check.shown(as)), 2)
 	end
 	local list, why = handover.render(loaded[policy] or policy, as)
 	if not list then error(why, 2) end

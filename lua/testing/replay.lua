@@ -86,8 +86,8 @@ function replay.read(dir)
 	if not lines and code ~= "missing" then return nil, ("cannot read the recording: %s"):format(unreadable) end
 	about.turns = turns_of(lines or "")
 	if not about.turns[1] then
-		return nil, ("nothing to replay in %s: the recorded command %s exited with status %s before probing the cluster")
-			:format(dir, about.verb, about.exit or "unknown")
+		return nil, ("nothing to replay in %s: the recorded `etcd-bootstrap %s` exited with status %s "
+			.. "before probing the cluster"):format(dir, about.verb, about.exit or "unknown")
 	end
 	about.args, about.texts = args_of(about.args), {}
 	for _, one in ipairs(about.files) do
@@ -153,7 +153,8 @@ local function world(recording, last, diagnosis)
 	instead(certificates, "tell", function() return false end)
 	instead(handover, "lacking", function()
 		return recording.verb == "plan" and recording.exit == 1
-			and "the recorded node could not have started etcd; the recording lacks the cause, so run plan on that node" or nil
+			and "the recorded node could not have started etcd; the recording lacks the cause, so run etcd-bootstrap plan on "
+				.. "that node" or nil
 	end)
 	instead(register, "all", function() return recording.registered or {} end)
 	for _, name in ipairs(diagnosis and { "text", "json" } or {}) do
@@ -209,7 +210,7 @@ function replay.judge(recording, decide)
 	for i, turn in ipairs(recording.turns) do
 		local mode = { propose = decide, overrides = recording.overrides, clock = function() return turn.clock end }
 		local judged, why = turns.judge(mode, turn.facts)
-		if not judged then error(("the policy failed on recorded reconcile pass %d: %s"):format(turn.turn, why), 0) end
+		if not judged then error(("the policy failed on decision %d of the recording: %s"):format(turn.turn, why), 0) end
 		list[i] = judged
 	end
 	return list

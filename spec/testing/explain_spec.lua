@@ -69,7 +69,7 @@ rule one-at-a-time for add: cluster 7ce66c50e2840001 with quorum: passes
 rule rivals for add: cluster 7ce66c50e2840001 with quorum: passes
 rule quorum-after for add: 2 voters, 1 healthy: passes
 rule pending for add: the cluster has 1 member in the unstarted or learner state: passes
-rule resize for add: keep.resize is off: passes]] },
+rule resize for add: the policy key keep.resize is off: passes]] },
 		{ "for a promotion, where no cluster works", changing { cluster = false }, { action = "promote", member = "5" }, [[
 rule paused for promote: no pause file: passes
 rule version for promote: local etcd 3.4.23, cluster version unknown: passes
@@ -79,7 +79,7 @@ rule not-proven-dead for promote: the action targets no current member: passes
 rule quorum-after for promote: no cluster with quorum: passes]] },
 		{ "for a start", changing { data_dir = { state = "member", cluster_id = "255", member_id = "101", claim = CLAIM } }, { action = "start" }, [[
 rule version for start: local etcd 3.4.23, cluster version 3.4.0: passes
-rule amnesia for start: the data directory belongs to member 65 of cluster ff; claim.json reserves this node for cluster ff: passes
+rule amnesia for start: the data directory belongs to member 65 of cluster ff; this node is prepared to start as a member of cluster ff: passes
 rule data-dir for start: the data directory belongs to member 65 of cluster ff: passes
 rule restore for start: no backup to restore: passes]] },
 		{ "where none is asked", changing(), { action = "wait" }, "no safety rule applies to wait" },

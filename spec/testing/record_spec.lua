@@ -246,7 +246,7 @@ describe("a recording", function()
 		assert.equal(2, call("plan", here:write("wrong.lua", "return 1"), "--record", here:path "r").status)
 		local result = call("plan", "--replay", here:path "r")
 		assert.equal(2, result.status)
-		assert.truthy(result.stderr:find("plan exited with status 2 before probing", 1, true), result.stderr)
+		assert.truthy(result.stderr:find("`etcd-bootstrap plan` exited with status 2 before probing", 1, true), result.stderr)
 	end)
 
 	it("has the list of machines, which another process reads, as a file", function()
