@@ -67,7 +67,7 @@ describe("dns.query", function()
 			if not m then break end
 		end
 		assert.same({ nil, "timeout", "string" }, { m, code, type(problem) })
-		assert.matches("timed out: no response from %d+%.%d+%.%d+%.%d+:%d+$", problem)
+		assert.matches("timed out with no response from %d+%.%d+%.%d+%.%d+:%d+;", problem)
 		local waiting = task.spawn(ask, "one.example.com", "A")
 		task.sleep(0)
 		waiting:cancel()

@@ -33,21 +33,22 @@ local cluster_header = { ["X-Etcd-Cluster-Id"] = "cdf818194e3a8c32" }
 -- The same answer to everything on both ports; what the probe makes of it, and words of its why.
 local same = {
 	{ "404 on everything", { pages = { ["*"] = page("404 page not found", 404) } },
-		"/bootstrap: status 404: 404 page not found", "/health%?exclude=NOSPACE&exclude=CORRUPT: status 404" },
-	{ "500", { pages = { ["*"] = page("Internal Server Error", 500) } }, "status 500: Internal Server Error" },
+		"/bootstrap returned status 404 .*: 404 page not found", "/health returned status 404" },
+	{ "500", { pages = { ["*"] = page("Internal Server Error", 500) } }, "status 500; .*: Internal Server Error" },
 	{ "401", { pages = { ["*"] = page("", 401) } }, "status 401 %(access denied%)" },
 	{ "403", { pages = { ["*"] = page('{"message":"forbidden"}', 403) } },
-		"status 403 %(access denied%): forbidden" },
+		"status 403 %(access denied%); .*: forbidden" },
 	{ "a redirect", { pages = { ["*"] = page("", 302, { Location = "http://127.44.1.1:2379/" }) } }, "status 302" },
 	{ "cut JSON of full length", { pages = { ["*"] = page('{"health":"tr', 200, cluster_header) } },
-		"invalid response: .*health" },
+		"unexpected response to /health" },
 	{ "HTML", { pages = { ["*"] = page("<html>hello\27[31m</html>", 200, cluster_header) } },
-		"HTML instead of JSON %b(): <html>hello%?%[31m</html>" },
-	{ "an empty body", { pages = { ["*"] = page("", 200, cluster_header) } }, "invalid response: empty body" },
+		"HTML instead of JSON: <html>hello%?%[31m</html>" },
+	{ "an empty body", { pages = { ["*"] = page("", 200, cluster_header) } }, "unexpected response .*: empty body" },
 	{ "JSON of another shape", { pages = { ["*"] = page('{"a":[1]}', 200, cluster_header) } },
-		"/members: invalid response: etcd's member list is missing", "invalid response: the health field is missing" },
-	{ "no cluster id", { pages = { ["/members"] = page("[" .. member() .. "]"), ["*"] = page("{}", 500) } },
-		"no valid X%-Etcd%-Cluster%-Id" },
+		"/members; .*: etcd's member list is missing", "^client port [^ ]+: unexpected response to /health; peer port" },
+	{ "no cluster id", { pages = {
+		["/members"] = page("[" .. member() .. "]"), [HEALTH] = page '{"a":[1]}', ["*"] = page("{}", 500),
+	} }, "no valid X%-Etcd%-Cluster%-Id", "unexpected response to /health; .*: the health field is missing" },
 	{ "a body cut by the connection", { kind = "cut" }, "response truncated after 10 bytes" },
 	{ "a body of 1 GB", { kind = "huge" }, "response is larger than 4194304 bytes" },
 	{ "a byte at a time", { kind = "drip" }, "the response was not complete within" },
@@ -60,16 +61,16 @@ local same = {
 
 -- Over TLS: how the port is opened, with which scheme and files it is asked.
 local secure = {
-	{ "an unknown authority", "server", {}, "https", {}, "certificate is not trusted %(system CA store%)" },
-	{ "a wrong authority", "server", {}, "https", { ca = "other" }, "certificate is not trusted %(.*other.crt%)" },
+	{ "an unknown authority", "server", {}, "https", {}, "certificate is not trusted .* system CA store:" },
+	{ "a wrong authority", "server", {}, "https", { ca = "other" }, "certificate is not trusted .*other.crt:" },
 	{ "a name that does not match", "stranger", {}, "https", { ca = "ours" }, "does not match the host name: .*127.44.1" },
 	{ "a client certificate demanded", "server", { ca = "ours" }, "https", { ca = "ours" },
 		"refused a connection without a client certificate" },
 	{ "a client certificate demanded, TLS 1.2", "server", { ca = "ours", max = true }, "https", { ca = "ours" },
 		"refused a connection without a client certificate" },
 	{ "a client certificate refused", "server", { ca = "ours" }, "https", { ca = "ours", cert = "foreign" },
-		"refused our client certificate" },
-	{ "http to a TLS port", "server", {}, "http", {}, "is this a TLS port?", "http" },
+		"refused the client certificate /" },
+	{ "http to a TLS port", "server", {}, "http", {}, "should begin with https://", "http" },
 	{ "https to a plain port", nil, {}, "https", {}, "does not speak TLS" },
 	{ "TLS that never answers", "silent", {}, "https", {}, "no TLS handshake within", "timeout" },
 	{ "a missing certificate file", "server", {}, "https", { ca = "ours", cert = "missing" }, "missing.crt" },
@@ -176,7 +177,7 @@ local bent = {
 		p.peer["/members"][2] = p.peer["/members"][2]:gsub('"name"', '"isLearner":true,"name"')
 	end, "learner", "" },
 	{ "only v2, peer port broken", function(p) v2(p) p.peer["/members"] = page("", 500) end, "unknown",
-		"cannot determine whether the member is a learner" },
+		"cannot tell whether this member is a learner" },
 	{ "health without its own entry", function(p, list)
 		p.client["/v3/cluster/member/list"] = page((list:gsub('"ID":"%d+"', '"ID":"5"')))
 	end, "unknown", "missing from its own member list" },
@@ -200,13 +201,13 @@ local bent = {
 		{ healthy = true, code = "missing", member_id = ID, cluster_id = CLUSTER } },
 	{ "health beside a gateway that cannot reach etcd", function(p)
 		p.client["/v3/cluster/member/list"] = page('{"code":14,"message":"broken pipe"}', 503)
-	end, "unknown", "add the extended key usage clientAuth to the server certificate$", { healthy = true } },
+	end, "unknown", "server certificate needs the extended key usage clientAuth$", { healthy = true } },
 	{ "health without a gateway, and no list at all", function(p)
 		p.client["/v3/cluster/member/list"], p.peer["/members"] = nil, page("", 500)
 	end, "unknown", "has no JSON gateway", { healthy = NONE } },
 	{ "an error of many words", function(p)
 		p.client["/v3/cluster/member/list"] = page(json.encode { message = ("sesquipedalian "):rep(60) }, 500)
-	end, "unknown", "^client port [^ ]+: /v3/cluster/member/list: status 500: [sesquipedalian ]+ sesquipedalian%.%.%.$" },
+	end, "unknown", "^client port [^ ]+: /v3/cluster/member/list returned status 500; .*: [sesquipedalian ]+ sesquipedalian%.%.%.$" },
 	{ "a long page instead of an answer", function(p)
 		p.client["/v3/cluster/member/list"] = page(("sesquipedalian "):rep(60))
 	end, "unknown", ": sesquipedalian [sesquipedalian ]+ sesquipedalian%.%.%.$" },
@@ -222,7 +223,7 @@ local bent = {
 	end, "learner", "" },
 	{ "a login wanted", function(p)
 		p.client["/v3/cluster/member/list"] = page('{"error":"x","message":"etcdserver: user name is empty","code":3}', 400)
-	end, "unknown", "%(etcd requires authentication; check etcd.user [^)]*%): etcdserver: user name is empty", { login = true, code = "auth" } },
+	end, "unknown", "etcd requires authentication; .*etcd.user .*: etcdserver: user name is empty", { login = true, code = "auth" } },
 	{ "health false", function(p) p.client[HEALTH] = page('{"health":"false","reason":"RAFT NO LEADER"}', 503) end,
 		"no-quorum", "etcd is not healthy: RAFT NO LEADER", { cluster_id = CLUSTER, member_id = ID } },
 	{ "an alarm that /health leaves out", function(p, _, status)
@@ -323,11 +324,11 @@ local bent = {
 	end, "waiting", "", { answer = { name = "a", data = "empty", ready = true, counts = { "b" }, cluster_id = CLUSTER } } },
 	{ "the roll call of another", function(p)
 		p.client, p.peer = { ["*"] = page("", 404) }, { ["/bootstrap"] = answer { name = "z" } }
-	end, "unknown", 'as node "z", expected "a"' },
+	end, "unknown", 'calls itself "z", expected "a"' },
 	{ "a client certificate with a CommonName, and auth on", function(p)
 		p.client["/v3/cluster/member/list"] = page("CommonName of client sending a request against gateway will be ignored "
 			.. "and not used as expected\n", 400)
-	end, "unknown", "set etcd.tls.probe_cert to a certificate without one%): CommonName of client", { code = "auth" } },
+	end, "unknown", "CommonName; set .*etcd.tls.probe_cert to a certificate without one$", { code = "auth" } },
 	{ "a login wanted by the status alone: its list has said enough", function(p)
 		p.client["/v3/maintenance/status"] = page('{"code":3,"message":"etcdserver: user name is empty"}', 400)
 	end, "quorum", "", { member_id = ID } },
@@ -534,8 +535,8 @@ describe("etcd.probe", function()
 		t.name = "a"
 		local function ask(authorization) return probe { targets = { t }, authorization = authorization }[1] end
 		assert.same({ "quorum", nil }, { ask("Tok.12").verdict, ask("Tok.12").login })
-		for given, words in pairs { none = "requires authentication; check etcd.user [^)]*%): etcdserver: user name is empty",
-			["Tok.13"] = "requires authentication; check etcd.user [^)]*%): etcdserver: invalid auth token" } do
+		for given, words in pairs { none = "requires authentication; .*etcd.user .*: etcdserver: user name is empty",
+			["Tok.13"] = "requires authentication; .*etcd.user .*: etcdserver: invalid auth token" } do
 			local p = ask(given ~= "none" and given or nil)
 			assert.same({ "unknown", true, "auth" }, { p.verdict, p.login, p.code })
 			assert.matches(words, p.why)
@@ -634,7 +635,7 @@ describe("etcd.probe of a real etcd", function()
 		assert.equal(cluster, etcd.founded { ids[2], ids[1] })
 		assert.not_equal(cluster, etcd.founded { ids[1] })
 		for _, bad in ipairs { { "x" }, { "0" }, { {} }, { "-1" } } do
-			assert.error_matches(function() etcd.founded(bad) end, "member IDs as nonzero decimal strings expected")
+			assert.error_matches(function() etcd.founded(bad) end, "expected a list of member IDs as nonzero decimal strings")
 		end
 
 		start("b", "127.44.4.2", { cluster = list })

@@ -147,7 +147,7 @@ describe("core.fs", function()
 			]]))
 			local said = shell("exe=$(readlink /proc/$PPID/exe); trap '' XFSZ; ulimit -f 100; "
 				.. "\"$exe\" lua '%s' '%s'", script, at "a")
-			assert.matches("^nil io cannot write .*/a: write: ", said)
+			assert.matches("^nil io cannot write .*/a: File too large", said)
 			assert.equal("old", fs.read(at "a"))
 			assert.same({ "a", "script.lua" }, fs.list(dir))
 		end)

@@ -228,9 +228,9 @@ describe("http.request", function()
 			local function why()
 				return select(2, http.request { url = ("https://127.44.6.20:%d/"):format(port), tls = tls })
 			end
-			assert.matches(how .. " (is a client certificate missing?)", why(), 1, true)
+			assert.matches(how .. "; check whether the server requires a client certificate", why(), 1, true)
 			tls.cert, tls.key = directory .. "/server.crt", directory .. "/server.key"
-			assert.matches(how .. " (did the server refuse our client certificate?", why(), 1, true)
+			assert.matches(how .. "; the server may have refused this node's certificate", why(), 1, true)
 		end
 	end)
 

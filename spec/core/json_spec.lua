@@ -56,7 +56,7 @@ describe("json.decode", function()
 	end
 
 	it("reports the line, the column in characters, and the depth limit", function()
-		assert.matches("line 3, column 6: expected ,", (select(2, json.decode '[\r\n1,\n "é" 2]')))
+		assert.matches("line 3, column 6: expected a comma", (select(2, json.decode '[\r\n1,\n "é" 2]')))
 		assert.matches("limit of 64 levels", (select(2, json.decode(("["):rep(65)))))
 	end)
 

@@ -21,7 +21,7 @@ describe("an option", function()
 		{ "option limit must be a number, got string", function() http.request { url = "http://127.0.0.1:1", limit = "x" } end },
 		{ "option keep must be a boolean", function() http.request { url = "http://127.0.0.1:1", keep = 1 } end },
 		{ "option tls must be a table", function() http.request { url = "http://127.0.0.1:1", tls = 1 } end },
-		{ "header x; a header must be one line", function()
+		{ "header x: expected a name without a colon and a value without line breaks", function()
 			http.request { url = "http://127.0.0.1:1", headers = { ["x: secret"] = "y" } }
 		end },
 		{ "expected debug, info, warn or error", function() log.setup { level = "loud" } end },

@@ -79,7 +79,7 @@ describe("core.proc", function()
 
 		it("ends one that writes more than the limit", function()
 			local r, message, code = proc.run { "yes", limit = 1000 }
-			assert.same({ nil, "yes wrote more than 1000 bytes to its standard output, the limit for this command", "io" }, { r, message, code })
+			assert.same({ nil, "yes wrote more than the limit of 1000 bytes to its standard output", "io" }, { r, message, code })
 			assert.equal(1000, #stdout("head -c 1000 /dev/zero", { limit = 1000 }))
 		end)
 

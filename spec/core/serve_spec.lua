@@ -149,7 +149,7 @@ print(s.recv(15).decode())
 			local _ <close> = setmetatable({ it = listen() }, { __close = function(s) s.it:close() end })
 			for _ = 1, 3 do assert.equal(body, assert(get()).body) end
 			local _, message = http.request { url = "http://127.44.7.2:2380/" }
-			assert.matches("TLS", message)
+			assert.matches("should begin with https:", message)
 		end)
 
 		it("demands a client certificate where told, from the right authority", function()
@@ -160,7 +160,7 @@ print(s.recv(15).decode())
 			assert.matches("refused a connection without a client certificate", message)
 			_, message, code = get "foreign"
 			assert.equal("tls", code)
-			assert.matches("refused our client certificate", message)
+			assert.matches("refused the client certificate /", message)
 		end)
 
 		it("makes a certificate of its own, which only those take who do not verify", function()

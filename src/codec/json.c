@@ -251,7 +251,7 @@ static bool read_list(struct reader *r)
 		lua_rawseti(r->L, -2, i);
 		int c = skip_space(r);
 		if (c != ',' && c != ']')
-			return refuse(r, r->at, "expected , or ]");
+			return refuse(r, r->at, "expected a comma or ]");
 		r->at++;
 		if (c == ']')
 			return true;
@@ -270,7 +270,7 @@ static bool read_pair(struct reader *r)
 		return refuse(r, key, "duplicate key");
 	lua_pop(r->L, 1);
 	if (skip_space(r) != ':')
-		return refuse(r, r->at, "expected :");
+		return refuse(r, r->at, "expected a colon after the key");
 	r->at++;
 	if (!read_value(r))
 		return false;
@@ -291,7 +291,7 @@ static bool read_object(struct reader *r)
 			return false;
 		int c = skip_space(r);
 		if (c != ',' && c != '}')
-			return refuse(r, r->at, "expected , or }");
+			return refuse(r, r->at, "expected a comma or }");
 		r->at++;
 		if (c == '}')
 			return true;
@@ -363,8 +363,8 @@ static int json_decode_lua(lua_State *L)
 	const char *text = luaL_checklstring(L, 1, &n);
 	lua_Integer depth = luaL_optinteger(L, 2, JSON_DEPTH);
 
-	luaL_argcheck(
-	    L, depth >= 0 && depth <= DEPTH_MAX, 2, "depth out of range: must be from 0 to 1000");
+	require_that(L, depth >= 0 && depth <= DEPTH_MAX,
+	    "json.decode: the depth (argument 2) is out of range; expected 0 to 1000");
 	if (decode(L, text, n, (int)depth))
 		return 1;
 	return fail(L, "parse", "%s", lua_tostring(L, -1));

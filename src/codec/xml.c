@@ -199,7 +199,7 @@ static void doctype_came(
     void *user, const xmlChar *name, const xmlChar *public_id, const xmlChar *system_id)
 {
 	(void)name, (void)public_id, (void)system_id;
-	refuse(user, "a DOCTYPE is not allowed (is this an HTML page instead of XML?)%s", "");
+	refuse(user, "a DOCTYPE is not allowed; this may be an HTML page%s", "");
 }
 
 #if LIBXML_VERSION >= 21200
@@ -229,7 +229,7 @@ static const char *look(const char *text, size_t n, size_t *at)
 	}
 	size_t start = *at + strspn(text + *at, " \t\r\n");
 	if (start == n || text[start] != '<')
-		return "document does not begin with <, so it is empty or not XML";
+		return "the document is empty or does not begin with <";
 	return n < INT_MAX ? NULL : "document exceeds the XML parser's limit of 2 GiB";
 }
 
@@ -289,8 +289,9 @@ static void read_shape(lua_State *L, struct reader *r, struct node *node, int sh
 		lua_pop(L, 1);
 	}
 	if (!lua_istable(L, shape) || lua_rawlen(L, shape) > node->either)
-		luaL_error(L, "xml.decode: a shape (argument 2) must be true for text, a table of "
-			      "shapes by element name, or { shape } for a list");
+		luaL_error(L,
+		    "xml.decode: invalid shape (argument 2): expected nested tables of element "
+		    "names with true for text, as in { list = { name = true, id = { true } } }");
 	read_fields(L, r, node, shape, depth);
 }
 
@@ -321,8 +322,9 @@ static void read_fields(lua_State *L, struct reader *r, struct node *node, int s
 			continue;
 		}
 		if (lua_type(L, key) != LUA_TSTRING)
-			luaL_error(L, "xml.decode: a shape (argument 2) must be true for text, a "
-				      "table of shapes by element name, or { shape } for a list");
+			luaL_error(L, "xml.decode: invalid shape (argument 2): expected nested "
+				      "tables of element names with true for text, as in { list = "
+				      "{ name = true, id = { true } } }");
 		const char *name = lua_tolstring(L, key, &length);
 		if (length > INT_MAX / 2)
 			luaL_error(L, "xml.decode: an element name in the shape (argument 2) is "
@@ -399,8 +401,9 @@ static int xml_decode(lua_State *L)
 
 	const char *text = luaL_checklstring(L, 1, &n);
 	luaL_checktype(L, 2, LUA_TTABLE);
-	luaL_argcheck(L, lua_rawlen(L, 2) == 0, 2,
-	    "the shape must name the root element, as in { Response = { Id = true } }");
+	require_that(L, lua_rawlen(L, 2) == 0,
+	    "xml.decode: the shape (argument 2) must name the root element, as in { Response = { "
+	    "Id = true } }");
 	lua_settop(L, 2);
 	struct reader *r = lua_newuserdatauv(L, sizeof *r, 0);
 	*r = (struct reader){ .frames = { { .node = &root } } };

@@ -129,8 +129,8 @@ static bool push_alias(struct reader *r)
 	const char *anchor = (const char *)r->event.data.alias.anchor;
 
 	if (lua_getfield(r->L, ANCHORS, anchor) == LUA_TNIL)
-		return refuse(r, "undefined or recursive alias; a *name must come after the "
-				 "complete value of its &name anchor");
+		return refuse(r, "undefined or recursive alias; define the anchor (&name) before "
+				 "the alias (*name) that uses it");
 	lua_getfield(r->L, ANCHOR_NODES, anchor);
 	lua_Integer nodes = lua_tointeger(r->L, -1);
 	lua_pop(r->L, 1);

@@ -69,17 +69,17 @@ static int codec_step(lua_State *L)
 	const char *input = luaL_optlstring(L, 2, "", &size);
 	lua_Integer offset = luaL_checkinteger(L, 3);
 
-	luaL_argcheck(L, c->compressor || c->decompressor, 1,
-	    "the zstd codec is closed and cannot be used again");
-	luaL_argcheck(L, offset >= 0 && (size_t)offset <= size, 3,
-	    "offset out of range: must be from 0 to the length of the input");
+	require_that(L, c->compressor || c->decompressor,
+	    "internal error: the zstd codec was used after it was closed; please report this bug");
+	require_that(L, offset >= 0 && (size_t)offset <= size,
+	    "internal error: zstd step: the input offset is out of range; please report this bug");
 	ZSTD_inBuffer in = { input, size, (size_t)offset };
 	ZSTD_outBuffer out = { c->block, sizeof c->block, 0 };
 	ZSTD_EndDirective mode = end ? ZSTD_e_end : ZSTD_e_continue;
 	size_t left = c->compressor ? ZSTD_compressStream2(c->compressor, &out, &in, mode)
 				    : ZSTD_decompressStream(c->decompressor, &out, &in);
 	if (ZSTD_isError(left))
-		return fail(L, "parse", "zstd: cannot %s the data: %s",
+		return fail(L, "parse", "zstd cannot %s the data: %s",
 		    c->compressor ? "compress" : "decompress", ZSTD_getErrorName(left));
 	lua_pushlstring(L, c->block, out.pos);
 	lua_pushinteger(L, (lua_Integer)in.pos);

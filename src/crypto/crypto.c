@@ -55,8 +55,8 @@ static int crypto_md5(lua_State *L)
 
 	if (!EVP_Q_digest(NULL, "MD5", "-fips", s, n, digest, &length))
 		return fail(L, "missing",
-		    "cannot compute a checksum: this system's OpenSSL does not provide MD5 (is it "
-		    "restricted to FIPS algorithms?)");
+		    "cannot compute a checksum: OpenSSL does not provide MD5; check whether "
+		    "openssl.cnf allows only FIPS algorithms");
 	lua_pushlstring(L, (char *)digest, length);
 	return 1;
 }
@@ -193,8 +193,8 @@ static int crypto_random(lua_State *L)
 	lua_Integer n = luaL_checkinteger(L, 1);
 	luaL_Buffer b;
 
-	luaL_argcheck(L, n >= 0 && n <= RANDOM_MAX, 1,
-	    "number of bytes out of range: must be from 0 to 1048576");
+	require_that(L, n >= 0 && n <= RANDOM_MAX,
+	    "crypto.random: the number of bytes is out of range; expected 0 to 1048576");
 	char *out = luaL_buffinitsize(L, &b, (size_t)n);
 	for (size_t filled = 0; filled < (size_t)n;) {
 		ssize_t got = getrandom(out + filled, (size_t)n - filled, 0);
@@ -263,7 +263,7 @@ static BIO *memory(lua_State *L, int i)
 	size_t n;
 	const char *s = luaL_checklstring(L, i, &n);
 
-	luaL_argcheck(L, n < INT_MAX, i, "the PEM input is too long (limit: 2 GiB)");
+	require_that(L, n < INT_MAX, "the PEM key or certificate is too long (limit: 2 GiB)");
 	return in->thing = BIO_new_mem_buf(s, (int)n);
 }
 
@@ -437,8 +437,8 @@ static int crypto_md5_digest(lua_State *L)
 	EVP_MD_free(md5);
 	return ok ? 1
 		  : fail(L, "missing",
-			"cannot compute a checksum: this system's OpenSSL does not provide MD5 (is "
-			"it restricted to FIPS algorithms?)");
+			"cannot compute a checksum: OpenSSL does not provide MD5; check whether "
+			"openssl.cnf allows only FIPS algorithms");
 }
 
 /* digest:add(s) */

@@ -48,7 +48,7 @@ static BIO *input(lua_State *L, struct scope *s, int arg)
 	size_t n;
 	const char *pem = luaL_checklstring(L, arg, &n);
 
-	luaL_argcheck(L, n < INT_MAX, arg, "the PEM input is too long (limit: 2 GiB)");
+	require_that(L, n < INT_MAX, "the PEM key or certificate is too long (limit: 2 GiB)");
 	BIO_free(s->in);
 	if (!(s->in = BIO_new_mem_buf(pem, (int)n)))
 		luaL_error(L, "cannot parse a PEM key or certificate: out of memory");
@@ -161,8 +161,7 @@ static const char *verify(struct scope *s, int purpose, time_t at)
 		return "the certificate's extended key usage must allow both server and client "
 		       "authentication (serverAuth and clientAuth)";
 	if (error == X509_V_ERR_CERT_HAS_EXPIRED && X509_STORE_CTX_get_error_depth(s->verifier))
-		return "a CA certificate has expired; renew that CA certificate, not only the "
-		       "node's certificate";
+		return "a CA certificate has expired; renew that CA certificate";
 	return X509_verify_cert_error_string(error);
 }
 
@@ -237,9 +236,9 @@ static int x509_request(lua_State *L)
 	struct scope *s = push_scope(L, 3);
 
 	if (!(s->key = PEM_read_bio_PrivateKey(input(L, s, 1), NULL, NULL, no_password)))
-		return failed(L, "parse",
-		    "cannot create the certificate signing request: no unencrypted PEM private key "
-		    "found");
+		return fail(L, "parse",
+		    "cannot create the certificate signing request: this node's private key is not "
+		    "an unencrypted PEM key");
 	s->names = GENERAL_NAMES_new();
 	s->request = X509_REQ_new();
 	bool ok = s->names && s->request;
@@ -268,23 +267,24 @@ static int x509_sign(lua_State *L)
 	struct scope *s = push_scope(L, 5);
 
 	if (!(s->request = PEM_read_bio_X509_REQ(input(L, s, 1), NULL, NULL, no_password)))
-		return failed(
-		    L, "parse", "internal error: x509.sign: no PEM signing request found");
+		return fail(L, "parse",
+		    "internal error: x509.sign got no PEM signing request; please report this bug");
 	if (!(s->key = PEM_read_bio_PrivateKey(input(L, s, 2), NULL, NULL, no_password)))
-		return failed(L, "parse",
-		    "no unencrypted PEM private key found; the signing key must be a PEM file "
-		    "without a passphrase");
+		return fail(L, "parse",
+		    "the file contains no unencrypted PEM private key; use a key without a "
+		    "passphrase");
 	if (!lua_isnil(L, 3) && !(s->trusted = read_certificates(input(L, s, 3))))
-		return failed(
-		    L, "parse", "no PEM CA certificate found; expected a BEGIN CERTIFICATE block");
+		return fail(L, "parse",
+		    "the CA certificate file contains no PEM certificate; expected a BEGIN "
+		    "CERTIFICATE block");
 	X509 *x = s->certificate = X509_new();
 	if (!x)
 		return luaL_error(L, "cannot sign the certificate: out of memory");
 	X509 *issuer = s->trusted ? find_issuer(s) : x;
 	if (!issuer)
 		return fail(L, "tls",
-		    "the key does not match the CA certificate; ca_key and ca_cert must belong to "
-		    "the same CA");
+		    "the key does not match the CA certificate in etcd.tls.issue.ca_cert; use the "
+		    "private key of that CA");
 	ERR_clear_error();
 	/* A NULL digest selects the key's default: SHA-256, or none for Ed25519. */
 	bool ok = X509_set_version(x, X509_VERSION_3) && set_serial(x) &&
@@ -301,11 +301,12 @@ static int x509_verify(lua_State *L)
 	struct scope *s = push_scope(L, 3);
 
 	if (!(s->chain = read_certificates(input(L, s, 1))))
-		return failed(
+		return fail(
 		    L, "parse", "no PEM certificate found; expected a BEGIN CERTIFICATE block");
 	if (!(s->trusted = read_certificates(input(L, s, 2))))
-		return failed(
-		    L, "parse", "no PEM CA certificate found; expected a BEGIN CERTIFICATE block");
+		return fail(L, "parse",
+		    "the CA certificate file contains no PEM certificate; expected a BEGIN "
+		    "CERTIFICATE block");
 	const char *problem = verify(s, X509_PURPOSE_SSL_SERVER, at);
 	if (!problem)
 		problem = verify(s, X509_PURPOSE_SSL_CLIENT, at);

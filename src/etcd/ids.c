@@ -143,8 +143,9 @@ int etcd_founded(lua_State *L)
 		size_t length;
 		lua_geti(L, 1, i + 1);
 		const char *text = lua_tolstring(L, -1, &length);
-		luaL_argcheck(L, text && parse(text, length, 10, &ids[i]), 1,
-		    "a list of etcd member IDs as nonzero decimal strings expected");
+		require_that(L, text && parse(text, length, 10, &ids[i]),
+		    "cannot compute the etcd cluster ID: expected a list of member IDs as nonzero "
+		    "decimal strings");
 		lua_pop(L, 1);
 	}
 	push_cluster(L, ids, (size_t)n);
@@ -180,8 +181,10 @@ int etcd_hex(lua_State *L)
 	char hex[17];
 	uint64_t v;
 
-	luaL_argcheck(L, parse(text, n, 10, &v), 1,
-	    "an etcd member or cluster ID as a nonzero decimal string expected");
+	require_that(L, parse(text, n, 10, &v),
+	    "ids.hex: expected an etcd member or cluster ID as a nonzero decimal string, got "
+	    "\"%s\"",
+	    text);
 	snprintf(hex, sizeof hex, "%" PRIx64, v);
 	lua_pushstring(L, hex);
 	return 1;

@@ -139,12 +139,12 @@ static void explain(struct line *l)
 		outcome = SILENT;
 	else if (x->result == CURLE_COULDNT_CONNECT && x->os_errno == ECONNREFUSED)
 		fit(l->why, sizeof l->why,
-		    "connection refused by the last address tried; the host name has several "
-		    "addresses, so etcd may still be running on another");
+		    "connection refused at one of the host name's addresses; check whether etcd "
+		    "runs at the others");
 	else if (x->result == CURLE_UNSUPPORTED_PROTOCOL && l == &l->target->client)
 		fit(l->why, sizeof l->why,
-		    "response is not HTTP; use https if this is a TLS port, or set etcd.http_port "
-		    "if etcd runs with --listen-client-http-urls");
+		    "the response is not HTTP; if etcd runs with --listen-client-http-urls, set "
+		    "the policy key etcd.http_port to that port");
 	etcd_hang_up(l, outcome);
 }
 
@@ -173,25 +173,36 @@ static void explain_status(lua_State *L, struct line *l)
 					      : "http";
 
 	etcd_read_error(L, x->body.s, x->body.n, message, sizeof message);
-	const char *hint = x->status == 401 || x->status == 403 ? " (access denied)" : "";
+	const char *path = paths[l->question], *quote = *message ? "; response: " : "";
+	const char *hint = x->status == 401 || x->status == 403
+			       ? " (access denied); check the policy keys etcd.user and etcd.tls"
+			   : x->status == 404 ? " (not found); check that etcd listens on this port"
+					      : "; check etcd's log on that node";
 	if (wants_login(message)) {
 		l->target->login = true;
-		code = "auth";
-		hint = " (etcd requires authentication; check etcd.user and etcd.password_file in "
-		       "the policy)";
+		etcd_give_up(l, "auth",
+		    "etcd requires authentication; check the policy keys etcd.user and "
+		    "etcd.password_file%s%s",
+		    quote, message);
 	} else if (refuses_common_name(message)) {
-		code = "auth";
-		hint = " (with authentication enabled, etcd's HTTP gateway rejects a client "
-		       "certificate with a CommonName; set etcd.tls.probe_cert to a certificate "
-		       "without one)";
+		etcd_give_up(l, "auth",
+		    "with authentication enabled, etcd's HTTP gateway rejects client certificates "
+		    "that have a CommonName; set the policy key etcd.tls.probe_cert to a "
+		    "certificate without one");
+	} else {
+		etcd_give_up(l, code, "%.*s returned status %ld%s%s%s", (int)strcspn(path, "?"),
+		    path, x->status, hint, quote, message);
 	}
-	etcd_give_up(l, code, "%s: status %ld%s%s%s", paths[l->question], x->status, hint,
-	    *message ? ": " : "", message);
 }
 
 static void bad_body(struct line *l, const char *why)
 {
-	etcd_give_up(l, "parse", "%s: %s", paths[l->question], why);
+	const char *path = paths[l->question];
+
+	etcd_give_up(l, "parse",
+	    "unexpected response to %.*s; check whether another service uses this port; details: "
+	    "%s",
+	    (int)strcspn(path, "?"), path, why);
 }
 
 static void copy_field(lua_State *L, const char *key, char *out, size_t n)
@@ -211,8 +222,8 @@ static bool cluster_header(struct line *l, char id[ETCD_ID])
 	if (text && n <= 16 && etcd_id(text, n, 16, id))
 		return true;
 	etcd_give_up(l, "parse",
-	    "%s: response has no valid X-Etcd-Cluster-Id header (is another service or a proxy on "
-	    "this port?)",
+	    "the response to %s has no valid X-Etcd-Cluster-Id header; check whether another "
+	    "service or a proxy uses this port",
 	    paths[l->question]);
 	return false;
 }
@@ -327,8 +338,8 @@ static void read_bootstrap(lua_State *L, struct line *l)
 		etcd_hang_up(l, FINE);
 	} else {
 		etcd_give_up(l, "conflict",
-		    "etcd-bootstrap responded as node \"%s\", expected \"%s\"; check whether two "
-		    "instances have the same address",
+		    "the node at this address calls itself \"%s\", expected \"%s\"; check whether "
+		    "two instances have the same address",
 		    lua_tostring(L, -1), lua_isnil(L, -2) ? "" : lua_tostring(L, -2));
 	}
 	lua_pop(L, 4);
@@ -434,9 +445,9 @@ static void explain_gateway(lua_State *L, struct line *l)
 		    "without --enable-grpc-gateway=false");
 	else if (l->transfer.status == 503)
 		etcd_give_up(l, "http",
-		    "etcd is healthy but its JSON gateway cannot reach it (status 503); with "
-		    "--client-cert-auth, add the extended key usage clientAuth to the server "
-		    "certificate");
+		    "etcd is healthy but its JSON gateway fails (status 503); with "
+		    "--client-cert-auth, etcd's server certificate needs the extended key usage "
+		    "clientAuth");
 	else
 		explain_status(L, l);
 }

@@ -28,10 +28,9 @@ static bool bad(char *why, size_t n, const char *fmt, ...) __attribute__((format
 static bool bad(char *why, size_t n, const char *fmt, ...)
 {
 	va_list ap;
-	int at = snprintf(why, n, "invalid response: ");
 
 	va_start(ap, fmt);
-	vfit(why + at, n - (size_t)at, fmt, ap);
+	vfit(why, n, fmt, ap);
 	va_end(ap);
 	return false;
 }
@@ -69,12 +68,11 @@ static bool decode(lua_State *L, const char *body, size_t length, char *why, siz
 	if (!*words)
 		return bad(why, n, "empty body");
 	if (*words == '<')
-		return bad(why, n,
-		    "HTML instead of JSON (is a proxy or web server on this port?): %s", words);
+		return bad(why, n, "HTML instead of JSON: %s", words);
 	if (!json_decode(L, body, length)) {
 		bad(why, n, "%s: %s", lua_tostring(L, -1), words);
 	} else if (!lua_istable(L, -1)) {
-		bad(why, n, "not from etcd, which sends a JSON object or list: %s", words);
+		bad(why, n, "expected a JSON object or list, got %s", words);
 	} else {
 		return true;
 	}
@@ -153,7 +151,7 @@ static bool push_urls(lua_State *L, const char *key, bool *odd, char *why, size_
 	lua_getfield(L, -1, key);
 	int from = lua_gettop(L);
 	if (!lua_istable(L, from) && !absent(L, from))
-		return bad(why, n, "in etcd's member list, a member's %s is not a list", key);
+		return bad(why, n, "a member's %s is not a list", key);
 	lua_Unsigned count = lua_istable(L, from) ? lua_rawlen(L, from) : 0;
 	lua_createtable(L, (int)count, 0);
 	lua_createtable(L, (int)count, 0);
@@ -161,8 +159,7 @@ static bool push_urls(lua_State *L, const char *key, bool *odd, char *why, size_
 	for (lua_Unsigned i = 1; i <= count; i++) {
 		size_t length;
 		if (lua_rawgeti(L, from, (lua_Integer)i) != LUA_TSTRING)
-			return bad(why, n,
-			    "in etcd's member list, a URL in a member's %s is not a string", key);
+			return bad(why, n, "a URL in a member's %s is not a string", key);
 		const char *text = lua_tolstring(L, -1, &length);
 		bool usable = net_canonical(text, length, url, sizeof url);
 		*odd = *odd || !usable || strcmp(text, url) != 0;
@@ -184,7 +181,7 @@ static bool set_urls(lua_State *L, int entry, char *why, size_t n)
 	if (!push_urls(L, "peerURLs", &odd, why, n))
 		return false;
 	if (!lua_rawlen(L, -1))
-		return bad(why, n, "in etcd's member list, a member has no peerURLs");
+		return bad(why, n, "a member has no peerURLs");
 	if (!odd)
 		lua_pop(L, 1);
 	else
@@ -207,15 +204,13 @@ static bool push_member(lua_State *L, const struct form *form, int seen, char *w
 	bool learner;
 
 	if (!lua_istable(L, entry) || !get_id(L, form->id, form->base, id) || !*id)
-		return bad(
-		    why, n, "in etcd's member list, a member has no valid %s field", form->id);
+		return bad(why, n, "a member has no valid %s field", form->id);
 	lua_pushstring(L, id);
 	if (!note(L, seen))
 		return bad(
 		    why, n, "etcd's member list has the duplicate member ID %s (decimal)", id);
 	if (!get_text(L, "name", name, sizeof name) || !get_flag(L, "isLearner", &learner))
-		return bad(why, n,
-		    "in etcd's member list, a member's name or isLearner has the wrong type");
+		return bad(why, n, "a member's name or isLearner has the wrong type");
 	lua_createtable(L, 0, 8);
 	lua_pushstring(L, id);
 	lua_setfield(L, -2, "id");
@@ -291,9 +286,7 @@ bool etcd_read_health(
 		*healthy =
 		    strcmp(text, "true") == 0 || (type == LUA_TBOOLEAN && lua_toboolean(L, -1));
 		if (!*healthy && strcmp(text, "false") != 0 && type != LUA_TBOOLEAN)
-			ok = bad(why, n,
-			    "the health field is missing, or is neither true nor false (is this an "
-			    "etcd client port?)");
+			ok = bad(why, n, "the health field is missing or invalid");
 		lua_pop(L, 1);
 		if (ok)
 			get_text(L, "reason", why, n);
@@ -373,9 +366,7 @@ bool etcd_read_status(
 		      get_id(L, "leader", 10, status->leader) &&
 		      get_flag(L, "isLearner", &status->learner) &&
 		      get_counter(L, "raftAppliedIndex", &status->applied)))
-		ok = bad(why, n,
-		    "not an etcd status: the cluster ID or member ID is missing, or a field has "
-		    "the wrong type");
+		ok = bad(why, n, "not an etcd status: a field is missing or invalid");
 	if (ok) {
 		get_counter(L, "dbSize", &status->usage.db_size);
 		get_counter(L, "dbSizeInUse", &status->usage.db_size_in_use);
@@ -397,9 +388,7 @@ bool etcd_read_version(lua_State *L, const char *body, size_t length, char serve
 
 	if (ok && !(get_text(L, "etcdserver", server, 32) &&
 		      get_text(L, "etcdcluster", cluster, 32) && *server && *cluster))
-		ok = bad(why, n,
-		    "the etcdserver or etcdcluster version is missing (is this an etcd peer "
-		    "port?)");
+		ok = bad(why, n, "the etcdserver or etcdcluster version is missing");
 	lua_settop(L, top);
 	return ok;
 }
@@ -468,8 +457,7 @@ bool etcd_read_answer(lua_State *L, const char *body, size_t length, char *why, 
 	lua_setfield(L, answer, "counts");
 	ok = move_id(L, from, "cluster_id") && move_id(L, from, "claim") && ok;
 	if (!ok)
-		bad(why, n,
-		    "not from etcd-bootstrap or etcd (is another service on this peer port?)");
+		bad(why, n, "the JSON is not from etcd-bootstrap or etcd");
 	lua_remove(L, from);
 	lua_settop(L, ok ? top + 1 : top);
 	return ok;

@@ -16,16 +16,16 @@ static bool is_voter(lua_State *L, struct target *t)
 		return false;
 	if (!etcd_push_member(L, t, CLIENT_LISTS, t->status.member_id)) {
 		etcd_give_up(&t->client, "conflict",
-		    "this etcd member is missing from its own member list (was it removed from the "
-		    "cluster?)");
+		    "this etcd is missing from its own member list; check with `etcdctl member "
+		    "list` whether it was removed from the cluster");
 		return false;
 	}
 	if (v2) {
 		lua_pop(L, 1);
 		if (!etcd_push_member(L, t, PEER_LISTS, t->status.member_id)) {
 			etcd_give_up(&t->client, "conflict",
-			    "cannot determine whether the member is a learner: only etcd's v2 API "
-			    "responds, and the peer port did not list the member");
+			    "cannot tell whether this member is a learner, because only etcd's v2 "
+			    "API responds; check that its peer port is reachable");
 			return false;
 		}
 	}
@@ -43,8 +43,8 @@ static const char *judge(lua_State *L, struct target *t)
 
 	if (foreign) {
 		etcd_give_up(&t->client, "conflict",
-		    "cluster ID mismatch: %llx on the client port, %llx on the peer port; the two "
-		    "URLs reach different etcd clusters",
+		    "cluster ID mismatch: %llx on the client port, %llx on the peer port; check "
+		    "whether two etcd processes run on that node",
 		    strtoull(t->status.cluster_id, NULL, 10), strtoull(t->peer_cluster, NULL, 10));
 		return "unknown";
 	}
@@ -62,6 +62,24 @@ static const char *judge(lua_State *L, struct target *t)
 	return "unknown";
 }
 
+/* A reason is "cause; advice; details", of which the last two are optional. */
+static bool same_advice(const char *a, const char *b)
+{
+	a = strchr(a, ';');
+	b = strchr(b, ';');
+	return a && b && strncmp(a, b, strcspn(a + 1, ";") + 1) == 0;
+}
+
+/* Gives the advice once, after both causes. */
+static void push_shared_advice(lua_State *L, const struct target *t)
+{
+	char cause[sizeof t->client.why];
+
+	snprintf(cause, sizeof cause, "%.*s", (int)strcspn(t->client.why, ";"), t->client.why);
+	lua_pushfstring(L, "client port %s: %s; peer port %s: %s", t->client_url, cause,
+	    t->peer_url, t->peer.why);
+}
+
 /* Push why in words: what went wrong on either port. */
 static void push_why(lua_State *L, const struct target *t)
 {
@@ -69,8 +87,8 @@ static void push_why(lua_State *L, const struct target *t)
 
 	if (!*peer->why && !*client->why)
 		lua_pushfstring(L,
-		    "peer port %s and client port %s report inconsistent states, so the state of "
-		    "this etcd is unknown",
+		    "peer port %s and client port %s report inconsistent states; if this persists, "
+		    "check etcd's log on that node",
 		    t->peer_url, *t->client_url ? t->client_url : "(none)");
 	else if (!*client->why)
 		lua_pushfstring(L, "peer port %s: %s", t->peer_url, peer->why);
@@ -79,6 +97,8 @@ static void push_why(lua_State *L, const struct target *t)
 	else if (strcmp(peer->why, client->why) == 0)
 		lua_pushfstring(L, "peer port %s and client port %s: %s", t->peer_url,
 		    t->client_url, peer->why);
+	else if (same_advice(peer->why, client->why))
+		push_shared_advice(L, t);
 	else
 		lua_pushfstring(L, "peer port %s: %s; client port %s: %s", t->peer_url, peer->why,
 		    t->client_url, client->why);

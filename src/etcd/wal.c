@@ -253,8 +253,8 @@ static struct segment *push_segment(lua_State *L, size_t room)
 static int wal_sound(lua_State *L)
 {
 	luaL_checktype(L, PATHS, LUA_TTABLE);
-	luaL_argcheck(L, luaL_len(L, PATHS) > 0, PATHS,
-	    "internal error: wal.sound needs at least one WAL file path");
+	require_that(L, luaL_len(L, PATHS) > 0,
+	    "internal error: wal.sound needs at least one WAL file path; please report this bug");
 	lua_settop(L, PATHS);
 	struct segment *g = push_segment(L, NUMBERS);
 	struct told told = { 0 };

@@ -45,8 +45,8 @@ static const char *explain_connect(const struct transfer *t, char *why, size_t n
 	case ENOBUFS:
 	case ENOMEM:
 		fit(why, n,
-		    "could not open a connection because this node is out of file descriptors or "
-		    "memory: %s",
+		    "this node is out of file descriptors or memory and cannot open a connection: "
+		    "%s",
 		    strerror((int)t->os_errno));
 		return "io";
 	case ETIMEDOUT:
@@ -111,6 +111,20 @@ static const char *reason(const struct transfer *t)
 	return error ? crypto_reason(error) : *t->error ? t->error : curl_easy_strerror(t->result);
 }
 
+static void explain_refusal(const struct transfer *t, const char *alert, char *why, size_t n)
+{
+	if (t->tls->cert)
+		fit(why, n,
+		    "the server refused the client certificate %s; check its expiry date and "
+		    "issuing CA; TLS error: %s",
+		    t->tls->cert, alert);
+	else
+		fit(why, n,
+		    "the server refused a connection without a client certificate; configure a "
+		    "client certificate and key; TLS error: %s",
+		    alert);
+}
+
 /* A broken handshake, or a connection that broke when the server had seen our certificate. */
 static const char *explain_tls(const struct transfer *t, char *why, size_t n)
 {
@@ -118,23 +132,28 @@ static const char *explain_tls(const struct transfer *t, char *why, size_t n)
 
 	if (strstr(text, "wrong version number") || strstr(text, "packet length too long") ||
 	    strstr(text, "http request"))
-		fit(why, n, "this port does not speak TLS (is it a plain HTTP port?): %s", text);
+		fit(why, n,
+		    "this port does not speak TLS; check whether the URL should begin with "
+		    "http://");
 	else if (strstr(text, "alert") &&
 		 (strstr(text, "certificate") || strstr(text, "unknown ca") ||
 		     strstr(text, "handshake failure")))
-		fit(why, n, "the server refused %s: TLS %s",
-		    t->tls->cert ? "our client certificate"
-				 : "a connection without a client certificate",
-		    text);
+		explain_refusal(t, text, why, n);
 	else if (strstr(text, "alert"))
-		fit(why, n, "the server aborted the TLS connection: %s", text);
+		fit(why, n,
+		    "the server aborted the TLS connection; check the server's log; OpenSSL "
+		    "reports: %s",
+		    text);
 	else if (strstr(text, "SYSCALL") || strstr(text, "reset by peer") ||
 		 strstr(text, "unexpected eof")) /* now this, now that */
 		fit(why, n,
-		    "the server closed the connection during the TLS handshake (no TLS on this "
-		    "port?)");
+		    "the server closed the connection during the TLS handshake; check that this "
+		    "port serves TLS");
 	else
-		fit(why, n, "the TLS handshake failed (no TLS on this port?): %s", text);
+		fit(why, n,
+		    "the TLS handshake failed; check that this port serves TLS; OpenSSL reports: "
+		    "%s",
+		    text);
 	return "tls";
 }
 
@@ -145,12 +164,16 @@ static const char *explain_verify(const struct transfer *t, char *why, size_t n)
 	curl_easy_getinfo(t->easy, CURLINFO_SSL_VERIFYRESULT, &verified);
 	if (*t->thumbprint)
 		fit(why, n,
-		    "the server's certificate has the SHA-256 thumbprint %s, not the one expected "
-		    "(the thumbprint option)",
+		    "the server's certificate has the SHA-256 thumbprint %s, which differs from "
+		    "the option `thumbprint`",
 		    t->thumbprint);
+	else if (verified == X509_V_ERR_CERT_HAS_EXPIRED ||
+		 verified == X509_V_ERR_CERT_NOT_YET_VALID)
+		fit(why, n, "the server's certificate is not trusted: %s",
+		    X509_verify_cert_error_string(verified));
 	else if (verified != X509_V_OK && verified != X509_V_ERR_UNSPECIFIED)
-		fit(why, n, "the server's certificate is not trusted (%s): %s",
-		    t->tls->ca ? t->tls->ca : "system CA store",
+		fit(why, n, "the server's certificate is not trusted by any CA in %s: %s",
+		    t->tls->ca ? t->tls->ca : "the system CA store",
 		    X509_verify_cert_error_string(verified));
 	else
 		fit(why, n, "the server's certificate does not match the host name: %s", reason(t));
@@ -161,7 +184,8 @@ static const char *explain_file(const struct transfer *t, char *why, size_t n)
 {
 	if (t->result == CURLE_SSL_CACERT_BADFILE)
 		fit(why, n,
-		    "cannot load CA certificates from %s: missing, unreadable or not in PEM format",
+		    "cannot load CA certificates from %s; check that the file exists, is readable "
+		    "and is in PEM format",
 		    t->tls->ca ? t->tls->ca : "the system CA store");
 	else
 		fit(why, n, "cannot use the certificate %s with the key %s: %s",
@@ -176,11 +200,11 @@ static const char *explain_file(const struct transfer *t, char *why, size_t n)
 static const char *suspicion(const struct transfer *t)
 {
 	if (!secured(t))
-		return " (is this a TLS port?)";
+		return "; check whether the URL should begin with https://";
 	if (!t->tls->cert)
-		return " (is a client certificate missing?)";
-	return " (did the server refuse our client certificate? a peer certificate must include "
-	       "this node's source address)";
+		return "; check whether the server requires a client certificate";
+	return "; the server may have refused this node's certificate (etcd peers require the "
+	       "source address in the SANs)";
 }
 
 static const char *explain_broken(const struct transfer *t, char *why, size_t n)
@@ -208,7 +232,7 @@ static const char *explain_broken(const struct transfer *t, char *why, size_t n)
 const char *http_explain(const struct transfer *t, char *why, size_t n)
 {
 	if (t->overflow) {
-		fit(why, n, "response is larger than %zu bytes, the limit for this request",
+		fit(why, n, "the response is larger than %zu bytes, the limit for this request",
 		    t->limit);
 		return "http";
 	}
@@ -237,11 +261,12 @@ const char *http_explain(const struct transfer *t, char *why, size_t n)
 			return "usage";
 		} /* fallthrough */
 	case CURLE_WEIRD_SERVER_REPLY:
-		fit(why, n, "response is not HTTP (is this a TLS port?)");
+		fit(why, n,
+		    "the response is not HTTP; check whether the URL should begin with https://");
 		return "http";
 	case CURLE_OUT_OF_MEMORY:
 	case CURLE_WRITE_ERROR:
-		fit(why, n, "the HTTP request failed: out of memory on this node");
+		fit(why, n, "out of memory on this node");
 		return "io";
 	default:
 		return explain_broken(t, why, n);

@@ -145,8 +145,8 @@ static void add_line(lua_State *L, struct transfer *t, const char *name)
 
 	if (strpbrk(name, "\r\n:") || !value || strpbrk(value, "\r\n")) {
 		luaL_error(L,
-		    "invalid HTTP request header %s; a header must be one line, or a list of "
-		    "lines, with no colon or line break in its name",
+		    "invalid HTTP request header %s: expected a name without a colon and a value "
+		    "without line breaks",
 		    lua_pushlstring(L, name, strcspn(name, "\r\n:")));
 		return;
 	}
@@ -165,7 +165,8 @@ static void add_headers(lua_State *L, struct transfer *t)
 
 	if (!lua_istable(L, at))
 		luaL_error(L,
-		    "invalid HTTP request: headers must be a table of values by name, got %s",
+		    "invalid HTTP request: the option `headers` must be a table such as { accept = "
+		    "\"text/plain\" }, got %s",
 		    luaL_typename(L, at));
 	for (lua_pushnil(L); lua_next(L, at); lua_settop(L, at + 1)) {
 		if (lua_type(L, -2) != LUA_TSTRING)
@@ -209,8 +210,8 @@ static void set_headers(lua_State *L, int o, struct transfer *t)
 		curl_easy_setopt(t->easy, CURLOPT_PATH_AS_IS, 1L);
 	} else if (type != LUA_TNIL) {
 		luaL_error(L,
-		    "invalid HTTP request: sign must be a table with service, region, access_key "
-		    "and secret_key, got %s",
+		    "invalid HTTP request: the option `sign` must be a table with service, region, "
+		    "access_key and secret_key, got %s",
 		    lua_typename(L, type));
 	}
 	for (size_t i = 0; i < sizeof unasked / sizeof *unasked; i++)
@@ -284,12 +285,12 @@ static struct request *make_request(lua_State *L, const char *function, const ch
 
 	luaL_checkstack(L, 20, NULL);
 	const char *url = option_text(L, 1, "url");
-	luaL_argcheck(L, url, 1, "the url is missing from the HTTP request's options");
+	require_that(L, url, "invalid HTTP request: the option `url` is missing");
 	http_tls(L, 1, "tls", &r->tls);
 	double limit = option_number(L, 1, "limit", (double)HTTP_LIMIT);
-	luaL_argcheck(L, limit >= 1 && limit < 1e12, 1,
-	    "limit is out of range: the response size limit must be at least 1 and below 1e12 "
-	    "bytes");
+	require_that(L, limit >= 1 && limit < 1e12,
+	    "invalid HTTP request: the option `limit` (maximum response size) is out of range; "
+	    "expected at least 1 and below 1e12 bytes");
 	t->limit = (size_t)limit;
 	t->reuse = option_flag(L, 1, "keep", false) ? REUSE_ANY : REUSE_NONE;
 	if (!http_begin(t, url, &r->tls))
@@ -352,7 +353,8 @@ static int http_open_http2(lua_State *L)
 		return start_stream(L, r);
 	http_end(&r->transfer);
 	return fail(L, "http",
-	    "cannot send a gRPC request: this system's libcurl was built without HTTP/2");
+	    "gRPC needs HTTP/2, which this system's libcurl lacks; install a libcurl built with "
+	    "HTTP/2");
 }
 
 static int push_part(lua_State *L, struct op *op)
@@ -376,8 +378,9 @@ static int stream_read(lua_State *L)
 {
 	struct request *r = luaL_checkudata(L, 1, STREAM);
 
-	luaL_argcheck(
-	    L, r->transfer.easy, 1, "cannot read the HTTP response: the stream is closed");
+	require_that(L, r->transfer.easy,
+	    "cannot read the HTTP response: the stream is closed; read the body before closing the "
+	    "stream");
 	r->op.push = push_part;
 	return loop_wait(L, &r->op);
 }

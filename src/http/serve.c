@@ -391,8 +391,8 @@ static int open_port(lua_State *L, struct server *s, const char *address, lua_In
 	snprintf(service, sizeof service, "%d", (int)port);
 	int error = getaddrinfo(address, service, &hints, &found);
 	if (error)
-		return fail(L, "usage", "cannot listen on %s port %d: expected an IP address: %s",
-		    address, (int)port, gai_strerror(error));
+		return fail(L, "usage", "cannot listen on %s port %d: expected an IP address",
+		    address, (int)port);
 	s->fd = socket(found->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 	bool ok = s->fd >= 0 && setsockopt(s->fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) == 0 &&
 		  bind(s->fd, found->ai_addr, found->ai_addrlen) == 0 &&
@@ -418,8 +418,8 @@ static void set_pages(lua_State *L, struct server *s, int bodies)
 {
 	for (lua_pushnil(L); lua_next(L, bodies); lua_pop(L, 1)) {
 		size_t n;
-		luaL_argcheck(L, lua_type(L, -2) == LUA_TSTRING && lua_type(L, -1) == LUA_TSTRING,
-		    1, "bodies must map URL paths to strings, the HTTP responses to serve");
+		require_that(L, lua_type(L, -2) == LUA_TSTRING && lua_type(L, -1) == LUA_TSTRING,
+		    "serve.listen: the option `bodies` must map URL paths to strings");
 		const char *body = lua_tolstring(L, -1, &n);
 		if (!set(s, lua_tostring(L, -2), body, n, JSON, OK))
 			luaL_error(L, "cannot start the HTTP server: out of memory");
@@ -440,7 +440,7 @@ static int serve_listen(lua_State *L)
 	lua_getfield(L, 1, "tls");
 	const char *address = luaL_checkstring(L, 2);
 	lua_Integer port = luaL_checkinteger(L, 3);
-	luaL_argcheck(L, port > 0 && port < 65536, 1,
+	require_that(L, port > 0 && port < 65536,
 	    "the listen port is out of range: must be from 1 to 65535");
 	luaL_checktype(L, 4, LUA_TTABLE);
 	struct server *s = lua_newuserdatauv(L, sizeof *s, 0);
@@ -469,7 +469,7 @@ static const char *check_line(lua_State *L, int arg, const char *otherwise)
 	size_t n;
 	const char *text = luaL_optlstring(L, arg, otherwise, &n);
 
-	luaL_argcheck(L, n < 48 && !text[strcspn(text, "\r\n")], arg,
+	require_that(L, n < 48 && !text[strcspn(text, "\r\n")],
 	    "an HTTP content type or status must be one line of at most 47 bytes");
 	return text;
 }
@@ -484,8 +484,10 @@ static int server_set(lua_State *L)
 	const char *type = check_line(L, 4, JSON), *status = check_line(L, 5, OK);
 
 	if (s->fd < 0)
-		return luaL_error(
-		    L, "cannot update the HTTP endpoint %s: the server is closed", path);
+		return luaL_error(L,
+		    "internal error: the HTTP endpoint %s was updated after the server was closed; "
+		    "please report this bug",
+		    path);
 	if (!body)
 		unset(find(s, path, strlen(path)));
 	else if (!set(s, path, body, n, type, status))

@@ -71,11 +71,11 @@ static void read_time(lua_State *L, int keys, double now, struct signing *s)
 		now = lua_tonumber(L, -1);
 	else if (type != LUA_TNIL)
 		luaL_error(L,
-		    "cannot sign the AWS request: time must be a number of seconds since 1970, got "
-		    "%s",
+		    "cannot sign the AWS request: `time` must be a number of seconds since 1970, "
+		    "got %s",
 		    lua_typename(L, type));
 	if (!(now >= 0 && now < LAST_TIME))
-		luaL_error(L, "cannot sign the AWS request: time is missing or out of range; "
+		luaL_error(L, "cannot sign the AWS request: `time` is missing or out of range; "
 			      "expected a Unix time between the years 1970 and 9999");
 	lua_pop(L, 1);
 	time_t seconds = (time_t)now;

@@ -168,7 +168,10 @@ static int push_answer(lua_State *L, struct op *op)
 	lua_getfield(L, 1, "server");
 	const char *servers = luaL_optstring(L, -1, "the name servers in /etc/resolv.conf");
 	if (q->status == ARES_ETIMEOUT)
-		return fail(L, "timeout", "DNS query timed out: no response from %s", servers);
+		return fail(L, "timeout",
+		    "timed out with no response from %s; check that DNS traffic from this node is "
+		    "allowed",
+		    servers);
 	if (q->status == ARES_EBADNAME)
 		return fail(L, "usage",
 		    "invalid DNS name: expected labels of 1 to 63 characters between dots, and at "
@@ -176,10 +179,10 @@ static int push_answer(lua_State *L, struct op *op)
 	if (q->status ==
 	    ARES_ECONNREFUSED) /* which c-ares 1.18 also says of SERVFAIL and REFUSED */
 		return fail(L, "dns",
-		    "DNS query failed: every name server is unreachable or returned REFUSED or "
-		    "SERVFAIL (tried %s)",
+		    "no answer from %s (unreachable, REFUSED or SERVFAIL); test the lookup with "
+		    "dig on this node",
 		    servers);
-	return fail(L, "dns", "DNS query to %s failed: %s", servers, ares_strerror(q->status));
+	return fail(L, "dns", "no usable answer from %s: %s", servers, ares_strerror(q->status));
 }
 
 static int query_gc(lua_State *L)
@@ -224,11 +227,12 @@ static int dns_query(lua_State *L)
 	lua_settop(L, 1);
 	const char *name = option_text(L, 1, "name"), *server = option_text(L, 1, "server");
 	double type = option_number(L, 1, "type", 0), timeout = option_number(L, 1, "timeout", 5);
-	luaL_argcheck(L, name, 1, "the name is missing from the DNS query's options");
-	luaL_argcheck(L, type >= 1 && type <= 65535, 1,
-	    "type must be a numeric DNS record type from 1 to 65535, such as 33 for SRV");
-	luaL_argcheck(
-	    L, timeout < 1e9, 1, "the DNS timeout is out of range: must be below 1e9 seconds");
+	require_that(L, name, "dns.query: the option `name` (the DNS name to look up) is required");
+	require_that(L, type >= 1 && type <= 65535,
+	    "dns.query: the option `type` must be a DNS record type from 1 to 65535, such as 33 "
+	    "for SRV");
+	require_that(
+	    L, timeout < 1e9, "the DNS timeout is out of range: must be below 1e9 seconds");
 
 	struct query *q = new_query(L);
 	if (server && ares_set_servers_ports_csv(q->channel, server) != ARES_SUCCESS)

@@ -123,7 +123,8 @@ static void frame(lua_State *L, struct exchange *x, int i)
 	luaL_Buffer b;
 
 	lua_tolstring(L, i, &n);
-	luaL_argcheck(L, n > 0 && n <= 65535, 1, "a DNS message must have 1 to 65535 bytes");
+	require_that(L, n > 0 && n <= 65535,
+	    "cannot send the DNS request: a DNS message must have 1 to 65535 bytes");
 	luaL_buffinit(L, &b);
 	luaL_addchar(&b, (char)(n >> 8));
 	luaL_addchar(&b, (char)(n & 0xff));
@@ -144,12 +145,12 @@ int dns_exchange(lua_State *L)
 	lua_settop(L, 1);
 	const char *address = option_text(L, 1, "address"), *message = option_text(L, 1, "message");
 	double port = option_number(L, 1, "port", 53), timeout = option_number(L, 1, "timeout", 5);
-	luaL_argcheck(L, address && message, 1,
-	    "the options address and message are required to send a DNS request");
-	luaL_argcheck(L, port >= 1 && port <= 65535, 1,
+	require_that(L, address && message,
+	    "dns.exchange: the options `address` and `message` are required");
+	require_that(L, port >= 1 && port <= 65535,
 	    "the name server's port is out of range: must be from 1 to 65535");
-	luaL_argcheck(
-	    L, timeout < 1e9, 1, "the DNS timeout is out of range: must be below 1e9 seconds");
+	require_that(
+	    L, timeout < 1e9, "the DNS timeout is out of range: must be below 1e9 seconds");
 
 	struct exchange *x = lua_newuserdatauv(L, sizeof *x, 1);
 	memset(x, 0, offsetof(struct exchange, in));

@@ -123,8 +123,8 @@ int net_resolve(lua_State *L)
 	const char *host = luaL_checklstring(L, 1, &n);
 	int error;
 
-	luaL_argcheck(L, n && n < sizeof((struct lookup *)0)->host && strlen(host) == n, 1,
-	    "host name expected: 1 to 255 bytes without a NUL byte");
+	require_that(L, n && n < sizeof((struct lookup *)0)->host && strlen(host) == n,
+	    "net.resolve: expected a host name of 1 to 255 bytes without a NUL byte");
 	struct resolving *r = lua_newuserdatauv(L, sizeof *r, 0);
 	*r = (struct resolving){ .op.push = push_found, .watch.ready = answered };
 	luaL_setmetatable(L, RESOLVING);

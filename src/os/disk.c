@@ -79,7 +79,7 @@ static int open_parent(const char *path, struct trouble *t)
 	if (parent_of(path, parent))
 		fd = disk_open(parent, O_RDONLY | O_DIRECTORY);
 	if (fd < 0)
-		stuck(t, "parent directory", errno);
+		stuck(t, "opening the parent directory failed", errno);
 	return fd;
 }
 
@@ -130,7 +130,7 @@ static bool resolve(char path[PATH_MAX], struct trouble *t)
 
 	for (int links = 0; links < LINKS_MAX; links++) {
 		if (lstat(path, &st) != 0)
-			return errno == ENOENT || stuck(t, "stat", errno);
+			return errno == ENOENT || stuck(t, "", errno);
 		if (S_ISDIR(st.st_mode))
 			return stuck(t, "the path is a directory, not a file", 0);
 		if (S_ISREG(st.st_mode))
@@ -169,8 +169,8 @@ static bool give(int fd, const char *path, const struct access *a, struct troubl
 	if (a->inherit)
 		disk_inherit(fd, path);
 	if ((a->uid != (uid_t)-1 || a->gid != (gid_t)-1) && fchown(fd, a->uid, a->gid) != 0)
-		return stuck(t, "chown", errno);
-	return fchmod(fd, a->mode) == 0 || stuck(t, "chmod", errno);
+		return stuck(t, "setting the owner failed", errno);
+	return fchmod(fd, a->mode) == 0 || stuck(t, "setting the permissions failed", errno);
 }
 
 static bool write_all(int fd, const char *data, size_t n, struct trouble *t)
@@ -179,7 +179,7 @@ static bool write_all(int fd, const char *data, size_t n, struct trouble *t)
 		ssize_t put = write(fd, data, n);
 
 		if (put < 0 && errno != EINTR)
-			return stuck(t, "write", errno);
+			return stuck(t, "", errno);
 		data += put > 0 ? put : 0;
 		n -= put > 0 ? (size_t)put : 0;
 	}
@@ -188,7 +188,7 @@ static bool write_all(int fd, const char *data, size_t n, struct trouble *t)
 
 static bool fill(int fd, const char *data, size_t n, struct trouble *t)
 {
-	return write_all(fd, data, n, t) && (flush(fd, false) || stuck(t, "fsync", errno));
+	return write_all(fd, data, n, t) && (flush(fd, false) || stuck(t, "fsync failed", errno));
 }
 
 /* NFS asks again when an answer was lost, and its second try finds the name taken by the first;
@@ -200,8 +200,7 @@ static bool link_new(const char *from, const char *to, struct trouble *t)
 	if (link(from, to) == 0)
 		return true;
 	int error = errno;
-	return (error == EEXIST && stat(from, &st) == 0 && st.st_nlink == 2) ||
-	       stuck(t, "link", error);
+	return (error == EEXIST && stat(from, &st) == 0 && st.st_nlink == 2) || stuck(t, "", error);
 }
 
 /* Some file systems cannot set room aside, and nothing is known there. */
@@ -250,11 +249,11 @@ static bool place(const char *target, const char *data, size_t n, const struct a
 	int lock = fcntl(fd, F_DUPFD_CLOEXEC, 0); /* holds the lock until the file has its name */
 	bool ok = give(fd, target, a, t) && fill(fd, data, n, t) && has_room(fd, a->room, t);
 	if (close(fd) != 0 && ok && errno != EINTR)
-		ok = stuck(t, "close", errno);
+		ok = stuck(t, "", errno);
 	if (ok && way == FRESH)
 		ok = link_new(temporary, target, t);
 	else if (ok && way == REPLACE && rename(temporary, target) != 0)
-		ok = stuck(t, "rename", errno);
+		ok = stuck(t, "", errno);
 	if (!ok || way != REPLACE)
 		unlink(temporary);
 	if (lock >= 0)
@@ -284,7 +283,7 @@ static bool write_to(const char *path, const char *data, size_t n, const struct 
 	size_t length = strlen(path);
 
 	if (length >= sizeof target)
-		return stuck(t, "path", ENAMETOOLONG);
+		return stuck(t, "", ENAMETOOLONG);
 	memcpy(target, path, length + 1);
 	return resolve(target, t) && place_durably(target, data, n, a, way, t);
 }
@@ -325,7 +324,7 @@ bool disk_sweep(const char *path, struct trouble *t)
 	const struct dirent *entry;
 
 	if (snprintf(target, sizeof target, "%s", path) >= (int)sizeof target)
-		return stuck(t, "path", ENAMETOOLONG);
+		return stuck(t, "", ENAMETOOLONG);
 	if (!resolve(target, t))
 		return false;
 	int fd = open_parent(target, t);
@@ -333,7 +332,7 @@ bool disk_sweep(const char *path, struct trouble *t)
 	if (!dir) {
 		if (fd >= 0)
 			close(fd);
-		return t->step ? false : stuck(t, "parent directory", errno);
+		return t->step ? false : stuck(t, "opening the parent directory failed", errno);
 	}
 	while ((entry = readdir(dir)))
 		if (strncmp(entry->d_name, &TEMPORARY[1], known) == 0 &&
@@ -346,9 +345,9 @@ bool disk_sweep(const char *path, struct trouble *t)
 static bool make_directory(const char *path, const struct access *a, struct trouble *t)
 {
 	if (mkdir(path, 0700) != 0)
-		return stuck(t, "mkdir", errno);
+		return stuck(t, "", errno);
 	int fd = disk_open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW);
-	bool ok = fd >= 0 ? give(fd, path, a, t) : stuck(t, "open", errno);
+	bool ok = fd >= 0 ? give(fd, path, a, t) : stuck(t, "", errno);
 	if (fd >= 0)
 		close(fd);
 	if (!ok)
@@ -365,7 +364,7 @@ static bool ensure_directory(const char *path, const struct access *a, struct tr
 		return S_ISDIR(st.st_mode) ||
 		       stuck(t, "the path or one of its parents is not a directory", EEXIST);
 	if (errno != ENOENT)
-		return stuck(t, "stat", errno);
+		return stuck(t, "", errno);
 	if (make_directory(path, a, t))
 		return true;
 	if (t->error != EEXIST || stat(path, &st) != 0 || !S_ISDIR(st.st_mode))
@@ -381,7 +380,7 @@ bool disk_mkdir(const char *path, const struct access *a, struct trouble *t)
 	size_t n = strlen(path);
 
 	if (n >= sizeof part)
-		return stuck(t, "path", ENAMETOOLONG);
+		return stuck(t, "", ENAMETOOLONG);
 	memcpy(part, path, n + 1);
 	while (n > 1 && part[n - 1] == '/')
 		part[--n] = '\0';
@@ -401,12 +400,12 @@ static bool rename_new(const char *from, const char *to, struct trouble *t)
 	if (renameat2(AT_FDCWD, from, AT_FDCWD, to, RENAME_NOREPLACE) == 0)
 		return true;
 	if (errno != EINVAL && errno != ENOSYS)
-		return stuck(t, "rename", errno);
+		return stuck(t, "", errno);
 	/* A file system without it: look first, the best that is left. */
 	if (lstat(to, &st) == 0)
-		return stuck(t, "rename", EEXIST);
+		return stuck(t, "", EEXIST);
 	if (errno != ENOENT || rename(from, to) != 0)
-		return stuck(t, "rename", errno);
+		return stuck(t, "", errno);
 	return true;
 }
 
@@ -415,7 +414,7 @@ bool disk_append(const char *path, const char *data, size_t n, struct trouble *t
 	int fd = disk_open(path, O_WRONLY | O_APPEND | O_CREAT | O_NOFOLLOW);
 
 	if (fd < 0)
-		return stuck(t, "open", errno);
+		return stuck(t, "", errno);
 	disk_inherit(fd, path);
 	bool ok = fill(fd, data, n, t);
 	close(fd);
@@ -432,8 +431,12 @@ static ssize_t copy_some(int from, int to, struct trouble *t)
 		n = read(from, bytes, sizeof bytes);
 	while (n < 0 && errno == EINTR);
 	if (n < 0)
-		stuck(t, "read", errno);
-	return n > 0 && !write_all(to, bytes, (size_t)n, t) ? -1 : n;
+		stuck(t, from == STDIN_FILENO ? "reading standard input failed" : "", errno);
+	if (n <= 0 || write_all(to, bytes, (size_t)n, t))
+		return n;
+	if (to == STDOUT_FILENO)
+		t->step = "writing to standard output failed";
+	return -1;
 }
 
 /* Limits dirty pages, so that the final fsync is short and does not delay etcd's.  A write error
@@ -447,7 +450,7 @@ static bool write_back(int fd, off_t offset, struct trouble *t)
 	if (result == 0 && offset >= WRITEBACK_LAG)
 		result = sync_file_range(
 		    fd, offset - WRITEBACK_LAG, WRITEBACK_STEP, SYNC_FILE_RANGE_WAIT_AFTER);
-	return result == 0 || stuck(t, "write", errno);
+	return result == 0 || stuck(t, "", errno);
 }
 
 static bool fill_from_stdin(int fd, struct trouble *t)
@@ -459,7 +462,7 @@ static bool fill_from_stdin(int fd, struct trouble *t)
 		for (size += n; size - submitted >= WRITEBACK_STEP; submitted += WRITEBACK_STEP)
 			if (!write_back(fd, submitted, t))
 				return false;
-	return n == 0 && (flush(fd, false) || stuck(t, "fsync", errno));
+	return n == 0 && (flush(fd, false) || stuck(t, "fsync failed", errno));
 }
 
 bool disk_from_stdin(const char *path, struct trouble *t)
@@ -467,11 +470,11 @@ bool disk_from_stdin(const char *path, struct trouble *t)
 	int fd = disk_open(path, O_WRONLY | O_CREAT | O_EXCL);
 
 	if (fd < 0)
-		return stuck(t, "open", errno);
+		return stuck(t, "", errno);
 	disk_inherit(fd, path);
 	bool ok = fill_from_stdin(fd, t);
 	if (close(fd) != 0 && ok && errno != EINTR)
-		ok = stuck(t, "close", errno);
+		ok = stuck(t, "", errno);
 	return ok;
 }
 
@@ -480,8 +483,8 @@ bool disk_to_stdout(const char *path, off_t offset, struct trouble *t)
 	int fd = disk_open(path, O_RDONLY);
 
 	if (fd < 0)
-		return stuck(t, "open", errno);
-	bool more = lseek(fd, offset, SEEK_SET) >= 0 || stuck(t, "seek", errno);
+		return stuck(t, "", errno);
+	bool more = lseek(fd, offset, SEEK_SET) >= 0 || stuck(t, "", errno);
 	while (more)
 		more = copy_some(fd, STDOUT_FILENO, t) > 0;
 	close(fd);
@@ -508,5 +511,5 @@ bool disk_remove(const char *path, struct trouble *t)
 {
 	if (unlink(path) == 0)
 		return flush_parent(path, t);
-	return errno == ENOENT || stuck(t, "unlink", errno);
+	return errno == ENOENT || stuck(t, "", errno);
 }

@@ -19,8 +19,8 @@ struct access {
 
 /* What went wrong, kept until no resource is held any more. */
 struct trouble {
-	const char *step;
-	int error; /* 0: step says all */
+	const char *step; /* "": error says all */
+	int error;        /* 0: step says all */
 };
 
 /* open(2), never inherited by children and never a controlling terminal; a new file is 0600. */

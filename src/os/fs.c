@@ -64,6 +64,8 @@ static int finish(lua_State *L, const char *verb, const char *path, const struct
 {
 	const char *code = code_of(t->error);
 
+	if (t->step && !*t->step)
+		return fail_errno(L, verb, path, t->error);
 	if (t->step && t->error)
 		return fail(
 		    L, code, "cannot %s %s: %s: %s", verb, path, t->step, strerror(t->error));
@@ -78,8 +80,8 @@ static const char *check_path(lua_State *L, int arg)
 	size_t n;
 	const char *path = luaL_checklstring(L, arg, &n);
 
-	luaL_argcheck(L, n > 0 && strlen(path) == n, arg,
-	    "a file path must not be empty or contain a NUL byte");
+	require_that(
+	    L, n > 0 && strlen(path) == n, "a file path must not be empty or contain a NUL byte");
 	return path;
 }
 
@@ -130,14 +132,14 @@ static const char *find_owner(char *owner, struct access *a)
 	return NULL;
 }
 
-static unsigned check_id(lua_State *L, int arg, const char *name)
+static unsigned check_id(lua_State *L, const char *name)
 {
 	int type = lua_getfield(L, -1, name);
 	lua_Integer id = lua_tointeger(L, -1);
 	bool number = lua_isinteger(L, -1) && id >= 0 && id < UINT_MAX;
 
-	luaL_argcheck(L, type == LUA_TNIL || number, arg,
-	    "the file owner's uid and gid must be numbers: integers from 0 to 4294967294");
+	require_that(L, type == LUA_TNIL || number,
+	    "the file owner's uid and gid must be numbers from 0 to 4294967294");
 	lua_pop(L, 1);
 	return type == LUA_TNIL ? UINT_MAX : (unsigned)id;
 }
@@ -151,7 +153,7 @@ static void check_mode(lua_State *L, int arg, struct access *a)
 		size_t n = strspn(mode, "01234567");
 
 		a->mode = (mode_t)strtoul(mode, NULL, 8);
-		luaL_argcheck(L, n >= 3 && n <= 5 && !mode[n] && a->mode <= 07777, arg,
+		require_that(L, n >= 3 && n <= 5 && !mode[n] && a->mode <= 07777,
 		    "the file mode must be octal digits in quotes, like \"0644\"");
 	}
 	lua_pop(L, 1);
@@ -174,20 +176,20 @@ static int check_access(lua_State *L, int arg, struct access *a)
 	a->room = (off_t)option_number(L, arg, "room", 0);
 	if (lua_getfield(L, arg, "owner") == LUA_TTABLE) {
 		option_names(L, -1, "owner", ids);
-		a->uid = check_id(L, arg, "uid");
-		a->gid = check_id(L, arg, "gid");
+		a->uid = check_id(L, "uid");
+		a->gid = check_id(L, "gid");
 	} else if (!lua_isnil(L, -1)) {
 		size_t n;
 		const char *owner = lua_tolstring(L, -1, &n);
 
-		luaL_argcheck(L, owner && n > 0 && n < sizeof copy && strlen(owner) == n, arg,
+		require_that(L, owner && n > 0 && n < sizeof copy && strlen(owner) == n,
 		    "the file owner must be \"user\", \"user:group\" or {uid=, gid=}");
 		memcpy(copy, owner, n + 1);
 		const char *unknown = find_owner(copy, a);
 		if (unknown)
 			results = fail(L, "missing",
-			    "file owner \"%s\": no such user or group: \"%s\"; create it on this "
-			    "node, or use a numeric ID",
+			    "cannot set the file owner to \"%s\": no such user or group: \"%s\"; "
+			    "create it on this node, or use a numeric ID",
 			    owner, unknown);
 	}
 	return results;
@@ -245,7 +247,7 @@ static int fs_read(lua_State *L)
 	struct stat st;
 	luaL_Buffer b;
 
-	luaL_argcheck(L, limit >= 0, 2, "the file size limit must not be negative");
+	require_that(L, limit >= 0, "fs.read: the size limit (argument 2) must not be negative");
 	lua_toclose(L, -1);
 	f->fd = disk_open(path, O_RDONLY | O_NONBLOCK); /* a pipe without a writer would block */
 	if (f->fd < 0 || fstat(f->fd, &st) != 0)
@@ -253,7 +255,8 @@ static int fs_read(lua_State *L)
 	if (S_ISDIR(st.st_mode))
 		return fail(L, "io", "cannot read %s: it is a directory", path);
 	if (!S_ISREG(st.st_mode))
-		return fail(L, "io", "cannot read %s: it is not a regular file", path);
+		return fail(L, "io",
+		    "cannot read %s: it is a device, FIFO or socket, not a regular file", path);
 	luaL_buffinit(L, &b);
 	/* files of /proc have no size */
 	const size_t room = st.st_size < 1 << 16 ? (size_t)st.st_size + 4096 : 1 << 16;
@@ -351,8 +354,8 @@ static int fs_rename(lua_State *L)
 		lua_pushboolean(L, true);
 		return 1;
 	}
-	return fail(L, code_of(t.error), "cannot rename %s to %s: %s: %s", from, to, t.step,
-	    strerror(t.error));
+	return fail(L, code_of(t.error), "cannot rename %s to %s: %s%s%s", from, to, t.step,
+	    *t.step ? ": " : "", strerror(t.error));
 }
 
 /* fs.append(path, data) -> true | nil, message, code */
@@ -417,7 +420,7 @@ static int fs_available(lua_State *L)
 	struct statvfs st;
 
 	if (statvfs(path, &st) != 0)
-		return fail_errno(L, "stat", path, errno);
+		return fail_errno(L, "check the free space of", path, errno);
 	lua_pushinteger(L, (lua_Integer)st.f_bavail * (lua_Integer)st.f_frsize);
 	return 1;
 }
@@ -541,7 +544,10 @@ static int fs_locked(lua_State *L)
 	int error = errno;
 	close(fd); /* releases it */
 	if (!regular)
-		return fail(L, "io", "cannot check the lock on %s: it is not a regular file", path);
+		return fail(L, "io",
+		    "cannot check the lock on %s: it is a directory or special file, not a regular "
+		    "file; correct the path",
+		    path);
 	if (!free_now && error != EWOULDBLOCK)
 		return fail_lock_check(L, path, error);
 	lua_pushboolean(L, !free_now);

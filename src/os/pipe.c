@@ -46,8 +46,9 @@ static struct pipe *check_open(lua_State *L, enum end end)
 {
 	struct pipe *p = luaL_checkudata(L, 1, PIPE);
 
-	luaL_argcheck(
-	    L, p->fd[end] >= 0, 1, "the pipe is closed and cannot be read or written again");
+	require_that(L, p->fd[end] >= 0,
+	    "internal error: the pipe to a child process was used after it was closed; please "
+	    "report this bug");
 	return p;
 }
 
@@ -107,8 +108,8 @@ static int pipe_write(lua_State *L)
 	const char *bytes = luaL_checklstring(L, 2, &size);
 	lua_Integer offset = luaL_checkinteger(L, 3);
 
-	luaL_argcheck(L, offset >= 0 && (size_t)offset <= size, 3,
-	    "offset out of range: must be from 0 to the length of the data");
+	require_that(L, offset >= 0 && (size_t)offset <= size,
+	    "internal error: pipe write: the data offset is out of range; please report this bug");
 	ssize_t n = write(p->fd[WRITE], bytes + offset, size - (size_t)offset);
 	if (n < 0 && errno != EAGAIN)
 		return fail(

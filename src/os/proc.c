@@ -192,11 +192,10 @@ static int check_signal(lua_State *L, int arg)
 	for (size_t i = 0; i < sizeof signal_names / sizeof *signal_names; i++)
 		if (strcmp(signal_names[i].name, name) == 0)
 			return signal_names[i].number;
-	return luaL_argerror(L, arg,
-	    lua_pushfstring(L,
-		"\"%s\" is not the name of a signal; expected HUP, INT, QUIT, KILL, USR1, USR2, "
-		"TERM, CONT, STOP, ABRT or a number",
-		name));
+	return luaL_error(L,
+	    "\"%s\" is not the name of a signal; expected HUP, INT, QUIT, KILL, USR1, USR2, "
+	    "TERM, CONT, STOP, ABRT or a number",
+	    name);
 }
 
 /* Where descriptor i of the child leads; opens what must be opened. */
@@ -276,7 +275,9 @@ static int start(lua_State *L, const char *streams[3], bool group, struct child 
 	}
 	lua_getfield(L, 1, "limit");
 	lua_Integer limit = luaL_optinteger(L, -1, LIMIT);
-	luaL_argcheck(L, limit >= 0, 1, "the command's output limit must not be negative");
+	require_that(L, limit >= 0,
+	    "cannot run the command: the option `limit` (maximum output size) must not be "
+	    "negative");
 	size_t input_size;
 	lua_getfield(L, 1, "input");
 	const char *input = luaL_optlstring(L, -1, NULL, &input_size);
@@ -337,9 +338,8 @@ static int push_run(lua_State *L, struct op *op)
 		    lua_tonumber(L, -1));
 	if (c->out.overflow)
 		return fail(L, "io",
-		    "%s wrote more than %zu bytes to its standard output, the limit for this "
-		    "command",
-		    name, c->out.limit);
+		    "%s wrote more than the limit of %zu bytes to its standard output", name,
+		    c->out.limit);
 	push_end(L, c);
 	return 1;
 }
@@ -348,7 +348,7 @@ static struct child *check_child(lua_State *L)
 {
 	struct child *c = *(struct child **)luaL_checkudata(L, 1, CHILD);
 
-	luaL_argcheck(L, c, 1, "the child process handle is closed and cannot be used again");
+	require_that(L, c, "the child process handle is closed; use it only before calling close");
 	return c;
 }
 
@@ -405,7 +405,7 @@ static struct memory *check_memory(lua_State *L)
 {
 	struct memory *m = &check_child(L)->memory;
 
-	luaL_argcheck(L, m->fd >= 0, 1,
+	require_that(L, m->fd >= 0,
 	    "the process's output is not captured; start it with stdout or stderr set to "
 	    "\"memory\"");
 	return m;

@@ -21,8 +21,8 @@ char **proc_argv(lua_State *L, int index)
 {
 	lua_Integer n = luaL_len(L, index);
 
-	luaL_argcheck(L, n > 0, index,
-	    "the command is empty; expected a list of a program and its arguments");
+	require_that(L, n > 0,
+	    "the command to run is empty; expected a list such as { \"program\", \"argument\" }");
 	char **argv = lua_newuserdatauv(L, ((size_t)n + 1) * sizeof *argv, 0);
 	for (lua_Integer i = 0; i < n; i++) {
 		if (lua_geti(L, index, i + 1) != LUA_TSTRING)

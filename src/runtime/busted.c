@@ -39,7 +39,7 @@ static int system_sleep(lua_State *L)
 {
 	double seconds = luaL_checknumber(L, 1);
 
-	luaL_argcheck(L, seconds >= 0 && seconds < 1e9, 1,
+	require_that(L, seconds >= 0 && seconds < 1e9,
 	    "the sleep time must be at least 0 and below 1e9 seconds");
 	struct timespec left = { .tv_sec = (time_t)seconds };
 	left.tv_nsec = (long)((seconds - (double)left.tv_sec) * 1e9);

@@ -15,6 +15,9 @@
 int fail(lua_State *L, const char *code, const char *fmt, ...)
     __attribute__((format(printf, 3, 4)));
 
+/* Like luaL_argcheck, without its "bad argument #2 to 'f'": the user may never have called f. */
+#define require_that(L, condition, ...) ((void)((condition) || luaL_error(L, __VA_ARGS__)))
+
 /* Print a message into n bytes, 8 or more.  One that is too long ends after a whole word, with
  * dots. */
 void fit(char *out, size_t n, const char *fmt, ...) __attribute__((format(printf, 3, 4)));

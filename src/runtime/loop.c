@@ -316,8 +316,10 @@ static int push_ended(lua_State *L, struct op *op)
 		return fail(L, "cancelled", "cancelled");
 	if (t->status != LUA_OK)
 		return fail(L, "usage", "%s", raised_text(t->co));
-	luaL_checkstack(t->co, n, "a Lua task returned too many results");
-	luaL_checkstack(L, n, "a Lua task returned too many results");
+	luaL_checkstack(t->co, n,
+	    "a function run as a Lua task returned too many results; return them in one table");
+	luaL_checkstack(L, n,
+	    "a function run as a Lua task returned too many results; return them in one table");
 	for (int i = 1; i <= n; i++)
 		lua_pushvalue(t->co, i);
 	lua_xmove(t->co, L, n);
@@ -335,7 +337,8 @@ static struct task *spawn(lua_State *L, int n)
 	luaL_setmetatable(L, TASK);
 	t->co = lua_newthread(L);
 	lua_setiuservalue(L, -2, 1);
-	luaL_checkstack(t->co, n + 1, "too many arguments for a new Lua task");
+	luaL_checkstack(
+	    t->co, n + 1, "too many arguments for a new Lua task; pass them in one table");
 	lua_rawgetp(L, LUA_REGISTRYINDEX, &loop);
 	lua_pushvalue(L, -2);
 	lua_rawsetp(L, -2, t); /* alive until it ends */
@@ -475,9 +478,9 @@ int loop_wait(lua_State *L, struct op *op)
 		return op->push(L, op);
 	}
 	if (L != t->co || !lua_isyieldable(L))
-		return luaL_error(L, "cannot wait here: a Lua call that waits (HTTP, commands, "
-				     "sleep) must be moved out of any user coroutine, sort or gsub "
-				     "callback, metamethod or __close handler");
+		return luaL_error(L,
+		    "cannot wait here: HTTP requests, commands and sleep do not work inside a "
+		    "coroutine, a metamethod or a sort or gsub callback; move the call outside");
 	t->waiting = op;
 	enlist(t, &op->waiters);
 	return lua_yieldk(L, 0, (lua_KContext)op, woken);
@@ -501,7 +504,8 @@ int loop_run(lua_State *L, int n)
 	loop.main = NULL;
 	status = t->status;
 	n = lua_gettop(t->co);
-	luaL_checkstack(L, n, "a Lua task returned too many results");
+	luaL_checkstack(L, n,
+	    "a function run as a Lua task returned too many results; return them in one table");
 	lua_xmove(t->co, L, n);
 	lua_remove(L, -n - 1);
 	return status;
@@ -617,7 +621,8 @@ static int task_guard(lua_State *L)
 {
 	double allowed = luaL_checknumber(L, 1);
 
-	luaL_argcheck(L, allowed > 0, 1, "the CPU time limit must be a positive number of seconds");
+	require_that(
+	    L, allowed > 0, "task.guard: the CPU time limit must be a positive number of seconds");
 	luaL_checkany(L, 2);
 	lua_pushnumber(L, *limit());
 	lua_replace(L, 1);
@@ -632,7 +637,7 @@ static int task_pure(lua_State *L)
 	const char *what = luaL_checkstring(L, 1);
 	double allowed = luaL_checknumber(L, 2), outside = *limit();
 
-	luaL_argcheck(L, allowed > 0, 2, "the CPU time limit must be a positive number of seconds");
+	require_that(L, allowed > 0, "the CPU time limit must be a positive number of seconds");
 	luaL_checkany(L, 3);
 	const char *before = computing(what);
 	set_limit(L, allowed);
@@ -659,7 +664,7 @@ static int task_join(lua_State *L)
 {
 	struct task *t = luaL_checkudata(L, 1, TASK);
 
-	luaL_argcheck(L, t != loop.current, 1,
+	require_that(L, t != loop.current,
 	    "a task cannot join itself, since it would wait forever; call join from another task");
 	return loop_wait(L, &t->ended);
 }
@@ -669,7 +674,7 @@ static int task_cancel(lua_State *L)
 {
 	struct task *t = luaL_checkudata(L, 1, TASK);
 
-	luaL_argcheck(L, t != loop.current, 1,
+	require_that(L, t != loop.current,
 	    "a task cannot cancel itself; return from the task's function instead");
 	if (t->link)
 		cancel(t);
@@ -719,7 +724,7 @@ static int task_sleep(lua_State *L)
 
 	no_effect(L, "task.sleep");
 
-	luaL_argcheck(L, !isnan(due), 1, "the sleep time is not a number (NaN)");
+	require_that(L, !isnan(due), "task.sleep: expected a duration in seconds, got NaN");
 	struct sleep *s = lua_newuserdatauv(L, sizeof *s, 0);
 	*s = (struct sleep){ .op.push = push_true, .timer.fired = wake_sleeper };
 	luaL_setmetatable(L, SLEEP);
@@ -791,7 +796,10 @@ static void loop_init(lua_State *L)
 	loop.epoll = epoll_create1(EPOLL_CLOEXEC);
 	if (loop.epoll < 0 || pipe2(loop.pipe, O_CLOEXEC | O_NONBLOCK) != 0 ||
 	    !loop_watch(&w, loop.pipe[0], EPOLLIN))
-		luaL_error(L, "cannot initialize the event loop: %s", strerror(errno));
+		luaL_error(L,
+		    "cannot start etcd-bootstrap's event loop: %s; check the open file limit "
+		    "(ulimit -n)",
+		    strerror(errno));
 	loop.watches = 0; /* this one is not pending work */
 	getrlimit(RLIMIT_NOFILE, &loop.files);
 	raise_files();

@@ -75,9 +75,16 @@ void option_names(lua_State *L, int o, const char *what, const char *const *name
 		if (!name)
 			luaL_error(L, "%s: option keys must be strings, got a %s", what,
 			    luaL_typename(L, -2));
-		const char *meant = name ? nearest(name, names) : NULL;
-		luaL_error(L, "%s: unknown option %s%s%s%s", what, name,
-		    meant ? "; did you mean " : "", meant ? meant : "", meant ? "?" : "");
+		const char *meant = nearest(name, names);
+		if (meant)
+			luaL_error(L, "%s: unknown option %s; did you mean %s?", what, name, meant);
+		lua_pushstring(L, *names);
+		while (*++names) {
+			lua_pushfstring(L, ", %s", *names);
+			lua_concat(L, 2);
+		}
+		luaL_error(L, "%s: unknown option %s; expected one of %s", what, name,
+		    lua_tostring(L, -1));
 	}
 }
 
