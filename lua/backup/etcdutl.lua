@@ -17,7 +17,8 @@ function etcdutl.check(version)
 	if installed and commands.fits(installed, version) then return true end
 	local found = installed and "PATH has etcdutl " .. installed
 		or result and "`etcdutl version` fails to print a version" or "there is no working etcdutl on PATH"
-	return nil, ("restoring a backup requires %s, but %s; install it from an etcd release archive"):format(
+	return nil, ("restoring a backup requires %s, but %s; install the required etcdutl from an etcd "
+		.. "release archive"):format(
 		commands.tool(version), found), "missing"
 end
 

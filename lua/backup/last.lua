@@ -51,7 +51,7 @@ function last.write(state_dir, name, meta)
 		message = select(2, fs.write(state_dir .. FILE, text .. "\n", { mode = "0600", inherit = true }))
 	end
 	if message then
-		log.warn(("backup %s is saved, but not recorded in the state directory as the newest one: %s"):format(name, message))
+		log.warn(("backup %s is saved and usable, but not recorded in the state directory: %s"):format(name, message))
 	end
 end
 

@@ -49,8 +49,7 @@ function metadata.read(store, backup)
 	ok, message = format.check(document, file)
 	if not ok then return nil, message, "usage" end
 	if describes(document, backup) then return document end
-	return false, ("%s does not describe %s.db: this metadata file is damaged or belongs to another backup"):format(
-		file, backup.name), "parse"
+	return false, ("the metadata file %s in %s is damaged or describes another backup"):format(file, store.what), "parse"
 end
 
 return metadata

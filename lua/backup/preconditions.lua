@@ -11,26 +11,27 @@ local preconditions = {}
 ---@return string?
 function preconditions.node(f, options)
 	local data = f.data_dir
-	if f.me.running or data.locked then return "etcd is running on this node; stop it on every node first" end
+	if f.me.running or data.locked then return "etcd is running on this node; stop etcd on every node first" end
 	if f.me.no_certificate then
-		return "cannot check for running members without a TLS certificate: " .. f.me.no_certificate
+		return "cannot check for running members: " .. f.me.no_certificate
 	end
 	if f.cluster then
 		local foreign = data.cluster_id and data.cluster_id ~= f.cluster.id
 		if foreign then
-			return ("cluster %s has quorum; to join it, move %s/member (another cluster's data) away and start the service; "
-				.. "to roll it back, stop etcd on every node first"):format(etcd.hex(f.cluster.id), data.path)
+			return ("cluster %s has quorum; stop etcd on every node first, or to join that cluster without restoring, move "
+				.. "%s/member (another cluster's data) away and start the service"):format(etcd.hex(f.cluster.id), data.path)
 		end
-		return ("cluster %s has quorum; to join it, start the service; to roll it back, stop etcd on every node first")
+		return ("cluster %s has quorum; stop etcd on every node first, or to join that cluster without restoring, "
+			.. "start the service")
 			:format(etcd.hex(f.cluster.id))
 	end
 	if data.state == "unknown" then return "the data directory cannot be read: " .. data.why end
 	if data.state ~= "empty" and not options.aside then
-		return ("%s holds data; run etcd-bootstrap diagnose to see if it is still usable, or pass --aside to move it to "
-			.. "member.aside-TIME"):format(data.path)
+		return ("%s holds data; if `etcd-bootstrap diagnose` shows that the data is no longer usable, pass --aside, which "
+			.. "keeps it as member.aside-TIME"):format(data.path)
 	end
 	if f.founding then return nil end
-	return "cannot determine the members of the new cluster: "
+	return "the new cluster's members are unknown: "
 		.. (f.inventory_why or f.inventory and f.inventory.why
 			or "the provider's instance list is incomplete or lacks this node; run etcd-bootstrap status to see the list")
 end
@@ -46,12 +47,13 @@ function preconditions.new_cluster(f, cluster_id, stored)
 	for _, id in ipairs(f.journal.clusters) do used = used or id == cluster_id end
 	for _, backup in ipairs(stored) do used = used or backup.cluster_id == etcd.hex(cluster_id) end
 	if used then
-		return ("this backup and token were used before, for cluster %s; pass a new --token, the same on every node")
+		return ("restoring this backup would reuse the ID of the earlier cluster %s; pass a new --token value, the same "
+			.. "on every node")
 			:format(etcd.hex(cluster_id))
 	end
 	for _, probe in pairs(f.probes) do
 		if facts.is_etcd(probe) and probe.cluster_id and probe.cluster_id ~= cluster_id then
-			return ("a member of cluster %s is running at %s; stop it first to avoid a split brain"):format(
+			return ("a member of cluster %s is running at %s; stop that etcd first to avoid a split brain"):format(
 				etcd.hex(probe.cluster_id), probe.peer_url)
 		end
 	end

@@ -57,7 +57,8 @@ function restore.stage(from, data_dir, etcd_version)
 	local staged = setmetatable({ source = from, file = data_dir .. "/restoring.db" }, Staged)
 	local original, leftover = not from.metadata and fs.stat(from.name, { follow = true }), fs.stat(staged.file)
 	if original and leftover and original.inode == leftover.inode and original.device == leftover.device then
-		return nil, ("the snapshot to restore is %s, which restore uses as its temporary file; move the snapshot elsewhere")
+		return nil, ("the snapshot %s would be overwritten, because etcd-bootstrap uses that path for a temporary file; move "
+			.. "the snapshot elsewhere")
 			:format(staged.file), "usage"
 	end
 	local ok, message, code = check_versions(from.metadata and from.metadata.version, etcd_version)
@@ -109,8 +110,8 @@ local function execute(staged, command)
 		return nil, "cannot build the data directory from the snapshot: " .. cause, "spawn"
 	end
 	if staged.disarmed then
-		log.warn("cleared the NOSPACE alarm stored in the snapshot; etcd raises it again if the database exceeds "
-			.. "--quota-backend-bytes, so raise the quota or compact and defragment")
+		log.warn("cleared the NOSPACE alarm stored in the snapshot; to keep it from returning, raise --quota-backend-bytes, "
+			.. "or compact and defragment")
 	end
 	return true
 end

@@ -62,12 +62,12 @@ function retention.prune(store, expired)
 	local failure
 	for _, backup in ipairs(expired) do
 		local ok, message, code = delete(store, backup)
-		if ok then log.info(("deleted backup %s: expired under backup.keep"):format(backup.name)) end
+		if ok then log.info(("deleted backup %s: expired under the policy key backup.keep"):format(backup.name)) end
 		failure = not ok and message or failure
 		if code == "timeout" then break end
 	end
 	if failure then
-		log.warn(("cannot delete expired backups from %s: %s; retrying after the next backup"):format(store.what, failure))
+		log.warn(("cannot delete expired backups from %s (retried after each backup): %s"):format(store.what, failure))
 	end
 end
 

@@ -24,7 +24,7 @@ local function publish(node, f)
 	if not f.keeps or f.cluster.alarms[1] or not seat.backup or seat.backup == seat.published then return end
 	local _, message = lease.tell(seat, gateway.via(node.run, f.cluster), seat.backup)
 	if node.run.once("told", message) then
-		log.warn(("cannot record the last backup time in etcd for the other nodes: %s; the backup itself is not affected")
+		log.warn(("the backup is saved, but its time cannot be shared with the other nodes through etcd: %s")
 			:format(message))
 	end
 end
@@ -52,8 +52,8 @@ local function warn_of_other_cluster(node, f, other)
 		if etcd.hex(id) == other.cluster_id then return end
 	end
 	if not node.run.once("other cluster", other.name) then return end
-	log.warn(("%s has no backup of cluster %s, but has %s from another cluster; if this cluster replaced that one by "
-		.. "mistake, stop etcd on all nodes and run etcd-bootstrap restore with that backup"):format(
+	log.warn(("%s has no backup of the running cluster %s, only of another cluster; if data is missing, stop etcd on all "
+		.. "nodes and run etcd-bootstrap restore with backup %s"):format(
 		node.policy.backup.to.what, etcd.hex(f.cluster.id), other.name))
 end
 
@@ -131,7 +131,8 @@ function schedule.before_removal(node, f)
 	local _, _, code = task.within(REMOVAL_TIMEOUT, take, node, f)
 	if code ~= "timeout" then return end
 	count_failure(node)
-	log.warn(("the backup before a member removal timed out after %d s; continuing without it"):format(REMOVAL_TIMEOUT))
+	log.warn(("the backup before a member removal timed out after %d s; removing the member without "
+		.. "a new backup"):format(REMOVAL_TIMEOUT))
 end
 
 return schedule

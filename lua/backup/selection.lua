@@ -50,12 +50,13 @@ function selection.find(store, list, wanted, node)
 	for _, backup in ipairs(list) do
 		if backup.name == name and backup.whole then return backup end
 		if backup.name == name then
-			return nil, ("backup %s is incomplete: its .db or .json file is missing from %s; etcd-bootstrap backup --list "
-				.. "shows the complete ones"):format(name, store.what), "parse"
+			return nil, ("backup %s is incomplete: its .db or .json file is missing from %s; choose another from "
+				.. "`etcd-bootstrap backup --list`"):format(name, store.what), "parse"
 		end
 	end
 	if not complete[1] then
-		return nil, ("there is no backup in %s, the store named by backup.to in the policy"):format(store.what), "missing"
+		return nil, ("there is no backup in %s; check that the policy key backup.to names "
+			.. "the right store"):format(store.what), "missing"
 	end
 	if name ~= "latest" then
 		return nil, ("%s has no backup %s; the newest are %s"):format(store.what, wanted, selection.summary(complete)),
@@ -97,26 +98,26 @@ end
 local function check_latest(store, list, newest, node)
 	local clusters, known = newest_of_each_cluster(list), node.last
 	if clusters[2] and not node.clusters[1] then
-		return nil, ("there are backups of %d clusters, and this node was a member of none; name the one to restore with "
-			.. "etcd-bootstrap restore NAME; the newest of each cluster are %s"):format(#clusters,
+		return nil, ("there are backups of %d clusters, so \"latest\" is ambiguous; pass a backup name to etcd-bootstrap "
+			.. "restore; the newest of each cluster: %s"):format(#clusters,
 			selection.summary(clusters)), "usage"
 	end
 	if known and backups.older(newest, { at = known.taken, name = known.name or "" }) then
-		return nil, ("the latest backup in %s is %s, but this node knows of a newer one, %s; copy it to the backup store, "
-			.. "or pass the older one's name to etcd-bootstrap restore to accept the data loss"):format(store.what,
-			newest.name, known.name or os.date("!taken at %Y%m%dT%H%M%SZ", known.taken)), "conflict"
+		return nil, ("%s lacks the newest backup that this node knows of (%s); copy that backup there, or accept the data "
+			.. "loss and restore %s by name"):format(store.what,
+			known.name or os.date("!taken at %Y%m%dT%H%M%SZ", known.taken), newest.name), "conflict"
 	end
 	local earlier = earlier_lives(store, list, newest)
 	local fuller = fuller_predecessor(list, newest, earlier)
 	if fuller then
-		return nil, ("%s is the newest backup, but the older %s has a higher revision, so an empty cluster may have replaced "
-			.. "the original; name the one to restore with etcd-bootstrap restore NAME"):format(newest.name, fuller.name),
+		return nil, ("the newest backup %s has a lower revision than the older %s, so it may lack data; pass the name of the "
+			.. "backup that you want to etcd-bootstrap restore"):format(newest.name, fuller.name),
 			"usage"
 	end
 	for _, backup in ipairs(list) do
 		if earlier[backup] then
-			log.warn(("the cluster may have been bootstrapped again after backup %s; if so, the latest backup lacks the "
-				.. "earlier data; to get that data, restore the earlier backup by name"):format(backup.name))
+			log.warn(("the cluster may have been bootstrapped again after backup %s; if data is missing after this restore, "
+				.. "restore that backup by name"):format(backup.name))
 		end
 	end
 	return newest
@@ -133,7 +134,7 @@ function selection.for_restore(store, list, wanted, node)
 	if not backup then return nil, message, code end
 	if node.clusters[1] and not is_own(node, backup) then
 		return nil, ("%s is a backup of cluster %s, which this node was never a member of; to restore it anyway, move the "
-			.. "state directory away first (state_dir in the policy, by default DATA_DIR.state)")
+			.. "state directory away first (policy key state_dir; by default the data directory's path plus .state)")
 			:format(backup.name, backup.cluster_id), "usage"
 	end
 	if not wanted:find "^latest" then return backup end

@@ -51,7 +51,8 @@ function source.file(path, settings)
 	if not head then return nil, message or ("the snapshot %s is empty"):format(path), code or "parse" end
 	local plain, decrypt = head:sub(17, 20) == BOLT_MAGIC or is_compressed(head), settings and settings.decrypt
 	if not plain and not decrypt then
-		return nil, ("%s is not an etcd snapshot; if it is encrypted, set backup.decrypt in the policy"):format(path), "parse"
+		return nil, ("%s is not an etcd snapshot; if it is encrypted, set the policy key "
+			.. "backup.decrypt"):format(path), "parse"
 	end
 	return {
 		name = path, size = stat.size, encrypted = not plain, decrypt = decrypt,
@@ -67,8 +68,8 @@ local function check_snapshot(read, write)
 		return true
 	end)
 	if not ok or sum:finish() then return ok, message, code end
-	return nil, "the SHA-256 checksum that ends an etcd snapshot is missing or wrong, so the file is truncated, corrupt "
-		.. "or a plain copy of member/snap/db", "parse"
+	return nil, "the snapshot's SHA-256 checksum is missing or wrong (truncated, corrupt or a plain copy of "
+		.. "member/snap/db)", "parse"
 end
 
 local function decompress(read, write)
@@ -92,7 +93,7 @@ local function decode(from, read, write)
 		end)
 	end
 	if write then
-		return nil, "the backup is encrypted; set backup.decrypt in the policy to the command that decrypts it", "usage"
+		return nil, "the backup is encrypted; set the policy key backup.decrypt to the command that decrypts it", "usage"
 	end
 	return stream.drain(read)
 end

@@ -57,8 +57,8 @@ local function upload(settings, via, cluster, status, file)
 		if not ok then return nil, message, code end
 		if totals.sha256 then return totals end
 		settings.to.remove(file) -- a custom store has ignored the reader's error
-		return nil, totals.failure or "the backup store's put function returned before the end of the snapshot; put must "
-			.. "call its reader until that returns nil", "io"
+		return nil, totals.failure or "the custom store's put function returned before the end of the snapshot; fix put to "
+			.. "read until its reader returns nil", "io"
 	end)
 end
 
@@ -115,7 +115,7 @@ local function take_from(settings, via, cluster, origin)
 	if expired then
 		retention.prune(settings.to, expired)
 	else
-		log.warn(("skipped deleting expired backups from %s: %s; retrying after the next backup"):format(
+		log.warn(("skipped deleting expired backups from %s (retried after each backup): %s"):format(
 			settings.to.what, obstacle))
 	end
 	return name, meta

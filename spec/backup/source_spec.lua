@@ -44,7 +44,7 @@ describe("a snapshot source", function()
 	it("can be verified but not restored without backup.decrypt", function()
 		assert.truthy(source.read(in_store("cipher", { encrypted = true })))
 		assert.equal("parse", select(3, source.read(in_store("cipher", { encrypted = true, sha256 = "00" }))))
-		assert.matches("set backup.decrypt", contents(in_store("cipher", { encrypted = true })))
+		assert.matches("set the policy key backup.decrypt", contents(in_store("cipher", { encrypted = true })))
 	end)
 
 	it("is damaged if its contents are, even when the metadata matches", function()

@@ -170,7 +170,7 @@ describe("a backup", function()
 		local said = scratch.logged(backup.take, { to = to, keep = 1 }, via, f.cluster)
 		assert.same({ stored.name "ff 3 1" .. ".json" }, tried)
 		assert.matches("^info: saved backup ff%-%g+ to /backups %(52 B%)$", said[1])
-		assert.matches("^warn: cannot delete expired backups from /backups: denied; retrying", said[2])
+		assert.matches("^warn: cannot delete expired backups from /backups %(retried after each backup%): denied", said[2])
 	end)
 
 	it("is listed by its time, and by its revision where two are of one second", function()

@@ -41,10 +41,10 @@ function candidate.damaged(list, name, message)
 		fallback = backup.whole and backup.name or fallback
 	end
 	if not fallback then
-		return ("%s; there is no older backup; run etcd-bootstrap restore with an intact snapshot file"):format(message)
+		return ("%s; there is no older backup, so run etcd-bootstrap restore with an intact snapshot file"):format(message)
 	end
-	return ("%s; the next newest is %s; to accept the additional data loss, restore that one manually with "
-		.. "etcd-bootstrap restore"):format(message, fallback)
+	return ("%s; to accept losing the newer data, run `etcd-bootstrap restore` with the next "
+		.. "newest backup, %s"):format(message, fallback)
 end
 
 local function peer_urls(meta)
@@ -70,7 +70,7 @@ local function read_newest(store, list)
 		message = ("backup %s is damaged: its .db file is missing from %s"):format(newest.name, store.what)
 	end
 	if meta and not (peer_urls(meta) and meta.sha256:find("^" .. ("%x"):rep(64) .. "$")) then
-		message = ("backup %s is damaged: its .json file lacks valid members or a valid sha256"):format(newest.name)
+		message = ("backup %s is damaged: its .json file has an invalid \"members\" or \"sha256\" field"):format(newest.name)
 	end
 	if message then return nil, candidate.damaged(list, newest.name, message) end
 	return newest, meta
@@ -126,7 +126,9 @@ local function download_failure(run, name)
 	local failure, retry = run.state:recall "restore_failure", run.memory.restore_retry
 	if type(failure) ~= "table" or failure.name ~= name then return nil end
 	if run.mode.acts and not (retry and task.now() < retry.at) then return nil end
-	return ("the last attempt to restore backup %s failed: %s"):format(name, tostring(failure.message))
+	local message = tostring(failure.message)
+	if message:find(name, 1, true) then return message end
+	return ("the last attempt to restore backup %s failed: %s"):format(name, message)
 end
 
 ---(waits)

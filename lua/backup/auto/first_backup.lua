@@ -53,7 +53,8 @@ end
 local function report(run, meta, message)
 	if meta and math.type(meta.taken) == "integer" then last.write(run.policy.state_dir, backups.name(meta), meta) end
 	if run.once("first backup", message) then
-		log.warn(("the restored cluster has no backup yet: %s; fix that and run etcd-bootstrap backup"):format(message))
+		log.warn(("the restored cluster has no backup yet; run `etcd-bootstrap backup` after fixing "
+			.. "this error: %s"):format(message))
 	end
 end
 

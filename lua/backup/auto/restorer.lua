@@ -27,13 +27,13 @@ local function build(run, f, allowed)
 	local name = allowed.backup.name
 	local stored = run.policy.backup and backups.parse(name .. ".db")
 	if not stored then
-		return nil, ("cannot find backup %s; set backup.to in the policy to the store that holds it"):format(name)
+		return nil, ("cannot find backup %s; set the policy key backup.to to the store that holds it"):format(name)
 	end
 	local from, unreadable = source.stored(run.policy.backup, stored)
 	if not from then return nil, unreadable end
 	if from.metadata.sha256 ~= allowed.backup.sha256 then
-		return nil, ("backup %s has changed since it was selected for the automatic restore: %s now records another "
-			.. "SHA-256 for it"):format(name, run.policy.backup.to.what)
+		return nil, ("backup %s was replaced in %s after it was selected (its SHA-256 changed); selecting a "
+			.. "backup again"):format(name, run.policy.backup.to.what)
 	end
 	return staging.create(run.place, allowed.cluster_id, function(data_dir, wal_dir, scratch)
 		local snapshot <close>, message, code = restore.stage(from, scratch, f.me.etcd_version)

@@ -23,8 +23,9 @@ function rebuild.tools(run)
 	local needed = database.cluster_version(run.place.database)
 	local version, path = etcd_version.find(run)
 	if not path or (etcd_version.minor(version) or 0) < (etcd_version.minor(needed) or 0) then
-		return nil, ("replaying the WAL requires the cluster's version of etcd (%s), but the policy's exec and PATH have %s; "
-			.. "install it from an etcd release archive"):format(needed or "unknown", version and "etcd " .. version or "none")
+		local wanted = needed and ("etcd %s or later"):format(needed) or "etcd"
+		return nil, ("replaying the WAL requires %s, but this node has %s; install %s in PATH or at the path in the "
+			.. "policy key exec"):format(wanted, version and "etcd " .. version or "no etcd binary", wanted)
 	end
 	local ok, message = etcdutl.check(version)
 	return ok and (path:find "^/" and path or fs.cwd() .. "/" .. path), message
@@ -100,11 +101,13 @@ local function take_marker(run, f, allowed)
 	local tag, message, code = marker.write(run.policy.marker, { cluster_id = allowed.cluster_id, token = allowed.token,
 		list = members(f), founder = f.me.name, time = f.now, confirmed = true }, f.marker_tag)
 	if tag then return true end
+	message = marker.failure("write", message)
 	if not run.mode.overrides.marker or code == "conflict" and not f.marker_unknown then
-		return nil, ("cannot update the bootstrap marker: %s; run etcd-bootstrap diagnose before retrying"):format(message)
+		return nil, code == "conflict" and message .. "; run etcd-bootstrap diagnose before retrying" or message
 	end
-	log.warn(("cannot update the bootstrap marker: %s; continuing because of --override marker; delete the file or object "
-		.. "named by the policy key marker, or empty nodes will not join"):format(message))
+	log.warn(message)
+	log.warn("the bootstrap marker was not updated (--override marker); delete the file or object named by the policy "
+		.. "key `marker`, or new nodes will not join")
 	return true
 end
 
@@ -131,7 +134,8 @@ function rebuild.install(run, f, permit)
 	end
 	local ok, message = take_marker(run, f, allowed)
 	if ok then ok, message = record_origin(run, f, allowed) end
-	if ok then ok, message = replace_data(run, f, id, "recovered as cluster " .. etcd.hex(id)) end
+	if ok then ok, message = replace_data(run, f, id, "etcd-bootstrap recover kept the old data here before "
+		.. "creating cluster " .. etcd.hex(id)) end
 	return ok and id, message
 end
 
@@ -141,7 +145,8 @@ end
 ---@param permit Permit
 ---@return true?, string?
 function rebuild.rejoin(run, f, permit)
-	return replace_data(run, f, nil, "replaced by cluster " .. etcd.hex(permit:take "rejoin".cluster_id))
+	return replace_data(run, f, nil, "etcd-bootstrap recover kept the old data here before "
+		.. "joining cluster " .. etcd.hex(permit:take "rejoin".cluster_id))
 end
 
 return rebuild

@@ -44,7 +44,10 @@ end
 function replay.source(place, last)
 	local path, applied = current_database(place)
 	if not path then
-		return nil, ("%s; if the database file is missing, start etcd once to rebuild it from the WAL"):format(applied)
+		local advice = fs.stat(place.database)
+			and "run etcd-bootstrap recover on another surviving member, or restore a backup"
+			or "start etcd once to rebuild the missing database from the WAL"
+		return nil, ("%s; %s"):format(applied, advice)
 	end
 	local list, message = entries.after(place.wal, assert(datadir.segments(place)), applied --[[@as integer]])
 	if not list then
@@ -100,7 +103,8 @@ function replay.apply(source, dir, binary)
 	if not ok then return nil, append_error end
 	local last_output = run_etcd(binary, dir)
 	if database.removed(copy.database, member) then return copy.database end
-	return nil, ("%s did not apply the whole WAL to a copy of the database (the original is unchanged): %s"):format(
+	return nil, ("%s did not apply the whole WAL; the data is unchanged, so recover on another member or restore a "
+		.. "backup; etcd's last output: %s"):format(
 		binary, last_output)
 end
 

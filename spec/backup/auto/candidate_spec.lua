@@ -37,13 +37,13 @@ describe("the backup for an automatic restore", function()
 		assert.equal(2, assert(choose { { "b", taken = 5 }, { "a", taken = 5, from = "b" } }).backup.revision)
 	end)
 
-	local NEXT = "the next newest is a-00000000000000000001-"
+	local NEXT = "the next newest backup, a-00000000000000000001-"
 	for what, case in pairs {
-		["clusters are unrelated"] = { "not restored from one another", { { "a" }, { "b" } } },
-		["a cluster was restored twice"] = { "not restored from one another", { { "a" }, { "b", from = "a" }, { "c", from = "a" } } },
-		["the old cluster lived on"] = { "not restored from one another", { { "a" }, { "b", from = "a" }, { "a" }, { "b", from = "a" } } },
-		["the revision went down"] = { "higher revision", { { "a", revision = 9 }, { "a" } } },
-		["the node knows a newer one"] = { "knows of a newer", { { "a" } }, { cluster_id = "a", taken = 9999 } },
+		["clusters are unrelated"] = { "several clusters that are unrelated", { { "a" }, { "b" } } },
+		["a cluster was restored twice"] = { "several clusters that are unrelated", { { "a" }, { "b", from = "a" }, { "c", from = "a" } } },
+		["the old cluster lived on"] = { "several clusters that are unrelated", { { "a" }, { "b", from = "a" }, { "a" }, { "b", from = "a" } } },
+		["the revision went down"] = { "lower revision", { { "a", revision = 9 }, { "a" } } },
+		["the node knows a newer one"] = { "lacks the newest backup", { { "a" } }, { cluster_id = "a", taken = 9999 } },
 		["the snapshot is missing"] = { NEXT, { { "a" }, { "a", lacks = "db" } } },
 		["the metadata is truncated"] = { NEXT, { { "a" }, { "a", text = "{" } } },
 		["the members are invalid"] = { NEXT, { { "a" }, { "a", members = { 1 } } } },
