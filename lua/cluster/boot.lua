@@ -34,7 +34,7 @@ function boot.begin(policy, options, state, mode)
 	mode.propose = mode.propose or function(f) return policies.decide(policy, f) end
 	for _, warning in ipairs(policy.warnings or {}) do log.warn(warning) end
 	for rule in pairs(mode.overrides) do
-		log.warn(("safety rule %s is overridden and will not protect the cluster during this run"):format(rule))
+		log.warn(("safety rule %s is overridden (--override) and will not protect the cluster during this run"):format(rule))
 	end
 	local run = observe.begin(policy, state, mode)
 	if policy.etcd.tls.issue and not (mode.acts or mode.issues) then renewal.warn_if_unusable(run) end
@@ -72,7 +72,7 @@ local function complete_restore(place)
 	if not claim or not claim.backup then return end
 	local ok, why = staging.complete(place, claim.cluster_id)
 	if not ok then
-		log.warn(("cannot complete the interrupted restore into %s: %s; fix that and restart the service"):format(
+		log.warn(("the interrupted restore into %s is unfinished; restart the service after fixing this error: %s"):format(
 			place.path, why))
 	end
 end
@@ -80,7 +80,7 @@ end
 local function discard_staged(place)
 	local ok, why = staging.discard(place)
 	if not ok then
-		log.warn(("cannot delete the temporary files of a restore in %s/member.staged: %s; etcd does not use them")
+		log.warn(("etcd is not affected, but the temporary restore files in %s/member.staged could not be deleted: %s")
 			:format(place.path, why))
 	end
 end
@@ -89,7 +89,8 @@ local function undo_recovery(place)
 	if not place.path or not fs.stat(place.path .. "/swap.json") then return end
 	local ok, why = swap.repair(place)
 	if not ok then
-		log.warn(("cannot undo the interrupted etcd-bootstrap recover in %s: %s; the next start tries again"):format(
+		log.warn(("an interrupted `etcd-bootstrap recover` left %s half changed; restart the service after fixing "
+			.. "this error: %s"):format(
 			place.path, why))
 	end
 end
@@ -99,8 +100,8 @@ local function repair_data_dir(place)
 	undo_recovery(place)
 	local moved, why = claims.move_claim(place)
 	if not moved then
-		log.warn(("cannot move claim.json, which records this node's member ID until etcd first starts, into the WAL "
-			.. "directory: %s; the next start tries again"):format(why))
+		log.warn(("cannot move the file with this node's member ID into the WAL directory: %s; the next "
+			.. "start tries again"):format(why))
 	end
 	complete_restore(place)
 	local doubt = datadir.doubt(place)

@@ -48,8 +48,8 @@ local function veto(f, plan, state)
 	local allowed = state.done and not state.done[plan.member]
 		or not state.done and f.me.running and f.me.running.member_id == plan.member
 	if allowed and facts.find(facts.voters(f.cluster), plan.member) then return nil end
-	return "the script policies.rules.defrag chose a member that this node cannot defragment; it must choose a voter: "
-		.. "the local one under supervise, or one not yet defragmented under etcd-bootstrap defrag"
+	return ("the custom script policies/rules/defrag.lua chose a member that this node may not defragment; fix the "
+		.. "script to choose %s"):format(state.done and "a voter that is not yet defragmented" or "only the local voter")
 end
 
 ---Returns the next step, or nil if nothing is due. Sets `state.disk_free`.
@@ -105,18 +105,18 @@ function defrag.apply(run, f, plan, state, lock)
 	f = reprobe(run, f)
 	local again = defrag.decide(run, f, state)
 	if not again or again.action ~= "defrag" or again.member ~= plan.member or #f.cluster.alarms ~= alarms then
-		return nil, "the cluster state changed during the final check before defragmentation, so nothing was defragmented"
+		return nil, "the cluster state changed just before defragmentation; checking again"
 	end
 	local via, before = gateway.via(run, f.cluster), healthy_probe(f, plan.member)
 	local who = plans.who(assert(facts.find(f.cluster.members, plan.member)))
 	if before.leader == plan.member then
 		local moved, message = hand_over(via, f, before)
 		if not moved then
-			return nil, ("cannot transfer leadership away from %s before defragmenting it: %s"):format(who, message)
+			return nil, ("cannot transfer leadership away from %s: %s"):format(who, message)
 		end
 	end
 	if not lock:may_start() then
-		return nil, ("the cluster-wide operation lock expired before defragmentation could start, so %s was left unchanged")
+		return nil, ("the maintenance lock expired before defragmentation of %s could start; retrying")
 			:format(who)
 	end
 

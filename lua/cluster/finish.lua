@@ -27,12 +27,13 @@ local function out_of_place(f, probe)
 	local cluster = f.cluster
 	if not cluster then return end
 	if cluster.id ~= probe.cluster_id and not founding(f, probe) then
-		return plan.wait(("possible split brain: local etcd belongs to cluster %s, which has no quorum, while cluster %s "
-			.. "has quorum; decide which one to keep and stop the other"):format(plan.hex(probe.cluster_id),
+		return plan.wait(("possible split brain: local etcd belongs to cluster %s, which has no quorum, while cluster %s has "
+			.. "quorum; stop etcd in the cluster that the clients do not use, and "
+			.. "keep its data"):format(plan.hex(probe.cluster_id),
 			plan.hex(cluster.id)), { warn = true, advice = plan.rejoin_advice(f.data_dir, cluster.id) })
 	elseif cluster.id ~= probe.cluster_id then
-		return plan.of("fail", ("local etcd belongs to cluster %s, but cluster %s has quorum; restart the "
-			.. "service that runs etcd on this node to join it"):format(plan.hex(probe.cluster_id), plan.hex(cluster.id)))
+		return plan.of("fail", ("local etcd belongs to cluster %s, but cluster %s has quorum; to join that cluster, restart "
+			.. "the service that runs etcd on this node"):format(plan.hex(probe.cluster_id), plan.hex(cluster.id)))
 	end
 	if cluster.strong and f.data_dir.member_id and not facts.listed(cluster, f.data_dir.member_id) then
 		return plan.of("fail", ("local member %s was removed from cluster %s; restart the service that runs etcd on this "
@@ -45,7 +46,7 @@ local function unfinished(f, probe)
 	if not founding(f, probe) or f.cluster or facts.two_with_quorum(f) then return end
 	local gone, hopeless = alive.lost(f, probe.members, probe.cluster_id)
 	if not hopeless then return end
-	return plan.of("fail", ("the bootstrap of cluster %s cannot complete: %d of its %d initial members are gone or "
+	return plan.of("fail", ("the bootstrap of cluster %s cannot complete: too many initial members (%d of %d) are gone or "
 		.. "have lost their data; restart the service that runs etcd on this node to bootstrap again"):format(
 		plan.hex(probe.cluster_id), gone, #probe.members))
 end
@@ -64,10 +65,11 @@ end
 -- Why this machine's etcd is not seen to run.
 local function silence(f, probe)
 	if not probe then
-		return f.inventory_why or "this node's address is unknown; check that its instance has the address that "
-			.. "etcd.address selects"
+		return f.inventory_why or "this node's address is unknown; set the policy key etcd.address to an address type that "
+			.. "this instance has"
 	end
-	if probe.verdict == "waiting" then return "etcd-bootstrap is still waiting to start etcd; see its log" end
+	if probe.verdict == "waiting" then return "etcd-bootstrap has not started etcd yet; the service's log says what it "
+		.. "is waiting for" end
 	return probe.verdict == "refused" and "connection refused at " .. probe.peer_url or probe.why
 end
 
@@ -88,8 +90,8 @@ local function sought_elsewhere(f, probe)
 	if not member or not facts.moved(member, f.me, f.inventory and f.inventory.resolved) then return "" end
 	return ("; the local member's registered peer URL is %s, but it now uses %s"):format(
 		table.concat(member.peer_urls, ","), table.concat(f.me.peer_urls, ",")),
-		"if most peer URLs changed at once, revert the addresses, etcd.peer_scheme and etcd.peer_port, restart etcd on all "
-			.. "nodes, then change one node at a time; if the old addresses are gone, run etcd-bootstrap recover"
+		"if most peer URLs changed at once, revert them on all nodes, restart etcd, then change one node at a time; if the "
+			.. "old addresses are gone, run etcd-bootstrap recover"
 end
 
 -- The other members work, and this machine's etcd runs without them: they cannot reach each other, or its log, a copy
@@ -97,8 +99,8 @@ end
 local function apart(f, probe)
 	return plan.wait(("local etcd is running but has not yet connected to cluster %s, which has quorum"):format(
 		plan.hex(probe.cluster_id)), {
-			advice = ("check etcd's log and connectivity between the peer URLs; if this disk was restored from a volume "
-				.. "snapshot, stop the service, move %s/member aside and start it again"):format(f.data_dir.path or "DATA_DIR") })
+			advice = ("check etcd's log for peer connection errors; only if this disk was restored from a volume snapshot: stop "
+				.. "the service, move %s/member away and start the service"):format(f.data_dir.path or "DATA_DIR") })
 end
 
 ---@param f Facts
@@ -117,8 +119,8 @@ function finish.decide(f)
 			plan.hex(probe.cluster_id)))
 	end
 	if probe.passed_over then
-		return plan.wait(("local etcd reports healthy, but its WAL was truncated (%s); stop client writes and run "
-			.. "etcd-bootstrap diagnose"):format(probe.why))
+		return plan.wait(("local etcd reports healthy, but silently ignores new writes because its WAL was truncated before "
+			.. "entry %d; stop client writes and run etcd-bootstrap diagnose"):format(probe.passed_over))
 	end
 	if f.cluster then return apart(f, probe) end
 	local more, advice = sought_elsewhere(f, probe)

@@ -18,14 +18,14 @@ end
 local function unreadable(f)
 	local state = f.data_dir.state
 	if state ~= "damaged" and state ~= "unknown" then return end
-	return plan.of("fail", ("cannot read the member ID from %s: %s; find it with etcd-bootstrap status and run etcdctl "
-		.. "member remove"):format(f.data_dir.path, f.data_dir.why))
+	return plan.of("fail", ("cannot read the member ID from %s: %s; look the ID up with `etcd-bootstrap status`, then run "
+		.. "`etcdctl member remove ID`"):format(f.data_dir.path, f.data_dir.why))
 end
 
 local function no_quorum(f)
 	if f.cluster then return end
-	return plan.wait("cannot leave: no cluster with quorum is reachable; start etcd on this node if it is stopped, or "
-		.. "run etcd-bootstrap diagnose", { waiting_for = plan.waiting_for(f) })
+	return plan.wait("cannot leave: no cluster with quorum is reachable; run "
+		.. "etcd-bootstrap diagnose", { waiting_for = plan.waiting_for(f) })
 end
 
 local function gone(cluster)
@@ -39,16 +39,17 @@ local function without_data(f)
 		return plan.of("fail", ("cannot leave: etcd is running on this node, but its data directory is empty (%s); set "
 			.. "etcd.data_dir in the policy to the directory that etcd uses"):format(data.path))
 	elseif data.state == "empty" and data.locked then
-		return plan.wait(("another process has locked %s/member/snap/db; wait for that process or stop it (fuser shows "
-			.. "which one it is)"):format(data.path))
+		return plan.wait(("another process has locked %s/member/snap/db; waiting for that process to exit (fuser on that "
+			.. "file shows its PID)"):format(data.path))
 	end
 	for _, member in ipairs(f.cluster.members) do
 		if facts.is_mine(member, f.me, f.data_dir.claim) then
 			if f.data_dir.state == "hidden" then
-				return plan.of("fail", ("with etcd.data_dir = false, etcd must be running to identify the local member; "
-					.. "start it, or remove %s with etcdctl member remove"):format(plan.who(member)))
+				return plan.of("fail", ("cannot leave: the local member ID is unknown, because etcd is stopped and the policy has "
+					.. "etcd.data_dir = false; start etcd and retry, or remove %s with etcdctl "
+					.. "member remove"):format(plan.who(member)))
 			end
-			return plan.of("remove", ("%s belongs to this node, whose data directory is empty; removing that member entry")
+			return plan.of("remove", ("removing this node's member %s, whose data directory is empty")
 				:format(plan.who(member)), { member = member.id, own = true })
 		end
 	end

@@ -23,15 +23,14 @@ local function read(store, seconds)
 	local m, tag, code = tasks.within(seconds + OVER, guarded.call, "marker", store.read, until_when(seconds))
 	if m == false then return false end
 	if code == "timeout" then
-		return nil, ("cannot read the bootstrap marker: %s; check access to the store in the policy key marker"):format(tag),
-			code
+		return nil, marker.failure("read", tag) .. "; check that this node can reach the marker's store", code
 	end
 	if m == nil then
 		return nil, tag or "the policy's marker.read function returned nothing; it must return the bootstrap marker, or "
 			.. "false if there is none", code
 	end
 	local why = format.problem(m)
-		or type(tag) ~= "string" and "the second result, the marker's version tag, is missing or not a string"
+		or type(tag) ~= "string" and "its second result must be the version tag, as a string"
 	if why then return nil, "the policy's marker.read function returned an invalid bootstrap marker: " .. why, "parse" end
 	return format.known_fields(m), tag
 end
@@ -50,6 +49,14 @@ end
 
 -- (waits) Replaces the version with this tag, or creates the marker if the tag is nil. Returns the new tag.
 marker.write = write
+
+---Names the operation unless the store's error already does, as those of the built-in stores do.
+---@param verb "read"|"write"
+---@param why string
+---@return string
+function marker.failure(verb, why)
+	return why:find("bootstrap marker", 1, true) and why or ("cannot %s the bootstrap marker: %s"):format(verb, why)
+end
 
 -- (waits) What the facts say of the marker -> {marker, marker_tag, marker_unknown}
 ---@param store MarkerStore
@@ -111,13 +118,12 @@ function marker.confirm(store, cluster_id, f)
 		if m == nil then return nil, tag end
 		m = m or f and of_cluster(f)
 		if not m then
-			return nil, "there is no marker in the store named by the policy key marker; etcd-bootstrap finish or supervise "
-				.. "creates one once every member has started"
+			return nil, "there is no marker yet; etcd-bootstrap finish or supervise creates one once every member has started"
 		end
 		if m.cluster_id ~= cluster_id then
-			return nil, ("the bootstrap marker names cluster %s, but cluster %s has quorum: either the marker is stale "
-				.. "or there is a split brain; check for a second cluster before deleting the marker")
-				:format(etcd.hex(m.cluster_id), etcd.hex(cluster_id))
+			return nil, ("the marker names cluster %s, but cluster %s has quorum (possible split brain); if cluster %s no "
+				.. "longer runs anywhere, delete the file or object named by the policy key `marker`")
+				:format(etcd.hex(m.cluster_id), etcd.hex(cluster_id), etcd.hex(m.cluster_id))
 		end
 		if m.confirmed then return true end
 		m.confirmed = true

@@ -109,7 +109,8 @@ local function defragmenting(via)
 	for endpoint, metrics in pairs(backend.metrics(via)) do
 		if metrics.defragmenting then return ("the etcd member at %s is being defragmented"):format(endpoint) end
 		if metrics.timed_out then
-			return ("the request for %s/metrics timed out, so that etcd member may be defragmenting"):format(endpoint)
+			return ("%s/metrics timed out, which can mean that the member is being defragmented; waiting "
+				.. "until it responds"):format(endpoint)
 		end
 	end
 end
@@ -121,8 +122,8 @@ local function shared_clock(via)
 	local response, message = gateway.request(via, endpoint, { url = endpoint .. "/version", method = "GET" })
 	local hour, minute, second = (response and response.headers.date or ""):match "(%d+):(%d+):(%d+)"
 	if not hour then
-		return nil, message or ("%s/version sent no Date header, which the nodes need to take turns at maintenance during a "
-			.. "NOSPACE alarm; check for a proxy that removes it"):format(endpoint)
+		return nil, message or ("%s/version sent no Date header, which the nodes use as a shared clock during a NOSPACE "
+			.. "alarm; check for a proxy that removes the header"):format(endpoint)
 	end
 	return 3600 * tonumber(hour) + 60 * tonumber(minute) + tonumber(second)
 end
@@ -140,8 +141,8 @@ local function await_slot(via, members, id)
 		if remaining == 0 then return requested + START_WITHIN end
 		task.sleep(math.max(remaining - 1, CLOCK_INTERVAL))
 	end
-	return nil, ("etcd responds too slowly to coordinate maintenance during the NOSPACE alarm: this member's turn was "
-		.. "missed for %d s; check the load on the members"):format(2 * cycle)
+	return nil, ("etcd responds too slowly to coordinate maintenance during the NOSPACE alarm (tried for %d s); check the "
+		.. "load on the members"):format(2 * cycle)
 end
 
 ---@return string?

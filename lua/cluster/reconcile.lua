@@ -45,7 +45,7 @@ local function reserve_first(mode, turn)
 	local first = weigh(mode, turn.facts, turn.plan, "reserve")
 	if not first.permit then return first end
 	first.plan = guarded.copy(turn.plan)
-	first.plan.reason = turn.plan.reason .. "; reserving the bootstrap marker first"
+	first.plan.reason = turn.plan.reason .. "; writing the bootstrap marker first"
 	return first
 end
 
@@ -54,8 +54,7 @@ local UNREMEMBERED <const> = { start = true, wait = true, fail = true }
 -- Without a memory nothing may be done that must be remembered.
 local function without_memory(plan, why)
 	if UNREMEMBERED[plan.action] then return plan end
-	return { action = "wait", reason = ("%s: %s; postponed because the state directory is not writable: %s"):format(
-		plan.action, plan.reason, why) }
+	return { action = "wait", reason = "cannot proceed until the state directory is writable: " .. why }
 end
 
 -- A new member without a usable certificate would count towards quorum but never connect.
@@ -79,8 +78,8 @@ function turns.judge(mode, f)
 	if mode.unkept then plan = without_memory(plan, mode.unkept) end
 	if f.rebootstrap and f.previous_cluster and (plan.action == "claim" or plan.action == "new") then
 		plan = guarded.copy(plan)
-		plan.warn, plan.reason = true, ("%s; safety rule previous-cluster is disabled, so the cluster starts empty "
-			.. "although %s"):format(plan.reason, f.previous_cluster.evidence)
+		plan.warn, plan.reason = true, ("%s; the new cluster starts empty because the safety rule previous-cluster is "
+			.. "disabled, although %s"):format(plan.reason, f.previous_cluster.evidence)
 	end
 	f.clock = (mode.clock or task.now)()
 	local turn = weigh(mode, f, plan, plan.action)
@@ -96,8 +95,7 @@ local function confirm(run, f)
 	local ok, why = marker.confirm(run.policy.marker, cluster.id)
 	if ok then log.info(("recorded in the bootstrap marker that cluster %s has quorum"):format(etcd.hex(cluster.id))) end
 	if run.once("unconfirmed", not ok and why or nil) then
-		log.warn(("cluster %s has quorum, but this node cannot confirm the bootstrap marker: %s"):format(
-			etcd.hex(cluster.id), why))
+		log.warn(why:find "^cannot " and why or "cannot confirm the bootstrap marker: " .. why)
 	end
 end
 
@@ -148,8 +146,8 @@ end
 
 -- How an error names the actions whose own names mean nothing to an operator.
 local STEPS <const> = {
-	claim = "preparing the data directory for the bootstrap", restore = "the automatic restore",
-	aside = "moving the old data out of the way", remove = "member remove", leave = "leaving the cluster",
+	claim = "preparing the bootstrap", restore = "the automatic restore",
+	aside = "moving the old data aside", remove = "removing a member", leave = "leaving the cluster",
 	retire = "leaving the cluster",
 }
 
@@ -168,7 +166,10 @@ function turns.step(run, turn)
 	if not perform then return nil end
 	local ok, why = perform(run, turn)
 	if ok then steps.free(run) end
-	if why then steps.hold_up(run, turn.action, ("%s failed: %s"):format(STEPS[turn.action] or turn.action, why)) end
+	if why then
+		local named = why:find "^cannot move the old data"
+		steps.hold_up(run, turn.action, named and why or ("%s failed: %s"):format(STEPS[turn.action] or turn.action, why))
+	end
 	if not ok then return nil end
 	-- What went through in the turn before as well has had no effect yet, and may never have one.
 	run.memory.stepped = turn.action .. " " .. (turn.plan.member or "")
@@ -199,7 +200,7 @@ function turns.next(run)
 		turn = weigh(run.mode, turn.facts, turn.plan, turn.action)
 	end
 	if turn.final and run.mode.acts and turn.facts.inventory_why then
-		log.warn(("discovery failed: %s; continuing without the instance list"):format(turn.facts.inventory_why))
+		log.warn(("continuing without the instance list, because discovery failed: %s"):format(turn.facts.inventory_why))
 	end
 	return turn
 end

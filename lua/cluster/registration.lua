@@ -80,12 +80,13 @@ end
 ---@return Want|nil, string?, Code?
 function register.want(policy, f, before_start)
 	if not f.cluster then
-		return nil, "endpoint registration skipped: no cluster with quorum is reachable", "quorum"
+		return nil, "endpoint registration skipped: no cluster with quorum is reachable, so DNS and load balancers "
+			.. "stay unchanged", "quorum"
 	end
 	local members, silent = voters(f, before_start)
 	if #members < facts.majority(#members + #silent) then -- they would not be taken out for being out of our sight
-		return nil, ("endpoint registration skipped: only %d of %d voters are healthy, which is not a majority; the "
-			.. "registered endpoints stay as they are"):format(#members, #members + #silent), "quorum"
+		return nil, ("endpoint registration skipped: too few healthy voters (%d of %d), so DNS and load balancers stay "
+			.. "unchanged; run etcd-bootstrap diagnose"):format(#members, #members + #silent), "quorum"
 	end
 	local etcd = policy.etcd
 	return {
@@ -106,11 +107,11 @@ local REGISTRATION = {
 -- What a registrar returned -> Registration | nil, what is wrong with it, code, the field that is wrong
 local function registration(r)
 	if type(r) ~= "table" then
-		return nil, "the registrar must return a table { what, values, wanted, changed }, got " .. check.shown(r)
+		return nil, "the function must return a table { what, values, wanted, changed }, got " .. check.shown(r)
 	end
 	local made, faults = check.fields(r, REGISTRATION, true)
 	if not faults then return made end
-	return nil, "the registrar returned an invalid result: " .. check.told(faults[1]), "usage", faults[1].key
+	return nil, "the function returned an invalid table: " .. check.told(faults[1]), "usage", faults[1].key
 end
 
 local function told(i, r, why, code)
@@ -138,7 +139,8 @@ function register.all(policy, f, o)
 		end
 		local function give_up()
 			task.sleep(seconds + GRACE)
-			return nil, ("timed out after %.2g s in the registrar at %s; check access to the DNS or load balancer API it calls")
+			return nil, ("timed out after %.2g s in the register function at %s; check that this node can reach the DNS or load "
+				.. "balancer API")
 				:format(seconds, guarded.where(registrar)), "timeout"
 		end
 		return told(i, tasks.race(ask, give_up))
@@ -147,17 +149,18 @@ end
 
 -- Telling ---------------------------------------------------------------------------------------
 
-local function words(r)
+local function words(r, results)
 	if r.ok then
 		return ("%s %s: %s"):format(r.what, r.changed and "is registered" or "is up to date", table.concat(r.values, ", "))
 	end
-	return r.code == "quorum" and r.why or ("cannot register etcd endpoints (policy key %s): %s"):format(r.what, r.why)
+	if r.code == "quorum" then return r.why end
+	return ("cannot register etcd endpoints%s: %s"):format(results[2] and (" (policy key %s)"):format(r.what) or "", r.why)
 end
 
 -- Logs each text only once, since every try produces the same ones.
 local function tell(results, said)
 	for _, r in ipairs(results) do
-		local text = words(r)
+		local text = words(r, results)
 		if not said[text] then log[r.ok and "info" or "warn"](text) end
 		said[text] = true
 	end
@@ -165,7 +168,7 @@ end
 
 local function all_ok(results)
 	for _, r in ipairs(results) do
-		if not r.ok then return nil, words(r) end
+		if not r.ok then return nil, words(r, results) end
 	end
 	return true
 end
@@ -191,8 +194,8 @@ local function restless(results, before)
 		local again = r.changed and last and last.changed and table.concat(r.wanted, "\n") == table.concat(last.wanted, "\n")
 		if again then table.insert(list, r.what) end
 	end
-	return list[1] and ("%s changed again right after it was written; check for another writer, or for a registrar "
-		.. "that always returns changed = true"):format(table.concat(list, ", ")) or nil
+	return list[1] and ("%s changed again right after this node wrote it; check whether another tool or cluster manages "
+		.. "the same entry"):format(table.concat(list, ", ")) or nil
 end
 
 -- A timeout of the last try does not explain the failure, so the reason of an earlier try is added.
@@ -230,7 +233,10 @@ local function settle(run, f, patience, before_start)
 		local pause = failed and pause_after(failures) or 0
 		if not again or task.now() + pause + LEAST_TRY >= deadline then
 			local never = changes >= LOOKS and restless(results, before)
-			if never then return nil, never end
+			if never then
+				log.warn(never)
+				return nil, never
+			end
 			return all_ok(results)
 		end
 		task.sleep(pause)
@@ -251,8 +257,8 @@ function register.finish(run, f)
 	if not run.policy.register then return true end
 	local ok, why = settle(run, f, math.min(PATIENCE, math.max(LEAST, look.left(run))))
 	if not ok then
-		log.warn(("endpoint registration is incomplete (%s); etcd is running; run `etcd-bootstrap finish` again to retry")
-			:format(why))
+		log.warn("etcd is running, but its DNS or load balancer registration is incomplete; fix the error logged above, "
+			.. "then run `etcd-bootstrap finish` again")
 	end
 	return ok, why
 end
@@ -287,8 +293,8 @@ function register.keep(run, f)
 	local changed, settled = false, all_ok(results)
 	for _, r in ipairs(results) do
 		changed = changed or r.changed
-		if run.once("registered " .. r.what, words(r)) and (r.changed or not r.ok) then
-			log[r.ok and "info" or "warn"](words(r))
+		if run.once("registered " .. r.what, words(r, results)) and (r.changed or not r.ok) then
+			log[r.ok and "info" or "warn"](words(r, results))
 		end
 	end
 	local never = restless(results, known and known.results)
@@ -304,7 +310,8 @@ end
 ---@return true|nil, string?
 function register.now(run)
 	if not run.policy.register then
-		return nil, "the policy does not set `register`, so event.register() has no registrar to run"
+		return nil, "the policy does not set `register`, so event.register() has nothing to do; add that policy key or "
+			.. "remove the call"
 	end
 	local watch <close> = look.begin(run.policy, run.state, { thorough = true, timeout = AT_ONCE })
 	local f = look.look(watch)

@@ -19,11 +19,13 @@ local function of_member(f, member)
 	end
 	local machine = facts.instance(f.inventory, member.instance)
 	if not machine then
-		return ("member %s matches no instance listed by the provider; compare them with etcd-bootstrap status"):format(who)
+		return ("member %s matches no instance listed by the provider; run etcd-bootstrap status to compare the members with "
+			.. "the instances"):format(who)
 	end
 	if not facts.counts_in(machine) then
-		return ("member %s runs on an instance that the provider reports as %s; every member needs a running instance")
-			:format(who, machine.state)
+		return ("member %s runs on an instance that the provider reports as %s; wait until the member has been replaced or "
+			.. "its instance runs again")
+			:format(who, ({ leaving = "terminating", dead = "terminated" })[machine.state] or machine.state)
 	end
 end
 
@@ -66,7 +68,7 @@ local function refusal(f, resize)
 	local why, count = unrest(f, cluster), #cluster.members
 	if why then return why end
 	if not f.desired then
-		return "the provider reports no desired cluster size; set size in the policy", true
+		return "the provider reports no desired cluster size; set the policy key `size`", true
 	end
 	if resize and (count == f.desired or count == f.desired + 1) then return nil end
 	if count ~= f.desired then
@@ -75,7 +77,7 @@ local function refusal(f, resize)
 				or "; the missing nodes must join first")
 	end
 	if count - 1 < facts.majority(count) then
-		return ("a cluster of %d loses quorum when one member stops; grow it to three members first"):format(count), true
+		return ("a %d-member cluster loses quorum when one member stops; grow it to three members first"):format(count), true
 	end
 end
 

@@ -46,6 +46,7 @@ local fakes = {
 		rehearse = function() return note("rehearse claim", true) end,
 	},
 	["cluster.marker"] = {
+		failure = require("cluster.marker").failure,
 		confirm = function() return note("confirm", true) end,
 		reserve = function() return note("reserve", "77") end,
 	},
@@ -287,7 +288,7 @@ describe("turns.step", function()
 		assert.truthy(run.memory.held.text:find("no room", 1, true))
 		says = { claim = { nil, "no room here either" } }
 		step(run, joining(), { action = "claim", reason = "" })
-		assert.equal("preparing the data directory for the bootstrap failed: no room here either", run.memory.held.text)
+		assert.equal("preparing the bootstrap failed: no room here either", run.memory.held.text)
 		assert.equal("claim", run.memory.held.action)
 		says = {}
 		assert.is_true(step(run, joining(), { action = "claim", reason = "" }))
@@ -301,7 +302,7 @@ describe("turns.step", function()
 	it("reads a marker again that another has reserved, and tells any other failure", function()
 		local run, plan = a_run(), { action = "new", reason = "" }
 		assert.is_true(step(run, joining(), plan, "reserve"))
-		assert.truthy(said[1]:find("^info: .*reserved"))
+		assert.truthy(said[1]:find("^info: wrote the bootstrap marker"))
 		assert.truthy(said[2]:find("^warn: .*finish"))
 		said, run.policy.finish = {}, true
 		step(run, joining(), plan, "reserve")
@@ -312,8 +313,12 @@ describe("turns.step", function()
 		assert.truthy(said[#said]:find("another was faster", 1, true))
 		says = { reserve = { nil, "the store is silent", "timeout" } }
 		step(run, joining(), plan, "reserve")
-		assert.truthy(run.memory.refused:find("cannot reserve the bootstrap marker for the new cluster: the store is silent", 1, true))
+		assert.truthy(run.memory.refused:find("cannot write the bootstrap marker: the store is silent", 1, true))
 		assert.is_nil(run.memory.held) -- nothing on this machine is in the way
+		assert.matches("; retrying$", said[#said])
+		says = { reserve = { nil, "cannot write the bootstrap marker /m: denied", "denied" } }
+		step(run, joining(), plan, "reserve")
+		assert.equal("warn: cannot write the bootstrap marker /m: denied", said[#said])
 	end)
 
 	it("does nothing for a plan that waits or is final", function()
@@ -372,7 +377,7 @@ describe("turns.judge", function()
 		local turn = judge(plan, f)
 		assert.same({ "new", "reserve", false }, { turn.plan.action, turn.action, turn.final })
 		assert.same({ "permit for reserve" }, turn.permit)
-		assert.equal("all are here; reserving the bootstrap marker first", turn.plan.reason)
+		assert.equal("all are here; writing the bootstrap marker first", turn.plan.reason)
 		assert.equal("all are here", plan.reason)
 		says.gate = refusing { new = "marker", reserve = "paused" }
 		turn = judge(plan, f)
@@ -566,7 +571,7 @@ describe("turns.settle", function()
 		turns.settle(run)
 		run.mode.acts = nil
 		turns.settle(run)
-		assert.same({ "info: start: r", "warn: discovery failed: the cloud is silent; continuing without the instance list" }, said)
+		assert.same({ "info: start: r", "warn: continuing without the instance list, because discovery failed: the cloud is silent" }, said)
 	end)
 end)
 

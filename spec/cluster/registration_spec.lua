@@ -88,8 +88,8 @@ describe("register.want", function()
 			assert.matches(text, why)
 		end
 		local four = { member("1", "a"), member("2", "b"), member("3", "c"), member("4", "d") }
-		nothing(facts(four, { c = "unknown", d = "no-quorum" }), "only 2 of 4 voters")
-		nothing(facts { member("1", "a", { learner = true }) }, "only 0 of 0 voters")
+		nothing(facts(four, { c = "unknown", d = "no-quorum" }), "too few healthy voters %(2 of 4%)")
+		nothing(facts { member("1", "a", { learner = true }) }, "too few healthy voters %(0 of 0%)")
 		local f = facts(four)
 		f.cluster = nil
 		nothing(f, "no cluster with quorum")
@@ -157,9 +157,9 @@ describe("register.all", function()
 		{ "fails", function() return nil, "the zone is gone", "missing" end, "the zone is gone", "missing" },
 		{ "raises", function() error "oh" end, "oh", "usage" },
 		{ "returns something else", function() return true end, "must return a table { what, values, wanted, changed }, got true", "usage" },
-		{ "returns half of it", function() return { what = "x", values = {} } end, "invalid result", "usage" },
+		{ "returns half of it", function() return { what = "x", values = {} } end, "invalid table", "usage" },
 		{ "does not say what it is", function() return { values = {}, wanted = {} } end, "what: expected a non-empty, single-line string, got nothing", "usage" },
-		{ "hangs", function() task.sleep(600) end, " s in the registrar at spec/cluster/registration_spec.lua:", "timeout" },
+		{ "hangs", function() task.sleep(600) end, " s in the register function at spec/cluster/registration_spec.lua:", "timeout" },
 	}
 	for _, case in ipairs(wrong) do
 		it("goes on when one " .. case[1], function()
@@ -200,7 +200,7 @@ describe("register.finish", function()
 			tries = tries + 1
 			return nil, "dns prod: slower", "throttled"
 		end)
-		assert.same({ nil, "cannot register etcd endpoints (policy key register[1]): dns prod: slower", true }, { ok, why, tries >= 4 and tries <= 9 })
+		assert.same({ nil, "cannot register etcd endpoints: dns prod: slower", true }, { ok, why, tries >= 4 and tries <= 9 })
 		for i, pause in ipairs(pauses) do
 			local most = math.min(8, 0.5 * 2 ^ (i - 1))
 			assert.is_true(pause >= most / 2 and pause <= most, pause)
@@ -238,7 +238,7 @@ describe("register.finish", function()
 		end
 		local ok, why = finish(always())
 		assert.same({ nil, 3 }, { ok, looks })
-		assert.matches("^dns changed again right after it was written; ", why)
+		assert.matches("^dns changed again right after this node wrote it; ", why)
 		assert.is_true((finish(always(true))))
 
 		local run = { policy = { etcd = ETCD, register = { always() } }, memory = {}, once = once.new() }
@@ -257,7 +257,7 @@ describe("register.finish", function()
 			return registration(table.remove(answers, 1))()
 		end)))
 		local lines = scratch.logged(finish, function() return nil, "slower", "throttled" end)
-		assert.same({ 2, "warn: cannot register etcd endpoints (policy key register[1]): slower" }, { #lines, lines[1] })
+		assert.same({ 2, "warn: cannot register etcd endpoints: slower" }, { #lines, lines[1] })
 	end)
 
 	it("waits for a quorum that is not there yet", function()
@@ -280,7 +280,7 @@ describe("register.finish", function()
 		end } } }
 		assert.is_true(register.once(run, facts { member("1", "a") }))
 		answer = function() return nil, "slower", "throttled" end
-		assert.same({ nil, "cannot register etcd endpoints (policy key register[1]): slower" }, { register.once(run, facts { member("1", "a") }) })
+		assert.same({ nil, "cannot register etcd endpoints: slower" }, { register.once(run, facts { member("1", "a") }) })
 	end)
 
 	it("is remembered where `run` would leave it out", function()
@@ -308,7 +308,7 @@ describe("register.finish", function()
 		end } } }
 		look.begin = begin
 		assert.same({ true, { thorough = true, timeout = 10 }, "a b c" }, { done, asked, members })
-		assert.same({ nil, "the policy does not set `register`, so event.register() has no registrar to run" },
+		assert.same({ nil, "the policy does not set `register`, so event.register() has nothing to do; add that policy key or remove the call" },
 			{ register.now { policy = {} } })
 	end)
 
@@ -355,7 +355,7 @@ describe("register.finish", function()
 			answer = { changed = true }
 			assert.same({ 1, "info: dns is registered: 1" }, round(1, a))
 			answer = { why = "no" }
-			assert.same({ 2, "warn: cannot register etcd endpoints (policy key register[1]): no" }, round(31, a))
+			assert.same({ 2, "warn: cannot register etcd endpoints: no" }, round(31, a))
 			assert.same({ 3 }, round(31, a))
 			answer = { changed = false }
 			assert.same({ 4 }, round(31, a))
@@ -371,6 +371,6 @@ describe("register.finish", function()
 			return nil, "timed out after 20 s", "timeout"
 		end)
 		assert.same({ nil, 2 }, { ok, tries })
-		assert.equal("cannot register etcd endpoints (policy key register[1]): timed out after 20 s; previous error: dns prod: slower", why)
+		assert.equal("cannot register etcd endpoints: timed out after 20 s; previous error: dns prod: slower", why)
 	end)
 end)

@@ -41,17 +41,17 @@ end
 local function reserve(run, turn)
 	local id, why, code = marker.reserve(turn.permit, run.policy.marker, turn.facts)
 	if code == "conflict" then
-		log.info(("another node may have written the bootstrap marker first: %s; reading the bootstrap marker again")
-			:format(why))
+		log.info "another node may have written the bootstrap marker first; reading the marker again"
+		log.debug(why)
 	elseif not id then
-		steps.refused(run, "cannot reserve the bootstrap marker for the new cluster: " .. why, "retrying")
+		steps.refused(run, marker.failure("write", why), code)
 	end
 	if not id then return nil end
-	log.info(("the bootstrap marker is reserved for cluster %s, which prevents the bootstrap of a second cluster")
+	log.info(("wrote the bootstrap marker for new cluster %s, so that no other node bootstraps a second cluster")
 		:format(etcd.hex(id)))
 	if not run.policy.finish and not turn.facts.restore then
-		log.warn("etcd-bootstrap run does not confirm the bootstrap marker, so the marker will not prevent an empty "
-			.. "cluster after the loss of all nodes; set finish = true and run etcd-bootstrap finish after etcd starts")
+		log.warn("`etcd-bootstrap run` does not confirm the bootstrap marker, so after the loss of all nodes an empty "
+			.. "cluster could start; set finish = true in the policy and run `etcd-bootstrap finish` after etcd starts")
 	end
 	return true
 end
@@ -68,7 +68,8 @@ local function aside(run, turn)
 	if not saved then return nil, err end
 	local to, why = claims.aside(turn.permit, run.place, turn.facts.now, not turn.facts.cluster and now.claim or nil)
 	if not to then return nil, why end
-	log.warn(("the data of member %s of cluster %s was moved to %s"):format(etcd.hex(seen.member_id),
+	log.warn(("the old data of member %s of cluster %s was moved to %s; etcd no "
+		.. "longer uses it"):format(etcd.hex(seen.member_id),
 		etcd.hex(seen.cluster_id), to))
 	table.insert(run.memory.journal.asides, { path = to, why = turn.plan.reason, at = turn.facts.now })
 	return run.state:save()

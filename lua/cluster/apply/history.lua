@@ -9,6 +9,11 @@ local guarded = require "util.guarded"
 local steps = {}
 
 local HOOK_PATIENCE = 15 -- seconds for one event: etcd's start waits for it
+-- Failures that may pass without an operator.
+local TRANSIENT = {
+	timeout = true, refused = true, unreachable = true, dns = true, throttled = true, quorum = true, conflict = true,
+	http = true,
+}
 
 -- Entries of the history that are kept: a policy and the gate ask what this run has done of late, and a run may last
 -- for months.
@@ -49,9 +54,9 @@ end
 -- Notes what others had against a step, which is tried again; the run's last words tell it.
 ---@param run Run
 ---@param text string
----@param next string  what happens now
-function steps.refused(run, text, next)
-	if run.once("refused", text) then log.warn(("%s; %s"):format(text, next)) end
+---@param code Code?
+function steps.refused(run, text, code)
+	if run.once("refused", text) then log.warn(TRANSIENT[code] and text .. "; retrying" or text) end
 	run.memory.refused = text
 end
 
@@ -73,7 +78,7 @@ function steps.event(run, kind, plan, more)
 	e.kind, e.action, e.reason, e.member = kind, plan.action, plan.reason, plan.member
 	local ok, why = tasks.within(HOOK_PATIENCE, guarded.call, "on", run.policy.on, e)
 	if ok == nil and why then
-		log.warn(("the policy's on function failed for the %s event: %s; continuing"):format(kind, why))
+		log.warn(("ignoring an error in the policy's `on` hook (%s event): %s"):format(kind, why))
 	end
 end
 

@@ -14,6 +14,11 @@ local membership = {}
 
 local REMOVES = { remove = true, leave = true, retire = true }
 local LEAVES = { leave = true, retire = true }
+local FAILED = {
+	add = "cannot join cluster %s", remove = "cannot remove member %s", promote = "cannot promote learner %s",
+	update = "cannot update the peer URL of member %s", leave = "cannot remove local member %s",
+	retire = "cannot remove local member %s",
+}
 local OWN_SLOT_PAUSE = 2 -- seconds: a slot that is added again within one second gets the same id
 
 -- Where to ask for a change -> client URLs, the probe of the member that leaves | nil
@@ -50,7 +55,7 @@ local function transfer(f, leaver, via)
 	local ok, why = members.transfer(via, leaver.client_url, heir.member_id)
 	if ok then log.info(("transferred leadership to member %s"):format(etcd.hex(heir.member_id))) end
 	if not ok then
-		return ("cannot transfer leadership to member %s before leaving the cluster: %s"):format(
+		return ("cannot transfer leadership to member %s: %s"):format(
 			etcd.hex(heir.member_id), why)
 	end
 end
@@ -70,8 +75,8 @@ local function claim(run, f, member_id)
 	if f.data_dir.state ~= "empty" then return end
 	local ok, why = claims.joined(run.place, f.cluster.id, member_id)
 	if not ok then
-		log.error(("cannot record the new member ID %s in claim.json: %s; without that file, etcd is not started as "
-			.. "that member"):format(etcd.hex(member_id), why))
+		log.error(("etcd will not start as new member %s, because saving that ID on this "
+			.. "node failed: %s"):format(etcd.hex(member_id), why))
 	end
 end
 
@@ -84,7 +89,7 @@ function membership.change(run, turn)
 	if REMOVES[plan.action] then
 		local ok, why = write_down(run, f.cluster.id, plan.member)
 		if not ok then
-			return nil, ("cannot record the removal of member %s in the state directory, so the removal was not requested: %s")
+			return nil, ("member %s can be removed only when the state directory is writable: %s")
 				:format(etcd.hex(plan.member), why)
 		end
 	end
@@ -93,17 +98,18 @@ function membership.change(run, turn)
 	via.endpoints, leaver = endpoints(f, plan)
 	local still_leads = leaver and leaver.leader == leaver.member_id and transfer(f, leaver, via)
 	-- Removing the leader costs an election.  A leave may have a deadline; a retirement can wait.
-	if still_leads and plan.action == "retire" then return steps.refused(run, still_leads, "retrying") end
-	if still_leads then log.warn(still_leads .. "; leaving anyway, which causes a leader election") end
+	if still_leads and plan.action == "retire" then return steps.refused(run, still_leads, "quorum") end
+	if still_leads then log.warn(still_leads .. "; leaving the cluster anyway, which causes a leader election") end
 	local done, member, code = members.change(turn.permit, plan.action, via)
 	if not done then
 		steps.note(run, plan, { ok = false, message = member })
-		steps.refused(run, ("member %s failed (%s) in cluster %s: %s"):format(plan.action, code, etcd.hex(f.cluster.id),
-			member), "retrying")
+		local subject = plan.action ~= "add" and plan.member or f.cluster.id
+		steps.refused(run, ("%s: %s"):format(FAILED[plan.action]:format(etcd.hex(subject)), member), code)
 		return nil
 	end
 	steps.note(run, plan, { ok = true, member = member })
-	log.info(("membership change %s done: member %s of cluster %s"):format(plan.action,
+	local verb = plan.action == "retire" and "leave" or plan.action
+	log.info(("membership change %s done: member %s of cluster %s"):format(verb,
 		member and etcd.hex(member) or "unknown", etcd.hex(f.cluster.id)))
 	steps.event(run, "change", plan)
 	if plan.action == "add" and member then claim(run, f, member) end

@@ -32,8 +32,8 @@ local function member_name(policy, inventory, instance)
 	if name == nil and why then return nil, why, code end
 	local wanted = check.member_name(name)
 	if wanted then
-		return bad("instance %s: %s is not a valid member name (expected %s); rename the instance or correct %s",
-			instance.id, check.shown(name), wanted, named("etcd.name", given))
+		return bad("instance %s: invalid member name: expected %s, got %s; rename the instance or correct the policy key %s",
+			instance.id, wanted, check.shown(name), named("etcd.name", given))
 	end
 	return name
 end
@@ -63,7 +63,8 @@ end
 local function url(scheme, address, port)
 	local fine, text = pcall(net.join, scheme, address, port)
 	if fine then return text end
-	return bad("instance address %s is not a valid IP address or host name; check the provider and etcd.address",
+	return bad("instance address %s is not a valid IP address or host name; correct it at the provider, or select another "
+		.. "address with the policy key etcd.address",
 		check.shown(address))
 end
 
@@ -99,11 +100,12 @@ function identity.derive(policy, inventory)
 		if instance.state ~= "dead" then
 			local name, peer = instance.etcd_name, instance.peer_url
 			if names[name] then
-				return bad("instances %s and %s have the same name, %q, but etcd member names must be unique; rename one, or set "
-					.. "etcd.name to a function that returns unique names", names[name], instance.id, name)
+				return bad("instances %s and %s have the same name, %q, but etcd member names must be unique; rename one instance, "
+					.. "or make the policy key etcd.name a function that returns unique names", names[name], instance.id, name)
 			elseif peer and taken[peer] then
-				return bad("instances %s and %s have the same address, %s, but etcd peer URLs must be unique; check the provider's "
-					.. "instance list and etcd.address", taken[peer], instance.id, peer)
+				return bad("instances %s and %s have the same address, %s, but etcd peer URLs must be unique; remove the duplicate "
+					.. "at the provider, or select another address with the policy key "
+					.. "etcd.address", taken[peer], instance.id, peer)
 			end
 			names[name] = instance.id
 			if peer then taken[peer] = instance.id end

@@ -23,8 +23,8 @@ local function unusable(member)
 		if not net.url(url) then list[#list + 1] = shown(url) end
 	end
 	if not list[1] then return nil end
-	return ("%s advertises the peer URL %s, which is invalid; correct it with etcdctl "
-		.. "member update %s --peer-urls=URL"):format(who(member), table.concat(list, " and "), etcd.hex(member.id))
+	return ("%s advertises the peer URL %s, which is invalid; correct it with etcdctl member update %s "
+		.. "--peer-urls=URL"):format(who(member), table.concat(list, " and "), etcd.hex(member.id))
 end
 
 ---@param members Member[]
@@ -36,7 +36,7 @@ function oddities.of(members)
 		for _, url in ipairs(member.peer_urls) do
 			local other = at[url]
 			if other and other ~= member then
-				found[#found + 1] = ("%s and %s have the same peer URL %s, which blocks changes to both; remove the stale one "
+				found[#found + 1] = ("%s and %s have the same peer URL %s, which blocks changes to both; remove the stale member "
 					.. "with etcdctl member remove"):format(who(other), who(member), url)
 			end
 			at[url] = other or member

@@ -81,13 +81,14 @@ function config.unlistable(members)
 	for _, member in ipairs(members) do
 		local urls = advertised(member)
 		if #urls < #(member.advertised or member.peer_urls) then
-			return ("member %s advertises a peer URL with characters that cannot be written to ETCD_INITIAL_CLUSTER; fix it "
-				.. "with etcdctl member update ID --peer-urls=URL"):format(etcd.hex(member.id))
+			local id = etcd.hex(member.id)
+			return ("member %s advertises a peer URL with characters that cannot be written to ETCD_INITIAL_CLUSTER; fix the "
+				.. "URL with etcdctl member update %s --peer-urls=URL"):format(id, id)
 		end
 		for _, url in ipairs(urls) do
 			if taken[url] then
-				return ("members %s and %s both advertise the peer URL %s, so no new member can start; remove the stale one with "
-					.. "etcdctl member remove, or change its URL with etcdctl member update"):format(
+				return ("members %s and %s both advertise the peer URL %s, so no new member can start; remove the stale member "
+					.. "with etcdctl member remove"):format(
 					etcd.hex(taken[url]), etcd.hex(member.id), url)
 			end
 			taken[url] = member.id
@@ -166,7 +167,7 @@ function config.unsplit(policy, version)
 	local splits = number >= 3005008 or number >= 3004025 and number < 3005000
 	if splits then return nil end
 	return ("etcd.http_port: the installed etcd %s has no --listen-client-http-urls (added in 3.4.25 and 3.5.8); remove "
-		.. "the key or upgrade etcd"):format(version)
+		.. "etcd.http_port from the policy, or upgrade etcd"):format(version)
 end
 
 -- Where etcd listens for its peers: by the policy, and unless that has etcd.listen, where they look for it as well.
@@ -235,8 +236,8 @@ local function known_me(facts, members, my_id)
 	end
 	if not me.name or not me.address then
 		local what = me.name and "address" or "name"
-		return nil, ("cannot determine the %s of this node from discovery or from the state directory; "
-			.. "check that the provider lists this node (etcd-bootstrap status) and that etcd.%s gives a value for it")
+		return nil, ("cannot determine the %s of this node; check the policy key etcd.%s, and that `etcd-bootstrap status` "
+			.. "lists this instance")
 			:format(what, what), "missing"
 	end
 	return me

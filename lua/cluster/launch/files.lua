@@ -55,7 +55,7 @@ local function put_back(list)
 	for _, one in ipairs(list) do
 		local fine, why = put(one.path, one.old)
 		if not fine then
-			log.warn(("cannot roll back output %s to its previous contents: %s; the file may not match the other outputs")
+			log.warn(("output %s may not match the other output files, because rolling it back failed: %s")
 				:format(one.path, why))
 		end
 	end
@@ -70,7 +70,8 @@ local function reload(list)
 			why = result.signal and "killed by signal " .. result.signal or "exit status " .. result.status
 		end
 		if why then
-			log.warn(("output %s: reload command %s failed: %s; the file was written, so run the command manually"):format(
+			log.warn(("output %s: reload command %s failed: %s; the file was written, so run the reload command manually to "
+				.. "see its error"):format(
 				one.path, argv[1], why))
 		end
 	end
@@ -98,8 +99,8 @@ local function note(journal, list)
 	local fine, why = fs.write(journal, json.encode(with_texts(list, crypto.base64)) .. "\n",
 		{ mode = "0600", inherit = true })
 	if not fine then
-		log.warn(("cannot save the rollback record for the output files: %s; writing them anyway, but a crash now could "
-			.. "leave the output files partly updated"):format(why))
+		log.warn(("writing the output files without a rollback record, so a crash now could leave them "
+			.. "partly updated: %s"):format(why))
 	end
 end
 
@@ -125,8 +126,8 @@ local function read(journal)
 	local stat = fs.stat(journal)
 	if not stat then return nil end
 	if stat.uid ~= proc.uid() then
-		log.warn(("ignoring %s, the record of an interrupted update of the output files: it belongs to another user "
-			.. "(uid %d), whose next etcd-bootstrap run will complete the update"):format(journal, stat.uid))
+		log.warn(("an interrupted update of the output files is not resumed, because its record %s belongs to uid %d; run "
+			.. "etcd-bootstrap as that user to finish it"):format(journal, stat.uid))
 		return nil
 	end
 	local list, why = decode(journal)
@@ -134,8 +135,8 @@ local function read(journal)
 	if type(list) ~= "table" then return nil end
 	for _, one in ipairs(list) do
 		if not is_replacement(one) then
-			log.warn(("%s is damaged; ignoring it, so the interrupted update of the output files that it records is not "
-				.. "resumed"):format(journal))
+			log.warn(("an interrupted update of the output files is not resumed, because its record %s is damaged; this run "
+				.. "writes the files anew"):format(journal))
 			return nil
 		end
 	end
@@ -169,19 +170,18 @@ function files.resume(journal, outdated)
 	local list = read(journal)
 	if not list then return end
 	if outdated and outdated() then
-		log.warn("rolling back the outputs of an interrupted run: the data directory has been lost since that run, so the "
-			.. "etcd configuration in those files is out of date")
+		log.warn("rolling back the output files of an interrupted run: they configure etcd for data that is no longer in the "
+			.. "data directory")
 		put_back(list)
 		fs.remove(journal)
 		return
 	end
 	local fine, why = renew(list)
 	if fine then
-		log.info(("finished writing the outputs of an interrupted run: %d files"):format(#list))
+		log.info(("finished writing the output files of an interrupted run (%d in total)"):format(#list))
 		reload(list)
 	else
-		log.warn(("cannot finish an interrupted update of the output files: %s; rolling back all outputs of the interrupted "
-			.. "run"):format(why))
+		log.warn(("rolling back the output files of an interrupted run, because they cannot be completed: %s"):format(why))
 		put_back(list)
 	end
 	fs.remove(journal)

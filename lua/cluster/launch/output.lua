@@ -19,9 +19,9 @@ local function remedy(path)
 	local stat = fs.stat(path, { follow = true })
 	local dir = path:match "^(.+)/[^/]*$"
 	if is_device(path) or stat and stat.type ~= "file" and stat.type ~= "directory" then
-		return "; an output must be a regular file, or use - for standard output"
+		return "; set the output path to a regular file, or to \"-\" for standard output"
 	end
-	return (stat or not dir or fs.stat(dir, { follow = true })) and "" or "; create its directory first"
+	return (stat or not dir or fs.stat(dir, { follow = true })) and "" or "; create the missing parent directory"
 end
 
 local MAX_FILE = 16 << 20 -- bytes; the next run could not read a larger file back
@@ -29,8 +29,8 @@ local MAX_FILE = 16 << 20 -- bytes; the next run could not read a larger file ba
 local function render(spec, config)
 	local text, why, code = template.render(spec.template, config)
 	if text and spec.path ~= "-" and #text > MAX_FILE then
-		why = ("the rendered text exceeds the limit of %d bytes for an output file: the template produced %d"):format(
-			MAX_FILE, #text)
+		why = ("the template produced %d bytes, but the limit for an output file is %d bytes"):format(
+			#text, MAX_FILE)
 		text, code = nil, "usage"
 	end
 	if not text then return nil, ("output %s: %s"):format(spec.path, why), code end
@@ -93,7 +93,7 @@ function output.rehearse(config, specs)
 		if not todo then return nil, why end
 		local fine = true
 		if is_device(spec.path) then
-			fine, why = false, "the path is a device, not a regular file"
+			fine, why = false, "the path is a device"
 		elseif spec.path ~= "-" and todo.text ~= "" then
 			fine, why = fs.rehearse(spec.path, todo.text, { mode = spec.mode, owner = spec.owner })
 		end
@@ -121,7 +121,7 @@ local function prepare_all(config, specs, o)
 		if not todo and o.last then todo, how = as_before(spec, o.last) end
 		if not todo and o.last and o.may_lack then todo, how = { spec = spec, text = "" }, "skipping this output" end
 		if not todo then return nil, why, code end
-		if why then log.error(("%s; starting etcd anyway because the data directory is intact: %s"):format(why, how)) end
+		if why then log.error(("%s; %s and starting etcd anyway, because the data directory is intact"):format(why, how)) end
 		todo.good = not why
 		list[#list + 1] = todo
 	end
@@ -165,7 +165,7 @@ end
 local function write_stdout(text)
 	local fine, why = io.stdout:write(text)
 	if fine then fine, why = io.stdout:flush() end
-	if not fine then return nil, "output -: cannot write to standard output: " .. tostring(why), "io" end
+	if not fine then return nil, "cannot write the etcd configuration to standard output: " .. tostring(why), "io" end
 	return true
 end
 
@@ -197,7 +197,7 @@ function output.write(config, specs, o)
 	end)
 	if not fine and not serve(changed, shown, o) then return nil, why, code end
 	if not fine then
-		log.error(why .. "; starting etcd anyway because the data directory is intact: outputs are unchanged")
+		log.error(why .. "; starting etcd anyway with the previous output files, because the data directory is intact")
 	end
 	return true, texts(list, o.last)
 end

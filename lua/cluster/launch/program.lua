@@ -39,16 +39,17 @@ local function misread(policy, argv, file)
 		if one.path ~= "-" and paths.identity(one.path) == paths.identity(file) then found = one end
 	end
 	if not found then
-		return ("etcd would read only %s, which is not an output of this policy; add it to output with the yaml template, or "
-			.. "remove --config-file and ETCD_CONFIG_FILE"):format(file)
+		return ("etcd would read only its config file %s, which etcd-bootstrap does not write; add that path to the policy "
+			.. "key `output` with the yaml template"):format(file)
 	elseif NO_CONFIG_FILE[found.template] then
-		return ("etcd's --config-file %s is written with the %s template; use the yaml template"):format(file, found.template)
+		return ("etcd's --config-file %s must be YAML, but the policy writes it with the %s template; use the yaml template "
+			.. "for that output"):format(file, found.template)
 	end
 	for i = 2, #argv do
 		local flag = argv[i]:match "^%-%-?([%w-]+)"
 		if flag and flag ~= "config-file" then
-			return ("the policy's exec has --%s, but etcd ignores all other flags with --config-file; set ETCD_%s in "
-				.. "etcd.extra instead"):format(flag, flag:upper():gsub("-", "_"))
+			return ("the policy key exec has --%s, but etcd ignores all other flags with --config-file; remove the flag and set "
+				.. "ETCD_%s in the policy key etcd.extra"):format(flag, flag:upper():gsub("-", "_"))
 		end
 	end
 end
@@ -74,8 +75,9 @@ end
 function program.contradicted()
 	local names = contradicting()
 	if not names[1] then return nil end
-	return ("%s is set in the environment and conflicts with ETCD_INITIAL_CLUSTER, which etcd-bootstrap sets; remove it "
-		.. "from etcd's environment"):format(table.concat(names, ", "))
+	local list = table.concat(names, ", ")
+	return ("the environment sets %s, but etcd-bootstrap lists the members in ETCD_INITIAL_CLUSTER, and etcd cannot use "
+		.. "both; remove %s from etcd's environment"):format(list, list)
 end
 
 -- Why etcd would not do what is decided here; nil where it would.  etcd does not start when a flag and its variable are
@@ -91,15 +93,16 @@ function program.disagrees(policy, argv, env)
 	for i = 2, #argv do
 		local flag = argv[i]:match "^%-%-?([%w-]+)"
 		if flag and (flag:find "^discovery" or flag == "proxy") then
-			return ("the policy's exec has %s, which conflicts with the ETCD_INITIAL_CLUSTER that etcd-bootstrap sets; "
+			return ("the policy key exec has %s, which conflicts with the ETCD_INITIAL_CLUSTER that etcd-bootstrap sets; "
 				.. "remove the flag"):format(argv[i]:match "^[^=]*")
 		elseif flag == "wal-dir" and type(policy.exec) == "function" then
-			return "exec is a function that returns --wal-dir, but the WAL is inspected before exec is called; set ETCD_WAL_DIR "
-				.. "in etcd.extra instead"
+			return "the policy's exec function returns --wal-dir, but etcd-bootstrap must know the WAL directory earlier; "
+				.. "remove the flag and set ETCD_WAL_DIR in the policy key etcd.extra"
 		end
 		local name = flag and "ETCD_" .. flag:upper():gsub("-", "_")
 		if name and (env[name] or os.getenv(name)) then
-			return ("the policy's exec has %s, and %s is %s: etcd does not start when both are set; remove one of them"):format(
+			return ("the policy key exec has %s, and %s is %s: etcd does not start when both are set; "
+				.. "remove one of them"):format(
 				argv[i]:match "^[^=]*", name, env[name] and "set by this policy" or "in the environment")
 		end
 	end
@@ -112,8 +115,8 @@ local FORCE = "ETCD_FORCE_NEW_CLUSTER"
 local function forces(argv)
 	for _, word in ipairs(argv) do
 		if word:find "^%-%-?force%-new%-cluster" then
-			return ("the policy's exec has %s, which would remove all other members on every start; remove the flag, and "
-				.. "use etcd-bootstrap recover after a loss of quorum"):format(word)
+			return ("the policy key exec has %s, which would remove all other members on every start; remove the flag, and use "
+				.. "etcd-bootstrap recover after a loss of quorum"):format(word)
 		end
 	end
 end
@@ -150,11 +153,11 @@ end
 local function unstartable(path)
 	local stat, file <close> = fs.stat(path, { follow = true }), io.open(path, "rb")
 	if stat.type ~= "file" or stat.size == 0 or stat.mode & EXECUTABLE == 0 then
-		return ("exec: %s is not an executable file: reinstall it or run chmod +x"):format(path)
+		return ("the program %s is not an executable file; reinstall it or run chmod +x on it"):format(path)
 	end
 	local interpreter = file and (file:read(256) or ""):match "^#!%s*(%S+)"
 	if interpreter and not fs.stat(interpreter, { follow = true }) then
-		return ("exec: %s is a script for %s, which was not found: install that interpreter"):format(path, interpreter)
+		return ("the program %s is a script for %s, which was not found; install that interpreter"):format(path, interpreter)
 	end
 end
 
@@ -167,7 +170,7 @@ function program.unusable(argv)
 	end
 	local path = etcd_version.path(argv[1])
 	if not path then
-		return ("exec: %s was not found; install it or use its full path in the policy's exec"):format(argv[1])
+		return ("the program %s was not found; install it, or give its full path in the policy key exec"):format(argv[1])
 	end
 	return unstartable(path) or forces(argv)
 end
@@ -218,15 +221,16 @@ local function bad_token(argv, env)
 	local given = told.flag(argv, "auth-token") or env.ETCD_AUTH_TOKEN or os.getenv "ETCD_AUTH_TOKEN" or ""
 	local kind = given:match "^[^,]*"
 	if kind ~= "" and kind ~= "simple" and kind ~= "jwt" then
-		return "auth-token: the value of --auth-token or ETCD_AUTH_TOKEN must start with simple or jwt"
+		return "the value of --auth-token or ETCD_AUTH_TOKEN must start with simple or jwt"
 	end
 	for key, path in given:gmatch "(%l+%-key)=([^,]+)" do
 		if not fs.stat(path, { follow = true }) then
-			return ("auth-token: the %s file %s, named in --auth-token or ETCD_AUTH_TOKEN, does not exist"):format(key, path)
+			return ("the %s file %s, named in --auth-token or ETCD_AUTH_TOKEN, does not exist"):format(key, path)
 		end
 	end
 	if kind == "jwt" and not given:find "sign%-method=" then
-		return "auth-token: jwt needs a sign-method; add one, such as sign-method=RS256, to --auth-token or ETCD_AUTH_TOKEN"
+		return "JWT authentication needs a sign-method; add one, such as sign-method=RS256, to --auth-token or "
+			.. "ETCD_AUTH_TOKEN"
 	end
 end
 
@@ -279,7 +283,8 @@ local function verdict(argv, env)
 		why = (result.stderr .. result.stdout):match(pattern)
 		if why then return why end
 	end
-	return result.signal and ("a trial run of etcd was killed by signal %d"):format(result.signal) or nil
+	return result.signal and ("a trial run of etcd was killed by signal %d; check the binary with etcd --version, and the "
+		.. "kernel log (dmesg)"):format(result.signal) or nil
 end
 
 -- (waits) Whether a binary is made for another kind of processor, which nothing here stands in for.
@@ -313,8 +318,8 @@ local function shuts_out(argv, env)
 	for host in hosts:gmatch "[^,]+" do
 		if host == "*" or host == url.host then return nil end
 	end
-	return ("etcd's host-whitelist is %s, so etcd would reject health checks to %s; add that host to --host-whitelist "
-		.. "or ETCD_HOST_WHITELIST"):format(hosts, url.host)
+	return ("etcd's host-whitelist is %s, so etcd would reject health checks to %s; add the latter to --host-whitelist or "
+		.. "ETCD_HOST_WHITELIST"):format(hosts, url.host)
 end
 
 -- Why the policy's exec cannot start etcd; nil where it can.  It is asked before anything is changed.  Without a
@@ -337,8 +342,8 @@ local function warn_of_unheeded(argv, env)
 		if not env[name] and (os.getenv(name) or "") ~= "" then names[#names + 1] = name end
 	end
 	if names[1] then
-		log.warn(("%s is set in the environment, but etcd reads only its --config-file %s and ignores the environment; "
-			.. "set it in the policy's etcd.extra"):format(table.concat(names, ", "), file))
+		log.warn(("etcd ignores %s in the environment, because it reads only its --config-file %s; use the policy key "
+			.. "etcd.extra instead"):format(table.concat(names, ", "), file))
 	end
 end
 
@@ -349,8 +354,8 @@ local function warn_of_overridden(env)
 		if inherited and inherited ~= env[name] then names[#names + 1] = name end
 	end
 	if names[1] then
-		log.warn(("overriding %s from the environment with the generated configuration; etcd does not get the inherited "
-			.. "value"):format(table.concat(names, ", ")))
+		log.warn(("overriding %s from the environment: etcd gets the value that etcd-bootstrap generates; unset the "
+			.. "variable, and configure it in the policy instead"):format(table.concat(names, ", ")))
 	end
 end
 

@@ -84,8 +84,8 @@ function machines.await(run, asking, patience)
 		return list, why
 	end, function()
 		task.sleep(patience)
-		return nil, ("the provider did not respond within %.0f s; check that this node can reach the provider set in "
-			.. "the policy key discover"):format(patience)
+		return nil, ("the provider did not respond within %.0f s; check that this node can reach the provider's API (policy "
+			.. "key discover)"):format(patience)
 	end)
 end
 

@@ -78,7 +78,8 @@ end
 function previous_cluster.recall(run, f)
 	local policy = run.policy
 	f.backups = policy.backup
-		and (run.memory.backups or { store = policy.backup.to.what, unknown = "the backups are not listed yet" })
+		and (run.memory.backups or { store = policy.backup.to.what, unknown = "the backup store was not queried; run "
+			.. "`etcd-bootstrap backup --list` to see the backups" })
 	f.restore = run.memory.restore
 	f.founding = conclude.founding(f.inventory, f.me, f.restore)
 	f.restore_command = gate.previous_cluster(f) and restore_command(policy, f)

@@ -242,9 +242,9 @@ function probes.doubt(run, f)
 				local own = probe.member_id == f.data_dir.member_id
 				-- Where the log is stays out of it: the same words each time are said once.
 				probe.why = (own
-					and "the local database has already applied entry %d, but the WAL ends before that: new writes are "
+					and "the local WAL ends before entry %d, which the database has already applied, so new writes are "
 						.. "silently ignored"
-					or "this node's database has already applied entry %d, but that member's WAL ends before that: new writes are "
+					or "the member's WAL ends before entry %d, which this node has already applied, so new writes are "
 						.. "silently ignored"):format(applied)
 			end
 		end

@@ -67,7 +67,7 @@ end
 local function probe_of(f, got)
 	return {
 		key = got.key, peer_url = got.peer_url, verdict = "unknown",
-		why = "health not checked: a restart with intact data requests only the member list",
+		why = "health not checked, because restarting etcd does not require it; etcd-bootstrap status checks it",
 		cluster_id = got.cluster_id, members = got.members, sent = f.clock, at = task.now(),
 	}
 end

@@ -65,14 +65,13 @@ local function start_answering(run, f)
 	local tls, url = run.policy.etcd.tls, net.url(identity.peer_listen(run.policy, f))
 	local secure = url.scheme == "https"
 	if secure and not (tls.verify and not tls.peer_auto) and run.once("forged roll call", true) then
-		log.warn("peer certificates are not verified: any host on this network can impersonate a node during bootstrap; to "
-			.. "prevent that, set etcd.tls.peer_ca and use neither peer_auto nor verify = false")
+		log.warn("peer certificates are not verified, so any host on this network can impersonate a node during bootstrap; "
+			.. "in the policy key etcd.tls, set peer_ca and remove any peer_auto or verify = false")
 	end
 	local server, why, code = calling.listen(run, f, {})
 	run.memory.calling.server, run.memory.calling.taken = server, code == "conflict" and why or nil
 	if run.once("deaf", not server and why or nil) then
-		log.warn(("cannot answer the other nodes' bootstrap checks on the peer port: %s; a new cluster cannot form without "
-			.. "this node's answer; retrying"):format(why))
+		log.warn(("a new cluster cannot form until this node can answer the other nodes on etcd's peer port: %s"):format(why))
 	end
 end
 

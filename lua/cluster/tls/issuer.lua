@@ -59,7 +59,11 @@ function issuer.renew(etcd, order)
 	await_validity(chain)
 	local what = etcd.tls.issue.command and "the output of etcd.tls.issue.command"
 		or "the certificate signed with etcd.tls.issue.ca_key"
-	local verified, problem = keypair.verify(chain, key, ca, task.time(), what)
+	if etcd.tls.issue.command and crypto.certificate(chain) and not crypto.matches(chain, key) then
+		return nil, what .. " does not match this node's private key; the command must sign the CSR that it gets on "
+			.. "standard input"
+	end
+	local verified, problem = keypair.verify(chain, key, ca, task.time(), what, etcd.tls.issue.ca_cert)
 	if verified then problem = keypair.unsuitable(etcd, verified, order.required, what) end
 	if not verified or problem then return nil, problem end
 	local ok, message = keypair.install(etcd.tls, verified.pem, key)
@@ -89,7 +93,8 @@ function issuer.check(settings)
 	local key = assert(x509.key())
 	local chain, sign_error, sign_code = sign(settings, key, ca, { "localhost" })
 	if not chain then return nil, sign_error, sign_code end
-	local verified, problem = keypair.verify(chain, key, ca, task.time(), "a test certificate signed with ca_key")
+	local verified, problem = keypair.verify(chain, key, ca, task.time(), "a test certificate signed with ca_key",
+		settings.ca_cert)
 	if not verified then return nil, "etcd.tls.issue: " .. problem end
 	return true
 end

@@ -32,7 +32,7 @@ function keypair.read_key(path)
 	local stat, message, code = fs.stat(path, { follow = true })
 	if not stat then return nil, message, code end
 	if stat.type ~= "file" or stat.size > KEY_LIMIT then
-		return nil, ("cannot read the private key: %s is not a file of at most 1 MiB"):format(path), "io"
+		return nil, ("cannot read the private key %s: expected a regular file of at most 1 MiB"):format(path), "io"
 	end
 	local file <close>, open_error = io.open(path, "rb")
 	if not file then return nil, "cannot read the private key " .. open_error, "denied" end
@@ -47,8 +47,9 @@ end
 ---@param ca string
 ---@param now number
 ---@param what string  names the certificate in messages
+---@param ca_path string  the file that `ca` was read from
 ---@return VerifiedCertificate?, string?
-function keypair.verify(chain, key, ca, now, what)
+function keypair.verify(chain, key, ca, now, what, ca_path)
 	local leaf = crypto.certificate(chain)
 	if not leaf or not leaf.not_before or not leaf.not_after then
 		return nil, ("%s is not a PEM certificate"):format(what)
@@ -59,9 +60,10 @@ function keypair.verify(chain, key, ca, now, what)
 		return nil, ("%s is not valid before %s; check the system clock"):format(what, keypair.date(leaf.not_before))
 	end
 	local path, message = x509.verify(chain, ca, math.floor(now))
-	if not path then
-		return nil, ("%s fails verification against the CA in etcd.tls.issue.ca_cert: %s"):format(what, message)
+	if not path and not crypto.certificate(ca) then
+		return nil, ("the CA file %s (policy key etcd.tls.issue.ca_cert) contains no PEM certificate"):format(ca_path)
 	end
+	if not path then return nil, ("%s fails verification against the CA in %s: %s"):format(what, ca_path, message) end
 	return {
 		pem = path.pem, subject = leaf.subject, names = leaf.names, not_before = leaf.not_before, not_after = path.not_after,
 	}
@@ -76,20 +78,20 @@ end
 function keypair.unsuitable(etcd, certificate, hosts, what)
 	for _, host in ipairs(hosts) do
 		if not certificates.covers(certificate.names, host) then
-			return ("%s does not cover %s, which must be among its subject alternative names"):format(what, host)
+			return ("%s does not cover %s, which must be a subject alternative name (SAN)"):format(what, host)
 		end
 	end
 	if etcd.user and not etcd.tls.probe_cert and certificate.subject:find "%f[%w]CN ?= ?" then
-		return ("%s has a Common Name, which etcd's HTTP gateway rejects when authentication is enabled; issue it without "
-			.. "one, or set etcd.tls.probe_cert to a certificate without one"):format(what)
+		return ("%s has a Common Name, which etcd's HTTP gateway rejects when authentication is enabled; issue it without a "
+			.. "Common Name, or set etcd.tls.probe_cert to a certificate without one"):format(what)
 	end
 end
 
 -- Verification takes milliseconds, so an idle supervisor repeats it only when a file changes.
-local function verify_cached(cache, chain, key, ca, now)
+local function verify_cached(cache, chain, key, ca, now, tls)
 	local digest, known = crypto.sha256(chain .. key .. ca), cache.verified
 	if known and cache.digest == digest and known.not_before <= now and now < known.not_after then return known end
-	local verified, message = keypair.verify(chain, key, ca, now, "the current certificate")
+	local verified, message = keypair.verify(chain, key, ca, now, "the certificate " .. tls.cert, tls.issue.ca_cert)
 	cache.digest, cache.verified = digest, verified
 	return verified, message
 end
@@ -110,12 +112,12 @@ function keypair.inspect(etcd, hosts, now, cache)
 	local ca, ca_error = fs.read(tls.issue.ca_cert)
 	local stat, stat_error = fs.stat(tls.cert, { follow = true })
 	if not key or not ca or not stat then return { problem = key_error or ca_error or stat_error } end
-	local verified, problem = verify_cached(cache, chain, key, ca, now)
+	local verified, problem = verify_cached(cache, chain, key, ca, now, tls)
 	if not verified then
 		local leaf = crypto.certificate(chain)
 		return { problem = problem }, leaf and leaf.names
 	end
-	problem = keypair.unsuitable(etcd, verified, hosts, "the current certificate")
+	problem = keypair.unsuitable(etcd, verified, hosts, "the certificate " .. tls.cert)
 	return {
 		problem = problem, expires = verified.not_after,
 		-- Issuers backdate not_before, which would make a short-lived certificate due at once.

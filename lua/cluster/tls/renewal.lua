@@ -78,16 +78,16 @@ end
 local function log_report(run, report)
 	local obstacle = report.failed or report.waiting
 	if report.renewed then log.info(report.renewed) end
-	if run.once("renewal", obstacle) then log.warn("cannot obtain a certificate for etcd.tls.issue: " .. obstacle) end
+	if run.once("renewal", obstacle) then log.warn("cannot obtain a TLS certificate: " .. obstacle) end
 end
 
 local function ensure_loadable(run)
 	local tls = run.policy.etcd.tls
 	if keypair.loadable(tls) then return end
 	local ok, message = issuer.install_placeholder(tls)
-	message = ok and "no TLS certificate could be obtained (etcd.tls.issue): using a self-signed certificate so that "
-		.. "etcd can start; peers and clients will reject it until a valid one is issued"
-		or "cannot write a temporary certificate (self-signed), which etcd needs in order to start: " .. message
+	message = ok and ("using a temporary self-signed certificate, which peers and clients reject, so that etcd can start; "
+		.. "fix the certificate error logged above%s"):format(run.mode.start and "" or ", then restart the service")
+		or "etcd cannot start without a TLS certificate, and writing a temporary certificate failed: " .. message
 	if run.once("placeholder", message) then log.warn(message) end
 end
 
@@ -95,8 +95,8 @@ local function warn_if_unreadable(run)
 	local path = run.policy.etcd.tls.key
 	local key, data = fs.stat(path), run.place.path and fs.stat(run.place.path, { follow = true })
 	if key and data and key.uid == 0 and data.uid ~= 0 and run.once("key owner", true) then
-		log.warn(("only root can read %s, but the data directory belongs to user %d; set etcd.tls.issue.dir to a "
-			.. "directory that etcd's user owns"):format(path, data.uid))
+		log.warn(("only root can read %s, but the data directory belongs to uid %d, so etcd may be unable to load the key; "
+			.. "set the policy key etcd.tls.issue.dir to a directory that etcd's user owns"):format(path, data.uid))
 	end
 end
 
@@ -109,7 +109,9 @@ function renewal.prepare(run, f)
 	local report = renewal.attempt(run, f, "starting")
 	if run.mode.on_renewal then run.mode.on_renewal(report) else log_report(run, report) end
 	local problem, data = report.state.problem, f.data_dir.state
-	f.me.no_certificate = problem and ("%s; %s"):format(problem, report.failed or report.waiting or "retrying")
+	local obstacle = report.failed or report.waiting
+	f.me.no_certificate = problem
+		and (obstacle and ("%s; cannot obtain a new certificate: %s"):format(problem, obstacle) or problem .. "; retrying")
 	if problem and run.mode.acts and (data == "member" or data == "hidden") then ensure_loadable(run) end
 	warn_if_unreadable(run)
 	return report.renewed ~= nil
@@ -120,7 +122,7 @@ end
 function renewal.warn_if_unusable(run)
 	local problem = keypair.inspect(run.policy.etcd, {}, task.time(), {}).problem
 	if problem then
-		log.warn(("etcd.tls.issue: %s, so members cannot be queried; etcd-bootstrap run or supervise obtains a new one")
+		log.warn(("cannot query the members: %s; start the etcd-bootstrap service to obtain a new certificate")
 			:format(problem))
 	end
 end

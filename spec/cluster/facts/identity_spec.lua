@@ -99,9 +99,9 @@ describe("a setting that is a function", function()
 			assert.truthy(why:find("^etcd.address %(.*identity_spec.lua:%d+%): .* an IP address or host name for instance a"), why)
 		end
 		local _, why = derived({ name = "a b=" }, { id = "a", addresses = ADDRESSES })
-		assert.truthy(why:find("correct etcd.name$"), why)
+		assert.truthy(why:find("correct the policy key etcd.name$"), why)
 		_, why = derived({ name = function() end }, { id = "a", addresses = ADDRESSES })
-		assert.truthy(why:find("nothing is not a valid member name", 1, true), why)
+		assert.truthy(why:find("invalid member name: .*got nothing"), why)
 	end)
 
 	it("must give a token", function()

@@ -97,7 +97,7 @@ describe("identity.me", function()
 			local me, why, code = identity.me(policy { name = function() return name end }, machines())
 			assert.is_nil(me)
 			assert.equal("parse", code)
-			assert.truthy(why:find("is not a valid member name", 1, true), why)
+			assert.truthy(why:find("invalid member name", 1, true), why)
 		end)
 	end
 

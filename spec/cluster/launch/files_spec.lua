@@ -86,15 +86,15 @@ describe("files", function()
 		local list = { { path = here:path "a", new = { text = "a" } }, { path = here:path "b", new = { text = "b" } } }
 		local lines, ok = scratch.logged(files.replace, list, here:path "none/outputs.json", function() return true end)
 		assert.is_true(ok)
-		assert.matches("^warn: .*rollback record.*: cannot write .*none/outputs.json: .* a crash now", lines[1])
+		assert.matches("^warn: .*rollback record.* a crash now.*: cannot write .*none/outputs.json: ", lines[1])
 		assert.equal("b", fs.read(here:path "b"))
 		if proc.uid() ~= 0 then pending "only root gives files away" end
 		assert(fs.write(here:path "outputs.json", '[{"path":"' .. here:path "c" .. '","new":{"text":"eA=="},"old":{}}]', { owner = "1" }))
 		lines = scratch.logged(files.resume, here:path "outputs.json")
-		assert.matches("outputs%.json.* belongs to another user %(uid 1%)", lines[1])
+		assert.matches("outputs%.json.* belongs to uid 1;", lines[1])
 		assert.same({ "a", "b", "outputs.json" }, fs.list(here.dir))
 		assert(fs.write(here:path "outputs.json", fs.read(here:path "outputs.json")))
-		assert.matches("^info: finished writing the outputs", scratch.logged(files.resume, here:path "outputs.json")[1])
+		assert.matches("^info: finished writing the output files", scratch.logged(files.resume, here:path "outputs.json")[1])
 		assert.same({ "a", "b", "c" }, fs.list(here.dir))
 	end)
 
@@ -108,8 +108,8 @@ describe("files", function()
 			return here:write("outputs.json", json.encode(list))
 		end
 		for why, resume in pairs {
-			["data directory has been lost"] = function() files.resume(journal "a", function() return true end) end,
-			["rolling back all outputs"] = function() files.resume(journal("a", "none/b"), function() return false end) end,
+			["no longer in the data directory"] = function() files.resume(journal "a", function() return true end) end,
+			["rolling back the output files .* cannot be completed"] = function() files.resume(journal("a", "none/b"), function() return false end) end,
 		} do
 			local lines = scratch.logged(resume)
 			assert.matches("^warn: .*" .. why, lines[1])

@@ -156,7 +156,7 @@ describe("handover", function()
 			says.save = { nil, "disk full" }
 			assert.equal(MADE, handover.write(run, turn "new"))
 			assert.equal(1, #said)
-			assert.matches("^warn: cannot save the configuration to the state directory: disk full; continuing", said[1])
+			assert.matches("^warn: continuing without a saved etcd configuration.*: disk full", said[1])
 		end)
 	end)
 
@@ -202,13 +202,13 @@ describe("handover", function()
 			says.words = { nil, "exec raised" }
 			become(turn("start", "member"))
 			assert.same({ "become old-etcd" }, did)
-			assert.truthy(said[1]:find("with the command line of the last start", 1, true))
+			assert.truthy(said[1]:find("with its previous command line", 1, true))
 			become(turn "new")
 			assert.same({}, did)
 			remembered.exec, says.may_own = nil, true
 			become(turn("start", "member"))
 			assert.same({ "become etcd" }, did)
-			assert.truthy(said[2]:find("using the etcd on PATH", 1, true))
+			assert.truthy(said[2]:find("starting etcd anyway from PATH", 1, true))
 			says.may_own = false
 			assert.same({ n = 2, nil, "exec raised" }, table.pack(become(turn("start", "member"))))
 			assert.same({}, did)

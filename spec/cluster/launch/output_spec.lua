@@ -142,8 +142,8 @@ describe("output", function()
 	it("shows, without a try, where no file can be made", function()
 		local function misplaced(path, text) return output.misplaced { { path = "-", text = "x" }, { path = path, text = text or "x" } } end
 		assert.is_nil(misplaced(here:path "a") or misplaced(here:path "none/a", "") or misplaced "a")
-		assert.matches("/none/a: cannot write the file; create its directory first", misplaced(here:path "none/a"), 1, true)
-		for _, path in ipairs { "/dev/stdout", "/proc/self/fd/0" } do assert.matches("use - for standard output", misplaced(path), 1, true) end
+		assert.matches("/none/a: cannot write the file; create the missing parent directory", misplaced(here:path "none/a"), 1, true)
+		for _, path in ipairs { "/dev/stdout", "/proc/self/fd/0" } do assert.matches("\"-\" for standard output", misplaced(path), 1, true) end
 	end)
 
 	it("refuses a directory before anything is written", function()
@@ -160,12 +160,12 @@ describe("output", function()
 		assert.is_true(rehearse { path = "-", template = "env" })
 		assert.is_true(rehearse { path = here:path "none/b", template = says "" })
 		local bad = {
-			{ { path = here:path "none/b", template = "env" }, "none/b: .*; create its directory first" },
+			{ { path = here:path "none/b", template = "env" }, "none/b: .*; create the missing parent directory" },
 			{ { path = here:path "b", template = "env", owner = "no-such-user" }, "no such user or group: \"no%-such%-user\"" },
 			{ { path = here:path "b", template = function() error "oh" end }, "output .*/b: Lua error in template .*: .*oh" },
 			{ { path = here.dir, template = "env" }, "it is a directory$" },
-			{ { path = "/dev/stdout", template = "env" }, "output /dev/stdout: .*use %- for standard output" },
-			{ { path = "/dev/null", template = "env" }, "use %- for standard output" },
+			{ { path = "/dev/stdout", template = "env" }, "output /dev/stdout: .*\"%-\" for standard output" },
+			{ { path = "/dev/null", template = "env" }, "\"%-\" for standard output" },
 		}
 		for _, case in ipairs(bad) do
 			local ok, why = rehearse(case[1])

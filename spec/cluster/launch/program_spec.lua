@@ -35,12 +35,12 @@ describe("program", function()
 		{ { "etcd", "--auto-compaction-retention=1" }, { ETCD_AUTO_COMPACTION_RETENTION = "1" },
 			"exec has --auto-compaction-retention, and ETCD_AUTO_COMPACTION_RETENTION is in the environment" },
 		{ { "etcd", "--logger=zap" }, { ETCD_LOGGER = "" }, "ETCD_LOGGER is in the environment" },
-		{ { "etcd", "--config-file=/etc/e.yml" }, {}, "etcd would read only /etc/e.yml" },
-		{ { "etcd", "--config-file", "/etc/e.yml" }, {}, "etcd would read only /etc/e.yml" },
-		{ { "etcd" }, { ETCD_CONFIG_FILE = "/etc/e.yml" }, "etcd would read only /etc/e.yml" },
-		{ { "etcd", "--config-file=/run/etcd.env" }, {}, "written with the env template; use the yaml template" },
+		{ { "etcd", "--config-file=/etc/e.yml" }, {}, "etcd would read only its config file /etc/e.yml" },
+		{ { "etcd", "--config-file", "/etc/e.yml" }, {}, "etcd would read only its config file /etc/e.yml" },
+		{ { "etcd" }, { ETCD_CONFIG_FILE = "/etc/e.yml" }, "etcd would read only its config file /etc/e.yml" },
+		{ { "etcd", "--config-file=/run/etcd.env" }, {}, "writes it with the env template; use the yaml template" },
 		{ { "etcd", "--config-file=/run/etcd.yaml", "--log-level=debug" }, {},
-			"exec has --log-level, but etcd ignores all other flags with --config-file; set ETCD_LOG_LEVEL" },
+			"exec has --log-level, but etcd ignores all other flags with --config-file; remove the flag and set ETCD_LOG_LEVEL" },
 	}
 	for _, case in ipairs(twice) do
 		it("says why etcd would not do its work: " .. table.concat(case[1], " "), function()
@@ -62,13 +62,13 @@ describe("program", function()
 
 	it("wants to know where the log is before it calls a function", function()
 		local policy = setmetatable({ exec = function() end }, { __index = POLICY })
-		assert.matches("set ETCD_WAL_DIR in etcd.extra", program.disagrees(policy, { "etcd", "--wal-dir=/w" }, {}))
+		assert.matches("set ETCD_WAL_DIR in the policy key etcd.extra", program.disagrees(policy, { "etcd", "--wal-dir=/w" }, {}))
 		assert.is_nil(why { "etcd", "--wal-dir=/w" })
 	end)
 
 	it("names the variables by which etcd would look for its cluster elsewhere", function()
 		inherited = { ETCD_DISCOVERY = "http://d/1", ETCD_DISCOVERY_SRV = "", ETCD_PROXY = "on", ETCD_NAME = "a" }
-		assert.matches("^ETCD_DISCOVERY, ETCD_PROXY is set in the environment", program.contradicted())
+		assert.matches("^the environment sets ETCD_DISCOVERY, ETCD_PROXY, ", program.contradicted())
 		inherited = { ETCD_DISCOVERY = "", ETCD_PROXY = "off" }
 		assert.is_nil(program.contradicted())
 	end)
@@ -78,8 +78,8 @@ describe("program", function()
 		local exec = proc.exec
 		proc.exec = function() return nil, "noted" end
 		local function lines(argv) return scratch.logged(program.become, argv, { ETCD_NAME = "a" }) end
-		assert.same({ "warn: ETCD_LOG_LEVEL is set in the environment, but etcd reads only its --config-file /f and ignores "
-			.. "the environment; set it in the policy's etcd.extra",
+		assert.same({ "warn: etcd ignores ETCD_LOG_LEVEL in the environment, because it reads only its --config-file /f; "
+			.. "use the policy key etcd.extra instead",
 			"info: starting etcd --config-file /f" }, lines { "etcd", "--config-file", "/f" })
 		assert.same({ "info: starting etcd" }, lines { "etcd" })
 		inherited = { ETCD_NAME = "z" }
@@ -123,7 +123,7 @@ describe("program", function()
 		assert.is_nil(unfit(function() error "oh" end))
 		assert.matches("Lua error in exec: .*oh", unfit(function() error "oh" end, made))
 		assert.matches("a list of strings", unfit(function() return {} end, made))
-		assert.matches("exec: no%-such%-etcd was not found", unfit(function() return { "no-such-etcd" } end, made))
+		assert.matches("the program no%-such%-etcd was not found", unfit(function() return { "no-such-etcd" } end, made))
 		assert.is_nil(unfit(function(c) return { "sh", c.name } end, made))
 	end)
 
@@ -229,13 +229,13 @@ describe("program", function()
 		local etcd, key = here:write("etcd", assert(fs.read(proc.run { "readlink", "-f", "/bin/true" }.stdout:match "[^\n]+")), "0755"), here:write("key", "")
 		for token, reason in pairs {
 			simple = false, [("jwt,sign-method=RS256,pub-key=%s"):format(key)] = false,
-			["jwt,pub-key=" .. key] = "jwt needs a sign-method; add one, such as sign-method=RS256, to --auth-token or ETCD_AUTH_TOKEN",
+			["jwt,pub-key=" .. key] = "JWT authentication needs a sign-method; add one, such as sign-method=RS256, to --auth-token or ETCD_AUTH_TOKEN",
 			["jwt,sign-method=RS256,pub-key=/none"] = "the pub-key file /none, named in --auth-token or ETCD_AUTH_TOKEN, does not exist",
 			other = "the value of --auth-token or ETCD_AUTH_TOKEN must start with simple or jwt",
 		} do
 			for _, case in ipairs { { { etcd }, { ETCD_AUTH_TOKEN = token } }, { { etcd, "--auth-token=" .. token }, {} } } do
 				local text = program.unfit({ exec = case[1], output = {}, etcd = POLICY.etcd }, { env = case[2] })
-				assert.equal(reason and ("%s would not start: auth-token: %s"):format(etcd, reason) or nil, text)
+				assert.equal(reason and ("%s would not start: %s"):format(etcd, reason) or nil, text)
 			end
 		end
 		here:remove()

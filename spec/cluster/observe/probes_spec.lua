@@ -220,7 +220,7 @@ describe("probes", function()
 		local f = on_data(10)
 		probes.doubt(run, f)
 		assert.same({ "no-quorum", 50, 1 }, { f.probes["i-a"].verdict, f.probes["i-a"].passed_over, slept })
-		assert.truthy(f.probes["i-a"].why:find("the local database has already applied entry 50, but the WAL ends before that", 1, true))
+		assert.truthy(f.probes["i-a"].why:find("the local WAL ends before entry 50, which the database has already applied", 1, true))
 		assert.is_false(asked[1].learn)
 		local said = f.probes["i-a"].why
 		answers[1] = { mine(30) }

@@ -84,10 +84,10 @@ describe("the roll call", function()
 			calling.prepare(run, founding())
 			calling.stop(run)
 		end
-		for i, line in ipairs(warned) do warned[i] = line:match "^(.-);.*retrying$" end
-		assert.same({ "cannot answer the other nodes' bootstrap checks on the peer port: taken",
-			"cannot answer the other nodes' bootstrap checks on the peer port: denied",
-			"cannot answer the other nodes' bootstrap checks on the peer port: denied" }, warned)
+		for i, line in ipairs(warned) do warned[i] = line:match "^a new cluster cannot form until this node can (.*)" end
+		assert.same({ "answer the other nodes on etcd's peer port: taken",
+			"answer the other nodes on etcd's peer port: denied",
+			"answer the other nodes on etcd's peer port: denied" }, warned)
 	end)
 
 	it("remembers that another process has its port, as long as it has it", function()
