@@ -11,8 +11,8 @@ local common = {}
 ---@param policy Policy
 ---@return string
 function common.no_store(policy)
-	return ("%s: no backup store is configured; add backup = { to = directory { path = \"/mnt/backups\" } } to this "
-		.. "policy file"):format(policy.path)
+	return ("%s: no backup store is configured; set the policy key backup, for example "
+		.. "backup = { to = directory { path = \"/mnt/backups\" } }"):format(policy.path)
 end
 
 ---Switches progress from log lines to a bar if stderr is a terminal.

@@ -53,8 +53,8 @@ end
 definitions.commands = {
 	{
 		name = "run", summary = "bootstrap or join the cluster, then start etcd",
-		description = "Discovers the cluster, changes its membership if needed, writes etcd's configuration and "
-			.. "executes the policy's `exec` command. A node with intact data starts even if its peers are unreachable.",
+		description = "Discovers the cluster, changes its membership if needed, writes etcd's configuration and runs the "
+			.. "command in the policy key `exec`. A node with intact data starts even if its peers are unreachable.",
 		policy = "load", options = "timeout output no-exec override record trace",
 		example = "run --timeout 10m",
 	},
@@ -67,16 +67,15 @@ definitions.commands = {
 	},
 	{
 		name = "finish", summary = "promote the local learner and update DNS or load balancers",
-		description = "Run it after etcd has started, for example as ExecStartPost. It promotes the local learner, "
-			.. "records in the bootstrap marker that the cluster has quorum, and registers the healthy members in DNS or "
-			.. "load balancers. `supervise` does this itself.",
+		description = "Run it after `run` has started etcd, for example as ExecStartPost. It also records that the "
+			.. "cluster is bootstrapped, if the policy key `marker` is set. It is not needed with `supervise`.",
 		policy = "load", options = "timeout gate override record trace",
 		example = "finish --gate --timeout 15m",
 	},
 	{
 		name = "status", summary = "show members, instances, and DNS or load balancer entries",
-		description = "Lists each member's role, health, version, database size, alarms and Raft lag, in entries "
-			.. "behind the leader. Exits with status 0 if one cluster has quorum, 3 if none has, "
+		description = "Lists each member's role, health, version, database size, alarms and Raft lag (entries "
+			.. "behind the leader). Exits with status 0 if one cluster has quorum, 3 if none has, "
 			.. "5 on split brain, and 1 if no node could be discovered.",
 		policy = "load", options = "json timeout record replay trace",
 		example = "status --json",
@@ -84,7 +83,7 @@ definitions.commands = {
 	{
 		name = "plan", summary = "show what the run command would do next, and why",
 		description = "Changes nothing. Exits with status 0 if `run` would proceed, 3 if it would wait, "
-			.. "and 4 if a safety rule would refuse.",
+			.. "and 4 if it would refuse to act for safety.",
 		policy = "load", options = "explain facts json timeout output override record replay trace",
 		example = "plan --explain",
 	},
@@ -124,7 +123,7 @@ definitions.commands = {
 	},
 	{
 		name = "backup", summary = "take, list or verify backups",
-		description = "Writes an etcd snapshot to the store that `backup.to` names in the policy, and prints its name.",
+		description = "Writes an etcd snapshot to the location in the policy key `backup.to`, and prints the backup's name.",
 		policy = "load", options = "list verify json timeout",
 		example = "backup --list",
 	},
@@ -157,20 +156,20 @@ definitions.commands = {
 	},
 	{
 		name = "render", summary = "print the etcd configuration for a sample node",
-		description = "Prints each file of the policy's `output` setting. Sends no requests and writes no files.",
+		description = "Prints the files that the policy key `output` would generate. Sends no requests and writes no files.",
 		policy = "strict", options = "as output json",
 		example = "render --as joiner --output -=yaml",
 	},
 	{
-		name = "modules", summary = "list the editable scripts and where each is loaded from",
-		description = "A script in the module path or beside the policy file overrides the built-in one of the same name.",
+		name = "modules", summary = "list the built-in Lua scripts and your overrides of them",
+		description = "A script in a `--path` directory or beside the policy file overrides the built-in one of that name.",
 		policy = "path", options = "luarc",
 		example = "modules policy.lua",
 	},
 	{
 		name = "export", summary = "copy a built-in script for editing",
 		description = "Writes the script NAME below DIR (default: the current directory), and never overwrites a file. "
-			.. "The copy overrides the built-in script if DIR is the policy's directory or in the module path.",
+			.. "The copy overrides the built-in script if DIR holds the policy file or is passed with `--path`.",
 		operands = {
 			{ key = "script", label = "NAME", required = true, choices = script_names },
 			{ key = "directory", label = "[DIR]" },
@@ -208,20 +207,21 @@ definitions.commands = {
 ---@type cli.Option[]
 definitions.options = {
 	{ name = "timeout", value = "DURATION", parse = values.duration, anywhere = true,
-		help = "give up after this long, such as 90s or 10m; overrides the policy's `timeout`" },
+		help = "give up after this long, such as 90s or 10m; overrides the policy key `timeout`" },
 	{ name = "output", value = "PATH[=TEMPLATE]", parse = values.output, store = values.into "output", anywhere = true,
-		help = "write etcd's configuration to PATH instead of the policy's `output` files; `-` is stdout; repeatable" },
+		help = "write etcd's configuration to PATH (`-` is stdout) in the format TEMPLATE (default: `env`); repeatable; "
+			.. "overrides the policy key `output`" },
 	{ name = "no-exec", anywhere = true, help = "write the configuration but do not start etcd" },
 	{ name = "override", value = "RULE", choices = values.overridable_rules, parse = values.rule,
 		store = values.into "overrides", anywhere = true, help = "disable a safety rule, risking data loss; repeatable" },
 	{ name = "json", anywhere = true, help = "print the result as one JSON object" },
-	{ name = "explain", help = "also print the result of each decision rule and safety rule" },
+	{ name = "explain", help = "also print each check that led to the decision, and its result" },
 	{ name = "facts", help = "print the observed state of the nodes and the cluster as JSON, instead of the next action" },
 	{ name = "record", value = "DIR", help = "save requests, responses and decisions to DIR, with secrets redacted" },
 	{ name = "replay", value = "DIR",
 		help = "use the responses that `--record` saved in DIR instead of the network; POLICY defaults to the recorded one" },
 	{ name = "trace", value = "FILE", help = "write an SVG timeline of requests, changes and waits" },
-	{ name = "gate", help = "also wait until it is safe to replace the next node" },
+	{ name = "gate", help = "in a rolling replacement, also wait until it is safe to replace the next node" },
 	{ name = "list", help = "list the stored backups instead of taking one" },
 	{ name = "verify", value = "NAME", help = "check the integrity of a stored backup instead of taking one" },
 	{ name = "token", value = "TOKEN", parse = values.token,
@@ -232,7 +232,8 @@ definitions.options = {
 	{ name = "owner", value = "USER[:GROUP]",
 		help = "owner of the restored files; the default is the data directory's owner" },
 	{ name = "as", value = "ROLE", choices = list("founder", "joiner", "restarted", "standby"), anywhere = true,
-		help = "role of the sample node; the default, `founder`, is an initial member" },
+		help = "situation of the sample node: `founder` (default) bootstraps a cluster, `joiner` joins one, "
+			.. "`restarted` already has data, `standby` is not a member" },
 	{ name = "luarc", anywhere = true, help = "print a `.luarc.json` that lets editors complete policy files" },
 	{ name = "set", value = "KEY=VALUE", parse = values.assignment, store = values.into "args", anywhere = true,
 		help = "pass VALUE to the policy file, which reads it as `args.KEY`; repeatable" },
@@ -249,7 +250,7 @@ definitions.options = {
 definitions.common = "set path log-level log-format help"
 
 definitions.exit_statuses = {
-	{ "0", "success; once `run` has executed etcd, the status is etcd's" },
+	{ "0", "success; after `run` has started etcd, the exit status is etcd's own" },
 	{ "1", "failure, such as an unwritable file, a busy port or a missing program" },
 	{ "2", "invalid command line or policy" },
 	{ "3", "timed out while waiting" },

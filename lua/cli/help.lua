@@ -8,7 +8,8 @@ local WIDTH = 80
 
 help.SYNOPSIS = "COMMAND [POLICY] [OPTIONS] [-- ARG...]"
 help.POLICY = ("POLICY, the Lua configuration file, defaults to `$ETCD_BOOTSTRAP_POLICY`, then `%s`. "
-	.. "Arguments after `--` reach the policy as `args[1]`, `args[2]` and so on."):format(definitions.DEFAULT_POLICY)
+	.. "Arguments after `--` are passed to that file as `args[1]`, `args[2]` and so on.")
+	:format(definitions.DEFAULT_POLICY)
 
 -- Wraps the text after the prefix, with a hanging indent.
 local function wrap(text, prefix)

@@ -59,7 +59,7 @@ return function(verb, options)
 	if options.record then
 		local over, why = record.start(options.record, verb, options, diagnosis)
 		if not over and WATCHES[verb] then return nil, why end
-		if not over then log.warn(("--record failed, so %s continues without recording: %s"):format(verb, why)) end
+		if not over then log.warn(("etcd-bootstrap %s continues without recording: %s"):format(verb, why)) end
 		ends[#ends + 1] = over
 	end
 	local function over(status)

@@ -21,8 +21,8 @@ function policy_file.default()
 	local path = os.getenv "ETCD_BOOTSTRAP_POLICY"
 	if path and path ~= "" then return path end
 	if fs.stat(definitions.DEFAULT_POLICY) then return definitions.DEFAULT_POLICY end
-	return nil, ("no policy file (the Lua configuration) was found: pass its path, set ETCD_BOOTSTRAP_POLICY, or create "
-		.. "%s; etcd-bootstrap init PROVIDER prints one"):format(definitions.DEFAULT_POLICY)
+	return nil, ("no policy file (the Lua configuration) at %s; pass its path as an argument or in "
+		.. "ETCD_BOOTSTRAP_POLICY, or generate one with `etcd-bootstrap init PROVIDER`"):format(definitions.DEFAULT_POLICY)
 end
 
 local function has_text_template(policy)
@@ -59,7 +59,7 @@ function policy_file.load(options, mode)
 	if broken then
 		broken = options.policy .. ": " .. broken
 		if mode == "strict" or datadir.read(datadir.of(policy)).state ~= "member" then return nil, broken end
-		log.error(("%s; the data directory is intact, so etcd can still start despite this template error"):format(broken))
+		log.error("etcd can start from its intact data despite this error: " .. broken)
 	end
 	for _, text in ipairs(sandbox.unread()) do log.warn(text) end
 	return policy

@@ -37,7 +37,7 @@ May be lost: writes that the other members acknowledged without this node.
 ]]
 
 local UNREACHABLE = [[
-Not compared: %s. These nodes did not report their data, which may be newer.
+Not compared: %s. Nodes that did not respond may have newer data.
 Make sure that they are down, not cut off by the network.
 If a majority still has its data, start those members instead: that loses nothing.
 ]]

@@ -23,7 +23,7 @@ $tls
 	keep = {$keep
 		defrag = true, -- reclaim space after compactions, and clear a NOSPACE alarm
 		restart_hung = "2m", -- restart an etcd that is unresponsive for this long
-		-- resize = true, -- add a replacement before removing the old member; allow scale-in
+		-- resize = true, -- add a new member before removing the old one, and allow the cluster to shrink
 	},
 
 	-- $store_comment
@@ -57,7 +57,7 @@ local ISSUED_CERTIFICATES = [[
 
 local DEFAULTS = {
 	size = "", etcd = "", keep = "", data_dir = '"/var/lib/etcd"', tls = ISSUED_CERTIFICATES,
-	store_comment = "Backups go to this path: mount storage on it that all nodes share and that outlives them.",
+	store_comment = "Backups go to this path. Mount shared storage, such as NFS, that survives the loss of all nodes.",
 	store = 'directory { path = "/mnt/etcd-backups" }',
 }
 

@@ -27,7 +27,7 @@ return function(policy, options, mode)
 	local status = f.cluster and exit.OK or f.clusters[2] and f.clusters[2].quorum and exit.SPLIT_BRAIN or exit.TIMEOUT
 	if not f.inventory and next(f.probes) == nil then
 		status = exit.failed(f.inventory_why
-			or "nothing to probe: no instances or members are known; check that the policy's discover setting lists the nodes")
+			or "no etcd nodes were discovered; check that the policy key discover selects this cluster's nodes")
 	end
 	return run, f, registered, status
 end

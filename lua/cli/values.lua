@@ -14,7 +14,7 @@ local values = {}
 function values.duration(text)
 	local seconds = tonumber(text) or duration.parse(text)
 	if seconds and seconds >= 0 and seconds < math.huge then return seconds end
-	return nil, ("%s: expected seconds or a duration, such as 90, 500ms or 1h30m"):format(text)
+	return nil, ('expected seconds or a duration such as 500ms or 1h30m, got "%s"'):format(text)
 end
 
 ---@param text string
@@ -23,7 +23,7 @@ function values.output(text)
 	local path, template = text:match "^(.+)=([^=]+)$"
 	path = path or text
 	if path:find "^=" or path:find "=$" then
-		return nil, ("%s: expected PATH or PATH=TEMPLATE, such as /etc/etcd/etcd.yaml=yaml"):format(text)
+		return nil, ('expected PATH or PATH=TEMPLATE (such as /etc/etcd/etcd.yaml=yaml), got "%s"'):format(text)
 	end
 	return { key = path, value = template or "env" }
 end
@@ -32,7 +32,7 @@ end
 ---@return cli.Entry?, string?
 function values.assignment(text)
 	local key, value = text:match "^([^=]+)=(.*)$"
-	if not key then return nil, ("%s: expected KEY=VALUE, such as environment=prod"):format(text) end
+	if not key then return nil, ('expected KEY=VALUE, got "%s"'):format(text) end
 	return { key = key, value = value }
 end
 
@@ -40,7 +40,7 @@ end
 ---@return string?, string?
 function values.token(text)
 	if text:find "^[%w._-]+$" then return text end
-	return nil, ("%q: use only letters, digits, dots, hyphens and underscores in a cluster token"):format(text)
+	return nil, ("expected only letters, digits, dots, hyphens and underscores, got %q"):format(text)
 end
 
 ---@return string[]
@@ -73,7 +73,7 @@ function values.choice(text, choices)
 	end
 	local expected = table.concat(choices, ", "):gsub(", ([^,]*)$", " or %1")
 	local hint = nearest.name(text, choices) and nearest.hint(text, choices) or ""
-	return nil, ("%s: expected %s%s"):format(text, expected, hint)
+	return nil, ('expected %s, got "%s"%s'):format(expected, text, hint)
 end
 
 ---Returns a function that collects the entries of a repeatable option in `options[field]`.

@@ -41,7 +41,10 @@ describe("restore", function()
 				end },
 				["cluster.observe.observe"] = { look = function() return f end },
 			}),
-			["etcd.storage.state"] = { open = function() return closed { dir = here.dir, recall = function() return known end } end },
+			["etcd.storage.state"] = {
+				open = function() return closed { dir = here.dir, recall = function() return known end } end,
+				owner_of = function() end,
+			},
 			["cluster.marker"] = { replace = function(_, m) marked = m return true end },
 			["backup.restore"] = fresh("backup.restore", fakes),
 		})
@@ -72,7 +75,7 @@ describe("restore", function()
 	end)
 
 	it("wants a place, a data directory, and a backup", function()
-		refused(2, "pass a backup name, latest", nil)
+		refused(2, "pass `latest`, a backup name", nil)
 		refused(2, "/backups has " .. stored.name "ff 9 1", nil)
 		policy.etcd.data_dir = false
 		refused(2, "restore needs etcd.data_dir", "latest")

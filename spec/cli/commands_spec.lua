@@ -216,7 +216,7 @@ describe("commands", function()
 		says["confirm 255"], says.turns = { nil, "denied" }, { turn "start" }
 		assert.equal(0, verb "finish")
 		POLICY.marker = nil
-		assert.truthy(said[#said]:find("cannot confirm the bootstrap marker: denied", 1, true))
+		assert.truthy(said[#said]:find("could not record the bootstrap (policy key marker): denied", 1, true))
 		says.turns = { turn "start" }
 		says.turns[1][1].facts.cluster = nil
 		POLICY.marker = {}
@@ -303,7 +303,7 @@ describe("commands", function()
 		assert.equal(1, verb "plan")
 		says.turns[1][1].facts.data_dir.state = "member"
 		assert.equal(0, verb "plan")
-		assert.truthy(said[#said]:find("a template raised; etcd-bootstrap run starts", 1, true))
+		assert.truthy(said[#said]:find "run` starts etcd from its intact data .*a template raised$")
 		says.broken = true
 		assert.equal(1, verb "plan")
 	end)
@@ -338,7 +338,7 @@ describe("commands", function()
 		assert.equal("error: no route", said[#said])
 		says.look = function() return build.with(build.facts("a", "abc"), { inventory = false }) end
 		verb "status"
-		assert.truthy(said[#said]:find("nothing to probe", 1, true))
+		assert.truthy(said[#said]:find("no etcd nodes were discovered", 1, true))
 	end)
 
 	it("diagnose looks on while a leader may be being elected, and survives a policy that is broken", function()

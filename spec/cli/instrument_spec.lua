@@ -48,7 +48,7 @@ describe("watch", function()
 		why = "/r is not empty"
 		for _, verb in ipairs { "plan", "status", "diagnose" } do assert.same({ nil, why }, { watch(verb, { record = "/r" }) }) end
 		local said, over = scratch.logged(watch, "run", { record = "/r" })
-		assert.same({ "warn: --record failed, so run continues without recording: /r is not empty" }, said)
+		assert.same({ "warn: etcd-bootstrap run continues without recording: /r is not empty" }, said)
 		over(0)
 		assert.same({ nil, why }, { watch("plan", { replay = "/r" }) })
 	end)

@@ -53,20 +53,20 @@ describe("the command line", function()
 		{ {}, "usage: etcd%-bootstrap COMMAND" },
 		{ { "rnu" }, "unknown command rnu; did you mean run%?" },
 		{ { "uninstall", "P" }, "unknown command uninstall" },
-		{ { "check" }, "ETCD_BOOTSTRAP_POLICY.*/etc/etcd%-bootstrap.lua" },
+		{ { "check" }, "/etc/etcd%-bootstrap.lua.*ETCD_BOOTSTRAP_POLICY" },
 		{ { "check", "P", "P" }, "unexpected argument .*p.lua" },
 		{ { "check", "--jsno", "P" }, "unknown option %-%-jsno; did you mean %-%-json%?" },
 		{ { "run", "--recrod", "x", "P" }, "unknown option %-%-recrod; did you mean %-%-record%?" },
 		{ { "check", "P", "--timeout" }, "%-%-timeout: missing DURATION" },
-		{ { "check", "P", "--timeout", "-3" }, "%-%-timeout: %-3: expected seconds or a duration" },
-		{ { "check", "P", "--timeout=soon" }, "%-%-timeout: soon: expected seconds or a duration" },
+		{ { "check", "P", "--timeout", "-3" }, '%-%-timeout: expected seconds or a duration.*, got "%-3"' },
+		{ { "check", "P", "--timeout=soon" }, '%-%-timeout: expected seconds or a duration.*, got "soon"' },
 		{ { "check", "P", "--timeout=nan" }, "expected seconds or a duration" },
 		{ { "check", "P", "--json=1" }, "%-%-json takes no value" },
-		{ { "check", "P", "--set", "x" }, "%-%-set: x: expected KEY=VALUE" },
-		{ { "check", "P", "--output", "=env" }, "%-%-output: =env: expected PATH or PATH=TEMPLATE" },
+		{ { "check", "P", "--set", "x" }, '%-%-set: expected KEY=VALUE, got "x"' },
+		{ { "check", "P", "--output", "=env" }, '%-%-output: expected PATH or PATH=TEMPLATE.*, got "=env"' },
 		{ { "check", "P", "--output", "/x=evn" }, ": %-%-output /x: no template \"evn\"; did you mean env%?" },
 		{ { "check", "P", "--log-level", "inof" }, "did you mean info%?" },
-		{ { "check", "P", "--log-format", "xml" }, "%-%-log%-format: xml: expected text, json or journald\n" },
+		{ { "check", "P", "--log-format", "xml" }, '%-%-log%-format: expected text, json or journald, got "xml"\n' },
 		{ { "check", "P", "--override", "rol-call" }, "unknown safety rule rol%-call; did you mean roll%-call%?" },
 		{ { "check", "P", "--override", "rivals" }, "rule rivals cannot be overridden" },
 		{ { "check", "P", "--override", "data-dir" }, "rule data%-dir cannot be overridden" },
@@ -74,7 +74,7 @@ describe("the command line", function()
 		{ { "check", "/nonexistent/p.lua" }, "/nonexistent/p.lua" },
 		{ { "check", "P", "--path=" }, "%-%-path: missing DIR" },
 		{ { "plan", "P", "--trace=" }, "%-%-trace: missing FILE" },
-		{ { "restore", "P", "latest", "--token", "a b" }, '%-%-token: "a b": use only letters' },
+		{ { "restore", "P", "latest", "--token", "a b" }, '%-%-token: expected only letters.*, got "a b"' },
 		{ { "restore", "P", "latest", "P", "--token", "x" }, "unexpected argument .*p.lua" },
 		{ { "backup", "P", "--token", "x" }, "%-%-token is for restore" },
 		{ { "run", "P", "--gate" }, "%-%-gate is for finish" },
@@ -209,7 +209,7 @@ describe("the command line", function()
 		for _, verb in ipairs { "check", "render" } do assert.equal(2, call(verb, path).status) end
 		local r = call("plan", path)
 		assert.matches("^start: ", r.stdout)
-		assert.matches("{{ETCD_NMAE}} is not set.*intact", r.stderr)
+		assert.matches("intact[^\n]*{{ETCD_NMAE}} is not set", r.stderr)
 	end)
 
 	it("lists the modules and which file wins", function()

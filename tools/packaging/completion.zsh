@@ -21,7 +21,7 @@ _etcd-bootstrap() {
 		'init:print a production policy (configuration file) to start from'
 		'check:validate a policy file offline'
 		'render:print the etcd configuration for a sample node'
-		'modules:list the editable scripts and where each is loaded from'
+		'modules:list the built-in Lua scripts and your overrides of them'
 		'export:copy a built-in script for editing'
 		'test:run a policy'\''s unit tests with the Lua test runner busted'
 		'lua:run a Lua file, or open an interactive prompt'

@@ -49,8 +49,8 @@ local function verify(settings, wanted, state)
 	if from then sha256, message = source.read(from) end
 	if not from or not sha256 then return exit.failed(message) end
 	if from.encrypted and not from.decrypt then
-		log.warn(("backup %s.db: only the checksum of the encrypted file was verified; set backup.decrypt in the policy to "
-			.. "verify its contents"):format(from.name))
+		log.warn(("backup %s.db: only the checksum of the encrypted file was verified; to verify its contents too, "
+			.. "set the policy key backup.decrypt"):format(from.name))
 	end
 	io.stdout:write(from.name, ".db: ok\n")
 	return exit.OK

@@ -67,7 +67,7 @@ return function(policy, options)
 		local status, reason = step(run, state)
 		if status then return status end
 		if reason and observe.left(run) <= RETRY_INTERVAL then
-			return give_up(exit.TIMEOUT, ("timed out after %g s of waiting to defragment: %s"):format(run.mode.timeout, reason))
+			return give_up(exit.TIMEOUT, ("timed out after %g s: %s"):format(run.mode.timeout, reason))
 		end
 		if run.once("defrag", reason) then log.info("waiting to defragment etcd: " .. reason) end
 		task.sleep(RETRY_INTERVAL)

@@ -19,8 +19,7 @@ local function confirm(policy, f)
 	if not policy.marker or not f.cluster then return end
 	local ok, why = marker.confirm(policy.marker, f.cluster.id, f)
 	if not ok then
-		log.warn(("cannot confirm the bootstrap marker: %s (etcd is not affected; run etcd-bootstrap finish again "
-			.. "once that is fixed)"):format(why))
+		log.warn("etcd is running, but `etcd-bootstrap finish` could not record the bootstrap (policy key marker): " .. why)
 	end
 end
 

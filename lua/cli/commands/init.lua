@@ -8,7 +8,7 @@ local values = require "cli.values"
 ---@return integer status
 return function(_, options)
 	local provider, why = values.choice(options.provider, starters.providers())
-	if not provider then return exit.usage("init: no starter policy for " .. why) end
+	if not provider then return exit.usage("init: PROVIDER: " .. why) end
 	io.stdout:write(starters.render(provider))
 	return exit.OK
 end

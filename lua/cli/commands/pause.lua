@@ -24,7 +24,7 @@ return function(policy)
 		local ok, why = create(policy, path)
 		if not ok then return exit.failed("cannot pause membership changes on this node: " .. why) end
 	end
-	log.info(("paused (%s): this node makes no membership changes until you run etcd-bootstrap resume; "
-		.. "other nodes are not affected"):format(path))
+	log.info(("paused: this node makes no membership changes until you run `etcd-bootstrap resume`, which removes "
+		.. "%s; other nodes are not affected"):format(path))
 	return exit.OK
 end

@@ -28,7 +28,7 @@ return function(policy, options)
 	local broken_output = handover.preview(run, turn, made)
 	if broken_output and turn.facts.data_dir.state ~= "member" then return exit.failed(broken_output) end
 	if broken_output then
-		log.warn(("%s; etcd-bootstrap run starts etcd anyway because the data is intact"):format(broken_output))
+		log.warn("`etcd-bootstrap run` starts etcd from its intact data despite this error: " .. broken_output)
 	end
 	return exit.OK
 end

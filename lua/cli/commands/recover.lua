@@ -19,8 +19,7 @@ local swap = require "etcd.storage.swap"
 local takeover = require "supervisor.takeover"
 local task = require "core.task"
 
-local RUNNING = "etcd is running on this node without etcd-bootstrap supervise; stop its service, then run this "
-	.. "etcd-bootstrap recover command again"
+local RUNNING = "etcd is running on this node; stop its service, then run this command again"
 
 local function abort(status, message)
 	log.error("cannot recover: " .. message)
@@ -41,7 +40,8 @@ end
 local function review(run, f, options)
 	local recovered = lineage.origin(run.state, f.data_dir.cluster_id)
 	if recovered and f.recovery.progress.last == 1 and not options.rejoin then
-		log.info(("this node was already recovered as cluster %s; start the service"):format(etcd.hex(recovered.cluster_id)))
+		log.info(("this node was already recovered as cluster %s; start the service that runs etcd")
+			:format(etcd.hex(recovered.cluster_id)))
 		return exit.OK
 	end
 	if f.successor or not options.rejoin then io.stdout:write(report.text(f)):flush() end
@@ -116,7 +116,7 @@ local function act(policy, options)
 	if options.rejoin then status = rejoin(run) else status, id = recover(run, f, binary) end
 	if swap.repair(run.place) then staging.discard(run.place) end
 	if status == exit.OK and not node.supervised then
-		log.info "recover has finished; now start the service on this node to run etcd"
+		log.info "recover has finished; now start the service that runs etcd on this node"
 	end
 	return status, node.supervised and id or nil
 end
@@ -132,7 +132,7 @@ local function await_quorum(policy, options, id)
 		task.sleep(0.5)
 	until observe.left(run) <= 0
 	log.error(("the recovered cluster %s has no quorum yet after %g s; look for the cause in the log of "
-		.. "etcd-bootstrap supervise on this node (journalctl -u etcd-bootstrap)"):format(etcd.hex(id), run.mode.timeout))
+		.. "`etcd-bootstrap supervise` on this node"):format(etcd.hex(id), run.mode.timeout))
 	return exit.TIMEOUT
 end
 

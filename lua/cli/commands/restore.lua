@@ -42,7 +42,7 @@ local function misuse(policy, options)
 			:format(policy.path)
 	end
 	if not options.backup then
-		return "restore: no backup was named; pass a backup name, latest, or a snapshot file"
+		return "restore: no backup was named; pass `latest`, a backup name or a snapshot file"
 			.. (policy.backup and "; " .. available(policy.backup.to) or "")
 	end
 	if not options.owner then return nil end
@@ -80,8 +80,8 @@ local function update_marker(store, f, cluster_id, token)
 		cluster_id = cluster_id, token = token, list = f.founding.list, founder = f.me.name, time = f.now, confirmed = true,
 	})
 	if not ok then
-		log.warn(("cannot update the bootstrap marker, which still names the lost cluster: %s; delete the marker (the file "
-			.. "or object that the policy's marker setting names), or new nodes will not join"):format(message))
+		log.warn(("new nodes will not join until you delete the old cluster's bootstrap marker (policy key marker): %s")
+			:format(message))
 	end
 end
 
@@ -102,7 +102,7 @@ local function rebuild(run, f, options, from, stored)
 	if not ok then return abort(exit.FAILED, ("%s: %s"):format(from.name, message)) end
 	local owner = states.owner_of(run.place.path)
 	if not options.owner and owner and owner.uid == 0 then
-		log.warn(("the restored files belong to root; if the service runs as another user, run chown -R USER: %s %s")
+		log.warn(("the restored files belong to root; if etcd runs as another user, run `chown -R USER: %s %s`")
 			:format(run.place.path, run.policy.state_dir))
 	end
 	if from.metadata then
@@ -111,7 +111,8 @@ local function rebuild(run, f, options, from, stored)
 	end
 	if run.policy.marker then update_marker(run.policy.marker, f, cluster_id, token) end
 	log.info(("%s was restored as new cluster %s; %s"):format(from.name, etcd.hex(cluster_id), members[2]
-		and ("restore it on all %d nodes, then start the service on each"):format(#members) or "start the service"))
+		and ("restore the same backup on all %d nodes, then start the service that runs etcd on each"):format(#members)
+		or "start the service that runs etcd"))
 	return exit.OK
 end
 

@@ -33,8 +33,8 @@ end
 ---@return integer status
 return function(policy, options)
 	if policy.upgrade then
-		log.warn("the policy's upgrade setting has no effect with etcd-bootstrap run; use etcd-bootstrap supervise for a "
-			.. "rolling upgrade, or remove the setting")
+		log.warn("the policy key upgrade has no effect with `etcd-bootstrap run`; rolling upgrades need "
+			.. "`etcd-bootstrap supervise`")
 	end
 	local state <close>, state_error = boot.memory_for(policy)
 	if not state then return exit.failed(state_error) end

@@ -14,7 +14,7 @@ return function(policy, options)
 	-- An unreadable state directory counts as paused for decisions, but here it only means another user is asking.
 	local _, why, code = fs.stat(policy.state_dir .. "/pause")
 	if code == "denied" then
-		log.warn(("cannot tell whether this node is paused: %s; run status as root or as the service's user"):format(why))
+		log.warn(("cannot tell whether this node is paused: %s; run this command as root or as etcd's user"):format(why))
 		f.paused = nil
 	end
 	io.stdout:write(options.json and overview.json(f, registered) or overview.text(f, registered, terminal.painter()))
