@@ -36,7 +36,7 @@ local function update_lease(node, f)
 	if seat.id then
 		if eligible and (is_leader or cluster.leader == seat.leader) then return lease.renew(seat, via) end
 		log.info(eligible and "this node is no longer the coordinator of cluster maintenance: the etcd leader changed"
-			or "this node is no longer the coordinator of cluster maintenance: keep.house is false in its policy")
+			or "this node is no longer the coordinator of cluster maintenance: the policy key keep.house is false")
 		lease.leave(seat, via)
 		return true
 	end
@@ -67,8 +67,8 @@ function coordinator.campaign(node)
 			local repeated = ok == nil and node.seat.failed -- a single failure may be a leader election
 			node.seat.failed = ok == nil
 			if node.run.once("seat", repeated and message or nil) then
-				log.warn(("cannot acquire or renew the etcd lease for coordinating maintenance: %s; retrying, and until then "
-					.. "this node does not remove failed members"):format(message))
+				log.warn(("this node cannot remove failed members until it gets the etcd lease for maintenance: %s")
+					:format(message))
 			end
 		end
 		task.sleep(math.min(node.seat.seconds / 3, node.policy.keep.interval))

@@ -75,8 +75,8 @@ local function open(kept)
 	local why
 	kept.server, why = serve.listen { address = where.address, port = where.port, bodies = {}, web = true }
 	if kept.once("listen", why) then
-		log.warn(("%s; the supervisor's health checks and metrics are unavailable, but etcd is not affected; set "
-			.. "keep.listen in the policy to a local address with a free port"):format(why))
+		log.warn(("etcd-bootstrap's /readyz and /metrics are unavailable: %s; set the policy key keep.listen to a "
+			.. "local address with a free port"):format(why))
 	end
 end
 

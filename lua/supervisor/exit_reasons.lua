@@ -13,17 +13,23 @@ local ENDINGS = {
 		"data-dir used by this member must be removed" },
 	{ "removed", 2, "again", "failed to find local ID in cluster members" }, -- 3.4, asked at the wrong moment
 	{ "disk-full", nil, "again", "no space left on device" },
-	{ "port", 1, "again", "address already in use", "cannot assign requested address" },
+	{ "port", 1, "again", "address already in use" },
+	{ "port", 1, "again", "cannot assign requested address",
+		advice = "this node does not have that IP address; check the policy keys etcd.address and etcd.listen" },
 	{ "flag", nil, "person", "flag provided but not defined", "invalid value [^\n]- for flag", "failed to verify flags",
 		"error verifying flags", "conflicting environment variable", "should be at least %d+ times" },
 	{ "certificate", 1, "person", "failed to find any PEM data", "TLS key/cert %(", "tls: private key does not match",
 		"listener failed[^\n]-no such file or directory", "no such file or directory[^\n]-listener failed",
 		"KeyFile and CertFile must both be present", "open [^\n]-%.pem: ", "open [^\n]-%.crt: ", "open [^\n]-%.key: " },
-	{ "permission", nil, "person", "failed to list data directory", "cannot access data directory",
-		"/[^%s\"]*: permission denied", "bind: permission denied" },
+	{ "permission", nil, "person", "failed to list data directory", "cannot access data directory" },
+	{ "permission", nil, "person", "/[^%s\"]*: permission denied",
+		advice = "give the user that runs etcd read and write access to that path" },
+	{ "permission", nil, "person", "bind: permission denied",
+		advice = "the user that runs etcd may not open that port; ports below 1024 need CAP_NET_BIND_SERVICE" },
 	{ "version", nil, "person", "panic: not implemented", "unmarshal should never fail",
-		"server version is lower than determined cluster version", "version \\?\"[%d.]+\\?\" is not supported",
-		"incompatible with current running cluster" },
+		"server version is lower than determined cluster version", "version \\?\"[%d.]+\\?\" is not supported" },
+	{ "version", nil, "person", "incompatible with current running cluster",
+		advice = "install the etcd version that the other members run" },
 	{ "version", nil, "person", "disallowed v2 WAL", "disallowed custom content in v2store", "illegal v2store content",
 		advice = "the data has v2 API content, which etcd 3.6 does not support: reinstall etcd 3.5, delete the v2 keys and "
 			.. "remove --enable-v2 on all nodes before upgrading" },
@@ -35,18 +41,16 @@ local ENDINGS = {
 }
 
 local ADVICE = {
-	removed = "confirming the removal with the other members before this node moves its old data aside",
+	removed = "this node will rejoin as a new member, unless its instance is being terminated",
 	["disk-full"] = "free up disk space on the volume of the data directory DATA_DIR",
-	port = "check that the listen address is local and its port is free (ss -ltnp shows which process has it)",
-	flag = "etcd rejected its settings: fix exec or etcd.extra in the policy, or the ETCD_* environment variables",
-	certificate = "check the certificate and key files in etcd.tls: they must be readable PEM files that belong together",
-	permission = "check that the user running etcd owns the data directory DATA_DIR and may use the path or port in "
-		.. "this error",
-	version = "this etcd version is incompatible with the data or the cluster: install the version that last ran here, "
-		.. "or the next minor version",
+	port = "stop the process that uses that port (`ss -ltnp` shows it)",
+	flag = "correct that setting where it is made: the policy key exec or etcd.extra, or an ETCD_* environment variable",
+	certificate = "the policy key etcd.tls must name a readable PEM certificate and its matching key",
+	permission = "make the user that runs etcd the owner of the data directory DATA_DIR",
+	version = "this etcd version is incompatible with the existing data: install the version that last ran on this node",
 	data = "the data is damaged and was left untouched: if the other members have quorum, move DATA_DIR/member aside "
 		.. "and this node will rejoin",
-	members = "etcd's initial cluster setting no longer matches the cluster's member list, which will be read again",
+	members = "--initial-cluster does not match the cluster's member list and will be regenerated",
 }
 
 -- All that an ending may be called; the first three are for those that no row fits.

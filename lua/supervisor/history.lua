@@ -6,6 +6,12 @@ local history = {}
 
 local MAX_EVENTS, MAX_LENGTH = 20, 300
 
+local STEP_LABELS = {
+	claim = "prepare to bootstrap", reserve = "write the bootstrap marker", new = "bootstrap the cluster",
+	add = "member add", remove = "member remove", promote = "member promote", update = "member update",
+	aside = "move the old etcd data away", leave = "leave the cluster", retire = "leave the cluster",
+}
+
 ---Adds a line to the recent events.
 ---@param node Kept
 ---@param text string
@@ -23,7 +29,8 @@ function history.step(node, step)
 	local key = step.rule or step.action
 	counter[key] = (counter[key] or 0) + 1
 	if step.rule then return end
-	history.event(node, ("%s: %s"):format(step.action, step.ok and "done" or step.message or "failed"))
+	local label = STEP_LABELS[step.action] or step.action
+	history.event(node, ("%s: %s"):format(label, step.ok and "done" or step.message or "failed"))
 end
 
 ---Stores the result of a reconcile pass, and sets `turn.healthy` if the local etcd is a voter with quorum.

@@ -60,8 +60,8 @@ local function finish_restart(node, turn)
 	if operation and turn.healthy then
 		operation:finish(true, "the hung etcd was restarted and is healthy")
 	elseif operation and not operation:held() then
-		operation:finish(false, "the hung etcd was killed, but did not become healthy before the cluster-wide operation "
-			.. "lock expired; etcd's own lines in this log show why")
+		operation:finish(false, "the hung etcd was killed, but the new process did not become healthy in time; look for "
+			.. "etcd's errors earlier in this log")
 	end
 end
 

@@ -46,7 +46,7 @@ local function confirm(kept, f)
 	local ok, why = marker.confirm(kept.policy.marker, f.cluster.id, f)
 	if ok then kept.confirmed = f.cluster.id end
 	if kept.run.once("marker", not ok and why or nil) then
-		log.warn(("cannot confirm the bootstrap marker: %s (etcd is not affected; retrying)"):format(why))
+		log.warn("etcd is running, but its bootstrap is not recorded yet (policy key marker): " .. why)
 	end
 end
 
@@ -80,7 +80,7 @@ local function begin(kept, jobs, f)
 				local _ <close> = setmetatable({}, { __close = function(_, fault)
 					kept.jobs[name] = nil
 					if kept.once("job " .. name, fault) then
-						log.error(("the supervisor's background job \"%s\" failed: %s; etcd keeps running"):format(name, fault))
+						log.error(("etcd keeps running, but the background job \"%s\" failed: %s"):format(name, fault))
 					end
 				end })
 				job(kept, f)
@@ -109,7 +109,7 @@ local function propose(kept, f)
 	if not allowed then return own end
 	local wanted, why = policies.decide(kept.policy, f)
 	if not wanted then
-		return plan.of("start", ("%s; skipping membership changes because the policy's decide function failed: %s")
+		return plan.of("start", ("%s; membership changes are skipped: %s")
 			:format(own.reason, why), { warn = true })
 	end
 	return allowed[wanted.action] and (wanted.action == "retire" or not wanted.own) and wanted or own
@@ -159,14 +159,14 @@ local function intend(kept, turn)
 	if begun == nil then return nil, why end
 	local other = begun_before(kept, turn.facts.cluster, begun, wanted.member)
 	if other then
-		return nil, ("another node's recent change to member %s may still take effect; waiting up to %d s for it")
+		return nil, ("another node has just requested a change to member %s; waiting up to %d s for it to take effect")
 			:format(plan.hex(other), UNANSWERED)
 	end
 	if wanted.action == "remove" and not backed_up(kept, turn.facts, wanted.member) then return nil end
 	local mine
 	mine, why = lease.intend(seat, via, wanted)
 	if not mine then
-		return nil, why or "this node lost the etcd lease for coordinating maintenance; its next holder decides again"
+		return nil, why or "this node no longer coordinates cluster maintenance; the node that takes over will retry"
 	end
 	kept.run.deadline = task.now() + PATIENCE
 	local again = turns.take(kept.run)
@@ -174,7 +174,7 @@ local function intend(kept, turn)
 	if same and lease.held(seat) then return again end
 	lease.intend(seat, via, nil) -- the next keeper would wait for what nobody has asked for
 	return nil, not (again and again.plan.action == "start")
-		and "the cluster state changed during the final check before the membership change; checking again" or nil
+		and "the cluster state has just changed; checking again" or nil
 end
 
 -- (waits) The step that a turn allows -> whether it was made
@@ -186,8 +186,9 @@ local function step(kept, turn)
 	end
 	local again, why = intend(kept, turn)
 	if kept.run.once("intent", why) then
-		local target = turn.plan.member and "member ID " .. plan.hex(turn.plan.member) or "this node"
-		log.warn(("member %s postponed for %s: %s"):format(turn.action, target, why))
+		local target = turn.plan.member and "member " .. plan.hex(turn.plan.member) or "this node"
+		local change = turn.action == "promote" and "promotion" or turn.action == "add" and "addition" or "removal"
+		log.warn(("%s of %s postponed: %s"):format(change, target, why))
 	end
 	if not again or not turns.step(kept.run, again) then return nil end
 	lease.intend(kept.seat, gateway.via(kept.run, again.facts.cluster), nil)
@@ -208,7 +209,7 @@ local function tell_of_provider(kept, f)
 	local why = f.inventory_why
 	local first = kept.once("machines", why and "unknown" or nil)
 	if kept.once("machines still", why and not first and "unknown" or nil) then
-		log.warn(("discovery failed, so dead members cannot be removed: %s (etcd keeps running; retrying)"):format(why))
+		log.warn(("etcd keeps running, but failed members cannot be removed while discovery fails: %s"):format(why))
 	end
 end
 

@@ -90,7 +90,7 @@ end
 
 metrics.rows = {
 	{ "info", "gauge", "The etcd-bootstrap version.", function(kept) return { { 1, version = kept.version } } end },
-	{ "state", "gauge", "1 for the supervisor's current state, 0 for the others.", function(kept)
+	{ "state", "gauge", "1 for the current state of etcd-bootstrap supervise, 0 for the others.", function(kept)
 		local list = {}
 		for i, state in ipairs(STATES) do list[i] = { kept.state == state and 1 or 0, state = state } end
 		return list
@@ -113,9 +113,9 @@ metrics.rows = {
 	{ "members", "gauge", "etcd cluster members, by kind: voter or learner.", members },
 	{ "instances", "gauge", "Instances listed by the discovery provider, by state.", instances },
 	{ "alarm", "gauge", "Whether an etcd alarm of this type is active on any member.", alarms },
-	{ "paused", "gauge", "1 while etcd-bootstrap pause keeps this node from changing the cluster.",
+	{ "paused", "gauge", "1 while this node is paused (etcd-bootstrap pause) and makes no changes to the cluster.",
 		function(kept) return kept.facts and kept.facts.paused and 1 or 0 end },
-	{ "state_dir_usable", "gauge", "Whether the supervisor can lock and write its state directory.",
+	{ "state_dir_usable", "gauge", "1 if etcd-bootstrap can lock and write its state directory.",
 		function(kept) return kept.state_dir_error and 0 or 1 end },
 	{ "keeper", "gauge", "1 on the node that coordinates cluster maintenance, such as member removal and backups.",
 		function(kept) return kept.keeps() and 1 or 0 end },

@@ -26,7 +26,7 @@ local operations = {}
 
 local VERBS = {
 	defrag = "defragment etcd", upgrade = "upgrade etcd", resize = "resize the cluster", restart = "restart etcd",
-	certificate = "renew the certificate", disarm = "clear the NOSPACE alarm",
+	certificate = "renew the certificate",
 }
 
 ---The kinds whose metrics start at 0.
@@ -61,7 +61,8 @@ function operations.record(node, kind, ok, message)
 	local counts = operations.of(node)[ok and "done" or "failed"]
 	counts[kind] = (counts[kind] or 0) + 1
 	if not node.once("operation " .. kind, not ok and message or nil) and not ok then return end
-	log[ok and "info" or "warn"](ok and message or ("failed to %s: %s"):format(VERBS[kind] or kind, message))
+	local complete = ok or kind == "disarm" -- its errors name the operation
+	log[ok and "info" or "warn"](complete and message or ("failed to %s: %s"):format(VERBS[kind] or kind, message))
 	history.event(node, ("%s %s: %s"):format(kind, ok and "done" or "failed", message))
 end
 
@@ -108,8 +109,8 @@ local function acquire(node, f, kind, request)
 	local state = operations.of(node)
 	if f.paused then return nil, "this node is paused; run etcd-bootstrap resume" end
 	if state.current and not state.current:held() then
-		state.current:finish(false, "the cluster-wide operation lock expired before the operation finished, so other "
-			.. "maintenance may now start; check the members with etcd-bootstrap status")
+		state.current:finish(false, "it took so long that its cluster-wide maintenance lock expired; check the members "
+			.. "with `etcd-bootstrap status`")
 	end
 	local busy = state.acquiring or state.current and state.current.kind
 	if busy then return nil, ("another operation (%s) is running on this node and must finish first"):format(busy) end

@@ -59,8 +59,8 @@ end
 ---@param f Facts
 function resize.idle(node, f)
 	local held_up = f.supervised and resize.leaving(f)
-	operations.waiting(node, "resize", held_up and "this instance is leaving, but its etcd member cannot be "
-		.. "removed safely yet; keep the instance running, and check the others with etcd-bootstrap status" or nil)
+	operations.waiting(node, "resize", held_up and "this instance is due to be terminated, but its member cannot be "
+		.. "removed safely yet; keep it running and check the other members with `etcd-bootstrap status`" or nil)
 end
 
 ---Like reconcile.step, but a resize takes the lock first and is decided again, since another may just have finished.
@@ -82,12 +82,12 @@ function resize.step(node, turn)
 	if not again or not again.permit or again.action ~= turn.action or not operation:held() then return nil end
 	if not reconcile.step(run, again) then
 		operation:finish(false, run.memory.held and run.memory.held.text or run.memory.refused
-			or retiring and "the last attempt had no effect: this node was not removed from the member list; retrying"
-			or "the last attempt had no effect: this node was not added to the member list; retrying")
+			or retiring and "this node has not been removed from the member list yet; retrying"
+			or "this node has not been added to the member list yet; retrying")
 		return nil
 	end
 	operation:finish(true, retiring and "the local member was removed from the cluster"
-		or "this node was added as an extra member, ahead of the removal of the node that it replaces")
+		or "this node was added as an extra member; the member that it replaces is removed afterwards")
 	return not retiring or nil -- a retired member's etcd is about to exit
 end
 

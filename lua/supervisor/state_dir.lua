@@ -10,8 +10,7 @@ local state_dir = {}
 
 local function report(node, message)
 	if message and not node.state_dir_error then
-		log.warn(("cannot use the state directory %s: %s; this node cannot remove dead members until that is fixed")
-			:format(node.policy.state_dir, message))
+		log.warn("cannot use the state directory, so this node cannot remove failed members: " .. message)
 	elseif node.state_dir_error and not message then
 		log.info(("the state directory %s is usable again"):format(node.policy.state_dir))
 	end
@@ -23,12 +22,12 @@ local function adopt(node, store, message)
 		local lock, lock_error, code = takeover.offer(node.policy.state_dir)
 		if code == "conflict" then
 			store:close()
-			return nil, ("another supervisor is running on the state directory %s; stop that etcd-bootstrap supervise process, "
-				.. "or give each one its own state_dir"):format(node.policy.state_dir)
+			return nil, ("another supervisor (etcd-bootstrap supervise) is already running with the state directory %s; "
+				.. "stop it first"):format(node.policy.state_dir)
 		end
 		if not lock then
-			log.warn(("cannot take the lock by which other commands find this supervisor: %s; etcd is not affected, but "
-				.. "stop the service before running etcd-bootstrap leave or recover"):format(lock_error))
+			log.warn(("`etcd-bootstrap leave` and `etcd-bootstrap recover` will work only if you stop this service "
+				.. "first: %s"):format(lock_error))
 		end
 		node.presence = lock
 	end

@@ -7,6 +7,7 @@ local alarms = require "cluster.report.alarms"
 local member_status = require "cluster.report.members"
 local operations = require "supervisor.operations"
 local overview = require "cluster.report.status"
+local describe_probe = require "sdk.plan".describe
 local report = require "cluster.report.plan"
 
 local page = {}
@@ -82,10 +83,10 @@ local function machines(f)
 	local rows, mine = {}, f.inventory and f.inventory.self
 	for i, one in ipairs(f.inventory and f.inventory.instances or {}) do
 		local probe = f.probes[one.id]
-		local verdict = probe and probe.verdict or "not probed"
+		local colour = probe and COLOUR[probe.verdict] or "dim"
 		rows[i] = {
 			text(one.id) .. (one.id == mine and " <span class=dim>(this node)</span>" or ""), text(one.state), text(one.zone),
-			hex(one.member), ("<span class=%s>%s</span>"):format(COLOUR[verdict] or "dim", text(verdict)),
+			hex(one.member), ("<span class=%s>%s</span>"):format(colour, text(probe and describe_probe(probe) or "not probed")),
 		}
 	end
 	if rows[1] then return grid({ "Instance", "Instance state", "Zone", "Member ID", "etcd probe" }, rows) end

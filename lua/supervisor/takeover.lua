@@ -44,9 +44,8 @@ local function request(self, action)
 	local deadline = task.now() + timeout
 	while fs.stat(dir .. REQUEST) and fs.locked(dir .. SUPERVISOR_LOCK) do
 		if task.now() > deadline then
-			return nil, ("the supervisor did not respond to the %s request of etcd-bootstrap %s within %g s; check the log "
-				.. "of etcd-bootstrap supervise on this node (journalctl -u etcd-bootstrap)"):format(action, self.command, timeout),
-				"timeout"
+			return nil, ("the supervisor (etcd-bootstrap supervise) did not respond within %g s when asked to %s; check "
+				.. "its log on this node"):format(timeout, (action:gsub("%-", " "))), "timeout"
 		end
 		task.sleep(POLL_INTERVAL)
 	end
@@ -79,12 +78,12 @@ Takeover.__close = Takeover.close
 local function suspend_supervisor(self)
 	local lock, message, code = fs.lock(self.policy.state_dir .. COMMAND_LOCK)
 	if code == "conflict" then
-		message = "another command has suspended the supervisor: etcd-bootstrap leave or recover is already running on "
-			.. "this node; wait for it to finish"
+		message = "another `etcd-bootstrap leave` or `etcd-bootstrap recover` is already running on this node; "
+			.. "wait for it to finish"
 	end
 	if not lock then return nil, message, code end
 	self.lock = lock
-	log.info(("suspending the supervisor on this node while etcd-bootstrap %s runs"):format(self.command))
+	log.info(("suspending the supervisor on this node while `etcd-bootstrap %s` runs"):format(self.command))
 	return request(self, "suspend")
 end
 
@@ -144,8 +143,8 @@ function takeover.pending(dir)
 	if ok and type(decoded) == "table" and ACTIONS[decoded.action] and type(decoded.command) == "string" then
 		return decoded
 	end
-	return nil, message or ("ignoring an invalid request in %s, the file by which etcd-bootstrap leave and recover "
-		.. "suspend the supervisor; run that command with the same version as the service"):format(dir .. REQUEST)
+	return nil, message or ("ignoring an invalid request from `etcd-bootstrap leave` or `recover` in %s; run the "
+		.. "command with the same etcd-bootstrap version as this service"):format(dir .. REQUEST)
 end
 
 ---Tells the command that its request has been carried out.

@@ -38,8 +38,7 @@ local function read(value)
 	local fine = type(value) == "table" and type(value.why) == "string" and (value.at == nil or math.type(value.at))
 		and (value.done == nil or type(value.done) == "function")
 	if fine then return value end
-	return nil, "expected nil or a table such as { at = UNIX_TIME, why = \"node drained\" } from the policy's notice "
-		.. "function"
+	return nil, "expected nil or a table such as { at = UNIX_TIME, why = \"node drained\" }"
 end
 
 -- Whether this machine's member is to leave now.
@@ -61,8 +60,8 @@ local function hand_over(kept, f, mine)
 				local ok, why = gateway.call(via, "/maintenance/transfer-leadership", { targetID = member.id })
 				if ok then log.info(("transferred leadership to %s because of the termination notice"):format(member.name)) end
 				if not ok then
-					log.warn(("leadership transfer failed: %s; this node has a termination notice and could not make %s the "
-						.. "etcd leader; retrying"):format(why, member.name))
+					log.warn(("this instance may stop soon, but the leadership transfer to %s failed: %s")
+						:format(member.name, why))
 				end
 				return ok ~= nil
 			end
@@ -78,8 +77,7 @@ function notice.finish(kept)
 	told.finished = true
 	local ok, why = task.within(FAREWELL, guarded.call, "notice.done", told.done)
 	if not ok and why then
-		log.warn(("cannot acknowledge the termination notice: %s; not retrying, so the termination may be delayed until "
-			.. "the notice's own timeout"):format(why))
+		log.warn("cannot acknowledge the termination notice, so the instance may be terminated late: " .. why)
 	end
 end
 
@@ -107,14 +105,13 @@ function notice.see(kept, f)
 	if ask then told, why = task.within(PATIENCE, guarded.call, "notice", ask) end
 	if told then told, why = guarded.read("notice", ask, read, told) end
 	if kept.once("notice", why) then
-		log.warn(("cannot check for a termination notice: %s; retrying, and until then this node may be terminated "
-			.. "without leaving the cluster first"):format(why))
+		log.warn("etcd keeps running, but this node cannot check for a termination notice: " .. why)
 	end
 	if why then return end
 	if kept.once("told", told and told.why) then
 		log.warn((told.at
-			and "termination notice received: %s; this node will try to leave the cluster before it is terminated"
-			or "termination notice received: %s; this node stays a member, but gives up etcd leadership if it has it")
+			and "%s; this node will try to leave the etcd cluster first"
+			or "%s; this node stays an etcd member, and hands over leadership if it is the leader")
 			:format(told.why))
 	end
 	if before and not told then
@@ -136,8 +133,7 @@ function notice.see(kept, f)
 	local held, problem
 	if told.busy and not told.finished then held, problem = told.busy() end
 	if kept.once("held", not held and problem or nil) then
-		log.warn(("cannot delay the termination of this instance: %s; retrying, but the instance may be terminated "
-			.. "before its etcd member is removed"):format(problem))
+		log.warn("cannot delay the termination of this instance until its etcd member is removed: " .. problem)
 	end
 end
 

@@ -91,23 +91,25 @@ end
 -- (waits) Why this machine's etcd is not to be upgraded now -> message | nil
 local function refusal(kept, f)
 	local new, place = minor(f.me.etcd_version), kept.run.place
-	if not new then return "cannot determine the version of the new etcd binary; set etcd.version in the policy" end
+	if not new then return "cannot determine the version of the new etcd binary; set the policy key etcd.version" end
 	if not f.cluster or not f.me.running then return "no cluster with quorum is reachable; run etcd-bootstrap diagnose" end
 	if f.paused then return "this node is paused; run etcd-bootstrap resume" end
 	if f.cluster.alarms[1] then
 		return ("alarm %s is active; etcd-bootstrap diagnose shows how to clear it"):format(f.cluster.alarms[1].alarm)
 	end
-	if not kept.policy.backup then return "an upgrade requires a backup; set backup in the policy" end
+	if not kept.policy.backup then
+		return "an upgrade requires a backup, but no backup store is configured; set the policy key backup"
+	end
 	if minor(f.cluster.version) ~= new - 1 then
-		return ("the cluster version is %s, and a minor version cannot be skipped: etcd 3.%d, the binary in the policy's "
-			.. "exec, can only replace 3.%d"):format(f.cluster.version or "unknown", new, new - 1)
+		return ("the cluster version is %s, but the new etcd 3.%d (policy key exec) can only upgrade a 3.%d cluster; "
+			.. "upgrade one minor version at a time"):format(f.cluster.version or "unknown", new, new - 1)
 	end
 	local why = of_members(kept, f, new)
 	if why then return why end
 	local entry = kept.snapshot == "taken" and datadir.unreadable(place, new)
 	if entry then
-		return ("etcd 3.%d cannot read WAL entry %d, written by an older version, and --snapshot-count=1 did not force a "
-			.. "snapshot; temporarily set a low snapshot-count in etcd's configuration file"):format(new, entry)
+		return ("etcd 3.%d cannot read WAL entry %d, written by an older version; to get a Raft snapshot past that entry, "
+			.. "temporarily set a low snapshot-count in etcd's configuration file"):format(new, entry)
 	end
 	local why_not = datadir.unfit(place, f.cluster.members, new)
 	if why_not or new ~= 6 or not told.on(kept.policy, "enable-v2") then return why_not end
@@ -125,7 +127,7 @@ local function prepare(kept, f)
 	local _ <close> = setmetatable({}, { __close = function() return ready or operation:cancel() end })
 	local name, why = backup.take(kept.policy.backup, gateway.via(kept.run, f.cluster), f.cluster)
 	why = not name and why or refusal(kept, kept.facts) or not operation:held()
-		and "the cluster-wide operation lock expired during the backup before the upgrade; retrying" or nil
+		and "the backup before the upgrade took so long that the cluster-wide maintenance lock expired; retrying" or nil
 	if why then operation:finish(false, why) end
 	ready = not why
 	return ready
@@ -150,8 +152,8 @@ function upgrade.see(kept, f)
 		return operations.waiting(kept, "upgrade", nil)
 	end
 	if operation and not operation:held() then
-		operation:finish(false, ("the cluster-wide operation lock expired before the upgrade finished, and the local etcd "
-			.. "still runs %s; retrying; etcd's own lines in this log may show why"):format(mine.version or "the older version"))
+		operation:finish(false, ("timed out with the local etcd still running %s; retrying, but look for etcd's errors "
+			.. "earlier in this log"):format(mine.version or "the older version"))
 	end
 	local why = refusal(kept, f)
 	if why then return operations.waiting(kept, "upgrade", why) end

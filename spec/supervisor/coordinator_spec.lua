@@ -127,17 +127,17 @@ describe("the coordinator lease", function()
 		says.silent = function() return true end
 		sit(#did + 4)
 		assert.equal(1, #said)
-		assert.matches("^warn: cannot acquire or renew the etcd lease for coordinating maintenance: no answer; retrying", said[1])
+		assert.matches("^warn: .*cannot remove failed members .* etcd lease .*: no answer$", said[1])
 		says = { denied = "no role" }
 		sit(#did + 4)
 		assert.equal(1, #said)
-		assert.matches("^warn: cannot acquire or renew the etcd lease for coordinating maintenance: no role; retrying", said[1])
+		assert.matches("^warn: .*cannot remove failed members .* etcd lease .*: no role$", said[1])
 	end)
 
 	it("is given up where etcd leads no more, or nobody wants it here, and at the end", function()
 		kept.seat.id, kept.policy.keep.house = "1", false
 		assert.equal("leave look", sit(2))
-		assert.matches("no longer the coordinator of cluster maintenance: keep.house is false in its policy$", said[1])
+		assert.matches("no longer the coordinator of cluster maintenance: .*keep%.house is false$", said[1])
 		did, kept.policy.keep.house = {}, true
 		kept.seat.id, kept.seat.leader, kept.facts.cluster.leader = "1", "101", "102"
 		assert.equal("leave look", sit(2))

@@ -207,7 +207,7 @@ describe("public", function()
 		deaf.tell(kept)
 		log.warn = warn
 		assert.equal(1, #lines)
-		assert.matches("^cannot listen on 127.0.0.1 port 1: taken; .*health checks and metrics are unavailable.*keep%.listen", lines[1])
+		assert.matches("/metrics are unavailable: cannot listen on 127.0.0.1 port 1: taken; .*keep%.listen", lines[1])
 	end)
 
 	it("counts by labels, and escapes what they hold", function()

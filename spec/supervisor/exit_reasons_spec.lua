@@ -76,8 +76,20 @@ describe("endings", function()
 	end)
 
 	it("tells the cause, and not the place in the program", function()
-		assert.matches("^etcd exited with status 1: listen tcp 127.0.0.1:2380: bind: address already in use; check that the listen address "
-			.. "is local and its port is free", endings.read({ status = 1 }, CASES[3][2]).why)
+		assert.matches("^etcd exited with status 1: listen tcp 127.0.0.1:2380: bind: address already in use; stop the process",
+			endings.read({ status = 1 }, CASES[3][2]).why)
+	end)
+
+	it("gives the advice for the one cause that etcd reported", function()
+		for cause, advice in pairs {
+			["cannot access data directory: open /d: permission denied"] = "owner of the data directory /d",
+			["open /var/log/etcd.log: permission denied"] = "access to that path",
+			["listen tcp 10.0.0.1:80: bind: permission denied"] = "CAP_NET_BIND_SERVICE",
+			["listen tcp 10.0.0.1:2380: bind: cannot assign requested address"] = "etcd.address",
+			["incompatible with current running cluster"] = "that the other members run",
+		} do
+			assert.matches(advice, endings.read({ status = 1 }, fatal(cause), false, "/d").why, 1, true)
+		end
 	end)
 
 	it("names the data directory in its advice, if the policy has one", function()

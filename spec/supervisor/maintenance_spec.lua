@@ -179,7 +179,7 @@ describe("the house", function()
 			local did, _, stepped = round(says)
 			for _, one in ipairs(did) do assert.falsy(one:find "^remove") end
 			assert.is_nil(stepped)
-			assert.matches("^member remove postponed for member ID 67: ", said[1])
+			assert.matches("^removal of member 67 postponed: ", said[1])
 		end)
 	end
 
@@ -264,7 +264,7 @@ describe("the house", function()
 		local made, kept = house { silence = { "timed out", false, "denied (1)", "denied (2)", "denied (3)", false, "denied", "denied" } }
 		for _ = 1, 8 do made.round(kept) end
 		task.sleep(0.001) -- the jobs
-		local what = "discovery failed, so dead members cannot be removed: %s (etcd keeps running; retrying)"
+		local what = "etcd keeps running, but failed members cannot be removed while discovery fails: %s"
 		assert.same({ what:format "denied (2)", what:format "denied" }, said)
 	end)
 
@@ -282,7 +282,7 @@ describe("the house", function()
 	it("harms no etcd where the policy fails, and says so", function()
 		local _, turn = round { keeper = true, plans = {}, fault = "decide failed: oh" }
 		assert.same({ "start", true }, { turn.plan.action, turn.plan.warn })
-		assert.matches("is a voter of cluster .*; skipping membership changes because .*: decide failed: oh$", turn.plan.reason)
+		assert.matches("is a voter of cluster .*; membership changes are skipped: decide failed: oh$", turn.plan.reason)
 	end)
 
 	it("promotes this machine's member, and has it leave before the machine ends, without the seat", function()
@@ -308,7 +308,7 @@ describe("the house", function()
 				task.sleep(0.001) -- the jobs
 			end
 		end)
-		assert.matches('error: .*job "backup before a removal" failed: .*oh; etcd keeps running\n', table.concat(lines, "\n") .. "\n")
+		assert.matches('error: etcd keeps running, .*job "backup before a removal" failed: .*oh\n', table.concat(lines, "\n") .. "\n")
 		assert.matches("remove 103, done, register$", table.concat(did, ", "))
 	end)
 
@@ -327,7 +327,7 @@ describe("maintenance", function()
 		end } })
 		local kept = { policy = { marker = {} }, run = { once = once.new() } }
 		local function confirm() return scratch.logged(made.jobs.confirm, kept, { cluster = { id = "7" } })[1] end
-		assert.matches("^warn: .*marker.*: it is denied %(.*retrying%)$", confirm())
+		assert.matches("^warn: .*bootstrap is not recorded yet .*marker.*: it is denied$", confirm())
 		confirmed = true
 		assert.is_nil(confirm())
 		assert.is_nil(confirm())

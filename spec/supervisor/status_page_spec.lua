@@ -49,9 +49,9 @@ b | 66 | follower | [bad] unhealthy | - | - | 90 | - | http://127.0.7.2:2380
 | 67 | learner | [good] healthy | - | - | 30 | - | http://127.0.7.3:2380
 Instances
 [wide] Instance | Instance state | Zone | Member ID | etcd probe
-i-a [dim] (this node) | live | z | 65 | [good] quorum
-i-b | live | | - | [bad] no-quorum
-i-c | live | | - | [wait] learner
+i-a [dim] (this node) | live | z | 65 | [good] etcd is healthy
+i-b | live | | - | [bad] etcd has no quorum
+i-c | live | | - | [wait] etcd is a learner
 i-d | dead | | - | [dim] not probed
 ]=]
 

@@ -262,7 +262,8 @@ describe("supervise", function()
 		end
 		local counts, events = m.kept.counts, m.kept.events
 		assert.same({ { paused = 1 }, { add = 1 }, { remove = 1, add = 1 } }, { counts.refusals, counts.done, counts.failed })
-		assert.same({ "add: done", "remove: denied", "add: failed" }, { events[2].text, events[3].text, events[4].text })
+		assert.same({ "member add: done", "member remove: denied", "member add: failed" },
+			{ events[2].text, events[3].text, events[4].text })
 		for i = 1, 20 do m.kept.noted { action = ("x"):rep(400), message = tostring(i) } end
 		assert.same({ 20, 300 }, { #events, #events[1].text })
 		assert.is_false(m.kept.keeps())
@@ -444,7 +445,7 @@ describe("supervise", function()
 		local m = machine { round = { plan = { action = "fail", reason = "member 7 was removed" }, facts = { me = {} } } }
 		m.comes_to "person"
 		assert.same({ "TERM" }, m.signals)
-		assert.equal("warn: member 7 was removed; stopping etcd to recheck its data directory", said[1])
+		assert.equal("warn: stopping etcd to recheck its data directory: member 7 was removed", said[1])
 		m.comes_to "stop"
 		m.comes_to "person"
 		assert.matches("^boot start stop boot start person start stop boot start person", table.concat(m.states, " "))
@@ -494,7 +495,7 @@ describe("supervise", function()
 		m.child:finish({ status = 2 }, "panic: something\n")
 		m.comes_to "run"
 		assert.same({ 2, { "etcd" } }, { m.started, m.kept.words.argv })
-		assert.matches("cannot start /none/etcd; check upgrade%.from[^\n]*; falling back to etcd", table.concat(said, "\n"))
+		assert.matches("falling back to etcd[^\n]*upgrade%.from[^\n]*: cannot start /none/etcd", table.concat(said, "\n"))
 		m.options.signal "TERM"
 		ends(m, 0, "boot start run pause boot start run stop")
 	end)
@@ -543,7 +544,7 @@ describe("supervise", function()
 				inventory = { self = "a", instances = { { id = "a", state = state } } } } }
 			m.child:finish({ status = 2 }, "panic: of any kind\n")
 			ends(m, 0, "boot start run pause boot")
-			assert.matches("the provider reports the instance as " .. state, said[#said])
+			assert.matches(state == "dead" and "instance as terminated" or "instance is being terminated", said[#said])
 		end
 	end)
 
@@ -599,7 +600,7 @@ describe("supervise", function()
 		m.options.signal "TERM"
 		ends(m, 0, "boot")
 		assert.same({ 1, 1 }, { may_end, #said })
-		assert.matches("^warn: termination notice received: it is replaced; this node will try to leave", said[1])
+		assert.matches("^warn: it is replaced; this node will try to leave", said[1])
 	end)
 
 	it("does not end for a notice that was withdrawn after its member had left", function()

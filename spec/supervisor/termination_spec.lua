@@ -92,7 +92,7 @@ describe("a notice", function()
 		kept.notice = { done = function() return nil, "denied" end }
 		local said = scratch.logged(notice.finish, kept)
 		assert.equal(1, #said)
-		assert.matches("^warn: cannot acknowledge the termination notice: denied; not retrying", said[1])
+		assert.matches("^warn: cannot acknowledge the termination notice, .*late: denied$", said[1])
 	end)
 
 	it("of a machine that is put away is answered, and lasts until the machine is needed again or ends there", function()
@@ -125,7 +125,7 @@ describe("a notice", function()
 		local said = scratch.logged(function()
 			for _ = 1, 2 do notice.see(kept, { me = {}, probes = {} }) end
 		end)
-		assert.equal(1, select(2, table.concat(said, "\n"):gsub("cannot delay the termination of this instance: AccessDenied", "")))
+		assert.equal(1, select(2, table.concat(said, "\n"):gsub("cannot delay the termination[^\n]*: AccessDenied", "")))
 		told.busy = function() return true, "the machine is in no group", "missing" end
 		assert.same({}, scratch.logged(notice.see, kept, { me = {}, probes = {} }))
 	end)

@@ -140,7 +140,7 @@ describe("an upgrade", function()
 
 	for what, case in pairs {
 		["there is no backup"] = { { backup = { nil, "the disk is full" } }, "the disk is full" },
-		["the operation lock expired"] = { { late = true }, "operation lock expired during the backup" },
+		["the operation lock expired"] = { { late = true }, "backup before the upgrade took so long that the cluster" },
 		["something has happened meanwhile"] = { { meanwhile = function(f) f.paused = true end }, "this node is paused" },
 	} do
 		it(("gives the turn back where %s after all"):format(what), function()

@@ -32,7 +32,8 @@ local function start_etcd(node, argv, env)
 	local command, command_env = upgrade.choose(node, argv, env)
 	local child, message = children.start(command, command_env)
 	if not child and command ~= argv then
-		log.error(("%s; check upgrade.from, the path of the older etcd binary; falling back to %s"):format(message, argv[1]))
+		log.error(("falling back to %s, because the older etcd (policy key upgrade.from) is unusable: %s")
+			:format(argv[1], message))
 		command = argv
 		child, message = children.start(command, env)
 	end
@@ -53,8 +54,8 @@ local function retirement_reason(node, f)
 	if termination.due(node) then return "the instance is being terminated" end
 	local own = facts.myself(f.inventory)
 	if own and (own.state == "leaving" or own.state == "dead") then
-		return own.state == "dead" and "the provider reports the instance as dead (terminated)"
-			or "the provider reports the instance as leaving (being terminated)"
+		return own.state == "dead" and "the provider reports the instance as terminated"
+			or "the provider reports that the instance is being terminated"
 	end
 	local absent, last = node.run.memory.machines.absent, node.run.memory.machines.last
 	local grace = math.max(ABSENCE_GRACE, last and last.lag or 0)
@@ -68,8 +69,8 @@ local function stale_hidden_data(node, f)
 	local id, cluster = node.left, f.cluster
 	if f.data_dir.state ~= "hidden" or not id or not cluster or not cluster.strong then return nil end
 	if facts.listed(cluster, id) then return nil end
-	return ("local member %s was removed from the cluster, but with data_dir = false its data cannot be moved aside; "
-		.. "move the member directory out of etcd's data directory manually, then reload the service to rejoin")
+	return ("local member %s was removed from the cluster; to rejoin, move the directory `member` out of etcd's data "
+		.. "directory (not done automatically with etcd.data_dir = false) and reload the service")
 		:format(plan.hex(id))
 end
 
@@ -83,8 +84,8 @@ local function launch(node, turn)
 	if turn.plan.action == "fail" then return "failed", turn.plan.reason end
 	if turn.facts.me.running then
 		if run.once("occupied", true) then
-			log.warn("an unsupervised etcd is using this node's data directory or ports; waiting for it to exit; stop that "
-				.. "etcd when you want etcd-bootstrap to start its own")
+			log.warn("an unsupervised etcd is using this node's data directory or ports; stop that process, and "
+				.. "etcd-bootstrap will start its own etcd")
 		end
 		return nil
 	end
@@ -132,8 +133,8 @@ function boot.work(node)
 	})
 	if tls_error then return "bad_tls", tls_error end
 	if not run then
-		return "broken", ("cannot start etcd on this node with the exec command in %s; fix what the previous error "
-			.. "reports, then start the service again"):format(node.policy.path)
+		return "broken", ("exiting because etcd cannot start with the policy file %s; fix the error logged above, "
+			.. "then start the service again"):format(node.policy.path)
 	end
 	node.run = run
 	while true do

@@ -22,8 +22,7 @@ local function hung_reason(node, turn)
 	if not node.policy.keep.restart_hung then return hung.reset(node) end
 	local reason, message = tasks.within(PASS_TIMEOUT, hung.check, node, turn)
 	if node.once("hung", message) then
-		log.error(("cannot check for a hung etcd: %s; retrying, and until then keep.restart_hung has no effect")
-			:format(message))
+		log.error("cannot check for a hung etcd (policy key keep.restart_hung): " .. message)
 	end
 	return reason
 end
@@ -33,7 +32,7 @@ local function loop(node, sleep, event_for)
 	while true do
 		local turn, result = tasks.within(PASS_TIMEOUT, maintenance.round, node)
 		if node.once("round", not turn and result or nil) then
-			log.error(("the supervisor's periodic cluster check failed: %s; etcd keeps running; retrying"):format(result))
+			log.error(("etcd keeps running, but the periodic cluster check failed and will be repeated: %s"):format(result))
 		end
 		if state_dir.check(node) then return "retry" end
 		endpoints.tell(node)
@@ -80,7 +79,8 @@ function running.on_misplaced(node, reason)
 		node.misplaced = nil
 		return intervention.request(node, reason, function() return true end)
 	end
-	log.warn(("%s; stopping etcd to recheck its data directory"):format(reason))
+	-- The advice after the semicolon is to restart, which happens here without an operator.
+	log.warn("stopping etcd to recheck its data directory: " .. reason:match "^[^;]*")
 	node.misplaced = reason
 	stop.etcd(node, machine.resume)
 end
@@ -96,7 +96,7 @@ end
 ---@param node Supervisor
 ---@param reason string
 function running.on_hung(node, reason)
-	log.warn(("%s; killing and restarting etcd, as keep.restart_hung in the policy requests"):format(reason))
+	log.warn(("%s; killing and restarting etcd (policy key keep.restart_hung)"):format(reason))
 	stop.etcd(node, function()
 		restart.record_exit(node, "hung")
 		machine.resume(node)

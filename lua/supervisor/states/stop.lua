@@ -23,10 +23,10 @@ function stop.etcd(node, after, signal)
 end
 
 ---@param seconds number
----@return string event
+---@return string event, number seconds
 function stop.work(_, seconds)
 	task.sleep(seconds)
-	return "timeout"
+	return "timeout", seconds
 end
 
 local function exit(node)
@@ -57,9 +57,10 @@ function stop.hurry(node)
 end
 
 ---@param node Supervisor
-function stop.kill(node)
-	log.error(("etcd did not stop in time (keep.stop_timeout is %g s, or %d s after a second signal); sending SIGKILL")
-		:format(node.policy.keep.stop_timeout, SECOND_SIGNAL_TIMEOUT))
+---@param seconds number  the timeout that expired
+function stop.kill(node, seconds)
+	local limit = seconds == node.policy.keep.stop_timeout and "(policy key keep.stop_timeout)" or "of the second signal"
+	log.error(("etcd did not stop within %g s %s; sending SIGKILL"):format(seconds, limit))
 	node.killed = true
 	node.child:kill "KILL"
 end

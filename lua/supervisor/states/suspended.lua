@@ -44,8 +44,8 @@ end
 function suspended.begin(node, command)
 	node.worker:cancel() -- or it would acquire the lease again
 	coordinator.resign(node)
-	announce(node, ("supervisor suspended while etcd-bootstrap %s runs; it does no maintenance and does not restart "
-		.. "etcd meanwhile"):format(command))
+	announce(node, ("supervisor suspended while `etcd-bootstrap %s` runs: no maintenance and no etcd restarts until "
+		.. "that command ends"):format(command))
 	enter(node)
 end
 
@@ -84,7 +84,7 @@ function suspended.work(node)
 		elseif not takeover.active(dir) then
 			local ok, message = state_dir.acquire(node)
 			if node.once("resume", message) then
-				log.warn(("cannot resume supervising yet after etcd-bootstrap leave or recover (retrying): %s"):format(message))
+				log.warn(("cannot resume supervising etcd yet: %s"):format(message))
 			end
 			if ok then return "released" end
 		end
@@ -95,14 +95,14 @@ end
 ---@param node Supervisor
 ---@param request TakeoverRequest
 function suspended.on_stop_etcd(node, request)
-	announce(node, ("stopping etcd for etcd-bootstrap %s, which an operator is running"):format(request.command))
+	announce(node, ("stopping etcd because an operator is running `etcd-bootstrap %s`"):format(request.command))
 	stop.etcd(node, enter)
 end
 
 ---@param node Supervisor
 ---@param request TakeoverRequest
 function suspended.on_dismissed(node, request)
-	log.info(("etcd-bootstrap %s has finished; exiting"):format(request.command))
+	log.info(("`etcd-bootstrap %s` has finished; the supervisor is exiting"):format(request.command))
 	machine.exit(node, exit.OK)
 end
 
