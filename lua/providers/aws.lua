@@ -64,8 +64,9 @@ local STACK_OPTIONS = { name = options.text, regions = aws.regions, public = opt
 
 local function group_options(given)
 	local o = options.read("aws.asg", given == nil and {} or given, GROUP_OPTIONS, 3)
-	if o.region and o.regions then error("aws.asg: set region or regions, not both", 3) end
-	if not o.name and (o.region or o.regions) then error("aws.asg: name is required with region or regions", 3) end
+	if o.region and o.regions then error("aws.asg: set the option `region` or `regions`, not both", 3) end
+	if not o.name and (o.region or o.regions) then error("aws.asg: "
+		.. "the option `name` is required with `region` or `regions`; set it to the Auto Scaling group's name", 3) end
 	return { what = "aws.asg", name = o.name, regions = o.regions or o.region and { o.region }, public = o.public }
 end
 

@@ -128,7 +128,8 @@ end
 ---@param query {region: string, ids: string[]?, tags: table<string, string>?, near: string?, deadline: number?}
 ---@return table[]? instances, string? message, Code? code
 function aws.instances(query)
-	if (query.ids == nil) == (query.tags == nil) then error("aws.instances: set either ids or tags, but not both", 2) end
+	if (query.ids == nil) == (query.tags == nil) then error("aws.instances: "
+		.. "set exactly one of the options `ids` and `tags`", 2) end
 	if query.ids and not query.ids[1] then return {} end
 	return instances.find {
 		filters = query.ids and instances.by_id(query.ids) or instances.tagged(query.tags),

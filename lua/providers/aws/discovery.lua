@@ -19,14 +19,14 @@ end
 local function own_stack(here, deadline)
 	if not here.self then
 		return nil, "aws.stack: cannot detect the CloudFormation stack: this node is not an EC2 instance; "
-			.. "set the name option to the stack's name", "missing"
+			.. "set the provider option `name`", "missing"
 	end
 	local found, why, code = aws.instances { ids = { here.self }, region = here.region, deadline = deadline }
 	if not found then return nil, why, code end
 	local name = found[1] and found[1].tags[STACK]
 	if name then return name end
 	return nil, ("aws.stack: cannot detect the CloudFormation stack: instance %s has no tag %s; "
-		.. "set name to the stack's name"):format(here.self, STACK), "missing"
+		.. "set the provider option `name`"):format(here.self, STACK), "missing"
 end
 
 -- Who this machine is, its group where nobody named one, where to ask, and the keys to ask with.  elsewhere: it may be

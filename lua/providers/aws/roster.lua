@@ -50,7 +50,8 @@ local function why_leaving(part, machine, regions)
 			return ("has the tag %s = %q instead of %q, which discovery requires"):format(key, has, wanted)
 		end
 	end
-	return ("is in %s, but discovery covers only %s (the regions option)"):format(part.region, table.concat(regions, ", "))
+	return ("is in %s, but discovery covers only %s (the provider option `regions`)")
+		:format(part.region, table.concat(regions, ", "))
 end
 
 -- Adds a region's machines -> what shows that some are missing, nil when nothing does

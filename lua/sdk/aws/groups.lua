@@ -66,7 +66,8 @@ function groups.read(o)
 		if group.AutoScalingGroupName == o.name then return groups.of(group) end
 	end
 	if not all then return nil, why, code end
-	return nil, ("Auto Scaling group %q not found in %s; check its name and region"):format(o.name, o.region), "missing"
+	return nil, ("Auto Scaling group %q not found in %s; check the options `name` and `region` of aws.asg")
+		:format(o.name, o.region), "missing"
 end
 
 -- (waits) The groups of a CloudFormation stack, as if they were one.  A region may have none: a stack is deployed in
@@ -112,7 +113,8 @@ function groups.own(o)
 	for _, one in ipairs(list) do
 		if one.id == o.id then return one.group end
 	end
-	return nil, ("instance %s is not in an Auto Scaling group in %s; set name in aws.asg, or use aws.tags")
+	return nil, ("instance %s is not in an Auto Scaling group in %s; "
+		.. "set the option `name` of aws.asg, or use the provider aws.tags")
 		:format(o.id, o.region), "missing"
 end
 

@@ -131,7 +131,7 @@ end
 -- seem to be gone.
 local function machines_of(answer, where)
 	if not answer.reservationSet then
-		return nil, ("cannot list EC2 instances in %s: the DescribeInstances response has no reservationSet; "
+		return nil, ("cannot list EC2 instances in %s: the DescribeInstances response has no reservationSet element; "
 			.. "check any custom endpoint (AWS_ENDPOINT_URL) or proxy"):format(where), "parse"
 	end
 	local list = {}

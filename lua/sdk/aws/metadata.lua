@@ -19,8 +19,7 @@ local HOPS = "in a container, raise the metadata hop limit to 2 "
 	.. "(aws ec2 modify-instance-metadata-options --http-put-response-hop-limit 2)"
 local DISABLED = "the metadata service is disabled or blocked; enable it "
 	.. "(aws ec2 modify-instance-metadata-options --http-endpoint enabled)"
-local WHERE = "check that this node is an EC2 instance with the metadata service enabled, "
-	.. "or set AWS_EC2_METADATA_SERVICE_ENDPOINT"
+local WHERE = "check that this node is an EC2 instance with the metadata service enabled"
 
 -- How this process asks, with the options above as `o`: { text = token } | { first = true: without a token (IMDSv1),
 -- lost = a token was asked for and its answer never came }; nil: not decided yet.
@@ -84,8 +83,12 @@ end
 
 local function fall_back(o, why, never_came)
 	if not o.strict then return { first = true, lost = never_came } end
-	why = ("cannot get an IMDSv2 token (%s), and AWS_EC2_METADATA_V1_DISABLED is set, which forbids IMDSv1"):format(why)
-	return nil, never_came and why .. "; " .. HOPS or why, never_came and "timeout" or "denied"
+	if never_came then
+		return nil, "IMDSv1 is disabled by AWS_EC2_METADATA_V1_DISABLED, and the IMDSv2 token request "
+		.. "timed out; " .. HOPS, "timeout"
+	end
+	return nil, ("IMDSv1 is disabled by AWS_EC2_METADATA_V1_DISABLED, and the IMDSv2 token request failed with %s; "
+		.. "check that the instance's metadata service is enabled"):format(why), "denied"
 end
 
 local function decide(o)
@@ -101,7 +104,8 @@ local function decide(o)
 	if status == 403 or status == 404 or status == 405 then
 		return fall_back(o, "status " .. status, false)
 	elseif status ~= 200 then
-		return nil, ("the IMDSv2 token request failed with status %d from %s"):format(status, o.host), "http"
+		return nil, ("the IMDSv2 token request failed with status %d; "
+			.. "if this persists, check that %s is the EC2 metadata service"):format(status, o.host), "http"
 	elseif not response.body:find "^[%w+/=_-]+$" then
 		return nil, ("the response is not a valid IMDSv2 token; check that %s is the EC2 metadata service")
 			:format(o.host), "parse"
@@ -129,7 +133,9 @@ local function conclude(response)
 	if status == 200 then return response.body end
 	if status == 404 then return nil, "not found (status 404)", "missing" end
 	if status == 403 then return nil, "status 403: " .. DISABLED, "denied" end
-	return nil, ("the metadata service returned status %d"):format(status), status == 429 and "throttled" or "http"
+	local outlook = busy(response) and ", which is usually temporary" or "; check any proxy in front of the service"
+	return nil, ("the metadata service returned status %d%s"):format(status, outlook),
+		status == 429 and "throttled" or "http"
 end
 
 local function get(path)
@@ -156,7 +162,8 @@ end
 local fly = task.shared(function(path)
 	local text, why, code = get(path)
 	if code == "usage" then return nil, why, code end -- a setting, which names itself
-	if not text then return nil, ("cannot read EC2 metadata %s: %s"):format(path, why), code end
+	if code == "missing" then return nil, ("cannot read EC2 metadata %s: %s"):format(path, why), code end
+	if not text then return nil, "cannot read EC2 metadata: " .. why, code end
 	known[path] = text
 	return text
 end)
@@ -186,8 +193,7 @@ function metadata.document()
 	for name, field in pairs(FIELDS) do
 		local value = type(body) == "table" and body[field]
 		if type(value) ~= "string" or value == "" then
-			return nil, ("cannot identify this instance from EC2 metadata %s: the response has no %s; %s")
-				:format(DOCUMENT, field, WHERE), "parse"
+			return nil, ("the instance identity document in EC2 metadata has no %s; %s"):format(field, WHERE), "parse"
 		end
 		document[name] = value
 	end

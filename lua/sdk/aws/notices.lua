@@ -61,7 +61,7 @@ local PATHS = {
 		local said = json.decode(text)
 		if type(said) ~= "table" or type(said.action) ~= "string" then return end
 		local at = said.action == "terminate" and (date.parse(tostring(said.time)) or task.time()) or nil
-		return { at = at, why = ("EC2 Spot interruption notice: %s at %s"):format(said.action, tostring(said.time)) }
+		return { at = at, why = ("EC2 Spot interruption: %s at %s"):format(said.action, tostring(said.time)) }
 	end },
 	{ "events/maintenance/scheduled", function(text)
 		local list = json.decode(text)

@@ -59,7 +59,8 @@ end
 
 -- What an answer that is no success says.
 local function refusal(what, response)
-	return ("%s: status %d: %s: %s"):format(what, response.status, response.error.code, response.error.message)
+	local advice = response.error.code == "NoSuchBucket" and "; create the bucket or correct the option `bucket`" or ""
+	return ("%s: status %d: %s: %s%s"):format(what, response.status, response.error.code, response.error.message, advice)
 end
 
 -- (waits) An object and its tag.  "missing": there certainly is none of that name in the bucket, for a
@@ -73,7 +74,7 @@ function s3.get(o)
 	o = check.read("aws.s3.get", o, GET)
 	local body, response, code = ask(o, {
 		action = "GetObject", expect = { 404 },
-		permission = "s3:GetObject (or s3:ListBucket, without which S3 reports a missing object as access denied)",
+		permission = "s3:GetObject or s3:ListBucket",
 	})
 	if body == nil then return nil, response, code ~= "missing" and code or "http" end
 	local what = ("s3 GetObject %s/%s"):format(o.bucket, query.path(o.key))

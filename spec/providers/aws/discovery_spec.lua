@@ -253,7 +253,7 @@ describe("providers.aws", function()
 	it("says that it is in no stack", function()
 		function said.request() return described(machine(SELF)) end
 		assert.same({ nil, "aws.stack: cannot detect the CloudFormation stack: instance i-0000000a has no tag aws:cloudformation:stack-name; "
-			.. "set name to the stack's name", "missing" },
+			.. "set the provider option `name`", "missing" },
 			{ aws.stack() {} })
 	end)
 
@@ -304,8 +304,8 @@ describe("providers.aws", function()
 		{ "asg", "etcd", "aws.asg: expected a table of options" }, { "asg", { nmae = "x" }, "aws.asg: unknown option nmae; did you mean name" },
 		{ "asg", { name = "" }, "aws.asg: name: expected a non-empty, single-line string" },
 		{ "asg", { name = 7 }, "aws.asg: name: expected a non-empty, single-line string" },
-		{ "asg", { name = "x", region = "a", regions = { "a" } }, "region or regions, not both" },
-		{ "asg", { region = "here-1" }, "name is required with region or regions" },
+		{ "asg", { name = "x", region = "a", regions = { "a" } }, "`region` or `regions`, not both" },
+		{ "asg", { region = "here-1" }, "`name` is required with `region` or `regions`" },
 		{ "asg", { name = "x", region = "eu west" }, "aws.asg: region: expected a region name such as \"eu-west-1\", got \"eu west\"" },
 		{ "asg", { name = "x", regions = {} }, "aws.asg: " .. REGIONS },
 		{ "asg", { name = "x", regions = { "a", "a" } }, REGIONS .. ", got \"a\" twice" },

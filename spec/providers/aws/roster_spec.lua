@@ -113,7 +113,7 @@ describe("a list of machines", function()
 		assert.equal('has no tag role = "etcd", which discovery requires', why({ known = "a", tags = { role = "etcd" } }, "a"))
 		assert.equal('has the tag role = "web" instead of "etcd", which discovery requires',
 			why({ known = "a", more = { tags = { a = "b", role = "web" } }, tags = { a = "b", role = "etcd" } }, "a"))
-		assert.equal("is in there, but discovery covers only here (the regions option)", why({ selected = "b", tags = { role = "etcd" },
+		assert.equal("is in there, but discovery covers only here (the provider option `regions`)", why({ selected = "b", tags = { role = "etcd" },
 			elsewhere = { region = "there", selected = {}, known = machines "a" } }, "a"))
 		assert.is_nil(why({ selected = "a b:leaving", group = group "ab" }, "b"))
 	end)

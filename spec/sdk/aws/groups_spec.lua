@@ -34,7 +34,8 @@ describe("sdk.aws.groups", function()
 		paged(group("other", "9", {}), group("etcd", "3", { ["i-a"] = "InService", ["i-b"] = "Pending:Wait" }))
 		assert.same({ desired = 3, lifecycle = { ["i-a"] = "InService", ["i-b"] = "Pending:Wait" } }, groups.read { name = "etcd", region = "west-1" })
 		assert.same({ "etcd" }, asked[1].params.AutoScalingGroupNames)
-		assert.same({ nil, 'Auto Scaling group "none" not found in west-1; check its name and region', "missing" }, { groups.read { name = "none", region = "west-1" } })
+		assert.same({ nil, 'Auto Scaling group "none" not found in west-1; check the options `name` and `region` of aws.asg', "missing" },
+			{ groups.read { name = "none", region = "west-1" } })
 	end)
 
 	it("does not know how many machines are wanted where a group counts something else", function()

@@ -67,7 +67,7 @@ end
 
 local function shape(value)
 	if type(value) ~= "table" or not pcall(xml.decode, "<_/>", value) then
-		return "a table of the XML elements to return (see xml.decode), such as { DescribeTagsResponse = { ... } }"
+		return "a table of XML element names (see xml.decode)"
 	end
 end
 
@@ -118,10 +118,11 @@ function arguments.problem(o)
 	wrong = check.options(what, o, kinds_for(type(o) == "table" and o.service))
 	if wrong then return wrong end
 	local asks = query.speaks(o.service)
-	if asks and not o.action then return ("%s: action: expected %s"):format(what, action()) end
+	if asks and not o.action then return ("%s: action: expected %s, got nothing"):format(what, action()) end
 	-- Without a shape, a page from a proxy in between would pass for the answer.  Requests to S3 need none: they
 	-- check the answer's ETag instead.
-	if not asks and o.service ~= "s3" and not o.shape then return ("%s: shape: expected %s"):format(what, shape()) end
+	if not asks and o.service ~= "s3" and not o.shape then return ("%s: shape: expected %s, got nothing")
+		:format(what, shape()) end
 	if not asks then return end
 	local fine, why = pcall(query.form, o.service, o.action, o.params)
 	if not fine then return ("%s: params: %s"):format(what, why) end

@@ -78,7 +78,7 @@ function endpoints.resolve(o)
 	local found = { service = o.service, signing_region = global and partition.global or o.region, custom = o.url ~= nil }
 	if not o.url then
 		if o.service == "s3" and o.fips and partition.name == "aws-cn" then
-			return nil, "AWS_USE_FIPS_ENDPOINT: S3 has no FIPS endpoint in China; unset the variable", "usage"
+			return nil, "S3 has no FIPS endpoint in China; unset AWS_USE_FIPS_ENDPOINT", "usage"
 		end
 		local make = global and global_host(partition, o.fips, o.dualstack)
 			or regional_host(o.service, o.region, partition, o.fips, o.dualstack)
@@ -127,7 +127,7 @@ local function configured(service)
 	local section = all.services[profile.services]
 	if profile.services and not section then
 		return nil, ("AWS profile %q: section [services %s] not found; add it to the AWS config file, "
-			.. "or remove the profile's services key")
+			.. "or remove the profile's key `services`")
 			:format((profiles.name()), tostring(profile.services):match "^[^\r\n]*"), "usage"
 	end
 	local own = section and section[names.key]

@@ -100,21 +100,25 @@ local function permission(call, found)
 		or call.o.action and call.o.service .. ":" .. call.o.action
 end
 
-local function refusal(call, response, found, code, keys)
+local function refusal(call, response, found, verdict, keys)
 	local text = remote.excerpt(found and found.code ~= "" and found.code .. ": " .. found.message or response.body)
 	if text ~= "" then text = ": " .. text end
-	local message = ("%s%s: status %d%s"):format(call.what, place(call), response.status, text)
-	local intruder = not found and remote.intruder(response, call.url)
-	if intruder then return message .. "; " .. intruder end
-	if not keys then return message end
+	local what, status = call.what .. place(call), ("status %d%s"):format(response.status, text)
+	local cause = not found and remote.intruder(response, call.url)
 	local needed = permission(call, found)
-	if code == "denied" and needed then
-		return ("%s; the credentials from %s lack the permission %s; allow it in IAM"):format(message, keys.source, needed)
-	elseif code == "denied" or code == "auth" then
-		return ("%s; the credentials are from %s; check that they are valid and permit this request")
-			:format(message, keys.source)
+	if cause then
+		status = "status " .. response.status
+	elseif keys and verdict.code == "denied" and needed then
+		cause = ("the credentials from %s lack the permission %s; allow it in IAM"):format(keys.source, needed)
+	elseif keys and (verdict.code == "denied" or verdict.code == "auth") then
+		cause = ("the credentials from %s were rejected; check that they are valid"):format(keys.source)
+	elseif verdict.retry then
+		cause = verdict.retry == "throttle" and "AWS is throttling requests, which is usually temporary"
+			or "the request failed on the server side, which is usually temporary"
+	elseif not found and text ~= "" then
+		cause = "the response is not from the AWS API; check any custom endpoint (AWS_ENDPOINT_URL) or proxy"
 	end
-	return message
+	return cause and ("%s: %s (%s)"):format(what, cause, status) or ("%s: %s"):format(what, status)
 end
 
 -- Whether the answer has the format that was asked for -> true, decoded | false, why
@@ -165,8 +169,10 @@ local function conclude(call, response, keys)
 	local found = errors.read(response.body)
 	response.error = found
 	if status < 300 and not found then
-		local message = ('%s%s: cannot parse the response as AWS XML (%s), got "%s"; check any custom endpoint or proxy')
-			:format(call.what, place(call), decoded, remote.excerpt(response.body))
+		local message = ("%s%s: the response is not the expected XML; "
+			.. "check any custom endpoint (AWS_ENDPOINT_URL) or proxy (%s)")
+			:format(call.what, place(call),
+			response.body:find "^<%?xml" and decoded or ('got "%s"'):format(remote.excerpt(response.body)))
 		return { message = message, code = "parse", retry = "transient", response = response }
 	end
 	for _, expected in ipairs(call.o.expect or {}) do -- of theirs, and not of somebody in between
@@ -176,7 +182,7 @@ local function conclude(call, response, keys)
 	local verdict = errors.judge(status, found)
 	if mend(call, response, found, verdict, keys) then return { mended = true } end
 	verdict.response = response
-	verdict.message = refusal(call, response, found, verdict.code, keys)
+	verdict.message = refusal(call, response, found, verdict, keys)
 	return verdict
 end
 
@@ -187,7 +193,7 @@ local function attempt(call, keys)
 	local response
 	response, why, code = send(call, endpoint, keys)
 	if response then return conclude(call, response, keys) end
-	local message = ("%s%s: %s"):format(call.what, place(call), why)
+	local message = ("%s: %s"):format(call.what, why)
 	local proxy = PASSES[code] and remote.proxy(endpoint.url)
 	if proxy then message = ("%s (%s)"):format(message, proxy) end
 	return { message = message, code = code, retry = PASSES[code] and "transient" or nil }
@@ -207,7 +213,11 @@ end
 
 -- The results of f, or nil, why and "timeout" at the deadline.
 local function in_time(call, f, ...)
-	return task.within(math.max(0, call.deadline - task.now()), f, ...)
+	local result, why, code = task.within(math.max(0, call.deadline - task.now()), f, ...)
+	if code == "timeout" and why:find "^timed out" then
+		why = ("%s: %s waiting for the AWS region or credentials; check access to EC2 metadata or STS"):format(call.what, why)
+	end
+	return result, why, code
 end
 
 -- Region and credentials, which do not depend on each other.
@@ -216,7 +226,7 @@ local function settle(call, supply)
 		if call.o.region then return regions.check(call.o.region, "region") end
 		return region.get(call.o.endpoint and "us-east-1")
 	end, supply)
-	if not both then return nil, call.what .. ": " .. why, code end
+	if not both then return nil, why, code end
 	call.region = both[1]
 	return both
 end
@@ -236,14 +246,14 @@ function exchange.run(o, supply)
 		if verdict.response and verdict.decoded ~= nil then return verdict.decoded, verdict.response end
 		local message = verdict.message
 		if verdict.response then
-			call.heard = message
+			call.heard = message:match ": (.*)" -- without the request's name
 		elseif verdict.code == "timeout" and call.heard then -- it may have had the rest of the time alone
 			message = ("%s; previous error: %s"):format(message, call.heard)
 		end
 		if call.stale then
 			keys, why, code = in_time(call, supply, call.stale)
 			call.stale = nil
-			if keys == nil then return nil, call.what .. ": " .. why, code end
+			if keys == nil then return nil, why, code end
 		end
 		if not verdict.mended then
 			local wait = verdict.retry and pause(call, verdict)

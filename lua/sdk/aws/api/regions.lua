@@ -8,7 +8,7 @@ local regions = {}
 ---@return string|nil, string?, Code?
 function regions.check(name, where)
 	if name:find "^%w[%w-]*$" then return name end
-	return nil, ("%s: %s is not a valid region name; expected an AWS region such as eu-west-1")
+	return nil, ("%s: expected an AWS region such as eu-west-1, got %s")
 		:format(where, check.shown(name)), "usage"
 end
 

@@ -65,23 +65,23 @@ local function source_of(all, name, seen)
 	local from, kind = profile.source_profile, profile.credential_source
 	if from and kind then return bad(name, "source_profile and credential_source are both set; remove one of them") end
 	if not from and not kind then
-		return bad(name, "role_arn needs source_profile or credential_source; set one to say who assumes the role")
+		return bad(name, "role_arn is set without credentials to assume the role with; "
+			.. "add source_profile or credential_source")
 	end
 	if from == name then
 		local found, why, code = own_keys(profile, name)
 		if found == false then
 			return bad(name, "the profile is its own source_profile and has no keys; "
-				.. "add aws_access_key_id and aws_secret_access_key, or name another profile")
+				.. "add aws_access_key_id and aws_secret_access_key")
 		end
 		return found, why, code
 	elseif from then
 		if not all.profiles[from] then
-			return bad(name, "source_profile: profile %q not found; add it to the AWS config or credentials file", from)
+			return bad(name, "source_profile %q not found; add that profile to the AWS config or credentials file", from)
 		end
 		local found, why, code = resolve(all, from, seen)
 		if found == false then
-			return bad(name, "source_profile: the profile %q has no credentials; "
-				.. "give it access keys, credential_process or role_arn", from)
+			return bad(name, "source_profile %q has no credentials; add access keys to that profile", from)
 		end
 		return found, why, code
 	end
@@ -91,7 +91,7 @@ local function source_of(all, name, seen)
 	end
 	local found, why, code = SOURCES[kind]()
 	if found == false then
-		return bad(name, "credential_source: %s provided no credentials; set %s", kind, kind == "Environment"
+		return bad(name, "credential_source = %s provided no credentials; set %s", kind, kind == "Environment"
 			and "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
 			or "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI or AWS_CONTAINER_CREDENTIALS_FULL_URI")
 	end
@@ -115,7 +115,7 @@ local function role(all, name, seen)
 		external_id = profile.external_id, source = ("the role %s of the profile %q"):format(profile.role_arn, name),
 	}
 	if profile.mfa_serial then
-		return bad(name, "mfa_serial: MFA is not supported, because it needs interactive input; use a role without MFA")
+		return bad(name, "MFA (mfa_serial) is not supported; use a role without MFA")
 	end
 	local from, why, code = source_of(all, name, seen)
 	if not from then return nil, why, code end
@@ -143,7 +143,7 @@ function resolve(all, name, seen)
 	local found, why, code = own_keys(profile, name)
 	if found ~= false then return found, why, code end
 	if profile.sso_session or profile.sso_start_url then
-		return bad(name, "SSO is not supported, because it needs an interactive login; use credential_process")
+		return bad(name, "SSO is not supported; use credential_process in the profile")
 	end
 	return false
 end

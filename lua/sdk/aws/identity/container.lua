@@ -31,8 +31,8 @@ function container.allowed(url)
 	for _, network in ipairs(ALLOWED) do
 		if net.inside(parsed.host, network) then return true end
 	end
-	return bad(("AWS_CONTAINER_CREDENTIALS_FULL_URI: https is required for host %s; "
-		.. "http is allowed only for loopback, ECS and EKS addresses"):format(parsed.host), "usage")
+	return bad(("AWS_CONTAINER_CREDENTIALS_FULL_URI must use https, because %s is not a loopback, ECS or EKS address")
+		:format(parsed.host), "usage")
 end
 
 -- The end of the path is a secret itself, an id that nobody can guess or a query: whoever knows it gets the keys.
@@ -97,10 +97,13 @@ function container.get()
 	response, why, code = ask {
 		url = url, headers = { authorization = token or nil }, timeout = TIMEOUT, connect_timeout = TIMEOUT, limit = LIMIT,
 	}
-	if not response then return bad(why, code) end
+	if not response then return bad(why .. "; check the ECS or EKS Pod Identity agent", code) end
 	if response.status == 200 then return keys.decode(SOURCE, response.body) end
-	local _, said = keys.decode(SOURCE, response.body)
-	if not said then return bad(("the request failed with status %d"):format(response.status), "auth") end
+	local _, said, kind = keys.decode(SOURCE, response.body)
+	if not said or kind == "parse" then
+		return bad(("the request failed with status %d; check the ECS or EKS Pod Identity agent")
+			:format(response.status), "auth")
+	end
 	return nil, ("%s (status %d)"):format(said, response.status), "auth"
 end
 

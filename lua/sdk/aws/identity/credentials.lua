@@ -26,7 +26,7 @@ local function web_identity()
 	local file, role = settings.variable "AWS_WEB_IDENTITY_TOKEN_FILE", settings.variable "AWS_ROLE_ARN"
 	if not file then return false end
 	if not role then
-		return nil, "cannot get AWS credentials from the web identity: AWS_WEB_IDENTITY_TOKEN_FILE is set and "
+		return nil, "cannot get AWS credentials: AWS_WEB_IDENTITY_TOKEN_FILE is set and "
 			.. "AWS_ROLE_ARN is not; set AWS_ROLE_ARN to the IAM role to assume", "auth"
 	end
 	return sts.web_identity { role = role, file = file, session = settings.variable "AWS_ROLE_SESSION_NAME",
@@ -40,8 +40,8 @@ local function find()
 	end
 	local keys, why, code = instance.get()
 	if keys then return keys end
-	return nil, ("no AWS credentials: none in the environment (AWS_ACCESS_KEY_ID, AWS_WEB_IDENTITY_TOKEN_FILE), "
-		.. "in the profile %q or from a container credential endpoint; %s"):format(profiles.name(), why), code
+	return nil, ("no AWS credentials in AWS_ACCESS_KEY_ID, AWS_WEB_IDENTITY_TOKEN_FILE, the profile %q or a container "
+		.. "endpoint; %s"):format(profiles.name(), why), code
 end
 
 -- When the next keys are to be fetched.
@@ -63,7 +63,7 @@ local fetch = task.shared(function()
 	if keys then
 		memo = { keys = keys, due = due(keys) }
 		if keys.expires and keys.expires <= clock.now() then
-			log.warn(("AWS credentials from %s have expired by the local clock; using them anyway; check this node's clock")
+			log.warn(("AWS credentials from %s have expired according to this node's clock and may be rejected; check the clock")
 				:format(keys.source))
 		end
 		return keys

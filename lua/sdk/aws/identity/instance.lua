@@ -16,14 +16,13 @@ local function role_name()
 	text, why, code = metadata.get(PATH, { fresh = true })
 	if not text then
 		if code == "missing" then
-			why = ("%s; no instance profile is attached to this instance; attach one with an IAM role"):format(why)
+			why = "no instance profile is attached to this EC2 instance; attach one with an IAM role"
 		end
 		return nil, why, code
 	end
 	name = text:match "^%s*([%w+=,.@_-]+)"
 	if not name then
-		return nil, ("EC2 metadata %s: the response has no IAM role name; add a role to this instance's instance profile")
-			:format(PATH), "parse"
+		return nil, "EC2 metadata lists no IAM role for this instance; add a role to its instance profile", "parse"
 	end
 	return name
 end
@@ -36,7 +35,7 @@ function instance.get()
 	local name, why, code = role_name()
 	local text
 	if name then text, why, code = metadata.get(PATH .. name, { fresh = true }) end
-	if not text then return nil, ("cannot get AWS credentials from the instance role: %s"):format(why), code end
+	if not text then return nil, why, code end
 	local found
 	found, why, code = keys.decode(("the instance role %s"):format(name), text)
 	if found then found.stable = true end

@@ -14,9 +14,9 @@ local function wrong(what, value, longest)
 	if value == nil or value == json.null or value == "" then return ("%s is missing or empty"):format(what) end
 	if type(value) ~= "string" or #value > longest or value:find "[^!-~]" then
 		if type(value) == "string" and value:find "%s" then
-			return ("%s is malformed: the value contains whitespace, which is not allowed"):format(what)
+			return ("%s contains whitespace, which is not allowed"):format(what)
 		end
-		return ("%s is malformed: expected a string of at most %d printable ASCII characters"):format(what, longest)
+		return ("%s must be a string of at most %d printable ASCII characters"):format(what, longest)
 	end
 end
 
@@ -32,8 +32,8 @@ function keys.make(source, o)
 	if problem then return nil, ("cannot use the AWS credentials from %s: %s"):format(source, problem), "auth" end
 	local expires = type(o.expires) == "string" and date.parse(o.expires) or nil
 	if o.expires ~= nil and o.expires ~= json.null and not expires then
-		return nil, ("cannot use the AWS credentials from %s: the expiry is not a valid time; "
-			.. "Expiration must be ISO 8601, such as 2030-01-02T03:04:05Z"):format(source), "parse"
+		return nil, ("cannot use the AWS credentials from %s: the field Expiration must be an ISO 8601 time, such as "
+			.. "2030-01-02T03:04:05Z"):format(source), "parse"
 	end
 	return { access_key = o.access_key, secret_key = o.secret_key, token = token, expires = expires, source = source }
 end
@@ -46,8 +46,8 @@ end
 function keys.decode(source, text)
 	local t = json.decode(text)
 	if type(t) ~= "table" then
-		return nil, ("cannot get AWS credentials from %s: the response is not a JSON object; "
-			.. "expected one with AccessKeyId and SecretAccessKey"):format(source), "parse"
+		return nil, ("cannot get AWS credentials from %s: expected a JSON object with AccessKeyId and SecretAccessKey")
+			:format(source), "parse"
 	end
 	local code = t.Code or t.code
 	if type(code) == "string" and code ~= "Success" then

@@ -45,7 +45,7 @@ local function ending(result)
 	local how = result.signal and ("the command was killed by signal %d"):format(result.signal)
 		or ("the command exited with status %d"):format(result.status)
 	local line = result.stderr:match "[^\r\n]+"
-	return line and how .. ": " .. line or how
+	return line and how .. ": " .. line or how .. "; run it manually to find the cause"
 end
 
 -- (waits) Runs the program.  Messages do not show its arguments, which may contain a password.

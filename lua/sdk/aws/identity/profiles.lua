@@ -89,8 +89,8 @@ function profiles.parse(text, path)
 			fine = continue(section, key, line)
 			local lost = (line:match "^([%w_]+)%s*[=:]" or ""):lower()
 			if IDENTITY[lost] then
-				section[1] = section[1] or ("%s:%d: invalid AWS profile: %s is indented deeper than the key above it, so it "
-					.. "would be read as part of that key's value; use the same indentation"):format(path, n, lost)
+				section[1] = section[1] or ("%s:%d: invalid AWS profile: %s is indented deeper than the previous key; "
+					.. "use the same indentation"):format(path, n, lost)
 			end
 		elseif name then
 			sections[name] = sections[name] or {}
@@ -224,7 +224,7 @@ function profiles.current()
 	local name, variable = profiles.name()
 	local profile = all.profiles[name]
 	if variable and not profile then
-		return nil, ("%s: profile %s not found in %s or %s; add the profile, or correct or unset the variable")
+		return nil, ("%s: profile %s not found in %s or %s; add the profile or correct the variable")
 			:format(variable, check.shown(name), place("AWS_CONFIG_FILE", "config") or "~/.aws/config",
 				place("AWS_SHARED_CREDENTIALS_FILE", "credentials") or "~/.aws/credentials"), "usage"
 	end

@@ -3,6 +3,7 @@
 local exchange = require "sdk.aws.api.exchange"
 local keys = require "sdk.aws.identity.keys"
 local log = require "core.log"
+local remote = require "util.remote_errors"
 local textfile = require "util.textfile"
 
 local sts = {}
@@ -19,11 +20,32 @@ local function params_of(o)
 	}
 end
 
+---Explains why STS did not let this node assume the role.
+---@param o {role: string, file: string?, from: string?}  a web identity's `file`, or the source of the caller's keys
+---@param code Code
+---@param response table
+---@return string
+local function rejection(o, code, response)
+	local advice
+	if not o.file then
+		advice = ("allow sts:AssumeRole for the credentials from %s, in IAM and in the role's trust policy"):format(o.from)
+	elseif code == "denied" then
+		advice = ("its trust policy must allow sts:AssumeRoleWithWebIdentity for the web identity token in %s"):format(o.file)
+	else
+		advice = ("check the expiry and issuer of the web identity token in %s"):format(o.file)
+	end
+	return ("cannot assume the IAM role %s: %s (status %d: %s)"):format(o.role, advice, response.status,
+		remote.excerpt(response.error.code .. ": " .. response.error.message))
+end
+
 local function ask(action, o, params, supply)
-	local decoded, why, code = exchange.run({
+	local decoded, why, code, response = exchange.run({
 		service = "sts", action = action, params = params,
 		shape = { [action .. "Response"] = { [action .. "Result"] = { Credentials = CREDENTIALS } } },
 	}, supply)
+	if not decoded and response and response.error and (code == "denied" or code == "auth" and o.file) then
+		return nil, rejection(o, code, response), code
+	end
 	if not decoded then return nil, ("cannot get AWS credentials from %s: %s"):format(o.source, why), code end
 	local result = decoded[action .. "Response"][action .. "Result"]
 	local given = result and result.Credentials or {}
@@ -38,7 +60,8 @@ end
 ---@param from Keys
 ---@return Keys|nil, string?, Code?
 function sts.assume(o, from)
-	return ask("AssumeRole", o, params_of(o), function() return from end)
+	return ask("AssumeRole", { role = o.role, source = o.source, from = from.source }, params_of(o),
+		function() return from end)
 end
 
 local function token_of(o)

@@ -11,8 +11,8 @@ describe("sdk.aws.api.arguments", function()
 		{ EC2, "region: expected a region name .*, got 5", region = 5 }, { EC2, "region: .*, got \"a.b/\"", region = "a.b/" },
 		{ EC2, "action: .* got \"A B\"", action = "A B" }, { EC2, "params: expected a map of API parameters, such as", params = "x" },
 		{ EC2, "params: expected a map of API parameters, such as", params = { "x" } },
-		{ EC2, "params: a: expected a string", params = { a = print } }, { EC2, "shape: expected a table of the XML elements", shape = "x" },
-		{ EC2, "shape: expected a table of the XML elements", shape = { A = 1 } },
+		{ EC2, "params: a: expected a string", params = { a = print } }, { EC2, "shape: expected a table of XML element names", shape = "x" },
+		{ EC2, "shape: expected a table of XML element names", shape = { A = 1 } },
 		{ EC2, "deadline: expected an absolute time", deadline = "x" },
 		{ EC2, "path: expected no value %(this option is only for route53 and s3%), got \"/x\"", path = "/x" },
 		{ EC2, "bucket: expected no value %(this option is only for s3%)", bucket = "b" }, { { service = "s3" }, "bucket: expected a bucket name", bucket = 7 },
@@ -22,7 +22,7 @@ describe("sdk.aws.api.arguments", function()
 		{ ROUTE53, "headers: expected a map", headers = "x" }, { ROUTE53, "headers: .* single%-line", headers = { ["x-a"] = "b\r\nEvil: 1" } },
 		{ ROUTE53, "headers: ", headers = { ["x-a:"] = "b" } }, { ROUTE53, "expect: expected a list of HTTP statuses", expect = 404 },
 		{ ROUTE53, "expect: ", expect = { "404" } },
-		{ { service = "route53" }, "shape: expected a table of the XML elements .*xml.decode" },
+		{ { service = "route53" }, "shape: expected a table of XML element names .*xml.decode" },
 		{ ROUTE53, "path: expected a percent%-encoded URL path .* got 5", path = 5 },
 	}
 	for i, case in ipairs(bugs) do

@@ -80,7 +80,7 @@ describe("sdk.aws.api.request", function()
 		env.AWS_ENDPOINT_URL, env.AWS_CA_BUNDLE = nil, "/ca.pem"
 		local why = fails("usage", ask {})
 		assert.same({ "https://ec2.eu-west-1.amazonaws.com/", true, "/ca.pem" }, { asked.url, asked.proxy, asked.tls.ca })
-		assert.equal("ec2 DescribeTags in eu-west-1: no route", why)
+		assert.equal("ec2 DescribeTags: no route", why)
 	end)
 
 	it("names a proxy that does not answer, without its password", function()
@@ -91,10 +91,10 @@ describe("sdk.aws.api.request", function()
 		end
 		for value, shown in pairs { ["http://me:pass@word@proxy.example:3128"] = "http://proxy.example:3128", ["me:word@proxy.example:3128"] = "proxy.example:3128" } do
 			env.https_proxy = value
-			assert.equal(("ec2 DescribeTags in eu-west-1: connection refused (https_proxy is %s)"):format(shown), why())
+			assert.equal(("ec2 DescribeTags: connection refused (https_proxy is %s)"):format(shown), why())
 		end
 		env.no_proxy = "example.com, .amazonaws.com"
-		assert.equal("ec2 DescribeTags in eu-west-1: connection refused", why())
+		assert.equal("ec2 DescribeTags: connection refused", why())
 	end)
 
 	it("tries again what may pass, with pauses at random that grow", function()
@@ -135,16 +135,17 @@ describe("sdk.aws.api.request", function()
 	it("says aloud that it is asked again, once", function()
 		answers(ec2_error(503, "Unavailable"), ec2_error(503, "Unavailable"), ec2_error(503, "Unavailable"), ec2_error(400, "ValidationError"))
 		local lines, _, why = scratch.logged(ask)
-		assert.same({ "info: ec2 DescribeTags in eu-west-1: status 503: Unavailable: because; retrying" }, lines)
+		assert.same({ "info: ec2 DescribeTags in eu-west-1: the request failed on the server side, which is usually temporary "
+			.. "(status 503: Unavailable: because); retrying" }, lines)
 		assert.equal("ec2 DescribeTags in eu-west-1: status 400: ValidationError: because", why)
 	end)
 
 	it("says who answers in the place of AWS", function()
 		answers { status = 407, body = "" }
-		assert.equal("ec2 DescribeTags in eu-west-1: status 407; the proxy requires authentication (no proxy variable is set); "
-			.. "set https_proxy to its URL with credentials", fails("http", ask()))
+		assert.equal("ec2 DescribeTags in eu-west-1: the proxy requires authentication (no proxy variable is set); "
+			.. "set https_proxy to its URL with credentials (status 407)", fails("http", ask()))
 		answers { status = 302, body = "", headers = { Location = "https://me:hush@login.example/x" } }
-		assert.equal("ec2 DescribeTags in eu-west-1: status 302; the response redirects to login.example, which is not followed; check the endpoint URL",
+		assert.equal("ec2 DescribeTags in eu-west-1: the response redirects to login.example, which is not followed; check the endpoint URL (status 302)",
 			fails("http", ask()))
 	end)
 
@@ -158,7 +159,7 @@ describe("sdk.aws.api.request", function()
 			assert(ask())
 			answers(case[2])
 			local why = fails("parse", ask { deadline = task.now() + 20 })
-			assert.matches("ec2 DescribeTags in eu-west-1: cannot parse the response", why, 1, true)
+			assert.matches("ec2 DescribeTags in eu-west-1: the response is not the expected XML", why, 1, true)
 		end)
 	end
 
@@ -191,7 +192,7 @@ describe("sdk.aws.api.request", function()
 		local _, why, code = ask { deadline = task.now() + 2 }
 		math.random = random -- luacheck: ignore
 		assert.equal("timeout", code)
-		assert.matches("within %d%.?%d* s; previous error: ec2 DescribeTags in eu%-west%-1: status 503: RequestLimitExceeded: slower$", why)
+		assert.matches("within %d%.?%d* s; previous error: AWS is throttling .*status 503: RequestLimitExceeded: slower%)$", why)
 	end)
 
 	it("waits as long as it is asked to, within bounds", function()
@@ -206,18 +207,18 @@ describe("sdk.aws.api.request", function()
 	it("takes a no for a no: names the permission that is missing and whose keys they are", function()
 		answers(ec2_error(403, "UnauthorizedOperation", "You are not authorized. " .. ("x"):rep(500)), OK)
 		local why = fails("denied", ask())
-		assert.matches("^ec2 DescribeTags in eu%-west%-1: status 403: UnauthorizedOperation: You are not authorized%. x+%.%.%.; ", why)
-		assert.matches("the credentials from the environment lack the permission ec2:DescribeTags; allow it in IAM$", why)
+		assert.matches("^ec2 DescribeTags in eu%-west%-1: .*%(status 403: UnauthorizedOperation: You are not authorized%. x+%.%.%.%)$", why)
+		assert.matches("the credentials from the environment lack the permission ec2:DescribeTags; allow it in IAM %(", why)
 		assert.is_true(#why < 400)
 		answers(ec2_error(403, "AccessDenied", "User: arn:x is not authorized to perform: autoscaling:DescribeTags on resource: y"))
-		assert.matches("permission autoscaling:DescribeTags; allow it in IAM$", fails("denied", ask()))
+		assert.matches("permission autoscaling:DescribeTags; allow it in IAM %(", fails("denied", ask()))
 		assert.equal(0, #pauses)
 	end)
 
 	for _, code in ipairs { "AuthFailure", "InvalidClientTokenId", "OptInRequired" } do
 		it(("does not repeat what %s will be said to"):format(code), function()
 			answers(ec2_error(401, code), OK)
-			assert.matches("the credentials are from the environment; check", fails("auth", ask()))
+			assert.matches("the credentials from the environment were rejected; check", fails("auth", ask()))
 			assert.equal(1, #service:asked())
 		end)
 	end
@@ -225,7 +226,8 @@ describe("sdk.aws.api.request", function()
 	it("says nothing of permissions where somebody in between refused", function()
 		answers { status = 403, body = "<html>blocked by policy\n\n\tof the house</html>" }
 		local why = fails("http", ask())
-		assert.equal("ec2 DescribeTags in eu-west-1: status 403: <html>blocked by policy of the house</html>", why)
+		assert.equal("ec2 DescribeTags in eu-west-1: the response is not from the AWS API; check any custom endpoint "
+			.. "(AWS_ENDPOINT_URL) or proxy (status 403: <html>blocked by policy of the house</html>)", why)
 	end)
 
 	it("shows no secret, even where it is cut in two", function()
@@ -258,10 +260,10 @@ describe("sdk.aws.api.request", function()
 		env.AWS_ENDPOINT_URL = "nowhere"
 		assert.matches("AWS_ENDPOINT_URL", fails("usage", ask()))
 		env.AWS_REGION = nil
-		assert.matches("^ec2 DescribeTags: cannot determine the AWS region", fails("denied", ask()))
+		assert.matches("^cannot determine the AWS region", fails("denied", ask()))
 		env.AWS_REGION, env.AWS_SECRET_ACCESS_KEY = "eu-west-1", nil
 		request = fake.fresh "sdk.aws.api.request"
-		assert.matches("^ec2 DescribeTags: cannot get AWS credentials from the environment", fails("auth", ask()))
+		assert.matches("^cannot get AWS credentials from the environment", fails("auth", ask()))
 	end)
 
 	it("asks for region and role at the same time", function()
@@ -364,11 +366,11 @@ describe("sdk.aws.api.request", function()
 
 		it("gives up when those have ended too, or do not come", function()
 			both({ key "AKOLD", key "AKNEW" }, { ec2_error(400, "ExpiredToken") })
-			assert.matches("ExpiredToken: because; the credentials are from the container credential endpoint; check", fails("auth", ask()))
+			assert.matches("the credentials from the container credential endpoint were rejected; check .*ExpiredToken: because", fails("auth", ask()))
 			assert.equal(4, #service:asked())
 			request = fake.fresh "sdk.aws.api.request"
 			both({ key "AKOLD", { status = 400 } }, { ec2_error(400, "ExpiredToken") })
-			assert.matches("^ec2 DescribeTags: cannot get AWS credentials from the container credential endpoint", fails("auth", ask()))
+			assert.matches("^cannot get AWS credentials from the container credential endpoint", fails("auth", ask()))
 			request = fake.fresh "sdk.aws.api.request"
 			both({ key "AKOLD", { ["do"] = "hang" } }, { ec2_error(400, "ExpiredToken") })
 			assert.matches("^ec2 DescribeTags: timed out after", fails("timeout", ask { deadline = task.now() + 2 }))
@@ -411,7 +413,7 @@ describe("sdk.aws.api.request", function()
 			answers { status = 404, body = "<html>not found</html>" }
 			fails("http", s3.get(O))
 			answers(s3_error(403, "AccessDenied"))
-			assert.matches("permission s3:GetObject %(or s3:ListBucket", fails("denied", s3.get(O)))
+			assert.matches("permission s3:GetObject or s3:ListBucket", fails("denied", s3.get(O)))
 			answers { body = "<html>log in</html>" }
 			assert.matches("no ETag", fails("parse", s3.get(O)))
 		end)

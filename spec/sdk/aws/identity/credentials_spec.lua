@@ -88,11 +88,11 @@ describe("sdk.aws.identity.credentials", function()
 
 		it("cannot bring lines of their own into a request", function()
 			env.AWS_ACCESS_KEY_ID, env.AWS_SECRET_ACCESS_KEY, env.AWS_SESSION_TOKEN = "AKENV", "secret-of-AKENV", "a\nb"
-			fails("auth", "the environment", "the session token is malformed: the value contains whitespace")
+			fails("auth", "the environment", "the session token contains whitespace")
 			env.AWS_SECRET_ACCESS_KEY = "secret-of-AKENV\n"
-			fails("auth", "the environment", "the secret key is malformed: the value contains whitespace")
+			fails("auth", "the environment", "the secret key contains whitespace")
 			env.AWS_ACCESS_KEY_ID = ("A"):rep(129)
-			fails("auth", "the access key is malformed")
+			fails("auth", "the access key must be a string")
 		end)
 	end)
 
@@ -231,7 +231,7 @@ describe("sdk.aws.identity.credentials", function()
 			service:say(page("/", sts_error(403, "AccessDenied")))
 			local keys, why, code = chain.profile()
 			assert.same({ nil, "denied" }, { keys, code })
-			assert.matches("the credentials from the environment lack the permission sts:AssumeRole", why, 1, true)
+			assert.matches("role arn:p: allow sts:AssumeRole for the credentials from the environment", why, 1, true)
 		end)
 
 		local wrong = {
@@ -239,7 +239,7 @@ describe("sdk.aws.identity.credentials", function()
 			{ "[profile p]\nrole_arn = a\nsource_profile = q\n", 'profile "q" not found' },
 			{ "[profile p]\nrole_arn = a\nsource_profile = q\n[profile q]\nregion = x\n", '"q" has no credentials' },
 			{ "[profile p]\nrole_arn = a\nsource_profile = p\n", "has no keys" },
-			{ "[profile p]\nrole_arn = a\n", "needs source_profile" },
+			{ "[profile p]\nrole_arn = a\n", "add source_profile" },
 			{ "[profile p]\nrole_arn = a\nsource_profile = p\ncredential_source = Environment\n", "both set" },
 			{ "[profile p]\nrole_arn = a\ncredential_source = Moon\n", "expected Environment, EcsContainer or Ec2InstanceMetadata" },
 			{ "[profile p]\nrole_arn = a\ncredential_source = EcsContainer\n", "EcsContainer provided no credentials" },
@@ -284,9 +284,10 @@ describe("sdk.aws.identity.credentials", function()
 			local broken = {
 				{ "#!/bin/sh\necho no luck >&2; exit 3", "spawn", "status 3: no luck" },
 				{ "#!/bin/sh\necho '{\"Version\":2,\"AccessKeyId\":\"secret-of\"}'", "parse", "must have \"Version\": 1" },
-				{ "#!/bin/sh\necho secret-of", "parse", "not a JSON object" },
+				{ "#!/bin/sh\necho secret-of", "parse", "expected a JSON object" },
 				{ "#!/bin/sh\necho '{\"Version\":1,\"AccessKeyId\":\"A\"}'", "auth", "is missing" },
-				{ "#!/bin/sh\necho '{\"Version\":1,\"AccessKeyId\":\"A\",\"SecretAccessKey\":\"secret-of\",\"Expiration\":\"soon\"}'", "parse", "not a valid time" },
+				{ "#!/bin/sh\necho '{\"Version\":1,\"AccessKeyId\":\"A\",\"SecretAccessKey\":\"secret-of\",\"Expiration\":\"soon\"}'", "parse",
+					"Expiration must be an ISO 8601 time" },
 			}
 			for _, case in ipairs(broken) do
 				it("fail by name: " .. case[3], function()
@@ -394,7 +395,7 @@ describe("sdk.aws.identity.credentials", function()
 				assert.is_nil((container.allowed(url)), url)
 			end
 			env.AWS_CONTAINER_CREDENTIALS_FULL_URI = "http://example.com/a"
-			fails("usage", "AWS_CONTAINER_CREDENTIALS_FULL_URI: https is required for host example.com")
+			fails("usage", "AWS_CONTAINER_CREDENTIALS_FULL_URI must use https, because example.com")
 		end)
 	end)
 
@@ -473,7 +474,7 @@ describe("sdk.aws.identity.credentials", function()
 			gives("AKOLD", "r")
 			later(3100, function()
 				local lines = scratch.logged(function() gives("AKOLD", "r") end)
-				assert.matches("^warn: .*status 500; continuing with the cached AWS credentials from the instance role r$", lines[1])
+				assert.matches("^warn: .*status 500.*; continuing with the cached AWS credentials from the instance role r$", lines[1])
 				gives("AKOLD", "r")
 				assert.equal(2, count())
 			end)

@@ -36,7 +36,7 @@ describe("sdk.aws.identity.profiles", function()
 			here:write(".aws/config", ("[default]\n%s\n    role_arn = arn:x\nregion = a\n[profile p]\nregion = b\n"):format(above))
 			local found, why, code = profiles.current()
 			assert.same({ nil, "parse" }, { found, code })
-			assert.matches("config:%d: invalid AWS profile: role_arn is indented deeper than the key above it", why)
+			assert.matches("config:%d: invalid AWS profile: role_arn is indented deeper than the previous key", why)
 			env.AWS_PROFILE = "p"
 			assert.equal("b", profiles.current().region)
 			env.AWS_PROFILE = nil
