@@ -24,13 +24,11 @@ local function list(o, prefix)
 		if not body then return nil, message, code end
 		local names, page = {}, rest.get(xml.decode(body, LISTING), "EnumerationResults")
 		if not page or not page.Blobs then
-			return nil, ("azure_blob: cannot list the container %s: the response is not a blob listing; "
-				.. "check the endpoint option"):format(o.container), "parse"
+			return nil, "the response is not an Azure blob listing; check the store option `endpoint`", "parse"
 		end
 		for i, blob in ipairs(page.Blobs.Blob) do
 			if not blob.Name then
-				return nil, ("azure_blob: cannot list the container %s: the listing has a blob without a name; "
-					.. "check the endpoint option"):format(o.container), "parse"
+				return nil, "the Azure listing has a blob without a name; check the store option `endpoint`", "parse"
 			end
 			names[i] = blob.Name
 		end
@@ -50,8 +48,7 @@ local function commit(o, upload, request)
 	local ok, response, code = put(o, upload, request)
 	if not ok then return nil, response, code end
 	if not response.headers.etag then
-		return nil, ("azure_blob: cannot confirm the upload of %s: the response has no ETag; check the endpoint option")
-			:format(upload.name), "parse"
+		return nil, "the upload is unconfirmed: the response has no ETag; check the store option `endpoint`", "parse"
 	end
 	return response.headers.etag
 end

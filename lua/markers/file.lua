@@ -39,8 +39,8 @@ local function newest(path)
 	if not stat and code == "missing" then return false end
 	if not stat then return nil, why, code end
 	if stat.type ~= "file" then
-		return nil, ("cannot read the bootstrap marker %s: the path is not a regular file (type: %s); "
-			.. "set the marker's path to the file itself"):format(path, stat.type), "io"
+		return nil, ("cannot read the bootstrap marker %s: it is not a regular file (type: %s); "
+			.. "set the marker option `path` to a file"):format(path, stat.type), "io"
 	end
 	local text, tag
 	local at = path
@@ -52,8 +52,8 @@ local function newest(path)
 		text, tag = newer, tag_of(newer)
 		at = path .. "." .. tag
 	end
-	return nil, ("cannot read the bootstrap marker %s: more than %d versions are chained to it as %s.HASH files; "
-		.. "check these files for a loop"):format(path, VERSIONS, path), "io"
+	return nil, ("cannot read the bootstrap marker %s: its history has more than %d versions; "
+		.. "check whether the files %s.* were copied or edited"):format(path, VERSIONS, path), "io"
 end
 
 -- The text of the marker, its tag -> text, tag | false | nil, message, code
@@ -80,15 +80,15 @@ local function write(o, text, tag)
 	local known, now, code = find(o)
 	if known == nil then return nil, now, code end
 	if (known and now or nil) ~= tag then
-		return nil, ("the bootstrap marker %s was changed by another node since this node read it, so it was not overwritten")
+		return nil, ("the bootstrap marker %s was changed by another node at the same time")
 			:format(o.path), "conflict"
 	end
 	-- A version must never lead back to an earlier one, or readers would follow the versions without end.
 	local new = tag_of(text)
 	if new == tag then return tag end
 	if fs.stat(o.path .. "." .. new) then
-		return nil, ("cannot write the bootstrap marker %s: an earlier version has the same contents, and repeating it "
-			.. "would make the version history loop; the marker is unchanged"):format(o.path), "conflict"
+		return nil, ("cannot write the bootstrap marker %s: an earlier version has the same contents, and versions cannot "
+			.. "repeat"):format(o.path), "conflict"
 	end
 	local done, why
 	done, why, code = fs.create(tag and o.path .. "." .. tag or o.path, text, { inherit = true })

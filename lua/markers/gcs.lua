@@ -44,14 +44,12 @@ local function list(o, prefix, deadline)
 		if not page then return nil, message, code == "missing" and not no_bucket and "http" or code end
 		local names, items = {}, rest.get(page, "items") or {}
 		if page.kind ~= "storage#objects" or type(items) ~= "table" then
-			return nil, ("gcs: cannot list the bucket %s: the response is not an object listing; check the endpoint option")
-				:format(o.bucket), "parse"
+			return nil, "the response is not a Cloud Storage object listing; check the store option `endpoint`", "parse"
 		end
 		for i, item in ipairs(items) do
 			names[i] = rest.text(rest.get(item, "name"))
 			if not names[i] then
-				return nil, ("gcs: cannot list the bucket %s: the listing has an object without a name; check the endpoint option")
-					:format(o.bucket), "parse"
+				return nil, "the Cloud Storage listing has an object without a name; check the store option `endpoint`", "parse"
 			end
 		end
 		return names, rest.text(page.nextPageToken)
@@ -80,8 +78,7 @@ local function start_session(o, upload)
 	if not ok then return nil, response, code end
 	local session = (response.headers.location or ""):match "%?.*upload_id=.*"
 	if not session then
-		return nil, ("gcs: cannot upload %s: the response has no upload session URL; check the endpoint option")
-			:format(upload.name), "parse"
+		return nil, "the response has no upload session URL; check the store option `endpoint`", "parse"
 	end
 	return session
 end
@@ -93,13 +90,13 @@ end
 
 local function verified_generation(name, object, md5)
 	if md5 and object.md5Hash and object.md5Hash ~= md5 then
-		return nil, ("gcs: checksum mismatch after uploading %s: the stored object's MD5 differs from the data sent, "
-			.. "so do not rely on that object"):format(name), "parse"
+		return nil, ("%s was corrupted during the upload (MD5 checksum mismatch); "
+			.. "do not use that object, and check any proxy"):format(name), "parse"
 	end
 	local generation = rest.text(object.generation)
 	if not generation then
-		return nil, ("gcs: cannot confirm the upload of %s: the upload response has no generation number; "
-			.. "check the endpoint option"):format(name), "parse"
+		return nil, "the upload is unconfirmed: the response has no generation number; check the store option `endpoint`",
+			"parse"
 	end
 	return generation
 end
@@ -134,8 +131,8 @@ local function upload_object(o, upload)
 		if stored < offset or stored > offset + size then break end
 		buffer, offset, stalls = buffer:sub(stored - offset + 1), stored, stored == offset and stalls + 1 or 0
 	end
-	return nil, ("gcs: upload failed: the server did not acknowledge the upload of %s past byte %d; "
-		.. "check the endpoint option and any proxy"):format(upload.name, offset), "http"
+	return nil, ("the server did not acknowledge the upload past byte %d; check the store option `endpoint` and any proxy")
+		:format(offset), "http"
 end
 
 local function bucket(value)

@@ -25,6 +25,15 @@ local function label(o)
 	return ("the bootstrap marker s3://%s/%s"):format(o.bucket, o.key)
 end
 
+---Formats an error about the marker. Drops the request's name from `message`, since it repeats the bucket and key.
+---@param o table
+---@param action "read"|"write"
+---@param message string
+---@return string
+local function failed(o, action, message)
+	return ("cannot %s %s: %s"):format(action, label(o), (message:gsub("^s3 %a+ [^:]*: ", "")))
+end
+
 local function is_blank(text)
 	return not text:find "%S"
 end
@@ -32,10 +41,10 @@ end
 local function read(o, deadline)
 	local text, tag, code = aws.s3.get(object(o, o.key, deadline))
 	if text and is_blank(text) or not text and code == "missing" then return false end
-	if not text then return nil, ("cannot read %s: %s"):format(label(o), tag), code end
+	if not text then return nil, failed(o, "read", tag), code end
 	local marker, message
 	marker, message, code = store.decode_marker(text)
-	if not marker then return nil, ("cannot read %s: %s"):format(label(o), message), code end
+	if not marker then return nil, failed(o, "read", message), code end
 	return marker, tag
 end
 
@@ -45,10 +54,10 @@ local function test_conditions(o, put, text, conditions)
 	for _, condition in ipairs(conditions) do
 		local written, message, code = put(text .. "\n", condition)
 		if written then
-			return nil, ("%s cannot be trusted: the server ignores conditional writes, so two nodes could each bootstrap "
-				.. "a cluster; use an S3 server that supports If-None-Match and If-Match"):format(label(o)), "usage"
+			return nil, ("%s cannot be trusted: the server ignores conditional writes; "
+				.. "use an S3 server that supports If-None-Match and If-Match"):format(label(o)), "usage"
 		elseif code ~= "conflict" then
-			return nil, ("cannot test whether the S3 server supports conditional writes: %s"):format(message), code
+			return nil, message:gsub("^cannot write", "cannot test conditional writes to"), code
 		end
 	end
 	return true
@@ -59,16 +68,16 @@ local function write(o, marker, tag, deadline)
 		local upload = object(o, o.key, deadline)
 		upload.body, upload.if_match, upload.if_none_match = body, condition.if_match, condition.if_none_match
 		local new, message, code = aws.s3.put(upload)
-		return new, not new and ("cannot write %s: %s"):format(label(o), message) or nil, code
+		return new, not new and failed(o, "write", message) or nil, code
 	end
 	if not tag then
 		local created, message, code = put("", ABSENT)
 		if not created and code ~= "conflict" then return nil, message, code end
 	end
 	local text, current, unread = aws.s3.get(object(o, o.key, deadline))
-	if not text and unread ~= "missing" then return nil, ("cannot read %s: %s"):format(label(o), current), unread end
+	if not text and unread ~= "missing" then return nil, failed(o, "read", current), unread end
 	if not text or current ~= (tag or current) or not tag and not is_blank(text) then
-		return nil, ("%s was changed by another node since this node read it, so it was not overwritten"):format(label(o)),
+		return nil, ("%s was changed by another node at the same time"):format(label(o)),
 			"conflict"
 	end
 	local ok, message, code = test_conditions(o, put, text, tag and { WRONG_VERSION } or { WRONG_VERSION, ABSENT })
@@ -91,7 +100,7 @@ local function backup_store(o)
 end
 
 local function key(value)
-	return options.text(value) and "the bootstrap marker's key, or for backups a prefix such as \"etcd/\""
+	return options.text(value) and "the bootstrap marker's object key (for backups, set the option `prefix` instead)"
 end
 
 local function prefix(value)

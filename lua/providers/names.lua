@@ -42,7 +42,7 @@ return setmetatable({}, {
 		if not o[1] then error("names: at least one host name is required, as in names { \"etcd.example.com\" }", 2) end
 		return function(ask)
 			local list, why, code = discover(o, ask)
-			if not list then return nil, ("names %s: %s"):format(o[1], why), code end
+			if not list then return nil, "names provider: " .. why, code end
 			return list
 		end
 	end,

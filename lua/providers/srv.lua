@@ -26,7 +26,8 @@ end
 -- The targets, each once, and the records -> list, records | nil, message, code
 local function targets(o)
 	local names = services(o)
-	local got, why, code = task.map(names, function(name) return dns.lookup(name, "SRV", o, "SRV lookup") end)
+	local got, why, code = task.map(names, function(name) return dns.lookup(name, "SRV", o,
+		"SRV lookup for " .. o.domain) end)
 	if not got then return nil, why, code end
 	local list, seen, records = {}, {}, {}
 	for _, some in ipairs(got) do
@@ -39,7 +40,7 @@ local function targets(o)
 	end
 	table.sort(list) -- name servers give them in another order each time
 	if list[1] then return list, records end
-	return nil, ("no SRV record found for %s; create one for each etcd node, or correct the domain and service options")
+	return nil, ("no SRV record found for %s; create one for each etcd node, or correct the provider option `domain`")
 		:format(table.concat(names, " or ")), "missing"
 end
 
@@ -62,7 +63,8 @@ local function machine(target, o)
 	local lost = not at.records[1] and ("%s has no address in DNS; add an A or AAAA record, or remove its SRV record")
 		:format(target) or nil
 	if o.txt and not name and not lost then
-		return nil, ("%s has no TXT record \"name=...\", which txt = true requires; add one with the node's name")
+		return nil, ("%s has no TXT record \"name=...\", which the provider option `txt` requires; "
+			.. "add one with the node's name")
 			:format(target), "missing"
 	end
 	return { records = at.records, lost = lost, instance = { id = name or target, why = lost, addresses = {
@@ -94,7 +96,7 @@ return setmetatable({}, {
 		local o = options.read("srv", given, OPTIONS)
 		return function(ask)
 			local list, why, code = discover(o, ask)
-			if not list then return nil, ("srv %s: %s"):format(o.domain, why), code end
+			if not list then return nil, "srv provider: " .. why, code end
 			return list
 		end
 	end,

@@ -39,12 +39,13 @@ end
 
 local function thumbprint(value)
 	local digits = type(value) == "string" and value:gsub(":", "") or ""
-	if digits:find "%X" or #digits ~= 40 and #digits ~= 64 then return "a SHA-1 or SHA-256 thumbprint, AA:BB:..." end
+	if digits:find "%X" or #digits ~= 40 and #digits ~= 64 then return "a SHA-1 or SHA-256 thumbprint (40 or 64 hex "
+		.. "digits)" end
 	return nil, digits:gsub("%x%x", "%0:"):sub(1, -2)
 end
 
 local function by_name(value)
-	local words = "a table of strings with string keys, such as { role = \"etcd\" }"
+	local words = "a map of strings such as { role = \"etcd\" }"
 	if type(value) ~= "table" then return words end
 	for key, one in pairs(value) do
 		if options.text(key) or options.text(one) then return words end
@@ -74,18 +75,20 @@ local OPTIONS = {
 local function read(given)
 	local o = options.read("vsphere", given, OPTIONS, 3)
 	if not (o.server or o.endpoint) then
-		error("vsphere: server or endpoint is required; set server to the vCenter or ESXi host name", 3)
+		error("vsphere: the option `server` or `endpoint` is required; set `server` to the vCenter or ESXi host name", 3)
 	end
-	if o.password and o.password_file then error("vsphere: set password or password_file, not both", 3) end
+	if o.password and o.password_file then error("vsphere: set the option `password` or `password_file`, not both", 3) end
 	if o.insecure and (o.ca or o.thumbprint) then
-		error("vsphere: insecure cannot be combined with ca or thumbprint; remove insecure to verify the certificate", 3)
+		error("vsphere: the option `insecure` cannot be combined with `ca` or `thumbprint`; "
+			.. "remove `insecure` to verify the certificate", 3)
 	end
 	o.extra_config = {}
 	for _, name in ipairs { "environment", "role" } do
 		if o[name] then o.extra_config[o.keys[name] or "tags_" .. name] = o[name] end
 	end
 	if not (next(o.extra_config) or o.tags or o.folder or o.name) then
-		error("vsphere: a selector is required: environment, role, tags, folder or name; set one to select the etcd VMs", 3)
+		error("vsphere: a selector is required to find the etcd VMs; "
+			.. "set the option `environment`, `role`, `tags`, `folder` or `name`", 3)
 	end
 	o.url = (o.endpoint or o.server):gsub("/+$", ""):gsub("^(https?://[^/]+)$", "%1/sdk")
 	return o
@@ -153,8 +156,7 @@ local function list_of(o, result, part)
 		instances[i] = one
 	end
 	if result.unreadable[1] then
-		doubt = ("cannot read the configuration of VM %s, which may be an etcd node; repair or unregister it, or exclude it "
-			.. "with folder or name"):format(result.unreadable[1])
+		doubt = ("vSphere cannot read the configuration of VM %s; repair or unregister that VM"):format(result.unreadable[1])
 	end
 	-- Only a member in `forgotten` counts as dead: no VM on the whole server has its name, UUID or address.
 	return {
@@ -166,9 +168,10 @@ end
 local function warn_if_insecure(o)
 	if o.insecure then
 		log.warn(("vsphere: insecure = true: the certificate of %s is not verified, so the password can be intercepted; "
-			.. "set ca or thumbprint instead"):format(o.url))
+			.. "set the provider option `ca` or `thumbprint` instead"):format(o.url))
 	elseif o.url:find "^http:" then
-		log.warn(("vsphere: sending the password to %s in clear text; use https"):format(o.url))
+		log.warn(("vsphere: sending the password to %s in clear text; use https in the provider option `endpoint`")
+			:format(o.url))
 	end
 end
 

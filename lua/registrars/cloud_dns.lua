@@ -41,8 +41,8 @@ local function read_name(call, name)
 		if not answer then return nil, wrong, kind end
 		local rrsets = answer.rrsets or {} -- Google APIs may omit an empty list
 		if type(rrsets) ~= "table" then
-			return nil, ("cannot list the Cloud DNS records of %s: rrsets in the response is not a list; "
-				.. "check the endpoint option and any proxy"):format(name), "parse"
+			return nil, ("the response has no valid record list (rrsets) for %s; check the option `endpoint` and any proxy")
+				:format(name), "parse"
 		end
 		return rrsets, answer.nextPageToken
 	end)
@@ -86,8 +86,7 @@ local function full_name(call)
 	local answer, why, code = ask(call, "", {})
 	if not answer then return nil, why, code end
 	if type(answer.dnsName) ~= "string" then
-		return nil, "cannot look up the zone's domain: the managed zone response has no dnsName; "
-			.. "check the endpoint option and any proxy", "parse"
+		return nil, "the response lacks the zone's domain (dnsName); check the option `endpoint` and any proxy", "parse"
 	end
 	return dns.normalize(call.o.name .. "." .. answer.dnsName)
 end
@@ -120,6 +119,7 @@ return setmetatable({}, { __call = function(_, given)
 	return function(want)
 		local done, why, code = settle(o, want)
 		if done then return done end
-		return nil, ("cloud_dns %s in the zone %s: %s"):format(o.name, o.zone, why), code
+		why = why:gsub("^cloud_dns:? ", ""):gsub("^(%u+) /%S*/managedZones/[^/:]*/?", "%1 /") -- name the zone once
+		return nil, ("cloud_dns zone %s: %s"):format(o.zone, why), code
 	end
 end })

@@ -40,8 +40,8 @@ local function split(text, name)
 	if not from and not to then
 		return text .. (text:find "[^\n]$" and "\n" or ""), "", ""
 	elseif not from or not to or to < from then
-		return nil, ("the comment lines %q and %q are unpaired or out of order; fix them, or remove the block they enclose")
-			:format(first, last), "conflict"
+		return nil, ('the "# begin of" and "# end of" comment lines for %s are unpaired or out of order; correct these lines')
+			:format(name), "conflict"
 	end
 	return text:sub(1, from - 1), text:sub(lines, to - 1), text:sub(after)
 end
@@ -72,8 +72,8 @@ local function compare(text, o, wanted)
 	end
 	local other, name = find_other(before .. after, names)
 	if other then
-		return nil, ("the entry %q for %s was not written by etcd-bootstrap; remove it, or register another name")
-			:format(other, name), "conflict"
+		return nil, ("%s is already in the entry %q, which was not written by etcd-bootstrap; "
+			.. "remove that entry, or change the option `name`"):format(name, other), "conflict"
 	end
 	local new, first, last = table.concat(lines, "\n") .. "\n", marks(o.name)
 	return { text = ("%s%s\n%s%s\n%s"):format(before, first, new, last, after), changed = ours ~= new,
@@ -99,7 +99,7 @@ local function settle(o, want)
 	text, as, code = read(o.path)
 	if not text then return nil, as, code end
 	plan, why, code = compare(text, o, wanted)
-	if not plan then return nil, why, code end
+	if not plan then return nil, ("%s: %s"):format(o.path, why), code end
 	if plan.changed and not want.dry then
 		local done
 		done, why, code = fs.write(o.path, plan.text, as)
@@ -116,10 +116,6 @@ return setmetatable({}, {
 	__call = function(_, given)
 		local o = options.read("hosts", given, OPTIONS)
 		o.name, o.ttl = dns.normalize(o.name), 0
-		return function(want)
-			local done, why, code = settle(o, want)
-			if done then return done end
-			return nil, ("hosts %s in %s: %s"):format(o.name, o.path, why), code
-		end
+		return function(want) return settle(o, want) end
 	end,
 })

@@ -108,7 +108,7 @@ local function read_options(given)
 	o.name = dns.normalize(o.name)
 	if not o.name:find(".", 1, true) then o.name = o.name .. "." .. o.zone end
 	if ("." .. o.name):sub(-#o.zone - 1) ~= "." .. o.zone then
-		error(("rfc2136: name: %s is not in the zone %s; use a name that ends in the zone, or a single label")
+		error(("rfc2136: name: %s is not in the zone %s; correct the option `name` or `zone`")
 			:format(o.name, o.zone), 3)
 	end
 	return o
@@ -120,7 +120,7 @@ return setmetatable({}, {
 		return function(want)
 			local done, why, code = settle(o, want)
 			if done then return done end
-			return nil, ("rfc2136 %s at %s: %s"):format(o.name, o.server, why), code
+			return nil, ("rfc2136 server %s: %s"):format(o.server, why), code
 		end
 	end,
 })

@@ -47,8 +47,8 @@ local function zone_of(name, deadline)
 		if dns.normalize(one.Name or "") == name then table.insert(found, bare(one.Id or "")) end
 	end
 	if #found == 1 then return found[1] end
-	if not found[1] then return nil, "hosted zone not found; check the zone option and the AWS account", "missing" end
-	return nil, ("several hosted zones have this name: %s; set zone to an ID from this list")
+	if not found[1] then return nil, "hosted zone not found; check the option `zone` and the AWS account", "missing" end
+	return nil, ("several hosted zones have this name; set the option `zone` to one of their IDs: %s")
 		:format(table.concat(found, ", ")), "conflict"
 end
 
@@ -60,7 +60,7 @@ local function full_name(call)
 	if not t then return nil, why, code end
 	local hosted = t.GetHostedZoneResponse.HostedZone
 	if not hosted or not hosted.Name then
-		return nil, "cannot look up the hosted zone's domain: the GetHostedZone response has no Name; "
+		return nil, "the GetHostedZone response has no Name element; "
 			.. "check any custom endpoint (AWS_ENDPOINT_URL) or proxy", "parse"
 	end
 	return dns.normalize(call.o.name .. "." .. hosted.Name)
@@ -96,13 +96,13 @@ local function page(call, from)
 	if not t then return nil, why, code end
 	local answer, sets = t.ListResourceRecordSetsResponse, {}
 	if not answer.ResourceRecordSets then
-		return nil, "cannot list the Route 53 records: the response has no ResourceRecordSets; "
+		return nil, "the record listing has no ResourceRecordSets element; "
 			.. "check any custom endpoint (AWS_ENDPOINT_URL) or proxy", "parse"
 	end
 	for i, one in ipairs(answer.ResourceRecordSets.ResourceRecordSet) do sets[i] = set_of(one) end
 	if answer.IsTruncated ~= "true" then return sets end
 	if not answer.NextRecordName then
-		return nil, "cannot list the Route 53 records: the response is truncated but has no NextRecordName; "
+		return nil, "the record listing is truncated and has no NextRecordName element; "
 			.. "check any custom endpoint (AWS_ENDPOINT_URL) or proxy", "parse"
 	end
 	return sets, { answer.NextRecordName, answer.NextRecordType, answer.NextRecordIdentifier }
@@ -149,8 +149,7 @@ local function read(call, names)
 		end
 		from = open[first] and rest or nil
 	end
-	return nil, ("cannot find the cluster's DNS records: the record listing of zone %s exceeded %d pages; "
-		.. "register a name in a smaller hosted zone"):format(call.o.zone, PAGES), "parse"
+	return nil, ("the record listing exceeded %d pages; use a hosted zone with fewer records"):format(PAGES), "parse"
 end
 
 -- Writing ---------------------------------------------------------------------------------------
@@ -226,7 +225,7 @@ local function make(_, given)
 	return function(want)
 		local done, why, code = settle({ o = o, deadline = want.deadline }, want)
 		if done then return done end
-		return nil, ("route53 %s in the zone %s: %s"):format(o.name, o.zone, why), code
+		return nil, ("route53 zone %s: %s"):format(o.zone, (why:gsub("^route53 ", ""))), code
 	end
 end
 

@@ -51,8 +51,8 @@ local function members_of(kind, want)
 		local id = id_of(kind, member)
 		if not id then
 			local what = kind == "ip" and "address" or "instance"
-			return nil, ("the %s of member %s is unknown, so it cannot be a load balancer target; "
-				.. "check that etcd-bootstrap status lists its instance"):format(what, member.name), "missing"
+			return nil, ("the %s of member %s is unknown; check that `etcd-bootstrap status` lists the member's instance")
+				:format(what, member.name), "missing"
 		end
 		staying[id] = true
 		if member.state ~= "leaving" and member.state ~= "dead" then table.insert(wanted, id) end
@@ -107,7 +107,7 @@ end
 ---@param cause string
 ---@return nil, string message, Code code
 local function malformed(action, cause)
-	return nil, ("invalid response to elasticloadbalancing %s: %s; check any custom endpoint (AWS_ENDPOINT_URL) or proxy")
+	return nil, ("the %s response %s; check any custom endpoint (AWS_ENDPOINT_URL) or proxy")
 		:format(action, cause), "parse"
 end
 
@@ -118,7 +118,7 @@ local function ask(call, action, params, shape)
 	}
 	if not t then return nil, why, aws.error_code(code, response) end
 	local result = t[action .. "Response"][action .. "Result"]
-	if not result then return malformed(action, "the response has no result element") end
+	if not result then return malformed(action, "has no result element") end
 	return result
 end
 
@@ -131,11 +131,12 @@ local function find(call)
 	local groups = t.TargetGroups and t.TargetGroups.member or {}
 	local group = groups[1]
 	if #groups ~= 1 or not group.TargetGroupArn then
-		return nil, ("expected one target group, found %d; check name or arn, and the region"):format(#groups), "missing"
+		return nil, ("expected one target group, found %d; check the options `name` or `arn`, and `region`")
+			:format(#groups), "missing"
 	end
 	local kind = group.TargetType or "instance"
 	if not KINDS[kind] then
-		return nil, ("unsupported target type %s; use a group of type ip or instance"):format(kind), "usage"
+		return nil, ("unsupported target type %s; use a target group of type ip or instance"):format(kind), "usage"
 	end
 	return { arn = group.TargetGroupArn, kind = kind }
 end
@@ -148,12 +149,12 @@ local function targets_of(call, group)
 	})
 	if not t then return nil, why, code end
 	if not t.TargetHealthDescriptions then
-		return malformed("DescribeTargetHealth", "the response has no TargetHealthDescriptions")
+		return malformed("DescribeTargetHealth", "has no TargetHealthDescriptions element")
 	end
 	local list = {}
 	for i, one in ipairs(t.TargetHealthDescriptions.member) do
 		local target = one.Target or {}
-		if not target.Id then return malformed("DescribeTargetHealth", "a target in the response has no Id") end
+		if not target.Id then return malformed("DescribeTargetHealth", "has a target without an Id") end
 		list[i] = {
 			id = net.address(target.Id) or target.Id, port = math.tointeger(tonumber(target.Port)),
 			state = one.TargetHealth and one.TargetHealth.State,
@@ -244,7 +245,7 @@ local OPTIONS = {
 
 local function make(_, given)
 	local o = options.read("target_group", given, OPTIONS)
-	if (o.name == nil) == (o.arn == nil) then error("target_group: set either name or arn, but not both", 2) end
+	if (o.name == nil) == (o.arn == nil) then error("target_group: set exactly one of the options `name` and `arn`", 2) end
 	return function(want)
 		local mine = { name = o.name, arn = o.arn, port = o.port or want.client_port, region = o.region,
 			outside_vpc = o.outside_vpc, adopt = o.adopt }

@@ -54,7 +54,8 @@ local TEMPORARY = {
 local function read_password(client)
 	if not client.password_file then
 		if client.password then return client.password end
-		return nil, ("cannot log in: no password for %s; set password or password_file"):format(client.user), "auth"
+		return nil, ("cannot log in: no password for %s; set the provider option `password` or `password_file`")
+			:format(client.user), "auth"
 	end
 	local text, message, code = textfile.read(client.password_file)
 	return text and text:gsub("\r?\n$", ""), message, code

@@ -70,7 +70,7 @@ describe("markers.s3", function()
 		local make = require "markers.s3"
 		assert.error_matches(function() make { key = "m" } end, "s3: bucket: expected a bucket name .*, got nothing")
 		assert.error_matches(function() make { prefix = "b/" } end, "s3: bucket: expected a bucket name .*, got nothing")
-		assert.error_matches(function() make { bucket = "etcd-prod" } end, "s3: key: expected the bootstrap marker's key, or for backups a prefix .*, got nothing")
+		assert.error_matches(function() make { bucket = "etcd-prod" } end, "s3: key: expected the bootstrap marker's object key .*`prefix`.*, got nothing")
 	end)
 
 	it("keeps backups below a prefix", function()

@@ -109,8 +109,8 @@ describe("machines in DNS", function()
 	case("are the targets of one name alone where that is no etcd's own, or the one for TLS", function()
 		local found = assert(ask(srv, { domain = "example.com", service = "etcd-server-ssl", self = "10.0.0.2" }))
 		assert.equal("b.example.com=10.0.0.2 c.example.com=fd00::3", told(found))
-		assert.same({ nil, "srv example.com: no SRV record found for _nothing._tcp.example.com; "
-			.. "create one for each etcd node, or correct the domain and service options", "missing" },
+		assert.same({ nil, "srv provider: no SRV record found for _nothing._tcp.example.com; "
+			.. "create one for each etcd node, or correct the provider option `domain`", "missing" },
 			{ ask(srv, { domain = "example.com", service = "nothing" }) })
 	end)
 
@@ -139,7 +139,7 @@ describe("machines in DNS", function()
 		case("are unknown, with the reason: " .. words, function()
 			local found, problem, code = ask(srv, { domain = "example.com", service = service, txt = service == "unnamed", self = "10.0.0.1" })
 			assert.is_nil(found)
-			assert.matches("^srv example.com: .*" .. words:gsub("%p", "%%%0"), problem)
+			assert.matches("^srv provider: .*" .. words:gsub("%p", "%%%0"), problem)
 			assert.equal("string", type(code))
 		end)
 	end
@@ -172,7 +172,7 @@ describe("machines in DNS", function()
 		for _, name in ipairs { "none.example.com", "loop.example.com", "example.org" } do
 			local found, problem = ask(names, { name, self = "10.0.0.1" })
 			assert.is_nil(found)
-			assert.matches("^names " .. name, problem)
+			assert.matches("^names provider: .*" .. name, problem)
 		end
 	end)
 
@@ -186,7 +186,7 @@ describe("machines in DNS", function()
 		for words, make in pairs {
 			["srv: domain: expected a non-empty, single-line string, got nothing"] = function() srv {} end,
 			["srv: unknown option serwer"] = function() srv { domain = "x", serwer = "127.0.0.1" } end,
-			["srv: server: expected the ADDRESS or ADDRESS:PORT"] = function() srv { domain = "x", server = "ns.example.com" } end,
+			["srv: server: expected a name server's IP address"] = function() srv { domain = "x", server = "ns.example.com" } end,
 			["names: at least one host name is required"] = function() names { desired = 3 } end,
 			["names: desired: expected a whole number of instances"] = function() names { "x", desired = 1.5 } end,
 		} do

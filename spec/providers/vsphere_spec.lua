@@ -18,12 +18,12 @@ describe("vsphere", function()
 
 	for words, more in pairs {
 		["unknown option rol; did you mean role?"] = { rol = "x" }, ["server: expected HOST or HOST:PORT, without https://"] = { server = "https://vc" },
-		["server or endpoint is required"] = { server = false }, ["user: expected a non-empty, single-line string"] = { user = false },
-		["set password or password_file, not both"] = { password_file = "/x" },
-		["insecure cannot be combined with ca or thumbprint"] = { insecure = true, ca = "/x" },
+		["`server` or `endpoint` is required"] = { server = false }, ["user: expected a non-empty, single-line string"] = { user = false },
+		["`password` or `password_file`, not both"] = { password_file = "/x" },
+		["`insecure` cannot be combined with `ca` or `thumbprint`"] = { insecure = true, ca = "/x" },
 		["a selector is required"] = { role = false },
 		["thumbprint: expected a SHA-1 or SHA-256 thumbprint"] = { thumbprint = "AA:BB" }, ["keys: expected { environment = KEY"] = { keys = { stage = "x" } },
-		['tags: expected a table of strings with string keys, such as { role = "etcd" }'] = { tags = { "x" } }, ["desired: expected a whole number"] = { desired = 0 },
+		['tags: expected a map of strings such as { role = "etcd" }'] = { tags = { "x" } }, ["desired: expected a whole number"] = { desired = 0 },
 		["endpoint: expected a URL"] = { server = false, endpoint = "https://me:pass@vc" },
 	} do
 		it("says " .. words, function()
@@ -247,7 +247,7 @@ describe("vsphere", function()
 		for endpoint, url in pairs { ["http://vc"] = "http://vc/sdk", ["http://vc/"] = "http://vc/sdk", ["http://vc/other/"] = "http://vc/other" } do
 			it("asks at " .. url .. " where the policy says " .. endpoint .. ", and warns that the password is seen on the way", function()
 				local lines = scratch.logged(function() assert(provider { server = false, endpoint = endpoint } {}) end)
-				assert.same({ "warn: vsphere: sending the password to " .. url .. " in clear text; use https" }, lines)
+				assert.same({ "warn: vsphere: sending the password to " .. url .. " in clear text; use https in the provider option `endpoint`" }, lines)
 			end)
 		end
 	end)

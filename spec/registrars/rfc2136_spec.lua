@@ -59,7 +59,7 @@ describe("rfc2136", function()
 	end)
 
 	for words, o in pairs {
-		["server: expected the ADDRESS or ADDRESS:PORT of a name server, not its host name, got nothing"] = { zone = "example.com", name = "etcd" },
+		["server: expected a name server's IP address (ADDRESS or ADDRESS:PORT), got nothing"] = { zone = "example.com", name = "etcd" },
 		["zone: expected a zone name such as \"example.com\", got nothing"] = { server = "10.0.0.53", name = "etcd" },
 		["name: etcd.example.org is not in the zone example.com"] = { server = "10.0.0.53", zone = "example.com", name = "etcd.example.org" },
 	} do

@@ -128,7 +128,7 @@ describe("route53", function()
 		for i = 1, 3 do zone.sets[i] = set("A", ("a%d.example.com."):format(i), "10.9.9.9") end
 		local done, why, code = register {}
 		assert.same({ nil, "parse" }, { done, code })
-		assert.matches("route53 etcd.example.com in the zone Z1: .*exceeded 50 pages", why)
+		assert.matches("route53 zone Z1: .*exceeded 50 pages", why)
 	end)
 
 	it("writes what differs in one batch, with what is deleted as it is", function()
@@ -185,7 +185,7 @@ describe("route53", function()
 		zone = { sets = {}, page = 100, order = reversed ".", refuse = function() return true end }
 		local done, why, code = register {}
 		assert.same({ nil, "usage", 1 }, { done, code, zone.writes })
-		assert.matches("^route53 etcd.example.com in the zone Z1: route53 ChangeResourceRecordSets: .*InvalidChangeBatch: it was another$", why)
+		assert.matches("^route53 zone Z1: ChangeResourceRecordSets: .*InvalidChangeBatch: it was another$", why)
 	end)
 
 	it("takes what the service calls wrong for final, and nothing that may pass", function()
@@ -222,11 +222,12 @@ describe("route53", function()
 		zone = { sets = {}, page = 100, order = reversed ".", names = { "www.example.com.", "example.com." } }
 		assert.is_true(assert(register { zone = "Example.com." }).changed)
 		assert.same({ "ListHostedZonesByName", "/2013-04-01/hostedzone/Z2/rrset/" }, { calls[1], zone.place })
-		for names, wanted in pairs { [{ "example.com.", "example.com." }] = "Z1, Z2; set zone to an ID", [{ "example.org." }] = "hosted zone not found" } do
+		for names, wanted in pairs { [{ "example.com.", "example.com." }] = "set the option `zone` to one of their IDs: Z1, Z2",
+			[{ "example.org." }] = "hosted zone not found" } do
 			zone.names = names
 			local done, why = register { zone = "example.com" }
 			assert.is_nil(done)
-			assert.matches("^route53 etcd.example.com in the zone example.com: .*" .. wanted, why)
+			assert.matches("^route53 zone example.com: .*" .. wanted, why)
 		end
 	end)
 
@@ -234,7 +235,7 @@ describe("route53", function()
 		{ nil, "expected a table of options" }, { { name = "a" }, "zone: expected a hosted zone ID or name, got nothing" },
 		{ { zone = "Z/1", name = "a" }, "zone: " }, { { zone = "Z1" }, "name: expected a host name .*, got nothing" },
 		{ { zone = "Z1", name = "a b" }, "name: " }, { { zone = "Z1", name = "a", tll = 1 }, "unknown option tll; did you mean ttl%?" },
-		{ { zone = "Z1", name = "a", ttl = 1.5 }, "ttl: " }, { { zone = "Z1", name = "a", srv = 1 }, "srv: expected true, or a list of additional client service names" },
+		{ { zone = "Z1", name = "a", ttl = 1.5 }, "ttl: " }, { { zone = "Z1", name = "a", srv = 1 }, "srv: expected true or a list of service names" },
 		{ { zone = "Z1", name = "a", members = "x" }, "members: expected true, or" },
 	}
 	for i, case in ipairs(wrong) do

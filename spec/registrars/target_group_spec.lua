@@ -121,7 +121,8 @@ end)
 
 describe("target_group", function()
 	local wrong = {
-		{ nil, "expected a table of options" }, { {}, "either name or arn" }, { { name = "a", arn = "b" }, "either name or arn" },
+		{ nil, "expected a table of options" }, { {}, "exactly one of the options `name` and `arn`" }, { { name = "a", arn = "b" },
+			"exactly one of the options `name` and `arn`" },
 		{ { nam = "a" }, "unknown option nam; did you mean name%?" }, { { name = "" }, "name: expected a non%-empty, single%-line string" },
 		{ { name = "a", port = 0 }, "port: " }, { { name = "a", adopt = 1 }, "adopt: expected true or false" },
 	}
@@ -214,7 +215,7 @@ describe("target_group at a load balancer", function()
 		["a group of functions"] = { function() balancer.groups = { { TargetGroupArn = "arn:g", TargetType = "lambda" } } end,
 			"unsupported target type lambda", "usage" },
 		["a target without an id"] = { function() balancer.targets = { {} } end,
-			"invalid response to elasticloadbalancing DescribeTargetHealth: a target in the response has no Id", "parse" },
+			"the DescribeTargetHealth response has a target without an Id", "parse" },
 		["targets that may not be read"] = { function() balancer.denied = { DescribeTargetHealth = true } end, "DescribeTargetHealth: no", "denied" },
 		["targets that may not be changed"] = { function() balancer.denied = { RegisterTargets = true } end, "RegisterTargets: no", "denied" },
 	} do

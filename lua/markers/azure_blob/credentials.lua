@@ -76,9 +76,9 @@ function credentials.resolve(o)
 	local named = settings.accountname or (settings.blobendpoint or ""):match "//(%w+)%.blob%."
 	local account = o.account or named or rest.getenv "AZURE_STORAGE_ACCOUNT"
 	if not account or not account:find "^%w+$" then
-		return nil, "the storage account name is missing or invalid; set account or AZURE_STORAGE_ACCOUNT"
+		return nil, "the storage account name is missing or invalid; set the store option `account` or AZURE_STORAGE_ACCOUNT"
 	elseif named and named ~= account then
-		return nil, ("%s is for another storage account than %s; make it and the account option name the same account")
+		return nil, ("%s is for another storage account than %s, which the store option `account` names; correct one of them")
 			:format(source, account)
 	end
 	local found = { account = account, endpoint = endpoint_of(o, settings, account), source = source }

@@ -83,7 +83,7 @@ return function(o, request)
 	if failure and reason then
 		response = ("azure_blob %s %s: status %d: %s"):format(request.method, path, failure.status, reason)
 		if code == "denied" or code == "auth" then
-			response = ("%s; the credentials are from %s; check that they are valid and permit this request")
+			response = ("%s; check that the credentials from %s are valid and permit this request")
 				:format(response, login.source)
 		end
 	end

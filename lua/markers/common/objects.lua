@@ -52,8 +52,8 @@ local function reader(client, name)
 		local first, total = (response.headers["content-range"] or ""):match "^bytes (%d+)%-%d+/(%d+)$"
 		if response.status == 200 then first, total = 0, #body end
 		if tonumber(first) ~= offset or body == "" and total ~= 0 then
-			return nil, ("cannot download %s/%s: the server returned the wrong byte range for offset %d; "
-				.. "check that the endpoint and any proxy support Range requests"):format(client.url, name, offset), "parse"
+			return nil, ("the download from %s returned the wrong byte range for offset %d; "
+				.. "check that the endpoint and any proxy support Range requests"):format(client.url, offset), "parse"
 		elseif version and version ~= response.headers[client.version_header] then
 			return nil, ("%s/%s was replaced during the download; try again"):format(client.url, name), "conflict"
 		end
@@ -96,6 +96,7 @@ end
 
 local function marker_store(client, key)
 	local function failed(action, message, code)
+		message = message:gsub("^[%l_]+ %u+ /%S*: ", "") -- the request's path would repeat the object's name
 		return nil, ("cannot %s the bootstrap marker %s/%s: %s"):format(action, client.url, key, message), code
 	end
 	return {
@@ -105,7 +106,7 @@ local function marker_store(client, key)
 			if not text then return failed("read", response, code) end
 			local version = response.headers[client.version_header]
 			if not version then
-				return failed("read", ("the response has no %s header; check the endpoint option and any proxy")
+				return failed("read", ("the response has no %s header; check the store option `endpoint` and any proxy")
 					:format(client.version_header), "parse")
 			end
 			local marker, message, invalid = store.decode_marker(text)
@@ -126,7 +127,7 @@ end
 -- libcurl removes "." and ".." from a URL's path, which would name another object.
 local function object_name(value)
 	if type(value) ~= "string" or value:find "%c" or not utf8.len(value) or ("/" .. value .. "/"):find "/%.%.?/" then
-		return 'an object name without control characters or "." and ".." segments'
+		return 'an object name such as "etcd/prod" (no "." or ".." segment, no control character)'
 	end
 end
 
@@ -149,7 +150,7 @@ function objects.constructor(name, schema, connect)
 	return setmetatable({}, { __call = function(_, given)
 		local o = options.read(name, given, schema)
 		if (o.key == nil) == (o.prefix == nil) or o.key == "" then
-			error(name .. ': set either prefix (for backups, such as "etcd/") or key (for a bootstrap marker)', 2)
+			error(name .. ': set either the option `prefix` (for backups) or `key` (for a bootstrap marker)', 2)
 		end
 		return o.key and marker_store(connect(o), o.key) or backup_store(connect(o), o.prefix)
 	end })

@@ -96,7 +96,7 @@ local function groups_in(o, region, deadline)
 		if not answer then return nil, why, code end
 		local body, list = answer.DescribeSecurityGroupsResponse, {}
 		if not body.securityGroupInfo then
-			return nil, ("cannot list the security groups in %s: the response has no securityGroupInfo; "
+			return nil, ("cannot list the security groups in %s: the response has no securityGroupInfo element; "
 				.. "check any custom endpoint (AWS_ENDPOINT_URL) or proxy"):format(region), "parse"
 		end
 		for i, one in ipairs(items(body.securityGroupInfo)) do list[i] = group_of(o, region, one) end
@@ -160,7 +160,7 @@ local function once(o, machines, want)
 		for _, group in ipairs(part) do
 			local done, problem, kind, again = settle(o, group, machines, want)
 			if not done then
-				return nil, ("cannot update the security group %s in %s: %s"):format(group.id, group.region, problem), kind, again
+				return nil, ("security group %s: %s"):format(group.id, problem), kind, again
 			end
 			table.move(done.values, 1, #done.values, #sum.values + 1, sum.values)
 			table.move(done.wanted, 1, #done.wanted, #sum.wanted + 1, sum.wanted)
@@ -168,7 +168,7 @@ local function once(o, machines, want)
 		end
 	end
 	if count == 0 then
-		return nil, ("no security group has the configured tags in %s; check the tags and regions options")
+		return nil, ("no security group has the configured tags in %s; check the options `tags` and `regions`")
 			:format(table.concat(o.regions, " or ")), "missing"
 	end
 	return sum

@@ -25,7 +25,7 @@ end
 
 -- The check of an option that names a server.
 function lookup.check_server(value)
-	if not lookup.server(value) then return "the ADDRESS or ADDRESS:PORT of a name server, not its host name" end
+	if not lookup.server(value) then return "a name server's IP address (ADDRESS or ADDRESS:PORT)" end
 end
 
 -- What the answer has of this type -> records, and the name at which its chain of aliases ends
@@ -59,7 +59,8 @@ local function ask(name, kind, o)
 	local m
 	m, why, code = message.read(bytes)
 	if m and refers(m) then
-		return nil, "the name server returned a referral instead of an answer; set server to a recursive resolver", "dns"
+		return nil, "the name server returned a referral instead of an answer; "
+			.. "set the provider option `server` to a recursive resolver", "dns"
 	end
 	return m, why, code
 end
@@ -82,8 +83,7 @@ function lookup.records(name, kind, o, what)
 		if found[1] or last == at or m.code ~= 0 then return found end
 		at = last
 	end
-	return nil, ("%s failed: the CNAME chain is too long or forms a loop; correct the CNAME records of %s")
-		:format(what, name), "dns"
+	return nil, ("%s failed: the CNAME chain is too long or forms a loop; correct the CNAME records"):format(what), "dns"
 end
 
 local function is_private(address)

@@ -17,12 +17,12 @@ for name, number in pairs(message.types) do TYPES[number] = name end
 local REASONS = {
 	"the name server rejected the request as malformed (FORMERR)",
 	"the name server reported a server failure (SERVFAIL)",
-	"the name server has no such name (NXDOMAIN)",
+	"the name server does not know the DNS name (NXDOMAIN)",
 	"the name server does not support this type of request (NOTIMP)",
 	"the name server refused the request (REFUSED)",
-	"the DNS name already exists (YXDOMAIN)",
-	"the DNS record set already exists (YXRRSET)",
-	"the DNS record set does not exist (NXRRSET)",
+	"the name server reported that the DNS name already exists (YXDOMAIN)",
+	"the name server reported that the record already exists (YXRRSET)",
+	"the name server reported that a required record does not exist (NXRRSET)",
 	"the name server is not authoritative for the zone, or rejected the TSIG key (NOTAUTH)",
 	"a record name is outside the zone being updated (NOTZONE)",
 }
@@ -31,7 +31,7 @@ local REASONS = {
 ---@param code integer
 ---@return string
 function message.reason(code)
-	return REASONS[code] or ("the name server returned the error RCODE %d"):format(code)
+	return REASONS[code] or ("the name server returned an unknown error (RCODE %d)"):format(code)
 end
 
 -- Names -----------------------------------------------------------------------------------------
@@ -61,16 +61,16 @@ local function read_name(bytes, at)
 		local length = (">B"):unpack(bytes, at)
 		if length >= 0xC0 then
 			local to = ((">I2"):unpack(bytes, at) & 0x3FFF) + 1
-			if to >= start then error "a compression pointer points forward, but may only point to an earlier name" end
+			if to >= start then error "invalid compression pointer" end
 			after = after or at + 2
 			at, start = to, to
 		elseif length > 63 then
-			error "a label is too long (more than 63 bytes)"
+			error "a label is too long"
 		elseif length == 0 then
 			return table.concat(labels, "."), after or at + 1
 		else
 			size = size + length + 1
-			if size > 255 then error "a name is too long (more than 255 bytes)" end
+			if size > 255 then error "a name is too long" end
 			table.insert(labels, escape((">s1"):unpack(bytes, at)))
 			at = at + length + 1
 		end
@@ -210,7 +210,7 @@ function message.read(bytes)
 	if fine then return m end
 	local cause = tostring(m):gsub("^.-:%d+: ", "")
 	if cause:find "^bad argument" then cause = "the response is truncated" end -- string.unpack ran out of bytes
-	return nil, ("malformed DNS response: %s; check the name server and any DNS proxy"):format(cause), "parse"
+	return nil, ("malformed DNS response; check the name server and any DNS proxy (%s)"):format(cause), "parse"
 end
 
 local function write_record(record)

@@ -100,10 +100,11 @@ local function own_names(o, members)
 	for _, member in ipairs(members) do
 		local label = label_of(o, member)
 		if type(label) ~= "string" or not records.valid(label) or label:find "_" then
-			return nil, ("cannot name the DNS record of member %s: %s is not a valid DNS label; set members to a function "
-				.. "that returns up to 63 letters, digits and hyphens"):format(member.name, tostring(label)), "usage"
+			return nil, ("member %s would get the invalid DNS label %q; "
+				.. "set the option `members` to a function that returns 1 to 63 letters, digits and hyphens")
+				:format(member.name, tostring(label)), "usage"
 		elseif taken[label:lower()] then
-			return nil, ("members %s and %s would share the DNS record %s; set the members option to a function that returns "
+			return nil, ("members %s and %s would share the DNS record %s; set the option `members` to a function that returns "
 				.. "distinct labels"):format(taken[label:lower()], member.name, label), "conflict"
 		end
 		taken[label:lower()] = member.name
@@ -129,7 +130,8 @@ local function add_services(sets, o, want, own)
 		for _, member in ipairs(want.members) do
 			local target = target_of(member, own)
 			if not target then
-				return nil, ("member %s has no host name, which SRV records need: set members = true"):format(member.name),
+				return nil, ("member %s has no host name, which SRV records need; set the option `members = true` to create one")
+					:format(member.name),
 					"missing"
 			end
 			sets:add("SRV", name, ("0 0 %d %s."):format(how[2], records.name(target)))
@@ -148,8 +150,8 @@ function records.wanted(o, want)
 	if not own then return nil, problem, what end
 	for _, member in ipairs(want.members) do
 		if not member.address then
-			return nil, ("the address of member %s is unknown, so no DNS record can point to it; "
-				.. "check that etcd-bootstrap status lists its instance with an IP address"):format(member.name), "missing"
+			return nil, ("the address of member %s is unknown; check that `etcd-bootstrap status` lists its instance with an IP "
+				.. "address"):format(member.name), "missing"
 		end
 		add_address(sets, o.name, member.address)
 		if o.members then add_address(sets, own[member.id], member.address) end
@@ -227,11 +229,12 @@ local function find_owner(o, want, at)
 	if not set then return { keeps = {} } end
 	local owner = owner_of(set)
 	if not owner or set.special then
-		return conflict("the TXT record %s was not written by etcd-bootstrap; remove it, or register another name", set.name)
+		return conflict("the TXT record %s was not written by etcd-bootstrap; "
+			.. "remove that record, or change the option `name`", set.name)
 	elseif owner.cluster ~= etcd.hex(want.cluster_id) and not o.adopt then
-		return conflict("the DNS records belong to cluster %s (token %s) according to TXT record %s, not to this cluster "
-			.. "(%s); register another name or, if that cluster no longer exists, set adopt = true",
-			owner.cluster, owner.token, set.name, etcd.hex(want.cluster_id))
+		return conflict("the records of %s belong to cluster %s (token %s), not to this cluster (%s); "
+			.. "change the option `name`, or set `adopt = true` if the other cluster no longer exists",
+			o.name, owner.cluster, owner.token, etcd.hex(want.cluster_id))
 	end
 	return owner
 end
@@ -241,8 +244,8 @@ local function is_served(o, at, name)
 	for _, one in ipairs { name, table.unpack(above(o, name)) } do
 		if at["SOA " .. one] then return true end
 		if at["NS " .. one] then
-			return conflict("%s is delegated to another zone, so records for %s would not resolve; "
-				.. "set zone to that zone, or register another name", one, name)
+			return conflict("%s is delegated to another zone; set the option `zone` to the zone that serves %s", one,
+				name)
 		end
 	end
 	return true
@@ -253,14 +256,16 @@ local function may_have(o, owner, at, set)
 	local there = at[key(set)]
 	local alias = at["CNAME " .. set.name]
 	if alias then
-		return conflict("%s is a CNAME for %s: remove it, or register another name", set.name,
-			table.concat(alias.values, ", "))
+		return conflict("%s is already a CNAME for %s; remove the CNAME record, or change the option `name`", set.name,
+			records.name(table.concat(alias.values, ", ")))
 	elseif there and there.special then
-		return conflict("the %s record of %s is %s, which etcd-bootstrap never modifies; remove it, or register another name",
+		return conflict("the %s record of %s is %s, which etcd-bootstrap never modifies; "
+			.. "remove that record, or change the option `name`",
 			set.type, set.name, there.special)
 	elseif there and not owner.keeps[key(set)] and not o.adopt then
-		return conflict("the %s record of %s was not written by etcd-bootstrap (%s); remove it, register another "
-			.. "name, or set adopt = true to take it over", set.type, set.name, table.concat(there.values, ", "))
+		return conflict("the %s record of %s was not written by etcd-bootstrap (it holds %s); "
+			.. "change the option `name`, or set `adopt = true` to overwrite the record", set.type, set.name,
+			table.concat(there.values, ", "))
 	end
 	return is_served(o, at, set.name)
 end
@@ -315,8 +320,8 @@ function records.compare(o, want, wanted, seen)
 	end
 	local mark = owner_set(o, want, wanted)
 	if at["CNAME " .. mark.name] then
-		return conflict("%s is a CNAME, but the ownership TXT record needs this name; remove it, "
-			.. "or register another name", mark.name)
+		return conflict("%s is a CNAME, but etcd-bootstrap needs that name for a TXT record; "
+			.. "remove the CNAME record, or change the option `name`", mark.name)
 	end
 	local known = at[key(mark)]
 	if not known or not same(known, mark) then table.insert(changes, { action = "UPSERT", set = mark }) end

@@ -16,8 +16,10 @@ local FUDGE = 300 -- seconds that both clocks may differ
 local BADTIME = 18
 local ALGORITHMS = { ["hmac-sha256"] = "sha256", ["hmac-sha512"] = "sha512" }
 local REASONS = {
-	[16] = "the name server rejected the TSIG signature (BADSIG); check the secret in key_file",
-	[17] = "the name server does not know the TSIG key (BADKEY); check the key name and algorithm in key_file",
+	[16] = "the name server rejected the TSIG signature (BADSIG); "
+		.. "check the secret in the file named by the option `key_file`",
+	[17] = "the name server does not know the TSIG key (BADKEY); "
+		.. "check the key name and algorithm in the file named by the option `key_file`",
 	[BADTIME] = "too much clock skew between this node and the name server (BADTIME); synchronize their clocks",
 }
 
@@ -53,7 +55,8 @@ local function verify(bytes, m, key, mac)
 	local record = m.additional[#m.additional]
 	local fine, stamp = pcall(read_stamp, bytes, record or {})
 	if not fine or record.type ~= "TSIG" then
-		return nil, "the DNS response is not signed; check that the name server has the TSIG key in key_file", "auth"
+		return nil, "the DNS response is not signed; check that the name server has the TSIG key named by the option "
+			.. "`key_file`", "auth"
 	end
 	local unsigned = (">I2"):pack(stamp.id) .. bytes:sub(3, 10) .. (">I2"):pack(#m.additional - 1)
 		.. bytes:sub(13, record.at - 1)
@@ -61,11 +64,13 @@ local function verify(bytes, m, key, mac)
 	local theirs = right and stamp.error == BADTIME and #stamp.other == 6 and (">I6"):unpack(stamp.other) or nil
 	if stamp.error ~= 0 then
 		return nil, REASONS[stamp.error]
-			or ("the name server rejected the request with TSIG error %d; check the name server's log"):format(stamp.error),
+			or ("the name server rejected the request with an unknown TSIG error (%d); check the name server's log")
+				:format(stamp.error),
 			"auth", theirs
 	end
 	if not right then
-		return nil, "the DNS response has an invalid TSIG signature; check the secret in key_file", "auth"
+		return nil, "the DNS response has an invalid TSIG signature; "
+			.. "check the secret in the file named by the option `key_file`", "auth"
 	end
 	return true
 end
@@ -131,8 +136,8 @@ function update.read(server, zone, name)
 	end
 	if is_referral(m, zone) then return m.authority end
 	if not m.authoritative then
-		return nil, ("cannot read the DNS records of %s: the name server is not authoritative for the zone %s; "
-			.. "set server to the zone's primary name server"):format(name, zone), "dns"
+		return nil, ("the name server is not authoritative for the zone %s; "
+			.. "set the option `server` to the zone's primary name server"):format(zone), "dns"
 	end
 	return m.answers
 end

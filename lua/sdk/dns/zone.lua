@@ -24,7 +24,7 @@ function zone.members(value)
 end
 
 function zone.srv(value)
-	local words = "true, or a list of additional client service names such as { \"etcd\" }"
+	local words = "true or a list of service names such as { \"etcd\" }"
 	if type(value) == "boolean" then return end
 	if check.texts(value) then return words end
 	for _, name in ipairs(value) do

@@ -89,7 +89,7 @@ function properties.read(session, o)
 		if not page.token then return true end
 		method, body = "ContinueRetrievePropertiesEx", "<token>" .. xml.escape(page.token) .. "</token>"
 	end
-	return nil, ("%s: cannot list the VMs: the VM listing exceeded %d pages; check the vSphere server's log")
+	return nil, ("%s: the VM listing exceeded %d pages; check the vSphere server's log")
 		:format(session.o.url, PAGES), "parse"
 end
 

@@ -49,7 +49,7 @@ function selection.unfit(o, values)
 		if has ~= wanted then return ("has %s = %q instead of %q in its VM advanced settings"):format(key, has, wanted) end
 	end
 	if o.name and not (values.name or ""):find(o.name) then
-		return ("has the VM name %q, which does not match the name option of vsphere"):format(values.name or "")
+		return ("has the VM name %q, which does not match the provider option `name`"):format(values.name or "")
 	end
 end
 

@@ -57,7 +57,8 @@ local function explain(session, method, fault)
 	session.fault = name
 	local why = fault.faultstring ~= "" and fault.faultstring or name or "the server gave no reason"
 	if name == "InvalidLogin" then
-		why = ("%s cannot log in: incorrect password or locked account; %s"):format(session.o.user, lockout.WORDS)
+		return nil, ("%s: %s cannot log in: incorrect password or locked account; %s")
+			:format(session.o.url, session.o.user, lockout.WORDS), CODES[name], name
 	elseif name == "NoPermission" then
 		why = ("%s lacks the privilege %s; grant this user the Read-only role on the root folder, propagated to children")
 			:format(session.o.user, privileges(detail))
@@ -73,11 +74,15 @@ local ENVELOPE = '<?xml version="1.0" encoding="UTF-8"?>'
 	.. '<%s xmlns="urn:vim25"><_this type="%s">%s</_this>%s</%s></e:Body></e:Envelope>'
 
 -- What came instead of an answer: a vCenter that boots, or somebody in between, sends pages.
-local function stranger(session, method, response, why)
+local function stranger(session, method, response)
 	local code = response.status == 429 and "throttled" or response.status == 200 and "parse" or "http"
 	session.busy = tonumber(response.headers["retry-after"])
-	return nil, ("%s: %s failed: status %d: %s (%s); check that the vSphere API is running at this URL")
-		:format(session.o.url, method, response.status, remote.excerpt(response.body), why), code
+	local advice = code == "throttled" and "the server is limiting requests, which is usually temporary"
+		or "check that the vSphere API is running at this URL"
+	local what = response.status == 200 and ("the response has no %sResponse element"):format(method)
+		or "status " .. response.status
+	local text = response.body ~= "" and (" (response: %s)"):format(remote.excerpt(response.body)) or ""
+	return nil, ("%s: %s failed: %s; %s%s"):format(session.o.url, method, what, advice, text), code
 end
 
 -- (waits) A request to the server, as http.request takes it.  Its certificate is verified as any other; one that
@@ -94,8 +99,9 @@ function Session:request(request)
 	if again then self.pinned = true end
 	local seen = problem and problem:match "thumbprint ([%x:]+)"
 	if not seen then return again, problem, kind end
-	return nil, ("%s; the certificate's SHA-256 thumbprint is %s%s; verify it on the server and set thumbprint, "
-		.. "or set ca"):format(why, seen, o.thumbprint and ", which differs from the thumbprint option" or ""), code
+	return nil, ("%s; %s `thumbprint` after confirming that the certificate's SHA-256 thumbprint is "
+		.. "%s"):format(why, o.thumbprint and "update the provider option" or "set the provider option `ca`, or set", seen),
+		code
 end
 
 -- (waits) Calls a method of an object -> what the shape names of its answer, the response | nil, message, code, fault
@@ -116,12 +122,11 @@ function Session:call(this, method, body, shape, timeout)
 		return nil, proxy and ("%s (%s)"):format(why, proxy) or why, code
 	end
 	local name = method .. "Response"
-	local answer
-	answer, why = xml.decode(response.body, { Envelope = { Body = { Fault = FAULT, [name] = shape or {} } } })
+	local answer = xml.decode(response.body, { Envelope = { Body = { Fault = FAULT, [name] = shape or {} } } })
 	local inner = answer and answer.Envelope.Body or {}
 	if inner.Fault then return explain(self, method, inner.Fault) end
 	if response.status ~= 200 or not inner[name] then
-		return stranger(self, method, response, why or ("the response has no %s element"):format(name))
+		return stranger(self, method, response)
 	end
 	return inner[name], response
 end
@@ -162,7 +167,7 @@ local function logout(session)
 	if not session.cookie then return end
 	local out, why, _, fault = session:call("sessionManager", "Logout", nil, nil, PARTING)
 	if not out and fault ~= "NotAuthenticated" then
-		log.warn(("vsphere: logout failed; the session stays open until it expires: %s"):format(why))
+		log.warn(("vsphere: logout failed, so the session stays open until it expires: %s"):format(why))
 	end
 end
 

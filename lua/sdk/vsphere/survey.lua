@@ -22,8 +22,9 @@ local function below(session, path)
 	local answer, response, code = session:call("searchIndex", "FindByInventoryPath", body, { returnval = true })
 	if not answer then return nil, response, code end
 	if not answer.returnval then
-		return nil, ("%s: folder %q does not exist or is not visible to %s; set folder to an inventory path such as "
-			.. "/DC1/vm/etcd that this user can read"):format(session.o.url, path, session.o.user), "missing"
+		return nil, ("%s: folder %q does not exist or is not visible to %s; "
+			.. "set the provider option `folder` to an inventory path such as /DC1/vm/etcd")
+			:format(session.o.url, path, session.o.user), "missing"
 	end
 	-- The path may lead to a datacenter or a cluster.  The type is an attribute, which xml.decode does not return.
 	return properties.below(session, answer.returnval, response.body:match "returnval[^<>]-%stype=[\"'](%w+)")
@@ -130,8 +131,8 @@ function survey.read(session, o, missing)
 	end
 	table.sort(unreadable)
 	if not next(vms) then
-		return nil, ("%s: no VM matches the environment, role, tags, folder and name options; check them, "
-			.. "and the permissions of %s")
+		return nil, ("%s: no VM matches the provider options `environment`, `role`, `tags`, `folder` and `name`; "
+			.. "check these options and the permissions of %s")
 			:format(session.o.url, session.o.user), "missing"
 	end
 	return { vms = vms, own = mine, deleted = lost.forgotten, unreadable = unreadable }

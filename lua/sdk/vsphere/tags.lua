@@ -36,7 +36,9 @@ local function ask(rest, method, path, body)
 	if not answer then
 		code = CODES[response.status] or "http"
 		local advice = (code == "denied" or code == "missing")
-			and "; the tags option needs vCenter and a global Read-only permission" or ""
+			and "; the provider option `tags` needs vCenter and a global Read-only permission"
+			or code == "auth" and "; check the user name and password" or "; "
+				.. "if this persists, check vCenter's vAPI Endpoint service"
 		return nil, ("cannot read vSphere tags: %s %s: status %d%s"):format(method, url, response.status, advice), code
 	end
 	return answer
@@ -51,7 +53,7 @@ local function by_name(rest, kind, ids, name)
 	for i, one in ipairs(found) do
 		if one.name == name then return ids[i] end
 	end
-	return nil, ("%s: %s %q not found; check the tags option, and that %s has a global Read-only permission")
+	return nil, ("%s: %s %q not found; check the provider option `tags`, and that %s has a global Read-only permission")
 		:format(rest.base, kind, name, rest.session.o.user), "missing"
 end
 

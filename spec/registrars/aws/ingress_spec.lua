@@ -146,7 +146,8 @@ describe("aws.ingress", function()
 		assert.same({ { cidr = "192.0.2.1/32", description = "etcd-bootstrap/west-1/a" } }, ec2.groups["east-1"][1].rules)
 		assert.same({ what = "aws.ingress", changed = false, values = wanted, wanted = wanted }, open(want))
 		ec2.groups = {}
-		assert.same({ nil, "aws.ingress: no security group has the configured tags in east-1 or west-1; check the tags and regions options", "missing" }, { open(want) })
+		assert.same({ nil, "aws.ingress: no security group has the configured tags in east-1 or west-1; check the options `tags` and `regions`", "missing" },
+			{ open(want) })
 	end)
 
 	it("removes the rules that it made for machines that are gone, at its own ports", function()
@@ -155,7 +156,7 @@ describe("aws.ingress", function()
 		ec2.machines.c = { instanceId = "c", instanceState = { name = "running" } } -- in another list than this one
 		local open = ingress { tags = TAGS, regions = REGIONS }
 		local want = { members = {}, instances = { machine("a", "192.0.2.1"), machine("d", "192.0.2.9") } }
-		assert.same({ nil, "aws.ingress: cannot update the security group sg-1 in east-1: no answer", "timeout" }, { open(want) })
+		assert.same({ nil, "aws.ingress: security group sg-1: no answer", "timeout" }, { open(want) })
 		assert.equal(7, #ec2.groups["east-1"][1].rules)
 		ec2.machines.b = { instanceId = "b", instanceState = { name = "terminated" } }
 		local values = open(build.with({ dry = true }, want)).values
@@ -172,7 +173,7 @@ describe("aws.ingress", function()
 		assert.equal(6, #asked)
 		for code, tries in pairs { ["InvalidPermission.Duplicate"] = 3, RulesPerSecurityGroupLimitExceeded = 1 } do
 			ec2.groups["east-1"][1].rules, ec2.refuses, asked = {}, { code, code, code }, {}
-			assert.same({ nil, "aws.ingress: cannot update the security group sg-1 in east-1: " .. code, "usage" }, { open(want) })
+			assert.same({ nil, "aws.ingress: security group sg-1: " .. code, "usage" }, { open(want) })
 			assert.equal(2 * tries, #asked)
 		end
 	end)

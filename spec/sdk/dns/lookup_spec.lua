@@ -49,7 +49,7 @@ describe("sdk.dns.lookup", function()
 		for _, both in ipairs { false, true } do
 			zone["a."] = { answers = { alias("a", "b"), both and alias("b", "a") or nil } }
 			zone["b."] = { answers = { alias("b", "a"), both and alias("a", "b") or nil } }
-			assert.same({ "A lookup of a failed: the CNAME chain is too long or forms a loop; correct the CNAME records of a", "dns" }, { values "a" })
+			assert.same({ "A lookup of a failed: the CNAME chain is too long or forms a loop; correct the CNAME records", "dns" }, { values "a" })
 		end
 		zone["b."], zone["a."] = nil, { answers = { alias("a", "b") }, flags = 0x8403 } -- there is no such name
 		assert.equal("", values "a")
@@ -60,7 +60,8 @@ describe("sdk.dns.lookup", function()
 		zone["a."] = { flags = 0x8000, authority = { { name = "", type = "SOA", data = message.name "ns." } } }
 		assert.equal("", values "a")
 		zone["a."] = { flags = 0x8000, authority = servers "example" }
-		assert.same({ "A lookup of a failed: the name server returned a referral instead of an answer; set server to a recursive resolver", "dns" }, { values "a" })
+		assert.same({ "A lookup of a failed: the name server returned a referral instead of an answer; set the provider option `server` to a recursive resolver",
+			"dns" }, { values "a" })
 		zone["a."] = { flags = 0x8400, authority = servers "example" }
 		assert.equal("", values "a")
 		zone["a."] = { fails = "no answer" }

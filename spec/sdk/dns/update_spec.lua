@@ -88,7 +88,8 @@ describe("sdk.dns.update", function()
 
 	for what, alter in pairs {
 		["the DNS response is not signed"] = bare(0x8400), ["the name server refused the request (REFUSED)"] = bare(0x8405),
-		["the DNS response has an invalid TSIG signature; check the secret in key_file"] = function(answer) return (answer:gsub("\10\0\0", "\10\9\9")) end,
+		["the DNS response has an invalid TSIG signature; check the secret in the file named by the option `key_file`"] =
+			function(answer) return (answer:gsub("\10\0\0", "\10\9\9")) end,
 		["the response ID does not match the request"] = function(answer) return "\0\0" .. answer:sub(3) end,
 	} do
 		case("takes no answer but that of the server that knows the key: " .. what, function()

@@ -71,7 +71,7 @@ describe("sdk.vsphere.properties", function()
 		assert.same({ ["vm-1"] = { name = "a" }, ["vm-2"] = { name = "b" } }, read {})
 		assert.same({ "ContinueRetrievePropertiesEx", "<token>t&amp;1</token>" }, { asked[2].method, asked[2].body })
 		answers = { page "again" }
-		assert.same({ nil, "https://vc/sdk: cannot list the VMs: the VM listing exceeded 10000 pages; check the vSphere server's log", "parse" }, { read {} })
+		assert.same({ nil, "https://vc/sdk: the VM listing exceeded 10000 pages; check the vSphere server's log", "parse" }, { read {} })
 		answers = { "" } -- there is no machine
 		assert.same({}, read {})
 	end)

@@ -28,7 +28,7 @@ describe("selection", function()
 			{ keyed, { [ROLE] = { value = "web" } }, 'has role = "web" instead of "etcd" in its VM advanced settings' },
 			{ unkeyed, whole { role = "etcd", stage = "prod", x = "y" }, nil },
 			{ unkeyed, whole { role = "etcd" }, 'has no stage = "prod" in its VM advanced settings' },
-			{ { options = {}, name = "^etcd" }, { name = "web" }, 'has the VM name "web", which does not match the name option of vsphere' },
+			{ { options = {}, name = "^etcd" }, { name = "web" }, 'has the VM name "web", which does not match the provider option `name`' },
 		} do
 			assert.equal(case[3], (selection.unfit(case[1], case[2])))
 		end

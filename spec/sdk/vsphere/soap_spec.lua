@@ -69,7 +69,7 @@ describe("a vSphere session", function()
 
 	it("says that it stays open, unless the server has ended it", function()
 		for name, lines in pairs { NotAuthenticated = {},
-			RequestCanceled = { "warn: vsphere: logout failed; the session stays open until it expires: https://vc/sdk: Logout failed: no" } } do
+			RequestCanceled = { "warn: vsphere: logout failed, so the session stays open until it expires: https://vc/sdk: Logout failed: no" } } do
 			says.Logout = fault(name)
 			local session = open()
 			assert.is_true(session:begin())
@@ -116,9 +116,10 @@ describe("a vSphere session", function()
 		["a request that was called off"] = { fault "RequestCanceled", "http", "Login failed: no" },
 		["a fault without words"] = { body "<Fault><faultstring/><detail><NotSupportedFault/></detail></Fault>", "usage", "Login failed: NotSupported" },
 		["a fault that is not known"] = { body "<Fault><faultstring/></Fault>", "usage", "the server gave no reason" },
-		["a page instead of an answer"] = { "<html>busy</html>", "parse", "status 200: <html>busy</html>" },
-		["another answer"] = { body "<Other/>", "parse", "(the response has no LoginResponse element)" },
-		["a server that boots"] = { { status = 503, headers = {}, body = "wait" }, "http", "status 503: wait" },
+		["a page instead of an answer"] = { "<html>busy</html>", "parse", "(response: <html>busy</html>)" },
+		["another answer"] = { body "<Other/>", "parse", "the response has no LoginResponse element" },
+		["a server that boots"] = { { status = 503, headers = {}, body = "wait" }, "http",
+			"status 503; check that the vSphere API is running at this URL (response: wait)" },
 		["a server that is asked too often"] = { { status = 429, headers = { ["retry-after"] = "7" }, body = "" }, "throttled", "status 429", 7 },
 	} do
 		it("tells of " .. what, function()
@@ -146,7 +147,7 @@ describe("a vSphere session", function()
 	it("takes a certificate that nobody vouches for only where it was named", function()
 		says.tls = true
 		local session = open()
-		assert.matches("certificate's SHA%-256 thumbprint is AB:CD; verify it on the server", select(2, session:begin()))
+		assert.matches("`thumbprint` after confirming that the certificate's SHA%-256 thumbprint is AB:CD", select(2, session:begin()))
 		session:close()
 		session = open { thumbprint = "AB:CD" }
 		assert.is_true(session:begin())

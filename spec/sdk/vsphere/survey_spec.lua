@@ -88,7 +88,7 @@ describe("survey.read", function()
 		says.folder = nil
 		local code, why = read { folder = "/DC/vm/none" }
 		assert.same({ "missing", 'https://vc/sdk: folder "/DC/vm/none" does not exist or is not visible to u; '
-			.. "set folder to an inventory path such as /DC1/vm/etcd that this user can read" }, { code, why })
+			.. "set the provider option `folder` to an inventory path such as /DC1/vm/etcd" }, { code, why })
 	end)
 
 	it("reads the whole configuration where the server knows no paths with a key", function()
