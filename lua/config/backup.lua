@@ -12,18 +12,18 @@ local check = require "util.check"
 ---@field encrypt string[]?  a filter command
 ---@field decrypt string[]?
 
-local EXPECTED = "a number of backups, 1 or more, or { hourly = 24, daily = 7, weekly = 4 }"
+local EXPECTED = "a number of backups (1 or more) or a table such as { hourly = 24, daily = 7, weekly = 4 }"
 local total, tier = check.whole(1, 1000000, EXPECTED), check.whole(0, 1000000)
 local TIERS = { hourly = tier, daily = tier, weekly = tier }
 
 local function keep(value)
 	if type(value) ~= "table" then return total(value) end
 	local tiers, faults = check.fields(value, TIERS)
-	if faults then return EXPECTED, nil, ("a table with an invalid entry (%s)"):format(check.told(faults[1])) end
+	if faults then return check.entry(value, faults[1]) end
 	for _, count in pairs(tiers) do
 		if count > 0 then return nil, tiers end
 	end
-	return EXPECTED, nil, "a table that keeps no backup (none of hourly, daily and weekly is above 0)"
+	return "hourly, daily or weekly to be above 0", nil, "a table that keeps no backup"
 end
 
 return {

@@ -106,7 +106,7 @@ function flags.parse(words, spec)
 			used, why = take_flag(known, values, words[i], words[i + 1])
 		else
 			local word = not values[1] and read(spec[1] or {}, words[i])
-			why = not word and ("unexpected argument %q among the arguments for the policy"):format(words[i])
+			why = not word and ("unexpected argument %q; the policy file does not accept it"):format(words[i])
 			values[1] = word
 		end
 		if why then return nil, why .. usage, "usage" end

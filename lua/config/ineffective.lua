@@ -37,8 +37,8 @@ local function check_listener(etcd, given, listener, warn)
 	if serves_tls(etcd, listener) then
 		local verifies = first_set(tls, { "client_auth", "ca" }, prefix)
 		if tls[prefix .. "auto"] and verifies then
-			warn("etcd.tls.%s has no effect with etcd.tls.%sauto: etcd does not authenticate %ss; set %scert and %skey instead",
-				verifies, prefix, listener.name, prefix, prefix)
+			warn("etcd.tls.%s has no effect with etcd.tls.%sauto: etcd does not authenticate %ss; replace etcd.tls.%sauto "
+				.. "with etcd.tls.%scert and etcd.tls.%skey", verifies, prefix, listener.name, prefix, prefix, prefix)
 		elseif tls[prefix .. "client_auth"] == false and verifies then
 			warn("etcd.tls.%sclient_auth = false has no effect: etcd requires %s certificates whenever etcd.tls.%s is set; "
 				.. "remove one of the two", prefix, listener.name, verifies)
@@ -97,14 +97,15 @@ function ineffective.find(policy, given)
 	end
 	for _, name in ipairs(check.sorted(etcd.extra)) do
 		if etcd.extra[name] == "" and (os.getenv(name) or "") ~= "" then
-			warn("etcd.extra.%s is empty and has no effect; to disable the setting, unset it in the environment", name)
+			warn("etcd.extra.%s is empty and has no effect; to disable the setting, unset the environment variable", name)
 		end
 	end
 	if policy.upgrade and not policy.backup then
-		warn "the policy key upgrade has no effect without backup: a rolling upgrade takes a snapshot first; set backup.to"
+		warn("the policy key `upgrade` has no effect without `backup`, because a rolling upgrade takes a snapshot first; "
+			.. "set backup.to in the policy")
 	end
 	if policy.backup and not policy.keep.house then
-		warn("backup.every has no effect on this node: with keep.house = false it takes no scheduled backups; "
+		warn("backup.every has no effect: this node takes no scheduled backups, because the policy has keep.house = false; "
 			.. "make sure that at least one node has keep.house = true")
 	end
 	local obstacle = policy.found == "refused" and 'found = "refused"' or policy.rebootstrap and "rebootstrap = true"
@@ -113,7 +114,7 @@ function ineffective.find(policy, given)
 	if restores and obstacle then
 		warn('backup.restore = "auto" has no effect with %s in the policy; remove one of the two', obstacle)
 	elseif restores and policy.backup.encrypt and not policy.backup.decrypt then
-		warn 'backup.restore = "auto" cannot restore encrypted backups; set backup.decrypt'
+		warn 'backup.restore = "auto" cannot restore encrypted backups without backup.decrypt; set that key in the policy'
 	end
 	check_outputs(policy, warn)
 	return warnings, plaintext[1] and table.concat(plaintext, "; ")

@@ -17,12 +17,12 @@ legacy.primitives = {
 	["core.proc"] = { "pid", "run", "spawn", "uid", "version" },
 }
 
-local PLAN = "return a plan from the policy's decide function (see sdk.plan)"
+local PLAN = "to change the cluster, use sdk.plan in the policy's `decide` function"
 
 local REPLACEMENTS = {
-	["core.etcd"] = "use ids.hex for IDs; to change membership, " .. PLAN,
-	["core.gate"] = PLAN .. "; specs can call testing.judge",
-	["core.serve"] = "scripts cannot serve HTTP; use the supervisor's endpoints (policy key keep.listen)",
+	["core.etcd"] = "use ids.hex to format IDs, and sdk.plan to change membership",
+	["core.gate"] = "use sdk.plan to change the cluster, or testing.judge in a test",
+	["core.serve"] = "for health and metrics endpoints, use the policy key keep.listen",
 	["core.sigv4"] = "use sdk.aws, or the sign option of http.request",
 	act = PLAN, members = PLAN, plan = "use sdk.plan", facts = "use sdk.facts", check = "use sdk.options",
 	nearest = "use sdk.options", records = "use sdk.dns",

@@ -32,9 +32,9 @@ libraries.hidden = {
 	task = { pure = "use task.guard" },
 	http = { open = "use http.request", lead = "put the address in the URL that you pass to http.request" },
 	inventory = { read = "use inventory { ... }" },
-	["core.proc"] = { exec = "starting etcd from a script would bypass the safety checks; set the policy key exec" },
+	["core.proc"] = { exec = "to choose the command that starts etcd, set the policy key `exec`" },
 	os = {
-		exit = "call error(), or return a plan with action = \"fail\" from the policy's decide function",
+		exit = "call error() instead",
 		execute = "use sdk.subprocess",
 		remove = "use fs.remove", rename = "use fs.rename", tmpname = "use fs.write, which is atomic",
 		setlocale = "the call would change the locale of the whole process; remove the call",

@@ -40,7 +40,7 @@ local ETCD = {
 }
 
 local function false_or_function(value)
-	if value ~= false and type(value) ~= "function" then return "false, or a function" end
+	if value ~= false and type(value) ~= "function" then return "a function or false" end
 	return nil, value
 end
 
@@ -57,7 +57,7 @@ local KEYS = {
 local function public(value)
 	if value == false then return nil, false end
 	local url = type(value) == "string" and value:find ":%d+$" and net.url("http://" .. value)
-	if not url or not net.address(url.host) then return "IP:PORT, such as \"127.0.0.1:2382\", or false" end
+	if not url or not net.address(url.host) then return "false or an IP:PORT such as \"127.0.0.1:2382\"" end
 	return nil, { address = url.host, port = url.port }
 end
 
@@ -67,7 +67,7 @@ local function backoff(value)
 	local _, first = check.seconds(pair[1])
 	local _, most = check.seconds(pair[2])
 	if first and most and first <= most then return nil, { first, most } end
-	return "the initial and maximum backoff, such as { \"1s\", \"1m\" }"
+	return "the initial and maximum backoff in that order, such as { \"1s\", \"1m\" }"
 end
 
 local KEEP = {
@@ -146,7 +146,8 @@ local function needs_certificate(etcd, tls, scheme, prefix)
 	if tls[auto] and tls[cert] then
 		fault({ "etcd", "tls", auto }, "this key conflicts with etcd.tls.%s; remove one of them", cert)
 	elseif etcd[scheme] == "https" and not tls[auto] and not tls[cert] and type(etcd.listen) ~= "table" then
-		fault({ "etcd", scheme }, "https needs etcd.tls.%s and etcd.tls.%skey, or etcd.tls.%s", cert, prefix, auto)
+		fault({ "etcd", scheme }, "https needs a certificate; set etcd.tls.%s and etcd.tls.%skey, "
+			.. "or etcd.tls.%s = true for a self-signed one", cert, prefix, auto)
 	elseif tls[prefix .. "client_auth"] and not tls[prefix .. "ca"] then
 		fault({ "etcd", "tls", prefix .. "client_auth" },
 			"etcd.tls.%sca is needed to verify certificates; set it to the path of the CA certificate", prefix)
@@ -163,8 +164,8 @@ local function pairs_of_files(tls)
 	for _, prefix in ipairs { "", "peer_", "probe_" } do
 		local cert, key = prefix .. "cert", prefix .. "key"
 		if (tls[cert] == nil) ~= (tls[key] == nil) then
-			fault({ "etcd", "tls", tls[cert] and cert or key }, "%s and %s must both be set, but etcd.tls.%s is missing",
-				cert, key, tls[cert] and key or cert)
+			fault({ "etcd", "tls", tls[cert] and cert or key },
+				"etcd.tls.%s is missing; a certificate and its key must both be set", tls[cert] and key or cert)
 		end
 	end
 	return tls
@@ -196,7 +197,7 @@ local function etcd_of(t)
 				.. "remove it from etcd.extra")
 		elseif name == "ETCD_FORCE_NEW_CLUSTER" then
 			fault({ "etcd", "extra", name }, "this variable would remove all other members at every start; "
-				.. "remove it from etcd.extra (after a quorum loss, run etcd-bootstrap diagnose)")
+				.. "delete it from etcd.extra (to recover from quorum loss, see `etcd-bootstrap help recover`)")
 		end
 	end
 	for _, key in ipairs { "client_port", "peer_port" } do
@@ -213,7 +214,7 @@ end
 
 local function output_of(key, path, spec)
 	if type(path) ~= "string" or path == "" then
-		fault({ key }, "expected a path or \"-\", got %s; each output needs the file to write, or \"-\" for stdout",
+		fault({ key }, "expected a path or \"-\" (stdout) as each key, as in { [\"/etc/etcd.env\"] = \"env\" }, got %s",
 			check.shown(path))
 	end
 	local above = key == "output" and { key, path } or { key .. " " .. path }
@@ -246,9 +247,10 @@ end
 local function registrars_of(t)
 	for _, key in ipairs(check.sorted(t)) do
 		if math.type(key) ~= "integer" or key < 1 or key > #t then
-			fault({ "register" }, "expected a list of registrars, got the key %s", check.shown(key))
+			fault({ "register" }, "expected a list such as { route53 { ... } }, got the key %s", check.shown(key))
 		elseif type(t[key]) ~= "function" then
-			fault({ "register" }, "entry %d: expected a registrar function, got %s", key, check.shown(t[key]))
+			fault({ "register" }, "entry %d: expected a function or a registrar such as route53 { ... }, got %s",
+				key, check.shown(t[key]))
 		end
 	end
 	return t[1] and t or nil
@@ -262,8 +264,8 @@ local function default_decide()
 	local steady = modules.require "policies.steady"
 	local decide = type(steady) == "table" and rawget(steady, "decide")
 	if type(decide) == "function" then return decide end
-	fault({ }, "%s overrides policies.steady but has no decide function (got %s); add one, or set decide in the policy",
-		modules.find "policies.steady", check.shown(decide or nil))
+	fault({ }, "%s overrides the built-in policies.steady, so it must return a table with a `decide` function "
+		.. "(got %s)", modules.find "policies.steady", check.shown(decide or nil))
 end
 
 -- A copy of the table that the file returned, read without metatables.  So the file cannot change it later, and no
@@ -322,7 +324,7 @@ local function told(path, raised, args)
 	local text = guarded.raised(raised)
 	local name = args and text:match "a nil value %(field '([%w_]+)'%)"
 	if name and args[name] == nil and (source.texts[path] or ""):find("%f[%w_]args%." .. name .. "%f[^%w_]") then
-		text = ("%s; args.%s is not set; pass --set %s=VALUE"):format(text, name, name)
+		text = ("%s; args.%s is not set, so pass --set %s=VALUE"):format(text, name, name)
 	end
 	return usage("%s%s", text:find("%.lua:%d") and "" or path .. ": ", text)
 end

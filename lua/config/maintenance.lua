@@ -30,11 +30,11 @@ local ACTIONS = {
 ---@param value any
 ---@return string? expected, table? settings, string? got
 function maintenance.defrag(value)
-	local expected = "true, false or { min_free = 0.5, min_size = BYTES }"
+	local expected = "true, false or a table such as { min_free = 0.5, min_size = 100000000 }"
 	if value == false then return nil end
 	if value ~= true and type(value) ~= "table" then return expected end
 	local settings, faults = check.fields(value == true and {} or value, DEFRAG)
-	if faults then return expected, nil, ("a table with an invalid entry (%s)"):format(check.told(faults[1])) end
+	if faults then return check.entry(value, faults[1]) end
 	return nil, settings
 end
 

@@ -180,7 +180,7 @@ local function unknown(name)
 	for library in pairs(libraries.modules) do known[#known + 1] = library end
 	local replacement = legacy.replacement(name)
 	local hint = replacement and "; " .. replacement or nearest.hint(name, known)
-	return ("no module %q in %s or in the public API%s"):format(name, table.concat(modules.dirs, ", "),
+	return ("no module %q is built in or found in %s%s"):format(name, table.concat(modules.dirs, ", "),
 		hint ~= "" and hint or "; if the module is yours, pass its directory with --path DIR")
 end
 
@@ -228,7 +228,7 @@ function modules.reach(name)
 	if library and path and path ~= modules.policy then
 		-- A user's os.lua or core/log.lua is their own module.
 		if not libraries.globals[name] and not libraries.modules[name] then return modules.require(name) end
-		error(("%q is a library of etcd-bootstrap, and the file %s has the same name; rename the file"):format(name, path), 2)
+		error(("the file %s has the same name as the built-in library %q; rename the file"):format(path, name), 2)
 	elseif library then
 		return library
 	elseif shipped.names[name] and not path then

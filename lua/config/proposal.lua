@@ -66,18 +66,18 @@ local FIELDS = {
 	advice = sentence,
 	member = id, own = check.boolean, learner = check.boolean, warn = check.boolean, row = check.row,
 	exit = check.status, exec = check.argv,
-	members = list(founder, "a list of { name =, peer_urls = {...} }"),
-	waiting_for = list(waited_for, "a list of { instance =, why = }, both strings"),
+	members = list(founder, "a list of { name = NAME, peer_urls = { URL, ... } }"),
+	waiting_for = list(waited_for, "a list of { instance = STRING, why = STRING }"),
 }
 
 -- A field that the action lacks, or that does not belong to it -> key, why | nil
 local function misfit(plan)
 	if NEEDS_MEMBER[plan.action] and not plan.member then
-		return "member", ("the action %s requires a member ID"):format(plan.action)
+		return "member", ("this field is missing; action = %q requires a member ID"):format(plan.action)
 	elseif plan.exec and plan.action ~= "standby" then
-		return "exec", "this field is allowed only for standby plans; set etcd's command line with the policy key exec"
+		return "exec", 'this field is allowed only with action = "standby"; to set etcd\'s command, use the policy key `exec`'
 	elseif plan.exit and plan.action ~= "wait" and plan.action ~= "fail" then
-		return "exit", "this field is allowed only if the action is wait or fail"
+		return "exit", 'this field is allowed only with action = "wait" or "fail"'
 	end
 end
 
@@ -85,8 +85,7 @@ end
 ---@return Plan|nil, string? why, Code?, any key  the field that is wrong
 function proposal.read(value)
 	if type(value) ~= "table" then
-		return nil, ('expected a plan table, got %s; return a table such as { action = "wait", reason = "..." }')
-			:format(check.shown(value))
+		return nil, ('expected a result such as { action = "wait", reason = "..." }, got %s'):format(check.shown(value))
 	end
 	local plan, faults = check.fields(value, FIELDS, true)
 	if faults then return nil, "invalid plan: " .. check.told(faults[1]), "usage", faults[1].key end

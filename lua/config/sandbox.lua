@@ -42,7 +42,7 @@ function sandbox.find(name)
 		local full = kind .. "." .. name
 		if modules.exists(full) then
 			if found then
-				return nil, ("ambiguous name: %q is both %s and %s: write require %q or require %q"):format(name,
+				return nil, ("ambiguous name: %q is both %s and %s; write require %q or require %q"):format(name,
 					described(found), described(full), found, full)
 			end
 			found = full
@@ -55,7 +55,7 @@ local function resolve(globals, name)
 	local found, why = sandbox.find(name)
 	if found == nil then
 		local hint = INSTEAD[name] and "; " .. INSTEAD[name] or nearest.hint(name, known_names(globals))
-		if hint == "" then hint = "; no local variable, library, provider or other script has that name" end
+		if hint == "" then hint = "; check the spelling, or declare it with `local`" end
 		error(why or ("unknown name %q%s"):format(name, hint), 2)
 	end
 	globals[name] = found

@@ -17,7 +17,7 @@ local function expected_interface(builtin, value)
 	if type(value) ~= "table" then return "a table" end
 	for _, key in ipairs(check.sorted(builtin)) do
 		if type(builtin[key]) == "function" and not callable(value[key]) then
-			return "a table with the function " .. key, "a table without that function"
+			return "a table with the function " .. key, "a table that lacks it"
 		end
 	end
 end
@@ -26,11 +26,11 @@ end
 ---@return string? actual  if its type does not explain the problem
 local function expected_result(name, value, builtin)
 	local kind, overrides = shipped.kind(name), shipped.names[name]
-	if kind == "templates" then return type(value) ~= "function" and "a function (a template)" or nil end
+	if kind == "templates" then return type(value) ~= "function" and "a function" or nil end
 	if overrides and not kind then return expected_interface(builtin(name), value) end
 	if not kind or callable(value) then return nil end
-	if overrides and callable(builtin(name)) then return "a constructor (a function or callable table)" end
-	return type(value) ~= "table" and "a constructor, or a table of constructors" or nil
+	if overrides and callable(builtin(name)) then return "a function or callable table" end
+	return type(value) ~= "table" and "a function or a table of functions" or nil
 end
 
 -- Makes a constructor that returns nil an error: `marker = file { ... }` would otherwise silently mean no marker.
@@ -41,7 +41,7 @@ local function strict(path, constructor)
 		-- error(message, 2) in the constructor points at pcall, which has no position.
 		if not results[1] then error(first, type(first) == "string" and not first:find "^[^\n]-:%d+: " and 2 or 0) end
 		if first == nil then
-			error(path .. ": the constructor returned nothing; make it return the provider, policy, registrar or marker", 2)
+			error(("the function that %s exports returned nothing; add the missing return statement"):format(path), 2)
 		end
 		return table.unpack(results, 2, results.n)
 	end)

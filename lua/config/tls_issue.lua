@@ -50,10 +50,10 @@ tls_issue.fields = {
 ---@return string[]?, string?
 function tls_issue.conflict(given)
 	local tls = given.tls
-	local message = "this key conflicts with etcd.tls.issue, which sets up mutual TLS on both ports; remove it"
+	local message = "remove this key: it conflicts with etcd.tls.issue, which sets up mutual TLS on both ports"
 	if (tls.issue.ca_key == nil) == (tls.issue.command == nil) then
-		return { "etcd", "tls", "issue" }, "set exactly one of ca_key and command: the CA's private key file, "
-			.. "or a program that signs certificate requests"
+		return { "etcd", "tls", "issue" }, "set exactly one of `ca_key` (the CA's private key file) and "
+			.. "`command` (a program that signs certificate requests)"
 	end
 	for _, key in ipairs { "ca_cert", "ca_key" } do
 		if (tls.issue[key] or ""):find("-----BEGIN", 1, true) then

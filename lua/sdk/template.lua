@@ -37,8 +37,8 @@ end
 function template.plain(key, value)
 	local byte = value:match "[^%w_@%%+=:,./%[%]-]"
 	if byte then
-		return nil, ("%s contains %q, which needs quoting; use the shell, systemd or docker template"):format(key, byte),
-			"usage"
+		return nil, ("%s contains %q, which needs quoting that this output format lacks; "
+			.. "use the shell, systemd or docker template"):format(key, byte), "usage"
 	end
 	local _, message, code = quote.docker(key .. "=" .. value)
 	if message then return nil, ("%s: %s"):format(key, message), code end
@@ -68,7 +68,7 @@ function template.exec(config, format)
 	local arguments = {}
 	for i, argument in ipairs(config.exec or { "etcd" }) do
 		local quoted, message, code = format(argument, i)
-		if not quoted then return nil, "exec: " .. message, code end
+		if not quoted then return nil, "policy key exec: " .. message, code end
 		arguments[i] = quoted
 	end
 	return arguments

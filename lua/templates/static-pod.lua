@@ -33,7 +33,7 @@ local function volumes(config)
 		local writes = key:find "_DIR$"
 		local dir = writes and value or key:find "_FILE$" and value:gsub("/[^/]*$", "")
 		if dir and (not dir:find "^/[^:]*$" or (dir .. "/"):find("/../", 1, true)) then
-			return nil, ('%s: %s: a Pod needs an absolute path, without ":" or "..", to mount its directory from the host')
+			return nil, ('%s: expected an absolute path without ":" or "..", so that the Pod can mount it, got %q')
 				:format(key, value), "usage"
 		elseif dir and not seen[dir] then
 			seen[dir] = true
@@ -51,8 +51,7 @@ end
 return function(config)
 	if config.role == "standby" then return "" end
 	if not config.image then
-		return nil, "etcd.image is missing; the static-pod template requires it, so set it to an etcd container image",
-			"usage"
+		return nil, "the static-pod template requires the policy key etcd.image; set it to an etcd container image", "usage"
 	end
 	local words, why, code = template.exec(config, word)
 	if not words then return nil, why, code end

@@ -36,7 +36,8 @@ return function(config)
 	local text, why, code = template.each(config, function(key, value)
 		local found = template.config_key(key)
 		if not found then
-			return nil, "etcd's configuration file has no key for this variable; remove it, or use another template", "usage"
+			return nil, "the yaml template knows no etcd configuration key for this variable; "
+				.. "remove the variable from etcd.extra, or use another template", "usage"
 		end
 		local word, wrong = KINDS[found.kind](value)
 		if not word then

@@ -71,8 +71,7 @@ end
 
 function check.provider(value)
 	if type(value) == "function" then return end
-	return "a function", nil, check.shown(value)
-		.. "; use a provider, such as static { \"10.0.0.11\" }"
+	return "a function or a provider such as static { \"10.0.0.11\" }"
 end
 
 function check.marker(value)
@@ -103,12 +102,12 @@ end
 
 -- The name of a member.  The initial cluster is written as NAME=URL,NAME=URL, so a name has neither "=" nor ",".
 function check.member_name(value)
-	if check.text(value) or value:find "[,=]" then return "a single-line name without , or =" end
+	if check.text(value) or value:find "[,=]" then return 'a single-line name without "," or "="' end
 end
 
 function check.name_or_function(value)
 	local wrong = type(value) ~= "function" and check.member_name(value)
-	if wrong then return wrong .. ", or a function" end
+	if wrong then return "a function or " .. wrong end
 end
 
 function check.text_or_function(value)
@@ -187,7 +186,7 @@ end
 
 function check.data_dir(value)
 	if value == false then return nil, false end
-	if check.text(value) then return "a directory, or false if etcd's data is not visible to etcd-bootstrap" end
+	if check.text(value) then return "a directory path, or false if etcd-bootstrap cannot access etcd's data" end
 	return nil, value:find "^/+$" and "/" or (value:gsub("/+$", ""))
 end
 
@@ -207,7 +206,7 @@ function check.word(value)
 end
 
 function check.argv(value)
-	local words = "a list of strings, the program first"
+	local words = "a list of strings (program and arguments)"
 	if type(value) ~= "table" then return words end
 	if next(value) == nil then return words, nil, "an empty list" end
 	for _, key in ipairs(check.sorted(value)) do
@@ -222,7 +221,7 @@ end
 function check.argv_or_function(value)
 	if type(value) == "function" then return end
 	local wrong, _, got = check.argv(value)
-	if wrong then return "a list of strings, the program first, or a function", nil, got end
+	if wrong then return "a function or a list of strings (program and arguments)", nil, got end
 end
 
 -- Tables ----------------------------------------------------------------------------------------
@@ -261,7 +260,7 @@ function check.fields(t, fields, open)
 		local quoted = type(value) == "string" and (tonumber(value) or value == "true" or value == "false")
 		got = field.secret and value ~= nil and "an invalid value (redacted)" or got
 			or (quoted and "the string " or "") .. check.shown(value)
-		faults[#faults + 1] = { key = key, why = ("expected %s, got %s"):format(wanted, got) }
+		faults[#faults + 1] = { key = key, why = ("expected %s, got %s"):format(wanted, got), wanted = wanted, got = got }
 	end
 	for key, value in pairs(t) do
 		local field = field_of(t, key, fields)
@@ -291,7 +290,19 @@ end
 ---@return string
 function check.told(fault, noun)
 	if fault.hint then return ("unknown %s %s%s"):format(noun or "key", tostring(fault.key), fault.hint) end
-	return ("%s: %s"):format(tostring(fault.key), fault.why)
+	return ("%s%s: %s"):format(math.type(fault.key) and "entry " or "", tostring(fault.key), fault.why)
+end
+
+---Turns a fault inside the table `t` into the results of a validator, so that the message has one "expected" clause.
+---@param t table
+---@param fault table  from check.fields
+---@return string expected
+---@return nil
+---@return string got
+function check.entry(t, fault)
+	if fault.wanted then return ("%s to be %s"):format(fault.key, fault.wanted), nil, fault.got end
+	if fault.hint then return "only known keys", nil, "the " .. check.told(fault) end
+	return "entries of the form KEY = VALUE", nil, check.shown(t[fault.key]) .. " without a key"
 end
 
 local function no_table(what, o)
@@ -342,7 +353,7 @@ function check.address(value)
 	end
 	local cidr = type(value) == "string" and value:find "/"
 	if cidr and net.inside("::1", value) ~= nil then return end
-	return table.concat(check.address_keys, ", ") .. ", a network such as 10.0.0.0/8 or a function"
+	return ('"%s", a network such as "10.0.0.0/8", or a function'):format(table.concat(check.address_keys, '", "'))
 end
 
 -- Whether etcd would listen there: it takes no other name.
@@ -360,13 +371,13 @@ local function no_url(list)
 end
 
 function check.listen(value)
-	local words = "\"any\", an IP address or { client = {urls}, peer = {urls} } with URLs like \"http://10.0.0.1:2379\""
+	local words = '"any", an IP address or { client = { URL, ... }, peer = { URL, ... } }'
 	if type(value) == "string" then return value ~= "any" and not bindable(value) and words or nil end
 	if type(value) ~= "table" or next(value) == nil then return words end
 	for _, key in ipairs(check.sorted(value)) do
 		if key ~= "client" and key ~= "peer" then return words, nil, "the key " .. check.shown(key) end
 		local wrong = no_url(value[key])
-		if wrong then return words, nil, ("%s in %s"):format(wrong, key) end
+		if wrong then return key .. ' to be a list of URLs of the form "http(s)://IP:PORT"', nil, wrong end
 	end
 end
 
@@ -395,7 +406,7 @@ local function is_setting(key, text)
 end
 
 function check.extra(value)
-	local words = "a table such as { ETCD_X = \"v\" }"
+	local words = "a table of ETCD_* variables such as { ETCD_LOG_LEVEL = \"warn\" }"
 	if type(value) ~= "table" then return words end
 	local out = {}
 	for key, v in pairs(value) do

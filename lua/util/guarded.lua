@@ -33,7 +33,7 @@ guarded.where = source.where
 function guarded.raised(value)
 	local kind = type(value)
 	if kind == "string" or kind == "number" then return tostring(value) end
-	return ("a %s was raised as an error; pass a string to error() to get its file and line"):format(kind)
+	return ("a %s was raised as an error; pass a string to error() instead"):format(kind)
 end
 
 -- No inventory, plan or list is nested deeper or has more entries.  A table that does contains itself, or has no end.
@@ -48,7 +48,7 @@ function guarded.plain(value)
 	local function copied(one, depth)
 		if type(one) ~= "table" or sealed.is(one) then return one end
 		if depth > DEEPEST then
-			error(("a table nested too deeply (limit: %d levels) or containing itself"):format(DEEPEST), 0)
+			error(("a table that contains itself or is nested too deeply (limit: %d levels)"):format(DEEPEST), 0)
 		end
 		local twin = {}
 		for k, v in next, one do

@@ -14,12 +14,12 @@ local function read(what, ask)
 		table.move(items, 1, #items, #all + 1, all)
 		if not next_token or next_token == "" then return all end
 		if seen[next_token] then
-			return nil, ("%s: pagination loop: the server repeated a page token, so the list cannot be read to its end; "
-				.. "check the API endpoint URL"):format(what), "parse"
+			return nil, ("%s: cannot read the whole list: the server repeated a page token (pagination loop); "
+				.. "check the API endpoint URL and any caching proxy"):format(what), "parse"
 		end
 		seen[next_token], token = true, next_token
 	end
-	return nil, ("%s: the listing has more than %d pages; narrow the query, or check the API endpoint")
+	return nil, ("%s: the API response exceeds the limit of %d pages; use a filter that matches fewer resources")
 		:format(what, MOST), "parse"
 end
 

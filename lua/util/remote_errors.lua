@@ -49,7 +49,7 @@ function remote.intruder(response, url)
 	if response.status == 407 then
 		local proxy = remote.proxy(url)
 		return proxy and ("the proxy requires authentication (%s); put valid credentials in the proxy URL"):format(proxy)
-			or "the proxy requires authentication (no proxy variable is set); set https_proxy to its URL with credentials"
+			or "a proxy on the network path requires authentication; set https_proxy to the proxy's URL with credentials"
 	end
 	if response.status // 100 ~= 3 then return nil end
 	local host = (response.headers.location or ""):match "^%a+://([^/?#]+)"

@@ -86,7 +86,7 @@ flags:
 
 	it("takes no words where none are declared", function()
 		local _, why = flags.parse({ "aws" }, { debug = false })
-		assert.equal("unexpected argument \"aws\" among the arguments for the policy\nflags:\n  -debug", why)
+		assert.equal("unexpected argument \"aws\"; the policy file does not accept it\nflags:\n  -debug", why)
 	end)
 end)
 

@@ -95,7 +95,7 @@ describe("a policy of the first release", function()
 	end)
 
 	for code, replacement in pairs {
-		["require 'core.proc'.exec { 'true' }"] = "policy key exec", ["require 'core.gate'"] = "sdk.plan",
+		["require 'core.proc'.exec { 'true' }"] = "policy key `exec`", ["require 'core.gate'"] = "sdk.plan",
 		["require 'core.etcd'"] = "ids.hex", ["require 'aws.request'"] = "sdk.aws", ["require 'io'"] = "sdk.subprocess",
 		["string.format = tostring"] = "local variable", ["setmetatable({}, { __gc = tostring })"] = "<close>",
 	} do

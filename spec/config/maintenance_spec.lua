@@ -30,8 +30,8 @@ describe("maintenance settings", function()
 
 	it("name what is invalid", function()
 		for keep, pattern in pairs {
-			["defrag = 'yes'"] = "keep.defrag: expected true, false or", ["defrag = { min_free = 50 }"] = "min_free: expected a fraction",
-			["defrag = { min_size = -1 }"] = "min_size: expected a number of bytes", ["defrag = { minfree = 0.1 }"] = "mean min_free",
+			["defrag = 'yes'"] = "keep.defrag: expected true, false or", ["defrag = { min_free = 50 }"] = "min_free to be a fraction",
+			["defrag = { min_size = -1 }"] = "min_size to be a number of bytes", ["defrag = { minfree = 0.1 }"] = "mean min_free",
 			["restart_hung = true"] = "keep.restart_hung: ", ["restart_hung = 0"] = "keep.restart_hung: ",
 		} do
 			assert.error_matches(function() load(keep) end, pattern)

@@ -44,6 +44,6 @@ describe("a plan", function()
 	it("is a table", function()
 		local got, why = proposal.read "wait"
 		assert.is_nil(got)
-		assert.matches("expected a plan table", why)
+		assert.matches("expected a result such as { action =", why)
 	end)
 end)

@@ -202,7 +202,7 @@ describe("a policy file", function()
 		here:write("json.lua", "return {}")
 		for _, use in ipairs { "require 'json'", "json.encode(1)" } do
 			local _, why = load(use .. REST)
-			assert.truthy(why:find("\"json\" is a library of etcd-bootstrap, and the file " .. here:path "json.lua", 1, true), why)
+			assert.truthy(why:find(here:path "json.lua" .. ' has the same name as the built-in library "json"', 1, true), why)
 		end
 	end)
 
@@ -215,7 +215,7 @@ describe("a policy file", function()
 		it("names both where a name could be ours and the file " .. case[1], function()
 			local path = here:write(case[1], "return function() return 'mine' end")
 			local _, why = load("local x = " .. case[2] .. REST)
-			assert.truthy(why:find(("p.lua:1: ambiguous name: %q is both %s and %s: write require"):format(case[2]:match "^%w+", case[3], path), 1,
+			assert.truthy(why:find(("p.lua:1: ambiguous name: %q is both %s and %s; write require"):format(case[2]:match "^%w+", case[3], path), 1,
 				true), why)
 			assert(load(("assert(require %q() == 'mine')\nreturn { discover = require 'providers.static' { '127.0.0.2' } }")
 				:format(case[4])))
@@ -223,13 +223,13 @@ describe("a policy file", function()
 	end
 
 	local replaced = {
-		{ "providers/static", "return 7", "the built-in providers.static must return a constructor" },
+		{ "providers/static", "return 7", "the built-in providers.static must return a function" },
 		{ "providers/static", "return {}", "it returned a table" }, { "providers/static", "", "it returned nothing" },
 		{ "policies/steady", "return 'x'", "the built-in policies.steady" },
-		{ "policies/steady", "return function() return function() end end", "overrides policies.steady but has no decide function" },
-		{ "policies/steady", "return setmetatable({ decide = 1 }, { __call = error })", "has no decide function (got 1)" },
-		{ "templates/env", "return {}", "the built-in templates.env must return a function (a template)" },
-		{ "registrars/mine", "return 7", "the module registrars.mine must return a constructor, or a table of constructors" },
+		{ "policies/steady", "return function() return function() end end", "policies.steady, so it must return a table with a `decide` function" },
+		{ "policies/steady", "return setmetatable({ decide = 1 }, { __call = error })", "`decide` function (got 1)" },
+		{ "templates/env", "return {}", "the built-in templates.env must return a function" },
+		{ "registrars/mine", "return 7", "the module registrars.mine must return a function or a table of functions" },
 	}
 	for _, case in ipairs(replaced) do
 		it(("names file and kind of %s.lua: %s"):format(case[1], case[2]), function()
@@ -245,7 +245,7 @@ describe("a policy file", function()
 		local path = here:write("markers/file.lua", "return function() end")
 		local _, why, code = load("local marker = file { path = '/m' }" .. REST)
 		assert.equal("usage", code)
-		assert.truthy(why:find(path .. ": the constructor returned nothing", 1, true), why)
+		assert.truthy(why:find(path .. " exports returned nothing", 1, true), why)
 	end)
 
 	-- What only computes ------------------------------------------------------------------------

@@ -20,14 +20,14 @@ describe("etcd.tls.issue", function()
 
 	for message, change in pairs {
 		["issue: set exactly one"] = function(_, issue) issue.command = { "sign" } end,
-		["one of ca_key and command"] = function(_, issue) issue.ca_key = nil end,
+		["one of `ca_key` .* and `command`"] = function(_, issue) issue.ca_key = nil end,
 		["issue.ca_cert"] = function(_, issue) issue.ca_cert = nil end,
 		["expected a path"] = function(_, issue) issue.ca_key = "-----BEGIN PRIVATE KEY-----" end,
 		["issue.lifetime"] = function(_, issue) issue.lifetime = 0 end,
 		["issue.names"] = function(_, issue) issue.names = { "a,DNS:b" } end,
-		["peer_scheme: this key conflicts"] = function(etcd) etcd.peer_scheme = "http" end,
-		["auto: this key conflicts"] = function(etcd) etcd.tls.auto = true end,
-		["client_auth: this key conflicts"] = function(etcd) etcd.tls.client_auth = false end,
+		["peer_scheme: remove this key: it conflicts"] = function(etcd) etcd.peer_scheme = "http" end,
+		["auto: remove this key: it conflicts"] = function(etcd) etcd.tls.auto = true end,
+		["client_auth: remove this key: it conflicts"] = function(etcd) etcd.tls.client_auth = false end,
 	} do
 		it("rejects a policy with the message: " .. message, function()
 			assert.matches(message, (select(2, load(change))))

@@ -109,12 +109,12 @@ describe("templates", function()
 	end
 
 	local refused = {
-		{ "yaml", { "ETCD_PEER_CRL_FILE", "/x" }, "^ETCD_PEER_CRL_FILE: etcd's configuration file has no key for this variable; remove it, or use another template$" },
+		{ "yaml", { "ETCD_PEER_CRL_FILE", "/x" }, "^ETCD_PEER_CRL_FILE: the yaml template knows no etcd configuration key for this variable; .* use another template$" },
 		{ "yaml", { "ETCD_SNAPSHOT_COUNT", "many" }, '^ETCD_SNAPSHOT_COUNT: "many" is not a valid number for .* such as "100"$' },
 		{ "yaml", { "ETCD_PRE_VOTE", "1" }, '^ETCD_PRE_VOTE: "1" is not a valid boolean for .* such as "true" or "false"$' },
 		{ "yaml", { "ETCD_GRPC_KEEPALIVE_INTERVAL", "2 weeks" }, '"2 weeks" is not a valid duration for .* such as "1m30s"$' },
 		{ "yaml", { "ETCD_GRPC_KEEPALIVE_INTERVAL", "5" }, '"5" is not a valid duration for .* such as "1m30s"$' },
-		{ "static-pod", { "ETCD_DATA_DIR", "data" }, "^ETCD_DATA_DIR: data: a Pod needs an absolute path" },
+		{ "static-pod", { "ETCD_DATA_DIR", "data" }, "^ETCD_DATA_DIR: expected an absolute path .*, got \"data\"" },
 		{ "static-pod", { "ETCD_CERT_FILE", "/a/../b/x.crt" }, "^ETCD_CERT_FILE: " },
 	}
 	for _, case in ipairs(refused) do
@@ -130,7 +130,7 @@ describe("templates", function()
 	it("static-pod wants an image", function()
 		local text, why = template.find "static-pod"(SMALL)
 		assert.is_nil(text)
-		assert.matches("^etcd.image is missing", why)
+		assert.matches("requires the policy key etcd.image", why)
 	end)
 
 	it("static-pod has the machine's network and directories, of which only the data's is made and written", function()

@@ -24,7 +24,7 @@ describe("check.fields", function()
 		{ { zone = "z", prot = 1 }, "unknown key prot; did you mean port?" },
 		{ { zoen = "z" }, "unknown key zoen; did you mean zone?" },
 		{ { zone = "z", port = 0 }, "port: expected a whole number from 1 to 65535, got 0" },
-		{ { zone = "z", 7 }, "1: expected a non-empty, single-line string, got 7" },
+		{ { zone = "z", 7 }, "entry 1: expected a non-empty, single-line string, got 7" },
 		{ { zone = "z", key = "hunter2\n" }, "key: expected a non-empty, single-line string, got an invalid value (redacted)" },
 		{ { zone = "z", port = "80" }, 'port: expected a whole number from 1 to 65535, got the string "80"' },
 	{ { zone = print }, "zone: expected a non-empty, single-line string, got a function" },
@@ -52,7 +52,7 @@ describe("check.fields", function()
 	it("has a field for every other name, or for none, or leaves out what is not misspelt", function()
 		assert.same({ role = "etcd" }, check.fields({ role = "etcd" }, { ["*"] = check.text }))
 		local _, faults = check.fields({ "etcd" }, { ["*"] = check.text })
-		assert.equal('1: a key is missing before "etcd"; write the entry as KEY = VALUE', check.told(faults[1]))
+		assert.equal('entry 1: a key is missing before "etcd"; write the entry as KEY = VALUE', check.told(faults[1]))
 		assert.same({ what = "x" }, check.fields({ what = "x", something = 1, 7 }, { what = check.text }, true))
 		_, faults = check.fields({ waht = "x" }, { what = check.text }, true)
 		assert.equal("unknown key waht; did you mean what?", check.told(faults[1]))

@@ -24,13 +24,15 @@ local STANDARD = { role = true, state = true, name = true, cluster_id = true, en
 for name in pairs(check.ours) do STANDARD[name] = true end
 
 local function syntax_help(values)
-	return ("use {{NAME}} or {{NAME|QUOTING}}; names: %s; quotings: %s")
-		:format(table.concat(check.sorted(values), ", "), table.concat(check.sorted(quote), ", "))
+	return ("write {{NAME}} or {{NAME|QUOTING}}, where QUOTING is one of %s; names: %s")
+		:format(table.concat(check.sorted(quote), ", "), table.concat(check.sorted(values), ", "))
 end
 
 local function unset_message(placeholder, values)
-	return ("%s: {{%s}} is not set%s; %s"):format(placeholder.location, placeholder.name,
-		nearest.hint(placeholder.name, check.sorted(values)), syntax_help(values))
+	local names = check.sorted(values)
+	local meant = nearest.name(placeholder.name, names)
+	return ("%s: {{%s}} is not set; %s"):format(placeholder.location, placeholder.name,
+		meant and ("did you mean %s?"):format(meant) or "the available names are " .. table.concat(names, ", "))
 end
 
 ---@param body string?  the text between the braces; nil if they are not closed
