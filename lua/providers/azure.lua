@@ -136,7 +136,7 @@ end
 -- A scale set is uniform, with machines of its own kind, or flexible, with ordinary ones.
 local function set_here(here)
 	if not here.set or here.set == "" then
-		return nil, "azure.vmss: this VM is not in a scale set; use azure.tags instead", "missing"
+		return nil, "azure.vmss: this VM is not in a scale set; use the provider azure.tags instead", "missing"
 	end
 	local group = ("/subscriptions/%s/resourceGroups/%s"):format(here.subscription, here.group)
 	local own = ("%s/providers/Microsoft.Compute/virtualMachineScaleSets/%s"):format(group, here.set)

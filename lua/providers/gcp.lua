@@ -140,15 +140,15 @@ local function group_of(o, ask)
 		if o.name then
 			local zone = o.zone or here.zone
 			if not o.region and not zone then
-				return nil, ("gcp.mig: cannot locate the managed instance group %s; set the zone or region of the group")
+				return nil, ("gcp.mig: the location of the instance group %s is unknown; set the option `zone` or `region`")
 					:format(o.name), "usage"
 			end
 			local place = o.region and "regions/" .. o.region or "zones/" .. zone
 			here.group = ("projects/%s/%s/instanceGroupManagers/%s"):format(here.project, place, o.name)
 		end
 		if not here.group then
-			return nil, "gcp.mig: this instance is not in a managed instance group; set name to the group's name, "
-				.. "or use gcp.labels", "missing"
+			return nil, "gcp.mig: this instance is not in a managed instance group; set the option `name` to the group "
+				.. "that runs etcd, or use the provider gcp.labels", "missing"
 		end
 		-- Names begin with the group's own unless somebody chose them; those are found by asking for all.
 		here.base = not o.name and here.name:match "^(.+)%-%w%w%w%w$" or tail(here.group)
@@ -159,9 +159,9 @@ end
 local function mig(given)
 	local o = rest.options("gcp.mig", given == nil and {} or given,
 		{ name = options.text, zone = options.text, region = options.text, project = options.text })
-	if o.zone and o.region then error("gcp.mig: set zone or region, not both", 2) end
+	if o.zone and o.region then error("gcp.mig: set the option `zone` or `region`, not both", 2) end
 	if not o.name and (o.zone or o.region) then
-		error("gcp.mig: name is required with zone or region; set it to the managed instance group's name", 2)
+		error("gcp.mig: the option `name` (the managed instance group) is required with `zone` or `region`", 2)
 	end
 	local made = cloud(o, "gcp.mig")
 	made.here, made.belongs, made.expected = group_of(o, made.here), belongs, expected

@@ -87,7 +87,7 @@ end
 local function endpoints(given)
 	local o = rest.options("kubernetes.endpoints", given,
 		{ service = options.text, namespace = options.text, domain = options.text })
-	if not o.service then error('kubernetes.endpoints: the service option is required, as in { service = "etcd" }', 2) end
+	if not o.service then error('kubernetes.endpoints: the option `service` is required, as in service = "etcd"', 2) end
 	local domain = o.domain or "cluster.local"
 	local token = ACCOUNT .. "token"
 	if o.endpoint and not fs.stat(token) then token = nil end -- `kubectl proxy` needs none
@@ -98,8 +98,8 @@ local function endpoints(given)
 			local namespace, why, code = o.namespace, nil, nil
 			if not namespace then namespace, why, code = fs.read(ACCOUNT .. "namespace") end
 			if not namespace then
-				return nil, ("kubernetes.endpoints: cannot determine this pod's namespace: %s; "
-					.. "set namespace = NAME in the provider"):format(why), code
+				return nil, ("kubernetes.endpoints: this pod's namespace is unknown: %s; "
+					.. "set the provider option `namespace`"):format(why), code
 			end
 			return { service = o.service, namespace = namespace:match "^%s*(.-)%s*$" }
 		end,

@@ -33,7 +33,7 @@ local function servers(body)
 		end
 	end
 	return list, incomplete,
-		rest.get(body, NEXT_PAGE) and "the server list has several pages, and Nova omits unreachable cells from such lists"
+		rest.get(body, NEXT_PAGE) and "Nova's paginated server list may omit servers in unreachable cells"
 end
 
 -- The first address of this kind in the network, or in any.

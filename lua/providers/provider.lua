@@ -26,7 +26,7 @@ local function variables(value)
 end
 
 local function self_of(value)
-	if type(value) ~= "string" and type(value) ~= "table" then return "an id, an address, or { url = METADATA_URL }" end
+	if type(value) ~= "string" and type(value) ~= "table" then return "an ID, an address, or { url = METADATA_URL }" end
 end
 
 -- What one question may say.
@@ -56,7 +56,7 @@ local STATES = { booting = true, live = true, leaving = true, dead = true, unkno
 
 -- What is wrong in the tables of the options, nil when nothing is.
 local function problem(o)
-	if o.tls and o.ca and o.tls.ca ~= o.ca then return "provider.json: ca has no effect with tls; set tls.ca instead" end
+	if o.tls and o.ca and o.tls.ca ~= o.ca then return "provider.json: `ca` has no effect with `tls`; use tls.ca" end
 	for name, question in pairs(o.also or {}) do
 		local _, wrong = options.validate("provider.json: also." .. tostring(name), question, ASKING)
 		if wrong then return wrong end
@@ -81,10 +81,10 @@ local function ask(call, address, o)
 		header = said.header, deadline = call.deadline, timeout = said.timeout, pause = said.pause, busy = said.busy,
 		ca = said.ca or call.here.ca, tls = said.tls or call.here.tls, quiet = said.quiet,
 	}
-	if refused and code == "auth" then
-		result = ("%s; check that the provider has valid, unexpired credentials"):format(result)
-	elseif refused and code == "denied" then
-		result = ("%s; check that the provider's credentials are valid and may read this resource"):format(result)
+	-- With a token, rest.request has already said which one to check.
+	if refused and not said.token and (code == "auth" or code == "denied") then
+		result = ("%s; give the provider credentials for this request, for example with the option `token_file`")
+			:format(result)
 	end
 	return body, result, code, refused
 end
@@ -116,7 +116,7 @@ local function read(call, q, query, listing)
 		local items, incomplete, inconclusive = items_of(q, body, call.here, response.headers)
 		if not items then
 			local path = rest.url("", { path = q.path }, { values = call.here })
-			return nil, ("%s %s: the response has no instance list%s; check that the provider's endpoint is the API's URL")
+			return nil, ("%s %s: the response has no instance list%s; check the provider option `endpoint`")
 				:format(call.o.what, path, type(q.items) == "string" and " in its JSON field " .. q.items or ""), "parse"
 		end
 		listing.incomplete, listing.inconclusive = listing.incomplete or incomplete, listing.inconclusive or inconclusive
@@ -216,7 +216,7 @@ local function discover(o, asked)
 	list.self = inventory.own(list.self, asked)
 	list, why, code = inventory(list)
 	if not list then
-		return nil, ("%s: %s%s"):format(o.what, why, got.incomplete and "; " .. got.incomplete or ""), code
+		return nil, ("%s: %s%s"):format(o.what, why, got.incomplete and "; possible cause: " .. got.incomplete or ""), code
 	end
 	-- An instance that only `search` finds would otherwise drop out again as soon as its member is not missing.
 	o.always_search = o.search and count_belonging(list.instances) > #got.selected

@@ -110,7 +110,8 @@ return setmetatable({}, {
 		local listing = { instances = table.move(o, 1, #o, 1, {}) }
 		local valid, message, code = validate(listing, o)
 		if code == "conflict" and o.self then
-			message = ("static: self = %q is not in the list; set self to the id or address of this node's entry"):format(o.self)
+			message = ("static: self = %q is not in the list; set `self` to the id or address of this node's entry")
+				:format(o.self)
 		end
 		if not valid then error(message, 2) end
 		return function(ask) return discover(listing, o, ask) end

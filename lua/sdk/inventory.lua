@@ -25,10 +25,9 @@ local LONGEST = 1024 -- bytes of an id, a name, a zone
 
 -- A text of one line that JSON and a log can hold.
 local function line(value)
-	if type(value) == "string" and #value > LONGEST then return ("a string of at most %d bytes"):format(LONGEST) end
-	if type(value) ~= "string" or not utf8.len(value) or value:find "%c" then
-		return "a string of one line without control characters"
-	end
+	if type(value) ~= "string" then return "a string" end
+	if #value > LONGEST then return ("a string of at most %d bytes"):format(LONGEST) end
+	if not utf8.len(value) or value:find "%c" then return "a single-line string without control characters" end
 end
 
 local function lines(value)
@@ -49,7 +48,7 @@ end
 
 local function ip_address(value)
 	local parsed = type(value) == "string" and net.address(value)
-	if not parsed then return "an IP address (a host name goes into addresses.hostname)" end
+	if not parsed then return "an IP address (use addresses.hostname for a host name)" end
 	return nil, parsed
 end
 
@@ -60,7 +59,7 @@ local function host_name(value)
 end
 
 local function tags(value)
-	local words, out = 'a table of strings by name, such as { role = "etcd" }', {}
+	local words, out = 'a table such as { role = "etcd" }', {}
 	if type(value) ~= "table" then return words end
 	for key, one in pairs(value) do
 		if type(key) ~= "string" or type(one) == "table" or type(one) == "function" then
@@ -121,7 +120,7 @@ local function instance(i, t)
 	if not made.addresses then return bad("%s", why) end
 	if made.address then made.addresses[made.address:find ":" and "private_v6" or "private_v4"] = made.address end
 	made.id = made.id or made.name or t.address or ""
-	if made.id == "" then return bad("%sthe entry in the instance list needs an id, a name or an address", what) end
+	if made.id == "" then return bad("%sthis list entry needs an `id`, `name` or `address` field", what) end
 	made.name, made.tags, made.address = made.name or made.id, made.tags or {}, nil
 	return made
 end
@@ -190,11 +189,11 @@ local function find_self(instances)
 	end
 	if #found == 1 then return found[1] end
 	if #found > 1 then
-		return bad("cannot identify this node: more than one instance has a local address (%s); set `self` in the provider "
-			.. "to this node's instance ID", table.concat(found, ", "))
+		return bad("cannot identify this node: its IP addresses match more than one instance (%s); "
+			.. "set the provider option `self` to this node's instance ID", table.concat(found, ", "))
 	end
-	return nil, "cannot identify this node: no instance has a local address (127.x does not count); set `self` in "
-		.. "the provider to this node's instance ID, or add this node to the instance list", "conflict"
+	return nil, "cannot identify this node: no listed instance has one of this node's non-loopback IP addresses; "
+		.. "add this node to the list, or set the provider option `self` to this node's instance ID", "conflict"
 end
 
 -- The ids of a list as far as a message can hold them.
@@ -220,7 +219,8 @@ local function check_self(id, instances)
 		end
 	end
 	local why = ("this node, %s, is not in the instance list, which has %s; "
-		.. "make the provider list this node, or correct `self` if you set it"):format(check.shown(id), listed(instances))
+		.. "check that the provider's options select this node and that the option `self`, if set, is correct")
+		:format(check.shown(id), listed(instances))
 	return nil, why, "conflict"
 end
 
@@ -288,14 +288,14 @@ end
 ---@param value any  plain, see guarded.plain
 function inventory.read(value)
 	if type(value) ~= "table" or value.instances == nil then
-		return bad("expected an inventory, got %s: return inventory { instances = { { id =, address = }, ... }, "
-			.. "complete = true }", check.shown(value))
+		return bad("expected a result such as inventory { instances = { { id = ID, address = IP }, ... }, "
+			.. "complete = true }, got %s", type(value) == "table" and "a table without `instances`" or check.shown(value))
 	end
 	local made, why, code = inventory.make(value)
 	if not made then return nil, why, code end
 	if not made.self then
-		return bad("this node is not in the instance list (self = false is valid only inside all_of); "
-			.. "list this node and set self to its instance ID")
+		return bad("this node is not in the instance list, and self = false is valid only inside all_of; "
+			.. "list this node and set `self` to this node's instance ID")
 	end
 	return made
 end

@@ -42,7 +42,7 @@ describe("all_of", function()
 	it("needs this machine in one of them, and every one of them", function()
 		local _, why, code = all_of { part { instances = { one("a", 1) } }, static { one("b", 2) } } {}
 		assert.equal("parse", code)
-		assert.truthy(why:find("no instance has a local address", 1, true), why)
+		assert.truthy(why:find("no listed instance has one of this node's", 1, true), why)
 		_, why, code = all_of { part { instances = { one("a", 1) }, self = "a" }, function() return nil, "down", "timeout" end } {}
 		assert.same({ "down", "timeout" }, { why, code })
 	end)

@@ -50,14 +50,14 @@ served.describe("azure", function(s)
 			s.server:say { path = "/metadata/instance", answers = { { status = status }, { body = '{"compute":{"subscriptionId":"s"}}' } } }
 			local _, why = look(azure.vmss)
 			math.random = random -- luacheck: ignore
-			assert.equal("azure.vmss: this VM is not in a scale set; use azure.tags instead", why)
+			assert.equal("azure.vmss: this VM is not in a scale set; use the provider azure.tags instead", why)
 		end)
 	end
 
 	it("does not take somebody else's metadata for Azure's", function()
 		for _, body in ipairs { "{}", '{"compute":{"subscriptionId":7}}', '{"compute":"x"}' } do
 			s.server:say { answers = { { body = body } } }
-			assert.same({ nil, "cannot identify this VM: the Azure instance metadata has no compute.subscriptionId; check that this node is an Azure VM", "parse" },
+			assert.same({ nil, "cannot identify this node: the Azure instance metadata has no compute.subscriptionId; check that this node is an Azure VM", "parse" },
 				{ look(azure.vmss) })
 		end
 	end)
@@ -108,7 +108,7 @@ served.describe("azure", function(s)
 	it("says that the machine is in no set", function()
 		say { vmScaleSetName = "" }
 		local _, why, code = look(azure.vmss)
-		assert.same({ "azure.vmss: this VM is not in a scale set; use azure.tags instead", "missing" }, { why, code })
+		assert.same({ "azure.vmss: this VM is not in a scale set; use the provider azure.tags instead", "missing" }, { why, code })
 	end)
 
 	it("recognises a sovereign cloud in any letter case", function()

@@ -218,7 +218,7 @@ with_token["does not insist on a token that was refused, and names where it is f
 	local ask = provider(cloud)
 	local _, why, code = look(ask)
 	assert.equal("auth", code)
-	assert.truthy(why:find("the token is from " .. source(cloud), 1, true), why)
+	assert.truthy(why:find("check that the token from " .. source(cloud), 1, true), why)
 	assert.is_nil(why:find(SECRET, 1, true))
 	if name == "kubernetes.endpoints" then return end -- whose server refuses every token after its start
 	local asked = listed(cloud)
@@ -274,8 +274,8 @@ with_token["names the token that may not do this"] = function(cloud)
 	say(cloud, { status = 403, body = json.encode { message = "not yours" } })
 	local _, why, code = look(provider(cloud))
 	assert.equal("denied", code)
-	assert.truthy(why:find("status 403: not yours; the token is from " .. source(cloud), 1, true), why)
-	assert.matches("credentials are valid and may read this resource$", why)
+	assert.truthy(why:find("status 403: not yours; check that the token from " .. source(cloud), 1, true), why)
+	assert.matches("is valid and has this permission$", why)
 	assert.equal(1, listed(cloud))
 end
 

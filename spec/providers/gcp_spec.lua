@@ -69,8 +69,9 @@ served.describe("gcp", function(s)
 		local others = MIG.others {}
 		others[1].answers[1].body = others[1].answers[1].body:gsub("created%-by", "x")
 		s.server:say(table.unpack(others))
-		assert.same({ nil, "gcp.mig: this instance is not in a managed instance group; set name to the group's name, or use gcp.labels", "missing" }, { look("mig", {}) })
-		assert.same({ nil, "gcp.mig: cannot locate the managed instance group db; set the zone or region of the group", "usage" },
+		assert.same({ nil, "gcp.mig: this instance is not in a managed instance group; "
+			.. "set the option `name` to the group that runs etcd, or use the provider gcp.labels", "missing" }, { look("mig", {}) })
+		assert.same({ nil, "gcp.mig: the location of the instance group db is unknown; set the option `zone` or `region`", "usage" },
 			{ look("mig", { name = "db", project = "p", self = "1" }) })
 	end)
 
@@ -158,7 +159,7 @@ served.describe("gcp", function(s)
 		s.server:say({ path = MIG.list, answers = { { status = 401, body = "{}" } } }, table.unpack(MIG.others {}))
 		local _, why, code = look("labels", { role = "etcd" })
 		assert.equal("auth", code)
-		assert.truthy(why:find("the token is from this instance's service account", 1, true), why)
+		assert.truthy(why:find("the token from this instance's service account", 1, true), why)
 	end)
 
 	it("asks later where too much was asked", function()
@@ -199,7 +200,7 @@ served.describe("gcp", function(s)
 		for _, case in ipairs {
 			{ { type = "external_account" }, "has unsupported credential type external_account", "auth" },
 			{ { type = "service_account" }, "has no client_email", "parse" },
-			{ { type = "service_account", client_email = "a", private_key = "x", token_uri = "http://x" }, "private_key: no unencrypted private key", "parse" },
+			{ { type = "service_account", client_email = "a", private_key = "x", token_uri = "http://x" }, "key.json is unusable: no unencrypted private key", "parse" },
 		} do
 			it("says what is wrong with them: " .. case[2], function()
 				local _, why, code = look("labels", { role = "etcd", project = "p", self = "1" }, file(case[1]))
@@ -211,8 +212,8 @@ served.describe("gcp", function(s)
 	end)
 
 	for what, case in pairs {
-		["zone or region, not both"] = { "mig", { name = "a", zone = "b", region = "c" } },
-		["name is required"] = { "mig", { zone = "b" } },
+		["`zone` or `region`, not both"] = { "mig", { name = "a", zone = "b", region = "c" } },
+		["`name` (the managed instance group) is required"] = { "mig", { zone = "b" } },
 		["unknown option nmae; did you mean name?"] = { "mig", { nmae = "a" } },
 		["at least one label is required"] = { "labels", { project = "p" } },
 		["invalid label character"] = { "labels", { role = 'a") OR (a' } },

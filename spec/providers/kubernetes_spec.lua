@@ -102,12 +102,12 @@ served.describe("kubernetes", function(s)
 	end)
 
 	it("says what a policy lacks", function()
-		assert.error_matches(function() kubernetes.endpoints {} end, "kubernetes.endpoints: the service option is required")
+		assert.error_matches(function() kubernetes.endpoints {} end, "kubernetes.endpoints: the option `service` is required")
 		local _, why = s:look(function(o)
 			o.service, o.token_file = "etcd", "/nonexistent/token"
 			return kubernetes.endpoints(o)
 		end)
-		assert.truthy(why:find("set namespace = NAME", 1, true), why)
+		assert.truthy(why:find("set the provider option `namespace`", 1, true), why)
 	end)
 
 	describe("with several StatefulSets", function()

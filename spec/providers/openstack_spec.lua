@@ -54,7 +54,7 @@ clouds:
 		assert.same({ auth = { identity = { methods = { "application_credential" },
 			application_credential = { id = "a'b", secret = "s3cret" } } } }, json.decode(s.server:asked()[1].body))
 		local _, why, code = s:look(make, { OS_CLOUD = "test", OS_CLIENT_CONFIG_FILE = file })
-		assert.same({ "openstack.tags: " .. file .. " has no cloud test; add that entry, or correct OS_CLOUD or the provider's cloud option", "missing" },
+		assert.same({ "openstack.tags: " .. file .. " has no cloud test; set OS_CLOUD or the provider option `cloud` to a cloud in that file", "missing" },
 			{ "openstack.tags: " .. why, code })
 	end)
 
@@ -67,7 +67,7 @@ clouds:
 		for _ = 1, 2 do
 			local _, why, code = ask { deadline = task.now() + 5 }
 			assert.equal("auth", code)
-			assert.truthy(why:find("status 401: The request .*; credentials are from the OS_%* environment"), why)
+			assert.truthy(why:find("status 401: The request .*; check the credentials in the OS_%* environment"), why)
 			assert.is_nil(why:find("p4ss", 1, true))
 		end
 		assert.equal(1, #s.server:asked())
@@ -140,7 +140,7 @@ clouds:
 		say()
 		local file = s.here:write("clouds.yaml", ("clouds:\n  prod:\n    interface: internal\n    auth:\n      auth_url: %s/identity\n"):format(s.server.url))
 		local variables = { OS_CLOUD = "prod", OS_CLIENT_CONFIG_FILE = file, OS_USERNAME = "u", OS_PASSWORD = "p" }
-		assert.matches("service catalog has no internal compute service; regions with one: R", select(2, s:look(make, variables)))
+		assert.matches("service catalog has no internal compute service; set OS_INTERFACE to public", select(2, s:look(make, variables)))
 		variables.OS_INTERFACE = "public"
 		assert(s:look(make, variables))
 	end)
@@ -151,6 +151,6 @@ clouds:
 		variables.OS_REGION_NAME = "Q"
 		local _, why, code = s:look(make, variables)
 		assert.equal("missing", code)
-		assert.truthy(why:find("no public compute service in Q; regions with one: R", 1, true), why)
+		assert.truthy(why:find("no public compute service in Q; set OS_REGION_NAME to R", 1, true), why)
 	end)
 end)

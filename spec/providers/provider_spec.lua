@@ -47,7 +47,7 @@ describe("provider.json", function()
 		local list = assert(policy.discover { deadline = task.now() + 5, missing = { { name = "web" }, { name = "c" } } })
 		local found = {}
 		for i, one in ipairs(list.instances) do found[i] = ("%s %s %s"):format(one.name, one.state, one.why or one.addresses.private_v4) end
-		assert.same({ "a live 10.99.0.7", "web leaving does not match the provider's selector tag etcd", "b unknown 10.99.0.9" }, found)
+		assert.same({ "a live 10.99.0.7", "web leaving does not match the provider's filter (tag: etcd)", "b unknown 10.99.0.9" }, found)
 		assert.same({ "7", true, { "c" } }, { list.self, list.complete, list.forgotten })
 	end)
 
@@ -128,7 +128,7 @@ describe("provider.json", function()
 	it("says where the answer should have had a list", function()
 		server:say { path = "/list", answers = { { body = '{"of":{"a":1}}' } } }
 		local o = { endpoint = server.url, path = "/list", items = "of", self = "a", machine = { name = "name" }, what = "ours" }
-		assert.same({ nil, "ours /list: the response has no instance list in its JSON field of; check that the provider's endpoint is the API's URL", "parse" },
+		assert.same({ nil, "ours /list: the response has no instance list in its JSON field of; check the provider option `endpoint`", "parse" },
 			{ provider.json(o) {} })
 	end)
 
@@ -157,7 +157,7 @@ describe("provider.json", function()
 		server:say { path = "/list", answers = { { body = body:format("7", "7") } } }
 		local _, why, code = ask { deadline = task.now() + 5 }
 		assert.equal("parse", code)
-		assert.truthy(why:find("duplicate instance ID 7, at 10.99.0.1 and 10.99.0.2", 1, true), why)
+		assert.truthy(why:find("duplicate instance ID 7 (addresses 10.99.0.1 and 10.99.0.2)", 1, true), why)
 	end)
 
 	it("knows a member by an id in its name, where neither name nor address fit", function()
@@ -216,7 +216,7 @@ describe("provider.json", function()
 		local o = { endpoint = server.url, path = "/list", next = "next", page = "page", machine = { name = "name", private_v4 = "ip" },
 			items = function(answer) return answer.of, answer.silent end }
 		local _, why, code = provider.json(o) { deadline = task.now() + 5 }
-		assert.same({ "parse", true }, { code, why:find("no instance has a local address", 1, true) ~= nil })
+		assert.same({ "parse", true }, { code, why:find("no listed instance has one of this node's", 1, true) ~= nil })
 		o.self = "a"
 		local list = assert(provider.json(o) { deadline = task.now() + 5 })
 		assert.same({ 2, false, "zone 2 is silent" }, { #list.instances, list.complete, list.why })
@@ -232,7 +232,7 @@ describe("provider.json", function()
 		assert.equal(2, #server:asked()) -- the metadata once, or each look would wait for them
 		local _, why, code = ask { deadline = task.now() + 5 }
 		assert.equal("missing", code)
-		assert.truthy(why:find("if this node runs outside that cloud, set self to its ID or address", 1, true), why)
+		assert.truthy(why:find("set the provider option `self`", 1, true), why)
 	end)
 
 	local whole = { endpoint = "http://x", path = "/", machine = {} }
@@ -240,10 +240,10 @@ describe("provider.json", function()
 		["endpoint: expected a non-empty string or a function, got nothing"] = { endpoint = false },
 		["path: expected a non-empty, single-line string, got nothing"] = { path = false },
 		["machine: expected a table, got nothing"] = { machine = false },
-		["self: expected an id, an address, or { url = METADATA_URL }, got 7"] = { self = 7 },
+		["self: expected an ID, an address, or { url = METADATA_URL }, got 7"] = { self = 7 },
 		["token_variable: expected an environment variable name"] = { token_variable = { 7 } },
 		["desired: expected a positive integer or a function, got 1.5"] = { desired = 1.5 },
-		["ca has no effect with tls"] = { ca = "/ca.pem", tls = { cert = "/client.pem" } },
+		["`ca` has no effect with `tls`"] = { ca = "/ca.pem", tls = { cert = "/client.pem" } },
 		["unknown option itmes; did you mean items?"] = { itmes = "a" },
 		["machine: unknown option adress"] = { machine = { adress = "a" } },
 		["states.on: expected booting, live, leaving, dead or unknown, got \"up\""] = { states = { on = "up" } },

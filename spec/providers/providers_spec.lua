@@ -48,7 +48,7 @@ describe("providers.static", function()
 		local inv, why, code = static { "127.0.0.2" } {}
 		assert.is_nil(inv)
 		assert.equal("conflict", code)
-		assert.truthy(why:find("set `self`", 1, true), why)
+		assert.truthy(why:find("set the provider option `self`", 1, true), why)
 	end)
 
 	local wrong = {
@@ -56,7 +56,7 @@ describe("providers.static", function()
 		{ { "127.0.0.2", self = "z" }, "self = \"z\" is not in the list" },
 		{ { "127.0.0.2", file = "x" }, "either `file = PATH` or a list" }, { { file = 7 }, "static: file: expected a non-empty, single-line string" },
 		{ { "127.0.0.2", "127.0.0.2" }, "two instances" }, { { "10.0.0.256" }, "address: expected an IP address" },
-		{ { { id = "a", stat = "live" } }, "instance a: unknown key stat" }, { { 7 }, "static: 1: expected an address, a host name or a table, got 7" },
+		{ { { id = "a", stat = "live" } }, "instance a: unknown key stat" }, { { 7 }, "static: entry 1: expected an address, a host name or a table, got 7" },
 	}
 	for i, case in ipairs(wrong) do
 		it(("raises for what is wrong in the policy (%d)"):format(i), function()
@@ -160,7 +160,7 @@ describe("providers.command", function()
 
 	local wrong = {
 		{ {}, "expected a program" }, { { "x", timeuot = 1 }, "unknown option timeuot; did you mean timeout?" },
-		{ { "x", timeout = 0 }, "timeout: expected a positive duration" }, { { "x", 7 }, "command: 2: expected a string, got 7" },
+		{ { "x", timeout = 0 }, "timeout: expected a positive duration" }, { { "x", 7 }, "command: entry 2: expected a string, got 7" },
 	}
 	for i, case in ipairs(wrong) do
 		it(("raises for what is wrong in the policy (%d)"):format(i), function()

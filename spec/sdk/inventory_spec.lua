@@ -30,16 +30,16 @@ describe("inventory", function()
 		{ { id = "b", addresses = { public_v4 = "127.0.0.2" } }, "the same address" },
 		{ { id = "b", address = "host.example" }, "b: address: expected an IP address .*" },
 		{ { id = "b", adress = "127.0.0.3" }, "b: unknown key adress; did you mean address" },
-		{ { zone = "z" }, "the entry in the instance list needs an id, a name or an address" },
+		{ { zone = "z" }, "needs an `id`, `name` or `address` field" },
 		{ { id = "b", since = "yesterday" }, "since: expected a Unix time, in seconds" },
 		{ { id = "b", since = 1766289216000 }, "b: since: expected a Unix time, in seconds, got 1766289216000" },
 		{ { id = "b", launched = 1766289216000000000 }, "b: launched: expected a Unix time, in seconds" },
 		{ { id = "b", addresses = { lan = "127.0.0.3" } }, "b: addresses: unknown key lan" },
 		{ { id = "b", addresses = { hostname = "a b" } }, "b: addresses: hostname: expected a host name" },
 		{ { id = "b", addresses = { hostname = "" } }, "b: addresses: hostname: expected a host name" },
-		{ { id = 7 }, "id: expected a string" }, { { id = "b", tags = { role = {} } }, "b: tags: expected a table of strings by name" },
-		{ { id = "b", tags = { "x" } }, "tags: expected a table of strings by name" },
-		{ { id = "b\n" }, "control characters" }, { { id = "b", why = "a\nb" }, "b: why: expected a string of one line" },
+		{ { id = 7 }, "id: expected a string" }, { { id = "b", tags = { role = {} } }, "b: tags: expected a table such as" },
+		{ { id = "b", tags = { "x" } }, "tags: expected a table such as" },
+		{ { id = "b\n" }, "control characters" }, { { id = "b", why = "a\nb" }, "b: why: expected a single%-line string" },
 	}
 	for i, case in ipairs(wrong) do
 		it(("is none with a wrong instance (%d)"):format(i), function()
@@ -69,7 +69,7 @@ describe("inventory", function()
 		for _, value in ipairs { {}, { complete = true }, 7, "x" } do
 			local inv, why = inventory.read(value)
 			assert.is_nil(inv)
-			assert.matches("^expected an inventory", why)
+			assert.matches("^expected a result such as inventory {", why)
 		end
 	end)
 
@@ -127,14 +127,15 @@ describe("inventory", function()
 
 	it("wants this machine in the list", function()
 		local _, why = inventory { self = "z", instances = { { id = "a" } } }
-		assert.equal("this node, \"z\", is not in the instance list, which has a; make the provider list this node, or correct `self` if you set it", why)
+		assert.equal("this node, \"z\", is not in the instance list, which has a; "
+			.. "check that the provider's options select this node and that the option `self`, if set, is correct", why)
 		local many = {}
 		for i = 1, 7 do many[i] = { id = "m" .. i } end
 		_, why = inventory { self = "z", instances = many }
 		assert.equal("this node, \"z\", is not in the instance list, which has m1, m2, m3, m4, m5 and 2 more; "
-			.. "make the provider list this node, or correct `self` if you set it", why)
+			.. "check that the provider's options select this node and that the option `self`, if set, is correct", why)
 		_, why = inventory { instances = { { id = "a", address = "127.0.0.1" } } }
-		assert.truthy(why:find("no instance has a local address", 1, true), why)
+		assert.truthy(why:find("no listed instance has one of this node's", 1, true), why)
 	end)
 
 	it("tells a machine that a complete list lacks from a list with a fault, whether or not `self` is given", function()

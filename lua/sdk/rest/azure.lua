@@ -29,7 +29,7 @@ function azure.instance(deadline)
 	local body, message, code = azure.metadata("instance?api-version=2021-02-01", deadline)
 	if not body then return nil, message, code end
 	if type(body.compute) ~= "table" or type(body.compute.subscriptionId) ~= "string" then
-		return nil, "cannot identify this VM: the Azure instance metadata has no compute.subscriptionId; "
+		return nil, "cannot identify this node: the Azure instance metadata has no compute.subscriptionId; "
 			.. "check that this node is an Azure VM", "parse"
 	end
 	return body.compute

@@ -142,12 +142,12 @@ local function load_cloud(name)
 	local clouds, path = merge(public.entries, secure.entries), public.path or secure.path
 	name = name or next(clouds, (next(clouds))) == nil and next(clouds) or nil
 	if not name then
-		return nil, "openstack: OS_AUTH_URL is not set and no cloud is selected; set OS_CLOUD or cloud = NAME "
-			.. "to an entry of clouds.yaml, or set OS_AUTH_URL", "auth"
+		return nil, "openstack: no cloud is selected and OS_AUTH_URL is not set; "
+			.. "set OS_CLOUD or the provider option `cloud` to the name of an entry in clouds.yaml", "auth"
 	elseif not is_mapping(clouds[name]) then
 		if public.denied then return nil, public.denied, "denied" end
 		if path then
-			return nil, ("%s has no cloud %s; add that entry, or correct OS_CLOUD or the provider's cloud option")
+			return nil, ("%s has no cloud %s; set OS_CLOUD or the provider option `cloud` to a cloud in that file")
 				:format(path, name), "missing"
 		end
 		return nil, ("cannot find clouds.yaml for cloud %s in the working directory, ~/.config/openstack or /etc/openstack; "
@@ -160,7 +160,7 @@ local function load_cloud(name)
 		if not profiles then return nil, message, code end
 		profile = normalize_keys(profiles.entries[entry.profile])
 	end
-	entry.source = ("%s (%s%s)"):format(path, name, secure.denied and "; " .. secure.denied or "")
+	entry.source = ("%s (cloud %s%s)"):format(path, name, secure.denied and "; " .. secure.denied or "")
 	return select_region(merge(profile, entry), regions_of(entry) or regions_of(profile))
 end
 

@@ -19,6 +19,7 @@ local TIMEOUT = 30 -- seconds for one attempt, unless told otherwise
 local PAUSE, LONGEST = 0.2, 20 -- seconds of the first pause at most, and of any
 local PATIENCE = 8 -- seconds for which a refusal that may pass is not told
 local LIMIT = 64 << 20 -- bytes of an answer
+local SET_SELF = "to identify this node without metadata, set the provider option `self` to this node's instance ID"
 
 -- Failures of the network, and statuses, that may pass.
 local PASSES = { timeout = true, refused = true, unreachable = true, dns = true, http = true, parse = true }
@@ -64,15 +65,20 @@ end
 -- A refusal -> {message, code, retry}
 local function refusal(q, response, name, held)
 	local status, body = response.status, response.body
-	local said = remote.excerpt(words(json.decode(body)) or body)
+	local throttled = is_throttled(status, body, response.headers)
+	local said = remote.excerpt(words(json.decode(body)) or body):gsub("([^.])%.$", "%1")
 	local message = ("%s: status %d%s"):format(name, status, said ~= "" and ": " .. said or "")
 	if status // 100 == 3 then
-		message = ("%s: status %d redirects to %s, which is not followed; check the endpoint URL"):format(name, status,
-			remote.excerpt(response.headers.location or "(no Location header)"))
-	elseif held and CODES[status] then
-		message = ("%s; the token is from %s"):format(message, held.where)
+		message = ("%s: status %d redirects to %s, which is not followed; check the endpoint URL")
+			:format(name, status, remote.excerpt(response.headers.location or "an unnamed location"))
+	elseif held and status == 401 then
+		message = ("%s; check that the token from %s is valid"):format(message, held.where)
+	elseif held and status == 403 and not throttled then
+		message = ("%s; check that the token from %s is valid and has this permission"):format(message, held.where)
+	elseif held and status == 404 then
+		message = ("%s; check that the resource exists and is visible to the token from %s"):format(message, held.where)
 	end
-	if is_throttled(status, body, response.headers) then
+	if throttled then
 		return { message = message, code = "throttled", retry = true, response = response }
 	end
 	local busy = BUSY[status] or q.busy and q.busy[status]
@@ -89,10 +95,10 @@ local function attempt(q, held, name, deadline)
 	end
 	if response.status // 100 ~= 2 then return refusal(q, response, name, held) end
 	if q.text then return { answer = response.body, response = response } end
-	local answer, wrong = json.decode(response.body)
+	local answer = json.decode(response.body)
 	if type(answer) == "table" then return { answer = answer, response = response } end
-	why = ("%s: the response is not a JSON object or array%s: %s"):format(name, wrong and ", " .. wrong or "",
-		remote.excerpt(response.body))
+	why = ("%s: the response is not a JSON object or array; check the endpoint URL and any proxy; received: %s")
+		:format(name, response.body == "" and "an empty body" or remote.excerpt(response.body))
 	return { message = why, code = "parse", retry = true }
 end
 
@@ -164,12 +170,12 @@ function exchange.metadata(what, o, deadline, once)
 		timeout = 2, deadline = deadline, once = once,
 	}
 	if not answer then
-		return nil, why .. "; if this node runs outside that cloud, set self to its ID or address in the provider", code
+		return nil, why .. "; " .. SET_SELF, code
 	end
 	local value = o.field and path.get(answer, o.field) or not o.field and answer:match "^%s*(.-)%s*$"
 	if path.text(value) then return path.text(value) end
-	return nil, ("%s metadata: cannot identify this node: the response %s; set self to its ID or address in the provider")
-		:format(what, o.field and "has no " .. o.field or "is empty"), "parse"
+	return nil, ("%s: the response of the instance metadata service %s; %s")
+		:format(what, o.field and "has no " .. o.field or "is empty", SET_SELF), "parse"
 end
 
 return exchange

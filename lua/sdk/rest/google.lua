@@ -28,7 +28,7 @@ local function metadata(path, deadline, once)
 	}
 	if not answer then return nil, response, code end
 	if response.headers["metadata-flavor"] ~= "Google" then
-		return nil, ("google metadata: the server at %s is not Google's metadata service (no Metadata-Flavor: Google)")
+		return nil, ("the server at %s is not Google's metadata service (no Metadata-Flavor: Google header)")
 			:format(host), "parse"
 	end
 	return answer
@@ -47,7 +47,7 @@ end
 function google.machine(deadline, once)
 	local all, why, code = metadata("?recursive=true&alt=json", deadline, once)
 	if not all then
-		return nil, why .. "; if this node runs outside Compute Engine, set project and self in the policy", code
+		return nil, why .. "; if this node is outside Compute Engine, set the provider options `project` and `self`", code
 	end
 	local instance, project = all.instance, all.project
 	if type(instance) ~= "table" or type(project) ~= "table" or not instance.id or not project.projectId then
@@ -76,9 +76,8 @@ local function credentials(path)
 	if problem then return nil, ("%s: cannot parse the key file %s: %s"):format(VARIABLE, path, problem), "parse" end
 	local kind = type(found) == "table" and found.type
 	if kind ~= "service_account" then
-		return nil, ("%s: %s has unsupported credential type %s; use a service_account key, or on "
-			.. "Compute Engine unset the variable and attach a service account to the instance"):format(VARIABLE, path,
-			tostring(kind)), "auth"
+		return nil, ("%s: %s has unsupported credential type %s; use a key file of type service_account")
+			:format(VARIABLE, path, kind and tostring(kind) or "(none)"), "auth"
 	end
 	for _, key in ipairs { "client_email", "private_key", "token_uri" } do
 		if type(found[key]) ~= "string" then
@@ -99,7 +98,7 @@ local function by_key(path, scope, deadline)
 		.. base64url(json.encode(claims))
 	local signature
 	signature, why, code = crypto.sign(key.private_key, text)
-	if not signature then return nil, ("%s: %s: cannot sign with private_key: %s"):format(VARIABLE, path, why), code end
+	if not signature then return nil, ("%s: the private_key in %s is unusable: %s"):format(VARIABLE, path, why), code end
 	log.secret(base64url(signature)) -- who has it gets a token, too
 	local answer
 	answer, why, code = exchange.ask {
@@ -107,7 +106,7 @@ local function by_key(path, scope, deadline)
 		headers = { ["Content-Type"] = "application/x-www-form-urlencoded" },
 		body = ("grant_type=%s&assertion=%s.%s"):format(url.encode(GRANT), text, base64url(signature)),
 	}
-	if not answer then return nil, ("%s; the key is from %s (%s)"):format(why, path, VARIABLE), code end
+	if not answer then return nil, ("cannot log in with the key file %s (%s): %s"):format(path, VARIABLE, why), code end
 	return answer, ("%s (%s)"):format(path, VARIABLE)
 end
 
@@ -122,13 +121,15 @@ function google.token(scope)
 		else
 			answer, where, code = metadata("instance/service-accounts/default/token", deadline)
 			if code == "missing" then
-				where = ("%s: this instance has no service account; attach one, or set %s to a key file"):format(where, VARIABLE)
+				where = ("this instance has no service account (metadata status 404); attach one, or set %s to a key file")
+					:format(VARIABLE)
 			end
 			where = answer and "this instance's service account" or where
 		end
 		if not answer then return nil, where, code end
 		if type(answer.access_token) ~= "string" then
-			return nil, ("cannot authenticate to Google Cloud with %s: no access_token in the response"):format(where), "parse"
+			return nil, ("cannot authenticate to Google Cloud with %s: no access_token in the response; "
+				.. "check for a proxy that intercepts the request"):format(where), "parse"
 		end
 		return answer.access_token, where
 	end)

@@ -29,7 +29,7 @@ local function method_of(settings)
 		end
 	end
 	local key = SECRETS[asked or "password"]
-	return nil, ("no %s in %s; set it in secure.yaml or OS_%s"):format(key, settings.source, key:upper())
+	return nil, ("no %s in %s; add it to secure.yaml, or set OS_%s"):format(key, settings.source, key:upper())
 end
 
 local function reference(id, name)
@@ -92,10 +92,14 @@ local function compute_url(response, settings)
 	for _, interface in ipairs(settings.interfaces) do
 		if urls[interface] then return urls[interface] end
 	end
-	return nil, ("openstack: the Keystone service catalog has no %s compute service%s; regions with one: %s; "
-		.. "check OS_REGION_NAME and OS_INTERFACE, or region_name and interface in clouds.yaml"):format(
-		table.concat(settings.interfaces, " or "), region and " in " .. region or "",
-		next(regions) and table.concat(check.sorted(regions), " ") or "none"), "missing"
+	local advice = "check that the credentials are scoped to a project (OS_PROJECT_NAME)"
+	if next(urls) then
+		advice = "set OS_INTERFACE to " .. table.concat(check.sorted(urls), " or ")
+	elseif next(regions) then
+		advice = "set OS_REGION_NAME to " .. table.concat(check.sorted(regions), " or ")
+	end
+	return nil, ("openstack: the Keystone service catalog has no %s compute service%s; %s")
+		:format(table.concat(settings.interfaces, " or "), region and " in " .. region or "", advice), "missing"
 end
 
 ---Returns a session. `token` is a token source (see token.new); after it has logged in, `compute` is the URL of the
@@ -114,7 +118,7 @@ function keystone.session(o)
 		s.tls.ca = o.ca or s.tls.ca
 		s.tls.verify = s.tls.verify or o.ca ~= nil
 		if not s.tls.verify and not session.tls then
-			log.warn(("openstack: TLS certificate verification is disabled by %s; to enable it, set the provider's ca option "
+			log.warn(("openstack: TLS certificate verification is disabled by %s; to enable it, set the provider option `ca` "
 				.. "to the CA certificate file"):format(s.source))
 		end
 		session.tls = s.tls
@@ -132,13 +136,14 @@ function keystone.session(o)
 			tls = session.tls,
 		}
 		if not answer then
-			local message = ("%s; credentials are from %s"):format(response, s.source)
+			local message = (code == "auth" and "%s; check the credentials in %s" or "%s; the login settings are from %s")
+				:format(response, s.source)
 			if code == "auth" then refusals.note(refused, mark, message .. "; " .. refusals.WORDS) end
 			return nil, message, code
 		end
 		session.compute, why, code = compute_url(answer, s)
 		if not session.compute then return nil, why, code end
-		return response.headers["x-subject-token"] or "", "the Keystone login from " .. s.source
+		return response.headers["x-subject-token"] or "", "the Keystone login in " .. s.source
 	end)
 	return session
 end

@@ -15,7 +15,7 @@ local PATIENCE = 10 -- seconds
 function notices.google()
 	local here, why, code = google.machine(task.now() + PATIENCE)
 	if not here then return nil, why, code end
-	if here.preempted then return { why = "Compute Engine preemption notice" } end
+	if here.preempted then return { why = "Compute Engine is preempting this instance" } end
 	if here.moved then return { why = "Compute Engine host maintenance will stop this instance" } end
 end
 

@@ -52,12 +52,14 @@ function options.labelled(labels, of, word)
 		local has = of(item)
 		for _, name in ipairs(check.sorted(labels)) do
 			local value = type(has) == "table" and has[name] or nil
-			if value == nil and name == labels[name] then return false, ("lacks the required %s %s"):format(word, name) end
+			if value == nil and name == labels[name] then
+				return false, ("lacks the %s %s, which the policy's `discover` key requires"):format(word, name)
+			end
 			if value == nil then
-				return false, ("has no %s %s = %q, which the provider requires"):format(word, name, labels[name])
+				return false, ("lacks the %s %s = %q, which the policy's `discover` key requires"):format(word, name, labels[name])
 			end
 			if value ~= labels[name] then
-				return false, ("has the %s %s = %q instead of %q, which the provider requires")
+				return false, ("has the %s %s = %q, but the policy's `discover` key requires %q")
 					:format(word, name, tostring(value), labels[name])
 			end
 		end

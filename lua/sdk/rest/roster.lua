@@ -42,7 +42,7 @@ local function machine(o, item, seen)
 	local function get(key) return value_of(item, o.machine[key], seen) end
 	local id = text(get "id") or text(get "name")
 	if not id then
-		return nil, "the API returned an instance without an ID or name; in a custom provider, check the JSON paths "
+		return nil, "the API returned an instance without an ID or name; if you use provider.json, check its options "
 			.. "machine.id and machine.name"
 	end
 	local launched = get "launched"
@@ -95,8 +95,8 @@ end
 local function why_not(o, why)
 	if why then return why end
 	local words = {}
-	for _, key in ipairs(check.sorted(o.select or {})) do words[#words + 1] = key .. " " .. tostring(o.select[key]) end
-	return "does not match the provider's selector " .. table.concat(words, ", ")
+	for _, key in ipairs(check.sorted(o.select or {})) do words[#words + 1] = key .. ": " .. tostring(o.select[key]) end
+	return ("does not match the provider's filter (%s)"):format(table.concat(words, ", "))
 end
 
 -- The same machine once more: Kubernetes lists one by each of its addresses, and a page may repeat what the page before
@@ -104,7 +104,7 @@ end
 local function complete(known, one)
 	for key, address in pairs(one.addresses) do
 		if (known.addresses[key] or address) ~= address then
-			return nil, ("the API returned a duplicate instance ID %s, at %s and %s; each instance needs a unique ID")
+			return nil, ("the API returned a duplicate instance ID %s (addresses %s and %s); each instance needs a unique ID")
 				:format(one.id, known.addresses[key], address)
 		end
 		known.addresses[key] = address
@@ -160,7 +160,7 @@ local function missed(list, count)
 	for i = 1, count do
 		local one = list.instances[i]
 		if not list.met[one.id] then
-			return ("instance %s matches the selector but is missing from the API's unfiltered instance list"):format(one.name)
+			return ("two API responses disagree on whether instance %s exists, which is usually temporary"):format(one.name)
 		end
 	end
 end

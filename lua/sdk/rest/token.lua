@@ -8,11 +8,13 @@ local textfile = require "util.textfile"
 local token = {}
 
 local LONGEST = 64 << 10 -- bytes
+local SET_FILE = "set the option `token_file`"
 
 local function accept(text, where, code)
 	if not text then return nil, where, code end
 	if text == "" or text:find "[%s%c]" then
-		return nil, ("the token from %s is empty or contains whitespace"):format(where), "parse"
+		local fault = text == "" and "is empty" or "contains whitespace or a control character"
+		return nil, ("the token from %s %s"):format(where, fault), "parse"
 	end
 	log.secret(text)
 	return { text = text, where = where }
@@ -43,13 +45,13 @@ function token.find(o)
 		if not text then return nil, "no API token: " .. why, code end
 		return text:match "^%s*(.-)%s*$", "the file " .. o.file
 	end
-	if not (o.variables and o.variables[1]) then return nil, "no API token: set token_file", "auth" end
+	if not (o.variables and o.variables[1]) then return nil, "no API token; " .. SET_FILE, "auth" end
 	for _, name in ipairs(o.variables) do
 		local text = os.getenv(name)
 		if text and text ~= "" then return text, "the variable " .. name end
 	end
-	return nil, ("no API token: set token_file, or the environment variable %s")
-		:format(table.concat(o.variables, " or ")), "auth"
+	return nil, ("no API token; %s or the environment variable %s")
+		:format(SET_FILE, table.concat(o.variables, " or ")), "auth"
 end
 
 ---Returns a token source for a file or environment variable.  It is read on every call, because a server may answer
@@ -61,7 +63,7 @@ function token.given(o)
 	return function(rejected)
 		if rejected and o.lockout ~= false then
 			refusals.note(rejections, rejected.text,
-				("the token from %s was rejected; %s; replace it with a valid token"):format(rejected.where, refusals.WORDS))
+				("the token from %s was rejected; replace it with a valid token (%s)"):format(rejected.where, refusals.WORDS))
 		end
 		local latest, message, code = accept(token.find(o))
 		current = latest or current -- the file may be missing or empty while it is being replaced

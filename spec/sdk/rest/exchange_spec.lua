@@ -92,8 +92,9 @@ describe("sdk.rest.exchange", function()
 
 	it("takes nothing but JSON for an answer, and says so", function()
 		answers = { { body = "7" }, { body = "<html>" } }
-		assert.same({ "spec GET /x: the response is not a JSON object or array: 7", "parse" }, failure(ask { once = true }))
-		assert.matches("^spec GET /x: the response is not a JSON object or array, .+: <html>$", failure(ask { once = true })[1])
+		assert.same({ "spec GET /x: the response is not a JSON object or array; check the endpoint URL and any proxy; received: 7", "parse" },
+			failure(ask { once = true }))
+		assert.matches("^spec GET /x: the response is not a JSON object or array; .+: <html>$", failure(ask { once = true })[1])
 	end)
 
 	it("tells what was refused before the service fell silent", function()
@@ -148,7 +149,7 @@ describe("sdk.rest.exchange", function()
 		answers = { { status = 401 }, { status = 401 } }
 		local _, why, code = ask { token = token, header = { "X-Token", "%s" } }
 		assert.same({ "auth", "new", 4 }, { code, asked[4].headers["X-Token"], #asked })
-		assert.matches("the token is from there$", why)
+		assert.matches("the token from there is valid$", why)
 		assert.same({ "spec: no token", "missing" }, failure(ask { token = function() return nil, "no token", "missing" end }))
 		assert.equal(4, #asked)
 	end)
@@ -169,10 +170,11 @@ describe("sdk.rest.exchange", function()
 		local function metadata(field) return exchange.metadata("spec", { url = "http://m/id", field = field }, clock + 5) end
 		answers = { { body = " i-1\n" }, { body = '{"a":{"id":6543210987654321987}}' }, { body = "" }, { body = "{}" }, { status = 404 } }
 		assert.same({ "i-1", "6543210987654321987" }, { metadata(), metadata "a.id" })
-		assert.same({ "spec metadata: cannot identify this node: the response is empty; set self to its ID or address in the provider", "parse" }, failure(metadata()))
-		assert.same({ "spec metadata: cannot identify this node: the response has no a.id; set self to its ID or address in the provider", "parse" },
+		local advice = "; to identify this node without metadata, set the provider option `self` to this node's instance ID"
+		assert.same({ "spec: the response of the instance metadata service is empty" .. advice, "parse" }, failure(metadata()))
+		assert.same({ "spec: the response of the instance metadata service has no a.id" .. advice, "parse" },
 			failure(metadata "a.id"))
-		assert.same({ "spec metadata GET /id: status 404; if this node runs outside that cloud, set self to its ID or address in the provider", "missing" },
+		assert.same({ "spec metadata GET /id: status 404" .. advice, "missing" },
 			failure(metadata()))
 		assert.same({ 2, false }, { asked[1].timeout, asked[1].proxy })
 	end)

@@ -63,10 +63,11 @@ describe("sdk.rest.google", function()
 		assert.same({ text = "by-machine", where = "this instance's service account" }, google.token "scope"(nil, 1))
 		assert.equal("http://169.254.169.254/computeMetadata/v1/instance/service-accounts/default/token", asked[1].url)
 		answer = {}
-		assert.same({ nil, "cannot authenticate to Google Cloud with this instance's service account: no access_token in the response", "parse" },
+		assert.same({ nil, "cannot authenticate to Google Cloud with this instance's service account: no access_token in the response; "
+			.. "check for a proxy that intercepts the request", "parse" },
 			{ google.token "scope"(nil, 1) })
 		answer = nil
-		assert.same({ nil, "status 404: this instance has no service account; attach one, or set GOOGLE_APPLICATION_CREDENTIALS to a key file", "missing" },
+		assert.same({ nil, "this instance has no service account (metadata status 404); attach one, or set GOOGLE_APPLICATION_CREDENTIALS to a key file", "missing" },
 			{ google.token "scope"(nil, 1) })
 	end)
 

@@ -14,7 +14,7 @@ served.describe("sdk.rest.notices", function(s)
 			return notices.google()
 		end
 		assert.is_nil(look { preempted = "FALSE", maintenanceEvent = "NONE" })
-		assert.same({ why = "Compute Engine preemption notice" }, look { preempted = "TRUE" })
+		assert.same({ why = "Compute Engine is preempting this instance" }, look { preempted = "TRUE" })
 		assert.same({ why = "Compute Engine host maintenance will stop this instance" }, look { maintenanceEvent = "TERMINATE_ON_HOST_MAINTENANCE" })
 	end)
 

@@ -29,19 +29,20 @@ describe("sdk.rest.options", function()
 	it("says which label a machine lacks", function()
 		local belongs = options.labelled({ role = "etcd", stage = "prod" }, function(item) return item.labels end, "label")
 		for why, labels in pairs {
-			["has no label role = \"etcd\""] = false, ["has no label stage = \"prod\""] = { role = "etcd" },
-			["has the label stage = \"test\" instead of \"prod\""] = { role = "etcd", stage = "test" },
+			["lacks the label role = \"etcd\""] = false, ["lacks the label stage = \"prod\""] = { role = "etcd" },
 		} do
-			assert.same({ false, why .. ", which the provider requires" }, { belongs { labels = labels } })
+			assert.same({ false, why .. ", which the policy's `discover` key requires" }, { belongs { labels = labels } })
 		end
+		assert.same({ false, 'has the label stage = "test", but the policy\'s `discover` key requires "prod"' },
+			{ belongs { labels = { role = "etcd", stage = "test" } } })
 		assert.is_true(belongs { labels = { role = "etcd", stage = "prod", more = "" } })
 	end)
 
 	it("says which tag a machine lacks", function()
 		local belongs = options.tagged({ "etcd", "prod" }, function(item) return item.tags end)
 		assert.is_true(belongs { tags = { "prod", "x", "etcd" } })
-		assert.same({ false, "lacks the required tag prod" }, { belongs { tags = { "etcd" } } })
-		assert.same({ false, "lacks the required tag etcd" }, { belongs {} })
+		assert.same({ false, "lacks the tag prod, which the policy's `discover` key requires" }, { belongs { tags = { "etcd" } } })
+		assert.same({ false, "lacks the tag etcd, which the policy's `discover` key requires" }, { belongs {} })
 	end)
 
 	it("puts what a person gave over a cloud's table, but no option of the maker's own", function()

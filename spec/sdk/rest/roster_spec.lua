@@ -45,7 +45,7 @@ describe("sdk.rest.roster", function()
 			seen { self = "10.0.0.3", missing = { { name = "n1" }, { name = "n2" }, { name = "x", peer_urls = { "http://10.0.0.4:2380" } },
 				{ name = "gone" }, { name = "away" } } }))
 		assert.same({ "1 live, 2 leaving, 3 leaving, 4 leaving", "3", { "away", "gone" } }, { states(list), list.self, list.forgotten })
-		assert.equal("does not match the provider's selector tag etcd", list.instances[2].why)
+		assert.equal("does not match the provider's filter (tag: etcd)", list.instances[2].why)
 	end)
 
 	for what, case in pairs {
@@ -87,8 +87,8 @@ describe("sdk.rest.roster", function()
 			return { list.complete, list.why }
 		end
 		assert.same({ true }, look { item(1), item(2), item(3) })
-		assert.same({ false, "instance n2 matches the selector but is missing from the API's unfiltered instance list" }, look { item(1), item(3) })
-		assert.same({ false, "instance n1 matches the selector but is missing from the API's unfiltered instance list" }, look {})
+		assert.same({ false, "two API responses disagree on whether instance n2 exists, which is usually temporary" }, look { item(1), item(3) })
+		assert.same({ false, "two API responses disagree on whether instance n1 exists, which is usually temporary" }, look {})
 	end)
 
 	it("takes no short number in a member's name for a machine's id", function()
@@ -124,9 +124,9 @@ describe("sdk.rest.roster", function()
 		local twice = given { machine = { id = "id", private_v4 = "ip", private_v6 = "ip6" } }
 		local list = assert(roster.of(twice, { item(1), { id = 1, ip6 = "fd00::1" } }, nil, seen()))
 		assert.same({ 1, { private_v4 = "10.0.0.1", private_v6 = "fd00::1" } }, { #list.instances, list.instances[1].addresses })
-		assert.same({ nil, "the API returned a duplicate instance ID 1, at 10.0.0.1 and 10.0.0.9; each instance needs a unique ID" },
+		assert.same({ nil, "the API returned a duplicate instance ID 1 (addresses 10.0.0.1 and 10.0.0.9); each instance needs a unique ID" },
 			{ roster.of(twice, { item(1), item(1, { ip = "10.0.0.9" }) }, nil, seen()) })
-		assert.same({ nil, "the API returned an instance without an ID or name; in a custom provider, check the JSON paths machine.id and machine.name" },
+		assert.same({ nil, "the API returned an instance without an ID or name; if you use provider.json, check its options machine.id and machine.name" },
 			{ roster.of(twice, { {} }, nil, seen()) })
 	end)
 

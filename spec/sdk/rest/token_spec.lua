@@ -33,7 +33,8 @@ describe("sdk.rest.token", function()
 
 	it("is one word, or none", function()
 		for _, text in ipairs { "", "a b", "a\n", "a\0" } do
-			assert.same({ nil, "the token from there is empty or contains whitespace", "parse" }, { token.new(function() return text, "there" end)() })
+			local fault = text == "" and "is empty" or "contains whitespace or a control character"
+			assert.same({ nil, "the token from there " .. fault, "parse" }, { token.new(function() return text, "there" end)() })
 		end
 		assert.same({ nil, "no", "denied" }, { token.new(function() return nil, "no", "denied" end)() })
 	end)
@@ -44,9 +45,9 @@ describe("sdk.rest.token", function()
 		local path = here:write("token", " secret\n")
 		assert.same({ "secret", "the file " .. path }, { token.find { file = path, variables = { "B" } } })
 		assert.equal("missing", (select(3, token.find { file = here:path "none", variables = { "B" } })))
-		assert.same({ nil, "no API token: set token_file, or the environment variable A or D", "auth" }, { token.find { variables = { "A", "D" } } })
+		assert.same({ nil, "no API token; set the option `token_file` or the environment variable A or D", "auth" }, { token.find { variables = { "A", "D" } } })
 		for _, source in ipairs { {}, { variables = {} } } do
-			assert.same({ nil, "no API token: set token_file", "auth" }, { token.find(source) })
+			assert.same({ nil, "no API token; set the option `token_file`", "auth" }, { token.find(source) })
 		end
 	end)
 
