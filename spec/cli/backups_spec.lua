@@ -92,7 +92,7 @@ describe("restore", function()
 		end, "move /d/member (another cluster's data) away" },
 		["the data cannot be read"] = { function() f.data_dir.state = "unknown" end, "the data directory cannot be read" },
 		["there is data"] = { function() f.data_dir.state, f.data_dir.path = "member", "/d" end, "/d holds data" },
-		["nobody says who the machines are"] = { function() f.founding, f.inventory_why = nil, "no answer" end, "members of the new cluster: no answer" },
+		["nobody says who the machines are"] = { function() f.founding, f.inventory_why = nil, "no answer" end, "members are unknown: no answer" },
 		["the list of the machines may lack some"] = { function() f.founding = nil end, "instance list is incomplete" },
 		["an etcd of another cluster runs"] = { function() f.probes.a = build.etcd("a", "no-quorum", {}, "16") end, "a member of cluster 10 is running" },
 	} do
@@ -105,7 +105,7 @@ describe("restore", function()
 	it("wants another token for each cluster that it makes, once etcd has run in the last", function()
 		assert.equal(0, (restore "latest"))
 		f.journal.clusters, ran, marked = { "255", marked.cluster_id }, nil, nil
-		refused(4, "token were used before, for cluster", "latest")
+		refused(4, "would reuse the ID of the earlier cluster", "latest")
 		assert.equal(0, (restore("latest", { token = "u" })))
 	end)
 
@@ -120,7 +120,7 @@ describe("restore", function()
 	it("refuses latest, naming both, if this node knows of a newer backup", function()
 		local older, newer = stored.name "ff 9 1", stored.name "ff 12 2"
 		known = { cluster_id = "ff", taken = 1767225720, name = newer }
-		refused(4, older .. ", but this node knows of a newer one, " .. newer, "latest")
+		refused(4, "(" .. newer .. "); copy that backup there, or accept the data loss and restore " .. older, "latest")
 		known.name = nil
 		refused(4, "20260101T000200Z", "latest")
 		assert.equal(0, (restore(older)))
@@ -158,8 +158,8 @@ describe("restore", function()
 		["unknown where it was in none of two"] = { { "ff 7 1", "ee 9 2" }, {}, "there are backups of 2 clusters" },
 		["unknown where it was in neither of two"] = { { "ff 7 1", "ee 9 2" }, { "16" }, "this node was never a member of" },
 		["doubtful where its cluster was founded after one with more in it was lost"] = { { "ff 90 1", "ee 5 2" }, { "238" },
-			"has a higher revision" },
-		["doubtful where the same machines were founded anew, and have less in them"] = { { "ff 90 1", "ff 5 3" }, {}, "has a higher revision" },
+			"has a lower revision than the older" },
+		["doubtful where the same machines were founded anew, and have less in them"] = { { "ff 90 1", "ff 5 3" }, {}, "has a lower revision than the older" },
 		["the newest where another member was a little behind"] = { { "ff 90 1", "ff 89 2" }, {}, 89 },
 	} do
 		it("takes for the latest " .. what, function()
@@ -180,7 +180,7 @@ describe("restore", function()
 		refused(1, "the snapshot file's SHA-256 does not match", name .. ".db")
 		local said = files[name .. ".json"]
 		files[name .. ".json"] = said:gsub('"ff"', '"ee"')
-		refused(1, "does not describe", name)
+		refused(1, "is damaged or describes another backup", name)
 		files[name .. ".json"] = nil
 		refused(1, name .. " is incomplete", name)
 		files[name .. ".db"] = nil

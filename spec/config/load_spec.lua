@@ -91,7 +91,7 @@ describe("policy", function()
 		{ "return { S, marker = file { path = '/x', pth = '/x' } }", ":1: file: unknown option pth; did you mean path%?" },
 		{ "return { S, marker = file '/x' }", ":1: file: expected a table of options, got \"/x\"" },
 		{ "return { S, marker = s3 { bucket = 'b', ky = 'k' } }", ":1: s3: unknown option ky; did you mean key%?" },
-		{ "return { S, marker = s3 { bucket = 'b' } }", ":1: s3: key: expected the bootstrap marker's key, or for backups a prefix .*, got nothing" },
+		{ "return { S, marker = s3 { bucket = 'b' } }", ":1: s3: key: expected the bootstrap marker's object key .*`prefix`.*, got nothing" },
 		{ "return { S, marker = s3 { bucket = 'a b', key = 'k' } }", ":1: s3: bucket: expected a bucket name .*" },
 		{ "return { S, marker = s3 { bucket = 'b', key = 'k', region = 'x y' } }", ":1: s3: region: expected a region name" },
 		{ "return { S, decide = steady { evict_afer = 600 } }", ":1: steady: unknown option evict_afer; did you mean evict_after%?" },

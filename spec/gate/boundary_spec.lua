@@ -42,7 +42,7 @@ describe("the boundary to a policy's functions", function()
 	local function output(template) return ("output = { ['%s/etcd.env'] = %s }"):format(dir, template) end
 
 	local providers = {
-		{ "return { instances = {} }", "discover %(.*p.lua:%d+%): .*no instance has a local address" },
+		{ "return { instances = {} }", "discover %(.*p.lua:%d+%): .*no listed instance has one of this node's" },
 		{ "return nil, 5", "discover %(.*p.lua:%d+%) returned nil and 5 instead of an error message" },
 		{ "return", "discover %(.*p.lua:%d+%) returned nothing" },
 		{ "local l = inventory(LIST) table.remove(l.instances, 1) return l", "p.lua:%d+%): this node, \"a\", is not in the instance list" },
@@ -50,9 +50,9 @@ describe("the boundary to a policy's functions", function()
 		{ "LIST.complete = 1 return LIST", "p.lua:%d+%): complete: expected true or false, got 1" },
 		{ "LIST.lag = 0/0 return LIST", "p.lua:%d+%): lag: expected a duration, .*" },
 		{ "LIST.instances[1].tags = { x = {} } return LIST", "p.lua:%d+%): instance a: tags: .* got \"x\" = a table" },
-		{ "LIST.instances[1].zone = '\\xff' return LIST", "p.lua:%d+%): instance a: zone: expected a string of one line .* got \"\\255\"" },
-		{ "LIST.me = LIST return LIST", "p.lua:%d+%) returned a table nested too deeply" },
-		{ "return setmetatable({}, { __index = error, __pairs = error, __len = error })", "expected an inventory, got a table: return inventory {" },
+		{ "LIST.instances[1].zone = '\\xff' return LIST", "p.lua:%d+%): instance a: zone: expected a single%-line string .* got \"\\255\"" },
+		{ "LIST.me = LIST return LIST", "p.lua:%d+%) returned a table that contains itself or is nested too deeply" },
+		{ "return setmetatable({}, { __index = error, __pairs = error, __len = error })", "expected a result such as inventory {.*, got a table without `instances`" },
 		{ "error(setmetatable({}, { __tostring = error }))", "Lua error in .*p.lua:%d+%): a table was raised" },
 		{ "local t = task.spawn(error, setmetatable({}, { __tostring = error })) return t:join()", "a table was raised" },
 	}
@@ -80,7 +80,7 @@ describe("the boundary to a policy's functions", function()
 		for _, body in ipairs { "error 'oh'", "return { 'true', 1 }", "return {}", "return { '/no/such/program' }", "return 'true'" } do
 			local words, said = run(policy(GOOD:gsub("{ 'true', '%-x' }", "function() " .. body .. " end") .. output "'env'"))
 			assert.same({ "true", "-x" }, words)
-			assert.truthy(said:find("error: .*starting etcd anyway .*, with the command line of the last start"), said)
+			assert.truthy(said:find("error: .*starting etcd anyway with its previous command line"), said)
 		end
 	end)
 

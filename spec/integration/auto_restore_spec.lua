@@ -155,7 +155,7 @@ describe("after the loss of all data", function()
 		w:stop "d"
 		assert.same({}, fs.list(w.machines.d.data))
 		for _, command in ipairs { "plan", "diagnose" } do
-			assert.matches("the next newest is " .. older, output(w, "d", 3, command), 1, true)
+			assert.matches("the next newest backup, " .. older, output(w, "d", 3, command), 1, true)
 		end
 		assert.matches(plan:match "claim: no node[^\n]+", world.succeed(world.binary, "plan", "--replay",
 			w.root .. "/recording"), 1, true)

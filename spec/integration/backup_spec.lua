@@ -100,7 +100,7 @@ describe("a backup", function()
 			assert.is_nil(fs.stat(w.machines.b.data .. "/restoring.db"))
 		end
 		w:list { "a", "b" }
-		refused(4, "has quorum; to join it", name, "--token", "t")
+		refused(4, "has quorum; stop etcd on every node first, or to join", name, "--token", "t")
 		w:stop "a"
 		refused(1, "has no backup ffff", "ffff", "--token", "t")
 
@@ -110,7 +110,7 @@ describe("a backup", function()
 		refused(1, name .. " is damaged: the snapshot file's SHA-256", "latest", "--token", "t")
 		world.write(file .. ".db", text)
 		world.write(file .. ".json", (said:gsub('"cluster_id":"%x+"', '"cluster_id":"ff"')))
-		refused(1, name .. ".json does not describe " .. name .. ".db", name, "--token", "t")
+		refused(1, "the metadata file " .. name .. ".json in ", name, "--token", "t")
 		assert(os.remove(file .. ".json"))
 		refused(1, name .. " is incomplete", name, "--token", "t")
 		world.write(file .. ".json", said)
@@ -138,7 +138,7 @@ describe("a backup", function()
 		w:kill "a"
 		w:list { "b" }
 		w:boot("b", { "--override", "previous-cluster", verb = "supervise", policy = { keep = "{ interval = 0.5, lease = 2, listen = false }" } })
-		w.machines.b.run:says(lost .. " from another cluster; if this cluster replaced")
+		w.machines.b.run:says("run etcd-bootstrap restore with backup " .. lost)
 		w.machines.b.run:says "saved backup"
 		w:stop "b"
 		local empty = w.machines.b.run:log():match "saved backup (%S+) to"
@@ -150,7 +150,7 @@ describe("a backup", function()
 			assert.equal(status, code, log)
 			assert.truthy(log:find(text, 1, true), log)
 		end
-		says(1, empty .. " is the newest backup, but the older " .. lost .. " has a higher revision", "latest", "--token", "t", "--aside")
+		says(1, empty .. " has a lower revision than the older " .. lost, "latest", "--token", "t", "--aside")
 		says(1, "this node was never a member of; to restore it anyway, move the state directory away first",
 			lost, "--token", "t", "--aside")
 		world.succeed("mv", w.machines.b.data .. ".state", w.root .. "/state")

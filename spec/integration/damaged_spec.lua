@@ -144,7 +144,7 @@ describe("damaged", function()
 		w:stop "a"
 		world.succeed("rm", "-r", m.data .. "/member")
 		local run = w:boot("a", o)
-		run:says "is older: etcd 3.7 will not start"
+		run:says "is older than the WAL's snapshot at entry"
 		run:says "info: starting "
 	end)
 
@@ -158,7 +158,7 @@ describe("damaged", function()
 				local kept = content(w, "a")
 				local code, run = w:ends "a"
 				assert.equal(4, code, what .. "\n" .. run:log())
-				has(run:log(), "etcd cannot start")
+				has(run:log(), "is damaged")
 				assert.equal(kept, content(w, "a"))
 				assert.is_false(starts(w, "a"), what)
 			else
@@ -202,7 +202,7 @@ describe("damaged", function()
 			local code, run = w:ends "c"
 			assert.equal(4, code)
 			has(run:log(), log_of(w, "c") .. ": the record at byte ")
-			has(run:log(), "does not match its checksum; etcd cannot start on this WAL; if the other members have quorum, move it away")
+			has(run:log(), "does not match its checksum; etcd-bootstrap diagnose shows how to recover")
 			assert.equal(kept, content(w, "c"))
 			flip(log_of(w, "c"), text)
 		end

@@ -133,8 +133,8 @@ describe("evicting", function()
 		w:kill "c"
 		w:list { "a", "b", "c", "d", desired = 3 }
 		local _, run = nothing_removed(w, "d", { "--timeout", "6" })
-		assert.is_truthy(run:log():find("the unmatched instance c; start etcd-bootstrap on that instance to identify it\netcd-bootstrap: info: waiting for c: ", 1, true), run:log())
-		assert.is_truthy(run:log():find("the unmatched instance c; start etcd-bootstrap on that instance to identify it", 1, true), run:log())
+		assert.is_truthy(run:log():find("under another name on c; start etcd-bootstrap there to rule that out and allow the removal\netcd-bootstrap: info: waiting for c: ", 1, true), run:log())
+		assert.is_truthy(run:log():find("under another name on c; start etcd-bootstrap there to rule that out and allow the removal", 1, true), run:log())
 		-- Once c reports an empty data directory, it cannot be that member.
 		w:list { "a", "b", "c", "d" }
 		w:wipe "c"

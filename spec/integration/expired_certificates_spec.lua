@@ -60,7 +60,7 @@ describe("the runbook for expired certificates", function()
 		kept.founded(w, "a")
 		assert.equal(0, w:beside("a", "pause"):exit())
 		w.machines.a.run:says "waiting to renew the certificate: this node is paused"
-		await_status(w, 3, "etcd.tls.issue: the current certificate expired at")
+		await_status(w, 3, "node.crt expired at")
 		assert.equal(0, follow(w, "Issued certificates").status)
 		await_status(w, 0, " healthy")
 		kept.stop_all(w, "a")

@@ -107,12 +107,12 @@ describe("growing", function()
 			w:pause "b"
 			w:pause "c"
 			world.write(go, "")
-			run:says "member add failed"
+			run:says "cannot join cluster"
 			w:resume "b"
 			w:resume "c"
 			assert.equal(0, w:beside("d", "finish", { policy = { finish = "true" } }):exit(60))
 			w:converge "a b c d"
-			print("    " .. run:log():match "member add failed[^\n]*")
+			print("    " .. run:log():match "cannot join cluster[^\n]*")
 			assert.is_nil(run.done)
 			assert.is_falsy(run:log():find("member count is unequal", 1, true))
 		end)

@@ -43,7 +43,7 @@ describe("hanging", function()
 		local found = w:beside("a", "diagnose")
 		assert.equal(3, found:exit(60))
 		if claims_health() then
-			has(told:log(), "local etcd reports healthy, but its WAL was truncated (the local database has already applied entry ")
+			has(told:log(), "local etcd reports healthy, but silently ignores new writes because its WAL was truncated before entry ")
 			has(seen:stdout(), "new writes are silently ignored")
 			has(found:stdout(), "stop client writes: etcd reports healthy but discards them")
 			has(found:stdout(), "etcd-bootstrap recover ")

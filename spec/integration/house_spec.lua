@@ -97,7 +97,7 @@ describe("the house", function()
 		local leaving = w:members("a").by.c.id
 		world.wait(function() return cluster.remove(w:client "a", leaving) end, 20, "c is removed")
 		assert.equal(0, w.machines.c.run:exit(30))
-		w.machines.c.run:says "the provider reports the instance as leaving"
+		w.machines.c.run:says "the provider reports that the instance is being terminated"
 		kept.stop_all(w, "a b")
 	end)
 end)

@@ -91,7 +91,7 @@ describe("keeping", function()
 		w:stop "a"
 		local code, run = w:ends("a", { "--no-exec", policy = { on = "function() task.sleep(600) end" } })
 		assert.equal(0, code)
-		assert.truthy(run:log():find("on function failed for the output event: timed out after 15 s", 1, true))
+		assert.truthy(run:log():find("`on` hook (output event): timed out after 15 s", 1, true))
 	end)
 
 	world.it("K5 a state directory that cannot be made never holds up intact data", function(w)

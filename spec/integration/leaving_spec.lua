@@ -86,7 +86,7 @@ describe("leaving", function()
 		w:stop "b"
 		local code, log = leave(w, "b", hidden)
 		assert.equal(4, code, log)
-		assert.is_truthy(log:find("etcd must be running to identify the local member", 1, true), log)
+		assert.is_truthy(log:find("the local member ID is unknown, because etcd is stopped", 1, true), log)
 		w:boot "b"
 		w:converge "a b c"
 		hidden[2] = "20"

@@ -74,7 +74,7 @@ describe("a marker", function()
 		assert.same({ id, false, 3 }, { m.cluster_id, m.confirmed, #m.list })
 		local reserved = 0
 		for name in ("a b c"):gmatch "%S" do
-			local _, n = w.machines[name].run:log():gsub("the bootstrap marker is reserved for cluster", "")
+			local _, n = w.machines[name].run:log():gsub("wrote the bootstrap marker for new cluster", "")
 			reserved = reserved + n
 		end
 		assert.equal(1, reserved)
@@ -145,10 +145,10 @@ describe("a marker", function()
 		marked(w)
 		assert(os.remove(w.root .. "/shared"))
 		w:list { "a", "b", "c" }
-		nobody_founds(w, "a b c", { w.root .. "/shared", "cannot tell whether a cluster was bootstrapped before" })
+		nobody_founds(w, "a b c", { w.root .. "/shared", "not bootstrapping: " })
 		assert(fs.mkdir(w.root .. "/shared"))
 		world.write(path(w), "{\"cluster_id\":\"12\",\"conf")
-		nobody_founds(w, "a b c", { path(w), "cannot tell whether a cluster was bootstrapped before" })
+		nobody_founds(w, "a b c", { path(w), "not bootstrapping: " })
 		assert(fs.remove(path(w)))
 		w:founded "a b c"
 	end)
@@ -189,7 +189,7 @@ describe("a marker", function()
 		w:list { "a", "b", "c", "d" }
 		w:boot "d"
 		w:converge "a b c d"
-		w.machines.d.run:says "cannot confirm the bootstrap marker: the bootstrap marker names cluster 1234"
+		w.machines.d.run:says ": the bootstrap marker names cluster 1234"
 		assert.same(m, kept(w))
 
 		m.confirmed = true
@@ -201,7 +201,7 @@ describe("a marker", function()
 		assert.equal("a b c d", w:members("a").names)
 		code, run = beside(w, "a", "finish")
 		assert.equal(0, code)
-		assert.truthy(run:log():find("cannot confirm the bootstrap marker", 1, true))
+		assert.truthy(run:log():find("could not record the bootstrap", 1, true))
 		assert.same(m, kept(w))
 		w:stop "b"
 		w:boot "b"
@@ -222,7 +222,7 @@ describe("a marker", function()
 		assert.equal(0, code)
 		local plan = json.decode(run:stdout())
 		assert.same({ "new", false, json.null }, { plan.action, plan.final, plan.rule })
-		assert.truthy(plan.reason:find("reserving the bootstrap marker first", 1, true))
+		assert.truthy(plan.reason:find("writing the bootstrap marker first", 1, true))
 		assert.is_nil(fs.stat(path(w)))
 		assert(fs.remove(w:machine("a").data .. "/member/wal/claim.json"))
 		code, run = w:ends("a", { "--timeout", "5", policy = { marker = "{ read = function() error 'broken' end, write = next }" } })
@@ -237,7 +237,7 @@ describe("a marker", function()
 		marked(w)
 		local code, run = w:ends("a", { "--timeout", "40", "--no-exec" })
 		assert.equal(0, code)
-		local reserved, claimed = run:log():find("the bootstrap marker is reserved", 1, true), run:log():find("new: ", 1, true)
+		local reserved, claimed = run:log():find("wrote the bootstrap marker", 1, true), run:log():find("new: ", 1, true)
 		assert.truthy(reserved and claimed and reserved < claimed)
 		assert.equal("new", w:env("a").ETCD_INITIAL_CLUSTER_STATE)
 		assert.is_true(w:claimed "a")

@@ -126,8 +126,8 @@ describe("names", function()
 	it("N3 a member is where its name leads, and where it leads nowhere it may be anywhere", function(w)
 		local wraps = third(w)
 		kept(w, wraps.d)
-		kept(w, hosts(w, "a b c d", { c = "" }).d, "the unmatched instance c; start etcd-bootstrap on that instance to identify it\netcd-bootstrap: info: waiting for c: ")
-		kept(w, hosts(w, "a b c d", { c = "192.0.2.1" }).d, "the unmatched instance c; start etcd-bootstrap on that instance to identify it\netcd-bootstrap: info: waiting for c: ")
+		kept(w, hosts(w, "a b c d", { c = "" }).d, "under another name on c; start etcd-bootstrap there to rule that out and allow the removal\netcd-bootstrap: info: waiting for c: ")
+		kept(w, hosts(w, "a b c d", { c = "192.0.2.1" }).d, "under another name on c; start etcd-bootstrap there to rule that out and allow the removal\netcd-bootstrap: info: waiting for c: ")
 		w:list { "a", "b", "d", desired = 3 }
 		w:boot("d", { wrap = wraps.d })
 		w:converge "a b d"
@@ -139,7 +139,7 @@ describe("names", function()
 		for _, name in ipairs { "a", "b", "c" } do table.insert(lines, w:address(name) .. " all.test") end
 		assert(cluster.change(w:client "a", "/v3/cluster/member/update",
 			{ ID = w:members("a").by.a.id, peerURLs = json.list { "http://all.test:2380" } }))
-		kept(w, w:hosts("d", lines), "the unmatched instance c; start etcd-bootstrap on that instance to identify it\netcd-bootstrap: info: waiting for c: ")
+		kept(w, w:hosts("d", lines), "under another name on c; start etcd-bootstrap there to rule that out and allow the removal\netcd-bootstrap: info: waiting for c: ")
 	end)
 
 	it("a resolver that hangs holds up nothing but what asks it, and is named", function(w)
@@ -172,7 +172,7 @@ describe("names", function()
 		w:stop "c"
 		local run = w:boot("c", { wrap = hosts(w, "a b c", { c = w.net .. ".99" }).c })
 		world.wait(function() return w:health "c" end, 30, "c is back")
-		assert.is_truthy(run:log():find("is not updated: etcd.tls.peer_cert", 1, true), run:log())
+		assert.is_truthy(run:log():find("is not registered: etcd.tls.peer_cert", 1, true), run:log())
 		still_by_name(w, "c")
 		w:must_put("a", "k", "v")
 		w:must_get("c", "k", "v")

@@ -208,7 +208,7 @@ describe("refusing", function()
 		w.etcd.version = ("%q"):format(world.etcd_version()) -- where exec fails, the etcd on PATH would be asked
 		world.write(w.root .. "/file", "")
 		local cases = {
-			{ policy = { output = ("{ [%q] = \"env\" }"):format(w.root .. "/none/d.env") }, says = "create its directory first" },
+			{ policy = { output = ("{ [%q] = \"env\" }"):format(w.root .. "/none/d.env") }, says = "create the missing parent directory" },
 			{ policy = { output = ("{ [%q] = { owner = \"no-such-user\" } }"):format(file) }, says = "no%-such%-user" },
 			{ policy = { output = ("{ [%q] = function() error \"oh\" end }"):format(file) }, says = "oh" },
 			{ policy = { exec = "function() error \"oh\" end" }, says = "Lua error in exec: .*oh" },
@@ -223,8 +223,8 @@ describe("refusing", function()
 			{ env = { ETCD_LISTEN_METRICS_URLS = "http://203.0.113.9:1" }, says = "would not start: listen tcp 203" },
 			{ etcd = { listen = "\"203.0.113.9\"" }, says = "would not start: listen tcp 203.0.113.9:0" },
 			{ env = { ETCD_AUTH_TOKEN = "jwt,pub-key=/none" }, says = "would not start: auth%-token: the pub%-key file /none, .* does not exist" },
-			{ env = { ETCD_AUTH_TOKEN = "jwt" }, says = "would not start: auth%-token: jwt needs a sign%-method" },
-			{ env = { ETCD_WAL_DIR = w:machine "d".data }, says = "must not contain other files" },
+			{ env = { ETCD_AUTH_TOKEN = "jwt" }, says = "would not start: JWT authentication needs a sign%-method" },
+			{ env = { ETCD_WAL_DIR = w:machine "d".data }, says = "cannot be the WAL directory" },
 			{ policy = { exec = ("{ %q }"):format(w.root .. "/file") }, says = "is not an executable file" },
 			{ etcd = { data_dir = "\"/proc/none/d\"" }, says = "the data or WAL directory is not writable",
 				policy = { state_dir = ("%q"):format(w.root .. "/d.state") } },
@@ -247,9 +247,9 @@ describe("refusing", function()
 		local code, run = w:ends("a", { "--timeout", "1.5", etcd = { data_dir = "\"/proc/none/a\"" },
 			policy = { state_dir = ("%q"):format(w.root .. "/a.state") } })
 		assert.equal(1, code)
-		local _, times = run:log():gsub("error: preparing the data directory for the bootstrap failed: cannot create directory", "")
+		local _, times = run:log():gsub("error: preparing the bootstrap failed: cannot create directory", "")
 		assert.equal(1, times)
-		assert.matches("gave up after 1.5 s: preparing the data directory for the bootstrap failed: cannot create directory [^\n]*\n*$", run:log())
+		assert.matches("gave up after 1.5 s: preparing the bootstrap failed: cannot create directory [^\n]*\n*$", run:log())
 	end)
 
 	world.it("the last words say why etcd refused the last change: a user without a role", function(w)
@@ -270,7 +270,7 @@ describe("refusing", function()
 		local code, run = w:ends("c", { policy = { timeout = "8" } })
 		assert.equal(3, code, run:log())
 		local last = run:log():match "gave up after 8 s: [^\n]*\n*$"
-		assert.matches("; member add failed %(%l+%) in cluster %x+: etcd rejected the member add request to "
+		assert.matches("; cannot join cluster %x+: etcd rejected the request to "
 			.. "http://[%d.:]+/v3/cluster/member/add with HTTP status %d+: .*permission denied",
 			last, nil, run:log())
 	end)

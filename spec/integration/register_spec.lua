@@ -108,7 +108,7 @@ describe("finish registers", function()
 		has(w, "a b c")
 		run:says "cannot register etcd endpoints (policy key register[1]): the zone Z1 is unknown"
 		run:says "cannot register etcd endpoints (policy key register[3])"
-		run:says "etcd is running; run `etcd-bootstrap finish` again"
+		run:says "fix the error logged above, then run `etcd-bootstrap finish` again"
 
 		code, run = beside(w, "a", "status", "{ silent, book }", "--json")
 		assert.equal(0, code)

@@ -154,7 +154,7 @@ cloud.describe("route53", function(it)
 		finish(w, ids[1], REGISTER):says "NoSuchHostedZone"
 		c:fault { service = "route53", hang = true }
 		local run = finish(w, ids[1], REGISTER, "--timeout", "1")
-		run:says "etcd is running; run `etcd-bootstrap finish` again"
+		run:says "fix the error logged above, then run `etcd-bootstrap finish` again"
 		local code, status = beside(w, ids[1], "status", REGISTER, "--json")
 		assert.equal(0, code)
 		local told = json.decode(status:stdout()).registrations[1]

@@ -23,6 +23,6 @@ describe("finish --gate", function()
 		w:founded "a"
 		local asked = w:beside("a", "finish", { "--gate" })
 		assert.equal(4, asked:exit(30), asked:log())
-		assert.matches("a cluster of 1 loses quorum", asked:log(), 1, true)
+		assert.matches("a 1-member cluster loses quorum", asked:log(), 1, true)
 	end)
 end)

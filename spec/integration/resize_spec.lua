@@ -54,7 +54,7 @@ describe("keep.resize", function()
 		resizing.list(w, 2, "b c", "a")
 		run:says "[paused]"
 		assert.equal(members, w:members("b").ids)
-		assert.not_matches("member retire failed", run:log() .. w.machines.b.run:log() .. w.machines.c.run:log())
+		assert.not_matches("cannot remove local member", run:log() .. w.machines.b.run:log() .. w.machines.c.run:log())
 
 		assert.equal(0, w:beside("a", "resume"):exit())
 		assert.equal(0, run:exit())

@@ -57,7 +57,7 @@ describe("a snapshot", function()
 					assert(cluster.change(url, "/v3/auth/" .. step[1], step[2], tls))
 				end
 				local anonymous <close> = snapshot.open({ endpoints = { url }, api = "/v3", tls = tls }, url)
-				assert.matches("gRPC status %d+: .*user name is empty", (select(2, anonymous:read())))
+				assert.matches("gRPC status %d+ %(%a+%): .*user name is empty", (select(2, anonymous:read())))
 				world.write(w.root .. "/password", "pw\n")
 				w.etcd.user, w.etcd.password_file = '"root"', ("%q"):format(w.root .. "/password")
 				back_up_over_grpc(w)

@@ -18,7 +18,8 @@ describe("an unusable state directory", function()
 		local dir = w.machines.a.data .. ".state"
 		assert(os.remove(dir .. "/lock"))
 		world.succeed("mkdir", dir .. "/lock") -- unlike a permission, this also stops root
-		kept.keep(w, "a"):says("cannot use the state directory " .. dir, 5)
+		kept.keep(w, "a"):says("cannot use the state directory", 5)
+		w.machines.a.run:says(dir .. "/lock")
 		assert.matches(dir .. "/lock", reports(w, 0), 1, true)
 		local etcd = kept.child(w, "a")
 		assert(os.remove(dir .. "/lock"))

@@ -198,10 +198,10 @@ describe("login", function()
 			w:wipe "c"
 			local code, run = w:ends("c", { "--timeout", "3" })
 			assert.is_true(code == 3 or code == 4)
-			assert.is_truthy(run:log():find("user name is empty; etcd requires a login, so set etcd.user and etcd.password_file", 1, true), run:log())
+			assert.is_truthy(run:log():find("user name is empty; etcd requires a login; set etcd.user and etcd.password_file", 1, true), run:log())
 			local _, seen = w:ends("a", { verb = "status" })
 			if not cluster.call(w:client "a", "/v3/cluster/member/list", {}) then -- later releases alone want a login for their list
-				assert.is_truthy(seen:stdout():find("(etcd requires authentication; check etcd.user and etcd.password_file in the policy)", 1, true), seen:stdout())
+				assert.is_truthy(seen:stdout():find("etcd requires authentication; check the policy keys etcd.user and etcd.password_file", 1, true), seen:stdout())
 			end
 			w.etcd = { user = "\"root\"", password_file = ("%q"):format(w.root .. "/password") }
 			w.policy.finish = "true"
@@ -284,7 +284,7 @@ describe("login", function()
 		-- 3.4.23 gives its list to everybody, but not over its gateway to such a certificate
 		local code, run = w:ends("b", { "--timeout", "2" })
 		assert.equal(4, code)
-		assert.is_truthy(run:log():find("set etcd.tls.probe_cert to a certificate without one", 1, true), run:log())
+		assert.is_truthy(run:log():find("etcd.tls.probe_cert to a certificate without one", 1, true), run:log())
 		assert.is_nil(w:output "b")
 	end)
 end)
@@ -350,6 +350,6 @@ describe("addresses", function()
 		local env = w:env "a"
 		assert.same({ "http://localhost:" .. port + 1, "http://127.0.0.1:" .. port + 1 },
 			{ env.ETCD_INITIAL_ADVERTISE_PEER_URLS, env.ETCD_LISTEN_PEER_URLS })
-		assert.is_nil(w.machines.a.run:log():find("cannot answer the other nodes' bootstrap checks on the peer port", 1, true))
+		assert.is_nil(w.machines.a.run:log():find("answer the other nodes on etcd's peer port", 1, true))
 	end)
 end)

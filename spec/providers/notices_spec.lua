@@ -111,7 +111,7 @@ served.describe("notices of aws", function(s)
 	it("are those that EC2's mock gives", function()
 		if not io.open(MOCK) then pending "no metadata-mock (tools/go/build metadata-mock)" end
 		local address = s.host:match "^[%d.]+"
-		for kind, wanted in pairs { spot = "EC2 Spot interruption notice", asglifecycle = "Auto Scaling" } do
+		for kind, wanted in pairs { spot = "EC2 Spot interruption", asglifecycle = "Auto Scaling" } do
 			local child = assert(proc.spawn { MOCK, kind, "-d", "0", "-n", address, "-p", "8051", "-x", "-1", "--asg-termination-delay-sec", "0",
 				stdout = "null", stderr = "null", env = { HOME = s.here.dir } })
 			local _ <close> = setmetatable({}, { __close = function() child:kill "KILL" end })

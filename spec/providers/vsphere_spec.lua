@@ -81,7 +81,7 @@ describe("vsphere", function()
 			assert.equal(id, assert(seeing(machines, { "vm-1", "vm-2" }, { self = self }) { part = true }).self)
 		end
 		for _, mine in ipairs { {}, { "vm-1", "vm-2" } } do
-			assert.matches("no instance has a local address", (select(2, seeing(machines, mine) {})))
+			assert.matches("no listed instance has one of this node's", (select(2, seeing(machines, mine) {})))
 			assert.is_nil(assert(seeing(machines, mine) { part = true }).self)
 		end
 	end)

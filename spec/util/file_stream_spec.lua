@@ -46,7 +46,7 @@ describe("a file stream", function()
 	it("reports the writer's error, also while the pipe is full", function()
 		assert(fs.write(path, "old"))
 		for _, data in ipairs { "x", DATA } do
-			assert.same({ nil, "cannot write " .. path .. ": open: File exists", "conflict" },
+			assert.same({ nil, "cannot write " .. path .. ": File exists", "conflict" },
 				{ file_stream.write(path, stream.of(data)) })
 		end
 		assert.equal("old", fs.read(path))

@@ -62,7 +62,7 @@ end
 local function withdraw(f, m)
 	os.remove(m.notice)
 	local run = m.main
-	while run and not run.done and run:log():find "termination notice received"
+	while run and not run.done and run:log():find "this node will try to leave the etcd cluster"
 		and not run:log():find "termination notice was withdrawn" do
 		task.sleep(0.05)
 	end

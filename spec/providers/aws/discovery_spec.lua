@@ -179,7 +179,7 @@ describe("providers.aws", function()
 		local list, why = aws.asg { name = "etcd" } {}
 		assert.is_nil(list)
 		assert.equal("aws.asg: this node, \"i-0000000a\", is not in the instance list, which has i-0000000b, i-0000000c; "
-			.. "make the provider list this node, or correct `self` if you set it", why)
+			.. "check that the provider's options select this node and that the option `self`, if set, is correct", why)
 	end)
 
 	it("selects by tags as they are written", function()
@@ -311,7 +311,7 @@ describe("providers.aws", function()
 		{ "asg", { name = "x", regions = { "a", "a" } }, REGIONS .. ", got \"a\" twice" },
 		{ "asg", { name = "x", regions = { 1 } }, "aws.asg: " .. REGIONS .. ", got 1" },
 		{ "tags", nil, "aws.tags: expected a table of options" }, { "tags", {}, "at least one tag" },
-		{ "tags", { "etcd" }, "aws.tags: 1: a key is missing before \"etcd\"" },
+		{ "tags", { "etcd" }, "aws.tags: entry 1: a key is missing before \"etcd\"" },
 		{ "tags", { role = { "a" } }, "aws.tags: role: expected a string tag value" }, { "tags", { regions = { "a" } }, "at least one tag" },
 		{ "tags", { role = "x", regions = "a" }, "aws.tags: " .. REGIONS },
 	}

@@ -77,7 +77,7 @@ local function damaged_backup(site, case)
 	local at = math.random(#bytes)
 	world.write(path .. ".db", bytes:sub(1, at - 1) .. string.char(bytes:byte(at) ~ 1) .. bytes:sub(at + 1))
 	site:start(NODES)
-	for name in NODES:gmatch "%S+" do blocked(site.world, name, "the next newest is " .. case.older) end
+	for name in NODES:gmatch "%S+" do blocked(site.world, name, "the next newest backup, " .. case.older) end
 	assert(fs.remove(path .. ".json"))
 	return NODES, "older"
 end

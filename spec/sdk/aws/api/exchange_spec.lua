@@ -142,8 +142,8 @@ describe("sdk.aws.api.request", function()
 
 	it("says who answers in the place of AWS", function()
 		answers { status = 407, body = "" }
-		assert.equal("ec2 DescribeTags in eu-west-1: the proxy requires authentication (no proxy variable is set); "
-			.. "set https_proxy to its URL with credentials (status 407)", fails("http", ask()))
+		assert.equal("ec2 DescribeTags in eu-west-1: a proxy on the network path requires authentication; "
+			.. "set https_proxy to the proxy's URL with credentials (status 407)", fails("http", ask()))
 		answers { status = 302, body = "", headers = { Location = "https://me:hush@login.example/x" } }
 		assert.equal("ec2 DescribeTags in eu-west-1: the response redirects to login.example, which is not followed; check the endpoint URL (status 302)",
 			fails("http", ask()))
