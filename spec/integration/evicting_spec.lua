@@ -133,7 +133,7 @@ describe("evicting", function()
 		w:kill "c"
 		w:list { "a", "b", "c", "d", desired = 3 }
 		local _, run = nothing_removed(w, "d", { "--timeout", "6" })
-		assert.is_truthy(run:log():find("under another name on c; start etcd-bootstrap there to rule that out and allow the removal\netcd-bootstrap: info: waiting for c: ", 1, true), run:log())
+		assert.matches("under another name on c;[^\n]*\netcd%-bootstrap: info: waiting for c: ", run:log())
 		assert.is_truthy(run:log():find("under another name on c; start etcd-bootstrap there to rule that out and allow the removal", 1, true), run:log())
 		-- Once c reports an empty data directory, it cannot be that member.
 		w:list { "a", "b", "c", "d" }

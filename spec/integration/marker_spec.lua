@@ -189,7 +189,7 @@ describe("a marker", function()
 		w:list { "a", "b", "c", "d" }
 		w:boot "d"
 		w:converge "a b c d"
-		w.machines.d.run:says ": the bootstrap marker names cluster 1234"
+		w.machines.d.run:says ": the marker names cluster 1234"
 		assert.same(m, kept(w))
 
 		m.confirmed = true

@@ -352,6 +352,9 @@ local TABLE = {
 	{ "19", "a confirmed marker, and all are here and empty", { marker = marker("256", true), roll_call = called(answer "b", answer "c") },
 		"wait", { reason = "the bootstrap marker records that cluster 100 existed before, on x, y; "
 			.. "start the cluster's members or restore a backup; to discard that cluster, remove the marker (see the policy key marker)" } },
+	{ "19", "a confirmed marker beside a backup: the log has the evidence and the restore command", { marker = marker("256", true),
+		previous_cluster = { evidence = "EVIDENCE", advice = "COMMAND" } }, "wait", { reason = "the bootstrap marker records that cluster 100 "
+			.. "existed before, on x, y; EVIDENCE; COMMAND; an empty cluster also requires removing the bootstrap marker" } },
 	{ "19", "a confirmed marker of this very list", { marker = marker("900", true), data_dir = empty(founding_claim "900"),
 		roll_call = called(answer("b", READY), answer("c", READY)) }, "wait" },
 	{ "19", "an etcd has kept its data elsewhere, and all are here and empty", { data_dir = build.with(empty(), { elsewhere = "/data/default" }),

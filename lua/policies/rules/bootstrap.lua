@@ -149,13 +149,12 @@ function bootstrap.marker(f)
 	for i, member in ipairs(f.marker.list) do names[i] = member.name end
 	local advice = "start the cluster's members or restore a backup; to discard that cluster, remove the marker (see the "
 		.. "policy key marker)"
-	local reason = ("the bootstrap marker records that cluster %s existed before, on %s; %s"):format(
-		plan.hex(f.marker.cluster_id), table.concat(names, ", "), advice)
 	if f.previous_cluster and not f.rebootstrap then
-		advice = ("start any member that still has its data; %s; an empty cluster also requires removing the bootstrap "
-			.. "marker (see the policy key marker)"):format(f.previous_cluster.advice)
+		advice = ("%s; %s; an empty cluster also requires removing the bootstrap marker"):format(
+			f.previous_cluster.evidence, f.previous_cluster.advice)
 	end
-	return plan.wait(reason, { advice = advice })
+	return plan.wait(("the bootstrap marker records that cluster %s existed before, on %s; %s"):format(
+		plan.hex(f.marker.cluster_id), table.concat(names, ", "), advice), { advice = advice })
 end
 
 -- Returns a `wait` plan if an instance's state or address keeps it from being an initial member.
