@@ -10,6 +10,8 @@ local world = require "spec.integration.world"
 
 local BY_NAME <const> = "function(instance) return instance.id .. \".test\" end"
 
+local UNMATCHED = "under another name on c; start etcd-bootstrap there to rule that out and allow the removal\netcd-bootstrap: info: waiting for c: "
+
 describe("names", function()
 	-- The wrap of every machine named, all names known: `elsewhere` has addresses that differ from the machines'.
 	local function hosts(w, names, elsewhere)
@@ -126,9 +128,8 @@ describe("names", function()
 	it("N3 a member is where its name leads, and where it leads nowhere it may be anywhere", function(w)
 		local wraps = third(w)
 		kept(w, wraps.d)
-		local reason = "under another name on c; start etcd-bootstrap there to rule that out and allow the removal\netcd-bootstrap: info: waiting for c: "
-		kept(w, hosts(w, "a b c d", { c = "" }).d, reason)
-		kept(w, hosts(w, "a b c d", { c = "192.0.2.1" }).d, reason)
+		kept(w, hosts(w, "a b c d", { c = "" }).d, UNMATCHED)
+		kept(w, hosts(w, "a b c d", { c = "192.0.2.1" }).d, UNMATCHED)
 		w:list { "a", "b", "d", desired = 3 }
 		w:boot("d", { wrap = wraps.d })
 		w:converge "a b d"
@@ -140,7 +141,7 @@ describe("names", function()
 		for _, name in ipairs { "a", "b", "c" } do table.insert(lines, w:address(name) .. " all.test") end
 		assert(cluster.change(w:client "a", "/v3/cluster/member/update",
 			{ ID = w:members("a").by.a.id, peerURLs = json.list { "http://all.test:2380" } }))
-		kept(w, w:hosts("d", lines), reason)
+		kept(w, w:hosts("d", lines), UNMATCHED)
 	end)
 
 	it("a resolver that hangs holds up nothing but what asks it, and is named", function(w)
