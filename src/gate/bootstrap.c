@@ -76,9 +76,9 @@ static bool knows_members(const struct view *v, struct why *why)
 		const struct member *m = &v->roster->at[i];
 		if (!seen_known(v, m) && seen_answers(v, m))
 			return rule_no(why,
-			    "discovery misses the running member %" PRIx64
-			    " (%s), so it cannot show which instances are gone; make the policy "
-			    "key `discover` select every member's instance",
+			    "discovery does not find the running member %" PRIx64
+			    " (%s), so other instances may be missing too; make the policy key "
+			    "`discover` select every member's instance",
 			    m->id, seen_name(m));
 	}
 	if (voters && known < seen_majority(voters))
@@ -185,9 +185,9 @@ static bool all_refused(const struct view *v, struct why *why)
 	for (size_t i = 0; i < list->n; i++)
 		if (!seen_myself(v, &list->at[i]) && !refused_long(v, &list->at[i]))
 			return rule_no(why,
-			    "node %s must refuse connections for %d seconds to show that it runs "
-			    "no etcd (policy setting `found = \"refused\"`); if this persists, "
-			    "check that the node is up and not firewalled",
+			    "node %s may be running etcd; waiting until its ports have refused "
+			    "connections for %d seconds; if this persists, check that the node is "
+			    "up and not firewalled",
 			    list->at[i].name, REFUSING);
 	return true;
 }
@@ -203,9 +203,9 @@ static bool by_refusals(const struct view *v, const struct plan *p, struct why *
 		return false;
 	if (marked(v) || p->reserve || v->roll_call_waived)
 		return true;
-	return rule_no(why, "all other nodes refuse connections, but they may still have data; if "
-			    "no node ever held etcd data, rerun with `--override roll-call`, or "
-			    "set the policy key `marker` so that bootstraps are recorded");
+	return rule_no(
+	    why, "the other nodes refuse connections and may hold etcd data; only if no node ever "
+		 "held data, pass `--override roll-call` or set the policy key `marker`");
 }
 
 static bool may_claim(const struct view *v, const struct founder *f)
@@ -303,19 +303,18 @@ bool rule_claim(const struct view *v, const struct plan *p, struct why *why)
 		return true;
 	if (!c->founding)
 		return rule_no(why,
-		    "this node was already added to cluster %" PRIx64 " as member %" PRIx64
-		    "; start that cluster's members; only if that cluster is permanently lost, "
-		    "delete claim.json from the WAL directory (by default %s/member/wal)",
-		    c->cluster, c->member, v->data.path);
+		    "this node is already member %" PRIx64 " of cluster %" PRIx64
+		    "; start the other members; only if all are permanently lost, delete "
+		    "claim.json from the WAL directory (default %s/member/wal)",
+		    c->member, c->cluster, v->data.path);
 	if (v->found_refused)
 		return all_refused(v, why);
 	for (size_t i = 0; i < c->list.n; i++)
 		if (!seen_myself(v, &c->list.at[i]) && !released(v, &c->list.at[i]))
 			return rule_no(why,
-			    "node %s may still start cluster %" PRIx64
-			    " from an earlier bootstrap attempt with different members; start "
-			    "etcd-bootstrap on that node so that it cancels the attempt, or "
-			    "terminate its instance",
+			    "node %s has not cancelled an earlier attempt to bootstrap cluster "
+			    "%" PRIx64
+			    "; start etcd-bootstrap on that node, or terminate its instance",
 			    c->list.at[i].name, c->cluster);
 	return c->list.n
 		   ? true
@@ -346,10 +345,9 @@ static bool abandoned(const struct view *v, struct why *why)
 		if (!gone(v, f, v->marker.cluster, list) &&
 		    !(listed(v, &now) && (seen_myself(v, &now) || may_found(v, &now))))
 			return rule_no(why,
-			    "node %s began to bootstrap another cluster, %" PRIx64
-			    ", and may still start it; start etcd-bootstrap on that node; only if "
-			    "that cluster is gone, delete the file or object named by the policy "
-			    "key `marker`",
+			    "node %s has an unfinished bootstrap of cluster %" PRIx64
+			    "; start etcd-bootstrap there; only if that cluster is gone, delete "
+			    "the bootstrap marker (policy key `marker`)",
 			    f->name, v->marker.cluster);
 	}
 	return list->n ? true
@@ -393,7 +391,7 @@ bool rule_marker(const struct view *v, const struct plan *p, struct why *why)
 		    "instead, delete the file or object named by the policy key `marker`",
 		    id);
 	return !p->reserve || rule_no(why,
-				  "the bootstrap marker already names cluster %" PRIx64
-				  " and is not written again; no action is needed",
+				  "cannot write the bootstrap marker twice: it already records the "
+				  "new cluster %" PRIx64 "; no action is needed",
 				  id);
 }

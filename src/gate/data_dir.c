@@ -77,8 +77,8 @@ bool rule_amnesia(const struct view *v, const struct plan *p, struct why *why)
 	if (v->me.running && v->me.member == m->id)
 		return rule_no(why,
 		    "member %" PRIx64 " of cluster %" PRIx64
-		    " is running on this node, but the data directory %s is empty; deleted data is "
-		    "lost when etcd exits, so take a backup now, then restart one node at a time",
+		    " is running on this node, but %s is empty; if the data was deleted, take a "
+		    "backup now, before etcd exits, then restart one node at a time",
 		    m->id, cluster, v->data.path);
 	return rule_no(why,
 	    "cannot start member %" PRIx64 " of cluster %" PRIx64
@@ -291,9 +291,9 @@ static bool cannot_finish(const struct view *v, struct why *why)
 	if (lost < need)
 		return rule_no(why,
 		    "cluster %" PRIx64
-		    " may still reach quorum with the data in %s (initial members known to be "
-		    "gone: %zu, needed to give up: %zu); keep the data and start etcd on this node",
-		    v->data.cluster, v->data.path, lost, need);
+		    " may still reach quorum with the data in %s (%zu of %zu initial members known "
+		    "to be gone); keep the data and start etcd on this node",
+		    v->data.cluster, v->data.path, lost, list->n);
 	return true;
 }
 
@@ -413,10 +413,9 @@ bool rule_data_dir(const struct view *v, const struct plan *p, struct why *why)
 
 	if (p->action == START && !v->me.running && seen_successor(v))
 		return rule_no(why,
-		    "this node's data is from cluster %" PRIx64
-		    ", which disaster recovery replaced with cluster %" PRIx64
-		    "; run `etcd-bootstrap recover --rejoin --yes` to join the new cluster, which "
-		    "lacks any writes that only this node has",
+		    "this node's cluster %" PRIx64 " was replaced by the recovered cluster %" PRIx64
+		    "; to join it, run `etcd-bootstrap recover --rejoin --yes` (writes that only "
+		    "this node has are lost)",
 		    v->data.cluster, seen_successor(v));
 	if (begins && !disk_free(v, why))
 		return false;

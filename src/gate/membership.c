@@ -136,9 +136,8 @@ bool rule_not_proven_dead(const struct view *v, const struct plan *p, struct why
 	if (in)
 		return rule_no(why,
 		    "member %" PRIx64
-		    " (%s) may still be running under another name on instance %s, whose member is "
-		    "unknown; start etcd-bootstrap on that instance, or exclude the instance from "
-		    "discovery if it is not an etcd node",
+		    " (%s) may be running under another name on instance %s; start etcd-bootstrap "
+		    "on that instance, or exclude it from discovery if it is not an etcd node",
 		    m->id, seen_name(m), in->id);
 	return true;
 }

@@ -49,8 +49,8 @@ static void journal_evidence(const struct view *v, struct why *why)
 		seen = v->asked_remove[v->nasked - 1].cluster;
 	if (former)
 		append(why,
-		    "the state directory records that this node was a member of cluster %" PRIx64
-		    " (check that its data volume is mounted)",
+		    "the state directory records this node as a member of cluster %" PRIx64
+		    " (is its data volume mounted?)",
 		    former);
 	else if (seen)
 		append(
@@ -67,11 +67,10 @@ bool rule_evidence(const struct view *v, struct why *why)
 	const char *separator = why->text[0] ? ", and " : "";
 
 	if (v->backups.unknown)
-		append(why, "%sthe backup store may hold a backup of an earlier cluster: %.600s",
-		    separator, v->backups.unknown);
+		append(why, "%sa backup may exist: %.600s", separator, v->backups.unknown);
 	else if (v->backups.newest)
-		append(why, "%sthe backup store %.600s holds backup %s", separator,
-		    v->backups.store, v->backups.newest);
+		append(why, "%s%.600s holds backup %s", separator, v->backups.store,
+		    v->backups.newest);
 	else if (v->data.claim.backup.name)
 		append(why, "%sthis node has an unfinished restore of backup %s", separator,
 		    v->data.claim.backup.name);
@@ -87,16 +86,11 @@ void rule_remedy(const struct view *v, struct why *why)
 	    v->restore_command ? v->restore_command : "etcd-bootstrap restore POLICY latest";
 
 	if (v->backups.unknown)
-		append(why,
-		    "repair access to the backup store first; to restore from it, stop the service "
-		    "on every node and run `%s` on each; to bootstrap an empty cluster instead, "
-		    "rerun with `--override previous-cluster`",
-		    command);
-	else
-		append(why,
-		    "to restore a backup, stop the service on every node and run `%s` on each; to "
-		    "bootstrap an empty cluster instead, rerun with `--override previous-cluster`",
-		    command);
+		append(why, "repair access to the backup store first; ");
+	append(why,
+	    "to restore, stop the service on all nodes, then run `%s` on each; to start empty, "
+	    "pass `--override previous-cluster`",
+	    command);
 }
 
 bool rule_previous_cluster(const struct view *v, const struct plan *p, struct why *why)

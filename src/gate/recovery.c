@@ -178,9 +178,9 @@ static bool not_ahead(const struct view *v, const struct probe *p, struct why *w
 		return true;
 	if (other->revision < 0)
 		return rule_no(why,
-		    "node %s does not report its revision and may have newer data; compare the WAL "
-		    "term and index that `etcd-bootstrap diagnose` shows on both nodes, stop etcd "
-		    "on the node that is behind, and recover on the other",
+		    "node %s may have newer data; run `etcd-bootstrap diagnose` on both nodes, "
+		    "stop etcd on the one with the lower WAL term and index, and recover on the "
+		    "other",
 		    p->key);
 	/* A stopped member's revision is known only after its WAL has been replayed. */
 	if (other->revision <= own->revision || (own->revision < 0 && v->recovery.preliminary))

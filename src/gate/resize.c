@@ -30,8 +30,9 @@ static bool enough_remain(
 
 	if ((double)healthy < v->desired)
 		return rule_no(why,
-		    "without member %" PRIx64 " the cluster would have only %zu of %.0f desired "
-		    "healthy voters; start a replacement node first",
+		    "without member %" PRIx64
+		    ", the number of healthy voters would be %zu, below the desired size of %.0f; "
+		    "start a replacement node first",
 		    p->member, healthy, v->desired);
 	return true;
 }

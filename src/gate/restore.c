@@ -52,15 +52,13 @@ static bool nothing_newer(const struct view *v, struct why *why)
 		if (known[i] && !in_lineage(v, known[i]))
 			return rule_no(why,
 			    "the state directory records cluster %" PRIx64
-			    ", but the newest backup is of cluster %" PRIx64
-			    " and may be outdated; check that the data volume is mounted, or "
-			    "restore manually with `etcd-bootstrap restore`",
+			    ", but the newest backup is of a different cluster, %" PRIx64
+			    "; mount the data volume, or run `etcd-bootstrap restore` manually",
 			    known[i], v->restore.backup.cluster);
 	if (claimed->name && claimed->taken > v->restore.backup.taken)
 		return rule_no(why,
-		    "the newer backup %s, which this node had begun to restore, has disappeared "
-		    "from the backup store; put it back, or restore an older one manually with "
-		    "`etcd-bootstrap restore`",
+		    "backup %s has disappeared from the backup store during the restore; put it "
+		    "back, or restore an older one with `etcd-bootstrap restore`",
 		    claimed->name);
 	return true;
 }
@@ -78,8 +76,8 @@ static bool marker_matches(const struct view *v, struct why *why)
 		return true;
 	return rule_no(why,
 	    "the bootstrap marker names cluster %" PRIx64
-	    ", whose data is not in backup %s; start that cluster's members, or restore manually "
-	    "with `etcd-bootstrap restore`",
+	    ", but backup %s is of another cluster; start the marker's cluster, or run "
+	    "`etcd-bootstrap restore` manually",
 	    v->marker.cluster, backup->name);
 }
 
@@ -105,10 +103,9 @@ static bool members_gone(const struct view *v, struct why *why)
 			    url);
 		if (p->cluster == v->restore.backup.cluster)
 			return rule_no(why,
-			    "a member of the backup's cluster %" PRIx64
-			    " is still running at %s and may have newer data; run `etcd-bootstrap "
-			    "diagnose` on that node; if the backup is another environment's, "
-			    "correct the policy key `backup.to`",
+			    "the backed-up cluster %" PRIx64
+			    " is still running at %s; run `etcd-bootstrap diagnose` there, or "
+			    "correct the policy key `backup.to` if that is the wrong cluster",
 			    p->cluster, url);
 		if (!p->cluster && p->tls_error)
 			return rule_no(why,

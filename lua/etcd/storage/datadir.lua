@@ -240,8 +240,8 @@ end
 local function left_behind(place)
 	local usual = place.path .. "/member/wal"
 	if not place.wal_dir or not wal.segments(fs.list(usual) or {})[1] then return nil end
-	return ("the configured WAL directory %s has no WAL, but the default one, %s, does; if that WAL is current, move "
-		.. "its files to the configured directory"):format(place.wal, usual)
+	return ("the configured WAL directory %s has no WAL; if the WAL found in %s is current, move its files to the "
+		.. "configured directory"):format(place.wal, usual)
 end
 
 -- Where else an etcd of this machine has kept what clients have written to it, while this directory is empty: where
@@ -326,8 +326,8 @@ function datadir.doubt(place)
 	local known = applied(place)
 	local last = known and wal.ahead(place.wal, names, place.snap, known)
 	if not last then return nil end
-	return ("the database %s is older than the WAL's snapshot at entry %d, which stops etcd 3.7 and may stop earlier "
-		.. "versions; if etcd fails and the other members have quorum, move %s/member%s away so that this node rejoins")
+	return ("the database %s is older than the WAL's snapshot at entry %d; if etcd fails to start (3.7 always does) "
+		.. "and the other members have quorum, move %s/member%s away to rejoin")
 		:format(place.database, last, place.path, place.wal_dir and " and " .. place.wal_dir or "")
 end
 

@@ -85,8 +85,7 @@ local function set_aside(path)
 	local to = ("%s.damaged-%d"):format(path, os.time())
 	local fine, why = fs.rename(path, to)
 	if not fine then
-		log.warn(("the state file %s is damaged and is ignored, which does not affect etcd's data; %s")
-			:format(path, why))
+		log.warn(("ignoring a damaged state file (etcd's data is not affected): %s"):format(why))
 	else
 		log.warn(("the state file %s was damaged and has been renamed to %s; etcd-bootstrap continues without its "
 			.. "contents, and etcd's data is not affected"):format(path, to))
@@ -214,8 +213,8 @@ local function claim_dir(dir)
 	lock, why, code = fs.lock(dir .. "/lock")
 	if lock then return lock end
 	if code == "conflict" then
-		why = ("another run is in progress on this node: an etcd-bootstrap process holds %s/lock; wait for it to exit; "
-			.. "if it is `etcd-bootstrap supervise`, stop the service, which also stops etcd"):format(dir)
+		why = ("another run is in progress on this node and holds %s/lock; wait for that run, or stop the "
+			.. "etcd-bootstrap service (under `supervise`, this also stops etcd)"):format(dir)
 	end
 	return nil, why, code
 end

@@ -37,9 +37,8 @@ local function read(path)
 	if not supported then return nil, unsupported end
 	local valid = type(record) == "table" and matches(record.time, "^%w+$")
 		and (record.cluster_id == nil or matches(record.cluster_id, "^%x+$"))
-	return valid and record or nil, ("%s, left by an interrupted `etcd-bootstrap recover`, is damaged; if the member "
-		.. "or WAL directory is missing, rename the newest *.aside-TIME copies of both back; then delete swap.json")
-		:format(path)
+	return valid and record or nil, ("%s is damaged; if the member or WAL directory is missing, rename the newest "
+		.. "*.aside-TIME copy of each to its original name, then in any case delete swap.json"):format(path)
 end
 
 ---Undoes an interrupted swap, if there is one. The caller holds the lock of the state directory.
