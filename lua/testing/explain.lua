@@ -28,13 +28,13 @@ local function states(f)
 	for _, state in ipairs { "booting", "live", "leaving", "dead", "unknown" } do
 		if counts[state] then words[#words + 1] = counts[state] .. " " .. state end
 	end
-	return words[1] and "instances: " .. table.concat(words, ", ") or "no instances known"
+	return words[1] and "the instances are " .. table.concat(words, ", ") or "no instances known"
 end
 
 local function clusters(f)
 	local words = {}
 	for i, one in ipairs(f.clusters) do
-		words[i] = ("cluster %s %s quorum"):format(plans.hex(one.id), one.quorum and "with" or "without")
+		words[i] = ("cluster %s %s quorum"):format(plans.hex(one.id), one.quorum and "has" or "has no")
 	end
 	return words[1] and table.concat(words, ", ") or "no cluster found"
 end
@@ -52,7 +52,7 @@ local function roll_call(f)
 		words[#words + 1] = ("%s %s"):format(name, what)
 	end
 	table.sort(words)
-	return words[1] and table.concat(words, ", ") or "no other node has responded to the bootstrap check"
+	return words[1] and table.concat(words, ", ") or "no other node has reported its data directory yet"
 end
 
 local function claim(f)
@@ -70,7 +70,7 @@ end
 
 local function disk(f)
 	local data = f.data_dir
-	if data.state ~= "member" then return "data directory: " .. data.state end
+	if data.state ~= "member" then return "the data directory is " .. data.state end
 	return ("the data directory belongs to member %s of cluster %s"):format(plans.hex(data.member_id),
 		plans.hex(data.cluster_id))
 end
@@ -93,7 +93,7 @@ local function unstarted(f)
 	for _, one in ipairs(f.cluster and f.cluster.members or {}) do
 		if one.learner or not one.started then n = n + 1 end
 	end
-	return ("the cluster has %s in the unstarted or learner state"):format(plans.count(n, "member"))
+	return ("the cluster has %s waiting to start or to be promoted"):format(plans.count(n, "member"))
 end
 
 -- By the names of the gate's rules.
@@ -131,13 +131,13 @@ function explain.gate(turn, overrides)
 	for _, rule in ipairs(gate.rules()) do
 		if rule.actions[turn.action] then
 			local refuses = refusal and refusal.rule == rule.name
-			local word = refuses and "refuses" or overrides[rule.name] and "is overridden" or "passes"
-			lines[#lines + 1] = ("rule %s for %s: %s: %s"):format(rule.name, turn.action,
-				explain.seen[rule.name](turn.facts, turn.plan), word)
+			local word = refuses and "refuses" or overrides[rule.name] and "is overridden for" or "allows"
+			lines[#lines + 1] = ("safety rule `%s` %s the action `%s`: %s"):format(rule.name, word, turn.action,
+				explain.seen[rule.name](turn.facts, turn.plan))
 			if refuses then return lines end
 		end
 	end
-	return lines[1] and lines or { ("no safety rule applies to %s"):format(turn.action) }
+	return lines[1] and lines or { ("no safety rule applies to the action `%s`"):format(turn.action) }
 end
 
 --- Says from now on how each plan comes about.

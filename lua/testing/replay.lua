@@ -18,7 +18,7 @@ local turns = require "cluster.reconcile"
 local replay = {}
 
 local MOST <const> = 64 << 20 -- bytes of a file of a recording
-local SILENT <const> = "not available during a replay, which reads only the recording"
+local SILENT <const> = "this request is not available during a replay, which reads only the recording"
 
 -- Reading -----------------------------------------------------------------------------------------
 
@@ -153,8 +153,8 @@ local function world(recording, last, diagnosis)
 	instead(certificates, "tell", function() return false end)
 	instead(handover, "lacking", function()
 		return recording.verb == "plan" and recording.exit == 1
-			and "the recorded node could not have started etcd; the recording lacks the cause, so run etcd-bootstrap plan on "
-				.. "that node" or nil
+			and "the recorded plan found that etcd cannot be started, but the cause was not recorded; run etcd-bootstrap plan "
+				.. "on that node" or nil
 	end)
 	instead(register, "all", function() return recording.registered or {} end)
 	for _, name in ipairs(diagnosis and { "text", "json" } or {}) do

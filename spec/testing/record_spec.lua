@@ -158,9 +158,9 @@ describe("a recording", function()
 		then_.facts.quick = nil
 		assert.same(then_.facts, seen)
 		assert.same({ then_.clock, then_.now, then_.now, os.date("!%T", then_.now), os.time { year = 2000, month = 1, day = 1 } }, times)
-		assert.same({ nil, "not available during a replay, which reads only the recording", "missing" }, asked)
+		assert.same({ nil, "this request is not available during a replay, which reads only the recording", "missing" }, asked)
 		assert.is_true(run.deadline <= task.now())
-		assert.matches("^the recorded node could not have started etcd", lacks)
+		assert.matches("^the recorded plan found that etcd cannot be started", lacks)
 		assert.same({ { ["desired-size"] = true }, "data" }, { options.overrides, options.args.dir:match "[^/]*$" })
 	end)
 
@@ -417,7 +417,7 @@ describe("plan --explain", function()
 		for line in result.stdout:gmatch "[^\n]+" do lines[#lines + 1] = line end
 		assert.truthy(result.stdout:find("\nrow 7: two clusters have quorum: no\n", 1, true), result.stdout)
 		assert.truthy(result.stdout:find("\nrow 20: no cluster was found: yes: claim\n", 1, true), result.stdout)
-		assert.truthy(result.stdout:find("\nrule paused for claim: no pause file: passes\n", 1, true), result.stdout)
+		assert.truthy(result.stdout:find("\nsafety rule `paused` allows the action `claim`: no pause file\n", 1, true), result.stdout)
 		assert.truthy(lines[#lines]:find "^claim: ", lines[#lines])
 	end)
 
