@@ -202,7 +202,7 @@ local TABLE = {
 	{ "8", "this machine is leaving", { inventory = inventory { "leaving", "live", "live" }, members = BC,
 		see = { "refused", "quorum", "quorum" } }, "wait" },
 	{ "9", "the founding that is claimed runs", { data_dir = empty(founding_claim "100"), members = FOUNDED_WITHOUT_A, see = { "refused", "founding" } }, "new",
-		{ reason = "bootstrapping cluster 64, which has already started on b" } },
+		{ reason = "continuing the bootstrap of cluster 64; etcd has already started on b" } },
 	{ "9", "the founding that is claimed lost its quorum", { data_dir = empty(founding_claim "100"), members = FOUNDED_WITHOUT_A,
 		see = { "refused", "no-quorum" } }, "new" },
 	{ "9", "the claim is for a slot that has started: the log was removed by hand", { data_dir = empty(founding_claim "100"), members = ABC,
@@ -279,7 +279,7 @@ local TABLE = {
 		inventory = inventory { "live", "live", "live", false, "live" }, see = { [2] = "quorum", [3] = "quorum", [5] = "refused" },
 		journal = dead(false) },
 		"wait", { reason = "d (4) is unreachable and its instance is no longer listed by the provider, but the member "
-			.. "may be running under another name on e; start etcd-bootstrap there to rule that out and allow the removal" } },
+			.. "may be running under another name on e; to allow its removal, start etcd-bootstrap there" } },
 	{ "14", "gone, while a silent machine is one of several where another member's name leads", {
 		members = { member(2, { peer_urls = { "http://all.test:2380" } }), member(3), member(4) },
 		inventory = inventory({ "live", "live", "live", false, "live" }, { resolved = { ["all.test"] = { "127.0.7.2", "127.0.7.5" } } }),
@@ -350,11 +350,11 @@ local TABLE = {
 	{ "18", "not found on either API", { see = { "refused", { verdict = "unknown", code = "missing" }, "refused" } }, "wait", { exit = 4 } },
 	{ "18", "a TLS failure", { see = { "refused", { verdict = "unknown", code = "tls" }, "refused" } }, "wait", { exit = 4 } },
 	{ "19", "a confirmed marker, and all are here and empty", { marker = marker("256", true), roll_call = called(answer "b", answer "c") },
-		"wait", { reason = "the bootstrap marker records that cluster 100 existed before, on x, y; "
+		"wait", { reason = "the bootstrap marker records that cluster 100 previously ran on x, y; "
 			.. "start the cluster's members or restore a backup; to discard that cluster, remove the marker (see the policy key marker)" } },
 	{ "19", "a confirmed marker beside a backup: the log has the evidence and the restore command", { marker = marker("256", true),
 		previous_cluster = { evidence = "EVIDENCE", advice = "COMMAND" } }, "wait", { reason = "the bootstrap marker records that cluster 100 "
-			.. "existed before, on x, y; EVIDENCE; COMMAND; an empty cluster also requires removing the bootstrap marker" } },
+			.. "previously ran on x, y; EVIDENCE; COMMAND; an empty cluster also requires removing the bootstrap marker" } },
 	{ "19", "a confirmed marker of this very list", { marker = marker("900", true), data_dir = empty(founding_claim "900"),
 		roll_call = called(answer("b", READY), answer("c", READY)) }, "wait" },
 	{ "19", "an etcd has kept its data elsewhere, and all are here and empty", { data_dir = build.with(empty(), { elsewhere = "/data/default" }),
@@ -375,7 +375,7 @@ local TABLE = {
 	{ "20", "size one, claimed", { inventory = inventory { "live" }, data_dir = empty(founding_claim "900") }, "new" },
 	{ "20", "refusal does not found", { see = { "refused", "refused", "refused" } }, "wait" },
 	{ "20", "found = refused, silent for long enough", { see = { "refused", "refused", "refused" }, found = "refused", refused_since = 60 }, "claim",
-		{ reason = "for 30 s all other nodes have refused connections or begun the same bootstrap; "
+		{ reason = "every other node has refused connections for 30 s or is part of this bootstrap; "
 			.. "preparing to bootstrap cluster 384" } },
 	{ "20", "found = refused, another has begun this founding", { see = { "refused", begun "founding", "refused" }, found = "refused",
 		refused_since = 60 }, "claim" },

@@ -90,7 +90,7 @@ local function told_survivor(one)
 end
 
 local function recommend_recovery(lines, d)
-	local condition, best = "only if a majority has permanently lost its data: ", d.survivors[1]
+	local condition, best = "only if most members have lost their data for good, ", d.survivors[1]
 	for _, probe in pairs(d.facts.probes) do condition = probe.passed_over and "" or condition end
 	table.insert(lines, ("\n%srun this on %s; it rebuilds the cluster from that node's data, shows what may be lost, and "
 		.. "acts only with --yes"):format(condition,
@@ -106,8 +106,8 @@ local function tell_disk(say, d)
 	if f.data_dir.state == "member" then say("WAL", d.log and told_log(d.log) or d.log_why) end
 	if f.data_dir.claim then say("pending", told_claim(f.data_dir.claim)) end
 	if d.asides > 0 then
-		say("old data", ("%d kept as %s/member.aside-* (at most %d); delete what you no longer need"):format(d.asides,
-			f.data_dir.path or "DATA_DIR", claims.ASIDES_KEPT))
+		say("old data", ("%s/member.aside-* (%d of at most %d directories); delete those you no longer need"):format(
+			f.data_dir.path or "DATA_DIR", d.asides, claims.ASIDES_KEPT))
 	end
 	say("marker", told_marker(f))
 	if f.backups then say("backups", describe_backups(f.backups)) end

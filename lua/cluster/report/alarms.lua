@@ -43,21 +43,20 @@ function alarms.told(clusters)
 	return list
 end
 
+-- Each remedy is a list of steps, printed one per line.
 local REMEDY = {}
 
 function REMEDY.NOSPACE()
-	return "compact the history (etcdctl compact REVISION) or raise --quota-backend-bytes; then run etcd-bootstrap "
-		.. "defrag, which also clears the alarm"
+	return { "compact the history (etcdctl compact REVISION) or raise --quota-backend-bytes",
+		"then run etcd-bootstrap defrag, which also clears the alarm" }
 end
 
 -- Where nobody else has the data there is nobody to learn it from.
 function REMEDY.CORRUPT(cluster)
-	if #facts.voters(cluster) < 3 then
-		return ("%s; if they differ, restore a snapshot from before the corruption; once the hashes match, %s"):format(
-			COMPARE, CLEAR)
-	end
-	return ("%s; on a node that differs, stop the service, move its member directory aside (do not delete it) and start "
-		.. "the service to rejoin; once the hashes match, %s"):format(COMPARE, CLEAR)
+	local repair = #facts.voters(cluster) < 3 and "if the hashes differ, restore a snapshot from before the corruption"
+		or "on a node whose hash differs, stop the service, move its member directory aside (do not delete it) and start "
+			.. "the service to rejoin"
+	return { COMPARE, repair, "once the hashes match, " .. CLEAR }
 end
 
 -- What a person can do about them, alarm by alarm.
@@ -68,8 +67,9 @@ function alarms.advice(clusters)
 	for _, cluster in ipairs(clusters) do
 		for _, alarm in ipairs(cluster.alarms) do
 			local remedy = REMEDY[alarm.alarm]
-			table.insert(list, ("%s; %s"):format(alarms.line(cluster, alarm),
-				remedy and remedy(cluster) or ("find the cause in etcd's log and fix it, then %s"):format(CLEAR)))
+			local steps = remedy and remedy(cluster) or { "find the cause in etcd's log and fix it, then " .. CLEAR }
+			steps[1] = ("%s; %s"):format(alarms.line(cluster, alarm), steps[1])
+			table.move(steps, 1, #steps, #list + 1, list)
 		end
 	end
 	return list

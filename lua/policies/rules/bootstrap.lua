@@ -31,7 +31,7 @@ function bootstrap.resume(f)
 	for _, probe in pairs(f.probes) do
 		if expects(probe, claim) then
 			if not f.me.peer_urls[1] then return discovery_failed(f) end
-			return plan.of("new", ("bootstrapping cluster %s, which has already started on %s"):format(
+			return plan.of("new", ("continuing the bootstrap of cluster %s; etcd has already started on %s"):format(
 				plan.hex(claim.cluster_id), probe.name or probe.key), { members = claim.list })
 		end
 	end
@@ -153,7 +153,7 @@ function bootstrap.marker(f)
 		advice = ("%s; %s; an empty cluster also requires removing the bootstrap marker"):format(
 			f.previous_cluster.evidence, f.previous_cluster.advice)
 	end
-	return plan.wait(("the bootstrap marker records that cluster %s existed before, on %s; %s"):format(
+	return plan.wait(("the bootstrap marker records that cluster %s previously ran on %s; %s"):format(
 		plan.hex(f.marker.cluster_id), table.concat(names, ", "), advice), { advice = advice })
 end
 
@@ -234,12 +234,12 @@ local function without_roll_call(f, claimed)
 		return plan.wait(("waiting to bootstrap: all other nodes must refuse connections for %d s, to show that none of "
 			.. 'them runs etcd (found = "refused" in the policy)'):format(seconds), { waiting_for = plan.waiting_for(f) })
 	end
-	local grounds = ("for %d s all other nodes have refused connections or begun the same bootstrap"):format(seconds)
+	local grounds = ("every other node has refused connections for %d s or is part of this bootstrap"):format(seconds)
 	if f.data_dir.state ~= "hidden" then return claimed and new(f, grounds) or claim(f, grounds) end
 	if f.previous_cluster and not f.rebootstrap and f.journal.clusters[1] and not f.clusters[1] then
-		return plan.of("start", "this node was a member before, so etcd starts as an existing member without a data check "
-			.. "(etcd.data_dir = false) and fails if the data is gone; to bootstrap an empty cluster, rerun with --override "
-			.. "previous-cluster", { warn = true })
+		return plan.of("start", "restarting this node's member without checking its data (etcd.data_dir = false); if the "
+			.. "data is gone, etcd exits; to bootstrap an empty cluster, rerun with --override previous-cluster",
+			{ warn = true })
 	end
 	return new(f, grounds)
 end
@@ -254,9 +254,10 @@ local function wait_for_release(f)
 	for _, node in ipairs(waiting) do stuck = stuck and not listed[node.instance] end
 	local advice = stuck and ("if %s will never run again, remove claim.json from the WAL directory (by default "
 		.. "%s/member/wal) on each node that logs this"):format(plan.names(waiting), f.data_dir.path) or nil
-	return plan.wait(("the instance list changed during the bootstrap; %s"):format(
-		advice or "waiting until no other node can still bootstrap with the previous list"),
-		{ waiting_for = waiting, advice = advice })
+	local reason = advice and ("the instance list changed during the bootstrap and lost %s; %s"):format(
+		plan.names(waiting), advice) or "the instance list changed during the bootstrap; waiting until no other node can "
+		.. "still bootstrap with the previous list"
+	return plan.wait(reason, { waiting_for = waiting, advice = advice })
 end
 
 -- Returns a `wait` plan until every node has reached a stage of the roll call.
@@ -271,8 +272,8 @@ local function next_step(f)
 	local current = has_claim and held.cluster_id == f.founding.cluster_id
 	if f.found == "refused" then return without_roll_call(f, current) end
 	if f.data_dir.state == "hidden" then
-		return plan.wait("cannot bootstrap: the policy sets etcd.data_dir = false, so this node cannot confirm an empty "
-			.. 'data directory; set that key to the directory, or set found = "refused" together with the policy key marker')
+		return plan.wait("cannot bootstrap: with etcd.data_dir = false, this node cannot confirm that it has no data; "
+			.. 'in the policy, set etcd.data_dir to a path, or set both `marker` and `found = "refused"`')
 	end
 	if current then
 		return wait_for_stage(f, "ready", "waiting to bootstrap: %d of %d nodes ready to start etcd")

@@ -135,7 +135,7 @@ function data.abandoned(f)
 	local certain = facts.abandoned(f)
 	local lost = certain or facts.abandoned(f, { assume_settled = true })
 	if not lost then return nil end
-	local reason = ("the bootstrap of cluster %s can never finish: %d of its %s %s gone or empty"):format(id, lost,
+	local reason = ("the bootstrap of cluster %s can never finish: %d of its %s %s gone or without data"):format(id, lost,
 		plan.count(#dir.founders, "node"), lost == 1 and "is" or "are")
 	if certain then return plan.of("aside", ("%s; moving this node's unused data aside to start over"):format(reason)) end
 	-- Once started, etcd would lock the data that is about to be moved.

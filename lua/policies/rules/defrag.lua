@@ -142,7 +142,7 @@ local function own_turn(f, own, state, is_due)
 		return wait("member %s must be defragmented first; if this persists, see the etcd-bootstrap log on its node",
 			plan.who(next_up))
 	elseif last and last.error and f.now < last.at + RETRY_AFTER_ERROR then
-		return wait("the last attempt failed (retrying %d s after the failure): %s", RETRY_AFTER_ERROR, last.error)
+		return wait("the next attempt comes %d s after this failure: %s", RETRY_AFTER_ERROR, last.error)
 	end
 	return defragment(f, own, state)
 end

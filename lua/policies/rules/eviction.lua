@@ -68,10 +68,10 @@ function eviction.evict(f, settings)
 					{ waiting_for = unmatched, advice = "no action needed: the member is removed after its grace period" })
 			elseif unmatched[1] then
 				local names = plan.names(unmatched)
-				local advice = ("start etcd-bootstrap on %s to show that %s is not running there"):format(names,
-					plan.who(member))
-				blocked = blocked or plan.wait(("%s, but the member may be running under another name on %s; start etcd-bootstrap "
-					.. "there to rule that out and allow the removal"):format(reason, names),
+				local advice = ("start etcd-bootstrap on %s; %s is removed only once it is known not to run there"):format(
+					names, plan.who(member))
+				blocked = blocked or plan.wait(("%s, but the member may be running under another name on %s; to allow its removal, "
+					.. "start etcd-bootstrap there"):format(reason, names),
 					{ waiting_for = unmatched, advice = advice })
 			else
 				return plan.of("remove", reason, { member = member.id })

@@ -70,15 +70,15 @@ end
 -- Returns why an entry at this node's address may belong to another live instance, and which instances to wait for.
 local function other_owner(f, member)
 	if member.name == "" or member.name == f.me.name then return nil end
-	if not f.inventory then return "discovery failed, so its instance cannot be checked" end
+	if not f.inventory then return "discovery failed" end
 	for _, instance in ipairs(f.inventory.instances) do
 		if instance.etcd_name == member.name and instance.state ~= "dead" then
-			return ("its instance %s is not terminated"):format(instance.id)
+			return ("its instance %s still exists"):format(instance.id)
 		end
 	end
 	if facts.dead(f, member) == "terminated" then return nil end
 	if not facts.exhaustive(f, member.name) then
-		return "the provider does not confirm that its instance is gone"
+		return "its instance is not confirmed as gone"
 	end
 	local unmatched = facts.unmatched(f, member)
 	if not unmatched[1] then return nil end
@@ -111,10 +111,10 @@ function join.replace_self(f)
 	end
 	local why, waiting_for = other_owner(f, member)
 	if why then
-		local advice = ("if member %s is gone for good, run etcdctl member remove %s"):format(member.name,
+		local advice = ("if %s is gone for good, run etcdctl member remove %s"):format(member.name,
 			plan.hex(member.id))
-		return plan.wait(("cannot join: member %s has this node's address and may still be in use: %s; %s"):format(who, why,
-			advice), { waiting_for = waiting_for, advice = advice })
+		return plan.wait(("cannot join: member %s already has this node's address; it is not removed because %s; %s"):format(
+			who, why, advice), { waiting_for = waiting_for, advice = advice })
 	end
 	return plan.of("remove", ("this node has no data for %s; removing that member entry to rejoin"):format(who),
 		{ member = member.id, own = true })

@@ -17,8 +17,7 @@ local restart_hung = {}
 function restart_hung.decide(f, timeout, state)
 	if state.activity == "start-up" then return nil end
 	if state.activity then
-		return plan.wait(("local etcd is unresponsive during %s, which can block requests; it is not restarted until "
-			.. "that ends"):format(state.activity))
+		return plan.wait(("local etcd is unresponsive, but %s is in progress and must finish first"):format(state.activity))
 	end
 	if not f.cluster or not f.cluster.strong then
 		return plan.wait("local etcd is unresponsive, but the other members have no quorum, so it is not restarted; "

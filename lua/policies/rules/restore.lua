@@ -50,7 +50,7 @@ function restore.from_backup(f)
 	if step.action == "claim" then
 		step.reason = ("no node has data; preparing to restore %s"):format(describe(f, f.restore.backup))
 	else
-		step.reason = "automatic restore from backup: " .. step.reason
+		step.reason = "preparing an automatic restore from backup; " .. step.reason
 	end
 	return step
 end

@@ -148,7 +148,7 @@ function rollcall.all_empty(f)
 				.. "compare the nodes' policy files"
 				or "the peer has a different instance list or etcd.token; if this persists, compare the nodes' policy files"
 		end
-		return "the peer has not acknowledged this node yet"
+		return "the peer has not given a conclusive answer yet; asking again"
 	end)
 end
 

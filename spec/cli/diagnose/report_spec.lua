@@ -61,7 +61,7 @@ what to do:
 		says(d, "what `etcd-bootstrap finish` would do now:\n  promote: this member is a learner\n", [[
 data     /d: empty, in use
 pending  this node is prepared to join cluster ff as member a, but etcd has not started yet
-old data 2 kept as /d/member.aside-* (at most 10); delete what you no longer need
+old data /d/member.aside-* (2 of at most 10 directories); delete those you no longer need
 marker   the optional bootstrap marker is not configured
 paused   no
 history  this node requested the removal of member b of cluster ff
@@ -78,7 +78,7 @@ surviving members of cluster ff, most up-to-date first:
   c: status unavailable: no answer; run etcd-bootstrap diagnose on that node
   a: status unavailable: etcd is off; WAL: last index 5, term 1, commit index 0
 
-only if a majority has permanently lost its data: run this on b; it rebuilds the cluster from that node's data, shows what may be lost, and acts only with --yes
+only if most members have lost their data for good, run this on b; it rebuilds the cluster from that node's data, shows what may be lost, and acts only with --yes
     etcd-bootstrap recover /p.lua
 ]])
 	end)
@@ -90,7 +90,7 @@ only if a majority has permanently lost its data: run this on b; it rebuilds the
 
 	it("has the cluster restored, whatever the disks hold, where an etcd keeps nothing of what is written", function()
 		local probes = { ["i-b"] = build.probe("b", "no-quorum") }
-		says(found(LOST, { probes = probes }), "\nonly if a majority has permanently lost its data: run this")
+		says(found(LOST, { probes = probes }), "\nonly if most members have lost their data for good, run this")
 		probes["i-b"].passed_over = true
 		says(found(LOST, { probes = probes }), "\nrun this on b")
 	end)

@@ -193,7 +193,7 @@ describe("rollcall.all_empty", function()
 	local heard = {
 		{ build.blank("a", { cluster_id = false }), "a: the peer has not finished discovery yet" },
 		{ build.blank("a", { cluster_id = OTHER }), "a: the peer has a different instance list or etcd.token; if this persists, compare the nodes' policy files" },
-		{ build.answer("a", { counts = { "c" } }), "a: the peer has not acknowledged this node yet" },
+		{ build.answer("a", { counts = { "c" } }), "a: the peer has not given a conclusive answer yet; asking again" },
 	}
 	for _, case in ipairs(heard) do
 		it("tells " .. case[2], function()
