@@ -165,7 +165,7 @@ describe("http.request", function()
 		for _, wrong in ipairs { "", "AA", prints[2]:sub(1, -2), prints[1] .. ":00" } do
 			local _, message, code = ask(wrong)
 			assert.equal("tls", code)
-			assert.truthy(message:find("has the SHA-256 thumbprint " .. prints[2], 1, true), message)
+			assert.truthy(message:find("got SHA-256 thumbprint " .. prints[2], 1, true), message)
 		end
 	end)
 

@@ -246,7 +246,7 @@ describe("core.task", function()
 				local list = {}
 				while true do list[#list + 1] = ("x"):rep(1 << 16) end
 			end
-			assert.matches("%.lua:%d+: stopped at 512 MB of memory: limit exceeded; check the Lua script", (select(2, task.guard(60, gather))))
+			assert.matches("%.lua:%d+: memory limit of 512 MB exceeded; check the Lua script", (select(2, task.guard(60, gather))))
 			assert.is_true((task.guard(60, function() for _ = 1, 30000 do end end)))
 			assert.is_true(collectgarbage "count" < 100 << 10)
 		end)

@@ -79,7 +79,7 @@ static int codec_step(lua_State *L)
 	size_t left = c->compressor ? ZSTD_compressStream2(c->compressor, &out, &in, mode)
 				    : ZSTD_decompressStream(c->decompressor, &out, &in);
 	if (ZSTD_isError(left))
-		return fail(L, "parse", "zstd cannot %s the data: %s",
+		return fail(L, "parse", "cannot %s the snapshot with zstd: %s",
 		    c->compressor ? "compress" : "decompress", ZSTD_getErrorName(left));
 	lua_pushlstring(L, c->block, out.pos);
 	lua_pushinteger(L, (lua_Integer)in.pos);

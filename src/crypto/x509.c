@@ -158,8 +158,8 @@ static const char *verify(struct scope *s, int purpose, time_t at)
 		return NULL;
 	int error = X509_STORE_CTX_get_error(s->verifier);
 	if (error == X509_V_ERR_INVALID_PURPOSE)
-		return "the certificate's extended key usage must allow both server and client "
-		       "authentication (serverAuth and clientAuth)";
+		return "the certificate must allow both server and client authentication "
+		       "(serverAuth, clientAuth)";
 	if (error == X509_V_ERR_CERT_HAS_EXPIRED && X509_STORE_CTX_get_error_depth(s->verifier))
 		return "a CA certificate has expired; renew that CA certificate";
 	return X509_verify_cert_error_string(error);
@@ -283,8 +283,7 @@ static int x509_sign(lua_State *L)
 	X509 *issuer = s->trusted ? find_issuer(s) : x;
 	if (!issuer)
 		return fail(L, "tls",
-		    "the key does not match the CA certificate in etcd.tls.issue.ca_cert; use the "
-		    "private key of that CA");
+		    "the key does not match the CA certificate in etcd.tls.issue.ca_cert");
 	ERR_clear_error();
 	/* A NULL digest selects the key's default: SHA-256, or none for Ed25519. */
 	bool ok = X509_set_version(x, X509_VERSION_3) && set_serial(x) &&

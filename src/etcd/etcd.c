@@ -127,8 +127,8 @@ static const char *push_authorization(lua_State *L)
 		return NULL;
 	const char *token = luaL_checklstring(L, -1, &n);
 	if (!n || strlen(token) != n || strpbrk(token, "\r\n"))
-		luaL_error(L, "cannot probe etcd: the auth token for the Authorization header must "
-			      "be one line and not empty");
+		luaL_error(L, "cannot probe etcd: the login as etcd.user returned an empty or "
+			      "malformed auth token; check for a proxy in front of etcd");
 	return lua_pushfstring(L, "Authorization: %s", token);
 }
 

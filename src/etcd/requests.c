@@ -139,8 +139,8 @@ static void explain(struct line *l)
 		outcome = SILENT;
 	else if (x->result == CURLE_COULDNT_CONNECT && x->os_errno == ECONNREFUSED)
 		fit(l->why, sizeof l->why,
-		    "connection refused at one of the host name's addresses; check whether etcd "
-		    "runs at the others");
+		    "connection refused, but the host name has several addresses; check whether "
+		    "etcd runs at any of them");
 	else if (x->result == CURLE_UNSUPPORTED_PROTOCOL && l == &l->target->client)
 		fit(l->why, sizeof l->why,
 		    "the response is not HTTP; if etcd runs with --listen-client-http-urls, set "
@@ -186,9 +186,8 @@ static void explain_status(lua_State *L, struct line *l)
 		    quote, message);
 	} else if (refuses_common_name(message)) {
 		etcd_give_up(l, "auth",
-		    "with authentication enabled, etcd's HTTP gateway rejects client certificates "
-		    "that have a CommonName; set the policy key etcd.tls.probe_cert to a "
-		    "certificate without one");
+		    "etcd rejects the probe's certificate for having a CommonName; set the policy "
+		    "key etcd.tls.probe_cert to a certificate without one");
 	} else {
 		etcd_give_up(l, code, "%.*s returned status %ld%s%s%s", (int)strcspn(path, "?"),
 		    path, x->status, hint, quote, message);
@@ -200,8 +199,7 @@ static void bad_body(struct line *l, const char *why)
 	const char *path = paths[l->question];
 
 	etcd_give_up(l, "parse",
-	    "unexpected response to %.*s; check whether another service uses this port; details: "
-	    "%s",
+	    "unexpected response to %.*s; check for a port conflict; details: %s",
 	    (int)strcspn(path, "?"), path, why);
 }
 
@@ -338,8 +336,8 @@ static void read_bootstrap(lua_State *L, struct line *l)
 		etcd_hang_up(l, FINE);
 	} else {
 		etcd_give_up(l, "conflict",
-		    "the node at this address calls itself \"%s\", expected \"%s\"; check whether "
-		    "two instances have the same address",
+		    "node \"%s\" responded instead of \"%s\"; check whether two instances have the "
+		    "same address",
 		    lua_tostring(L, -1), lua_isnil(L, -2) ? "" : lua_tostring(L, -2));
 	}
 	lua_pop(L, 4);

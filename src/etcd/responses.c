@@ -10,6 +10,7 @@
 #include <lauxlib.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 /* Names of a member's fields in the three forms of a list. */
@@ -207,8 +208,7 @@ static bool push_member(lua_State *L, const struct form *form, int seen, char *w
 		return bad(why, n, "a member has no valid %s field", form->id);
 	lua_pushstring(L, id);
 	if (!note(L, seen))
-		return bad(
-		    why, n, "etcd's member list has the duplicate member ID %s (decimal)", id);
+		return bad(why, n, "duplicate member ID %llx", strtoull(id, NULL, 10));
 	if (!get_text(L, "name", name, sizeof name) || !get_flag(L, "isLearner", &learner))
 		return bad(why, n, "a member's name or isLearner has the wrong type");
 	lua_createtable(L, 0, 8);
@@ -257,8 +257,7 @@ bool etcd_read_members(lua_State *L, enum etcd_form form, const char *body, size
 	bool ok = decode(L, body, length, why, n);
 	if (ok && form == ETCD_GATEWAY &&
 	    !(read_header(L, who) && *who->cluster_id && *who->member_id))
-		ok = bad(
-		    why, n, "the header of etcd's member list lacks the cluster ID or member ID");
+		ok = bad(why, n, "no cluster ID or member ID");
 	if (ok && forms[form].wrapped) {
 		lua_getfield(L, -1, "members");
 		lua_replace(L, top + 3);
@@ -373,7 +372,7 @@ bool etcd_read_status(
 		get_counter(L, "raftIndex", &status->usage.raft_index);
 	}
 	if (ok && !push_alarms(L))
-		ok = bad(why, n, "the errors field of etcd's status is not a list of strings");
+		ok = bad(why, n, "the errors field is not a list of strings");
 	if (ok)
 		lua_replace(L, top + 1);
 	lua_settop(L, ok ? top + 1 : top);

@@ -87,7 +87,8 @@ static void push_why(lua_State *L, const struct target *t)
 
 	if (!*peer->why && !*client->why)
 		lua_pushfstring(L,
-		    "peer port %s and client port %s report inconsistent states; if this persists, "
+		    "cannot determine etcd's state from peer port %s and client port %s; if this "
+		    "persists, "
 		    "check etcd's log on that node",
 		    t->peer_url, *t->client_url ? t->client_url : "(none)");
 	else if (!*client->why)

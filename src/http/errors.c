@@ -133,7 +133,7 @@ static const char *explain_tls(const struct transfer *t, char *why, size_t n)
 	if (strstr(text, "wrong version number") || strstr(text, "packet length too long") ||
 	    strstr(text, "http request"))
 		fit(why, n,
-		    "this port does not speak TLS; check whether the URL should begin with "
+		    "the server does not speak TLS; check whether the URL should begin with "
 		    "http://");
 	else if (strstr(text, "alert") &&
 		 (strstr(text, "certificate") || strstr(text, "unknown ca") ||
@@ -147,11 +147,12 @@ static const char *explain_tls(const struct transfer *t, char *why, size_t n)
 	else if (strstr(text, "SYSCALL") || strstr(text, "reset by peer") ||
 		 strstr(text, "unexpected eof")) /* now this, now that */
 		fit(why, n,
-		    "the server closed the connection during the TLS handshake; check that this "
-		    "port serves TLS");
+		    "the server closed the connection during the TLS handshake; check that it has "
+		    "TLS enabled");
 	else
 		fit(why, n,
-		    "the TLS handshake failed; check that this port serves TLS; OpenSSL reports: "
+		    "the TLS handshake failed; check that the server has TLS enabled; OpenSSL "
+		    "reports: "
 		    "%s",
 		    text);
 	return "tls";
@@ -164,8 +165,8 @@ static const char *explain_verify(const struct transfer *t, char *why, size_t n)
 	curl_easy_getinfo(t->easy, CURLINFO_SSL_VERIFYRESULT, &verified);
 	if (*t->thumbprint)
 		fit(why, n,
-		    "the server's certificate has the SHA-256 thumbprint %s, which differs from "
-		    "the option `thumbprint`",
+		    "the server's certificate does not match the pinned `thumbprint`; check "
+		    "whether it was replaced; got SHA-256 thumbprint %s",
 		    t->thumbprint);
 	else if (verified == X509_V_ERR_CERT_HAS_EXPIRED ||
 		 verified == X509_V_ERR_CERT_NOT_YET_VALID)
@@ -203,8 +204,8 @@ static const char *suspicion(const struct transfer *t)
 		return "; check whether the URL should begin with https://";
 	if (!t->tls->cert)
 		return "; check whether the server requires a client certificate";
-	return "; the server may have refused this node's certificate (etcd peers require the "
-	       "source address in the SANs)";
+	return "; the server may have refused this node's certificate; an etcd peer certificate "
+	       "must list this node's IP address as a SAN";
 }
 
 static const char *explain_broken(const struct transfer *t, char *why, size_t n)

@@ -391,7 +391,9 @@ static int open_port(lua_State *L, struct server *s, const char *address, lua_In
 	snprintf(service, sizeof service, "%d", (int)port);
 	int error = getaddrinfo(address, service, &hints, &found);
 	if (error)
-		return fail(L, "usage", "cannot listen on %s port %d: expected an IP address",
+		return fail(L, "usage",
+		    "cannot listen on %s port %d: the listen address must be an IP address, not a "
+		    "host name",
 		    address, (int)port);
 	s->fd = socket(found->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 	bool ok = s->fd >= 0 && setsockopt(s->fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) == 0 &&

@@ -29,6 +29,13 @@ static bool stuck(struct trouble *t, const char *step, int error)
 {
 	t->step = step;
 	t->error = error;
+	t->refused = false;
+	return false;
+}
+
+static bool refuse(struct trouble *t, const char *reason, int error)
+{
+	*t = (struct trouble){ reason, error, true };
 	return false;
 }
 
@@ -139,9 +146,9 @@ static bool resolve(char path[PATH_MAX], struct trouble *t)
 			return stuck(
 			    t, "the path is not a regular file but a device, FIFO or socket", 0);
 		if (!trusted_link(path, &st))
-			return stuck(t,
-			    "refusing to follow a symlink owned by another user in a "
-			    "world-writable directory",
+			return refuse(t,
+			    "the path is another user's symlink in a world-writable directory; use "
+			    "a different path",
 			    EACCES);
 		if (!step_link(path, t))
 			return false;
@@ -362,7 +369,7 @@ static bool ensure_directory(const char *path, const struct access *a, struct tr
 
 	if (stat(path, &st) == 0)
 		return S_ISDIR(st.st_mode) ||
-		       stuck(t, "the path or one of its parents is not a directory", EEXIST);
+		       refuse(t, "the path or one of its parents is not a directory", EEXIST);
 	if (errno != ENOENT)
 		return stuck(t, "", errno);
 	if (make_directory(path, a, t))

@@ -21,6 +21,7 @@ struct access {
 struct trouble {
 	const char *step; /* "": error says all */
 	int error;        /* 0: step says all */
+	bool refused;     /* step says all, and error only selects the code */
 };
 
 /* open(2), never inherited by children and never a controlling terminal; a new file is 0600. */

@@ -66,7 +66,7 @@ static int finish(lua_State *L, const char *verb, const char *path, const struct
 
 	if (t->step && !*t->step)
 		return fail_errno(L, verb, path, t->error);
-	if (t->step && t->error)
+	if (t->step && t->error && !t->refused)
 		return fail(
 		    L, code, "cannot %s %s: %s: %s", verb, path, t->step, strerror(t->error));
 	if (t->step)
@@ -160,7 +160,7 @@ static void check_mode(lua_State *L, int arg, struct access *a)
 }
 
 /* 0, or the results of fail pushed: an owner that this machine does not know. */
-static int check_access(lua_State *L, int arg, struct access *a)
+static int check_access(lua_State *L, const char *function, int arg, struct access *a)
 {
 	static const char *const names[] = { "inherit", "mode", "owner", "room", NULL };
 	static const char *const ids[] = { "uid", "gid", NULL };
@@ -170,7 +170,7 @@ static int check_access(lua_State *L, int arg, struct access *a)
 	if (lua_isnoneornil(L, arg))
 		return 0;
 	luaL_checktype(L, arg, LUA_TTABLE);
-	option_names(L, arg, "fs", names);
+	option_names(L, arg, function, names);
 	check_mode(L, arg, a);
 	a->inherit = option_flag(L, arg, "inherit", false);
 	a->room = (off_t)option_number(L, arg, "room", 0);
@@ -280,7 +280,7 @@ static int fs_read(lua_State *L)
 	return 1;
 }
 
-static int put_file(lua_State *L, const char *verb,
+static int put_file(lua_State *L, const char *function, const char *verb,
     bool (*put)(
 	const char *path, const char *data, size_t n, const struct access *a, struct trouble *t))
 {
@@ -288,7 +288,7 @@ static int put_file(lua_State *L, const char *verb,
 	const char *path = check_path(L, 1), *data = luaL_checklstring(L, 2, &n);
 	struct access a = { 0644, (uid_t)-1, (gid_t)-1, 0, false };
 	struct trouble t = { 0 };
-	int failed = check_access(L, 3, &a);
+	int failed = check_access(L, function, 3, &a);
 
 	if (failed)
 		return failed;
@@ -300,14 +300,14 @@ static int put_file(lua_State *L, const char *verb,
 static int fs_write(lua_State *L)
 {
 	no_effect(L, "fs.write");
-	return put_file(L, "write", disk_write);
+	return put_file(L, "fs.write", "write", disk_write);
 }
 
 /* fs.rehearse(path, data, o) -> true | nil, message, code */
 static int fs_rehearse(lua_State *L)
 {
 	no_effect(L, "fs.rehearse");
-	return put_file(L, "write", disk_rehearse);
+	return put_file(L, "fs.rehearse", "write", disk_rehearse);
 }
 
 /* fs.sweep(path) -> true | nil, message, code */
@@ -325,7 +325,7 @@ static int fs_sweep(lua_State *L)
 static int fs_create(lua_State *L)
 {
 	no_effect(L, "fs.create");
-	return put_file(L, "create", disk_create);
+	return put_file(L, "fs.create", "create", disk_create);
 }
 
 /* fs.mkdir(path, o) -> true | nil, message, code */
@@ -334,7 +334,7 @@ static int fs_mkdir(lua_State *L)
 	const char *path = check_path(L, 1);
 	struct access a = { 0755, (uid_t)-1, (gid_t)-1, 0, false };
 	struct trouble t = { 0 };
-	int failed = check_access(L, 2, &a);
+	int failed = check_access(L, "fs.mkdir", 2, &a);
 
 	no_effect(L, "fs.mkdir");
 	if (failed)
@@ -491,7 +491,7 @@ static int fs_fits(lua_State *L)
 {
 	const char *path = check_path(L, 1);
 	struct access a = { 0644, (uid_t)-1, (gid_t)-1, 0, false };
-	int failed = check_access(L, 2, &a);
+	int failed = check_access(L, "fs.fits", 2, &a);
 	struct stat st;
 
 	if (failed)

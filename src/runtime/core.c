@@ -97,8 +97,7 @@ void no_effect(lua_State *L, const char *function)
 {
 	if (computes)
 		luaL_error(L,
-		    "%s is not allowed in %s, which may only read local files; "
-		    "move the call to the policy's discover function, a registrar or the \"on\" "
-		    "event hook",
+		    "%s is not allowed in %s: that code may only read local files; move the call "
+		    "to the policy's `discover`, `register` or `on` function",
 		    function, computes);
 }

@@ -478,9 +478,9 @@ int loop_wait(lua_State *L, struct op *op)
 		return op->push(L, op);
 	}
 	if (L != t->co || !lua_isyieldable(L))
-		return luaL_error(L,
-		    "cannot wait here: HTTP requests, commands and sleep do not work inside a "
-		    "coroutine, a metamethod or a sort or gsub callback; move the call outside");
+		return luaL_error(
+		    L, "cannot wait here for an HTTP request, command or sleep; move the call out "
+		       "of the enclosing coroutine, metamethod or sort/gsub callback");
 	t->waiting = op;
 	enlist(t, &op->waiters);
 	return lua_yieldk(L, 0, (lua_KContext)op, woken);
@@ -566,7 +566,7 @@ static void check_limits(lua_State *L, lua_Debug *ar)
 		    where, allowed);
 	else
 		lua_pushfstring(L,
-		    "%sstopped at %d MB of memory: limit exceeded; check the Lua script for a "
+		    "%smemory limit of %d MB exceeded; check the Lua script for a "
 		    "table or string that grows without end",
 		    where, GUARD_MEMORY >> 10);
 	lua_error(L);
