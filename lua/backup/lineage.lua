@@ -60,8 +60,8 @@ function lineage.ancestors(store, list)
 		if newer.cluster_id ~= older.cluster_id then
 			local meta, failure = lineage.find(store, complete, newer.cluster_id)
 			if not meta or meta.restored_from:match "^%x+" ~= older.cluster_id then
-				return nil, failure or ("%s has backups of several clusters that are unrelated (%s and %s); move the unwanted "
-					.. "cluster's backups out of that store")
+				return nil, failure or ("%s has backups of unrelated clusters (%s and %s); move the unwanted cluster's backups "
+					.. "out of that store")
 					:format(store.what, newer.cluster_id, older.cluster_id)
 			end
 			table.insert(ancestors, (etcd.decimal(older.cluster_id)))

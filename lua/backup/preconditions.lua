@@ -12,16 +12,14 @@ local preconditions = {}
 function preconditions.node(f, options)
 	local data = f.data_dir
 	if f.me.running or data.locked then return "etcd is running on this node; stop etcd on every node first" end
-	if f.me.no_certificate then
-		return "cannot check for running members: " .. f.me.no_certificate
-	end
+	if f.me.no_certificate then return f.me.no_certificate end
 	if f.cluster then
 		local foreign = data.cluster_id and data.cluster_id ~= f.cluster.id
 		if foreign then
-			return ("cluster %s has quorum; stop etcd on every node first, or to join that cluster without restoring, move "
-				.. "%s/member (another cluster's data) away and start the service"):format(etcd.hex(f.cluster.id), data.path)
+			return ("cluster %s has quorum; to restore, stop etcd on every node first; to join instead, move %s/member "
+				.. "(another cluster's data) away and start the service"):format(etcd.hex(f.cluster.id), data.path)
 		end
-		return ("cluster %s has quorum; stop etcd on every node first, or to join that cluster without restoring, "
+		return ("cluster %s has quorum; to restore, stop etcd on every node first; to join that cluster instead, "
 			.. "start the service")
 			:format(etcd.hex(f.cluster.id))
 	end

@@ -52,8 +52,8 @@ local function warn_of_other_cluster(node, f, other)
 		if etcd.hex(id) == other.cluster_id then return end
 	end
 	if not node.run.once("other cluster", other.name) then return end
-	log.warn(("%s has no backup of the running cluster %s, only of another cluster; if data is missing, stop etcd on all "
-		.. "nodes and run etcd-bootstrap restore with backup %s"):format(
+	log.warn(("the backups in %s are not of the running cluster %s; if data is missing, stop etcd on all nodes and "
+		.. "run etcd-bootstrap restore with backup %s"):format(
 		node.policy.backup.to.what, etcd.hex(f.cluster.id), other.name))
 end
 

@@ -59,7 +59,8 @@ function selection.find(store, list, wanted, node)
 			.. "the right store"):format(store.what), "missing"
 	end
 	if name ~= "latest" then
-		return nil, ("%s has no backup %s; the newest are %s"):format(store.what, wanted, selection.summary(complete)),
+		return nil, ("%s has no backup named \"%s\"; the "
+			.. "newest are %s"):format(store.what, wanted, selection.summary(complete)),
 			"missing"
 	end
 	for i = #complete, 1, -1 do
@@ -98,13 +99,13 @@ end
 local function check_latest(store, list, newest, node)
 	local clusters, known = newest_of_each_cluster(list), node.last
 	if clusters[2] and not node.clusters[1] then
-		return nil, ("there are backups of %d clusters, so \"latest\" is ambiguous; pass a backup name to etcd-bootstrap "
-			.. "restore; the newest of each cluster: %s"):format(#clusters,
+		return nil, ("there are backups of %d clusters, so \"latest\" is ambiguous; name a backup instead (newest per "
+			.. "cluster: %s)"):format(#clusters,
 			selection.summary(clusters)), "usage"
 	end
 	if known and backups.older(newest, { at = known.taken, name = known.name or "" }) then
-		return nil, ("%s lacks the newest backup that this node knows of (%s); copy that backup there, or accept the data "
-			.. "loss and restore %s by name"):format(store.what,
+		return nil, ("%s lacks the newest backup (%s); copy it back, or accept the data loss and "
+			.. "restore %s by name"):format(store.what,
 			known.name or os.date("!taken at %Y%m%dT%H%M%SZ", known.taken), newest.name), "conflict"
 	end
 	local earlier = earlier_lives(store, list, newest)
@@ -116,8 +117,8 @@ local function check_latest(store, list, newest, node)
 	end
 	for _, backup in ipairs(list) do
 		if earlier[backup] then
-			log.warn(("the cluster may have been bootstrapped again after backup %s; if data is missing after this restore, "
-				.. "restore that backup by name"):format(backup.name))
+			log.warn(("the latest backup may be of a cluster that was lost and bootstrapped again; if data is missing after "
+				.. "this restore, restore the older backup %s"):format(backup.name))
 		end
 	end
 	return newest
@@ -133,8 +134,8 @@ function selection.for_restore(store, list, wanted, node)
 	local backup, message, code = selection.find(store, list, wanted, node)
 	if not backup then return nil, message, code end
 	if node.clusters[1] and not is_own(node, backup) then
-		return nil, ("%s is a backup of cluster %s, which this node was never a member of; to restore it anyway, move the "
-			.. "state directory away first (policy key state_dir; by default the data directory's path plus .state)")
+		return nil, ("%s is a backup of cluster %s, which this node was never a member of; to restore it anyway, move "
+			.. "the state directory away first to clear this node's history (policy key state_dir, default DATA_DIR.state)")
 			:format(backup.name, backup.cluster_id), "usage"
 	end
 	if not wanted:find "^latest" then return backup end

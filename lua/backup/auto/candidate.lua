@@ -41,10 +41,10 @@ function candidate.damaged(list, name, message)
 		fallback = backup.whole and backup.name or fallback
 	end
 	if not fallback then
-		return ("%s; there is no older backup, so run etcd-bootstrap restore with an intact snapshot file"):format(message)
+		return ("%s; no older backup exists; run `etcd-bootstrap restore` with a snapshot file"):format(message)
 	end
-	return ("%s; to accept losing the newer data, run `etcd-bootstrap restore` with the next "
-		.. "newest backup, %s"):format(message, fallback)
+	return ("%s; run `etcd-bootstrap restore` with the next newest backup, %s (loses "
+		.. "newer writes)"):format(message, fallback)
 end
 
 local function peer_urls(meta)

@@ -53,8 +53,8 @@ end
 local function report(run, meta, message)
 	if meta and math.type(meta.taken) == "integer" then last.write(run.policy.state_dir, backups.name(meta), meta) end
 	if run.once("first backup", message) then
-		log.warn(("the restored cluster has no backup yet; run `etcd-bootstrap backup` after fixing "
-			.. "this error: %s"):format(message))
+		log.warn(("the restored cluster has no backup yet: %s; fix that, then run "
+			.. "`etcd-bootstrap backup`"):format(message))
 	end
 end
 
@@ -93,7 +93,8 @@ function first_backup.delegate(run, f)
 	argv.kept, argv.stdout = true, "null"
 	run.memory.finisher = policy.exec and not run.mode.no_exec and proc.spawn(argv) or nil
 	if not run.memory.finisher and data.unused then
-		log.warn "run etcd-bootstrap finish on every node after etcd starts, to back up the restored cluster"
+		log.warn("the restored cluster has no backup yet; to take one, run `etcd-bootstrap finish` on every node "
+			.. "after etcd starts")
 	end
 end
 

@@ -106,8 +106,8 @@ local function take_marker(run, f, allowed)
 		return nil, code == "conflict" and message .. "; run etcd-bootstrap diagnose before retrying" or message
 	end
 	log.warn(message)
-	log.warn("the bootstrap marker was not updated (--override marker); delete the file or object named by the policy "
-		.. "key `marker`, or new nodes will not join")
+	log.warn("the bootstrap marker was not updated (--override marker), which can keep new nodes from joining; delete "
+		.. "the marker (the policy key `marker` gives its location)")
 	return true
 end
 

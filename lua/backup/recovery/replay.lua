@@ -103,8 +103,8 @@ function replay.apply(source, dir, binary)
 	if not ok then return nil, append_error end
 	local last_output = run_etcd(binary, dir)
 	if database.removed(copy.database, member) then return copy.database end
-	return nil, ("%s did not apply the whole WAL; the data is unchanged, so recover on another member or restore a "
-		.. "backup; etcd's last output: %s"):format(
+	return nil, ("%s could not replay the whole WAL (the data is unchanged); recover on another member or restore a "
+		.. "backup. etcd's last output: %s"):format(
 		binary, last_output)
 end
 

@@ -39,9 +39,9 @@ describe("the backup for an automatic restore", function()
 
 	local NEXT = "the next newest backup, a-00000000000000000001-"
 	for what, case in pairs {
-		["clusters are unrelated"] = { "several clusters that are unrelated", { { "a" }, { "b" } } },
-		["a cluster was restored twice"] = { "several clusters that are unrelated", { { "a" }, { "b", from = "a" }, { "c", from = "a" } } },
-		["the old cluster lived on"] = { "several clusters that are unrelated", { { "a" }, { "b", from = "a" }, { "a" }, { "b", from = "a" } } },
+		["clusters are unrelated"] = { "backups of unrelated clusters", { { "a" }, { "b" } } },
+		["a cluster was restored twice"] = { "backups of unrelated clusters", { { "a" }, { "b", from = "a" }, { "c", from = "a" } } },
+		["the old cluster lived on"] = { "backups of unrelated clusters", { { "a" }, { "b", from = "a" }, { "a" }, { "b", from = "a" } } },
 		["the revision went down"] = { "lower revision", { { "a", revision = 9 }, { "a" } } },
 		["the node knows a newer one"] = { "lacks the newest backup", { { "a" } }, { cluster_id = "a", taken = 9999 } },
 		["the snapshot is missing"] = { NEXT, { { "a" }, { "a", lacks = "db" } } },
