@@ -100,8 +100,8 @@ local function repair_data_dir(place)
 	undo_recovery(place)
 	local moved, why = claims.move_claim(place)
 	if not moved then
-		log.warn(("cannot move the file with this node's member ID into the WAL directory: %s; the next "
-			.. "start tries again"):format(why))
+		log.warn(("cannot migrate a file left by an older etcd-bootstrap in the data directory (retried at the "
+			.. "next start): %s"):format(why))
 	end
 	complete_restore(place)
 	local doubt = datadir.doubt(place)

@@ -65,8 +65,8 @@ end
 -- Why this machine's etcd is not seen to run.
 local function silence(f, probe)
 	if not probe then
-		return f.inventory_why or "this node's address is unknown; set the policy key etcd.address to an address type that "
-			.. "this instance has"
+		return f.inventory_why or "this node's address is unknown; set the policy key etcd.address to a type of address "
+			.. "that this instance has, such as private_v4"
 	end
 	if probe.verdict == "waiting" then return "etcd-bootstrap has not started etcd yet; the service's log says what it "
 		.. "is waiting for" end
@@ -88,10 +88,11 @@ end
 local function sought_elsewhere(f, probe)
 	local member = facts.find(probe.members or {}, f.data_dir.member_id)
 	if not member or not facts.moved(member, f.me, f.inventory and f.inventory.resolved) then return "" end
-	return ("; the local member's registered peer URL is %s, but it now uses %s"):format(
+	return ("; the local member's registered peer URL is %s, but etcd now uses %s, so its peers "
+		.. "cannot connect"):format(
 		table.concat(member.peer_urls, ","), table.concat(f.me.peer_urls, ",")),
-		"if most peer URLs changed at once, revert them on all nodes, restart etcd, then change one node at a time; if the "
-			.. "old addresses are gone, run etcd-bootstrap recover"
+		"if most peer URLs changed at once, restart all nodes with their old URLs, then move to the new URLs one node at "
+			.. "a time; if the old addresses are gone, run etcd-bootstrap recover"
 end
 
 -- The other members work, and this machine's etcd runs without them: they cannot reach each other, or its log, a copy
@@ -99,8 +100,9 @@ end
 local function apart(f, probe)
 	return plan.wait(("local etcd is running but has not yet connected to cluster %s, which has quorum"):format(
 		plan.hex(probe.cluster_id)), {
-			advice = ("check etcd's log for peer connection errors; only if this disk was restored from a volume snapshot: stop "
-				.. "the service, move %s/member away and start the service"):format(f.data_dir.path or "DATA_DIR") })
+			advice = ("check etcd's log for peer connection errors. If this disk was restored from a volume snapshot (and "
+				.. "only then), stop the service, move %s/member away and "
+				.. "start the service"):format(f.data_dir.path or "DATA_DIR") })
 end
 
 ---@param f Facts

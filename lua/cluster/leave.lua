@@ -29,7 +29,8 @@ local function no_quorum(f)
 end
 
 local function gone(cluster)
-	return plan.of("standby", ("this node is not a member of cluster %s"):format(plan.hex(cluster.id)))
+	return plan.of("standby", ("this node is not a member of cluster %s, so there is nothing "
+		.. "more to remove"):format(plan.hex(cluster.id)))
 end
 
 -- A lost disk, or one that was only promised a slot: the slot at this machine's address goes, as in row 12.
@@ -77,7 +78,7 @@ function leave.decide(f)
 			plan.hex(member_id), plan.hex(cluster.id)), { member = member_id, own = true })
 	end
 	if cluster.strong then return gone(cluster) end
-	return plan.wait(("waiting for a majority of cluster %s to confirm the removal of member %s"):format(
+	return plan.wait(("a majority of cluster %s has not yet confirmed the removal of member %s"):format(
 		plan.hex(cluster.id), plan.hex(member_id)))
 end
 

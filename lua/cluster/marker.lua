@@ -118,11 +118,12 @@ function marker.confirm(store, cluster_id, f)
 		if m == nil then return nil, tag end
 		m = m or f and of_cluster(f)
 		if not m then
-			return nil, "there is no marker yet; etcd-bootstrap finish or supervise creates one once every member has started"
+			return nil, "the marker does not exist yet; `etcd-bootstrap finish` or `etcd-bootstrap supervise` creates it "
+				.. "after all members have started"
 		end
 		if m.cluster_id ~= cluster_id then
 			return nil, ("the marker names cluster %s, but cluster %s has quorum (possible split brain); if cluster %s no "
-				.. "longer runs anywhere, delete the file or object named by the policy key `marker`")
+				.. "longer runs anywhere, delete the marker")
 				:format(etcd.hex(m.cluster_id), etcd.hex(cluster_id), etcd.hex(m.cluster_id))
 		end
 		if m.confirmed then return true end

@@ -122,8 +122,8 @@ local function shared_clock(via)
 	local response, message = gateway.request(via, endpoint, { url = endpoint .. "/version", method = "GET" })
 	local hour, minute, second = (response and response.headers.date or ""):match "(%d+):(%d+):(%d+)"
 	if not hour then
-		return nil, message or ("%s/version sent no Date header, which the nodes use as a shared clock during a NOSPACE "
-			.. "alarm; check for a proxy that removes the header"):format(endpoint)
+		return nil, message or ("cannot read etcd's clock: the response from %s/version has no Date header; check for a "
+			.. "proxy that removes the header"):format(endpoint)
 	end
 	return 3600 * tonumber(hour) + 60 * tonumber(minute) + tonumber(second)
 end

@@ -78,8 +78,8 @@ function turns.judge(mode, f)
 	if mode.unkept then plan = without_memory(plan, mode.unkept) end
 	if f.rebootstrap and f.previous_cluster and (plan.action == "claim" or plan.action == "new") then
 		plan = guarded.copy(plan)
-		plan.warn, plan.reason = true, ("%s; the new cluster starts empty because the safety rule previous-cluster is "
-			.. "disabled, although %s"):format(plan.reason, f.previous_cluster.evidence)
+		plan.warn, plan.reason = true, ("%s; starting empty (safety rule previous-cluster is "
+			.. "disabled) although %s"):format(plan.reason, f.previous_cluster.evidence)
 	end
 	f.clock = (mode.clock or task.now)()
 	local turn = weigh(mode, f, plan, plan.action)
@@ -95,7 +95,7 @@ local function confirm(run, f)
 	local ok, why = marker.confirm(run.policy.marker, cluster.id)
 	if ok then log.info(("recorded in the bootstrap marker that cluster %s has quorum"):format(etcd.hex(cluster.id))) end
 	if run.once("unconfirmed", not ok and why or nil) then
-		log.warn(why:find "^cannot " and why or "cannot confirm the bootstrap marker: " .. why)
+		log.warn(why:find "^cannot " and why or "cannot update the bootstrap marker (policy key marker): " .. why)
 	end
 end
 

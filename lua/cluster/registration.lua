@@ -248,7 +248,7 @@ end
 function register.remind(policy)
 	if policy.register and not policy.finish and not policy.on then
 		log.warn("`etcd-bootstrap run` does not register the members in DNS or load balancers (policy key register); run "
-			.. "`etcd-bootstrap finish` after etcd starts, and set finish = true in the policy")
+			.. "`etcd-bootstrap finish` after etcd starts, and declare that step with finish = true in the policy")
 	end
 end
 

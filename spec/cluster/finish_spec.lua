@@ -96,7 +96,7 @@ describe("finish", function()
 	it("says that its cluster works without this machine's etcd, and what may keep them apart", function()
 		local plan = finish.decide(seen({ a = "no-quorum", b = "quorum", c = "quorum" }, ABC))
 		assert.same({ "wait", "local etcd is running but has not yet connected to cluster 64, which has quorum" }, { plan.action, plan.reason })
-		assert.matches("volume snapshot: stop the service, move DATA_DIR/member away", plan.advice, 1, true)
+		assert.matches("volume snapshot (and only then), stop the service, move DATA_DIR/member away", plan.advice, 1, true)
 	end)
 
 	it("says where the other members look for this machine's etcd in vain", function()
@@ -105,7 +105,7 @@ describe("finish", function()
 		f.me = { name = "a", peer_urls = { "https://127.9.0.1:2380" }, addresses = { "127.9.0.1" } }
 		f.probes.a.peer_url = f.me.peer_urls[1]
 		local plan = finish.decide(f)
-		assert.matches("; the local member's registered peer URL is http://127.9.0.1:2380, but it now uses https://127.9.0.1:2380", plan.reason, 1, true)
+		assert.matches("; the local member's registered peer URL is http://127.9.0.1:2380, but etcd now uses https://127.9.0.1:2380", plan.reason, 1, true)
 		assert.matches("one node at a time; if the old addresses are gone, run etcd%-bootstrap recover", plan.advice)
 	end)
 

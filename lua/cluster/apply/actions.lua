@@ -50,8 +50,8 @@ local function reserve(run, turn)
 	log.info(("wrote the bootstrap marker for new cluster %s, so that no other node bootstraps a second cluster")
 		:format(etcd.hex(id)))
 	if not run.policy.finish and not turn.facts.restore then
-		log.warn("`etcd-bootstrap run` does not confirm the bootstrap marker, so after the loss of all nodes an empty "
-			.. "cluster could start; set finish = true in the policy and run `etcd-bootstrap finish` after etcd starts")
+		log.warn("the bootstrap marker does not yet prevent an empty cluster after the loss of all nodes; run "
+			.. "`etcd-bootstrap finish` after etcd starts, and declare that step with finish = true in the policy")
 	end
 	return true
 end

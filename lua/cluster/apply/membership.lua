@@ -19,6 +19,10 @@ local FAILED = {
 	update = "cannot update the peer URL of member %s", leave = "cannot remove local member %s",
 	retire = "cannot remove local member %s",
 }
+local DONE = {
+	add = "added member", remove = "removed member", promote = "promoted learner",
+	update = "updated the peer URL of member", leave = "removed local member", retire = "removed local member",
+}
 local OWN_SLOT_PAUSE = 2 -- seconds: a slot that is added again within one second gets the same id
 
 -- Where to ask for a change -> client URLs, the probe of the member that leaves | nil
@@ -75,8 +79,8 @@ local function claim(run, f, member_id)
 	if f.data_dir.state ~= "empty" then return end
 	local ok, why = claims.joined(run.place, f.cluster.id, member_id)
 	if not ok then
-		log.error(("etcd will not start as new member %s, because saving that ID on this "
-			.. "node failed: %s"):format(etcd.hex(member_id), why))
+		log.error(("etcd cannot start as new member %s, because the member ID could not be "
+			.. "saved to disk: %s"):format(etcd.hex(member_id), why))
 	end
 end
 
@@ -89,7 +93,7 @@ function membership.change(run, turn)
 	if REMOVES[plan.action] then
 		local ok, why = write_down(run, f.cluster.id, plan.member)
 		if not ok then
-			return nil, ("member %s can be removed only when the state directory is writable: %s")
+			return nil, ("member %s was not removed, because the state directory is not writable: %s")
 				:format(etcd.hex(plan.member), why)
 		end
 	end
@@ -108,8 +112,7 @@ function membership.change(run, turn)
 		return nil
 	end
 	steps.note(run, plan, { ok = true, member = member })
-	local verb = plan.action == "retire" and "leave" or plan.action
-	log.info(("membership change %s done: member %s of cluster %s"):format(verb,
+	log.info(("membership changed: %s %s in cluster %s"):format(DONE[plan.action],
 		member and etcd.hex(member) or "unknown", etcd.hex(f.cluster.id)))
 	steps.event(run, "change", plan)
 	if plan.action == "add" and member then claim(run, f, member) end

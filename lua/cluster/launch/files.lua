@@ -99,8 +99,8 @@ local function note(journal, list)
 	local fine, why = fs.write(journal, json.encode(with_texts(list, crypto.base64)) .. "\n",
 		{ mode = "0600", inherit = true })
 	if not fine then
-		log.warn(("writing the output files without a rollback record, so a crash now could leave them "
-			.. "partly updated: %s"):format(why))
+		log.warn(("cannot save a copy of the output files for rollback, so a crash now could leave only some "
+			.. "files updated: %s"):format(why))
 	end
 end
 
@@ -126,8 +126,8 @@ local function read(journal)
 	local stat = fs.stat(journal)
 	if not stat then return nil end
 	if stat.uid ~= proc.uid() then
-		log.warn(("an interrupted update of the output files is not resumed, because its record %s belongs to uid %d; run "
-			.. "etcd-bootstrap as that user to finish it"):format(journal, stat.uid))
+		log.warn(("cannot finish writing the output files of an interrupted run: %s belongs to uid %d; run "
+			.. "etcd-bootstrap as that user"):format(journal, stat.uid))
 		return nil
 	end
 	local list, why = decode(journal)
@@ -135,8 +135,8 @@ local function read(journal)
 	if type(list) ~= "table" then return nil end
 	for _, one in ipairs(list) do
 		if not is_replacement(one) then
-			log.warn(("an interrupted update of the output files is not resumed, because its record %s is damaged; this run "
-				.. "writes the files anew"):format(journal))
+			log.warn(("ignoring the damaged file %s, left by an interrupted run; the output files will be "
+				.. "generated again"):format(journal))
 			return nil
 		end
 	end
@@ -170,8 +170,7 @@ function files.resume(journal, outdated)
 	local list = read(journal)
 	if not list then return end
 	if outdated and outdated() then
-		log.warn("rolling back the output files of an interrupted run: they configure etcd for data that is no longer in the "
-			.. "data directory")
+		log.warn("rolling back the output files of an interrupted run: the data directory is now empty")
 		put_back(list)
 		fs.remove(journal)
 		return
@@ -181,7 +180,7 @@ function files.resume(journal, outdated)
 		log.info(("finished writing the output files of an interrupted run (%d in total)"):format(#list))
 		reload(list)
 	else
-		log.warn(("rolling back the output files of an interrupted run, because they cannot be completed: %s"):format(why))
+		log.warn(("rolling back the output files of an interrupted run: %s"):format(why))
 		put_back(list)
 	end
 	fs.remove(journal)

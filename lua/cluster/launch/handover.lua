@@ -200,7 +200,8 @@ function handover.render(policy, as)
 	local made = told(policy, config.made_up(policy, as))
 	local texts, why, code = output.render(made, policy.output)
 	if texts then return texts end
-	return nil, ("test with a sample node (%s \"%s\") failed: %s"):format(as, made.name, why), code
+	return nil, ("cannot generate the configuration of a sample node (--as %s, "
+		.. "name \"%s\"): %s"):format(as, made.name, why), code
 end
 
 -- Whether the outputs can be rendered for every kind of machine, and exec gives words -> true | nil, message

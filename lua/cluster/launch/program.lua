@@ -96,13 +96,13 @@ function program.disagrees(policy, argv, env)
 			return ("the policy key exec has %s, which conflicts with the ETCD_INITIAL_CLUSTER that etcd-bootstrap sets; "
 				.. "remove the flag"):format(argv[i]:match "^[^=]*")
 		elseif flag == "wal-dir" and type(policy.exec) == "function" then
-			return "the policy's exec function returns --wal-dir, but etcd-bootstrap must know the WAL directory earlier; "
-				.. "remove the flag and set ETCD_WAL_DIR in the policy key etcd.extra"
+			return "the policy's exec function returns --wal-dir, but etcd-bootstrap reads the WAL before it calls that "
+				.. "function; remove the flag and set ETCD_WAL_DIR in the policy key etcd.extra"
 		end
 		local name = flag and "ETCD_" .. flag:upper():gsub("-", "_")
 		if name and (env[name] or os.getenv(name)) then
-			return ("the policy key exec has %s, and %s is %s: etcd does not start when both are set; "
-				.. "remove one of them"):format(
+			return ("the policy key exec has %s, and %s is %s: etcd refuses a flag together with its variable; remove the "
+				.. "flag or the variable"):format(
 				argv[i]:match "^[^=]*", name, env[name] and "set by this policy" or "in the environment")
 		end
 	end
@@ -318,8 +318,8 @@ local function shuts_out(argv, env)
 	for host in hosts:gmatch "[^,]+" do
 		if host == "*" or host == url.host then return nil end
 	end
-	return ("etcd's host-whitelist is %s, so etcd would reject health checks to %s; add the latter to --host-whitelist or "
-		.. "ETCD_HOST_WHITELIST"):format(hosts, url.host)
+	return ("etcd's host-whitelist is %s, so etcd would reject health checks to %s; add %s to --host-whitelist or "
+		.. "ETCD_HOST_WHITELIST"):format(hosts, url.host, url.host)
 end
 
 -- Why the policy's exec cannot start etcd; nil where it can.  It is asked before anything is changed.  Without a

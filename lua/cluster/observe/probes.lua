@@ -244,7 +244,7 @@ function probes.doubt(run, f)
 				probe.why = (own
 					and "the local WAL ends before entry %d, which the database has already applied, so new writes are "
 						.. "silently ignored"
-					or "the member's WAL ends before entry %d, which this node has already applied, so new writes are "
+					or "that member's WAL ends before entry %d, which the local database has already applied, so new writes are "
 						.. "silently ignored"):format(applied)
 			end
 		end

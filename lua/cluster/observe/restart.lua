@@ -67,7 +67,7 @@ end
 local function probe_of(f, got)
 	return {
 		key = got.key, peer_url = got.peer_url, verdict = "unknown",
-		why = "health not checked, because restarting etcd does not require it; etcd-bootstrap status checks it",
+		why = "the health check is skipped on a restart; run etcd-bootstrap status to see this member's health",
 		cluster_id = got.cluster_id, members = got.members, sent = f.clock, at = task.now(),
 	}
 end

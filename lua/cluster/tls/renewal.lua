@@ -111,7 +111,8 @@ function renewal.prepare(run, f)
 	local problem, data = report.state.problem, f.data_dir.state
 	local obstacle = report.failed or report.waiting
 	f.me.no_certificate = problem
-		and (obstacle and ("%s; cannot obtain a new certificate: %s"):format(problem, obstacle) or problem .. "; retrying")
+		and (obstacle and ("%s, and a new one cannot be "
+			.. "obtained: %s"):format(problem, obstacle) or problem .. "; retrying")
 	if problem and run.mode.acts and (data == "member" or data == "hidden") then ensure_loadable(run) end
 	warn_if_unreadable(run)
 	return report.renewed ~= nil

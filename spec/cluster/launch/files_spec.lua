@@ -86,7 +86,7 @@ describe("files", function()
 		local list = { { path = here:path "a", new = { text = "a" } }, { path = here:path "b", new = { text = "b" } } }
 		local lines, ok = scratch.logged(files.replace, list, here:path "none/outputs.json", function() return true end)
 		assert.is_true(ok)
-		assert.matches("^warn: .*rollback record.* a crash now.*: cannot write .*none/outputs.json: ", lines[1])
+		assert.matches("^warn: .*for rollback.* a crash now.*: cannot write .*none/outputs.json: ", lines[1])
 		assert.equal("b", fs.read(here:path "b"))
 		if proc.uid() ~= 0 then pending "only root gives files away" end
 		assert(fs.write(here:path "outputs.json", '[{"path":"' .. here:path "c" .. '","new":{"text":"eA=="},"old":{}}]', { owner = "1" }))
@@ -108,8 +108,8 @@ describe("files", function()
 			return here:write("outputs.json", json.encode(list))
 		end
 		for why, resume in pairs {
-			["no longer in the data directory"] = function() files.resume(journal "a", function() return true end) end,
-			["rolling back the output files .* cannot be completed"] = function() files.resume(journal("a", "none/b"), function() return false end) end,
+			["the data directory is now empty"] = function() files.resume(journal "a", function() return true end) end,
+			["rolling back the output files .*: cannot write .*none/b"] = function() files.resume(journal("a", "none/b"), function() return false end) end,
 		} do
 			local lines = scratch.logged(resume)
 			assert.matches("^warn: .*" .. why, lines[1])
