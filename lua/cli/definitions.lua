@@ -213,7 +213,9 @@ definitions.options = {
 			.. "overrides the policy key `output`" },
 	{ name = "no-exec", anywhere = true, help = "write the configuration but do not start etcd" },
 	{ name = "override", value = "RULE", choices = values.overridable_rules, parse = values.rule,
-		store = values.into "overrides", anywhere = true, help = "disable a safety rule, risking data loss; repeatable" },
+		store = values.into "overrides", anywhere = true,
+		help = "disable the safety rule that a refusal names in brackets, risking data loss; repeatable; "
+			.. "docs/reference/safety.md explains each rule" },
 	{ name = "json", anywhere = true, help = "print the result as one JSON object" },
 	{ name = "explain", help = "also print each check that led to the decision, and its result" },
 	{ name = "facts", help = "print the observed state of the nodes and the cluster as JSON, instead of the next action" },
@@ -232,9 +234,9 @@ definitions.options = {
 	{ name = "owner", value = "USER[:GROUP]",
 		help = "owner of the restored files; the default is the data directory's owner" },
 	{ name = "as", value = "ROLE", choices = list("founder", "joiner", "restarted", "standby"), anywhere = true,
-		help = "situation of the sample node: `founder` (default) bootstraps a cluster, `joiner` joins one, "
-			.. "`restarted` already has data, `standby` is not a member" },
-	{ name = "luarc", anywhere = true, help = "print a `.luarc.json` that lets editors complete policy files" },
+		help = "whether the sample node bootstraps a cluster (the default), joins one, restarts with its data, "
+			.. "or waits as a non-member" },
+	{ name = "luarc", anywhere = true, help = "print a `.luarc.json` that enables editor autocompletion in policy files" },
 	{ name = "set", value = "KEY=VALUE", parse = values.assignment, store = values.into "args", anywhere = true,
 		help = "pass VALUE to the policy file, which reads it as `args.KEY`; repeatable" },
 	{ name = "path", value = "DIR", store = function(options, dir) table.insert(options.path, dir) end, anywhere = true,

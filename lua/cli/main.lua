@@ -55,7 +55,8 @@ local function until_signal(command, options)
 	watcher:cancel()
 	if caught then return 128 + caught end
 	if math.type(status) == "integer" then return status end
-	return exit.failed(tostring(why or ("internal error: cli.commands.%s returned no exit status"):format(command.name)))
+	why = why or ("internal error: cli.commands.%s returned no exit status; report this as a bug"):format(command.name)
+	return exit.failed(tostring(why))
 end
 
 local function dispatch(argv)

@@ -31,8 +31,7 @@ local ENDINGS = {
 	{ "version", nil, "person", "incompatible with current running cluster",
 		advice = "install the etcd version that the other members run" },
 	{ "version", nil, "person", "disallowed v2 WAL", "disallowed custom content in v2store", "illegal v2store content",
-		advice = "the data has v2 API content, which etcd 3.6 does not support: reinstall etcd 3.5, delete the v2 keys and "
-			.. "remove --enable-v2 on all nodes before upgrading" },
+		advice = "go back to etcd 3.5, then delete the v2 keys and remove --enable-v2 on all nodes" },
 	{ "data", nil, "person", "walpb: crc mismatch", "max entry size limit exceeded", "cannot use none as id",
 		"failed to open database", "panic: freepages", "Page expected to be", "fatal error: fault", "SIGBUS",
 		"failed to recover v3 backend from snapshot", "tocommit%(%d+%) is out of range" },
@@ -44,12 +43,11 @@ local ADVICE = {
 	removed = "this node will rejoin as a new member, unless its instance is being terminated",
 	["disk-full"] = "free up disk space on the volume of the data directory DATA_DIR",
 	port = "stop the process that uses that port (`ss -ltnp` shows it)",
-	flag = "correct that setting where it is made: the policy key exec or etcd.extra, or an ETCD_* environment variable",
+	flag = "fix that setting in the policy (`exec`, `etcd.extra`) or an ETCD_* variable",
 	certificate = "the policy key etcd.tls must name a readable PEM certificate and its matching key",
 	permission = "make the user that runs etcd the owner of the data directory DATA_DIR",
-	version = "this etcd version is incompatible with the existing data: install the version that last ran on this node",
-	data = "the data is damaged and was left untouched: if the other members have quorum, move DATA_DIR/member aside "
-		.. "and this node will rejoin",
+	version = "reinstall the etcd version that wrote this node's data",
+	data = "the data is damaged; if the other members have quorum, move DATA_DIR/member aside to rejoin",
 	members = "--initial-cluster does not match the cluster's member list and will be regenerated",
 }
 

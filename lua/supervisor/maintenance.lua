@@ -46,7 +46,8 @@ local function confirm(kept, f)
 	local ok, why = marker.confirm(kept.policy.marker, f.cluster.id, f)
 	if ok then kept.confirmed = f.cluster.id end
 	if kept.run.once("marker", not ok and why or nil) then
-		log.warn("etcd is running, but its bootstrap is not recorded yet (policy key marker): " .. why)
+		log.warn("etcd is running, but the record that prevents a second bootstrap (policy key `marker`) was not updated: "
+			.. why)
 	end
 end
 
@@ -109,7 +110,7 @@ local function propose(kept, f)
 	if not allowed then return own end
 	local wanted, why = policies.decide(kept.policy, f)
 	if not wanted then
-		return plan.of("start", ("%s; membership changes are skipped: %s")
+		return plan.of("start", ("%s; fix the policy to resume membership changes: %s")
 			:format(own.reason, why), { warn = true })
 	end
 	return allowed[wanted.action] and (wanted.action == "retire" or not wanted.own) and wanted or own

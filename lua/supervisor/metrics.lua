@@ -131,9 +131,9 @@ metrics.rows = {
 		restored(function(backup, at) return math.max(0, at - backup.at) end) },
 	{ "restored_timestamp_seconds", "gauge", "Unix time when this node restored its data from a backup.",
 		restored(function(_, at) return at end) },
-	{ "registration_current", "gauge", "1 if the last update of the labeled DNS record or other registration succeeded.",
+	{ "registration_current", "gauge", "1 if the last update of a DNS record or load balancer succeeded, by target.",
 		registered },
-	{ "look_seconds", "summary", "Seconds spent on discovering instances and probing etcd members.", function(kept)
+	{ "look_seconds", "summary", "Duration of each cluster check (discovery and etcd probes).", function(kept)
 		return { { kept.counts.seconds, suffix = "_sum" }, { kept.counts.looks, suffix = "_count" } }
 	end },
 }

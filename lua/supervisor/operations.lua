@@ -109,8 +109,8 @@ local function acquire(node, f, kind, request)
 	local state = operations.of(node)
 	if f.paused then return nil, "this node is paused; run etcd-bootstrap resume" end
 	if state.current and not state.current:held() then
-		state.current:finish(false, "it took so long that its cluster-wide maintenance lock expired; check the members "
-			.. "with `etcd-bootstrap status`")
+		state.current:finish(false, "the cluster-wide maintenance lock expired before the operation finished; "
+			.. "check the members with `etcd-bootstrap status`")
 	end
 	local busy = state.acquiring or state.current and state.current.kind
 	if busy then return nil, ("another operation (%s) is running on this node and must finish first"):format(busy) end

@@ -82,8 +82,8 @@ function resize.step(node, turn)
 	if not again or not again.permit or again.action ~= turn.action or not operation:held() then return nil end
 	if not reconcile.step(run, again) then
 		operation:finish(false, run.memory.held and run.memory.held.text or run.memory.refused
-			or retiring and "this node has not been removed from the member list yet; retrying"
-			or "this node has not been added to the member list yet; retrying")
+			or retiring and "the request to remove this node's member has not taken effect yet; retrying"
+			or "the request to add this node as a member has not taken effect yet; retrying")
 		return nil
 	end
 	operation:finish(true, retiring and "the local member was removed from the cluster"

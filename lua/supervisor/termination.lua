@@ -133,7 +133,7 @@ function notice.see(kept, f)
 	local held, problem
 	if told.busy and not told.finished then held, problem = told.busy() end
 	if kept.once("held", not held and problem or nil) then
-		log.warn("cannot delay the termination of this instance until its etcd member is removed: " .. problem)
+		log.warn("cannot delay the termination of this instance: " .. problem)
 	end
 end
 

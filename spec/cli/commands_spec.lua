@@ -216,7 +216,7 @@ describe("commands", function()
 		says["confirm 255"], says.turns = { nil, "denied" }, { turn "start" }
 		assert.equal(0, verb "finish")
 		POLICY.marker = nil
-		assert.truthy(said[#said]:find("could not record the bootstrap (policy key marker): denied", 1, true))
+		assert.truthy(said[#said]:find("second bootstrap (policy key `marker`) was not updated: denied", 1, true))
 		says.turns = { turn "start" }
 		says.turns[1][1].facts.cluster = nil
 		POLICY.marker = {}

@@ -282,7 +282,8 @@ describe("the house", function()
 	it("harms no etcd where the policy fails, and says so", function()
 		local _, turn = round { keeper = true, plans = {}, fault = "decide failed: oh" }
 		assert.same({ "start", true }, { turn.plan.action, turn.plan.warn })
-		assert.matches("is a voter of cluster .*; membership changes are skipped: decide failed: oh$", turn.plan.reason)
+		assert.matches("is a voter of cluster .*; fix the policy to resume membership changes: decide failed: oh$",
+			turn.plan.reason)
 	end)
 
 	it("promotes this machine's member, and has it leave before the machine ends, without the seat", function()
@@ -327,7 +328,7 @@ describe("maintenance", function()
 		end } })
 		local kept = { policy = { marker = {} }, run = { once = once.new() } }
 		local function confirm() return scratch.logged(made.jobs.confirm, kept, { cluster = { id = "7" } })[1] end
-		assert.matches("^warn: .*bootstrap is not recorded yet .*marker.*: it is denied$", confirm())
+		assert.matches("^warn: .*second bootstrap .*marker.* was not updated: it is denied$", confirm())
 		confirmed = true
 		assert.is_nil(confirm())
 		assert.is_nil(confirm())

@@ -445,7 +445,7 @@ describe("supervise", function()
 		local m = machine { round = { plan = { action = "fail", reason = "member 7 was removed" }, facts = { me = {} } } }
 		m.comes_to "person"
 		assert.same({ "TERM" }, m.signals)
-		assert.equal("warn: stopping etcd to recheck its data directory: member 7 was removed", said[1])
+		assert.equal("warn: stopping etcd to check whether this node must rejoin the cluster: member 7 was removed", said[1])
 		m.comes_to "stop"
 		m.comes_to "person"
 		assert.matches("^boot start stop boot start person start stop boot start person", table.concat(m.states, " "))

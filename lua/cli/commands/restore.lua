@@ -80,7 +80,7 @@ local function update_marker(store, f, cluster_id, token)
 		cluster_id = cluster_id, token = token, list = f.founding.list, founder = f.me.name, time = f.now, confirmed = true,
 	})
 	if not ok then
-		log.warn(("new nodes will not join until you delete the old cluster's bootstrap marker (policy key marker): %s")
+		log.warn(("the bootstrap marker (policy key `marker`) was not updated, so delete it or new nodes will not join: %s")
 			:format(message))
 	end
 end

@@ -69,9 +69,8 @@ local function stale_hidden_data(node, f)
 	local id, cluster = node.left, f.cluster
 	if f.data_dir.state ~= "hidden" or not id or not cluster or not cluster.strong then return nil end
 	if facts.listed(cluster, id) then return nil end
-	return ("local member %s was removed from the cluster; to rejoin, move the directory `member` out of etcd's data "
-		.. "directory (not done automatically with etcd.data_dir = false) and reload the service")
-		:format(plan.hex(id))
+	return ("local member %s was removed from the cluster; to rejoin, move `member/` out of etcd's data directory "
+		.. "and reload the service"):format(plan.hex(id))
 end
 
 local function port_conflict(run, turn)

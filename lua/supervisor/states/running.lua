@@ -80,7 +80,7 @@ function running.on_misplaced(node, reason)
 		return intervention.request(node, reason, function() return true end)
 	end
 	-- The advice after the semicolon is to restart, which happens here without an operator.
-	log.warn("stopping etcd to recheck its data directory: " .. reason:match "^[^;]*")
+	log.warn("stopping etcd to check whether this node must rejoin the cluster: " .. reason:match "^[^;]*")
 	node.misplaced = reason
 	stop.etcd(node, machine.resume)
 end
