@@ -87,8 +87,8 @@ local function write(o, text, tag)
 	local new = tag_of(text)
 	if new == tag then return tag end
 	if fs.stat(o.path .. "." .. new) then
-		return nil, ("cannot write the bootstrap marker %s: an earlier version has the same contents, and versions cannot "
-			.. "repeat"):format(o.path), "conflict"
+		return nil, ("cannot write the bootstrap marker %s: the new contents must differ from every earlier version")
+			:format(o.path), "conflict"
 	end
 	local done, why
 	done, why, code = fs.create(tag and o.path .. "." .. tag or o.path, text, { inherit = true })

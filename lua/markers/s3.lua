@@ -57,7 +57,8 @@ local function test_conditions(o, put, text, conditions)
 			return nil, ("%s cannot be trusted: the server ignores conditional writes; "
 				.. "use an S3 server that supports If-None-Match and If-Match"):format(label(o)), "usage"
 		elseif code ~= "conflict" then
-			return nil, message:gsub("^cannot write", "cannot test conditional writes to"), code
+			if not message:find "status 501" then return nil, message, code end
+			return nil, message .. "; use an S3 server that supports conditional writes (If-None-Match and If-Match)", code
 		end
 	end
 	return true

@@ -78,8 +78,8 @@ function credentials.resolve(o)
 	if not account or not account:find "^%w+$" then
 		return nil, "the storage account name is missing or invalid; set the store option `account` or AZURE_STORAGE_ACCOUNT"
 	elseif named and named ~= account then
-		return nil, ("%s is for another storage account than %s, which the store option `account` names; correct one of them")
-			:format(source, account)
+		return nil, ("the store option `account` is %s, but %s names a different account; correct one of them")
+			:format(account, source)
 	end
 	local found = { account = account, endpoint = endpoint_of(o, settings, account), source = source }
 	if not found.endpoint then

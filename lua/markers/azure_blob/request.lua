@@ -82,9 +82,11 @@ return function(o, request)
 	if reason == "InvalidAuthenticationInfo" then code = "auth" end -- also sent with status 400
 	if failure and reason then
 		response = ("azure_blob %s %s: status %d: %s"):format(request.method, path, failure.status, reason)
-		if code == "denied" or code == "auth" then
-			response = ("%s; check that the credentials from %s are valid and permit this request")
-				:format(response, login.source)
+		if reason == "AuthorizationPermissionMismatch" and not login.key then
+			response = (login.sas and "%s; the SAS token in %s needs the permissions rwdl"
+				or "%s; grant %s the role Storage Blob Data Contributor"):format(response, login.source)
+		elseif code == "denied" or code == "auth" then
+			response = ("%s; check the credentials from %s and the storage account's firewall"):format(response, login.source)
 		end
 	end
 	return nil, response, code, failure

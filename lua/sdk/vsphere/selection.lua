@@ -45,7 +45,7 @@ end
 function selection.unfit(o, values)
 	for _, key in ipairs(check.sorted(o.options)) do
 		local has, wanted = option(values, key), o.options[key]
-		if not has then return ("has no %s = %q in its VM advanced settings"):format(key, wanted) end
+		if not has then return ("lacks the VM advanced setting %s = %q, which discovery requires"):format(key, wanted) end
 		if has ~= wanted then return ("has %s = %q instead of %q in its VM advanced settings"):format(key, has, wanted) end
 	end
 	if o.name and not (values.name or ""):find(o.name) then

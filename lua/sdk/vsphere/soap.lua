@@ -55,7 +55,8 @@ local function explain(session, method, fault)
 	local name, detail = next(fault.detail or {})
 	name = name and name:gsub("Fault$", "")
 	session.fault = name
-	local why = fault.faultstring ~= "" and fault.faultstring or name or "the server gave no reason"
+	local why = fault.faultstring ~= "" and fault.faultstring or name
+		or "the server gave no reason; check the vSphere server's log"
 	if name == "InvalidLogin" then
 		return nil, ("%s: %s cannot log in: incorrect password or locked account; %s")
 			:format(session.o.url, session.o.user, lockout.WORDS), CODES[name], name
@@ -99,9 +100,12 @@ function Session:request(request)
 	if again then self.pinned = true end
 	local seen = problem and problem:match "thumbprint ([%x:]+)"
 	if not seen then return again, problem, kind end
-	return nil, ("%s; %s `thumbprint` after confirming that the certificate's SHA-256 thumbprint is "
-		.. "%s"):format(why, o.thumbprint and "update the provider option" or "set the provider option `ca`, or set", seen),
-		code
+	if o.thumbprint then
+		return nil, ("%s: the certificate is not trusted and does not match the provider option `thumbprint`; "
+			.. "verify this SHA-256 value before updating the option: %s"):format(o.url, seen), code
+	end
+	return nil, ("%s; set the provider option `ca`, or verify this SHA-256 value and set it as `thumbprint`: %s")
+		:format(why, seen), code
 end
 
 -- (waits) Calls a method of an object -> what the shape names of its answer, the response | nil, message, code, fault

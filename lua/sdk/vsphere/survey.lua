@@ -75,7 +75,7 @@ local function describe(session, o, ids, chosen)
 	local fine, why, code = properties.read(session, {
 		from = properties.these(ids), paths = paths, lists = true, each = function(id, values)
 			local other = not chosen[id]
-				and (selection.unfit(o, values) or "is outside the folder or lacks a tag that discovery requires") or nil
+				and (selection.unfit(o, values) or "does not match the provider option `folder` or `tags`") or nil
 			found[id] = values["config.template"] ~= "true" and machine.describe(id, values, o.network, other) or nil
 		end,
 	})
@@ -126,7 +126,10 @@ function survey.read(session, o, missing)
 		if scan.uncertain[id] == "fault" or scan.uncertain[id] and vm.uuid == "" then
 			table.insert(unreadable, vm.name)
 			-- An unreadable role is not a removed role: this node must not conclude that it should leave.
-			if vms[id] then vms[id].connection_state, vms[id].mismatch = nil, "has an unreadable configuration in vSphere" end
+			if vms[id] then
+				vms[id].connection_state = nil
+				vms[id].mismatch = "has a VM configuration that vSphere cannot read; check the VM's host and datastore"
+			end
 		end
 	end
 	table.sort(unreadable)

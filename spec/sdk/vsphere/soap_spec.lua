@@ -147,7 +147,10 @@ describe("a vSphere session", function()
 	it("takes a certificate that nobody vouches for only where it was named", function()
 		says.tls = true
 		local session = open()
-		assert.matches("`thumbprint` after confirming that the certificate's SHA%-256 thumbprint is AB:CD", select(2, session:begin()))
+		assert.matches("verify this SHA%-256 value and set it as `thumbprint`: AB:CD", select(2, session:begin()))
+		session:close()
+		session = open { thumbprint = "00:11" }
+		assert.matches("not trusted and does not match the provider option `thumbprint`; .*: AB:CD", select(2, session:begin()))
 		session:close()
 		session = open { thumbprint = "AB:CD" }
 		assert.is_true(session:begin())

@@ -82,7 +82,7 @@ describe("survey.read", function()
 		says.folder, says.below, says.prod, says.known = "below", { "v1", "v3" }, { v2 = true }, { "v2" }
 		local list, found = read { folder = "/DC/vm/etcd" }
 		assert.equal("v1 selected, v2 other", list)
-		assert.equal("is outside the folder or lacks a tag that discovery requires", found.vms.v2.mismatch)
+		assert.equal("does not match the provider option `folder` or `tags`", found.vms.v2.mismatch)
 		says.known = nil
 		assert.equal("v2 selected", (read { tags = { stage = "prod" } }))
 		says.folder = nil
