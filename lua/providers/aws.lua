@@ -116,5 +116,5 @@ return setmetatable({
 	if name == "ingress" then return require "registrars.aws.ingress" end
 	if name == "in_service" then return require "registrars.aws.in_service" end
 	local names = { "asg", "in_service", "ingress", "request", "s3", "stack", "states", "tags" }
-	error(("aws has no %s%s"):format(tostring(name), options.suggest(tostring(name), names)), 2)
+	error(("aws.%s does not exist%s"):format(tostring(name), options.suggest(tostring(name), names)), 2)
 end })

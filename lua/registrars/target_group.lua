@@ -131,8 +131,8 @@ local function find(call)
 	local groups = t.TargetGroups and t.TargetGroups.member or {}
 	local group = groups[1]
 	if #groups ~= 1 or not group.TargetGroupArn then
-		return nil, ("expected one target group, found %d; check the options `name` or `arn`, and `region`")
-			:format(#groups), "missing"
+		return nil, ("expected one target group, found %d; check the options `%s` and `region`")
+			:format(#groups, call.o.name and "name" or "arn"), "missing"
 	end
 	local kind = group.TargetType or "instance"
 	if not KINDS[kind] then

@@ -210,7 +210,7 @@ describe("target_group at a load balancer", function()
 	end)
 
 	for title, case in pairs {
-		["no such group"] = { function() balancer.groups = {} end, "expected one target group, found 0", "missing" },
+		["no such group"] = { function() balancer.groups = {} end, "expected one target group, found 0; check the options `name` and `region`", "missing" },
 		["two of them"] = { function() balancer.groups = { GROUP, GROUP } end, "expected one target group, found 2", "missing" },
 		["a group of functions"] = { function() balancer.groups = { { TargetGroupArn = "arn:g", TargetType = "lambda" } } end,
 			"unsupported target type lambda", "usage" },

@@ -69,8 +69,7 @@ local function add(list, part, regions, states)
 		if belongs(part, machine) then
 			-- A dead one may have been let go already.
 			if not list.by_id[machine.id] and machine.state ~= "dead" then
-				doubt = ("%s has the configured group or tags, but EC2's search by tag does not return it yet")
-					:format(machine.id)
+				doubt = ("%s exists, but EC2's search by tag does not return it yet"):format(machine.id)
 			end
 			take(machine, state_in(part, machine, states))
 		else -- It lives elsewhere: no founding counts it in, and none goes on without it.

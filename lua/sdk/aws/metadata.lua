@@ -84,8 +84,7 @@ end
 local function fall_back(o, why, never_came)
 	if not o.strict then return { first = true, lost = never_came } end
 	if never_came then
-		return nil, "IMDSv1 is disabled by AWS_EC2_METADATA_V1_DISABLED, and the IMDSv2 token request "
-		.. "timed out; " .. HOPS, "timeout"
+		return nil, "the IMDSv2 token request timed out, and AWS_EC2_METADATA_V1_DISABLED is set; " .. HOPS, "timeout"
 	end
 	return nil, ("IMDSv1 is disabled by AWS_EC2_METADATA_V1_DISABLED, and the IMDSv2 token request failed with %s; "
 		.. "check that the instance's metadata service is enabled"):format(why), "denied"
@@ -162,7 +161,7 @@ end
 local fly = task.shared(function(path)
 	local text, why, code = get(path)
 	if code == "usage" then return nil, why, code end -- a setting, which names itself
-	if code == "missing" then return nil, ("cannot read EC2 metadata %s: %s"):format(path, why), code end
+	if code == "missing" then return nil, ("cannot read EC2 metadata %s: %s; %s"):format(path, why, WHERE), code end
 	if not text then return nil, "cannot read EC2 metadata: " .. why, code end
 	known[path] = text
 	return text

@@ -132,10 +132,10 @@ describe("a list of machines", function()
 		{ "several of the group, the first of which is named", { selected = "a", group = group "abcd" }, id "b" .. " is in the Auto Scaling group" },
 		{ "one that is leaving the group, and EC2 does not list it", { selected = "a b", group = group "ab c=Terminating" }, id "c" .. " is in the Auto Scaling group" },
 		{ "one of the group that EC2 knows by id alone", { selected = "a b", known = "c", group = group "abc", missing = { id "c" } },
-			id "c" .. " has the configured group or tags, but" },
+			id "c" .. " exists, but EC2's search by tag" },
 		{ "one that has the tags and was not selected", { selected = "a", known = "b", known_more = { tags = { role = "etcd", x = "y" } },
-			tags = { role = "etcd" }, missing = { id "b" } }, id "b" .. " has the configured group or tags, but" },
-		{ "myself, by id alone", { selected = "b", known = "a", group = group "ab" }, id "a" .. " has the configured group or tags, but" },
+			tags = { role = "etcd" }, missing = { id "b" } }, id "b" .. " exists, but EC2's search by tag" },
+		{ "myself, by id alone", { selected = "b", known = "a", group = group "ab" }, id "a" .. " exists, but EC2's search by tag" },
 		{ "one without an address", { parts = { { region = "here", known = {}, group = group "ab",
 			selected = { machine "a", machine("b", "booting", { addresses = {} }) } } } }, id "b" .. " has no address yet" },
 	}

@@ -98,7 +98,9 @@ local function kinds_for(name)
 	local kinds, asks = {}, query.speaks(name)
 	local function take(list, mine, whose)
 		for key, kind in pairs(list) do
-			kinds[key] = mine and kind or function() return ("no value (this option is only for %s)"):format(whose) end
+			kinds[key] = mine and kind or function()
+				return ("no value for the service %s (this option is only for %s)"):format(name, whose)
+			end
 		end
 	end
 	take(EACH, true)

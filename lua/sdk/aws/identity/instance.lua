@@ -16,7 +16,7 @@ local function role_name()
 	text, why, code = metadata.get(PATH, { fresh = true })
 	if not text then
 		if code == "missing" then
-			why = "no instance profile is attached to this EC2 instance; attach one with an IAM role"
+			why = "no instance profile is attached to this EC2 instance; attach an IAM role to the instance"
 		end
 		return nil, why, code
 	end

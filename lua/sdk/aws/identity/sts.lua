@@ -28,11 +28,12 @@ end
 local function rejection(o, code, response)
 	local advice
 	if not o.file then
-		advice = ("allow sts:AssumeRole for the credentials from %s, in IAM and in the role's trust policy"):format(o.from)
+		advice = ("the credentials from %s lack the permission sts:AssumeRole; "
+			.. "allow it in IAM and in the role's trust policy"):format(o.from)
 	elseif code == "denied" then
 		advice = ("its trust policy must allow sts:AssumeRoleWithWebIdentity for the web identity token in %s"):format(o.file)
 	else
-		advice = ("check the expiry and issuer of the web identity token in %s"):format(o.file)
+		advice = ("STS rejected the web identity token in %s; check its expiry and issuer"):format(o.file)
 	end
 	return ("cannot assume the IAM role %s: %s (status %d: %s)"):format(o.role, advice, response.status,
 		remote.excerpt(response.error.code .. ": " .. response.error.message))
@@ -72,7 +73,7 @@ local function token_of(o)
 		return text
 	end
 	return nil, ("cannot get AWS credentials from %s: %s")
-		:format(o.source, why or ("the web identity token file %s is empty"):format(o.file)), code or "auth"
+		:format(o.source, why or ("the token file %s is empty"):format(o.file)), code or "auth"
 end
 
 -- (waits) Assumes a role with the token in a file.  The file is renewed by another program, so it is read each time,
