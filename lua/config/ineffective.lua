@@ -50,7 +50,7 @@ local function check_listener(etcd, given, listener, warn)
 		local key = enables_tls or first_set(tls, { "ca", "probe_cert" }, prefix)
 		local variable = first_set(etcd.extra, listener.extra)
 		if not key and not variable then return nil end
-		local message = warn('%s has no effect because etcd.%s is not set: %ss use plain HTTP without authentication; '
+		local message = warn('%s has no effect: etcd.%s is not set, so %ss use plain HTTP without authentication; '
 			.. 'set etcd.%s = "https" (or "http" if this is intended)', key and "etcd.tls." .. key or "etcd.extra." .. variable,
 			scheme, listener.name, scheme)
 		return enables_tls and message
@@ -70,8 +70,8 @@ local function check_outputs(policy, warn)
 			if seen[file] then warn("outputs %s and %s are the same file; remove one of them", seen[file], output.path) end
 			seen[file] = output.path
 			if relative and KEEPS_RELATIVE_PATHS[output.template] then
-				warn("etcd.data_dir is written to %s as a relative path; make it absolute unless etcd starts in "
-					.. "the same working directory as etcd-bootstrap", output.path)
+				warn("etcd.data_dir is a relative path, so an etcd started with %s may use a different directory than "
+					.. "etcd-bootstrap; make the path absolute", output.path)
 			end
 		end
 	end
@@ -97,7 +97,8 @@ function ineffective.find(policy, given)
 	end
 	for _, name in ipairs(check.sorted(etcd.extra)) do
 		if etcd.extra[name] == "" and (os.getenv(name) or "") ~= "" then
-			warn("etcd.extra.%s is empty and has no effect; to disable the setting, unset the environment variable", name)
+			warn("etcd.extra.%s is empty and has no effect: etcd still inherits %s from the environment; unset it there",
+				name, name)
 		end
 	end
 	if policy.upgrade and not policy.backup then
@@ -105,8 +106,8 @@ function ineffective.find(policy, given)
 			.. "set backup.to in the policy")
 	end
 	if policy.backup and not policy.keep.house then
-		warn("backup.every has no effect: this node takes no scheduled backups, because the policy has keep.house = false; "
-			.. "make sure that at least one node has keep.house = true")
+		warn("backup.every has no effect: keep.house = false turns off cluster maintenance on this node, including "
+			.. "scheduled backups; set keep.house = true on at least one node")
 	end
 	local obstacle = policy.found == "refused" and 'found = "refused"' or policy.rebootstrap and "rebootstrap = true"
 		or etcd.data_dir == false and "etcd.data_dir = false"

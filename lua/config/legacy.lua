@@ -20,8 +20,8 @@ legacy.primitives = {
 local PLAN = "to change the cluster, use sdk.plan in the policy's `decide` function"
 
 local REPLACEMENTS = {
-	["core.etcd"] = "use ids.hex to format IDs, and sdk.plan to change membership",
-	["core.gate"] = "use sdk.plan to change the cluster, or testing.judge in a test",
+	["core.etcd"] = "require \"sdk.plan\" instead to change membership, or call ids.hex to format member IDs",
+	["core.gate"] = "require \"sdk.plan\" instead to change the cluster; tests can check a change with testing.judge",
 	["core.serve"] = "for health and metrics endpoints, use the policy key keep.listen",
 	["core.sigv4"] = "use sdk.aws, or the sign option of http.request",
 	act = PLAN, members = PLAN, plan = "use sdk.plan", facts = "use sdk.facts", check = "use sdk.options",

@@ -30,7 +30,7 @@ end
 ---@type table<string, table<string, string>>
 libraries.hidden = {
 	task = { pure = "use task.guard" },
-	http = { open = "use http.request", lead = "put the address in the URL that you pass to http.request" },
+	http = { open = "use http.request", lead = "to connect to a given IP, pass http.request a URL with that IP" },
 	inventory = { read = "use inventory { ... }" },
 	["core.proc"] = { exec = "to choose the command that starts etcd, set the policy key `exec`" },
 	os = {

@@ -67,7 +67,7 @@ local function backoff(value)
 	local _, first = check.seconds(pair[1])
 	local _, most = check.seconds(pair[2])
 	if first and most and first <= most then return nil, { first, most } end
-	return "the initial and maximum backoff in that order, such as { \"1s\", \"1m\" }"
+	return "two durations, the initial and maximum backoff, such as { \"1s\", \"1m\" }"
 end
 
 local KEEP = {
@@ -114,7 +114,7 @@ local function checked(t, fields, above)
 	if not wrong then return made end
 	for i, one in ipairs(wrong) do
 		local path = table.move(above, 1, #above, 1, {})
-		path[#path + 1] = tostring(one.key)
+		if type(one.key) ~= "number" or one.wanted then path[#path + 1] = tostring(one.key) end
 		wrong[i] = { path = path, why = one.why }
 	end
 	raise(wrong)
@@ -215,7 +215,7 @@ end
 local function output_of(key, path, spec)
 	if type(path) ~= "string" or path == "" then
 		fault({ key }, "expected a path or \"-\" (stdout) as each key, as in { [\"/etc/etcd.env\"] = \"env\" }, got %s",
-			check.shown(path))
+			math.type(path) and check.shown(spec) .. " without a key" or check.shown(path))
 	end
 	local above = key == "output" and { key, path } or { key .. " " .. path }
 	if type(spec) == "string" or type(spec) == "function" then spec = { template = spec } end

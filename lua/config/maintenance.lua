@@ -61,7 +61,7 @@ function maintenance.decide(policy, name, f, state)
 	if not loaded then return nil, tostring(rule) end
 	local result, message = guarded.pure(module, rule.decide, f, settings, state)
 	if not result then return nil, message end
-	local invalid, plan = check.options(("the decide function of %s returned an invalid result"):format(module), result, {
+	local invalid, plan = check.options(("%s.decide returned an invalid result field"):format(module), result, {
 		action = { check.one_of(table.unpack(ACTIONS[name])), needed = true }, reason = { check.text, needed = true },
 		member = check.text, warning = check.text,
 	})

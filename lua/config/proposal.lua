@@ -75,7 +75,8 @@ local function misfit(plan)
 	if NEEDS_MEMBER[plan.action] and not plan.member then
 		return "member", ("this field is missing; action = %q requires a member ID"):format(plan.action)
 	elseif plan.exec and plan.action ~= "standby" then
-		return "exec", 'this field is allowed only with action = "standby"; to set etcd\'s command, use the policy key `exec`'
+		return "exec", 'this field is allowed only with action = "standby"; set etcd\'s command in the top-level '
+			.. "policy key `exec` instead"
 	elseif plan.exit and plan.action ~= "wait" and plan.action ~= "fail" then
 		return "exit", 'this field is allowed only with action = "wait" or "fail"'
 	end

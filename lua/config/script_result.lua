@@ -17,7 +17,7 @@ local function expected_interface(builtin, value)
 	if type(value) ~= "table" then return "a table" end
 	for _, key in ipairs(check.sorted(builtin)) do
 		if type(builtin[key]) == "function" and not callable(value[key]) then
-			return "a table with the function " .. key, "a table that lacks it"
+			return ("a table with a `%s` function"):format(key), ("a table without `%s`"):format(key)
 		end
 	end
 end
@@ -41,7 +41,7 @@ local function strict(path, constructor)
 		-- error(message, 2) in the constructor points at pcall, which has no position.
 		if not results[1] then error(first, type(first) == "string" and not first:find "^[^\n]-:%d+: " and 2 or 0) end
 		if first == nil then
-			error(("the function that %s exports returned nothing; add the missing return statement"):format(path), 2)
+			error(("the function in %s returned nothing; add the missing return statement"):format(path), 2)
 		end
 		return table.unpack(results, 2, results.n)
 	end)

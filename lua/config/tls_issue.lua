@@ -50,7 +50,7 @@ tls_issue.fields = {
 ---@return string[]?, string?
 function tls_issue.conflict(given)
 	local tls = given.tls
-	local message = "remove this key: it conflicts with etcd.tls.issue, which sets up mutual TLS on both ports"
+	local message = "this key conflicts with etcd.tls.issue, which sets up mutual TLS on both ports; remove the key"
 	if (tls.issue.ca_key == nil) == (tls.issue.command == nil) then
 		return { "etcd", "tls", "issue" }, "set exactly one of `ca_key` (the CA's private key file) and "
 			.. "`command` (a program that signs certificate requests)"

@@ -38,7 +38,7 @@ function check.shown(value)
 	elseif type(value) == "number" or type(value) == "boolean" then
 		return tostring(value)
 	end
-	return is_maker(value) and "an uncalled constructor; call it, as in NAME { ... }" or "a " .. type(value)
+	return is_maker(value) and "a name without its options; add { ... } after the name" or "a " .. type(value)
 end
 
 -- The steady order of keys, numbers first.
@@ -301,7 +301,7 @@ end
 ---@return string got
 function check.entry(t, fault)
 	if fault.wanted then return ("%s to be %s"):format(fault.key, fault.wanted), nil, fault.got end
-	if fault.hint then return "only known keys", nil, "the " .. check.told(fault) end
+	if fault.hint then return "a valid key", nil, check.told(fault) end
 	return "entries of the form KEY = VALUE", nil, check.shown(t[fault.key]) .. " without a key"
 end
 

@@ -81,7 +81,7 @@ end
 local function failure(what, f, why, code)
 	if why == nil then return nil end
 	if type(why) ~= "string" or why == "" then
-		return nil, ("%s returned nil and %s instead of an error message"):format(named(what, f),
+		return nil, ("%s returned nil and %s; the second value must be an error message"):format(named(what, f),
 			type(why) == "string" and "an empty string" or type(why) == "number" and why or "a " .. type(why)), "usage"
 	end
 	if #why > LONGEST then why = why:sub(1, LONGEST):gsub("%s*%S*$", "") .. " ..." end

@@ -8,7 +8,7 @@ local refusals = {}
 local WHILE = 900 -- seconds, in which no service is known to lock an account for one try
 
 -- For messages.
-refusals.WORDS = ("to avoid account lockout, these credentials are not retried for %d minutes"):format(WHILE // 60)
+refusals.WORDS = ("not retried for %d minutes to avoid account lockout"):format(WHILE // 60)
 
 -- Notes that a secret was refused.
 ---@param list table<string, table>  of whoever asks; {} at first

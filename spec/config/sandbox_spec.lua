@@ -245,7 +245,7 @@ describe("a policy file", function()
 		local path = here:write("markers/file.lua", "return function() end")
 		local _, why, code = load("local marker = file { path = '/m' }" .. REST)
 		assert.equal("usage", code)
-		assert.truthy(why:find(path .. " exports returned nothing", 1, true), why)
+		assert.truthy(why:find("the function in " .. path .. " returned nothing", 1, true), why)
 	end)
 
 	-- What only computes ------------------------------------------------------------------------

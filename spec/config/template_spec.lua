@@ -118,7 +118,7 @@ describe("template", function()
 		it("hold no value that readers would read differently", function()
 			local text, why = lines({ env = { ETCD_X = "$HOME" } }, { "ETCD_NAME", "ETCD_X" })
 			assert.is_nil(text)
-			assert.truthy(why:find("ETCD_X contains \"$\"", 1, true), why)
+			assert.truthy(why:find("ETCD_X contains the character \"$\"", 1, true), why)
 		end)
 	end)
 

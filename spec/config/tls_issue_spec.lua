@@ -25,9 +25,9 @@ describe("etcd.tls.issue", function()
 		["expected a path"] = function(_, issue) issue.ca_key = "-----BEGIN PRIVATE KEY-----" end,
 		["issue.lifetime"] = function(_, issue) issue.lifetime = 0 end,
 		["issue.names"] = function(_, issue) issue.names = { "a,DNS:b" } end,
-		["peer_scheme: remove this key: it conflicts"] = function(etcd) etcd.peer_scheme = "http" end,
-		["auto: remove this key: it conflicts"] = function(etcd) etcd.tls.auto = true end,
-		["client_auth: remove this key: it conflicts"] = function(etcd) etcd.tls.client_auth = false end,
+		["peer_scheme: this key conflicts with etcd.tls.issue"] = function(etcd) etcd.peer_scheme = "http" end,
+		["auto: this key conflicts with etcd.tls.issue"] = function(etcd) etcd.tls.auto = true end,
+		["client_auth: this key conflicts with etcd.tls.issue"] = function(etcd) etcd.tls.client_auth = false end,
 	} do
 		it("rejects a policy with the message: " .. message, function()
 			assert.matches(message, (select(2, load(change))))

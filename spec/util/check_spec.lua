@@ -29,7 +29,7 @@ describe("check.fields", function()
 		{ { zone = "z", port = "80" }, 'port: expected a whole number from 1 to 65535, got the string "80"' },
 	{ { zone = print }, "zone: expected a non-empty, single-line string, got a function" },
 		{ { zone = setmetatable({}, { __call = print }) },
-			"zone: expected a non-empty, single-line string, got an uncalled constructor; call it, as in NAME { ... }" },
+			"zone: expected a non-empty, single-line string, got a name without its options; add { ... } after the name" },
 		{ { zone = ("x"):rep(80) .. "\n" }, 'zone: expected a non-empty, single-line string, got "' .. ("x"):rep(57) .. '..."' },
 		{ { zone = "\xff" }, 'zone: expected a non-empty, single-line string, got "\\255"' },
 	}

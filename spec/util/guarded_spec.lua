@@ -40,7 +40,8 @@ describe("guarded", function()
 		assert.same({ nil, "no answer yet", "timeout" }, call(nil, "no\nanswer\tyet", "timeout"))
 		assert.same({ nil, "no", "usage" }, call(nil, "no", "odd"))
 		assert.same({}, call(nil))
-		for words, why in pairs { ["nil and a table instead of"] = {}, ["nil and an empty string instead of"] = "", ["nil and 7 instead of"] = 7 } do
+		for words, why in pairs { ["nil and a table; the second value must be"] = {}, ["nil and an empty string; the second value must be"] = "",
+			["nil and 7; the second value must be"] = 7 } do
 			local answer = call(nil, why)
 			assert.matches("^f %(.*guarded_spec.lua:%d+%) returned " .. words, answer[2])
 			assert.equal("usage", answer[3])
