@@ -91,8 +91,8 @@ local function labels_of(given)
 	local filter = {}
 	for i, name in ipairs(options.sorted(labels)) do
 		if (name .. labels[name]):find '["\\()]' then
-			error(("gcp.labels: %s: invalid label character; remove double quotes, backslashes and parentheses from the "
-				.. "label's name and value"):format(name), 2)
+			error(("gcp.labels: the label %s has an invalid character in its name or value; remove double quotes, "
+				.. "backslashes and parentheses"):format(name), 2)
 		end
 		filter[i] = ('(labels.%s = "%s")'):format(name, labels[name])
 	end

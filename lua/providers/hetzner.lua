@@ -33,8 +33,8 @@ local function selector(labels)
 	local words = {}
 	for name, value in pairs(labels) do
 		if (name .. value):find "[^%w._/-]" then
-			error(("hetzner.labels: %s: invalid label character; use only letters, digits and . _ / - in the label's name "
-				.. "and value"):format(name), 3)
+			error(("hetzner.labels: the label %s has an invalid character in its name or value; use only letters, digits "
+				.. "and . _ / -"):format(name), 3)
 		end
 		words[#words + 1] = name .. "=" .. value
 	end

@@ -33,7 +33,7 @@ local function servers(body)
 		end
 	end
 	return list, incomplete,
-		rest.get(body, NEXT_PAGE) and "Nova's paginated server list may omit servers in unreachable cells"
+		rest.get(body, NEXT_PAGE) and "Nova's paginated list may omit unreachable servers"
 end
 
 -- The first address of this kind in the network, or in any.

@@ -56,7 +56,9 @@ local STATES = { booting = true, live = true, leaving = true, dead = true, unkno
 
 -- What is wrong in the tables of the options, nil when nothing is.
 local function problem(o)
-	if o.tls and o.ca and o.tls.ca ~= o.ca then return "provider.json: `ca` has no effect with `tls`; use tls.ca" end
+	if o.tls and o.ca and o.tls.ca ~= o.ca then
+		return "provider.json: the option `ca` has no effect when `tls` is set; move the path to tls.ca"
+	end
 	for name, question in pairs(o.also or {}) do
 		local _, wrong = options.validate("provider.json: also." .. tostring(name), question, ASKING)
 		if wrong then return wrong end

@@ -192,8 +192,8 @@ local function find_self(instances)
 		return bad("cannot identify this node: its IP addresses match more than one instance (%s); "
 			.. "set the provider option `self` to this node's instance ID", table.concat(found, ", "))
 	end
-	return nil, "cannot identify this node: no listed instance has one of this node's non-loopback IP addresses; "
-		.. "add this node to the list, or set the provider option `self` to this node's instance ID", "conflict"
+	return nil, "no listed instance has one of this node's non-loopback IP addresses; "
+		.. "add this node to the list, or set the provider option `self` to its instance ID", "conflict"
 end
 
 -- The ids of a list as far as a message can hold them.
@@ -218,8 +218,7 @@ local function check_self(id, instances)
 			if address == at then return one.id end
 		end
 	end
-	local why = ("this node, %s, is not in the instance list, which has %s; "
-		.. "check that the provider's options select this node and that the option `self`, if set, is correct")
+	local why = ("this node, %s, is not in the instance list (%s); check the provider's filter and its option `self`")
 		:format(check.shown(id), listed(instances))
 	return nil, why, "conflict"
 end
@@ -294,8 +293,7 @@ function inventory.read(value)
 	local made, why, code = inventory.make(value)
 	if not made then return nil, why, code end
 	if not made.self then
-		return bad("this node is not in the instance list, and self = false is valid only inside all_of; "
-			.. "list this node and set `self` to this node's instance ID")
+		return bad("this node is not in the instance list; add it, and replace self = false with its instance ID")
 	end
 	return made
 end
@@ -316,7 +314,10 @@ function inventory.parse(text)
 	local t
 	t, why = json.decode(normalized)
 	if t == nil then return bad("%s", why) end
-	if type(t) ~= "table" then return bad("expected a JSON object or list as the instance list, got a single value") end
+	if type(t) ~= "table" then
+		local got = t == json.null and "null" or "a " .. type(t)
+		return bad("expected a JSON object or list as the instance list, got %s", got)
+	end
 	if t[1] ~= nil then t = { instances = t } end
 	filled(t)
 	if type(t.instances) ~= "table" then

@@ -37,7 +37,7 @@ end
 function template.plain(key, value)
 	local byte = value:match "[^%w_@%%+=:,./%[%]-]"
 	if byte then
-		return nil, ("%s contains %q, which needs quoting that this output format lacks; "
+		return nil, ("%s contains the character %q, which this output format cannot quote; "
 			.. "use the shell, systemd or docker template"):format(key, byte), "usage"
 	end
 	local _, message, code = quote.docker(key .. "=" .. value)

@@ -135,7 +135,7 @@ contract["waits as long as the service asks for, or says so"] = function(cloud, 
 	local ask = provider(cloud)
 	local _, why, code = look(ask)
 	assert.equal("throttled", code)
-	assert.truthy(why:find("status 429: slow down", 1, true), why)
+	assert.matches(name == "vsphere" and "status 429; .*response: slow down" or "status 429: slow down", why)
 	if name == "vsphere" then return end -- whose servers ask for no pauses
 	_, why, code = look(ask)
 	assert.same({ "throttled", 1 }, { code, (listed(cloud)) }, why)
@@ -274,8 +274,8 @@ with_token["names the token that may not do this"] = function(cloud)
 	say(cloud, { status = 403, body = json.encode { message = "not yours" } })
 	local _, why, code = look(provider(cloud))
 	assert.equal("denied", code)
-	assert.truthy(why:find("status 403: not yours; check that the token from " .. source(cloud), 1, true), why)
-	assert.matches("is valid and has this permission$", why)
+	assert.truthy(why:find("status 403: not yours; check the permissions of the token from " .. source(cloud), 1, true), why)
+	assert.matches("check the permissions of the token from [^;]+$", why)
 	assert.equal(1, listed(cloud))
 end
 

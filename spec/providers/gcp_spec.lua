@@ -216,8 +216,8 @@ served.describe("gcp", function(s)
 		["`name` (the managed instance group) is required"] = { "mig", { zone = "b" } },
 		["unknown option nmae; did you mean name?"] = { "mig", { nmae = "a" } },
 		["at least one label is required"] = { "labels", { project = "p" } },
-		["invalid label character"] = { "labels", { role = 'a") OR (a' } },
-		["a string label value, as in role = \"etcd\""] = { "labels", { role = 7 } },
+		["the label role has an invalid character"] = { "labels", { role = 'a") OR (a' } },
+		["a string as this label's value, as in role = \"etcd\""] = { "labels", { role = 7 } },
 	} do
 		it("says what is wrong in the policy: " .. what, function()
 			local fine, why = pcall(function()

@@ -140,7 +140,7 @@ clouds:
 		say()
 		local file = s.here:write("clouds.yaml", ("clouds:\n  prod:\n    interface: internal\n    auth:\n      auth_url: %s/identity\n"):format(s.server.url))
 		local variables = { OS_CLOUD = "prod", OS_CLIENT_CONFIG_FILE = file, OS_USERNAME = "u", OS_PASSWORD = "p" }
-		assert.matches("service catalog has no internal compute service; set OS_INTERFACE to public", select(2, s:look(make, variables)))
+		assert.matches("service catalog has no internal endpoint for Nova; set OS_INTERFACE to public", select(2, s:look(make, variables)))
 		variables.OS_INTERFACE = "public"
 		assert(s:look(make, variables))
 	end)
@@ -151,6 +151,6 @@ clouds:
 		variables.OS_REGION_NAME = "Q"
 		local _, why, code = s:look(make, variables)
 		assert.equal("missing", code)
-		assert.truthy(why:find("no public compute service in Q; set OS_REGION_NAME to R", 1, true), why)
+		assert.truthy(why:find("no public endpoint for Nova in Q; set OS_REGION_NAME to R", 1, true), why)
 	end)
 end)

@@ -63,7 +63,7 @@ describe("provider.json", function()
 		assert.error_matches(function()
 			local ask = require "providers.hetzner".labels { role = "etcd,stage!=prod" }
 			return ask
-		end, "^hetzner.labels: role: invalid label character")
+		end, "^hetzner.labels: the label role has an invalid character")
 	end)
 
 	it("of Consul takes the agent's address with a scheme or without", function()
@@ -243,7 +243,7 @@ describe("provider.json", function()
 		["self: expected an ID, an address, or { url = METADATA_URL }, got 7"] = { self = 7 },
 		["token_variable: expected an environment variable name"] = { token_variable = { 7 } },
 		["desired: expected a positive integer or a function, got 1.5"] = { desired = 1.5 },
-		["`ca` has no effect with `tls`"] = { ca = "/ca.pem", tls = { cert = "/client.pem" } },
+		["`ca` has no effect when `tls` is set"] = { ca = "/ca.pem", tls = { cert = "/client.pem" } },
 		["unknown option itmes; did you mean items?"] = { itmes = "a" },
 		["machine: unknown option adress"] = { machine = { adress = "a" } },
 		["states.on: expected booting, live, leaving, dead or unknown, got \"up\""] = { states = { on = "up" } },

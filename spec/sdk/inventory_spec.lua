@@ -55,7 +55,7 @@ describe("inventory", function()
 		assert.equal("b", assert(inventory { self = "127.0.0.3", instances = list }).self)
 		for _, self in ipairs { "127.0.0.4", "127.0.0.5", "none" } do
 			local _, why = inventory { self = self, instances = list }
-			assert.matches("is not in the instance list, which has a, b, c", why)
+			assert.matches("is not in the instance list %(a, b, c%)", why)
 		end
 	end)
 
@@ -127,13 +127,13 @@ describe("inventory", function()
 
 	it("wants this machine in the list", function()
 		local _, why = inventory { self = "z", instances = { { id = "a" } } }
-		assert.equal("this node, \"z\", is not in the instance list, which has a; "
-			.. "check that the provider's options select this node and that the option `self`, if set, is correct", why)
+		assert.equal("this node, \"z\", is not in the instance list (a); "
+			.. "check the provider's filter and its option `self`", why)
 		local many = {}
 		for i = 1, 7 do many[i] = { id = "m" .. i } end
 		_, why = inventory { self = "z", instances = many }
-		assert.equal("this node, \"z\", is not in the instance list, which has m1, m2, m3, m4, m5 and 2 more; "
-			.. "check that the provider's options select this node and that the option `self`, if set, is correct", why)
+		assert.equal("this node, \"z\", is not in the instance list (m1, m2, m3, m4, m5 and 2 more); "
+			.. "check the provider's filter and its option `self`", why)
 		_, why = inventory { instances = { { id = "a", address = "127.0.0.1" } } }
 		assert.truthy(why:find("no listed instance has one of this node's", 1, true), why)
 	end)

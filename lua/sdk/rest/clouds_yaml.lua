@@ -207,8 +207,9 @@ function clouds_yaml.settings(name)
 	for _, key in ipairs(SCOPE_KEYS) do resolve(key, entry, auth) end
 	for _, key in ipairs(OTHER_KEYS) do resolve(key, auth, entry) end
 	if not settings.auth_url then
-		return nil, ("%s has no auth_url; set it to the URL of OpenStack's identity service%s"):format(settings.source,
-			entry.profile and (", or define profile %s in clouds-public.yaml"):format(entry.profile) or ""), "auth"
+		local advice = entry.profile and ("set it there, or in clouds-public.yaml under the cloud's profile %s")
+			:format(entry.profile) or "set it to the URL of OpenStack's identity service"
+		return nil, ("%s has no auth_url; %s"):format(settings.source, advice), "auth"
 	end
 	for _, key in ipairs { "auth_url", "compute_endpoint_override", "cacert" } do
 		local value = scalar(settings[key])

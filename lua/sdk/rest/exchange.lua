@@ -69,14 +69,14 @@ local function refusal(q, response, name, held)
 	local said = remote.excerpt(words(json.decode(body)) or body):gsub("([^.])%.$", "%1")
 	local message = ("%s: status %d%s"):format(name, status, said ~= "" and ": " .. said or "")
 	if status // 100 == 3 then
-		message = ("%s: status %d redirects to %s, which is not followed; check the endpoint URL")
+		message = ("%s: status %d: the redirect to %s is not followed; check the endpoint URL")
 			:format(name, status, remote.excerpt(response.headers.location or "an unnamed location"))
 	elseif held and status == 401 then
 		message = ("%s; check that the token from %s is valid"):format(message, held.where)
 	elseif held and status == 403 and not throttled then
-		message = ("%s; check that the token from %s is valid and has this permission"):format(message, held.where)
+		message = ("%s; check the permissions of the token from %s"):format(message, held.where)
 	elseif held and status == 404 then
-		message = ("%s; check that the resource exists and is visible to the token from %s"):format(message, held.where)
+		message = ("%s; check the resource name and the permissions of the token from %s"):format(message, held.where)
 	end
 	if throttled then
 		return { message = message, code = "throttled", retry = true, response = response }

@@ -98,7 +98,7 @@ local function compute_url(response, settings)
 	elseif next(regions) then
 		advice = "set OS_REGION_NAME to " .. table.concat(check.sorted(regions), " or ")
 	end
-	return nil, ("openstack: the Keystone service catalog has no %s compute service%s; %s")
+	return nil, ("openstack: the Keystone service catalog has no %s endpoint for Nova%s; %s")
 		:format(table.concat(settings.interfaces, " or "), region and " in " .. region or "", advice), "missing"
 end
 
@@ -118,8 +118,8 @@ function keystone.session(o)
 		s.tls.ca = o.ca or s.tls.ca
 		s.tls.verify = s.tls.verify or o.ca ~= nil
 		if not s.tls.verify and not session.tls then
-			log.warn(("openstack: TLS certificate verification is disabled by %s; to enable it, set the provider option `ca` "
-				.. "to the CA certificate file"):format(s.source))
+			log.warn(("openstack: TLS certificate verification is disabled by %s; to override that, set the provider option "
+				.. "`ca` to the CA certificate file"):format(s.source))
 		end
 		session.tls = s.tls
 		local method, problem = method_of(s)

@@ -42,8 +42,8 @@ local function machine(o, item, seen)
 	local function get(key) return value_of(item, o.machine[key], seen) end
 	local id = text(get "id") or text(get "name")
 	if not id then
-		return nil, "the API returned an instance without an ID or name; if you use provider.json, check its options "
-			.. "machine.id and machine.name"
+		return nil, "the API returned an instance without an ID or name; in a custom provider, check the JSON paths in "
+			.. "the options machine.id and machine.name"
 	end
 	local launched = get "launched"
 	local one = {

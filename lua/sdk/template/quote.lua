@@ -29,12 +29,12 @@ function quote.docker(value)
 	if value:find "\n" then return refuse "the value has a line break, which docker --env-file cannot read" end
 	if value:find "\0" then return refuse "the value has a NUL byte, which docker --env-file cannot read" end
 	if value:find "\r$" then
-		return refuse "the value has a carriage return at its end, which docker --env-file cannot read"
+		return refuse "the value ends with a carriage return, which docker --env-file cannot read"
 	end
 	if not utf8.len(value) then
 		return refuse "the value has bytes that are not UTF-8, which docker --env-file cannot read"
 	end
-	if #value > LONGEST then return refuse "the value has more than 64 KiB, which docker --env-file cannot read" end
+	if #value > LONGEST then return refuse "the value is longer than 64 KiB, which docker --env-file cannot read" end
 	return value
 end
 
