@@ -118,7 +118,7 @@ function source.read(from, write)
 	local damage = mismatch(from.metadata, totals) or code == "parse" and not totals.failure and message
 	if damage then return nil, ("%s is damaged: %s"):format(from.name, damage), "parse" end
 	if ok then return totals.sha256 end
-	return nil, ("%s: %s"):format(from.name, message), code ~= "parse" and code or "io"
+	return nil, ("backup %s: %s"):format(from.name, message), code ~= "parse" and code or "io"
 end
 
 return source

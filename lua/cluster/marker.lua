@@ -31,7 +31,7 @@ local function read(store, seconds)
 	end
 	local why = format.problem(m)
 		or type(tag) ~= "string" and "its second result must be the version tag, as a string"
-	if why then return nil, "the policy's marker.read function returned an invalid bootstrap marker: " .. why, "parse" end
+	if why then return nil, "invalid result from the policy's marker.read function: " .. why, "parse" end
 	return format.known_fields(m), tag
 end
 

@@ -120,7 +120,7 @@ describe("restore", function()
 	it("refuses latest, naming both, if this node knows of a newer backup", function()
 		local older, newer = stored.name "ff 9 1", stored.name "ff 12 2"
 		known = { cluster_id = "ff", taken = 1767225720, name = newer }
-		refused(4, "(" .. newer .. "); copy that backup there, or accept the data loss and restore " .. older, "latest")
+		refused(4, "(" .. newer .. "); copy it back, or accept the data loss and restore " .. older, "latest")
 		known.name = nil
 		refused(4, "20260101T000200Z", "latest")
 		assert.equal(0, (restore(older)))
@@ -173,7 +173,7 @@ describe("restore", function()
 
 	it("restores no snapshot that is cut short, changed, another's or not whole", function()
 		local name <const>, files = stored.name "ff 9 1", policy.backup.to.files
-		refused(1, "has no backup x; the newest are " .. name, "x")
+		refused(1, "has no backup named \"x\"; the newest are " .. name, "x")
 		files[name .. ".db"] = TEXT:sub(2)
 		refused(1, "has 51 bytes, but its .json metadata file records 52", name)
 		files[name .. ".db"] = TEXT:upper()

@@ -100,7 +100,7 @@ describe("policy", function()
 		{ "return { S, decide = steady { evict = 0 } }", ":1: steady: evict: expected true or false, got 0" },
 		{ "return { S, decide = cautious(600) }", ":1: cautious: expected a table of options, got 600" },
 		{ "return { discover = aws.asg }", ":1: discover: expected a function or a provider .*, got a name without its options; add { ... }" },
-		{ "return { discover = aws.asgs() }", ":1: aws has no asgs; did you mean asg%?" },
+		{ "return { discover = aws.asgs() }", ":1: aws%.asgs does not exist; did you mean asg%?" },
 		{ "return { discover = aws.asg { nmae = 'x' } }", ":1: aws.asg: unknown option nmae; did you mean name%?" },
 		{ "return { S, register = hosts }", "register: expected a table, got a name without its options; add { ... }" },
 		{ "return { S, register = 1 }", "register: expected a table, got 1" },

@@ -43,7 +43,7 @@ describe("the boundary to a policy's functions", function()
 
 	local providers = {
 		{ "return { instances = {} }", "discover %(.*p.lua:%d+%): .*no listed instance has one of this node's" },
-		{ "return nil, 5", "discover %(.*p.lua:%d+%) returned nil and 5 instead of an error message" },
+		{ "return nil, 5", "discover %(.*p.lua:%d+%) returned nil and 5; the second value must be an error message" },
 		{ "return", "discover %(.*p.lua:%d+%) returned nothing" },
 		{ "local l = inventory(LIST) table.remove(l.instances, 1) return l", "p.lua:%d+%): this node, \"a\", is not in the instance list" },
 		{ "LIST.desired = '3' return LIST", "p.lua:%d+%): desired: expected a whole number of instances, got the string \"3\"" },

@@ -100,9 +100,9 @@ describe("a backup", function()
 			assert.is_nil(fs.stat(w.machines.b.data .. "/restoring.db"))
 		end
 		w:list { "a", "b" }
-		refused(4, "has quorum; stop etcd on every node first, or to join", name, "--token", "t")
+		refused(4, "has quorum; to restore, stop etcd on every node first; to join", name, "--token", "t")
 		w:stop "a"
-		refused(1, "has no backup ffff", "ffff", "--token", "t")
+		refused(1, "has no backup named \"ffff\"", "ffff", "--token", "t")
 
 		world.write(file .. ".db", text:sub(1, -513))
 		refused(1, name .. " is damaged: the snapshot file has " .. #text - 512 .. " bytes", name, "--token", "t")

@@ -215,7 +215,7 @@ describe("diagnosing", function()
 			_, text = diagnose(w, "c")
 			return text:find("has not yet connected to cluster", 1, true)
 		end, 10, "c is told apart from the others", 0.5)
-		has(text, "if this disk was restored from a volume snapshot: stop the service, move " .. w.machines.c.data .. "/member away")
+		has(text, "If this disk was restored from a volume snapshot (and only then), stop the service, move " .. w.machines.c.data .. "/member away")
 		_, text = diagnose(w, "a")
 		assert.matches("voter c %(%x+%) is unhealthy", text)
 		w:stop "c"

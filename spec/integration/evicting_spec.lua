@@ -47,7 +47,7 @@ describe("evicting", function()
 		local code, run = w:ends(name, o)
 		assert.is_truthy(code == 3 or code == 4, run:log())
 		assert.equal(before, w:members("a").ids)
-		assert.is_falsy(run:log():find("remove done", 1, true))
+		assert.is_falsy(run:log():find("membership changed: removed member", 1, true))
 		assert.is_nil(w:output(name))
 		return code, run
 	end
@@ -134,7 +134,7 @@ describe("evicting", function()
 		w:list { "a", "b", "c", "d", desired = 3 }
 		local _, run = nothing_removed(w, "d", { "--timeout", "6" })
 		assert.matches("under another name on c;[^\n]*\netcd%-bootstrap: info: waiting for c: ", run:log())
-		assert.is_truthy(run:log():find("under another name on c; start etcd-bootstrap there to rule that out and allow the removal", 1, true), run:log())
+		assert.is_truthy(run:log():find("under another name on c; to allow its removal, start etcd-bootstrap there", 1, true), run:log())
 		-- Once c reports an empty data directory, it cannot be that member.
 		w:list { "a", "b", "c", "d" }
 		w:wipe "c"

@@ -56,7 +56,7 @@ local function grown(w, old)
 		local log = w.machines[name].run:log()
 		assert.is_nil(w.machines[name].run.done)
 		assert.is_falsy(log:find("member count is unequal", 1, true))
-		assert.is_falsy(log:find("remove done", 1, true))
+		assert.is_falsy(log:find("membership changed: removed member", 1, true))
 		w:must_get(name, "k", "v")
 	end
 	return took

@@ -33,12 +33,12 @@ describe("the house", function()
 		end
 		world.wait(function() return #w:members(living[1]).all == 4 end, 20, lost .. " is removed")
 		world.wait(function() return not registered(lost) and registered(living[1]) end, 20, lost .. " is registered no more")
-		local remover, told = kept.says(w, living, "remove done: member"), 0
+		local remover, told = kept.says(w, living, "membership changed: removed member"), 0
 		for _, name in ipairs(living) do
-			told = told + select(2, w.machines[name].run:log():gsub("remove done: member", ""))
+			told = told + select(2, w.machines[name].run:log():gsub("membership changed: removed member", ""))
 		end
 		assert.equal(1, told)
-		assert.matches("is now the coordinator.*remove done: member", w.machines[remover].run:log())
+		assert.matches("is now the coordinator.*membership changed: removed member", w.machines[remover].run:log())
 
 		local keeper = kept.keeper(w, table.concat(living, " "))
 		local left = kept.others(table.concat(living, " "), keeper)

@@ -18,7 +18,7 @@ describe("leaving", function()
 		local left = w:members("a").by.c.id
 		local code, log = leave(w, "c")
 		assert.equal(0, code, log)
-		assert.is_truthy(log:find("leave done: member ", 1, true), log)
+		assert.is_truthy(log:find("membership changed: removed local member ", 1, true), log)
 		assert.equal(0, w.machines.c.run:exit(20)) -- by itself
 		w:converge "a b"
 		assert.is_true(w:has_log "c")
@@ -27,7 +27,7 @@ describe("leaving", function()
 		assert.equal(left, journal.asked_remove[1].member_id)
 		code, log = leave(w, "c")
 		assert.equal(0, code, log) -- nothing is left to do
-		assert.is_nil(log:find("leave done", 1, true))
+		assert.is_nil(log:find("membership changed: removed local member", 1, true))
 
 		code, log = leave(w, "b")
 		assert.equal(0, code, log)

@@ -130,7 +130,7 @@ describe("a marker", function()
 		unproven(w, "d e f")
 		w:boot_all "d e f"
 		for name in ("d e f"):gmatch "%S" do
-			w.machines[name].run:says "which node a may still start"
+			w.machines[name].run:says "node a has an unfinished bootstrap of cluster"
 		end
 		for name in ("d e f"):gmatch "%S" do
 			w:stop(name)
@@ -201,7 +201,7 @@ describe("a marker", function()
 		assert.equal("a b c d", w:members("a").names)
 		code, run = beside(w, "a", "finish")
 		assert.equal(0, code)
-		assert.truthy(run:log():find("could not record the bootstrap", 1, true))
+		assert.truthy(run:log():find("(policy key `marker`) was not updated", 1, true))
 		assert.same(m, kept(w))
 		w:stop "b"
 		w:boot "b"
@@ -214,7 +214,7 @@ describe("a marker", function()
 		w:list { "a" }
 		local code, run = w:ends("a", { "--no-exec" })
 		assert.equal(0, code)
-		assert.falsy(run:log():find("does not confirm the bootstrap marker", 1, true))
+		assert.falsy(run:log():find("the bootstrap marker does not yet prevent", 1, true))
 		assert.is_true(w:claimed "a")
 		assert.is_true(json.decode((select(2, w:ends("a", { "--json", verb = "plan" }))):stdout()).final)
 		assert(fs.remove(path(w)))

@@ -10,7 +10,7 @@ local world = require "spec.integration.world"
 
 local BY_NAME <const> = "function(instance) return instance.id .. \".test\" end"
 
-local UNMATCHED = "under another name on c; start etcd-bootstrap there to rule that out and allow the removal\netcd-bootstrap: info: waiting for c: "
+local UNMATCHED = "under another name on c; to allow its removal, start etcd-bootstrap there\netcd-bootstrap: info: waiting for c: "
 
 describe("names", function()
 	-- The wrap of every machine named, all names known: `elsewhere` has addresses that differ from the machines'.

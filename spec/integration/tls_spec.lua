@@ -211,7 +211,7 @@ describe("login", function()
 			world.wait(function()
 				return names_seen(w, "c") == "a b c" and names_seen(w, "a") == "a b c"
 			end, 60, "c is a voter again")
-			assert.is_truthy(w.machines.c.run:log():find("promote done", 1, true))
+			assert.is_truthy(w.machines.c.run:log():find("membership changed: promoted learner", 1, true))
 			local log = c:log()
 			assert.is_nil(log:find("correct horse", 1, true))
 			assert.is_truthy(log:find("clear text", 1, true))
@@ -260,7 +260,7 @@ describe("login", function()
 			w:beside("c", verb, { "--json", "--log-level", "debug" }):exit()
 		end
 		local said = all_files(w) .. table.concat(listed, "\n")
-		assert.is_truthy(said:find("promote done", 1, true))
+		assert.is_truthy(said:find("membership changed: promoted learner", 1, true))
 		for _, secret in ipairs { "correct horse", crypto.base64 "correct horse", "%f[%a]%a%a%a%a%a%a%a%a%a%a%a%a%a%a%a%a%.%d+" } do
 			local at = said:find(secret)
 			assert.is_nil(at, at and said:sub(at - 200, at + 60))

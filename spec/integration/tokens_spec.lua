@@ -88,7 +88,7 @@ describe("tokens", function()
 			w.policy.finish = "true"
 			w:boot("c", { "--record", w.root .. "/recording" })
 			assert.equal(0, w:beside("c", "finish"):exit(60))
-			assert.is_truthy(w.machines.c.run:log():find("add done", 1, true))
+			assert.is_truthy(w.machines.c.run:log():find("membership changed: added member", 1, true))
 			local token = login.new(set, {})
 			assert(login.renew(token, { w:client "a" }))
 			local recorded = world.succeed("sh", "-c", "cat " .. w.root .. "/recording/*.json*")

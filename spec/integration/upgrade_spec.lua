@@ -237,13 +237,13 @@ describe("an upgrade", function()
 		for n = 1, 200 do w:must_put("a", "k", tostring(n)) end -- or 3.6 could not read the log either
 		reload(w, "a b c", 3)
 		-- The one that leads waits for the others first.
-		w.machines[w:leader "a b c" == "a" and "b" or "a"].run:says "as removed, so etcd 3.6 would shut down each such member"
+		w.machines[w:leader "a b c" == "a" and "b" or "a"].run:says "as removed, so etcd 3.6 would shut down the marked members"
 		for name in ("a b c"):gmatch "%S" do assert.equal("3.5", version(w, name)) end
 		assert.equal(id, w:converge "a b c")
 		w:stop "a"
 		local code, run = w:ends("a", { "--timeout", "1", policy = { exec = ("{ %q }"):format(BINARY["3.6"]) } })
 		assert.equal(4, code)
-		assert.matches("marks [abc, ]+ as removed, [^\n]*stay on etcd 3.5 and replace each one", run:log())
+		assert.matches("marks [abc, ]+ as removed, [^\n]*stay on etcd 3.5 and replace them, one at a time", run:log())
 		want(w, 2, 0)
 		keep(w, "a")
 		assert.equal(id, w:converge "a b c")

@@ -243,7 +243,7 @@ local function growing(w)
 	w:converge("a b c d", 10)
 	local promoted = 0
 	for _, run in ipairs(w.runs) do
-		local _, count = run:log():gsub("promote done", "")
+		local _, count = run:log():gsub("membership changed: promoted learner", "")
 		promoted = promoted + count
 	end
 	assert.is_true(promoted >= 3)

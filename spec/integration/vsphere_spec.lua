@@ -210,7 +210,7 @@ vcsim.describe("vsphere", function(it)
 			local list, why, code = strict(v, {})
 			assert.same({ nil, "tls" }, { list, code })
 			local shown = world.succeed("openssl", "x509", "-in", pair .. "/vc.crt", "-noout", "-fingerprint", "-sha256"):match "=(%S+)"
-			assert.truthy(why:find("certificate's SHA-256 thumbprint is " .. shown, 1, true), why)
+			assert.truthy(why:find("SHA-256 value and set it as `thumbprint`: " .. shown, 1, true), why)
 			assert.equal("Login", v:calls():match "^%S+")
 			assert.truthy(strict(v, { thumbprint = shown }))
 			local short = world.succeed("openssl", "x509", "-in", pair .. "/vc.crt", "-noout", "-fingerprint", "-sha1"):match "=(%S+)"

@@ -85,7 +85,7 @@ served.describe("cloud_dns", function(s)
 		local _, why, code = register { status = 403, body = '{"error":{"message":"Required permission dns.changes.create"}}' }
 		assert.equal("denied", code)
 		assert.truthy(why:find("cloud_dns zone prod: POST /changes: status 403", 1, true), why)
-		assert.truthy(why:find("Required permission dns.changes.create; check that the token from this instance's service account", 1, true), why)
+		assert.truthy(why:find("Required permission dns.changes.create; check the permissions of the token from this instance's service account", 1, true), why)
 	end)
 
 	it("accepts an empty listing that omits rrsets", function()

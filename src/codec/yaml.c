@@ -56,7 +56,7 @@ static bool count_nodes(struct reader *r, lua_Integer n)
 {
 	r->nodes += n;
 	return r->nodes <= MAX_NODES ||
-	       refuse(r, "the document exceeds the limit of 1000000 values, with aliases expanded");
+	       refuse(r, "the expanded document exceeds the limit of 1000000 values");
 }
 
 static bool is_one_of(const char *text, const char *const *list)

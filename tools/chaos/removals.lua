@@ -18,7 +18,7 @@ end
 return function(f)
 	local owners = lives(f)
 	for _, run in ipairs(f.world.runs) do
-		for id in run:log():gmatch "remove done: member (%x+)" do
+		for id in run:log():gmatch "membership changed: removed member (%x+)" do
 			if owners[id] and owners[id] ~= run.name then
 				return ("%s removed member %s, which is of %s, and that machine lives"):format(run.name, id, owners[id])
 			end

@@ -19,7 +19,7 @@ local function sign_locally(settings, request, ca)
 	if not key then return nil, "etcd.tls.issue.ca_key: " .. message, code end
 	local now, backdate = math.floor(task.time()), math.min(MAX_BACKDATE, math.ceil(settings.lifetime / 10))
 	local chain, sign_error = x509.sign(request, key, ca, now - backdate, now + settings.lifetime)
-	return chain, sign_error and ("etcd.tls.issue.ca_key: cannot sign with %s: %s"):format(settings.ca_key, sign_error)
+	return chain, sign_error and ("signing with the CA key %s failed: %s"):format(settings.ca_key, sign_error)
 end
 
 local function run_command(argv, request, timeout)

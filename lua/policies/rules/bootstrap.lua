@@ -192,8 +192,8 @@ local function wait_for_inventory(f)
 	local inventory = f.inventory
 	if not inventory then return discovery_failed(f) end
 	if not inventory.complete then
-		return plan.wait(("cannot bootstrap: the instance list may be incomplete (%s), so an existing cluster could be "
-			.. "missed"):format(inventory.why or "the provider did not return complete = true"))
+		return plan.wait(("cannot bootstrap: the instance list may be incomplete, so an existing cluster could be "
+			.. "missed: %s"):format(inventory.why or "the provider did not return complete = true"))
 	end
 	if not f.desired then
 		return plan.wait "cannot bootstrap: the desired cluster size is unknown; set the policy key size"

@@ -178,8 +178,8 @@ describe("providers.aws", function()
 		end
 		local list, why = aws.asg { name = "etcd" } {}
 		assert.is_nil(list)
-		assert.equal("aws.asg: this node, \"i-0000000a\", is not in the instance list, which has i-0000000b, i-0000000c; "
-			.. "check that the provider's options select this node and that the option `self`, if set, is correct", why)
+		assert.equal("aws.asg: this node, \"i-0000000a\", is not in the instance list (i-0000000b, i-0000000c); "
+			.. "check the provider's filter and its option `self`", why)
 	end)
 
 	it("selects by tags as they are written", function()
