@@ -131,9 +131,9 @@ function explain.gate(turn, overrides)
 	for _, rule in ipairs(gate.rules()) do
 		if rule.actions[turn.action] then
 			local refuses = refusal and refusal.rule == rule.name
-			local word = refuses and "refuses" or overrides[rule.name] and "is overridden for" or "allows"
-			lines[#lines + 1] = ("safety rule `%s` %s the action `%s`: %s"):format(rule.name, word, turn.action,
-				explain.seen[rule.name](turn.facts, turn.plan))
+			local word = refuses and "refuses" or overrides[rule.name] and "is overridden" or "passes"
+			lines[#lines + 1] = ("rule %s for %s: %s: %s"):format(rule.name, turn.action,
+				explain.seen[rule.name](turn.facts, turn.plan), word)
 			if refuses then return lines end
 		end
 	end

@@ -148,7 +148,7 @@ describe("after the loss of all data", function()
 	world.it("plan and diagnose change nothing, name the backup after a damaged one, and replay", function(w)
 		local newest, older = lose_cluster(w, { "d" })
 		local plan = output(w, "d", 0, "plan", "--explain", "--record", w.root .. "/recording")
-		assert.matches("safety rule `restore` allows the action `claim`: backup " .. newest .. "\n", plan, 1, true)
+		assert.matches("rule restore for claim: backup " .. newest .. ": passes\n", plan, 1, true)
 		assert.falsy(w:exists("d", "data"))
 		assert(fs.append(("%s/store/%s.db"):format(w.root, newest), "x"))
 		w:boot "d":says "cannot restore automatically"

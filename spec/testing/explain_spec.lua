@@ -25,63 +25,63 @@ local CLAIM <const> = { cluster_id = "255", member_id = "101" }
 describe("the rules of the gate are explained", function()
 	local cases = {
 		{ "up to the one that refuses", founding(), { action = "claim" }, [[
-safety rule `paused` allows the action `claim`: no pause file
-safety rule `rivals` allows the action `claim`: no cluster found
-safety rule `incomplete-list` allows the action `claim`: the provider lists 3 instances, and the list is complete and stable
-safety rule `desired-size` allows the action `claim`: the instances are 1 booting, 2 live; desired size 3
-safety rule `leaving` allows the action `claim`: the instances are 1 booting, 2 live
-safety rule `roll-call` refuses the action `claim`: no other node has reported its data directory yet]], refuses = "roll-call" },
+rule paused for claim: no pause file: passes
+rule rivals for claim: no cluster found: passes
+rule incomplete-list for claim: the provider lists 3 instances, and the list is complete and stable: passes
+rule desired-size for claim: the instances are 1 booting, 2 live; desired size 3: passes
+rule leaving for claim: the instances are 1 booting, 2 live: passes
+rule roll-call for claim: no other node has reported its data directory yet: refuses]], refuses = "roll-call" },
 		{ "for a founding", founding { paused = true, marker = CLAIM, data_dir = { state = "empty", claim = CLAIM },
 			roll_call = { heard = { c = { last = build.blank "c" }, b = { last = build.answer "b" }, d = {} } } }, { action = "new" }, [[
-safety rule `paused` is overridden for the action `new`: the pause file exists
-safety rule `rivals` allows the action `new`: no cluster found
-safety rule `incomplete-list` allows the action `new`: the provider lists 3 instances, and the list is complete and stable
-safety rule `desired-size` allows the action `new`: the instances are 1 booting, 2 live; desired size 3
-safety rule `leaving` allows the action `new`: the instances are 1 booting, 2 live
-safety rule `roll-call` allows the action `new`: b is ready to bootstrap, c has no data, d responded earlier
-safety rule `marker` allows the action `new`: the bootstrap marker names cluster ff
-safety rule `data-dir` allows the action `new`: the data directory is empty
-safety rule `previous-cluster` allows the action `new`: no evidence of a previous cluster
-safety rule `restore` allows the action `new`: no backup to restore]], overrides = { paused = true } },
+rule paused for new: the pause file exists: is overridden
+rule rivals for new: no cluster found: passes
+rule incomplete-list for new: the provider lists 3 instances, and the list is complete and stable: passes
+rule desired-size for new: the instances are 1 booting, 2 live; desired size 3: passes
+rule leaving for new: the instances are 1 booting, 2 live: passes
+rule roll-call for new: b is ready to bootstrap, c has no data, d responded earlier: passes
+rule marker for new: the bootstrap marker names cluster ff: passes
+rule data-dir for new: the data directory is empty: passes
+rule previous-cluster for new: no evidence of a previous cluster: passes
+rule restore for new: no backup to restore: passes]], overrides = { paused = true } },
 		{ "where nothing is known", founding { inventory = false, desired = false, marker_unknown = "no route" }, { action = "reserve" }, [[
-safety rule `paused` allows the action `reserve`: no pause file
-safety rule `rivals` allows the action `reserve`: no cluster found
-safety rule `incomplete-list` allows the action `reserve`: the instance list is unknown because discovery failed
-safety rule `desired-size` allows the action `reserve`: no instances known; desired size unknown
-safety rule `leaving` allows the action `reserve`: no instances known
-safety rule `roll-call` allows the action `reserve`: no other node has reported its data directory yet
-safety rule `marker` allows the action `reserve`: the bootstrap marker cannot be read
-safety rule `data-dir` allows the action `reserve`: the data directory is empty
-safety rule `previous-cluster` allows the action `reserve`: no evidence of a previous cluster
-safety rule `restore` allows the action `reserve`: no backup to restore]] },
+rule paused for reserve: no pause file: passes
+rule rivals for reserve: no cluster found: passes
+rule incomplete-list for reserve: the instance list is unknown because discovery failed: passes
+rule desired-size for reserve: no instances known; desired size unknown: passes
+rule leaving for reserve: no instances known: passes
+rule roll-call for reserve: no other node has reported its data directory yet: passes
+rule marker for reserve: the bootstrap marker cannot be read: passes
+rule data-dir for reserve: the data directory is empty: passes
+rule previous-cluster for reserve: no evidence of a previous cluster: passes
+rule restore for reserve: no backup to restore: passes]] },
 		{ "for a removal", changing(), { action = "remove", member = build.id "c" }, [[
-safety rule `paused` allows the action `remove`: no pause file
-safety rule `version` allows the action `remove`: local etcd 3.4.23, cluster version 3.4.0
-safety rule `one-at-a-time` allows the action `remove`: cluster 7ce66c50e2840001 has quorum
-safety rule `rivals` allows the action `remove`: cluster 7ce66c50e2840001 has quorum
-safety rule `incomplete-list` allows the action `remove`: the provider lists 3 instances, and the list is complete and stable
-safety rule `not-proven-dead` allows the action `remove`: c (67); the provider lists 3 instances, and the list is complete and stable
-safety rule `quorum-after` allows the action `remove`: 2 voters, 1 healthy]] },
+rule paused for remove: no pause file: passes
+rule version for remove: local etcd 3.4.23, cluster version 3.4.0: passes
+rule one-at-a-time for remove: cluster 7ce66c50e2840001 has quorum: passes
+rule rivals for remove: cluster 7ce66c50e2840001 has quorum: passes
+rule incomplete-list for remove: the provider lists 3 instances, and the list is complete and stable: passes
+rule not-proven-dead for remove: c (67); the provider lists 3 instances, and the list is complete and stable: passes
+rule quorum-after for remove: 2 voters, 1 healthy: passes]] },
 		{ "for an addition", changing(), { action = "add" }, [[
-safety rule `paused` allows the action `add`: no pause file
-safety rule `version` allows the action `add`: local etcd 3.4.23, cluster version 3.4.0
-safety rule `one-at-a-time` allows the action `add`: cluster 7ce66c50e2840001 has quorum
-safety rule `rivals` allows the action `add`: cluster 7ce66c50e2840001 has quorum
-safety rule `quorum-after` allows the action `add`: 2 voters, 1 healthy
-safety rule `pending` allows the action `add`: the cluster has 1 member waiting to start or to be promoted
-safety rule `resize` allows the action `add`: the policy key keep.resize is off]] },
+rule paused for add: no pause file: passes
+rule version for add: local etcd 3.4.23, cluster version 3.4.0: passes
+rule one-at-a-time for add: cluster 7ce66c50e2840001 has quorum: passes
+rule rivals for add: cluster 7ce66c50e2840001 has quorum: passes
+rule quorum-after for add: 2 voters, 1 healthy: passes
+rule pending for add: the cluster has 1 member waiting to start or to be promoted: passes
+rule resize for add: the policy key keep.resize is off: passes]] },
 		{ "for a promotion, where no cluster works", changing { cluster = false }, { action = "promote", member = "5" }, [[
-safety rule `paused` allows the action `promote`: no pause file
-safety rule `version` allows the action `promote`: local etcd 3.4.23, cluster version unknown
-safety rule `one-at-a-time` allows the action `promote`: cluster 7ce66c50e2840001 has quorum
-safety rule `rivals` allows the action `promote`: cluster 7ce66c50e2840001 has quorum
-safety rule `not-proven-dead` allows the action `promote`: the action targets no current member
-safety rule `quorum-after` allows the action `promote`: no cluster with quorum]] },
+rule paused for promote: no pause file: passes
+rule version for promote: local etcd 3.4.23, cluster version unknown: passes
+rule one-at-a-time for promote: cluster 7ce66c50e2840001 has quorum: passes
+rule rivals for promote: cluster 7ce66c50e2840001 has quorum: passes
+rule not-proven-dead for promote: the action targets no current member: passes
+rule quorum-after for promote: no cluster with quorum: passes]] },
 		{ "for a start", changing { data_dir = { state = "member", cluster_id = "255", member_id = "101", claim = CLAIM } }, { action = "start" }, [[
-safety rule `version` allows the action `start`: local etcd 3.4.23, cluster version 3.4.0
-safety rule `amnesia` allows the action `start`: the data directory belongs to member 65 of cluster ff; this node is prepared to start as a member of cluster ff
-safety rule `data-dir` allows the action `start`: the data directory belongs to member 65 of cluster ff
-safety rule `restore` allows the action `start`: no backup to restore]] },
+rule version for start: local etcd 3.4.23, cluster version 3.4.0: passes
+rule amnesia for start: the data directory belongs to member 65 of cluster ff; this node is prepared to start as a member of cluster ff: passes
+rule data-dir for start: the data directory belongs to member 65 of cluster ff: passes
+rule restore for start: no backup to restore: passes]] },
 		{ "where none is asked", changing(), { action = "wait" }, "no safety rule applies to the action `wait`" },
 	}
 	for _, case in ipairs(cases) do

@@ -417,7 +417,7 @@ describe("plan --explain", function()
 		for line in result.stdout:gmatch "[^\n]+" do lines[#lines + 1] = line end
 		assert.truthy(result.stdout:find("\nrow 7: two clusters have quorum: no\n", 1, true), result.stdout)
 		assert.truthy(result.stdout:find("\nrow 20: no cluster was found: yes: claim\n", 1, true), result.stdout)
-		assert.truthy(result.stdout:find("\nsafety rule `paused` allows the action `claim`: no pause file\n", 1, true), result.stdout)
+		assert.truthy(result.stdout:find("\nrule paused for claim: no pause file: passes\n", 1, true), result.stdout)
 		assert.truthy(lines[#lines]:find "^claim: ", lines[#lines])
 	end)
 
