@@ -166,10 +166,7 @@ function turns.step(run, turn)
 	if not perform then return nil end
 	local ok, why = perform(run, turn)
 	if ok then steps.free(run) end
-	if why then
-		local named = why:find "^cannot move the old data"
-		steps.hold_up(run, turn.action, named and why or ("%s failed: %s"):format(STEPS[turn.action] or turn.action, why))
-	end
+	if why then steps.hold_up(run, turn.action, ("%s failed: %s"):format(STEPS[turn.action] or turn.action, why)) end
 	if not ok then return nil end
 	-- What went through in the turn before as well has had no effect yet, and may never have one.
 	run.memory.stepped = turn.action .. " " .. (turn.plan.member or "")
