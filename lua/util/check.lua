@@ -120,7 +120,7 @@ end
 function check.one_of(...)
 	local allowed = { ... }
 	local few = ("\"%s\""):format(table.concat(allowed, "\" or \""))
-	local words = allowed[4] and "one of " .. table.concat(allowed, " ") or few
+	local words = allowed[4] and "one of " .. table.concat(allowed, ", ") or few
 	return function(value)
 		for _, one in ipairs(allowed) do
 			if value == one then return end

@@ -56,7 +56,7 @@ describe("a snapshot source", function()
 	it("is not reported as damaged when the store fails", function()
 		local from = in_store(stored.TEXT)
 		from.open = function() return function() return nil, "bad XML", "parse" end end
-		assert.same({ nil, NAME .. ": bad XML", "io" }, { source.read(from) })
+		assert.same({ nil, "backup " .. NAME .. ": bad XML", "io" }, { source.read(from) })
 	end)
 
 	it("ignores unknown keys in the metadata, and refuses a newer format by name", function()

@@ -81,7 +81,7 @@ end
 
 local function service(value)
 	if type(value) ~= "string" or not endpoints.knows(value) then
-		return "one of " .. table.concat(endpoints.services(), " ")
+		return "one of " .. table.concat(endpoints.services(), ", ")
 	end
 end
 

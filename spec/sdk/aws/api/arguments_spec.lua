@@ -5,8 +5,8 @@ local arguments = require "sdk.aws.api.arguments"
 describe("sdk.aws.api.arguments", function()
 	local EC2, ROUTE53 = { service = "ec2", action = "DescribeTags" }, { service = "route53", shape = { A = true } }
 	local bugs = {
-		{ false, "expected a table of options" }, { {}, "service: expected one of autoscaling ec2 .*, got nothing" },
-		{ { service = "ec3" }, "service: expected one of autoscaling ec2 .*, got \"ec3\"" }, { { service = "ec2" }, "action: expected an API action such as" },
+		{ false, "expected a table of options" }, { {}, "service: expected one of autoscaling, ec2, .*, got nothing" },
+		{ { service = "ec3" }, "service: expected one of autoscaling, ec2, .*, got \"ec3\"" }, { { service = "ec2" }, "action: expected an API action such as" },
 		{ EC2, "unknown option parms; did you mean params%?", parms = {} }, { EC2, "unknown option regoin; did you mean region%?", regoin = "x" },
 		{ EC2, "region: expected a region name .*, got 5", region = 5 }, { EC2, "region: .*, got \"a.b/\"", region = "a.b/" },
 		{ EC2, "action: .* got \"A B\"", action = "A B" }, { EC2, "params: expected a map of API parameters, such as", params = "x" },
