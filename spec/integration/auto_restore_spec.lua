@@ -197,7 +197,7 @@ describe("after the loss of all data", function()
 
 	world.it("a recording holds nothing of the database", function(w)
 		lose_cluster(w, { "d" })
-		assert.matches("run etcd-bootstrap finish", output(w, "d", 0, "run", "--no-exec", "--record", w.root .. "/r"), 1, true)
+		assert.matches("run `etcd-bootstrap finish`", output(w, "d", 0, "run", "--no-exec", "--record", w.root .. "/r"), 1, true)
 		local exchanges = assert(world.read(w.root .. "/r/exchanges.jsonl"))
 		assert.matches("Z.db", exchanges, 1, true)
 		assert.not_matches("newest", exchanges, 1, true)

@@ -10,7 +10,7 @@ describe("an edited eviction rule", function()
 		local source, edits = world.read "lua/policies/rules/eviction.lua":gsub('plan.of%("remove", reason,',
 			'plan.wait("needs approval: " .. reason,')
 		assert.equal(1, edits)
-		source = source:gsub("return settings.evict_after", "return -1") -- due on first sight
+		source = source:gsub("return settings.evict_after", "return -3600") -- due on first sight, however slow the pass
 		local function rules(name) return w:machine(name).dir .. "/policies/rules" end
 		for name in ("abcd"):gmatch "." do
 			assert(fs.mkdir(rules(name)))

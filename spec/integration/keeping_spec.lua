@@ -31,7 +31,7 @@ describe("keeping", function()
 		local dead = { discover = "command { \"false\" }", timeout = "30" }
 		local code, run = w:ends("a", { "--no-exec", policy = dead })
 		assert.equal(0, code)
-		assert.truthy(run:log():find("warn: discovery failed: ", 1, true), run:log())
+		assert.truthy(run:log():find "warn: [^\n]*discovery failed: ", run:log())
 		assert.equal(kept, w:output "a")
 		w:boot("a", { policy = dead })
 		w:boot("c", { policy = dead })

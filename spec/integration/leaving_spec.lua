@@ -70,7 +70,7 @@ describe("leaving", function()
 		w:stop "b"
 		local code, log = leave(w, "c", { "--timeout", "1.5" })
 		assert.equal(4, code, log)
-		assert.is_truthy(log:find("leave 1 healthy voter in cluster %x+ out of 2, and quorum needs 2; [^\n]* %[quorum%-after%]\n"), log)
+		assert.is_truthy(log:find("cluster %x+ would have only 1 healthy voter out of 2, and quorum needs 2; [^\n]* %[quorum%-after%]\n"), log)
 		assert.equal("a b c", w:members("a").names)
 		w:stop "a"
 		code, log = leave(w, "c", { "--timeout", "1.5" })

@@ -222,7 +222,7 @@ describe("refusing", function()
 			{ env = { ETCD_LOG_LEVEL = "loud" }, says = "would not start: un%l+ level" },
 			{ env = { ETCD_LISTEN_METRICS_URLS = "http://203.0.113.9:1" }, says = "would not start: listen tcp 203" },
 			{ etcd = { listen = "\"203.0.113.9\"" }, says = "would not start: listen tcp 203.0.113.9:0" },
-			{ env = { ETCD_AUTH_TOKEN = "jwt,pub-key=/none" }, says = "would not start: auth%-token: the pub%-key file /none, .* does not exist" },
+			{ env = { ETCD_AUTH_TOKEN = "jwt,pub-key=/none" }, says = "would not start: the pub%-key file /none, .*auth%-token.* does not exist" },
 			{ env = { ETCD_AUTH_TOKEN = "jwt" }, says = "would not start: JWT authentication needs a sign%-method" },
 			{ env = { ETCD_WAL_DIR = w:machine "d".data }, says = "cannot be the WAL directory" },
 			{ policy = { exec = ("{ %q }"):format(w.root .. "/file") }, says = "is not an executable file" },

@@ -133,7 +133,7 @@ cloud.describe("route53", function(it)
 		seed(c, id, "A etcd.example.com 300 10.9.9.9")
 		local function register(more) return ("{ route53 { zone = %q, name = 'etcd', ttl = 300%s } }"):format(id, more or "") end
 		local run = finish(w, ids[1], register())
-		run:says "A record of etcd.example.com was not written by etcd-bootstrap (10.9.9.9)"
+		run:says "A record of etcd.example.com was not written by etcd-bootstrap (it holds 10.9.9.9)"
 		assert.same({ "A etcd.example.com 300 10.9.9.9" }, zone_lines(c, id))
 		assert.same({}, route53_changes(c))
 

@@ -25,7 +25,7 @@ describe("supervise", function()
 		kept.stop_all(w, "a")
 
 		kept.keep(w, "a", { exec = ("{ %q, \"--no-such-flag\" }"):format(world.etcd) })
-		assert.matches("flag provided but not defined: %-no%-such%-flag; .*policy key exec", kept.person(w, "a"))
+		assert.matches("flag provided but not defined: %-no%-such%-flag; .*policy.*exec", kept.person(w, "a"))
 		assert.is_false((kept.ready(w, "a")))
 		local path = w.machines.a.dir .. "/policy.lua"
 		world.write(path, (world.read(path):gsub(', "%-%-no%-such%-flag"', "")))
