@@ -27,8 +27,9 @@ static bool lists_agree(const struct view *v, struct why *why)
 	size_t n = 0;
 
 	if (!v->founding.given || !v->founding.cluster)
-		return rule_no(why, "cannot derive the initial cluster (ETCD_INITIAL_CLUSTER) from "
-				    "the provider's instance list; retrying discovery");
+		return rule_no(why, "cannot derive the initial cluster (ETCD_INITIAL_CLUSTER), "
+				    "because the provider's instance list is incomplete or lacks "
+				    "this node; retrying discovery");
 	for (size_t i = 0; i < in->n; i++) {
 		if (!expected(&in->at[i]))
 			continue;
@@ -55,16 +56,16 @@ static bool lists_agree(const struct view *v, struct why *why)
 		    (!v->me.name || strcmp(in->at[i].name, v->me.name) != 0 ||
 			!seen_holds(&v->me.urls, in->at[i].url)))
 			return rule_no(why,
-			    "the provider lists this node as %s at %s, but this node has the name "
-			    "%s and the peer URL %s; retrying discovery",
+			    "the provider lists this node as %s at %s, but it is configured as %s "
+			    "at %s; retrying discovery",
 			    in->at[i].name, in->at[i].url, v->me.name ? v->me.name : "(unknown)",
 			    v->me.urls.n ? v->me.urls.at[0] : "(unknown)");
 	}
 	if (n != v->founding.list.n)
 		return rule_no(why,
-		    "the planned ETCD_INITIAL_CLUSTER and the provider's list differ in size "
-		    "(members: %zu, running or booting instances: %zu); retrying discovery",
-		    v->founding.list.n, n);
+		    "ETCD_INITIAL_CLUSTER would have %zu member%s, but the provider lists %zu "
+		    "running or booting instance%s; retrying discovery",
+		    v->founding.list.n, v->founding.list.n == 1 ? "" : "s", n, n == 1 ? "" : "s");
 	return true;
 }
 
@@ -203,9 +204,10 @@ static bool by_refusals(const struct view *v, const struct plan *p, struct why *
 		return false;
 	if (marked(v) || p->reserve || v->roll_call_waived)
 		return true;
-	return rule_no(
-	    why, "the other nodes refuse connections and may hold etcd data; only if no node ever "
-		 "held data, pass `--override roll-call` or set the policy key `marker`");
+	return rule_no(why,
+	    "the other nodes refuse connections, so they could be stopped members with data. "
+	    "If you are sure that no node ever held data, pass `--override roll-call`, or set "
+	    "the policy key `marker` to record the first bootstrap");
 }
 
 static bool may_claim(const struct view *v, const struct founder *f)
@@ -244,8 +246,9 @@ bool rule_roll_call(const struct view *v, const struct plan *p, struct why *why)
 		    "new cluster instead of joining; fix that function",
 		    v->ids[0]);
 	if (!v->founding.given)
-		return rule_no(why, "the initial members are unknown; run `etcd-bootstrap status` "
-				    "to see which instances discovery finds");
+		return rule_no(why,
+		    "the initial members are unknown, because the provider's instance list is "
+		    "incomplete or lacks this node; run `etcd-bootstrap status` to see the list");
 	if (v->found_refused)
 		return by_refusals(v, p, why);
 	for (size_t i = 0; i < list->n; i++) {
@@ -254,8 +257,8 @@ bool rule_roll_call(const struct view *v, const struct plan *p, struct why *why)
 			continue;
 		if (p->action == CLAIM && !may_claim(v, f))
 			return rule_no(why,
-			    "node %s has not confirmed an empty data directory and the same "
-			    "initial cluster; start etcd-bootstrap on that node, with the same "
+			    "node %s has not confirmed that it has no data and agrees on the "
+			    "initial members; start etcd-bootstrap on that node, with the same "
 			    "policy",
 			    f->name);
 		if (p->action == NEW && !may_found(v, f))
@@ -304,8 +307,8 @@ bool rule_claim(const struct view *v, const struct plan *p, struct why *why)
 	if (!c->founding)
 		return rule_no(why,
 		    "this node is already member %" PRIx64 " of cluster %" PRIx64
-		    "; start the other members; only if all are permanently lost, delete "
-		    "claim.json from the WAL directory (default %s/member/wal)",
+		    ". Start the other members. If all of them are permanently lost, delete the "
+		    "file claim.json from the WAL directory (default %s/member/wal)",
 		    c->member, c->cluster, v->data.path);
 	if (v->found_refused)
 		return all_refused(v, why);
@@ -346,8 +349,8 @@ static bool abandoned(const struct view *v, struct why *why)
 		    !(listed(v, &now) && (seen_myself(v, &now) || may_found(v, &now))))
 			return rule_no(why,
 			    "node %s has an unfinished bootstrap of cluster %" PRIx64
-			    "; start etcd-bootstrap there; only if that cluster is gone, delete "
-			    "the bootstrap marker (policy key `marker`)",
+			    ". Start etcd-bootstrap on that node. If that cluster is permanently "
+			    "lost, delete the bootstrap marker (policy key `marker`)",
 			    f->name, v->marker.cluster);
 	}
 	return list->n ? true
@@ -381,14 +384,15 @@ bool rule_marker(const struct view *v, const struct plan *p, struct why *why)
 	if (v->marker.cluster != id)
 		return rule_no(why,
 		    "the bootstrap marker records an earlier cluster, %" PRIx64
-		    "; start its members; only if that cluster is permanently lost, delete the "
-		    "file or object named by the policy key `marker`",
+		    ". Start its members. If that cluster is permanently lost, delete the file or "
+		    "object named by the policy key `marker`",
 		    v->marker.cluster);
 	if (v->marker.confirmed && !resumes)
 		return rule_no(why,
 		    "the bootstrap marker records that cluster %" PRIx64
-		    " had quorum; start its members or restore a backup; to discard that cluster "
-		    "instead, delete the file or object named by the policy key `marker`",
+		    " had quorum. Start its members, or restore a backup if their data is lost. To "
+		    "discard that cluster instead, delete the file or object named by the policy "
+		    "key `marker`",
 		    id);
 	return !p->reserve || rule_no(why,
 				  "cannot write the bootstrap marker twice: it already records the "

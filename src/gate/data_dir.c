@@ -77,13 +77,14 @@ bool rule_amnesia(const struct view *v, const struct plan *p, struct why *why)
 	if (v->me.running && v->me.member == m->id)
 		return rule_no(why,
 		    "member %" PRIx64 " of cluster %" PRIx64
-		    " is running on this node, but %s is empty; if the data was deleted, take a "
-		    "backup now, before etcd exits, then restart one node at a time",
+		    " is running on this node, but %s is empty. If the data was deleted, take a "
+		    "backup now, before etcd exits, then restart one node at a time. Otherwise "
+		    "correct the policy key `etcd.data_dir`",
 		    m->id, cluster, v->data.path);
 	return rule_no(why,
 	    "cannot start member %" PRIx64 " of cluster %" PRIx64
-	    " without its data, because acknowledged writes could be lost; mount its data volume; "
-	    "if the data is gone, run `etcdctl member remove %" PRIx64
+	    " without its data, because acknowledged writes could be lost. Mount its data volume. "
+	    "If the data is gone, run `etcdctl member remove %" PRIx64
 	    "` so that this node joins as a new member",
 	    m->id, cluster, m->id);
 }
@@ -155,8 +156,9 @@ static bool start_without_data(const struct view *v, struct why *why)
 
 	if (v->me.running && (v->data.state == DATA_EMPTY || !m || v->me.member != m->id))
 		return rule_no(why,
-		    "etcd is already running on this node with another data directory; stop "
-		    "that etcd, or correct the policy key `etcd.data_dir`");
+		    "etcd is already running on this node, but not from the configured data "
+		    "directory. If the data was deleted, take a backup before etcd stops. "
+		    "Otherwise stop that etcd, or correct the policy key `etcd.data_dir`");
 	/* Hidden data may be intact.  With cluster state "existing", etcd exits if it is not. */
 	if (v->data.state == DATA_HIDDEN && v->nown && !v->nquorum && !cluster)
 		return true;
@@ -222,14 +224,15 @@ static bool disk_founds(const struct view *v, const struct plan *p, struct why *
 	if (v->me.running)
 		return rule_no(why,
 		    "etcd is already running on this node, although the data directory %s is "
-		    "empty; correct the policy key `etcd.data_dir`; if the data was deleted, take "
-		    "a backup before etcd stops",
+		    "empty. If the data was deleted, take a backup before etcd stops. Otherwise "
+		    "correct the policy key `etcd.data_dir`",
 		    v->data.path);
 	if (p->action == CLAIM || (p->reserve && v->found_refused))
 		return v->founding.given
 			   ? true
-			   : rule_no(why, "the initial members are unknown; run `etcd-bootstrap "
-					  "status` to see which instances discovery finds");
+			   : rule_no(why, "the initial members are unknown, because the provider's "
+					  "instance list is incomplete or lacks this node; run "
+					  "`etcd-bootstrap status` to see the list");
 	if (!c->given || !c->founding || !c->list.n)
 		return rule_no(why,
 		    "the policy's custom `decide` function tried to start a new cluster "
@@ -290,10 +293,10 @@ static bool cannot_finish(const struct view *v, struct why *why)
 		    v->data.cluster, v->data.path);
 	if (lost < need)
 		return rule_no(why,
-		    "cluster %" PRIx64
-		    " may still reach quorum with the data in %s (%zu of %zu initial members known "
-		    "to be gone); keep the data and start etcd on this node",
-		    v->data.cluster, v->data.path, lost, list->n);
+		    "cluster %" PRIx64 " may still reach quorum with the data in %s, because too "
+				       "few of its %zu initial members are known to be lost (%zu); "
+				       "keep the data and start etcd on this node",
+		    v->data.cluster, v->data.path, list->n, lost);
 	return true;
 }
 
@@ -349,18 +352,19 @@ static bool address_mine(const struct view *v, const struct plan *p, struct why 
 		    p->member);
 	if (m->learner)
 		return rule_no(why,
-		    "member %" PRIx64 " is a learner, and some etcd versions would turn it into a "
-		    "voter; run `etcdctl member remove %" PRIx64
+		    "member %" PRIx64
+		    " is a learner, and some etcd versions turn a learner into a voter when its "
+		    "peer URL is updated; run `etcdctl member remove %" PRIx64
 		    "` so that this node joins again at its new address",
 		    p->member, p->member);
 	if (seen_here(v, m))
 		return rule_no(why,
-		    "member %" PRIx64 " has the peer URL %s, which may still lead to this node; to "
+		    "member %" PRIx64
+		    " may not need a new peer URL, because %s may still be this node's address; to "
 		    "change it anyway, use `etcdctl member update`",
 		    p->member, m->urls.at[0]);
 	if (v->me.uncovered)
-		return rule_no(why, "cannot change the peer URL from %s: %s",
-		    m->urls.n ? m->urls.at[0] : "its current value", v->me.uncovered);
+		return rule_no(why, "cannot change the peer URL: %s", v->me.uncovered);
 	return runs_on_data(v, why);
 }
 
@@ -414,8 +418,8 @@ bool rule_data_dir(const struct view *v, const struct plan *p, struct why *why)
 	if (p->action == START && !v->me.running && seen_successor(v))
 		return rule_no(why,
 		    "this node's cluster %" PRIx64 " was replaced by the recovered cluster %" PRIx64
-		    "; to join it, run `etcd-bootstrap recover --rejoin --yes` (writes that only "
-		    "this node has are lost)",
+		    ". To join it, run `etcd-bootstrap recover POLICY --rejoin --yes`. Writes that "
+		    "only this node has will be lost",
 		    v->data.cluster, seen_successor(v));
 	if (begins && !disk_free(v, why))
 		return false;

@@ -283,8 +283,8 @@ static int permit_take(lua_State *L)
 		    action);
 	if (permit->change && permit->changes != changes.count)
 		return luaL_error(L,
-		    "internal error: Permit:take: the safety rules approved the action '%s' before "
-		    "another membership change, and must be checked again",
+		    "internal error: Permit:take: the membership has changed since the safety "
+		    "rules approved the action '%s'",
 		    action);
 	permit->taken = true;
 	if (permit->change) {

@@ -122,9 +122,9 @@ bool rule_not_proven_dead(const struct view *v, const struct plan *p, struct why
 		    m->id, seen_name(m));
 	if (!seen_silent(v, m))
 		return rule_no(why,
-		    "member %" PRIx64
-		    " (%s) still responds, although discovery reports its instance as gone; make "
-		    "the policy key `discover` select that instance",
+		    "member %" PRIx64 " (%s) still responds, although discovery reports its "
+		    "instance as gone. If that instance is shutting down, wait. "
+		    "Otherwise make the policy key `discover` select it",
 		    m->id, seen_name(m));
 	if (v->inventory.lag > 0 && seen_younger(v, m))
 		return rule_no(why,
@@ -170,7 +170,8 @@ bool rule_quorum_after(const struct view *v, const struct plan *p, struct why *w
 			    " would have only %zu healthy voter%s out of %zu, and quorum needs "
 			    "%zu; start or repair any voters that are down first%s",
 			    v->u, up, up == 1 ? "" : "s", after, seen_majority(after),
-			    p->action == ADD ? ", or add this node as a learner" : "");
+			    p->action == ADD && !p->learner ? ", or add this node as a learner"
+							    : "");
 	}
 	return true;
 }

@@ -5,6 +5,7 @@
 #include "gate/rules.h"
 #include "runtime/core.h"
 
+#include <ctype.h>
 #include <stdarg.h>
 #include <string.h>
 
@@ -86,22 +87,22 @@ void rule_remedy(const struct view *v, struct why *why)
 	    v->restore_command ? v->restore_command : "etcd-bootstrap restore POLICY latest";
 
 	if (v->backups.unknown)
-		append(why, "repair access to the backup store first; ");
+		append(why, "repair access to the backup store first. ");
 	append(why,
-	    "to restore, stop the service on all nodes, then run `%s` on each; to start empty, "
-	    "pass `--override previous-cluster`",
-	    command);
+	    "%s restore the data, stop the service on all nodes, then run `%s` on each. To start "
+	    "empty instead, pass `--override previous-cluster`",
+	    v->backups.unknown ? "To" : "to", command);
 }
 
 bool rule_previous_cluster(const struct view *v, const struct plan *p, struct why *why)
 {
-	struct why evidence;
+	struct why evidence, remedy = { "" };
 
 	if (v->restore.backup.name) /* the rule restore sees to it that the cluster is not empty */
 		return true;
 	if (v->rebootstrap || (p->action == NEW && seen_resumes(v)) || !rule_evidence(v, &evidence))
 		return true;
-	rule_no(why, "an empty cluster could replace one that had data: %s; ", evidence.text);
-	rule_remedy(v, why);
-	return false;
+	rule_remedy(v, &remedy);
+	return rule_no(why, "an empty cluster could replace one that had data: %s. %c%s",
+	    evidence.text, toupper((unsigned char)remedy.text[0]), remedy.text + 1);
 }

@@ -185,6 +185,11 @@ static bool not_ahead(const struct view *v, const struct probe *p, struct why *w
 	/* A stopped member's revision is known only after its WAL has been replayed. */
 	if (other->revision <= own->revision || (own->revision < 0 && v->recovery.preliminary))
 		return true;
+	if (own->revision < 0)
+		return rule_no(why,
+		    "node %s is at revision %.0f and may be further ahead, because this node's "
+		    "revision is unknown; run `etcd-bootstrap recover` on that node",
+		    p->key, other->revision);
 	return rule_no(why,
 	    "node %s is further ahead (revision %.0f, this node %.0f); run `etcd-bootstrap "
 	    "recover` on that node to lose fewer writes",
@@ -219,8 +224,8 @@ bool rule_survivors(const struct view *v, const struct plan *p, struct why *why)
 	(void)p;
 	if (!v->inventory.given)
 		return rule_no(why,
-		    "cannot look for survivors with newer data (`--override survivors` skips this "
-		    "check): discovery failed: %s",
+		    "another node may have newer data, and discovery failed: %s. To recover "
+		    "without checking the other nodes, pass `--override survivors`",
 		    v->inventory.why);
 	for (size_t i = 0; i < v->nprobes; i++) {
 		const struct probe *q = &v->probes[i];
@@ -240,8 +245,8 @@ bool rule_survivors(const struct view *v, const struct plan *p, struct why *why)
 
 		if (is_survivor(v, &v->probes[i]) && count >= seen_majority(voters))
 			return rule_no(why,
-			    "%zu of %zu voters still have their data, which is enough for quorum; "
-			    "start etcd on them and check the peer network; to recover anyway, "
+			    "%zu of %zu voters still have their data, which is enough for quorum. "
+			    "Start etcd on them and check the peer network. To recover anyway, "
 			    "first stop etcd on every other node",
 			    count, voters);
 	}
@@ -254,15 +259,15 @@ bool rule_recovery_marker(const struct view *v, struct why *why)
 
 	if (v->marker.unknown)
 		return rule_no(why,
-		    "cannot tell whether another node has already recovered (`--override marker` "
-		    "skips this check): %s",
+		    "another node may have already recovered: %s. To recover without checking the "
+		    "bootstrap marker, pass `--override marker`",
 		    v->marker.unknown);
 	if (!v->marker.given || named == v->data.cluster || named == rule_recovered(v).cluster ||
 	    seen_replaces(v, v->data.cluster, named))
 		return true;
 	return rule_no(why,
 	    "the bootstrap marker shows that another cluster, %" PRIx64
-	    ", was created on %s; finish the recovery on that node; only if that cluster is "
-	    "permanently lost, pass `--override marker`",
+	    ", was created on %s. Finish the recovery on that node. If that cluster is permanently "
+	    "lost, pass `--override marker`",
 	    named, v->marker.list.n ? v->marker.list.at[0].name : "another node");
 }

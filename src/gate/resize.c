@@ -13,8 +13,8 @@ static bool reported_leaving(const struct view *v, struct why *why)
 		return rule_no(why, "the instance list is not complete: %s", missing);
 	if (!seen_settled(v) || !seen_fresh(v))
 		return rule_no(why,
-		    "the provider's instance list must be current and unchanged for %g seconds "
-		    "before this node removes its own member; retrying discovery",
+		    "the provider's instance list is out of date, or changed within the last %g "
+		    "seconds; retrying discovery",
 		    v->inventory.lag);
 	for (size_t i = 0; i < v->inventory.n; i++)
 		if (v->inventory.at[i].state == LEAVING && !strcmp(v->inventory.at[i].id, v->me.id))

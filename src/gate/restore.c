@@ -76,8 +76,8 @@ static bool marker_matches(const struct view *v, struct why *why)
 		return true;
 	return rule_no(why,
 	    "the bootstrap marker names cluster %" PRIx64
-	    ", but backup %s is of another cluster; start the marker's cluster, or run "
-	    "`etcd-bootstrap restore` manually",
+	    ", but backup %s is of another cluster. Start the cluster that the marker names. To "
+	    "restore this backup instead, run `etcd-bootstrap restore`",
 	    v->marker.cluster, backup->name);
 }
 
@@ -109,9 +109,9 @@ static bool members_gone(const struct view *v, struct why *why)
 			    p->cluster, url);
 		if (!p->cluster && p->tls_error)
 			return rule_no(why,
-			    "the backed-up cluster's member at %s may still be running: the port "
-			    "is open, but the TLS handshake failed; if that host has no etcd data, "
-			    "restore manually with `etcd-bootstrap restore`",
+			    "the backed-up cluster's member at %s may still be running, because "
+			    "its port is open (the TLS handshake failed). If that host has no etcd "
+			    "data, restore manually with `etcd-bootstrap restore`",
 			    url);
 	}
 	return true;

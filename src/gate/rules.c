@@ -100,9 +100,9 @@ bool rule_version(const struct view *v, const struct plan *p, struct why *why)
 	if (p->action & (ADD | REMOVE) && downgrading(v))
 		return rule_no(why,
 		    "a downgrade of cluster %" PRIx64
-		    " is in progress, and etcd accepts no new member meanwhile; finish the "
+		    " is in progress, and etcd accepts no new member meanwhile%s; finish the "
 		    "downgrade, or run `etcdctl downgrade cancel`",
-		    v->u);
+		    v->u, p->action == REMOVE ? ", not even a replacement for this one" : "");
 	if (p->action == ADD && p->learner && compare(&theirs, &learners) < 0)
 		return rule_no(why,
 		    "cluster %" PRIx64 " runs version %d.%d, which does not support learners; "
@@ -146,11 +146,11 @@ bool rule_rivals(const struct view *v, const struct plan *p, struct why *why)
 		if (q->verdict == NO_QUORUM && q->cluster != v->ids[0] &&
 		    !seen_replaces(v, v->u, q->cluster))
 			return rule_no(why,
-			    "possible split brain: node %s belongs to cluster %" PRIx64
-			    ", which has no quorum, while cluster %" PRIx64
-			    " has quorum; stop etcd in the cluster that the clients do not use, "
-			    "and keep its data",
-			    q->key, q->cluster, v->ids[0]);
+			    "possible split brain: cluster %" PRIx64
+			    " has quorum, but node %s belongs to another cluster, %" PRIx64
+			    ". Stop etcd in the cluster that the clients do not use, and keep its "
+			    "data",
+			    v->ids[0], q->key, q->cluster);
 	}
 	return true;
 }

@@ -47,7 +47,7 @@ static const char *text_at(struct reader *r, const char *what)
 
 	if (lua_type(r->L, -1) != LUA_TSTRING)
 		luaL_error(r->L,
-		    "internal error: core.gate got an invalid facts field %s: expected a string, "
+		    "internal error: core.gate got an invalid facts field `%s`: expected a string, "
 		    "got %s",
 		    what, luaL_typename(r->L, -1));
 	const char *s = lua_tolstring(r->L, -1, &n);
@@ -78,8 +78,8 @@ static bool flag(struct reader *r, const char *key)
 
 	if (type != LUA_TNIL && type != LUA_TBOOLEAN)
 		luaL_error(r->L,
-		    "internal error: core.gate got an invalid facts field %s: expected a boolean, "
-		    "got %s",
+		    "internal error: core.gate got an invalid facts field `%s`: expected a "
+		    "boolean, got %s",
 		    key, lua_typename(r->L, type));
 	lua_pop(r->L, 1);
 	return b;
@@ -91,7 +91,7 @@ static bool number(struct reader *r, const char *key, double *x)
 
 	if (type != LUA_TNIL && type != LUA_TNUMBER)
 		luaL_error(r->L,
-		    "internal error: core.gate got an invalid facts field %s: expected a number, "
+		    "internal error: core.gate got an invalid facts field `%s`: expected a number, "
 		    "got %s",
 		    key, lua_typename(r->L, type));
 	if (type == LUA_TNUMBER)
@@ -106,7 +106,7 @@ static uint64_t id_of(struct reader *r, const char *s, const char *what)
 
 	if (s && !view_id(s, &n))
 		luaL_error(r->L,
-		    "internal error: core.gate got an invalid facts field %s: expected a decimal "
+		    "internal error: core.gate got an invalid facts field `%s`: expected a decimal "
 		    "id, got '%s'",
 		    what, s);
 	return n;
@@ -127,7 +127,7 @@ static bool enter(struct reader *r, const char *key)
 		return true;
 	if (type != LUA_TNIL)
 		luaL_error(r->L,
-		    "internal error: core.gate got an invalid facts field %s: expected a table, "
+		    "internal error: core.gate got an invalid facts field `%s`: expected a table, "
 		    "got %s",
 		    key, lua_typename(r->L, type));
 	lua_pop(r->L, 1);
@@ -138,7 +138,7 @@ static void need(struct reader *r, const char *key)
 {
 	if (!enter(r, key))
 		luaL_error(r->L,
-		    "internal error: core.gate got an invalid facts field %s: expected a table, "
+		    "internal error: core.gate got an invalid facts field `%s`: expected a table, "
 		    "got nil",
 		    key);
 }
@@ -148,7 +148,7 @@ static void element(struct reader *r, size_t i, const char *what)
 {
 	if (lua_geti(r->L, -1, (lua_Integer)i + 1) != LUA_TTABLE)
 		luaL_error(r->L,
-		    "internal error: core.gate got an invalid facts field %s: expected tables as "
+		    "internal error: core.gate got an invalid facts field `%s`: expected tables as "
 		    "entries, got %s",
 		    what, luaL_typename(r->L, -1));
 }
@@ -160,7 +160,7 @@ static struct texts listed_texts(struct reader *r, const char *key)
 
 	if (!lua_istable(r->L, -1))
 		luaL_error(r->L,
-		    "internal error: core.gate got an invalid facts field %s: expected a table, "
+		    "internal error: core.gate got an invalid facts field `%s`: expected a table, "
 		    "got %s",
 		    key, luaL_typename(r->L, -1));
 	t.n = (size_t)luaL_len(r->L, -1);
@@ -374,8 +374,8 @@ static struct probe *probes(struct reader *r, size_t *count)
 	for (lua_pushnil(r->L); lua_next(r->L, -2); lua_pop(r->L, 1)) {
 		const char *key = key_of(r, "probes");
 		luaL_argcheck(r->L, lua_istable(r->L, -1), 1,
-		    "internal error: core.gate got an invalid facts field probes: expected tables "
-		    "as entries");
+		    "internal error: core.gate got an invalid facts field `probes`: expected "
+		    "tables as entries");
 		list[(*count)++] = (struct probe){ .key = key,
 			.url = word(r, "peer_url"),
 			.version = text(r, "version"),
@@ -450,8 +450,8 @@ static void read_roll_call(struct reader *r, struct view *v)
 			const char *key = key_of(r, "heard");
 			struct heard *h = &v->roll_call.at[v->roll_call.n++];
 			luaL_argcheck(r->L, lua_istable(r->L, -1), 1,
-			    "internal error: core.gate got an invalid facts field heard: expected "
-			    "tables as entries");
+			    "internal error: core.gate got an invalid facts field `heard`: "
+			    "expected tables as entries");
 			*h = (struct heard){ .name = key,
 				.empty = answer(r, "empty"),
 				.last = answer(r, "last"),
@@ -475,7 +475,7 @@ static void read_absent(struct reader *r, struct view *v)
 	for (lua_pushnil(r->L); lua_next(r->L, -2); lua_pop(r->L, 1)) {
 		struct since *one = &v->absent[v->nabsent];
 		luaL_argcheck(r->L, lua_istable(r->L, -1), 1,
-		    "internal error: core.gate got an invalid facts field dead_since: expected "
+		    "internal error: core.gate got an invalid facts field `dead_since`: expected "
 		    "tables as entries");
 		one->member = id_of(r, key_of(r, "dead_since"), "dead_since");
 		v->nabsent += !flag(r, "word") && number(r, "at", &one->at);
