@@ -140,8 +140,8 @@ local function misnamed(found, set, key, url)
 	local one, parsed = pem and crypto.certificate(pem), net.url(url)
 	if not one or parsed.scheme ~= "https" or covers(one.names, parsed.host) then return end
 	local names = one.names[1] and table.concat(one.names, ", ") or "none"
-	table.insert(found, ("etcd.tls.%s: the certificate in %s is not valid for %s (SANs: %s), so TLS verification of this "
-		.. "node will fail; reissue it"):format(key, set.tls[key], parsed.host, names))
+	table.insert(found, ("the certificate in %s (etcd.tls.%s) is not valid for %s, so TLS verification of this "
+		.. "node will fail. Reissue it with that address (current SANs: %s)"):format(set.tls[key], key, parsed.host, names))
 end
 
 -- Why this machine's certificate is not valid for its peer URL -> string | nil

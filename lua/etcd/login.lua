@@ -107,8 +107,8 @@ function login.renew(l, endpoints, api)
 	if secret == l.refused and task.now() < l.again then return nil, l.why, "auth" end
 	warn_of_clear_text(l)
 	local ok
-	why, code = ("cannot log in to etcd: no member has a reachable %s:// client URL; set the policy key `etcd.scheme` "
-		.. "to the scheme that the members use"):format(l.scheme), "auth"
+	why, code = ("cannot log in to etcd at %s: the policy key `etcd.scheme` allows sending the password only to %s:// "
+		.. "client URLs"):format(table.concat(endpoints, ", "), l.scheme), "auth"
 	for _, endpoint in ipairs(endpoints) do
 		if endpoint:sub(1, #l.scheme + 1) == l.scheme .. ":" then
 			ok, why, code = ask(l, endpoint .. (api or "/v3") .. "/auth/authenticate", secret)

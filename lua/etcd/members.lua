@@ -145,8 +145,8 @@ function members.change(permit, action, via)
 	local method, path, body
 	if request then method, path, body = request(allowed) end
 	if not method then
-		return nil, ("this cluster offers only etcd's %s API, which cannot %s a learner; use etcd 3.4 or later with "
-			.. "--enable-grpc-gateway"):format(via.api, action), "usage"
+		return nil, ("this cluster offers only etcd's %s API, which cannot %s a learner; run etcd 3.4 or later, "
+			.. "started with `--enable-grpc-gateway`"):format(via.api, action), "usage"
 	end
 	local why, code = "no cluster member is available for membership changes", "quorum"
 	for _, endpoint in ipairs(via.endpoints) do

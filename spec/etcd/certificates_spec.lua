@@ -100,8 +100,9 @@ describe("certificates", function()
 				return certificates.misnamed(set, { client_urls = { scheme .. "://" .. host .. ":1" }, peer_urls = { scheme .. "://" .. host .. ":2" } })
 			end
 			for _, key in ipairs { "cert", "peer_cert" } do
-				local wanted = ("etcd.tls.%s: the certificate in %s is not valid for %s (SANs: 127.44.7.2, fd77::1, Node.Example, *.wide.example), "
-					.. "so TLS verification of this node will fail; reissue it"):format(key, file "names.crt", case[1])
+				local wanted = ("the certificate in %s (etcd.tls.%s) is not valid for %s, so TLS verification of this node will fail. "
+					.. "Reissue it with that address (current SANs: 127.44.7.2, fd77::1, Node.Example, *.wide.example)")
+					:format(file "names.crt", key, case[1])
 				assert.equal(case[2] and wanted or nil, ask(key, "https")[1])
 				assert.same({}, ask(key, "http"))
 			end

@@ -96,7 +96,7 @@ describe("login", function()
 	it("sends no password over http where the policy says https, and warns where it says http", function()
 		local ok, why, code = login.renew(new(), { "http://a:1", "httpsx://a:1" })
 		assert.same({ nil, "auth", 0 }, { ok, code, #asked })
-		assert.matches("^cannot log in.*no member has a reachable https:// client URL; .*etcd%.scheme", why)
+		assert.matches("^cannot log in to etcd at http://a:1, .*etcd%.scheme.* only to https:// client URLs", why)
 		local l = new(nil, "http")
 		answers = { TOKEN, TOKEN }
 		local said = scratch.logged(function()

@@ -74,7 +74,7 @@ end
 function claims.unusable(place)
 	if not place.path then return nil end
 	if (place.snap .. "/"):find(place.wal .. "/", 1, true) == 1 or place.wal:match("[^/]*$"):find "^%.%.?$" then
-		return ("%s cannot be the WAL directory, because etcd deletes that directory with everything in it at its first "
+		return ("%s cannot be the WAL directory, because etcd would delete everything in it at its first "
 			.. "start; set ETCD_WAL_DIR to a dedicated directory"):format(place.wal)
 	end
 	if not mounted(place.wal) then return nil end

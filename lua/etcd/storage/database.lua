@@ -203,8 +203,8 @@ function database.disowns(path, members, minor)
 		return names
 	end)
 	if not noted or not noted[1] then return nil end
-	return ("the local database wrongly marks %s as removed, so etcd 3.6 would shut down the marked members "
-		.. "permanently; stay on etcd 3.5 and replace them, one at a time"):format(table.concat(noted, ", "))
+	return ("the local database wrongly marks %s as removed, so etcd 3.6 would shut down each marked member "
+		.. "permanently. Stay on etcd 3.5 and replace each one in turn"):format(table.concat(noted, ", "))
 end
 
 return database

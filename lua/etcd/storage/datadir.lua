@@ -89,12 +89,12 @@ function datadir.parse_claim(text)
 	if not supported then return nil, unsupported, true end
 	if type(claim) == "table" then decode_restore(claim) end
 	if not well_formed(claim) then
-		return nil, "the record of a pending bootstrap or join has missing or invalid fields"
+		return nil, "this file, which records a pending bootstrap or join, has missing or invalid fields"
 	end
 	for _, key in ipairs { "cluster_id", "member_id" } do
 		local id = type(claim[key]) == "string" and etcd.decimal(claim[key])
 		if not id then
-			return nil, ("the record of a pending bootstrap or join is invalid: %s is not a hexadecimal ID"):format(key)
+			return nil, ("the field `%s` is not a hexadecimal ID"):format(key)
 		end
 		claim[key] = id
 	end
@@ -240,8 +240,8 @@ end
 local function left_behind(place)
 	local usual = place.path .. "/member/wal"
 	if not place.wal_dir or not wal.segments(fs.list(usual) or {})[1] then return nil end
-	return ("the configured WAL directory %s has no WAL; if the WAL found in %s is current, move its files to the "
-		.. "configured directory"):format(place.wal, usual)
+	return ("the configured WAL directory %s has no WAL, but %s has one. If that WAL is current, move its files "
+		.. "to the configured directory. Otherwise mount the WAL volume"):format(place.wal, usual)
 end
 
 -- Where else an etcd of this machine has kept what clients have written to it, while this directory is empty: where
@@ -272,7 +272,7 @@ local function look(place, dir, last)
 		return "damaged", ("%s is not a directory, but the policy key `etcd.data_dir` must name one"):format(place.path)
 	end
 	if fs.stat(place.path .. "/proxy") then
-		return "damaged", ("%s/proxy exists, so the data directory belonged to an etcd v2 proxy and cannot hold a member")
+		return "damaged", ("%s/proxy was left by an etcd v2 proxy and must be moved away before a member can start")
 			:format(place.path)
 	end
 	if fs.stat(place.path .. "/swap.json") then -- see swap.lua
@@ -304,7 +304,7 @@ local function look(place, dir, last)
 	local used, unread = remains(place, database, written ~= nil)
 	if unread then return "unknown", unread end
 	if used then
-		return "damaged", ("%s exists, but there is no WAL in %s (is the WAL volume mounted, and ETCD_WAL_DIR correct?)")
+		return "damaged", ("%s exists, but there is no WAL in %s; the WAL volume may be unmounted, or ETCD_WAL_DIR wrong")
 			:format(used, place.wal)
 	end
 	local newer
@@ -326,8 +326,8 @@ function datadir.doubt(place)
 	local known = applied(place)
 	local last = known and wal.ahead(place.wal, names, place.snap, known)
 	if not last then return nil end
-	return ("the database %s is older than the WAL's snapshot at entry %d; if etcd fails to start (3.7 always does) "
-		.. "and the other members have quorum, move %s/member%s away to rejoin")
+	return ("the database %s is older than the WAL's snapshot at entry %d. etcd 3.7 cannot start on it, and older "
+		.. "versions may fail too. If etcd fails and the other members have quorum, move %s/member%s away to rejoin")
 		:format(place.database, last, place.path, place.wal_dir and " and " .. place.wal_dir or "")
 end
 

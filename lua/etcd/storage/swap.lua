@@ -37,8 +37,8 @@ local function read(path)
 	if not supported then return nil, unsupported end
 	local valid = type(record) == "table" and matches(record.time, "^%w+$")
 		and (record.cluster_id == nil or matches(record.cluster_id, "^%x+$"))
-	return valid and record or nil, ("%s is damaged; if the member or WAL directory is missing, rename the newest "
-		.. "*.aside-TIME copy of each to its original name, then in any case delete swap.json"):format(path)
+	return valid and record or nil, ("%s is damaged. If the member directory or the WAL directory is missing, rename "
+		.. "its newest *.aside-TIME copy back to the original name. Then delete swap.json"):format(path)
 end
 
 ---Undoes an interrupted swap, if there is one. The caller holds the lock of the state directory.

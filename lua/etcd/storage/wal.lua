@@ -337,7 +337,7 @@ function wal.unbegun(dir, names)
 			.. "move this file out of the WAL directory"):format(path)
 	end
 	return ("%s has no WAL header, probably after a power failure, so etcd will fail to restart after its next "
-		.. "snapshot; replace this member (in a single-member cluster, take a backup and restore it)"):format(path)
+		.. "snapshot. Replace this member. If it is the only member, take a backup and restore it instead"):format(path)
 end
 
 -- How far a log goes, whether etcd runs on it or not -> {term, index, committed} | nil, message
