@@ -22,11 +22,14 @@ local function about_quorum(f, lost)
 	local n = #facts.voters(lost)
 	local silent = quiet(f, lost)
 	local id = plans.hex(lost.id)
-	local needed = n == 0 and "a majority of its voters" or n == 1 and "its only voter"
-		or ("%d of its %d voters"):format(facts.majority(n), n)
-	return ("cluster %s needs %s for quorum: start etcd where it is stopped"):format(id, needed)
-		.. (silent[1] and "; unreachable: " .. table.concat(silent, ", ") or "")
-		.. "; no restore is needed while a majority still has its data"
+	local unreachable = silent[1] and "; unreachable: " .. table.concat(silent, ", ") or ""
+	if n == 1 then
+		return ("cluster %s has no quorum without its only voter%s. Start etcd on that node; no restore is needed while "
+			.. "the node still has its data"):format(id, unreachable)
+	end
+	local needed = n == 0 and "a majority of its voters" or ("%d of its %d voters"):format(facts.majority(n), n)
+	return ("cluster %s needs %s for quorum%s. Start etcd on the stopped members; no restore is needed while a majority "
+		.. "still has its data"):format(id, needed, unreachable)
 end
 
 -- A cluster that works without some of its voters has to be mended before it loses more of them.
@@ -38,15 +41,15 @@ local function about_ailing(f)
 	end
 	if not list[1] then return nil end
 	local n = #facts.voters(f.cluster)
-	local text = list[2] and "voters %s are unhealthy, and quorum needs %d of %d; run etcd-bootstrap diagnose on their "
-			.. "nodes, or remove any that is lost for good with etcdctl member remove"
-		or "voter %s is unhealthy, and quorum needs %d of %d; run etcd-bootstrap diagnose on its node, or if that node is "
-			.. "lost for good, remove the voter with etcdctl member remove"
+	local text = list[2] and "voters %s are unhealthy, and quorum needs %d of %d. Run `etcd-bootstrap diagnose` on their "
+		.. "nodes. If a node is lost for good, remove its voter with `etcdctl member remove`"
+		or "voter %s is unhealthy, and quorum needs %d of %d. Run `etcd-bootstrap diagnose` on its node. If that node is "
+			.. "lost for good, remove the voter with `etcdctl member remove`"
 	return text:format(table.concat(list, ", "), facts.majority(n), n)
 end
 
 -- What the plan of the verb is held up by.
-local function about_plan(turn)
+local function about_plan(turn, other_problems)
 	local f, plan, refusal = turn.facts, turn.plan, turn.refusal
 	if refusal then return ("%s [%s]"):format(refusal.message, refusal.rule) end
 	if plan.action == "start" and facts.two_with_quorum(f) then
@@ -57,7 +60,8 @@ local function about_plan(turn)
 	if stuck or plan.advice then return plan.advice end
 	if plan.action == "start" and f.me.running then return nil end
 	if plan.action == "standby" then return nil end
-	return "start the service (etcd-bootstrap run or supervise): nothing blocks this node"
+	local start = "start the service (etcd-bootstrap run or supervise)"
+	return other_problems and start or start .. ": nothing blocks this node"
 end
 
 -- o: {after = what finish would do where etcd runs, lost = the cluster without quorum, pause = path}
@@ -88,7 +92,8 @@ function advice.of(turn, o)
 	for _, cluster in ipairs(f.clusters) do
 		local unseen = not cluster.quorum and facts.unseen(f, cluster.id)
 		if unseen then
-			add(("cluster %s may have quorum, but this node cannot verify it: %s"):format(plans.hex(cluster.id),
+			add(("cluster %s may have quorum, but this node cannot verify it. The probe failed: %s"):format(
+				plans.hex(cluster.id),
 				unseen.why))
 		end
 	end
@@ -97,15 +102,17 @@ function advice.of(turn, o)
 	add(apart or nil)
 	if after and after.action == "start" then add(about_ailing(f)) end
 	if o.lost and not apart and not (mine and mine.passed_over) then add(about_quorum(f, o.lost)) end
-	if here or not o.lost then add(about_plan(turn)) end
+	if here or not o.lost then add(about_plan(turn, list[1] ~= nil)) end
 	local previous = not f.rebootstrap and f.previous_cluster
 	local bootstraps = turn.plan.action == "claim" or turn.plan.action == "new"
 	if previous and bootstraps and turn.refusal and turn.refusal.rule ~= "previous-cluster" then
-		add(("a cluster may have existed before: %s; %s"):format(previous.evidence, previous.advice))
+		add("a cluster may have existed before: " .. previous.evidence)
+		add(previous.advice)
 	end
 	if after and after.action == "promote" then add "run etcd-bootstrap finish: this node is still a learner" end
 	if after and after.action == "fail" then add(after.reason) end
 	local fine = after and after.action == "start" and "nothing: etcd on this node is healthy"
+		or turn.plan.action == "wait" and "no specific advice; this node is waiting: " .. turn.plan.reason
 		or "nothing: no problem is visible from this node"
 	if not list[1] then add(fine) end
 	return list

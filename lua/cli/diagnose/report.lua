@@ -83,7 +83,7 @@ local function told_survivor(one)
 			one.term or "unknown")
 	else
 		text = ("%s: status unavailable: %s%s"):format(text, one.why,
-			one.mine and "" or "; run etcd-bootstrap diagnose on that node")
+			one.mine and "" or ". Run `etcd-bootstrap diagnose` on that node")
 	end
 	if one.log then text = text .. "; WAL: " .. told_log(one.log) end
 	return text
@@ -92,10 +92,11 @@ end
 local function recommend_recovery(lines, d)
 	local condition, best = "only if most members have lost their data for good, ", d.survivors[1]
 	for _, probe in pairs(d.facts.probes) do condition = probe.passed_over and "" or condition end
-	table.insert(lines, ("\n%srun this on %s; it rebuilds the cluster from that node's data, shows what may be lost, and "
-		.. "acts only with --yes"):format(condition,
-		best and (best.revision or not d.survivors[2]) and best.name and printable(best.name)
-		or "the node with the highest WAL term and index"))
+	-- A survivor that reports no revision is listed last, but may be the furthest ahead.
+	local ranked = best and (not d.survivors[2] or d.survivors[#d.survivors].revision)
+	table.insert(lines, ("\n%srun the command below on %s. It rebuilds the cluster from that node's data. Without --yes, "
+		.. "it only shows what may be lost"):format(condition,
+		ranked and best.name and printable(best.name) or "the node with the highest WAL term and index"))
 	table.insert(lines, "    " .. printable(d.recover or "etcd-bootstrap recover POLICY")) -- older recordings lack it
 end
 
@@ -106,7 +107,7 @@ local function tell_disk(say, d)
 	if f.data_dir.state == "member" then say("WAL", d.log and told_log(d.log) or d.log_why) end
 	if f.data_dir.claim then say("pending", told_claim(f.data_dir.claim)) end
 	if d.asides > 0 then
-		say("old data", ("%s/member.aside-* (%d of at most %d directories); delete those you no longer need"):format(
+		say("old data", ("%s/member.aside-* (%d found, limit %d); delete the directories that you no longer need"):format(
 			f.data_dir.path or "DATA_DIR", d.asides, claims.ASIDES_KEPT))
 	end
 	say("marker", told_marker(f))
@@ -133,7 +134,7 @@ function diagnosis.text(d)
 	table.insert(lines, "\nwhat to do:")
 	for _, text in ipairs(d.advice) do table.insert(lines, "  " .. printable(text)) end
 	if d.lost then
-		table.insert(lines, ("\nsurviving members of cluster %s, most up-to-date first:")
+		table.insert(lines, ("\nsurviving members of cluster %s, highest reported revision first:")
 			:format(hex(d.lost.id)))
 		for _, one in ipairs(d.survivors) do table.insert(lines, "  " .. printable(told_survivor(one))) end
 		recommend_recovery(lines, d)

@@ -31,14 +31,14 @@ local cases = {
 		cluster = { id = "255", members = build.members "abcde" },
 		probes = { b = build.etcd("b", "quorum", {}), c = build.etcd("c", "quorum", {}), d = build.etcd("d", "no-quorum", {}) } },
 		{ plan = START, after = { action = "start" } },
-		"voters d (68), e (69) are unhealthy, and quorum needs 3 of 5; run etcd-bootstrap diagnose on their nodes" },
+		"voters d (68), e (69) are unhealthy, and quorum needs 3 of 5. Run `etcd-bootstrap diagnose` on their nodes" },
 	{ "my etcd runs in one of two clusters with quorum", facts { me = { running = {} }, clusters = { { id = "1", quorum = true, alarms = {} },
 		{ id = "2", quorum = true, alarms = {} } } }, { plan = START, after = { action = "start" } }, "split brain: two clusters have quorum; find out" },
 	{ "my etcd does not work yet", facts { me = { running = {} } }, { plan = START, after = WAIT }, "nothing: no problem is visible from this node" },
 	{ "etcd could be started, and had better not", facts(), { plan = { action = "start", reason = "", advice = "look twice" } }, "look twice" },
 	{ "a pause", facts { paused = true }, { plan = START, rule = "paused", pause = "/s/pause" }, "remove /s/pause" },
 	{ "another rule refuses before previous-cluster", facts { previous_cluster = { evidence = "a backup", advice = "restore it" } },
-		{ plan = { action = "claim", reason = "" }, rule = "incomplete-list" }, "existed before: a backup; restore it" },
+		{ plan = { action = "claim", reason = "" }, rule = "incomplete-list" }, "existed before: a backup\nrestore it" },
 	{ "a rule refuses", facts(), { plan = { action = "remove", reason = "" }, rule = "quorum-after" }, "[quorum-after]" },
 	{ "no list of machines", { me = {}, probes = {}, clusters = {}, inventory_why = "no route", data_dir = {} }, { plan = WAIT },
 		"discovery error: no route" },
@@ -46,33 +46,34 @@ local cases = {
 	{ "my etcd was removed", facts { me = { running = {} } }, { plan = START, after = { action = "fail", reason = "stop it" } }, "stop it" },
 	{ "my etcd waits for what a person can do", facts { me = { running = {} } }, { plan = START, after = { action = "wait", advice = "put it back" } }, "put it back" },
 	{ "no quorum", facts(), { plan = WAIT, lost = { id = "255", members = { member "3", member "1", member "2" } } },
-		"cluster ff needs 2 of its 3 voters for quorum: start etcd where it is stopped; unreachable: m1 (1), m2 (2), m3 (3)" },
+		"cluster ff needs 2 of its 3 voters for quorum; unreachable: m1 (1), m2 (2), m3 (3). Start etcd on the stopped members" },
 	{ "no quorum, one member up and one on this machine", facts { me = { name = "a", peer_urls = { build.url "a" } },
 		probes = { b = build.etcd("b", "no-quorum", {}) } }, { plan = WAIT, lost = { id = "255", members = build.members "abc" } },
-		"needs 2 of its 3 voters for quorum: start etcd where it is stopped; unreachable: c (67); no restore is needed" },
+		"needs 2 of its 3 voters for quorum; unreachable: c (67). Start etcd on the stopped members; no restore is needed" },
 	{ "damaged data, where quorum is lost as well", facts { data_dir = { state = "damaged", path = "/data", why = "" } },
 		{ plan = { action = "fail", reason = "", advice = "move it away" }, lost = { id = "255", members = {} } }, "move it away" },
 	{ "no quorum, nobody saying who the members are", facts(), { plan = WAIT, lost = { id = "255", members = {} } },
-		"cluster ff needs a majority of its voters for quorum: start etcd where it is stopped; no restore is needed" },
+		"cluster ff needs a majority of its voters for quorum. Start etcd on the stopped members; no restore is needed" },
 	{ "no quorum of one", facts(), { plan = WAIT, lost = { id = "255", members = { member "3" } } },
-		"needs its only voter for quorum: start" },
+		"no quorum without its only voter; unreachable: m3 (3). Start etcd on that node" },
 	{ "a corrupt member", raised { alarm = "CORRUPT", member_id = "7" }, { plan = WAIT },
-		"alarm CORRUPT on m7 (7): the member's data differs from the other members', so etcd rejects writes; compare the members with etcdctl endpoint "
-			.. "hashkv --cluster\non a node whose hash differs, stop the service, move" },
+		"alarm CORRUPT on m7 (7): the member's data differs from the other members', so etcd rejects writes\ncompare the members with `etcdctl endpoint "
+			.. "hashkv --cluster`\non a node whose hash differs, stop the service, move" },
 	{ "a corrupt member, and too few others", raised({ alarm = "CORRUPT", member_id = "7" }, 2), { plan = WAIT },
 		"restore a snapshot from before the corruption" },
 	{ "an alarm of a member that is gone", raised { alarm = "CORRUPT", member_id = "9" }, { plan = WAIT },
 		"to rejoin\nonce the hashes match, clear the alarm" },
 	{ "a cluster that wants a login", facts { clusters = { { id = "255", quorum = false, alarms = {}, members = {} } },
 		probes = { b = { verdict = "unknown", cluster_id = "255", login = true, why = "login needed" } } }, { plan = WAIT },
-		"cluster ff may have quorum, but this node cannot verify it: login needed" },
+		"cluster ff may have quorum, but this node cannot verify it. The probe failed: login needed" },
 	{ "a full database", raised { alarm = "NOSPACE", member_id = "7" }, { plan = WAIT },
 		"raise --quota-backend-bytes\nthen run etcd-bootstrap defrag, which also clears the alarm" },
 	{ "an alarm of a later etcd", raised { alarm = "NEW" }, { plan = WAIT }, "find the cause in etcd's log and fix it, then clear the alarm" },
 	{ "what holds the plan up", facts(), { plan = { action = "wait", reason = "", advice = "repair b" } }, "repair b" },
 	{ "a lock, where quorum is lost as well", facts { data_dir = { state = "member", locked = true } },
 		{ plan = { action = "wait", reason = "", advice = "find the process" }, lost = { id = "255", members = {} } }, "find the process" },
-	{ "a policy's own wait", facts(), { plan = WAIT }, "nothing: no problem is visible from this node" },
+	{ "a policy's own wait", facts(), { plan = { action = "wait", reason = "needs approval" } },
+		"no specific advice; this node is waiting: needs approval" },
 }
 
 local function of(f, o)
@@ -86,6 +87,11 @@ describe("advice", function()
 			assert.truthy(table.concat(list, "\n"):find(case[4], 1, true), table.concat(list, "\n"))
 		end)
 	end
+
+	it("does not say that nothing blocks a node that has other problems", function()
+		assert.equal("start the service (etcd-bootstrap run or supervise)",
+			of(facts { paused = true }, { plan = START, pause = "/s/pause" })[2])
+	end)
 
 	it("has nobody start what runs, where the members lost each other by their addresses", function()
 		assert.same({ "put them back" }, of(facts { me = { running = {} } }, { plan = START, lost = { id = "255", members = { member "3" } },

@@ -61,7 +61,7 @@ what to do:
 		says(d, "what `etcd-bootstrap finish` would do now:\n  promote: this member is a learner\n", [[
 data     /d: empty, in use
 pending  this node is prepared to join cluster ff as member a, but etcd has not started yet
-old data /d/member.aside-* (2 of at most 10 directories); delete those you no longer need
+old data /d/member.aside-* (2 found, limit 10); delete the directories that you no longer need
 marker   the optional bootstrap marker is not configured
 paused   no
 history  this node requested the removal of member b of cluster ff
@@ -73,26 +73,32 @@ history  this node started as a member of cluster fe
 	it("lists the survivors and recommends recover on the best one", function()
 		says(found(LOST), [[
 
-surviving members of cluster ff, most up-to-date first:
+surviving members of cluster ff, highest reported revision first:
   b: revision 7, applied index 9, term 2
-  c: status unavailable: no answer; run etcd-bootstrap diagnose on that node
+  c: status unavailable: no answer. Run `etcd-bootstrap diagnose` on that node
   a: status unavailable: etcd is off; WAL: last index 5, term 1, commit index 0
 
-only if most members have lost their data for good, run this on b; it rebuilds the cluster from that node's data, shows what may be lost, and acts only with --yes
+only if most members have lost their data for good, run the command below on the node with the highest WAL term and index. ]] .. [[
+It rebuilds the cluster from that node's data. Without --yes, it only shows what may be lost
     etcd-bootstrap recover /p.lua
 ]])
 	end)
 
+	it("names the first survivor only if every survivor reports its revision", function()
+		says(found { lost = LOST.lost, survivors = { LOST.survivors[1], { name = "c", revision = 6 } } },
+			"run the command below on b.")
+	end)
+
 	it("refers to the WAL if no survivor reports its revision", function()
 		says(found { lost = LOST.lost, survivors = { LOST.survivors[2], LOST.survivors[3] } },
-			"run this on the node with the highest WAL term and index;", "    etcd-bootstrap recover POLICY\n")
+			"run the command below on the node with the highest WAL term and index.", "    etcd-bootstrap recover POLICY\n")
 	end)
 
 	it("has the cluster restored, whatever the disks hold, where an etcd keeps nothing of what is written", function()
 		local probes = { ["i-b"] = build.probe("b", "no-quorum") }
-		says(found(LOST, { probes = probes }), "\nonly if most members have lost their data for good, run this")
+		says(found(LOST, { probes = probes }), "\nonly if most members have lost their data for good, run the command")
 		probes["i-b"].passed_over = true
-		says(found(LOST, { probes = probes }), "\nrun this on b")
+		says(found(LOST, { probes = probes }), "\nrun the command below on the node")
 	end)
 
 	it("is the same for programs", function()
