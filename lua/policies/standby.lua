@@ -13,7 +13,7 @@ return plan.policy("standby", { gateway = listen_address }, function(settings)
 		if failure then return failure end
 		if not f.cluster then
 			local reason = f.inventory and "no cluster with quorum found yet; this standby node waits for one"
-				or "no cluster with quorum found; discovery failed: " .. (f.inventory_why or "the provider gave no reason")
+				or "no cluster with quorum found, and discovery failed: " .. (f.inventory_why or "the provider gave no reason")
 			return plan.wait(reason, { waiting_for = plan.waiting_for(f) })
 		end
 		local argv = settings.gateway and { "etcd", "gateway", "start", "--listen-addr=" .. settings.gateway,

@@ -38,11 +38,11 @@ end
 
 -- Row number, rule, and the condition that `plan --explain` prints.
 local RULES = {
-	{ 13, on_coordinator(promotion.promote), "this node's supervisor manages membership, and a learner responds" },
+	{ 13, on_coordinator(promotion.promote), "a learner may be ready for promotion (checked only by `supervise`)" },
 	{ 14, on_coordinator(eviction.evict),
-		"this node's supervisor manages membership, and a member's instance is terminated or no longer listed" },
+		"a member's instance is gone, or a learner never started (checked only by `supervise`)" },
 	{ 21, on_resize(resize.retire),
-		"the policy sets keep.resize, and the provider is taking this instance out of service" },
+		"keep.resize is set, and the provider is taking this instance out of service (checked only by `supervise`)" },
 
 	{ 0, data.running, "etcd is already running on this node" },
 	{ 0, data.locked, "another process has locked etcd's database file" },
@@ -55,7 +55,7 @@ local RULES = {
 	{ 6, data.unreadable, "the data directory cannot be read" },
 
 	-- From here on the data directory is empty, or hidden by etcd.data_dir = false.
-	{ 7, plan.split_brain, "two clusters have quorum" },
+	{ 7, plan.split_brain, "two clusters have quorum, or the bootstrap marker names a different cluster" },
 	{ 8, join.leaving, "the provider is taking this instance out of service" },
 	{ 9, restore.resume, "another node has already restored the backup that this node prepared to restore" },
 	{ 9, bootstrap.resume, "another node has already started the cluster that this node prepared to bootstrap" },
@@ -64,12 +64,12 @@ local RULES = {
 	{ 11, join.hidden_vote, "a cluster without quorum lists this node, and the policy sets etcd.data_dir = false" },
 	{ 12, join.replace_self, "the cluster has an old member entry for this node" },
 	{ 13, promotion.promote, "a learner is running and may be ready for promotion" },
-	{ 14, eviction.evict, "a member's instance is terminated or no longer listed by the provider" },
+	{ 14, eviction.evict, "eviction is enabled, and a member's instance is gone or a learner never started" },
 	{ 15, join.add, "there is a cluster with quorum to join" },
 
 	-- No cluster has quorum.
 	{ 16, bootstrap.only_learners, "a learner responds, but no voting member does" },
-	{ 17, bootstrap.no_quorum, "there is a cluster without quorum" },
+	{ 17, bootstrap.no_quorum, "this node must wait for a cluster that is known to have no quorum" },
 	{ 18, bootstrap.probe_errors, "a probe failed with a TLS, authentication or HTTP error" },
 	{ 19, bootstrap.data_elsewhere, "etcd data exists outside the configured data directory" },
 	{ 19, restore.from_backup, "the policy enables automatic restore, and the backup store has a backup" },

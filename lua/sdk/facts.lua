@@ -177,7 +177,7 @@ local STAGES <const> = { empty = rollcall.all_empty, ready = rollcall.all_ready,
 ---@return WaitingFor[]
 function facts.roll_call(f, stage)
 	local check = STAGES[stage]
-		or error(('facts.roll_call: stage: expected "empty", "ready" or "released", got %s'):format(tostring(stage)), 2)
+		or error(('facts.roll_call: stage: expected "empty", "ready" or "released", got %q'):format(tostring(stage)), 2)
 	return (select(2, check(f)))
 end
 

@@ -37,15 +37,15 @@ function plan.split_brain(f)
 	local stop_one = "find out which cluster the clients use, stop the other one and keep its data"
 	if clusters.two_with_quorum(f) then
 		local first, second = f.clusters[1], f.clusters[2]
-		return plan.of("fail", ("split brain: two clusters have quorum, %s on %s and %s on %s; stop the cluster that the "
+		return plan.of("fail", ("split brain: two clusters have quorum, %s (on %s) and %s (on %s). Stop the cluster that the "
 			.. "clients do not use, and keep its data"):format(
 			etcd.hex(first.id), table.concat(first.witnesses, ", "), etcd.hex(second.id), table.concat(second.witnesses, ", ")),
 			{ exit = 5, advice = stop_one })
 	end
 	local marker, cluster = f.marker, f.cluster
 	if cluster and marker and marker.confirmed and marker.cluster_id ~= cluster.id then
-		return plan.of("fail", ("possible split brain: cluster %s has quorum, but the bootstrap marker names cluster "
-			.. "%s; make sure that %s is gone for good, then remove the marker (see the policy key marker)")
+		return plan.of("fail", ("possible split brain: cluster %s has quorum, but the bootstrap marker names cluster %s. "
+			.. "Make sure that %s is gone for good, then remove the marker (see the policy key `marker`)")
 			:format(etcd.hex(cluster.id), etcd.hex(marker.cluster_id), etcd.hex(marker.cluster_id)),
 			{ exit = 5, advice = "if the cluster was restored, remove the bootstrap marker; otherwise " .. stop_one })
 	end
@@ -82,7 +82,7 @@ end
 function plan.policy(name, schema, make)
 	local function construct(_, options)
 		if type(options) == "table" and options.data_dir and options.probes then
-			error(("%s { ... } takes options, not the argument of decide; in a decide function, call %s.decide(facts)")
+			error(("%s { ... } takes options, but was given the facts; in a decide function, call `%s.decide(facts)`")
 				:format(name, name), 2)
 		end
 		return make(check.read(name, options == nil and {} or options, schema))

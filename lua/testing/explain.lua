@@ -17,7 +17,7 @@ local function list(f)
 	local inventory = f.inventory
 	if not inventory then return "the instance list is unknown because discovery failed" end
 	return ("the provider lists %s, and the list is %s and %s"):format(plans.count(#inventory.instances, "instance"),
-		inventory.complete and "complete" or "not complete", facts.settled(inventory) and "stable" or "not yet stable")
+		inventory.complete and "complete" or "incomplete", facts.settled(inventory) and "stable" or "not yet stable")
 end
 
 local function states(f)
@@ -26,9 +26,9 @@ local function states(f)
 		counts[one.state] = (counts[one.state] or 0) + 1
 	end
 	for _, state in ipairs { "booting", "live", "leaving", "dead", "unknown" } do
-		if counts[state] then words[#words + 1] = counts[state] .. " " .. state end
+		if counts[state] then words[#words + 1] = plans.count(counts[state], state .. " instance") end
 	end
-	return words[1] and "the instances are " .. table.concat(words, ", ") or "no instances known"
+	return words[1] and table.concat(words, ", ") or "no instances known"
 end
 
 local function clusters(f)
@@ -52,7 +52,7 @@ local function roll_call(f)
 		words[#words + 1] = ("%s %s"):format(name, what)
 	end
 	table.sort(words)
-	return words[1] and table.concat(words, ", ") or "no other node has reported its data directory yet"
+	return words[1] and table.concat(words, ", ") or "no other node has reported its data directory"
 end
 
 local function claim(f)
@@ -70,6 +70,8 @@ end
 
 local function disk(f)
 	local data = f.data_dir
+	if data.state == "unknown" then return "the data directory cannot be read" end
+	if data.state == "hidden" then return "the data directory is not inspected (etcd.data_dir = false)" end
 	if data.state ~= "member" then return "the data directory is " .. data.state end
 	return ("the data directory belongs to member %s of cluster %s"):format(plans.hex(data.member_id),
 		plans.hex(data.cluster_id))

@@ -57,7 +57,7 @@ local function members(value)
 	local made = {}
 	for i, said in ipairs(value) do
 		made[i] = type(said) == "table" and said or { name = said }
-		if type(made[i].name) ~= "string" then return "a list of names, or of { name =, learner =, started = }" end
+		if type(made[i].name) ~= "string" then return "a list of names, or of tables with a `name` field" end
 	end
 	return nil, made
 end
@@ -134,7 +134,7 @@ local function cluster_of(w, policy, places)
 	for i, said in ipairs(w.members) do
 		local place = places[said.name]
 		if not place then
-			error(("testing.facts: members: %s is not a key of the option `machines`; add it there"):format(said.name), 3)
+			error(("testing.facts: the node %q is in `members`, but not in `machines`; add it there"):format(said.name), 3)
 		end
 		founders.instances[i] = { state = "live", etcd_name = place.etcd_name, peer_url = place.peer_url }
 		said_of[place.etcd_name] = said
@@ -323,7 +323,7 @@ end
 function build.facts(words)
 	local w = check.read("testing.facts", words, WORDS)
 	if not w.machines[w.me] then
-		error(("testing.facts: me: expected a key of the option `machines`, got %s"):format(w.me), 2)
+		error(("testing.facts: `me` is %q, but `machines` has no node of that name"):format(w.me), 2)
 	end
 	local policy = policies.of("testing.facts", { discover = next, etcd = w.etcd, finish = w.finish, found = w.found })
 	local list, places = machines_of(w, policy), {}

@@ -208,9 +208,9 @@ end
 ---@return (fun(status: integer))|nil, string?
 function record.start(dir, verb, options, diagnosis)
 	local made, why = fs.mkdir(dir, { mode = "0700" })
-	if not made then return nil, ("cannot create the --record directory: %s"):format(why) end
+	if not made then return nil, ("unusable --record directory: %s"):format(why) end
 	local names, unreadable = fs.list(dir)
-	if not names then return nil, ("cannot read the --record directory: %s"):format(unreadable) end
+	if not names then return nil, ("unusable --record directory: %s"):format(unreadable) end
 	if names[1] then
 		return nil, ("the --record directory %s is not empty; use a new directory for each recording"):format(dir)
 	end

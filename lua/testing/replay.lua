@@ -60,7 +60,7 @@ end
 
 local function read_manifest(path)
 	local text, why = textfile.read(path, MOST)
-	if not text then return nil, ("cannot read the recording: %s; give a directory written by --record"):format(why) end
+	if not text then return nil, ("cannot replay: %s; give a directory written by --record"):format(why) end
 	local about, malformed = decoded(text)
 	if type(about) ~= "table" then
 		return nil, ("the recording %s is corrupt: %s; make a new one with --record"):format(path,
@@ -70,7 +70,7 @@ local function read_manifest(path)
 	if not supported then return nil, newer end
 	local field = invalid_field(about)
 	if field then
-		return nil, ("the recording %s is corrupt: missing or invalid field %s; make a new one with --record"):format(path,
+		return nil, ("the recording %s is corrupt: missing or invalid field `%s`; make a new one with --record"):format(path,
 			field)
 	end
 	return about
@@ -83,11 +83,12 @@ function replay.read(dir)
 	local about, why = read_manifest(dir .. "/recording.json")
 	if not about then return nil, why end
 	local lines, unreadable, code = textfile.read(dir .. "/turns.jsonl", MOST)
-	if not lines and code ~= "missing" then return nil, ("cannot read the recording: %s"):format(unreadable) end
+	if not lines and code ~= "missing" then return nil, ("cannot replay: %s"):format(unreadable) end
 	about.turns = turns_of(lines or "")
 	if not about.turns[1] then
-		return nil, ("nothing to replay in %s: the recorded `etcd-bootstrap %s` exited with status %s "
-			.. "before probing the cluster"):format(dir, about.verb, about.exit or "unknown")
+		local outcome = about.exit and ("exited with status %s before probing the cluster"):format(about.exit)
+			or "was killed before probing the cluster, or is still running"
+		return nil, ("nothing to replay in %s: the recorded `etcd-bootstrap %s` %s"):format(dir, about.verb, outcome)
 	end
 	about.args, about.texts = args_of(about.args), {}
 	for _, one in ipairs(about.files) do
@@ -96,7 +97,7 @@ function replay.read(dir)
 				one.file)
 		end
 		about.texts[one.path], why = fs.read(dir .. "/" .. one.file)
-		if not about.texts[one.path] then return nil, ("cannot read a file of the recorded policy: %s"):format(why) end
+		if not about.texts[one.path] then return nil, ("cannot replay the recorded policy: %s"):format(why) end
 	end
 	return about
 end
@@ -182,8 +183,9 @@ function replay.start(dir, options, verb, diagnosis)
 	if not recording then return nil, why end
 	local last, given = recording.turns[#recording.turns], options.policy ~= nil
 	if verb ~= "plan" and last.facts.quick and not last.facts.inventory then
-		return nil, ("the recording %s has no cluster state, because it recorded a restart that skipped discovery; replay "
-			.. "it with etcd-bootstrap plan, or run etcd-bootstrap %s --record DIR on the node"):format(dir, verb)
+		return nil, ("the recording %s has no cluster state, because it recorded a restart that skipped discovery. Only "
+			.. "`etcd-bootstrap plan` can replay it. To record the cluster state, run `etcd-bootstrap %s --record DIR` on the "
+			.. "node"):format(dir, verb)
 	end
 	exchanges.silence(SILENT)
 	files(recording, given)

@@ -90,7 +90,7 @@ function trace.start(path, title)
 			title = ("%s, %s, %.1f s, exit %d"):format(title, at, ended - began, status),
 			began = began, ended = ended, spans = spans,
 		}, { mode = "0600" })
-		if not fine then log.warn(("cannot write the trace file for --trace: %s"):format(why)) end
+		if not fine then log.warn(("--trace failed: %s"):format(why)) end
 	end
 end
 

@@ -42,7 +42,7 @@ local cases = {
 		data_dir = data "empty" }), "if the data was deleted, take a backup now" },
 	{ "damaged data", with(build.facts("d", "abcd"), { data_dir = data "damaged" }), "move /data/member away" },
 	{ "damaged data, and no quorum", with(build.facts("d", "abcd"), { data_dir = data "damaged" }),
-		"run etcd-bootstrap recover on another member or restore a backup" },
+		"run `etcd-bootstrap recover` on another member or restore a backup" },
 	{ "a cluster without quorum, which may be being restored", without_quorum(), "if it is being restored from a backup, restore this node too" },
 	{ "another cluster's data", with(beside "abc", { data_dir = data("member", { cluster_id = "255", member_id = "1" }) }),
 		"mount the right volume, or move /data/member away" },
@@ -73,11 +73,11 @@ local cases = {
 		why = "not JSON" }) } }), "the etcd ports and the URL scheme (http or https) used to reach a" },
 	{ "a confirmed marker beside a backup", with(build.facts("d", "abcd"), { previous_cluster = { evidence = "e", advice = "restore" },
 		marker = { cluster_id = "255", confirmed = true, list = build.founders "x" } }),
-		"restore; an empty cluster also requires removing the bootstrap marker" },
+		"Restore. An empty cluster also requires removing the bootstrap marker" },
 	{ "a marker that cannot be read", with(build.facts("d", "abcd"), { marker_unknown = "denied" }),
 		"can read the bootstrap marker, at the location in the policy key marker" },
 	{ "a cluster that was founded before", with(build.facts("d", "abcd"), { marker = { cluster_id = "255", confirmed = true,
-		list = build.founders "x" } }), "to discard that cluster, remove the marker" },
+		list = build.founders "x" } }), "To discard that cluster instead, remove the marker" },
 	{ "a claim for a list with a machine that may be gone", with(build.facts("a", "abc"), {
 		inventory = build.inventory("a", "abc", nil, { gone = "unknown" }),
 		roll_call = { heard = { b = { proof = {} } }, withdrawn = 1 },
@@ -87,7 +87,7 @@ local cases = {
 	{ "founders that refuse connections", with(build.facts("a", "abc"), { probes = { b = build.probe("b", "refused") } }),
 		"on b, c; if etcd already runs there, check the policy keys etcd.client_port and etcd.peer_port" },
 	{ "a bootstrap after a previous cluster", with(build.facts("a", "abc"), { previous_cluster = { evidence = "e", advice = "restore" } }),
-		"start any member that still has its data; restore" },
+		"start any member that still has its data. Restore" },
 }
 
 describe("the decision table advises", function()

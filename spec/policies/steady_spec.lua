@@ -279,7 +279,7 @@ local TABLE = {
 		inventory = inventory { "live", "live", "live", false, "live" }, see = { [2] = "quorum", [3] = "quorum", [5] = "refused" },
 		journal = dead(false) },
 		"wait", { reason = "d (4) is unreachable and its instance is no longer listed by the provider, but the member "
-			.. "may be running under another name on e; to allow its removal, start etcd-bootstrap there" } },
+			.. "may be running under another name on e. To allow its removal, start etcd-bootstrap there" } },
 	{ "14", "gone, while a silent machine is one of several where another member's name leads", {
 		members = { member(2, { peer_urls = { "http://all.test:2380" } }), member(3), member(4) },
 		inventory = inventory({ "live", "live", "live", false, "live" }, { resolved = { ["all.test"] = { "127.0.7.2", "127.0.7.5" } } }),
@@ -345,16 +345,16 @@ local TABLE = {
 		{ verdict = "unknown", code = "auth", cluster_id = "100", member_id = "2", members = BC }, "refused" } }, "wait", { exit = 4 } },
 	{ "17", "a cluster without quorum, and another that is silent", { members = ABC, see = { "refused", "no-quorum",
 		{ verdict = "unknown", code = "timeout", cluster_id = "100", member_id = "3", members = ABC } } },
-		"wait", { reason = "cluster 64 has no quorum: 2 of its 3 voters must run; start the stopped members, "
-			.. "or if their data is lost, run etcd-bootstrap recover on a survivor" } },
+		"wait", { reason = "cluster 64 has no quorum: 2 of its 3 voters must run. Start the stopped members. "
+			.. "If their data is lost, run `etcd-bootstrap recover` on a survivor" } },
 	{ "18", "not found on either API", { see = { "refused", { verdict = "unknown", code = "missing" }, "refused" } }, "wait", { exit = 4 } },
 	{ "18", "a TLS failure", { see = { "refused", { verdict = "unknown", code = "tls" }, "refused" } }, "wait", { exit = 4 } },
 	{ "19", "a confirmed marker, and all are here and empty", { marker = marker("256", true), roll_call = called(answer "b", answer "c") },
-		"wait", { reason = "the bootstrap marker records that cluster 100 previously ran on x, y; "
-			.. "start the cluster's members or restore a backup; to discard that cluster, remove the marker (see the policy key marker)" } },
+		"wait", { reason = "the bootstrap marker records that cluster 100 previously ran on x, y. "
+			.. "Start the cluster's members or restore a backup. To discard that cluster instead, remove the marker (see the policy key `marker`)" } },
 	{ "19", "a confirmed marker beside a backup: the log has the evidence and the restore command", { marker = marker("256", true),
 		previous_cluster = { evidence = "EVIDENCE", advice = "COMMAND" } }, "wait", { reason = "the bootstrap marker records that cluster 100 "
-			.. "previously ran on x, y; EVIDENCE; COMMAND; an empty cluster also requires removing the bootstrap marker" } },
+			.. "previously ran on x, y. Other signs of earlier data: EVIDENCE. COMMAND. An empty cluster also requires removing the bootstrap marker" } },
 	{ "19", "a confirmed marker of this very list", { marker = marker("900", true), data_dir = empty(founding_claim "900"),
 		roll_call = called(answer("b", READY), answer("c", READY)) }, "wait" },
 	{ "19", "an etcd has kept its data elsewhere, and all are here and empty", { data_dir = build.with(empty(), { elsewhere = "/data/default" }),

@@ -28,16 +28,16 @@ describe("the rules of the gate are explained", function()
 rule paused for claim: no pause file: passes
 rule rivals for claim: no cluster found: passes
 rule incomplete-list for claim: the provider lists 3 instances, and the list is complete and stable: passes
-rule desired-size for claim: the instances are 1 booting, 2 live; desired size 3: passes
-rule leaving for claim: the instances are 1 booting, 2 live: passes
-rule roll-call for claim: no other node has reported its data directory yet: refuses]], refuses = "roll-call" },
+rule desired-size for claim: 1 booting instance, 2 live instances; desired size 3: passes
+rule leaving for claim: 1 booting instance, 2 live instances: passes
+rule roll-call for claim: no other node has reported its data directory: refuses]], refuses = "roll-call" },
 		{ "for a founding", founding { paused = true, marker = CLAIM, data_dir = { state = "empty", claim = CLAIM },
 			roll_call = { heard = { c = { last = build.blank "c" }, b = { last = build.answer "b" }, d = {} } } }, { action = "new" }, [[
 rule paused for new: the pause file exists: is overridden
 rule rivals for new: no cluster found: passes
 rule incomplete-list for new: the provider lists 3 instances, and the list is complete and stable: passes
-rule desired-size for new: the instances are 1 booting, 2 live; desired size 3: passes
-rule leaving for new: the instances are 1 booting, 2 live: passes
+rule desired-size for new: 1 booting instance, 2 live instances; desired size 3: passes
+rule leaving for new: 1 booting instance, 2 live instances: passes
 rule roll-call for new: b is ready to bootstrap, c has no data, d responded earlier: passes
 rule marker for new: the bootstrap marker names cluster ff: passes
 rule data-dir for new: the data directory is empty: passes
@@ -49,7 +49,7 @@ rule rivals for reserve: no cluster found: passes
 rule incomplete-list for reserve: the instance list is unknown because discovery failed: passes
 rule desired-size for reserve: no instances known; desired size unknown: passes
 rule leaving for reserve: no instances known: passes
-rule roll-call for reserve: no other node has reported its data directory yet: passes
+rule roll-call for reserve: no other node has reported its data directory: passes
 rule marker for reserve: the bootstrap marker cannot be read: passes
 rule data-dir for reserve: the data directory is empty: passes
 rule previous-cluster for reserve: no evidence of a previous cluster: passes

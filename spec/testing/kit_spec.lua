@@ -19,9 +19,9 @@ describe("testing.facts", function()
 
 	it("names the line of the spec that is wrong", function()
 		local wrong = {
-			["me: expected a key of the option `machines`, got z"] = { me = "z", machines = ABC },
+			['`me` is "z", but `machines` has no node of that name'] = { me = "z", machines = ABC },
 			["unknown option membrs; did you mean members%?"] = { me = "a", machines = ABC, membrs = {} },
-			["members: d is not a key of the option `machines`"] = { me = "a", machines = ABC, members = { "d" } },
+			['the node "d" is in `members`, but not in `machines`'] = { me = "a", machines = ABC, members = { "d" } },
 			["got b = \"alive\"; did you mean live%?"] = { me = "a", machines = { a = "live", b = "alive" } },
 		}
 		for message, words in pairs(wrong) do
@@ -71,11 +71,11 @@ describe("testing.facts", function()
 	end)
 
 	local wrong = {
-		{ { machines = ABC }, "me: expected a non%-empty, single%-line string" }, { { me = "x", machines = ABC }, "me: expected a key of the option `machines`, got x" },
+		{ { machines = ABC }, "me: expected a non%-empty, single%-line string" }, { { me = "x", machines = ABC }, '`me` is "x", but `machines` has no node of that name' },
 		{ { me = "a", machines = { a = "lvie" } }, "machines: expected one of .* got a = \"lvie\"; did you mean live%?" },
 		{ { me = "a", machines = ABC, answers = { a = 7 } }, "answers: expected one of .* got a = 7" },
 		{ { me = "a", machines = ABC, answres = {} }, "unknown option answres; did you mean answers%?" },
-		{ { me = "a", machines = ABC, members = { "x" } }, "members: x is not a key of the option `machines`" },
+		{ { me = "a", machines = ABC, members = { "x" } }, 'the node "x" is in `members`, but not in `machines`' },
 		{ { me = "a", machines = { a = { state = "live", zoen = "z" } } }, "instance a: unknown key zoen" },
 	}
 	for _, case in ipairs(wrong) do

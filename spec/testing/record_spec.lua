@@ -202,8 +202,8 @@ describe("a recording", function()
 		local valid = fs.read(path)
 		for text, reason in pairs {
 			['{"format":2}'] = "has format 2", ["7"] = "is corrupt", [valid:sub(1, 40)] = "is corrupt",
-			[valid:gsub('"overrides"', '"x"')] = "is corrupt: missing or invalid field overrides",
-			[valid:gsub('"file"', '"x"')] = "is corrupt: missing or invalid field files",
+			[valid:gsub('"overrides"', '"x"')] = "is corrupt: missing or invalid field `overrides`",
+			[valid:gsub('"file"', '"x"')] = "is corrupt: missing or invalid field `files`",
 		} do
 			assert(fs.write(path, text))
 			local result = call("plan", "--replay", here:path "r")
@@ -415,7 +415,7 @@ describe("plan --explain", function()
 		here:remove()
 		local lines = {}
 		for line in result.stdout:gmatch "[^\n]+" do lines[#lines + 1] = line end
-		assert.truthy(result.stdout:find("\nrow 7: two clusters have quorum: no\n", 1, true), result.stdout)
+		assert.truthy(result.stdout:find("\nrow 7: two clusters have quorum, or the bootstrap marker names a different cluster: no\n", 1, true), result.stdout)
 		assert.truthy(result.stdout:find("\nrow 20: no cluster was found: yes: claim\n", 1, true), result.stdout)
 		assert.truthy(result.stdout:find("\nrule paused for claim: no pause file: passes\n", 1, true), result.stdout)
 		assert.truthy(lines[#lines]:find "^claim: ", lines[#lines])

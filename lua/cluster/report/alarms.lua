@@ -10,8 +10,8 @@ local MEANS = {
 	CORRUPT = "the member's data differs from the other members', so etcd rejects writes",
 	NOSPACE = "the member's database exceeded the space quota, so etcd accepts only reads and deletes",
 }
-local CLEAR = "clear the alarm with etcdctl alarm disarm"
-local COMPARE = "compare the members with etcdctl endpoint hashkv --cluster"
+local CLEAR = "clear the alarm with `etcdctl alarm disarm`"
+local COMPARE = "compare the members with `etcdctl endpoint hashkv --cluster`"
 
 -- The member that an alarm is about -> words
 local function about(cluster, alarm)
@@ -47,7 +47,7 @@ end
 local REMEDY = {}
 
 function REMEDY.NOSPACE()
-	return { "compact the history (etcdctl compact REVISION) or raise --quota-backend-bytes",
+	return { "compact the history (`etcdctl compact REVISION`) or raise --quota-backend-bytes",
 		"then run etcd-bootstrap defrag, which also clears the alarm" }
 end
 
@@ -68,7 +68,7 @@ function alarms.advice(clusters)
 		for _, alarm in ipairs(cluster.alarms) do
 			local remedy = REMEDY[alarm.alarm]
 			local steps = remedy and remedy(cluster) or { "find the cause in etcd's log and fix it, then " .. CLEAR }
-			steps[1] = ("%s; %s"):format(alarms.line(cluster, alarm), steps[1])
+			table.insert(list, alarms.line(cluster, alarm))
 			table.move(steps, 1, #steps, #list + 1, list)
 		end
 	end

@@ -69,7 +69,8 @@ function report.plan_text(turn, made)
 	local text = table.concat(report.telling(turn), "\n") .. "\n"
 	if not made then return text end
 	local env, why = template.render("env", made)
-	return text .. (env or ("cannot render the configuration as ETCD_* variables: %s\n"):format(report.one_line(why)))
+	return text .. (env or ("`plan` always shows the configuration with the env template, which failed: %s\n"):format(
+		report.one_line(why)))
 end
 
 -- The cluster that a plan is about.

@@ -181,7 +181,7 @@ local function registration_line(one)
 	if not one.ok then return ("%s: lookup failed: %s"):format(one.what, one.why) end
 	local values = one.values[1] and table.concat(one.values, ", ") or "nothing"
 	if not one.changed then return ("%s: %s"):format(one.what, values) end
-	return ("%s: %s; out of date, should be %s; etcd-bootstrap finish or supervise updates it"):format(one.what, values,
+	return ("%s: %s (out of date). `etcd-bootstrap finish` or `supervise` will change it to: %s"):format(one.what, values,
 		table.concat(one.wanted, ", "))
 end
 
@@ -203,7 +203,9 @@ function overview.text(f, registered, paint)
 		for _, alarm in ipairs(cluster.alarms) do add("  " .. one_line(alarms.line(cluster, alarm)), "red") end
 	end
 	if not f.clusters[1] then add("no cluster found", "red") end
-	if facts.two_with_quorum(f) then add("split brain: two clusters have quorum; run etcd-bootstrap diagnose", "red") end
+	if facts.two_with_quorum(f) then
+		add("split brain: two clusters have quorum; stop the cluster that the clients do not use, and keep its data", "red")
+	end
 	for _, one in ipairs(registered or {}) do add(one_line(registration_line(one))) end
 	if f.paused then add("paused: this node makes no membership changes; to undo, run etcd-bootstrap resume", "yellow") end
 	return table.concat(lines, "\n") .. "\n"

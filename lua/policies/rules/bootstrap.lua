@@ -8,6 +8,10 @@ local plan = require "sdk.plan"
 
 local bootstrap = {}
 
+local function capitalized(text)
+	return (text:gsub("^%l", string.upper))
+end
+
 local function discovery_failed(f)
 	return plan.wait("discovery failed: " .. (f.inventory_why or "the provider gave no reason"))
 end
@@ -93,8 +97,9 @@ local function describe_outage(f, cluster)
 		return ("cluster %s shows no quorum at the moment (%s must run) and may be electing a leader; checking again")
 			:format(id, needed), "retry in a few seconds: the cluster may be electing a leader"
 	end
-	return ("cluster %s has no quorum: %s must run; start the stopped members, or if their data is lost, run "
-		.. "etcd-bootstrap recover on a survivor"):format(id, needed),
+	local remedy = count == 1 and "Start etcd on that node. If its data is lost, restore a backup"
+		or "Start the stopped members. If their data is lost, run `etcd-bootstrap recover` on a survivor"
+	return ("cluster %s has no quorum: %s must run. %s"):format(id, needed, remedy),
 		("start the voters of cluster %s; if it is being restored from a backup, restore this node too"):format(id)
 end
 
@@ -147,14 +152,14 @@ function bootstrap.marker(f)
 	if not f.marker or not f.marker.confirmed then return nil end
 	local names = {}
 	for i, member in ipairs(f.marker.list) do names[i] = member.name end
-	local advice = "start the cluster's members or restore a backup; to discard that cluster, remove the marker (see the "
-		.. "policy key marker)"
+	local advice = "start the cluster's members or restore a backup. To discard that cluster instead, remove the marker "
+		.. "(see the policy key `marker`)"
 	if f.previous_cluster and not f.rebootstrap then
-		advice = ("%s; %s; an empty cluster also requires removing the bootstrap marker"):format(
-			f.previous_cluster.evidence, f.previous_cluster.advice)
+		advice = ("other signs of earlier data: %s. %s. An empty cluster also requires removing the bootstrap "
+			.. "marker"):format(f.previous_cluster.evidence, capitalized(f.previous_cluster.advice))
 	end
-	return plan.wait(("the bootstrap marker records that cluster %s previously ran on %s; %s"):format(
-		plan.hex(f.marker.cluster_id), table.concat(names, ", "), advice), { advice = advice })
+	return plan.wait(("the bootstrap marker records that cluster %s previously ran on %s. %s"):format(
+		plan.hex(f.marker.cluster_id), table.concat(names, ", "), capitalized(advice)), { advice = advice })
 end
 
 -- Returns a `wait` plan if an instance's state or address keeps it from being an initial member.
@@ -173,18 +178,21 @@ local function wait_for_instances(f)
 		end
 	end
 	if unstable[1] then
-		return plan.wait("cannot bootstrap while an instance is leaving service or in an unknown state; waiting until the "
-			.. "provider reports it as running or terminated", { waiting_for = unstable })
+		return plan.wait("cannot bootstrap while an instance is leaving service or in an unknown state; waiting until that "
+			.. "instance is in service or terminated", { waiting_for = unstable,
+				advice = ("check the state of %s at the provider"):format(plan.names(unstable)) })
 	elseif f.founding then
 		return nil
 	elseif unaddressed[1] then
 		return plan.wait("waiting to bootstrap: an instance has no address yet, and every initial member needs one",
-			{ waiting_for = unaddressed })
+			{ waiting_for = unaddressed, advice = ("check the addresses of %s at the provider, and the policy key "
+				.. "etcd.address"):format(plan.names(unaddressed)) })
 	end
 	local own = facts.instance(f, f.inventory.self)
+	local state = own and (own.state == "dead" and "terminated" or own.state) or "missing"
+	local advice = ("check instance %s at the provider"):format(f.inventory.self)
 	return plan.wait(("cannot bootstrap: the provider reports this instance as %s, but an initial member must be running; "
-		.. "check instance %s at the provider"):format(
-		own and (own.state == "dead" and "terminated" or own.state) or "missing", f.inventory.self))
+		.. "%s"):format(state, advice), { advice = advice })
 end
 
 -- Returns a `wait` plan unless the inventory is complete, has the desired size and has settled.
@@ -192,8 +200,9 @@ local function wait_for_inventory(f)
 	local inventory = f.inventory
 	if not inventory then return discovery_failed(f) end
 	if not inventory.complete then
-		return plan.wait(("cannot bootstrap: the instance list may be incomplete, so an existing cluster could be "
-			.. "missed: %s"):format(inventory.why or "the provider did not return complete = true"))
+		return plan.wait(("cannot bootstrap until the provider's instance list is known to be complete: %s"):format(
+			inventory.why or "the policy's discover function did not return `complete = true`"),
+			{ advice = "if this persists, fix what keeps the provider from listing every instance" })
 	end
 	if not f.desired then
 		return plan.wait "cannot bootstrap: the desired cluster size is unknown; set the policy key size"
@@ -222,8 +231,8 @@ local function new(f, grounds)
 		return plan.of("new", ("%s; bootstrapping cluster %s"):format(grounds, id), { members = members })
 	end
 	local reason = (f.marker_configured or f.backups) and "bootstrapping single-node cluster %s"
-		or "bootstrapping single-node cluster %s; if its disk is lost, an empty cluster would replace it unnoticed; to "
-			.. "prevent that, set the policy key backup or marker"
+		or "bootstrapping single-node cluster %s. If its disk is lost, an empty cluster would replace it unnoticed. To "
+			.. "prevent that, set the policy key `backup`"
 	return plan.of("new", reason:format(id), { members = members, warn = true })
 end
 
@@ -237,8 +246,8 @@ local function without_roll_call(f, claimed)
 	local grounds = ("every other node has refused connections for %d s or is part of this bootstrap"):format(seconds)
 	if f.data_dir.state ~= "hidden" then return claimed and new(f, grounds) or claim(f, grounds) end
 	if f.previous_cluster and not f.rebootstrap and f.journal.clusters[1] and not f.clusters[1] then
-		return plan.of("start", "restarting this node's member without checking its data (etcd.data_dir = false); if the "
-			.. "data is gone, etcd exits; to bootstrap an empty cluster, rerun with --override previous-cluster",
+		return plan.of("start", "restarting this node's member without checking its data (etcd.data_dir = false). If the "
+			.. "data is gone, etcd exits. To bootstrap an empty cluster instead, rerun with `--override previous-cluster`",
 			{ warn = true })
 	end
 	return new(f, grounds)
@@ -254,9 +263,10 @@ local function wait_for_release(f)
 	for _, node in ipairs(waiting) do stuck = stuck and not listed[node.instance] end
 	local advice = stuck and ("if %s will never run again, remove claim.json from the WAL directory (by default "
 		.. "%s/member/wal) on each node that logs this"):format(plan.names(waiting), f.data_dir.path) or nil
-	local reason = advice and ("the instance list changed during the bootstrap and lost %s; %s"):format(
-		plan.names(waiting), advice) or "the instance list changed during the bootstrap; waiting until no other node can "
-		.. "still bootstrap with the previous list"
+	local reason = advice and ("the instance list changed during the bootstrap and no longer includes %s. %s"):format(
+		plan.names(waiting), capitalized(advice))
+		or "the instance list changed during the bootstrap; waiting until no other node can still bootstrap with the "
+			.. "previous list"
 	return plan.wait(reason, { waiting_for = waiting, advice = advice })
 end
 
@@ -272,8 +282,10 @@ local function next_step(f)
 	local current = has_claim and held.cluster_id == f.founding.cluster_id
 	if f.found == "refused" then return without_roll_call(f, current) end
 	if f.data_dir.state == "hidden" then
-		return plan.wait("cannot bootstrap: with etcd.data_dir = false, this node cannot confirm that it has no data; "
-			.. 'in the policy, set etcd.data_dir to a path, or set both `marker` and `found = "refused"`')
+		local advice = "set the policy key etcd.data_dir to a path. If the directory is not accessible, set both `marker` "
+			.. 'and `found = "refused"` instead'
+		return plan.wait("cannot bootstrap: with etcd.data_dir = false, this node cannot confirm that it has no data. "
+			.. capitalized(advice), { advice = advice })
 	end
 	if current then
 		return wait_for_stage(f, "ready", "waiting to bootstrap: %d of %d nodes ready to start etcd")
@@ -307,9 +319,9 @@ function bootstrap.new_cluster(f)
 	-- The safety gate will refuse this bootstrap.  Say so now, rather than once every node is up.
 	local previous = not f.rebootstrap and not f.restore and f.previous_cluster
 	if previous then
-		step.advice = "start any member that still has its data; " .. previous.advice
-		step.reason = ("%s; bootstrap is also blocked because %s; run etcd-bootstrap diagnose"):format(step.reason,
-			previous.evidence)
+		step.advice = "start any member that still has its data. " .. capitalized(previous.advice)
+		step.reason = ("%s. Signs of an earlier cluster also block the bootstrap: %s. For the next steps, run "
+			.. "`etcd-bootstrap diagnose`"):format(step.reason, previous.evidence)
 	end
 	step.advice = step.advice or default_advice(f, step.waiting_for)
 	return step

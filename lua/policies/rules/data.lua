@@ -18,8 +18,9 @@ function data.running(f)
 	local running, dir = f.me.running, f.data_dir
 	if not running then return nil end
 	if dir.state == "empty" then
-		return plan.of("fail", ("etcd is running on this node, but its data directory is empty (%s); take a backup now in "
-			.. "case the data was deleted, then check the policy key etcd.data_dir"):format(dir.path), {
+		return plan.of("fail", ("etcd is running on this node, but its data directory is empty (%s). If the data was "
+			.. "deleted, take a backup now, before etcd exits. Otherwise correct the policy key etcd.data_dir")
+			:format(dir.path), {
 				advice = "check the policy key etcd.data_dir; if the data was deleted, take a backup now, then restart one node at "
 					.. "a time",
 			})
@@ -30,7 +31,7 @@ function data.running(f)
 	if same or dir.state == "hidden" then return plan.of("start", "etcd is already running on this node") end
 	local advice = "stop the running etcd, or set the policy key etcd.data_dir to the directory that it uses"
 	return plan.of("fail", ("the etcd running on this node does not match the data in %s%s"):format(
-		dir.path or "the data directory", dir.why ~= "" and ": " .. dir.why or "; " .. advice), { advice = advice })
+		dir.path or "etcd.data_dir", dir.why ~= "" and ": " .. dir.why or "; " .. advice), { advice = advice })
 end
 
 ---Waits for another process to release the database.  A second etcd would block on the lock forever.
@@ -39,8 +40,8 @@ end
 function data.locked(f)
 	if not f.data_dir.locked or f.me.running then return nil end
 	local database = ("%s/member/snap/db"):format(f.data_dir.path)
-	return plan.wait(("another process has locked %s, and no etcd responds at %s; waiting for the lock; if this persists, "
-		.. "find the process with fuser"):format(database, f.me.peer_urls[1] or "this node's ports"),
+	return plan.wait(("another process has locked %s, and no etcd responds at %s. Waiting for the lock; if this persists, "
+		.. "find the process with `fuser`"):format(database, f.me.peer_urls[1] or "this node's ports"),
 		{ advice = ("find the process that has %s open (fuser, lslocks); wait for it or stop it"):format(database) })
 end
 
@@ -50,10 +51,11 @@ end
 function data.damaged(f)
 	local dir = f.data_dir
 	if dir.state ~= "damaged" then return nil end
-	return plan.of("fail", ("the data in %s is damaged: %s; etcd-bootstrap diagnose shows how to recover"):format(
-		dir.path, dir.why), {
-			advice = ("move %s/member away (do not delete it); this node rejoins if the other members have quorum; otherwise "
-				.. "run etcd-bootstrap recover on another member or restore a backup"):format(dir.path),
+	return plan.of("fail", ("the data in %s is damaged or unusable: %s. For the recovery steps, run "
+		.. "`etcd-bootstrap diagnose`"):format(dir.path, dir.why), {
+			advice = ("first rule out a wrong etcd.data_dir or an unmounted volume. Then move %s/member away (do not delete "
+				.. "it), along with any separate WAL directory, so that this node rejoins. If the other members have no quorum, "
+				.. "run `etcd-bootstrap recover` on another member or restore a backup"):format(dir.path),
 		})
 end
 
@@ -63,7 +65,7 @@ local function follow_address(f, member)
 		table.concat(f.me.peer_urls, ","))
 	if f.me.uncovered then
 		return plan.of("start", ("this node's new peer URL %s is not registered: %s"):format(
-			table.concat(f.me.peer_urls, ","), f.me.uncovered), { warn = true })
+			table.concat(f.me.peer_urls, ","), f.me.uncovered), { warn = true, advice = f.me.uncovered })
 	elseif member.learner and not facts.last_attempt(f, "remove", member.id) then
 		-- Some etcd versions turn a learner into a voter when it is updated.
 		return plan.of("remove", ("%s; removing this learner to add it again with the new URL"):format(change),
@@ -112,7 +114,7 @@ function data.other_cluster(f)
 		-- A stray cluster must not keep the real one down while that reboots.
 		if id == dir.cluster_id then
 			return plan.of("start", ("possible split brain: this node is a member of cluster %s, but cluster %s has quorum; "
-				.. "starting etcd anyway; find out which cluster the clients use, and stop the other one"):format(own, live),
+				.. "starting etcd anyway. Find out which cluster the clients use, and stop the other one"):format(own, live),
 				{ warn = true, advice = plan.rejoin_advice(dir, cluster.id) })
 		end
 	end
@@ -139,7 +141,7 @@ function data.abandoned(f)
 		plan.count(#dir.founders, "node"), lost == 1 and "is" or "are")
 	if certain then return plan.of("aside", ("%s; moving this node's unused data aside to start over"):format(reason)) end
 	-- Once started, etcd would lock the data that is about to be moved.
-	return plan.wait(("%s; this node starts over once the provider's instance list has been unchanged for %g s")
+	return plan.wait(("%s. This node starts over once the provider's instance list has been unchanged for %g s")
 		:format(reason, f.inventory.lag))
 end
 
@@ -167,7 +169,8 @@ end
 function data.unreadable(f)
 	if f.data_dir.state ~= "unknown" then return nil end
 	return plan.wait("cannot read the data directory: " .. f.data_dir.why,
-		{ advice = ("check the owner, permissions and mount of the data directory %s"):format(f.data_dir.path) })
+		{ advice = ("%s. If access failed, check the owner, permissions and mount of the data directory %s"):format(
+			f.data_dir.why, f.data_dir.path) })
 end
 
 return data

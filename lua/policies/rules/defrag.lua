@@ -100,15 +100,19 @@ local function check_cluster(f)
 		newest = math.max(newest, probe.applied or 0)
 	end
 	local behind = first(f, function(probe) return newest - (probe.applied or 0) > MAX_LAG end)
-	return behind and wait("member %s has not caught up with the leader: it is more than %d Raft entries behind",
+	return behind and wait("member %s has not caught up with the other members: it is more than %d Raft entries behind",
 		plan.who(behind), MAX_LAG)
 end
 
 local function defragment(f, member, state)
 	local db, who = assert(facts.probe(f, member)), plan.who(member)
 	if predates(db.version, FIXED) then
+		if not db.version then
+			return refuse("%s did not report its etcd version, and in old versions defragmentation can corrupt data; check the "
+				.. "member with `etcdctl endpoint status`", who)
+		end
 		return refuse("%s runs etcd %s, in which defragmentation can corrupt data; upgrade to the latest patch release",
-			who, db.version or "of an unknown version")
+			who, db.version)
 	end
 	local in_use = db.db_size_in_use or db.db_size
 	local needed = 1.1 * in_use + WAL_SEGMENT
@@ -142,7 +146,7 @@ local function own_turn(f, own, state, is_due)
 		return wait("member %s must be defragmented first; if this persists, see the etcd-bootstrap log on its node",
 			plan.who(next_up))
 	elseif last and last.error and f.now < last.at + RETRY_AFTER_ERROR then
-		return wait("the next attempt comes %d s after this failure: %s", RETRY_AFTER_ERROR, last.error)
+		return wait("retrying %d s after the last attempt, which failed: %s", RETRY_AFTER_ERROR, last.error)
 	end
 	return defragment(f, own, state)
 end

@@ -27,7 +27,7 @@ local function assess(f, settings, member)
 	local how, since = facts.dead(f, member)
 	local unmatched = how == "absent" and facts.unmatched(f, member) or {}
 	if never_started(f, member) and (not how or unmatched[1]) then
-		local why = ("%s is unreachable and is a learner that has never started"):format(plan.who(member))
+		local why = ("%s is an unreachable learner that has never started"):format(plan.who(member))
 		return { why = why, due = f.now, unmatched = {} }
 	end
 	if not since then return nil end
@@ -50,6 +50,11 @@ local function in_eviction_order(members)
 	return sorted
 end
 
+local function advise_start(member, unmatched)
+	return ("start etcd-bootstrap on %s; %s is removed only once it is known not to run there"):format(
+		plan.names(unmatched), plan.who(member))
+end
+
 ---Removes one dead member, or waits for its grace period.  Returns nil if there is nothing to evict.
 ---@param f Facts
 ---@param settings {evict: boolean, evict_after: number, evict_gone_after: number}  the options of steady { ... }
@@ -63,16 +68,16 @@ function eviction.evict(f, settings)
 			local reason = candidate.why
 			local unmatched = plan.waiting_for(f, candidate.unmatched)
 			if f.now < candidate.due then
-				not_due = not_due or plan.wait(("%s; the member will be removed when its grace period ends at %s UTC"):format(
-					reason, os.date("!%H:%M:%S", math.ceil(candidate.due))),
-					{ waiting_for = unmatched, advice = "no action needed: the member is removed after its grace period" })
-			elseif unmatched[1] then
-				local names = plan.names(unmatched)
-				local advice = ("start etcd-bootstrap on %s; %s is removed only once it is known not to run there"):format(
-					names, plan.who(member))
-				blocked = blocked or plan.wait(("%s, but the member may be running under another name on %s; to allow its removal, "
-					.. "start etcd-bootstrap there"):format(reason, names),
+				local text = unmatched[1] and "%s; the member is kept at least until its grace period ends at %s UTC"
+					or "%s; the member will be removed when its grace period ends at %s UTC"
+				local advice = unmatched[1] and advise_start(member, unmatched)
+					or "no action needed: the member is removed after its grace period"
+				not_due = not_due or plan.wait(text:format(reason, os.date("!%H:%M:%S", math.ceil(candidate.due))),
 					{ waiting_for = unmatched, advice = advice })
+			elseif unmatched[1] then
+				blocked = blocked or plan.wait(("%s, but the member may be running under another name on %s. To allow its removal, "
+					.. "start etcd-bootstrap there"):format(reason, plan.names(unmatched)),
+					{ waiting_for = unmatched, advice = advise_start(member, unmatched) })
 			else
 				return plan.of("remove", reason, { member = member.id })
 			end

@@ -42,8 +42,8 @@ function join.missing_vote(f)
 		local member = probe.verdict == "no-quorum" and probe.cluster_id == claim.cluster_id
 			and facts.find(probe.members or {}, claim.member_id)
 		if member and not member.learner and not member.started then
-			return plan.of("start", ("cluster %s has no quorum and lists this node as an unstarted voter; starting etcd, "
-				.. "because this node may be the missing vote"):format(plan.hex(claim.cluster_id)))
+			return plan.of("start", ("cluster %s has no quorum and may need this node, a voter that has not started yet; "
+				.. "starting etcd"):format(plan.hex(claim.cluster_id)))
 		end
 	end
 end
@@ -95,8 +95,8 @@ function join.replace_self(f)
 	local who = plan.who(member)
 	if member.name == f.me.name and facts.responds(f, member) then
 		local advice = "set the policy key etcd.name so that each node has a unique name"
-		return plan.wait(("cannot join: member %s is running on another node, at %s, under this node's name; %s"):format(who,
-			member.peer_urls[1] or "an invalid URL", advice), { advice = advice })
+		return plan.wait(("cannot join: member %s is running on another node%s under this node's name; %s"):format(who,
+			member.peer_urls[1] and (", at %s,"):format(member.peer_urls[1]) or "", advice), { advice = advice })
 	end
 	if f.data_dir.state == "hidden" then
 		local add = facts.last_attempt(f, "add", member.id)
@@ -111,10 +111,9 @@ function join.replace_self(f)
 	end
 	local why, waiting_for = other_owner(f, member)
 	if why then
-		local advice = ("if %s is gone for good, run etcdctl member remove %s"):format(member.name,
-			plan.hex(member.id))
-		return plan.wait(("cannot join: member %s already has this node's address; it is not removed because %s; %s"):format(
-			who, why, advice), { waiting_for = waiting_for, advice = advice })
+		local hint = ("%s is gone for good, run `etcdctl member remove %s`"):format(member.name, plan.hex(member.id))
+		return plan.wait(("cannot join: member %s already has this node's address. That member is not removed because %s. "
+			.. "If %s"):format(who, why, hint), { waiting_for = waiting_for, advice = "if " .. hint })
 	end
 	return plan.of("remove", ("this node has no data for %s; removing that member entry to rejoin"):format(who),
 		{ member = member.id, own = true })
@@ -135,7 +134,7 @@ end
 -- Returns a member that is still joining, and advice.
 local function pending_member(cluster)
 	for _, member in ipairs(cluster.members) do
-		if member.learner then
+		if member.learner and member.started then
 			return member, ("run etcd-bootstrap finish on the node of %s to promote that learner"):format(plan.who(member))
 		elseif not member.started then
 			return member, ("check why %s does not start, or remove it with etcdctl member remove %s"):format(plan.who(member),
@@ -156,7 +155,7 @@ local function wait_to_add(f, id, voters, extra)
 		local advice = "set the policy key etcd.address to an address type that the provider reports for this instance"
 		local cause = f.inventory and advice or "discovery failed: " .. (f.inventory_why or "the provider gave no reason")
 		return plan.wait(("cannot join cluster %s: this node's address is unknown; %s"):format(id, cause),
-			{ advice = advice })
+			{ advice = f.inventory and advice })
 	elseif not f.desired and not f.inventory then
 		return plan.wait(("the desired cluster size is unknown because discovery failed: %s"):format(
 			f.inventory_why or "the provider gave no reason"))
@@ -171,7 +170,7 @@ local function wait_to_add(f, id, voters, extra)
 			.. "or the desired size is raised"):format(id, plan.count(voters, "voter"), f.desired), { waiting_for = unhealthy,
 				advice = repair or finish or "to let this node join, raise the desired size or remove a member" })
 	elseif pending then
-		local reason = pending.learner
+		local reason = pending.started
 			and "%s was added to cluster %s and has not been promoted yet; members join one at a time, so this node waits"
 			or "%s was added to cluster %s and has not started yet; members join one at a time, so this node waits"
 		return plan.wait(reason:format(plan.who(pending), id), { advice = finish })
@@ -201,8 +200,8 @@ function join.add(f)
 		return plan.wait(("cannot join cluster %s: it does not support learners, and adding a second voter directly would "
 			.. "break quorum; %s"):format(id, advice), { advice = advice })
 	elseif needs_learner and not f.promoter then
-		reason = ("%s; joining as a learner to preserve quorum; after etcd starts, "
-			.. "run `etcd-bootstrap finish` to promote it"):format(reason)
+		reason = ("%s; joining as a learner to preserve quorum. After etcd starts, run `etcd-bootstrap finish` to promote "
+			.. "it"):format(reason)
 	else
 		reason = reason .. "; adding this node"
 	end

@@ -17,11 +17,12 @@ local restart_hung = {}
 function restart_hung.decide(f, timeout, state)
 	if state.activity == "start-up" then return nil end
 	if state.activity then
-		return plan.wait(("local etcd is unresponsive, but %s is in progress and must finish first"):format(state.activity))
+		return plan.wait(("local etcd is unresponsive, but its %s is in progress and must finish first"):format(
+			state.activity))
 	end
 	if not f.cluster or not f.cluster.strong then
-		return plan.wait("local etcd is unresponsive, but the other members have no quorum, so it is not restarted; "
-			.. "run etcd-bootstrap diagnose")
+		return plan.wait("local etcd is unresponsive, but a restart is unsafe until the other members confirm that they have "
+			.. "quorum; run etcd-bootstrap diagnose")
 	end
 	if state.unresponsive_for < timeout then return nil end
 	if f.paused then return plan.wait "this node is paused; run etcd-bootstrap resume" end

@@ -43,14 +43,14 @@ function restore.from_backup(f)
 	local blocked = f.restore.blocked
 	if blocked then
 		return plan.wait("cannot restore automatically: " .. blocked,
-			{ advice = ("%s; %s"):format(blocked, f.previous_cluster.advice) })
+			{ advice = ("%s. %s"):format(blocked, (f.previous_cluster.advice:gsub("^%l", string.upper))) })
 	end
 	local step = bootstrap.new_cluster(f)
 	if step.action == "new" then return install(f, "every node has verified the backup") end
 	if step.action == "claim" then
 		step.reason = ("no node has data; preparing to restore %s"):format(describe(f, f.restore.backup))
 	else
-		step.reason = "preparing an automatic restore from backup; " .. step.reason
+		step.reason = "preparing an automatic restore from backup, but " .. step.reason
 	end
 	return step
 end

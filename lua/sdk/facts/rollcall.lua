@@ -122,8 +122,8 @@ local function silence(f, founder)
 	local probe = facts.probe_at(f, founder.peer_urls[1])
 	if not probe then return "not probed yet" end
 	if probe.verdict == "refused" then return "connection refused; etcd-bootstrap must be running on that node" end
-	if probe.verdict == "waiting" then return "the peer has not confirmed this instance list yet" end
-	if facts.is_etcd(probe) then return "the peer runs an etcd of another cluster; see etcd-bootstrap status" end
+	if probe.verdict == "waiting" then return "the peer has not yet confirmed that it sees the same instances" end
+	if facts.is_etcd(probe) then return "the peer already runs etcd; to see its cluster, run etcd-bootstrap status" end
 	return probe.why
 end
 
@@ -183,7 +183,7 @@ function rollcall.may_change(f)
 		if asked.proof and f.roll_call.withdrawn then return nil end
 		local member = { name = founder.name, peer_urls = founder.peer_urls }
 		if alive.dead(member, f.inventory, f.cluster) then return nil end
-		return "the peer may still bootstrap with the previous instance list"
+		return "the peer has not yet confirmed that it dropped the previous instance list"
 	end)
 end
 

@@ -51,7 +51,7 @@ describe("report.plan_text", function()
 	it("says what cannot be written", function()
 		local made = { role = "member", endpoints = {}, pairs = { { "ETCD_X", "a b" } }, env = {}, initial_cluster = {} }
 		assert.truthy(report.plan_text({ plan = { action = "start", reason = "x" } }, made)
-			:find("\ncannot render the configuration as ETCD_* variables: ETCD_X contains", 1, true))
+			:find("\n`plan` always shows the configuration with the env template, which failed: ETCD_X contains", 1, true))
 	end)
 end)
 

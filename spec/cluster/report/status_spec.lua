@@ -180,7 +180,7 @@ cluster f000000000000000: quorum, 2 members, leader ff, version 3.4.23
 		assert.truthy(overview.text(facts(), REGISTERED):find([[
 
 dns: 1, 2
-lb: nothing; out of date, should be 3; etcd-bootstrap finish or supervise updates it
+lb: nothing (out of date). `etcd-bootstrap finish` or `supervise` will change it to: 3
 register[3]: lookup failed: no answer
 ]], 1, true))
 	end)

@@ -207,8 +207,8 @@ describe("rollcall.all_empty", function()
 	local silent = {
 		{ nil, "b: not probed yet" },
 		{ build.probe("b", "refused"), "b: connection refused; etcd-bootstrap must be running on that node" },
-		{ build.probe("b", "waiting"), "b: the peer has not confirmed this instance list yet" },
-		{ build.etcd("b", "no-quorum", {}), "b: the peer runs an etcd of another cluster; see etcd-bootstrap status" },
+		{ build.probe("b", "waiting"), "b: the peer has not yet confirmed that it sees the same instances" },
+		{ build.etcd("b", "no-quorum", {}), "b: the peer already runs etcd; to see its cluster, run etcd-bootstrap status" },
 		{ build.probe("b", "unknown", { why = "no route" }), "b: no route" },
 	}
 	for _, case in ipairs(silent) do
@@ -260,7 +260,7 @@ describe("rollcall.may_change", function()
 
 	it("holds when each has proven it after the withdrawal", function()
 		local f = changing()
-		assert.same({ false, "b: the peer may still bootstrap with the previous instance list" }, { waits(rollcall.may_change(f)) })
+		assert.same({ false, "b: the peer has not yet confirmed that it dropped the previous instance list" }, { waits(rollcall.may_change(f)) })
 		rollcall.store(f.roll_call, build.blank "b", 6, f.me)
 		assert.is_true((rollcall.may_change(f)))
 	end)
