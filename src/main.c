@@ -217,7 +217,8 @@ static int run_script(lua_State *L, const struct call *c)
 	lua_pushcfunction(L, trace);
 	if (load_script(L, c) != LUA_OK)
 		return LUA_ERRSYNTAX;
-	luaL_checkstack(L, c->argc, "cannot run the Lua script: too many command-line arguments");
+	require_that(L, lua_checkstack(L, c->argc),
+	    "cannot run the Lua script: too many command-line arguments");
 	for (int i = c->script + 1; i < c->argc; i++)
 		lua_pushstring(L, c->argv[i]);
 	return lua_pcall(L, c->argc - c->script - 1, 0, 1);

@@ -33,11 +33,11 @@ local cluster_header = { ["X-Etcd-Cluster-Id"] = "cdf818194e3a8c32" }
 -- The same answer to everything on both ports; what the probe makes of it, and words of its why.
 local same = {
 	{ "404 on everything", { pages = { ["*"] = page("404 page not found", 404) } },
-		"/bootstrap returned status 404 .*: 404 page not found", "/health returned status 404" },
-	{ "500", { pages = { ["*"] = page("Internal Server Error", 500) } }, "status 500; .*: Internal Server Error" },
+		"/bootstrap returned status 404: 404 page not found", "/health returned status 404" },
+	{ "500", { pages = { ["*"] = page("Internal Server Error", 500) } }, "status 500: Internal Server Error; check etcd's log" },
 	{ "401", { pages = { ["*"] = page("", 401) } }, "status 401 %(access denied%)" },
 	{ "403", { pages = { ["*"] = page('{"message":"forbidden"}', 403) } },
-		"status 403 %(access denied%); .*: forbidden" },
+		"status 403 %(access denied%): forbidden; check" },
 	{ "a redirect", { pages = { ["*"] = page("", 302, { Location = "http://127.44.1.1:2379/" }) } }, "status 302" },
 	{ "cut JSON of full length", { pages = { ["*"] = page('{"health":"tr', 200, cluster_header) } },
 		"unexpected response to /health" },
@@ -45,10 +45,10 @@ local same = {
 		"HTML instead of JSON: <html>hello%?%[31m</html>" },
 	{ "an empty body", { pages = { ["*"] = page("", 200, cluster_header) } }, "unexpected response .*: empty body" },
 	{ "JSON of another shape", { pages = { ["*"] = page('{"a":[1]}', 200, cluster_header) } },
-		"/members; .*: etcd's member list is missing", "^client port [^ ]+: unexpected response to /health; peer port" },
+		"/members: etcd's member list is missing", "^client port [^ ]+: unexpected response to /health; peer port" },
 	{ "no cluster id", { pages = {
 		["/members"] = page("[" .. member() .. "]"), [HEALTH] = page '{"a":[1]}', ["*"] = page("{}", 500),
-	} }, "no valid X%-Etcd%-Cluster%-Id", "unexpected response to /health; .*: the health field is missing" },
+	} }, "no valid X%-Etcd%-Cluster%-Id", "unexpected response to /health: the `health` field is missing" },
 	{ "a body cut by the connection", { kind = "cut" }, "response truncated after 10 bytes" },
 	{ "a body of 1 GB", { kind = "huge" }, "response is larger than 4194304 bytes" },
 	{ "a byte at a time", { kind = "drip" }, "the response was not complete within" },
@@ -63,7 +63,7 @@ local same = {
 local secure = {
 	{ "an unknown authority", "server", {}, "https", {}, "certificate is not trusted .* system CA store:" },
 	{ "a wrong authority", "server", {}, "https", { ca = "other" }, "certificate is not trusted .*other.crt:" },
-	{ "a name that does not match", "stranger", {}, "https", { ca = "ours" }, "does not match the host name: .*127.44.1" },
+	{ "a name that does not match", "stranger", {}, "https", { ca = "ours" }, "does not match the host name .*127.44.1" },
 	{ "a client certificate demanded", "server", { ca = "ours" }, "https", { ca = "ours" },
 		"refused a connection without a client certificate" },
 	{ "a client certificate demanded, TLS 1.2", "server", { ca = "ours", max = true }, "https", { ca = "ours" },
@@ -183,7 +183,7 @@ local bent = {
 	end, "unknown", "missing from its own member list" },
 	{ "another cluster on the peer port", function(p)
 		p.peer["/members"][3] = { ["X-Etcd-Cluster-Id"] = "1f" }
-	end, "unknown", "mismatch: cdf818194e3a8c32 on the client port, 1f on the peer port" },
+	end, "unknown", "this port reports cluster ID cdf818194e3a8c32, but the peer port reports 1f;" },
 	{ "status that fails", function(p) p.client["/v3/maintenance/status"] = page("{}", 500) end, "quorum", "",
 		{ member_id = ID, version = "3.4.23" } },
 	{ "a learner by its status", function(p, _, status)
@@ -207,13 +207,13 @@ local bent = {
 	end, "unknown", "has no JSON gateway", { healthy = NONE } },
 	{ "an error of many words", function(p)
 		p.client["/v3/cluster/member/list"] = page(json.encode { message = ("sesquipedalian "):rep(60) }, 500)
-	end, "unknown", "^client port [^ ]+: /v3/cluster/member/list returned status 500; .*: [sesquipedalian ]+ sesquipedalian%.%.%.$" },
+	end, "unknown", "^client port [^ ]+: /v3/cluster/member/list returned status 500: [sesquipedalian ]+ sesquipedalian%.%.%.; check etcd's log on that node$" },
 	{ "a long page instead of an answer", function(p)
 		p.client["/v3/cluster/member/list"] = page(("sesquipedalian "):rep(60))
-	end, "unknown", ": sesquipedalian [sesquipedalian ]+ sesquipedalian%.%.%.$" },
+	end, "unknown", ": sesquipedalian [sesquipedalian ]+ sesquipedalian%.%.%.; check whether another service uses this port$" },
 	{ "an error of one word", function(p)
 		p.client["/v3/cluster/member/list"] = page(json.encode { message = ("x"):rep(900) }, 500)
-	end, "unknown", ": x+%.%.%.$" },
+	end, "unknown", ": x+%.%.%.; check etcd's log on that node$" },
 	{ "a learner by its refusal", function(p)
 		p.client["/v3/cluster/member/list"] = page('{"code":9,"message":"etcdserver: rpc not supported for learner"}', 400)
 	end, "learner", "", { member_id = ID, cluster_id = CLUSTER } },
@@ -311,11 +311,11 @@ local bent = {
 	{ "a negative id", function(p)
 		p.peer["/members"][2] = p.peer["/members"][2]:gsub(ID, "-4")
 		p.client = { ["*"] = page("", 500) }
-	end, "unknown", "has no valid id" },
+	end, "unknown", "has no valid `id`" },
 	{ "a member without an id", function(p)
 		p.peer["/members"][2] = p.peer["/members"][2]:gsub('"id":%d+,', "")
 		p.client = { ["*"] = page("", 500) }
-	end, "unknown", "has no valid id" },
+	end, "unknown", "has no valid `id`" },
 	{ "a URL that is no text", function(p, list)
 		p.client["/v3/cluster/member/list"] = page((list:gsub('"peerURLs":%["[^"]*"', '"peerURLs":[7')))
 	end, "unknown", "a URL in a member's peerURLs is not a string" },

@@ -17,11 +17,11 @@ describe("an option", function()
 		{ "fs.stat: unknown option folow; did you mean follow?", function() fs.stat("/", { folow = true }) end },
 		{ "log.setup: unknown option leval; did you mean level?", function() log.setup { leval = "debug" } end },
 		{ "option keys must be strings, got a number", function() http.request { "http://127.0.0.1:1" } end },
-		{ "option url must be a string, got number", function() http.request { url = 1 } end },
-		{ "option limit must be a number, got string", function() http.request { url = "http://127.0.0.1:1", limit = "x" } end },
-		{ "option keep must be a boolean", function() http.request { url = "http://127.0.0.1:1", keep = 1 } end },
-		{ "option tls must be a table", function() http.request { url = "http://127.0.0.1:1", tls = 1 } end },
-		{ "header x: expected a name without a colon and a value without line breaks", function()
+		{ "option `url` must be a string, got number", function() http.request { url = 1 } end },
+		{ "option `limit` must be a number, got string", function() http.request { url = "http://127.0.0.1:1", limit = "x" } end },
+		{ "option `keep` must be a boolean", function() http.request { url = "http://127.0.0.1:1", keep = 1 } end },
+		{ "option `tls` must be a table", function() http.request { url = "http://127.0.0.1:1", tls = 1 } end },
+		{ "header `x`: expected a name without a colon and a value without line breaks", function()
 			http.request { url = "http://127.0.0.1:1", headers = { ["x: secret"] = "y" } }
 		end },
 		{ "expected debug, info, warn or error", function() log.setup { level = "loud" } end },

@@ -85,9 +85,9 @@ describe("core.task", function()
 
 	it("refuses to wait where a coroutine cannot yield", function()
 		local _, message = inside(function() string.gsub("x", "x", function() task.sleep(0) end) end)
-		assert.matches("cannot wait here", message)
+		assert.matches("cannot run inside a coroutine", message)
 		_, message = inside(coroutine.wrap(function() task.sleep(0) end))
-		assert.matches("cannot wait here", message)
+		assert.matches("cannot run inside a coroutine", message)
 	end)
 
 	it("waits across pcall, and refuses to join itself", function()

@@ -199,7 +199,7 @@ static void doctype_came(
     void *user, const xmlChar *name, const xmlChar *public_id, const xmlChar *system_id)
 {
 	(void)name, (void)public_id, (void)system_id;
-	refuse(user, "a DOCTYPE is not allowed; this may be an HTML page%s", "");
+	refuse(user, "a DOCTYPE is not allowed%s", "");
 }
 
 #if LIBXML_VERSION >= 21200
@@ -290,8 +290,8 @@ static void read_shape(lua_State *L, struct reader *r, struct node *node, int sh
 	}
 	if (!lua_istable(L, shape) || lua_rawlen(L, shape) > node->either)
 		luaL_error(L,
-		    "xml.decode: invalid shape (argument 2): expected nested tables of element "
-		    "names with true for text, as in { list = { name = true, id = { true } } }");
+		    "xml.decode: argument 2 (the shape) must map each element name to `true` or "
+		    "to a table of its children, as in { Response = { Id = true } }");
 	read_fields(L, r, node, shape, depth);
 }
 
@@ -322,9 +322,9 @@ static void read_fields(lua_State *L, struct reader *r, struct node *node, int s
 			continue;
 		}
 		if (lua_type(L, key) != LUA_TSTRING)
-			luaL_error(L, "xml.decode: invalid shape (argument 2): expected nested "
-				      "tables of element names with true for text, as in { list = "
-				      "{ name = true, id = { true } } }");
+			luaL_error(L, "xml.decode: argument 2 (the shape) must map each element "
+				      "name to `true` or to a table of its children, as in { "
+				      "Response = { Id = true } }");
 		const char *name = lua_tolstring(L, key, &length);
 		if (length > INT_MAX / 2)
 			luaL_error(L, "xml.decode: an element name in the shape (argument 2) is "

@@ -72,7 +72,8 @@ static int codec_step(lua_State *L)
 	require_that(L, c->compressor || c->decompressor,
 	    "internal error: the zstd codec was used after it was closed; please report this bug");
 	require_that(L, offset >= 0 && (size_t)offset <= size,
-	    "internal error: zstd step: the input offset is out of range; please report this bug");
+	    "internal error: the zstd codec's input offset is out of range; please report "
+	    "this bug");
 	ZSTD_inBuffer in = { input, size, (size_t)offset };
 	ZSTD_outBuffer out = { c->block, sizeof c->block, 0 };
 	ZSTD_EndDirective mode = end ? ZSTD_e_end : ZSTD_e_continue;

@@ -285,8 +285,8 @@ static EVP_PKEY *read_key(lua_State *L, int i)
 
 static int bad_pem(lua_State *L, const char *what)
 {
-	return fail(
-	    L, "parse", "no %s in PEM format found (%s)", what, crypto_reason(ERR_peek_error()));
+	return fail(L, "parse", "no %s in PEM format found (OpenSSL error \"%s\")", what,
+	    crypto_reason(ERR_peek_error()));
 }
 
 /* t.subject = ..., where t is the table at index t. */

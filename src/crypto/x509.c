@@ -25,6 +25,7 @@ struct scope {
 	STACK_OF(X509_EXTENSION) * extensions;
 	STACK_OF(X509) * chain, *trusted;
 	X509_STORE_CTX *verifier;
+	char why[256];
 };
 
 static char no_password[] = ""; /* or OpenSSL prompts on the terminal */
@@ -57,7 +58,7 @@ static BIO *input(lua_State *L, struct scope *s, int arg)
 
 static int failed(lua_State *L, const char *code, const char *what)
 {
-	return fail(L, code, "%s (%s)", what, crypto_reason(ERR_peek_error()));
+	return fail(L, code, "%s (OpenSSL error \"%s\")", what, crypto_reason(ERR_peek_error()));
 }
 
 /* Returns NULL if there is no certificate. */
@@ -160,8 +161,14 @@ static const char *verify(struct scope *s, int purpose, time_t at)
 	if (error == X509_V_ERR_INVALID_PURPOSE)
 		return "the certificate must allow both server and client authentication "
 		       "(serverAuth, clientAuth)";
-	if (error == X509_V_ERR_CERT_HAS_EXPIRED && X509_STORE_CTX_get_error_depth(s->verifier))
-		return "a CA certificate has expired; renew that CA certificate";
+	if (error == X509_V_ERR_CERT_HAS_EXPIRED && X509_STORE_CTX_get_error_depth(s->verifier)) {
+		X509 *ca = X509_STORE_CTX_get_current_cert(s->verifier);
+		char name[200] = "";
+
+		X509_NAME_oneline(X509_get_subject_name(ca), name, sizeof name);
+		fit(s->why, sizeof s->why, "the CA certificate \"%s\" has expired; renew it", name);
+		return s->why;
+	}
 	return X509_verify_cert_error_string(error);
 }
 
@@ -268,14 +275,16 @@ static int x509_sign(lua_State *L)
 
 	if (!(s->request = PEM_read_bio_X509_REQ(input(L, s, 1), NULL, NULL, no_password)))
 		return fail(L, "parse",
-		    "internal error: x509.sign got no PEM signing request; please report this bug");
+		    "internal error: the certificate signing request is not valid PEM (x509.sign); "
+		    "please report this bug");
 	if (!(s->key = PEM_read_bio_PrivateKey(input(L, s, 2), NULL, NULL, no_password)))
 		return fail(L, "parse",
-		    "the file contains no unencrypted PEM private key; use a key without a "
+		    "the key file contains no unencrypted PEM private key; use a key without a "
 		    "passphrase");
 	if (!lua_isnil(L, 3) && !(s->trusted = read_certificates(input(L, s, 3))))
 		return fail(L, "parse",
-		    "the CA certificate file contains no PEM certificate; expected a BEGIN "
+		    "the file in etcd.tls.issue.ca_cert contains no PEM certificate; expected a "
+		    "BEGIN "
 		    "CERTIFICATE block");
 	X509 *x = s->certificate = X509_new();
 	if (!x)
@@ -304,7 +313,8 @@ static int x509_verify(lua_State *L)
 		    L, "parse", "no PEM certificate found; expected a BEGIN CERTIFICATE block");
 	if (!(s->trusted = read_certificates(input(L, s, 2))))
 		return fail(L, "parse",
-		    "the CA certificate file contains no PEM certificate; expected a BEGIN "
+		    "the file in etcd.tls.issue.ca_cert contains no PEM certificate; expected a "
+		    "BEGIN "
 		    "CERTIFICATE block");
 	const char *problem = verify(s, X509_PURPOSE_SSL_SERVER, at);
 	if (!problem)

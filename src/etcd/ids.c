@@ -93,9 +93,8 @@ static uint64_t member_id(lua_State *L, const char *token)
 	luaL_checktype(L, -1, LUA_TTABLE);
 	int urls = lua_gettop(L);
 	lua_Integer n = luaL_len(L, urls);
-	luaL_checkstack(L, (int)n + LUA_MINSTACK,
-	    "cannot compute an etcd member ID: a member's peer URLs exceed the limit of about a "
-	    "million");
+	require_that(L, lua_checkstack(L, (int)n + LUA_MINSTACK),
+	    "cannot compute an etcd member ID: the member has too many peer URLs");
 	const char **sorted = lua_newuserdatauv(L, ((size_t)n + 1) * sizeof *sorted, 0);
 	for (lua_Integer i = 0; i < n; i++) {
 		lua_geti(L, urls, i + 1);

@@ -108,10 +108,11 @@ void etcd_send(struct line *l, enum question question)
 		/* what only reads may be sent again, where a kept connection has died */
 		*x = (struct transfer){
 			.limit = BODY_MAX,
+			.peer = l == &t->peer,
 			.finished = line_finished,
 			.reuse = p->kind == PROBE ? REUSE_ANY : REUSE_OWN,
 		};
-		bool peer = l == &t->peer;
+		bool peer = x->peer;
 		if (!http_begin(x, url, peer ? &p->peer_tls : &p->tls) ||
 		    !http_header(x, "Content-Type: application/json") ||
 		    (!peer && p->authorization && !http_header(x, p->authorization))) {
@@ -139,8 +140,8 @@ static void explain(struct line *l)
 		outcome = SILENT;
 	else if (x->result == CURLE_COULDNT_CONNECT && x->os_errno == ECONNREFUSED)
 		fit(l->why, sizeof l->why,
-		    "connection refused, but the host name has several addresses; check whether "
-		    "etcd runs at any of them");
+		    "connection refused at one of the host name's addresses, but etcd may be "
+		    "running at another; use a name with a single address");
 	else if (x->result == CURLE_UNSUPPORTED_PROTOCOL && l == &l->target->client)
 		fit(l->why, sizeof l->why,
 		    "the response is not HTTP; if etcd runs with --listen-client-http-urls, set "
@@ -173,24 +174,25 @@ static void explain_status(lua_State *L, struct line *l)
 					      : "http";
 
 	etcd_read_error(L, x->body.s, x->body.n, message, sizeof message);
-	const char *path = paths[l->question], *quote = *message ? "; response: " : "";
-	const char *hint = x->status == 401 || x->status == 403
-			       ? " (access denied); check the policy keys etcd.user and etcd.tls"
-			   : x->status == 404 ? " (not found); check that etcd listens on this port"
-					      : "; check etcd's log on that node";
+	const char *path = paths[l->question], *colon = *message ? ": " : "";
+	bool denied = x->status == 401 || x->status == 403;
+	const char *advice = denied             ? "check the policy keys etcd.user and etcd.tls"
+			     : x->status == 404 ? "check that etcd listens on this port"
+						: "check etcd's log on that node";
 	if (wants_login(message)) {
 		l->target->login = true;
 		etcd_give_up(l, "auth",
 		    "etcd requires authentication; check the policy keys etcd.user and "
-		    "etcd.password_file%s%s",
-		    quote, message);
+		    "etcd.password_file. The response was: %s",
+		    message);
 	} else if (refuses_common_name(message)) {
 		etcd_give_up(l, "auth",
-		    "etcd rejects the probe's certificate for having a CommonName; set the policy "
+		    "with authentication enabled, etcd's JSON gateway rejects a client certificate "
+		    "that has a CommonName; set the policy "
 		    "key etcd.tls.probe_cert to a certificate without one");
 	} else {
-		etcd_give_up(l, code, "%.*s returned status %ld%s%s%s", (int)strcspn(path, "?"),
-		    path, x->status, hint, quote, message);
+		etcd_give_up(l, code, "%.*s returned status %ld%s%s%s; %s", (int)strcspn(path, "?"),
+		    path, x->status, denied ? " (access denied)" : "", colon, message, advice);
 	}
 }
 
@@ -199,7 +201,8 @@ static void bad_body(struct line *l, const char *why)
 	const char *path = paths[l->question];
 
 	etcd_give_up(l, "parse",
-	    "unexpected response to %.*s; check for a port conflict; details: %s",
+	    "unexpected response to %.*s: %s; check whether another service uses this "
+	    "port",
 	    (int)strcspn(path, "?"), path, why);
 }
 
@@ -443,9 +446,9 @@ static void explain_gateway(lua_State *L, struct line *l)
 		    "without --enable-grpc-gateway=false");
 	else if (l->transfer.status == 503)
 		etcd_give_up(l, "http",
-		    "etcd is healthy but its JSON gateway fails (status 503); with "
-		    "--client-cert-auth, etcd's server certificate needs the extended key usage "
-		    "clientAuth");
+		    "etcd is healthy but its JSON gateway fails (status 503). The gateway is a TLS "
+		    "client of etcd, so with --client-cert-auth the server certificate needs the "
+		    "extended key usage clientAuth");
 	else
 		explain_status(L, l);
 }

@@ -205,12 +205,12 @@ static bool push_member(lua_State *L, const struct form *form, int seen, char *w
 	bool learner;
 
 	if (!lua_istable(L, entry) || !get_id(L, form->id, form->base, id) || !*id)
-		return bad(why, n, "a member has no valid %s field", form->id);
+		return bad(why, n, "a member has no valid `%s` field", form->id);
 	lua_pushstring(L, id);
 	if (!note(L, seen))
 		return bad(why, n, "duplicate member ID %llx", strtoull(id, NULL, 10));
 	if (!get_text(L, "name", name, sizeof name) || !get_flag(L, "isLearner", &learner))
-		return bad(why, n, "a member's name or isLearner has the wrong type");
+		return bad(why, n, "a member's `name` or `isLearner` field has the wrong type");
 	lua_createtable(L, 0, 8);
 	lua_pushstring(L, id);
 	lua_setfield(L, -2, "id");
@@ -285,7 +285,7 @@ bool etcd_read_health(
 		*healthy =
 		    strcmp(text, "true") == 0 || (type == LUA_TBOOLEAN && lua_toboolean(L, -1));
 		if (!*healthy && strcmp(text, "false") != 0 && type != LUA_TBOOLEAN)
-			ok = bad(why, n, "the health field is missing or invalid");
+			ok = bad(why, n, "the `health` field is missing or invalid");
 		lua_pop(L, 1);
 		if (ok)
 			get_text(L, "reason", why, n);
@@ -365,14 +365,14 @@ bool etcd_read_status(
 		      get_id(L, "leader", 10, status->leader) &&
 		      get_flag(L, "isLearner", &status->learner) &&
 		      get_counter(L, "raftAppliedIndex", &status->applied)))
-		ok = bad(why, n, "not an etcd status: a field is missing or invalid");
+		ok = bad(why, n, "a field of etcd's status is missing or invalid");
 	if (ok) {
 		get_counter(L, "dbSize", &status->usage.db_size);
 		get_counter(L, "dbSizeInUse", &status->usage.db_size_in_use);
 		get_counter(L, "raftIndex", &status->usage.raft_index);
 	}
 	if (ok && !push_alarms(L))
-		ok = bad(why, n, "the errors field is not a list of strings");
+		ok = bad(why, n, "the `errors` field is not a list of strings");
 	if (ok)
 		lua_replace(L, top + 1);
 	lua_settop(L, ok ? top + 1 : top);
@@ -456,7 +456,7 @@ bool etcd_read_answer(lua_State *L, const char *body, size_t length, char *why, 
 	lua_setfield(L, answer, "counts");
 	ok = move_id(L, from, "cluster_id") && move_id(L, from, "claim") && ok;
 	if (!ok)
-		bad(why, n, "the JSON is not from etcd-bootstrap or etcd");
+		bad(why, n, "the JSON is not from etcd-bootstrap");
 	lua_remove(L, from);
 	lua_settop(L, ok ? top + 1 : top);
 	return ok;

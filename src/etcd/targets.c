@@ -40,7 +40,8 @@ static void push_url(lua_State *L, int o, const char *key, char url[ETCD_URL])
 		return;
 	const char *text = luaL_checklstring(L, -1, &n);
 	if (!net_canonical(text, n, url, ETCD_URL))
-		luaL_error(L, "cannot probe etcd: %s must be a URL with a host and a port, got %s",
+		luaL_error(L,
+		    "cannot probe etcd: `%s` must be a URL such as https://HOST:PORT, got \"%s\"",
 		    key, text);
 	lua_pop(L, 1);
 	lua_pushstring(L, url);
@@ -67,8 +68,8 @@ void etcd_add(lua_State *L, struct probing *p, bool learnt)
 	lua_createtable(L, 0, 16);
 	t->index = (lua_Integer)lua_rawlen(L, RESULTS) + 1;
 	if (lua_getfield(L, o, "key") != LUA_TSTRING)
-		luaL_error(L,
-		    "internal error: etcd_add: a probe target has no key; please report this bug");
+		luaL_error(
+		    L, "internal error: etcd_add was called without `key`; please report this bug");
 	lua_setfield(L, -2, "key");
 	if (lua_getfield(L, o, "name") != LUA_TNIL)
 		luaL_checkstring(L, -1);
@@ -83,7 +84,7 @@ void etcd_add(lua_State *L, struct probing *p, bool learnt)
 	lua_setfield(L, -2, "client_url");
 	push_url(L, o, "peer_url", t->peer_url);
 	if (!*t->peer_url)
-		luaL_error(L, "internal error: etcd_add: a probe target has no peer_url; please "
+		luaL_error(L, "internal error: etcd_add was called without `peer_url`; please "
 			      "report this bug");
 	lua_pushvalue(L, -1);
 	lua_pushboolean(L, 1);

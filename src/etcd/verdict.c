@@ -24,8 +24,11 @@ static bool is_voter(lua_State *L, struct target *t)
 		lua_pop(L, 1);
 		if (!etcd_push_member(L, t, PEER_LISTS, t->status.member_id)) {
 			etcd_give_up(&t->client, "conflict",
-			    "cannot tell whether this member is a learner, because only etcd's v2 "
-			    "API responds; check that its peer port is reachable");
+			    "only etcd's v2 API responds, which cannot tell whether this member is "
+			    "a learner; %s",
+			    t->peer_listed
+				? "check with `etcdctl member list` whether it is still a member"
+				: "check that its peer port is reachable");
 			return false;
 		}
 	}
@@ -43,7 +46,7 @@ static const char *judge(lua_State *L, struct target *t)
 
 	if (foreign) {
 		etcd_give_up(&t->client, "conflict",
-		    "cluster ID mismatch: %llx on the client port, %llx on the peer port; check "
+		    "this port reports cluster ID %llx, but the peer port reports %llx; check "
 		    "whether two etcd processes run on that node",
 		    strtoull(t->status.cluster_id, NULL, 10), strtoull(t->peer_cluster, NULL, 10));
 		return "unknown";
@@ -62,12 +65,12 @@ static const char *judge(lua_State *L, struct target *t)
 	return "unknown";
 }
 
-/* A reason is "cause; advice; details", of which the last two are optional. */
+/* A reason is "cause: details; advice", of which the last two are optional. */
 static bool same_advice(const char *a, const char *b)
 {
-	a = strchr(a, ';');
-	b = strchr(b, ';');
-	return a && b && strncmp(a, b, strcspn(a + 1, ";") + 1) == 0;
+	a = strrchr(a, ';');
+	b = strrchr(b, ';');
+	return a && b && strcmp(a, b) == 0;
 }
 
 /* Gives the advice once, after both causes. */
@@ -75,7 +78,7 @@ static void push_shared_advice(lua_State *L, const struct target *t)
 {
 	char cause[sizeof t->client.why];
 
-	snprintf(cause, sizeof cause, "%.*s", (int)strcspn(t->client.why, ";"), t->client.why);
+	snprintf(cause, sizeof cause, "%.*s", (int)strcspn(t->client.why, ":;"), t->client.why);
 	lua_pushfstring(L, "client port %s: %s; peer port %s: %s", t->client_url, cause,
 	    t->peer_url, t->peer.why);
 }

@@ -254,7 +254,8 @@ static int wal_sound(lua_State *L)
 {
 	luaL_checktype(L, PATHS, LUA_TTABLE);
 	require_that(L, luaL_len(L, PATHS) > 0,
-	    "internal error: wal.sound needs at least one WAL file path; please report this bug");
+	    "internal error: the WAL check (wal.sound) was called without a file; please report "
+	    "this bug");
 	lua_settop(L, PATHS);
 	struct segment *g = push_segment(L, NUMBERS);
 	struct told told = { 0 };

@@ -44,9 +44,7 @@ static const char *explain_connect(const struct transfer *t, char *why, size_t n
 	case ENFILE:
 	case ENOBUFS:
 	case ENOMEM:
-		fit(why, n,
-		    "this node is out of file descriptors or memory and cannot open a connection: "
-		    "%s",
+		fit(why, n, "cannot open a socket on the local node: %s",
 		    strerror((int)t->os_errno));
 		return "io";
 	case ETIMEDOUT:
@@ -115,13 +113,13 @@ static void explain_refusal(const struct transfer *t, const char *alert, char *w
 {
 	if (t->tls->cert)
 		fit(why, n,
-		    "the server refused the client certificate %s; check its expiry date and "
-		    "issuing CA; TLS error: %s",
+		    "the server refused the client certificate %s (%s); check its expiry date and "
+		    "issuing CA",
 		    t->tls->cert, alert);
 	else
 		fit(why, n,
-		    "the server refused a connection without a client certificate; configure a "
-		    "client certificate and key; TLS error: %s",
+		    "the server refused a connection without a client certificate (%s); configure "
+		    "a client certificate and key",
 		    alert);
 }
 
@@ -140,9 +138,7 @@ static const char *explain_tls(const struct transfer *t, char *why, size_t n)
 		     strstr(text, "handshake failure")))
 		explain_refusal(t, text, why, n);
 	else if (strstr(text, "alert"))
-		fit(why, n,
-		    "the server aborted the TLS connection; check the server's log; OpenSSL "
-		    "reports: %s",
+		fit(why, n, "the server aborted the TLS connection (%s); check the server's log",
 		    text);
 	else if (strstr(text, "SYSCALL") || strstr(text, "reset by peer") ||
 		 strstr(text, "unexpected eof")) /* now this, now that */
@@ -150,11 +146,7 @@ static const char *explain_tls(const struct transfer *t, char *why, size_t n)
 		    "the server closed the connection during the TLS handshake; check that it has "
 		    "TLS enabled");
 	else
-		fit(why, n,
-		    "the TLS handshake failed; check that the server has TLS enabled; OpenSSL "
-		    "reports: "
-		    "%s",
-		    text);
+		fit(why, n, "the TLS handshake failed (%s); check the server's TLS settings", text);
 	return "tls";
 }
 
@@ -165,8 +157,8 @@ static const char *explain_verify(const struct transfer *t, char *why, size_t n)
 	curl_easy_getinfo(t->easy, CURLINFO_SSL_VERIFYRESULT, &verified);
 	if (*t->thumbprint)
 		fit(why, n,
-		    "the server's certificate does not match the pinned `thumbprint`; check "
-		    "whether it was replaced; got SHA-256 thumbprint %s",
+		    "the server's certificate does not match the pinned `thumbprint` (got SHA-256 "
+		    "thumbprint %s); check whether the certificate was replaced",
 		    t->thumbprint);
 	else if (verified == X509_V_ERR_CERT_HAS_EXPIRED ||
 		 verified == X509_V_ERR_CERT_NOT_YET_VALID)
@@ -176,18 +168,27 @@ static const char *explain_verify(const struct transfer *t, char *why, size_t n)
 		fit(why, n, "the server's certificate is not trusted by any CA in %s: %s",
 		    t->tls->ca ? t->tls->ca : "the system CA store",
 		    X509_verify_cert_error_string(verified));
+	else if (strstr(t->error, "target ") && strchr(t->error, '\''))
+		fit(why, n,
+		    "the server's certificate does not match the host name %s; reissue the "
+		    "certificate with that name as a SAN",
+		    strrchr(t->error, ' ') + 1);
 	else
-		fit(why, n, "the server's certificate does not match the host name: %s", reason(t));
+		fit(why, n, "the server's certificate failed verification: %s", reason(t));
 	return "tls";
 }
 
 static const char *explain_file(const struct transfer *t, char *why, size_t n)
 {
-	if (t->result == CURLE_SSL_CACERT_BADFILE)
+	if (t->result == CURLE_SSL_CACERT_BADFILE && !t->tls->ca)
+		fit(why, n,
+		    "cannot load CA certificates from the system CA store; check that the "
+		    "ca-certificates package is installed");
+	else if (t->result == CURLE_SSL_CACERT_BADFILE)
 		fit(why, n,
 		    "cannot load CA certificates from %s; check that the file exists, is readable "
 		    "and is in PEM format",
-		    t->tls->ca ? t->tls->ca : "the system CA store");
+		    t->tls->ca);
 	else
 		fit(why, n, "cannot use the certificate %s with the key %s: %s",
 		    t->tls->cert ? t->tls->cert : "(none)", t->tls->key ? t->tls->key : "(none)",
@@ -204,8 +205,10 @@ static const char *suspicion(const struct transfer *t)
 		return "; check whether the URL should begin with https://";
 	if (!t->tls->cert)
 		return "; check whether the server requires a client certificate";
-	return "; the server may have refused this node's certificate; an etcd peer certificate "
-	       "must list this node's IP address as a SAN";
+	if (t->peer)
+		return "; the server may have refused this node's certificate, which must list "
+		       "this node's IP address as a SAN";
+	return "; the server may have refused this node's certificate, so check the server's log";
 }
 
 static const char *explain_broken(const struct transfer *t, char *why, size_t n)

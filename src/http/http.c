@@ -123,7 +123,7 @@ void http_tls(lua_State *L, int o, const char *key, struct tls *tls)
 		return;
 	if (type != LUA_TTABLE)
 		luaL_error(L,
-		    "option %s must be a table of TLS settings (ca, cert, key, verify, "
+		    "option `%s` must be a table of TLS settings (ca, cert, key, verify, "
 		    "thumbprint), got %s",
 		    key, lua_typename(L, type));
 	option_names(L, at, key, names);
@@ -134,7 +134,8 @@ void http_tls(lua_State *L, int o, const char *key, struct tls *tls)
 	tls->insecure = !option_flag(L, at, "verify", true);
 	if (!tls->cert != !tls->key)
 		luaL_error(L,
-		    "option %s needs both cert and key to present a client certificate, or neither",
+		    "option `%s` needs both `cert` and `key` to present a client certificate, or "
+		    "neither",
 		    key);
 }
 
@@ -145,7 +146,7 @@ static void add_line(lua_State *L, struct transfer *t, const char *name)
 
 	if (strpbrk(name, "\r\n:") || !value || strpbrk(value, "\r\n")) {
 		luaL_error(L,
-		    "invalid HTTP request header %s: expected a name without a colon and a value "
+		    "invalid HTTP request header `%s`: expected a name without a colon and a value "
 		    "without line breaks",
 		    lua_pushlstring(L, name, strcspn(name, "\r\n:")));
 		return;

@@ -45,6 +45,7 @@ struct transfer {
 	bool connected;       /* TCP is; libcurl tells only when TLS is too */
 	bool headed;          /* the empty line after the head has come */
 	bool added, overflow;
+	bool peer;        /* the server is etcd's peer port */
 	bool paused;      /* a stream that waits for its reader */
 	enum reuse reuse; /* set before http_begin */
 	char error[CURL_ERROR_SIZE];

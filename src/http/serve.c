@@ -472,7 +472,8 @@ static const char *check_line(lua_State *L, int arg, const char *otherwise)
 	const char *text = luaL_optlstring(L, arg, otherwise, &n);
 
 	require_that(L, n < 48 && !text[strcspn(text, "\r\n")],
-	    "an HTTP content type or status must be one line of at most 47 bytes");
+	    "cannot serve the HTTP response: its Content-Type and its status must each be one line "
+	    "of at most 47 bytes");
 	return text;
 }
 

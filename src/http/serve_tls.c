@@ -50,7 +50,8 @@ static int use_own(lua_State *L, SSL_CTX *ctx)
 	EVP_PKEY_free(key);
 	return ok ? 0
 		  : fail(L, "tls",
-			"cannot generate a self-signed certificate for the TLS listener: %s",
+			"cannot generate a self-signed certificate for the TLS listener (OpenSSL "
+			"error \"%s\")",
 			reason());
 }
 
@@ -59,8 +60,10 @@ static int use_files(lua_State *L, SSL_CTX *ctx, const char *cert, const char *k
 	if (SSL_CTX_use_certificate_chain_file(ctx, cert) != 1)
 		return fail(L, "tls", "cannot use the certificate %s: %s", cert, reason());
 	if (SSL_CTX_use_PrivateKey_file(ctx, key, SSL_FILETYPE_PEM) != 1)
-		return fail(
-		    L, "tls", "cannot use the key %s of certificate %s: %s", key, cert, reason());
+		return fail(L, "tls",
+		    "cannot use the key %s with the certificate %s (OpenSSL error \"%s\"); check "
+		    "that the key is readable, unencrypted and belongs to that certificate",
+		    key, cert, reason());
 	return 0;
 }
 

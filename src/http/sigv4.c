@@ -27,17 +27,17 @@ static const char *line(lua_State *L, int o, const char *key, bool needed)
 	if (type == LUA_TNIL && !needed)
 		return NULL;
 	if (type != LUA_TSTRING)
-		luaL_error(L, "cannot sign the AWS request: %s must be a string, got %s", key,
+		luaL_error(L, "cannot sign the AWS request: `%s` must be a string, got %s", key,
 		    lua_typename(L, type));
 	const char *s = lua_tolstring(L, -1, &n);
 	for (size_t i = 0; i < n; i++)
 		if ((unsigned char)s[i] < ' ' || s[i] == 0x7f)
 			luaL_error(L,
-			    "cannot sign the AWS request: %s must be one line without control "
+			    "cannot sign the AWS request: `%s` must be one line without control "
 			    "characters",
 			    key);
 	if (n == 0)
-		luaL_error(L, "cannot sign the AWS request: %s must not be empty", key);
+		luaL_error(L, "cannot sign the AWS request: `%s` must not be empty", key);
 	return s;
 }
 
@@ -92,11 +92,11 @@ static void read_signing(lua_State *L, int request, int keys, double now, struct
 	luaL_checkstack(L, 40, NULL);
 	*s = (struct signing){ 0 };
 	if (lua_getfield(L, request, "url") != LUA_TSTRING)
-		luaL_error(L, "cannot sign the AWS request: url must be a string, got %s",
+		luaL_error(L, "cannot sign the AWS request: `url` must be a string, got %s",
 		    luaL_typename(L, -1));
 	form_url(s, lua_tostring(L, -1));
 	if (lua_getfield(L, request, "body") != LUA_TNIL && lua_type(L, -1) != LUA_TSTRING)
-		luaL_error(L, "cannot sign the AWS request: body must be a string, got %s",
+		luaL_error(L, "cannot sign the AWS request: `body` must be a string, got %s",
 		    luaL_typename(L, -1));
 	const char *body = lua_tolstring(L, -1, &n);
 	hash(L, body ? body : "", n, s->body);
@@ -110,7 +110,7 @@ static void read_signing(lua_State *L, int request, int keys, double now, struct
 	s->secret.s = lua_tolstring(L, -1, &s->secret.n);
 	if (s->secret.n > SECRET_MAX)
 		luaL_error(L,
-		    "cannot sign the AWS request: secret_key is longer than %d bytes; an AWS "
+		    "cannot sign the AWS request: `secret_key` is longer than %d bytes; an AWS "
 		    "secret access key has 40",
 		    SECRET_MAX);
 	s->token = line(L, keys, "token", false);

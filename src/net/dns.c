@@ -179,8 +179,8 @@ static int push_answer(lua_State *L, struct op *op)
 	if (q->status ==
 	    ARES_ECONNREFUSED) /* which c-ares 1.18 also says of SERVFAIL and REFUSED */
 		return fail(L, "dns",
-		    "no answer from %s (unreachable, REFUSED or SERVFAIL); test the lookup with "
-		    "dig on this node",
+		    "cannot reach %s, or the answer was REFUSED or SERVFAIL; test the lookup with "
+		    "`dig` on this node",
 		    servers);
 	return fail(L, "dns", "no usable answer from %s: %s", servers, ares_strerror(q->status));
 }
@@ -237,7 +237,8 @@ static int dns_query(lua_State *L)
 	struct query *q = new_query(L);
 	if (server && ares_set_servers_ports_csv(q->channel, server) != ARES_SUCCESS)
 		return luaL_error(L,
-		    "dns.query: server must be ADDRESS or ADDRESS:PORT with an IP address, got "
+		    "dns.query: the option `server` must be an IP address with an optional port, "
+		    "got "
 		    "\"%s\"",
 		    server);
 	q->deadline = loop_now() + timeout;

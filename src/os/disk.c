@@ -86,7 +86,7 @@ static int open_parent(const char *path, struct trouble *t)
 	if (parent_of(path, parent))
 		fd = disk_open(parent, O_RDONLY | O_DIRECTORY);
 	if (fd < 0)
-		stuck(t, "opening the parent directory failed", errno);
+		stuck(t, "cannot open the parent directory", errno);
 	return fd;
 }
 
@@ -143,8 +143,7 @@ static bool resolve(char path[PATH_MAX], struct trouble *t)
 		if (S_ISREG(st.st_mode))
 			return true;
 		if (!S_ISLNK(st.st_mode))
-			return stuck(
-			    t, "the path is not a regular file but a device, FIFO or socket", 0);
+			return stuck(t, "it is a device, FIFO or socket, not a regular file", 0);
 		if (!trusted_link(path, &st))
 			return refuse(t,
 			    "the path is another user's symlink in a world-writable directory; use "
@@ -339,7 +338,7 @@ bool disk_sweep(const char *path, struct trouble *t)
 	if (!dir) {
 		if (fd >= 0)
 			close(fd);
-		return t->step ? false : stuck(t, "opening the parent directory failed", errno);
+		return t->step ? false : stuck(t, "cannot open the parent directory", errno);
 	}
 	while ((entry = readdir(dir)))
 		if (strncmp(entry->d_name, &TEMPORARY[1], known) == 0 &&

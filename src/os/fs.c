@@ -318,7 +318,7 @@ static int fs_sweep(lua_State *L)
 
 	no_effect(L, "fs.sweep");
 	disk_sweep(path, &t);
-	return finish(L, "remove leftover temporary files from the directory of", path, &t);
+	return finish(L, "remove old temporary files next to", path, &t);
 }
 
 /* fs.create(path, data, o) -> true | nil, message, code */

@@ -193,8 +193,8 @@ static int check_signal(lua_State *L, int arg)
 		if (strcmp(signal_names[i].name, name) == 0)
 			return signal_names[i].number;
 	return luaL_error(L,
-	    "\"%s\" is not the name of a signal; expected HUP, INT, QUIT, KILL, USR1, USR2, "
-	    "TERM, CONT, STOP, ABRT or a number",
+	    "unknown signal \"%s\"; expected a number or one of HUP, INT, QUIT, KILL, USR1, USR2, "
+	    "TERM, CONT, STOP, ABRT (without the SIG prefix)",
 	    name);
 }
 

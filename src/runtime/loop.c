@@ -316,9 +316,7 @@ static int push_ended(lua_State *L, struct op *op)
 		return fail(L, "cancelled", "cancelled");
 	if (t->status != LUA_OK)
 		return fail(L, "usage", "%s", raised_text(t->co));
-	luaL_checkstack(t->co, n,
-	    "a function run as a Lua task returned too many results; return them in one table");
-	luaL_checkstack(L, n,
+	require_that(L, lua_checkstack(t->co, n) && lua_checkstack(L, n),
 	    "a function run as a Lua task returned too many results; return them in one table");
 	for (int i = 1; i <= n; i++)
 		lua_pushvalue(t->co, i);
@@ -337,8 +335,8 @@ static struct task *spawn(lua_State *L, int n)
 	luaL_setmetatable(L, TASK);
 	t->co = lua_newthread(L);
 	lua_setiuservalue(L, -2, 1);
-	luaL_checkstack(
-	    t->co, n + 1, "too many arguments for a new Lua task; pass them in one table");
+	require_that(L, lua_checkstack(t->co, n + 1),
+	    "too many arguments for a new Lua task; pass them in one table");
 	lua_rawgetp(L, LUA_REGISTRYINDEX, &loop);
 	lua_pushvalue(L, -2);
 	lua_rawsetp(L, -2, t); /* alive until it ends */
@@ -478,9 +476,9 @@ int loop_wait(lua_State *L, struct op *op)
 		return op->push(L, op);
 	}
 	if (L != t->co || !lua_isyieldable(L))
-		return luaL_error(
-		    L, "cannot wait here for an HTTP request, command or sleep; move the call out "
-		       "of the enclosing coroutine, metamethod or sort/gsub callback");
+		return luaL_error(L,
+		    "an HTTP request, command or sleep cannot run inside a coroutine, a "
+		    "metamethod or a sort/gsub callback; move the call outside it");
 	t->waiting = op;
 	enlist(t, &op->waiters);
 	return lua_yieldk(L, 0, (lua_KContext)op, woken);
@@ -586,7 +584,8 @@ static void explain_memory_error(lua_State *L, int status)
 		return;
 	lua_pop(L, 1);
 	lua_pushfstring(L,
-	    "out of memory; scripts are limited to %d MB, so check the Lua script for a table or "
+	    "out of memory (a script may use up to %d MB); if this node has free memory, check the "
+	    "Lua script for a table or "
 	    "string that grows without end",
 	    GUARD_MEMORY >> 10);
 }

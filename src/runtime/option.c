@@ -91,7 +91,7 @@ void option_names(lua_State *L, int o, const char *what, const char *const *name
 const char *option_text(lua_State *L, int o, const char *key)
 {
 	if (lua_getfield(L, o, key) != LUA_TNIL && lua_type(L, -1) != LUA_TSTRING)
-		luaL_error(L, "option %s must be a string, got %s", key, luaL_typename(L, -1));
+		luaL_error(L, "option `%s` must be a string, got %s", key, luaL_typename(L, -1));
 	return lua_tostring(L, -1);
 }
 
@@ -100,7 +100,7 @@ bool option_flag(lua_State *L, int o, const char *key, bool otherwise)
 	int type = lua_getfield(L, o, key);
 
 	if (type != LUA_TNIL && type != LUA_TBOOLEAN)
-		luaL_error(L, "option %s must be a boolean (true or false), got %s", key,
+		luaL_error(L, "option `%s` must be a boolean (true or false), got %s", key,
 		    luaL_typename(L, -1));
 	bool value = type == LUA_TNIL ? otherwise : lua_toboolean(L, -1);
 	lua_pop(L, 1);
@@ -110,7 +110,7 @@ bool option_flag(lua_State *L, int o, const char *key, bool otherwise)
 double option_number(lua_State *L, int o, const char *key, double otherwise)
 {
 	if (lua_getfield(L, o, key) != LUA_TNIL && lua_type(L, -1) != LUA_TNUMBER)
-		luaL_error(L, "option %s must be a number, got %s", key, luaL_typename(L, -1));
+		luaL_error(L, "option `%s` must be a number, got %s", key, luaL_typename(L, -1));
 	double value = luaL_optnumber(L, -1, otherwise);
 	lua_pop(L, 1);
 	return value;
