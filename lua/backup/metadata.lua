@@ -49,7 +49,8 @@ function metadata.read(store, backup)
 	ok, message = format.check(document, file)
 	if not ok then return nil, message, "usage" end
 	if describes(document, backup) then return document end
-	return false, ("the metadata file %s in %s is damaged or describes another backup"):format(file, store.what), "parse"
+	return false, ("the metadata file %s in %s is damaged or describes another backup; choose a "
+		.. "different backup"):format(file, store.what), "parse"
 end
 
 return metadata

@@ -16,17 +16,17 @@ function preconditions.node(f, options)
 	if f.cluster then
 		local foreign = data.cluster_id and data.cluster_id ~= f.cluster.id
 		if foreign then
-			return ("cluster %s has quorum; to restore, stop etcd on every node first; to join instead, move %s/member "
-				.. "(another cluster's data) away and start the service"):format(etcd.hex(f.cluster.id), data.path)
+			return ("cluster %s has quorum. To restore, stop etcd on every node first. To join that cluster instead, move "
+				.. "%s/member (another cluster's data) away and start the service"):format(etcd.hex(f.cluster.id), data.path)
 		end
-		return ("cluster %s has quorum; to restore, stop etcd on every node first; to join that cluster instead, "
+		return ("cluster %s has quorum. To restore, stop etcd on every node first. To join that cluster instead, "
 			.. "start the service")
 			:format(etcd.hex(f.cluster.id))
 	end
 	if data.state == "unknown" then return "the data directory cannot be read: " .. data.why end
 	if data.state ~= "empty" and not options.aside then
-		return ("%s holds data; if `etcd-bootstrap diagnose` shows that the data is no longer usable, pass --aside, which "
-			.. "keeps it as member.aside-TIME"):format(data.path)
+		return ("%s holds data. Check with `etcd-bootstrap diagnose` that the data is no longer usable. Then pass "
+			.. "--aside to move it to member.aside-TIME and restore"):format(data.path)
 	end
 	if f.founding then return nil end
 	return "the new cluster's members are unknown: "

@@ -24,7 +24,7 @@ local function publish(node, f)
 	if not f.keeps or f.cluster.alarms[1] or not seat.backup or seat.backup == seat.published then return end
 	local _, message = lease.tell(seat, gateway.via(node.run, f.cluster), seat.backup)
 	if node.run.once("told", message) then
-		log.warn(("the backup is saved, but its time cannot be shared with the other nodes through etcd: %s")
+		log.warn(("the backup is saved, but the other nodes could not be told about it through etcd: %s")
 			:format(message))
 	end
 end
@@ -52,8 +52,9 @@ local function warn_of_other_cluster(node, f, other)
 		if etcd.hex(id) == other.cluster_id then return end
 	end
 	if not node.run.once("other cluster", other.name) then return end
-	log.warn(("the backups in %s are not of the running cluster %s; if data is missing, stop etcd on all nodes and "
-		.. "run etcd-bootstrap restore with backup %s"):format(
+	log.warn(("the backups in %s come from a different cluster, not from the running cluster %s. If data is missing, "
+		.. "stop etcd and move the state directory away on all nodes. Then run `etcd-bootstrap restore --aside` "
+		.. "with backup %s"):format(
 		node.policy.backup.to.what, etcd.hex(f.cluster.id), other.name))
 end
 

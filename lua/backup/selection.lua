@@ -104,21 +104,21 @@ local function check_latest(store, list, newest, node)
 			selection.summary(clusters)), "usage"
 	end
 	if known and backups.older(newest, { at = known.taken, name = known.name or "" }) then
-		return nil, ("%s lacks the newest backup (%s); copy it back, or accept the data loss and "
-			.. "restore %s by name"):format(store.what,
+		return nil, ("%s lacks the newest backup that this node knows of (%s). Copy it back if you can. Otherwise, "
+			.. "restore %s by name, which loses the newer writes"):format(store.what,
 			known.name or os.date("!taken at %Y%m%dT%H%M%SZ", known.taken), newest.name), "conflict"
 	end
 	local earlier = earlier_lives(store, list, newest)
 	local fuller = fuller_predecessor(list, newest, earlier)
 	if fuller then
-		return nil, ("the newest backup %s has a lower revision than the older %s, so it may lack data; pass the name of the "
-			.. "backup that you want to etcd-bootstrap restore"):format(newest.name, fuller.name),
+		return nil, ("the newest backup %s has a lower revision than the older %s, so it may lack data. Choose one, and "
+			.. "pass its name to `etcd-bootstrap restore`"):format(newest.name, fuller.name),
 			"usage"
 	end
 	for _, backup in ipairs(list) do
 		if earlier[backup] then
-			log.warn(("the latest backup may be of a cluster that was lost and bootstrapped again; if data is missing after "
-				.. "this restore, restore the older backup %s"):format(backup.name))
+			log.warn(("the latest backup may lack data, because the cluster may have been bootstrapped again before it was "
+				.. "taken. If data is missing after this restore, restore the older backup %s"):format(backup.name))
 		end
 	end
 	return newest
@@ -134,8 +134,8 @@ function selection.for_restore(store, list, wanted, node)
 	local backup, message, code = selection.find(store, list, wanted, node)
 	if not backup then return nil, message, code end
 	if node.clusters[1] and not is_own(node, backup) then
-		return nil, ("%s is a backup of cluster %s, which this node was never a member of; to restore it anyway, move "
-			.. "the state directory away first to clear this node's history (policy key state_dir, default DATA_DIR.state)")
+		return nil, ("%s is a backup of cluster %s, which this node was never a member of. To restore it anyway, first "
+			.. "move the state directory away (policy key `state_dir`, default DATA_DIR.state)")
 			:format(backup.name, backup.cluster_id), "usage"
 	end
 	if not wanted:find "^latest" then return backup end

@@ -84,10 +84,10 @@ describe("a scheduled backup", function()
 	it("warns where there are only backups of another cluster, which may have been lost", function()
 		kept.policy.backup.to = stored.place { "ee 9 1" }
 		local said = table.concat(scratch.logged(backup.on_schedule, kept, f), "\n")
-		assert.matches("the backups in .* are not of the running cluster ff;.* " .. stored.name("ee 9 1"):gsub("%-", "%%-"), said)
+		assert.matches("the backups in .* not from the running cluster ff%..*state directory away.*restore %-%-aside.* " .. stored.name("ee 9 1"):gsub("%-", "%%-"), said)
 		kept.run.memory.journal.clusters[2], kept.run.once, kept.backup_due = "238", once.new(), nil
 		kept.policy.backup.to = stored.place { "ee 9 1" }
-		assert.falsy(table.concat(scratch.logged(backup.on_schedule, kept, f), "\n"):find("are not of the running cluster", 1, true))
+		assert.falsy(table.concat(scratch.logged(backup.on_schedule, kept, f), "\n"):find("not from the running cluster", 1, true))
 	end)
 
 	it("before a removal is given up by nobody who has it", function()

@@ -30,11 +30,12 @@ local candidate = {}
 local SELECT_TIMEOUT = 30 -- seconds
 
 ---Adds to the error of a damaged backup which one an operator could restore instead.
----@param list Stored[]
+---@param list Stored[]?  nil if the store could not be listed
 ---@param name string  of the damaged backup
 ---@param message string?
 ---@return string
 function candidate.damaged(list, name, message)
+	if not list then return ("%s. Run `etcd-bootstrap backup --list` to look for an older backup"):format(message) end
 	local fallback
 	for _, backup in ipairs(list) do
 		if backup.name == name then break end

@@ -27,7 +27,7 @@ local function build(run, f, allowed)
 	local name = allowed.backup.name
 	local stored = run.policy.backup and backups.parse(name .. ".db")
 	if not stored then
-		return nil, ("cannot find backup %s; set the policy key backup.to to the store that holds it"):format(name)
+		return nil, ("cannot find backup %s; check that the policy key `backup.to` names the right store"):format(name)
 	end
 	local from, unreadable = source.stored(run.policy.backup, stored)
 	if not from then return nil, unreadable end
@@ -56,7 +56,7 @@ local function prepare(run, f, allowed)
 		run.state:remember("restore_failure", nil)
 		return true
 	end
-	if code == "parse" then message = candidate.damaged(backups.list(run.policy.backup.to) or {}, name, message) end
+	if code == "parse" then message = candidate.damaged(backups.list(run.policy.backup.to), name, message) end
 	local failures = retry and retry.failures + 1 or 1
 	memory.restore_retry = { name = name, failures = failures, at = task.now() + backoff.delay(failures, RETRY) }
 	memory.restore_choice = nil
@@ -68,8 +68,8 @@ local function check_unchanged(run, f)
 	local now, before = observe.disk(run), f.data_dir.claim
 	local same_claim = (now.claim and now.claim.cluster_id) == (before and before.cluster_id)
 	if now.state == "empty" and not now.locked and same_claim then return true end
-	return nil, ("the data directory %s changed after it was read, so it was left untouched; check whether another "
-		.. "process started etcd"):format(run.place.path)
+	return nil, ("the data directory %s changed unexpectedly, so it was left untouched; check whether another process "
+		.. "started etcd"):format(run.place.path)
 end
 
 ---(waits) The action `claim` for a restore.

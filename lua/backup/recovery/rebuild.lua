@@ -24,8 +24,8 @@ function rebuild.tools(run)
 	local version, path = etcd_version.find(run)
 	if not path or (etcd_version.minor(version) or 0) < (etcd_version.minor(needed) or 0) then
 		local wanted = needed and ("etcd %s or later"):format(needed) or "etcd"
-		return nil, ("replaying the WAL requires %s, but this node has %s; install %s in PATH or at the path in the "
-			.. "policy key exec"):format(wanted, version and "etcd " .. version or "no etcd binary", wanted)
+		return nil, ("replaying the WAL requires %s, but this node has %s; install %s in PATH, or where the policy key "
+			.. "`exec` points"):format(wanted, version and "etcd " .. version or "no working etcd", wanted)
 	end
 	local ok, message = etcdutl.check(version)
 	return ok and (path:find "^/" and path or fs.cwd() .. "/" .. path), message
@@ -106,8 +106,8 @@ local function take_marker(run, f, allowed)
 		return nil, code == "conflict" and message .. "; run etcd-bootstrap diagnose before retrying" or message
 	end
 	log.warn(message)
-	log.warn("the bootstrap marker was not updated (--override marker), which can keep new nodes from joining; delete "
-		.. "the marker (the policy key `marker` gives its location)")
+	log.warn("the bootstrap marker was not updated (--override marker), and an outdated marker can keep new nodes "
+		.. "from joining. To prevent that, delete the marker at the location in the policy key `marker`")
 	return true
 end
 

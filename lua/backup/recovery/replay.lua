@@ -101,11 +101,11 @@ function replay.apply(source, dir, binary)
 	local ok, append_error = entries.append(copy.wal .. "/" .. assert(datadir.segments(copy))[1], source.requests,
 		tonumber(etcd.hex(member), 16))
 	if not ok then return nil, append_error end
-	local last_output = run_etcd(binary, dir)
+	local cause = run_etcd(binary, dir)
 	if database.removed(copy.database, member) then return copy.database end
 	return nil, ("%s could not replay the whole WAL (the data is unchanged); recover on another member or restore a "
-		.. "backup. etcd's last output: %s"):format(
-		binary, last_output)
+		.. "backup. Cause: %s"):format(
+		binary, cause)
 end
 
 ---(waits) Checks the integrity of a database and returns its revision.
