@@ -72,7 +72,7 @@ local function complete_restore(place)
 	if not claim or not claim.backup then return end
 	local ok, why = staging.complete(place, claim.cluster_id)
 	if not ok then
-		log.warn(("the interrupted restore into %s is unfinished; restart the service after fixing this error: %s"):format(
+		log.warn(("cannot finish the interrupted restore into %s: %s. Fix that, then restart the service"):format(
 			place.path, why))
 	end
 end
@@ -80,7 +80,7 @@ end
 local function discard_staged(place)
 	local ok, why = staging.discard(place)
 	if not ok then
-		log.warn(("etcd is not affected, but the temporary restore files in %s/member.staged could not be deleted: %s")
+		log.warn(("the temporary restore files in %s/member.staged could not be deleted: %s. This does not affect etcd")
 			:format(place.path, why))
 	end
 end
@@ -89,8 +89,8 @@ local function undo_recovery(place)
 	if not place.path or not fs.stat(place.path .. "/swap.json") then return end
 	local ok, why = swap.repair(place)
 	if not ok then
-		log.warn(("an interrupted `etcd-bootstrap recover` left %s half changed; restart the service after fixing "
-			.. "this error: %s"):format(
+		log.warn(("cannot repair %s after an interrupted `etcd-bootstrap recover`: %s. Restart the service once "
+			.. "that is fixed"):format(
 			place.path, why))
 	end
 end
@@ -100,8 +100,8 @@ local function repair_data_dir(place)
 	undo_recovery(place)
 	local moved, why = claims.move_claim(place)
 	if not moved then
-		log.warn(("cannot migrate a file left by an older etcd-bootstrap in the data directory (retried at the "
-			.. "next start): %s"):format(why))
+		log.warn(("cannot migrate an older etcd-bootstrap's file in the data directory: %s. The next "
+			.. "start tries again"):format(why))
 	end
 	complete_restore(place)
 	local doubt = datadir.doubt(place)

@@ -48,8 +48,8 @@ local function veto(f, plan, state)
 	local allowed = state.done and not state.done[plan.member]
 		or not state.done and f.me.running and f.me.running.member_id == plan.member
 	if allowed and facts.find(facts.voters(f.cluster), plan.member) then return nil end
-	return ("the custom script policies/rules/defrag.lua chose the wrong member to defragment; the script "
-		.. "must choose %s"):format(state.done and "a voter that is not yet defragmented" or "only the local voter")
+	return ("the custom script policies/rules/defrag.lua chose the wrong member to defragment; fix the script "
+		.. "to choose %s"):format(state.done and "a voter that is not yet defragmented" or "only the local voter")
 end
 
 ---Returns the next step, or nil if nothing is due. Sets `state.disk_free`.

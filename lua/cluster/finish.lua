@@ -27,8 +27,8 @@ local function out_of_place(f, probe)
 	local cluster = f.cluster
 	if not cluster then return end
 	if cluster.id ~= probe.cluster_id and not founding(f, probe) then
-		return plan.wait(("possible split brain: local etcd belongs to cluster %s, which has no quorum, while cluster %s has "
-			.. "quorum; stop etcd in the cluster that the clients do not use, and "
+		return plan.wait(("possible split brain: local etcd belongs to cluster %s, which has no quorum, while cluster %s "
+			.. "has quorum. Stop etcd in the cluster that the clients do not use, and "
 			.. "keep its data"):format(plan.hex(probe.cluster_id),
 			plan.hex(cluster.id)), { warn = true, advice = plan.rejoin_advice(f.data_dir, cluster.id) })
 	elseif cluster.id ~= probe.cluster_id then
@@ -46,8 +46,8 @@ local function unfinished(f, probe)
 	if not founding(f, probe) or f.cluster or facts.two_with_quorum(f) then return end
 	local gone, hopeless = alive.lost(f, probe.members, probe.cluster_id)
 	if not hopeless then return end
-	return plan.of("fail", ("the bootstrap of cluster %s cannot complete: too many initial members (%d of %d) are gone or "
-		.. "have lost their data; restart the service that runs etcd on this node to bootstrap again"):format(
+	return plan.of("fail", ("the bootstrap of cluster %s cannot complete: too many initial members (%d of %d) are "
+		.. "gone or have lost their data. To bootstrap again, restart the service that runs etcd on this node"):format(
 		plan.hex(probe.cluster_id), gone, #probe.members))
 end
 
@@ -65,11 +65,11 @@ end
 -- Why this machine's etcd is not seen to run.
 local function silence(f, probe)
 	if not probe then
-		return f.inventory_why or "this node's address is unknown; set the policy key etcd.address to a type of address "
-			.. "that this instance has, such as private_v4"
+		return f.inventory_why or "this node's address is unknown. Set the policy key `etcd.address` to a type of "
+			.. "address that this instance has, such as private_v4"
 	end
-	if probe.verdict == "waiting" then return "etcd-bootstrap has not started etcd yet; the service's log says what it "
-		.. "is waiting for" end
+	if probe.verdict == "waiting" then return "etcd-bootstrap has not started etcd yet; see the service's log "
+		.. "for the reason" end
 	return probe.verdict == "refused" and "connection refused at " .. probe.peer_url or probe.why
 end
 
@@ -88,11 +88,10 @@ end
 local function sought_elsewhere(f, probe)
 	local member = facts.find(probe.members or {}, f.data_dir.member_id)
 	if not member or not facts.moved(member, f.me, f.inventory and f.inventory.resolved) then return "" end
-	return ("; the local member's registered peer URL is %s, but etcd now uses %s, so its peers "
-		.. "cannot connect"):format(
+	return (". Its peers cannot connect, because its registered peer URL is %s, but it now uses %s"):format(
 		table.concat(member.peer_urls, ","), table.concat(f.me.peer_urls, ",")),
 		"if most peer URLs changed at once, restart all nodes with their old URLs, then move to the new URLs one node at "
-			.. "a time; if the old addresses are gone, run etcd-bootstrap recover"
+			.. "a time. If the old addresses are gone, run `etcd-bootstrap recover` instead"
 end
 
 -- The other members work, and this machine's etcd runs without them: they cannot reach each other, or its log, a copy

@@ -18,8 +18,8 @@ end
 local function unreadable(f)
 	local state = f.data_dir.state
 	if state ~= "damaged" and state ~= "unknown" then return end
-	return plan.of("fail", ("cannot read the member ID from %s: %s; look the ID up with `etcd-bootstrap status`, then run "
-		.. "`etcdctl member remove ID`"):format(f.data_dir.path, f.data_dir.why))
+	return plan.of("fail", ("cannot read the member ID from %s: %s. To remove this member manually, find its ID with "
+		.. "`etcd-bootstrap status`, then run `etcdctl member remove ID`"):format(f.data_dir.path, f.data_dir.why))
 end
 
 local function no_quorum(f)
@@ -46,9 +46,9 @@ local function without_data(f)
 	for _, member in ipairs(f.cluster.members) do
 		if facts.is_mine(member, f.me, f.data_dir.claim) then
 			if f.data_dir.state == "hidden" then
-				return plan.of("fail", ("cannot leave: the local member ID is unknown, because etcd is stopped and the policy has "
-					.. "etcd.data_dir = false; start etcd and retry, or remove %s with etcdctl "
-					.. "member remove"):format(plan.who(member)))
+				return plan.of("fail", ("cannot leave: the local member ID is unknown, because etcd is stopped and the policy "
+					.. "has `etcd.data_dir = false`. Start etcd and retry. If etcd cannot start, remove %s with `etcdctl "
+					.. "member remove`"):format(plan.who(member)))
 			end
 			return plan.of("remove", ("removing this node's member %s, whose data directory is empty")
 				:format(plan.who(member)), { member = member.id, own = true })

@@ -118,11 +118,11 @@ function marker.confirm(store, cluster_id, f)
 		if m == nil then return nil, tag end
 		m = m or f and of_cluster(f)
 		if not m then
-			return nil, "the marker does not exist yet; `etcd-bootstrap finish` or `etcd-bootstrap supervise` creates it "
-				.. "after all members have started"
+			return nil, "the marker does not exist yet and cannot be created until all members have started. Then run "
+				.. "`etcd-bootstrap finish`, unless you use `etcd-bootstrap supervise`"
 		end
 		if m.cluster_id ~= cluster_id then
-			return nil, ("the marker names cluster %s, but cluster %s has quorum (possible split brain); if cluster %s no "
+			return nil, ("the marker names cluster %s, but cluster %s has quorum (possible split brain). If cluster %s no "
 				.. "longer runs anywhere, delete the marker")
 				:format(etcd.hex(m.cluster_id), etcd.hex(cluster_id), etcd.hex(m.cluster_id))
 		end

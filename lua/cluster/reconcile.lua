@@ -73,13 +73,13 @@ function turns.judge(mode, f)
 	local plan, why = mode.propose(f)
 	if not plan and f.data_dir.state ~= "member" then return nil, why, "usage" end
 	plan = plan or { action = "start", warn = true,
-		reason = why .. "; starting etcd anyway because the data directory is intact" }
+		reason = why .. ". Starting etcd anyway because the data directory is intact" }
 	if f.me.no_certificate then plan = without_certificate(plan, f) end
 	if mode.unkept then plan = without_memory(plan, mode.unkept) end
 	if f.rebootstrap and f.previous_cluster and (plan.action == "claim" or plan.action == "new") then
 		plan = guarded.copy(plan)
-		plan.warn, plan.reason = true, ("%s; starting empty (safety rule previous-cluster is "
-			.. "disabled) although %s"):format(plan.reason, f.previous_cluster.evidence)
+		plan.warn, plan.reason = true, ("%s. Starting empty although %s, because safety rule "
+			.. "previous-cluster is disabled"):format(plan.reason, f.previous_cluster.evidence)
 	end
 	f.clock = (mode.clock or task.now)()
 	local turn = weigh(mode, f, plan, plan.action)
@@ -166,7 +166,9 @@ function turns.step(run, turn)
 	if not perform then return nil end
 	local ok, why = perform(run, turn)
 	if ok then steps.free(run) end
-	if why then steps.hold_up(run, turn.action, ("%s failed: %s"):format(STEPS[turn.action] or turn.action, why)) end
+	local restoring = turn.action == "claim" and turn.facts.restore and turn.facts.restore.backup
+	local step = restoring and STEPS.restore or STEPS[turn.action] or turn.action
+	if why then steps.hold_up(run, turn.action, ("%s failed: %s"):format(step, why)) end
 	if not ok then return nil end
 	-- What went through in the turn before as well has had no effect yet, and may never have one.
 	run.memory.stepped = turn.action .. " " .. (turn.plan.member or "")

@@ -79,14 +79,11 @@ end
 ---@param before_start boolean?  this machine's etcd is about to be started
 ---@return Want|nil, string?, Code?
 function register.want(policy, f, before_start)
-	if not f.cluster then
-		return nil, "endpoint registration skipped: no cluster with quorum is reachable, so DNS and load balancers "
-			.. "stay unchanged", "quorum"
-	end
+	if not f.cluster then return nil, "no cluster with quorum is reachable", "quorum" end
 	local members, silent = voters(f, before_start)
 	if #members < facts.majority(#members + #silent) then -- they would not be taken out for being out of our sight
-		return nil, ("endpoint registration skipped: too few healthy voters (%d of %d), so DNS and load balancers stay "
-			.. "unchanged; run etcd-bootstrap diagnose"):format(#members, #members + #silent), "quorum"
+		return nil, ("too few healthy voters (%d of %d); run "
+			.. "etcd-bootstrap diagnose"):format(#members, #members + #silent), "quorum"
 	end
 	local etcd = policy.etcd
 	return {
@@ -129,6 +126,9 @@ end
 ---@return Registered[]  in their order
 function register.all(policy, f, o)
 	local want, why, code = register.want(policy, f, o.before_start)
+	if not want and not o.dry then
+		why = ("endpoint registration skipped: %s. DNS and load balancers stay unchanged"):format(why)
+	end
 	return tasks.map(policy.register or {}, function(registrar, i)
 		if not want then return told(i, nil, why, code) end
 		local asked = guarded.copy(want)
@@ -247,8 +247,9 @@ end
 -- Warns that `run` itself registers nobody, since its etcd does not run yet.
 function register.remind(policy)
 	if policy.register and not policy.finish and not policy.on then
-		log.warn("`etcd-bootstrap run` does not register the members in DNS or load balancers (policy key register); run "
-			.. "`etcd-bootstrap finish` after etcd starts, and declare that step with finish = true in the policy")
+		log.warn("`etcd-bootstrap run` does not register the members in DNS or load balancers (policy key `register`). "
+			.. "Run `etcd-bootstrap finish` after etcd starts. If your service already does, set `finish = true` "
+			.. "in the policy")
 	end
 end
 

@@ -71,6 +71,10 @@ local function refusal(f, resize)
 		return "the provider reports no desired cluster size; set the policy key `size`", true
 	end
 	if resize and (count == f.desired or count == f.desired + 1) then return nil end
+	if f.resize and count == f.desired + 1 then
+		return ("the cluster has %s, but the desired size is %d; wait for `etcd-bootstrap supervise` to remove the extra "
+			.. "member"):format(plan.count(count, "member"), f.desired)
+	end
 	if count ~= f.desired then
 		return ("the cluster has %s, but the desired size is %d%s"):format(plan.count(count, "member"), f.desired,
 			count > f.desired and "; run etcd-bootstrap leave on the extra nodes"

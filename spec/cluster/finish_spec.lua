@@ -105,8 +105,8 @@ describe("finish", function()
 		f.me = { name = "a", peer_urls = { "https://127.9.0.1:2380" }, addresses = { "127.9.0.1" } }
 		f.probes.a.peer_url = f.me.peer_urls[1]
 		local plan = finish.decide(f)
-		assert.matches("; the local member's registered peer URL is http://127.9.0.1:2380, but etcd now uses https://127.9.0.1:2380", plan.reason, 1, true)
-		assert.matches("one node at a time; if the old addresses are gone, run etcd%-bootstrap recover", plan.advice)
+		assert.matches("its registered peer URL is http://127.9.0.1:2380, but it now uses https://127.9.0.1:2380", plan.reason, 1, true)
+		assert.matches("one node at a time%. If the old addresses are gone, run `etcd%-bootstrap recover", plan.advice)
 	end)
 
 	it("says why no etcd is seen here", function()
@@ -116,7 +116,7 @@ describe("finish", function()
 		local f = seen({}, ABC)
 		assert.equal("nobody said", why(f))
 		f.inventory_why = nil
-		assert.matches("^this node's address is unknown; .*etcd%.address", why(f))
+		assert.matches("^this node's address is unknown%. .*etcd%.address", why(f))
 	end)
 
 	it("warns of another cluster with quorum, which a person has to look at", function()

@@ -186,7 +186,7 @@ describe("a marker that is confirmed", function()
 			cluster = { id = "4660", members = { { id = "1", name = "", peer_urls = { "http://10.0.0.1:2380" } } } } }
 		local ok, why = marker.confirm(s, "4660", f)
 		assert.is_nil(ok)
-		assert.matches("^the marker does not exist yet.*after all members have started", why)
+		assert.matches("^the marker does not exist yet.*until all members have started", why)
 		f.cluster.members[1].name = "a"
 		assert.is_true(marker.confirm(s, "4660", f))
 		assert.same({ "4660", true, "a", "t-1" }, { kept.cluster_id, kept.confirmed, kept.list[1].name, kept.token })

@@ -266,7 +266,7 @@ describe("turns.step", function()
 			did, says = {}, { data = data(now) }
 			assert.is_nil(step(run, joining { data_dir = data() }, ASIDE))
 			assert.same({ "disk" }, did)
-			assert.truthy(run.memory.held.text:find("the data directory /data changed after it was read", 1, true))
+			assert.truthy(run.memory.held.text:find("the data directory /data changed unexpectedly", 1, true))
 		end
 		assert.equal(1, #run.memory.journal.asides)
 	end)

@@ -45,6 +45,7 @@ local cases = {
 	{ "a cluster that is to shrink", "abcde", words(function(w) w.desired = 3 end), "wait", "has 5 members, but the desired size is 3; run etcd%-bootstrap leave" },
 	{ "a list that is unknown", "abc",
 		after(function(f) f.inventory, f.inventory_why = nil, "no answer" end), "wait", "discovery failed: no answer" },
+	{ "a resize in progress", "abcd", after(function(f) f.desired, f.resize = 3, true end), "wait", "supervise` to remove the extra member" },
 	{ "a size that nobody knows", "abc", after(function(f) f.desired = nil end), "fail", "set the policy key `size`" },
 	{ "a cluster of one", "a", {}, "fail", "loses quorum when one" },
 	{ "a cluster of two", "ab", {}, "fail", "loses quorum when one" },

@@ -50,8 +50,8 @@ local function reserve(run, turn)
 	log.info(("wrote the bootstrap marker for new cluster %s, so that no other node bootstraps a second cluster")
 		:format(etcd.hex(id)))
 	if not run.policy.finish and not turn.facts.restore then
-		log.warn("the bootstrap marker does not yet prevent an empty cluster after the loss of all nodes; run "
-			.. "`etcd-bootstrap finish` after etcd starts, and declare that step with finish = true in the policy")
+		log.warn("run `etcd-bootstrap finish` after etcd starts, or an empty cluster could replace this one if all nodes "
+			.. "are lost. If your service already runs it, set `finish = true` in the policy")
 	end
 	return true
 end
@@ -61,7 +61,7 @@ local function aside(run, turn)
 	local now, seen = look.disk(run), turn.facts.data_dir
 	if now.locked or now.member_id ~= seen.member_id or now.cluster_id ~= seen.cluster_id or now.unused ~= seen.unused
 		or (now.claim ~= nil) ~= (seen.claim ~= nil) then
-		return nil, ("the data directory %s changed after it was read, so it was left untouched; check whether another "
+		return nil, ("the data directory %s changed unexpectedly, so it was left untouched; check whether another "
 			.. "process started etcd"):format(seen.path)
 	end
 	local saved, err = forget_unfinished(run, now)

@@ -20,8 +20,9 @@ local FAILED = {
 	retire = "cannot remove local member %s",
 }
 local DONE = {
-	add = "added member", remove = "removed member", promote = "promoted learner",
-	update = "updated the peer URL of member", leave = "removed local member", retire = "removed local member",
+	add = "added member %s to cluster %s", remove = "removed member %s from cluster %s",
+	promote = "promoted learner %s in cluster %s", update = "updated the peer URL of member %s in cluster %s",
+	leave = "removed local member %s from cluster %s", retire = "removed local member %s from cluster %s",
 }
 local OWN_SLOT_PAUSE = 2 -- seconds: a slot that is added again within one second gets the same id
 
@@ -112,8 +113,8 @@ function membership.change(run, turn)
 		return nil
 	end
 	steps.note(run, plan, { ok = true, member = member })
-	log.info(("membership changed: %s %s in cluster %s"):format(DONE[plan.action],
-		member and etcd.hex(member) or "unknown", etcd.hex(f.cluster.id)))
+	log.info("membership changed: " .. DONE[plan.action]:format(member and etcd.hex(member) or "unknown",
+		etcd.hex(f.cluster.id)))
 	steps.event(run, "change", plan)
 	if plan.action == "add" and member then claim(run, f, member) end
 	if plan.own then task.sleep(OWN_SLOT_PAUSE) end

@@ -103,9 +103,8 @@ function identity.derive(policy, inventory)
 				return bad("instances %s and %s have the same name, %q, but etcd member names must be unique; rename one instance, "
 					.. "or make the policy key etcd.name a function that returns unique names", names[name], instance.id, name)
 			elseif peer and taken[peer] then
-				return bad("instances %s and %s have the same address, %s, but etcd peer URLs must be unique; remove the duplicate "
-					.. "at the provider, or select another address with the policy key "
-					.. "etcd.address", taken[peer], instance.id, peer)
+				return bad("instances %s and %s have the same peer URL, %s. Remove the duplicate at the provider, or select "
+					.. "another address with the policy key `etcd.address`", taken[peer], instance.id, peer)
 			end
 			names[name] = instance.id
 			if peer then taken[peer] = instance.id end

@@ -70,8 +70,8 @@ local function reload(list)
 			why = result.signal and "killed by signal " .. result.signal or "exit status " .. result.status
 		end
 		if why then
-			log.warn(("output %s: reload command %s failed: %s; the file was written, so run the reload command manually to "
-				.. "see its error"):format(
+			log.warn(("output %s: the file was written, but its reload command `%s` failed: %s. Run that command manually "
+				.. "to see its error"):format(
 				one.path, argv[1], why))
 		end
 	end
@@ -170,7 +170,8 @@ function files.resume(journal, outdated)
 	local list = read(journal)
 	if not list then return end
 	if outdated and outdated() then
-		log.warn("rolling back the output files of an interrupted run: the data directory is now empty")
+		log.warn("rolling back the output files of an interrupted run: they were written for existing data, but the data "
+			.. "directory is now empty")
 		put_back(list)
 		fs.remove(journal)
 		return

@@ -84,8 +84,8 @@ local function exec_otherwise(run, made, why)
 	local argv = last or ours and { "etcd" } or nil
 	if not argv or program.unusable(argv) then return nil, why end
 	local text = last
-		and "%s; starting etcd anyway with its previous command line, because the data directory is intact"
-		or "%s; starting etcd anyway from PATH, because the data directory is intact"
+		and "%s. Starting etcd anyway with its previous command line, because the data directory is intact"
+		or "%s. Starting etcd anyway from PATH, because the data directory is intact"
 	log.error(text:format(why))
 	return program.become(argv, made.env, run.mode.start)
 end
@@ -200,8 +200,8 @@ function handover.render(policy, as)
 	local made = told(policy, config.made_up(policy, as))
 	local texts, why, code = output.render(made, policy.output)
 	if texts then return texts end
-	return nil, ("cannot generate the configuration of a sample node (--as %s, "
-		.. "name \"%s\"): %s"):format(as, made.name, why), code
+	return nil, ("cannot generate the configuration of a sample %s node "
+		.. "named \"%s\": %s"):format(as, made.name, why), code
 end
 
 -- Whether the outputs can be rendered for every kind of machine, and exec gives words -> true | nil, message
@@ -250,8 +250,8 @@ function handover.write(run, turn)
 	local problem
 	ok, problem = remember(run, f, made, texts)
 	if not ok then
-		log.warn(("continuing without a saved etcd configuration, so the next start may need the provider to be "
-			.. "reachable: %s"):format(problem))
+		log.warn(("cannot save the etcd configuration for the next start: %s. Continuing, but the next start may have to "
+			.. "wait for discovery"):format(problem))
 	end
 	return made
 end

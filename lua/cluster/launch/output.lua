@@ -106,9 +106,9 @@ end
 -- was remembered -> what to do | nil where there is neither
 local function as_before(spec, last)
 	local there = spec.path ~= "-" and fs.stat(spec.path, { follow = true })
-	if there and there.type == "file" then return { spec = spec, text = "" }, "keeping the existing file" end
+	if there and there.type == "file" then return { spec = spec, text = "" }, "Keeping the existing file" end
 	local text = last[spec.path]
-	if type(text) == "string" then return { spec = spec, text = text }, "reusing the output of the last start" end
+	if type(text) == "string" then return { spec = spec, text = text }, "Reusing the output of the last start" end
 end
 
 -- The outputs to make.  With o.last, an output that cannot be made becomes what it was; with o.may_lack, one that
@@ -119,9 +119,9 @@ local function prepare_all(config, specs, o)
 		local todo, why, code = prepare(config, spec)
 		local how
 		if not todo and o.last then todo, how = as_before(spec, o.last) end
-		if not todo and o.last and o.may_lack then todo, how = { spec = spec, text = "" }, "skipping this output" end
+		if not todo and o.last and o.may_lack then todo, how = { spec = spec, text = "" }, "Skipping this output" end
 		if not todo then return nil, why, code end
-		if why then log.error(("%s; %s and starting etcd anyway, because the data directory is intact"):format(why, how)) end
+		if why then log.error(("%s. %s and starting etcd anyway, because the data directory is intact"):format(why, how)) end
 		todo.good = not why
 		list[#list + 1] = todo
 	end
@@ -197,7 +197,7 @@ function output.write(config, specs, o)
 	end)
 	if not fine and not serve(changed, shown, o) then return nil, why, code end
 	if not fine then
-		log.error(why .. "; starting etcd anyway with the previous output files, because the data directory is intact")
+		log.error(why .. ". Starting etcd anyway without updating the output files, because the data directory is intact")
 	end
 	return true, texts(list, o.last)
 end

@@ -48,8 +48,10 @@ local function misread(policy, argv, file)
 	for i = 2, #argv do
 		local flag = argv[i]:match "^%-%-?([%w-]+)"
 		if flag and flag ~= "config-file" then
-			return ("the policy key exec has --%s, but etcd ignores all other flags with --config-file; remove the flag and set "
-				.. "ETCD_%s in the policy key etcd.extra"):format(flag, flag:upper():gsub("-", "_"))
+			local name = "ETCD_" .. flag:upper():gsub("-", "_")
+			return ("the policy key `exec` has --%s, but etcd ignores all other flags with --config-file. Remove the flag%s")
+				:format(flag, check.ours[name] and "; etcd-bootstrap generates that setting from other policy keys"
+					or (" and set %s in the policy key `etcd.extra`"):format(name))
 		end
 	end
 end
@@ -93,16 +95,16 @@ function program.disagrees(policy, argv, env)
 	for i = 2, #argv do
 		local flag = argv[i]:match "^%-%-?([%w-]+)"
 		if flag and (flag:find "^discovery" or flag == "proxy") then
-			return ("the policy key exec has %s, which conflicts with the ETCD_INITIAL_CLUSTER that etcd-bootstrap sets; "
+			return ("the policy key `exec` has %s, which conflicts with the ETCD_INITIAL_CLUSTER that etcd-bootstrap sets; "
 				.. "remove the flag"):format(argv[i]:match "^[^=]*")
 		elseif flag == "wal-dir" and type(policy.exec) == "function" then
-			return "the policy's exec function returns --wal-dir, but etcd-bootstrap reads the WAL before it calls that "
-				.. "function; remove the flag and set ETCD_WAL_DIR in the policy key etcd.extra"
+			return "the policy's `exec` function must not return --wal-dir; remove the flag and set ETCD_WAL_DIR in the "
+				.. "policy key `etcd.extra`"
 		end
 		local name = flag and "ETCD_" .. flag:upper():gsub("-", "_")
 		if name and (env[name] or os.getenv(name)) then
-			return ("the policy key exec has %s, and %s is %s: etcd refuses a flag together with its variable; remove the "
-				.. "flag or the variable"):format(
+			return ("the policy key `exec` has %s, and %s is %s. Remove the flag, because etcd refuses a flag together with "
+				.. "its variable"):format(
 				argv[i]:match "^[^=]*", name, env[name] and "set by this policy" or "in the environment")
 		end
 	end
@@ -115,8 +117,8 @@ local FORCE = "ETCD_FORCE_NEW_CLUSTER"
 local function forces(argv)
 	for _, word in ipairs(argv) do
 		if word:find "^%-%-?force%-new%-cluster" then
-			return ("the policy key exec has %s, which would remove all other members on every start; remove the flag, and use "
-				.. "etcd-bootstrap recover after a loss of quorum"):format(word)
+			return ("the policy key `exec` has %s, a flag that can remove all other members on every start. Remove the "
+				.. "flag. After a loss of quorum, use `etcd-bootstrap recover` instead"):format(word)
 		end
 	end
 end
@@ -170,7 +172,8 @@ function program.unusable(argv)
 	end
 	local path = etcd_version.path(argv[1])
 	if not path then
-		return ("the program %s was not found; install it, or give its full path in the policy key exec"):format(argv[1])
+		return ("the program %s was not found; install it, or give its full path in the "
+			.. "policy key `exec`"):format(argv[1])
 	end
 	return unstartable(path) or forces(argv)
 end
@@ -354,8 +357,8 @@ local function warn_of_overridden(env)
 		if inherited and inherited ~= env[name] then names[#names + 1] = name end
 	end
 	if names[1] then
-		log.warn(("overriding %s from the environment: etcd gets the value that etcd-bootstrap generates; unset the "
-			.. "variable, and configure it in the policy instead"):format(table.concat(names, ", ")))
+		log.warn(("ignoring %s in the environment, because etcd-bootstrap's own values take precedence; configure etcd "
+			.. "in the policy instead"):format(table.concat(names, ", ")))
 	end
 end
 

@@ -51,8 +51,8 @@ local function mistaken(run, mine, known)
 	local elsewhere = not set.listen and not set.extra.ETCD_LISTEN_PEER_URLS and net.address(mine.address or "")
 		and not identity.is_local(mine.address)
 	if not elsewhere or not known or not known.on_interface then return nil end
-	return ("the provider identifies this node as %s at %s, which is not a local address (was %s at %s); check the "
-		.. "provider option `self` and the instance metadata")
+	return ("the provider identifies this node as %s at %s, which is not a local address. This node was previously %s "
+		.. "at %s. Check the provider option `self` and the instance metadata")
 		:format(mine.id, mine.address, known.id, known.address)
 end
 

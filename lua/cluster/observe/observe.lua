@@ -228,8 +228,8 @@ local function unready(run, f)
 	if etcd_version.minor(cluster.version) ~= new - 1 then return nil end
 	local entry = datadir.unreadable(run.place, new)
 	if entry then
-		return ("etcd 3.%d cannot read WAL entry %d, which an older etcd wrote; start etcd 3.%d once with "
-			.. "--snapshot-count=1, then upgrade again"):format(
+		return ("etcd 3.%d cannot read WAL entry %d, which an older etcd wrote. Start etcd 3.%d once with "
+			.. "--snapshot-count=1, then retry the upgrade"):format(
 			new, entry, new - 1)
 	end
 	return datadir.unfit(run.place, cluster.members, new)

@@ -65,13 +65,15 @@ local function start_answering(run, f)
 	local tls, url = run.policy.etcd.tls, net.url(identity.peer_listen(run.policy, f))
 	local secure = url.scheme == "https"
 	if secure and not (tls.verify and not tls.peer_auto) and run.once("forged roll call", true) then
-		log.warn("peer certificates are not verified, so any host on this network can impersonate a node during bootstrap; "
-			.. "in the policy key etcd.tls, set peer_ca and remove any peer_auto or verify = false")
+		log.warn("peer certificates are not verified, so any host on this network can impersonate a node during "
+			.. "bootstrap. In the policy key `etcd.tls`, set `peer_ca`, and remove `peer_auto` and `verify = "
+			.. "false` if present")
 	end
 	local server, why, code = calling.listen(run, f, {})
 	run.memory.calling.server, run.memory.calling.taken = server, code == "conflict" and why or nil
 	if run.once("deaf", not server and why or nil) then
-		log.warn(("a new cluster cannot form until this node can answer the other nodes on etcd's peer port: %s"):format(why))
+		log.warn(("%s. A new cluster cannot form until this node can answer the other nodes on "
+			.. "etcd's peer port"):format(why))
 	end
 end
 

@@ -70,8 +70,8 @@ function renewal.attempt(run, f, when)
 	memory.failures, memory.error = nil, nil
 	return {
 		state = keypair.inspect(etcd, required, task.time(), memory),
-		renewed = ("obtained a certificate for %s, valid until %s (%s)"):format(table.concat(required, ", "),
-			keypair.date(certificate.not_after), reason),
+		renewed = ("%s; obtained a certificate for %s, valid until %s"):format(reason, table.concat(required, ", "),
+			keypair.date(certificate.not_after)),
 	}
 end
 
@@ -85,8 +85,9 @@ local function ensure_loadable(run)
 	local tls = run.policy.etcd.tls
 	if keypair.loadable(tls) then return end
 	local ok, message = issuer.install_placeholder(tls)
-	message = ok and ("using a temporary self-signed certificate, which peers and clients reject, so that etcd can start; "
-		.. "fix the certificate error logged above%s"):format(run.mode.start and "" or ", then restart the service")
+	message = ok and ("using a temporary self-signed certificate so that etcd can start. Peers and clients will "
+		.. "reject it, so fix the certificate error "
+		.. "logged above%s"):format(run.mode.start and "" or ", then restart the service")
 		or "etcd cannot start without a TLS certificate, and writing a temporary certificate failed: " .. message
 	if run.once("placeholder", message) then log.warn(message) end
 end
@@ -111,7 +112,7 @@ function renewal.prepare(run, f)
 	local problem, data = report.state.problem, f.data_dir.state
 	local obstacle = report.failed or report.waiting
 	f.me.no_certificate = problem
-		and (obstacle and ("%s, and a new one cannot be "
+		and (obstacle and ("%s. A new certificate cannot be "
 			.. "obtained: %s"):format(problem, obstacle) or problem .. "; retrying")
 	if problem and run.mode.acts and (data == "member" or data == "hidden") then ensure_loadable(run) end
 	warn_if_unreadable(run)
@@ -123,8 +124,8 @@ end
 function renewal.warn_if_unusable(run)
 	local problem = keypair.inspect(run.policy.etcd, {}, task.time(), {}).problem
 	if problem then
-		log.warn(("cannot query the members: %s; start the etcd-bootstrap service to obtain a new certificate")
-			:format(problem))
+		log.warn(("queries to the members may fail: %s. If the certificate is missing or invalid, start the "
+			.. "etcd-bootstrap service to obtain a new one"):format(problem))
 	end
 end
 

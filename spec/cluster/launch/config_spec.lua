@@ -127,7 +127,7 @@ describe("identity.derive", function()
 		local _, why = identity.derive(policy { name = function() return "x" end }, machines())
 		assert.matches('^instances i%-a and i%-b have the same name, "x", .*etcd%.name', why)
 		_, why = identity.derive(policy { address = function() return "10.9.9.9" end }, machines())
-		assert.matches("^instances i%-a and i%-b have the same address, http://10%.9%.9%.9:2380, .*etcd%.address", why)
+		assert.matches("^instances i%-a and i%-b have the same peer URL, http://10%.9%.9%.9:2380%. .*etcd%.address", why)
 		assert(identity.derive(policy(), machines { { id = "i-z", name = "a", address = "10.0.0.1", state = "dead" } }))
 	end)
 

@@ -142,8 +142,8 @@ describe("files", function()
 			local list = { { path = here:path "a", new = { text = "a" }, reload = { "/bin/sh", "-c", script } } }
 			local lines, ok = scratch.logged(files.replace, list, nil, function() return true end)
 			assert.same({ true, "a" }, { ok, fs.read(here:path "a") })
-			assert.same({ text and ("warn: output %s: reload command /bin/sh failed: %s"):format(here:path "a", text) or nil },
-				{ lines[1] and lines[1]:match "^[^;]*", lines[2] })
+			assert.same({ text and ("warn: output %s: the file was written, but its reload command `/bin/sh` failed: %s"):format(here:path "a", text) or nil },
+				{ lines[1] and lines[1]:match "^(.*)%. Run that command", lines[2] })
 		end
 	end)
 end)

@@ -156,7 +156,7 @@ describe("handover", function()
 			says.save = { nil, "disk full" }
 			assert.equal(MADE, handover.write(run, turn "new"))
 			assert.equal(1, #said)
-			assert.matches("^warn: continuing without a saved etcd configuration.*: disk full", said[1])
+			assert.matches("^warn: cannot save the etcd configuration.*: disk full%. Continuing", said[1])
 		end)
 	end)
 
@@ -208,7 +208,7 @@ describe("handover", function()
 			remembered.exec, says.may_own = nil, true
 			become(turn("start", "member"))
 			assert.same({ "become etcd" }, did)
-			assert.truthy(said[2]:find("starting etcd anyway from PATH", 1, true))
+			assert.truthy(said[2]:find("Starting etcd anyway from PATH", 1, true))
 			says.may_own = false
 			assert.same({ n = 2, nil, "exec raised" }, table.pack(become(turn("start", "member"))))
 			assert.same({}, did)

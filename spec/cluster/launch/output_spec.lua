@@ -97,7 +97,7 @@ describe("output", function()
 		local function start(o) return scratch.logged(output.write, CONFIG, specs, o) end
 		local lines, ok = start { last = {} }
 		assert.is_true(ok)
-		assert.matches('^error: output .*/a: .*"no%-such%-user".*; starting etcd anyway', lines[1])
+		assert.matches('^error: output .*/a: .*"no%-such%-user".*%. Starting etcd anyway', lines[1])
 		assert.equal("old", fs.read(here:path "a"))
 		assert.is_nil(select(2, start {}))
 		assert(os.remove(here:path "a"))
@@ -193,7 +193,7 @@ describe("output", function()
 		spec.template, spec.reload = "json", { "/bin/sh", "-c", "exit 7" }
 		local lines, ok = write { spec }
 		assert.is_true(ok)
-		assert.truthy(lines[#lines]:find("^warn: .*reload command /bin/sh failed: exit status 7"), lines[#lines])
+		assert.truthy(lines[#lines]:find("^warn: .*reload command `/bin/sh` failed: exit status 7"), lines[#lines])
 		spec.template, spec.reload = "env", { here:path "none" }
 		lines, ok = write { spec }
 		assert.is_true(ok)

@@ -26,21 +26,22 @@ describe("program", function()
 	end
 
 	local twice = {
-		{ { "etcd", "--name=a" }, {}, "exec has --name, and ETCD_NAME is set by this policy" },
-		{ { "/usr/bin/etcd-3.5", "--log-level", "x", "-data-dir", "/d" }, {}, "exec has -data-dir, and ETCD_DATA_DIR is set" },
-		{ { "etcd", "--discovery=https://d/1" }, {}, "exec has --discovery, which conflicts with the ETCD_INITIAL_CLUSTER" },
-		{ { "etcd", "-discovery-srv", "d" }, {}, "exec has -discovery-srv, which conflicts" },
-		{ { "etcd", "--proxy=on" }, {}, "exec has --proxy, which conflicts" },
-		{ { "etcd", "--x" }, {}, "exec has --x, and ETCD_X is set by this policy" },
+		{ { "etcd", "--name=a" }, {}, "`exec` has --name, and ETCD_NAME is set by this policy" },
+		{ { "/usr/bin/etcd-3.5", "--log-level", "x", "-data-dir", "/d" }, {}, "`exec` has -data-dir, and ETCD_DATA_DIR is set" },
+		{ { "etcd", "--discovery=https://d/1" }, {}, "`exec` has --discovery, which conflicts with the ETCD_INITIAL_CLUSTER" },
+		{ { "etcd", "-discovery-srv", "d" }, {}, "`exec` has -discovery-srv, which conflicts" },
+		{ { "etcd", "--proxy=on" }, {}, "`exec` has --proxy, which conflicts" },
+		{ { "etcd", "--x" }, {}, "`exec` has --x, and ETCD_X is set by this policy" },
 		{ { "etcd", "--auto-compaction-retention=1" }, { ETCD_AUTO_COMPACTION_RETENTION = "1" },
-			"exec has --auto-compaction-retention, and ETCD_AUTO_COMPACTION_RETENTION is in the environment" },
+			"`exec` has --auto-compaction-retention, and ETCD_AUTO_COMPACTION_RETENTION is in the environment" },
 		{ { "etcd", "--logger=zap" }, { ETCD_LOGGER = "" }, "ETCD_LOGGER is in the environment" },
 		{ { "etcd", "--config-file=/etc/e.yml" }, {}, "etcd would read only its config file /etc/e.yml" },
 		{ { "etcd", "--config-file", "/etc/e.yml" }, {}, "etcd would read only its config file /etc/e.yml" },
 		{ { "etcd" }, { ETCD_CONFIG_FILE = "/etc/e.yml" }, "etcd would read only its config file /etc/e.yml" },
 		{ { "etcd", "--config-file=/run/etcd.env" }, {}, "writes it with the env template; use the yaml template" },
 		{ { "etcd", "--config-file=/run/etcd.yaml", "--log-level=debug" }, {},
-			"exec has --log-level, but etcd ignores all other flags with --config-file; remove the flag and set ETCD_LOG_LEVEL" },
+			"`exec` has --log-level, but etcd ignores all other flags with --config-file. Remove the flag and set ETCD_LOG_LEVEL" },
+		{ { "etcd", "--config-file=/run/etcd.yaml", "--name=a" }, {}, "Remove the flag; etcd-bootstrap generates that setting" },
 	}
 	for _, case in ipairs(twice) do
 		it("says why etcd would not do its work: " .. table.concat(case[1], " "), function()
@@ -62,7 +63,7 @@ describe("program", function()
 
 	it("wants to know where the log is before it calls a function", function()
 		local policy = setmetatable({ exec = function() end }, { __index = POLICY })
-		assert.matches("set ETCD_WAL_DIR in the policy key etcd.extra", program.disagrees(policy, { "etcd", "--wal-dir=/w" }, {}))
+		assert.matches("set ETCD_WAL_DIR in the policy key `etcd.extra`", program.disagrees(policy, { "etcd", "--wal-dir=/w" }, {}))
 		assert.is_nil(why { "etcd", "--wal-dir=/w" })
 	end)
 
@@ -83,7 +84,7 @@ describe("program", function()
 			"info: starting etcd --config-file /f" }, lines { "etcd", "--config-file", "/f" })
 		assert.same({ "info: starting etcd" }, lines { "etcd" })
 		inherited = { ETCD_NAME = "z" }
-		assert.matches("^warn: overriding ETCD_NAME from the environment", lines { "etcd" }[1])
+		assert.matches("^warn: ignoring ETCD_NAME in the environment", lines { "etcd" }[1])
 		proc.exec = exec
 	end)
 

@@ -179,7 +179,7 @@ describe("cluster.observe.observe", function()
 			return look.look(run).data_dir.unready
 		end
 		assert.equal("b is noted as removed", unready("3.6.4", "3.5.0"))
-		assert.matches("etcd 3.7 cannot read WAL entry 8, .* start etcd 3.6 once", unready("3.7.1", "3.6.0"))
+		assert.matches("etcd 3.7 cannot read WAL entry 8, .* Start etcd 3.6 once", unready("3.7.1", "3.6.0"))
 		assert.same({}, { unready("3.6.4", "3.6.0"), unready("3.5.35", "3.5.0"), unready("3.5.35", "3.4.0"), unready("3.7.1", "3.5.0") })
 		assert.is_nil(unready("3.6.4", "3.5.0", { upgrade = { from = "etcd" } }, { start = function() end }))
 		assert.is_string(unready("3.6.4", "3.5.0", { upgrade = { from = "etcd" } }))

@@ -84,10 +84,10 @@ describe("the roll call", function()
 			calling.prepare(run, founding())
 			calling.stop(run)
 		end
-		for i, line in ipairs(warned) do warned[i] = line:match "^a new cluster cannot form until this node can (.*)" end
-		assert.same({ "answer the other nodes on etcd's peer port: taken",
-			"answer the other nodes on etcd's peer port: denied",
-			"answer the other nodes on etcd's peer port: denied" }, warned)
+		for i, line in ipairs(warned) do
+			warned[i] = line:match "^(.*)%. A new cluster cannot form until this node can answer .* on etcd's peer port$"
+		end
+		assert.same({ "taken", "denied", "denied" }, warned)
 	end)
 
 	it("remembers that another process has its port, as long as it has it", function()
