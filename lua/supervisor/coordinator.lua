@@ -67,8 +67,8 @@ function coordinator.campaign(node)
 			local repeated = ok == nil and node.seat.failed -- a single failure may be a leader election
 			node.seat.failed = ok == nil
 			if node.run.once("seat", repeated and message or nil) then
-				log.warn(("this node cannot remove failed members until it gets the etcd lease for maintenance: %s")
-					:format(message))
+				log.warn(("cannot get the etcd lease for maintenance: %s. This node keeps trying, and cannot remove failed "
+					.. "members meanwhile"):format(message))
 			end
 		end
 		task.sleep(math.min(node.seat.seconds / 3, node.policy.keep.interval))

@@ -113,8 +113,8 @@ end
 function public.tell(kept)
 	local fine, why = pcall(show, kept)
 	if kept.once("shown", not fine and why or nil) then
-		log.error(("internal error: /readyz, /metrics and /status may be stale, but etcd is not affected; report this "
-			.. "failure of endpoints.tell as a bug: %s"):format(tostring(why)))
+		log.error(("internal error: endpoints.tell failed: %s. /readyz, /metrics and /status may be stale, but etcd is "
+			.. "not affected. Report this as a bug"):format(tostring(why)))
 	end
 end
 

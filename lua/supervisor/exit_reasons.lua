@@ -15,7 +15,7 @@ local ENDINGS = {
 	{ "disk-full", nil, "again", "no space left on device" },
 	{ "port", 1, "again", "address already in use" },
 	{ "port", 1, "again", "cannot assign requested address",
-		advice = "this node does not have that IP address; check the policy keys etcd.address and etcd.listen" },
+		advice = "This node does not have that IP address, so check the policy keys `etcd.address` and `etcd.listen`" },
 	{ "flag", nil, "person", "flag provided but not defined", "invalid value [^\n]- for flag", "failed to verify flags",
 		"error verifying flags", "conflicting environment variable", "should be at least %d+ times" },
 	{ "certificate", 1, "person", "failed to find any PEM data", "TLS key/cert %(", "tls: private key does not match",
@@ -23,15 +23,15 @@ local ENDINGS = {
 		"KeyFile and CertFile must both be present", "open [^\n]-%.pem: ", "open [^\n]-%.crt: ", "open [^\n]-%.key: " },
 	{ "permission", nil, "person", "failed to list data directory", "cannot access data directory" },
 	{ "permission", nil, "person", "/[^%s\"]*: permission denied",
-		advice = "give the user that runs etcd read and write access to that path" },
+		advice = "Give the user that runs etcd read and write access to that path" },
 	{ "permission", nil, "person", "bind: permission denied",
-		advice = "the user that runs etcd may not open that port; ports below 1024 need CAP_NET_BIND_SERVICE" },
+		advice = "For a port below 1024, give the etcd service CAP_NET_BIND_SERVICE" },
 	{ "version", nil, "person", "panic: not implemented", "unmarshal should never fail",
 		"server version is lower than determined cluster version", "version \\?\"[%d.]+\\?\" is not supported" },
 	{ "version", nil, "person", "incompatible with current running cluster",
-		advice = "install the etcd version that the other members run" },
+		advice = "Install the etcd version that the other members run" },
 	{ "version", nil, "person", "disallowed v2 WAL", "disallowed custom content in v2store", "illegal v2store content",
-		advice = "go back to etcd 3.5, then delete the v2 keys and remove --enable-v2 on all nodes" },
+		advice = "Go back to etcd 3.5, then delete the v2 keys and remove --enable-v2 on all nodes" },
 	{ "data", nil, "person", "walpb: crc mismatch", "max entry size limit exceeded", "cannot use none as id",
 		"failed to open database", "panic: freepages", "Page expected to be", "fatal error: fault", "SIGBUS",
 		"failed to recover v3 backend from snapshot", "tocommit%(%d+%) is out of range" },
@@ -40,15 +40,15 @@ local ENDINGS = {
 }
 
 local ADVICE = {
-	removed = "this node will rejoin as a new member, unless its instance is being terminated",
-	["disk-full"] = "free up disk space on the volume of the data directory DATA_DIR",
-	port = "stop the process that uses that port (`ss -ltnp` shows it)",
-	flag = "fix that setting in the policy (`exec`, `etcd.extra`) or an ETCD_* variable",
-	certificate = "the policy key etcd.tls must name a readable PEM certificate and its matching key",
-	permission = "make the user that runs etcd the owner of the data directory DATA_DIR",
-	version = "reinstall the etcd version that wrote this node's data",
-	data = "the data is damaged; if the other members have quorum, move DATA_DIR/member aside to rejoin",
-	members = "--initial-cluster does not match the cluster's member list and will be regenerated",
+	removed = "Checking whether this node should rejoin as a new member",
+	["disk-full"] = "Free up space on the volume that holds DATA_DIR",
+	port = "Stop the process that uses that port (`ss -ltnp` shows it)",
+	flag = "Fix that setting in the policy (`exec` or `etcd.extra`) or in the ETCD_* environment variables",
+	certificate = "The policy key `etcd.tls` must name a readable PEM certificate and its matching key",
+	permission = "Make the user that runs etcd the owner of DATA_DIR",
+	version = "Reinstall the etcd version that wrote this node's data",
+	data = "This node's data is damaged. If the other members have quorum, move `member/` out of DATA_DIR to rejoin",
+	members = "--initial-cluster does not match the cluster's member list, and will be regenerated",
 }
 
 -- All that an ending may be called; the first three are for those that no row fits.
@@ -59,19 +59,19 @@ for name in pairs(ADVICE) do table.insert(endings.CLASSES, name) end
 local function line_with(text, from)
 	local line = text:sub(1, from):match "[^\n]*$" .. text:sub(from + 1):match "^[^\n]*"
 	local cause = line:match '"error":"(.-[^\\])"' or line:match '"msg":"(.-[^\\])"' or line
-	cause = cause:gsub("%s+", " ")
+	cause = cause:gsub("(error validating peerURLs) %b{}", "%1"):gsub("%s+", " ") -- the member dump hides the cause
 	return #cause > 300 and cause:sub(1, 300) .. "..." or cause
 end
 
 local function last_line(text)
 	local line = text:match "([^\n]+)\n*$"
-	return line and ("last log line: \"%s\""):format(line_with(line, 1)) or "etcd wrote no output"
+	return line and (". Its last log line was \"%s\""):format(line_with(line, 1)) or " and wrote no output"
 end
 
 -- What the first line of a panic says, before the trace.
 local function panic(text)
 	local at = text:find "panic: " or text:find "fatal error: "
-	return at and line_with(text, at)
+	return at and ": " .. line_with(text, at)
 end
 
 -- What keeps an etcd from starting shows at its start.  One that has worked is started once more, whatever its last
@@ -88,15 +88,16 @@ function endings.read(how, text, worked, data_dir)
 		for i = 4, fits and #row or 0 do
 			local at = text:find(row[i])
 			if at then
-				local advice = (row.advice or ADVICE[row[1]]):gsub("DATA_DIR", { DATA_DIR = data_dir })
-				return { class = row[1], answer = row[3], why = ("etcd exited with %s: %s; %s"):format(ended, line_with(text, at),
+				local directory = data_dir and "the data directory " .. data_dir or "etcd's data directory"
+				local advice = (row.advice or ADVICE[row[1]]):gsub("DATA_DIR", { DATA_DIR = directory })
+				return { class = row[1], answer = row[3], why = ("etcd exited with %s: %s. %s"):format(ended, line_with(text, at),
 					advice) }
 			end
 		end
 	end
-	local hint = how.signal == 9 and "; if nobody sent SIGKILL, look for the OOM killer in the kernel log (dmesg)" or ""
+	local hint = how.signal == 9 and ". If nobody sent SIGKILL, look for the OOM killer in the kernel log (dmesg)" or ""
 	return { class = how.signal == 9 and "killed" or how.status == 0 and "ended" or "crash", answer = "again",
-		why = ("etcd exited with %s: %s%s"):format(ended, panic(text) or last_line(text), hint) }
+		why = ("etcd exited with %s%s%s"):format(ended, panic(text) or last_line(text), hint) }
 end
 
 return endings

@@ -9,7 +9,7 @@ local MAX_EVENTS, MAX_LENGTH = 20, 300
 local STEP_LABELS = {
 	claim = "prepare to bootstrap", reserve = "write the bootstrap marker", new = "bootstrap the cluster",
 	add = "member add", remove = "member remove", promote = "member promote", update = "member update",
-	aside = "move the old etcd data away", leave = "leave the cluster", retire = "leave the cluster",
+	aside = "move the old etcd data away", leave = "leaving the cluster", retire = "leaving the cluster",
 }
 
 ---Adds a line to the recent events.

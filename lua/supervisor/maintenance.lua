@@ -46,8 +46,8 @@ local function confirm(kept, f)
 	local ok, why = marker.confirm(kept.policy.marker, f.cluster.id, f)
 	if ok then kept.confirmed = f.cluster.id end
 	if kept.run.once("marker", not ok and why or nil) then
-		log.warn("etcd is running, but the record that prevents a second bootstrap (policy key `marker`) was not updated: "
-			.. why)
+		log.warn(("%s. etcd keeps running, but the guard against a second bootstrap (policy key `marker`) "
+			.. "was not updated"):format(why))
 	end
 end
 
@@ -81,7 +81,8 @@ local function begin(kept, jobs, f)
 				local _ <close> = setmetatable({}, { __close = function(_, fault)
 					kept.jobs[name] = nil
 					if kept.once("job " .. name, fault) then
-						log.error(("etcd keeps running, but the background job \"%s\" failed: %s"):format(name, fault))
+						log.error(("the background job \"%s\" failed: %s. etcd keeps running. Unless your own Lua code raised "
+							.. "this error, report it as a bug"):format(name, fault))
 					end
 				end })
 				job(kept, f)
@@ -110,8 +111,8 @@ local function propose(kept, f)
 	if not allowed then return own end
 	local wanted, why = policies.decide(kept.policy, f)
 	if not wanted then
-		return plan.of("start", ("%s; fix the policy to resume membership changes: %s")
-			:format(own.reason, why), { warn = true })
+		return plan.of("start", ("%s. Fix the policy to resume membership changes. The %s")
+			:format(why, own.reason), { warn = true })
 	end
 	return allowed[wanted.action] and (wanted.action == "retire" or not wanted.own) and wanted or own
 end
@@ -210,7 +211,7 @@ local function tell_of_provider(kept, f)
 	local why = f.inventory_why
 	local first = kept.once("machines", why and "unknown" or nil)
 	if kept.once("machines still", why and not first and "unknown" or nil) then
-		log.warn(("etcd keeps running, but failed members cannot be removed while discovery fails: %s"):format(why))
+		log.warn(("discovery failed: %s. etcd keeps running, but failed members cannot be removed meanwhile"):format(why))
 	end
 end
 

@@ -113,7 +113,7 @@ metrics.rows = {
 	{ "members", "gauge", "etcd cluster members, by kind: voter or learner.", members },
 	{ "instances", "gauge", "Instances listed by the discovery provider, by state.", instances },
 	{ "alarm", "gauge", "Whether an etcd alarm of this type is active on any member.", alarms },
-	{ "paused", "gauge", "1 while this node is paused (etcd-bootstrap pause) and makes no changes to the cluster.",
+	{ "paused", "gauge", "1 while this node is paused (etcd-bootstrap pause) and makes no membership changes.",
 		function(kept) return kept.facts and kept.facts.paused and 1 or 0 end },
 	{ "state_dir_usable", "gauge", "1 if etcd-bootstrap can lock and write its state directory.",
 		function(kept) return kept.state_dir_error and 0 or 1 end },

@@ -60,7 +60,7 @@ end
 function resize.idle(node, f)
 	local held_up = f.supervised and resize.leaving(f)
 	operations.waiting(node, "resize", held_up and "this instance is due to be terminated, but its member cannot be "
-		.. "removed safely yet; keep it running and check the other members with `etcd-bootstrap status`" or nil)
+		.. "removed safely yet. Keep the instance running, and check the other members with `etcd-bootstrap status`" or nil)
 end
 
 ---Like reconcile.step, but a resize takes the lock first and is decided again, since another may just have finished.
@@ -82,12 +82,12 @@ function resize.step(node, turn)
 	if not again or not again.permit or again.action ~= turn.action or not operation:held() then return nil end
 	if not reconcile.step(run, again) then
 		operation:finish(false, run.memory.held and run.memory.held.text or run.memory.refused
-			or retiring and "the request to remove this node's member has not taken effect yet; retrying"
-			or "the request to add this node as a member has not taken effect yet; retrying")
+			or retiring and "this node's member was not removed on this attempt; retrying"
+			or "this node was not added as a member on this attempt; retrying")
 		return nil
 	end
 	operation:finish(true, retiring and "the local member was removed from the cluster"
-		or "this node was added as an extra member; the member that it replaces is removed afterwards")
+		or "this node was added as an extra member; the member that it replaces will be removed later")
 	return not retiring or nil -- a retired member's etcd is about to exit
 end
 

@@ -26,8 +26,8 @@ local function adopt(node, store, message)
 				.. "stop it first"):format(node.policy.state_dir)
 		end
 		if not lock then
-			log.warn(("`etcd-bootstrap leave` and `etcd-bootstrap recover` will work only if you stop this service "
-				.. "first: %s"):format(lock_error))
+			log.warn(("%s. Without that lock, you must stop this service before you run `etcd-bootstrap leave` or "
+				.. "`etcd-bootstrap recover`"):format(lock_error))
 		end
 		node.presence = lock
 	end
@@ -38,10 +38,10 @@ end
 
 ---Locks and reads the directory. If it is unusable, a node with intact data continues with a read-only state.
 ---@param node Supervisor
----@return true?, string?
+---@return true?, string?, Code?
 function state_dir.acquire(node)
-	local store, message = boot.memory_for(node.policy)
-	if not store then return nil, message end
+	local store, message, code = boot.memory_for(node.policy)
+	if not store then return nil, message, code end
 	return adopt(node, store, message)
 end
 

@@ -90,7 +90,8 @@ local function machines(f)
 		}
 	end
 	if rows[1] then return grid({ "Instance", "Instance state", "Zone", "Member ID", "etcd probe" }, rows) end
-	return ("<p class=bad>Discovery failed: %s</p>"):format(text(f.inventory_why or "the provider listed no instances"))
+	if not f.inventory_why then return "<p class=bad>Discovery found no instances</p>" end
+	return ("<p class=bad>Discovery failed: %s</p>"):format(text(f.inventory_why))
 end
 
 local function members(statuses)
@@ -167,7 +168,7 @@ local function events(kept)
 end
 
 local LABEL <const> = {
-	boot = "preparing to start etcd", start = "starting", run = "running", pause = "waiting to restart etcd",
+	boot = "preparing to start etcd", start = "starting", run = "running", pause = "etcd is down",
 	stop = "stopping", person = "manual intervention required",
 }
 

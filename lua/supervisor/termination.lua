@@ -38,7 +38,7 @@ local function read(value)
 	local fine = type(value) == "table" and type(value.why) == "string" and (value.at == nil or math.type(value.at))
 		and (value.done == nil or type(value.done) == "function")
 	if fine then return value end
-	return nil, "expected nil or a table such as { at = UNIX_TIME, why = \"node drained\" }"
+	return nil, "expected the function to return nil or a table such as { at = UNIX_TIME, why = \"node drained\" }"
 end
 
 -- Whether this machine's member is to leave now.
@@ -110,7 +110,7 @@ function notice.see(kept, f)
 	if why then return end
 	if kept.once("told", told and told.why) then
 		log.warn((told.at
-			and "%s; this node will try to leave the etcd cluster first"
+			and "%s; this node will try to leave the etcd cluster shortly before the instance stops"
 			or "%s; this node stays an etcd member, and hands over leadership if it is the leader")
 			:format(told.why))
 	end

@@ -75,9 +75,10 @@ local function of_members(kept, f, new)
 			return "a cluster downgrade is in progress; let it finish, or abort it with etcdctl downgrade cancel"
 		end
 		local version = minor(probe.version)
+		if not probe.version then return ("member %s has not reported its etcd version"):format(member.name) end
 		if version ~= new and version ~= new - 1 then
 			return ("member %s runs etcd %s, and a minor version cannot be skipped: every member must run 3.%d or 3.%d")
-				:format(member.name, probe.version or "of an unknown version", new - 1, new)
+				:format(member.name, probe.version, new - 1, new)
 		end
 		if version ~= new and member.id ~= mine then behind = behind + 1 end
 	end
@@ -100,16 +101,17 @@ local function refusal(kept, f)
 	if not kept.policy.backup then
 		return "an upgrade requires a backup, but no backup store is configured; set the policy key backup"
 	end
+	if not f.cluster.version then return "etcd has not reported the cluster version yet" end
 	if minor(f.cluster.version) ~= new - 1 then
 		return ("the cluster version is %s, but the new etcd 3.%d (policy key exec) can only upgrade a 3.%d cluster; "
-			.. "upgrade one minor version at a time"):format(f.cluster.version or "unknown", new, new - 1)
+			.. "upgrade one minor version at a time"):format(f.cluster.version, new, new - 1)
 	end
 	local why = of_members(kept, f, new)
 	if why then return why end
 	local entry = kept.snapshot == "taken" and datadir.unreadable(place, new)
 	if entry then
-		return ("etcd 3.%d cannot read WAL entry %d, written by an older version; to get a Raft snapshot past that entry, "
-			.. "temporarily set a low snapshot-count in etcd's configuration file"):format(new, entry)
+		return ("etcd 3.%d cannot read WAL entry %d, written by an older version. A new Raft snapshot would skip that "
+			.. "entry. To force one, temporarily set a low `snapshot-count` for etcd and restart the service"):format(new, entry)
 	end
 	local why_not = datadir.unfit(place, f.cluster.members, new)
 	if why_not or new ~= 6 or not told.on(kept.policy, "enable-v2") then return why_not end

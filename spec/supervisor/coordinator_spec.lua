@@ -127,11 +127,11 @@ describe("the coordinator lease", function()
 		says.silent = function() return true end
 		sit(#did + 4)
 		assert.equal(1, #said)
-		assert.matches("^warn: .*cannot remove failed members .* etcd lease .*: no answer$", said[1])
+		assert.matches("^warn: .* etcd lease .*: no answer%. .*cannot remove failed members", said[1])
 		says = { denied = "no role" }
 		sit(#did + 4)
 		assert.equal(1, #said)
-		assert.matches("^warn: .*cannot remove failed members .* etcd lease .*: no role$", said[1])
+		assert.matches("^warn: .* etcd lease .*: no role%. .*cannot remove failed members", said[1])
 	end)
 
 	it("is given up where etcd leads no more, or nobody wants it here, and at the end", function()

@@ -195,7 +195,7 @@ describe("public", function()
 		kept.seat = nil
 		local lines = said()
 		assert.equal(1, #lines)
-		assert.matches("^error: internal error: /readyz.* may be stale.*endpoints.tell.*: .*seat", lines[1])
+		assert.matches("^error: internal error: endpoints.tell.*: .*seat.*/readyz.* may be stale", lines[1])
 	end)
 
 	it("says why nobody can see it, and goes on", function()

@@ -38,7 +38,8 @@ describe("endings", function()
 		it(("status %d, %s: %s, %s"):format(case[1], case[2]:match '"error":"([^"]*)' or case[2]:match "^[^\n]*", case[3], case[4]), function()
 			local read = endings.read({ status = case[1] }, '{"level":"info","msg":"starting"}\n' .. case[2])
 			assert.same({ case[3], case[4] }, { read.class, read.answer })
-			assert.matches("^etcd exited with status " .. case[1] .. ": .", read.why)
+			local detail = (case[3] == "crash" or case[3] == "ended") and '%. Its last log line was ".' or ": ."
+			assert.matches("^etcd exited with status " .. case[1] .. detail, read.why)
 			assert.falsy(read.why:find "\n" or read.why:find "; nil$")
 			assert.truthy((" " .. table.concat(endings.CLASSES, " ") .. " "):find((" %s "):format(read.class), 1, true))
 		end)
@@ -53,7 +54,7 @@ describe("endings", function()
 	it("heeds no words where a signal ended it", function()
 		local read = endings.read({ signal = 9 }, "flag provided but not defined: -x\n")
 		assert.same({ "killed", "again" }, { read.class, read.answer })
-		assert.matches('^etcd exited with signal 9: last log line: "flag provided but not defined: %-x"; .*OOM killer', read.why)
+		assert.matches('^etcd exited with signal 9%. Its last log line was "flag provided but not defined: %-x"%. .*OOM killer', read.why)
 		assert.equal("crash", endings.read({ signal = 11 }, "").class)
 	end)
 
@@ -76,7 +77,7 @@ describe("endings", function()
 	end)
 
 	it("tells the cause, and not the place in the program", function()
-		assert.matches("^etcd exited with status 1: listen tcp 127.0.0.1:2380: bind: address already in use; stop the process",
+		assert.matches("^etcd exited with status 1: listen tcp 127.0.0.1:2380: bind: address already in use%. Stop the process",
 			endings.read({ status = 1 }, CASES[3][2]).why)
 	end)
 
@@ -92,9 +93,14 @@ describe("endings", function()
 		end
 	end)
 
+	it("omits the member dump that precedes the cause", function()
+		local cause = "error validating peerURLs {Members:[" .. ("&{ID:1} "):rep(60) .. "]}: member count is unequal"
+		assert.matches("peerURLs: member count is unequal", endings.read({ status = 1 }, fatal(cause)).why, 1, true)
+	end)
+
 	it("names the data directory in its advice, if the policy has one", function()
 		local function why(data_dir) return endings.read({ status = 1 }, fatal "walpb: crc mismatch", false, data_dir).why end
-		assert.matches("move /data/100%/member aside", why "/data/100%", 1, true)
-		assert.matches("move DATA_DIR/member aside", why(false), 1, true)
+		assert.matches("move `member/` out of the data directory /data/100% ", why "/data/100%", 1, true)
+		assert.matches("move `member/` out of etcd's data directory", why(false), 1, true)
 	end)
 end)

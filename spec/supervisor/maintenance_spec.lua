@@ -264,7 +264,7 @@ describe("the house", function()
 		local made, kept = house { silence = { "timed out", false, "denied (1)", "denied (2)", "denied (3)", false, "denied", "denied" } }
 		for _ = 1, 8 do made.round(kept) end
 		task.sleep(0.001) -- the jobs
-		local what = "etcd keeps running, but failed members cannot be removed while discovery fails: %s"
+		local what = "discovery failed: %s. etcd keeps running, but failed members cannot be removed meanwhile"
 		assert.same({ what:format "denied (2)", what:format "denied" }, said)
 	end)
 
@@ -282,7 +282,7 @@ describe("the house", function()
 	it("harms no etcd where the policy fails, and says so", function()
 		local _, turn = round { keeper = true, plans = {}, fault = "decide failed: oh" }
 		assert.same({ "start", true }, { turn.plan.action, turn.plan.warn })
-		assert.matches("is a voter of cluster .*; fix the policy to resume membership changes: decide failed: oh$",
+		assert.matches("^decide failed: oh%. Fix the policy to resume membership changes%. The local etcd is a voter of cluster ",
 			turn.plan.reason)
 	end)
 
@@ -309,7 +309,7 @@ describe("the house", function()
 				task.sleep(0.001) -- the jobs
 			end
 		end)
-		assert.matches('error: etcd keeps running, .*job "backup before a removal" failed: .*oh\n', table.concat(lines, "\n") .. "\n")
+		assert.matches('error: .*job "backup before a removal" failed: .*oh%. etcd keeps running', table.concat(lines, "\n") .. "\n")
 		assert.matches("remove 103, done, register$", table.concat(did, ", "))
 	end)
 
@@ -328,7 +328,7 @@ describe("maintenance", function()
 		end } })
 		local kept = { policy = { marker = {} }, run = { once = once.new() } }
 		local function confirm() return scratch.logged(made.jobs.confirm, kept, { cluster = { id = "7" } })[1] end
-		assert.matches("^warn: .*second bootstrap .*marker.* was not updated: it is denied$", confirm())
+		assert.matches("^warn: it is denied%. .*second bootstrap .*marker.* was not updated$", confirm())
 		confirmed = true
 		assert.is_nil(confirm())
 		assert.is_nil(confirm())

@@ -211,7 +211,7 @@ describe("supervise", function()
 			m.comes_to "run"
 			m.child:finish({ status = 2 }, "panic: something\n")
 			m.comes_to "pause"
-			pauses[i] = said[#said]:match "retrying in ([%d.]+) s"
+			pauses[i] = said[#said]:match "Retrying in ([%d.]+) s"
 			assert.is_true(tonumber(pauses[i]) >= most / 2 and tonumber(pauses[i]) <= most, pauses[i])
 		end
 		m.comes_to "run"
@@ -227,7 +227,7 @@ describe("supervise", function()
 			if i == 3 then m.kept.started = m.kept.started - 600 end
 			m.child:finish({ status = 2 }, "panic: something\n")
 			m.comes_to "pause"
-			assert.is_true(tonumber(said[#said]:match "retrying in ([%d.]+) s") <= most)
+			assert.is_true(tonumber(said[#said]:match "Retrying in ([%d.]+) s") <= most)
 		end
 		m.options.signal "TERM"
 		m.work:join()
@@ -301,10 +301,10 @@ describe("supervise", function()
 		m.comes_to "pause"
 		says.calling = {}
 		says.turn = { final = true, plan = { action = "fail", reason = "an etcd answers" }, facts = { me = { running = {} }, data_dir = {} } }
-		while not (said[#said] or ""):find "^warn: an etcd answers; retrying in " do task.sleep(0.001) end
+		while not (said[#said] or ""):find "^warn: an etcd answers%. Retrying in " do task.sleep(0.001) end
 		says.turn = nil
 		m.comes_to "run"
-		assert.truthy(table.concat(said, "\n"):find("port 2380: Address already in use; retrying in", 1, true))
+		assert.truthy(table.concat(said, "\n"):find("port 2380: Address already in use. Retrying in", 1, true))
 		m.options.signal "TERM"
 		assert.equal(0, (m.work:join()))
 	end)
@@ -402,7 +402,7 @@ describe("supervise", function()
 		local m = machine { ends = ending }
 		m.comes_to "person"
 		assert.matches("flag provided but not defined: %-x", m.kept.person)
-		assert.matches("^error: .*; waiting for an operator, rechecking every 30 s$", said[#said])
+		assert.matches("^error: .*%. Waiting for an operator, and rechecking every 30 s$", said[#said])
 		assert.equal(m.kept.person, m.kept.events[#m.kept.events].text)
 		while (m.slept["30.0"] or 0) < 3 do task.sleep(0.001) end
 		assert.equal(1, m.started)
@@ -495,7 +495,7 @@ describe("supervise", function()
 		m.child:finish({ status = 2 }, "panic: something\n")
 		m.comes_to "run"
 		assert.same({ 2, { "etcd" } }, { m.started, m.kept.words.argv })
-		assert.matches("falling back to etcd[^\n]*upgrade%.from[^\n]*: cannot start /none/etcd", table.concat(said, "\n"))
+		assert.matches("upgrade%.from[^\n]*: cannot start /none/etcd[^\n]*Falling back to the newer `etcd`", table.concat(said, "\n"))
 		m.options.signal "TERM"
 		ends(m, 0, "boot start run pause boot start run stop")
 	end)

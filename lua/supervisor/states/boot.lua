@@ -32,8 +32,8 @@ local function start_etcd(node, argv, env)
 	local command, command_env = upgrade.choose(node, argv, env)
 	local child, message = children.start(command, command_env)
 	if not child and command ~= argv then
-		log.error(("falling back to %s, because the older etcd (policy key upgrade.from) is unusable: %s")
-			:format(argv[1], message))
+		log.error(("the older etcd (policy key `upgrade.from`) is unusable: %s. Falling back to the newer `%s`")
+			:format(message, argv[1]))
 		command = argv
 		child, message = children.start(command, env)
 	end
@@ -69,7 +69,7 @@ local function stale_hidden_data(node, f)
 	local id, cluster = node.left, f.cluster
 	if f.data_dir.state ~= "hidden" or not id or not cluster or not cluster.strong then return nil end
 	if facts.listed(cluster, id) then return nil end
-	return ("local member %s was removed from the cluster; to rejoin, move `member/` out of etcd's data directory "
+	return ("local member %s was removed from the cluster. To rejoin, move `member/` out of etcd's data directory "
 		.. "and reload the service"):format(plan.hex(id))
 end
 
@@ -108,7 +108,7 @@ end
 local function outcome(node, turn)
 	local stale = stale_hidden_data(node, turn.facts)
 	if node.leave_requested and (stale or turn.action == "aside") then
-		return "retired", "an operator ran etcd-bootstrap leave"
+		return "retired", "an operator requested that with `etcd-bootstrap leave`"
 	end
 	local retired = (stale or node.removed) and retirement_reason(node, turn.facts)
 	if retired and termination.returned(node, turn.facts) then
@@ -176,7 +176,7 @@ end
 ---@param message string
 function boot.on_stale_data(node, message)
 	node.left = nil
-	intervention.request(node, message, function() return false end)
+	intervention.request(node, message)
 end
 
 ---@param node Supervisor

@@ -50,11 +50,12 @@ end
 ---Reports a problem and waits until `fixed` returns true or the policy changes. Exits if keep.person is "exit".
 ---@param node Supervisor
 ---@param message string
----@param fixed fun(): boolean?
+---@param fixed (fun(): boolean?)?  nil if only a reload or a policy change ends the wait
 function intervention.request(node, message, fixed)
 	history.event(node, message)
 	if node.policy.keep.person == "wait" then
-		log.error(("%s; waiting for an operator, rechecking every %d s"):format(message, CHECK_INTERVAL))
+		local recheck = fixed and (", and rechecking every %d s"):format(CHECK_INTERVAL) or ""
+		log.error(("%s. Waiting for an operator%s"):format(message, recheck))
 		node.person = message
 		return machine.enter(node, "person", fixed)
 	end
@@ -70,7 +71,7 @@ local function allow_termination(node)
 end
 
 ---@param node Supervisor
----@param fixed fun(): boolean?
+---@param fixed (fun(): boolean?)?
 ---@return string event
 function intervention.work(node, fixed)
 	local path = node.policy.path
@@ -78,7 +79,7 @@ function intervention.work(node, fixed)
 	repeat
 		task.sleep(CHECK_INTERVAL)
 		allow_termination(node)
-	until fingerprint(path) ~= before or fixed()
+	until fingerprint(path) ~= before or fixed and fixed()
 	return "fixed"
 end
 

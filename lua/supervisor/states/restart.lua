@@ -24,7 +24,7 @@ end
 ---@param message string
 function restart.later(node, message)
 	local seconds = next_delay(node)
-	log.warn(("%s; retrying in %.1f s"):format(message, seconds))
+	log.warn(("%s. Retrying in %.1f s"):format(message, seconds))
 	history.event(node, message)
 	machine.enter(node, "pause", seconds)
 end

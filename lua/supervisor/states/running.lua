@@ -32,7 +32,8 @@ local function loop(node, sleep, event_for)
 	while true do
 		local turn, result = tasks.within(PASS_TIMEOUT, maintenance.round, node)
 		if node.once("round", not turn and result or nil) then
-			log.error(("etcd keeps running, but the periodic cluster check failed and will be repeated: %s"):format(result))
+			log.error(("the periodic cluster check failed: %s. etcd keeps running, and the check will be repeated. "
+				.. "If it keeps failing, run `etcd-bootstrap diagnose`"):format(result))
 		end
 		if state_dir.check(node) then return "retry" end
 		endpoints.tell(node)

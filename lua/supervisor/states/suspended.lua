@@ -82,7 +82,8 @@ function suspended.work(node)
 			if request.action == "exit" then return "dismissed", request end
 			takeover.acknowledge(dir)
 		elseif not takeover.active(dir) then
-			local ok, message = state_dir.acquire(node)
+			local ok, message, code = state_dir.acquire(node)
+			if code == "conflict" then message = ("waiting for another process to release %s/lock"):format(dir) end
 			if node.once("resume", message) then
 				log.warn(("cannot resume supervising etcd yet: %s"):format(message))
 			end
