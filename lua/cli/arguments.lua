@@ -35,7 +35,7 @@ local function misplaced_option(option)
 end
 
 local function parse_value(option, text)
-	if not text or text == "" then return nil, ("missing %s: this option needs a value"):format(option.value) end
+	if not text or text == "" then return nil, ("missing %s after this option"):format(option.value) end
 	if option.parse then return option.parse(text) end
 	if option.choices then return values.choice(text, option.choices()) end
 	return text

@@ -27,6 +27,7 @@ local values = require "cli.values"
 ---@field help string
 ---@field value? string  placeholder; absent for a switch
 ---@field choices? fun(): string[]
+---@field explains_choices? boolean  `help` names each choice, so they are not listed again
 ---@field parse? fun(text: string): any, string?  returns the value, or nil and a message
 ---@field store? fun(options: cli.Options, value: any)
 ---@field anywhere? boolean  accepted by every command, so that scripts can pass the same options to all
@@ -95,14 +96,14 @@ definitions.commands = {
 		example = "diagnose --record /tmp/incident",
 	},
 	{
-		name = "pause", summary = "stop this node from changing the cluster",
+		name = "pause", summary = "stop this node from changing cluster membership",
 		description = "Creates the file `pause` in the state directory. This node then does not bootstrap, change "
 			.. "membership or upgrade; etcd keeps running and still restarts. To freeze the cluster, pause every node.",
 		policy = "load",
 		example = "pause",
 	},
 	{
-		name = "resume", summary = "let a paused node change the cluster again",
+		name = "resume", summary = "let a paused node change cluster membership again",
 		description = "Undoes `pause` by removing the file `pause` from the state directory. "
 			.. "Does nothing if the node is not paused.",
 		policy = "load",
@@ -207,16 +208,16 @@ definitions.commands = {
 ---@type cli.Option[]
 definitions.options = {
 	{ name = "timeout", value = "DURATION", parse = values.duration, anywhere = true,
-		help = "give up after this long, such as 90s or 10m; overrides the policy key `timeout`" },
+		help = "how long to wait for progress, such as 90s or 10m; overrides the policy key `timeout`" },
 	{ name = "output", value = "PATH[=TEMPLATE]", parse = values.output, store = values.into "output", anywhere = true,
-		help = "write etcd's configuration to PATH (`-` is stdout) in the format TEMPLATE (default: `env`); repeatable; "
+		help = "where etcd's configuration goes (`-` is stdout), and in which format (default: `env`); repeatable; "
 			.. "overrides the policy key `output`" },
 	{ name = "no-exec", anywhere = true, help = "write the configuration but do not start etcd" },
 	{ name = "override", value = "RULE", choices = values.overridable_rules, parse = values.rule,
 		store = values.into "overrides", anywhere = true,
-		help = "disable the safety rule that a refusal names in brackets, risking data loss; repeatable; "
-			.. "docs/reference/safety.md explains each rule" },
-	{ name = "json", anywhere = true, help = "print the result as one JSON object" },
+		help = "disable a safety rule; repeatable. This can lose data, so first read about the rule in "
+			.. "docs/reference/safety.md" },
+	{ name = "json", anywhere = true, help = "print the report or list as one JSON object" },
 	{ name = "explain", help = "also print each check that led to the decision, and its result" },
 	{ name = "facts", help = "print the observed state of the nodes and the cluster as JSON, instead of the next action" },
 	{ name = "record", value = "DIR", help = "save requests, responses and decisions to DIR, with secrets redacted" },
@@ -234,8 +235,9 @@ definitions.options = {
 	{ name = "owner", value = "USER[:GROUP]",
 		help = "owner of the restored files; the default is the data directory's owner" },
 	{ name = "as", value = "ROLE", choices = list("founder", "joiner", "restarted", "standby"), anywhere = true,
-		help = "whether the sample node bootstraps a cluster (the default), joins one, restarts with its data, "
-			.. "or waits as a non-member" },
+		explains_choices = true,
+		help = "role of the sample node: `founder` bootstraps a cluster (the default), `joiner` joins one, "
+			.. "`restarted` starts from its data, and `standby` waits as a non-member" },
 	{ name = "luarc", anywhere = true, help = "print a `.luarc.json` that enables editor autocompletion in policy files" },
 	{ name = "set", value = "KEY=VALUE", parse = values.assignment, store = values.into "args", anywhere = true,
 		help = "pass VALUE to the policy file, which reads it as `args.KEY`; repeatable" },
@@ -255,9 +257,9 @@ definitions.exit_statuses = {
 	{ "0", "success; after `run` has started etcd, the exit status is etcd's own" },
 	{ "1", "failure, such as an unwritable file, a busy port or a missing program" },
 	{ "2", "invalid command line or policy" },
-	{ "3", "timed out while waiting" },
+	{ "3", "timed out or still waiting, or no cluster has quorum" },
 	{ "4", "refused by a safety rule, or manual intervention is required" },
-	{ "5", "split brain: two clusters have quorum" },
+	{ "5", "split brain: two clusters have quorum, or the running cluster is not the one that was bootstrapped" },
 	{ "111", "out of memory or file descriptors" },
 	{ "128+n", "terminated by signal n" },
 }

@@ -35,7 +35,8 @@ end
 function help.option_rows(options)
 	local rows = {}
 	for i, option in ipairs(options) do
-		local choices = option.choices and (" (%s: %s)"):format(option.value, table.concat(option.choices(), ", "))
+		local choices = option.choices and not option.explains_choices
+			and (" (%s: %s)"):format(option.value, table.concat(option.choices(), ", "))
 		rows[i] = { "--" .. option.name .. (option.value and " " .. option.value or ""), option.help .. (choices or "") }
 	end
 	return rows

@@ -59,7 +59,7 @@ function policy_file.load(options, mode)
 	if broken then
 		broken = options.policy .. ": " .. broken
 		if mode == "strict" or datadir.read(datadir.of(policy)).state ~= "member" then return nil, broken end
-		log.error("etcd can start from its intact data despite this error: " .. broken)
+		log.error(broken .. " (etcd can still start, because this node's data is intact)")
 	end
 	for _, text in ipairs(sandbox.unread()) do log.warn(text) end
 	return policy

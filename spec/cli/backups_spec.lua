@@ -75,8 +75,8 @@ describe("restore", function()
 	end)
 
 	it("wants a place, a data directory, and a backup", function()
-		refused(2, "pass `latest`, a backup name", nil)
-		refused(2, "/backups has " .. stored.name "ff 9 1", nil)
+		refused(2, "Pass `latest`, a backup name", nil)
+		refused(2, "newest backups in /backups: " .. stored.name "ff 9 1", nil)
 		policy.etcd.data_dir = false
 		refused(2, "restore needs etcd.data_dir", "latest")
 		policy.backup = nil

@@ -216,7 +216,7 @@ describe("commands", function()
 		says["confirm 255"], says.turns = { nil, "denied" }, { turn "start" }
 		assert.equal(0, verb "finish")
 		POLICY.marker = nil
-		assert.truthy(said[#said]:find("second bootstrap (policy key `marker`) was not updated: denied", 1, true))
+		assert.truthy(said[#said]:find "denied%. .*second bootstrap %(policy key `marker`%) was not updated")
 		says.turns = { turn "start" }
 		says.turns[1][1].facts.cluster = nil
 		POLICY.marker = {}
@@ -253,12 +253,12 @@ describe("commands", function()
 		says.turns = { turn "standby" }
 		assert.equal(0, verb "leave")
 		assert.same({ "lock", "close run", "close state" }, did)
-		assert.truthy(said[1]:find("left the cluster; disable the service, or its next start will rejoin", 1, true))
+		assert.truthy(said[1]:find("left the cluster. Disable the service, or its next start will rejoin", 1, true))
 		assert.is_true(says.mode.thorough)
 		says.turns = { turn "standby" }
 		says.turns[1][1].facts.data_dir = { state = "member", path = "/data" }
 		verb "leave"
-		assert.truthy(said[2]:find("its data remains in /data; disable", 1, true))
+		assert.truthy(said[2]:find("its data remains in /data. Disable", 1, true))
 		says.turns = { turn "fail" }
 		assert.equal(4, verb "leave")
 		says.turns = { turn("leave", nil, "quorum-after") }
@@ -303,7 +303,7 @@ describe("commands", function()
 		assert.equal(1, verb "plan")
 		says.turns[1][1].facts.data_dir.state = "member"
 		assert.equal(0, verb "plan")
-		assert.truthy(said[#said]:find "run` starts etcd from its intact data .*a template raised$")
+		assert.truthy(said[#said]:find "a template raised .*run` would still start etcd.* intact%)$")
 		says.broken = true
 		assert.equal(1, verb "plan")
 	end)

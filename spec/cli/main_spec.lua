@@ -209,7 +209,7 @@ describe("the command line", function()
 		for _, verb in ipairs { "check", "render" } do assert.equal(2, call(verb, path).status) end
 		local r = call("plan", path)
 		assert.matches("^start: ", r.stdout)
-		assert.matches("intact[^\n]*{{ETCD_NMAE}} is not set", r.stderr)
+		assert.matches("{{ETCD_NMAE}} is not set[^\n]*intact", r.stderr)
 	end)
 
 	it("lists the modules and which file wins", function()

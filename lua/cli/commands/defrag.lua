@@ -29,8 +29,8 @@ local function defragment(run, f, plan, state)
 		{ manual = true, member = plan.member, timeout = defrag.TIMEOUT })
 	if not lock then return code == "auth" and give_up(exit.FAILED, reason) or nil, reason end
 	if run.once("disk space", not state.disk_free or nil) then
-		log.warn("free disk space is not checked, because etcd.data_dir is not readable by this process; defragmenting "
-			.. "anyway, which needs room for a second copy of each member's database")
+		log.warn("cannot check free disk space, because no etcd data directory is accessible on this node. Defragmenting "
+			.. "anyway: each member needs room for a second copy of its database")
 	end
 	local attempt, message = defrag.apply(run, f, plan, state, lock)
 	if not attempt then return nil, message end

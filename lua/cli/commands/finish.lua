@@ -19,8 +19,8 @@ local function confirm(policy, f)
 	if not policy.marker or not f.cluster then return end
 	local ok, why = marker.confirm(policy.marker, f.cluster.id, f)
 	if not ok then
-		log.warn("etcd is running, but the record that prevents a second bootstrap (policy key `marker`) was not updated: "
-			.. why)
+		log.warn(("%s. etcd keeps running, but the guard against a second bootstrap (policy key `marker`) "
+			.. "was not updated"):format(why))
 	end
 end
 

@@ -8,8 +8,8 @@ local reconcile = require "cluster.reconcile"
 local takeover = require "supervisor.takeover"
 
 local function log_departure(f)
-	local data = f.data_dir.state == "member" and ("; its data remains in " .. f.data_dir.path) or ""
-	log.info(("this node has left the cluster%s; disable the service, or its next start will rejoin the cluster")
+	local data = f.data_dir.state == "member" and (", but its data remains in " .. f.data_dir.path) or ""
+	log.info(("this node has left the cluster%s. Disable the service, or its next start will rejoin the cluster")
 		:format(data))
 end
 

@@ -28,7 +28,7 @@ return function(policy, options)
 	local broken_output = handover.preview(run, turn, made)
 	if broken_output and turn.facts.data_dir.state ~= "member" then return exit.failed(broken_output) end
 	if broken_output then
-		log.warn("`etcd-bootstrap run` starts etcd from its intact data despite this error: " .. broken_output)
+		log.warn(broken_output .. " (`etcd-bootstrap run` would still start etcd, because this node's data is intact)")
 	end
 	return exit.OK
 end

@@ -40,7 +40,7 @@ end
 local function review(run, f, options)
 	local recovered = lineage.origin(run.state, f.data_dir.cluster_id)
 	if recovered and f.recovery.progress.last == 1 and not options.rejoin then
-		log.info(("this node was already recovered as cluster %s; start the service that runs etcd")
+		log.info(("this node was already recovered as cluster %s; start the etcd service if it is not running")
 			:format(etcd.hex(recovered.cluster_id)))
 		return exit.OK
 	end

@@ -27,12 +27,18 @@ local function is_path(policy, operand)
 	return not backups.parse(operand) and fs.stat(operand) ~= nil
 end
 
-local function available(store)
+-- Returns the message for a missing operand, offering only what exists.
+local function none_named(store)
+	if not store then return "restore: no backup was named; pass the path of a snapshot file" end
 	local list, message = backups.list(store)
-	if not list then return message end
+	if not list then return "restore: no backup was named, and the stored ones cannot be listed: " .. message end
 	list = backups.complete(list)
-	if not list[1] then return ("the backup store %s has no backup"):format(store.what) end
-	return ("the backup store %s has %s"):format(store.what, selection.summary(list))
+	if not list[1] then
+		return ("restore: no backup was named, and the backup store %s has no backup. Pass the path of a snapshot file")
+			:format(store.what)
+	end
+	return ("restore: no backup was named. Pass `latest`, a backup name or a snapshot file. The newest backups in %s: %s")
+		:format(store.what, selection.summary(list))
 end
 
 local function misuse(policy, options)
@@ -41,10 +47,7 @@ local function misuse(policy, options)
 		return ("%s: restore needs etcd.data_dir, which is false; set it to the path of etcd's data directory")
 			:format(policy.path)
 	end
-	if not options.backup then
-		return "restore: no backup was named; pass `latest`, a backup name or a snapshot file"
-			.. (policy.backup and "; " .. available(policy.backup.to) or "")
-	end
+	if not options.backup then return none_named(policy.backup and policy.backup.to) end
 	if not options.owner then return nil end
 	local valid, known = pcall(fs.fits, "/", { owner = options.owner })
 	return (not valid or known == nil) and ("restore: --owner %s: no such user or group"):format(options.owner) or nil
@@ -80,8 +83,8 @@ local function update_marker(store, f, cluster_id, token)
 		cluster_id = cluster_id, token = token, list = f.founding.list, founder = f.me.name, time = f.now, confirmed = true,
 	})
 	if not ok then
-		log.warn(("the bootstrap marker (policy key `marker`) was not updated, so delete it or new nodes will not join: %s")
-			:format(message))
+		log.warn(("%s. The restore succeeded, but the marker was not updated. If it still names the old cluster, "
+			.. "delete the marker so that new nodes can join"):format(message))
 	end
 end
 

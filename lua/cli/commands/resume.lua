@@ -13,7 +13,7 @@ return function(policy)
 		return exit.OK
 	end
 	local ok, why = fs.remove(path)
-	if not ok then return exit.failed("cannot resume membership changes, so this node stays paused: " .. why) end
+	if not ok then return exit.failed("cannot resume membership changes on this node: " .. why) end
 	log.info "resumed: this node may change membership again"
 	return exit.OK
 end

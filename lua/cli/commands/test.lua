@@ -36,12 +36,13 @@ local function parse(words)
 		if words[i] == "--help" or words[i] == "-h" then
 			io.stdout:write(help.command(definitions.command "test"))
 			os.exit(0, true)
-		elseif words[i] == "--path" and words[i + 1] then
+		elseif words[i] == "--path" then
+			if not words[i + 1] then complain "--path: missing DIR after this option" end
 			i = i + 1
 			dir = words[i]
 		end
 		if not dir and words[i]:find "^%-" then
-			complain(("unknown option %s; busted options go after --, as in etcd-bootstrap test -- --filter=NAME")
+			complain(("unknown option %s; busted options go after --, as in `etcd-bootstrap test -- --filter=NAME`")
 				:format(words[i]))
 		elseif not dir and not fs.stat(words[i]) then
 			complain(("no such file: %s; expected a spec file or a directory of specs"):format(words[i]))
