@@ -77,7 +77,7 @@ local function stack_options(given)
 end
 
 local function tag(value, key)
-	if key == "" or type(value) ~= "string" then return "a string tag value, as in role = \"etcd\"" end
+	if key == "" or type(value) ~= "string" then return "a string tag value such as \"etcd\"" end
 end
 
 local TAG_OPTIONS = { regions = aws.regions, ["*"] = tag }

@@ -23,7 +23,7 @@ local function find_line(text, line)
 	local found, after
 	for at, one, next_one in text:gmatch "()([^\n]*)\n?()" do
 		if one:gsub("%s+$", "") == line then
-			if found then return nil, ("the line %q occurs twice; remove the duplicate"):format(line) end
+			if found then return nil, ("the comment line %q occurs twice; remove the duplicate"):format(line) end
 			found, after = at, next_one
 		end
 	end
@@ -40,8 +40,8 @@ local function split(text, name)
 	if not from and not to then
 		return text .. (text:find "[^\n]$" and "\n" or ""), "", ""
 	elseif not from or not to or to < from then
-		return nil, ('the "# begin of" and "# end of" comment lines for %s are unpaired or out of order; correct these lines')
-			:format(name), "conflict"
+		return nil, ("the comment lines around the entries for %s are unpaired or out of order. "
+			.. "Put %q before the entries and %q after them"):format(name, first, last), "conflict"
 	end
 	return text:sub(1, from - 1), text:sub(lines, to - 1), text:sub(after)
 end

@@ -149,7 +149,8 @@ local function read(call, names)
 		end
 		from = open[first] and rest or nil
 	end
-	return nil, ("the record listing exceeded %d pages; use a hosted zone with fewer records"):format(PAGES), "parse"
+	return nil, ("the record listing exceeded %d pages; check any custom endpoint (AWS_ENDPOINT_URL) or proxy")
+		:format(PAGES), "parse"
 end
 
 -- Writing ---------------------------------------------------------------------------------------

@@ -50,7 +50,7 @@ local function members_of(kind, want)
 	for _, member in ipairs(want.members) do
 		local id = id_of(kind, member)
 		if not id then
-			local what = kind == "ip" and "address" or "instance"
+			local what = kind == "ip" and "address" or "EC2 instance ID"
 			return nil, ("the %s of member %s is unknown; check that `etcd-bootstrap status` lists the member's instance")
 				:format(what, member.name), "missing"
 		end
@@ -116,6 +116,9 @@ local function ask(call, action, params, shape)
 		service = "elasticloadbalancing", action = action, params = params, region = call.o.region,
 		deadline = call.deadline, shape = { [action .. "Response"] = { [action .. "Result"] = shape or {} } },
 	}
+	if not t and response and response.error and response.error.code == "TargetGroupNotFound" then
+		why = ("%s; check the options `%s` and `region`"):format(why, call.o.name and "name" or "arn")
+	end
 	if not t then return nil, why, aws.error_code(code, response) end
 	local result = t[action .. "Response"][action .. "Result"]
 	if not result then return malformed(action, "has no result element") end

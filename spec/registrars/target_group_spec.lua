@@ -115,7 +115,7 @@ describe("target_group.compare", function()
 	it("does nothing where a member has no such id", function()
 		local plan, why, code = compare { { { name = "a", address = "10.0.0.1" } }, {}, {}, {}, {}, { kind = "instance" } }
 		assert.same({ nil, "missing" }, { plan, code })
-		assert.matches("^the instance of member a is unknown", why)
+		assert.matches("^the EC2 instance ID of member a is unknown", why)
 	end)
 end)
 

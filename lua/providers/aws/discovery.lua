@@ -18,7 +18,7 @@ end
 -- The name of this machine's own CloudFormation stack.
 local function own_stack(here, deadline)
 	if not here.self then
-		return nil, "aws.stack: cannot detect the CloudFormation stack: this node is not an EC2 instance; "
+		return nil, "aws.stack: cannot detect the CloudFormation stack: EC2 metadata is unavailable on this node; "
 			.. "set the provider option `name`", "missing"
 	end
 	local found, why, code = aws.instances { ids = { here.self }, region = here.region, deadline = deadline }

@@ -45,9 +45,9 @@ local function why_leaving(part, machine, regions)
 	end
 	for _, key in ipairs(options.sorted(part.tags or {})) do
 		local has, wanted = machine.tags[key], part.tags[key]
-		if not has then return ("has no tag %s = %q, which discovery requires"):format(key, wanted) end
+		if not has then return ("lacks the required tag %s = %q"):format(key, wanted) end
 		if has ~= wanted then
-			return ("has the tag %s = %q instead of %q, which discovery requires"):format(key, has, wanted)
+			return ("has the tag %s = %q, but discovery requires %q"):format(key, has, wanted)
 		end
 	end
 	return ("is in %s, but discovery covers only %s (the provider option `regions`)")

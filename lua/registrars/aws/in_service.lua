@@ -34,7 +34,7 @@ local function see_to(o, want, region, one)
 	}
 	if not ok then return nil, why, code end
 	if want.held then
-		return nil, ("instance %s stays in the Auto Scaling state Pending:Wait, because %s")
+		return nil, ("instance %s stays in the Auto Scaling state Pending:Wait for now: %s")
 			:format(one.id, want.held), "quorum"
 	end
 	return true

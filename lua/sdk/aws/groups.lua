@@ -66,7 +66,7 @@ function groups.read(o)
 		if group.AutoScalingGroupName == o.name then return groups.of(group) end
 	end
 	if not all then return nil, why, code end
-	return nil, ("Auto Scaling group %q not found in %s; check the options `name` and `region` of aws.asg")
+	return nil, ("Auto Scaling group %q not found in %s; check the group name and the region given to aws.asg")
 		:format(o.name, o.region), "missing"
 end
 

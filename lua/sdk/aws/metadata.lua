@@ -84,9 +84,9 @@ end
 local function fall_back(o, why, never_came)
 	if not o.strict then return { first = true, lost = never_came } end
 	if never_came then
-		return nil, "the IMDSv2 token request timed out, and AWS_EC2_METADATA_V1_DISABLED is set; " .. HOPS, "timeout"
+		return nil, "the IMDSv2 token request timed out (AWS_EC2_METADATA_V1_DISABLED forbids IMDSv1); " .. HOPS, "timeout"
 	end
-	return nil, ("IMDSv1 is disabled by AWS_EC2_METADATA_V1_DISABLED, and the IMDSv2 token request failed with %s; "
+	return nil, ("the IMDSv2 token request failed with %s (AWS_EC2_METADATA_V1_DISABLED forbids IMDSv1); "
 		.. "check that the instance's metadata service is enabled"):format(why), "denied"
 end
 

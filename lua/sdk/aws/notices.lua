@@ -61,7 +61,8 @@ local PATHS = {
 		local said = json.decode(text)
 		if type(said) ~= "table" or type(said.action) ~= "string" then return end
 		local at = said.action == "terminate" and (date.parse(tostring(said.time)) or task.time()) or nil
-		return { at = at, why = ("EC2 Spot interruption: %s at %s"):format(said.action, tostring(said.time)) }
+		local why = ("EC2 Spot interruption: AWS will %s this instance at %s"):format(said.action, tostring(said.time))
+		return { at = at, why = why }
 	end },
 	{ "events/maintenance/scheduled", function(text)
 		local list = json.decode(text)
@@ -69,8 +70,8 @@ local PATHS = {
 			local over = event.State ~= "active" or tostring(event.Description):find "^%[C"
 			if not over and (event.Code == "instance-stop" or event.Code == "instance-retirement") then
 				local when = tostring(event.NotBefore)
-				return { at = date.http("Day, " .. when), why = ("EC2 scheduled event: %s, not before %s"):format(
-					event.Code, when) }
+				local why = ("EC2 has scheduled an %s event for this instance on or after %s"):format(event.Code, when)
+				return { at = date.http("Day, " .. when), why = why }
 			end
 		end
 	end },

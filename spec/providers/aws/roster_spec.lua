@@ -110,8 +110,8 @@ describe("a list of machines", function()
 		end
 		assert.equal("is not in the Auto Scaling group etcd in here", why({ known = "a", selected = "b", group = group "b" }, "a"))
 		assert.equal("has the lifecycle state Terminating:Wait in the Auto Scaling group etcd", why({ selected = "a b", group = group "a b=Terminating:Wait" }, "b"))
-		assert.equal('has no tag role = "etcd", which discovery requires', why({ known = "a", tags = { role = "etcd" } }, "a"))
-		assert.equal('has the tag role = "web" instead of "etcd", which discovery requires',
+		assert.equal('lacks the required tag role = "etcd"', why({ known = "a", tags = { role = "etcd" } }, "a"))
+		assert.equal('has the tag role = "web", but discovery requires "etcd"',
 			why({ known = "a", more = { tags = { a = "b", role = "web" } }, tags = { a = "b", role = "etcd" } }, "a"))
 		assert.equal("is in there, but discovery covers only here (the provider option `regions`)", why({ selected = "b", tags = { role = "etcd" },
 			elsewhere = { region = "there", selected = {}, known = machines "a" } }, "a"))

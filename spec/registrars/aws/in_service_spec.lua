@@ -40,7 +40,7 @@ describe("aws.in_service", function()
 	it("holds on while the next machine must not be replaced, and says why", function()
 		local done, why, code = register(want { held = "b is a learner" })
 		assert.same({ "RecordLifecycleActionHeartbeat etcd@west voter i-3 nil" }, asked)
-		assert.same({ nil, "aws.in_service: instance i-3 stays in the Auto Scaling state Pending:Wait, because b is a learner", "quorum" },
+		assert.same({ nil, "aws.in_service: instance i-3 stays in the Auto Scaling state Pending:Wait for now: b is a learner", "quorum" },
 			{ done, why, code })
 	end)
 

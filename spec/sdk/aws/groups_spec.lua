@@ -34,7 +34,7 @@ describe("sdk.aws.groups", function()
 		paged(group("other", "9", {}), group("etcd", "3", { ["i-a"] = "InService", ["i-b"] = "Pending:Wait" }))
 		assert.same({ desired = 3, lifecycle = { ["i-a"] = "InService", ["i-b"] = "Pending:Wait" } }, groups.read { name = "etcd", region = "west-1" })
 		assert.same({ "etcd" }, asked[1].params.AutoScalingGroupNames)
-		assert.same({ nil, 'Auto Scaling group "none" not found in west-1; check the options `name` and `region` of aws.asg', "missing" },
+		assert.same({ nil, 'Auto Scaling group "none" not found in west-1; check the group name and the region given to aws.asg', "missing" },
 			{ groups.read { name = "none", region = "west-1" } })
 	end)
 

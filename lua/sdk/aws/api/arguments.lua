@@ -62,12 +62,12 @@ end
 local function headers(value)
 	return by_name(value, function(name, one)
 		return name:find "^[%w!#$%%&'*+.^_`|~-]+$" and type(one) == "string" and not one:find "%c"
-	end, "a map of HTTP header names to single-line strings")
+	end, "a map with only valid HTTP header names and single-line string values")
 end
 
 local function shape(value)
 	if type(value) ~= "table" or not pcall(xml.decode, "<_/>", value) then
-		return "a table of XML element names (see xml.decode)"
+		return "a table of XML element names to read from the response, such as { Result = { Id = true } } (see xml.decode)"
 	end
 end
 
@@ -99,7 +99,7 @@ local function kinds_for(name)
 	local function take(list, mine, whose)
 		for key, kind in pairs(list) do
 			kinds[key] = mine and kind or function()
-				return ("no value for the service %s (this option is only for %s)"):format(name, whose)
+				return ("nothing, because the service %s does not take this option (it is for %s)"):format(name, whose)
 			end
 		end
 	end

@@ -78,7 +78,8 @@ function endpoints.resolve(o)
 	local found = { service = o.service, signing_region = global and partition.global or o.region, custom = o.url ~= nil }
 	if not o.url then
 		if o.service == "s3" and o.fips and partition.name == "aws-cn" then
-			return nil, "S3 has no FIPS endpoint in China; unset AWS_USE_FIPS_ENDPOINT", "usage"
+			return nil, "S3 has no FIPS endpoint in China; "
+				.. "unset AWS_USE_FIPS_ENDPOINT (or use_fips_endpoint in the AWS profile)", "usage"
 		end
 		local make = global and global_host(partition, o.fips, o.dualstack)
 			or regional_host(o.service, o.region, partition, o.fips, o.dualstack)
@@ -88,8 +89,9 @@ function endpoints.resolve(o)
 	local fine, why, code = settings.is_base(o.url, o.where)
 	if not fine then return nil, why, code end
 	if o.fips or o.dualstack then
-		return nil, ("%s and %s are both set, but only one of them can be used; unset one"):format(o.where,
-			o.fips and "AWS_USE_FIPS_ENDPOINT" or "AWS_USE_DUALSTACK_ENDPOINT"), "usage"
+		local variable = o.fips and "AWS_USE_FIPS_ENDPOINT" or "AWS_USE_DUALSTACK_ENDPOINT"
+		return nil, ("%s and %s cannot be combined; unset one of them in the environment or the AWS profile")
+			:format(o.where, variable), "usage"
 	end
 	found.url = o.url:gsub("/+$", "")
 	return found

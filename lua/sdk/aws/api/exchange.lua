@@ -102,6 +102,7 @@ end
 
 local function refusal(call, response, found, verdict, keys)
 	local text = remote.excerpt(found and found.code ~= "" and found.code .. ": " .. found.message or response.body)
+	text = text:gsub(" $", "")
 	if text ~= "" then text = ": " .. text end
 	local what, status = call.what .. place(call), ("status %d%s"):format(response.status, text)
 	local cause = not found and remote.intruder(response, call.url)

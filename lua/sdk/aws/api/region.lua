@@ -22,8 +22,8 @@ function region.get(default)
 	local document
 	document, where, code = metadata.document()
 	if document then return regions.check(document.region, "EC2 metadata") end
-	return nil, ("cannot determine the AWS region; set it in AWS_REGION, AWS_DEFAULT_REGION or the profile %q, "
-		.. "or fix this error: %s"):format(profiles.name(), where), code
+	return nil, ("cannot determine the AWS region. Set it in AWS_REGION, AWS_DEFAULT_REGION or the profile %q. "
+		.. "Automatic detection failed: %s"):format(profiles.name(), where), code
 end
 
 return region

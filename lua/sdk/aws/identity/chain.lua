@@ -65,8 +65,7 @@ local function source_of(all, name, seen)
 	local from, kind = profile.source_profile, profile.credential_source
 	if from and kind then return bad(name, "source_profile and credential_source are both set; remove one of them") end
 	if not from and not kind then
-		return bad(name, "role_arn is set without credentials to assume the role with; "
-			.. "add source_profile or credential_source")
+		return bad(name, "role_arn needs source credentials; add source_profile or credential_source to the profile")
 	end
 	if from == name then
 		local found, why, code = own_keys(profile, name)
@@ -91,9 +90,9 @@ local function source_of(all, name, seen)
 	end
 	local found, why, code = SOURCES[kind]()
 	if found == false then
-		return bad(name, "credential_source = %s provided no credentials; set %s", kind, kind == "Environment"
-			and "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
-			or "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI or AWS_CONTAINER_CREDENTIALS_FULL_URI")
+		return bad(name, "credential_source = %s provided no credentials; this source needs %s", kind, kind == "Environment"
+			and "the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+			or "the variable AWS_CONTAINER_CREDENTIALS_RELATIVE_URI or AWS_CONTAINER_CREDENTIALS_FULL_URI")
 	end
 	return found, why, code
 end

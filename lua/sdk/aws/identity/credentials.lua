@@ -41,7 +41,7 @@ local function find()
 	local keys, why, code = instance.get()
 	if keys then return keys end
 	return nil, ("no AWS credentials in AWS_ACCESS_KEY_ID, AWS_WEB_IDENTITY_TOKEN_FILE, the profile %q or a container "
-		.. "endpoint, and %s"):format(profiles.name(), why), code
+		.. "endpoint. The EC2 instance role failed too: %s"):format(profiles.name(), why), code
 end
 
 -- When the next keys are to be fetched.
@@ -69,7 +69,8 @@ local fetch = task.shared(function()
 		return keys
 	end
 	if not usable(memo) then return nil, why, code end
-	log.warn(("renewal failed, so the cached AWS credentials from %s stay in use: %s"):format(memo.keys.source, why))
+	log.warn(("cannot renew the AWS credentials from %s: %s. The cached credentials stay in use")
+		:format(memo.keys.source, why))
 	memo.due = task.now() + AGAIN
 	return memo.keys
 end)

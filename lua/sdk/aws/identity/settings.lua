@@ -33,7 +33,8 @@ end
 -- A line that is indented below a key of the shared files is a part of its value, and may hold a secret.
 local function one_line(value, where)
 	if not value:find "[\r\n]" then return value, where end
-	return nil, ("%s: expected a single line, got %s"):format(where, check.shown(value)), "usage"
+	return nil, ("%s: expected a single line, got several lines starting with %s")
+		:format(where, check.shown(value)), "usage"
 end
 
 -- A setting, and where it was found -> text, where | nil: not set | nil, message, code

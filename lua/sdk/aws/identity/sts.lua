@@ -28,8 +28,8 @@ end
 local function rejection(o, code, response)
 	local advice
 	if not o.file then
-		advice = ("the credentials from %s lack the permission sts:AssumeRole; "
-			.. "allow it in IAM and in the role's trust policy"):format(o.from)
+		advice = ("the credentials from %s lack the permission sts:AssumeRole. "
+			.. "Allow it in IAM and in the role's trust policy"):format(o.from)
 	elseif code == "denied" then
 		advice = ("its trust policy must allow sts:AssumeRoleWithWebIdentity for the web identity token in %s"):format(o.file)
 	else
