@@ -20,7 +20,7 @@ local VERSIONS = 1000 -- each bootstrap writes two
 local function present(o)
 	local dir = o.path:match "^(.*)/[^/]*$"
 	local stat, why, code = fs.stat(dir == "" and "/" or dir, { follow = true })
-	if not stat then return nil, ("cannot access the directory of the bootstrap marker: %s"):format(why), code end
+	if not stat then return nil, ("the bootstrap marker's directory is unavailable: %s"):format(why), code end
 	local mountinfo
 	mountinfo, why, code = fs.read "/proc/self/mountinfo"
 	if not mountinfo then return nil, why, code end
@@ -52,8 +52,8 @@ local function newest(path)
 		text, tag = newer, tag_of(newer)
 		at = path .. "." .. tag
 	end
-	return nil, ("cannot read the bootstrap marker %s: its history has more than %d versions; "
-		.. "check whether the files %s.* were copied or edited"):format(path, VERSIONS, path), "io"
+	return nil, ("cannot read the bootstrap marker %s: more than %d versions of it exist, or they form a loop. "
+		.. "Check whether the version files %s.* were copied or edited"):format(path, VERSIONS, path), "io"
 end
 
 -- The text of the marker, its tag -> text, tag | false | nil, message, code
@@ -87,7 +87,7 @@ local function write(o, text, tag)
 	local new = tag_of(text)
 	if new == tag then return tag end
 	if fs.stat(o.path .. "." .. new) then
-		return nil, ("cannot write the bootstrap marker %s: the new contents must differ from every earlier version")
+		return nil, ("cannot write the bootstrap marker %s: an earlier version already had the same contents")
 			:format(o.path), "conflict"
 	end
 	local done, why

@@ -91,7 +91,7 @@ end
 local function verified_generation(name, object, md5)
 	if md5 and object.md5Hash and object.md5Hash ~= md5 then
 		return nil, ("%s was corrupted during the upload (MD5 checksum mismatch); "
-			.. "do not use that object, and check any proxy"):format(name), "parse"
+			.. "check any proxy between this node and Cloud Storage"):format(name), "parse"
 	end
 	local generation = rest.text(object.generation)
 	if not generation then

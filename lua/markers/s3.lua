@@ -57,8 +57,7 @@ local function test_conditions(o, put, text, conditions)
 			return nil, ("%s cannot be trusted: the server ignores conditional writes; "
 				.. "use an S3 server that supports If-None-Match and If-Match"):format(label(o)), "usage"
 		elseif code ~= "conflict" then
-			if not message:find "status 501" then return nil, message, code end
-			return nil, message .. "; use an S3 server that supports conditional writes (If-None-Match and If-Match)", code
+			return nil, message, code
 		end
 	end
 	return true
@@ -69,6 +68,9 @@ local function write(o, marker, tag, deadline)
 		local upload = object(o, o.key, deadline)
 		upload.body, upload.if_match, upload.if_none_match = body, condition.if_match, condition.if_none_match
 		local new, message, code = aws.s3.put(upload)
+		if not new and message:find "status 501" then
+			message = message .. "; the S3 server must support conditional writes (If-None-Match and If-Match)"
+		end
 		return new, not new and failed(o, "write", message) or nil, code
 	end
 	if not tag then
@@ -101,7 +103,7 @@ local function backup_store(o)
 end
 
 local function key(value)
-	return options.text(value) and "the bootstrap marker's object key (for backups, set the option `prefix` instead)"
+	return options.text(value) and "the bootstrap marker's object key (or `prefix` for a backup store)"
 end
 
 local function prefix(value)

@@ -45,7 +45,7 @@ local function thumbprint(value)
 end
 
 local function by_name(value)
-	local words = "a map of strings such as { role = \"etcd\" }"
+	local words = "a table with only string keys and values, such as { role = \"etcd\" }"
 	if type(value) ~= "table" then return words end
 	for key, one in pairs(value) do
 		if options.text(key) or options.text(one) then return words end
@@ -56,7 +56,7 @@ local function keys(value)
 	local wrong = by_name(value)
 	for key, one in pairs(wrong and {} or value) do
 		if key ~= "environment" and key ~= "role" or one:find '"' then
-			wrong = "{ environment = KEY, role = KEY }, where each KEY names a VM advanced setting"
+			wrong = "a table with only the fields `environment` and `role`, each naming a VM advanced setting"
 		end
 	end
 	return wrong
@@ -167,8 +167,8 @@ end
 
 local function warn_if_insecure(o)
 	if o.insecure then
-		log.warn(("vsphere: insecure = true: the certificate of %s is not verified, so the password can be intercepted; "
-			.. "set the provider option `ca` or `thumbprint` instead"):format(o.url))
+		log.warn(("vsphere: with `insecure = true`, the certificate of %s is not verified, so the password can be "
+			.. "intercepted. Set the provider option `ca` or `thumbprint` instead"):format(o.url))
 	elseif o.url:find "^http:" then
 		log.warn(("vsphere: sending the password to %s in clear text; use https in the provider option `endpoint`")
 			:format(o.url))

@@ -72,7 +72,7 @@ describe("a directory for backups", function()
 	it("is unknown, not empty, while its volume is not mounted", function()
 		local files = { ["/etc/fstab"] = "server:/export " .. here.dir .. " nfs nofail 0 0\n" }
 		local directory = fresh("markers.directory", { fs = setmetatable({ read = function(path) return files[path] end }, { __index = fs }) })
-		assert.same({ nil, here.dir .. " is in /etc/fstab and is not mounted; run `mount " .. here.dir .. "`", "io" },
+		assert.same({ nil, here.dir .. " is in /etc/fstab but is not mounted; run `mount " .. here.dir .. "`", "io" },
 			{ directory { path = here:path "b" }.list() })
 	end)
 

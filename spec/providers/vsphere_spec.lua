@@ -22,8 +22,10 @@ describe("vsphere", function()
 		["`password` or `password_file`, not both"] = { password_file = "/x" },
 		["`insecure` cannot be combined with `ca` or `thumbprint`"] = { insecure = true, ca = "/x" },
 		["a selector is required"] = { role = false },
-		["thumbprint: expected a SHA-1 or SHA-256 thumbprint"] = { thumbprint = "AA:BB" }, ["keys: expected { environment = KEY"] = { keys = { stage = "x" } },
-		['tags: expected a map of strings such as { role = "etcd" }'] = { tags = { "x" } }, ["desired: expected a whole number"] = { desired = 0 },
+		["thumbprint: expected a SHA-1 or SHA-256 thumbprint"] = { thumbprint = "AA:BB" },
+		["keys: expected a table with only the fields `environment` and `role`"] = { keys = { stage = "x" } },
+		['tags: expected a table with only string keys and values, such as { role = "etcd" }'] = { tags = { "x" } },
+		["desired: expected a whole number"] = { desired = 0 },
 		["endpoint: expected a URL"] = { server = false, endpoint = "https://me:pass@vc" },
 	} do
 		it("says " .. words, function()
@@ -110,7 +112,7 @@ describe("vsphere", function()
 			ask {}
 		end)
 		assert.equal(1, #lines)
-		assert.matches("^warn: vsphere: insecure = true: .*https://vc.example.com/sdk is not verified", lines[1])
+		assert.matches("^warn: vsphere: with `insecure = true`, .*https://vc.example.com/sdk is not verified", lines[1])
 	end)
 
 	it("tells a machine of another folder from the one that has its name here", function()

@@ -63,7 +63,7 @@ end
 ---@return any, any, Code?, table?
 return function(o, request)
 	local login, problem = credentials.resolve(o)
-	if not login then return nil, "azure_blob: " .. problem, "auth" end
+	if not login then return nil, problem, "auth" end
 	local path = "/" .. o.container .. (request.blob and "/" .. rest.encode(request.blob, "/") or "")
 	local url, headers = url_of(login, path, request.query or {}), headers_of(request)
 	if login.key then
@@ -86,7 +86,8 @@ return function(o, request)
 			response = (login.sas and "%s; the SAS token in %s needs the permissions rwdl"
 				or "%s; grant %s the role Storage Blob Data Contributor"):format(response, login.source)
 		elseif code == "denied" or code == "auth" then
-			response = ("%s; check the credentials from %s and the storage account's firewall"):format(response, login.source)
+			local checked = (login.key or login.sas) and "the credentials from " .. login.source or login.source
+			response = ("%s; check %s and the storage account's firewall"):format(response, checked)
 		end
 	end
 	return nil, response, code, failure

@@ -210,7 +210,7 @@ function message.read(bytes)
 	if fine then return m end
 	local cause = tostring(m):gsub("^.-:%d+: ", "")
 	if cause:find "^bad argument" then cause = "the response is truncated" end -- string.unpack ran out of bytes
-	return nil, ("malformed DNS response; check the name server and any DNS proxy (%s)"):format(cause), "parse"
+	return nil, ("malformed DNS response (%s); check the name server and any DNS proxy"):format(cause), "parse"
 end
 
 local function write_record(record)

@@ -100,12 +100,13 @@ local function own_names(o, members)
 	for _, member in ipairs(members) do
 		local label = label_of(o, member)
 		if type(label) ~= "string" or not records.valid(label) or label:find "_" then
-			return nil, ("member %s would get the invalid DNS label %q; "
-				.. "set the option `members` to a function that returns 1 to 63 letters, digits and hyphens")
+			return nil, ("member %s would get the invalid DNS label %q. "
+				.. 'Set the option `members` to a function that returns a valid label for each member, such as "etcd-1"')
 				:format(member.name, tostring(label)), "usage"
 		elseif taken[label:lower()] then
-			return nil, ("members %s and %s would share the DNS record %s; set the option `members` to a function that returns "
-				.. "distinct labels"):format(taken[label:lower()], member.name, label), "conflict"
+			return nil, ("members %s and %s would share the DNS label %q. Set the option `members` to a function that "
+				.. "returns a different label for each member")
+				:format(taken[label:lower()], member.name, label), "conflict"
 		end
 		taken[label:lower()] = member.name
 		names[member.id] = label:lower() .. "." .. o.name
@@ -130,7 +131,7 @@ local function add_services(sets, o, want, own)
 		for _, member in ipairs(want.members) do
 			local target = target_of(member, own)
 			if not target then
-				return nil, ("member %s has no host name, which SRV records need; set the option `members = true` to create one")
+				return nil, ("member %s has no host name, which SRV records need; set `members = true` to give each member one")
 					:format(member.name),
 					"missing"
 			end
@@ -232,8 +233,8 @@ local function find_owner(o, want, at)
 		return conflict("the TXT record %s was not written by etcd-bootstrap; "
 			.. "remove that record, or change the option `name`", set.name)
 	elseif owner.cluster ~= etcd.hex(want.cluster_id) and not o.adopt then
-		return conflict("the records of %s belong to cluster %s (token %s), not to this cluster (%s); "
-			.. "change the option `name`, or set `adopt = true` if the other cluster no longer exists",
+		return conflict("the records of %s belong to cluster %s (token %s), not to this cluster (%s). "
+			.. "If that cluster still exists, change the option `name`. Otherwise, set `adopt = true`",
 			o.name, owner.cluster, owner.token, etcd.hex(want.cluster_id))
 	end
 	return owner
@@ -263,8 +264,8 @@ local function may_have(o, owner, at, set)
 			.. "remove that record, or change the option `name`",
 			set.type, set.name, there.special)
 	elseif there and not owner.keeps[key(set)] and not o.adopt then
-		return conflict("the %s record of %s was not written by etcd-bootstrap (it holds %s); "
-			.. "change the option `name`, or set `adopt = true` to overwrite the record", set.type, set.name,
+		return conflict("the %s record of %s was not written by etcd-bootstrap (it holds %s). "
+			.. "To keep it, change the option `name`. To overwrite it, set `adopt = true`", set.type, set.name,
 			table.concat(there.values, ", "))
 	end
 	return is_served(o, at, set.name)

@@ -55,8 +55,8 @@ local function verify(bytes, m, key, mac)
 	local record = m.additional[#m.additional]
 	local fine, stamp = pcall(read_stamp, bytes, record or {})
 	if not fine or record.type ~= "TSIG" then
-		return nil, "the DNS response is not signed; check that the name server has the TSIG key named by the option "
-			.. "`key_file`", "auth"
+		return nil, "the DNS response is not signed; check that the name server has the TSIG key from the file "
+			.. "named by the option `key_file`", "auth"
 	end
 	local unsigned = (">I2"):pack(stamp.id) .. bytes:sub(3, 10) .. (">I2"):pack(#m.additional - 1)
 		.. bytes:sub(13, record.at - 1)

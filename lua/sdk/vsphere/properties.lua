@@ -50,8 +50,8 @@ end
 
 -- What may not be read of one machine might be what makes it one of those that are looked for.
 local function refused(session, id, path, privilege)
-	return nil, ("%s: %s lacks the privilege %s to read %s of %s; grant this user the Read-only role on that VM")
-		:format(session.o.url, session.o.user, privilege, path, id), "denied"
+	return nil, ("%s: %s lacks the privilege %s on VM %s (property %s); grant this user the Read-only role on that VM")
+		:format(session.o.url, session.o.user, privilege, id, path), "denied"
 end
 
 -- (waits) Calls each(id, values by path) for every machine; a path that the server cannot read is false
@@ -77,7 +77,7 @@ function properties.read(session, o)
 				if expired == nil then expired = response.body:find(EXPIRED) ~= nil end
 				if expired then
 					session.fault = "NotAuthenticated"
-					return nil, ("%s: cannot read the VMs: the vSphere session has expired; the next attempt logs in again")
+					return nil, ("%s: cannot read the VMs: the session has expired; if this persists, check the vSphere server's log")
 						:format(session.o.url), "auth", session.fault
 				end
 				local denied = one.fault and one.fault.fault and one.fault.fault.privilegeId

@@ -45,8 +45,10 @@ end
 function selection.unfit(o, values)
 	for _, key in ipairs(check.sorted(o.options)) do
 		local has, wanted = option(values, key), o.options[key]
-		if not has then return ("lacks the VM advanced setting %s = %q, which discovery requires"):format(key, wanted) end
-		if has ~= wanted then return ("has %s = %q instead of %q in its VM advanced settings"):format(key, has, wanted) end
+		if not has then return ("lacks the required VM advanced setting %s = %q"):format(key, wanted) end
+		if has ~= wanted then
+			return ("has the VM advanced setting %s = %q, but discovery requires %q"):format(key, has, wanted)
+		end
 	end
 	if o.name and not (values.name or ""):find(o.name) then
 		return ("has the VM name %q, which does not match the provider option `name`"):format(values.name or "")

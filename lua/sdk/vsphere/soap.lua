@@ -58,7 +58,7 @@ local function explain(session, method, fault)
 	local why = fault.faultstring ~= "" and fault.faultstring or name
 		or "the server gave no reason; check the vSphere server's log"
 	if name == "InvalidLogin" then
-		return nil, ("%s: %s cannot log in: incorrect password or locked account; %s")
+		return nil, ("%s: %s cannot log in: incorrect password or locked account. The login is %s")
 			:format(session.o.url, session.o.user, lockout.WORDS), CODES[name], name
 	elseif name == "NoPermission" then
 		why = ("%s lacks the privilege %s; grant this user the Read-only role on the root folder, propagated to children")
@@ -101,11 +101,12 @@ function Session:request(request)
 	local seen = problem and problem:match "thumbprint ([%x:]+)"
 	if not seen then return again, problem, kind end
 	if o.thumbprint then
-		return nil, ("%s: the certificate is not trusted and does not match the provider option `thumbprint`; "
-			.. "verify this SHA-256 value before updating the option: %s"):format(o.url, seen), code
+		return nil, ("%s: the certificate is not trusted and does not match the provider option `thumbprint`. "
+			.. "If it was replaced on purpose, verify this SHA-256 value and update the option: %s")
+			:format(o.url, seen), code
 	end
-	return nil, ("%s; set the provider option `ca`, or verify this SHA-256 value and set it as `thumbprint`: %s")
-		:format(why, seen), code
+	return nil, ("%s. To trust its CA, set the provider option `ca`. "
+		.. "To trust only this certificate, verify this SHA-256 value and set it as `thumbprint`: %s"):format(why, seen), code
 end
 
 -- (waits) Calls a method of an object -> what the shape names of its answer, the response | nil, message, code, fault
@@ -171,7 +172,7 @@ local function logout(session)
 	if not session.cookie then return end
 	local out, why, _, fault = session:call("sessionManager", "Logout", nil, nil, PARTING)
 	if not out and fault ~= "NotAuthenticated" then
-		log.warn(("vsphere: logout failed, so the session stays open until it expires: %s"):format(why))
+		log.warn(("vsphere: cannot log out: %s. The session stays open until it expires"):format(why))
 	end
 end
 

@@ -134,8 +134,8 @@ function survey.read(session, o, missing)
 	end
 	table.sort(unreadable)
 	if not next(vms) then
-		return nil, ("%s: no VM matches the provider options `environment`, `role`, `tags`, `folder` and `name`; "
-			.. "check these options and the permissions of %s")
+		return nil, ("%s: no VM matches the provider options. "
+			.. "Check `environment`, `role`, `tags`, `folder` and `name` (where set), and the permissions of %s")
 			:format(session.o.url, session.o.user), "missing"
 	end
 	return { vms = vms, own = mine, deleted = lost.forgotten, unreadable = unreadable }

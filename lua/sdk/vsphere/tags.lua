@@ -36,7 +36,7 @@ local function ask(rest, method, path, body)
 	if not answer then
 		code = CODES[response.status] or "http"
 		local advice = code == "denied" and "; grant the vSphere user the Read-only role as a global permission"
-			or code == "missing" and "; check that the server is vCenter and that the user has a global Read-only permission"
+			or code == "missing" and "; tags require vCenter (not ESXi) and a user with a global Read-only permission"
 			or code == "auth" and "; check the user name and password" or "; "
 				.. "if this persists, check vCenter's vAPI Endpoint service"
 		return nil, ("cannot read vSphere tags: %s %s: status %d%s"):format(method, url, response.status, advice), code

@@ -48,20 +48,20 @@ describe("sdk.dns.message", function()
 			bytes = bytes:sub(1, 6) .. "\0\1" .. bytes:sub(9) .. name .. (">I2I2I4s2"):pack(1, 1, 0, "\127\0\0\1")
 			local m, why, code = message.read(bytes)
 			assert.same({ nil, "parse" }, { m, code })
-			assert.matches("^malformed DNS response; .*%(a name", (why:gsub("a label", "a name"):gsub("invalid compression pointer", "a name")))
+			assert.matches("^malformed DNS response %(a name", (why:gsub("a label", "a name"):gsub("invalid compression pointer", "a name")))
 		end
 	end)
 
 	it("reports a response that ends early as truncated", function()
 		local m, why, code = message.read(with {}:sub(1, 5))
 		assert.same({ nil, "parse" }, { m, code })
-		assert.matches("^malformed DNS response; .*the response is truncated", why)
+		assert.matches("^malformed DNS response %(the response is truncated", why)
 	end)
 
 	it("refuses a record without a value, but for those of an update", function()
 		for _, kind in ipairs { "A", "AAAA", "CNAME", "SRV", "TXT", "NS" } do
 			local _, why = message.read(with { { name = "a", type = kind } })
-			assert.matches("^malformed DNS response; .*the " .. kind .. " record of a is empty", why)
+			assert.matches("^malformed DNS response %(the " .. kind .. " record of a is empty", why)
 			assert.is_nil(assert(message.read(with { { name = "a", type = kind, class = message.classes.ANY } })).answers[1].value)
 		end
 	end)

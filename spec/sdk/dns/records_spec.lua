@@ -100,7 +100,7 @@ describe("records.wanted", function()
 	local wrong = {
 		{ "a member without an address", {}, want(member("a", "10.0.0.1", { address = false })), "the address of member a", "missing" },
 		{ "SRV records without host names", { srv = true }, want(A), "member a has no host name, .* `members = true`", "missing" },
-		{ "two members of one label", { members = true }, want(member("n.1", "10.0.0.1"), member("n-1", "10.0.0.2")), "the DNS record n%-1", "conflict" },
+		{ "two members of one label", { members = true }, want(member("n.1", "10.0.0.1"), member("n-1", "10.0.0.2")), 'the DNS label "n%-1"', "conflict" },
 		{ "a name of which nothing is left", { members = true }, want(member("__", "10.0.0.1")), "member __ .*invalid DNS label", "usage" },
 		{ "a label that is none", { members = function() return "a b" end }, want(A), "member a .*invalid DNS label .a b.", "usage" },
 		{ "no label", { members = function() end }, want(A), "member a .*invalid DNS label .nil.", "usage" },

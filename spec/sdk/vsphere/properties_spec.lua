@@ -95,7 +95,7 @@ describe("sdk.vsphere.properties", function()
 		answers = { page(nil, missing "<name>name</name>") }
 		assert.same({ ["vm-1"] = { name = false } }, read {})
 		answers = { page(nil, missing "<privilegeId>System.Read</privilegeId>") }
-		assert.same({ nil, "https://vc/sdk: u lacks the privilege System.Read to read name of vm-1; "
+		assert.same({ nil, "https://vc/sdk: u lacks the privilege System.Read on VM vm-1 (property name); "
 			.. "grant this user the Read-only role on that VM", "denied" }, { read {} })
 	end)
 

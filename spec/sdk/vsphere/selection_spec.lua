@@ -24,10 +24,10 @@ describe("selection", function()
 	it("says why a machine is none of them", function()
 		for _, case in ipairs {
 			{ keyed, { [ROLE] = { value = "etcd" }, [STAGE] = { value = "prod" } }, nil },
-			{ keyed, { [ROLE] = { value = "etcd" } }, 'lacks the VM advanced setting stage = "prod", which discovery requires' },
-			{ keyed, { [ROLE] = { value = "web" } }, 'has role = "web" instead of "etcd" in its VM advanced settings' },
+			{ keyed, { [ROLE] = { value = "etcd" } }, 'lacks the required VM advanced setting stage = "prod"' },
+			{ keyed, { [ROLE] = { value = "web" } }, 'has the VM advanced setting role = "web", but discovery requires "etcd"' },
 			{ unkeyed, whole { role = "etcd", stage = "prod", x = "y" }, nil },
-			{ unkeyed, whole { role = "etcd" }, 'lacks the VM advanced setting stage = "prod", which discovery requires' },
+			{ unkeyed, whole { role = "etcd" }, 'lacks the required VM advanced setting stage = "prod"' },
 			{ { options = {}, name = "^etcd" }, { name = "web" }, 'has the VM name "web", which does not match the provider option `name`' },
 		} do
 			assert.equal(case[3], (selection.unfit(case[1], case[2])))

@@ -69,7 +69,7 @@ describe("a vSphere session", function()
 
 	it("says that it stays open, unless the server has ended it", function()
 		for name, lines in pairs { NotAuthenticated = {},
-			RequestCanceled = { "warn: vsphere: logout failed, so the session stays open until it expires: https://vc/sdk: Logout failed: no" } } do
+			RequestCanceled = { "warn: vsphere: cannot log out: https://vc/sdk: Logout failed: no. The session stays open until it expires" } } do
 			says.Logout = fault(name)
 			local session = open()
 			assert.is_true(session:begin())
@@ -105,7 +105,7 @@ describe("a vSphere session", function()
 
 	for what, case in pairs {
 		["a password that is wrong"] = { fault "InvalidLogin", "auth",
-			"u cannot log in: incorrect password or locked account; " .. require "util.login_lockout".WORDS },
+			"u cannot log in: incorrect password or locked account. The login is " .. require "util.login_lockout".WORDS },
 		["a privilege that is missing"] = { fault("NoPermission", "<privilegeId>System.View</privilegeId>"), "denied", "lacks the privilege System.View" },
 		["two privileges that are missing"] = { fault("NoPermission", "<privilegeId>System.View</privilegeId><missingPrivileges><privilegeIds>Global.Tag"
 			.. "</privilegeIds><privilegeIds>System.Read</privilegeIds></missingPrivileges>"), "denied", "lacks the privilege System.View, Global.Tag, System.Read" },
@@ -150,7 +150,7 @@ describe("a vSphere session", function()
 		assert.matches("verify this SHA%-256 value and set it as `thumbprint`: AB:CD", select(2, session:begin()))
 		session:close()
 		session = open { thumbprint = "00:11" }
-		assert.matches("not trusted and does not match the provider option `thumbprint`; .*: AB:CD", select(2, session:begin()))
+		assert.matches("not trusted and does not match the provider option `thumbprint`%. .*: AB:CD", select(2, session:begin()))
 		session:close()
 		session = open { thumbprint = "AB:CD" }
 		assert.is_true(session:begin())

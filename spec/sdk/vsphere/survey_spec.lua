@@ -66,7 +66,7 @@ describe("survey.read", function()
 		says.mine, says.known = { "v3" }, { "v5" }
 		local list, found = read()
 		assert.same({ "v1 selected, v2 selected, v3 other, v5 other", { "v3" } }, { list, found.own })
-		assert.equal('has role = "web" instead of "etcd" in its VM advanced settings', found.vms.v3.mismatch)
+		assert.equal('has the VM advanced setting role = "web", but discovery requires "etcd"', found.vms.v3.mismatch)
 		assert.equal("FindAllByUuid <uuid>uuid</uuid>", says.asked)
 		says.mine = nil
 		assert.equal("v1 selected, v2 selected, v5 other", (read { self = "10.0.0.1" }))
