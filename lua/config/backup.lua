@@ -23,7 +23,7 @@ local function keep(value)
 	for _, count in pairs(tiers) do
 		if count > 0 then return nil, tiers end
 	end
-	return "hourly, daily or weekly to be above 0", nil, "a table that keeps no backup"
+	return "a count above 0 for `hourly`, `daily` or `weekly`", nil, "a table that keeps no backup"
 end
 
 return {

@@ -70,8 +70,8 @@ local function check_outputs(policy, warn)
 			if seen[file] then warn("outputs %s and %s are the same file; remove one of them", seen[file], output.path) end
 			seen[file] = output.path
 			if relative and KEEPS_RELATIVE_PATHS[output.template] then
-				warn("etcd.data_dir is a relative path, so an etcd started with %s may use a different directory than "
-					.. "etcd-bootstrap; make the path absolute", output.path)
+				warn("etcd.data_dir is a relative path in the output %s, so etcd and etcd-bootstrap may use different "
+					.. "directories; make the path absolute", output.path)
 			end
 		end
 	end
@@ -97,8 +97,8 @@ function ineffective.find(policy, given)
 	end
 	for _, name in ipairs(check.sorted(etcd.extra)) do
 		if etcd.extra[name] == "" and (os.getenv(name) or "") ~= "" then
-			warn("etcd.extra.%s is empty and has no effect: etcd still inherits %s from the environment; unset it there",
-				name, name)
+			warn("etcd.extra.%s is empty, so etcd inherits the value from the environment; to clear it, unset %s in the "
+				.. "environment", name, name)
 		end
 	end
 	if policy.upgrade and not policy.backup then
@@ -106,8 +106,8 @@ function ineffective.find(policy, given)
 			.. "set backup.to in the policy")
 	end
 	if policy.backup and not policy.keep.house then
-		warn("backup.every has no effect: keep.house = false turns off cluster maintenance on this node, including "
-			.. "scheduled backups; set keep.house = true on at least one node")
+		warn("backup.every is ignored on this node: with keep.house = false it takes no scheduled backups. "
+			.. "Make sure that another node has keep.house = true")
 	end
 	local obstacle = policy.found == "refused" and 'found = "refused"' or policy.rebootstrap and "rebootstrap = true"
 		or etcd.data_dir == false and "etcd.data_dir = false"

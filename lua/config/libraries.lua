@@ -30,7 +30,7 @@ end
 ---@type table<string, table<string, string>>
 libraries.hidden = {
 	task = { pure = "use task.guard" },
-	http = { open = "use http.request", lead = "to connect to a given IP, pass http.request a URL with that IP" },
+	http = { open = "use http.request", lead = "use http.request with the IP address in the URL" },
 	inventory = { read = "use inventory { ... }" },
 	["core.proc"] = { exec = "to choose the command that starts etcd, set the policy key `exec`" },
 	os = {

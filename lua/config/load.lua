@@ -156,7 +156,8 @@ end
 
 local function login_of(etcd)
 	if (etcd.user == nil) ~= (etcd.password_file == nil) then
-		fault({ "etcd", etcd.user and "user" or "password_file" }, "etcd.user and etcd.password_file must both be set")
+		fault({ "etcd", etcd.user and "user" or "password_file" },
+			"etcd.%s is missing; a user and a password file must both be set", etcd.user and "password_file" or "user")
 	end
 end
 
@@ -202,11 +203,11 @@ local function etcd_of(t)
 	end
 	for _, key in ipairs { "client_port", "peer_port" } do
 		if etcd.http_port == etcd[key] then
-			fault({ "etcd", "http_port" }, "etcd.http_port and etcd.%s are both %d; use different ports", key, etcd[key])
+			fault({ "etcd", "http_port" }, "this port and etcd.%s are both %d; use different ports", key, etcd[key])
 		end
 	end
 	if etcd.client_port == etcd.peer_port then
-		fault({ "etcd", "peer_port" }, "etcd.client_port and etcd.peer_port are both %d; use different ports",
+		fault({ "etcd", "peer_port" }, "this port and etcd.client_port are both %d; use different ports",
 			etcd.client_port)
 	end
 	return etcd
@@ -264,8 +265,8 @@ local function default_decide()
 	local steady = modules.require "policies.steady"
 	local decide = type(steady) == "table" and rawget(steady, "decide")
 	if type(decide) == "function" then return decide end
-	fault({ }, "%s overrides the built-in policies.steady, so it must return a table with a `decide` function "
-		.. "(got %s)", modules.find "policies.steady", check.shown(decide or nil))
+	fault({ }, "%s overrides the built-in policies.steady, so it must return a callable table with a `decide` function, "
+		.. "but `decide` is %s", modules.find "policies.steady", decide and check.shown(decide) or "missing")
 end
 
 -- A copy of the table that the file returned, read without metatables.  So the file cannot change it later, and no
@@ -407,7 +408,8 @@ function policy.load(path, options)
 		return usage("%s%s", broken, comma and "; a comma may be missing between two table entries" or "")
 	end
 	local what = "the top level of " .. path
-	local fine, result, messages = run(what .. " under check, plan, render or test", chunk, options.allow_io)
+	local offline = what .. " during the commands `check`, `plan`, `render` and `test`"
+	local fine, result, messages = run(offline, chunk, options.allow_io)
 	if not fine then return told(path, result, options.args or {}) end
 	fine, result = task.pure(what, PATIENCE, policy_of, path, result, options) -- it runs templates of the user's
 	if fine and not messages[1] then return result end

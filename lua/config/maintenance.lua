@@ -61,11 +61,14 @@ function maintenance.decide(policy, name, f, state)
 	if not loaded then return nil, tostring(rule) end
 	local result, message = guarded.pure(module, rule.decide, f, settings, state)
 	if not result then return nil, message end
-	local invalid, plan = check.options(("%s.decide returned an invalid result field"):format(module), result, {
+	if type(result) ~= "table" then
+		return nil, ("%s.decide returned an invalid result: expected a table, got %s"):format(module, check.shown(result))
+	end
+	local plan, faults = check.fields(result, {
 		action = { check.one_of(table.unpack(ACTIONS[name])), needed = true }, reason = { check.text, needed = true },
 		member = check.text, warning = check.text,
 	})
-	if invalid then return nil, invalid end
+	if faults then return nil, ("%s.decide returned an invalid result: %s"):format(module, check.told(faults[1])) end
 	return plan
 end
 

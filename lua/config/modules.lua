@@ -159,9 +159,7 @@ local function run_file(name, path)
 	if not text then error(why, 0) end
 	local chunk, broken = source.compile(text, path, shipped.names[name] and script_env or modules.env or _G)
 	if not chunk then error(broken, 0) end
-	local value = chunk(name, path)
-	if value == nil then value = true end
-	return script_result.accept(name, path, value, run_builtin)
+	return script_result.accept(name, path, (chunk(name, path)), run_builtin)
 end
 
 -- Like pcall. An overridden rule has its own CPU limit, so that an endless loop in it does not fail the policy file.
@@ -180,7 +178,7 @@ local function unknown(name)
 	for library in pairs(libraries.modules) do known[#known + 1] = library end
 	local replacement = legacy.replacement(name)
 	local hint = replacement and "; " .. replacement or nearest.hint(name, known)
-	return ("no module %q is built in or found in %s%s"):format(name, table.concat(modules.dirs, ", "),
+	return ("no module %q (searched the built-in modules, %s)%s"):format(name, table.concat(modules.dirs, ", "),
 		hint ~= "" and hint or "; if the module is yours, pass its directory with --path DIR")
 end
 

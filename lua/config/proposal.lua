@@ -47,7 +47,7 @@ end
 local function list(entry, words)
 	return function(value)
 		local out = list_of(value, entry)
-		if not out then return words end
+		if not out then return words, nil, type(value) == "table" and "a table with a malformed entry" or nil end
 		return nil, out
 	end
 end

@@ -50,16 +50,17 @@ end
 ---Returns the module to use for a script's result, or raises.
 ---@param name string
 ---@param path string
----@param value any  true if the script returned nothing
+---@param value any  what the script returned
 ---@param builtin fun(name: string): any  loads a built-in script
 ---@return any
 function script_result.accept(name, path, value, builtin)
 	local expected, actual = expected_result(name, value, builtin)
 	if expected then
-		error(("%s: %s %s must return %s; it returned %s"):format(path,
+		error(("%s: %s %s must return %s, but it returned %s"):format(path,
 			shipped.names[name] and "an override of the built-in" or "the module", name, expected,
-			actual or type(value) == "boolean" and "nothing" or "a " .. type(value)), 0)
+			actual or value == nil and "nothing" or "a " .. type(value)), 0)
 	end
+	if value == nil then return true end
 	local kind = shipped.kind(name)
 	return kind and kind ~= "templates" and type(value) == "function" and strict(path, value) or value
 end

@@ -40,8 +40,16 @@ local function common_name(value)
 	if check.text(value) or (utf8.len(value) or math.huge) > 64 then return "a string of 1 to 64 characters" end
 end
 
+---@type Validator
+local function pem_path(value)
+	if type(value) == "string" and value:find("-----BEGIN", 1, true) then
+		return "a path", nil, "PEM data; save it to a file and give that path"
+	end
+	return check.text(value)
+end
+
 tls_issue.fields = {
-	ca_cert = { check.text, needed = true }, ca_key = check.text, command = check.argv,
+	ca_cert = { pem_path, needed = true }, ca_key = pem_path, command = check.argv,
 	lifetime = check.whole_seconds(3, 36500 * DAY), names = hosts, common_name = common_name, dir = check.text,
 }
 
@@ -54,11 +62,6 @@ function tls_issue.conflict(given)
 	if (tls.issue.ca_key == nil) == (tls.issue.command == nil) then
 		return { "etcd", "tls", "issue" }, "set exactly one of `ca_key` (the CA's private key file) and "
 			.. "`command` (a program that signs certificate requests)"
-	end
-	for _, key in ipairs { "ca_cert", "ca_key" } do
-		if (tls.issue[key] or ""):find("-----BEGIN", 1, true) then
-			return { "etcd", "tls", "issue", key }, "expected a path, got PEM data; save it to a file and give that path"
-		end
 	end
 	for _, key in ipairs(REPLACED) do
 		if tls[key] then return { "etcd", "tls", key }, message end

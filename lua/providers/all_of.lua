@@ -101,8 +101,8 @@ return setmetatable({}, { __call = function(_, providers)
 	end
 	for key, one in pairs(providers) do
 		if math.type(key) ~= "integer" or options.func(one) then
-			error(("all_of: expected a list of providers, such as gcp.mig(), got %s as entry %s")
-				:format(options.shown(one), tostring(key)), 2)
+			error(("all_of: expected a list of providers, such as gcp.mig(), but entry %s is %s")
+				:format(tostring(key), options.shown(one)), 2)
 		end
 	end
 	return function(ask) return discover(providers, ask or {}) end

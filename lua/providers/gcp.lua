@@ -58,7 +58,9 @@ local function here_of(o, token)
 		local got, why, code = task.all(function()
 			local machine, problem, kind = rest.google_instance(deadline, { once = foreign })
 			if not machine and foreign then return { project = o.project } end
-			return machine, problem, kind
+			if machine then return machine end
+			return nil, problem .. ". Outside Compute Engine, set GOOGLE_APPLICATION_CREDENTIALS and the provider options "
+				.. "`project` and `self`", kind
 		end, function() return token(nil, deadline) end)
 		if not got then return nil, why, code end
 		local here = got[1]

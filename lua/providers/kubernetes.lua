@@ -73,12 +73,12 @@ end
 -- Returns the setting that keeps the pods of a new cluster from finding each other, if there is one.
 local function doubt(also, here)
 	if also.service and also.service.spec.publishNotReadyAddresses ~= true then
-		return ("the service %s needs publishNotReadyAddresses: true, because no pod is ready until etcd has quorum")
+		return ("the service %s hides pods that are not ready; set `publishNotReadyAddresses: true` on it")
 			:format(here.service)
 	end
 	for _, set in ipairs(sets_of(also, here)) do
 		if (set.spec.replicas or 1) > 1 and set.spec.podManagementPolicy ~= "Parallel" then
-			return ("the StatefulSet %s needs podManagementPolicy: Parallel, because all pods must start before any is ready")
+			return ("the StatefulSet %s starts one pod at a time; recreate it with `podManagementPolicy: Parallel`")
 				:format(set.metadata.name)
 		end
 	end

@@ -16,7 +16,7 @@ local function place(value)
 end
 
 local function size(value)
-	if type(value) ~= "function" and options.size(value) then return "a positive integer or a function" end
+	if type(value) ~= "function" and options.size(value) then return "a whole number from 1 to 1000, or a function" end
 end
 
 local function variables(value)
@@ -118,8 +118,9 @@ local function read(call, q, query, listing)
 		local items, incomplete, inconclusive = items_of(q, body, call.here, response.headers)
 		if not items then
 			local path = rest.url("", { path = q.path }, { values = call.here })
-			return nil, ("%s %s: the response has no instance list%s; check the provider option `endpoint`")
-				:format(call.o.what, path, type(q.items) == "string" and " in its JSON field " .. q.items or ""), "parse"
+			local field = type(q.items) == "string" and (" in its JSON field `%s`"):format(q.items) or ""
+			return nil, ("%s %s: the response has no instance list%s; check the provider option `endpoint` "
+				.. "(in a custom provider, also `path` and `items`)"):format(call.o.what, path, field), "parse"
 		end
 		listing.incomplete, listing.inconclusive = listing.incomplete or incomplete, listing.inconclusive or inconclusive
 		return items, next_of(q, body)
@@ -216,9 +217,11 @@ local function discover(o, asked)
 	list, why = rest.inventory(o, got)
 	if not list then return nil, ("%s: %s"):format(o.what, why), "parse" end
 	list.self = inventory.own(list.self, asked)
+	local empty = not list.instances[1]
 	list, why, code = inventory(list)
 	if not list then
-		return nil, ("%s: %s%s"):format(o.what, why, got.incomplete and "; possible cause: " .. got.incomplete or ""), code
+		if empty and got.incomplete then return nil, ("%s found no instances: %s"):format(o.what, got.incomplete), code end
+		return nil, ("%s: %s%s"):format(o.what, why, got.incomplete and ". Possible cause: " .. got.incomplete or ""), code
 	end
 	-- An instance that only `search` finds would otherwise drop out again as soon as its member is not missing.
 	o.always_search = o.search and count_belonging(list.instances) > #got.selected

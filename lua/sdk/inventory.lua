@@ -27,7 +27,9 @@ local LONGEST = 1024 -- bytes of an id, a name, a zone
 local function line(value)
 	if type(value) ~= "string" then return "a string" end
 	if #value > LONGEST then return ("a string of at most %d bytes"):format(LONGEST) end
-	if not utf8.len(value) or value:find "%c" then return "a single-line string without control characters" end
+	local words = "a single-line string without control characters"
+	if value:find "[\r\n]" then return words, nil, check.shown(value) .. " with a line break" end
+	if not utf8.len(value) or value:find "%c" then return words end
 end
 
 local function lines(value)
@@ -62,6 +64,7 @@ local function tags(value)
 	local words, out = 'a table such as { role = "etcd" }', {}
 	if type(value) ~= "table" then return words end
 	for key, one in pairs(value) do
+		if math.type(key) then return words, nil, check.shown(one) .. " without a key" end
 		if type(key) ~= "string" or type(one) == "table" or type(one) == "function" then
 			return words, nil, ("%s = %s"):format(check.shown(key), check.shown(one))
 		end
@@ -99,8 +102,9 @@ local ADDRESSES = {
 local function read(what, t, fields)
 	if type(t) ~= "table" then return bad("%sexpected a table, got %s", what, check.shown(t)) end
 	local made, faults = check.fields(t, fields)
-	if faults then return bad("%s%s", what, check.told(faults[1])) end
-	return made
+	if not faults then return made end
+	if what == "" and faults[1].wanted then return bad("field `%s`: %s", faults[1].key, faults[1].why) end
+	return bad("%s%s", what, check.told(faults[1]))
 end
 
 -- The machines ----------------------------------------------------------------------------------
@@ -172,8 +176,11 @@ local function check_twins(instances)
 	return true
 end
 
+-- Where the user sets `self`, for the sources that have no such option.
+local SELF_FIELD = { command = "`self` in the command's JSON output", inventory = "`self` in the inventory" }
+
 -- The id of the one living instance that has an address of a local interface.
-local function find_self(instances)
+local function find_self(instances, setting)
 	local here, found = {}, {}
 	local local_addresses, why, code = net.interfaces()
 	if not local_addresses then return nil, why, code end
@@ -190,10 +197,10 @@ local function find_self(instances)
 	if #found == 1 then return found[1] end
 	if #found > 1 then
 		return bad("cannot identify this node: its IP addresses match more than one instance (%s); "
-			.. "set the provider option `self` to this node's instance ID", table.concat(found, ", "))
+			.. "set %s to this node's instance ID", table.concat(found, ", "), setting)
 	end
-	return nil, "no listed instance has one of this node's non-loopback IP addresses; "
-		.. "add this node to the list, or set the provider option `self` to its instance ID", "conflict"
+	return nil, ("no listed instance has one of this node's non-loopback IP addresses; "
+		.. "add this node to the list, or set %s to its instance ID"):format(setting), "conflict"
 end
 
 -- The ids of a list as far as a message can hold them.
@@ -206,9 +213,10 @@ end
 
 -- By an id, or by an address of a machine that lives.  `false`: this machine need not be one of them, since the
 -- list is a part of another.
-local function check_self(id, instances)
-	if id == nil then return find_self(instances) end
-	if id == false then return find_self(instances) or false end
+local function check_self(id, instances, source)
+	local setting = SELF_FIELD[source] or "the provider option `self`"
+	if id == nil then return find_self(instances, setting) end
+	if id == false then return find_self(instances, setting) or false end
 	for _, one in ipairs(instances) do
 		if one.id == id then return id end
 	end
@@ -218,8 +226,8 @@ local function check_self(id, instances)
 			if address == at then return one.id end
 		end
 	end
-	local why = ("this node, %s, is not in the instance list (%s); check the provider's filter and its option `self`")
-		:format(check.shown(id), listed(instances))
+	local why = ("this node, %s, is not in the instance list (%s); check %s")
+		:format(check.shown(id), listed(instances), SELF_FIELD[source] or "the provider's filter and its option `self`")
 	return nil, why, "conflict"
 end
 
@@ -228,7 +236,7 @@ end
 ---@param self_id string?  this machine, where it is known
 ---@return Instance[]|nil, string?, Code?
 function inventory.instances(list, self_id)
-	if type(list) ~= "table" then return bad("instances: expected a list, got a %s", type(list)) end
+	if type(list) ~= "table" then return bad("instances: expected a list, got %s", check.shown(list)) end
 	if #list > inventory.MAX_INSTANCES then return too_many() end
 	local out = {}
 	for i, t in ipairs(list) do
@@ -267,7 +275,7 @@ function inventory.make(t)
 	made.instances, why = inventory.instances(made.instances, made.self or nil)
 	if not made.instances then return bad("%s", why) end
 	local code
-	made.self, why, code = check_self(made.self, made.instances)
+	made.self, why, code = check_self(made.self, made.instances, made.source)
 	-- An empty list is more likely a wrong answer than one without this machine.
 	if made.self == nil then return nil, why, made.complete and made.instances[1] and code or "parse" end
 	made.self = made.self or nil
@@ -293,7 +301,7 @@ function inventory.read(value)
 	local made, why, code = inventory.make(value)
 	if not made then return nil, why, code end
 	if not made.self then
-		return bad("this node is not in the instance list; add it, and replace self = false with its instance ID")
+		return bad("this node is not in the instance list; add it, and set `self` to its instance ID instead of false")
 	end
 	return made
 end
@@ -321,7 +329,7 @@ function inventory.parse(text)
 	if t[1] ~= nil then t = { instances = t } end
 	filled(t)
 	if type(t.instances) ~= "table" then
-		return bad('the list `instances` is missing from the JSON; expected {"instances": [{"address": "10.0.0.11"}, ...]}')
+		return bad('the JSON lists no instances; expected {"instances": [{"address": "10.0.0.11"}, ...]}')
 	end
 	if #t.instances > inventory.MAX_INSTANCES then return too_many() end
 	for i, one in ipairs(t.instances) do

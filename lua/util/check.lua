@@ -90,7 +90,7 @@ function check.store(value)
 			return "a backup store, such as directory { path = \"/mnt/backups\" } or s3 { bucket = \"b\", prefix = \"p/\" }"
 		end
 	end
-	made.what = type(value.what) == "string" and value.what or "the backup store"
+	made.what = type(value.what) == "string" and value.what or "`backup.to`"
 	return nil, made
 end
 
@@ -353,7 +353,7 @@ function check.address(value)
 	end
 	local cidr = type(value) == "string" and value:find "/"
 	if cidr and net.inside("::1", value) ~= nil then return end
-	return ('"%s", a network such as "10.0.0.0/8", or a function'):format(table.concat(check.address_keys, '", "'))
+	return ('one of "%s", a network such as "10.0.0.0/8", or a function'):format(table.concat(check.address_keys, '", "'))
 end
 
 -- Whether etcd would listen there: it takes no other name.
@@ -377,7 +377,7 @@ function check.listen(value)
 	for _, key in ipairs(check.sorted(value)) do
 		if key ~= "client" and key ~= "peer" then return words, nil, "the key " .. check.shown(key) end
 		local wrong = no_url(value[key])
-		if wrong then return key .. ' to be a list of URLs of the form "http(s)://IP:PORT"', nil, wrong end
+		if wrong then return ('`%s` to be a list of URLs of the form "http(s)://IP:PORT"'):format(key), nil, wrong end
 	end
 end
 

@@ -14,8 +14,12 @@ function format.check(document, name, supported)
 	if type(document) ~= "table" or document.format == nil then return true end
 	local number = math.type(document.format) and math.tointeger(document.format)
 	if number and number >= 1 and number <= supported then return true end
-	return nil, ("%s has %s, but this version of etcd-bootstrap supports up to format %d; upgrade etcd-bootstrap"):format(
-		name, number and "format " .. number or "an unknown format", supported), "parse"
+	if not number or number < 1 then
+		return nil, ("%s has an unknown format: its `format` field is not a positive integer, so it may be damaged")
+			:format(name), "parse"
+	end
+	return nil, ("%s has format %d, but this version of etcd-bootstrap supports up to format %d; upgrade etcd-bootstrap")
+		:format(name, number, supported), "parse"
 end
 
 return format

@@ -54,7 +54,7 @@ function guarded.plain(value)
 		for k, v in next, one do
 			count = count + 1
 			if count > MOST then error(("a table with too many entries (limit: %d)"):format(MOST), 0) end
-			if type(k) == "table" then error("a table with a table as a key; use strings or numbers as keys", 0) end
+			if type(k) == "table" then error("a table that uses a table as a key; use strings or numbers as keys", 0) end
 			twin[k] = copied(v, depth + 1)
 		end
 		return twin

@@ -44,7 +44,7 @@ function textfile.normalize(bytes, name)
 	local unit = UTF16_BOMS[bytes:sub(1, 2)]
 	local text = bytes ---@type string?
 	if unit then text = from_utf16(bytes, unit) end
-	if not text then return nil, ("cannot read %s: invalid UTF-16; save it as UTF-8"):format(name), "parse" end
+	if not text then return nil, ("cannot read %s: invalid UTF-16; use UTF-8 instead"):format(name), "parse" end
 	if text:sub(1, 3) == UTF8_BOM then text = text:sub(4) end
 	if not text:find("\r", 1, true) then return text end
 	return (text:gsub(text:find("\n", 1, true) and "\r\n" or "\r", "\n"))

@@ -45,7 +45,7 @@ describe("maintenance settings", function()
 			return load("defrag = true").defrag((fragmented "b"))
 		end
 		assert.equal("office hours", decide("{ action = 'wait', reason = 'office hours' }").reason)
-		assert.error_matches(function() decide "{ action = 'compact', reason = 'x' }" end, "policies.rules.defrag.decide returned an invalid result field: action")
+		assert.error_matches(function() decide "{ action = 'compact', reason = 'x' }" end, "policies.rules.defrag.decide returned an invalid result: action")
 		assert.error_matches(function() decide "error 'oops'" end, "oops")
 	end)
 end)

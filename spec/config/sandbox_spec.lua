@@ -223,11 +223,12 @@ describe("a policy file", function()
 	end
 
 	local replaced = {
+		{ "providers/static", "return true", "it returned a boolean" },
 		{ "providers/static", "return 7", "the built-in providers.static must return a function" },
 		{ "providers/static", "return {}", "it returned a table" }, { "providers/static", "", "it returned nothing" },
 		{ "policies/steady", "return 'x'", "the built-in policies.steady" },
-		{ "policies/steady", "return function() return function() end end", "policies.steady, so it must return a table with a `decide` function" },
-		{ "policies/steady", "return setmetatable({ decide = 1 }, { __call = error })", "`decide` function (got 1)" },
+		{ "policies/steady", "return function() return function() end end", "policies.steady, so it must return a callable table with a `decide` function" },
+		{ "policies/steady", "return setmetatable({ decide = 1 }, { __call = error })", "`decide` function, but `decide` is 1" },
 		{ "templates/env", "return {}", "the built-in templates.env must return a function" },
 		{ "registrars/mine", "return 7", "the module registrars.mine must return a function or a table of functions" },
 	}

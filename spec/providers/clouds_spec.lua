@@ -224,7 +224,7 @@ with_token["does not insist on a token that was refused, and names where it is f
 	local asked = listed(cloud)
 	_, why, code = look(ask)
 	assert.equal("auth", code)
-	assert.truthy(why:find "was rejected; .*15 minutes", why)
+	assert.truthy(why:find "was rejected .*15 minutes.*; replace the token", why)
 	assert.equal(asked, listed(cloud))
 end
 

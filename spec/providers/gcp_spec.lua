@@ -217,7 +217,7 @@ served.describe("gcp", function(s)
 		["unknown option nmae; did you mean name?"] = { "mig", { nmae = "a" } },
 		["at least one label is required"] = { "labels", { project = "p" } },
 		["the label role has an invalid character"] = { "labels", { role = 'a") OR (a' } },
-		["a string as this label's value, as in role = \"etcd\""] = { "labels", { role = 7 } },
+		["a label with a string value, such as role = \"etcd\""] = { "labels", { role = 7 } },
 	} do
 		it("says what is wrong in the policy: " .. what, function()
 			local fine, why = pcall(function()

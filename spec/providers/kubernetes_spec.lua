@@ -52,8 +52,8 @@ served.describe("kubernetes", function(s)
 	end)
 
 	for what, case in pairs {
-		["the service etcd needs publishNotReadyAddresses: true"] = { 1, '{"spec":{}}' },
-		["the StatefulSet etcd needs podManagementPolicy: Parallel"] = { 2,
+		["the service etcd hides pods that are not ready; set `publishNotReadyAddresses: true`"] = { 1, '{"spec":{}}' },
+		["the StatefulSet etcd starts one pod at a time; recreate it with `podManagementPolicy: Parallel`"] = { 2,
 			'{"items":[{"metadata":{"name":"etcd"},"spec":{"serviceName":"etcd","replicas":3}}]}' },
 	} do
 		it("tells that " .. what, function()
@@ -134,7 +134,7 @@ served.describe("kubernetes", function(s)
 		it("checks the podManagementPolicy of each", function()
 			local list = discover(single, { serviceName = "etcd", replicas = 2, podManagementPolicy = "OrderedReady" })
 			assert.is_false(list.complete)
-			assert.matches("zone%-2 needs podManagementPolicy", list.why)
+			assert.matches("zone%-2 starts one pod .*podManagementPolicy", list.why)
 		end)
 	end)
 end)

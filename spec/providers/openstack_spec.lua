@@ -54,7 +54,7 @@ clouds:
 		assert.same({ auth = { identity = { methods = { "application_credential" },
 			application_credential = { id = "a'b", secret = "s3cret" } } } }, json.decode(s.server:asked()[1].body))
 		local _, why, code = s:look(make, { OS_CLOUD = "test", OS_CLIENT_CONFIG_FILE = file })
-		assert.same({ "openstack.tags: " .. file .. " has no cloud test; set OS_CLOUD or the provider option `cloud` to a cloud in that file", "missing" },
+		assert.same({ "openstack.tags: " .. file .. " has no cloud named \"test\"; set OS_CLOUD or the provider option `cloud` to a cloud in that file", "missing" },
 			{ "openstack.tags: " .. why, code })
 	end)
 

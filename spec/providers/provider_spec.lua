@@ -128,7 +128,8 @@ describe("provider.json", function()
 	it("says where the answer should have had a list", function()
 		server:say { path = "/list", answers = { { body = '{"of":{"a":1}}' } } }
 		local o = { endpoint = server.url, path = "/list", items = "of", self = "a", machine = { name = "name" }, what = "ours" }
-		assert.same({ nil, "ours /list: the response has no instance list in its JSON field of; check the provider option `endpoint`", "parse" },
+		assert.same({ nil, "ours /list: the response has no instance list in its JSON field `of`; "
+			.. "check the provider option `endpoint` (in a custom provider, also `path` and `items`)", "parse" },
 			{ provider.json(o) {} })
 	end)
 
@@ -242,7 +243,7 @@ describe("provider.json", function()
 		["machine: expected a table, got nothing"] = { machine = false },
 		["self: expected an ID, an address, or { url = METADATA_URL }, got 7"] = { self = 7 },
 		["token_variable: expected an environment variable name"] = { token_variable = { 7 } },
-		["desired: expected a positive integer or a function, got 1.5"] = { desired = 1.5 },
+		["desired: expected a whole number from 1 to 1000, or a function, got 1.5"] = { desired = 1.5 },
 		["`ca` has no effect when `tls` is set"] = { ca = "/ca.pem", tls = { cert = "/client.pem" } },
 		["unknown option itmes; did you mean items?"] = { itmes = "a" },
 		["machine: unknown option adress"] = { machine = { adress = "a" } },

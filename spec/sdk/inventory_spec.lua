@@ -60,7 +60,7 @@ describe("inventory", function()
 	end)
 
 	it("is none without a list of machines", function()
-		assert.same({ nil, "instances: expected a table, got nothing", "parse" }, { inventory { self = "a" } })
+		assert.same({ nil, "field `instances`: expected a table, got nothing", "parse" }, { inventory { self = "a" } })
 		assert.matches("instances: expected a list, got the key 3", (select(2, inventory { self = "a", instances = { { id = "a" }, [3] = { id = "b" } } })))
 		assert.error_matches(function() inventory(nil) end, "inventory: expected a table, as in inventory { instances")
 	end)
@@ -106,7 +106,7 @@ describe("inventory", function()
 		local inv = assert(inventory { self = "a", instances = { { id = "a", addresses = { hostname = "a.test" } } }, forgotten = { "b", "c" } })
 		assert.same({ { hostname = "a.test" }, { "b", "c" } }, { inv.instances[1].addresses, inv.forgotten })
 		for _, forgotten in ipairs { { "b", x = "c" }, { "b\n" }, { 7 } } do
-			assert.matches("forgotten: expected a list of names", (select(2, inventory { self = "a", instances = { { id = "a" } }, forgotten = forgotten })))
+			assert.matches("field `forgotten`: expected a list of names", (select(2, inventory { self = "a", instances = { { id = "a" } }, forgotten = forgotten })))
 		end
 	end)
 
@@ -128,12 +128,12 @@ describe("inventory", function()
 	it("wants this machine in the list", function()
 		local _, why = inventory { self = "z", instances = { { id = "a" } } }
 		assert.equal("this node, \"z\", is not in the instance list (a); "
-			.. "check the provider's filter and its option `self`", why)
+			.. "check `self` in the inventory", why)
 		local many = {}
 		for i = 1, 7 do many[i] = { id = "m" .. i } end
 		_, why = inventory { self = "z", instances = many }
 		assert.equal("this node, \"z\", is not in the instance list (m1, m2, m3, m4, m5 and 2 more); "
-			.. "check the provider's filter and its option `self`", why)
+			.. "check `self` in the inventory", why)
 		_, why = inventory { instances = { { id = "a", address = "127.0.0.1" } } }
 		assert.truthy(why:find("no listed instance has one of this node's", 1, true), why)
 	end)

@@ -107,7 +107,7 @@ describe("a check", function()
 		assert.same({ "/d", "/", "/" }, { select(2, check.data_dir "/d//"), select(2, check.data_dir "/"), (select(2, check.data_dir "//")) })
 		assert.same({ read = nothing, write = nothing }, (select(2, check.marker { read = nothing, write = nothing, x = 1 })))
 		local store = build.with({ what = "the shelf" }, STORE)
-		assert.same({ "the shelf", "the backup store" }, { select(2, check.store(store)).what, select(2, check.store(STORE)).what })
+		assert.same({ "the shelf", "`backup.to`" }, { select(2, check.store(store)).what, select(2, check.store(STORE)).what })
 	end)
 
 	it("knows where etcd does not listen: at a host name, and by a URL without a port or with a path", function()

@@ -42,8 +42,11 @@ function azure.token(o)
 	local path = ("identity/oauth2/token?api-version=2018-02-01&resource=%s%s")
 		:format(url.encode(o.resource), o.client_id and "&client_id=" .. url.encode(o.client_id) or "")
 	return token.new(function(deadline)
-		local body, message, code = azure.metadata(path, deadline)
-		if not body then return nil, message .. "; check that this VM has a managed identity", code end
+		local body, message, code, response = azure.metadata(path, deadline)
+		if not body then
+			local rejected = response and response.status == 400
+			return nil, rejected and message .. "; check that this VM has a managed identity" or message, code
+		end
 		if type(body.access_token) ~= "string" then
 			return nil, "cannot authenticate to Azure: the instance metadata response has no access_token; "
 				.. "check that this VM has a managed identity", "parse"

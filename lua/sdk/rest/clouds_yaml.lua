@@ -9,6 +9,7 @@ local yaml = require "core.yaml"
 local clouds_yaml = {}
 
 ---@class OpenStackSettings
+---@field from_file boolean?  clouds.yaml was read
 ---@field source string  where the settings came from, for error messages
 ---@field interfaces string[]  endpoint interfaces, most preferred first
 ---@field tls Tls
@@ -147,10 +148,10 @@ local function load_cloud(name)
 	elseif not is_mapping(clouds[name]) then
 		if public.denied then return nil, public.denied, "denied" end
 		if path then
-			return nil, ("%s has no cloud %s; set OS_CLOUD or the provider option `cloud` to a cloud in that file")
+			return nil, ("%s has no cloud named %q; set OS_CLOUD or the provider option `cloud` to a cloud in that file")
 				:format(path, name), "missing"
 		end
-		return nil, ("cannot find clouds.yaml for cloud %s in the working directory, ~/.config/openstack or /etc/openstack; "
+		return nil, ("cannot find clouds.yaml for cloud %q in the working directory, ~/.config/openstack or /etc/openstack; "
 			.. "set OS_CLIENT_CONFIG_FILE to its path"):format(name), "missing"
 	end
 	local entry, profile = normalize_keys(clouds[name]), {}
@@ -187,18 +188,21 @@ local function tls_of(settings)
 	}
 end
 
+local ENVIRONMENT = "the OS_* environment variables"
+
 ---Returns the settings of a cloud.
 ---@param name string?  default: OS_CLOUD; then the environment alone if it has OS_AUTH_URL; then the only cloud
 ---@return OpenStackSettings?, string?, Code?
 function clouds_yaml.settings(name)
 	name = name or variable "cloud"
-	local entry = { source = "the OS_* environment variables" }
+	local entry = { source = ENVIRONMENT }
 	if name or not variable "auth_url" then
 		local loaded, message, code = load_cloud(name)
 		if not loaded then return nil, message, code end
 		entry = loaded
 	end
 	local auth, settings = mapping(entry.auth), { source = entry.source, interfaces = interfaces_of(entry) }
+	settings.from_file = entry.source ~= ENVIRONMENT or nil
 	local function resolve(key, first, second)
 		local old = OLD_NAMES[key]
 		settings[key] = variable(key) or scalar(first[key]) or scalar(second[key]) or scalar(first[old])
@@ -207,7 +211,7 @@ function clouds_yaml.settings(name)
 	for _, key in ipairs(SCOPE_KEYS) do resolve(key, entry, auth) end
 	for _, key in ipairs(OTHER_KEYS) do resolve(key, auth, entry) end
 	if not settings.auth_url then
-		local advice = entry.profile and ("set it there, or in clouds-public.yaml under the cloud's profile %s")
+		local advice = entry.profile and ("set it there, or in clouds-public.yaml under the profile %q")
 			:format(entry.profile) or "set it to the URL of OpenStack's identity service"
 		return nil, ("%s has no auth_url; %s"):format(settings.source, advice), "auth"
 	end

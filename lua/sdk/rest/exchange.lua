@@ -69,8 +69,9 @@ local function refusal(q, response, name, held)
 	local said = remote.excerpt(words(json.decode(body)) or body):gsub("([^.])%.$", "%1")
 	local message = ("%s: status %d%s"):format(name, status, said ~= "" and ": " .. said or "")
 	if status // 100 == 3 then
-		message = ("%s: status %d: the redirect to %s is not followed; check the endpoint URL")
-			:format(name, status, remote.excerpt(response.headers.location or "an unnamed location"))
+		local location = response.headers.location
+		message = ("%s: status %d: the redirect%s is not followed; check the endpoint URL")
+			:format(name, status, location and " to " .. remote.excerpt(location) or "")
 	elseif held and status == 401 then
 		message = ("%s; check that the token from %s is valid"):format(message, held.where)
 	elseif held and status == 403 and not throttled then
@@ -97,8 +98,8 @@ local function attempt(q, held, name, deadline)
 	if q.text then return { answer = response.body, response = response } end
 	local answer = json.decode(response.body)
 	if type(answer) == "table" then return { answer = answer, response = response } end
-	why = ("%s: the response is not a JSON object or array; check the endpoint URL and any proxy; received: %s")
-		:format(name, response.body == "" and "an empty body" or remote.excerpt(response.body))
+	why = ("%s: the response is not a JSON object or array; check the endpoint URL and any proxy. The body was%s")
+		:format(name, response.body == "" and " empty" or ": " .. remote.excerpt(response.body))
 	return { message = why, code = "parse", retry = true }
 end
 

@@ -46,9 +46,7 @@ end
 --- moved: boolean}|nil, string?, Code?
 function google.machine(deadline, once)
 	local all, why, code = metadata("?recursive=true&alt=json", deadline, once)
-	if not all then
-		return nil, why .. "; if this node is outside Compute Engine, set the provider options `project` and `self`", code
-	end
+	if not all then return nil, why, code end
 	local instance, project = all.instance, all.project
 	if type(instance) ~= "table" or type(project) ~= "table" or not instance.id or not project.projectId then
 		return nil, "cannot identify this instance: Google's instance metadata lacks instance.id or project.projectId; "
@@ -98,11 +96,13 @@ local function by_key(path, scope, deadline)
 		.. base64url(json.encode(claims))
 	local signature
 	signature, why, code = crypto.sign(key.private_key, text)
-	if not signature then return nil, ("%s: the private_key in %s is unusable: %s"):format(VARIABLE, path, why), code end
+	if not signature then
+		return nil, ("%s: the private_key in %s is unusable: %s; download a new key file"):format(VARIABLE, path, why), code
+	end
 	log.secret(base64url(signature)) -- who has it gets a token, too
 	local answer
 	answer, why, code = exchange.ask {
-		what = "google token", url = key.token_uri, method = "POST", deadline = deadline,
+		what = "Google OAuth", url = key.token_uri, method = "POST", deadline = deadline,
 		headers = { ["Content-Type"] = "application/x-www-form-urlencoded" },
 		body = ("grant_type=%s&assertion=%s.%s"):format(url.encode(GRANT), text, base64url(signature)),
 	}

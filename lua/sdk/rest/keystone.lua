@@ -25,11 +25,13 @@ local function method_of(settings)
 	for _, method in ipairs { asked or "application_credential", "application_credential", "password", "token" } do
 		if settings[SECRETS[method]] then
 			if method ~= "password" or settings.username or settings.user_id then return method end
-			return nil, ("no username or user_id in %s; set one in clouds.yaml, or set OS_USERNAME"):format(settings.source)
+			return nil, ("no username or user_id in %s; %sset OS_USERNAME")
+				:format(settings.source, settings.from_file and "set one in clouds.yaml, or " or "")
 		end
 	end
 	local key = SECRETS[asked or "password"]
-	return nil, ("no %s in %s; add it to secure.yaml, or set OS_%s"):format(key, settings.source, key:upper())
+	return nil, ("no %s in %s; %sset OS_%s")
+		:format(key, settings.source, settings.from_file and "add it to secure.yaml, or " or "", key:upper())
 end
 
 local function reference(id, name)
@@ -136,9 +138,9 @@ function keystone.session(o)
 			tls = session.tls,
 		}
 		if not answer then
-			local message = (code == "auth" and "%s; check the credentials in %s" or "%s; the login settings are from %s")
+			local message = (code == "auth" and "%s; check the credentials in %s" or "%s; check the login settings in %s")
 				:format(response, s.source)
-			if code == "auth" then refusals.note(refused, mark, message .. "; " .. refusals.WORDS) end
+			if code == "auth" then refusals.note(refused, mark, message .. ". They are " .. refusals.WORDS) end
 			return nil, message, code
 		end
 		session.compute, why, code = compute_url(answer, s)

@@ -20,7 +20,7 @@ local COMMON = {
 -- What stands beside the options is a label: a name, and a text as its value.
 local function label(value, key)
 	if key ~= "" and type(value) == "string" and not value:find "%c" then return end
-	return "a string as this label's value, as in role = \"etcd\""
+	return "a label with a string value, such as role = \"etcd\""
 end
 
 -- The options and the labels; what is wrong is raised where the policy calls the maker.

@@ -42,8 +42,8 @@ local function machine(o, item, seen)
 	local function get(key) return value_of(item, o.machine[key], seen) end
 	local id = text(get "id") or text(get "name")
 	if not id then
-		return nil, "the API returned an instance without an ID or name; in a custom provider, check the JSON paths in "
-			.. "the options machine.id and machine.name"
+		return nil, "the API returned an instance without an ID or name; in a custom provider, check the JSON paths "
+			.. "`machine.id` and `machine.name`"
 	end
 	local launched = get "launched"
 	local one = {
@@ -209,7 +209,8 @@ function roster.of(o, chosen, all, seen, doubt)
 	for _, one in ipairs(list.instances) do mine = mine or is(one, seen.self) and one.id or nil end
 	local deleted = o.gone == "dead" and (all or not o.select) and forgotten(list, seen, mine) or nil
 	if not doubt and seen.inconclusive and deleted and deleted[1] then
-		doubt = ("cannot confirm that the instance of member %s was deleted: %s"):format(deleted[1], seen.inconclusive)
+		doubt = ("the instance of member %s is not listed but may still exist, because %s")
+			:format(deleted[1], seen.inconclusive)
 	end
 	if deleted and (seen.incomplete or seen.inconclusive) then deleted = {} end
 	local desired = o.desired

@@ -63,7 +63,7 @@ function token.given(o)
 	return function(rejected)
 		if rejected and o.lockout ~= false then
 			refusals.note(rejections, rejected.text,
-				("the token from %s was rejected; replace it (%s)"):format(rejected.where, refusals.WORDS))
+				("the token from %s was rejected and is %s; replace the token"):format(rejected.where, refusals.WORDS))
 		end
 		local latest, message, code = accept(token.find(o))
 		current = latest or current -- the file may be missing or empty while it is being replaced

@@ -14,8 +14,8 @@ local function filled(text, here, encode)
 	return (text:gsub("{([%w_]+)}", function(word)
 		local value = here[word]
 		if value == nil then
-			error(("cannot build the request URL from %s: undefined placeholder {%s}; give it a value in the "
-				.. "custom provider's option `here`, or in rest.url"):format(text, word), 0)
+			error(("cannot build the request URL from %s: undefined placeholder {%s}; return a value for it from the "
+				.. "provider's `here` function, or pass one to `rest.url`"):format(text, word), 0)
 		end
 		return encode and encoded(tostring(value), "/") or tostring(value)
 	end))

@@ -34,7 +34,7 @@ function quote.docker(value)
 	if not utf8.len(value) then
 		return refuse "the value has bytes that are not UTF-8, which docker --env-file cannot read"
 	end
-	if #value > LONGEST then return refuse "the value is longer than 64 KiB, which docker --env-file cannot read" end
+	if #value > LONGEST then return refuse "the line would be 64 KiB or longer, which docker --env-file cannot read" end
 	return value
 end
 
@@ -55,8 +55,11 @@ function quote.systemd(value)
 	if value:find "[\0-\8\10-\31\127]" then
 		return refuse "the value has a control character, which a systemd unit cannot read"
 	end
-	if not utf8.len(value) or has_noncharacter(value) then
+	if not utf8.len(value) then
 		return refuse "the value has bytes that are not UTF-8, which a systemd unit cannot read"
+	end
+	if has_noncharacter(value) then
+		return refuse "the value has a Unicode noncharacter, which a systemd unit cannot read"
 	end
 	return '"' .. value:gsub('[\\"]', "\\%0"):gsub("%%", "%%%%") .. '"'
 end

@@ -24,7 +24,7 @@ local STANDARD = { role = true, state = true, name = true, cluster_id = true, en
 for name in pairs(check.ours) do STANDARD[name] = true end
 
 local function syntax_help(values)
-	return ("write {{NAME}} or {{NAME|QUOTING}}, where QUOTING is one of %s; the available names are %s")
+	return ("write {{NAME}} or {{NAME|QUOTING}}. QUOTING is one of %s. NAME is a variable from etcd.extra or one of %s")
 		:format(table.concat(check.sorted(quote), ", "), table.concat(check.sorted(values), ", "))
 end
 

@@ -137,10 +137,10 @@ describe("clouds.yaml", function()
 	end)
 
 	for problem, text in pairs {
-		["no password"] = cloud(USER), ["line 2, column 1"] = "clouds:\n\tprod:", ["has no cloud prod"] = "clouds: []",
+		["no password"] = cloud(USER), ["line 2, column 1"] = "clouds:\n\tprod:", ['has no cloud named "prod"'] = "clouds: []",
 		["auth_type v3oidcpassword"] = cloud(LOGIN, "auth_type: v3oidcpassword"), ["16777216"] = ("#"):rep(17 << 20),
 		["no username"] = cloud "password: hunter2",
-		["profile vendor"] = "clouds: {prod: {profile: vendor}}", ["64 levels"] = ("["):rep(100000),
+		['profile "vendor"'] = "clouds: {prod: {profile: vendor}}", ["64 levels"] = ("["):rep(100000),
 	} do
 		it("names the file and reports: " .. problem, function()
 			local sent, message = login { HOME = write("bad", { ["clouds.yaml"] = text }), OS_CLOUD = "prod" }

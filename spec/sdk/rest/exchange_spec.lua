@@ -92,7 +92,7 @@ describe("sdk.rest.exchange", function()
 
 	it("takes nothing but JSON for an answer, and says so", function()
 		answers = { { body = "7" }, { body = "<html>" } }
-		assert.same({ "spec GET /x: the response is not a JSON object or array; check the endpoint URL and any proxy; received: 7", "parse" },
+		assert.same({ "spec GET /x: the response is not a JSON object or array; check the endpoint URL and any proxy. The body was: 7", "parse" },
 			failure(ask { once = true }))
 		assert.matches("^spec GET /x: the response is not a JSON object or array; .+: <html>$", failure(ask { once = true })[1])
 	end)

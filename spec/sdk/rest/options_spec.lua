@@ -11,8 +11,8 @@ describe("sdk.rest.options", function()
 	end)
 
 	for why, given in pairs {
-		["at least one label is required"] = { zone = "z" }, ["role: expected a string as this label's value, as in role = \"etcd\", got 7"] = { role = 7 },
-		["role: expected a string as this label's value"] = { role = "a\nb" }, ["endpoint: expected a URL such as"] = { role = "etcd", endpoint = "10.0.0.1" },
+		["at least one label is required"] = { zone = "z" }, ["role: expected a label with a string value, such as role = \"etcd\", got 7"] = { role = 7 },
+		["role: expected a label with a string value"] = { role = "a\nb" }, ["endpoint: expected a URL such as"] = { role = "etcd", endpoint = "10.0.0.1" },
 		["endpoint: expected a URL such as \"https://10.0.0.1:8443\", got 7"] = { role = "etcd", endpoint = 7 },
 	} do
 		it("says what is wrong: " .. why, function()

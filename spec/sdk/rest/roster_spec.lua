@@ -126,7 +126,7 @@ describe("sdk.rest.roster", function()
 		assert.same({ 1, { private_v4 = "10.0.0.1", private_v6 = "fd00::1" } }, { #list.instances, list.instances[1].addresses })
 		assert.same({ nil, "the API returned a duplicate instance ID 1 (addresses 10.0.0.1 and 10.0.0.9); each instance needs a unique ID" },
 			{ roster.of(twice, { item(1), item(1, { ip = "10.0.0.9" }) }, nil, seen()) })
-		assert.same({ nil, "the API returned an instance without an ID or name; in a custom provider, check the JSON paths in the options machine.id and machine.name" },
+		assert.same({ nil, "the API returned an instance without an ID or name; in a custom provider, check the JSON paths `machine.id` and `machine.name`" },
 			{ roster.of(twice, { {} }, nil, seen()) })
 	end)
 
