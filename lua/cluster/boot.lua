@@ -59,10 +59,10 @@ end
 
 ---Opens and locks the state directory. If it is unusable, a node with intact data gets a read-only state and the error.
 ---@param policy Policy
----@return State?, string?
+---@return State?, string?, Code?
 function boot.memory_for(policy)
 	local state, why, code = states.open(policy.state_dir)
-	if state or code == "conflict" then return state, why end
+	if state or code == "conflict" then return state, why, code end
 	if datadir.read(datadir.of(policy)).state ~= "member" then return nil, why end
 	return states.open(policy.state_dir, { readonly = true }), why
 end

@@ -23,7 +23,7 @@ local function read(store, seconds)
 	local m, tag, code = tasks.within(seconds + OVER, guarded.call, "marker", store.read, until_when(seconds))
 	if m == false then return false end
 	if code == "timeout" then
-		return nil, marker.failure("read", tag) .. "; check that this node can reach the marker's store", code
+		return nil, marker.failure("read", tag), code
 	end
 	if m == nil then
 		return nil, tag or "the policy's marker.read function returned nothing; it must return the bootstrap marker, or "

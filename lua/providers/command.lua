@@ -20,7 +20,7 @@ end
 local function discover(o, ask)
 	local what = ("command %s"):format(o[1])
 	local result, why, code = subprocess.run(o)
-	if not result then return nil, ("%s: %s"):format(what, why), code end
+	if not result then return nil, code == "timeout" and "command " .. why or why, code end
 	if result.status ~= 0 then return nil, ending(o[1], result), "spawn" end
 	local inv
 	inv, why, code = inventory.decode(result.stdout, {

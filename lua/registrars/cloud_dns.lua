@@ -95,7 +95,7 @@ local function settle(o, want)
 	local call = { o = o, deadline = want.deadline, project = o.project }
 	if not call.project then
 		local machine, wrong, kind = rest.google_instance(want.deadline)
-		if not machine then return nil, wrong, kind end
+		if not machine then return nil, wrong .. ". Outside Compute Engine, set the option `project`", kind end
 		call.project = machine.project
 	end
 	local name, why, code = full_name(call)

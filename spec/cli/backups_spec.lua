@@ -120,7 +120,7 @@ describe("restore", function()
 	it("refuses latest, naming both, if this node knows of a newer backup", function()
 		local older, newer = stored.name "ff 9 1", stored.name "ff 12 2"
 		known = { cluster_id = "ff", taken = 1767225720, name = newer }
-		refused(4, "(" .. newer .. "); copy it back, or accept the data loss and restore " .. older, "latest")
+		refused(4, "(" .. newer .. "). Copy it back if you can. Otherwise, restore " .. older, "latest")
 		known.name = nil
 		refused(4, "20260101T000200Z", "latest")
 		assert.equal(0, (restore(older)))
@@ -261,6 +261,6 @@ describe("backup", function()
 		local function one(id) return { id = id, quorum = true, witnesses = { "m" .. id } } end
 		local status, text = backup({ backup = {} }, nil, {}, { one "1", one "2" })
 		assert.equal(5, status)
-		assert.matches("cannot take a backup: split brain: two clusters have quorum, 1 on m1 and 2 on m2", text)
+		assert.matches("cannot take a backup: split brain: two clusters have quorum, 1 %(on m1%) and 2 %(on m2%)", text)
 	end)
 end)

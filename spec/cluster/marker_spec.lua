@@ -308,7 +308,7 @@ describe("a marker in a file", function()
 			if name == "/etc/fstab" then return ("s:/x %s nfs4 soft 0 0\n"):format(here.dir) end
 			return read_file(name, ...)
 		end
-		local fine, why = pcall(unknown, kept, here.dir .. " is in /etc/fstab and is not mounted")
+		local fine, why = pcall(unknown, kept, here.dir .. " is in /etc/fstab but is not mounted")
 		fs.read = read_file
 		assert(fine, why)
 	end)

@@ -52,7 +52,7 @@ describe("backups", function()
 			assert.same({ lost, lost:gsub("db$", "json"), newest, (newest:gsub("db$", "json")) }, fs.list(dir))
 			w:stop "a"
 			local _, log = command(w, 0, "restore", { "latest", "--aside" })
-			assert.matches("bootstrapped again; if data is missing after this restore, restore the older backup " .. lost:sub(1, -4), log, 1, true)
+			assert.matches("bootstrapped again before it was taken. If data is missing after this restore, restore the older backup " .. lost:sub(1, -4), log, 1, true)
 			start_with(w, "new")
 		end)
 

@@ -100,7 +100,7 @@ describe("a backup", function()
 			assert.is_nil(fs.stat(w.machines.b.data .. "/restoring.db"))
 		end
 		w:list { "a", "b" }
-		refused(4, "has quorum; to restore, stop etcd on every node first; to join", name, "--token", "t")
+		refused(4, "has quorum. To restore, stop etcd on every node first. To join", name, "--token", "t")
 		w:stop "a"
 		refused(1, "has no backup named \"ffff\"", "ffff", "--token", "t")
 
@@ -138,7 +138,7 @@ describe("a backup", function()
 		w:kill "a"
 		w:list { "b" }
 		w:boot("b", { "--override", "previous-cluster", verb = "supervise", policy = { keep = "{ interval = 0.5, lease = 2, listen = false }" } })
-		w.machines.b.run:says("run etcd-bootstrap restore with backup " .. lost)
+		w.machines.b.run:says("run `etcd-bootstrap restore --aside` with backup " .. lost)
 		w.machines.b.run:says "saved backup"
 		w:stop "b"
 		local empty = w.machines.b.run:log():match "saved backup (%S+) to"
@@ -151,7 +151,7 @@ describe("a backup", function()
 			assert.truthy(log:find(text, 1, true), log)
 		end
 		says(1, empty .. " has a lower revision than the older " .. lost, "latest", "--token", "t", "--aside")
-		says(1, "this node was never a member of; to restore it anyway, move the state directory away first",
+		says(1, "this node was never a member of. To restore it anyway, first move the state directory away",
 			lost, "--token", "t", "--aside")
 		world.succeed("mv", w.machines.b.data .. ".state", w.root .. "/state")
 		says(0, lost .. " was restored", lost, "--token", "t", "--aside")

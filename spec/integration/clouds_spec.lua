@@ -161,7 +161,7 @@ busted.describe("a cloud's API", function()
 		list(w, GOOGLE, server, "etcd-a001 etcd-a003 etcd-a004")
 		w:boot_all "etcd-a001 etcd-a003 etcd-a004"
 		for _, name in ipairs { "etcd-a001", "etcd-a003" } do
-			w.machines[name].run:says "if etcd-a002 will never run again, remove claim.json"
+			w.machines[name].run:says "If etcd-a002 will never run again, remove claim.json"
 			assert(os.remove(w.machines[name].data .. "/member/wal/claim.json"))
 		end
 		w:converge "etcd-a001 etcd-a003 etcd-a004"

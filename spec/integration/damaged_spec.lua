@@ -202,7 +202,7 @@ describe("damaged", function()
 			local code, run = w:ends "c"
 			assert.equal(4, code)
 			has(run:log(), log_of(w, "c") .. ": the record at byte ")
-			has(run:log(), "does not match its checksum; etcd-bootstrap diagnose shows how to recover")
+			has(run:log(), "does not match its checksum. For the recovery steps, run `etcd-bootstrap diagnose`")
 			assert.equal(kept, content(w, "c"))
 			flip(log_of(w, "c"), text)
 		end
@@ -229,7 +229,7 @@ describe("damaged", function()
 		local told = w:beside("c", "diagnose")
 		assert.equal(3, told:exit(60))
 		has(told:stdout(), ": damaged, ")
-		has(told:stdout(), "run etcd-bootstrap recover on another member or restore a backup")
+		has(told:stdout(), "run `etcd-bootstrap recover` on another member or restore a backup")
 		assert.is_nil(told:stdout():find("; WAL: ", 1, true))
 	end)
 

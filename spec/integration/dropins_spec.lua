@@ -130,7 +130,7 @@ cloud.describe("in place of", function(it)
 		start(fourth.id)
 		local run = w.machines[fourth.id].run
 		assert.equal(1, run:exit(60))
-		run:says "exec has --name, and ETCD_NAME is set by this policy"
+		run:says "`exec` has --name, and ETCD_NAME is set by this policy"
 	end)
 
 	it("etcd-discovery, whose unit reads the quoted file and has the other URLs", function(w, c)

@@ -87,7 +87,7 @@ describe("a marker", function()
 			w:machine(new, { address = w:address(old) })
 		end
 		lose_all(w, "a b c", { "d", "e", "f" })
-		local says = { etcd.hex(id), "a, b, c", "restore a backup; to discard that cluster, remove the marker" }
+		local says = { etcd.hex(id), "a, b, c", "restore a backup. To discard that cluster instead, remove the marker" }
 		nobody_founds(w, "d e f", says)
 		w:list { "a", "b", "c" }
 		nobody_founds(w, "a b c", says)
@@ -103,7 +103,7 @@ describe("a marker", function()
 		assert.equal(0, (beside(w, "b", "finish")))
 		assert.same({ id, true, 3 }, { kept(w).cluster_id, kept(w).confirmed, #kept(w).list })
 		lose_all(w, "a b c", { "d", "e", "f" })
-		nobody_founds(w, "d e f", { etcd.hex(id), "restore a backup; to discard that cluster, remove the marker" })
+		nobody_founds(w, "d e f", { etcd.hex(id), "restore a backup. To discard that cluster instead, remove the marker" })
 	end)
 
 	-- The list of the provider as it is written by hand: `gone` says what absence means.
@@ -214,7 +214,7 @@ describe("a marker", function()
 		w:list { "a" }
 		local code, run = w:ends("a", { "--no-exec" })
 		assert.equal(0, code)
-		assert.falsy(run:log():find("the bootstrap marker does not yet prevent", 1, true))
+		assert.falsy(run:log():find("an empty cluster could replace this one", 1, true))
 		assert.is_true(w:claimed "a")
 		assert.is_true(json.decode((select(2, w:ends("a", { "--json", verb = "plan" }))):stdout()).final)
 		assert(fs.remove(path(w)))

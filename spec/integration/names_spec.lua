@@ -10,7 +10,7 @@ local world = require "spec.integration.world"
 
 local BY_NAME <const> = "function(instance) return instance.id .. \".test\" end"
 
-local UNMATCHED = "under another name on c; to allow its removal, start etcd-bootstrap there\netcd-bootstrap: info: waiting for c: "
+local UNMATCHED = "under another name on c. To allow its removal, start etcd-bootstrap there\netcd-bootstrap: info: waiting for c: "
 
 describe("names", function()
 	-- The wrap of every machine named, all names known: `elsewhere` has addresses that differ from the machines'.
@@ -174,7 +174,7 @@ describe("names", function()
 		w:stop "c"
 		local run = w:boot("c", { wrap = hosts(w, "a b c", { c = w.net .. ".99" }).c })
 		world.wait(function() return w:health "c" end, 30, "c is back")
-		assert.is_truthy(run:log():find("is not registered: etcd.tls.peer_cert", 1, true), run:log())
+		assert.is_truthy(run:log():find("is not registered: the certificate in %S+ %(etcd%.tls%.peer_cert%)"), run:log())
 		still_by_name(w, "c")
 		w:must_put("a", "k", "v")
 		w:must_get("c", "k", "v")

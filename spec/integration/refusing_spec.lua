@@ -299,16 +299,16 @@ describe("refusing", function()
 		w:list { "a" }
 		local code, run = w:ends("a", { policy = { exec = "{ \"etcd\", \"--name=a\" }" } })
 		assert.equal(1, code)
-		assert.matches("exec has %-%-name, and ETCD_NAME is set by this policy", run:log())
+		assert.matches("`exec` has %-%-name, and ETCD_NAME is set by this policy", run:log())
 		code, run = w:ends("a", { env = { ETCD_LOGGER = "" } })
 		assert.equal(1, code)
-		assert.matches("exec has %-%-logger, and ETCD_LOGGER is in the environment", run:log())
+		assert.matches("`exec` has %-%-logger, and ETCD_LOGGER is in the environment", run:log())
 		assert.is_nil(world.read(w.machines.a.data .. "/member/wal/claim.json"))
 		w:founded "a"
 		w:stop "a"
 		code, run = w:ends("a", { policy = { exec = "{ \"etcd\", \"--name=a\" }" } })
 		assert.equal(1, code)
-		assert.matches("exec has %-%-name.*shadowed", run:log())
+		assert.matches("`exec` has %-%-name.*shadowed", run:log())
 	end)
 
 	world.it("lets etcd inherit what nobody here sets, and says what gives way", function(w)
@@ -316,7 +316,7 @@ describe("refusing", function()
 		w:boot("a", { env = { ETCD_NAME = "z", ETCD_QUOTA_BACKEND_BYTES = "1048576", ETCD_WAL_DIR = w.root .. "/wal" } })
 		w:converge "a"
 		local log = w.machines.a.run:log()
-		assert.matches("warn: overriding ETCD_NAME from the environment", log)
+		assert.matches("warn: ignoring ETCD_NAME in the environment", log)
 		assert.matches("1048576", log)
 		assert.is_truthy(world.read(w.root .. "/wal/0000000000000000-0000000000000000.wal"))
 		w:stop "a"
@@ -340,7 +340,7 @@ describe("refusing", function()
 		w:stop "c"
 		w:boot("c", { env = { ETCD_FORCE_NEW_CLUSTER = "true" } })
 		w.machines.c.run:says "info: starting etcd"
-		assert.matches("warn: overriding ETCD_FORCE_NEW_CLUSTER from the environment", w.machines.c.run:log())
+		assert.matches("warn: ignoring ETCD_FORCE_NEW_CLUSTER in the environment", w.machines.c.run:log())
 		w:must_put("c", "k", "v")
 		w:must_get("a", "k", "v")
 		w:converge "a b c"

@@ -13,7 +13,7 @@ describe("keep.restart_hung", function()
 		maintained.while_writing(w, function()
 			kept.kill(a, "STOP")
 			kept.kill(b, "STOP")
-			w.machines.a.run:says "the other members have no quorum"
+			w.machines.a.run:says "until the other members confirm that they have quorum"
 			assert.equal(a, kept.child(w, "a"))
 			w.machines.a.run:kill "HUP"
 			kept.kill(b, "CONT")

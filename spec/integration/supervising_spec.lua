@@ -21,11 +21,11 @@ describe("supervise", function()
 
 		local none = w.root .. "/none.pem"
 		kept.keep(w, "a", nil, { scheme = '"https"', tls = ("{ cert = %q, key = %q }"):format(none, none) })
-		assert.matches("none%.pem: no such file or directory; the policy key etcd%.tls must name", kept.person(w, "a"))
+		assert.matches("none%.pem: no such file or directory%. The policy key `etcd%.tls` must name", kept.person(w, "a"))
 		kept.stop_all(w, "a")
 
 		kept.keep(w, "a", { exec = ("{ %q, \"--no-such-flag\" }"):format(world.etcd) })
-		assert.matches("flag provided but not defined: %-no%-such%-flag; .*policy.*exec", kept.person(w, "a"))
+		assert.matches("flag provided but not defined: %-no%-such%-flag%. .*in the policy %(`exec`", kept.person(w, "a"))
 		assert.is_false((kept.ready(w, "a")))
 		local path = w.machines.a.dir .. "/policy.lua"
 		world.write(path, (world.read(path):gsub(', "%-%-no%-such%-flag"', "")))
@@ -38,7 +38,7 @@ describe("supervise", function()
 	world.it("K1 tells a port that is taken, and starts when it is free", function(w)
 		w:list { "a" }
 		-- The first shows before etcd is started, the second when it ends.
-		for _, case in ipairs { { "2380", "port 2380: Address already in use; retrying in" }, { "2379", "stop the process that uses that port" } } do
+		for _, case in ipairs { { "2380", "port 2380: Address already in use. Retrying in" }, { "2379", "Stop the process that uses that port" } } do
 			local other = w:fault("a", "blackhole", w:address "a", case[1])
 			kept.keep(w, "a")
 			w.machines.a.run:says(case[2])

@@ -153,7 +153,8 @@ describe("TLS", function()
 		local tls = peer_side(files, client_side(files))
 		tls.cert, tls.key = files.probe.cert, files.probe.key
 		local code, run = w:ends("a", { verb = "status", etcd = { tls = lua(tls) } })
-		local misnamed = ("probe.crt is not valid for %s (SANs: 127.0.0.1), so TLS verification"):format(w:address "a")
+		local misnamed = ("probe.crt (etcd.tls.cert) is not valid for %s, so TLS verification of this node will fail. "
+			.. "Reissue it with that address (current SANs: 127.0.0.1)"):format(w:address "a")
 		assert.is_truthy(run:log():find(misnamed, 1, true), run:log())
 		assert.equal(3, code)
 		assert.is_truthy(run:stdout():find("not trusted", 1, true), run:stdout())
@@ -198,7 +199,7 @@ describe("login", function()
 			w:wipe "c"
 			local code, run = w:ends("c", { "--timeout", "3" })
 			assert.is_true(code == 3 or code == 4)
-			assert.is_truthy(run:log():find("etcd requires a login; set etcd.user and etcd.password_file", 1, true), run:log())
+			assert.is_truthy(run:log():find "etcd requires authentication[^\n]*etcd%.user[^\n]*etcd%.password_file[^\n]*user name is empty", run:log())
 			local _, seen = w:ends("a", { verb = "status" })
 			if not cluster.call(w:client "a", "/v3/cluster/member/list", {}) then -- later releases alone want a login for their list
 				assert.is_truthy(seen:stdout():find("etcd requires authentication; check the policy keys etcd.user and etcd.password_file", 1, true), seen:stdout())

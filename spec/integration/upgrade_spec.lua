@@ -191,7 +191,7 @@ describe("an upgrade", function()
 		exec "3.7"
 		local code, run = w:ends("b", { "--timeout", "1" })
 		assert.equal(4, code)
-		assert.matches("etcd 3.7 cannot read WAL entry %d+, [^\n]*start etcd 3.6 once with %-%-snapshot%-count=1", run:log())
+		assert.matches("etcd 3.7 cannot read WAL entry %d+, [^\n]*Start etcd 3.6 once with %-%-snapshot%-count=1", run:log())
 		exec("3.6", ", \"--snapshot-count=1\"")
 		w:boot "b"
 		w:converge "a b c"
@@ -237,13 +237,13 @@ describe("an upgrade", function()
 		for n = 1, 200 do w:must_put("a", "k", tostring(n)) end -- or 3.6 could not read the log either
 		reload(w, "a b c", 3)
 		-- The one that leads waits for the others first.
-		w.machines[w:leader "a b c" == "a" and "b" or "a"].run:says "as removed, so etcd 3.6 would shut down the marked members"
+		w.machines[w:leader "a b c" == "a" and "b" or "a"].run:says "as removed, so etcd 3.6 would shut down each marked member"
 		for name in ("a b c"):gmatch "%S" do assert.equal("3.5", version(w, name)) end
 		assert.equal(id, w:converge "a b c")
 		w:stop "a"
 		local code, run = w:ends("a", { "--timeout", "1", policy = { exec = ("{ %q }"):format(BINARY["3.6"]) } })
 		assert.equal(4, code)
-		assert.matches("marks [abc, ]+ as removed, [^\n]*stay on etcd 3.5 and replace them, one at a time", run:log())
+		assert.matches("marks [abc, ]+ as removed, [^\n]*Stay on etcd 3.5 and replace each one in turn", run:log())
 		want(w, 2, 0)
 		keep(w, "a")
 		assert.equal(id, w:converge "a b c")

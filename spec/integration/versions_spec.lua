@@ -432,7 +432,7 @@ for version in pairs(BINARY) do
 				ETCD_DISCOVERY_ENDPOINTS = "http://127.0.0.1:1", ETCD_DISCOVERY_TOKEN = "t" }
 			for name in ("a b c"):gmatch "%S" do w:machine(name, { env = env }) end
 			w:founded "a b c"
-			assert.matches("overriding ETCD_DISCOVERY, .*ETCD_PROXY from the environment", w.machines.a.run:log())
+			assert.matches("ignoring ETCD_DISCOVERY, .*ETCD_PROXY in the environment", w.machines.a.run:log())
 			w:kill "c"
 			w:wipe "c"
 			w:boot "c"

@@ -140,7 +140,7 @@ vcsim.describe("vsphere", function(it)
 			assert.matches("web:live", found { folder = "/DC0/vm" })
 			local list = assert(ask(v, { keys = { environment = "tags_role" }, environment = "web", role = false, self = vcsim.uuid(1) }))
 			assert.equal("etcd-1:leaving:127.9.0.1 web:live:127.9.0.7", listed(list))
-			assert.equal('has tags_role = "etcd" instead of "web" in its VM advanced settings', list.instances[1].why)
+			assert.equal('has the VM advanced setting tags_role = "etcd", but discovery requires "web"', list.instances[1].why)
 			local why, code
 			list, why, code = ask(v, { role = "none" })
 			assert.same({ nil, "missing" }, { list, code })

@@ -130,7 +130,8 @@ local function ask(run, targets)
 	local ok, why = login.renew(run.memory.login, wanting)
 	if ok then return etcd.probe(probes.connection(run, targets)) end
 	for _, one in ipairs(answers) do
-		if one.login then one.why = one.why .. "; " .. why end
+		-- Without a user, the probe's own message already names the keys to set.
+		if one.login and run.memory.login.user then one.why = why end
 	end
 	return answers
 end

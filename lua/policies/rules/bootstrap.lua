@@ -168,7 +168,8 @@ local function wait_for_instances(f)
 	for _, instance in ipairs(f.inventory.instances) do
 		if instance.state == "leaving" or instance.state == "unknown" then
 			table.insert(unstable, { instance = instance.id,
-				why = instance.why or ("the provider reports the instance's state as %s"):format(instance.state) })
+				why = instance.why and "the instance " .. instance.why
+					or ("the provider reports the instance's state as %s"):format(instance.state) })
 		elseif instance.state ~= "dead" and not instance.peer_url then
 			local kinds = table.concat(options.sorted(instance.addresses or {}), ", ")
 			table.insert(unaddressed, { instance = instance.id,

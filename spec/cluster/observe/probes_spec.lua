@@ -105,7 +105,10 @@ describe("probes", function()
 		login, asked = nil, {}
 		probes.ask(run, f, {})
 		assert.equal(1, #asked)
-		assert.equal("auth; no password", f.probes["i-b"].why)
+		assert.equal("auth", f.probes["i-b"].why)
+		run.memory.login.user, asked = "root", {}
+		probes.ask(run, f, {})
+		assert.equal("no password", f.probes["i-b"].why)
 	end)
 
 	it("give those less time that did not answer in time a moment ago, and tell the same of them", function()

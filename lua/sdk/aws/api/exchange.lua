@@ -170,8 +170,8 @@ local function conclude(call, response, keys)
 	local found = errors.read(response.body)
 	response.error = found
 	if status < 300 and not found then
-		local message = ("%s%s: the response is not the expected XML; "
-			.. "check any custom endpoint (AWS_ENDPOINT_URL) or proxy (%s)")
+		local message = ("%s%s: the response is not the expected XML: %s. "
+			.. "Check any custom endpoint (AWS_ENDPOINT_URL) or proxy")
 			:format(call.what, place(call),
 			response.body:find "^<%?xml" and decoded or ('got "%s"'):format(remote.excerpt(response.body)))
 		return { message = message, code = "parse", retry = "transient", response = response }
