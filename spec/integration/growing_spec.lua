@@ -87,6 +87,26 @@ describe("growing", function()
 		assert(cluster.remove(w:client "a", slot))
 	end
 
+	-- etcd admits both only if the requests coincide.  Without its strict check, the hooks can force that order.
+	world.it("two voters that were added at the same time both start, and restore quorum", function(w)
+		w.etcd.extra = "{ ETCD_STRICT_RECONFIG_CHECK = 'false' }"
+		w:founded "a b"
+		w:list { "a", "b", "c", "d" }
+		-- At each step, a node waits until the other has reached the step that `after` names.
+		local hook = [[function(event)
+			local step = event.kind == "plan" and fs.stat(own .. "change") and "decided" or event.kind
+			if step == "plan" and event.action ~= "add" then return end
+			fs.write(own .. step, "")
+			while after[step] and not fs.stat(other .. after[step]) do task.sleep(0.01) end
+		end]]
+		local prelude = "local own, other, after = %q, %q, { plan = %q, change = 'change', output = 'decided' }\n"
+		local c, d = w.root .. "/c.", w.root .. "/d."
+		w:boot("c", { prelude = prelude:format(c, d, "plan"), policy = { on = hook } })
+		w:boot("d", { prelude = prelude:format(d, c, "change"), policy = { on = hook } })
+		w:converge("a b c d", 40)
+		assert.matches("both were added at the same time", w.machines.c.run:log() .. w.machines.d.run:log(), 1, true)
+	end)
+
 	-- Two of three stop in the middle of it: the leader may have written the change down, or never heard of it.
 	for i = 1, repeats do
 		world.it("J5 an addition whose request hangs is never taken for a no, repeat " .. i, function(w)

@@ -79,6 +79,12 @@ local function empty(claim, claimed)
 	return { state = "empty", why = "", unused = false, locked = false, path = "/data", claim = claim, claimed = claimed }
 end
 
+-- This node was added as `own`, `age` seconds ago, and the member `other` has not started either.
+local function added_together(own, other, age, verdict)
+	return { data_dir = empty({ kind = "join", cluster_id = "100", member_id = own }, 1000 - age), see = { "refused", verdict, verdict },
+		members = { build.with(member(1, UNSTARTED), { id = own }), member(2), member(3), build.with(member(4, UNSTARTED), { id = other }) } }
+end
+
 local ABC = { member(1), member(2), member(3) }
 local NEVER_RAN = { client_urls = {}, started = false }
 local FOUNDED_WITHOUT_A = { member(1, NEVER_RAN), member(2), member(3) }
@@ -227,6 +233,10 @@ local TABLE = {
 		see = { "refused", "quorum", "quorum" } }, "remove", { member = "1", own = true } },
 	{ "11", "join claim, the cluster lost its quorum", { data_dir = empty { kind = "join", cluster_id = "100", member_id = "1" },
 		members = { member(1, UNSTARTED), member(2) }, see = { "refused", "no-quorum" } }, "start" },
+	{ "10", "added together with a member that has a lower ID", added_together("5", "4", 1, "quorum"), "wait" },
+	{ "11", "added together with a member that has a lower ID", added_together("5", "4", 1, "no-quorum"), "wait" },
+	{ "11", "added together with a member that has a higher ID", added_together("5", "6", 1, "no-quorum"), "start" },
+	{ "11", "added together with a member that did not start in time", added_together("5", "4", 15, "no-quorum"), "start" },
 	{ "11", "join claim as a learner", { data_dir = empty { kind = "join", cluster_id = "100", member_id = "1" },
 		members = { member(1, { client_urls = {}, started = false, learner = true }), member(2) }, see = { "refused", "no-quorum" } }, "wait" },
 	{ "12", "the disk was lost", { members = ABC, see = { "refused", "quorum", "quorum" } }, "remove", { member = "1", own = true } },

@@ -6,6 +6,8 @@ local plan = require "sdk.plan"
 
 local join = {}
 
+local START_ORDER_TIMEOUT = 15 -- seconds after this node was added; the other node may never start
+
 ---Keeps an instance that is shutting down out of the cluster.
 ---@param f Facts
 ---@return Plan?
@@ -16,6 +18,23 @@ function join.leaving(f)
 		or "not joining the cluster: the provider is taking this instance out of service"
 	return plan.wait(reason, { advice = "no action needed if this instance is meant to go out of service; otherwise "
 		.. "correct its state, group or tags at the provider" })
+end
+
+---Waits if a member that was added at the same time has a lower ID.  A new etcd 3.4 opens its peer port, and serves it
+---only after every other member has responded or refused, so two that start together wait for each other forever.
+---@param f Facts
+---@param members Member[]
+---@param own Member
+---@return Plan?
+local function wait_for_start_order(f, members, own)
+	local claimed = f.data_dir.claim.kind == "join" and f.data_dir.claimed
+	if not claimed or math.abs(f.now - claimed) >= START_ORDER_TIMEOUT then return nil end
+	for _, other in ipairs(members) do
+		if other.id < own.id and not other.started and not facts.responds(f, other) then
+			return plan.wait(("waiting up to %d s for member %s to start before this node, because both were added at the same "
+				.. "time"):format(START_ORDER_TIMEOUT, plan.hex(other.id)))
+		end
+	end
 end
 
 ---Starts the member that this node was added as.  The claim proves that it has never run.
@@ -29,7 +48,8 @@ function join.added(f)
 	-- In both cases a removal may be in flight, so the node is added again instead.
 	if facts.removal_requested(f, member) then return nil end
 	if member.learner and f.now - (f.data_dir.claimed or f.now) >= facts.limits.promised then return nil end
-	return plan.of("start", ("joining cluster %s as member %s"):format(plan.hex(cluster.id), plan.hex(member.id)))
+	return wait_for_start_order(f, cluster.members, member)
+		or plan.of("start", ("joining cluster %s as member %s"):format(plan.hex(cluster.id), plan.hex(member.id)))
 end
 
 ---Starts a newly added voter although its cluster has lost quorum.
@@ -42,8 +62,9 @@ function join.missing_vote(f)
 		local member = probe.verdict == "no-quorum" and probe.cluster_id == claim.cluster_id
 			and facts.find(probe.members or {}, claim.member_id)
 		if member and not member.learner and not member.started then
-			return plan.of("start", ("cluster %s has no quorum and may need this node, a voter that has not started yet; "
-				.. "starting etcd"):format(plan.hex(claim.cluster_id)))
+			return wait_for_start_order(f, probe.members, member)
+				or plan.of("start", ("cluster %s has no quorum and may need this node, a voter that has not started yet; "
+					.. "starting etcd"):format(plan.hex(claim.cluster_id)))
 		end
 	end
 end
