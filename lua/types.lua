@@ -424,6 +424,7 @@
 ---@field jobs table<string, Task>  that are at work
 ---@field once fun(key: string, text: any): boolean
 ---@field server Server?       of the pages
+---@field server_address string?  the address and port that `server` listens on
 
 ---@class Permit               userdata
 local Permit = {}

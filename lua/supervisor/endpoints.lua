@@ -68,10 +68,17 @@ local function status(kept)
 	return json.encode(said) .. "\n"
 end
 
--- Opens keep.listen, or says once why that is not possible; it is tried again at each change.
+-- Opens keep.listen, or says once why that is not possible; it is tried again at each change.  The port stays open
+-- across a reload unless its address changes, so that no health check is refused.
 local function open(kept)
 	local where = kept.policy.keep.listen
+	local address = where and ("%s %d"):format(where.address, where.port)
+	if kept.server and kept.server_address ~= address then
+		kept.server:close()
+		kept.server = nil
+	end
 	if kept.server or not where then return end
+	kept.server_address = address
 	local why
 	kept.server, why = serve.listen { address = where.address, port = where.port, bodies = {}, web = true }
 	if kept.once("listen", why) then
@@ -122,8 +129,6 @@ end
 function public.reloading(kept)
 	notify(kept, ("RELOADING=1\nMONOTONIC_USEC=%d"):format(task.now() * 1000000 // 1))
 	kept.once("ready", nil)
-	if kept.server then kept.server:close() end
-	kept.server = nil
 end
 
 function public.stopping(kept)

@@ -70,6 +70,17 @@ describe("public", function()
 		assert.same({ 1, "closed", 2 }, opened)
 	end)
 
+	it("keeps listening during a reload, unless the new policy turns the port off", function()
+		local kept = machine()
+		public.tell(kept)
+		public.reloading(kept)
+		public.tell(kept)
+		assert.same({ 1 }, opened)
+		kept.policy.keep.listen = false
+		public.tell(kept)
+		assert.same({ 1, "closed" }, opened)
+	end)
+
 	it("tells the service manager that a learner in sync has started, though it is no voter yet", function()
 		local kept = machine { state = "start" }
 		local f, members = kept.facts, build.members "abc"
