@@ -195,6 +195,9 @@ function overview.text(f, registered, paint)
 	local function add(line, colour) lines[#lines + 1] = paint(line, colour) end
 	if not f.inventory then
 		table.insert(lines, 1, paint("discovery failed: " .. one_line(f.inventory_why or "unknown error"), "red"))
+	elseif not f.inventory.complete then
+		add("the instance list may be incomplete: "
+			.. one_line(f.inventory.why or "the provider did not return `complete = true`"), "yellow")
 	end
 	add ""
 	for _, cluster in ipairs(f.clusters) do

@@ -176,6 +176,16 @@ cluster f000000000000000: quorum, 2 members, leader ff, version 3.4.23
 		assert.truthy(text:find("no cluster found\n$"))
 	end)
 
+	it("says why the instance list may be incomplete, and only then", function()
+		local function text(inventory)
+			inventory.instances = {}
+			return overview.text(facts { inventory = inventory })
+		end
+		assert.matches("\nthe instance list may be incomplete: zone b is down\n", text { complete = false, why = "zone b is down" })
+		assert.matches("may be incomplete: [^\n]*complete = true", text { complete = false })
+		assert.not_matches("incomplete", text { complete = true })
+	end)
+
 	it("says what is registered, what will be, and what is not known", function()
 		assert.truthy(overview.text(facts(), REGISTERED):find([[
 
