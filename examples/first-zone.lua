@@ -14,7 +14,7 @@ local function decide(facts)
 	local plan = steady.decide(facts)
 	local other = plan.action == "add" and joins_later(facts)
 	if not other then return plan end
-	return { action = "wait", reason = ("waiting for %s to join first, because it is in the preferred zone %s"):format(other, FIRST) }
+	return { action = "wait", reason = ("%s joins first, as it is in the preferred zone %s"):format(other, FIRST) }
 end
 
 return { discover = aws.asg(), decide = decide, output = { ["/run/etcd.env"] = "env" }, exec = { "etcd" } }

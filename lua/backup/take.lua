@@ -57,8 +57,8 @@ local function upload(settings, via, cluster, status, file)
 		if not ok then return nil, message, code end
 		if totals.sha256 then return totals end
 		settings.to.remove(file) -- a custom store has ignored the reader's error
-		return nil, totals.failure or "the custom store's put function returned before the end of the snapshot; fix put to "
-			.. "read until its reader returns nil", "io"
+		return nil, totals.failure or ("the custom store's put function returned before the end of the snapshot; fix put to "
+			.. "read until its reader returns nil"), "io"
 	end)
 end
 

@@ -78,8 +78,8 @@ function turns.judge(mode, f)
 	if mode.unkept then plan = without_memory(plan, mode.unkept) end
 	if f.rebootstrap and f.previous_cluster and (plan.action == "claim" or plan.action == "new") then
 		plan = guarded.copy(plan)
-		plan.warn, plan.reason = true, ("%s. Starting empty although %s, because safety rule "
-			.. "previous-cluster is disabled"):format(plan.reason, f.previous_cluster.evidence)
+		plan.warn, plan.reason = true, ("%s. The new cluster starts empty, because the safety rule previous-cluster is "
+			.. "disabled. Ignored evidence of an earlier cluster: %s"):format(plan.reason, f.previous_cluster.evidence)
 	end
 	f.clock = (mode.clock or task.now)()
 	local turn = weigh(mode, f, plan, plan.action)

@@ -20,13 +20,13 @@ legacy.primitives = {
 local PLAN = "to change the cluster, use sdk.plan in the policy's `decide` function"
 
 local REPLACEMENTS = {
-	["core.etcd"] = "membership changes are in the module `sdk.plan`, and `ids.hex` formats member IDs",
-	["core.gate"] = "cluster changes are in the module `sdk.plan`, and `testing.judge` checks them in tests",
+	["core.etcd"] = "that module is private; " .. PLAN .. ", and to format a member ID, call `ids.hex`",
+	["core.gate"] = "that module is private; " .. PLAN .. ", and to test that, call `testing.judge`",
 	["core.serve"] = "for health and metrics endpoints, use the policy key keep.listen",
 	["core.sigv4"] = "use sdk.aws, or the `sign` option of http.request",
 	act = PLAN, members = PLAN, plan = "use sdk.plan", facts = "use sdk.facts", check = "use sdk.options",
 	nearest = "use sdk.options", records = "use sdk.dns",
-	coroutine = "use task.spawn or task.all", io = "use the modules `fs` and `sdk.subprocess`",
+	coroutine = "for concurrency, use `task.spawn` or `task.all`", io = "use the modules `fs` and `sdk.subprocess`",
 }
 
 ---Returns what to do instead of requiring a private module; nil if the name is not known as one.

@@ -53,7 +53,7 @@ function gateway.request(via, endpoint, o)
 	end
 	local ok
 	ok, why, code = login.renew(via.login, { endpoint }, via.api)
-	if not ok then return nil, why, code end
+	if not ok then return nil, via.login.user and why or ("%s (%s)"):format(why, gateway.said(response)), code end
 	return send(via, o)
 end
 

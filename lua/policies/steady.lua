@@ -50,7 +50,7 @@ local RULES = {
 	{ 2, data.listed, "the data directory belongs to a current member" },
 	{ 3, data.removed, "the data directory belongs to a removed member" },
 	{ 4, data.other_cluster, "the data directory belongs to another cluster" },
-	{ 5, data.abandoned, "the data directory is from a bootstrap that cannot finish" },
+	{ 5, data.abandoned, "the data directory is left over from an abandoned bootstrap" },
 	{ 6, data.intact, "the data directory holds member data" },
 	{ 6, data.unreadable, "the data directory cannot be read" },
 

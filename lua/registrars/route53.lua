@@ -216,7 +216,9 @@ local OPTIONS = dns.zone_options {
 	zone = { function(value)
 		local name = not dns.hostname(value) and dns.normalize(value)
 		if name and name:find(".", 1, true) then return nil, name end
-		if type(value) ~= "string" or not bare(value):find "^%w+$" then return "a hosted zone ID or name" end
+		if type(value) ~= "string" or not bare(value):find "^%w+$" then
+			return 'a hosted zone ID or a domain such as "example.com"'
+		end
 		return nil, bare(value)
 	end, needed = true },
 }

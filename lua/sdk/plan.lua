@@ -126,7 +126,8 @@ end
 local VERDICTS <const> = {
 	refused = "connection refused on the client and peer ports",
 	waiting = "etcd-bootstrap is waiting with an empty data directory",
-	quorum = "etcd is healthy", learner = "etcd is a learner", ["no-quorum"] = "etcd has no quorum",
+	quorum = "etcd is healthy", learner = "etcd is a learner that is not yet promoted to a voter",
+	["no-quorum"] = "etcd has no quorum",
 	founding = "etcd is waiting for its first quorum",
 }
 

@@ -24,8 +24,8 @@ local function load_policy(node)
 	local policy, message, undo = node.load(node.options)
 	local old = node.policy
 	if policy and (policy.state_dir ~= old.state_dir or policy.etcd.data_dir ~= old.etcd.data_dir) then
-		policy, message = nil, ("changing the policy key %s requires a restart of the service")
-			:format(policy.etcd.data_dir ~= old.etcd.data_dir and "etcd.data_dir" or "state_dir")
+		local key = policy.etcd.data_dir ~= old.etcd.data_dir and "etcd.data_dir" or "state_dir"
+		policy, message = nil, ("changing the policy key %s requires a restart of the service"):format(key)
 		if undo then undo() end
 	end
 	if not policy then return log.error("reload failed, keeping the current policy: " .. message) end

@@ -86,7 +86,7 @@ end
 
 local function whose(f, plan)
 	local member = plan.member and f.cluster and facts.find(f.cluster.members, plan.member)
-	if not member then return "the action targets no current member" end
+	if not member then return "the member to change is not in the cluster" end
 	return ("%s; %s"):format(plans.who(member), list(f))
 end
 

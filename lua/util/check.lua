@@ -250,7 +250,7 @@ end
 ---@param t table
 ---@param fields table<any, function|table>
 ---@param open boolean?  unknown keys are no fault but left out, unless one is surely a field that is misspelt
----@return table made, {key: any, why: string, hint: string?}[]|nil faults
+---@return table made, {key: any, why: string, hint: string?, wanted: string?, got: string?}[]|nil faults
 function check.fields(t, fields, open)
 	local made, faults, names, meant = {}, {}, names_of(fields), {}
 	local function take(key, field, value)
@@ -285,7 +285,7 @@ function check.fields(t, fields, open)
 end
 
 -- A fault in words: "port: expected a whole number from 1 to 65535, got 0".
----@param fault {key: any, why: string, hint: string?}
+---@param fault {key: any, why: string, hint: string?, wanted: string?, got: string?}
 ---@param noun string?  what an unknown name is called: "key" unless given
 ---@return string
 function check.told(fault, noun)

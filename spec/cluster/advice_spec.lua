@@ -48,7 +48,7 @@ local cases = {
 		"mount the right volume, or move /data/member away" },
 	{ "the data of a cluster that was lost, and restored without this machine", with(beside "abc", { journal = { clusters = { "255" } },
 		data_dir = data("member", { cluster_id = "255", member_id = "1" }) }), "stop etcd on this node, move /data/member away and restart" },
-	{ "data that cannot be read", with(build.facts("d", "abcd"), { data_dir = data "unknown" }), "owner, permissions and mount of the data directory /data" },
+	{ "data that cannot be read", with(build.facts("d", "abcd"), { data_dir = data "unknown" }), "data directory /data is mounted and readable" },
 	{ "a marker that names the cluster from whose snapshot this one was restored", with(beside "abc", { marker = { cluster_id = "255",
 		confirmed = true } }), "was restored, remove the bootstrap marker; otherwise find out" },
 	{ "two clusters", rivals(), "stop the other one and keep its data" },

@@ -177,7 +177,7 @@ local bent = {
 		p.peer["/members"][2] = p.peer["/members"][2]:gsub('"name"', '"isLearner":true,"name"')
 	end, "learner", "" },
 	{ "only v2, peer port broken", function(p) v2(p) p.peer["/members"] = page("", 500) end, "unknown",
-		"cannot tell whether this member is a learner" },
+		"role %(voter or learner%) is unknown" },
 	{ "health without its own entry", function(p, list)
 		p.client["/v3/cluster/member/list"] = page((list:gsub('"ID":"%d+"', '"ID":"5"')))
 	end, "unknown", "missing from its own member list" },

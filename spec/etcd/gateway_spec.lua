@@ -54,7 +54,10 @@ describe("gateway.request", function()
 	it("says why the login failed", function()
 		local _, response, why, code = request({ { BARE } }, { nil, "wrong password", "auth" })
 		assert.same({ nil, "auth" }, { response, code })
-		assert.equal("wrong password", why)
+		assert.equal("wrong password (etcdserver: invalid auth token)", why)
+		local gateway = asking({ { BARE } }, { nil, "wrong password", "auth" })
+		local with_user = via { login = { user = "root" } }
+		assert.equal("wrong password", (select(2, gateway.request(with_user, "http://a", { url = "http://a/x" }))))
 	end)
 end)
 

@@ -80,7 +80,7 @@ describe("the boundary to a policy's functions", function()
 		for _, body in ipairs { "error 'oh'", "return { 'true', 1 }", "return {}", "return { '/no/such/program' }", "return 'true'" } do
 			local words, said = run(policy(GOOD:gsub("{ 'true', '%-x' }", "function() " .. body .. " end") .. output "'env'"))
 			assert.same({ "true", "-x" }, words)
-			assert.truthy(said:find("error: .*starting etcd anyway with its previous command line"), said)
+			assert.truthy(said:find("error: .*Starting etcd anyway with its previous command line"), said)
 		end
 	end)
 
@@ -92,7 +92,7 @@ describe("the boundary to a policy's functions", function()
 			local words, said = run(policy(GOOD .. output "function(c) return c.no.such end"))
 			assert.same({ "true", "-x" }, words)
 			assert.equal(text, fs.read(dir .. "/etcd.env"))
-			assert.truthy(said:find("error: output .*p.lua:%d+.*starting etcd anyway .*: "), said)
+			assert.truthy(said:find("error: output .*p.lua:%d+.*starting etcd anyway, .*: "), said)
 		end
 	end)
 

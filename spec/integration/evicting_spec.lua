@@ -133,7 +133,7 @@ describe("evicting", function()
 		w:kill "c"
 		w:list { "a", "b", "c", "d", desired = 3 }
 		local _, run = nothing_removed(w, "d", { "--timeout", "6" })
-		assert.matches("under another name on c;[^\n]*\netcd%-bootstrap: info: waiting for c: ", run:log())
+		assert.matches("under another name on c%.[^\n]*\netcd%-bootstrap: info: waiting for c: ", run:log())
 		assert.is_truthy(run:log():find("under another name on c. To allow its removal, start etcd-bootstrap there", 1, true), run:log())
 		-- Once c reports an empty data directory, it cannot be that member.
 		w:list { "a", "b", "c", "d" }

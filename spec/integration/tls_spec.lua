@@ -199,7 +199,7 @@ describe("login", function()
 			w:wipe "c"
 			local code, run = w:ends("c", { "--timeout", "3" })
 			assert.is_true(code == 3 or code == 4)
-			assert.is_truthy(run:log():find "etcd requires authentication[^\n]*etcd%.user[^\n]*etcd%.password_file[^\n]*user name is empty", run:log())
+			assert.is_truthy(run:log():find "etcd requires [^\n]*etcd%.user[^\n]*etcd%.password_file[^\n]*user name is empty", run:log())
 			local _, seen = w:ends("a", { verb = "status" })
 			if not cluster.call(w:client "a", "/v3/cluster/member/list", {}) then -- later releases alone want a login for their list
 				assert.is_truthy(seen:stdout():find("etcd requires authentication; check the policy keys etcd.user and etcd.password_file", 1, true), seen:stdout())

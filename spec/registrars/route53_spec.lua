@@ -232,7 +232,7 @@ describe("route53", function()
 	end)
 
 	local wrong = {
-		{ nil, "expected a table of options" }, { { name = "a" }, "zone: expected a hosted zone ID or name, got nothing" },
+		{ nil, "expected a table of options" }, { { name = "a" }, "zone: expected a hosted zone ID or a domain such as \"example.com\", got nothing" },
 		{ { zone = "Z/1", name = "a" }, "zone: " }, { { zone = "Z1" }, "name: expected a host name .*, got nothing" },
 		{ { zone = "Z1", name = "a b" }, "name: " }, { { zone = "Z1", name = "a", tll = 1 }, "unknown option tll; did you mean ttl%?" },
 		{ { zone = "Z1", name = "a", ttl = 1.5 }, "ttl: " }, { { zone = "Z1", name = "a", srv = 1 }, "srv: expected true or a list of service names" },

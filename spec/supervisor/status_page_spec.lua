@@ -51,7 +51,7 @@ Instances
 [wide] Instance | Instance state | Zone | Member ID | etcd probe
 i-a [dim] (this node) | live | z | 65 | [good] etcd is healthy
 i-b | live | | - | [bad] etcd has no quorum
-i-c | live | | - | [wait] etcd is a learner
+i-c | live | | - | [wait] etcd is a learner that is not yet promoted to a voter
 i-d | dead | | - | [dim] not probed
 ]=]
 

@@ -75,7 +75,7 @@ rule paused for promote: no pause file: passes
 rule version for promote: local etcd 3.4.23, cluster version unknown: passes
 rule one-at-a-time for promote: cluster 7ce66c50e2840001 has quorum: passes
 rule rivals for promote: cluster 7ce66c50e2840001 has quorum: passes
-rule not-proven-dead for promote: the action targets no current member: passes
+rule not-proven-dead for promote: the member to change is not in the cluster: passes
 rule quorum-after for promote: no cluster with quorum: passes]] },
 		{ "for a start", changing { data_dir = { state = "member", cluster_id = "255", member_id = "101", claim = CLAIM } }, { action = "start" }, [[
 rule version for start: local etcd 3.4.23, cluster version 3.4.0: passes

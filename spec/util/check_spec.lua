@@ -183,7 +183,7 @@ return {
 		local p = assert(policy.load(here:write("p.lua", "return { discover = static { '127.0.0.2', self = '127.0.0.2' },\n"
 			.. "decide = function(facts) return steady(facts) end }")))
 		local _, why = policy.decide(p, { data_dir = {}, probes = {} })
-		assert.truthy(why:find("in a decide function, call steady.decide(facts)", 1, true), why)
+		assert.truthy(why:find("in a decide function, call `steady.decide(facts)`", 1, true), why)
 	end)
 
 	it("is told with the line of the field of a plan", function()

@@ -24,8 +24,7 @@ static bool is_voter(lua_State *L, struct target *t)
 		lua_pop(L, 1);
 		if (!etcd_push_member(L, t, PEER_LISTS, t->status.member_id)) {
 			etcd_give_up(&t->client, "conflict",
-			    "only etcd's v2 API responds, which cannot tell whether this member is "
-			    "a learner; %s",
+			    "etcd responds, but its role (voter or learner) is unknown; %s",
 			    t->peer_listed
 				? "check with `etcdctl member list` whether it is still a member"
 				: "check that its peer port is reachable");

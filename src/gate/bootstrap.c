@@ -102,7 +102,7 @@ bool rule_incomplete_list(const struct view *v, const struct plan *p, struct why
 	    (!*m->name || (v->me.name && !strcmp(m->name, v->me.name))))
 		return true;
 	if (missing)
-		return rule_no(why, "the instance list is not complete: %s", missing);
+		return rule_no(why, "the instance list may be incomplete: %s", missing);
 	if (p->action == REMOVE)
 		return knows_members(v, why);
 	if (!seen_settled(v))

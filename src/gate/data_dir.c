@@ -293,10 +293,10 @@ static bool cannot_finish(const struct view *v, struct why *why)
 		    v->data.cluster, v->data.path);
 	if (lost < need)
 		return rule_no(why,
-		    "cluster %" PRIx64 " may still reach quorum with the data in %s, because too "
-				       "few of its %zu initial members are known to be lost (%zu); "
-				       "keep the data and start etcd on this node",
-		    v->data.cluster, v->data.path, list->n, lost);
+		    "cluster %" PRIx64
+		    " can still reach quorum, because %zu of its %zu initial members may still "
+		    "exist; keep the data in %s and start etcd on this node",
+		    v->data.cluster, list->n - lost, list->n, v->data.path);
 	return true;
 }
 
@@ -418,7 +418,7 @@ bool rule_data_dir(const struct view *v, const struct plan *p, struct why *why)
 	if (p->action == START && !v->me.running && seen_successor(v))
 		return rule_no(why,
 		    "this node's cluster %" PRIx64 " was replaced by the recovered cluster %" PRIx64
-		    ". To join it, run `etcd-bootstrap recover POLICY --rejoin --yes`. Writes that "
+		    ". To join it, run `etcd-bootstrap recover --rejoin --yes`. Writes that "
 		    "only this node has will be lost",
 		    v->data.cluster, seen_successor(v));
 	if (begins && !disk_free(v, why))

@@ -15,8 +15,8 @@ const char *seen_incomplete(const struct view *v)
 	if (!in->given)
 		return in->why;
 	if (!in->complete)
-		return "the provider may have left out some instances; run `etcd-bootstrap status` "
-		       "to see the list";
+		return "the provider could not confirm that it found every instance; "
+		       "`etcd-bootstrap status` shows why";
 	for (size_t i = 0; i < in->n; i++) {
 		const struct instance *a = &in->at[i];
 		me = me || (v->me.id && in->self && !strcmp(in->self, v->me.id) &&

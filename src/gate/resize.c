@@ -10,7 +10,7 @@ static bool reported_leaving(const struct view *v, struct why *why)
 	const char *missing = seen_incomplete(v);
 
 	if (missing)
-		return rule_no(why, "the instance list is not complete: %s", missing);
+		return rule_no(why, "the instance list may be incomplete: %s", missing);
 	if (!seen_settled(v) || !seen_fresh(v))
 		return rule_no(why,
 		    "the provider's instance list is out of date, or changed within the last %g "

@@ -92,7 +92,7 @@ static int pipe_read(lua_State *L)
 
 	if (n < 0 && errno != EAGAIN)
 		return fail(
-		    L, "io", "cannot read from the pipe of a child process: %s", strerror(errno));
+		    L, "io", "cannot read the output of a helper process: %s", strerror(errno));
 	if (n == 0)
 		lua_pushnil(L);
 	else

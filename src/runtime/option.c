@@ -68,13 +68,13 @@ void option_names(lua_State *L, int o, const char *what, const char *const *name
 	o = lua_absindex(L, o);
 	luaL_checkstack(L, 4, NULL);
 	for (lua_pushnil(L); lua_next(L, o); lua_pop(L, 1)) {
-		const char *name = lua_type(L, -2) == LUA_TSTRING ? lua_tostring(L, -2) : NULL;
-
-		if (name && known(name, names))
-			continue;
-		if (!name)
+		if (lua_type(L, -2) != LUA_TSTRING)
 			luaL_error(L, "%s: option keys must be strings, got a %s", what,
 			    luaL_typename(L, -2));
+		const char *name = lua_tostring(L, -2);
+
+		if (known(name, names))
+			continue;
 		const char *meant = nearest(name, names);
 		if (meant)
 			luaL_error(L, "%s: unknown option %s; did you mean %s?", what, name, meant);

@@ -74,7 +74,8 @@ function advice.of(turn, o)
 	end
 	if f.paused then add(("changes are paused: run etcd-bootstrap resume, or remove %s"):format(o.pause)) end
 	if not f.inventory then
-		add("fix this discovery error: " .. (f.inventory_why or "the provider gave no reason"))
+		add(f.inventory_why and "fix this discovery error: " .. f.inventory_why
+			or "discovery returned no instance list; check the provider in the policy key `discover`")
 	end
 	local mine = facts.probe_at(f, f.me.peer_urls and f.me.peer_urls[1])
 	if mine and mine.passed_over and f.cluster then

@@ -192,6 +192,10 @@ function handover.preview(run, turn, made)
 	return not run.mode.no_exec and made.exec_why or nil
 end
 
+local SAMPLE_NODES <const> = {
+	founder = "bootstraps a cluster", joiner = "joins a cluster", restarted = "restarts", standby = "is a standby",
+}
+
 -- The texts of the outputs for a machine that is made up, one of three.
 ---@param policy Policy
 ---@param as "founder"|"joiner"|"restarted"|"standby"
@@ -200,8 +204,7 @@ function handover.render(policy, as)
 	local made = told(policy, config.made_up(policy, as))
 	local texts, why, code = output.render(made, policy.output)
 	if texts then return texts end
-	return nil, ("cannot generate the configuration of a sample %s node "
-		.. "named \"%s\": %s"):format(as, made.name, why), code
+	return nil, ("%s (found in a dry run for a node that %s)"):format(why, SAMPLE_NODES[as]), code
 end
 
 -- Whether the outputs can be rendered for every kind of machine, and exec gives words -> true | nil, message

@@ -283,8 +283,8 @@ local function next_step(f)
 	local current = has_claim and held.cluster_id == f.founding.cluster_id
 	if f.found == "refused" then return without_roll_call(f, current) end
 	if f.data_dir.state == "hidden" then
-		local advice = "set the policy key etcd.data_dir to a path. If the directory is not accessible, set both `marker` "
-			.. 'and `found = "refused"` instead'
+		local advice = "set the policy key `etcd.data_dir` to etcd's data directory. If etcd-bootstrap cannot see that "
+			.. 'directory, set `found = "refused"` and a `marker` store, which records the bootstrap on shared storage'
 		return plan.wait("cannot bootstrap: with etcd.data_dir = false, this node cannot confirm that it has no data. "
 			.. capitalized(advice), { advice = advice })
 	end

@@ -101,7 +101,9 @@ local function permission(call, found)
 end
 
 local function refusal(call, response, found, verdict, keys)
-	local text = remote.excerpt(found and found.code ~= "" and found.code .. ": " .. found.message or response.body)
+	local text = found and found.code ~= "" and found.code .. ": " .. found.message or response.body
+	if found and found.message:gsub(" ", "") == found.code and found.code ~= "" then text = found.code end
+	text = remote.excerpt(text)
 	text = text:gsub(" $", "")
 	if text ~= "" then text = ": " .. text end
 	local what, status = call.what .. place(call), ("status %d%s"):format(response.status, text)
