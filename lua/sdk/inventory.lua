@@ -103,7 +103,9 @@ local function read(what, t, fields)
 	if type(t) ~= "table" then return bad("%sexpected a table, got %s", what, check.shown(t)) end
 	local made, faults = check.fields(t, fields)
 	if not faults then return made end
-	if what == "" and faults[1].wanted then return bad("field `%s`: %s", faults[1].key, faults[1].why) end
+	if what == "" and faults[1].wanted then
+		return bad("the provider's result has an invalid field `%s`: %s", faults[1].key, faults[1].why)
+	end
 	return bad("%s%s", what, check.told(faults[1]))
 end
 
@@ -301,7 +303,7 @@ function inventory.read(value)
 	local made, why, code = inventory.make(value)
 	if not made then return nil, why, code end
 	if not made.self then
-		return bad("this node is not in the instance list; add it, and set `self` to its instance ID instead of false")
+		return bad("the provider returned `self = false`, but it must list this node and return its instance ID as `self`")
 	end
 	return made
 end

@@ -37,7 +37,7 @@ function apart.call(path, f, ...)
 	if not ran then return nil, why, code end
 	if ran.status ~= 0 then
 		error(("the child process accessing %s failed: %s"):format(path,
-			ran.signal and "killed by signal " .. ran.signal or ran.stderr), 0)
+			ran.signal and ("killed by signal %d; see the kernel log (dmesg)"):format(ran.signal) or ran.stderr), 0)
 	end
 	return unpack(ran.stdout, 1)
 end

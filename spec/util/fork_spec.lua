@@ -26,7 +26,7 @@ describe("a function called in a process of its own", function()
 
 	it("names the signal that killed it", function()
 		local _, why = pcall(apart.call, "/mnt", function() os.execute "kill -9 $PPID" end)
-		assert.equal("the child process accessing /mnt failed: killed by signal 9", why)
+		assert.equal("the child process accessing /mnt failed: killed by signal 9; see the kernel log (dmesg)", why)
 	end)
 
 	it("holds nobody up while its disk does not answer", function()

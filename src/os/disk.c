@@ -441,7 +441,7 @@ static ssize_t copy_some(int from, int to, struct trouble *t)
 	if (n <= 0 || write_all(to, bytes, (size_t)n, t))
 		return n;
 	if (to == STDOUT_FILENO)
-		t->step = "writing to standard output failed";
+		t->step = "passing the data to the main process failed";
 	return -1;
 }
 

@@ -304,7 +304,7 @@ local function look(place, dir, last)
 	local used, unread = remains(place, database, written ~= nil)
 	if unread then return "unknown", unread end
 	if used then
-		return "damaged", ("%s exists, but there is no WAL in %s; the WAL volume may be unmounted, or ETCD_WAL_DIR wrong")
+		return "damaged", ("%s exists, but there is no WAL in %s; check the WAL volume's mount and ETCD_WAL_DIR")
 			:format(used, place.wal)
 	end
 	local newer

@@ -99,7 +99,7 @@ local function kinds_for(name)
 	local function take(list, mine, whose)
 		for key, kind in pairs(list) do
 			kinds[key] = mine and kind or function()
-				return ("nothing, because the service %s does not take this option (it is for %s)"):format(name, whose)
+				return ("no value for %s (the option is for %s only)"):format(name, whose)
 			end
 		end
 	end
