@@ -39,8 +39,8 @@ function maintenance.summary(fleet)
 	for _, run in ipairs(fleet.world.runs) do
 		local log = run:log()
 		defrags = defrags + select(2, log:gsub(": defragmented ", ""))
-		renewals = renewals + select(2, log:gsub("%(scheduled renewal%)", ""))
-		restarts = restarts + select(2, log:gsub("%(keep%.restart_hung%)", ""))
+		renewals = renewals + select(2, log:gsub("scheduled renewal; obtained", ""))
+		restarts = restarts + select(2, log:gsub("killing and restarting etcd", ""))
 	end
 	return (", %d defragmentations, %d restarts of a hung etcd, %d certificate renewals"):format(defrags, restarts,
 		renewals)

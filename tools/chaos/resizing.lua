@@ -9,7 +9,7 @@ local resizing = {}
 
 local function retired(f, name)
 	for _, run in ipairs(f.world.runs) do
-		if run.name == name and run:log():find("membership changed: removed local member", 1, true) then return true end
+		if run.name == name and run:log():find("removed outgoing local member", 1, true) then return true end
 	end
 end
 

@@ -14,7 +14,7 @@ end
 return function(bytes)
 	local m, why, code = message.read(bytes)
 	if not m then
-		assert(code == "parse" and why:find "^the answer is damaged: " and not why:find "attempt to")
+		assert(code == "parse" and why:find "^malformed DNS response" and not why:find "attempt to")
 		return
 	end
 	for _, section in ipairs { m.answers, m.authority, m.additional } do

@@ -22,7 +22,7 @@ local FAILED = {
 local DONE = {
 	add = "added member %s to cluster %s", remove = "removed member %s from cluster %s",
 	promote = "promoted learner %s in cluster %s", update = "updated the peer URL of member %s in cluster %s",
-	leave = "removed local member %s from cluster %s", retire = "removed local member %s from cluster %s",
+	leave = "removed local member %s from cluster %s", retire = "removed outgoing local member %s from cluster %s",
 }
 local OWN_SLOT_PAUSE = 2 -- seconds: a slot that is added again within one second gets the same id
 
