@@ -1064,6 +1064,12 @@ function fs.append(path, data) end
 --- Removes a file (not a directory) and fsyncs its directory; missing is fine.
 ---@return true|nil, string?, Code?
 function fs.remove(path) end
+--- Removes an empty directory durably. A missing one is no error.
+---@return true|nil, string?, Code?
+function fs.rmdir(path) end
+--- Flushes a file or a directory to the disk.
+---@return true|nil, string?, Code?
+function fs.sync(path) end
 --- Free bytes on the file system of a path, without those reserved for root.
 ---@return integer|nil, string?, Code?
 function fs.available(path) end

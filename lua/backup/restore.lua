@@ -1,9 +1,8 @@
--- Builds this node's data directory from a snapshot: stage, token, install. Nodes that use the same snapshot, members
--- and token form one new cluster. The caller decides whether a restore is safe, and starts etcd.
+-- Builds this node's data directory from a snapshot: stage, token, build. Nodes that use the same snapshot, members
+-- and token form one new cluster. The caller decides whether a restore is safe, and installs the data.
 -- SPDX-License-Identifier: MIT
 local commands = require "backup.restore_commands"
 local database = require "etcd.storage.database"
-local etcd = require "core.etcd"
 local etcdutl = require "backup.etcdutl"
 local fs = require "core.fs"
 local log = require "core.log"
@@ -92,16 +91,15 @@ end
 ---@field members Founder[]  of the new cluster
 ---@field name string  this node's member name
 ---@field token string
----@field now integer  Unix time, for the name of data that is moved aside
+---@field bump integer?  added to the snapshot's revision; the default is 1000000000
 
-local function own_member(target)
-	for _, member in ipairs(target.members) do
-		if member.name == target.name then return member end
-	end
-	error(("internal error: restore.own_member: %s is not a member of the new cluster"):format(target.name))
-end
-
-local function execute(staged, command)
+---(waits) Runs etcdutl. The target's directories must not exist yet; installer.stage provides them.
+---@param staged StagedSnapshot|{file: string, disarmed: boolean}  a snapshot, or a copy of a database
+---@param target RestoreTarget
+---@return true?, string?, Code?
+function restore.build(staged, target)
+	local command = commands.etcdutl(staged.file, target, { checksum = staged.sha256 and not staged.disarmed })
+	command.timeout, command.kept = TIMEOUT, true
 	local result, message, code = proc.run(command)
 	if not result then return nil, message, code end
 	if result.status ~= 0 then
@@ -114,31 +112,6 @@ local function execute(staged, command)
 			.. "or compact and defragment")
 	end
 	return true
-end
-
----(waits) Only runs etcdutl. The target's directories must not exist yet.
----@param staged StagedSnapshot|{file: string, disarmed: boolean}  a snapshot, or a copy of a database
----@param target RestoreTarget
----@return true?, string?, Code?
-function restore.build(staged, target)
-	local has_checksum = staged.sha256 and not staged.disarmed
-	local line = commands.etcdutl({ founders = target.members, best = has_checksum }, own_member(target),
-		target.token, staged.file, target.data_dir, target.wal_dir)
-	return execute(staged, { "sh", "-c", "exec " .. line, timeout = TIMEOUT, kept = true })
-end
-
----(waits) Runs etcdutl, moves existing data to member.aside-TIME, and renames the new data into place.
----@param staged StagedSnapshot
----@param target RestoreTarget
----@return true?, string?, Code?
-function restore.install(staged, target)
-	local meta = staged.source.metadata
-	local script = commands.on_machine({
-		lost = etcd.decimal(meta and meta.cluster_id or staged.sha256:sub(1, 16)), founders = target.members,
-		etcd = { data_dir = target.data_dir, extra = {} }, wal_dir = target.wal_dir, best = not staged.disarmed,
-		mark = os.date("!%Y%m%dT%H%M%SZ", target.now),
-	}, own_member(target), target.token, staged.file)
-	return execute(staged, { "sh", "-ec", table.concat(script, "\n"), timeout = TIMEOUT })
 end
 
 return restore

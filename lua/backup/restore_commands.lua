@@ -1,5 +1,5 @@
--- restore_commands.lua - the commands that make a cluster anew out of a snapshot: of its best survivor, for a person to
--- read and to run, or of a backup, for the verb `restore`.  Old data is moved aside, and nothing is overwritten.  Pure.
+-- The arguments of `etcdutl snapshot restore`, and the shell commands that `diagnose` prints for an operator who
+-- rebuilds a cluster from a snapshot. etcd-bootstrap never executes those commands. Pure.
 --
 -- It is etcdutl of 3.6 or later that restores, whatever etcd is to run on it.  An older etcdutl, and
 -- etcdctl, leave the members of the lost cluster in the database: etcd 3.6 panics on such a directory,
@@ -51,26 +51,49 @@ local function initial_cluster(founders)
 end
 
 -- What is in its place already goes aside, under a name of its own each time: a cluster may be lost again.
-local function aside(path, mark)
-	local to = word(path .. ".aside-" .. (mark or "")) .. (mark and "" or "$(date -u +%Y%m%dT%H%M%SZ)")
-	return ("test ! -e %s || mv -T %s %s"):format(word(path), word(path), to)
+local function aside(path)
+	return ("test ! -e %s || mv -T %s %s$(date -u +%%Y%%m%%dT%%H%%M%%SZ)"):format(word(path), word(path),
+		word(path .. ".aside-"))
 end
 
--- Returns the command that builds a data directory at `made`, and a separate WAL directory at `made_wal`.
-function restore.etcdutl(o, founder, token, file, made, made_wal)
-	local line = ("etcdutl snapshot restore %s --name=%s --initial-cluster=%s --initial-cluster-token=%s "
-		.. "--initial-advertise-peer-urls=%s --data-dir=%s"):format(word(file), word(founder.name),
-		word(initial_cluster(o.founders)), word(token), word(table.concat(founder.peer_urls, ",")), word(made))
-	if made_wal then line = line .. " --wal-dir=" .. word(made_wal) end
-	line = line .. (" --bump-revision=%d --mark-compacted"):format(BUMP)
-	if not o.best then line = line .. " --skip-hash-check" end
-	return line
+---Returns the argument list that builds a member's data from a snapshot file.
+---@param file string
+---@param target RestoreTarget
+---@param options {checksum: any}  checksum: the file ends in its SHA-256, unlike a copy of a database
+---@return table  for proc.run
+function restore.etcdutl(file, target, options)
+	local own, bump = nil, target.bump or BUMP
+	for _, member in ipairs(target.members) do
+		if member.name == target.name then own = member end
+	end
+	assert(own, "internal error: restore.etcdutl: this node is not a member of the new cluster")
+	local argv = {
+		"etcdutl", "snapshot", "restore", file, "--name=" .. own.name,
+		"--initial-cluster=" .. initial_cluster(target.members), "--initial-cluster-token=" .. target.token,
+		"--initial-advertise-peer-urls=" .. table.concat(own.peer_urls, ","), "--data-dir=" .. target.data_dir,
+	}
+	if target.wal_dir then table.insert(argv, "--wal-dir=" .. target.wal_dir) end
+	if bump ~= 0 then -- etcdutl rejects --mark-compacted without a bump
+		table.insert(argv, ("--bump-revision=%d"):format(bump))
+		table.insert(argv, "--mark-compacted")
+	end
+	if not options.checksum then table.insert(argv, "--skip-hash-check") end
+	return argv
+end
+
+local function command_line(argv)
+	local list = {}
+	for i, argument in ipairs(argv) do
+		local flag, value = argument:match "^(%-%-[%l-]+=)(.*)$"
+		list[i] = flag and flag .. word(value) or word(argument)
+	end
+	return table.concat(list, " ")
 end
 
 -- What is to be run on the machine of one founder.  A restore that failed leaves its directory behind, which the next
 -- one would refuse.
 -- o: {lost = id of the cluster that the snapshot is of, founders, etcd = the policy's, best = anything: the snapshot
--- ends in its digest, mark = behind the names of what is moved aside; nil: the time at which it is, wal_dir}
+-- ends in its digest, wal_dir}
 ---@param o table
 ---@param founder Founder
 ---@param token string
@@ -80,13 +103,15 @@ function restore.on_machine(o, founder, token, file)
 	local set, dir = o.etcd, o.etcd.data_dir or "DATA_DIR"
 	local wal, suffix = o.wal_dir or set.extra.ETCD_WAL_DIR, ".restoring-" .. etcd.hex(o.lost)
 	local made, made_wal = dir .. "/member" .. suffix, wal and wal .. suffix
-	local line = restore.etcdutl(o, founder, token, file, made, made_wal)
+	local line = command_line(restore.etcdutl(file,
+		{ data_dir = made, wal_dir = made_wal, members = o.founders, name = founder.name, token = token },
+		{ checksum = o.best }))
 	local list = { "mkdir -p -m 700 " .. word(dir), "rm -rf " .. words(made, made_wal), line }
 	-- A log of its own place is the first to go and the last to come.  Cut short anywhere, this leaves no log beside the
 	-- database of another cluster: etcd would start on both, and serve the old data.  `mv -T` overwrites nothing that
 	-- holds something.
-	if wal then table.insert(list, aside(wal, o.mark)) end
-	table.insert(list, aside(dir .. "/member", o.mark))
+	if wal then table.insert(list, aside(wal)) end
+	table.insert(list, aside(dir .. "/member"))
 	table.insert(list, "mv -T " .. words(made .. "/member", dir .. "/member"))
 	if wal then table.insert(list, "mv -T " .. words(made_wal, wal)) end
 	table.insert(list, "rmdir " .. word(made))

@@ -13,11 +13,10 @@ local lazy = require "util.lazy"
 local claims = lazy "etcd.storage.claims"
 local handover = lazy "cluster.launch.handover"
 local history = lazy "cluster.apply.history"
+local installer = lazy "etcd.storage.installer"
 local program = lazy "cluster.launch.program"
 local registration = lazy "cluster.registration"
 local renewal = lazy "cluster.tls.renewal"
-local staging = lazy "etcd.storage.staging"
-local swap = lazy "etcd.storage.swap"
 
 local boot = {}
 
@@ -67,43 +66,32 @@ function boot.memory_for(policy)
 	return states.open(policy.state_dir, { readonly = true }), why
 end
 
-local function complete_restore(place)
-	local claim = place.wal_dir and datadir.parse_claim(fs.read(place.claim) or "")
-	if not claim or not claim.backup then return end
-	local ok, why = staging.complete(place, claim.cluster_id)
-	if not ok then
-		log.warn(("cannot finish the interrupted restore into %s: %s. Fix that, then restart the service"):format(
-			place.path, why))
-	end
-end
-
 local function discard_staged(place)
-	local ok, why = staging.discard(place)
+	local ok, why = installer.discard(place)
 	if not ok then
 		log.warn(("the temporary restore files in %s/member.staged could not be deleted: %s. This does not affect etcd")
 			:format(place.path, why))
 	end
 end
 
-local function undo_recovery(place)
-	if not place.path or not fs.stat(place.path .. "/swap.json") then return end
-	local ok, why = swap.repair(place)
+local function repair_move(place)
+	local begun = place.path and (fs.stat(place.path .. "/swap.json") or fs.stat(place.path .. "/member.staged"))
+	if not begun then return end -- an ordinary start does not load the installer
+	local ok, why = installer.repair(place)
 	if not ok then
-		log.warn(("cannot repair %s after an interrupted `etcd-bootstrap recover`: %s. Restart the service once "
-			.. "that is fixed"):format(
-			place.path, why))
+		log.warn(("cannot repair %s after an interrupted move of its data: %s. Restart the service once that is fixed")
+			:format(place.path, why))
 	end
 end
 
 -- Cleans up after an earlier version or a power failure.
 local function repair_data_dir(place)
-	undo_recovery(place)
+	repair_move(place)
 	local moved, why = claims.move_claim(place)
 	if not moved then
 		log.warn(("cannot migrate an older etcd-bootstrap's file in the data directory: %s. The next "
 			.. "start tries again"):format(why))
 	end
-	complete_restore(place)
 	local doubt = datadir.doubt(place)
 	if doubt then log.warn(doubt) end
 end

@@ -28,8 +28,8 @@ describe("restore", function()
 
 	local function restore(backup, more)
 		local fakes = { ["core.proc"] = { run = function(command)
-			if command[1] == "etcdutl" then return tool and { stdout = "etcdutl version: " .. tool } end
-			ran = command[3]
+			if command[2] == "version" then return tool and { stdout = "etcdutl version: " .. tool } end
+			ran = table.concat(command, " ")
 			return failed or { status = 0, stderr = "" }
 		end } }
 		fakes["backup.etcdutl"] = fresh("backup.etcdutl", fakes)
@@ -46,6 +46,11 @@ describe("restore", function()
 				owner_of = function() end,
 			},
 			["cluster.marker"] = { replace = function(_, m) marked = m return true end },
+			["etcd.storage.installer"] = {
+				repair = function() return true end,
+				stage = function(place, _, make) return make(place.path .. "/staged", place.wal_dir .. ".staged") end,
+				install = function() return true end,
+			},
 			["backup.restore"] = fresh("backup.restore", fakes),
 		})
 		local status
@@ -65,7 +70,7 @@ describe("restore", function()
 	it("makes this machine's data of the new cluster, which the marker names from then on", function()
 		local status, said = restore "latest"
 		assert.equal(0, status, said)
-		for _, words in ipairs { "--name=b ", "--wal-dir=/wal.restoring-ff", ".aside-19700112T134640Z" } do assert.matches(words, ran, 1, true) end
+		for _, words in ipairs { "--name=b ", "--wal-dir=/wal.staged", "--bump-revision=1000000000 " } do assert.matches(words, ran, 1, true) end
 		assert.falsy(ran:find("skip-hash", 1, true))
 		assert.matches("t-" .. crypto.hex(crypto.sha256(TEXT)):sub(1, 8), marked.token, 1, true)
 		assert.same({ "b", true, { "255" } }, { marked.founder, marked.confirmed, f.journal.clusters })

@@ -39,11 +39,18 @@ local fakes = {
 			return note("claim to join", true)
 		end,
 		claim = function() return note("claim", true) end,
-		aside = function(_, _, _, claim)
+		renew = function(_, claim)
 			says.anew = claim
-			return note("aside", "/data/member.aside-1")
+			return true
 		end,
 		rehearse = function() return note("rehearse claim", true) end,
+	},
+	["etcd.storage.datadir"] = { segments = function() return { "0.wal" } end },
+	["etcd.storage.installer"] = {
+		ASIDES_KEPT = 10,
+		asides = function() return says.asides or 0 end,
+		aside = function() return note("aside", "/data/member.aside-1") end,
+		aside_segment = function() return note("aside segment", "/data/member/wal/0.wal.aside-1") end,
 	},
 	["cluster.marker"] = {
 		failure = require("cluster.marker").failure,
@@ -103,7 +110,7 @@ local function joining(more)
 end
 
 local REMOVE <const> = { action = "remove", reason = "c is dead", member = build.id "c" }
-local PERMIT <const> = {}
+local PERMIT <const> = { take = function() end }
 
 local function step(run, f, plan, action)
 	return turns.step(run, { facts = f, plan = plan, action = action or plan.action, permit = PERMIT })
@@ -279,6 +286,15 @@ describe("turns.step", function()
 		f.cluster = nil
 		step(a_run(), f, ASIDE)
 		assert.equal(mine.claim, says.anew)
+	end)
+
+	it("refuses to move data aside once ten directories are kept", function()
+		says = { data = data(), asides = 10 }
+		local run = a_run()
+		run.place = { path = "/data" }
+		assert.is_nil(step(run, joining { data_dir = data() }, ASIDE))
+		assert.same({ "disk" }, did)
+		assert.matches("10 member.aside.* delete", run.memory.held.text)
 	end)
 
 	it("says why data could not be moved, or a claim not be written, and forgets it when it could", function()

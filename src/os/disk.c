@@ -513,6 +513,25 @@ bool disk_rename(const char *from, const char *to, struct trouble *t)
 	return ok;
 }
 
+bool disk_sync(const char *path, struct trouble *t)
+{
+	int fd = disk_open(path, O_RDONLY | O_NONBLOCK);
+	struct stat st;
+
+	if (fd < 0)
+		return stuck(t, "", errno);
+	bool ok = (fstat(fd, &st) == 0 && flush(fd, S_ISDIR(st.st_mode))) || stuck(t, "", errno);
+	close(fd);
+	return ok;
+}
+
+bool disk_rmdir(const char *path, struct trouble *t)
+{
+	if (rmdir(path) == 0)
+		return flush_parent(path, t);
+	return errno == ENOENT || stuck(t, "", errno);
+}
+
 bool disk_remove(const char *path, struct trouble *t)
 {
 	if (unlink(path) == 0)

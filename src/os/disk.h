@@ -62,6 +62,12 @@ bool disk_mkdir(const char *path, const struct access *a, struct trouble *t);
 /* Rename, never replacing anything. */
 bool disk_rename(const char *from, const char *to, struct trouble *t);
 
+/* Flush a file or a directory. */
+bool disk_sync(const char *path, struct trouble *t);
+
+/* Remove an empty directory; missing is fine. */
+bool disk_rmdir(const char *path, struct trouble *t);
+
 /* Remove a file or a link; missing is fine. */
 bool disk_remove(const char *path, struct trouble *t);
 

@@ -403,6 +403,28 @@ static int fs_remove(lua_State *L)
 	return finish(L, "remove", path, &t);
 }
 
+/* fs.rmdir(path) -> true | nil, message, code */
+static int fs_rmdir(lua_State *L)
+{
+	const char *path = check_path(L, 1);
+	struct trouble t = { 0 };
+
+	no_effect(L, "fs.rmdir");
+	disk_rmdir(path, &t);
+	return finish(L, "remove directory", path, &t);
+}
+
+/* fs.sync(path) -> true | nil, message, code */
+static int fs_sync(lua_State *L)
+{
+	const char *path = check_path(L, 1);
+	struct trouble t = { 0 };
+
+	no_effect(L, "fs.sync");
+	disk_sync(path, &t);
+	return finish(L, "fsync", path, &t);
+}
+
 static int not_dots(const struct dirent *entry)
 {
 	return strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0;
@@ -584,8 +606,10 @@ int luaopen_core_fs(lua_State *L)
 		{ "rehearse", fs_rehearse },
 		{ "remove", fs_remove },
 		{ "rename", fs_rename },
+		{ "rmdir", fs_rmdir },
 		{ "stat", fs_stat },
 		{ "sweep", fs_sweep },
+		{ "sync", fs_sync },
 		{ "write", fs_write },
 		{ NULL, NULL },
 	};

@@ -8,6 +8,7 @@ local claims = require "etcd.storage.claims"
 local duration = require "util.duration"
 local etcd = require "core.etcd"
 local history = require "cluster.apply.history"
+local installer = require "etcd.storage.installer"
 local lineage = require "backup.lineage"
 local log = require "core.log"
 local observe = require "cluster.observe.observe"
@@ -15,7 +16,6 @@ local restore = require "backup.restore"
 local roll_call_server = require "cluster.observe.rollcall"
 local rollcall = require "sdk.facts.rollcall"
 local source = require "backup.source"
-local staging = require "etcd.storage.staging"
 local task = require "util.task"
 
 local restorer = { observe = candidate.observe }
@@ -35,14 +35,13 @@ local function build(run, f, allowed)
 		return nil, ("backup %s was replaced in %s after it was selected (its SHA-256 changed); selecting a "
 			.. "backup again"):format(name, run.policy.backup.to.what)
 	end
-	return staging.create(run.place, allowed.cluster_id, function(data_dir, wal_dir, scratch)
+	return installer.stage(run.place, allowed.cluster_id, function(data_dir, wal_dir, scratch)
 		local snapshot <close>, message, code = restore.stage(from, scratch, f.me.etcd_version)
 		if not snapshot then return nil, message, code end
 		return restore.build(snapshot, {
 			data_dir = data_dir, wal_dir = wal_dir, members = allowed.members, name = f.me.name, token = allowed.token,
-			now = f.now,
 		})
-	end)
+	end, { automatic = true })
 end
 
 -- Downloads, verifies and stages the backup. Returns nil without a message during the backoff after a failure.
@@ -80,7 +79,7 @@ function restorer.claim(run, turn)
 	local allowed = turn.permit:take "claim"
 	run.memory.journal.seen = allowed.backup.cluster_id -- blocks an empty bootstrap even if the store is lost too
 	local ok, message = run.state:save()
-	if ok and not staging.exists(run.place, allowed.cluster_id) then ok, message = prepare(run, turn.facts, allowed) end
+	if ok and not installer.staged(run.place, allowed.cluster_id) then ok, message = prepare(run, turn.facts, allowed) end
 	if ok then ok, message = claims.rehearse(run.place) end
 	if ok then ok, message = check_unchanged(run, turn.facts) end
 	if ok then ok, message = claims.write(run.place, allowed) end
@@ -114,14 +113,14 @@ end
 function restorer.install(run, turn)
 	local f, allowed = turn.facts, turn.permit:take "restore"
 	-- After a download the permit is out of date, so the next pass decides again.
-	if not staging.exists(run.place, allowed.cluster_id) then return prepare(run, f, allowed) end
+	if not installer.staged(run.place, allowed.cluster_id) then return prepare(run, f, allowed) end
 	if peers_unaware(run, f) then return nil end
 	roll_call_server.stop(run)
 	local _, members = etcd.identify(allowed.members, allowed.token)
 	local origin = { cluster_id = allowed.cluster_id, from = allowed.backup.name, at = f.now, members = members }
 	local ok, message = lineage.record(run.state, origin)
 	if ok then ok, message = check_unchanged(run, f) end
-	if ok then ok, message = staging.install(run.place, allowed.cluster_id) end
+	if ok then ok, message = installer.install(run.place, allowed.cluster_id, f.now) end
 	if not ok then return nil, message end
 	run.memory.roll_call = rollcall.new() -- responses from before the other nodes' claims would look like a withdrawal
 	report(run, turn, allowed)

@@ -5,14 +5,13 @@ local etcd = require "core.etcd"
 local etcd_version = require "etcd.version"
 local etcdutl = require "backup.etcdutl"
 local fs = require "core.fs"
+local installer = require "etcd.storage.installer"
 local lineage = require "backup.lineage"
 local log = require "core.log"
 local marker = require "cluster.marker"
 local nospace = require "backup.nospace"
 local replay = require "backup.recovery.replay"
 local restore = require "backup.restore"
-local staging = require "etcd.storage.staging"
-local swap = require "etcd.storage.swap"
 
 local rebuild = {}
 
@@ -67,7 +66,7 @@ end
 ---@return string?
 function rebuild.stage(run, f, permit, binary)
 	local allowed, own, revision = permit:take "recover", f.recovery.progress, nil
-	local ok, message = staging.create(run.place, allowed.cluster_id, function(data_dir, wal_dir)
+	local ok, message = installer.stage(run.place, allowed.cluster_id, function(data_dir, wal_dir)
 		if needs_committed_revision(f) then
 			local file, result = replayed(run.place, data_dir .. ".committed", binary, own.committed)
 			if not file then return nil, result end
@@ -81,18 +80,15 @@ function rebuild.stage(run, f, permit, binary)
 		local disarmed, alarm_error = nospace.disarm(file)
 		if disarmed == nil then return nil, alarm_error end
 		return restore.build({ file = file, disarmed = disarmed }, {
-			data_dir = data_dir, wal_dir = wal_dir, members = members(f), name = f.me.name, token = allowed.token, now = f.now,
+			data_dir = data_dir, wal_dir = wal_dir, members = members(f), name = f.me.name, token = allowed.token,
 		})
-	end, { manual = true })
+	end)
 	return ok and revision, message
 end
 
-local function replace_data(run, f, cluster_id, reason)
-	local path, message = swap.perform(run.place, f.now, cluster_id)
-	if not path then return nil, message end
+local function record_aside(run, f, path, reason)
 	table.insert(run.memory.journal.asides, { path = path, why = reason, at = f.now })
 	log.info("the old data is kept in " .. path)
-	return true
 end
 
 -- Of two nodes that cannot reach each other, only one can replace the version of the marker that both have read.
@@ -128,15 +124,19 @@ end
 function rebuild.install(run, f, permit)
 	local allowed = permit:take "recover"
 	local id = assert(allowed.cluster_id)
-	if not staging.exists(run.place, id) then
+	if not installer.staged(run.place, id) then
 		return nil, "this node's address changed during the recovery, so the old data was left in place; run "
 			.. "etcd-bootstrap recover --yes again"
 	end
 	local ok, message = take_marker(run, f, allowed)
 	if ok then ok, message = record_origin(run, f, allowed) end
-	if ok then ok, message = replace_data(run, f, id, "etcd-bootstrap recover kept the old data here before "
-		.. "creating cluster " .. etcd.hex(id)) end
-	return ok and id, message
+	if not ok then return nil, message end
+	local installed, result = installer.install(run.place, id, f.now)
+	if not installed then return nil, result end
+	if result then
+		record_aside(run, f, result, "etcd-bootstrap recover kept the old data here before creating cluster " .. etcd.hex(id))
+	end
+	return id
 end
 
 ---Moves the data of a replaced cluster aside, so that the node joins like an empty one.
@@ -145,8 +145,11 @@ end
 ---@param permit Permit
 ---@return true?, string?
 function rebuild.rejoin(run, f, permit)
-	return replace_data(run, f, nil, "etcd-bootstrap recover kept the old data here before "
-		.. "joining cluster " .. etcd.hex(permit:take "rejoin".cluster_id))
+	local id = assert(permit:take "rejoin".cluster_id)
+	local path, message = installer.aside(run.place, f.now)
+	if not path then return nil, message end
+	record_aside(run, f, path, "etcd-bootstrap recover kept the old data here before joining cluster " .. etcd.hex(id))
+	return true
 end
 
 return rebuild

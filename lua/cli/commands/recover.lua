@@ -6,6 +6,7 @@ local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
 local exit = require "cluster.exit"
 local gate = require "core.gate"
+local installer = require "etcd.storage.installer"
 local lineage = require "backup.lineage"
 local log = require "core.log"
 local observe = require "cluster.observe.observe"
@@ -13,9 +14,7 @@ local ownership = require "backup.ownership"
 local plan = require "sdk.plan"
 local rebuild = require "backup.recovery.rebuild"
 local report = require "cli.recovery_report"
-local staging = require "etcd.storage.staging"
 local survey = require "backup.recovery.survey"
-local swap = require "etcd.storage.swap"
 local takeover = require "supervisor.takeover"
 local task = require "core.task"
 
@@ -103,7 +102,7 @@ local function act(policy, options)
 	ownership.mkdir(policy, policy.state_dir) -- takeover.begin reports a failure
 	local node <close>, message = takeover.begin(policy, "recover")
 	local ok
-	if node then ok, message = swap.repair(datadir.of(policy)) end
+	if node then ok, message = installer.repair(datadir.of(policy)) end
 	if not node or not ok then return abort(exit.FAILED, message) end
 	local run <close> = boot.begin(policy, options, node.state, { thorough = true, issues = true })
 	local f = survey.take(run)
@@ -114,7 +113,7 @@ local function act(policy, options)
 	if observe.disk(run).locked then return abort(exit.REFUSED, RUNNING) end
 	local id
 	if options.rejoin then status = rejoin(run) else status, id = recover(run, f, binary) end
-	if swap.repair(run.place) then staging.discard(run.place) end
+	installer.discard(run.place)
 	if status == exit.OK and not node.supervised then
 		log.info "recover has finished; now start the service that runs etcd on this node"
 	end

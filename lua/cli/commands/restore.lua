@@ -2,9 +2,11 @@
 -- SPDX-License-Identifier: MIT
 local backups = require "cluster.backups"
 local common = require "cli.backup_common"
+local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
 local exit = require "cluster.exit"
 local fs = require "core.fs"
+local installer = require "etcd.storage.installer"
 local last = require "backup.last"
 local lineage = require "backup.lineage"
 local log = require "core.log"
@@ -98,11 +100,17 @@ local function rebuild(run, f, options, from, stored)
 	local ok
 	ok, message = ownership.prepare(run.policy, options.owner)
 	if not ok then return abort(exit.FAILED, message) end
-	ok, message = restore.install(staged, {
-		data_dir = run.place.path, wal_dir = run.place.wal_dir, members = members, name = f.me.name, token = token,
-		now = f.now,
-	})
+	ok, message = installer.stage(run.place, cluster_id, function(data_dir, wal_dir)
+		return restore.build(staged, {
+			data_dir = data_dir, wal_dir = wal_dir, members = members, name = f.me.name, token = token,
+		})
+	end)
 	if not ok then return abort(exit.FAILED, ("%s: %s"):format(from.name, message)) end
+	ok, message = installer.install(run.place, cluster_id, f.now)
+	if not ok then
+		installer.discard(run.place)
+		return abort(exit.FAILED, ("%s: %s"):format(from.name, message))
+	end
 	local owner = states.owner_of(run.place.path)
 	if not options.owner and owner and owner.uid == 0 then
 		log.warn(("the restored files belong to root; if etcd runs as another user, run `chown -R USER: %s %s`")
@@ -128,6 +136,8 @@ return function(policy, options)
 	ownership.mkdir(policy, policy.state_dir, options.owner) -- states.open reports a failure
 	local state <close>, message = states.open(policy.state_dir)
 	if not state then return exit.failed(message) end
+	local repaired, repair_error = installer.repair(datadir.of(policy))
+	if not repaired then return abort(exit.FAILED, repair_error) end
 	local run <close>, f = common.observe(policy, options, state)
 	problem = preconditions.node(f, options)
 	if problem then return abort(exit.REFUSED, problem) end

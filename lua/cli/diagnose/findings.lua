@@ -3,7 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
 local advice = require "cli.diagnose.advice"
-local claims = require "etcd.storage.claims"
+local installer = require "etcd.storage.installer"
 local command_line = require "cluster.report.command_line"
 local datadir = require "etcd.storage.datadir"
 local finish = require "cluster.finish"
@@ -71,7 +71,7 @@ function diagnose.examine(run, turn, registered)
 		d.recover = command_line(run.policy, "recover")
 	end
 	if f.data_dir.state == "member" then d.log, d.log_why = datadir.extent(run.place) end
-	d.asides = claims.asides(run.place)
+	d.asides = installer.asides(run.place)
 	d.pause = run.policy.state_dir .. "/pause"
 	d.advice = advice.of(turn, d)
 	table.insert(d.advice, datadir.doubt(run.place))

@@ -2,7 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
 local json = require "core.json"
-local claims = require "etcd.storage.claims"
+local installer = require "etcd.storage.installer"
 local overview = require "cluster.report.status"
 local report = require "cluster.report.plan"
 local terminal = require "util.terminal"
@@ -108,7 +108,7 @@ local function tell_disk(say, d)
 	if f.data_dir.claim then say("pending", told_claim(f.data_dir.claim)) end
 	if d.asides > 0 then
 		say("old data", ("%s/member.aside-* (%d found, limit %d); delete the directories that you no longer need"):format(
-			f.data_dir.path or "DATA_DIR", d.asides, claims.ASIDES_KEPT))
+			f.data_dir.path or "DATA_DIR", d.asides, installer.ASIDES_KEPT))
 	end
 	say("marker", told_marker(f))
 	if f.backups then say("backups", describe_backups(f.backups)) end

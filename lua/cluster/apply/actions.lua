@@ -14,7 +14,9 @@ local etcd = require "core.etcd"
 local log = require "core.log"
 local later = require "util.lazy"
 local claims = later "etcd.storage.claims"
+local datadir = require "etcd.storage.datadir"
 local handover = later "cluster.launch.handover"
+local installer = later "etcd.storage.installer"
 local journal = require "sdk.facts.journal"
 local look = require "cluster.observe.observe"
 local marker = later "cluster.marker"
@@ -56,6 +58,20 @@ local function reserve(run, turn)
 	return true
 end
 
+-- Data is never deleted, so an operator has to intervene when too much has accumulated. With `unsaved`, the claim of a
+-- WAL without entries, only that WAL is moved and the bootstrap starts again.
+local function move_aside(place, now, unsaved)
+	local count = installer.asides(place)
+	if count >= installer.ASIDES_KEPT then
+		return nil, ("%s already has %d member.aside-* directories of old data, which is the limit; delete those that "
+			.. "you no longer need"):format(place.path, count)
+	end
+	if not unsaved then return installer.aside(place, now) end
+	local ok, why = claims.renew(place, unsaved)
+	if not ok then return nil, why end
+	return installer.aside_segment(place, datadir.segments(place)[1], now)
+end
+
 -- What the plan rests on is looked at once more: an etcd may have started on the data since.
 local function aside(run, turn)
 	local now, seen = look.disk(run), turn.facts.data_dir
@@ -66,7 +82,8 @@ local function aside(run, turn)
 	end
 	local saved, err = forget_unfinished(run, now)
 	if not saved then return nil, err end
-	local to, why = claims.aside(turn.permit, run.place, turn.facts.now, not turn.facts.cluster and now.claim or nil)
+	turn.permit:take "aside"
+	local to, why = move_aside(run.place, turn.facts.now, not turn.facts.cluster and now.claim or nil)
 	if not to then return nil, why end
 	log.warn(("the old data of member %s of cluster %s was moved to %s; etcd no "
 		.. "longer uses it"):format(etcd.hex(seen.member_id),

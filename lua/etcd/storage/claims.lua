@@ -1,5 +1,4 @@
--- claims.lua - writes the claim into the log's place (see datadir.lua), and moves data aside where a machine joins
--- anew, which is the most drastic thing that is ever done to data.
+-- claims.lua - writes the claim into the log's place (see datadir.lua).
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
 local format = require "util.format"
@@ -10,8 +9,6 @@ local mounts = require "etcd.storage.mounts"
 local states = require "etcd.storage.state"
 
 local claims = {}
-
-claims.ASIDES_KEPT = 10
 
 local LOG_LEAST = 64000000 -- bytes that etcd sets aside for its log at its first start (SegmentSizeBytes, 3.4 to 3.7)
 local DATABASE_LEAST = 1 << 20 -- bytes; more than an etcd needs for its database until it has joined
@@ -123,6 +120,14 @@ function claims.joined(place, cluster_id, member_id)
 	return promise(place, { kind = "join", cluster_id = cluster_id, member_id = member_id })
 end
 
+---Writes back the claim from which etcd created a WAL that has no entry. It counts once that WAL is moved aside.
+---@param place table
+---@param claim Claim
+---@return true?, string?, Code?
+function claims.renew(place, claim)
+	return promise(place, claim)
+end
+
 -- Moves a claim that an earlier version wrote to where it belongs, or forgets it where it proves nothing any more.  So
 -- is one beside a log, which a crash has left there: etcd may have used the log since, and the claim would outlive it.
 -- -> true | nil, message, code
@@ -138,53 +143,6 @@ function claims.move_claim(place)
 		if not ok then return nil, why, code end
 	end
 	return remove(place.earlier)
-end
-
--- Moving aside --------------------------------------------------------------------------------
-
--- How many directories were moved aside and still exist.
-function claims.asides(place)
-	local kept = 0
-	for _, name in ipairs(place.path and fs.list(place.path) or {}) do
-		if name:find "^member%.aside%-" then kept = kept + 1 end
-	end
-	return kept
-end
-
--- Puts the claim back with which etcd began a log that has no entry: the log goes in one step, and the claim counts
--- from then on.  -> new path of the log | nil, message, code
-local function begin_anew(place, claim, mark)
-	local ok, why, code = promise(place, claim)
-	if not ok then return nil, why, code end
-	local log = place.wal .. "/" .. datadir.segments(place)[1]
-	ok, why, code = fs.rename(log, log .. mark)
-	return ok and log .. mark, why, code
-end
-
--- Rename DIR/member, inside DIR since that may be a mount point -> new path | nil, message, code.
--- A separate log goes last: as long as it is there, the next run sees what was to be moved.
--- Data is never deleted; when too much of it has gathered, a person has to look.
--- claim: of data in which nothing was saved yet, and which is to begin anew.
-function claims.aside(permit, place, now, claim)
-	permit:take "aside"
-	local kept = claims.asides(place)
-	if kept >= claims.ASIDES_KEPT then
-		return nil, ("%s already has %d member.aside-* directories of old data, which is the limit; delete those that "
-			.. "you no longer need"):format(place.path, kept), "conflict"
-	end
-	if fs.stat(place.database) and fs.locked(place.database) ~= false then
-		return nil, ("%s is in use by a running etcd; stop that etcd first")
-			:format(place.path), "conflict"
-	end
-	local mark = ".aside-" .. os.date("!%Y%m%dT%H%M%SZ", math.floor(now))
-	if claim then return begin_anew(place, claim, mark) end
-	local ok, why, code = fs.rename(place.path .. "/member", place.path .. "/member" .. mark)
-	if ok or code == "missing" and place.wal_dir then
-		if not place.wal_dir then return place.path .. "/member" .. mark end
-		ok, why, code = fs.rename(place.wal_dir, place.wal_dir .. mark)
-		if ok then return place.wal_dir .. mark end
-	end
-	return nil, why, code
 end
 
 return claims

@@ -14,7 +14,7 @@ local told = require "etcd.overrides"
 local later = require "util.lazy"
 local db = later "etcd.storage.database"
 local mounts = require "etcd.storage.mounts"
-local staging = later "etcd.storage.staging"
+local installer = later "etcd.storage.installer"
 local wal = later "etcd.storage.wal"
 local format = later "util.format"
 
@@ -216,7 +216,7 @@ end
 -- always counts as used, so it is never moved aside.
 local function only_restored(place, dir, names, log)
 	local entries = #log.founders
-	if names[2] or (dir.applied or math.huge) > entries or not staging.installed(place) then return false end
+	if names[2] or (dir.applied or math.huge) > entries or not installer.automatic(place) then return false end
 	local extent = wal.extent(place.wal, names)
 	return extent ~= nil and extent.index == entries and extent.committed == entries
 end
@@ -275,9 +275,9 @@ local function look(place, dir, last)
 		return "damaged", ("%s/proxy was left by an etcd v2 proxy and must be moved away before a member can start")
 			:format(place.path)
 	end
-	if fs.stat(place.path .. "/swap.json") then -- see swap.lua
-		return "unknown", "`etcd-bootstrap recover` has not finished moving the data; if that command is no longer "
-			.. "running, restart the service"
+	if fs.stat(place.path .. "/swap.json") then -- see installer.lua
+		return "unknown", "etcd-bootstrap has not finished moving the data (swap.json exists); if no `restore` or "
+			.. "`recover` is running, restart the service"
 	end
 	local link = dangling(place.snap) or dangling(place.wal)
 	if link then
@@ -311,7 +311,7 @@ local function look(place, dir, last)
 	dir.claim, why, newer = read_claim(place)
 	if why then return newer and "unknown" or "damaged", why end
 	dir.claimed = dir.claim and written and written.mtime or nil
-	dir.staged = dir.claim and dir.claim.backup and staging.exists(place, dir.claim.cluster_id)
+	dir.staged = dir.claim and dir.claim.backup and installer.staged(place, dir.claim.cluster_id)
 	dir.interrupted = database and not dir.claim or nil
 	dir.elsewhere = data_elsewhere(place)
 	return "empty", ""

@@ -15,7 +15,7 @@ describe("diagnose", function()
 	-- Everything that is found, where the survivors are these, the furthest first.
 	local function examined(survivors)
 		local disk = { extent = function(at) return at == place and { index = 7 } end, asides = function() return 2 end, doubt = function() return "doubt" end }
-		local module = fresh("cli.diagnose.findings", { ["etcd.storage.claims"] = disk, ["etcd.storage.datadir"] = disk, ["backup.recovery.survivors"] = {
+		local module = fresh("cli.diagnose.findings", { ["etcd.storage.installer"] = disk, ["etcd.storage.datadir"] = disk, ["backup.recovery.survivors"] = {
 			lost = function() return survivors and { id = "255", members = build.members "ab", name = "" } or nil end,
 			rank = function() return survivors end,
 		} })

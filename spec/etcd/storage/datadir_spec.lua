@@ -6,6 +6,7 @@ local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
 local framed = require "spec.support.framed"
 local fs = require "core.fs"
+local installer = require "etcd.storage.installer"
 local proc = require "core.proc"
 local task = require "core.task"
 
@@ -153,15 +154,13 @@ describe("datadir", function()
 		database { { "authRevision", string.pack(">i8", 2) } }
 		assert.is_nil(claim())
 		database { { "authRevision", string.pack(">i8", 1) } }
-		local rename = fs.rename
-		fs.rename = function() return nil, "the power is cut", "io" end
-		claims.aside(permit { action = "aside" }, place, 0, claim())
-		fs.rename = rename
+		assert(claims.renew(place, claim()))
 		assert.is_table(fs.stat(place.claim))
 		assert(claims.move_claim(place))
 		assert.is_nil(fs.stat(place.claim), "no claim outlives a log")
 		local mark <const> = ".aside-19700101T000000Z"
-		assert.equal(place.wal .. "/" .. FIRST .. mark, claims.aside(permit { action = "aside" }, place, 0, claim()))
+		assert(claims.renew(place, claim()))
+		assert.equal(place.wal .. "/" .. FIRST .. mark, installer.aside_segment(place, FIRST, 0))
 		local data = datadir.read(place)
 		assert.same({ "empty", mine }, { data.state, data.claim })
 		assert(os.remove(place.claim))
@@ -671,27 +670,6 @@ describe("datadir", function()
 		end)
 	end
 
-	it("moves data aside with the claim, and never over another", function()
-		wal(META .. FOUNDERS)
-		local to = assert(claims.aside(permit { action = "aside" }, place, 0))
-		assert.equal(path "member.aside-19700101T000000Z", to)
-		assert.equal("empty", datadir.read(place).state)
-		wal(META .. FOUNDERS)
-		local ok, why = claims.aside(permit { action = "aside" }, place, 0)
-		assert.is_nil(ok)
-		assert.matches("aside", why)
-		assert.equal("member", datadir.read(place).state)
-	end)
-
-	it("keeps no more than ten directories aside", function()
-		for i = 1, 10 do assert(fs.mkdir(path("member.aside-" .. i))) end
-		wal(META .. FOUNDERS)
-		local ok, why, code = claims.aside(permit { action = "aside" }, place, 0)
-		assert.is_nil(ok)
-		assert.matches("10 member.aside.* delete", why)
-		assert.equal("conflict", code)
-	end)
-
 	it("keeps the claim where a log is that is elsewhere, and moves both", function()
 		place = datadir.at(path "data", path "logs/wal")
 		assert(claims.joined(place, "5", "6"))
@@ -701,12 +679,12 @@ describe("datadir", function()
 		assert(fs.mkdir(path "data/member/snap"))
 		assert(fs.write(path("logs/wal/" .. FIRST), (framed.sealed(META .. FOUNDERS, 0))))
 		assert.is_true(datadir.read(place).unused)
-		assert(claims.aside(permit { action = "aside" }, place, 0))
+		assert(installer.aside(place, 0))
 		assert.equal("empty", datadir.read(place).state)
 		assert.is_table(fs.stat(path "data/member.aside-19700101T000000Z"))
 		assert.is_table(fs.stat(path "logs/wal.aside-19700101T000000Z"))
-		assert(fs.mkdir(path "logs/wal"))
-		assert.equal(path "logs/wal.aside-19700101T000001Z", claims.aside(permit { action = "aside" }, place, 1), "the log alone is left")
+		assert(fs.mkdir(path "logs/wal") and fs.write(path("logs/wal/" .. FIRST), ""))
+		assert.equal(path "logs/wal.aside-19700101T000001Z", installer.aside(place, 1), "the log alone is left")
 	end)
 
 	it("calls a file in the directory's place damage", function()
