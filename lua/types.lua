@@ -121,6 +121,7 @@
 ---@field cluster_id Id?
 ---@field member_id Id?
 ---@field unused boolean       the log holds nothing but the bootstrap entries of its founding list
+---@field blank boolean?       the member joined a cluster, and has received nothing from it
 ---@field staged boolean?      the claim's backup is downloaded and ready to install
 ---@field used boolean?        the log holds more than that: known while etcd runs as well
 ---@field founders Founder[]?  those that the log's first entries name; of an unused log all of them
@@ -160,6 +161,7 @@
 ---@field version string?      cluster version
 ---@field witnesses string[]   keys of the probes that told of it
 ---@field endpoints string[]   client URLs of those with verdict quorum, learners left out; the leader's first
+---@field origin TimelineRecord?  only for `status` and `diagnose`
 ---@field alarms Alarm[]       every alarm that a witness knows of, by kind and member
 ---@field api string?
 
@@ -180,7 +182,9 @@
 ---@field withdrawn number?    clock since when this machine answers ready:false, its claim being for another list
 
 ---@class Facts
----@field successor {id: Id, command: string}?  the recovered cluster that replaced this data's, and how to join it
+---@field successor {id: Id, command: string, lasting: boolean}?  the cluster that replaced this data's, how to join it, and whether it has had quorum
+---@field ancestry table<Id, Id[]>?  what each visible cluster replaced, by the timeline records; only if there are several
+---@field superseded_by Id?    the successor that the state directory records
 ---@field recovery RecoveryFacts?  only during `recover`
 ---@field now integer        Unix time, whole seconds, as os.date wants it
 ---@field clock number         set again right before the gate
@@ -248,6 +252,12 @@
 ---@field whole boolean        its snapshot and what describes it are both there
 ---@field db boolean?          NAME.db exists
 ---@field json boolean?        NAME.json exists
+---@field corrupt boolean?     NAME.corrupt exists
+---@field meta BackupMetadata?  this and the following fields are set only in a History
+---@field problem string?      why there is no `meta`
+---@field opaque boolean?      its metadata is unreadable or in a newer format, rather than damaged
+---@field peer_urls string[]?  of its members
+---@field timeline string?     the name of its timeline
 ---@class Journal              this machine's memory over runs; a help, never a proof
 ---@field dead_since table<Id, {at: number, word: boolean}>  since when a member's machine is seen dead; by the provider's own word or by absence
 ---@field pending_since table<Id, number>  since when a learner that never started is seen
@@ -302,6 +312,7 @@
 ---@field timeout number       seconds
 ---@field acts boolean?        this machine is to become a member: it answers the roll call and tries what it will need
 ---@field issues boolean?      may obtain a certificate with etcd.tls.issue; `acts` implies it
+---@field records boolean?     may note in the state directory that its cluster was replaced, although it holds no lock
 ---@field on_renewal (fun(report: RenewalReport))?  replaces the logging of renewals
 ---@field thorough boolean?    everybody is asked in every look, even where less would decide
 ---@field no_exec boolean?     nothing is started
@@ -325,7 +336,13 @@
 ---@field turn integer         the number of the last look
 ---@field restore RestoreFacts?  of the last pass
 ---@field backups_expire number?  until when `backups` and `restore` are reused
----@field restore_choice {key: string, choice: RestoreFacts}?  the backup selected for a listing of the store
+---@field restore_choice {key: string, history: History, backup: Stored}?  for one listing of the store
+---@field corrupt_backups table<string, true>?  those that turned out to contain a CORRUPT alarm
+---@field first_revisions table<Id, integer>?  of the data that this run has staged
+---@field recovery_history {history: History, problem: string?}?  what `recover` has read from the store
+---@field catalog table?       see CatalogOptions
+---@field ancestry {key: string, ancestry: table, expires: number}?  see cluster/timeline/succession.lua
+---@field origin_lookup {id: string, record: TimelineRecord?, expires: number}?  see origin.find
 ---@field restore_retry {name: string, failures: integer, at: number}?  the backoff after a failed download
 ---@field restore_ready number?  when a restore was first permitted
 ---@field first_backup_due number?  when to check again that the restored cluster has a backup
@@ -514,6 +531,7 @@ function Permit:take(action) end
 ---@class Want                 what a registrar is to make known
 ---@field cluster_id Id        of the cluster with quorum
 ---@field name string          etcd.token, as configured: what people call this cluster
+---@field replaces Id[]        the clusters that it replaced and that no longer run; their entries are its own
 ---@field members Voter[]      those that said in this look that they work, by name; never empty
 ---@field silent Voter[]       those that did not
 ---@field instances Instance[] all that the provider lists; empty where it is silent
@@ -894,9 +912,9 @@ function gate.seconds() end
 ---@param facts Facts
 ---@return {evidence: string, advice: string}?
 function gate.previous_cluster(facts) end
---- Returns the responding cluster that `recover` created to replace the one of this node's data.
+--- Returns the cluster that replaced the one of this node's data, and whether it has had quorum.
 ---@param facts Facts
----@return Id?
+---@return Id?, boolean
 function gate.successor(facts) end
 --- Returns why the rule restore would refuse to restore `facts.restore.backup`.
 ---@param facts Facts

@@ -1,10 +1,12 @@
 -- The newest backup that this node knows of. The supervisor records it in the node's state; the `backup` command, which
 -- runs without the state lock, uses a file of its own.
 -- SPDX-License-Identifier: MIT
+local backups = require "cluster.backups"
 local format = require "util.format"
 local fs = require "core.fs"
 local json = require "core.json"
 local log = require "core.log"
+local task = require "core.task"
 
 local last = {}
 
@@ -31,13 +33,23 @@ local function read_file(path)
 	return ok and valid(record), message
 end
 
+-- Within one cluster the revision decides. A date in the future never does.
+local function is_newer(record, other)
+	local first, second = backups.parse((record.name or "") .. ".db"), backups.parse((other.name or "") .. ".db")
+	if first and second and first.cluster_id == second.cluster_id and first.revision ~= second.revision then
+		return first.revision > second.revision
+	end
+	if math.max(record.taken, other.taken) > task.time() then return record.taken <= other.taken end
+	return record.taken >= other.taken
+end
+
 ---Returns the newer of the two records. The second result reports a file in a newer format.
 ---@param state table  an open state directory
 ---@return KnownBackup?, string?
 function last.read(state)
 	local manual, message = read_file(state.dir .. FILE)
 	local scheduled = valid(state:recall "last_backup")
-	return manual and (not scheduled or manual.taken >= scheduled.taken) and manual or scheduled, message
+	return manual and (not scheduled or is_newer(manual, scheduled)) and manual or scheduled, message
 end
 
 ---Records a manual backup, unless this node has no state directory.

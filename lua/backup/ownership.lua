@@ -7,7 +7,8 @@ local states = require "etcd.storage.state"
 
 local ownership = {}
 
-local STATE_FILES = { "lock", "journal.json", "memory.json", "last-backup.json", "node.crt", "node.key" }
+local STATE_FILES = { "lock", "journal.json", "memory.json", "last-backup.json", "node.crt", "node.key",
+	"timelines.json", "superseded.json" }
 
 local function chown(policy, owner)
 	-- "USER:" selects the user's login group. -h: links inside the state directory are not followed.

@@ -14,8 +14,10 @@ function preconditions.node(f, options)
 	if f.me.running or data.locked then return "etcd is running on this node; stop etcd on every node first" end
 	if f.me.no_certificate then return f.me.no_certificate end
 	if f.cluster then
-		local foreign = data.cluster_id and data.cluster_id ~= f.cluster.id
-		if foreign then
+		if f.successor and f.successor.id == f.cluster.id then
+			return ("cluster %s has quorum. To restore, stop etcd on every node first. To join that cluster instead, run `%s`")
+				:format(etcd.hex(f.cluster.id), f.successor.command)
+		elseif data.cluster_id and data.cluster_id ~= f.cluster.id then
 			return ("cluster %s has quorum. To restore, stop etcd on every node first. To join that cluster instead, move "
 				.. "%s/member (another cluster's data) away and start the service"):format(etcd.hex(f.cluster.id), data.path)
 		end
@@ -34,21 +36,11 @@ function preconditions.node(f, options)
 			or "the provider's instance list is incomplete or lacks this node; run etcd-bootstrap status to see the list")
 end
 
----Returns why a cluster with this ID must not be created, or nil. An ID is never reused: a node that missed the second
----restore would rejoin with different entries at the same Raft indexes.
+---Returns why a cluster with this ID must not be created, or nil.
 ---@param f Facts
 ---@param cluster_id Id
----@param stored Stored[]  the backups in the store
 ---@return string?
-function preconditions.new_cluster(f, cluster_id, stored)
-	local used = false
-	for _, id in ipairs(f.journal.clusters) do used = used or id == cluster_id end
-	for _, backup in ipairs(stored) do used = used or backup.cluster_id == etcd.hex(cluster_id) end
-	if used then
-		return ("restoring this backup would reuse the ID of the earlier cluster %s; pass a new --token value, the same "
-			.. "on every node")
-			:format(etcd.hex(cluster_id))
-	end
+function preconditions.new_cluster(f, cluster_id)
 	for _, probe in pairs(f.probes) do
 		if facts.is_etcd(probe) and probe.cluster_id and probe.cluster_id ~= cluster_id then
 			return ("a member of cluster %s is running at %s; stop that etcd first to avoid a split brain"):format(

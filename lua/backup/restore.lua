@@ -1,4 +1,4 @@
--- Builds this node's data directory from a snapshot: stage, token, build. Nodes that use the same snapshot, members
+-- Builds this node's data directory from a snapshot: stage, then build. Nodes that use the same snapshot, members
 -- and token form one new cluster. The caller decides whether a restore is safe, and installs the data.
 -- SPDX-License-Identifier: MIT
 local commands = require "backup.restore_commands"
@@ -7,9 +7,9 @@ local etcdutl = require "backup.etcdutl"
 local fs = require "core.fs"
 local log = require "core.log"
 local minor = require "etcd.version".minor
-local nospace = require "backup.nospace"
 local proc = require "core.proc"
 local source = require "backup.source"
+local stored_alarms = require "backup.stored_alarms"
 
 local restore = {}
 
@@ -20,7 +20,8 @@ local TIMEOUT = 3600 -- seconds for etcdutl
 ---@field file string
 ---@field source SnapshotSource
 ---@field sha256 string  of the stored file
----@field disarmed boolean  a NOSPACE alarm was removed from the copy
+---@field disarmed boolean  alarms were removed from the copy
+---@field corrupt boolean  one of them was a CORRUPT alarm
 
 local Staged = { __close = function(self) fs.remove(self.file) end }
 
@@ -41,7 +42,8 @@ local function download(staged, etcd_version)
 	local message, code
 	staged.sha256, message, code = source.read(from, function(bytes) return fs.append(staged.file, bytes) end)
 	if not staged.sha256 then return nil, message, code end
-	staged.disarmed, message, code = nospace.disarm(staged.file)
+	staged.corrupt = stored_alarms.corrupt(staged.file) ~= nil
+	staged.disarmed, message, code = stored_alarms.disarm(staged.file)
 	if staged.disarmed == nil then return nil, message, code end
 	if from.metadata then return true end
 	return check_versions(database.cluster_version(staged.file), etcd_version)
@@ -72,19 +74,6 @@ function restore.stage(from, data_dir, etcd_version)
 	return complete and staged, message, code
 end
 
----Returns the token of the restored cluster. It depends on the contents, so that nodes with different data compute
----different cluster IDs. That includes a node restored by an earlier release, which keeps a NOSPACE alarm and would
----reject the writes that the others apply.
----@param staged StagedSnapshot
----@param configured string  the policy's `etcd.token`
----@param explicit string?  --token
----@return string
-function restore.token(staged, configured, explicit)
-	local name = staged.source.metadata and staged.source.name or "file" -- a path may differ between nodes
-	if not explicit then return ("%s-%s-%s"):format(configured, name, staged.sha256) end
-	return ("%s-%s%s"):format(explicit, staged.sha256:sub(1, 8), staged.disarmed and "-disarmed" or "")
-end
-
 ---@class RestoreTarget
 ---@field data_dir string
 ---@field wal_dir string?
@@ -94,7 +83,7 @@ end
 ---@field bump integer?  added to the snapshot's revision; the default is 1000000000
 
 ---(waits) Runs etcdutl. The target's directories must not exist yet; installer.stage provides them.
----@param staged StagedSnapshot|{file: string, disarmed: boolean}  a snapshot, or a copy of a database
+---@param staged StagedSnapshot|{file: string, disarmed: boolean, corrupt: boolean}  a snapshot, or a copy of a database
 ---@param target RestoreTarget
 ---@return true?, string?, Code?
 function restore.build(staged, target)
@@ -107,7 +96,10 @@ function restore.build(staged, target)
 			result.status and "exit status" or "killed by signal", result.status or result.signal)
 		return nil, "cannot build the data directory from the snapshot: " .. cause, "spawn"
 	end
-	if staged.disarmed then
+	if staged.corrupt then
+		log.warn("cleared the CORRUPT alarm stored in the data: when it was saved, the members' data differed. Check that "
+			.. "the restored keys are right")
+	elseif staged.disarmed then
 		log.warn("cleared the NOSPACE alarm stored in the snapshot; to keep it from returning, raise --quota-backend-bytes, "
 			.. "or compact and defragment")
 	end

@@ -1,7 +1,9 @@
 -- Deletes the backups that `backup.keep` no longer covers.
+--
+-- Invariant: the last good backup of each timeline stays, and so does every backup of another cluster ID.
 -- SPDX-License-Identifier: MIT
 local log = require "core.log"
-local metadata = require "backup.metadata"
+local timelines = require "cluster.timeline.timelines"
 
 local retention = {}
 
@@ -16,46 +18,67 @@ local function keep_newest(kept, list, count, period)
 	local previous
 	for i = #list, 1, -1 do
 		local key = period and os.date(period, math.floor(list[i].at)) or i
-		if count > 0 and list[i].whole and key ~= previous then
+		if count > 0 and list[i].whole and not list[i].corrupt and key ~= previous then
 			kept[list[i].name], previous, count = true, key, count - 1
 		end
 	end
 end
 
 ---Returns the backups to delete.
----@param list Stored[]  of one cluster, oldest first, ending in the one just taken
+---@param history History
+---@param current Stored  the newest good backup of the running cluster
 ---@param keep BackupKeep
----@param protected string[]  names that are never deleted
 ---@return Stored[]
-function retention.expired(list, keep, protected)
-	local kept, expired = {}, {}
-	for _, name in ipairs(protected) do kept[name] = true end
+function retention.expired(history, current, keep)
+	local list, kept, expired = {}, { [current.name] = true }, {}
+	for _, backup in ipairs(history.clusters[current.cluster_id].backups) do
+		list[#list + 1] = backup ~= current and backup or nil
+	end
+	table.insert(list, current)
+	for _, name in ipairs(timelines.ends(history, current)) do kept[name] = true end
 	if type(keep) == "table" then
 		for tier, count in pairs(keep) do keep_newest(kept, list, count, PERIODS[tier]) end
 	else
 		keep_newest(kept, list, keep)
 	end
-	for _, backup in ipairs(list) do
-		local in_progress = not backup.whole and backup.at > list[#list].at - ABANDONED_AFTER
-		if not kept[backup.name] and not in_progress then expired[#expired + 1] = backup end
+	for _, backup in ipairs(history.stored) do
+		local in_progress = not backup.whole and backup.at > history.now - ABANDONED_AFTER
+		local deletable = backup.cluster_id == current.cluster_id and not backup.opaque
+		if deletable and not kept[backup.name] and not in_progress then table.insert(expired, backup) end
 	end
 	return expired
 end
 
--- The metadata goes first, so that a half-deleted backup is never listed as complete.
-local function delete(store, backup)
-	if backup.json then
-		local meta, message, code = metadata.read(store, backup)
-		if meta == nil and code ~= "missing" then return nil, message, code end
-		local ok
-		ok, message, code = store.remove(backup.name .. ".json")
-		if not ok then return nil, message, code end
+---Returns the backups to delete from a store that has refused the next one.
+---@param history History
+---@param cluster_id string
+---@param keep BackupKeep
+---@param options {full: boolean}  full: the backup that the next one would displace goes too
+---@return Stored[]
+function retention.surplus(history, cluster_id, keep, options)
+	local newest = timelines.last_good(history, cluster_id)
+	if not newest then return {} end
+	if not options.full then return retention.expired(history, newest, keep) end
+	if type(keep) ~= "table" then return retention.expired(history, newest, keep - 1) end
+	local fewer = {}
+	for _, tier in ipairs { "hourly", "daily", "weekly" } do
+		if (keep[tier] or 0) > 0 then fewer[tier] = keep[tier] - (next(fewer) and 0 or 1) end
 	end
-	if not backup.db then return true end
-	return store.remove(backup.name .. ".db")
+	return retention.expired(history, newest, fewer)
 end
 
----(waits) Deletes backups, except those whose metadata is unreadable or in a newer format. Failures are logged.
+-- The metadata goes first, so that a half-deleted backup is never listed as complete.
+local function delete(store, backup)
+	for _, kind in ipairs { "json", "db", "corrupt" } do
+		if backup[kind] then
+			local ok, message, code = store.remove(backup.name .. "." .. kind)
+			if not ok then return nil, message, code end
+		end
+	end
+	return true
+end
+
+---(waits) Deletes backups. Failures are logged.
 ---@param store BackupStore
 ---@param expired Stored[]
 function retention.prune(store, expired)

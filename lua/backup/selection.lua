@@ -1,21 +1,19 @@
 -- Resolves a backup name or `latest`. If `latest` could lose data, an operator has to name the backup.
 -- SPDX-License-Identifier: MIT
 local backups = require "cluster.backups"
-local etcd = require "core.etcd"
 local log = require "core.log"
-local metadata = require "backup.metadata"
+local timelines = require "cluster.timeline.timelines"
 
 local selection = {}
 
 local SHOWN = 5 -- names in one message
-local MAX_LAG = 60 -- seconds by which one member may be behind another
 
 ---@class NodeHistory
----@field clusters Id[]  the clusters that this node has been a member of
+---@field clusters string[]  the clusters that this node has been a member of, oldest first
 ---@field last KnownBackup?
 
 ---Returns the names of the newest few backups, for a message.
----@param list Stored[]
+---@param list Stored[]  oldest first
 ---@return string
 function selection.summary(list)
 	local names = {}
@@ -23,123 +21,140 @@ function selection.summary(list)
 	return table.concat(names, ", ")
 end
 
-local function is_own(node, backup)
-	for _, id in ipairs(node.clusters) do
-		if etcd.hex(id) == backup.cluster_id then return true end
-	end
-	return false
-end
-
-local function newest_of_each_cluster(list)
-	local newest, result = {}, {}
-	for _, backup in ipairs(list) do newest[backup.cluster_id] = backup end
-	for _, backup in ipairs(list) do
-		if newest[backup.cluster_id] == backup then result[#result + 1] = backup end
-	end
-	return result
-end
-
----Finds a complete backup by name. `latest` is the newest of this node's clusters, or else the newest of all.
+---Describes a fork.
 ---@param store BackupStore
----@param list Stored[]  everything in the store
+---@param heads Stored[]  of timelines.heads
+---@return string
+function selection.fork(store, heads)
+	return ("%d clusters with a common origin have each written their own backups to %s (newest of each: %s)")
+		:format(#heads, store.what, selection.summary(heads))
+end
+
+---Adds to the error of a damaged backup which one an operator could restore instead.
+---@param history History
+---@param name string  of the damaged backup
+---@param message string?
+---@return string
+function selection.damaged(history, name, message)
+	local fallback
+	for _, backup in ipairs(history.backups) do
+		if backup.name == name then break end
+		fallback = backup.whole and backup.meta and not backup.corrupt and backup.name or fallback
+	end
+	if not fallback then
+		return ("%s; no older backup exists; run `etcd-bootstrap restore` with a snapshot file"):format(message)
+	end
+	return ("%s; run `etcd-bootstrap restore` with the next newest backup, %s (loses newer writes)")
+		:format(message, fallback)
+end
+
+local function none(store)
+	return nil, ("there is no backup in %s; check that the policy key backup.to names the right store"):format(store.what),
+		"missing"
+end
+
+---Finds a complete backup by name. `latest` is the best candidate here, even if a restore would not accept it.
+---@param store BackupStore
+---@param history History
 ---@param wanted string
 ---@param node NodeHistory
 ---@return Stored?, string?, Code?
-function selection.find(store, list, wanted, node)
-	local name, complete = wanted:gsub("%.%l+$", ""), backups.complete(list)
-	for _, backup in ipairs(list) do
-		if backup.name == name and backup.whole then return backup end
-		if backup.name == name then
+function selection.find(store, history, wanted, node)
+	local name, complete = wanted:gsub("%.%l+$", ""), backups.complete(history.backups)
+	local latest = name == "latest" and (timelines.latest(history, node.clusters).backup or complete[#complete])
+	for _, backup in ipairs(history.stored) do
+		if backup.name == name or backup == latest then
+			if backup.whole then return backup end
 			return nil, ("backup %s is incomplete: its .db or .json file is missing from %s; choose another from "
-				.. "`etcd-bootstrap backup --list`"):format(name, store.what), "parse"
+				.. "`etcd-bootstrap backup --list`"):format(backup.name, store.what), "parse"
 		end
 	end
-	if not complete[1] then
-		return nil, ("there is no backup in %s; check that the policy key backup.to names "
-			.. "the right store"):format(store.what), "missing"
-	end
-	if name ~= "latest" then
-		return nil, ("%s has no backup named \"%s\"; the "
-			.. "newest are %s"):format(store.what, wanted, selection.summary(complete)),
-			"missing"
-	end
-	for i = #complete, 1, -1 do
-		if is_own(node, complete[i]) then return complete[i] end
-	end
-	return complete[#complete]
+	if not complete[1] then return none(store) end
+	return nil, ("%s has no backup named \"%s\"; the newest are %s")
+		:format(store.what, wanted, selection.summary(complete)), "missing"
 end
 
--- Returns the set of protected backups that record another life than `newest` does, or none.
-local function earlier_lives(store, list, newest)
-	local meta, protected, earlier = metadata.read(store, newest), {}, {}
-	if not meta then return earlier end
-	for _, name in ipairs(meta.protected or {}) do protected[name] = true end
-	for _, backup in ipairs(list) do
-		local other = protected[backup.name] and metadata.read(store, backup)
-		earlier[backup] = other and other.life ~= meta.life or nil
-	end
-	return earlier
+local function foreign(backup)
+	return ("%s is a backup of cluster %s, which this node was never a member of. To restore it anyway, first "
+		.. "move the state directory away (policy key `state_dir`, default DATA_DIR.state)")
+		:format(backup.name, backup.cluster_id)
 end
 
--- Returns a backup with a higher revision whose cluster or life had ended before that of `newest` began.
-local function fuller_predecessor(list, newest, earlier)
-	local ended, began, found = {}, math.huge, nil
-	for _, backup in ipairs(list) do
-		ended[backup.cluster_id] = backup.at
-		if backup.cluster_id == newest.cluster_id then began = math.min(began, backup.at) end
+local DOUBTS = {
+	foreign = function(_, latest) return foreign(latest.backup) end,
+	unrelated = function(store, latest)
+		return ("there are backups of %d clusters in %s that are unrelated, so \"latest\" is ambiguous; pass a backup's name "
+			.. "to `etcd-bootstrap restore` (newest per cluster: %s)"):format(#latest.others, store.what,
+			selection.summary(latest.others))
+	end,
+	fork = function(store, latest)
+		return ("%s, so \"latest\" is ambiguous. Choose one, and pass its name to `etcd-bootstrap restore`")
+			:format(selection.fork(store, latest.others))
+	end,
+	fell = function(_, latest)
+		return ("the newest backup %s has a lower revision than the older %s, so it may lack data. Choose one, and "
+			.. "pass its name to `etcd-bootstrap restore`"):format(latest.backup.name, latest.others[1].name)
+	end,
+}
+
+-- Returns whether the store has lost a backup that this node knows of, and has none as good.
+local function lacks(history, backup, known)
+	local named = known.name and backups.parse(known.name .. ".db")
+	for _, stored in ipairs(history.backups) do
+		if stored.name == known.name then return false end
 	end
-	for _, backup in ipairs(list) do
-		local precedes = earlier[backup] or ended[backup.cluster_id] < began
-			or backup.cluster_id == newest.cluster_id and backup.at < newest.at - MAX_LAG
-		if precedes and backup.revision > newest.revision then found = backup end
+	if timelines.replaced(history, backup.cluster_id)[known.cluster_id] then return false end
+	if named and named.cluster_id == backup.cluster_id and named.revision ~= backup.revision then
+		return named.revision > backup.revision
 	end
-	return found
+	if timelines.replaced(history, known.cluster_id)[backup.cluster_id] then return true end
+	return known.taken > backup.at and known.taken <= history.now
 end
 
-local function check_latest(store, list, newest, node)
-	local clusters, known = newest_of_each_cluster(list), node.last
-	if clusters[2] and not node.clusters[1] then
-		return nil, ("there are backups of %d clusters, so \"latest\" is ambiguous; name a backup instead (newest per "
-			.. "cluster: %s)"):format(#clusters,
-			selection.summary(clusters)), "usage"
-	end
-	if known and backups.older(newest, { at = known.taken, name = known.name or "" }) then
-		return nil, ("%s lacks the newest backup that this node knows of (%s). Copy it back if you can. Otherwise, "
-			.. "restore %s by name, which loses the newer writes"):format(store.what,
-			known.name or os.date("!taken at %Y%m%dT%H%M%SZ", known.taken), newest.name), "conflict"
-	end
-	local earlier = earlier_lives(store, list, newest)
-	local fuller = fuller_predecessor(list, newest, earlier)
-	if fuller then
-		return nil, ("the newest backup %s has a lower revision than the older %s, so it may lack data. Choose one, and "
-			.. "pass its name to `etcd-bootstrap restore`"):format(newest.name, fuller.name),
-			"usage"
-	end
-	for _, backup in ipairs(list) do
-		if earlier[backup] then
-			log.warn(("the latest backup may lack data, because the cluster may have been bootstrapped again before it was "
-				.. "taken. If data is missing after this restore, restore the older backup %s"):format(backup.name))
-		end
-	end
-	return newest
-end
-
----(waits) Like find, but refuses another cluster's backup and a doubtful `latest`.
+---Returns the backup that `latest` stands for, unless an operator has to choose.
 ---@param store BackupStore
----@param list Stored[]
----@param wanted string
+---@param history History
 ---@param node NodeHistory
 ---@return Stored?, string?, Code? code  "conflict" if this node knows of a newer backup than the store has
-function selection.for_restore(store, list, wanted, node)
-	local backup, message, code = selection.find(store, list, wanted, node)
-	if not backup then return nil, message, code end
-	if node.clusters[1] and not is_own(node, backup) then
-		return nil, ("%s is a backup of cluster %s, which this node was never a member of. To restore it anyway, first "
-			.. "move the state directory away (policy key `state_dir`, default DATA_DIR.state)")
-			:format(backup.name, backup.cluster_id), "usage"
+function selection.latest(store, history, node)
+	if history.unreadable then return nil, history.unreadable, "io" end
+	local latest, known = timelines.latest(history, node.clusters), node.last
+	local backup = latest.backup
+	if not backup and history.backups[1] then
+		return nil, ("every backup in %s contains a CORRUPT alarm; to restore one anyway, pass its name to "
+			.. "`etcd-bootstrap restore` (newest: %s)"):format(store.what, selection.summary(history.backups)), "usage"
 	end
-	if not wanted:find "^latest" then return backup end
-	return check_latest(store, backups.complete(list), backup, node)
+	if not backup then return none(store) end
+	if latest.doubt then return nil, DOUBTS[latest.doubt](store, latest), "usage" end
+	if known and lacks(history, backup, known) then
+		return nil, ("%s lacks the newest backup that this node knows of (%s). Copy it back if you can. Otherwise, "
+			.. "restore %s by name, which loses the newer writes"):format(store.what,
+			known.name or os.date("!taken at %Y%m%dT%H%M%SZ", known.taken), backup.name), "conflict"
+	end
+	local damage = not backup.meta and backup.problem
+		or not backup.whole and ("backup %s is damaged: its .db file is missing from %s"):format(backup.name, store.what)
+	if damage then return nil, selection.damaged(history, backup.name, damage), "parse" end
+	for _, earlier in ipairs(latest.others) do
+		log.warn(("the latest backup may lack data, because the cluster may have been bootstrapped again before it was "
+			.. "taken. If data is missing after this restore, restore the older backup %s"):format(earlier.name))
+	end
+	return backup
+end
+
+---Like find, but refuses an unrelated cluster's backup and a doubtful `latest`.
+---@param store BackupStore
+---@param history History
+---@param wanted string
+---@param node NodeHistory
+---@return Stored?, string?, Code?
+function selection.for_restore(store, history, wanted, node)
+	if wanted == "latest" then return selection.latest(store, history, node) end
+	local backup, message, code = selection.find(store, history, wanted, node)
+	if not backup or not node.clusters[1] then return backup, message, code end
+	for _, id in ipairs(node.clusters) do
+		if timelines.related(history, id, backup.cluster_id) then return backup end
+	end
+	return nil, foreign(backup), "usage"
 end
 
 return selection

@@ -1,24 +1,51 @@
 -- Takes a backup: streams a member's snapshot through compression and encryption into the store, then prunes.
+--
+-- Invariant: no backup is completed, and none is deleted, while the cluster's data is in doubt.
 -- SPDX-License-Identifier: MIT
 local backups = require "cluster.backups"
+local catalog = require "cluster.timeline.catalog"
 local compression = require "backup.compression"
 local etcd = require "core.etcd"
 local filter = require "backup.filter"
 local format_size = require "cluster.report.members".size
 local gateway = require "etcd.gateway"
 local json = require "core.json"
-local lineage = require "backup.lineage"
-local lives = require "backup.lives"
+local life = require "backup.life"
 local log = require "core.log"
+local member_choice = require "backup.member_choice"
+local metadata = require "cluster.timeline.metadata"
 local progress = require "backup.progress"
 local retention = require "backup.retention"
+local selection = require "backup.selection"
 local snapshot = require "etcd.snapshot"
 local stream = require "backup.stream"
 local task = require "util.task"
+local timelines = require "cluster.timeline.timelines"
 
 local backup = {}
 
 local NAME_ATTEMPTS = 7 -- every node may pick the same name in the same second
+local FULL = { "no space left", "quota", "storagefull", "insufficient storage" } -- from the OS or an object store
+local CORRUPT = "the cluster has a CORRUPT alarm, so its data may be wrong and the existing backups must stay; run "
+	.. "etcd-bootstrap diagnose"
+local DISPUTED = "the members have different revisions, and no majority shows which is right"
+local DRILL = "this cluster comes from `etcd-bootstrap restore --drill`, and writes nothing to the store"
+local STORE_ERRORS = { io = true, http = true, denied = true, throttled = true } -- a full store may cause any of these
+
+---@class BackupJob
+---@field settings BackupSettings
+---@field cluster Cluster
+---@field history History?  from before the snapshot; nil if the store could not be read completely
+---@field obstacle string?  why nothing may be pruned
+---@field disputed boolean?  no member is known to have the right data
+---@field record TimelineRecord?
+
+local function is_full(message)
+	for _, text in ipairs(FULL) do
+		if tostring(message):lower():find(text, 1, true) then return true end
+	end
+	return false
+end
 
 local function member_status(via)
 	local status, message, code = gateway.call(via, "/maintenance/status", {})
@@ -26,6 +53,9 @@ local function member_status(via)
 	if type(status.header) ~= "table" or not status.leader or status.leader == "0" then
 		return nil, ("the etcd member at %s has no leader, so its data may be stale; run etcd-bootstrap diagnose")
 			:format(via.endpoints[1]), "quorum"
+	end
+	for _, text in ipairs(type(status.errors) == "table" and status.errors or {}) do
+		if tostring(text):find "alarm:CORRUPT" then return nil, CORRUPT, "gate" end
 	end
 	return status
 end
@@ -74,73 +104,122 @@ local function describe(settings, cluster, status)
 	}
 end
 
--- A node that joined after the restore learns of it from the cluster's earlier backups.
-local function inherit_origin(store, list, meta)
-	if meta.restored_from or not list[1] or list[1].cluster_id == meta.cluster_id then return end
-	local earlier = lineage.find(store, list, meta.cluster_id)
-	meta.restored_from = earlier and earlier.restored_from
-end
-
--- Adds the cluster's history to the metadata, and returns the backups that the new one makes obsolete.
-local function plan_retention(settings, via, cluster, name, meta)
-	local list, protected, message
-	meta.life, message = lives.current(via, cluster.id)
-	if meta.life then list, message = backups.list(settings.to) end
-	if not list then return nil, message end
-	inherit_origin(settings.to, list, meta)
-	local new, history = { name = name, at = meta.taken, whole = true }, {}
-	for _, other in ipairs(list) do
-		if other.cluster_id == meta.cluster_id and backups.older(other, new) then history[#history + 1] = other end
+local function add_history(job, meta)
+	local record, history = job.record, job.history
+	if record and record.kind ~= "bootstrap" then
+		meta.timeline = not record.derived and metadata.shared(record) or nil
+		local source = record.source and backups.parse(record.source .. ".db")
+		meta.restored_from = source and source.name or record.parent
 	end
-	protected, message = lives.last_backups(settings.to, backups.complete(history), meta)
-	if not protected then return nil, message end
-	meta.protected, history[#history + 1] = json.list(protected), new
-	return retention.expired(history, settings.keep, protected)
+	if not history or not meta.life then return nil end
+	meta.sequence = timelines.next_sequence(history, meta.cluster_id)
+	local new = assert(backups.parse(backups.name(meta) .. ".db"))
+	new.db, new.json, new.whole, new.meta = true, true, true, meta
+	history = catalog.extend(history, nil, new)
+	meta.protected, meta.forks = json.list(timelines.ends(history, new)), timelines.forks(history, new)
+	return history, new
 end
 
-local function take_from(settings, via, cluster, origin)
+local function prune(job, history, new, obstacle)
+	local store = job.settings.to
+	if not history or obstacle then
+		return log.warn(("skipped deleting expired backups from %s (retried after each backup): %s"):format(store.what,
+			obstacle))
+	end
+	retention.prune(store, retention.expired(history, new, job.settings.keep))
+	local heads = timelines.heads(history, new.cluster_id, new.cluster_id)
+	if heads[2] then log.warn(backup.fork_warning(store, heads)) end
+end
+
+---@return string? name, any metadata_or_message, Code? code
+local function take_from(job, member)
+	local settings, via = job.settings, member.via
 	local status, message, code = member_status(via)
 	if not status then return nil, message, code end
-	local meta = describe(settings, cluster, status)
-	meta.restored_from = origin and origin.from
+	local meta = describe(settings, job.cluster, status)
 	local name = backups.name(meta)
-	local stored, ok
-	stored, message, code = upload(settings, via, cluster, status, name .. ".db")
+	local stored, ok, obstacle
+	stored, message, code = upload(settings, via, job.cluster, status, name .. ".db")
 	if not stored then return nil, message, code end
 	meta.size, meta.sha256 = stored.size, stored.sha256
-	local expired, obstacle = plan_retention(settings, via, cluster, name, meta)
-	ok, message, code = settings.to.put(name .. ".json", stream.of(json.encode(meta) .. "\n"))
-	if not ok then return nil, message, code end
-	log.info(("saved backup %s to %s (%s)"):format(name, settings.to.what, format_size(meta.size)))
-	if expired then
-		retention.prune(settings.to, expired)
-	else
-		log.warn(("skipped deleting expired backups from %s (retried after each backup): %s"):format(
-			settings.to.what, obstacle))
+	message, code = select(2, member_status(via)) -- an alarm that was raised meanwhile may be in the snapshot
+	if code ~= "gate" then
+		meta.life, obstacle = life.current(via, job.cluster.id)
+		local history, new = add_history(job, meta)
+		ok, message, code = metadata.put(settings.to, name .. ".json", meta)
+		if ok then
+			log.info(("saved backup %s to %s (%s)"):format(name, settings.to.what, format_size(meta.size)))
+			prune(job, history, new, job.obstacle or obstacle or member.disputed and DISPUTED)
+			return name, meta
+		end
 	end
-	return name, meta
+	if code == "gate" or is_full(message) then settings.to.remove(name .. ".db") end
+	return nil, message, code
+end
+
+local function read_history(job, options)
+	local history, message, code = catalog.read(job.settings.to, { records = { options.record }, cache = options.cache })
+	job.obstacle = message or history and history.unreadable
+	job.history = not job.obstacle and history or nil
+	job.record = history and timelines.record(history, etcd.hex(job.cluster.id)) or options.record
+	return code ~= "timeout" or nil, message, code
+end
+
+---@return string? name, any metadata_or_message, Code? code
+local function attempt(job, via, options)
+	local members, name
+	local ok, result, code = read_history(job, options)
+	if ok then members, result, code = member_choice.list(via, job.cluster) end
+	job.disputed = not members or members[1].disputed
+	for _, member in ipairs(members or {}) do
+		for _ = 1, NAME_ATTEMPTS do
+			name, result, code = take_from(job, member)
+			if code ~= "conflict" then break end
+			task.sleep(1)
+			read_history(job, options)
+		end
+		if name or code == "spawn" or code == "gate" or is_full(result) then break end -- no other member would do better
+	end
+	return name, result, code
+end
+
+-- Pruning normally follows a backup, so a store that is too full to take one would stay so.
+local function make_room(job, message, options)
+	if job.disputed or not read_history(job, options) or not job.history then return false end
+	local surplus = retention.surplus(job.history, etcd.hex(job.cluster.id), job.settings.keep,
+		{ full = is_full(message) })
+	retention.prune(job.settings.to, surplus)
+	return surplus[1] ~= nil
+end
+
+---Returns the warning for a cluster whose store has a fork.
+---@param store BackupStore
+---@param heads Stored[]
+---@return string
+function backup.fork_warning(store, heads)
+	return ("%s. Automatic restore and `restore latest` are refused meanwhile. Stop the cluster that should not exist, "
+		.. "and move its newer backups out of the store"):format(selection.fork(store, heads))
 end
 
 ---(waits) Takes a backup, from a follower if possible.
 ---@param settings BackupSettings
 ---@param via Via
 ---@param cluster Cluster
----@param origin Origin?
+---@param options {record: TimelineRecord?, cache: table?}?  this node's record of the cluster; see CatalogOptions
 ---@return string? name, any metadata_or_message, Code? code
-function backup.take(settings, via, cluster, origin)
-	local name, result, code
-	for i = #via.endpoints, 1, -1 do
-		local member = { endpoints = { via.endpoints[i] }, api = via.api, tls = via.tls, login = via.login }
-		for _ = 1, NAME_ATTEMPTS do
-			name, result, code = take_from(settings, member, cluster, origin)
-			if code ~= "conflict" then break end
-			task.sleep(1)
-		end
-		if name then return name, result end
-		if code == "spawn" then break end -- the filter would fail for every member
+function backup.take(settings, via, cluster, options)
+	options = options or {}
+	local job, name, result, code = { settings = settings, cluster = cluster }, nil, nil, "gate"
+	for _, alarm in ipairs(cluster.alarms or {}) do result = alarm.alarm == "CORRUPT" and CORRUPT or result end
+	if options.record and options.record.drill then result = DRILL end
+	if not result then
+		options = { record = options.record, cache = options.cache or {} }
+		name, result, code = attempt(job, via, options)
+		local refused = not name and STORE_ERRORS[code]
+		if refused and make_room(job, result, options) then name, result, code = attempt(job, via, options) end
 	end
-	result = result or "no member is reachable to take a snapshot from; run etcd-bootstrap diagnose"
-	return nil, ("backup to %s failed: %s"):format(settings.to.what, result), code or "quorum"
+	if name then return name, result end
+	return nil, ("backup to %s failed: %s"):format(settings.to.what, result), code
 end
 
 return backup

@@ -1,6 +1,8 @@
 -- What the `backup` and `restore` commands share.
 -- SPDX-License-Identifier: MIT
 local boot = require "cluster.boot"
+local etcd = require "core.etcd"
+local last = require "backup.last"
 local observe = require "cluster.observe.observe"
 local proc = require "core.proc"
 local progress = require "backup.progress"
@@ -13,6 +15,15 @@ local common = {}
 function common.no_store(policy)
 	return ("%s: no backup store is configured; set the policy key backup, for example "
 		.. "backup = { to = directory { path = \"/mnt/backups\" } }"):format(policy.path)
+end
+
+---Returns what the state directory knows, and an error if a file there has a newer format.
+---@param state State
+---@return NodeHistory, string?
+function common.node(state)
+	local clusters, known, message = {}, last.read(state)
+	for i, id in ipairs(state:journal().clusters) do clusters[i] = etcd.hex(id) end
+	return { clusters = clusters, last = known }, message
 end
 
 ---Switches progress from log lines to a bar if stderr is a terminal.

@@ -43,7 +43,7 @@ If a majority still has its data, start those members instead: that loses nothin
 ]]
 
 local REJOIN = [[
-Cluster %s was recovered as cluster %s.
+Cluster %s was replaced by cluster %s.
 Rejoining moves this node's data aside (renames it, deleting nothing).
 Writes that only this node has are lost to the cluster.
 ]]
@@ -53,9 +53,10 @@ Writes that only this node has are lost to the cluster.
 function report.text(f)
 	local own, data = f.recovery.progress, f.data_dir
 	if f.successor then return REJOIN:format(plan.hex(data.cluster_id), plan.hex(f.successor.id)) end
-	if not own.committed then return "" end
-	local rows, unreachable = nodes(f)
+	if not own.committed or data.blank then return "" end
+	local backup, rows, unreachable = f.recovery.backup, nodes(f)
 	return RECOVER:format(plan.hex(data.cluster_id), rows, math.max(0, (own.last or 0) - own.committed))
+		.. (backup and ("Newest backup: %s, at revision %d.\n"):format(backup.name, backup.revision) or "")
 		.. (unreachable ~= "" and UNREACHABLE:format(unreachable) or "")
 end
 

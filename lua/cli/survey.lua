@@ -3,6 +3,7 @@
 local boot = require "cluster.boot"
 local exit = require "cluster.exit"
 local observe = require "cluster.observe.observe"
+local origin = require "cluster.timeline.origin"
 local registration = require "cluster.registration"
 local task = require "core.task"
 local lazy = require "util.lazy"
@@ -21,7 +22,8 @@ return function(policy, options, mode)
 		task.sleep(0.5)
 		f = observe.look(run)
 	end
-	local registered = registration.all(policy, f, {
+	if f.cluster then f.cluster.origin = origin.find(run, f.cluster.id) end
+	local registered = registration.cluster(run, f, {
 		dry = true, deadline = task.now() + REGISTRAR_TIMEOUT,
 	})
 	local status = f.cluster and exit.OK or f.clusters[2] and f.clusters[2].quorum and exit.SPLIT_BRAIN or exit.TIMEOUT

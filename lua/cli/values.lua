@@ -43,6 +43,13 @@ function values.token(text)
 	return nil, ("expected only letters, digits, dots, hyphens and underscores, got %q"):format(text)
 end
 
+---@param text string
+---@return integer?, string?
+function values.revision(text)
+	if text:find "^%d+$" and #text <= 17 then return math.tointeger(tonumber(text)) end
+	return nil, ("expected an etcd revision, a whole number of up to 17 digits, got %q"):format(text)
+end
+
 ---@return string[]
 function values.overridable_rules()
 	local names = {}

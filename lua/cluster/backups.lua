@@ -1,4 +1,5 @@
 -- Backup names, and the list of backups in a store. A backup is NAME.db and NAME.json; NAME is CLUSTER-REVISION-TIME.
+-- NAME.corrupt marks one that turned out to contain a CORRUPT alarm.
 -- SPDX-License-Identifier: MIT
 local date = require "util.date"
 
@@ -14,17 +15,17 @@ end
 
 ---Parses a file name. Returns nil if the file is not part of a backup.
 ---@param file string
----@return Stored?, "db"|"json"|nil
+---@return Stored?, "db"|"json"|"corrupt"|nil
 function backups.parse(file)
 	local name, cluster_id, digits, year, month, day, hour, minute, second, kind = file:match(FILE)
-	if kind ~= "db" and kind ~= "json" or #cluster_id > 16 then return nil end
+	if kind ~= "db" and kind ~= "json" and kind ~= "corrupt" or #cluster_id > 16 then return nil end
 	local at = date.parse(("%s-%s-%sT%s:%s:%sZ"):format(year, month, day, hour, minute, second))
 	local revision = math.tointeger(tonumber(digits))
 	if not at or not revision then return nil end
 	return { name = name, cluster_id = cluster_id, revision = revision, at = at, whole = false }, kind
 end
 
----Orders backups by time, and by revision within one second.
+---Orders backups by date, and by revision within one second. For their real order, see cluster/timeline/timelines.lua.
 ---@param a {at: number, name: string}
 ---@param b {at: number, name: string}
 ---@return boolean
@@ -35,13 +36,17 @@ function backups.older(a, b)
 	return a.name < b.name
 end
 
----(waits) Lists a store, oldest first, including incomplete backups. A store that does not exist yet is empty.
+---@class StoreListing
+---@field [integer] Stored
+---@field others string[]  the names of all other files
+
+---(waits) Lists a store by date, including incomplete backups. A store that does not exist yet is empty.
 ---@param store BackupStore
----@return Stored[]?, string?, Code?
+---@return StoreListing?, string?, Code?
 function backups.list(store)
 	local files, message, code = store.list()
 	if not files then return nil, ("the backups in %s cannot be listed: %s"):format(store.what, message), code end
-	local list, by_name = {}, {}
+	local list, by_name = { others = {} }, {}
 	for _, file in ipairs(files) do
 		local parsed, kind = backups.parse(file)
 		if parsed and kind then
@@ -49,6 +54,8 @@ function backups.list(store)
 			local backup = by_name[parsed.name]
 			backup[kind] = true
 			backup.whole = backup.db and backup.json or false
+		else
+			table.insert(list.others, file)
 		end
 	end
 	table.sort(list, backups.older)

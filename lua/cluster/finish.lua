@@ -11,7 +11,7 @@ local finish = {}
 -- Whether this machine's etcd is in a founding that has not had quorum.  A cluster that was stopped in its first
 -- seconds says so as well; then the log tells.
 local function founding(f, probe)
-	if f.data_dir.used then return false end
+	if f.data_dir.used or f.data_dir.blank then return f.data_dir.blank == true end
 	if probe.verdict ~= "no-quorum" or f.data_dir.state ~= "member" then return probe.verdict == "founding" end
 	-- A restored database has a cluster version from the start, so only the members show that there was no quorum yet.
 	for _, member in ipairs(probe.members or {}) do
@@ -44,8 +44,13 @@ end
 -- Row 5, as far as it shows while etcd runs: the founding waits for machines that will not come.
 local function unfinished(f, probe)
 	if not founding(f, probe) or f.cluster or facts.two_with_quorum(f) then return end
-	local gone, hopeless = alive.lost(f, probe.members, probe.cluster_id)
+	local blank = f.data_dir.blank
+	local gone, hopeless = alive.lost(f, blank and f.data_dir.founders or probe.members, probe.cluster_id)
 	if not hopeless then return end
+	if blank then
+		return plan.of("fail", ("cluster %s was lost before local etcd received any data; restart the service that runs etcd "
+			.. "on this node, so that it counts as empty"):format(plan.hex(probe.cluster_id)))
+	end
 	return plan.of("fail", ("the bootstrap of cluster %s cannot complete: too many initial members (%d of %d) are "
 		.. "gone or have lost their data. To bootstrap again, restart the service that runs etcd on this node"):format(
 		plan.hex(probe.cluster_id), gone, #probe.members))

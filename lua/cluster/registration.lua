@@ -9,7 +9,9 @@ local task = require "core.task"
 local check = require "util.check"
 local facts = require "sdk.facts.clusters"
 local look = require "cluster.observe.observe"
+local origin = require "cluster.timeline.origin"
 local replacing = require "cluster.replacement"
+local succession = require "cluster.timeline.succession"
 local tasks = require "util.task"
 local guarded = require "util.guarded"
 
@@ -122,7 +124,7 @@ end
 -- (waits) Ask every registrar, side by side, none beyond the deadline.
 ---@param policy Policy
 ---@param f Facts
----@param o {deadline: number, dry: boolean?, before_start: boolean?}
+---@param o {deadline: number, dry: boolean?, before_start: boolean?, replaces: Id[]?}
 ---@return Registered[]  in their order
 function register.all(policy, f, o)
 	local want, why, code = register.want(policy, f, o.before_start)
@@ -132,7 +134,7 @@ function register.all(policy, f, o)
 	return tasks.map(policy.register or {}, function(registrar, i)
 		if not want then return told(i, nil, why, code) end
 		local asked = guarded.copy(want)
-		asked.dry, asked.deadline = o.dry == true, o.deadline
+		asked.dry, asked.deadline, asked.replaces = o.dry == true, o.deadline, guarded.copy(o.replaces or {})
 		local seconds = math.max(0, o.deadline - task.now())
 		local function ask()
 			return guarded.read("register", registrar, registration, guarded.call("register", registrar, asked))
@@ -145,6 +147,19 @@ function register.all(policy, f, o)
 		end
 		return told(i, tasks.race(ask, give_up))
 	end)
+end
+
+---(waits) Like register.all, but takes over the entries of replaced clusters, and registers nothing for a drill.
+---@param run Run
+---@param f Facts
+---@param o {deadline: number, dry: boolean?, before_start: boolean?, replaces: Id[]?}
+---@return Registered[]
+function register.cluster(run, f, o)
+	if not run.policy.register or f.cluster and origin.is_drill(run.state, f.cluster.id) then return {} end
+	local began = task.now()
+	o.replaces = succession.inherited(run, f)
+	o.deadline = o.deadline + task.now() - began
+	return register.all(run.policy, f, o)
 end
 
 -- Telling ---------------------------------------------------------------------------------------
@@ -224,7 +239,7 @@ local function settle(run, f, patience, before_start)
 	local deadline, said, heard, changes, failures = task.now() + patience, {}, {}, 0, 0
 	local before
 	while true do
-		local results = register.all(run.policy, f, { deadline = deadline, before_start = before_start })
+		local results = register.cluster(run, f, { deadline = deadline, before_start = before_start })
 		recall(results, heard)
 		tell(results, said)
 		local changed, failed = unsettled(results, before_start)
@@ -269,7 +284,7 @@ end
 ---@param f Facts
 ---@return true|nil, string?  what is not registered, and why
 function register.once(run, f)
-	return all_ok(register.all(run.policy, f, { deadline = task.now() + PATIENCE }))
+	return all_ok(register.cluster(run, f, { deadline = task.now() + PATIENCE }))
 end
 
 local function names(members)
@@ -290,7 +305,7 @@ function register.keep(run, f)
 	local before, known = memory.healthy, memory.registered
 	memory.healthy = healthy
 	if before ~= healthy or known and known.healthy == healthy and task.now() < known.again then return nil end
-	local results = register.all(run.policy, f, { deadline = task.now() + PATIENCE })
+	local results = register.cluster(run, f, { deadline = task.now() + PATIENCE })
 	local changed, settled = false, all_ok(results)
 	for _, r in ipairs(results) do
 		changed = changed or r.changed

@@ -65,11 +65,12 @@ local function count(value)
 	return math.type(value) == "integer" and value >= 0 and value < 1 << 48 and value or nil
 end
 
--- Notes a backup unless a newer one is known. One dated in the future is always replaced.
+-- Notes a backup unless a newer one is known. One dated in the future is ignored, or it would hide that
+-- backups have stopped.
 ---@param seat Seat
 ---@param last any  a LastBackup, not yet validated
 function lease.learn(seat, last)
-	if type(last) ~= "table" or not count(last.taken) then return end
+	if type(last) ~= "table" or not count(last.taken) or last.taken > task.time() + CLOCK_SKEW then return end
 	local known, size = seat.backup, count(last.size)
 	if known and known.taken == last.taken and (known.size or not size) then return end
 	if known and known.taken > last.taken and known.taken < task.time() + CLOCK_SKEW then return end

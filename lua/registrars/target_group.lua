@@ -8,8 +8,9 @@
 --	outside_vpc  the addresses are outside the group's VPC
 --	adopt        deregister every non-member on this port, even if this cluster did not register it
 --
--- The group's tags, etcd-bootstrap/ID/PORT = CLUSTER_ID, record which targets this cluster registered. Without
--- permission for tags, only targets on instances that the provider lists are deregistered.
+-- The group's tags, etcd-bootstrap/ID/PORT = CLUSTER_ID, record which targets this cluster, or one that it
+-- replaced, registered. Without permission for tags, only targets on instances that the provider lists are
+-- deregistered.
 -- SPDX-License-Identifier: MIT
 local aws = require "sdk.aws"
 local hex = require "ids".hex
@@ -70,9 +71,10 @@ end
 local function compare(o, want, targets, tags)
 	local wanted, staying, code = members_of(o.kind, want)
 	if not wanted then return nil, staying, code end
-	local cluster, listed = hex(want.cluster_id), listed_ids(want.instances)
+	local own, listed = { [hex(want.cluster_id)] = true }, listed_ids(want.instances)
+	for _, id in ipairs(want.replaces or {}) do own[hex(id)] = true end
 	local plan = { register = {}, deregister = {}, tag = {}, untag = {}, values = {}, wanted = {} }
-	local function is_tagged(id) return tags ~= nil and tags[tag_of(id, o.port)] == cluster end
+	local function is_tagged(id) return tags ~= nil and own[tags[tag_of(id, o.port)]] end
 	local there, remaining = {}, {}
 	for _, target in ipairs(targets) do
 		local here = target.port == o.port and target.state ~= "draining"
@@ -88,12 +90,12 @@ local function compare(o, want, targets, tags)
 			table.insert(plan.register, id)
 			table.insert(plan.wanted, id)
 		end
-		if tags and not is_tagged(id) then table.insert(plan.tag, id) end
+		if tags and tags[tag_of(id, o.port)] ~= hex(want.cluster_id) then table.insert(plan.tag, id) end
 	end
 	for _, id in ipairs(plan.wanted) do remaining[id] = true end
 	for key, value in pairs(tags or {}) do
 		local id, port = key:match "^etcd%-bootstrap/(.+)/(%d+)$"
-		local ours = id and value == cluster and tonumber(port) == o.port
+		local ours = id and own[value] and tonumber(port) == o.port
 		if ours and not remaining[id] then table.insert(plan.untag, id) end
 	end
 	for _, list in pairs(plan) do table.sort(list) end

@@ -5,6 +5,7 @@ local clusters = require "sdk.facts.clusters"
 local duration = require "util.duration"
 local etcd = require "core.etcd"
 local rule = require "sdk.plan.rule"
+local tokens = require "etcd.tokens"
 
 ---@alias WaitingFor {instance: string, why: string}
 
@@ -31,6 +32,7 @@ function plan.wait(reason, fields)
 end
 
 ---Returns a `fail` plan with exit status 5 if two clusters have quorum, or if the marker names another cluster.
+---A marker of a restore or recovery of the working cluster does not count: that may be a drill, or was never completed.
 ---@param f Facts
 ---@return Plan?
 function plan.split_brain(f)
@@ -43,7 +45,8 @@ function plan.split_brain(f)
 			{ exit = 5, advice = stop_one })
 	end
 	local marker, cluster = f.marker, f.cluster
-	if cluster and marker and marker.confirmed and marker.cluster_id ~= cluster.id then
+	local other = cluster and marker and marker.confirmed and marker.cluster_id ~= cluster.id
+	if other and tokens.parent(marker.token or "") ~= etcd.hex(cluster.id) then
 		return plan.of("fail", ("possible split brain: cluster %s has quorum, but the bootstrap marker names cluster %s. "
 			.. "Make sure that %s is gone for good, then remove the marker (see the policy key `marker`)")
 			:format(etcd.hex(cluster.id), etcd.hex(marker.cluster_id), etcd.hex(marker.cluster_id)),
@@ -51,14 +54,20 @@ function plan.split_brain(f)
 	end
 end
 
----Returns a `fail` plan if `recover` has replaced the cluster of this node's data.
+---Returns a `fail` plan if a restore or a recovery has replaced the cluster of this node's data.
 ---@param f Facts
 ---@return Plan?
 function plan.replaced(f)
 	if not f.successor then return nil end
+	local id, responds = etcd.hex(f.successor.id), false
+	for _, probe in pairs(f.probes) do responds = responds or probe.cluster_id == f.successor.id end
 	local advice = ("to move this node's old data aside and join, run `%s`"):format(f.successor.command)
-	return plan.of("fail", ("cluster %s lost quorum and was recovered as cluster %s; %s"):format(
-		etcd.hex(f.data_dir.cluster_id), etcd.hex(f.successor.id), advice), { advice = advice })
+	if not responds then
+		advice = ("start cluster %s. Then, %s. If that cluster is permanently lost, restore its backup, or start the service "
+			.. "once with `--override superseded` to use this node's older data"):format(id, advice)
+	end
+	return plan.of("fail", ("cluster %s was replaced by cluster %s in a restore or recovery; %s"):format(
+		etcd.hex(f.data_dir.cluster_id), id, advice), { advice = advice })
 end
 
 ---Returns the plan of the first rule that applies.

@@ -21,6 +21,7 @@ local leave = require "cluster.leave"
 local look = require "cluster.observe.observe"
 local marker = require "cluster.marker"
 local notice = require "supervisor.termination"
+local origin = require "cluster.timeline.origin"
 local plan = require "sdk.plan"
 local policies = require "config.load"
 local program = require "cluster.launch.program"
@@ -43,6 +44,7 @@ local BACKUPS <const> = { backup = true, [BEFOREHAND] = true }
 -- The founding's marker learns that its cluster works.
 local function confirm(kept, f)
 	if not kept.policy.marker or kept.confirmed == f.cluster.id then return end
+	if origin.is_drill(kept.store, f.cluster.id) then return end
 	local ok, why = marker.confirm(kept.policy.marker, f.cluster.id, f)
 	if ok then kept.confirmed = f.cluster.id end
 	if kept.run.once("marker", not ok and why or nil) then

@@ -6,8 +6,8 @@
 local backups = require "cluster.backups"
 local endings = require "supervisor.exit_reasons"
 local gate = require "core.gate"
-local lineage = require "backup.lineage"
 local operations = require "supervisor.operations"
+local origin = require "cluster.timeline.origin"
 
 local metrics = {}
 
@@ -82,9 +82,10 @@ end
 -- Returns a sampler for a value of the restore that created this node's cluster.
 local function restored(value)
 	return function(kept)
-		local origin = kept.facts and lineage.origin(kept.store, kept.facts.data_dir.cluster_id)
-		local backup = origin and backups.parse(origin.from .. ".db")
-		return backup and value(backup, origin.at)
+		local record = kept.facts and origin.of(kept.store, kept.facts.data_dir.cluster_id)
+		local restored_here = record and (record.member or record.derived) and record.began
+		local backup = restored_here and backups.parse((record.source or "") .. ".db")
+		return backup and value(backup, record.began)
 	end
 end
 
@@ -120,7 +121,9 @@ metrics.rows = {
 	{ "keeper", "gauge", "1 on the node that coordinates cluster maintenance, such as member removal and backups.",
 		function(kept) return kept.keeps() and 1 or 0 end },
 	{ "last_backup_timestamp_seconds", "gauge", "Unix time of the cluster's last backup.",
-		function(kept) return kept.seat.backup and kept.seat.backup.taken end },
+		function(kept) return kept.seat.backup and kept.seat.backup.taken or (kept.backups or {}).misdated and 0 or nil end },
+	{ "timeline_forked", "gauge", "1 if another cluster with the same origin also writes backups to the store.",
+		function(kept) return ({ [true] = 1, [false] = 0 })[(kept.backups or {}).forked] end },
 	{ "last_backup_bytes", "gauge", "Size of the last backup in bytes.",
 		function(kept) return kept.seat.backup and kept.seat.backup.size end },
 	{ "backup_failures_total", "counter", "Failed backup attempts on this node.",

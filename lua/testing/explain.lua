@@ -107,6 +107,10 @@ explain.seen = {
 	end,
 	leaving = states, ["roll-call"] = roll_call, claim = claim, marker = marker,
 	amnesia = function(f) return ("%s; %s"):format(disk(f), claim(f)) end,
+	superseded = function(f)
+		return f.successor and ("cluster %s replaced this node's cluster"):format(plans.hex(f.successor.id))
+			or "no successor of this node's cluster is known"
+	end,
 	["previous-cluster"] = function(f)
 		return f.previous_cluster and f.previous_cluster.evidence or "no evidence of a previous cluster"
 	end,

@@ -304,6 +304,9 @@ bool rule_claim(const struct view *v, const struct plan *p, struct why *why)
 	(void)p;
 	if (!c->given || (c->founding && v->founding.given && c->cluster == v->founding.cluster))
 		return true;
+	/* A join claim holds no data.  The rule restore checks that its cluster is gone. */
+	if (!c->founding && v->restore.backup.name)
+		return true;
 	if (!c->founding)
 		return rule_no(why,
 		    "this node is already member %" PRIx64 " of cluster %" PRIx64
@@ -377,7 +380,9 @@ bool rule_marker(const struct view *v, const struct plan *p, struct why *why)
 			   "`etcd-bootstrap run` does that automatically",
 			   id);
 	const struct backup *restored = &v->data.claim.backup;
-	if (p->reserve && restored->name && v->marker.cluster == restored->cluster)
+	bool relative = v->marker.confirmed && !resumes &&
+			seen_has_id(&v->restore.ancestors, v->marker.cluster);
+	if (p->reserve && restored->name && (v->marker.cluster == restored->cluster || relative))
 		return true;
 	if (v->marker.cluster != id && p->reserve && !v->marker.confirmed && !resumes)
 		return abandoned(v, why);

@@ -17,6 +17,16 @@ bool seen_holds(const struct texts *t, const char *s)
 	return false;
 }
 
+bool seen_has_id(const struct texts *ids, uint64_t id)
+{
+	uint64_t listed;
+
+	for (size_t i = 0; i < ids->n; i++)
+		if (view_id(ids->at[i], &listed) && listed == id)
+			return true;
+	return false;
+}
+
 const struct member *seen_member(const struct members *list, uint64_t id)
 {
 	for (size_t i = 0; i < list->n; i++)

@@ -415,12 +415,12 @@ bool rule_data_dir(const struct view *v, const struct plan *p, struct why *why)
 {
 	bool begins = p->action == START || p->action == NEW || p->action == CLAIM;
 
-	if (p->action == START && !v->me.running && seen_successor(v))
+	if (p->action == START && !v->me.running && seen_recovered(v))
 		return rule_no(why,
 		    "this node's cluster %" PRIx64 " was replaced by the recovered cluster %" PRIx64
 		    ". To join it, run `etcd-bootstrap recover --rejoin --yes`. Writes that "
 		    "only this node has will be lost",
-		    v->data.cluster, seen_successor(v));
+		    v->data.cluster, seen_recovered(v));
 	if (begins && !disk_free(v, why))
 		return false;
 	switch ((int)p->action) {

@@ -79,6 +79,7 @@ static const struct rule {
 	{ "marker", NEW | RECOVER, true, rule_marker },
 	{ "amnesia", START, false, rule_amnesia },
 	{ "data-dir", NEW | CLAIM | START | ASIDE | UPDATE | LEAVE, false, rule_data_dir },
+	{ "superseded", START | RECOVER, true, rule_superseded },
 	{ "previous-cluster", CLAIM | NEW, true, rule_previous_cluster },
 	{ "restore", CLAIM | NEW | START, false, rule_restore },
 	{ "not-proven-dead", REMOVE | PROMOTE | UPDATE | LEAVE, true, rule_not_proven_dead },
@@ -253,7 +254,7 @@ static void push_allowed(lua_State *L, const struct view *v, const struct plan *
 		const struct member *m = rule_slot(v, &cluster);
 		member = m ? m->id : 0;
 	} else if (p->action == RECOVER) {
-		struct recovered recovered = rule_recovered(v);
+		struct recovered recovered = seen_next_recovery(v);
 		cluster = recovered.cluster;
 		lua_pushstring(L, recovered.token);
 		lua_setfield(L, -2, "token");
@@ -362,7 +363,7 @@ static int gate_restore_blocked(lua_State *L)
 	return 1;
 }
 
-/* gate.successor(facts) -> cluster ID | nil */
+/* gate.successor(facts) -> cluster ID, whether it has had quorum | nil */
 static int gate_successor(lua_State *L)
 {
 	struct view v = { 0 };
@@ -370,8 +371,10 @@ static int gate_successor(lua_State *L)
 	lua_settop(L, 1);
 	lua_newtable(L);
 	view_read(L, &v, 2);
-	push_id(L, seen_successor(&v));
-	return 1;
+	uint64_t superseder = seen_superseder(&v);
+	push_id(L, superseder ? superseder : seen_recovered(&v));
+	lua_pushboolean(L, superseder != 0);
+	return 2;
 }
 
 static void set_flag(lua_State *L, const char *key, bool value)

@@ -1,101 +1,12 @@
-/* recovery.c - the rules for `recover`, and how a node recognises a recovered cluster.
- *
- * A recovered cluster starts with one member and the token "recovered-OLD_ID-ATTEMPT".  etcd hashes
- * that and the member's peer URL into the cluster ID, so any node can verify which cluster it
- * replaced, without a login or shared storage.  The token is part of the protocol between releases.
+/* recovery.c - the rules for `recover`: recovery, survivors, and marker as it applies there.
  * SPDX-License-Identifier: MIT
  */
-#include "etcd/etcd.h"
 #include "gate/rules.h"
-
-#include <stdio.h>
-
-enum { ATTEMPTS = 4, MAX_URLS = 32 };
-
-static struct recovered derive(uint64_t old, const char *url, int attempt)
-{
-	struct recovered r;
-
-	snprintf(r.token, sizeof r.token, "recovered-%" PRIx64 "-%d", old, attempt);
-	r.cluster = etcd_single_cluster_id(url, r.token);
-	return r;
-}
-
-static void add_urls(struct texts *urls, const struct texts *more)
-{
-	for (size_t i = 0; i < more->n && urls->n < MAX_URLS; i++)
-		if (!seen_holds(urls, more->at[i]))
-			urls->at[urls->n++] = more->at[i];
-}
-
-static uint64_t candidate(const struct texts *urls, uint64_t old, size_t i)
-{
-	return derive(old, urls->at[i / ATTEMPTS], (int)(i % ATTEMPTS) + 1).cluster;
-}
-
-bool seen_replaces(const struct view *v, uint64_t cluster, uint64_t old)
-{
-	const char *known[MAX_URLS];
-	struct texts urls = { known, 0 };
-
-	if (!cluster || !old || cluster == old)
-		return false;
-	add_urls(&urls, &v->me.urls);
-	for (size_t i = 0; i < v->nprobes; i++)
-		for (size_t j = 0; j < v->probes[i].list.n; j++)
-			add_urls(&urls, &v->probes[i].list.at[j].urls);
-	for (size_t i = 0; i < v->nprobes; i++)
-		add_urls(&urls, &(struct texts){ &v->probes[i].url, 1 });
-	for (size_t i = 0; i < urls.n * ATTEMPTS; i++) {
-		uint64_t child = candidate(&urls, old, i);
-
-		for (size_t j = 0; j < urls.n * ATTEMPTS; j++)
-			if (child == cluster || candidate(&urls, child, j) == cluster)
-				return true;
-	}
-	return false;
-}
-
-/* etcd is healthy only after a quorum read, also on a learner or if our login is rejected. */
-static bool shows_quorum(const struct probe *p)
-{
-	return p->verdict == QUORUM || p->verdict == LEARNER || p->healthy;
-}
-
-uint64_t seen_successor(const struct view *v)
-{
-	uint64_t found = 0;
-
-	for (size_t i = 0; v->data.state == DATA_MEMBER && i < v->nprobes; i++) {
-		const struct probe *p = &v->probes[i];
-
-		if (p->cluster == v->data.cluster && shows_quorum(p))
-			return 0; /* a split brain: the operator decides */
-		if ((!found || p->cluster == v->u) && seen_replaces(v, p->cluster, v->data.cluster))
-			found = p->cluster;
-	}
-	return found;
-}
-
-/* An ID is never reused: a member from the first use would rejoin with different entries. */
-struct recovered rule_recovered(const struct view *v)
-{
-	for (int attempt = 1; v->me.urls.n && attempt <= ATTEMPTS; attempt++) {
-		struct recovered r = derive(v->data.cluster, v->me.urls.at[0], attempt);
-		bool used = r.cluster == v->seen_cluster;
-
-		for (size_t i = 0; i < v->nown; i++)
-			used = used || v->own_clusters[i] == r.cluster;
-		if (!used)
-			return r;
-	}
-	return (struct recovered){ 0 };
-}
 
 static bool no_quorum(const struct view *v, struct why *why)
 {
 	for (size_t i = 0; i < v->nprobes; i++)
-		if (shows_quorum(&v->probes[i]))
+		if (seen_works(&v->probes[i]))
 			return rule_no(why,
 			    "cluster %" PRIx64 " has quorum on %s, so there is nothing to recover",
 			    v->probes[i].cluster, v->probes[i].key);
@@ -124,7 +35,7 @@ static bool no_competitor(const struct view *v, struct why *why)
 
 static bool has_data(const struct view *v, struct why *why)
 {
-	if (v->data.state == DATA_MEMBER && !v->data.unused)
+	if (v->data.state == DATA_MEMBER && !v->data.unused && !v->data.blank)
 		return true;
 	if (*v->data.why)
 		return rule_no(
@@ -138,11 +49,18 @@ static bool has_data(const struct view *v, struct why *why)
 bool rule_recovery(const struct view *v, const struct plan *p, struct why *why)
 {
 	if (p->action == REJOIN) {
-		if (v->u && seen_successor(v) == v->u)
+		if (seen_working(v, v->data.cluster) && seen_superseder(v))
+			return rule_no(why,
+			    "the replaced cluster %" PRIx64
+			    " still has quorum; stop etcd on its members first",
+			    v->data.cluster);
+		if (v->u && seen_superseder(v) == v->u)
 			return true;
-		return rule_no(why,
-		    "--rejoin found no recovered cluster with quorum to join; run `etcd-bootstrap "
-		    "recover` on one surviving member and start etcd there first");
+		return rule_no(why, "--rejoin found no cluster with quorum that replaced this "
+				    "node's cluster; start "
+				    "the restored or recovered cluster first, and check that this "
+				    "node can read the "
+				    "backup store");
 	}
 	if (!no_quorum(v, why) || !has_data(v, why) || !no_competitor(v, why))
 		return false;
@@ -153,7 +71,7 @@ bool rule_recovery(const struct view *v, const struct plan *p, struct why *why)
 		return rule_no(why,
 		    "this node's member name or peer URL is unknown; run `etcd-bootstrap "
 		    "status` to see whether discovery finds this node");
-	if (!rule_recovered(v).cluster)
+	if (!seen_next_recovery(v).cluster)
 		return rule_no(why,
 		    "this node has already recovered cluster %" PRIx64
 		    " %d times, which is the limit; run `etcd-bootstrap recover` on another "
@@ -198,7 +116,8 @@ static bool not_ahead(const struct view *v, const struct probe *p, struct why *w
 
 static bool is_survivor(const struct view *v, const struct probe *p)
 {
-	return p->cluster == v->data.cluster && !seen_holds(&v->me.urls, p->url);
+	return p->cluster == v->data.cluster && !seen_holds(&v->me.urls, p->url) &&
+	       !p->progress.blank;
 }
 
 static size_t voters_with_data(const struct view *v, const struct members *list)
@@ -217,6 +136,24 @@ static size_t voters_with_data(const struct view *v, const struct members *list)
 		count += found && !m->learner;
 	}
 	return count;
+}
+
+/* Before the replay, `ceiling` is an upper bound; afterwards it is the revision itself. */
+static bool better_than_backup(const struct view *v, struct why *why)
+{
+	if (v->recovery.corrupt)
+		return rule_no(why,
+		    "a CORRUPT alarm names this node's member, so its data may be wrong. Run "
+		    "`etcd-bootstrap recover` on another survivor, or restore a backup. To use "
+		    "this "
+		    "data anyway, pass `--override survivors`");
+	if (!v->recovery.backup || v->recovery.ceiling >= v->recovery.needed)
+		return true;
+	return rule_no(why,
+	    "backup %s has newer data than this node. To keep those writes, stop the service on "
+	    "all nodes, then run `%s` on each. To recover without them, pass `--override "
+	    "survivors`",
+	    v->recovery.backup, v->recovery.restore_command);
 }
 
 bool rule_survivors(const struct view *v, const struct plan *p, struct why *why)
@@ -250,7 +187,7 @@ bool rule_survivors(const struct view *v, const struct plan *p, struct why *why)
 			    "first stop etcd on every other node",
 			    count, voters);
 	}
-	return true;
+	return better_than_backup(v, why);
 }
 
 bool rule_recovery_marker(const struct view *v, struct why *why)
@@ -262,8 +199,8 @@ bool rule_recovery_marker(const struct view *v, struct why *why)
 		    "another node may have already recovered: %s. To recover without checking the "
 		    "bootstrap marker, pass `--override marker`",
 		    v->marker.unknown);
-	if (!v->marker.given || named == v->data.cluster || named == rule_recovered(v).cluster ||
-	    seen_replaces(v, v->data.cluster, named))
+	if (!v->marker.given || named == v->data.cluster ||
+	    named == seen_next_recovery(v).cluster || seen_replaces(v, v->data.cluster, named))
 		return true;
 	return rule_no(why,
 	    "the bootstrap marker shows that another cluster, %" PRIx64

@@ -32,30 +32,32 @@ static bool token_names(const char *token, const struct backup *backup)
 	       !strcmp(name + length + 1, backup->sha256);
 }
 
-static bool in_lineage(const struct view *v, uint64_t cluster)
+bool rule_in_lineage(const struct view *v, uint64_t cluster)
 {
-	uint64_t id;
-
-	for (size_t i = 0; i < v->restore.ancestors.n; i++)
-		if (view_id(v->restore.ancestors.at[i], &id) && id == cluster)
-			return true;
-	return cluster == v->restore.backup.cluster;
+	return cluster == v->restore.backup.cluster || seen_has_id(&v->restore.ancestors, cluster);
 }
 
-/* This also keeps an ID from being used twice, if a restored cluster is lost before its backup. */
+static bool is_newer(const struct backup *a, const struct backup *b)
+{
+	return a->revision != b->revision ? a->revision > b->revision : a->taken > b->taken;
+}
+
+/* Returns whether the store knows every cluster that this node does, and the claimed backup. */
 static bool nothing_newer(const struct view *v, struct why *why)
 {
-	const uint64_t known[] = { rule_former_cluster(v), v->seen_cluster };
-	const struct backup *claimed = &v->data.claim.backup;
+	const struct claim *c = &v->data.claim;
+	const uint64_t known[] = { rule_former_cluster(v), v->seen_cluster,
+		c->founding ? 0 : c->cluster };
+	const struct backup *claimed = &c->backup;
 
 	for (size_t i = 0; i < sizeof known / sizeof *known; i++)
-		if (known[i] && !in_lineage(v, known[i]))
+		if (known[i] && !rule_in_lineage(v, known[i]))
 			return rule_no(why,
 			    "the state directory records cluster %" PRIx64
 			    ", but the newest backup is of a different cluster, %" PRIx64
 			    "; mount the data volume, or run `etcd-bootstrap restore` manually",
 			    known[i], v->restore.backup.cluster);
-	if (claimed->name && claimed->taken > v->restore.backup.taken)
+	if (claimed->name && !v->restore.claim_listed && is_newer(claimed, &v->restore.backup))
 		return rule_no(why,
 		    "backup %s has disappeared from the backup store during the restore; put it "
 		    "back, or restore an older one with `etcd-bootstrap restore`",
@@ -68,7 +70,7 @@ static bool marker_matches(const struct view *v, struct why *why)
 {
 	const struct backup *backup = &v->restore.backup;
 
-	if (!v->marker.given || v->marker.cluster == backup->cluster)
+	if (!v->marker.given || rule_in_lineage(v, v->marker.cluster))
 		return true;
 	const char *reserved = v->marker.confirmed ? NULL : rule_token_backup(v->marker.token);
 	if (reserved && strtoull(reserved, NULL, 16) == backup->cluster &&
@@ -101,7 +103,7 @@ static bool members_gone(const struct view *v, struct why *why)
 			    "the backed-up cluster's member at %s has not been probed yet and may "
 			    "still be running; retrying",
 			    url);
-		if (p->cluster == v->restore.backup.cluster)
+		if (p->cluster && rule_in_lineage(v, p->cluster))
 			return rule_no(why,
 			    "the backed-up cluster %" PRIx64
 			    " is still running at %s; run `etcd-bootstrap diagnose` there, or "

@@ -59,6 +59,7 @@ bool rule_pending(const struct view *v, const struct plan *p, struct why *why);
 bool rule_resize(const struct view *v, const struct plan *p, struct why *why);
 bool rule_recovery(const struct view *v, const struct plan *p, struct why *why);
 bool rule_survivors(const struct view *v, const struct plan *p, struct why *why);
+bool rule_superseded(const struct view *v, const struct plan *p, struct why *why);
 /* A rule's no: keeps the sentence and returns false. */
 bool rule_no(struct why *why, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
@@ -66,12 +67,6 @@ bool rule_no(struct why *why, const char *fmt, ...) __attribute__((format(printf
 const struct member *rule_slot(const struct view *v, uint64_t *cluster);
 
 /* recovery.c */
-struct recovered {
-	uint64_t cluster; /* 0 if this node has used every token */
-	char token[40];
-};
-/* Returns the cluster that a recovery on this node would create. */
-struct recovered rule_recovered(const struct view *v);
 /* The rule marker, for a recovery. */
 bool rule_recovery_marker(const struct view *v, struct why *why);
 
@@ -84,6 +79,8 @@ uint64_t rule_former_cluster(const struct view *v);
 
 /* restore.c: returns whether the selected backup may be restored once the roll call is complete. */
 bool rule_restorable(const struct view *v, struct why *why);
+/* Returns whether this is the backup's cluster, or a relative whose data is no newer. */
+bool rule_in_lineage(const struct view *v, uint64_t cluster);
 /* Returns the "NAME-SHA256" that ends the token of a restore, or NULL for any other token. */
 const char *rule_token_backup(const char *token);
 

@@ -352,7 +352,7 @@ static void read_inventory(struct reader *r, struct view *v)
 
 static struct progress progress(struct reader *r)
 {
-	struct progress p = { -1, -1, -1, -1 };
+	struct progress p = { -1, -1, -1, -1, false };
 
 	if (!enter(r, "progress"))
 		return p;
@@ -360,6 +360,7 @@ static struct progress progress(struct reader *r)
 	number(r, "revision", &p.revision);
 	number(r, "term", &p.term);
 	number(r, "last", &p.last);
+	p.blank = flag(r, "blank");
 	lua_pop(r->L, 1);
 	return p;
 }
@@ -402,7 +403,8 @@ static struct backup backup(struct reader *r)
 {
 	if (!enter(r, "backup"))
 		return (struct backup){ 0 };
-	struct backup b = { word(r, "name"), word(r, "sha256"), id(r, "cluster_id"), 0 };
+	struct backup b = { word(r, "name"), word(r, "sha256"), id(r, "cluster_id"), 0, 0 };
+	number(r, "revision", &b.revision);
 	number(r, "taken", &b.taken);
 	lua_pop(r->L, 1);
 	return b;
@@ -421,6 +423,7 @@ static void read_data(struct reader *r, struct view *v)
 	v->data.cluster = id(r, "cluster_id");
 	v->data.member = id(r, "member_id");
 	v->data.unused = flag(r, "unused");
+	v->data.blank = flag(r, "blank");
 	v->data.interrupted = flag(r, "interrupted");
 	v->data.locked = flag(r, "locked");
 	v->data.unready = text(r, "unready");
@@ -548,6 +551,7 @@ static void read_restore(struct reader *r, struct view *v)
 	if (!enter(r, "restore"))
 		return;
 	v->restore.backup = backup(r);
+	v->restore.claim_listed = flag(r, "claim_listed");
 	v->restore.problem = text(r, "problem");
 	v->restore.ancestors = texts(r, "ancestors");
 	v->restore.peer_urls = texts(r, "peer_urls");
@@ -564,6 +568,28 @@ static void read_recovery(struct reader *r, struct view *v)
 	v->recovery.own = progress(r);
 	v->recovery.competitor = text(r, "competitor");
 	v->recovery.preliminary = flag(r, "preliminary");
+	v->recovery.corrupt = flag(r, "corrupt");
+	v->recovery.taken = texts(r, "taken");
+	number(r, "ceiling", &v->recovery.ceiling);
+	if (enter(r, "backup")) {
+		v->recovery.backup = word(r, "name");
+		v->recovery.restore_command = word(r, "command");
+		number(r, "needed", &v->recovery.needed);
+		lua_pop(r->L, 1);
+	}
+	lua_pop(r->L, 1);
+}
+
+static void read_succession(struct reader *r, struct view *v)
+{
+	v->superseded_by = id(r, "superseded_by");
+	if (!enter(r, "ancestry"))
+		return;
+	v->ancestry = keep(r, pairs_in(r), sizeof *v->ancestry);
+	for (lua_pushnil(r->L); lua_next(r->L, -2); lua_pop(r->L, 1))
+		v->ancestry[v->nancestry++] =
+		    (struct ancestry){ id_of(r, key_of(r, "ancestry"), "ancestry"),
+			    listed_texts(r, "ancestry") };
 	lua_pop(r->L, 1);
 }
 
@@ -612,6 +638,7 @@ void view_read(lua_State *L, struct view *v, int anchor)
 	read_backups(&r, v);
 	read_restore(&r, v);
 	read_recovery(&r, v);
+	read_succession(&r, v);
 	v->restore_command = text(&r, "restore_command");
 	v->rebootstrap = flag(&r, "rebootstrap");
 	v->found_refused = !strcmp(word(&r, "found"), "refused");

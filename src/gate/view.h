@@ -54,6 +54,7 @@ enum verdict { UNKNOWN, REFUSED, WAITING, FOUNDING, NO_QUORUM, LEARNER, QUORUM }
 
 struct progress { /* see RaftProgress in lua/backup/recovery/survey.lua; -1 is unknown */
 	double committed, revision, term, last;
+	bool blank; /* a joiner that has received nothing */
 };
 
 struct probe {                       /* what answered at one address */
@@ -119,6 +120,7 @@ struct backup {
 	const char *name;   /* NULL if there is none */
 	const char *sha256; /* of the stored file */
 	uint64_t cluster;   /* that it was taken of */
+	double revision;    /* that it has at least */
 	double taken;       /* on the wall clock */
 };
 
@@ -140,6 +142,11 @@ struct removal { /* that this machine has asked for, whatever came of it */
 struct since {           /* a member that has not started, or whose machine is not listed */
 	uint64_t member; /* its id */
 	double at;       /* when it was first seen so, on the wall clock */
+};
+
+struct ancestry {
+	uint64_t cluster;
+	struct texts replaced; /* IDs of the clusters that it replaced */
 };
 
 struct view {
@@ -164,6 +171,7 @@ struct view {
 		const char *why;          /* more about it, for messages */
 		uint64_t cluster, member; /* that the data is of */
 		bool unused;              /* the log holds its founding and nothing else */
+		bool blank;               /* the member joined, and has received nothing */
 		bool interrupted;         /* etcd created its database and stopped before its WAL */
 		bool locked;              /* some process has the database open */
 		struct founders founders; /* of the founding in the log */
@@ -200,8 +208,9 @@ struct view {
 	} backups;
 	struct {                        /* the automatic restore that replaces an empty bootstrap */
 		struct backup backup;   /* the selected one */
+		bool claim_listed;      /* the store still has the backup of this node's claim */
 		const char *problem;    /* why none is usable, or NULL */
-		struct texts ancestors; /* IDs of the clusters that it descends from */
+		struct texts ancestors; /* IDs of the related clusters that have no newer data */
 		struct texts peer_urls; /* of its members */
 		struct probe *probes;   /* of those URLs */
 		size_t nprobes;         /* how many */
@@ -235,7 +244,16 @@ struct view {
 		const char *competitor; /* another node that is running recover, or NULL */
 		bool preliminary;       /* the WAL has not been replayed yet */
 		bool electing;          /* a leader election may still succeed */
+		bool corrupt;           /* a CORRUPT alarm names this member */
+		double ceiling;         /* the highest revision that this node's data can have */
+		const char *backup;     /* the store's best one, or NULL */
+		double needed;          /* the revision that is as good as that */
+		const char *restore_command; /* for messages */
+		struct texts taken;          /* cluster IDs that the store or the marker knows */
 	} recovery;
+	struct ancestry *ancestry; /* of the clusters that were seen, from timeline records */
+	size_t nancestry;          /* how many */
+	uint64_t superseded_by;    /* the successor that the state directory records, or 0 */
 
 	/* what follows from the above, see clusters.c */
 	uint64_t u;                   /* the one cluster id with quorum, 0 where none or two */
@@ -304,12 +322,29 @@ size_t seen_votes(const struct view *v, const struct members *list, uint64_t exc
 size_t seen_majority(size_t n);
 /* Whether the text is one of them. */
 bool seen_holds(const struct texts *t, const char *s);
+/* Returns whether a list of decimal IDs has this one. */
+bool seen_has_id(const struct texts *ids, uint64_t id);
 
-/* recovery.c */
-/* Returns whether `cluster` was created from `old` by one or two recoveries. */
+/* succession.c */
+enum { ATTEMPTS = 4 }; /* recoveries of one cluster on one node */
+struct recovered {
+	uint64_t cluster; /* 0 if this node has used every token */
+	char token[40];
+};
+/* Returns the cluster that a recovery on this node would create. */
+struct recovered seen_next_recovery(const struct view *v);
+/* Returns whether `cluster` replaced `old`, by restores or recoveries. */
 bool seen_replaces(const struct view *v, uint64_t cluster, uint64_t old);
-/* Returns the responding cluster that replaced the one of this node's data, or 0. */
-uint64_t seen_successor(const struct view *v);
+/* Returns whether the probe proves quorum: etcd is healthy only after a quorum read, also on a
+ * learner or if our login is rejected. */
+bool seen_works(const struct probe *p);
+/* Returns whether some probe proves that this cluster has quorum. */
+bool seen_working(const struct view *v, uint64_t cluster);
+/* Returns a responding cluster, with or without quorum, that was recovered from the one of this
+ * node's data while that has none; or 0. */
+uint64_t seen_recovered(const struct view *v);
+/* Returns the cluster that replaced this node's and has, or was seen to have, quorum; or 0. */
+uint64_t seen_superseder(const struct view *v);
 
 /* hosts.c */
 /* Whether two URLs, or bare addresses, are of one host, names resolved. */

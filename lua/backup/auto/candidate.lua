@@ -1,14 +1,15 @@
 -- Collects the facts for an automatic restore: which backup it would use, and whether that backup's members still run.
+-- The nodes must agree, so the selection depends on the store alone. What only this node knows can just block it.
 -- SPDX-License-Identifier: MIT
-local backups = require "cluster.backups"
+local catalog = require "cluster.timeline.catalog"
+local check = require "util.check"
+local conclude = require "cluster.facts.conclude"
 local etcd = require "core.etcd"
 local last = require "backup.last"
-local lineage = require "backup.lineage"
-local metadata = require "backup.metadata"
-local net = require "core.net"
 local probes = require "cluster.observe.probes"
 local selection = require "backup.selection"
 local task = require "util.task"
+local timelines = require "cluster.timeline.timelines"
 
 ---@class RestoreBackup
 ---@field name string
@@ -19,107 +20,79 @@ local task = require "util.task"
 
 ---@class RestoreFacts
 ---@field backup RestoreBackup?  nil if none can be selected
----@field ancestors Id[]?  the clusters that the backup's cluster was restored from
----@field peer_urls string[]?  of the backup's members
+---@field steps integer?  see timelines.steps
+---@field ancestors Id[]?  the other clusters that the restore replaces
+---@field peer_urls string[]?  of the backup's members, and of its successors that have no backup
 ---@field probes table<string, Probe>?  of those URLs; not in `Facts.probes`, or this node would join that cluster
+---@field claim_listed boolean?  the store has the backup of this node's claim
 ---@field problem string?  why no backup is selected, or why its download failed
 ---@field blocked string?  why the safety gate refuses the restore; includes `problem`
 
 local candidate = {}
 
-local SELECT_TIMEOUT = 30 -- seconds
+local READ_TIMEOUT = 30 -- seconds
+local SHA256 = "^" .. ("%x"):rep(64) .. "$"
 
----Adds to the error of a damaged backup which one an operator could restore instead.
----@param list Stored[]?  nil if the store could not be listed
----@param name string  of the damaged backup
----@param message string?
----@return string
-function candidate.damaged(list, name, message)
-	if not list then return ("%s. Run `etcd-bootstrap backup --list` to look for an older backup"):format(message) end
-	local fallback
-	for _, backup in ipairs(list) do
-		if backup.name == name then break end
-		fallback = backup.whole and backup.name or fallback
-	end
-	if not fallback then
-		return ("%s; no older backup exists; run `etcd-bootstrap restore` with a snapshot file"):format(message)
-	end
-	return ("%s; run `etcd-bootstrap restore` with the next newest backup, %s (loses "
-		.. "newer writes)"):format(message, fallback)
+---Selects the newest backup, unless the choice needs an operator.
+---@param store BackupStore
+---@param history History
+---@param known KnownBackup?
+---@return Stored?, string?
+function candidate.select(store, history, known)
+	local backup, message = selection.latest(store, history, { clusters = {}, last = known })
+	if not backup or backup.peer_urls and backup.meta.sha256:find(SHA256) then return backup, message end
+	return nil, selection.damaged(history, backup.name,
+		("backup %s is damaged: its .json file has an invalid \"members\" or \"sha256\" field"):format(backup.name))
 end
 
-local function peer_urls(meta)
-	local urls = {}
-	for _, member in ipairs(type(meta.members) == "table" and meta.members or {}) do
-		if type(member) ~= "table" or type(member.peer_urls) ~= "table" then return nil end
-		for _, text in ipairs(member.peer_urls) do
-			local url = type(text) == "string" and net.url(text)
-			urls[#urls + 1] = url and url.url or nil
+---(waits) Returns the store's history.
+---@param run Run
+---@param list StoreListing?
+---@return History?, string?
+function candidate.history(run, list)
+	run.memory.catalog = run.memory.catalog or {}
+	local history, message = catalog.within(READ_TIMEOUT, run.policy.backup.to,
+		{ list = list, cache = run.memory.catalog })
+	for _, backup in ipairs(history and history.backups or {}) do -- in case the store did not take the mark
+		backup.corrupt = backup.corrupt or (run.memory.corrupt_backups or {})[backup.name]
+	end
+	return history, message
+end
+
+-- Selects again only when the listing has changed.
+local function select_cached(run, list)
+	local names = { table.concat(list.others, " ") }
+	for i, backup in ipairs(list) do names[i + 1] = ("%s %s %s"):format(backup.name, backup.whole, backup.corrupt) end
+	local key, cached = table.concat(names, " "), run.memory.restore_choice
+	if cached and cached.key == key then return cached end
+	local history, backup
+	local known, message = last.read(run.state)
+	if not message then history, message = candidate.history(run, list) end
+	if history then backup, message = candidate.select(run.policy.backup.to, history, known) end
+	run.memory.restore_choice = backup and { key = key, history = history, backup = backup }
+	return run.memory.restore_choice, message
+end
+
+-- A restore that some nodes have installed is joined by the others, until it has a backup or every member exists.
+local function add_timeline(found, f, history, stored)
+	local function identify(steps)
+		local founding = assert(conclude.founding(f.inventory, f.me, { backup = found.backup, steps = steps }))
+		return etcd.hex(founding.cluster_id)
+	end
+	found.steps = timelines.steps(history, {
+		revision = stored.revision, identify = f.founding and identify,
+		joinable = function(cluster) return not cluster.backups[1] and #check.sorted(cluster.members) < #f.founding.list end,
+	})
+	local own, urls = f.founding and identify(found.steps), {}
+	for _, url in ipairs(stored.peer_urls) do urls[url] = true end
+	for _, id in ipairs(check.sorted(history.clusters)) do
+		if id ~= own and id ~= stored.cluster_id and timelines.related(history, id, stored.cluster_id) then
+			table.insert(found.ancestors, (etcd.decimal(id)))
+			local unsaved = not history.clusters[id].backups[1] and timelines.replaced(history, id)[stored.cluster_id]
+			for _, url in ipairs(unsaved and timelines.peer_urls(history, id) or {}) do urls[url] = true end
 		end
 	end
-	return urls[1] and urls
-end
-
--- Returns the newest backup with its metadata. A .db without its .json is only an interrupted upload.
----@return Stored?, any metadata_or_message
-local function read_newest(store, list)
-	local newest
-	for _, backup in ipairs(list) do newest = backup.json and backup or newest end
-	local meta, message = metadata.read(store, newest)
-	if meta == nil then return nil, message end
-	if meta and not newest.whole then
-		message = ("backup %s is damaged: its .db file is missing from %s"):format(newest.name, store.what)
-	end
-	if meta and not (peer_urls(meta) and meta.sha256:find("^" .. ("%x"):rep(64) .. "$")) then
-		message = ("backup %s is damaged: its .json file has an invalid \"members\" or \"sha256\" field"):format(newest.name)
-	end
-	if message then return nil, candidate.damaged(list, newest.name, message) end
-	return newest, meta
-end
-
----(waits) Selects the newest backup, unless the choice needs an operator.
----@param store BackupStore
----@param list Stored[]  has at least one complete backup
----@param known KnownBackup?
----@return RestoreFacts?, string?
-function candidate.select(store, list, known)
-	local newest, meta = read_newest(store, list)
-	if not newest then return nil, meta end
-	local ancestors, message = lineage.ancestors(store, list)
-	if not ancestors then return nil, message end
-	local cluster_id = assert(etcd.decimal(newest.cluster_id))
-	local certain, doubt = selection.for_restore(store, list, "latest", { clusters = { cluster_id }, last = known })
-	if not certain then return nil, doubt end
-	return { ancestors = ancestors, peer_urls = peer_urls(meta), backup = {
-		name = newest.name, sha256 = meta.sha256, cluster_id = cluster_id, revision = newest.revision, taken = newest.at,
-	} }
-end
-
--- Reads metadata again only when the listing has changed.
-local function select_cached(run, list)
-	local names = { #list }
-	for _, backup in ipairs(backups.complete(list)) do table.insert(names, backup.name) end
-	local key, cached = table.concat(names, " "), run.memory.restore_choice
-	if cached and cached.key == key then return cached.choice end
-	local known, unreadable = last.read(run.state)
-	if unreadable then return nil, unreadable end
-	local choice, message, code = task.within(SELECT_TIMEOUT, candidate.select, run.policy.backup.to, list, known)
-	run.memory.restore_choice = choice and { key = key, choice = choice }
-	if not code then return choice, message end
-	return choice, ("cannot read the backup's metadata from %s: %s"):format(run.policy.backup.to.what, message)
-end
-
-local function probe_members(run, f, urls)
-	local targets, results, probed = {}, {}, {}
-	for _, probe in pairs(f.probes) do probed[probe.peer_url] = probe end
-	for _, url in ipairs(urls) do
-		results[url] = probed[url]
-		if not probed[url] then table.insert(targets, { key = url, peer_url = url }) end
-	end
-	local options = probes.connection(run, targets)
-	options.learn, options.authorization = false, nil -- the addresses may belong to other hosts by now
-	for _, probe in ipairs(targets[1] and etcd.probe(options) or {}) do results[probe.key] = probe end
-	return results
+	found.peer_urls = check.sorted(urls)
 end
 
 -- The service retries after a backoff or a restart. `plan` and `diagnose` only report its last failure.
@@ -135,15 +108,22 @@ end
 ---(waits)
 ---@param run Run
 ---@param f Facts
----@param list Stored[]
+---@param list StoreListing
 ---@return RestoreFacts
 function candidate.observe(run, f, list)
 	local choice, message = select_cached(run, list)
 	if not choice then return { problem = message } end
-	return {
-		backup = choice.backup, ancestors = choice.ancestors, peer_urls = choice.peer_urls,
-		probes = probe_members(run, f, choice.peer_urls), problem = download_failure(run, choice.backup.name),
-	}
+	local stored, claim = choice.backup, f.data_dir.claim
+	local found = { ancestors = {}, problem = download_failure(run, stored.name), backup = {
+		name = stored.name, sha256 = stored.meta.sha256, cluster_id = etcd.decimal(stored.cluster_id),
+		revision = stored.revision, taken = stored.at,
+	} }
+	for _, backup in ipairs(claim and claim.backup and list or {}) do
+		found.claim_listed = found.claim_listed or backup.whole and backup.name == claim.backup.name or nil
+	end
+	add_timeline(found, f, choice.history, stored)
+	found.probes = probes.at(run, f, found.peer_urls)
+	return found
 end
 
 return candidate

@@ -1,35 +1,38 @@
 -- Backs up an automatically restored or a recovered cluster as soon as it has quorum. Until then, a second loss would
--- select the old backup, and on the same nodes the same cluster ID.
+-- select the old backup again.
 -- SPDX-License-Identifier: MIT
 local backup = require "backup.take"
 local backups = require "cluster.backups"
+local catalog = require "cluster.timeline.catalog"
 local etcd = require "core.etcd"
 local gateway = require "etcd.gateway"
 local last = require "backup.last"
-local lineage = require "backup.lineage"
 local log = require "core.log"
+local origin = require "cluster.timeline.origin"
 local policy_command = require "config.command"
 local proc = require "core.proc"
 local task = require "util.task"
+local timelines = require "cluster.timeline.timelines"
 
 local first_backup = {}
 
 local RETRY = 30 -- seconds
 
 local function automatic_origin(run, cluster_id)
-	local origin = run.policy.backup and lineage.origin(run.state, cluster_id)
-	return origin and type(origin.members) == "table" and origin or nil
+	local record = run.policy.backup and origin.of(run.state, cluster_id)
+	return record and record.backup_by and record or nil
 end
 
 local function pending_origin(run, cluster_id)
-	local origin = automatic_origin(run, cluster_id)
-	local known = origin and last.read(run.state)
-	return not (known and known.cluster_id == etcd.hex(cluster_id)) and origin or nil
+	local record = automatic_origin(run, cluster_id)
+	local known = record and last.read(run.state)
+	return not (known and known.cluster_id == etcd.hex(cluster_id)) and record or nil
 end
 
--- Only initial members know what was restored. The first healthy one takes the backup.
-local function is_responsible(f, origin)
-	for _, id in ipairs(origin.members) do
+-- The first healthy one of the initial members takes the backup.
+local function is_responsible(f, record)
+	for _, member in ipairs(record.backup_by) do
+		local id = etcd.decimal(member)
 		if id == f.data_dir.member_id then break end
 		for _, probe in pairs(f.probes) do
 			if probe.member_id == id and probe.verdict == "quorum" then return false end
@@ -39,13 +42,14 @@ local function is_responsible(f, origin)
 end
 
 -- Returns the metadata of a backup that records the restore, or false if another node will take it.
-local function find_or_take(run, f, origin)
+local function find_or_take(run, f, record)
 	local settings = run.policy.backup
-	local list, message = backups.list(settings.to)
-	if not list then return nil, message end
-	local meta = lineage.find(settings.to, list, etcd.hex(f.cluster.id))
-	if meta or not is_responsible(f, origin) then return meta or false end
-	local name, result = backup.take(settings, gateway.via(run, f.cluster), f.cluster, origin)
+	local history, message = catalog.read(settings.to)
+	if not history then return nil, message end
+	local found = timelines.last_good(history, record.cluster_id)
+	local meta = found and found.meta.restored_from and found.meta
+	if meta or not is_responsible(f, record) then return meta or false end
+	local name, result = backup.take(settings, gateway.via(run, f.cluster), f.cluster, { record = record })
 	if not name then return nil, result end
 	return result
 end
@@ -63,9 +67,9 @@ end
 ---@param f Facts
 function first_backup.maintain(node, f)
 	local run = assert(node.run)
-	local origin = f.cluster and automatic_origin(run, f.cluster.id)
-	if not origin or task.now() < (run.memory.first_backup_due or 0) then return end
-	local meta, message = find_or_take(run, f, origin)
+	local record = f.cluster and task.now() >= (run.memory.first_backup_due or 0) and automatic_origin(run, f.cluster.id)
+	if not record then return end
+	local meta, message = find_or_take(run, f, record)
 	run.memory.first_backup_due = meta and math.huge or task.now() + RETRY
 	report(run, meta, message)
 end
@@ -74,11 +78,13 @@ end
 ---@param run Run
 ---@param f Facts
 function first_backup.ensure(run, f)
-	local origin = f.cluster and pending_origin(run, f.cluster.id)
-	if not origin then return end
+	local record = f.cluster and origin.find(run, f.cluster.id, { save = true })
+	if record then origin.publish(run, record) end
+	record = record and pending_origin(run, f.cluster.id)
+	if not record then return end
 	local retry = { deadline = task.now() + RETRY, base = 2 }
 	report(run, task.within(math.max(1, run.deadline - task.now()), task.retry, retry, function()
-		return find_or_take(run, f, origin)
+		return find_or_take(run, f, record)
 	end))
 end
 
@@ -88,7 +94,9 @@ end
 ---@param f Facts
 function first_backup.delegate(run, f)
 	local data, policy = f.data_dir, run.policy
-	if policy.finish or f.me.running or run.memory.finisher or not pending_origin(run, data.cluster_id) then return end
+	local unpublished = (origin.of(run.state, data.cluster_id) or {}).unpublished
+	if policy.finish or f.me.running or run.memory.finisher then return end
+	if not unpublished and not pending_origin(run, data.cluster_id) then return end
 	local argv = policy_command(policy, "/proc/self/exe", "finish")
 	argv.kept, argv.stdout = true, "null"
 	run.memory.finisher = policy.exec and not run.mode.no_exec and proc.spawn(argv) or nil

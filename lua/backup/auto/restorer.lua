@@ -4,24 +4,36 @@
 local backoff = require "util.backoff"
 local backups = require "cluster.backups"
 local candidate = require "backup.auto.candidate"
+local catalog = require "cluster.timeline.catalog"
 local claims = require "etcd.storage.claims"
 local duration = require "util.duration"
 local etcd = require "core.etcd"
 local history = require "cluster.apply.history"
 local installer = require "etcd.storage.installer"
-local lineage = require "backup.lineage"
 local log = require "core.log"
+local new_timeline = require "backup.new_timeline"
 local observe = require "cluster.observe.observe"
+local origin = require "cluster.timeline.origin"
 local restore = require "backup.restore"
 local roll_call_server = require "cluster.observe.rollcall"
 local rollcall = require "sdk.facts.rollcall"
+local selection = require "backup.selection"
 local source = require "backup.source"
 local task = require "util.task"
+local timelines = require "cluster.timeline.timelines"
+local tokens = require "etcd.tokens"
 
 local restorer = { observe = candidate.observe }
 
 local RETRY = { base = 2, cap = 300, jitter = 0.5 } -- seconds between downloads
 local ROLL_CALL_GRACE = 10 -- seconds
+
+local function reject_corrupt(run, name)
+	run.memory.corrupt_backups = run.memory.corrupt_backups or {}
+	run.memory.corrupt_backups[name] = true
+	catalog.mark_corrupt(run.policy.backup.to, name)
+	return nil, ("backup %s contains a CORRUPT alarm; selecting an older backup"):format(name), "conflict"
+end
 
 local function build(run, f, allowed)
 	local name = allowed.backup.name
@@ -38,8 +50,12 @@ local function build(run, f, allowed)
 	return installer.stage(run.place, allowed.cluster_id, function(data_dir, wal_dir, scratch)
 		local snapshot <close>, message, code = restore.stage(from, scratch, f.me.etcd_version)
 		if not snapshot then return nil, message, code end
+		if snapshot.corrupt then return reject_corrupt(run, name) end
+		local bump, first_revision = new_timeline.bump(snapshot.file, stored.revision, tokens.steps(allowed.token))
+		run.memory.first_revisions = { [allowed.cluster_id] = first_revision }
 		return restore.build(snapshot, {
 			data_dir = data_dir, wal_dir = wal_dir, members = allowed.members, name = f.me.name, token = allowed.token,
+			bump = bump,
 		})
 	end, { automatic = true })
 end
@@ -55,7 +71,8 @@ local function prepare(run, f, allowed)
 		run.state:remember("restore_failure", nil)
 		return true
 	end
-	if code == "parse" then message = candidate.damaged(backups.list(run.policy.backup.to), name, message) end
+	local known = code == "parse" and candidate.history(run)
+	if known then message = selection.damaged(known, name, message) end
 	local failures = retry and retry.failures + 1 or 1
 	memory.restore_retry = { name = name, failures = failures, at = task.now() + backoff.delay(failures, RETRY) }
 	memory.restore_choice = nil
@@ -106,6 +123,16 @@ local function report(run, turn, allowed)
 		{ message = text, backup = backup.name, revision = backup.revision, age = age })
 end
 
+-- A node that follows its claim may not have read the store in this run, and must not wait for it.
+local function record_of(run, f, allowed)
+	local backup, steps, choice = allowed.backup, tokens.steps(allowed.token), run.memory.restore_choice
+	return new_timeline.record(choice and choice.history or catalog.of_records {}, f, {
+		kind = "restore", members = allowed.members, token = allowed.token, parent = etcd.hex(backup.cluster_id),
+		source = backup.name, revision = backup.revision, steps = steps, backup_at_once = true,
+		first_revision = (run.memory.first_revisions or {})[allowed.cluster_id] or backup.revision + steps * timelines.STEP,
+	})
+end
+
 ---(waits) The action `restore`.
 ---@param run Run
 ---@param turn Turn
@@ -116,9 +143,7 @@ function restorer.install(run, turn)
 	if not installer.staged(run.place, allowed.cluster_id) then return prepare(run, f, allowed) end
 	if peers_unaware(run, f) then return nil end
 	roll_call_server.stop(run)
-	local _, members = etcd.identify(allowed.members, allowed.token)
-	local origin = { cluster_id = allowed.cluster_id, from = allowed.backup.name, at = f.now, members = members }
-	local ok, message = lineage.record(run.state, origin)
+	local ok, message = origin.begin(run, record_of(run, f, allowed))
 	if ok then ok, message = check_unchanged(run, f) end
 	if ok then ok, message = installer.install(run.place, allowed.cluster_id, f.now) end
 	if not ok then return nil, message end

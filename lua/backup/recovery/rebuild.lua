@@ -6,12 +6,15 @@ local etcd_version = require "etcd.version"
 local etcdutl = require "backup.etcdutl"
 local fs = require "core.fs"
 local installer = require "etcd.storage.installer"
-local lineage = require "backup.lineage"
 local log = require "core.log"
 local marker = require "cluster.marker"
-local nospace = require "backup.nospace"
+local new_timeline = require "backup.new_timeline"
+local origin = require "cluster.timeline.origin"
 local replay = require "backup.recovery.replay"
 local restore = require "backup.restore"
+local stored_alarms = require "backup.stored_alarms"
+local survivors = require "backup.recovery.survivors"
+local timelines = require "cluster.timeline.timelines"
 
 local rebuild = {}
 
@@ -57,15 +60,19 @@ local function members(f)
 	return { { name = f.me.name, peer_urls = { f.me.peer_urls[1] } } }
 end
 
+---@class Replayed
+---@field revision integer
+---@field first_revision integer  of the new cluster
+
 ---(waits) Stages the new cluster's data beside the old, and completes `f.recovery.progress`.
 ---@param run Run
 ---@param f Facts
 ---@param permit Permit
 ---@param binary string
----@return integer? revision  before the bump
+---@return Replayed?
 ---@return string?
 function rebuild.stage(run, f, permit, binary)
-	local allowed, own, revision = permit:take "recover", f.recovery.progress, nil
+	local allowed, own, done = permit:take "recover", f.recovery.progress, nil
 	local ok, message = installer.stage(run.place, allowed.cluster_id, function(data_dir, wal_dir)
 		if needs_committed_revision(f) then
 			local file, result = replayed(run.place, data_dir .. ".committed", binary, own.committed)
@@ -75,15 +82,19 @@ function rebuild.stage(run, f, permit, binary)
 		end
 		local file, result = replayed(run.place, data_dir .. ".replay", binary)
 		if not file then return nil, result end
-		revision = result
+		local revision = math.max(result, database.revision(file) or 0)
 		if (own.last or 0) <= own.committed then own.revision = math.max(own.revision or 0, revision) end
-		local disarmed, alarm_error = nospace.disarm(file)
+		local bump, first_revision = new_timeline.bump(file, revision,
+			timelines.steps(survivors.history(run), { revision = revision }))
+		local corrupt = stored_alarms.corrupt(file) ~= nil
+		local disarmed, alarm_error = stored_alarms.disarm(file)
 		if disarmed == nil then return nil, alarm_error end
-		return restore.build({ file = file, disarmed = disarmed }, {
-			data_dir = data_dir, wal_dir = wal_dir, members = members(f), name = f.me.name, token = allowed.token,
+		done = { revision = revision, first_revision = first_revision }
+		return restore.build({ file = file, disarmed = disarmed, corrupt = corrupt }, {
+			data_dir = data_dir, wal_dir = wal_dir, members = members(f), name = f.me.name, token = allowed.token, bump = bump,
 		})
 	end)
-	return ok and revision, message
+	return ok and done, message
 end
 
 local function record_aside(run, f, path, reason)
@@ -107,29 +118,32 @@ local function take_marker(run, f, allowed)
 	return true
 end
 
--- Only this node knows which cluster the new one continues. An automatic restore needs a backup that records it.
-local function record_origin(run, f, allowed)
-	local origin = { cluster_id = allowed.cluster_id, from = etcd.hex(f.data_dir.cluster_id), at = f.now }
-	if run.policy.backup and run.policy.backup.restore == "auto" then
-		origin.members = select(2, etcd.identify(members(f), allowed.token))
-	end
-	return lineage.record(run.state, origin)
+local function record_of(run, f, allowed, staged)
+	local settings, drill = run.policy.backup, origin.is_drill(run.state, f.data_dir.cluster_id) or nil
+	return new_timeline.record(survivors.history(run), f, {
+		kind = "recovery", members = members(f), token = allowed.token, parent = etcd.hex(f.data_dir.cluster_id),
+		source = f.me.name, revision = staged.revision, first_revision = staged.first_revision, drill = drill,
+		backup_at_once = settings and settings.restore == "auto" and not drill,
+	})
 end
 
----(waits) Updates the marker, moves the old data aside and installs the staged data.
+---(waits) Records the new timeline, updates the marker, moves the old data aside and installs the staged data. If this
+---is interrupted, the record and the marker name a cluster that never ran, which blocks nothing in the old one.
 ---@param run Run
 ---@param f Facts
 ---@param permit Permit
+---@param staged Replayed
 ---@return Id? cluster_id, string?
-function rebuild.install(run, f, permit)
+function rebuild.install(run, f, permit, staged)
 	local allowed = permit:take "recover"
 	local id = assert(allowed.cluster_id)
 	if not installer.staged(run.place, id) then
 		return nil, "this node's address changed during the recovery, so the old data was left in place; run "
 			.. "etcd-bootstrap recover --yes again"
 	end
-	local ok, message = take_marker(run, f, allowed)
-	if ok then ok, message = record_origin(run, f, allowed) end
+	local record = record_of(run, f, allowed, staged)
+	local ok, message = origin.begin(run, record)
+	if ok and not record.drill then ok, message = take_marker(run, f, allowed) end
 	if not ok then return nil, message end
 	local installed, result = installer.install(run.place, id, f.now)
 	if not installed then return nil, result end

@@ -1,57 +1,72 @@
--- Collects what the safety gate needs to judge a recovery: each survivor's progress, the marker, and whether another
--- node is recovering at the same time.
+-- Collects what the safety gate needs to judge a recovery: each survivor's progress, the best backup, the marker, and
+-- whether another node is recovering at the same time.
 -- SPDX-License-Identifier: MIT
-local certificates = require "etcd.certificates"
+local check = require "util.check"
 local datadir = require "etcd.storage.datadir"
-local http = require "core.http"
+local etcd = require "core.etcd"
 local json = require "core.json"
+local log = require "core.log"
 local marker = require "cluster.marker"
 local observe = require "cluster.observe.observe"
+local origin = require "cluster.timeline.origin"
 local rollcall = require "cluster.observe.rollcall"
 local survivors = require "backup.recovery.survivors"
 local task = require "core.task"
 local tasks = require "util.task"
+local timelines = require "cluster.timeline.timelines"
 
 local survey = {}
 
 local ROUTE = "/recovery"
-local HASH_TIMEOUT = 60 -- seconds; etcd reads every key
 
 ---@class RaftProgress  A missing field is unknown.
 ---@field committed integer?  the commit index
 ---@field revision integer?  at the commit index
 ---@field term integer?  another member's current term; for this node, the term of its last entry
 ---@field last integer?  the index of this node's last entry
+---@field blank boolean?  a joiner that has received nothing
 
 ---@class RecoveryFacts
 ---@field progress RaftProgress  of this node
 ---@field competitor string?  another node that is running `recover`
 ---@field preliminary boolean?  the WAL has not been replayed yet
-
-local function peer_get(run, url, timeout, body)
-	local response = http.request { url = url, method = "GET", body = body, timeout = timeout,
-		tls = certificates.for_peers(run.policy.etcd.tls) }
-	local decoded = response and response.status == 200 and json.decode(response.body)
-	return type(decoded) == "table" and decoded or {}
-end
-
--- Without quorum, nobody can log in, and an etcd that has restarted serves only its peer port.
-local function progress_of(run, probe)
-	local status = probe.client_url and survivors.status(run, probe.client_url)
-	if status then return { committed = status.committed, revision = status.revision, term = status.term } end
-	local header = peer_get(run, probe.peer_url .. "/members/hashkv", HASH_TIMEOUT, "{}").header
-	return { revision = type(header) == "table" and math.tointeger(header.revision) or nil }
-end
+---@field ceiling integer?  the highest revision that this node's data can have; exact after the replay
+---@field corrupt boolean?  a CORRUPT alarm names this node's member
+---@field backup RivalBackup?
+---@field taken Id[]?  the cluster IDs that the store or the marker knows
 
 local function query(run, f, probe)
 	local is_local = probe.peer_url == f.me.peer_urls[1]
 	if probe.cluster_id == f.data_dir.cluster_id then
-		probe.progress = progress_of(run, probe)
+		probe.progress = survivors.progress(run, probe)
 		if is_local then f.recovery.progress = probe.progress end
-	elseif not is_local and peer_get(run, probe.peer_url .. ROUTE, run.policy.etcd.connect_timeout).recovering then
-		f.recovery.competitor = probe.name or probe.key
+	elseif not is_local then
+		local announced = survivors.peer_get(run, probe.peer_url .. ROUTE, run.policy.etcd.connect_timeout)
+		f.recovery.competitor = announced.recovering and (probe.name or probe.key) or f.recovery.competitor
 	end
 	return true
+end
+
+-- A recovery that this node recorded but never installed may be repeated under the same ID.
+local function taken_ids(run, f, history)
+	local ids = f.marker and { [f.marker.cluster_id] = true } or {}
+	for id in pairs(history.clusters) do ids[assert(etcd.decimal(id))] = true end
+	for _, record in ipairs(origin.records(run.state)) do
+		if not history.clusters[record.cluster_id].backups[1] then ids[assert(etcd.decimal(record.cluster_id))] = nil end
+	end
+	return check.sorted(ids)
+end
+
+local function add_history(run, f)
+	local own, history, problem = assert(f.data_dir.cluster_id), survivors.history(run)
+	if run.once("recovery history", problem) then
+		log.warn(("%s. A backup may have newer data than this node, but that cannot be checked"):format(problem))
+	end
+	f.recovery.backup, f.recovery.taken = survivors.backup(run, own), taken_ids(run, f, history)
+	f.recovery.ceiling, f.recovery.corrupt = survivors.ceiling(run.place), survivors.is_corrupt(run, f)
+	f.ancestry = f.ancestry or {}
+	f.ancestry[own] = {}
+	for id in pairs(timelines.replaced(history, etcd.hex(own))) do table.insert(f.ancestry[own], (etcd.decimal(id))) end
 end
 
 ---(waits) Probes the cluster, after any leader election has had time to end.
@@ -70,11 +85,13 @@ function survey.take(run, earlier)
 	local probes = {}
 	for _, probe in pairs(f.probes) do table.insert(probes, probe) end
 	tasks.map(probes, function(probe) return query(run, f, probe) end)
-	local own, log = f.recovery.progress, datadir.extent(run.place) or {}
-	f.recovery.progress = { term = log.term, last = log.index, revision = own.revision,
-		committed = math.max(own.committed or 0, log.committed or 0, f.data_dir.applied or 0) }
-	local stored = run.policy.marker and marker.look(run.policy.marker) or {}
+	local own, wal = f.recovery.progress, datadir.extent(run.place) or {}
+	f.recovery.progress = { term = wal.term, last = wal.index, revision = own.revision,
+		committed = math.max(own.committed or 0, wal.committed or 0, f.data_dir.applied or 0) }
+	local stored = run.policy.marker and not origin.is_drill(run.state, f.data_dir.cluster_id)
+		and marker.look(run.policy.marker) or {}
 	f.marker, f.marker_tag, f.marker_unknown = stored.marker, stored.marker_tag, stored.marker_unknown
+	add_history(run, f)
 	return f
 end
 

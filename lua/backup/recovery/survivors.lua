@@ -5,13 +5,22 @@
 local http = require "core.http"
 local json = require "core.json"
 local certificates = require "etcd.certificates"
+local catalog = require "cluster.timeline.catalog"
+local command_line = require "cluster.report.command_line"
+local database = require "etcd.storage.database"
 local datadir = require "etcd.storage.datadir"
+local etcd = require "core.etcd"
 local facts = require "sdk.facts.clusters"
+local origin = require "cluster.timeline.origin"
+local stored_alarms = require "backup.stored_alarms"
 local tasks = require "util.task"
+local timelines = require "cluster.timeline.timelines"
 
 local survivors = {}
 
 local PATIENCE = 3 -- seconds
+local HASH_TIMEOUT = 60 -- seconds; etcd reads every key
+local STORE_TIMEOUT = 10 -- seconds
 
 local function without_quorum(f, id)
 	for _, probe in pairs(f.probes) do
@@ -26,7 +35,7 @@ end
 function survivors.lost(f)
 	if f.cluster or facts.two_with_quorum(f) then return nil end
 	local data = f.data_dir
-	local mine = data.state == "member" and not data.unused and data.cluster_id or nil
+	local mine = data.state == "member" and not data.unused and not data.blank and data.cluster_id or nil
 	for _, cluster in ipairs(f.clusters) do
 		if cluster.id == mine or not mine and without_quorum(f, cluster.id) then
 			return not facts.unseen(f, cluster.id) and cluster or nil
@@ -58,19 +67,109 @@ function survivors.status(run, url)
 	}
 end
 
+---(waits) Returns the JSON object at a URL of a peer port, or an empty table.
+---@param run Run
+---@param url string
+---@param timeout number
+---@param body string?
+---@return table
+function survivors.peer_get(run, url, timeout, body)
+	local response = http.request { url = url, method = "GET", body = body, timeout = timeout,
+		tls = certificates.for_peers(run.policy.etcd.tls) }
+	local decoded = response and response.status == 200 and json.decode(response.body)
+	return type(decoded) == "table" and decoded or {}
+end
+
+-- A member that has ever had quorum has published its client URLs, and lists itself with them.
+local function never_started(probe)
+	for _, member in ipairs(probe.members or {}) do
+		local own = member.id == probe.member_id or facts.is_mine(member, { peer_urls = { probe.peer_url } })
+		if own and member.started then return false end
+	end
+	return probe.members ~= nil
+end
+
+---(waits) Returns how far another member has come. Without quorum, nobody can log in, and an etcd that has restarted
+---serves only its peer port.
+---@param run Run
+---@param probe Probe
+---@return RaftProgress
+function survivors.progress(run, probe)
+	local status = probe.client_url and survivors.status(run, probe.client_url)
+	if status then return { committed = status.committed, revision = status.revision, term = status.term } end
+	local header = survivors.peer_get(run, probe.peer_url .. "/members/hashkv", HASH_TIMEOUT, "{}").header
+	local revision = type(header) == "table" and math.tointeger(header.revision) or nil
+	local blank = never_started(probe) and (revision and revision <= 1 or not revision and not probe.members[1])
+	return { revision = revision, blank = blank or nil }
+end
+
+---Returns the highest revision that this node's data can have: each WAL entry that is not applied adds at most one.
+---@param place table
+---@return integer
+function survivors.ceiling(place)
+	local applied = database.applied(place.database)
+	local revision, log = database.revision(place.database), datadir.extent(place)
+	return applied and revision and log and revision + math.max(0, log.index - applied) or math.maxinteger
+end
+
+---Returns whether a CORRUPT alarm names this node's member.
+---@param run Run
+---@param f Facts
+---@return boolean
+function survivors.is_corrupt(run, f)
+	return (stored_alarms.corrupt(run.place.database) or {})[f.data_dir.member_id] == true
+end
+
+---(waits) Returns the history, which has only this node's records if the store cannot be read, and why not.
+---@param run Run
+---@return History, string?
+function survivors.history(run)
+	if not run.memory.recovery_history then
+		local records, history, message = origin.records(run.state), nil, nil
+		if run.policy.backup then
+			history, message = catalog.within(STORE_TIMEOUT, run.policy.backup.to, { records = records })
+		end
+		run.memory.recovery_history = { history = history or catalog.of_records(records),
+			problem = message or history and history.unreadable }
+	end
+	return run.memory.recovery_history.history, run.memory.recovery_history.problem
+end
+
+---@class RivalBackup
+---@field name string
+---@field revision integer
+---@field needed integer  the revision at which a survivor is as good
+---@field command string  that restores it
+
+---(waits) Returns the backup that the survivors of a cluster compete with.
+---@param run Run
+---@param cluster_id Id
+---@return RivalBackup?
+function survivors.backup(run, cluster_id)
+	local history, id = survivors.history(run), etcd.hex(cluster_id)
+	local backup, needed = timelines.best_backup(history, id)
+	if not backup then return nil end
+	local latest = timelines.latest(history, { id })
+	-- Unlike a name, `latest` skips a backup that turns out to contain a CORRUPT alarm.
+	local operand = latest.backup == backup and not latest.doubt and not history.unreadable and "latest" or backup.name
+	return { name = backup.name, revision = backup.revision, needed = needed,
+		command = command_line(run.policy, "restore", operand, "--aside") }
+end
+
 -- The machines to ask: all that answer as members of it, and this one, where its disk is of it.
-local function candidates(f, lost)
+local function candidates(run, f, lost)
 	local list, me = {}, nil
 	for _, probe in pairs(f.probes) do
 		local mine = probe.peer_url == f.me.peer_urls[1]
-		if facts.is_etcd(probe) and probe.cluster_id == lost.id then
+		local member = facts.is_etcd(probe) and probe.cluster_id == lost.id and not (mine and f.data_dir.blank)
+		if member and (mine or not never_started(probe) or not survivors.progress(run, probe).blank) then
 			local one = { name = probe.name or probe.key, client_url = probe.client_url, mine = mine }
 			one.member_id = probe.member_id
 			table.insert(list, one)
 			me = mine and one or me
 		end
 	end
-	if f.data_dir.state == "member" and f.data_dir.cluster_id == lost.id then
+	if f.data_dir.state == "member" and f.data_dir.cluster_id == lost.id and not f.data_dir.blank then
 		if not me then
 			me = { name = f.me.name, mine = true, why = "etcd is not running" }
 			table.insert(list, me)
@@ -89,7 +188,7 @@ end
 -- (waits) Who is left, who has come furthest first.
 ---@return Survivor[]
 function survivors.rank(run, f, lost)
-	local list = candidates(f, lost)
+	local list = candidates(run, f, lost)
 	tasks.map(list, function(one)
 		if one.mine then one.log = datadir.extent(run.place) end
 		local said, why = nil, one.why or "no client URL is known for this member"

@@ -1,7 +1,8 @@
 -- The `backup` command: takes, lists or verifies backups.
 -- SPDX-License-Identifier: MIT
+local alarms = require "cluster.report.alarms"
 local backup = require "backup.take"
-local backups = require "cluster.backups"
+local catalog = require "cluster.timeline.catalog"
 local common = require "cli.backup_common"
 local plan = require "sdk.plan"
 local etcdutl = require "backup.etcdutl"
@@ -9,9 +10,9 @@ local exit = require "cluster.exit"
 local facts = require "sdk.facts.clusters"
 local gateway = require "etcd.gateway"
 local last = require "backup.last"
-local lineage = require "backup.lineage"
 local listing = require "backup.listing"
 local log = require "core.log"
+local origin = require "cluster.timeline.origin"
 local selection = require "backup.selection"
 local source = require "backup.source"
 local states = require "etcd.storage.state"
@@ -22,11 +23,12 @@ local function take(policy, options, state)
 		log.error("cannot take a backup: " .. plan.split_brain(f).reason)
 		return exit.SPLIT_BRAIN
 	elseif not f.cluster then
+		for _, line in ipairs(alarms.told(f.clusters)) do log.error(line) end
 		log.error "cannot take a backup: no cluster with quorum is reachable; run etcd-bootstrap diagnose"
 		return exit.TIMEOUT
 	end
-	local origin = lineage.origin(state, f.cluster.id)
-	local name, result = backup.take(policy.backup, gateway.via(run, f.cluster), f.cluster, origin)
+	local name, result = backup.take(policy.backup, gateway.via(run, f.cluster), f.cluster,
+		{ record = origin.of(state, f.cluster.id) })
 	if not name then return exit.failed(result) end
 	last.write(policy.state_dir, name, result)
 	io.stdout:write(name, ".db\n")
@@ -43,8 +45,8 @@ end
 
 local function verify(settings, wanted, state)
 	local found, from, sha256
-	local stored, message = backups.list(settings.to)
-	if stored then found, message = selection.find(settings.to, stored, wanted, state:journal()) end
+	local history, message = catalog.read(settings.to, { records = origin.records(state) })
+	if history then found, message = selection.find(settings.to, history, wanted, common.node(state)) end
 	if found then from, message = source.stored(settings, found) end
 	if from then sha256, message = source.read(from) end
 	if not from or not sha256 then return exit.failed(message) end

@@ -11,13 +11,14 @@ local replacement = require "cluster.replacement"
 local lazy = require "util.lazy"
 local first_backup = lazy "backup.auto.first_backup"
 local marker = lazy "cluster.marker"
+local origin = lazy "cluster.timeline.origin"
 local registration = lazy "cluster.registration"
 local operation_lock = lazy "cluster.operation_lock"
 
 -- A failure is only a warning: a service manager would stop a healthy etcd if `finish` failed.
-local function confirm(policy, f)
-	if not policy.marker or not f.cluster then return end
-	local ok, why = marker.confirm(policy.marker, f.cluster.id, f)
+local function confirm(run, f)
+	if not run.policy.marker or not f.cluster or origin.is_drill(run.state, f.cluster.id) then return end
+	local ok, why = marker.confirm(run.policy.marker, f.cluster.id, f)
 	if not ok then
 		log.warn(("%s. etcd keeps running, but the guard against a second bootstrap (policy key `marker`) "
 			.. "was not updated"):format(why))
@@ -43,11 +44,11 @@ end
 ---@param options cli.Options
 ---@return integer status
 return function(policy, options)
-	local run <close> = boot.begin_readonly(policy, options, { thorough = true, propose = finish.decide })
+	local run <close> = boot.begin_readonly(policy, options, { thorough = true, records = true, propose = finish.decide })
 	local turn, why, code = reconcile.settle(run)
 	if not turn then return exit.failed(why, code) end
 	if not turn.final or turn.plan.action ~= "start" then return exit.give_up(run, turn) end
-	confirm(policy, turn.facts)
+	confirm(run, turn.facts)
 	registration.finish(run, turn.facts)
 	if policy.backup then first_backup.ensure(run, turn.facts) end
 	return options.gate and wait_for_others(run) or exit.OK

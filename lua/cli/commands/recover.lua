@@ -7,9 +7,9 @@ local etcd = require "core.etcd"
 local exit = require "cluster.exit"
 local gate = require "core.gate"
 local installer = require "etcd.storage.installer"
-local lineage = require "backup.lineage"
 local log = require "core.log"
 local observe = require "cluster.observe.observe"
+local origin = require "cluster.timeline.origin"
 local ownership = require "backup.ownership"
 local plan = require "sdk.plan"
 local rebuild = require "backup.recovery.rebuild"
@@ -37,10 +37,10 @@ end
 ---@return integer? status  if the command ends here
 ---@return string? binary
 local function review(run, f, options)
-	local recovered = lineage.origin(run.state, f.data_dir.cluster_id)
-	if recovered and f.recovery.progress.last == 1 and not options.rejoin then
+	local recovered = origin.of(run.state, f.data_dir.cluster_id)
+	if recovered and recovered.kind == "recovery" and f.recovery.progress.last == 1 and not options.rejoin then
 		log.info(("this node was already recovered as cluster %s; start the etcd service if it is not running")
-			:format(etcd.hex(recovered.cluster_id)))
+			:format(recovered.cluster_id))
 		return exit.OK
 	end
 	if f.successor or not options.rejoin then io.stdout:write(report.text(f)):flush() end
@@ -71,19 +71,20 @@ local function recover(run, first, binary)
 	before.recovery.preliminary = true
 	local permit = authorize(run, before, "recover")
 	if not permit then return exit.REFUSED end
-	local revision, stage_error = rebuild.stage(run, before, permit, binary)
-	if not revision then return abort(exit.FAILED, stage_error) end
+	local staged, stage_error = rebuild.stage(run, before, permit, binary)
+	if not staged then return abort(exit.FAILED, stage_error) end
 	local f = survey.take(run, before.recovery.progress)
 	if f.data_dir.locked or f.recovery.progress.last ~= before.recovery.progress.last then
 		return abort(exit.REFUSED, "etcd was started on this node during the recovery; stop its service and retry; "
 			.. "the old data is still in place")
 	end
+	f.recovery.ceiling = staged.revision
 	permit = authorize(run, f, "recover")
 	if not permit then return exit.REFUSED end
-	local id, install_error = rebuild.install(run, f, permit)
+	local id, install_error = rebuild.install(run, f, permit, staged)
 	if not id then return abort(exit.FAILED, install_error) end
 	io.stdout:write(("\nRecovered revision %d as cluster %s. Nodes without data join by themselves.\n"
-		.. "On every other node that has old data, run:\n  %s\n"):format(revision, etcd.hex(id),
+		.. "On every other node that has old data, run:\n  %s\n"):format(staged.revision, etcd.hex(id),
 		command_line(run.policy, "recover", "--rejoin", "--yes"))):flush()
 	return exit.OK, id
 end

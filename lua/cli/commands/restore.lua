@@ -1,22 +1,27 @@
 -- The `restore` command: rebuilds this node's data directory from a backup or a snapshot file. It never starts etcd.
 -- SPDX-License-Identifier: MIT
 local backups = require "cluster.backups"
+local catalog = require "cluster.timeline.catalog"
 local common = require "cli.backup_common"
 local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
 local exit = require "cluster.exit"
 local fs = require "core.fs"
 local installer = require "etcd.storage.installer"
-local last = require "backup.last"
-local lineage = require "backup.lineage"
 local log = require "core.log"
+local manual_restore = require "backup.manual_restore"
 local marker = require "cluster.marker"
+local origin = require "cluster.timeline.origin"
 local ownership = require "backup.ownership"
 local preconditions = require "backup.preconditions"
 local restore = require "backup.restore"
 local selection = require "backup.selection"
 local source = require "backup.source"
 local states = require "etcd.storage.state"
+local succession = require "cluster.timeline.succession"
+local timelines = require "cluster.timeline.timelines"
+
+local STORE_TIMEOUT = 10 -- seconds, if a file is restored
 
 local function abort(status, message)
 	log.error("cannot restore: " .. message)
@@ -55,34 +60,54 @@ local function misuse(policy, options)
 	return (not valid or known == nil) and ("restore: --owner %s: no such user or group"):format(options.owner) or nil
 end
 
--- Returns the snapshot and the store's backups, or nil, message, code.
----@return SnapshotSource?, any, Code?
-local function locate(policy, wanted, state, f)
-	if is_path(policy, wanted) then
-		local from, message = source.file(wanted, policy.backup)
-		return from, message or {}
-	end
-	local known, unreadable = last.read(state)
+-- A file can be restored without the store, which is then only missed as a source of history.
+---@return History?, string?
+local function read_history(run, from_file)
+	local store, records = run.policy.backup and run.policy.backup.to, origin.records(run.state)
+	if not store then return catalog.of_records(records) end
+	if not from_file then return catalog.read(store, { records = records }) end
+	local history, message = catalog.within(STORE_TIMEOUT, store, { records = records })
+	if not history then log.warn(("%s. Restoring the file without the history in that store"):format(message)) end
+	return history or catalog.of_records(records)
+end
+
+---@return SnapshotSource?, string?, Code?
+local function locate(run, history, wanted)
+	local policy = run.policy
+	if is_path(policy, wanted) then return source.file(wanted, policy.backup) end
+	local node, unreadable = common.node(run.state)
 	if unreadable and wanted == "latest" then return nil, unreadable end
-	local store, node = policy.backup.to, { clusters = f.journal.clusters, last = known }
-	local list, message = backups.list(store)
-	local backup, from, code
-	if list then backup, message, code = selection.for_restore(store, list, wanted, node) end
-	if backup then from, message = source.stored(policy.backup, backup) end
-	return from, from and list or message, code
+	local backup, message, code = selection.for_restore(policy.backup.to, history, wanted, node)
+	if not backup then return nil, message, code end
+	return source.stored(policy.backup, backup)
 end
 
--- Lets a later restore choose an older backup of the same cluster.
-local function remember(clusters, cluster_id)
-	for _, id in ipairs(clusters) do
-		if id == cluster_id then return end
+-- The metadata of earlier releases does not show a CORRUPT alarm, so `latest` may have to try several backups.
+---@return StagedSnapshot?, string?, integer? status
+local function download(run, f, history, options)
+	local from, message, code = locate(run, history, options.backup)
+	if not from then return nil, message, code == "conflict" and exit.REFUSED or exit.FAILED end
+	local staged, failure = restore.stage(from, run.place.path, f.me.etcd_version)
+	if not staged or not staged.corrupt or not from.metadata then return staged, failure, exit.FAILED end
+	if not options.drill then catalog.mark_corrupt(run.policy.backup.to, from.name) end
+	if options.backup ~= "latest" then return staged end
+	fs.remove(staged.file)
+	log.warn(("skipping backup %s, because it contains a CORRUPT alarm"):format(from.name))
+	for _, backup in ipairs(history.backups) do backup.corrupt = backup.corrupt or backup.name == from.name end
+	return download(run, f, history, options)
+end
+
+local function update_marker(run, f, plan)
+	local running = succession.running_predecessor(run, f, plan.record)
+	if running then
+		return log.warn(("the cluster that this restore replaces may still be running at %s, so it keeps its marker, DNS "
+			.. "records and targets. If this is only a test, run the restore again with --aside --drill, or both clusters "
+			.. "will write to one backup store"):format(running.peer_url))
 	end
-	table.insert(clusters, cluster_id)
-end
-
-local function update_marker(store, f, cluster_id, token)
-	local ok, message = marker.replace(store, {
-		cluster_id = cluster_id, token = token, list = f.founding.list, founder = f.me.name, time = f.now, confirmed = true,
+	if not run.policy.marker then return end
+	local ok, message = marker.replace(run.policy.marker, {
+		cluster_id = etcd.decimal(plan.record.cluster_id), token = plan.token, list = f.founding.list, founder = f.me.name,
+		time = f.now, confirmed = true,
 	})
 	if not ok then
 		log.warn(("%s. The restore succeeded, but the marker was not updated. If it still names the old cluster, "
@@ -90,40 +115,49 @@ local function update_marker(store, f, cluster_id, token)
 	end
 end
 
-local function rebuild(run, f, options, from, stored)
-	local staged <close>, message = restore.stage(from, run.place.path, f.me.etcd_version)
-	if not staged then return abort(exit.FAILED, message) end
-	local members, token = f.founding.list, restore.token(staged, f.me.token, options.token)
-	local cluster_id = etcd.identify(members, token)
-	local refusal = preconditions.new_cluster(f, cluster_id, stored)
-	if refusal then return abort(exit.REFUSED, refusal) end
-	local ok
-	ok, message = ownership.prepare(run.policy, options.owner)
-	if not ok then return abort(exit.FAILED, message) end
-	ok, message = installer.stage(run.place, cluster_id, function(data_dir, wal_dir)
+local function install(run, f, staged, plan)
+	local cluster_id = assert(etcd.decimal(plan.record.cluster_id))
+	local ok, message = installer.stage(run.place, cluster_id, function(data_dir, wal_dir)
 		return restore.build(staged, {
-			data_dir = data_dir, wal_dir = wal_dir, members = members, name = f.me.name, token = token,
+			data_dir = data_dir, wal_dir = wal_dir, members = f.founding.list, name = f.me.name, token = plan.token,
+			bump = plan.bump,
 		})
 	end)
-	if not ok then return abort(exit.FAILED, ("%s: %s"):format(from.name, message)) end
-	ok, message = installer.install(run.place, cluster_id, f.now)
-	if not ok then
-		installer.discard(run.place)
-		return abort(exit.FAILED, ("%s: %s"):format(from.name, message))
-	end
-	local owner = states.owner_of(run.place.path)
+	if ok then ok, message = origin.begin(run, plan.record) end
+	if ok then ok, message = installer.install(run.place, cluster_id, f.now) end
+	if not ok then installer.discard(run.place) end
+	return ok, message
+end
+
+local function report(run, f, options, name, record)
+	local owner, count = states.owner_of(run.place.path), #f.founding.list
 	if not options.owner and owner and owner.uid == 0 then
 		log.warn(("the restored files belong to root; if etcd runs as another user, run `chown -R USER: %s %s`")
 			:format(run.place.path, run.policy.state_dir))
 	end
-	if from.metadata then
-		remember(run.memory.journal.clusters, etcd.decimal(from.metadata.cluster_id))
-		lineage.record(run.state, { cluster_id = cluster_id, from = from.name, at = f.now })
+	if count > 1 and record.steps > 1 then
+		log.info(("the new cluster starts at revision %d, above that of an earlier restore or recovery. If another node "
+			.. "prints a different cluster ID, repeat the restore there with --aside --min-revision %d")
+			:format(record.first_revision, record.first_revision - timelines.STEP))
 	end
-	if run.policy.marker then update_marker(run.policy.marker, f, cluster_id, token) end
-	log.info(("%s was restored as new cluster %s; %s"):format(from.name, etcd.hex(cluster_id), members[2]
-		and ("restore the same backup on all %d nodes, then start the service that runs etcd on each"):format(#members)
+	log.info(("%s was restored as new cluster %s; %s"):format(name, record.cluster_id, count > 1
+		and ("restore the same backup on all %d nodes, then start the service that runs etcd on each"):format(count)
 		or "start the service that runs etcd"))
+end
+
+local function rebuild(run, f, history, options)
+	local staged <close>, message, status = download(run, f, history, options)
+	if not staged then return abort(status, message) end
+	local plan, name = manual_restore.plan(run, f, history, staged, options), staged.source.name
+	local refusal = preconditions.new_cluster(f, etcd.decimal(plan.record.cluster_id))
+	if refusal then return abort(exit.REFUSED, refusal) end
+	local ok
+	ok, message = ownership.prepare(run.policy, options.owner)
+	if not ok then return abort(exit.FAILED, message) end
+	ok, message = install(run, f, staged, plan)
+	if not ok then return abort(exit.FAILED, ("%s: %s"):format(name, message)) end
+	if not options.drill then update_marker(run, f, plan) end
+	report(run, f, options, name, plan.record)
 	return exit.OK
 end
 
@@ -141,8 +175,8 @@ return function(policy, options)
 	local run <close>, f = common.observe(policy, options, state)
 	problem = preconditions.node(f, options)
 	if problem then return abort(exit.REFUSED, problem) end
-	local from, result, code = locate(policy, options.backup, state, f)
-	if not from then return abort(code == "conflict" and exit.REFUSED or exit.FAILED, result) end
+	local history, unreadable = read_history(run, is_path(policy, options.backup))
+	if not history then return abort(exit.FAILED, unreadable) end
 	common.show_progress(options)
-	return rebuild(run, f, options, from, result)
+	return rebuild(run, f, history, options)
 end

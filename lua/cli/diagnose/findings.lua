@@ -54,6 +54,27 @@ local function remedy(run, f, lost, ranking)
 	}
 end
 
+-- Returns whether a recovery would be refused because there is nothing to recover from, or a backup is better.
+local function needs_restore(run, f, ranking, backup)
+	for _, one in ipairs(ranking) do
+		local most = one.mine and survivors.ceiling(run.place) or one.revision or math.huge
+		local usable = not (one.mine and survivors.is_corrupt(run, f))
+		if usable and (not backup or most >= backup.needed) then return false end
+	end
+	return true
+end
+
+local function recommend(run, f, d)
+	local backup = survivors.backup(run, d.lost.id)
+	d.backup, d.store_problem = backup, select(2, survivors.history(run))
+	if not needs_restore(run, f, d.survivors, backup) then
+		d.recover = command_line(run.policy, "recover")
+	else
+		d.restore_command = backup and backup.command
+			or command_line(run.policy, "restore", "/path/to/snapshot.db", "--aside")
+	end
+end
+
 -- (waits) Everything that is told: what run would do now, what is registered, and what else can be found out.
 ---@param run Run
 ---@param turn Turn
@@ -67,8 +88,8 @@ function diagnose.examine(run, turn, registered)
 	d.after = f.me.running and finish.decide(f) or nil
 	if d.lost then
 		d.survivors = survivors.rank(run, f, d.lost)
-		d.restore = remedy(run, f, d.lost, d.survivors)
-		d.recover = command_line(run.policy, "recover")
+		d.restore = d.survivors[1] and remedy(run, f, d.lost, d.survivors)
+		recommend(run, f, d)
 	end
 	if f.data_dir.state == "member" then d.log, d.log_why = datadir.extent(run.place) end
 	d.asides = installer.asides(run.place)

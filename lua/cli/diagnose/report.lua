@@ -31,7 +31,9 @@ local function told_data(data)
 	if data.state == "member" then
 		text = ("%s: member %s of cluster %s"):format(data.path, hex(data.member_id), hex(data.cluster_id))
 	end
-	if data.unused then text = text .. ", bootstrap not completed" end
+	if data.unused or data.blank then
+		text = text .. (data.blank and ", nothing received yet" or ", bootstrap not completed")
+	end
 	if data.locked then text = text .. ", in use" end
 	return data.why ~= "" and text .. ", " .. data.why or text
 end
@@ -100,6 +102,15 @@ local function recommend_recovery(lines, d)
 	table.insert(lines, "    " .. printable(d.recover or "etcd-bootstrap recover POLICY")) -- older recordings lack it
 end
 
+local function recommend_restore(lines, d)
+	local reason = not d.survivors[1] and "No reachable node has data to recover from"
+		or d.backup and ("Backup %s has better data than any reachable survivor"):format(d.backup.name)
+		or "A CORRUPT alarm names the only reachable survivor"
+	table.insert(lines, ("\n%s. If the other members have lost their data for good, stop the service on all nodes, run "
+		.. "the command below on each, and start the service again"):format(reason))
+	table.insert(lines, "    " .. printable(d.restore_command))
+end
+
 local function tell_disk(say, d)
 	local f = d.facts
 	say("node", told_me(f.me))
@@ -137,7 +148,9 @@ function diagnosis.text(d)
 		table.insert(lines, ("\nsurviving members of cluster %s, highest reported revision first:")
 			:format(hex(d.lost.id)))
 		for _, one in ipairs(d.survivors) do table.insert(lines, "  " .. printable(told_survivor(one))) end
-		recommend_recovery(lines, d)
+		if not d.survivors[1] then table.insert(lines, "  none") end
+		if d.store_problem then table.insert(lines, "a backup may be newer: " .. printable(d.store_problem)) end
+		if d.restore_command then recommend_restore(lines, d) else recommend_recovery(lines, d) end
 	end
 	return table.concat(lines, "\n") .. "\n"
 end
@@ -215,7 +228,7 @@ function diagnosis.json(d)
 	o.marker, o.paused = marker_object(d.facts), d.facts.paused
 	o.plan, o.row = report.plan_object(d.turn), or_null(d.turn.plan.row)
 	o.lost, o.survivors, o.restore = hex_or_null(d.lost and d.lost.id), survivor_objects(d), restore_object(d.restore)
-	o.recover = or_null(d.recover)
+	o.recover, o.restore_command = or_null(d.recover), d.restore_command
 	return json.encode(o) .. "\n"
 end
 

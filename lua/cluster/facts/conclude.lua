@@ -9,6 +9,7 @@ local facts = require "sdk.facts.clusters"
 local gate = require "core.gate"
 local journal = require "sdk.facts.journal"
 local rollcall = require "sdk.facts.rollcall"
+local tokens = require "etcd.tokens"
 
 local conclude = {}
 
@@ -33,7 +34,7 @@ function conclude.founding(inventory, me, restore)
 	end
 	local list = facts.founders(inventory)
 	local token, backup = token_of(list, me.token), restore and restore.backup
-	if backup then token = ("%s-%s-%s"):format(token, backup.name, backup.sha256) end
+	if backup then token = tokens.restore(token, restore.steps, backup.name .. "-" .. backup.sha256) end
 	local cluster_id, ids = etcd.identify(list, token)
 	for i, founder in ipairs(list) do
 		if founder.name == me.name then
@@ -64,14 +65,15 @@ local function running_here(f)
 	end
 end
 
--- Returns the cluster that `recover` created to replace the one of this node's data, if it responds.
+-- Returns the cluster that replaced the one of this node's data, if there is one.
 local function successor(f)
-	for _, probe in pairs(f.data_dir.state == "member" and f.probes or {}) do
-		if probe.cluster_id and probe.cluster_id ~= f.data_dir.cluster_id then
-			local id = gate.successor(f)
-			return id and { id = id, command = "etcd-bootstrap recover POLICY --rejoin --yes" }
-		end
+	local suspect = f.superseded_by ~= nil
+	for _, probe in pairs(f.probes) do
+		suspect = suspect or probe.cluster_id and probe.cluster_id ~= f.data_dir.cluster_id
 	end
+	if not suspect or f.data_dir.state ~= "member" then return nil end
+	local id, lasting = gate.successor(f)
+	return id and { id = id, lasting = lasting, command = "etcd-bootstrap recover POLICY --rejoin --yes" }
 end
 
 -- Fills in the values of facts that were not given.

@@ -1,5 +1,6 @@
 -- handover.lua - the end of a run: writes the outputs, remembers what the next start may need, and starts etcd.
 -- SPDX-License-Identifier: MIT
+local etcd = require "core.etcd"
 local log = require "core.log"
 local later = require "util.lazy"
 local config = later "cluster.launch.config"
@@ -7,8 +8,10 @@ local claims = later "etcd.storage.claims"
 local datadir = require "etcd.storage.datadir"
 local net = require "core.net"
 local identity = require "cluster.facts.identity"
+local origin = later "cluster.timeline.origin"
 local output = require "cluster.launch.output"
 local program = later "cluster.launch.program"
+local succession = require "cluster.timeline.succession"
 local template = require "config.template"
 
 local handover = {}
@@ -250,6 +253,11 @@ function handover.write(run, turn)
 	local ok, texts = output.write(told(run.policy, made), run.policy.output, how)
 	if not ok then return nil, texts end
 	if plan.action == "standby" then return made end
+	if plan.action == "new" and made.cluster_id then -- an earlier cluster may have had the same ID
+		succession.forget(run.state)
+		origin.save(run.state,
+			{ cluster_id = etcd.hex(made.cluster_id), kind = "bootstrap", first_revision = 1, began = f.now })
+	end
 	local problem
 	ok, problem = remember(run, f, made, texts)
 	if not ok then

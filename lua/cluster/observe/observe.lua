@@ -27,6 +27,7 @@ local probes = require "cluster.observe.probes"
 local renewal = later "cluster.tls.renewal"
 local restart = later "cluster.observe.restart"
 local rollcall = require "sdk.facts.rollcall"
+local succession = require "cluster.timeline.succession"
 local told = require "etcd.overrides"
 
 local look = {}
@@ -197,10 +198,13 @@ end
 -- (waits) What follows from all that was seen, in this look and before.
 local function put_together(run, f)
 	probes.doubt(run, f)
+	succession.observe(run, f)
 	f.data_dir = look.disk(run) -- the provider may have taken its time
+	succession.recall(run, f)
 	locate(run, f)
 	conclude.facts(f)
 	if f.successor then f.successor.command = command_line(run.policy, "recover", "--rejoin", "--yes") end
+	succession.remember(run, f)
 	tell_oddities(run, f)
 	remember(run, f)
 	f.electing = electing(run, f)
@@ -250,7 +254,8 @@ end
 function look.look(run)
 	local f, known = begin_facts(run), run.memory.machines
 	known.missing = known.missing or alive.missing(f)
-	local restarts = f.data_dir.state == "member"
+	succession.recall(run, f)
+	local restarts = f.data_dir.state == "member" and not f.superseded_by
 	local likely = restarts and restart.likely(run, f)
 	local asking, version = machines.ask(run, likely and HEAD_START or nil), etcd_version.ask(run)
 	-- A machine that has yet to join goes on waiting for a slow provider in its next turn.

@@ -35,21 +35,18 @@ local function list_store(store, timeout)
 	end
 	local complete = backups.complete(list)
 	found.count, found.newest, found.ambiguous = #complete, complete[#complete], false
+	for _, backup in ipairs(complete) do -- a date in the future does not make a backup the newest
+		if backup.at <= task.time() then found.newest = backup end
+	end
 	for _, backup in ipairs(complete) do
 		if backup.revision > found.newest.revision then found.ambiguous = true end
 	end
 	return found, list
 end
 
--- `latest` makes restore check the choice against the journal and the store's history, so a backup is named only
--- if there is nothing to check.
----@param policy Policy
----@param f Facts
----@return string
+-- Never a name, which would skip the checks of `latest`.
 local function restore_command(policy, f)
-	local newest = f.backups and not f.backups.ambiguous and not f.journal.clusters[1] and f.backups.newest
-	local source = newest and newest.name or f.backups and "latest" or "/path/to/snapshot.db"
-	return command_line(policy, "restore", source)
+	return command_line(policy, "restore", f.backups and "latest" or "/path/to/snapshot.db")
 end
 
 local function restores_automatically(run, f)

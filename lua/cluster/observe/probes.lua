@@ -206,6 +206,24 @@ function probes.ask(run, f, targets)
 	probes.place(f)
 end
 
+---(waits) Returns what responds at the peer URLs of another cluster, by URL. The addresses may belong to other hosts by
+---now, so no login is sent and no member list is followed.
+---@param run Run
+---@param f Facts  whose probes are reused
+---@param urls string[]
+---@return table<string, Probe>
+function probes.at(run, f, urls)
+	local targets, results = {}, {}
+	for _, url in ipairs(urls) do
+		results[url] = facts.probe_at(f, url)
+		if not results[url] and net.url(url) then table.insert(targets, { key = url, peer_url = url }) end
+	end
+	local options = probes.connection(run, targets)
+	options.learn, options.authorization = false, nil
+	for _, probe in ipairs(targets[1] and etcd.probe(options) or {}) do results[probe.key] = probe end
+	return results
+end
+
 -- The etcds of this data's cluster that say they work, and have applied less than this disk has -> Probe[]
 -- A follower may be behind for a while, and only this machine's own counts then.  The leader is never behind: where it
 -- is, the whole cluster has lost entries.

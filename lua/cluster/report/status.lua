@@ -64,13 +64,28 @@ local function member_row(status)
 	}
 end
 
+local function origin_row(record)
+	return record and {
+		kind = record.kind, parent = or_null(record.parent), source = or_null(record.source), began = or_null(record.began),
+		first_revision = record.derived and json.null or record.first_revision, drill = record.drill == true,
+	}
+end
+
+local function origin_line(record)
+	local date = record.began and os.date("! at %Y-%m-%dT%H:%M:%SZ", math.min(record.began, 1 << 37)) or ""
+	if record.kind == "bootstrap" then return "origin: bootstrap" .. date end
+	local source = record.source and (record.kind == "restore" and " from " or " on ") .. record.source or ""
+	local parent = record.parent and " of cluster " .. record.parent or ""
+	return ("origin: %s%s%s%s%s"):format(record.kind, parent, source, date, record.drill and " (a drill)" or "")
+end
+
 local function cluster_row(f, cluster)
 	local members = {}
 	for i, status in ipairs(member_status.of(f, cluster)) do members[i] = member_row(status) end
 	local raised = {}
 	for i, one in ipairs(cluster.alarms) do raised[i] = { alarm = one.alarm, member = hex(one.member_id) } end
 	return {
-		alarms = raised[1] and json.list(raised) or nil,
+		alarms = raised[1] and json.list(raised) or nil, origin = origin_row(cluster.origin),
 		id = hex(cluster.id), leader = hex(cluster.leader), members = json.list(members),
 		quorum = cluster.quorum == true, version = or_null(overview.version(f, cluster)),
 	}
@@ -203,6 +218,7 @@ function overview.text(f, registered, paint)
 	for _, cluster in ipairs(f.clusters) do
 		add(cluster_line(f, cluster, paint))
 		for _, line in ipairs(terminal.columns(member_table(f, cluster), paint)) do add("  " .. line) end
+		if cluster.origin then add("  " .. one_line(origin_line(cluster.origin))) end
 		for _, alarm in ipairs(cluster.alarms) do add("  " .. one_line(alarms.line(cluster, alarm)), "red") end
 	end
 	if not f.clusters[1] then add("no cluster found", "red") end

@@ -149,6 +149,54 @@ function database.leaf_page(path, name)
 	return text, root == 0 and offset + 16 or root * from.size
 end
 
+---Returns the keys of a bucket that fits in one leaf page.
+---@param path string
+---@param name string
+---@return string[]
+function database.keys(path, name)
+	local keys = {}
+	for i, entry in ipairs(leaf((database.leaf_page(path, name))) or {}) do keys[i] = entry.key end
+	return keys
+end
+
+-- Returns the last key of a tree, "" if it is empty, or nil if it is unreadable.
+local function last_key(file, size, text)
+	for _ = 1, DEPTH do
+		if not text or #text < HEADER then return nil end
+		local _, kind, count = string.unpack("<i8I2I2", text)
+		if kind ~= BRANCH and kind ~= LEAF then return nil end
+		if count == 0 then return "" end
+		local key, _, below = element(text, kind, count)
+		if kind == LEAF then return key end
+		text = below and page(file, size, below)
+	end
+end
+
+local function main_revision(key)
+	return key and #key >= 8 and math.max(0, (string.unpack(">i8", key))) or 0
+end
+
+---Returns the revision, and that of the last stored key, which is lower if compaction removed the last deletions.
+---@param path string
+---@return integer?, integer?
+function database.revision(path)
+	local found = at_one_time(path, function(file, from)
+		local keys = find(file, from.size, page(file, from.size, from.root), "key")
+		local last = keys and last_key(file, from.size, bucket(file, from.size, keys))
+		local compacted = main_revision(in_bucket(file, from, "meta", "scheduledCompactRev"))
+		return last and { math.max(1, compacted, main_revision(last)), main_revision(last) }
+	end)
+	if found then return found[1], found[2] end
+end
+
+---Returns whether the database lists a member.
+---@param path string
+---@param id string  hexadecimal
+---@return boolean
+function database.has_member(path, id)
+	return at_one_time(path, function(file, from) return in_bucket(file, from, "members", id) end) ~= nil
+end
+
 -- Returns the cluster version that the database records, such as "3.5.0".
 ---@return string?
 function database.cluster_version(path)

@@ -221,6 +221,15 @@ local function only_restored(place, dir, names, log)
 	return extent ~= nil and extent.index == entries and extent.committed == entries
 end
 
+-- Returns whether this is the WAL of a member that has received neither an entry nor a snapshot.
+local function received_nothing(place, dir, names)
+	if names[2] or dir.applied ~= 0 or not wal.has_no_entries(place.wal, names) then return false end
+	for _, name in ipairs(fs.list(place.snap) or {}) do
+		if name:find "%.snap" then return false end
+	end
+	return true
+end
+
 local function look_at_log(place, dir, names, last)
 	local damage = idle(place) and wal.damage(place.wal, names, place.snap, dir.applied)
 	if damage and idle(place) then return "damaged", damage end
@@ -229,6 +238,10 @@ local function look_at_log(place, dir, names, last)
 	dir.claim = not dir.locked and unsaved(place, names) and promised(log, last) or nil
 	log.unused = log.unused or dir.claim ~= nil or only_restored(place, dir, names, log)
 	local list = log.unused and founding_list(log, last) or nil
+	dir.blank = not list and received_nothing(place, dir, names) or nil
+	if dir.blank then -- the members that it joined take the place of the initial members
+		log.unused, list = true, last and last.cluster_id == log.cluster_id and last.initial_cluster or nil
+	end
 	dir.cluster_id, dir.member_id = log.cluster_id, log.member_id
 	dir.unused, dir.founders = list ~= nil and not dir.locked, list or log.founders
 	dir.used = not log.unused or nil

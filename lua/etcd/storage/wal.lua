@@ -293,6 +293,15 @@ function wal.unsaved(dir, names)
 	return sound ~= nil and not sound.why and not sound.committed and (sound.term or 1) == 1
 end
 
+---Returns whether the WAL is intact, and has no entry and no snapshot. It may hold a vote.
+---@param dir string
+---@param names string[]
+---@return boolean
+function wal.has_no_entries(dir, names)
+	local sound = read_from(dir, names, 1)
+	return sound ~= nil and not sound.why and not sound.index and (sound.committed or 0) == 0
+end
+
 -- The log's last snapshot, where the database does not go as far -> its index | nil
 ---@param applied integer  as of wal.damage
 ---@return integer?

@@ -82,7 +82,7 @@ function data.listed(f)
 	local dir, cluster = f.data_dir, f.cluster
 	if dir.state ~= "member" or not cluster or cluster.id ~= dir.cluster_id then return nil end
 	local member = facts.find(cluster.members, dir.member_id)
-	if not member then return nil end
+	if not member or f.successor then return nil end
 	return facts.address_changed(f, member) and follow_address(f, member)
 		or plan.of("start", identity(dir) .. ", which has quorum")
 end
@@ -93,7 +93,7 @@ end
 function data.removed(f)
 	local dir, cluster = f.data_dir, f.cluster
 	if dir.state ~= "member" or not cluster or cluster.id ~= dir.cluster_id then return nil end
-	if not cluster.strong or facts.listed(cluster, dir.member_id) then return nil end
+	if not cluster.strong or facts.listed(cluster, dir.member_id) or f.successor then return nil end
 	return plan.of("aside", ("member %s was removed from cluster %s; moving its data aside to rejoin"):format(
 		plan.hex(dir.member_id), plan.hex(cluster.id)))
 end
@@ -107,8 +107,9 @@ function data.other_cluster(f)
 	if dir.state ~= "member" or not cluster or cluster.id == dir.cluster_id then return nil end
 	local own, live = plan.hex(dir.cluster_id), plan.hex(cluster.id)
 	if dir.unused then
-		return plan.of("aside", ("this node's data is from a bootstrap of cluster %s that never had quorum; moving it aside "
-			.. "to join cluster %s"):format(own, live))
+		local what = dir.blank and "this node's data directory never received anything from cluster %s"
+			or "this node's data is from a bootstrap of cluster %s that never had quorum"
+		return plan.of("aside", ("%s; moving it aside to join cluster %s"):format(what:format(own), live))
 	end
 	for _, id in ipairs(f.journal.clusters) do
 		-- A stray cluster must not keep the real one down while that reboots.
@@ -123,7 +124,7 @@ function data.other_cluster(f)
 		own, live, advice), { advice = advice })
 end
 
----Moves the data of a bootstrap aside if that can never reach quorum.  Such data holds no writes.
+---Moves the data of a bootstrap or a join aside if that can never reach quorum.  Such data holds no writes.
 ---@param f Facts
 ---@return Plan?
 function data.abandoned(f)
@@ -137,7 +138,9 @@ function data.abandoned(f)
 	local certain = facts.abandoned(f)
 	local lost = certain or facts.abandoned(f, { assume_settled = true })
 	if not lost then return nil end
-	local reason = ("the bootstrap of cluster %s can never finish: %d of its %s %s gone or without data"):format(id, lost,
+	local what = dir.blank and "cluster %s was lost before this node received any data"
+		or "the bootstrap of cluster %s can never finish"
+	local reason = ("%s: %d of its %s %s gone or without data"):format(what:format(id), lost,
 		plan.count(#dir.founders, "node"), lost == 1 and "is" or "are")
 	if certain then return plan.of("aside", ("%s; moving this node's unused data aside to start over"):format(reason)) end
 	-- Once started, etcd would lock the data that is about to be moved.

@@ -224,6 +224,13 @@ local function conflict(fmt, ...)
 	return nil, fmt:format(...), "conflict"
 end
 
+local function is_own(want, cluster)
+	for _, id in ipairs(want.replaces or {}) do
+		if etcd.hex(id) == cluster then return true end
+	end
+	return cluster == etcd.hex(want.cluster_id)
+end
+
 -- The owner of the records of this name -> owner | {keeps = {}}: nobody owns them | nil, message, code
 local function find_owner(o, want, at)
 	local set = at["TXT " .. records.owner_name(o)]
@@ -232,7 +239,7 @@ local function find_owner(o, want, at)
 	if not owner or set.special then
 		return conflict("the TXT record %s was not written by etcd-bootstrap; "
 			.. "remove that record, or change the option `name`", set.name)
-	elseif owner.cluster ~= etcd.hex(want.cluster_id) and not o.adopt then
+	elseif not is_own(want, owner.cluster) and not o.adopt then
 		return conflict("the records of %s belong to cluster %s (token %s), not to this cluster (%s). "
 			.. "If that cluster still exists, change the option `name`. Otherwise, set `adopt = true`",
 			o.name, owner.cluster, owner.token, etcd.hex(want.cluster_id))

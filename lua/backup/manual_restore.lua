@@ -1,0 +1,140 @@
+-- Decides which cluster a manual restore creates. The nodes do not talk to each other, so each must arrive at the same
+-- token by itself.
+--
+-- Invariant: the cluster starts above every known revision, and no member is created twice. Its second disk would have
+-- forgotten the first one's votes and writes.
+-- SPDX-License-Identifier: MIT
+local backups = require "cluster.backups"
+local catalog = require "cluster.timeline.catalog"
+local check = require "util.check"
+local database = require "etcd.storage.database"
+local datadir = require "etcd.storage.datadir"
+local etcd = require "core.etcd"
+local last = require "backup.last"
+local log = require "core.log"
+local marker = require "cluster.marker"
+local new_timeline = require "backup.new_timeline"
+local origin = require "cluster.timeline.origin"
+local timelines = require "cluster.timeline.timelines"
+local tokens = require "etcd.tokens"
+
+local manual_restore = {}
+
+local SEARCHED_STEPS = 100 -- beyond this node's own, for the cluster that other nodes already run
+
+---@class ManualRestore
+---@field record TimelineRecord
+---@field token string
+---@field bump integer
+
+-- An explicit token also shows a cleared NOSPACE alarm, which the first releases kept.
+local function token_of(snapshot, f, options, steps)
+	local prefix = table.concat { options.token or f.me.token, options.drill and "-drill" or "",
+		snapshot.corrupt and "-corrupt" or "" }
+	if options.token then
+		return tokens.restore(prefix, steps, snapshot.sha256:sub(1, 8) .. (snapshot.disarmed and "-disarmed" or ""))
+	end
+	local name = snapshot.source.metadata and snapshot.source.name or "file" -- a path may differ between nodes
+	return tokens.restore(prefix, steps, name .. "-" .. snapshot.sha256)
+end
+
+local function source_name(snapshot)
+	local name = snapshot.source.name:match "[^/]*$"
+	return check.text(name) and "a file" or name
+end
+
+-- A file does not name its cluster, but it lists that cluster's members.
+local function parent_of(snapshot, f, history)
+	if snapshot.source.metadata then return snapshot.source.metadata.cluster_id end
+	local data = f.data_dir
+	if data.member_id and database.has_member(snapshot.file, etcd.hex(data.member_id)) then
+		return etcd.hex(data.cluster_id)
+	end
+	for _, backup in ipairs(history.backups) do
+		for _, member in ipairs(backup.peer_urls and backup.meta.members or {}) do
+			if database.has_member(snapshot.file, tostring(member.id)) then return backup.cluster_id end
+		end
+	end
+end
+
+-- Returns the revisions that only this node or the operator knows of, by cluster.
+local function local_revisions(run, f, options)
+	local known, reached = last.read(run.state), { given = options.min_revision }
+	local backup = known and backups.parse((known.name or "") .. ".db")
+	if backup then reached[backup.cluster_id] = backup.revision end
+	local id = f.data_dir.cluster_id and etcd.hex(f.data_dir.cluster_id) or "damaged"
+	local stored = f.data_dir.state ~= "empty" and database.revision(run.place.database)
+	if stored then reached[id] = math.max(reached[id] or 0, stored) end
+	return reached
+end
+
+local function has_started(f, cluster_id)
+	for _, id in ipairs(f.journal.clusters) do
+		if etcd.hex(id) == cluster_id then return true end
+	end
+	return false
+end
+
+-- Returns whether this node's member of a cluster was never created, or provably never ran.
+local function may_create(run, f, cluster, member)
+	if f.data_dir.cluster_id == etcd.decimal(cluster.id) then
+		return (datadir.extent(run.place) or {}).index == #f.founding.list
+	end
+	if has_started(f, cluster.id) then return false end
+	return not cluster.members[member] or not cluster.backups[1] and origin.of(run.state, etcd.decimal(cluster.id)) ~= nil
+end
+
+-- Without a store, only a running etcd shows which revision step the other nodes chose.
+local function add_running(history, f, wanted)
+	local least, running = timelines.steps(history, { revision = wanted.revision }), {}
+	for _, probe in pairs(f.probes) do running[probe.cluster_id and etcd.hex(probe.cluster_id) or ""] = true end
+	for steps = least, least + SEARCHED_STEPS do
+		local id = wanted.identify(steps)
+		if running[id] and not history.clusters[id] then
+			return catalog.extend(history,
+				{ cluster_id = id, kind = "restore", steps = steps, first_revision = 0, derived = true })
+		end
+	end
+	return history
+end
+
+---(waits) Returns the cluster that this snapshot becomes.
+---@param run Run
+---@param f Facts
+---@param history History
+---@param snapshot StagedSnapshot
+---@param options {token: string?, drill: boolean?, min_revision: integer?}
+---@return ManualRestore
+function manual_restore.plan(run, f, history, snapshot, options)
+	local stored = run.policy.marker and marker.look(run.policy.marker).marker
+	local marked = stored and timelines.of_marker(stored)
+	if marked and not history.clusters[marked.cluster_id] then history = catalog.extend(history, marked) end
+	local members, meta, taken = f.founding.list, snapshot.source.metadata, {}
+	for _, id in pairs { f.journal.seen, f.data_dir.cluster_id, table.unpack(f.journal.clusters) } do
+		taken[etcd.hex(id)] = true
+	end
+	local function identify(steps)
+		return new_timeline.identify(members, token_of(snapshot, f, options, steps), f.me.name)
+	end
+	local wanted = {
+		revision = meta and meta.revision or database.revision(snapshot.file) or 1, identify = identify, taken = taken,
+		reached = local_revisions(run, f, options),
+		joinable = function(cluster) return may_create(run, f, cluster, (select(2, identify(cluster.record.steps)))) end,
+	}
+	if not next(wanted.reached) and not next(history.clusters) then
+		log.warn(("this node knows nothing of the cluster's history after revision %d. If the cluster was restored or "
+			.. "recovered since, revisions will repeat and clients will keep stale caches. In that case, run the restore "
+			.. "again on every node with --aside and --min-revision set to the highest revision that a client has seen")
+			:format(wanted.revision))
+	end
+	local steps = timelines.steps(add_running(history, f, wanted), wanted)
+	local token = token_of(snapshot, f, options, steps)
+	local bump, first_revision = new_timeline.bump(snapshot.file, wanted.revision, steps)
+	return { token = token, bump = bump, record = new_timeline.record(history, f, {
+		kind = "restore", members = members, token = token, parent = parent_of(snapshot, f, history),
+		source = source_name(snapshot), revision = wanted.revision, first_revision = first_revision, steps = steps,
+		drill = options.drill,
+	}) }
+end
+
+return manual_restore

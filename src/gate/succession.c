@@ -1,0 +1,154 @@
+/* succession.c - which cluster replaced which, and the rule superseded.
+ *
+ * A recovered cluster starts with one member and the token "recovered-OLD_ID-ATTEMPT".  etcd hashes
+ * that and the member's peer URL into the cluster ID, so any node can verify which cluster it
+ * replaced, without a login or shared storage.  The token is part of the protocol between releases.
+ * What a restore replaced is known only from the timeline records, which the facts carry.
+ * SPDX-License-Identifier: MIT
+ */
+#include "etcd/etcd.h"
+#include "gate/rules.h"
+
+#include <stdio.h>
+#include <string.h>
+
+enum { MAX_URLS = 32 };
+
+static struct recovered derive(uint64_t old, const char *url, int attempt)
+{
+	struct recovered r;
+
+	snprintf(r.token, sizeof r.token, "recovered-%" PRIx64 "-%d", old, attempt);
+	r.cluster = etcd_single_cluster_id(url, r.token);
+	return r;
+}
+
+static void add_urls(struct texts *urls, const struct texts *more)
+{
+	for (size_t i = 0; i < more->n && urls->n < MAX_URLS; i++)
+		if (!seen_holds(urls, more->at[i]))
+			urls->at[urls->n++] = more->at[i];
+}
+
+static uint64_t candidate(const struct texts *urls, uint64_t old, size_t i)
+{
+	return derive(old, urls->at[i / ATTEMPTS], (int)(i % ATTEMPTS) + 1).cluster;
+}
+
+/* Returns whether `cluster` was created from `old` by one or two recoveries. */
+static bool recovered_from(const struct view *v, uint64_t cluster, uint64_t old)
+{
+	const char *known[MAX_URLS];
+	struct texts urls = { known, 0 };
+
+	if (!cluster || !old || cluster == old)
+		return false;
+	add_urls(&urls, &v->me.urls);
+	for (size_t i = 0; i < v->nprobes; i++)
+		for (size_t j = 0; j < v->probes[i].list.n; j++)
+			add_urls(&urls, &v->probes[i].list.at[j].urls);
+	for (size_t i = 0; i < v->nprobes; i++)
+		add_urls(&urls, &(struct texts){ &v->probes[i].url, 1 });
+	for (size_t i = 0; i < urls.n * ATTEMPTS; i++) {
+		uint64_t child = candidate(&urls, old, i);
+
+		for (size_t j = 0; j < urls.n * ATTEMPTS; j++)
+			if (child == cluster || candidate(&urls, child, j) == cluster)
+				return true;
+	}
+	return false;
+}
+
+bool seen_replaces(const struct view *v, uint64_t cluster, uint64_t old)
+{
+	for (size_t i = 0; i < v->nancestry; i++)
+		if (v->ancestry[i].cluster == cluster && seen_has_id(&v->ancestry[i].replaced, old))
+			return true;
+	return recovered_from(v, cluster, old);
+}
+
+bool seen_works(const struct probe *p)
+{
+	return p->verdict == QUORUM || p->verdict == LEARNER || p->healthy;
+}
+
+bool seen_working(const struct view *v, uint64_t cluster)
+{
+	for (size_t i = 0; i < v->nprobes; i++)
+		if (v->probes[i].cluster == cluster && seen_works(&v->probes[i]))
+			return true;
+	return false;
+}
+
+uint64_t seen_recovered(const struct view *v)
+{
+	uint64_t found = 0;
+
+	if (v->data.state != DATA_MEMBER || seen_working(v, v->data.cluster))
+		return 0;
+	for (size_t i = 0; i < v->nprobes; i++) {
+		const struct probe *p = &v->probes[i];
+
+		if ((!found || p->cluster == v->u) &&
+		    recovered_from(v, p->cluster, v->data.cluster))
+			found = p->cluster;
+	}
+	return found;
+}
+
+static bool is_listed(const struct view *v, const struct probe *p)
+{
+	for (size_t i = 0; i < v->inventory.n; i++)
+		if (v->inventory.at[i].url && !strcmp(v->inventory.at[i].url, p->url))
+			return true;
+	return false;
+}
+
+/* The address matters, because a restore that was practised elsewhere is a descendant too. */
+uint64_t seen_superseder(const struct view *v)
+{
+	uint64_t recovered = seen_recovered(v);
+
+	if (v->data.state != DATA_MEMBER)
+		return 0;
+	if (recovered && seen_working(v, recovered))
+		return recovered;
+	for (size_t i = 0; i < v->nprobes; i++) {
+		const struct probe *p = &v->probes[i];
+
+		if (seen_works(p) && is_listed(v, p) &&
+		    seen_replaces(v, p->cluster, v->data.cluster))
+			return p->cluster;
+	}
+	return v->superseded_by;
+}
+
+/* An ID is never reused: a member from the first use would rejoin with different entries. */
+struct recovered seen_next_recovery(const struct view *v)
+{
+	for (int attempt = 1; v->me.urls.n && attempt <= ATTEMPTS; attempt++) {
+		struct recovered r = derive(v->data.cluster, v->me.urls.at[0], attempt);
+		bool used = r.cluster == v->seen_cluster || r.cluster == v->superseded_by ||
+			    seen_has_id(&v->recovery.taken, r.cluster);
+
+		for (size_t i = 0; i < v->nown; i++)
+			used = used || v->own_clusters[i] == r.cluster;
+		if (!used)
+			return r;
+	}
+	return (struct recovered){ 0 };
+}
+
+bool rule_superseded(const struct view *v, const struct plan *p, struct why *why)
+{
+	uint64_t successor = seen_superseder(v);
+
+	if (!successor || (p->action == START && v->me.running))
+		return true;
+	return rule_no(why,
+	    "this node's cluster %" PRIx64 " was replaced by cluster %" PRIx64
+	    ". To join it, run `etcd-bootstrap recover --rejoin --yes`. If that cluster is "
+	    "permanently lost, restore its backup, or pass `--override superseded` to use this "
+	    "node's older data",
+	    v->data.cluster, successor);
+}
