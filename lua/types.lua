@@ -1070,6 +1070,9 @@ function fs.rmdir(path) end
 --- Flushes a file or a directory to the disk.
 ---@return true|nil, string?, Code?
 function fs.sync(path) end
+--- The absolute path of an existing file, without symbolic links.
+---@return string|nil, string?, Code?
+function fs.realpath(path) end
 --- Free bytes on the file system of a path, without those reserved for root.
 ---@return integer|nil, string?, Code?
 function fs.available(path) end

@@ -17,6 +17,7 @@ local installer = lazy "etcd.storage.installer"
 local program = lazy "cluster.launch.program"
 local registration = lazy "cluster.registration"
 local renewal = lazy "cluster.tls.renewal"
+local volumes = lazy "etcd.storage.volumes"
 
 local boot = {}
 
@@ -84,6 +85,14 @@ local function repair_move(place)
 	end
 end
 
+local function record_volumes(place)
+	local ok, why = volumes.record(place)
+	if not ok then
+		log.warn(("cannot record which volume holds %s: %s. List that volume in /etc/fstab, so that it is never taken "
+			.. "for empty while it is not mounted"):format(place.path, why))
+	end
+end
+
 -- Cleans up after an earlier version or a power failure.
 local function repair_data_dir(place)
 	repair_move(place)
@@ -122,6 +131,7 @@ function boot.hand_over(run, turn)
 	if run.place.path and fs.stat(run.place.path .. "/member.staged") then discard_staged(run.place) end
 	local made, why, code = handover.write(run, turn)
 	if not made then return nil, why, code end
+	if run.place.volumes and made.role == "member" and not run.state.readonly then record_volumes(run.place) end
 	if run.policy.register then registration.remind(run.policy) end
 	history.event(run, "output", turn.plan, { register = function() return registration.now(run) end })
 	return handover.become(run, turn, made)

@@ -319,6 +319,24 @@ describe("core.fs", function()
 		end)
 	end)
 
+	it("removes only an empty directory with rmdir", function()
+		assert(fs.mkdir(at "d/e"))
+		refuses("conflict", "cannot remove directory", fs.rmdir(at "d"))
+		assert.same({ true, true, {} }, { fs.rmdir(at "d/e"), fs.rmdir(at "d/e"), fs.list(at "d") })
+	end)
+
+	it("flushes a file or a directory with sync", function()
+		assert(fs.write(at "a", "x"))
+		assert.same({ true, true }, { fs.sync(at "a"), fs.sync(dir) })
+		refuses("missing", "cannot fsync", fs.sync(at "none"))
+	end)
+
+	it("resolves symbolic links with realpath", function()
+		shell("ln -s . '%s'", at "link")
+		assert.equal(shell("realpath '%s'", dir), fs.realpath(at "link"))
+		refuses("missing", "cannot resolve", fs.realpath(at "none"))
+	end)
+
 	describe("list", function()
 		it("sorts bytewise and shows hidden names", function()
 			for _, name in ipairs { "b", "B", ".a", "é", "a" } do

@@ -237,6 +237,18 @@ static int fs_cwd(lua_State *L)
 	return 1;
 }
 
+/* fs.realpath(path) -> path | nil, message, code */
+static int fs_realpath(lua_State *L)
+{
+	const char *path = check_path(L, 1);
+	char resolved[PATH_MAX];
+
+	if (!realpath(path, resolved))
+		return fail_errno(L, "resolve", path, errno);
+	lua_pushstring(L, resolved);
+	return 1;
+}
+
 /* fs.read(path, limit = 16 MiB) -> string | nil, message, code */
 static int fs_read(lua_State *L)
 {
@@ -603,6 +615,7 @@ int luaopen_core_fs(lua_State *L)
 		{ "locked", fs_locked },
 		{ "mkdir", fs_mkdir },
 		{ "read", fs_read },
+		{ "realpath", fs_realpath },
 		{ "rehearse", fs_rehearse },
 		{ "remove", fs_remove },
 		{ "rename", fs_rename },

@@ -13,8 +13,8 @@ local json = require "core.json"
 local told = require "etcd.overrides"
 local later = require "util.lazy"
 local db = later "etcd.storage.database"
-local mounts = require "etcd.storage.mounts"
 local installer = later "etcd.storage.installer"
+local volumes = later "etcd.storage.volumes"
 local wal = later "etcd.storage.wal"
 local format = later "util.format"
 
@@ -40,12 +40,13 @@ end
 -- The paths for a policy.  A directory that only our environment names may not be that of an etcd which somebody else
 -- starts: a log in the usual place is the better witness.
 function datadir.of(policy)
-	local usual = datadir.at(policy.etcd.data_dir)
-	local given = usual.path and told.setting(policy, "wal-dir")
-	if not given then return usual end
-	local surely = policy.exec or policy.etcd.extra.ETCD_WAL_DIR
-	if not surely and wal.segments(fs.list(usual.wal) or {})[1] then return usual end
-	return datadir.at(usual.path, given)
+	local place = datadir.at(policy.etcd.data_dir)
+	local given = place.path and told.setting(policy, "wal-dir")
+	if given and (policy.exec or policy.etcd.extra.ETCD_WAL_DIR or not wal.segments(fs.list(place.wal) or {})[1]) then
+		place = datadir.at(place.path, given)
+	end
+	place.volumes = place.path and policy.state_dir and policy.state_dir .. "/volumes.json" or nil
+	return place
 end
 
 -- The claim -----------------------------------------------------------------------------------
@@ -257,13 +258,6 @@ local function data_elsewhere(place)
 	end
 end
 
--- Where the volume with the data should be mounted, and is not -> its directory | nil
-local function unmounted(place)
-	local dirs = mounts.expected(fs.read("/etc/fstab", 1 << 20) or "", place.path, place.wal)
-	local mountinfo = dirs[1] and fs.read("/proc/self/mountinfo", 16 << 20)
-	return mountinfo and mounts.missing(dirs, mountinfo) or nil
-end
-
 -- -> state, why; what else there is goes into dir
 local function look(place, dir, last)
 	local stat, why, code = fs.stat(place.path, { follow = true })
@@ -294,10 +288,8 @@ local function look(place, dir, last)
 	if is_log then
 		return "damaged", ("%s has .wal files, but none is named like a WAL segment (SEQUENCE-INDEX.wal)"):format(place.wal)
 	end
-	local volume = unmounted(place)
-	if volume then
-		return "unknown", ("%s is in /etc/fstab and is not mounted, but may hold etcd's data; mount it"):format(volume)
-	end
+	local unmounted = volumes.missing(place)
+	if unmounted then return "unknown", unmounted end
 	local elsewhere = left_behind(place)
 	if elsewhere then return "unknown", elsewhere end
 	local written = fs.stat(place.claim)

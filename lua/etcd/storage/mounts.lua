@@ -10,6 +10,16 @@ function mounts.plain(dir)
 	return dir:find "^/+$" and "/" or (dir:gsub("/+$", ""))
 end
 
+local function unescape(word)
+	return mounts.plain((word:gsub("\\([0-3][0-7][0-7])", function(octal) return string.char(tonumber(octal, 8)) end)))
+end
+
+-- Returns the rest of a path that is `dir` or lies below it, such as "/" or "/name/".
+local function below(dir, path)
+	dir, path = dir:gsub("/*$", "/", 1), path:gsub("/*$", "/", 1)
+	return path:sub(1, #dir) == dir and path:sub(#dir) or nil
+end
+
 -- The words at this position of each line, where they are paths.
 local function paths_of(text, position)
 	local found = {}
@@ -18,10 +28,7 @@ local function paths_of(text, position)
 		for word in line:gmatch "%S+" do
 			if word:sub(1, 1) == "#" then break end
 			n = n + 1
-			if n == position and word:sub(1, 1) == "/" then
-				local dir = word:gsub("\\([0-3][0-7][0-7])", function(octal) return string.char(tonumber(octal, 8)) end)
-				found[mounts.plain(dir)] = true
-			end
+			if n == position and word:sub(1, 1) == "/" then found[unescape(word)] = true end
 		end
 	end
 	return found
@@ -57,6 +64,43 @@ function mounts.missing(dirs, mountinfo)
 	local mounted = dirs[1] and mounts.at(mountinfo)
 	for _, dir in ipairs(dirs) do
 		if not mounted[dir] then return dir end
+	end
+end
+
+-- Returns the mounts that a lookup of this path crosses, outermost first. Mounts that others hide are not among them.
+local function crossed(mountinfo, path)
+	local all, listed, chain = {}, {}, {}
+	for id, parent, device, root, point in ("\n" .. mountinfo):gmatch "\n(%d+) (%d+) (%S+) (%S+) (%S+)" do
+		listed[id] = id ~= parent
+		point = unescape(point)
+		if below(point, path) then
+			table.insert(all, { id = id, parent = parent, device = device, root = unescape(root), point = point })
+		end
+	end
+	for depth = 1, #all do
+		local current = chain[depth - 1]
+		for _, mount in ipairs(all) do
+			local child = current and mount.parent == current.id and mount ~= current
+				or not current and not listed[mount.parent]
+			if child and (not chain[depth] or #mount.point < #chain[depth].point) then chain[depth] = mount end
+		end
+		if not chain[depth] then break end
+	end
+	return chain
+end
+
+---Returns the mount point of the volume that holds a path, or nil for the root file system. A directory that is
+---bind-mounted on itself, as systemd's StateDirectory= does, is no volume.
+---@param mountinfo string
+---@param path string  absolute, without symbolic links
+---@return string?
+function mounts.holding(mountinfo, path)
+	local function source(mount)
+		return mount.device .. " " .. mount.root:gsub("/$", "") .. below(mount.point, path)
+	end
+	local chain = crossed(mountinfo, path)
+	for _, mount in ipairs(chain) do
+		if source(mount) == source(chain[#chain]) then return mount.point ~= "/" and mount.point or nil end
 	end
 end
 

@@ -1,0 +1,64 @@
+-- Tells an empty data directory from one whose volume is not mounted. A volume is expected if /etc/fstab lists it, or
+-- if it held the data at the last start, which STATE_DIR/volumes.json (`place.volumes`) records.
+-- SPDX-License-Identifier: MIT
+local format = require "util.format"
+local fs = require "core.fs"
+local json = require "core.json"
+local mounts = require "etcd.storage.mounts"
+
+local volumes = {}
+
+local function read_mountinfo()
+	return (fs.read("/proc/self/mountinfo", 16 << 20))
+end
+
+---Records the volumes that hold the data and WAL directories now.
+---@param place table
+---@return true?, string?
+function volumes.record(place)
+	local mountinfo, points = read_mountinfo(), {}
+	if not mountinfo then return true end
+	for _, path in ipairs { place.path, place.wal } do
+		local resolved = fs.realpath(path)
+		points[path] = resolved and mounts.holding(mountinfo, resolved)
+	end
+	local before = fs.read(place.volumes)
+	local ok, message = format.check(json.decode(before or ""), place.volumes)
+	if not ok then return nil, message end
+	local encoded, text = pcall(json.encode, { mounts = points })
+	if not encoded then return nil, text end
+	if not next(points) then
+		if before then ok, message = fs.remove(place.volumes) end
+	elseif text ~= before then
+		ok, message = fs.write(place.volumes, text, { mode = "0600", inherit = true })
+	end
+	return ok, message
+end
+
+local function missing_since_start(place, mountinfo)
+	local record = place.volumes and json.decode(fs.read(place.volumes) or "")
+	local supported, unsupported = format.check(record, place.volumes)
+	if not supported then return unsupported end
+	local points = type(record) == "table" and type(record.mounts) == "table" and record.mounts or {}
+	for _, path in ipairs { place.path, place.wal } do
+		local point = points[path]
+		if type(point) == "string" and mounts.holding(mountinfo, point) ~= point then
+			return ("%s held etcd's data at the last start and is not mounted; mount it. If that volume is lost, mount "
+				.. "an empty one there, or delete %s to continue without it"):format(point, place.volumes)
+		end
+	end
+end
+
+---Returns a message if a volume that may hold etcd's data is not mounted.
+---@param place table
+---@return string?
+function volumes.missing(place)
+	local expected = mounts.expected(fs.read("/etc/fstab", 1 << 20) or "", place.path, place.wal)
+	local mountinfo = (expected[1] or place.volumes and fs.stat(place.volumes)) and read_mountinfo()
+	if not mountinfo then return nil end
+	local listed = mounts.missing(expected, mountinfo)
+	if listed then return ("%s is in /etc/fstab and is not mounted, but may hold etcd's data; mount it"):format(listed) end
+	return missing_since_start(place, mountinfo)
+end
+
+return volumes
