@@ -165,7 +165,8 @@ bench-static: static ## run the benchmarks on the static binary, for which the s
 
 .PHONY: bench bench-static
 
-chaos: $(BIN) $(if $(BREAK),testbin) ## inject faults into a real cluster under write load: SEED=1 RUNS=10 SIZE=3 ETCD=PATH, KEEP=1 under supervise; BREAK=RULE off; SCENARIO=NAME from tools/chaos/scenarios
-	@BUILD=$(BUILD) SEED=$(SEED) RUNS=$(RUNS) SIZE=$(SIZE) ETCD=$(ETCD) BREAK=$(BREAK) LOSE=$(LOSE) KEEP=$(KEEP) SCENARIO=$(SCENARIO) tools/chaos/run
+chaos: $(BIN) $(if $(BREAK),testbin) ## inject faults into a real cluster under write load: SEED=1 RUNS=10 SIZE=3 ETCD=PATH, KEEP=1 under supervise; BREAK=RULE off; SCENARIO=NAME from tools/chaos/scenarios, or disaster (see tools/chaos/disaster/main.lua)
+	@BUILD=$(BUILD) SEED=$(SEED) RUNS=$(RUNS) SIZE=$(SIZE) ETCD=$(ETCD) BREAK=$(BREAK) LOSE=$(LOSE) KEEP=$(KEEP) SCENARIO=$(SCENARIO) \
+		STEPS=$(STEPS) JOBS=$(JOBS) SHRINK=$(SHRINK) SEQUENCE="$(SEQUENCE)" BINARY=$(abspath $(BINARY)) tools/chaos/run
 
 .PHONY: chaos

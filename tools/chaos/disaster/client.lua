@@ -1,0 +1,110 @@
+-- An etcd client for one node. It logs in when etcd asks for it, and has timeouts that suit a node without quorum.
+-- SPDX-License-Identifier: MIT
+local crypto = require "core.crypto"
+local etcd = require "core.etcd"
+local history = require "tools.chaos.disaster.history"
+local http = require "core.http"
+local json = require "core.json"
+
+local client = {}
+
+client.USER, client.PASSWORD = "root", "disaster"
+
+local TIMEOUT = 1.5 -- seconds
+local LOGIN_ERRORS = { "user name is empty", "invalid auth token", "revision of auth store is old" }
+local ALL_KEYS = { key = crypto.base64(history.PREFIX), range_end = crypto.base64(history.PREFIX .. "~") }
+
+local function request(node, path, body)
+	return { url = ("http://%s:2379/v3/%s"):format(node.address, path), method = "POST", body = json.encode(body),
+		headers = { ["Content-Type"] = "application/json", Authorization = node.token }, timeout = TIMEOUT, proxy = false }
+end
+
+local function post(node, path, body)
+	local response, message = http.request(request(node, path, body))
+	if not response then return nil, message end
+	return response.status == 200 and json.decode(response.body) or nil, response.body
+end
+
+local function needs_login(message)
+	for _, text in ipairs(LOGIN_ERRORS) do
+		if message:find(text, 1, true) then return true end
+	end
+end
+
+---(waits) Calls the JSON gateway. Returns the response, or nil and the error.
+---@param node DisasterNode
+---@param path string  below /v3/
+---@param body table
+---@return table?, string
+function client.call(node, path, body)
+	local response, message = post(node, path, body)
+	if response or not needs_login(message) then return response, message end
+	node.token = nil
+	local login = post(node, "auth/authenticate", { name = client.USER, password = client.PASSWORD })
+	node.token = login and login.token
+	return post(node, path, body)
+end
+
+---(waits) Returns the ID of the cluster whose etcd runs on the node. The peer port responds even without quorum.
+---@param node DisasterNode
+---@return string?
+function client.cluster(node)
+	local response = http.request { url = ("http://%s:2380/members"):format(node.address), timeout = TIMEOUT,
+		proxy = false }
+	return response and response.status == 200 and response.headers["x-etcd-cluster-id"] or nil
+end
+
+---(waits) Returns the ID of the cluster that acknowledged the write, or nil and the error.
+---@param node DisasterNode
+---@param number integer
+---@return string?, string
+function client.put(node, number)
+	local response, message = client.call(node, "kv/put", { key = crypto.base64(history.key(number)), value = "eA==" })
+	return response and etcd.hex(response.header.cluster_id), message
+end
+
+---(waits) Returns the writes that the node holds, or nil and the error.
+---@param node DisasterNode
+---@param options? {serializable: boolean}
+---@return Writes?, string?
+function client.writes(node, options)
+	local response, message = client.call(node, "kv/range", { key = ALL_KEYS.key, range_end = ALL_KEYS.range_end,
+		keys_only = true, serializable = options and options.serializable })
+	if not response then return nil, message end
+	local keys = {}
+	for i, pair in ipairs(response.kvs or {}) do keys[i] = crypto.unbase64(pair.key) end
+	return history.writes_in(table.concat(keys, " "))
+end
+
+---(waits) Returns the active alarms, or nil if the node does not respond.
+---@param node DisasterNode
+---@return {memberID: string, alarm: string}[]?
+function client.alarms(node)
+	local response = client.call(node, "maintenance/alarm", { action = "GET" })
+	return response and (response.alarms or {})
+end
+
+---(waits) Watches the writer's keys until `receive` returns a true value, and returns that. Returns nil if the stream
+---ends or falls idle.
+---@param node DisasterNode
+---@param revision integer?  the first revision to report; by default the next
+---@param receive fun(result: table): any  takes each WatchResponse
+---@return any
+function client.watch(node, revision, receive)
+	local stream <close> = http.open(request(node, "watch", { create_request = { key = ALL_KEYS.key,
+		range_end = ALL_KEYS.range_end, start_revision = revision and tostring(revision) } }))
+	local buffer = ""
+	while true do
+		local bytes = stream:read()
+		if not bytes or bytes == "" then return nil end
+		buffer = buffer .. bytes
+		for line in buffer:gmatch "([^\n]*)\n" do
+			local message = json.decode(line)
+			local outcome = message and message.result and receive(message.result)
+			if outcome then return outcome end
+		end
+		buffer = buffer:match "[^\n]*$"
+	end
+end
+
+return client

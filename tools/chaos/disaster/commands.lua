@@ -1,0 +1,93 @@
+-- The runbooks' procedures for `restore` and `recover`. Each records what was available to the cluster that it creates.
+-- SPDX-License-Identifier: MIT
+local client = require "tools.chaos.disaster.client"
+local fleet = require "tools.chaos.disaster.fleet"
+
+local commands = {}
+
+local function good_backups(trial)
+	trial:scan_store()
+	return trial.store.down and {} or trial.store:good()
+end
+
+local function reachable_survivors(trial, node)
+	local survivors = {}
+	for _, other in ipairs(trial.fleet.nodes) do
+		-- Without quorum nobody can log in, so a member with authentication reveals nothing.
+		if other ~= node and node.sees[other.name] and other.cluster and other.cluster == node.holds and not trial.auth then
+			survivors[other.name] = client.writes(other, { serializable = true })
+		end
+	end
+	return survivors
+end
+
+-- Under `run` the service has to be stopped for the command; a supervisor hands over by itself.
+local function run_recover(trial, node, ...)
+	local stopped = trial.setup.command == "run" and fleet.running(node)
+	if stopped then trial:stop { node } end
+	local status, _, output = trial:command(node, "recover", "--yes", ...)
+	return status, output, stopped
+end
+
+---(waits) Runs `recover --yes`, and starts the service. Returns whether it succeeded, and its output.
+---@param trial DisasterTrial
+---@param node DisasterNode
+---@param ... string  further arguments
+---@return boolean, string
+function commands.recover(trial, node, ...)
+	local origin = { cause = "recover", parent = trial.history.timelines[node.holds], backups = good_backups(trial),
+		survivors = reachable_survivors(trial, node), blind = trial.store.down }
+	-- Under a supervisor the cluster serves before the command has printed its ID.
+	trial.recovering = { node = node, origin = origin }
+	local status, output, stopped = run_recover(trial, node, ...)
+	trial.recovering = nil
+	local id = output:match "Recovered revision %d+ as cluster (%x+)"
+	if id then trial.origins[id], node.holds = origin, id end
+	if id or stopped then trial:start { node } end
+	return status == 0, output
+end
+
+---(waits) Runs `recover --rejoin --yes`, and starts the service. Returns whether it succeeded, and its output.
+---@param trial DisasterTrial
+---@param node DisasterNode
+---@return boolean, string
+function commands.rejoin(trial, node)
+	local status, output, stopped = run_recover(trial, node, "--rejoin")
+	if status == 0 then node.holds, node.diverged = nil, nil end
+	if status == 0 or stopped then trial:start { node } end
+	return status == 0, output
+end
+
+local function restore_node(trial, node, wanted, ...)
+	local backups = wanted == "latest" and good_backups(trial) or {}
+	local status, _, output = trial:command(node, "restore", wanted, "--aside", ...)
+	local name, id = output:match "(%x+%-%d+%-%w+)%S* was restored as new cluster (%x+)"
+	if status ~= 0 then return nil, output end
+	assert(id, "cannot find the backup and the cluster ID in: " .. output)
+	trial.origins[id] = trial.origins[id] or { cause = wanted == "latest" and "restore latest" or "restore NAME",
+		parent = trial.history.timelines[name:match "^%x+"], backups = backups, survivors = {} }
+	node.holds, node.diverged = id, nil
+	return name, output
+end
+
+---(waits) Stops every listed node, restores a backup on each, and starts them. Returns whether all were restored, and
+---the last output.
+---@param trial DisasterTrial
+---@param wanted string  "latest" or a backup's name
+---@param ... string  further arguments
+---@return boolean, string
+function commands.restore(trial, wanted, ...)
+	local nodes, running = trial.fleet:listed(), trial.fleet:select(fleet.running)
+	local chosen, name, output
+	trial:stop(nodes)
+	for _, node in ipairs(nodes) do
+		name, output = restore_node(trial, node, wanted, ...)
+		if not name and chosen and wanted == "latest" then name, output = restore_node(trial, node, chosen, ...) end
+		if not name then break end
+		chosen = name
+	end
+	trial:start(chosen and nodes or running)
+	return name ~= nil, output
+end
+
+return commands

@@ -1,0 +1,106 @@
+-- The first four invariants, as functions that return a violation or nil. Pure. operator.lua checks the fifth.
+--
+-- 1. No silent rollback: no command ends with older data than a good backup or a reachable survivor holds, unless the
+--    operator named the backup.
+-- 2. Revisions only rise: a watcher that resumes after a restore or recovery is told that its revision is compacted.
+-- 3. One writable cluster: a node that has seen the successor of its cluster never starts the old one by itself.
+-- 4. A good backup remains: retention never deletes the last good backup of a timeline.
+-- 5. There is a way out: when the faults stop, doing what `diagnose` says ends in one healthy cluster.
+-- SPDX-License-Identifier: MIT
+local invariants = {}
+
+---@class Violation
+---@field kind string  the invariant's number and the way it was broken; shrinking preserves it
+---@field message string
+
+---What was available when a cluster was created.
+---@class DisasterOrigin
+---@field cause string  see DisasterTimeline
+---@field parent DisasterTimeline?
+---@field backups DisasterBackup[]  that the data must not be older than
+---@field survivors table<string, Writes>  likewise, by node name
+---@field blind boolean?  the store was down
+
+---@param kind string
+---@param format string
+---@return Violation
+function invariants.violation(kind, format, ...)
+	return { kind = kind, message = format:format(...) }
+end
+
+local violation = invariants.violation
+
+local function has_write_after(writes, first)
+	for number in pairs(writes) do
+		if number > first then return true end
+	end
+	return false
+end
+
+---Checks the data that a new cluster begins with.
+---@param past DisasterHistory
+---@param timeline DisasterTimeline
+---@param origin DisasterOrigin
+---@return Violation?
+function invariants.no_rollback(past, timeline, origin)
+	local data, parent, cause = timeline.inherited, origin.parent, origin.cause
+	for _, backup in ipairs(origin.backups) do
+		local lost = past:lost(data, backup.writes, parent)
+		local foreign = parent and backup.cluster ~= parent.id
+		local forked = lost[1] and foreign and has_write_after(data, lost[1])
+		-- Neither side of a fork is older. `recover` names a side by the node that it runs on; `latest` does not.
+		if lost[1] and not (forked and cause == "recover") then
+			local how = not next(data) and "empty cluster" or forked and "one side of a fork" or "older than a backup"
+			return violation(("1 (%s: %s)"):format(cause, how), "cluster %s lacks %d acknowledged writes that backup %s holds",
+				timeline.id, #lost, backup.name)
+		end
+	end
+	for name, writes in pairs(origin.survivors) do
+		local lost = past:lost(data, writes, parent)
+		if lost[1] then
+			return violation(("1 (%s: older than a survivor)"):format(cause),
+				"cluster %s lacks %d acknowledged writes that the reachable node %s holds", timeline.id, #lost, name)
+		end
+	end
+end
+
+---Returns the timeline with the highest watched revision among those that a new one can know of.
+---@param past DisasterHistory
+---@param timeline DisasterTimeline
+---@param origin DisasterOrigin
+---@return DisasterTimeline?
+function invariants.highest_known(past, timeline, origin)
+	local highest
+	for _, other in pairs(past.timelines) do
+		local known = other == origin.parent or other.recorded and not origin.blind
+		if known and other ~= timeline and (other.watched or 0) > (highest and highest.watched or 0) then highest = other end
+	end
+	return highest
+end
+
+---Checks that a node does not run a cluster whose successor it saw before its service started.
+---@param node DisasterNode
+---@return Violation?
+function invariants.stays_superseded(node)
+	local seen = node.cluster and node.superseded[node.cluster]
+	return seen and violation(("3 (old cluster started after %s)"):format(seen.cause),
+		"node %s runs cluster %s although it has seen the successor %s", node.name, node.cluster, seen.id) or nil
+end
+
+---@param backups DisasterBackup[]  all that ever appeared
+---@return Violation?
+function invariants.good_backup_remains(backups)
+	local remains, flaw = {}, {}
+	for _, backup in ipairs(backups) do
+		flaw[backup.cluster] = backup.flaw or flaw[backup.cluster]
+		remains[backup.cluster] = remains[backup.cluster] or not (backup.flaw or backup.deleted)
+	end
+	for _, backup in ipairs(backups) do
+		if not backup.flaw and not remains[backup.cluster] then
+			return violation(("4 (good backups pruned: %s)"):format(flaw[backup.cluster] or "none left"),
+				"every good backup of cluster %s was deleted", backup.cluster)
+		end
+	end
+end
+
+return invariants
