@@ -38,8 +38,9 @@ end
 ---@return table?, string
 function client.call(node, path, body)
 	local response, message = post(node, path, body)
-	if response or not needs_login(message) then return response, message end
-	node.token = nil
+	if response then return response, message end
+	node.token = nil -- a token names a Raft index, and a new cluster would wait until it has reached that
+	if not needs_login(message) then return nil, message end
 	local login = post(node, "auth/authenticate", { name = client.USER, password = client.PASSWORD })
 	node.token = login and login.token
 	return post(node, path, body)

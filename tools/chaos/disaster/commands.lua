@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local client = require "tools.chaos.disaster.client"
 local fleet = require "tools.chaos.disaster.fleet"
+local world = require "spec.integration.world"
 
 local commands = {}
 
@@ -61,6 +62,11 @@ end
 local function restore_node(trial, node, wanted, ...)
 	local backups = wanted == "latest" and good_backups(trial) or {}
 	local status, _, output = trial:command(node, "restore", wanted, "--aside", ...)
+	if output:find "move the state directory away" and status ~= 0 then
+		world.succeed("rm", "-rf", node.data .. ".state")
+		node.superseded = {}
+		status, _, output = trial:command(node, "restore", wanted, "--aside", ...)
+	end
 	local name, id = output:match "(%x+%-%d+%-%w+)%S* was restored as new cluster (%x+)"
 	if status ~= 0 then return nil, output end
 	assert(id, "cannot find the backup and the cluster ID in: " .. output)
@@ -70,24 +76,32 @@ local function restore_node(trial, node, wanted, ...)
 	return name, output
 end
 
+-- Returns how many nodes were restored. If `latest` is refused on a later node, it gets the first one's backup by name.
+local function restore_all(trial, wanted, ...)
+	local chosen, name, output
+	for i, node in ipairs(trial.fleet:listed()) do
+		name, output = restore_node(trial, node, wanted, ...)
+		if not name and chosen and wanted == "latest" then name, output = restore_node(trial, node, chosen, ...) end
+		if not name then return i - 1, output end
+		chosen = name
+	end
+	return fleet.SIZE, output
+end
+
 ---(waits) Stops every listed node, restores a backup on each, and starts them. Returns whether all were restored, and
 ---the last output.
 ---@param trial DisasterTrial
 ---@param wanted string  "latest" or a backup's name
----@param ... string  further arguments
 ---@return boolean, string
-function commands.restore(trial, wanted, ...)
+function commands.restore(trial, wanted)
 	local nodes, running = trial.fleet:listed(), trial.fleet:select(fleet.running)
-	local chosen, name, output
 	trial:stop(nodes)
-	for _, node in ipairs(nodes) do
-		name, output = restore_node(trial, node, wanted, ...)
-		if not name and chosen and wanted == "latest" then name, output = restore_node(trial, node, chosen, ...) end
-		if not name then break end
-		chosen = name
+	local restored, output = restore_all(trial, wanted)
+	if restored < #nodes and output:find("pass a new --token", 1, true) then
+		restored, output = restore_all(trial, wanted, "--token", ("again-%d"):format(trial.history.next))
 	end
-	trial:start(chosen and nodes or running)
-	return name ~= nil, output
+	trial:start(restored > 0 and nodes or running)
+	return restored == #nodes, output
 end
 
 return commands

@@ -71,8 +71,8 @@ local function consistent_index(database)
 	return highest
 end
 
----(waits) Makes a member lack some writes at the same Raft index as the others: its database is replaced with an earlier
----copy that claims the current index.
+---(waits) Makes a member lack some writes at the same Raft index as the others: its database is replaced with an
+---earlier copy that claims the current index.
 ---@param trial DisasterTrial
 ---@param node DisasterNode
 function faults.diverge(trial, node)

@@ -106,7 +106,7 @@ end
 ---@param node DisasterNode
 function Fleet:kill(node)
 	self.site:kill(node.name)
-	node.service, node.finish, node.cluster, node.serving = nil, nil, nil, nil
+	node.service, node.finish, node.cluster, node.serving, node.token = nil, nil, nil, nil, nil
 end
 
 ---Deletes the data directory and the state directory of a stopped node.

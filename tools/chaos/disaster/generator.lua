@@ -8,7 +8,7 @@ local steps = require "tools.chaos.disaster.steps"
 
 local generator = {}
 
-local FAULTS = { "replace", "rollback", "join", "diverge", "alarm", "auth", "clock", "store" }
+local FAULTS = { "rollback", "join", "diverge", "alarm", "auth", "clock", "store" }
 local FAULTS_PER_SEED = 2
 
 local function pick(list)
@@ -31,48 +31,54 @@ end
 -- Returns a random non-empty subset. If some nodes are `preferred`, it is usually taken from them.
 local function subset(nodes, count, preferred)
 	local favourites = preferred and filter(nodes, preferred) or {}
-	return sample(favourites[1] and math.random(5) > 1 and favourites or nodes, count)
+	return sample(favourites[1] and math.random(10) > 1 and favourites or nodes, count)
 end
 
-local function situation(trial)
-	local nodes, s = trial.fleet, {}
+local function situation(trial, previous)
+	local s = { backed_up = previous:find "^backup", previous = previous:match "^%l*" }
+	local function any(test) return trial.fleet:select(test)[1] ~= nil end
 	for _, node in ipairs(trial:serving()) do
 		s.current = node.listed and node.cluster or s.current
 		s.stray = s.stray or not node.listed
 	end
-	s.stale = function(node) return s.current and node.holds and node.holds ~= s.current end
-	s.stale_stopped = nodes:select(function(node) return s.stale(node) and not fleet.running(node) end)[1]
-	s.stale_waiting = nodes:select(function(node) return s.stale(node) and fleet.running(node) and not node.serving end)[1]
-	s.degraded = nodes:select(function(node) return node.listed and not fleet.running(node) end)[1]
-	s.unusual = s.stray or s.degraded or s.current and trial.history.timelines[s.current].corrupt
-		or nodes:select(function(node) return node.clock or node.diverged end)[1]
+	function s.stale(node) return s.current and node.holds and node.holds ~= s.current end
+	s.stale_stopped = any(function(node) return s.stale(node) and not fleet.running(node) end)
+	s.stale_waiting = any(function(node) return s.stale(node) and next(node.superseded) end)
+	s.degraded = s.current and any(function(node) return node.listed and not fleet.running(node) end)
+	s.survivor = any(function(node) return node.listed and node.holds end)
+	s.joiner = any(function(node) return node.blank end)
+	-- A backup that is taken now may mislead a later restore.
+	s.misleading = s.stray or s.current and trial.history.timelines[s.current].corrupt
+		or any(function(node) return node.listed and (node.clock or node.diverged) end)
 	return s
 end
 
 -- Returns the candidates: a name, a weight, and how to choose the nodes and the argument.
-local function choices(trial, s, previous)
-	local quorum, backed_up = s.current ~= nil, previous:find "^backup"
+local function choices(trial, s)
+	local quorum, calm = s.current ~= nil, not s.misleading and not s.stale_stopped and not s.degraded
 	local function serves(node) return node.serving and node.listed end
-	local function has_data(node) return node.holds and fleet.running(node) end
-	local loss = not quorum and 1.5 or backed_up and 4 or 1
+	local function matters(node) return serves(node) or not quorum and node.holds and not node.blank end
+	local function misleads(node) return not node.listed or (node.clock ~= nil) == not s.backed_up end
+	local restore = s.backed_up and s.misleading and 10 or not quorum and not s.survivor and 10 or not quorum and 2
+		or s.previous == "restore" and 2 or s.backed_up and 3 or 0.5
 	return {
-		{ "stop", s.stale_waiting and 10 or quorum and 4 or 0.5, count = pick { 1, 1, 2, 2, 3 }, prefer = serves },
-		{ "start", s.stale_stopped and 8 or 1, count = pick { 1, 2, 2, 3, 3 }, prefer = s.stale },
-		{ "return", s.stale_stopped and 5 or 0.5, count = pick { 1, 2, 2, 3 } },
-		{ "wipe", loss, count = pick { 1, 2, 2, 2, 3 }, prefer = quorum and serves or has_data },
-		{ "replace", s.stale_stopped and 1 or 4, count = pick { 1, 2, 3, 3, 3 } },
-		{ "rollback", 3 },
-		{ "join", 5, argument = pick { "claim", "blank" } },
-		{ "diverge", 5 },
-		{ "alarm", s.unusual and 1 or 4, argument = pick { "CORRUPT", "CORRUPT", "NOSPACE" } },
+		{ "stop", s.stale_waiting and 10 or quorum and calm and 4 or 0.5, count = pick { 1, 1, 1, 2, 2 }, prefer = serves },
+		{ "start", s.stale_stopped and 8 or 1, count = pick { 1, 2, 3, 3, 3 }, prefer = s.stale },
+		{ "return", s.stale_stopped and 6 or 0.5, count = pick { 1, 2, 3, 3 } },
+		{ "wipe", s.degraded and s.backed_up and 15 or s.previous == "join" and 10 or 1, count = pick { 1, 2, 3, 3, 3 },
+			prefer = matters },
+		{ "replace", calm and 5 or 0.5, count = pick { 1, 2, 3, 3, 3, 3 } },
+		{ "rollback", 4 },
+		{ "join", 6, argument = pick { "claim", "blank" } },
+		{ "diverge", 6 },
+		{ "alarm", calm and 6 or 1, argument = pick { "CORRUPT", "CORRUPT", "NOSPACE" } },
 		{ "auth", trial.auth and 0 or 4 },
-		{ "clock", s.unusual and 1 or 5, argument = pick { "+2d", "+400d", "-2d" } },
+		{ "clock", calm and 6 or 0.5, argument = pick { "+2d", "+400d", "-2d" } },
 		{ "store", trial.store.down and 4 or 2, argument = trial.store.down and "up" or "down" },
-		{ "backup", s.unusual and (backed_up and 5 or 10) or backed_up and 0.5 or 3,
-			prefer = function(node) return not node.listed or node.clock and not backed_up end },
-		{ "restore", (backed_up or not quorum) and 3 or 0.7,
-			argument = pick { "latest", "latest", "latest", "1", "2", "3" } },
-		{ "recover", (quorum or previous:find "^recover") and 0.2 or 8 },
+		{ "backup", s.misleading and 10 or s.backed_up and 0.5 or s.degraded and 8 or 2, prefer = misleads },
+		{ "restore", restore, argument = (s.misleading or math.random(2) == 1) and "latest" or pick { "1", "2", "3" } },
+		{ "recover", (quorum or s.previous == "recover") and 0.1 or 8,
+			prefer = s.joiner and math.random(2) == 1 and function(node) return node.blank end or nil },
 		{ "rejoin", s.stale_waiting and 3 or 0.1, prefer = s.stale },
 	}
 end
@@ -110,11 +116,12 @@ function generator.steps(trial, seed, length)
 	local disabled, count, previous = {}, 0, ""
 	math.randomseed(seed)
 	for _, name in ipairs(sample(FAULTS, #FAULTS - FAULTS_PER_SEED)) do disabled[name] = true end
+	disabled.replace = math.random(2) == 1
 	return function()
 		count = count + 1
 		if count > length then return nil end
 		math.randomseed(seed, count) -- a difference in timing must not shift the choices of all later steps
-		local enabled = filter(choices(trial, situation(trial), previous), function(choice)
+		local enabled = filter(choices(trial, situation(trial, previous)), function(choice)
 			return not disabled[choice[1]]
 		end)
 		repeat previous = instantiate(trial, draw(enabled)) until previous

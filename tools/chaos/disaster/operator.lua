@@ -45,13 +45,9 @@ local function restart(trial, node, ...)
 	return true
 end
 
-local function move_away(trial, node, path)
-	trial:stop { node }
-	world.succeed("rm", "-rf", path)
-end
-
 local function rejoin_empty(trial, node)
-	move_away(trial, node, node.data .. "/member")
+	trial:stop { node }
+	world.succeed("rm", "-rf", node.data .. "/member")
 	node.holds, node.diverged = nil, nil
 	return restart(trial, node)
 end
@@ -76,27 +72,13 @@ local function await_automatic_restore(trial, advice)
 	error(invariants.violation("5 (automatic restore blocked)", "no node has data, but none restores: %s", advice), 0)
 end
 
--- Runs the restore that a message recommends, and follows its refusals.
+-- Runs the restore that a message recommends, and names the newest good backup if `latest` is refused.
 local function restore(trial, message)
 	if automatic_restore_is_due(trial) then return await_automatic_restore(trial, message) end
-	local wanted, options = message:match "etcd%-bootstrap restore %S+ (%x+%-%d+%-%w+)" or "latest", {}
-	for _ = 1, 4 do
-		local ok, refusal = commands.restore(trial, wanted, table.unpack(options))
-		if ok then return true end
-		if refusal:find("--token", 1, true) then
-			options = { "--token", "again-" .. trial.history.next .. "-" .. trial.history.count }
-		elseif refusal:find "move the state directory away" then
-			for _, node in ipairs(trial.fleet:listed()) do
-				move_away(trial, node, node.data .. ".state")
-				node.superseded = {}
-			end
-		elseif wanted == "latest" and refusal:find "%x+%-%d+%-%d+T" then
-			wanted = trial.store:good()[1].name
-		else
-			break
-		end
-	end
-	return false
+	local wanted = message:match "etcd%-bootstrap restore %S+ (%x+%-%d+%-%w+)" or "latest"
+	local ok, refusal = commands.restore(trial, wanted)
+	if ok or wanted ~= "latest" or not refusal:find "%x+%-%d+%-%d+T" then return ok end
+	return (commands.restore(trial, trial.store:good()[1].name))
 end
 
 local function further_ahead(a, b)
