@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local client = require "tools.chaos.disaster.client"
 local fleet = require "tools.chaos.disaster.fleet"
+local invariants = require "tools.chaos.disaster.invariants"
 local world = require "spec.integration.world"
 
 local commands = {}
@@ -68,6 +69,9 @@ local function restore_node(trial, node, wanted, ...)
 		status, _, output = trial:command(node, "restore", wanted, "--aside", ...)
 	end
 	local name, id = output:match "(%x+%-%d+%-%w+)%S* was restored as new cluster (%x+)"
+	if status ~= 0 and wanted == "latest" then
+		trial:report(invariants.latest_is_decided(trial.history, trial.store.by_name, output))
+	end
 	if status ~= 0 then return nil, output end
 	assert(id, "cannot find the backup and the cluster ID in: " .. output)
 	trial.origins[id] = trial.origins[id] or { cause = wanted == "latest" and "restore latest" or "restore NAME",

@@ -1,4 +1,4 @@
--- The first four invariants, as functions that return a violation or nil. Pure. operator.lua checks the fifth.
+-- The invariants, as functions that return a violation or nil. Pure. operator.lua checks most of the fifth.
 --
 -- 1. No silent rollback: no command ends with older data than a good backup or a reachable survivor holds, unless the
 --    operator named the backup.
@@ -85,6 +85,23 @@ function invariants.stays_superseded(node)
 	local seen = node.cluster and node.superseded[node.cluster]
 	return seen and violation(("3 (old cluster started after %s)"):format(seen.cause),
 		"node %s runs cluster %s although it has seen the successor %s", node.name, node.cluster, seen.id) or nil
+end
+
+---Checks a refusal of `restore latest`: among the good backups of one intact timeline, the newest is never in doubt.
+---@param past DisasterHistory
+---@param backups table<string, DisasterBackup>  by name
+---@param refusal string
+---@return Violation?
+function invariants.latest_is_decided(past, backups, refusal)
+	local first, second
+	for name in refusal:gmatch "%x+%-%d+%-%d+T%d+Z" do
+		local backup = backups[name]
+		if not backup or backup.flaw or backup.deleted or first and backup.cluster ~= first.cluster then return nil end
+		first = first or backup
+		second = backup ~= first and backup or second
+	end
+	if not second or next(past.excused) then return nil end
+	return violation("5 (restore latest: refused without a fork)", "%s", refusal:match "([^\n]*)\n*$")
 end
 
 ---@param backups DisasterBackup[]  all that ever appeared

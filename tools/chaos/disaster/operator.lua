@@ -114,7 +114,8 @@ local function rejoin_rolled_back(trial, d)
 end
 
 local function start_service(trial, d)
-	return not fleet.running(d.node) and d.advice:find "start the service" and restart(trial, d.node)
+	return not fleet.running(d.node) and d.advice:find "start the service" and not d.advice:find "/member away"
+		and restart(trial, d.node)
 end
 
 local function restart_service(trial, d)
