@@ -46,7 +46,7 @@ testbin: ## build build/test/etcd-bootstrap, the only build whose gate rules can
 SHARE = $(DESTDIR)$(PREFIX)/share
 ZSH   = $(SHARE)/zsh/site-functions
 UNIT  = $(DESTDIR)$(PREFIX)/lib/systemd/system/etcd-bootstrap.service
-SCRIPTS = $(filter $(patsubst %,lua/%/%,markers policies providers registrars templates),$(MODULES)) \
+SCRIPTS = $(filter $(patsubst %,lua/%/%,policies providers registrars stores templates),$(MODULES)) \
           $(wildcard lua/sdk/*.lua)
 PAGES = README.md CHANGELOG.md CONTRIBUTING.md LICENSE SECURITY.md \
         $(shell find docs examples -name '.*' -prune -o -type f ! -name '*.tfstate*' ! -name '*.tfvars' -print)

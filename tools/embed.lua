@@ -78,7 +78,7 @@ local function read(path)
 end
 
 -- `etcd-bootstrap export` writes these byte for byte.
-local EDITABLE = { markers = true, policies = true, providers = true, registrars = true, templates = true }
+local EDITABLE = { policies = true, providers = true, registrars = true, stores = true, templates = true }
 
 -- Set by the static build: it links the Lua release that runs this script, so it needs no source to fall back on.
 local BYTECODE_ONLY = os.getenv "BYTECODE_ONLY"

@@ -16,7 +16,7 @@ end
 local LAYERS = {
 	util = 1, etcd = 2, sdk = 3, config = 4, cluster = 5, backup = 6, supervisor = 7, testing = 7, cli = 8,
 }
-local EDITABLE = set_of "markers policies providers registrars templates"
+local EDITABLE = set_of "policies providers registrars stores templates"
 local ANNOTATIONS = set_of "lua/globals.lua lua/types.lua"
 
 -- The part of the sandbox that shipped scripts may use, besides lua/sdk/*.lua.

@@ -1,4 +1,4 @@
--- Engine modules that policies could require before the sdk existed, and what stands in for each.
+-- Module names of earlier releases, and what stands in for each.
 -- SPDX-License-Identifier: MIT
 local legacy = {}
 
@@ -16,6 +16,21 @@ legacy.primitives = {
 		"unbase64" },
 	["core.proc"] = { "pid", "run", "spawn", "uid", "version" },
 }
+
+---Returns the current name of a script: "stores.s3" for "markers.s3".
+---@param name string
+---@return string
+function legacy.current_name(name)
+	return (name:gsub("^markers%.", "stores."))
+end
+
+---Returns all names of a script, the current one first.
+---@param name string
+---@return string[]
+function legacy.names(name)
+	local store = legacy.current_name(name):match "^stores%.(.*)"
+	return store and { "stores." .. store, "markers." .. store } or { name }
+end
 
 local PLAN = "to change the cluster, use sdk.plan in the policy's `decide` function"
 

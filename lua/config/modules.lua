@@ -1,4 +1,4 @@
--- Loads scripts: providers.*, policies.*, registrars.*, markers.*, templates.* and the user's own modules.
+-- Loads scripts: providers.*, policies.*, registrars.*, stores.*, templates.* and the user's own modules.
 -- The search order is
 --
 --	--path DIR, ETCD_BOOTSTRAP_PATH, /etc/etcd-bootstrap, the policy's directory, the binary
@@ -71,11 +71,6 @@ function modules.checkpoint()
 	end
 end
 
--- The name of a module's file below one of the directories; false for a name with other characters.
-local function file_name(name)
-	return name:find "^[%w_-][%w_.-]*$" and name:gsub("%.", "/") .. ".lua"
-end
-
 -- The path of this file in the first directory that has it; nil where none has.
 ---@param file string
 ---@return string?
@@ -90,7 +85,13 @@ end
 ---@param name string
 ---@return string?
 function modules.find(name)
-	return file_name(name) and modules.file(file_name(name)) or nil
+	if not name:find "^[%w_-][%w_.-]*$" then return nil end
+	for _, dir in ipairs(modules.dirs) do
+		for _, alias in ipairs(legacy.names(name)) do
+			local path = ("%s/%s.lua"):format(dir, (alias:gsub("%.", "/")))
+			if fs.stat(path) then return path end
+		end
+	end
 end
 
 ---@return boolean
@@ -184,10 +185,13 @@ end
 
 -- Returns a script: the user's file if there is one, otherwise the built-in. Raises if it cannot be loaded.
 function modules.require(name)
+	name = legacy.current_name(name)
 	if stale then loaded, paths, stale = reusable(), {}, false end
 	-- A spec may stub a built-in script through package.loaded.
-	local stub = shipped.names[name] and package.loaded[name]
-	if stub and not produced[stub] and not modules.find(name) then return stub end
+	for _, alias in ipairs(legacy.names(name)) do
+		local stub = shipped.names[name] and package.loaded[alias]
+		if stub and not produced[stub] and not modules.find(name) then return stub end
+	end
 	if loaded[name] == LOADING then
 		error(("module %q requires itself, directly or indirectly; remove the circular require"):format(name), 2)
 	elseif loaded[name] ~= nil then
@@ -222,6 +226,7 @@ local no_function, no_marker = instead_of(next), instead_of {
 -- The `require` of the user's files.
 function modules.reach(name)
 	if type(name) ~= "string" then error("require: expected a module name, got " .. type(name), 2) end
+	name = legacy.current_name(name)
 	local library, path = libraries.get(name), modules.find(name)
 	if library and path and path ~= modules.policy then
 		-- A user's os.lua or core/log.lua is their own module.
@@ -230,7 +235,7 @@ function modules.reach(name)
 	elseif library then
 		return library
 	elseif shipped.names[name] and not path then
-		local intercept = name:find "^markers" and no_marker or no_function
+		local intercept = name:find "^stores" and no_marker or no_function
 		return sealed.of(modules.require(name), name:match "[^.]*$", { intercept = intercept })
 	end
 	return modules.require(name)
@@ -261,6 +266,7 @@ local function user_scripts()
 	local found = {}
 	for _, dir in ipairs(modules.dirs) do
 		for _, kind in ipairs(shipped.kinds) do scan(dir .. "/" .. kind, kind .. ".", found, 1) end
+		scan(dir .. "/markers", "stores.", found, 1)
 	end
 	return found
 end

@@ -38,7 +38,7 @@ end
 ---@return any, string?
 function sandbox.find(name)
 	local found = modules.libraries[name] and name
-	for _, kind in ipairs { "providers", "policies", "registrars", "markers" } do
+	for _, kind in ipairs { "providers", "policies", "registrars", "stores" } do
 		local full = kind .. "." .. name
 		if modules.exists(full) then
 			if found then

@@ -1,6 +1,7 @@
 -- Routes Lua's own `require` of a shipped script through the script loader, so that specs and `etcd-bootstrap lua`
 -- get what a policy gets, overrides included.
 -- SPDX-License-Identifier: MIT
+local legacy = require "config.legacy"
 local shipped = require "config.shipped"
 
 ---@param name string
@@ -12,5 +13,5 @@ local function load_script(name)
 end
 
 table.insert(package.searchers, 2, function(name)
-	return shipped.names[name] and load_script or nil
+	return shipped.names[legacy.current_name(name)] and load_script or nil
 end)

@@ -5,7 +5,7 @@ local embed = require "core.embed"
 local shipped = {}
 
 ---The directories that hold editable scripts.
-shipped.kinds = { "markers", "policies", "providers", "registrars", "templates" }
+shipped.kinds = { "policies", "providers", "registrars", "stores", "templates" }
 
 ---The set of script names, such as "policies.rules.eviction".
 ---@type table<string, true>

@@ -2,7 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local fs = require "core.fs"
 local proc = require "core.proc"
-local file = require "markers.file"
+local file = require "stores.file"
 local marker = require "cluster.marker"
 local scratch = require "spec.support.scratch"
 local task = require "core.task"
@@ -325,7 +325,7 @@ describe("a marker in a file", function()
 		assert(fs.write(path, fs.read(path), { mode = "0000" }))
 		assert(os.execute("chmod 755 " .. here.dir))
 		local script = here:write("read.lua", [[
-			local m, why, code = require "markers.file" { path = arg[1] }.read()
+			local m, why, code = require "stores.file" { path = arg[1] }.read()
 			io.write(tostring(m), " ", tostring(code))
 		]])
 		local argv = { BINARY, "lua", script, path }
@@ -357,7 +357,7 @@ describe("a marker in a file", function()
 	it("is written by one of two who try at once", function()
 		local script = here:write("race.lua", [[
 			local fs, task = require "core.fs", require "core.task"
-			local file = require "markers.file"
+			local file = require "stores.file"
 			local dir, me, other = arg[1], arg[2], arg[3]
 			local function meet(what)
 				assert(fs.write(("%s/%s.%s"):format(dir, what, me), ""))

@@ -243,7 +243,7 @@ describe("a policy file", function()
 	end
 
 	it("names the file of a maker that returns nothing, since its key would be missing without a word", function()
-		local path = here:write("markers/file.lua", "return function() end")
+		local path = here:write("stores/file.lua", "return function() end")
 		local _, why, code = load("local marker = file { path = '/m' }" .. REST)
 		assert.equal("usage", code)
 		assert.truthy(why:find("the function in " .. path .. " returned nothing", 1, true), why)

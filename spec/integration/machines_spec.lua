@@ -10,7 +10,7 @@ local world = require "spec.integration.world"
 
 local SCRIPT <const> = [[
 local json = require "core.json"
-local free = { aws = require "providers.aws", all_of = require "providers.all_of", s3 = require "markers.s3" }
+local free = { aws = require "providers.aws", all_of = require "providers.all_of", s3 = require "stores.s3" }
 local what, said = assert(load("return " .. arg[1], "=policy", "t", free))(), json.decode(arg[2])
 local first, second, third = (said.verb and what[said.verb] or what)(said.first, said.second)
 print(json.encode { first = first, second = second, third = third })

@@ -25,11 +25,11 @@ describe("the store", function()
 	teardown(function() servers:close() end)
 
 	describe("directory", function()
-		contract.backups(function() return require "markers.directory" { path = servers.root .. "/" .. unique() } end)
+		contract.backups(function() return require "stores.directory" { path = servers.root .. "/" .. unique() } end)
 	end)
 
 	describe("file", function()
-		contract.marker(function() return require "markers.file" { path = servers.root .. "/" .. unique() } end)
+		contract.marker(function() return require "stores.file" { path = servers.root .. "/" .. unique() } end)
 	end)
 
 	-- cloud: location (options as Lua source), absent (options for a missing bucket), start, environment, more (specs).
@@ -41,7 +41,7 @@ describe("the store", function()
 			local function source(options) return ("%s { %s, ca = %q, %s }"):format(name, cloud.location, server.ca, options) end
 
 			local function new(options, ...)
-				return load("return " .. source(options:format(...)), name, "t", { [name] = require("markers." .. name) })()
+				return load("return " .. source(options:format(...)), name, "t", { [name] = require("stores." .. name) })()
 			end
 
 			lazy_setup(function()
@@ -162,7 +162,7 @@ describe("the store", function()
 			return options
 		end
 
-		local function s3(options) return require "markers.s3"(located(options)) end
+		local function s3(options) return require "stores.s3"(located(options)) end
 
 		local function request(options)
 			options.service = "s3"
@@ -181,7 +181,7 @@ describe("the store", function()
 
 		it("is empty if its bucket does not exist, and unknown if the server is not trusted", function()
 			assert.same({}, s3 { bucket = "absent", prefix = "" }.list())
-			assert.equal("tls", select(3, require "markers.s3" { bucket = "etcd", prefix = "", endpoint = server.endpoint }.list()))
+			assert.equal("tls", select(3, require "stores.s3" { bucket = "etcd", prefix = "", endpoint = server.endpoint }.list()))
 		end)
 
 		it("reads an object that was truncated to nothing", function()

@@ -33,7 +33,7 @@ describe("tools/layers.lua", function()
 		{ "policies", 'require "core.gate"', "core.gate, which is not in the public API" },
 		{ "policies/rules", 'require "util.a"', "util.a, which is not in the public API" },
 		{ "providers", 'require "sdk.cloud.private"', "sdk.cloud.private, which is not in the public API" },
-		{ "markers", "function() return io.open 'x' end", "x.lua:1: uses the global io" },
+		{ "stores", "function() return io.open 'x' end", "x.lua:1: uses the global io" },
 	} do
 		it(("rejects %s in %s"):format(case[2], case[1]), function()
 			here:write("lua/" .. case[1] .. "/x.lua", "return " .. case[2])

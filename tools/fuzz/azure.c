@@ -15,7 +15,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 		MUST(luaL_dofile(L, "tools/fuzz/azure.lua") == LUA_OK);
 		lua_setglobal(L, "check");
 	}
-	L = datadir_state("markers/azure_blob/credentials", "resolve");
+	L = datadir_state("stores/azure_blob/credentials", "resolve");
 	lua_getglobal(L, "check");
 	lua_insert(L, -2);
 	lua_pushlstring(L, (const char *)data, n);

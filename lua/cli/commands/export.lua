@@ -4,6 +4,7 @@ local check = require "util.check"
 local embed = require "core.embed"
 local exit = require "cluster.exit"
 local fs = require "core.fs"
+local legacy = require "config.legacy"
 local nearest = require "util.nearest"
 local shipped = require "config.shipped"
 
@@ -14,25 +15,33 @@ local function suggestion(name)
 		local short = full:match "[^.]+$"
 		full_names[full], full_names[short] = full, full_names[short] or full
 	end
-	return full_names[nearest.name(name:gsub("%.lua$", ""):gsub("/", "."), check.sorted(full_names))]
+	local dotted = legacy.current_name((name:gsub("%.lua$", ""):gsub("/", ".")))
+	return full_names[nearest.name(dotted, check.sorted(full_names))]
+end
+
+local function path_of(name, directory)
+	return ("%s/%s.lua"):format((directory or "."):gsub("/+$", ""), (name:gsub("%.", "/")))
 end
 
 ---@param options {script: string, directory: string?}
 ---@return integer status
 return function(_, options)
-	local name = options.script
+	local name = legacy.current_name(options.script)
 	if not shipped.names[name] then
 		local meant = suggestion(name)
-		return exit.usage(("export: no built-in script %s; %s"):format(check.shown(name),
+		return exit.usage(("export: no built-in script %s; %s"):format(check.shown(options.script),
 			meant and ("did you mean %s?"):format(meant) or "`etcd-bootstrap modules` lists them"))
 	end
 	if options.directory == "" then
 		return exit.usage "export: the DIR argument is an empty string; omit it to write below the current directory"
 	end
-	local path = ("%s/%s.lua"):format((options.directory or "."):gsub("/+$", ""), (name:gsub("%.", "/")))
-	if fs.stat(path) then
-		return exit.usage(("export: %s already exists; move it away or choose another directory"):format(path))
+	for _, alias in ipairs(legacy.names(name)) do -- of two copies, one would hide the other
+		local copy = path_of(alias, options.directory)
+		if fs.stat(copy) then
+			return exit.usage(("export: %s already exists; move it away or choose another directory"):format(copy))
+		end
 	end
+	local path = path_of(options.script, options.directory)
 	local ok, message = fs.mkdir(path:match "^(.*)/")
 	if ok then ok, message = fs.create(path, embed.source(name)) end
 	if not ok then return exit.failed(("export: cannot copy the built-in script %s: %s"):format(name, message)) end

@@ -1,8 +1,8 @@
 -- gcs and azure_blob with a scripted server: the failures that the emulators cannot produce.
 -- SPDX-License-Identifier: MIT
-local azure_blob = require "markers.azure_blob"
-local credentials = require "markers.azure_blob.credentials"
-local gcs = require "markers.gcs"
+local azure_blob = require "stores.azure_blob"
+local credentials = require "stores.azure_blob.credentials"
+local gcs = require "stores.gcs"
 local log = require "core.log"
 local served = require "spec.providers.served"
 local stored = require "spec.support.stored"

@@ -27,9 +27,9 @@ local function object(heeds, lost, twice)
 	return self
 end
 
-describe("markers.s3", function()
+describe("stores.s3", function()
 	local function with_client(s3)
-		return fresh("markers.s3", { ["sdk.aws"] = setmetatable({ s3 = s3 }, { __index = aws }) })
+		return fresh("stores.s3", { ["sdk.aws"] = setmetatable({ s3 = s3 }, { __index = aws }) })
 	end
 
 	local function kept_in(store)
@@ -67,7 +67,7 @@ describe("markers.s3", function()
 	end)
 
 	it("is in a bucket, under a key or below a prefix", function()
-		local make = require "markers.s3"
+		local make = require "stores.s3"
 		assert.error_matches(function() make { key = "m" } end, "s3: bucket: expected a bucket name .*, got nothing")
 		assert.error_matches(function() make { prefix = "b/" } end, "s3: bucket: expected a bucket name .*, got nothing")
 		assert.error_matches(function() make { bucket = "etcd-prod" } end, "s3: key: expected the bootstrap marker's object key .*`prefix`.*, got nothing")

@@ -7,7 +7,7 @@
 -- SPDX-License-Identifier: MIT
 local crypto = require "sdk.crypto"
 local json = require "json"
-local objects = require "markers.common.objects"
+local objects = require "stores.common.objects"
 local rest = require "sdk.rest"
 
 local SCOPE = "https://www.googleapis.com/auth/devstorage.read_write"

@@ -3,7 +3,7 @@
 local crypto = require "sdk.crypto"
 local log = require "log"
 local net = require "net"
-local objects = require "markers.common.objects"
+local objects = require "stores.common.objects"
 local rest = require "sdk.rest"
 local textfile = require "sdk.textfile"
 

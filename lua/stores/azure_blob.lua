@@ -6,10 +6,10 @@
 -- Writes are conditional on the blob's ETag. Blocks that are never committed are invisible and expire.
 -- SPDX-License-Identifier: MIT
 local crypto = require "sdk.crypto"
-local objects = require "markers.common.objects"
+local objects = require "stores.common.objects"
 local options = require "sdk.options"
 local rest = require "sdk.rest"
-local send = require "markers.azure_blob.request"
+local send = require "stores.azure_blob.request"
 local xml = require "xml"
 
 local RETRY_FOR = 60 -- seconds, for a block

@@ -1,6 +1,6 @@
 -- Sends one authorized request to a container in Azure Blob Storage.
 -- SPDX-License-Identifier: MIT
-local credentials = require "markers.azure_blob.credentials"
+local credentials = require "stores.azure_blob.credentials"
 local crypto = require "sdk.crypto"
 local options = require "sdk.options"
 local rest = require "sdk.rest"

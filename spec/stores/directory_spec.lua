@@ -10,7 +10,7 @@ describe("a directory for backups", function()
 
 	before_each(function()
 		here = scratch.new()
-		store = require "markers.directory" { path = here:path "b/" }
+		store = require "stores.directory" { path = here:path "b/" }
 	end)
 	after_each(function()
 		while task.pending().children > 0 do task.sleep(0.001) end
@@ -56,7 +56,7 @@ describe("a directory for backups", function()
 
 	it("is not waited for where its disk stops to answer in the middle of a backup", function()
 		local hurried = setmetatable({ within = function(_, ...) return task.within(0.2, ...) end }, { __index = task })
-		local hangs = fresh("markers.directory", {
+		local hangs = fresh("stores.directory", {
 			["sdk.store"] = fresh("sdk.store", { ["util.file_stream"] = fresh("util.file_stream", {
 				["util.task"] = hurried,
 				["core.pipe"] = { open = require "core.pipe".open, from_stdin = function() io.open(here:path "hangs") end },
@@ -71,14 +71,14 @@ describe("a directory for backups", function()
 
 	it("is unknown, not empty, while its volume is not mounted", function()
 		local files = { ["/etc/fstab"] = "server:/export " .. here.dir .. " nfs nofail 0 0\n" }
-		local directory = fresh("markers.directory", { fs = setmetatable({ read = function(path) return files[path] end }, { __index = fs }) })
+		local directory = fresh("stores.directory", { fs = setmetatable({ read = function(path) return files[path] end }, { __index = fs }) })
 		assert.same({ nil, here.dir .. " is in /etc/fstab but is not mounted; run `mount " .. here.dir .. "`", "io" },
 			{ directory { path = here:path "b" }.list() })
 	end)
 
 	it("wants an absolute path", function()
 		for _, given in ipairs { {}, { path = "b" } } do
-			assert.error_matches(function() require "markers.directory"(given) end, "path: expected an absolute path")
+			assert.error_matches(function() require "stores.directory"(given) end, "path: expected an absolute path")
 		end
 	end)
 end)
