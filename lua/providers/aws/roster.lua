@@ -1,99 +1,139 @@
--- Merges the EC2 and Auto Scaling responses into one inventory, which is incomplete if they disagree. No I/O.
+-- Merges the EC2 and Auto Scaling responses into one inventory, which is incomplete if they disagree.  No I/O.
+--
+-- To change it, run `etcd-bootstrap export providers.aws.roster` beside your policy file.  Edit `desired_size` to
+-- change the cluster's size, and `belongs` to change which members' instances count as selected.
 -- SPDX-License-Identifier: MIT
 local aws = require "sdk.aws"
 local options = require "sdk.options"
 
 local roster = {}
 
-local LAG = 15 -- seconds that EC2 may trail the truth, by experience
-local VALUES = 200 -- of one filter, the most that EC2 takes
+local LAG = 15 -- seconds by which EC2's listing may be out of date
+local MAX_FILTER_VALUES = 200 -- EC2's limit
 
--- What was read of one region.  Of these lists each holds a machine once.
----@class aws.Part
+---@class aws.Part  the responses of one region
 ---@field region string
----@field selected table[]  whom the selection gave
----@field known table[]     whom EC2 knows of those that were asked for by id
----@field group {desired: integer?, lifecycle: table<string, string>}?  of a selection by group
----@field tags table<string, string>?  of a selection by tags
----@field name string?       of the group
+---@field selected table[]  the instances that the search by tag returned
+---@field known table[]  the instances that the search by ID returned
+---@field group AutoScalingGroup?  if a group or stack is selected
+---@field tags table<string, string>?  if tags are selected
+---@field name string?  of the group
 
-local function has_tags(machine, tags)
-	for key, value in pairs(tags) do
-		if machine.tags[key] ~= value then return false end
-	end
-	return true
+local function is_running(instance)
+	return instance.state == "live" or instance.state == "booting"
 end
 
--- Whether a machine that was asked for by id belongs to the selection.
-local function belongs(part, machine)
-	if part.group then return part.group.lifecycle[machine.id] ~= nil end
-	return part.tags ~= nil and has_tags(machine, part.tags)
+local function lifecycles(part)
+	return part.group and part.group.lifecycle or {}
 end
 
--- The state of a machine that belongs to the selection, or that EC2 took for one of it.
-local function state_in(part, machine, states)
-	if not part.group then return machine.state end
-	return states.group(machine.state, part.group.lifecycle[machine.id])
-end
-
--- Why a machine that runs is not selected, as a part of a sentence.
-local function why_leaving(part, machine, regions)
-	if part.group then
-		local word = part.group.lifecycle[machine.id]
-		if word then return ("has the lifecycle state %s in the Auto Scaling group %s"):format(word, part.name) end
-		return ("is not in the Auto Scaling group %s in %s"):format(part.name, part.region)
-	end
+-- Returns how an instance differs from the selected tags, or nil if it has them all.
+local function tag_mismatch(part, instance)
 	for _, key in ipairs(options.sorted(part.tags or {})) do
-		local has, wanted = machine.tags[key], part.tags[key]
-		if not has then return ("lacks the required tag %s = %q"):format(key, wanted) end
-		if has ~= wanted then
-			return ("has the tag %s = %q, but discovery requires %q"):format(key, has, wanted)
+		local actual, required = instance.tags[key], part.tags[key]
+		if not actual then return ("lacks the required tag %s = %q"):format(key, required) end
+		if actual ~= required then return ("has the tag %s = %q, but discovery requires %q"):format(key, actual, required) end
+	end
+end
+
+-- Whether an instance that was found by ID belongs to the selection.
+local function belongs(part, instance)
+	if part.group then return part.group.lifecycle[instance.id] ~= nil end
+	return part.tags ~= nil and not tag_mismatch(part, instance)
+end
+
+local function selected_state(part, instance, states)
+	return part.group and states.group(instance.state, part.group.lifecycle[instance.id]) or instance.state
+end
+
+-- An instance outside the selection is leaving: it does not count towards a bootstrap, but it may still hold data.
+local function known_state(part, instance, states)
+	if belongs(part, instance) then return selected_state(part, instance, states) end
+	return instance.state == "dead" and "dead" or "leaving"
+end
+
+local function searched_regions(parts)
+	local regions = {}
+	for _, part in ipairs(parts) do
+		if part.group or part.tags then table.insert(regions, part.region) end
+	end
+	return table.concat(regions, ", ")
+end
+
+local function why_leaving(part, instance, parts)
+	local lifecycle = lifecycles(part)[instance.id]
+	if lifecycle then return ("has the lifecycle state %s in the Auto Scaling group %s"):format(lifecycle, part.name) end
+	if part.group then return ("is not in the Auto Scaling group %s in %s"):format(part.name, part.region) end
+	return tag_mismatch(part, instance) or ("is in %s, but discovery covers only %s (the provider option `regions`)")
+		:format(part.region, searched_regions(parts))
+end
+
+-- Returns the inventory's entry for an instance, in the state that `state_of` gives it.
+local function entry_of(part, instance, state_of, responses)
+	local entry = {}
+	for key, value in pairs(instance) do entry[key] = value end
+	entry.state = state_of(part, instance, responses.states)
+	if entry.state == "leaving" and is_running(instance) then entry.why = why_leaving(part, instance, responses.parts) end
+	return entry
+end
+
+-- Returns one entry per instance.  The first response that has an instance wins.
+local function merge(responses)
+	local instances, listed = {}, {}
+	local function add(entry)
+		if not listed[entry.id] then table.insert(instances, entry) end
+		listed[entry.id] = true
+	end
+	for _, part in ipairs(responses.parts) do
+		for _, instance in ipairs(part.selected) do add(entry_of(part, instance, selected_state, responses)) end
+		for _, instance in ipairs(part.known) do add(entry_of(part, instance, known_state, responses)) end
+		for id, lifecycle in pairs(lifecycles(part)) do
+			if lifecycle == "Terminated" then add { id = id, name = id, region = part.region, state = "dead" } end
 		end
 	end
-	return ("is in %s, but discovery covers only %s (the provider option `regions`)")
-		:format(part.region, table.concat(regions, ", "))
+	return instances
 end
 
--- Adds a region's machines -> what shows that some are missing, nil when nothing does
-local function add(list, part, regions, states)
-	local doubt
-	local function take(machine, state)
-		if list.by_id[machine.id] then return end
-		local runs = machine.state == "live" or machine.state == "booting"
-		if state == "leaving" and runs then machine.why = why_leaving(part, machine, regions) end
-		machine.state, list.by_id[machine.id] = state, machine
-		table.insert(list.instances, machine)
+local function ids_of(instances)
+	local ids = {}
+	for _, instance in ipairs(instances) do ids[instance.id] = true end
+	return ids
+end
+
+local function missing_from_ec2(part, listed)
+	for _, id in ipairs(options.sorted(lifecycles(part))) do
+		if not listed[id] then return ("%s is in the Auto Scaling group, but EC2 does not list it yet"):format(id) end
 	end
-	for _, machine in ipairs(part.selected) do take(machine, state_in(part, machine, states)) end
-	for _, machine in ipairs(part.known) do
-		if belongs(part, machine) then
-			-- A dead one may have been let go already.
-			if not list.by_id[machine.id] and machine.state ~= "dead" then
-				doubt = ("%s exists, but EC2's search by tag does not return it yet"):format(machine.id)
-			end
-			take(machine, state_in(part, machine, states))
-		else -- It lives elsewhere: no founding counts it in, and none goes on without it.
-			take(machine, machine.state == "dead" and "dead" or "leaving")
+end
+
+-- A terminated instance does not count, because the search by tag may have dropped it already.
+local function missing_from_search(part)
+	local selected, why = ids_of(part.selected), nil
+	for _, instance in ipairs(part.known) do
+		if belongs(part, instance) and not selected[instance.id] and instance.state ~= "dead" then
+			why = ("%s exists, but EC2's search by tag does not return it yet"):format(instance.id)
 		end
 	end
-	local lacking
-	for id, word in pairs(part.group and part.group.lifecycle or {}) do
-		if word == "Terminated" then take({ id = id, name = id, region = part.region }, "dead") end
-		if not list.by_id[id] and (not lacking or id < lacking) then lacking = id end
-	end
-	return lacking and ("%s is in the Auto Scaling group, but EC2 does not list it yet"):format(lacking) or doubt
+	return why
 end
 
--- A machine that runs or boots, but has no address yet.
-local function without_address(list)
-	for _, machine in ipairs(list) do
-		local runs = machine.state == "booting" or machine.state == "live"
-		if runs and next(machine.addresses) == nil then return ("%s has no address yet in EC2"):format(machine.id) end
+local function missing_address(instances)
+	for _, instance in ipairs(instances) do
+		if is_running(instance) and next(instance.addresses) == nil then
+			return ("%s has no address yet in EC2"):format(instance.id)
+		end
 	end
 end
 
--- As many as the groups want together; nil where one does not say, or tags were asked for.
-local function desired(parts)
+-- Returns nil if the list is complete.
+local function why_incomplete(parts, instances)
+	local listed, why = ids_of(instances), nil
+	for _, part in ipairs(parts) do why = missing_from_ec2(part, listed) or missing_from_search(part) or why end
+	return why or missing_address(instances)
+end
+
+-- Returns the sum of the groups' desired capacities; nil if there is no group, or one does not count in instances.
+local function desired_size(parts)
 	local sum
 	for _, part in ipairs(parts) do
 		if part.group and not part.group.desired then return nil end
@@ -102,26 +142,26 @@ local function desired(parts)
 	return sum
 end
 
--- Names that hold an id which was asked for and which EC2 does not know.
-local function forgotten(missing, ids, by_id)
-	local names, asked = {}, {}
-	for _, id in ipairs(ids) do asked[id] = true end
-	for _, member in ipairs(missing) do
+-- Returns the names of the members whose instances were requested by ID, and which EC2 no longer knows.
+local function forgotten(responses, instances)
+	local names, requested, listed = {}, {}, ids_of(instances)
+	for _, id in ipairs(responses.ids) do requested[id] = true end
+	for _, member in ipairs(responses.missing) do
 		local id = aws.instance_id(member.name)
-		if asked[id] and not by_id[id] then table.insert(names, member.name) end
+		if requested[id] and not listed[id] then table.insert(names, member.name) end
 	end
 	table.sort(names)
 	return names
 end
 
--- The ids to ask for, each once, and as many as a filter takes.
+---Returns the distinct instance IDs in the members' names, as many as one EC2 filter takes.
 ---@param missing Member[]
 ---@return string[]
 function roster.ids(missing)
 	local ids, seen = {}, {}
 	for _, member in ipairs(missing) do
 		local id = aws.instance_id(member.name)
-		if id and not seen[id] and #ids < VALUES then
+		if id and not seen[id] and #ids < MAX_FILTER_VALUES then
 			table.insert(ids, id)
 			seen[id] = true
 		end
@@ -129,20 +169,16 @@ function roster.ids(missing)
 	return ids
 end
 
--- What inventory {} takes.  o.ids: those that every region was asked for, of the members missing.
----@param o {self: string, parts: aws.Part[], missing: Member[], ids: string[], source: string, states: table}
+---Returns the argument for inventory { ... }.  `ids` is roster.ids(missing), which was requested in every region.
+---@param responses {self: string|false, parts: aws.Part[], missing: Member[], ids: string[], source: string,
+---  states: table}
 ---@return table
-function roster.of(o)
-	local list, doubt = { instances = {}, by_id = {} }, nil
-	local regions = {}
-	for _, part in ipairs(o.parts) do
-		if part.group or part.tags then table.insert(regions, part.region) end
-	end
-	for _, part in ipairs(o.parts) do doubt = add(list, part, regions, o.states) or doubt end
-	doubt = doubt or without_address(list.instances)
+function roster.of(responses)
+	local instances = merge(responses)
+	local why = why_incomplete(responses.parts, instances)
 	return {
-		self = o.self, instances = list.instances, desired = desired(o.parts), complete = not doubt, why = doubt,
-		gone = "unknown", forgotten = forgotten(o.missing, o.ids, list.by_id), lag = LAG, source = o.source,
+		self = responses.self, instances = instances, desired = desired_size(responses.parts), complete = not why, why = why,
+		gone = "unknown", forgotten = forgotten(responses, instances), lag = LAG, source = responses.source,
 	}
 end
 

@@ -95,6 +95,13 @@ describe("providers.aws", function()
 		assert.equal("DescribeAutoScalingGroups@here-1 DescribeInstances@here-1", calls())
 	end)
 
+	it("detects the group separately for each provider", function()
+		said.tag = "etcd"
+		assert(aws.asg() {})
+		said.tag = "other"
+		assert.matches('group "other" not found', select(2, aws.asg() {}), 1, true)
+	end)
+
 	it("says that it is in no group", function()
 		function said.request() return { DescribeAutoScalingInstancesResponse = {} } end
 		local list, why, code = aws.asg() {}
