@@ -149,7 +149,8 @@ function explain.start(say)
 	exchanges.after(rules, "evaluate", function(results, row)
 		local plan = results[1]
 		decided = plan and plan.action or decided
-		lines[#lines + 1] = ("row %s: %s: %s"):format(row[1], row[3], plan and ("yes: %s"):format(plan.action) or "no")
+		local label = row.name and ("%s: %s"):format(row[1], row.name) or row[1]
+		lines[#lines + 1] = ("row %s: %s: %s"):format(label, row[3], plan and ("yes: %s"):format(plan.action) or "no")
 	end)
 	exchanges.before(turns, "judge", function(real)
 		return function(mode, f)

@@ -48,6 +48,7 @@ describe("the decision rules page", function()
 			index = index + 1
 			local module = require(file == "plan" and "sdk.plan" or "policies.rules." .. file)
 			assert.same({ tonumber(row), module[name] }, { table.unpack(steady.rows[index], 1, 2) })
+			assert.equal(file .. "." .. name, steady.rows[index].name)
 		end
 		assert.equal(#steady.rows, index)
 	end)

@@ -105,8 +105,13 @@ describe("a plan is explained", function()
 	it("by the rows that were asked, up to the one that decides, and then by the rules", function()
 		local lines = lines_of(steady.decide)
 		assert.equal("no safety rule applies to the action `wait`", table.remove(lines))
-		assert.matches("^row %d+: .*: yes: wait$", table.remove(lines))
-		for _, line in ipairs(lines) do assert.matches("^row %d+: .*: no$", line) end
+		assert.matches("^row %d+: %l+%.[%l_]+: .*: yes: wait$", table.remove(lines))
+		for _, line in ipairs(lines) do assert.matches("^row %d+: %l+%.[%l_]+: .*: no$", line) end
+	end)
+
+	it("by number alone for a row without a name", function()
+		local rows = { { 3, function() return { action = "wait", reason = "x" } end, "it is Friday" } }
+		assert.equal("row 3: it is Friday: yes: wait", lines_of(function(f) return require "sdk.plan".first(rows, f) end)[1])
 	end)
 
 	it("by the policy's own rule where no row has decided so", function()

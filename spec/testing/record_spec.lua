@@ -415,8 +415,8 @@ describe("plan --explain", function()
 		here:remove()
 		local lines = {}
 		for line in result.stdout:gmatch "[^\n]+" do lines[#lines + 1] = line end
-		assert.truthy(result.stdout:find("\nrow 7: two clusters have quorum, or the bootstrap marker names a different cluster: no\n", 1, true), result.stdout)
-		assert.truthy(result.stdout:find("\nrow 20: no cluster was found: yes: claim\n", 1, true), result.stdout)
+		assert.matches("\nrow 7: plan.split_brain: two clusters have quorum, or the bootstrap marker names a different cluster: no\n", result.stdout, 1, true)
+		assert.truthy(result.stdout:find("\nrow 20: bootstrap.new_cluster: no cluster was found: yes: claim\n", 1, true), result.stdout)
 		assert.truthy(result.stdout:find("\nrule paused for claim: no pause file: passes\n", 1, true), result.stdout)
 		assert.truthy(lines[#lines]:find "^claim: ", lines[#lines])
 	end)

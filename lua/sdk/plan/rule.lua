@@ -5,6 +5,7 @@
 ---@field [1] integer  the row number that `plan --explain` and `diagnose --json` print
 ---@field [2] fun(f: Facts, options: table): Plan?  returns nil if the rule does not apply
 ---@field [3] string   the condition, for `plan --explain`
+---@field name string?  printed beside the number
 
 local rule = {}
 
