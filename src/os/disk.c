@@ -22,16 +22,6 @@
 #define TEMPORARY "/.etcd-bootstrap.XXXXXX"
 #define LINKS_MAX 40
 #define TRIES_MAX 10
-#define WRITEBACK_STEP ((off_t)1 << 20) /* bytes */
-#define WRITEBACK_LAG (16 * WRITEBACK_STEP)
-
-static bool stuck(struct trouble *t, const char *step, int error)
-{
-	t->step = step;
-	t->error = error;
-	t->refused = false;
-	return false;
-}
 
 static bool refuse(struct trouble *t, const char *reason, int error)
 {
@@ -179,7 +169,7 @@ static bool give(int fd, const char *path, const struct access *a, struct troubl
 	return fchmod(fd, a->mode) == 0 || stuck(t, "setting the permissions failed", errno);
 }
 
-static bool write_all(int fd, const char *data, size_t n, struct trouble *t)
+bool disk_write_all(int fd, const char *data, size_t n, struct trouble *t)
 {
 	while (n > 0) {
 		ssize_t put = write(fd, data, n);
@@ -192,9 +182,14 @@ static bool write_all(int fd, const char *data, size_t n, struct trouble *t)
 	return true;
 }
 
+bool disk_flush(int fd, struct trouble *t)
+{
+	return flush(fd, false) || stuck(t, "fsync failed", errno);
+}
+
 static bool fill(int fd, const char *data, size_t n, struct trouble *t)
 {
-	return write_all(fd, data, n, t) && (flush(fd, false) || stuck(t, "fsync failed", errno));
+	return disk_write_all(fd, data, n, t) && disk_flush(fd, t);
 }
 
 /* NFS asks again when an answer was lost, and its second try finds the name taken by the first;
@@ -425,76 +420,6 @@ bool disk_append(const char *path, const char *data, size_t n, struct trouble *t
 	bool ok = fill(fd, data, n, t);
 	close(fd);
 	return ok;
-}
-
-/* Returns the number of bytes copied: 0 at the end of the input, -1 on failure. */
-static ssize_t copy_some(int from, int to, struct trouble *t)
-{
-	char bytes[128 << 10];
-	ssize_t n;
-
-	do
-		n = read(from, bytes, sizeof bytes);
-	while (n < 0 && errno == EINTR);
-	if (n < 0)
-		stuck(t, from == STDIN_FILENO ? "reading standard input failed" : "", errno);
-	if (n <= 0 || write_all(to, bytes, (size_t)n, t))
-		return n;
-	if (to == STDOUT_FILENO)
-		t->step = "passing the data to the main process failed";
-	return -1;
-}
-
-/* Limits dirty pages, so that the final fsync is short and does not delay etcd's.  A write error
- * that is reported here would not be reported again by fsync. */
-static bool write_back(int fd, off_t offset, struct trouble *t)
-{
-	int result = sync_file_range(fd, offset, WRITEBACK_STEP, SYNC_FILE_RANGE_WRITE);
-
-	if (result != 0 && (errno == ENOSYS || errno == EPERM || errno == EINVAL))
-		return true;
-	if (result == 0 && offset >= WRITEBACK_LAG)
-		result = sync_file_range(
-		    fd, offset - WRITEBACK_LAG, WRITEBACK_STEP, SYNC_FILE_RANGE_WAIT_AFTER);
-	return result == 0 || stuck(t, "", errno);
-}
-
-static bool fill_from_stdin(int fd, struct trouble *t)
-{
-	off_t size = 0, submitted = 0;
-	ssize_t n;
-
-	while ((n = copy_some(STDIN_FILENO, fd, t)) > 0)
-		for (size += n; size - submitted >= WRITEBACK_STEP; submitted += WRITEBACK_STEP)
-			if (!write_back(fd, submitted, t))
-				return false;
-	return n == 0 && (flush(fd, false) || stuck(t, "fsync failed", errno));
-}
-
-bool disk_from_stdin(const char *path, struct trouble *t)
-{
-	int fd = disk_open(path, O_WRONLY | O_CREAT | O_EXCL);
-
-	if (fd < 0)
-		return stuck(t, "", errno);
-	disk_inherit(fd, path);
-	bool ok = fill_from_stdin(fd, t);
-	if (close(fd) != 0 && ok && errno != EINTR)
-		ok = stuck(t, "", errno);
-	return ok;
-}
-
-bool disk_to_stdout(const char *path, off_t offset, struct trouble *t)
-{
-	int fd = disk_open(path, O_RDONLY);
-
-	if (fd < 0)
-		return stuck(t, "", errno);
-	bool more = lseek(fd, offset, SEEK_SET) >= 0 || stuck(t, "", errno);
-	while (more)
-		more = copy_some(fd, STDOUT_FILENO, t) > 0;
-	close(fd);
-	return !t->step;
 }
 
 /* Both directories are opened first, so that what cannot be flushed is not begun. */

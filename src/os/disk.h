@@ -1,5 +1,5 @@
-/* disk.h - changes of the disk that survive a crash, for fs.c.  Each is true, or false with what
- * went wrong in a zeroed struct trouble.
+/* disk.h - changes of the disk that survive a crash, for fs.c and pipe.c.  Each is true, or false
+ * with what went wrong in a zeroed struct trouble.
  * SPDX-License-Identifier: MIT
  */
 #ifndef EB_DISK_H
@@ -24,12 +24,24 @@ struct trouble {
 	bool refused;     /* step says all, and error only selects the code */
 };
 
+static inline bool stuck(struct trouble *t, const char *step, int error)
+{
+	t->step = step;
+	t->error = error;
+	t->refused = false;
+	return false;
+}
+
 /* open(2), never inherited by children and never a controlling terminal; a new file is 0600. */
 int disk_open(const char *path, int flags);
 
 /* If root has just created path, open as fd, give it the owner of its directory.  Best effort: NFS
  * may squash root, and a container may lack CAP_CHOWN. */
 void disk_inherit(int fd, const char *path);
+
+/* Write all bytes to a descriptor; fsync a file. */
+bool disk_write_all(int fd, const char *data, size_t n, struct trouble *t);
+bool disk_flush(int fd, struct trouble *t);
 
 /* Put a file with these bytes in the place of path, or of what path links to. */
 bool disk_write(
@@ -46,12 +58,6 @@ bool disk_create(
 
 /* Put these bytes at the end of a file, which is made if missing, 0600. */
 bool disk_append(const char *path, const char *data, size_t n, struct trouble *t);
-
-/* Copy standard input to a new file, 0600, and flush it. */
-bool disk_from_stdin(const char *path, struct trouble *t);
-
-/* Copy a file to standard output, starting at offset. */
-bool disk_to_stdout(const char *path, off_t offset, struct trouble *t);
 
 /* Remove the temporary files that writers which were killed have left beside path. */
 bool disk_sweep(const char *path, struct trouble *t);

@@ -60,7 +60,7 @@ static int fail_lock_check(lua_State *L, const char *path, int error)
 	return fail(L, code_of(error), "cannot check the lock on %s: %s", path, strerror(error));
 }
 
-static int finish(lua_State *L, const char *verb, const char *path, const struct trouble *t)
+int fs_finish(lua_State *L, const char *verb, const char *path, const struct trouble *t)
 {
 	const char *code = code_of(t->error);
 
@@ -75,7 +75,7 @@ static int finish(lua_State *L, const char *verb, const char *path, const struct
 	return 1;
 }
 
-static const char *check_path(lua_State *L, int arg)
+const char *fs_check_path(lua_State *L, int arg)
 {
 	size_t n;
 	const char *path = luaL_checklstring(L, arg, &n);
@@ -240,7 +240,7 @@ static int fs_cwd(lua_State *L)
 /* fs.read(path, limit = 16 MiB) -> string | nil, message, code */
 static int fs_read(lua_State *L)
 {
-	const char *path = check_path(L, 1);
+	const char *path = fs_check_path(L, 1);
 	lua_Integer limit = luaL_optinteger(L, 2, LIMIT);
 	struct file *f = new_file(L);
 	lua_Integer n = 0;
@@ -285,7 +285,7 @@ static int put_file(lua_State *L, const char *function, const char *verb,
 	const char *path, const char *data, size_t n, const struct access *a, struct trouble *t))
 {
 	size_t n;
-	const char *path = check_path(L, 1), *data = luaL_checklstring(L, 2, &n);
+	const char *path = fs_check_path(L, 1), *data = luaL_checklstring(L, 2, &n);
 	struct access a = { 0644, (uid_t)-1, (gid_t)-1, 0, false };
 	struct trouble t = { 0 };
 	int failed = check_access(L, function, 3, &a);
@@ -293,7 +293,7 @@ static int put_file(lua_State *L, const char *function, const char *verb,
 	if (failed)
 		return failed;
 	put(path, data, n, &a, &t);
-	return finish(L, verb, path, &t);
+	return fs_finish(L, verb, path, &t);
 }
 
 /* fs.write(path, data, o) -> true | nil, message, code */
@@ -313,12 +313,12 @@ static int fs_rehearse(lua_State *L)
 /* fs.sweep(path) -> true | nil, message, code */
 static int fs_sweep(lua_State *L)
 {
-	const char *path = check_path(L, 1);
+	const char *path = fs_check_path(L, 1);
 	struct trouble t = { 0 };
 
 	no_effect(L, "fs.sweep");
 	disk_sweep(path, &t);
-	return finish(L, "remove old temporary files next to", path, &t);
+	return fs_finish(L, "remove old temporary files next to", path, &t);
 }
 
 /* fs.create(path, data, o) -> true | nil, message, code */
@@ -331,7 +331,7 @@ static int fs_create(lua_State *L)
 /* fs.mkdir(path, o) -> true | nil, message, code */
 static int fs_mkdir(lua_State *L)
 {
-	const char *path = check_path(L, 1);
+	const char *path = fs_check_path(L, 1);
 	struct access a = { 0755, (uid_t)-1, (gid_t)-1, 0, false };
 	struct trouble t = { 0 };
 	int failed = check_access(L, "fs.mkdir", 2, &a);
@@ -340,13 +340,13 @@ static int fs_mkdir(lua_State *L)
 	if (failed)
 		return failed;
 	disk_mkdir(path, &a, &t);
-	return finish(L, "create directory", path, &t);
+	return fs_finish(L, "create directory", path, &t);
 }
 
 /* fs.rename(from, to) -> true | nil, message, code */
 static int fs_rename(lua_State *L)
 {
-	const char *from = check_path(L, 1), *to = check_path(L, 2);
+	const char *from = fs_check_path(L, 1), *to = fs_check_path(L, 2);
 	struct trouble t = { 0 };
 
 	no_effect(L, "fs.rename");
@@ -362,45 +362,23 @@ static int fs_rename(lua_State *L)
 static int fs_append(lua_State *L)
 {
 	size_t n;
-	const char *path = check_path(L, 1), *data = luaL_checklstring(L, 2, &n);
+	const char *path = fs_check_path(L, 1), *data = luaL_checklstring(L, 2, &n);
 	struct trouble t = { 0 };
 
 	no_effect(L, "fs.append");
 	disk_append(path, data, n, &t);
-	return finish(L, "write", path, &t);
-}
-
-/* pipe.from_stdin(path) -> true | nil, message, code   blocks; for a child process */
-int pipe_from_stdin(lua_State *L)
-{
-	const char *path = check_path(L, 1);
-	struct trouble t = { 0 };
-
-	no_effect(L, "pipe.from_stdin");
-	disk_from_stdin(path, &t);
-	return finish(L, "write", path, &t);
-}
-
-/* pipe.to_stdout(path, offset) -> true | nil, message, code   blocks; for a child process */
-int pipe_to_stdout(lua_State *L)
-{
-	const char *path = check_path(L, 1);
-	struct trouble t = { 0 };
-
-	no_effect(L, "pipe.to_stdout");
-	disk_to_stdout(path, (off_t)luaL_checkinteger(L, 2), &t);
-	return finish(L, "read", path, &t);
+	return fs_finish(L, "write", path, &t);
 }
 
 /* fs.remove(path) -> true | nil, message, code */
 static int fs_remove(lua_State *L)
 {
-	const char *path = check_path(L, 1);
+	const char *path = fs_check_path(L, 1);
 	struct trouble t = { 0 };
 
 	no_effect(L, "fs.remove");
 	disk_remove(path, &t);
-	return finish(L, "remove", path, &t);
+	return fs_finish(L, "remove", path, &t);
 }
 
 static int not_dots(const struct dirent *entry)
@@ -416,7 +394,7 @@ static int compare_names(const struct dirent **a, const struct dirent **b)
 /* fs.available(path) -> bytes | nil, message, code */
 static int fs_available(lua_State *L)
 {
-	const char *path = check_path(L, 1);
+	const char *path = fs_check_path(L, 1);
 	struct statvfs st;
 
 	if (statvfs(path, &st) != 0)
@@ -428,7 +406,7 @@ static int fs_available(lua_State *L)
 /* fs.list(path) -> names | nil, message, code */
 static int fs_list(lua_State *L)
 {
-	const char *path = check_path(L, 1);
+	const char *path = fs_check_path(L, 1);
 	struct names *names = lua_newuserdatauv(L, sizeof *names, 0);
 	int n;
 
@@ -457,7 +435,7 @@ static void set_integer(lua_State *L, const char *name, lua_Integer value)
  *   | nil, message, code */
 static int fs_stat(lua_State *L)
 {
-	const char *path = check_path(L, 1);
+	const char *path = fs_check_path(L, 1);
 	struct stat st;
 	static const char *const names[] = { "follow", NULL };
 	bool follow = false;
@@ -489,7 +467,7 @@ static int fs_stat(lua_State *L)
 /* fs.fits(path, o) -> boolean | nil, message, code */
 static int fs_fits(lua_State *L)
 {
-	const char *path = check_path(L, 1);
+	const char *path = fs_check_path(L, 1);
 	struct access a = { 0644, (uid_t)-1, (gid_t)-1, 0, false };
 	int failed = check_access(L, "fs.fits", 2, &a);
 	struct stat st;
@@ -507,7 +485,7 @@ static int fs_fits(lua_State *L)
 /* fs.lock(path) -> lock | nil, message, code */
 static int fs_lock(lua_State *L)
 {
-	const char *path = check_path(L, 1);
+	const char *path = fs_check_path(L, 1);
 	struct file *f = new_file(L);
 
 	no_effect(L, "fs.lock");
@@ -533,7 +511,7 @@ static int fs_lock(lua_State *L)
  * this container, and shows device numbers that are not those of stat on btrfs and overlayfs. */
 static int fs_locked(lua_State *L)
 {
-	const char *path = check_path(L, 1);
+	const char *path = fs_check_path(L, 1);
 	int fd = disk_open(path, O_RDONLY | O_NONBLOCK);
 	struct stat st;
 

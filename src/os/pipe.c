@@ -1,9 +1,11 @@
 /* pipe.c - core.pipe: a non-blocking pipe, for streaming to or from a child process.
  *
  * The child gets its end by path, as proc.spawn's stdin or stdout.  Opening that path makes a new
- * file description, so the child's end blocks while ours does not.
+ * file description, so the child's end blocks while ours does not.  A child that streams a
+ * file calls pipe.from_stdin or pipe.to_stdout, so that a hung disk blocks only the child.
  * SPDX-License-Identifier: MIT
  */
+#include "os/disk.h"
 #include "os/fs.h"
 #include "runtime/core.h"
 #include "runtime/loop.h"
@@ -16,6 +18,8 @@
 
 #define PIPE "core.pipe"
 #define CAPACITY (256 << 10)
+#define WRITEBACK_STEP ((off_t)1 << 20) /* bytes */
+#define WRITEBACK_LAG (16 * WRITEBACK_STEP)
 
 enum end { READ, WRITE };
 
@@ -66,6 +70,76 @@ static int pipe_gc(lua_State *L)
 	close_end(p, READ);
 	close_end(p, WRITE);
 	return 0;
+}
+
+/* Returns the number of bytes copied: 0 at the end of the input, -1 on failure. */
+static ssize_t copy_some(int from, int to, struct trouble *t)
+{
+	char bytes[128 << 10];
+	ssize_t n;
+
+	do
+		n = read(from, bytes, sizeof bytes);
+	while (n < 0 && errno == EINTR);
+	if (n < 0)
+		stuck(t, from == STDIN_FILENO ? "reading standard input failed" : "", errno);
+	if (n <= 0 || disk_write_all(to, bytes, (size_t)n, t))
+		return n;
+	if (to == STDOUT_FILENO)
+		t->step = "passing the data to the main process failed";
+	return -1;
+}
+
+/* Limits dirty pages, so that the final fsync is short and does not delay etcd's.  A write error
+ * that is reported here would not be reported again by fsync. */
+static bool write_back(int fd, off_t offset, struct trouble *t)
+{
+	int result = sync_file_range(fd, offset, WRITEBACK_STEP, SYNC_FILE_RANGE_WRITE);
+
+	if (result != 0 && (errno == ENOSYS || errno == EPERM || errno == EINVAL))
+		return true;
+	if (result == 0 && offset >= WRITEBACK_LAG)
+		result = sync_file_range(
+		    fd, offset - WRITEBACK_LAG, WRITEBACK_STEP, SYNC_FILE_RANGE_WAIT_AFTER);
+	return result == 0 || stuck(t, "", errno);
+}
+
+static bool fill_from_stdin(int fd, struct trouble *t)
+{
+	off_t size = 0, submitted = 0;
+	ssize_t n;
+
+	while ((n = copy_some(STDIN_FILENO, fd, t)) > 0)
+		for (size += n; size - submitted >= WRITEBACK_STEP; submitted += WRITEBACK_STEP)
+			if (!write_back(fd, submitted, t))
+				return false;
+	return n == 0 && disk_flush(fd, t);
+}
+
+static bool copy_from_stdin(const char *path, struct trouble *t)
+{
+	int fd = disk_open(path, O_WRONLY | O_CREAT | O_EXCL);
+
+	if (fd < 0)
+		return stuck(t, "", errno);
+	disk_inherit(fd, path);
+	bool ok = fill_from_stdin(fd, t);
+	if (close(fd) != 0 && ok && errno != EINTR)
+		ok = stuck(t, "", errno);
+	return ok;
+}
+
+static bool copy_to_stdout(const char *path, off_t offset, struct trouble *t)
+{
+	int fd = disk_open(path, O_RDONLY);
+
+	if (fd < 0)
+		return stuck(t, "", errno);
+	bool more = lseek(fd, offset, SEEK_SET) >= 0 || stuck(t, "", errno);
+	while (more)
+		more = copy_some(fd, STDOUT_FILENO, t) > 0;
+	close(fd);
+	return !t->step;
 }
 
 /* pipe.open() -> Pipe, path | nil, message, code */
@@ -138,6 +212,28 @@ static int pipe_shutdown(lua_State *L)
 {
 	close_end(luaL_checkudata(L, 1, PIPE), WRITE);
 	return 0;
+}
+
+/* pipe.from_stdin(path) -> true | nil, message, code   blocks; for a child process */
+static int pipe_from_stdin(lua_State *L)
+{
+	const char *path = fs_check_path(L, 1);
+	struct trouble t = { 0 };
+
+	no_effect(L, "pipe.from_stdin");
+	copy_from_stdin(path, &t);
+	return fs_finish(L, "write", path, &t);
+}
+
+/* pipe.to_stdout(path, offset) -> true | nil, message, code   blocks; for a child process */
+static int pipe_to_stdout(lua_State *L)
+{
+	const char *path = fs_check_path(L, 1);
+	struct trouble t = { 0 };
+
+	no_effect(L, "pipe.to_stdout");
+	copy_to_stdout(path, (off_t)luaL_checkinteger(L, 2), &t);
+	return fs_finish(L, "read", path, &t);
 }
 
 int luaopen_core_pipe(lua_State *L)

@@ -8,6 +8,7 @@
  */
 #include "runtime/loop.h"
 #include "runtime/core.h"
+#include "runtime/guard.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -27,10 +28,8 @@
 #define EVENT "core.event"
 #define SLEEP "core.sleep"
 #define BATCH 256
-#define CANCELLED (-1)   /* beside the statuses of Lua */
-#define PLENTY 16384     /* descriptors: more than are open at a start and asked for together */
-#define GUARD_STEP 10000 /* instructions between two looks at the clock */
-#define GUARD_MEMORY (512 << 10) /* kB of Lua's memory, at which guarded code is stopped */
+#define CANCELLED (-1) /* beside the statuses of Lua */
+#define PLENTY 16384   /* descriptors: more than are open at a start and asked for together */
 
 struct task {
 	struct op ended; /* what joiners wait on */
@@ -69,8 +68,6 @@ static struct {
 	struct op signal; /* what task.signal() waits on */
 	void (*reap)(void);
 	struct rlimit files; /* as it was */
-	double limit, since; /* limit outside of tasks; CPU time when the present slice began */
-	lua_Alloc allocate;  /* the allocator that allocate_within_limit wraps */
 } loop = { .tail = &loop.head, .epoll = -1, .pipe = { -1, -1 } };
 
 enum { HUP, INT, TERM, CHLD, PIPE, SIGNALS };
@@ -246,16 +243,10 @@ void loop_done(struct op *op)
 	}
 }
 
-/* How much CPU time the code that runs now may spend between two waits. */
-static double *limit(void)
+static void set_current(struct task *t)
 {
-	return loop.current ? &loop.current->limit : &loop.limit;
-}
-
-/* The slice counts from the first look at the clock, GUARD_STEP instructions from now. */
-static void start_slice(void)
-{
-	loop.since = 0;
+	loop.current = t;
+	guard_switch(t ? &t->limit : NULL);
 }
 
 /* Forget an ended task; its results or its message stay on its own stack. */
@@ -276,19 +267,19 @@ static void close_pending(struct task *t)
 {
 	struct task *outer = loop.current;
 
-	loop.current = t;
+	set_current(t);
 	lua_resetthread(t->co);
-	loop.current = outer;
+	set_current(outer);
 }
 
 static void resume(struct task *t)
 {
 	int n = lua_status(t->co) == LUA_OK ? lua_gettop(t->co) - 1 : 0;
 
-	loop.current = t;
-	start_slice();
+	set_current(t);
+	guard_start_slice();
 	int status = lua_resume(t->co, loop.L, n, &n);
-	loop.current = NULL;
+	set_current(NULL);
 	if (status == LUA_YIELD)
 		return; /* loop_wait has listed it */
 	if (status != LUA_OK) {
@@ -329,9 +320,10 @@ static struct task *spawn(lua_State *L, int n)
 {
 	struct task *t = lua_newuserdatauv(L, sizeof *t, 1);
 
-	*t = (struct task){
-		.ended.push = push_ended, .turn = loop.turn, .limit = *limit(), .status = LUA_YIELD
-	};
+	*t = (struct task){ .ended.push = push_ended,
+		.turn = loop.turn,
+		.limit = guard_limit(),
+		.status = LUA_YIELD };
 	luaL_setmetatable(L, TASK);
 	t->co = lua_newthread(L);
 	lua_setiuservalue(L, -2, 1);
@@ -472,7 +464,7 @@ int loop_wait(lua_State *L, struct op *op)
 	if (!t) { /* a plain script or a spec: be synchronous */
 		while (!op->done)
 			turn();
-		start_slice();
+		guard_start_slice();
 		return op->push(L, op);
 	}
 	if (L != t->co || !lua_isyieldable(L))
@@ -531,122 +523,6 @@ static int push_signal(lua_State *L, struct op *op)
 	}
 	op->done = false;
 	return loop_wait(L, op);
-}
-
-/* Runs every GUARD_STEP instructions of guarded code and of the coroutines that it made.  Once time
- * is up it runs before each instruction, so that no pcall holds on to the slice.  A loop that
- * gathers things without an end is stopped by its memory, before the kernel kills this process for
- * it. */
-static void check_limits(lua_State *L, lua_Debug *ar)
-{
-	double allowed = *limit();
-
-	(void)ar;
-	if (allowed <= 0) { /* a coroutine that has outlived its guard */
-		lua_sethook(L, NULL, 0, 0);
-		return;
-	}
-	double now = seconds(CLOCK_THREAD_CPUTIME_ID);
-	loop.since = loop.since > 0 ? loop.since : now;
-	bool late = now - loop.since > allowed;
-	if (!late && lua_gc(L, LUA_GCCOUNT) > GUARD_MEMORY)
-		lua_gc(L, LUA_GCCOLLECT); /* what nobody holds any more does not count */
-	bool large = lua_gc(L, LUA_GCCOUNT) > GUARD_MEMORY;
-	lua_sethook(L, check_limits, LUA_MASKCOUNT, late || large ? 1 : GUARD_STEP);
-	if (!late && !large)
-		return;
-	luaL_where(L, 0);
-	const char *where = lua_tostring(L, -1);
-	if (late)
-		lua_pushfstring(L,
-		    "%sstopped after %f s: time limit exceeded; check the Lua script for an "
-		    "infinite loop",
-		    where, allowed);
-	else
-		lua_pushfstring(L,
-		    "%smemory limit of %d MB exceeded; check the Lua script for a "
-		    "table or string that grows without end",
-		    where, GUARD_MEMORY >> 10);
-	lua_error(L);
-}
-
-/* A string that keeps doubling fills the host's memory before check_limits runs again. */
-static void *allocate_within_limit(void *context, void *block, size_t old, size_t size)
-{
-	if (size > (size_t)GUARD_MEMORY << 10 && size > old && *limit() > 0)
-		return NULL;
-	return loop.allocate(context, block, old, size);
-}
-
-static void explain_memory_error(lua_State *L, int status)
-{
-	if (status != LUA_ERRMEM)
-		return;
-	lua_pop(L, 1);
-	lua_pushfstring(L,
-	    "out of memory (a script may use up to %d MB); if this node has free memory, check the "
-	    "Lua script for a table or "
-	    "string that grows without end",
-	    GUARD_MEMORY >> 10);
-}
-
-static void set_limit(lua_State *L, double allowed)
-{
-	if (!loop.allocate) {
-		void *context;
-
-		loop.allocate = lua_getallocf(L, &context);
-		lua_setallocf(L, allocate_within_limit, context);
-	}
-	if (lua_gc(L, LUA_GCCOUNT) > GUARD_MEMORY)
-		lua_gc(L, LUA_GCCOLLECT); /* what was stopped before has left it */
-	*limit() = allowed;
-	start_slice();
-	lua_sethook(L, allowed > 0 ? check_limits : NULL, LUA_MASKCOUNT, GUARD_STEP);
-}
-
-static int unguard(lua_State *L, int status, lua_KContext ctx)
-{
-	(void)ctx;
-	set_limit(L, lua_tonumber(L, 1));
-	explain_memory_error(L, status);
-	lua_pushboolean(L, status == LUA_OK || status == LUA_YIELD);
-	lua_replace(L, 1);
-	return lua_gettop(L);
-}
-
-/* task.guard(seconds, f, ...) -> true, ... | false, message   (waits if f does) */
-static int task_guard(lua_State *L)
-{
-	double allowed = luaL_checknumber(L, 1);
-
-	require_that(
-	    L, allowed > 0, "task.guard: the CPU time limit must be a positive number of seconds");
-	luaL_checkany(L, 2);
-	lua_pushnumber(L, *limit());
-	lua_replace(L, 1);
-	set_limit(L, allowed);
-	return unguard(L, lua_pcallk(L, lua_gettop(L) - 2, LUA_MULTRET, 0, 0, unguard), 0);
-}
-
-/* task.pure(what, seconds, f, ...) -> true, ... | false, message
- * As guard, of what only computes: nothing is changed, nobody asked, nothing waited for. */
-static int task_pure(lua_State *L)
-{
-	const char *what = luaL_checkstring(L, 1);
-	double allowed = luaL_checknumber(L, 2), outside = *limit();
-
-	require_that(L, allowed > 0, "the CPU time limit must be a positive number of seconds");
-	luaL_checkany(L, 3);
-	const char *before = computing(what);
-	set_limit(L, allowed);
-	int status = lua_pcall(L, lua_gettop(L) - 3, LUA_MULTRET, 0);
-	set_limit(L, outside);
-	computing(before);
-	explain_memory_error(L, status);
-	lua_pushboolean(L, status == LUA_OK);
-	lua_replace(L, 2);
-	return lua_gettop(L) - 1;
 }
 
 /* task.spawn(f, ...) -> task */
