@@ -8,7 +8,7 @@ local scratch = require "spec.support.scratch"
 describe("the policy reference", function()
 	local page = assert(fs.read "docs/reference/policy.md")
 
-	for path, fields in pairs(policies.schema) do
+	for path, fields in pairs(require "config.schema".tables) do
 		local heading = path == "" and "Top-level keys" or path
 		it("matches the schema: " .. heading, function()
 			local documented = {}

@@ -1,0 +1,259 @@
+-- Checks the table that a policy file returns against config.schema, rejects conflicting keys, and fills in defaults.
+-- SPDX-License-Identifier: MIT
+local check = require "util.check"
+local guarded = require "util.guarded"
+local ineffective = require "config.ineffective"
+local modules = require "config.modules"
+local schema = require "config.schema"
+local source = require "util.source"
+local template = require "config.template"
+local tls_issue = require "config.tls_issue"
+
+local validate = {}
+
+local FAULTS = {} -- the metatable of what is raised here, which no file of the user's can raise
+
+local function raise(faults)
+	error(setmetatable(faults, FAULTS), 0)
+end
+
+-- Raises a fault of the file's: {key path}, what is wrong with it.
+local function fault(path, fmt, ...)
+	raise { { path = path, why = fmt:format(...) } }
+end
+
+-- Returns a copy of t with its defaults, or raises its faults.  `above` is the path of keys down to t.
+local function checked(t, above, fields)
+	local made, wrong = check.fields(t, fields or schema.tables[table.concat(above, ".")])
+	if not wrong then return made end
+	for i, one in ipairs(wrong) do
+		local path = table.move(above, 1, #above, 1, {})
+		if type(one.key) ~= "number" or one.wanted then path[#path + 1] = tostring(one.key) end
+		wrong[i] = { path = path, why = one.why }
+	end
+	raise(wrong)
+end
+
+-- What each of these functions returns, by name.  The faults of all of them are raised together, so that a person
+-- need not mend a file one fault at a time.
+local function together(parts)
+	local made, faults = {}, {}
+	for name, part in pairs(parts) do
+		local fine, value = pcall(part)
+		if fine then
+			made[name] = value
+		elseif debug.getmetatable(value) == FAULTS then
+			table.move(value, 1, #value, #faults + 1, faults)
+		else
+			error(value, 0)
+		end
+	end
+	if faults[1] then raise(faults) end
+	return made
+end
+
+-- A port with https needs a certificate, unless the policy gives the URLs to listen at itself.
+local function needs_certificate(etcd, tls, scheme, prefix)
+	local auto, cert = prefix .. "auto", prefix .. "cert"
+	if tls[auto] and tls[cert] then
+		fault({ "etcd", "tls", auto }, "this key conflicts with etcd.tls.%s; remove one of them", cert)
+	elseif etcd[scheme] == "https" and not tls[auto] and not tls[cert] and type(etcd.listen) ~= "table" then
+		fault({ "etcd", scheme }, "https needs a certificate; set etcd.tls.%s and etcd.tls.%skey, "
+			.. "or etcd.tls.%s = true for a self-signed one", cert, prefix, auto)
+	elseif tls[prefix .. "client_auth"] and not tls[prefix .. "ca"] then
+		fault({ "etcd", "tls", prefix .. "client_auth" },
+			"etcd.tls.%sca is needed to verify certificates; set it to the path of the CA certificate", prefix)
+	end
+end
+
+local function login_of(etcd)
+	if (etcd.user == nil) ~= (etcd.password_file == nil) then
+		fault({ "etcd", etcd.user and "user" or "password_file" },
+			"etcd.%s is missing; a user and a password file must both be set", etcd.user and "password_file" or "user")
+	end
+end
+
+local function pairs_of_files(tls)
+	for _, prefix in ipairs { "", "peer_", "probe_" } do
+		local cert, key = prefix .. "cert", prefix .. "key"
+		if (tls[cert] == nil) ~= (tls[key] == nil) then
+			fault({ "etcd", "tls", tls[cert] and cert or key },
+				"etcd.tls.%s is missing; a certificate and its key must both be set", tls[cert] and key or cert)
+		end
+	end
+	return tls
+end
+
+local function etcd_of(t)
+	local read = together {
+		etcd = function() return checked(t, { "etcd" }) end,
+		tls = function() return pairs_of_files(checked(type(t.tls) == "table" and t.tls or {}, { "etcd", "tls" })) end,
+	}
+	local etcd = read.etcd
+	etcd.tls = read.tls
+	if etcd.tls.issue then
+		etcd.tls.issue = checked(etcd.tls.issue, { "etcd", "tls", "issue" })
+		local path, conflict = tls_issue.conflict(t)
+		if path then fault(path, "%s", conflict) end
+	else
+		needs_certificate(etcd, etcd.tls, "scheme", "")
+		needs_certificate(etcd, etcd.tls, "peer_scheme", "peer_")
+	end
+	login_of(etcd)
+	etcd.extra = etcd.extra or {}
+	for _, name in ipairs(check.sorted(etcd.extra)) do
+		if check.ours[name] then
+			fault({ "etcd", "extra", name }, "etcd-bootstrap sets this variable from other policy keys; "
+				.. "remove it from etcd.extra")
+		elseif check.contradicts[name] then
+			fault({ "etcd", "extra", name }, "this variable conflicts with ETCD_INITIAL_CLUSTER, which etcd-bootstrap sets; "
+				.. "remove it from etcd.extra")
+		elseif name == "ETCD_FORCE_NEW_CLUSTER" then
+			fault({ "etcd", "extra", name }, "this variable would remove all other members at every start; "
+				.. "delete it from etcd.extra (to recover from quorum loss, see `etcd-bootstrap help recover`)")
+		end
+	end
+	for _, key in ipairs { "client_port", "peer_port" } do
+		if etcd.http_port == etcd[key] then
+			fault({ "etcd", "http_port" }, "this port and etcd.%s are both %d; use different ports", key, etcd[key])
+		end
+	end
+	if etcd.client_port == etcd.peer_port then
+		fault({ "etcd", "peer_port" }, "this port and etcd.client_port are both %d; use different ports",
+			etcd.client_port)
+	end
+	return etcd
+end
+
+local function output_of(key, path, spec)
+	if type(path) ~= "string" or path == "" then
+		fault({ key }, "expected a path or \"-\" (stdout) as each key, as in { [\"/etc/etcd.env\"] = \"env\" }, got %s",
+			math.type(path) and check.shown(spec) .. " without a key" or check.shown(path))
+	end
+	local above = key == "output" and { key, path } or { key .. " " .. path }
+	if type(spec) == "string" or type(spec) == "function" then spec = { template = spec } end
+	if type(spec) ~= "table" then
+		fault(above, "expected a template name, a function or a table, got %s",
+			check.shown(spec))
+	end
+	local out = checked(spec, above, schema.output)
+	out.path = path
+	if type(out.template) == "string" then
+		local found, why = template.find(out.template)
+		if not found and not template.is_file(out.template) then fault(above, "%s", why) end
+	end
+	return out
+end
+
+-- The outputs of the command line, or else of the file.
+local function outputs_of(given, t)
+	local parts, list = {}, {}
+	for path, spec in pairs(given or t or { ["-"] = "env" }) do
+		parts[path] = function() return output_of(given and "--output" or "output", path, spec) end
+	end
+	for _, output in pairs(together(parts)) do list[#list + 1] = output end
+	if #list == 0 then fault({ "output" }, "the table of outputs must not be empty; omit the key to write to stdout") end
+	table.sort(list, function(a, b) return a.path < b.path end)
+	return list
+end
+
+local function registrars_of(t)
+	for _, key in ipairs(check.sorted(t)) do
+		if math.type(key) ~= "integer" or key < 1 or key > #t then
+			fault({ "register" }, "expected a list such as { route53 { ... } }, got the key %s", check.shown(key))
+		elseif type(t[key]) ~= "function" then
+			fault({ "register" }, "entry %d: expected a function or a registrar such as route53 { ... }, got %s",
+				key, check.shown(t[key]))
+		end
+	end
+	return t[1] and t or nil
+end
+
+local function state_dir(data_dir)
+	return data_dir and data_dir .. ".state" or "/var/lib/etcd-bootstrap"
+end
+
+local function default_decide()
+	local steady = modules.require "policies.steady"
+	local decide = type(steady) == "table" and rawget(steady, "decide")
+	if type(decide) == "function" then return decide end
+	fault({ }, "%s overrides the built-in policies.steady, so it must return a callable table with a `decide` function, "
+		.. "but `decide` is %s", modules.find "policies.steady", decide and check.shown(decide) or "missing")
+end
+
+-- A copy of the table that the file returned, read without metatables.  So the file cannot change it later, and no
+-- metamethod of the user's runs outside of a call that is watched.  A marker stays as it is: its check takes its two
+-- functions.
+local function taken(t)
+	if type(t) ~= "table" then
+		fault({}, "the policy must return a table, got %s; end the file with return { discover = ... }", check.shown(t))
+	end
+	local copy = {}
+	for key, value in next, t do
+		local made, wrong = value, nil
+		if key ~= "marker" then made, wrong = guarded.plain(value) end
+		if wrong then fault({ tostring(key) }, "the value is %s", wrong) end
+		copy[key] = made
+	end
+	return copy
+end
+
+---Returns the policy for the table that a file returned.  Raises all faults at once; see validate.describe.
+---@param path string
+---@param returned any
+---@param options {path: string[]?, args: table?, output: table?, timeout: number?}
+---@return Policy
+function validate.policy(path, returned, options)
+	local t = taken(returned)
+	local function below(key)
+		return type(t[key]) == "table" and t[key] or nil
+	end
+	local read = together {
+		keys = function() return checked(t, {}) end,
+		etcd = function() return etcd_of(below "etcd" or {}) end,
+		output = function() return outputs_of(options.output, below "output") end,
+		register = function() return registrars_of(below "register" or {}) end,
+		keep = function() return checked(below "keep" or {}, { "keep" }) end,
+		backup = function() return below "backup" and checked(t.backup, { "backup" }) end,
+		upgrade = function() return below "upgrade" and checked(t.upgrade, { "upgrade" }) end,
+		decide = function() return t.decide == nil and default_decide() or nil end,
+	}
+	local p = read.keys
+	p.path, p.etcd, p.output, p.register, p.decide = path, read.etcd, read.output, read.register, p.decide or read.decide
+	p.keep, p.backup, p.upgrade = read.keep, read.backup, read.upgrade
+	p.state_dir = p.state_dir or state_dir(p.etcd.data_dir)
+	if p.etcd.tls.issue then tls_issue.apply(p.etcd, p.state_dir) end
+	p.args, p.search = options.args, options.path
+	p.timeout = options.timeout or p.timeout
+	p.warnings, p.plaintext = ineffective.find(p, below "etcd" or {})
+	return p
+end
+
+-- "etcd.client_port", "output["/run/etcd.env"].mode"
+local function key_of(path)
+	local words = {}
+	for i, key in ipairs(path) do
+		local plain = key:find "^[%a_][%w_]*$"
+		words[i] = (plain or i == 1) and (i > 1 and "." or "") .. key or ("[%q]"):format(key)
+	end
+	return table.concat(words)
+end
+
+---Returns one line such as "policy.lua:3: etcd.client_port: ..." per fault that validate.policy raised; nil for any
+---other error.
+---@param path string
+---@param raised any
+---@return string[]?
+function validate.describe(path, raised)
+	if debug.getmetatable(raised) ~= FAULTS then return nil end
+	local lines = {}
+	for i, one in ipairs(raised) do
+		local line, key = source.line(source.texts[path] or "", one.path), key_of(one.path)
+		local where = path .. ":" .. (line and line .. ":" or "")
+		lines[i] = ("%s %s%s"):format(where, key ~= "" and key .. ": " or "", one.why)
+	end
+	table.sort(lines)
+	return lines
+end
+
+return validate
