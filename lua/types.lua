@@ -608,6 +608,7 @@ function Permit:take(action) end
 ---@field peer_scheme string
 ---@field client_port integer
 ---@field peer_port integer
+---@field http_port integer?
 ---@field address string|function
 ---@field listen any
 ---@field tls PolicyTls
