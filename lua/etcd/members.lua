@@ -3,6 +3,7 @@
 -- and APIs of etcd is in one table here, `members.differs`.
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
+local etcd_version = require "etcd.version"
 local json = require "core.json"
 local gateway = require "etcd.gateway"
 
@@ -41,7 +42,7 @@ local SOURCE <const> = "source: 3.4.0 to 3.7.1"
 --   bodies, rules   for whoever reads a log: nothing here depends on them
 members.differs = {
 	apis = {
-		["/v3"] = { change = V3, learners = { 3, 4 }, from = ALL },
+		["/v3"] = { change = V3, learners = "3.4", from = ALL },
 		["/v3beta"] = { change = V3, from = "source: 3.3.27, which has no /v3; run: beside /v3 from 3.4.23 to 3.7.3" },
 		["/v3alpha"] = { change = V3, from = "source: 3.0.17, 3.1.20, 3.2.32; run: 404 from 3.4.23 on" },
 		["/v2"] = { change = V2, from = V2_RUN .. "; from 3.6.16 on the flag ends etcd with status 2" },
@@ -83,9 +84,7 @@ members.differs = {
 function members.can_learn(cluster)
 	local api = members.differs.apis[cluster.api or "/v3"]
 	if not api.learners then return false end
-	local major, minor = (cluster.version or "3.4"):match "^(%d+)%.(%d+)"
-	major, minor = tonumber(major), tonumber(minor)
-	return major > api.learners[1] or major == api.learners[1] and minor >= api.learners[2]
+	return etcd_version.at_least(cluster.version or "3.4", api.learners)
 end
 
 -- What is asked of etcd: leave and retire are removals that the gate judges by other rules.

@@ -15,9 +15,28 @@ local EXECUTABLE = tonumber("111", 8) -- bits of a file's mode
 -- starts with this variable; `etcd --version` does not read it.
 local HARMLESS <const> = { ETCD_ENABLE_PPROF = "asked for its version" }
 
+local function parse(version)
+	local major, minor, patch = (version or ""):match "^(%d+)%.(%d+)%.?(%d*)"
+	return { tonumber(major), tonumber(minor), tonumber(patch) }
+end
+
 -- "3.6.4" -> 6 | nil; only versions of etcd 3 follow each other.
 function etcd_version.minor(version)
-	return tonumber((version or ""):match "^3%.(%d+)")
+	local parts = parse(version)
+	return parts[1] == 3 and parts[2] or nil
+end
+
+---Whether a version is `minimum` or later; nil if it is unknown, or less precise than `minimum`.
+---@param version string?
+---@param minimum string  such as "3.6" or "3.5.8"
+---@return boolean?
+function etcd_version.at_least(version, minimum)
+	local actual, required = parse(version), parse(minimum)
+	if not actual[#required] then return nil end
+	for i, part in ipairs(required) do
+		if actual[i] ~= part then return actual[i] > part end
+	end
+	return true
 end
 
 -- Where a program is, as the system looks for it -> path | nil; a name with a slash is taken as it is.

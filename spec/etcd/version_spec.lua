@@ -133,3 +133,21 @@ describe("version.path", function()
 		assert.is_nil(version.path "etc") -- a directory of that name is no program
 	end)
 end)
+
+describe("version.at_least", function()
+	it("compares the parts as numbers, and ignores a suffix", function()
+		for given, expected in pairs {
+			["3.5.8"] = true, ["3.5.10"] = true, ["3.10.0"] = true, ["4.0.0"] = true, ["3.6.0-rc.1"] = true,
+			["3.5.7"] = false, ["3.4.40"] = false, ["2.9.9"] = false,
+		} do
+			assert.equal(expected, version.at_least(given, "3.5.8"), given)
+		end
+		assert.is_true(version.at_least("3.6", "3.6"))
+	end)
+
+	it("returns nil for a version that is unknown or too imprecise", function()
+		assert.is_nil(version.at_least(nil, "3.6"))
+		assert.is_nil(version.at_least("not_decided", "3.6"))
+		assert.is_nil(version.at_least("3.5", "3.5.8"))
+	end)
+end)

@@ -1,6 +1,7 @@
 -- Maps the policy and this node's addresses to the ETCD_* variables.
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
+local etcd_version = require "etcd.version"
 local identity = require "cluster.facts.identity"
 local initial_cluster = require "cluster.launch.initial_cluster"
 local net = require "core.net"
@@ -45,11 +46,8 @@ end
 ---@param version string?
 ---@return string?
 function variables.unsplit(policy, version)
-	local major, minor, patch = (version or ""):match "^(%d+)%.(%d+)%.(%d+)"
-	local number = major and (tonumber(major) * 1000 + tonumber(minor)) * 1000 + tonumber(patch)
-	if not policy.etcd.http_port or not number then return nil end
-	local splits = number >= 3005008 or number >= 3004025 and number < 3005000
-	if splits then return nil end
+	local minimum = etcd_version.minor(version) == 4 and "3.4.25" or "3.5.8"
+	if not policy.etcd.http_port or etcd_version.at_least(version, minimum) ~= false then return nil end
 	return ("etcd.http_port: the installed etcd %s has no --listen-client-http-urls (added in 3.4.25 and 3.5.8); remove "
 		.. "etcd.http_port from the policy, or upgrade etcd"):format(version)
 end
@@ -108,8 +106,7 @@ end
 ---@param made Config
 ---@return table<string, string>
 function variables.proxy(made)
-	local major, minor = (made.version or ""):match "^(%d+)%.(%d+)"
-	if major and (tonumber(major) > 3 or tonumber(major) == 3 and tonumber(minor) >= 6) then
+	if etcd_version.at_least(made.version, "3.6") then
 		return { ETCD_NAME = made.name, ETCD_GATEWAY_ENDPOINTS = table.concat(made.endpoints, ",") }
 	end
 	return {
