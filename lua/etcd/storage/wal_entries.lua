@@ -1,6 +1,7 @@
 -- Reads the Raft entries that a database has not applied, and appends entries to a WAL that etcd has not opened yet.
 -- SPDX-License-Identifier: MIT
 local core = require "core.wal"
+local protobuf = require "etcd.protobuf"
 local wal = require "etcd.storage.wal"
 
 local entries = {}
@@ -106,20 +107,6 @@ function entries.after(dir, names, applied)
 	return list
 end
 
-local function varint(value)
-	return value >> 7 == 0 and string.char(value) or string.char(value & 0x7f | 0x80) .. varint(value >> 7)
-end
-
--- Encodes integers and strings as the protobuf fields 1, 2 and so on.
-local function encode(...)
-	local parts = {}
-	for field, value in ipairs { ... } do
-		parts[field] = type(value) == "string" and varint(field << 3 | 2) .. varint(#value) .. value
-			or varint(field << 3) .. varint(value)
-	end
-	return table.concat(parts)
-end
-
 -- Returns a function that appends a record, and the index of the last entry.
 local function appender(file)
 	local offset, checksum, index = 0, 0, 0
@@ -132,7 +119,7 @@ local function appender(file)
 	file:seek("set", offset)
 	return function(kind, data)
 		checksum = core.sum(data, checksum)
-		local record = encode(kind, checksum, data)
+		local record = protobuf.encode(kind, checksum, data)
 		local padding = -#record % 8
 		return file:write(string.pack("<I7B", #record, padding > 0 and 0x80 | padding or 0), record, ("\0"):rep(padding))
 	end, index
@@ -160,12 +147,12 @@ function entries.append(path, requests, member)
 			return nil, ("cannot read entry %d from the WAL segment %s, which has changed or become unreadable; make sure "
 				.. "that etcd is stopped, then run etcd-bootstrap recover again"):format(entry.index, entry.path)
 		end
-		ok, message = write(ENTRY, encode(NORMAL, TERM, index + i, request))
+		ok, message = write(ENTRY, protobuf.encode(NORMAL, TERM, index + i, request))
 		if not ok then return nil, ("cannot write the recovered WAL %s: %s"):format(path, message) end
 	end
 	index = index + #requests + 1
-	ok, message = write(ENTRY, encode(CONF_CHANGE, TERM, index, encode(0, REMOVE_NODE, member)))
-	if ok then ok, message = write(STATE, encode(TERM, 0, index)) end
+	ok, message = write(ENTRY, protobuf.encode(CONF_CHANGE, TERM, index, protobuf.encode(0, REMOVE_NODE, member)))
+	if ok then ok, message = write(STATE, protobuf.encode(TERM, 0, index)) end
 	if ok then ok, message = file:flush() end
 	if not ok then return nil, ("cannot write the recovered WAL %s: %s"):format(path, message) end
 	return true
