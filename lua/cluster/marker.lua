@@ -1,5 +1,5 @@
 -- marker.lua - the founding marker: a record of which cluster was founded, kept outside of the machines, so that it
--- survives the loss of all of them.  Here is what it says and how it is reserved and confirmed; markers/ has the
+-- survives the loss of all of them.  Here is what it says and how it is reserved and confirmed; stores/ has the
 -- stores that keep it.
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"

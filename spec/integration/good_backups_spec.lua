@@ -101,6 +101,7 @@ describe("a backup", function()
 		w:founded "a"
 		local future = history.redate(w, back_up(w, "a", "old"), os.time() + 400 * 86400)
 		w:stop "a"
+		assert(fs.remove(w:machine "a".data .. ".state/last-backup.json")) -- it has the real date
 		local read_only = ([[{ to = (function(store)
 			store.put = function() return nil, "read-only", "denied" end
 			return store

@@ -35,12 +35,13 @@ _etcd-bootstrap() {
 	case "$verb,$previous,$current" in
 	*,--timeout,*) offers='' kind='' ;;
 	*,--output,*) offers='' kind='file' ;;
-	*,--override,*) offers='paused version one-at-a-time incomplete-list desired-size leaving roll-call claim survivors marker previous-cluster not-proven-dead quorum-after pending resize' kind='' ;;
+	*,--override,*) offers='paused version one-at-a-time incomplete-list desired-size leaving roll-call claim survivors marker superseded previous-cluster not-proven-dead quorum-after pending resize' kind='' ;;
 	*,--record,*) offers='' kind='directory' ;;
 	*,--replay,*) offers='' kind='directory' ;;
 	*,--trace,*) offers='' kind='file' ;;
 	*,--verify,*) offers='' kind='' ;;
 	*,--token,*) offers='' kind='' ;;
+	*,--min-revision,*) offers='' kind='' ;;
 	*,--owner,*) offers='' kind='' ;;
 	*,--as,*) offers='founder joiner restarted standby' kind='' ;;
 	*,--set,*) offers='' kind='' ;;
@@ -58,7 +59,7 @@ _etcd-bootstrap() {
 	leave,*,-*) offers='--timeout --override --record --trace --set --path --log-level --log-format --help' kind='' ;;
 	defrag,*,-*) offers='--timeout --set --path --log-level --log-format --help' kind='' ;;
 	backup,*,-*) offers='--list --verify --json --timeout --set --path --log-level --log-format --help' kind='' ;;
-	restore,*,-*) offers='--token --aside --owner --timeout --set --path --log-level --log-format --help' kind='' ;;
+	restore,*,-*) offers='--token --aside --owner --drill --min-revision --timeout --set --path --log-level --log-format --help' kind='' ;;
 	restore,*) offers='latest' kind='file' ;;
 	recover,*,-*) offers='--yes --rejoin --timeout --override --set --path --log-level --log-format --help' kind='' ;;
 	init,*,-*) offers='--help' kind='' ;;
@@ -67,7 +68,7 @@ _etcd-bootstrap() {
 	render,*,-*) offers='--as --output --json --set --path --log-level --log-format --help' kind='' ;;
 	modules,*,-*) offers='--luarc --set --path --log-level --log-format --help' kind='' ;;
 	export,*,-*) offers='--help' kind='' ;;
-	export,*) offers='markers.azure_blob markers.azure_blob.credentials markers.azure_blob.request markers.common.objects markers.directory markers.file markers.gcs markers.s3 policies.cautious policies.rules.bootstrap policies.rules.certificate policies.rules.data policies.rules.defrag policies.rules.eviction policies.rules.join policies.rules.promotion policies.rules.resize policies.rules.restart_hung policies.rules.restore policies.standby policies.steady providers.all_of providers.aws providers.aws.discovery providers.aws.roster providers.azure providers.command providers.consul providers.digitalocean providers.gcp providers.hetzner providers.kubernetes providers.linode providers.names providers.nomad providers.openstack providers.provider providers.srv providers.static providers.static.hostnames providers.vsphere registrars.aws.in_service registrars.aws.ingress registrars.cloud_dns registrars.hosts registrars.rfc2136 registrars.route53 registrars.target_group templates.docker templates.env templates.flags templates.json templates.shell templates.static-pod templates.systemd templates.systemd-unit templates.upstart templates.yaml' kind='' ;;
+	export,*) offers='policies.cautious policies.rules.bootstrap policies.rules.certificate policies.rules.data policies.rules.defrag policies.rules.eviction policies.rules.join policies.rules.promotion policies.rules.resize policies.rules.restart_hung policies.rules.restore policies.standby policies.steady providers.all_of providers.aws providers.aws.discovery providers.aws.roster providers.azure providers.command providers.consul providers.digitalocean providers.gcp providers.hetzner providers.kubernetes providers.linode providers.names providers.nomad providers.openstack providers.provider providers.srv providers.static providers.static.hostnames providers.vsphere registrars.aws.in_service registrars.aws.ingress registrars.cloud_dns registrars.hosts registrars.rfc2136 registrars.route53 registrars.target_group stores.azure_blob stores.azure_blob.credentials stores.azure_blob.request stores.common.objects stores.directory stores.file stores.gcs stores.s3 templates.docker templates.env templates.flags templates.json templates.shell templates.static-pod templates.systemd templates.systemd-unit templates.upstart templates.yaml' kind='' ;;
 	test,*,-*) offers='--path --help' kind='' ;;
 	lua,*,-*) offers='--replay --path --help' kind='' ;;
 	version,*,-*) offers='--json --help' kind='' ;;

@@ -35,7 +35,7 @@ end
 function survivors.lost(f)
 	if f.cluster or facts.two_with_quorum(f) then return nil end
 	local data = f.data_dir
-	local mine = data.state == "member" and not data.unused and not data.blank and data.cluster_id or nil
+	local mine = data.state == "member" and (data.blank or not data.unused) and data.cluster_id or nil
 	for _, cluster in ipairs(f.clusters) do
 		if cluster.id == mine or not mine and without_quorum(f, cluster.id) then
 			return not facts.unseen(f, cluster.id) and cluster or nil
