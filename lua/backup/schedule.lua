@@ -108,7 +108,7 @@ function schedule.on_schedule(node, f, delay)
 	local failed = due and not take(node, f)
 	publish(node, f)
 	if node.policy.backup ~= options then return end -- a reload may have changed backup.every
-	node.backup_due = failed and task.now() + math.min(every, backoff.delay(node.backups.failures, RETRY))
+	node.backup_due = failed and task.now() + math.min(every, backoff.delay(tracking(node).failures, RETRY))
 		or began + every - (due and 0 or math.max(0, age))
 end
 

@@ -157,6 +157,7 @@ local function take_from(job, member)
 	return nil, message, code
 end
 
+---@return true?, string?, Code?
 local function read_history(job, options)
 	local history, message, code = catalog.read(job.settings.to, { records = { options.record }, cache = options.cache })
 	job.obstacle = message or history and history.unreadable
@@ -209,7 +210,8 @@ end
 ---@return string? name, any metadata_or_message, Code? code
 function backup.take(settings, via, cluster, options)
 	options = options or {}
-	local job, name, result, code = { settings = settings, cluster = cluster }, nil, nil, "gate"
+	local job, name, result = { settings = settings, cluster = cluster }, nil, nil
+	local code = "gate" ---@type Code?
 	for _, alarm in ipairs(cluster.alarms or {}) do result = alarm.alarm == "CORRUPT" and CORRUPT or result end
 	if options.record and options.record.drill then result = DRILL end
 	if not result then

@@ -45,8 +45,8 @@ function plan.split_brain(f)
 			{ exit = 5, advice = stop_one })
 	end
 	local marker, cluster = f.marker, f.cluster
-	local other = cluster and marker and marker.confirmed and marker.cluster_id ~= cluster.id
-	if other and tokens.parent(marker.token or "") ~= etcd.hex(cluster.id) then
+	if not cluster or not marker or not marker.confirmed then return nil end
+	if marker.cluster_id ~= cluster.id and tokens.parent(marker.token or "") ~= etcd.hex(cluster.id) then
 		return plan.of("fail", ("possible split brain: cluster %s has quorum, but the bootstrap marker names cluster %s. "
 			.. "Make sure that %s is gone for good, then remove the marker (see the policy key `marker`)")
 			:format(etcd.hex(cluster.id), etcd.hex(marker.cluster_id), etcd.hex(marker.cluster_id)),

@@ -118,8 +118,9 @@ function candidate.observe(run, f, list)
 		name = stored.name, sha256 = stored.meta.sha256, cluster_id = etcd.decimal(stored.cluster_id),
 		revision = stored.revision, taken = stored.at,
 	} }
-	for _, backup in ipairs(claim and claim.backup and list or {}) do
-		found.claim_listed = found.claim_listed or backup.whole and backup.name == claim.backup.name or nil
+	local claimed = claim and claim.backup and claim.backup.name
+	for _, backup in ipairs(list) do
+		found.claim_listed = found.claim_listed or backup.whole and backup.name == claimed or nil
 	end
 	add_timeline(found, f, choice.history, stored)
 	found.probes = probes.at(run, f, found.peer_urls)

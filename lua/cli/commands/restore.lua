@@ -106,8 +106,8 @@ local function update_marker(run, f, plan)
 	end
 	if not run.policy.marker then return end
 	local ok, message = marker.replace(run.policy.marker, {
-		cluster_id = etcd.decimal(plan.record.cluster_id), token = plan.token, list = f.founding.list, founder = f.me.name,
-		time = f.now, confirmed = true,
+		cluster_id = assert(etcd.decimal(plan.record.cluster_id)), token = plan.token, list = f.founding.list,
+		founder = f.me.name, time = f.now, confirmed = true,
 	})
 	if not ok then
 		log.warn(("%s. The restore succeeded, but the marker was not updated. If it still names the old cluster, "
@@ -149,7 +149,7 @@ local function rebuild(run, f, history, options)
 	local staged <close>, message, status = download(run, f, history, options)
 	if not staged then return abort(status, message) end
 	local plan, name = manual_restore.plan(run, f, history, staged, options), staged.source.name
-	local refusal = preconditions.new_cluster(f, etcd.decimal(plan.record.cluster_id))
+	local refusal = preconditions.new_cluster(f, assert(etcd.decimal(plan.record.cluster_id)))
 	if refusal then return abort(exit.REFUSED, refusal) end
 	local ok
 	ok, message = ownership.prepare(run.policy, options.owner)

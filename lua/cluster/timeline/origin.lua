@@ -18,6 +18,7 @@ local KEPT = 16 -- records; each one names all the clusters that it replaced
 local LOOKUP_TIMEOUT, PUBLISH_TIMEOUT = 5, 15 -- seconds
 local LOOKUP_INTERVAL = 60 -- seconds until the store is asked again
 
+---@return TimelineRecord[], string?
 local function read(state)
 	local document = json.decode(fs.read(state.dir .. FILE) or "")
 	local ok, message = format.check(document, state.dir .. FILE)
@@ -53,7 +54,8 @@ end
 ---@param cluster_id Id?
 ---@return TimelineRecord?
 function origin.of(state, cluster_id)
-	for _, record in ipairs(state and cluster_id and origin.records(state) or {}) do
+	if not state or not cluster_id then return nil end
+	for _, record in ipairs(origin.records(state)) do
 		if record.cluster_id == etcd.hex(cluster_id) then return record end
 	end
 end
@@ -73,7 +75,7 @@ end
 function origin.save(state, record)
 	local records, message = read(state)
 	if message then return nil, message end
-	local kept = json.list {}
+	local kept = {}
 	for i = math.max(1, #records - KEPT + 2), #records do
 		if records[i].cluster_id ~= record.cluster_id then table.insert(kept, records[i]) end
 	end

@@ -17,6 +17,7 @@ local guarded = require "util.guarded"
 local state = {}
 
 ---@class State
+---@field dir string
 ---@field readonly boolean?
 local State = {}
 State.__index = State
