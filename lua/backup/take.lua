@@ -157,20 +157,19 @@ local function take_from(job, member)
 	return nil, message, code
 end
 
----@return true?, string?, Code?
+-- A store that cannot be read may still take the backup.
 local function read_history(job, options)
-	local history, message, code = catalog.read(job.settings.to, { records = { options.record }, cache = options.cache })
+	local history, message = catalog.read(job.settings.to, { records = { options.record }, cache = options.cache })
 	job.obstacle = message or history and history.unreadable
 	job.history = not job.obstacle and history or nil
 	job.record = history and timelines.record(history, etcd.hex(job.cluster.id)) or options.record
-	return code ~= "timeout" or nil, message, code
 end
 
 ---@return string? name, any metadata_or_message, Code? code
 local function attempt(job, via, options)
-	local members, name
-	local ok, result, code = read_history(job, options)
-	if ok then members, result, code = member_choice.list(via, job.cluster) end
+	read_history(job, options) -- first, so that every backup in it is older than the revisions read next
+	local name
+	local members, result, code = member_choice.list(via, job.cluster)
 	job.disputed = not members or members[1].disputed
 	for _, member in ipairs(members or {}) do
 		for _ = 1, NAME_ATTEMPTS do
@@ -186,7 +185,8 @@ end
 
 -- Pruning normally follows a backup, so a store that is too full to take one would stay so.
 local function make_room(job, message, options)
-	if job.disputed or not read_history(job, options) or not job.history then return false end
+	read_history(job, options)
+	if job.disputed or not job.history then return false end
 	local surplus = retention.surplus(job.history, etcd.hex(job.cluster.id), job.settings.keep,
 		{ full = is_full(message) })
 	retention.prune(job.settings.to, surplus)

@@ -8,6 +8,7 @@ local reconcile = require "cluster.reconcile"
 local task = require "core.task"
 local lazy = require "util.lazy"
 local first_backup = lazy "backup.auto.first_backup"
+local origin = lazy "cluster.timeline.origin"
 local restorer = lazy "backup.auto.restorer"
 local roll_call_client = lazy "cluster.observe.rollcall"
 local rollcall = lazy "sdk.facts.rollcall"
@@ -45,7 +46,8 @@ return function(policy, options)
 		local turn, why, code = settle(run)
 		if not turn then return exit.failed(why, code) end
 		if not turn.final or turn.plan.action == "fail" then return exit.give_up(run, turn) end
-		if policy.backup and state:recall "restored" then first_backup.delegate(run, turn.facts) end
+		local record = policy.backup and origin.of(state, turn.facts.data_dir.cluster_id)
+		if record and record.kind ~= "bootstrap" then first_backup.delegate(run, turn.facts) end
 		local done, failure, cause = boot.hand_over(run, turn)
 		if done then return exit.OK end
 		if cause ~= "missing" then return exit.failed(failure) end
