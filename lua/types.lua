@@ -431,7 +431,7 @@
 ---@field switch boolean?      etcd is to be stopped, and the newer one started
 ---@field snapshot "wanted"|"taken"|nil  the older etcd is started once more before that, to take one
 ---@field state_dir_error string?  why the state directory is unusable
----@field backups_listed number?  clock when the backup store was last listed
+---@field backups BackupTracking?
 ---@field backup_due number?   clock when a backup is to be thought of again
 ---@field certificates_due number?  clock when they are to be looked at again
 ---@field confirmed Id?        the cluster that the marker is known to name

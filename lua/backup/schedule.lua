@@ -28,7 +28,7 @@ local LIST_EVERY = 6 -- times keep.interval
 ---@field misdated boolean?  every backup of the cluster is dated in the future
 
 local function tracking(node)
-	node.backups = node.backups or { cache = {}, failures = 0 }
+	node.backups = node.backups or { cache = setmetatable({}, { __mode = "k" }), failures = 0 }
 	return node.backups
 end
 

@@ -92,7 +92,7 @@ describe("backups", function()
 
 		local entry = json.decode((command(w, 0, "backup", { "--list", "--json" }))).backups[1]
 		assert.same({ name, #bytes, 2, name:match "^%x+", "integer" }, { entry.name, entry.size, entry.revision, entry.cluster_id, math.type(entry.age) })
-		assert.matches("^NAME +AGE +SIZE +REVISION +CLUSTER\n%S+%.db +%d+[sm] +[%d.]+ k?B +2 +%x+$", (command(w, 0, "backup", { "--list" })))
+		assert.matches("^NAME +AGE +SIZE +REVISION +CLUSTER +TIMELINE\n%S+%.db +%d+[sm] +[%d.]+ k?B +2 +(%x+) +%1$", (command(w, 0, "backup", { "--list" })))
 		world.write(dir .. name, bytes:sub(1, -2))
 		assert.matches("is damaged", (select(2, command(w, 1, "backup", { "--verify", name }))))
 		world.write(dir .. name, bytes)

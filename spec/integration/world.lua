@@ -323,7 +323,11 @@ function World:wipe(name)
 end
 
 function World:pause(name)
-	self:machine(name).run:kill "STOP"
+	local run = self:machine(name).run
+	run:kill "STOP"
+	world.wait(function() -- the signal takes effect later
+		return run.done or (read(("/proc/%d/stat"):format(run.pid)) or ""):find "%) [TtZ] "
+	end, 20, name .. " is stopped", 0.002)
 end
 
 function World:resume(name)
