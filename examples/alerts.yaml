@@ -67,3 +67,10 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "etcd backups are failing; see the supervisor's log on the leader's node"
+      - alert: EtcdTimelineForked
+        expr: max by (job) (etcd_bootstrap_timeline_forked) == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "two etcd clusters with a common origin have written backups to one store; automatic restore is blocked"
+          description: "Run etcd-bootstrap backup --list, and stop the cluster that should not exist. See docs/reference/timelines.md."

@@ -91,6 +91,7 @@ local ID = "%f[%w]%x%x%x%x%x%x%x%x+%f[%W]"
 local function plain(text, of)
 	local lines = {}
 	text = text:gsub("leader +healthy", "follower healthy"):gsub("%d+ kB", "SIZE")
+	text = text:gsub(" +origin: bootstrap[^\n]*", "") -- a node that starts after the others have quorum lacks it
 	for line in text:gsub("leader %x+", "leader SOMEBODY"):gsub(" +", " "):gmatch "[^\n]+" do
 		lines[#lines + 1] = line
 	end

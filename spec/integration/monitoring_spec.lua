@@ -18,7 +18,8 @@ local function tell(w)
 	return world.wait(function()
 		local said = kept.get(w, "a", "/metrics")
 		local text = said and said.body or ""
-		return text:find "_last_backup_bytes" and text:find "_registration_current" and text
+		return text:find "_last_backup_bytes" and text:find "_registration_current"
+			and text:find "\netcd_bootstrap_timeline_forked " and text
 	end, 30, "the first backup and registration")
 end
 
