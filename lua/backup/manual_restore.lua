@@ -4,13 +4,11 @@
 -- Invariant: the cluster starts above every known revision, and no member is created twice. Its second disk would have
 -- forgotten the first one's votes and writes.
 -- SPDX-License-Identifier: MIT
-local backups = require "cluster.backups"
 local catalog = require "cluster.timeline.catalog"
 local check = require "util.check"
 local database = require "etcd.storage.database"
 local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
-local last = require "backup.last"
 local log = require "core.log"
 local marker = require "cluster.marker"
 local new_timeline = require "backup.new_timeline"
@@ -57,17 +55,6 @@ local function parent_of(snapshot, f, history)
 	end
 end
 
--- Returns the revisions that only this node or the operator knows of, by cluster.
-local function local_revisions(run, f, options)
-	local known, reached = last.read(run.state), { given = options.min_revision }
-	local backup = known and backups.parse((known.name or "") .. ".db")
-	if backup then reached[backup.cluster_id] = backup.revision end
-	local id = f.data_dir.cluster_id and etcd.hex(f.data_dir.cluster_id) or "damaged"
-	local stored = f.data_dir.state ~= "empty" and database.revision(run.place.database)
-	if stored then reached[id] = math.max(reached[id] or 0, stored) end
-	return reached
-end
-
 local function has_started(f, cluster_id)
 	for _, id in ipairs(f.journal.clusters) do
 		if etcd.hex(id) == cluster_id then return true end
@@ -106,6 +93,7 @@ end
 ---@param options {token: string?, drill: boolean?, min_revision: integer?}
 ---@return ManualRestore
 function manual_restore.plan(run, f, history, snapshot, options)
+	local known = next(history.clusters)
 	local stored = run.policy.marker and marker.look(run.policy.marker).marker
 	local marked = stored and timelines.of_marker(stored)
 	if marked and not history.clusters[marked.cluster_id] then history = catalog.extend(history, marked) end
@@ -118,13 +106,14 @@ function manual_restore.plan(run, f, history, snapshot, options)
 	end
 	local wanted = {
 		revision = meta and meta.revision or database.revision(snapshot.file) or 1, identify = identify, taken = taken,
-		reached = local_revisions(run, f, options),
+		reached = new_timeline.reached(run, f),
 		joinable = function(cluster) return may_create(run, f, cluster, (select(2, identify(cluster.record.steps)))) end,
 	}
-	if not next(wanted.reached) and not next(history.clusters) then
-		log.warn(("this node knows nothing of the cluster's history after revision %d. If the cluster was restored or "
-			.. "recovered since, revisions will repeat and clients will keep stale caches. In that case, run the restore "
-			.. "again on every node with --aside and --min-revision set to the highest revision that a client has seen")
+	wanted.reached.given = options.min_revision
+	if not next(wanted.reached) and not known then
+		log.warn(("restoring revision %d without a record of the cluster's history. This matters only if the cluster was "
+			.. "restored or recovered after the snapshot: then revisions would repeat, so restore again on every node with "
+			.. "--aside and --min-revision set to the highest revision that a client has seen")
 			:format(wanted.revision))
 	end
 	local steps = timelines.steps(add_running(history, f, wanted), wanted)

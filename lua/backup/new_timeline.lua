@@ -1,8 +1,11 @@
 -- What a manual restore, an automatic restore and a recovery share: the revision at which the new timeline starts, and
 -- its record.
 -- SPDX-License-Identifier: MIT
+local backups = require "cluster.backups"
 local database = require "etcd.storage.database"
 local etcd = require "core.etcd"
+local last = require "backup.last"
+local succession = require "cluster.timeline.succession"
 local timelines = require "cluster.timeline.timelines"
 
 local new_timeline = {}
@@ -20,6 +23,23 @@ function new_timeline.bump(file, revision, steps)
 	local gap, bump = math.max(0, revision - last_key), steps * timelines.STEP
 	if steps > 1 or gap > timelines.STEP // 4 then bump = bump + gap end
 	return bump, last_key + bump
+end
+
+---Returns the revisions that this node knows of without the store, by cluster.
+---@param run Run
+---@param f Facts
+---@return table<string, integer>
+function new_timeline.reached(run, f)
+	local known, data, reached = last.read(run.state), f.data_dir, {}
+	local backup = known and backups.parse((known.name or "") .. ".db")
+	if backup then reached[backup.cluster_id] = backup.revision end
+	local stored = data.state ~= "empty" and database.revision(run.place.database)
+	if not stored then return reached end
+	local id = data.cluster_id and etcd.hex(data.cluster_id) or "damaged"
+	reached[id] = math.max(reached[id] or 0, stored)
+	local successor = succession.recorded(run.state, data.cluster_id)
+	if successor then reached[etcd.hex(successor)] = stored + timelines.STEP end
+	return reached
 end
 
 ---Returns the hexadecimal IDs of a cluster with these initial members, and of its member with this name.

@@ -83,7 +83,7 @@ end
 local DOUBTS = {
 	foreign = function(_, latest) return foreign(latest.backup) end,
 	unrelated = function(store, latest)
-		return ("there are backups of %d clusters in %s that are unrelated, so \"latest\" is ambiguous; pass a backup's name "
+		return ("there are backups of %d clusters that are unrelated, so \"latest\" is ambiguous in %s; pass a backup's name "
 			.. "to `etcd-bootstrap restore` (newest per cluster: %s)"):format(#latest.others, store.what,
 			selection.summary(latest.others))
 	end,
@@ -134,6 +134,11 @@ function selection.latest(store, history, node)
 	local damage = not backup.meta and backup.problem
 		or not backup.whole and ("backup %s is damaged: its .db file is missing from %s"):format(backup.name, store.what)
 	if damage then return nil, selection.damaged(history, backup.name, damage), "parse" end
+	local final = history.backups[#history.backups]
+	if not timelines.related(history, final.cluster_id, backup.cluster_id) then
+		log.warn(("ignoring the later backup %s, because its cluster is not known to be related to this node's")
+			:format(final.name))
+	end
 	for _, earlier in ipairs(latest.others) do
 		log.warn(("the latest backup may lack data, because the cluster may have been bootstrapped again before it was "
 			.. "taken. If data is missing after this restore, restore the older backup %s"):format(earlier.name))

@@ -24,6 +24,13 @@ function tokens.steps(token)
 	return digits and #digits < 10 and math.tointeger(tonumber(digits)) or 1
 end
 
+---Returns whether this is the default token of a restore from a file.
+---@param token string
+---@return boolean
+function tokens.of_file(token)
+	return #(token:match "%-file%-(%x+)$" or "") == 64
+end
+
 ---Returns the ID of the cluster whose data a token names, and the backup if it is a restore's.
 ---@param token string
 ---@return string? cluster_id  hexadecimal

@@ -31,8 +31,16 @@ function plan.wait(reason, fields)
 	return plan.of("wait", reason, fields)
 end
 
+local function replaces(f, cluster_id, old)
+	for _, id in ipairs(f.ancestry and f.ancestry[cluster_id] or {}) do
+		if id == old then return true end
+	end
+	return false
+end
+
 ---Returns a `fail` plan with exit status 5 if two clusters have quorum, or if the marker names another cluster.
----A marker of a restore or recovery of the working cluster does not count: that may be a drill, or was never completed.
+---A marker of a related cluster does not count: that may be a test restore, a recovery that was never completed, or the
+---cluster that the working one replaced.
 ---@param f Facts
 ---@return Plan?
 function plan.split_brain(f)
@@ -46,7 +54,9 @@ function plan.split_brain(f)
 	end
 	local marker, cluster = f.marker, f.cluster
 	if not cluster or not marker or not marker.confirmed then return nil end
-	if marker.cluster_id ~= cluster.id and tokens.parent(marker.token or "") ~= etcd.hex(cluster.id) then
+	local related = tokens.parent(marker.token or "") == etcd.hex(cluster.id) or replaces(f, marker.cluster_id, cluster.id)
+		or replaces(f, cluster.id, marker.cluster_id)
+	if marker.cluster_id ~= cluster.id and not related then
 		return plan.of("fail", ("possible split brain: cluster %s has quorum, but the bootstrap marker names cluster %s. "
 			.. "Make sure that %s is gone for good, then remove the marker (see the policy key `marker`)")
 			:format(etcd.hex(cluster.id), etcd.hex(marker.cluster_id), etcd.hex(marker.cluster_id)),

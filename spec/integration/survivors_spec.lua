@@ -22,6 +22,7 @@ describe("recover", function()
 		w:founded "a b c"
 		w:must_put("c", "k", "stale")
 		w:stop "c"
+		for i = 1, 20 do w:must_put("a", "k", tostring(i)) end
 		local name = back_up(w, "a", "saved")
 		history.kill(w, "a b")
 		w:list { { "a", state = "dead" }, { "b", state = "dead" }, "c", desired = 1 }
@@ -41,6 +42,24 @@ describe("recover", function()
 		assert.equal(0, w:process("c", { "sh", "-c", world.binary .. found.restore_command:match " .*" }):exit())
 		history.start(w, "c")
 		w:must_get("c", "k", "saved")
+	end)
+
+	world.it("refuses after a rollback of the disk while a backup from before it holds more", function(w)
+		history.configure(w)
+		w:founded "a"
+		w:must_put("a", "k", "early")
+		w:stop "a"
+		local data = w:machine "a".data
+		world.succeed("cp", "-a", data, data .. ".image")
+		history.start(w, "a")
+		for i = 1, 20 do w:must_put("a", "k", tostring(i)) end
+		local fuller = back_up(w, "a")
+		w:stop "a"
+		world.succeed("sh", "-c", 'rm -r "$0" && mv "$0.image" "$0"', data)
+		history.start(w, "a")
+		back_up(w, "a", "after the rollback")
+		w:stop "a"
+		assert.matches("backup " .. fuller .. " has newer data", command(w, "a", 4, "recover", "--yes"), 1, true)
 	end)
 
 	world.it("compares the backup with what the WAL holds, not only with the database", function(w)

@@ -80,6 +80,28 @@ describe("a second restore", function()
 		assert.is_true(history.revision(w, "b") > reached)
 	end)
 
+	world.it("of a file, or a second recovery, starts above the cluster that only the marker knows", function(w)
+		local file = w.root .. "/snapshot"
+		w.policy.marker = ("file { path = %q }"):format(w.root .. "/marker.json")
+		w:founded "a b"
+		world.succeed("etcdctl", "--endpoints", w:client "a", "snapshot", "save", file)
+		history.kill(w, "a b")
+		local reached = 0
+		for _, step in ipairs {
+			{ "a", "recover", "--yes" }, { "b", "recover", "--yes", "--override", "marker" },
+			{ "c", "restore", file, fresh = true }, { "d", "restore", file },
+		} do
+			if step.fresh then reached = assert(fs.remove(w.root .. "/marker.json")) and 0 end
+			w:list { step[1] }
+			command(w, step[1], 0, table.unpack(step, 2))
+			start(w, step[1])
+			assert.is_true(history.revision(w, step[1]) > reached)
+			w:must_put(step[1], "k", "v")
+			reached = history.revision(w, step[1])
+			w:kill(step[1])
+		end
+	end)
+
 	world.it("of an ancestor's backup works on a node that joined later", function(w)
 		history.configure(w)
 		w:founded "a"
@@ -186,9 +208,12 @@ describe("a restore beside a running cluster", function()
 		w:stop "a"
 		w:stop "d"
 		for name in ("a d"):gmatch "%S" do
-			local refusal = command(w, name, 1, "restore", "latest", "--aside")
-			for _, backup in ipairs { ours, theirs } do assert.matches(backup, refusal, 1, true) end
+			local text = command(w, name, 1, "restore", "latest", "--aside")
+			for _, backup in ipairs { ours, theirs } do assert.matches(backup, text, 1, true) end
 		end
+		local refusal = command(w, "a", 4, "recover", "--yes")
+		assert.matches("holds a fork: backup " .. theirs, refusal, 1, true)
+		assert.matches("etcd%-bootstrap recover", command(w, "a", 3, "diagnose"))
 		for name in ("a d"):gmatch "%S" do kept.keep(w, name) end
 		for name in ("a d"):gmatch "%S" do
 			w.machines[name].run:says "clusters with a common origin"
@@ -204,6 +229,27 @@ describe("a restore beside a running cluster", function()
 		local settled = back_up(w, "a", "settled")
 		w:kill "a"
 		assert.matches(settled .. " was restored", command(w, "a", 0, "restore", "latest", "--aside"), 1, true)
+	end)
+
+	world.it("that could not reach it takes the marker, but neither blocks a join nor becomes latest", function(w)
+		history.configure(w)
+		w.policy.marker = ("file { path = %q }"):format(w.root .. "/marker.json")
+		local id = w:founded "a"
+		back_up(w, "a", "production")
+		w:kill "a"
+		w:list({ "d" }, "d")
+		restore(w, "d", "latest", "--token", "practice")
+		start(w, "d")
+		back_up(w, "d", "practice")
+		w:kill "d"
+		start(w, "a")
+		back_up(w, "a") -- without a write
+		w:list { "a", "b" }
+		w:boot "b"
+		command(w, "b", 0, "finish")
+		assert.equal(id, w:converge "a b")
+		history.kill(w, "a b")
+		assert.matches("common origin", command(w, "a", 1, "restore", "latest", "--aside"), 1, true)
 	end)
 
 	world.it("leaves no trace with --drill", function(w)

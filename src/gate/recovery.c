@@ -147,13 +147,20 @@ static bool better_than_backup(const struct view *v, struct why *why)
 		    "`etcd-bootstrap recover` on another survivor, or restore a backup. To use "
 		    "this "
 		    "data anyway, pass `--override survivors`");
-	if (!v->recovery.backup || v->recovery.ceiling >= v->recovery.needed)
-		return true;
-	return rule_no(why,
-	    "backup %s has newer data than this node. To keep those writes, stop the service on "
-	    "all nodes, then run `%s` on each. To recover without them, pass `--override "
-	    "survivors`",
-	    v->recovery.backup, v->recovery.restore_command);
+	if (v->recovery.backup && v->recovery.ceiling < v->recovery.needed)
+		return rule_no(why,
+		    "backup %s has newer data than this node. To keep those writes, stop the "
+		    "service on "
+		    "all nodes, then run `%s` on each. To recover without them, pass `--override "
+		    "survivors`",
+		    v->recovery.backup, v->recovery.restore_command);
+	if (v->recovery.forked)
+		return rule_no(why,
+		    "the backup store holds a fork: backup %s is of another cluster with the same "
+		    "origin and writes of its own. If the clients used this node's cluster, pass "
+		    "`--override survivors`. Otherwise restore that backup by name",
+		    v->recovery.forked);
+	return true;
 }
 
 bool rule_survivors(const struct view *v, const struct plan *p, struct why *why)

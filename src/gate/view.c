@@ -569,6 +569,7 @@ static void read_recovery(struct reader *r, struct view *v)
 	v->recovery.competitor = text(r, "competitor");
 	v->recovery.preliminary = flag(r, "preliminary");
 	v->recovery.corrupt = flag(r, "corrupt");
+	v->recovery.forked = text(r, "forked");
 	v->recovery.taken = texts(r, "taken");
 	number(r, "ceiling", &v->recovery.ceiling);
 	if (enter(r, "backup")) {

@@ -249,6 +249,7 @@ struct view {
 		const char *backup;     /* the store's best one, or NULL */
 		double needed;          /* the revision that is as good as that */
 		const char *restore_command; /* for messages */
+		const char *forked;          /* the backup of the other side of a fork, or NULL */
 		struct texts taken;          /* cluster IDs that the store or the marker knows */
 	} recovery;
 	struct ancestry *ancestry; /* of the clusters that were seen, from timeline records */

@@ -73,7 +73,19 @@ local function select_cached(run, list)
 	return run.memory.restore_choice, message
 end
 
--- A restore that some nodes have installed is joined by the others, until it has a backup or every member exists.
+-- Once a majority has installed a restore, it may have taken writes. Then only a node that had claimed it goes on, for
+-- as long as no other node has started over.
+local function may_join(f, cluster)
+	local id, claim, size = etcd.decimal(cluster.id), f.data_dir.claim, #f.founding.list
+	local installed = #check.sorted(cluster.members)
+	if cluster.backups[1] or installed == size then return false end
+	if installed <= size // 2 then return true end
+	for _, probe in pairs(f.probes) do
+		if probe.answer and probe.answer.claim ~= id then return false end
+	end
+	return claim ~= nil and claim.cluster_id == id
+end
+
 local function add_timeline(found, f, history, stored)
 	local function identify(steps)
 		local founding = assert(conclude.founding(f.inventory, f.me, { backup = found.backup, steps = steps }))
@@ -81,7 +93,7 @@ local function add_timeline(found, f, history, stored)
 	end
 	found.steps = timelines.steps(history, {
 		revision = stored.revision, identify = f.founding and identify,
-		joinable = function(cluster) return not cluster.backups[1] and #check.sorted(cluster.members) < #f.founding.list end,
+		joinable = function(cluster) return may_join(f, cluster) end,
 	})
 	local own, urls = f.founding and identify(found.steps), {}
 	for _, url in ipairs(stored.peer_urls) do urls[url] = true end

@@ -60,6 +60,15 @@ local function members(f)
 	return { { name = f.me.name, peer_urls = { f.me.peer_urls[1] } } }
 end
 
+-- A marker of another cluster is passed only by an override, and may be the only trace of an earlier recovery.
+local function steps_for(run, f, revision)
+	local reached = new_timeline.reached(run, f)
+	if f.marker and f.marker.cluster_id ~= f.data_dir.cluster_id then
+		reached.marker = math.max(timelines.of_marker(f.marker).first_revision, revision + timelines.STEP)
+	end
+	return timelines.steps(survivors.history(run), { revision = revision, reached = reached })
+end
+
 ---@class Replayed
 ---@field revision integer
 ---@field first_revision integer  of the new cluster
@@ -84,8 +93,7 @@ function rebuild.stage(run, f, permit, binary)
 		if not file then return nil, result end
 		local revision = math.max(result, database.revision(file) or 0)
 		if (own.last or 0) <= own.committed then own.revision = math.max(own.revision or 0, revision) end
-		local bump, first_revision = new_timeline.bump(file, revision,
-			timelines.steps(survivors.history(run), { revision = revision }))
+		local bump, first_revision = new_timeline.bump(file, revision, steps_for(run, f, revision))
 		local corrupt = stored_alarms.corrupt(file) ~= nil
 		local disarmed, alarm_error = stored_alarms.disarm(file)
 		if disarmed == nil then return nil, alarm_error end

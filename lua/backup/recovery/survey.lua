@@ -33,6 +33,7 @@ local ROUTE = "/recovery"
 ---@field ceiling integer?  the highest revision that this node's data can have; exact after the replay
 ---@field corrupt boolean?  a CORRUPT alarm names this node's member
 ---@field backup RivalBackup?
+---@field forked string?  the newest backup of the other side of a fork
 ---@field taken Id[]?  the cluster IDs that the store or the marker knows
 
 local function query(run, f, probe)
@@ -62,7 +63,8 @@ local function add_history(run, f)
 	if run.once("recovery history", problem) then
 		log.warn(("%s. A backup may have newer data than this node, but that cannot be checked"):format(problem))
 	end
-	f.recovery.backup, f.recovery.taken = survivors.backup(run, own), taken_ids(run, f, history)
+	f.recovery.backup, f.recovery.forked = survivors.backup(run, own)
+	f.recovery.taken = taken_ids(run, f, history)
 	f.recovery.ceiling, f.recovery.corrupt = survivors.ceiling(run.place), survivors.is_corrupt(run, f)
 	f.ancestry = f.ancestry or {}
 	f.ancestry[own] = {}

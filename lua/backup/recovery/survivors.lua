@@ -15,6 +15,7 @@ local origin = require "cluster.timeline.origin"
 local stored_alarms = require "backup.stored_alarms"
 local tasks = require "util.task"
 local timelines = require "cluster.timeline.timelines"
+local wal_entries = require "etcd.storage.wal_entries"
 
 local survivors = {}
 
@@ -103,13 +104,16 @@ function survivors.progress(run, probe)
 	return { revision = revision, blank = blank or nil }
 end
 
----Returns the highest revision that this node's data can have: each WAL entry that is not applied adds at most one.
+---Returns the highest revision that this node's data can have: each request that is only in the WAL adds at most one.
 ---@param place table
 ---@return integer
 function survivors.ceiling(place)
 	local applied = database.applied(place.database)
-	local revision, log = database.revision(place.database), datadir.extent(place)
-	return applied and revision and log and revision + math.max(0, log.index - applied) or math.maxinteger
+	local revision, segments = database.revision(place.database), datadir.segments(place)
+	local pending = applied and revision and segments and wal_entries.after(place.wal, segments, applied)
+	if not pending then return math.maxinteger end
+	for _, entry in ipairs(pending) do revision = revision + (entry.request and 1 or 0) end
+	return revision
 end
 
 ---Returns whether a CORRUPT alarm names this node's member.
@@ -144,16 +148,16 @@ end
 ---(waits) Returns the backup that the survivors of a cluster compete with.
 ---@param run Run
 ---@param cluster_id Id
----@return RivalBackup?
+---@return RivalBackup?, string? forked  the newest backup of the other side of a fork
 function survivors.backup(run, cluster_id)
 	local history, id = survivors.history(run), etcd.hex(cluster_id)
-	local backup, needed = timelines.best_backup(history, id)
-	if not backup then return nil end
+	local backup, needed, forked = timelines.best_backup(history, id)
+	if not backup then return nil, forked and forked.name end
 	local latest = timelines.latest(history, { id })
 	-- Unlike a name, `latest` skips a backup that turns out to contain a CORRUPT alarm.
 	local operand = latest.backup == backup and not latest.doubt and not history.unreadable and "latest" or backup.name
 	return { name = backup.name, revision = backup.revision, needed = needed,
-		command = command_line(run.policy, "restore", operand, "--aside") }
+		command = command_line(run.policy, "restore", operand, "--aside") }, forked and forked.name
 end
 
 -- The machines to ask: all that answer as members of it, and this one, where its disk is of it.

@@ -97,13 +97,18 @@ local function download(run, f, history, options)
 	return download(run, f, history, options)
 end
 
+-- A cluster that still has quorum goes on, so none of its backups is superseded by this restore.
+local function spare_running(run, f, record)
+	local running = succession.running_predecessor(run, f, record)
+	if not running then return false end
+	if running.cluster_id then record.replaces[etcd.hex(running.cluster_id)] = { revision = 0 } end
+	log.warn(("the old cluster may still be running at %s, so the restored one does not take over the marker, "
+		.. "DNS records or targets. If this is only a test, run the restore again with --aside --drill, or both clusters "
+		.. "will write to one backup store"):format(running.peer_url))
+	return true
+end
+
 local function update_marker(run, f, plan)
-	local running = succession.running_predecessor(run, f, plan.record)
-	if running then
-		return log.warn(("the cluster that this restore replaces may still be running at %s, so it keeps its marker, DNS "
-			.. "records and targets. If this is only a test, run the restore again with --aside --drill, or both clusters "
-			.. "will write to one backup store"):format(running.peer_url))
-	end
 	if not run.policy.marker then return end
 	local ok, message = marker.replace(run.policy.marker, {
 		cluster_id = assert(etcd.decimal(plan.record.cluster_id)), token = plan.token, list = f.founding.list,
@@ -154,9 +159,10 @@ local function rebuild(run, f, history, options)
 	local ok
 	ok, message = ownership.prepare(run.policy, options.owner)
 	if not ok then return abort(exit.FAILED, message) end
+	local apart = options.drill or spare_running(run, f, plan.record)
 	ok, message = install(run, f, staged, plan)
 	if not ok then return abort(exit.FAILED, ("%s: %s"):format(name, message)) end
-	if not options.drill then update_marker(run, f, plan) end
+	if not apart then update_marker(run, f, plan) end
 	report(run, f, options, name, plan.record)
 	return exit.OK
 end

@@ -18,7 +18,7 @@ local LIMIT = 1 << 20 -- bytes
 ---@field public protected string[]?  the last backup of each earlier timeline with this cluster ID
 ---@field timeline TimelineRecord?  if the cluster was restored or recovered
 ---@field restored_from string?  the same for earlier releases: a backup name or a cluster ID
----@field forks table<string, {revision: integer, since: integer}>?  see timelines.forks
+---@field forks table<string, {revision: integer, taken: integer?, since: integer}>?  see timelines.forks
 
 local count = check.whole(0, 1 << 61)
 
@@ -51,11 +51,11 @@ local RECORD = {
 	cluster_id = { id, needed = true }, kind = { check.one_of("bootstrap", "restore", "recovery"), needed = true },
 	first_revision = { count, needed = true }, parent = id, source = check.text, began = count, member = id,
 	steps = check.whole(1, 1 << 30), peer_urls = check.texts, previous_urls = check.texts, drill = check.boolean,
-	replaces = by_cluster { revision = { count, needed = true }, life = check.text },
+	replaces = by_cluster { revision = { count, needed = true }, life = check.text, sequence = count },
 	backup_by = check.texts, unpublished = check.boolean,
 }
 
-local FORKS = by_cluster { revision = { count, needed = true }, since = { count, needed = true } }
+local FORKS = by_cluster { revision = { count, needed = true }, taken = count, since = { count, needed = true } }
 
 ---Returns the known fields of a timeline record, or nil if it is invalid.
 ---@param document any

@@ -97,8 +97,8 @@ function origin.publish(run, record)
 		origin.save(run.state, record) -- if this fails, the record is only published again
 	end
 	if run.once("timeline record", not ok and message or nil) then
-		log.warn(("cannot record cluster %s in the backup store %s: %s. Until `supervise`, `finish` or a backup does that, "
-			.. "other nodes cannot tell that it replaces the old cluster"):format(record.cluster_id, store.what, message))
+		log.warn(("cannot record cluster %s in the backup store %s: %s. Old members cannot tell yet that it replaces their "
+			.. "cluster; `supervise` and `finish` will retry"):format(record.cluster_id, store.what, message))
 	end
 end
 

@@ -24,6 +24,7 @@ local LOOKUP_INTERVAL = 15 -- seconds until they are asked again about the same 
 local function visible_clusters(f)
 	local ids = {}
 	if f.data_dir.cluster_id then ids[etcd.hex(f.data_dir.cluster_id)] = true end
+	if f.marker and f.marker.confirmed then ids[etcd.hex(f.marker.cluster_id)] = true end
 	for _, probe in pairs(f.probes) do
 		if probe.cluster_id then ids[etcd.hex(probe.cluster_id)] = true end
 	end
@@ -76,22 +77,28 @@ function succession.forget(state)
 	if fs.stat(state.dir .. FILE) then fs.remove(state.dir .. FILE) end
 end
 
+---Returns the successor that the state directory records for a cluster.
+---@param state State
+---@param cluster_id Id?
+---@return Id?
+function succession.recorded(state, cluster_id)
+	local text = cluster_id and fs.read(state.dir .. FILE)
+	local document = text and json.decode(text)
+	if not cluster_id or type(document) ~= "table" or not format.check(document, FILE) then return nil end
+	if document.cluster_id ~= etcd.hex(cluster_id) or type(document.by) ~= "string" then return nil end
+	return (etcd.decimal(document.by))
+end
+
 ---Sets `f.superseded_by` from the state directory. `--override superseded` discards that record.
 ---@param run Run
 ---@param f Facts
 function succession.recall(run, f)
-	f.superseded_by = nil
-	local text = f.data_dir.cluster_id and fs.read(run.state.dir .. FILE)
-	if not text then return end
-	if (run.mode.overrides or {}).superseded then return run.mode.acts and succession.forget(run.state) or nil end
-	local document = json.decode(text)
-	local valid = type(document) == "table" and format.check(document, FILE) and type(document.by) == "string"
-	if valid and document.cluster_id == etcd.hex(f.data_dir.cluster_id) then
-		f.superseded_by = etcd.decimal(document.by)
-	end
+	local overridden = (run.mode.overrides or {}).superseded
+	if overridden and run.mode.acts and f.data_dir.cluster_id then succession.forget(run.state) end
+	f.superseded_by = not overridden and succession.recorded(run.state, f.data_dir.cluster_id) or nil
 end
 
----(waits) Sets `f.ancestry` if the probes and the data directory show more than one cluster.
+---(waits) Sets `f.ancestry` if the probes, the marker and the data directory show more than one cluster.
 ---@param run Run
 ---@param f Facts
 function succession.observe(run, f)

@@ -21,6 +21,7 @@ local MAX_LAG = 60 -- seconds by which the member behind a backup without `seque
 ---@class TimelinePoint  How far a replaced cluster was known to have come.
 ---@field revision integer
 ---@field life string?
+---@field sequence integer?  of its newest backup
 
 ---@class TimelineRecord
 ---@field cluster_id string
@@ -164,8 +165,10 @@ local function cluster_of(history, id)
 	return history.clusters[id]
 end
 
-local function raise(points, id, revision, life)
-	if not points[id] or points[id].revision < revision then points[id] = { revision = revision, life = life } end
+local function raise(points, id, revision, life, sequence)
+	if not points[id] or points[id].revision < revision then
+		points[id] = { revision = revision, life = life, sequence = sequence }
+	end
 end
 
 -- An interrupted recovery that was repeated has two records, and the later one starts higher.
@@ -181,7 +184,9 @@ local function add_record(history, record)
 	cluster.first_revision = math.max(cluster.first_revision, record.first_revision)
 	if record.member then cluster.members[record.member] = true end
 	for id, point in pairs(record.replaces or {}) do
-		if id ~= cluster.id then raise(cluster.replaces, cluster_of(history, id).id, point.revision, point.life) end
+		if id ~= cluster.id then
+			raise(cluster.replaces, cluster_of(history, id).id, point.revision, point.life, point.sequence)
+		end
 	end
 end
 
@@ -218,7 +223,7 @@ function timelines.of_marker(marker)
 	local id, steps, parent, name = etcd.hex(marker.cluster_id), tokens.steps(marker.token), tokens.parent(marker.token)
 	local record = parent and timelines.derive(id, name or parent, marker.time)
 		or { cluster_id = id, kind = "bootstrap", first_revision = 0, derived = true }
-	if steps > 1 then
+	if steps > 1 or tokens.of_file(marker.token) then
 		record.first_revision = math.max(record.first_revision, timelines.STEP) + (steps - 1) * timelines.STEP
 	end
 	record.steps = steps
@@ -323,8 +328,10 @@ end
 
 -- Returns whether a cluster began in the knowledge of this backup.
 local function covers(cluster, backup)
-	local point, life = cluster.replaces[backup.cluster_id], metadata_of(backup).life
-	return point ~= nil and backup.revision <= point.revision and (not life or not point.life or life == point.life)
+	local point, meta = cluster.replaces[backup.cluster_id], metadata_of(backup)
+	if not point or backup.revision > point.revision then return false end
+	if meta.life and point.life and meta.life ~= point.life then return false end
+	return (meta.sequence or 0) <= (point.sequence or math.huge)
 end
 
 local function is_covered(history, backup)
@@ -339,11 +346,15 @@ local function has_writes(history, backup)
 	return not record or record.derived or backup.revision ~= record.first_revision
 end
 
+-- A cluster without writes is still in use while it takes backups.
+local function is_unchanged(seen, other)
+	return seen ~= nil and seen.revision == other.revision and (seen.taken or other.at) == other.at
+end
+
 -- Both dates come from one cluster's clock, and one in the future proves nothing.
 local function outlasts(history, backup, other)
 	local seen = (metadata_of(backup).forks or {})[other.cluster_id]
-	return seen ~= nil and seen.revision == other.revision and backup.at - seen.since >= ABANDONED_AFTER
-		and backup.at <= history.now
+	return is_unchanged(seen, other) and backup.at - seen.since >= ABANDONED_AFTER and backup.at <= history.now
 end
 
 -- Returns the entries that pass, or all if none does.
@@ -391,16 +402,17 @@ end
 ---Returns the field `forks` for a new backup: since when each other side of a fork has not advanced.
 ---@param history History  including the new backup
 ---@param backup Stored
----@return table<string, {revision: integer, since: integer}>?
+---@return table<string, {revision: integer, taken: integer?, since: integer}>?
 function timelines.forks(history, backup)
 	local before = last_of(history.clusters[backup.cluster_id].backups,
 		function(other) return other ~= backup and other.meta ~= nil end)
 	local inherited, forks = before and before.meta.forks or {}, {}
 	for _, other in ipairs(tips(history, backup.cluster_id)) do
 		local seen = inherited[other.cluster_id]
-		local unchanged = seen and seen.revision == other.revision and seen.since <= backup.at
+		local unchanged = is_unchanged(seen, other) and seen.since <= backup.at
 		if other.cluster_id ~= backup.cluster_id then
-			forks[other.cluster_id] = unchanged and seen or { revision = other.revision, since = math.floor(backup.at) }
+			forks[other.cluster_id] = unchanged and seen
+				or { revision = other.revision, taken = math.floor(other.at), since = math.floor(backup.at) }
 		end
 	end
 	return next(forks) and forks or nil
@@ -478,24 +490,44 @@ function timelines.last_good(history, cluster_id, date)
 	end)
 end
 
+-- A backup in a newer format counts too. So does one from before the disks were rolled back, if it holds more.
+local function fullest_of(cluster)
+	local function usable(backup) return backup.whole and not backup.corrupt and (backup.meta or backup.opaque) end
+	local newest = last_of(cluster.backups, usable)
+	local best = newest
+	for _, backup in ipairs(cluster.backups) do
+		local life, current = metadata_of(backup).life, newest and metadata_of(newest).life
+		if usable(backup) and (not life or not current or life == current) and backup.revision > best.revision then
+			best = backup
+		end
+	end
+	return best
+end
+
 ---Returns the good backup that a survivor of this cluster competes with, and the revision that the survivor needs to
----hold as much. No revision is enough beside a successor, or the other side of a fork, that has writes of its own.
+---hold as much. No revision is enough beside a successor that has writes of its own. The other side of a fork is
+---neither newer nor older, and is returned apart.
 ---@param history History
 ---@param cluster_id string
----@return Stored?, integer?
+---@return Stored? best, integer? needed, Stored? forked
 function timelines.best_backup(history, cluster_id)
 	local cluster = history.clusters[cluster_id]
 	if not cluster then return nil end
-	local best = last_of(cluster.backups, is_good)
+	local best, heads, forked = fullest_of(cluster), timelines.heads(history, cluster_id, cluster_id), nil
 	local needed = best and best.revision or 0
-	for _, head in ipairs(timelines.heads(history, cluster_id, cluster_id)) do
+	local continues = last_of(heads, function(head) return head.cluster_id == cluster_id end)
+	for _, head in ipairs(heads) do
 		local other = history.clusters[head.cluster_id]
-		local backup = other ~= cluster and not covers(cluster, head) and last_of(other.backups, is_good)
+		local backup = other ~= cluster and not covers(cluster, head) and fullest_of(other)
 		local point = other.replaces[cluster_id]
-		local revision = backup and (has_writes(history, backup) and math.maxinteger or point and point.revision) or 0
-		if backup and revision > needed then best, needed = backup, revision end
+		if backup and (continues or not point) then
+			forked = backup
+		elseif backup then
+			local revision = has_writes(history, backup) and math.maxinteger or point.revision
+			if revision > needed then best, needed = backup, revision end
+		end
 	end
-	return best, best and needed
+	return best, best and needed, forked
 end
 
 ---Returns the names of the backups that retention must keep: the last, and the last good one, of each timeline.
@@ -602,7 +634,10 @@ function timelines.succeed(history, record, own)
 	for id, point in pairs(replaces) do
 		local list = history.clusters[id] and history.clusters[id].backups or {}
 		local newest = list[#list]
-		if newest then point.revision, point.life = math.max(point.revision, newest.revision), metadata_of(newest).life end
+		if newest then
+			point.revision = math.max(point.revision, newest.revision)
+			point.life, point.sequence = metadata_of(newest).life, metadata_of(newest).sequence
+		end
 	end
 	record.replaces, record.previous_urls = replaces, previous_urls(history, replaces, record.cluster_id)
 	return record
