@@ -33,6 +33,23 @@ local candidate = {}
 local READ_TIMEOUT = 30 -- seconds
 local SHA256 = "^" .. ("%x"):rep(64) .. "$"
 
+-- Earlier releases recorded only the parent, so nothing but dates says that a restore replaced another one of
+-- that parent. Returns the newest backup of such another cluster.
+local function unproven_sibling(history, backup)
+	local cluster, line = history.clusters[backup.cluster_id], {}
+	while cluster and not line[cluster.id] do
+		local record = cluster.record
+		line[cluster.id] = true
+		local proven = record and not record.derived and timelines.replaced(history, cluster.id)
+		for id in pairs(proven or {}) do line[id] = true end
+		cluster = record and history.clusters[record.parent]
+	end
+	for _, id in ipairs(check.sorted(timelines.replaced(history, backup.cluster_id))) do
+		local other = not line[id] and timelines.last_good(history, id)
+		if other then return other end
+	end
+end
+
 ---Selects the newest backup, unless the choice needs an operator.
 ---@param store BackupStore
 ---@param history History
@@ -40,6 +57,11 @@ local SHA256 = "^" .. ("%x"):rep(64) .. "$"
 ---@return Stored?, string?
 function candidate.select(store, history, known)
 	local backup, message = selection.latest(store, history, { clusters = {}, last = known })
+	local sibling = backup and unproven_sibling(history, backup)
+	if sibling then
+		return nil, ("%s. Choose one, and pass its name to `etcd-bootstrap restore`")
+			:format(selection.fork(store, { sibling, backup }))
+	end
 	if not backup or backup.peer_urls and backup.meta.sha256:find(SHA256) then return backup, message end
 	return nil, selection.damaged(history, backup.name,
 		("backup %s is damaged: its .json file has an invalid \"members\" or \"sha256\" field"):format(backup.name))
