@@ -1,18 +1,29 @@
 -- Which backups `backup.keep` retains.
 -- SPDX-License-Identifier: MIT
+local backups = require "cluster.backups"
 local check = require "util.check"
 local date = require "util.date"
 local retention = require "backup.retention"
 local schema = require "config.backup"
+local timelines = require "cluster.timeline.timelines"
 
 describe("tiered retention", function()
+	local function backup(at, whole)
+		return { name = backups.name { cluster_id = "ff", revision = at, taken = at }, cluster_id = "ff", revision = at, at = at,
+			whole = whole, json = whole, meta = whole and {} or nil }
+	end
+
+	local function expired(list, keep)
+		return retention.expired(timelines.build(list, {}, list[#list].at), list[#list], keep)
+	end
+
 	-- Takes a backup every 30 minutes and prunes after each. Returns the set of those left.
 	local function simulate(set, from, to, keep)
 		for at = date.parse(from), date.parse(to), 1800 do
 			local name, list = os.date("!%Y-%m-%d %H:%M", at), {}
-			set[name] = { name = name, at = at, whole = true }
+			set[name] = backup(at, true)
 			for i, key in ipairs(check.sorted(set)) do list[i] = set[key] end
-			for _, backup in ipairs(retention.expired(list, keep, {})) do set[backup.name] = nil end
+			for _, old in ipairs(expired(list, keep)) do set[os.date("!%Y-%m-%d %H:%M", old.at)] = nil end
 		end
 		return set
 	end
@@ -29,8 +40,8 @@ describe("tiered retention", function()
 	end)
 
 	it("spares an incomplete backup that another node may still be writing", function()
-		local list = { { name = "abandoned", at = 0 }, { name = "running", at = 9990 }, { name = "new", at = 10000, whole = true } }
-		assert.same({ list[1] }, retention.expired(list, 1, {}))
+		local list = { backup(0), backup(9990), backup(10000, true) }
+		assert.same({ list[1] }, expired(list, 1))
 	end)
 
 	it("rejects a setting that is misspelt or keeps nothing", function()

@@ -1,13 +1,23 @@
 -- When the supervisor takes a backup.
 -- SPDX-License-Identifier: MIT
+local backups = require "cluster.backups"
 local fresh = require "spec.support.fresh"
+local json = require "core.json"
 local once = require "util.once"
 local scratch = require "spec.support.scratch"
+local states = require "etcd.storage.state"
 local stored = require "spec.support.stored"
 local task = require "core.task"
 
 describe("a scheduled backup", function()
-	local backup, to, failing, asked, told, f, kept
+	local backup, to, failing, asked, told, f, kept, here
+
+	local function add(store, revision, taken)
+		local meta = { cluster_id = "ff", revision = revision, taken = taken, size = 0, sha256 = "" }
+		local name = backups.name(meta)
+		store.files[name .. ".db"], store.files[name .. ".json"] = "", json.encode(meta)
+		return name
+	end
 
 	before_each(function()
 		to, asked, told, failing = stored.place {}, {}, {}, false
@@ -20,15 +30,18 @@ describe("a scheduled backup", function()
 			["backup.take"] = { take = function(set)
 				if failing then return nil, "timed out", "timeout" end
 				local now = os.time()
-				local name = ("ff-%020d-%s"):format(8, os.date("!%Y%m%dT%H%M%SZ", now))
-				asked[#asked + 1], set.to.files[name .. ".db"], set.to.files[name .. ".json"] = name, "", ""
+				local name = add(set.to, 8, now)
+				asked[#asked + 1] = name
 				return name, { taken = now, size = #stored.TEXT }
 			end },
 		})
 		f = { keeps = true, cluster = { id = "255", alarms = {} } }
 		kept = { policy = { backup = { to = to, keep = 2, every = 1000, before_change = true } }, seat = {}, counts = {},
 			run = { once = once.new(), memory = { journal = { clusters = { "255" } } } } }
+		here = scratch.new()
+		kept.store = states.open(here.dir, { readonly = true })
 	end)
+	after_each(function() here:remove() end)
 
 	local function quietly(name, ...) return select(2, scratch.logged(backup[name], ...)) end
 
@@ -46,10 +59,9 @@ describe("a scheduled backup", function()
 
 	it("does not wait for the time of one that was taken while a clock was ahead", function()
 		for ahead, taken in pairs { [7200] = 1, [60] = 0 } do
-			local name = ("ff-%020d-%s"):format(9, os.date("!%Y%m%dT%H%M%SZ", os.time() + ahead))
 			asked, kept.backup_due = {}, nil
 			kept.policy.backup.to = stored.place {}
-			kept.policy.backup.to.files[name .. ".db"], kept.policy.backup.to.files[name .. ".json"] = "", ""
+			add(kept.policy.backup.to, 9, os.time() + ahead)
 			quietly("on_schedule", kept, f)
 			assert.equal(taken, #asked, ahead)
 			assert.is_true(kept.backup_due <= task.now() + 1000)
@@ -58,8 +70,7 @@ describe("a scheduled backup", function()
 
 	it("is due by the time of the last one, of which every machine is told once", function()
 		local at = os.time() - 400
-		local name = ("ff-%020d-%s"):format(9, os.date("!%Y%m%dT%H%M%SZ", at))
-		to.files[name .. ".db"], to.files[name .. ".json"] = "", ""
+		local name = add(to, 9, at)
 		for _ = 1, 2 do
 			quietly("on_schedule", kept, f)
 			assert.near(task.now() + 600, kept.backup_due, 60)
@@ -74,11 +85,15 @@ describe("a scheduled backup", function()
 		assert.same({ {}, nil }, { asked, kept.backup_due })
 	end)
 
-	it("is tried again soon where it could not be taken, and counted", function()
+	it("is retried after a failure with a delay that doubles from seconds, and each failure is counted", function()
 		failing = true
-		quietly("on_schedule", kept, f)
-		assert.equal(1, kept.counts.backup_failures)
-		assert.is_true(kept.backup_due > task.now() + 290 and kept.backup_due <= task.now() + 300)
+		for failures, most in ipairs { 5, 10, 20, 40, 80, 160, 300, 300 } do
+			local before = task.now()
+			kept.backup_due = nil
+			quietly("on_schedule", kept, f)
+			assert.equal(failures, kept.counts.backup_failures)
+			assert.is_true(kept.backup_due >= before + most / 2 and kept.backup_due <= task.now() + most, failures)
+		end
 	end)
 
 	it("warns where there are only backups of another cluster, which may have been lost", function()

@@ -6,6 +6,7 @@ local fresh = require "spec.support.fresh"
 local json = require "core.json"
 local scratch = require "spec.support.scratch"
 local stored = require "spec.support.stored"
+require "backup.take" -- so that the modules below it never keep a fake
 
 describe("a backup", function()
 	local backup, to, via, status, asked, f, pause, ttl, now
@@ -15,12 +16,13 @@ describe("a backup", function()
 		ttl, now = nil, 1800000000
 		via = { endpoints = { "leader", "follower" }, api = "/v3" }
 		status = { leader = { leader = "1", header = { revision = "9" } }, follower = { leader = "1", header = { revision = "8" }, version = "3.5.21" } }
-		backup = fresh("backup.take", {
+		local fakes = {
 			["etcd.gateway"] = { via = function() return via end, call = function(one, path, body)
 				if path == "/lease/grant" and ttl == nil then ttl = body.TTL end
 				if path:find "^/lease" and ttl == "unknown" then return nil, "no response", "timeout" end
 				if path:find "^/lease" then return { grantedTTL = ttl or nil, TTL = ttl or "-1" } end
 				local name = one.endpoints[1]
+				if path == "/kv/range" then return { header = { revision = "9" } } end
 				asked[#asked + 1] = name
 				if status[name] then return status[name] end
 				return nil, name .. " does not answer", "timeout"
@@ -31,7 +33,9 @@ describe("a backup", function()
 					{ __close = function() end })
 			end },
 			["util.task"] = setmetatable({ time = function() return now end, sleep = function(seconds) pause(seconds) end }, { __index = require "util.task" }),
-		})
+		}
+		for _, name in ipairs { "backup.life", "backup.member_choice", "cluster.timeline.catalog" } do fakes[name] = fresh(name, fakes) end
+		backup = fresh("backup.take", fakes)
 		f = { cluster = { id = "255", members = build.members "ab" } }
 	end)
 
@@ -49,7 +53,7 @@ describe("a backup", function()
 		local said = json.decode(to.files[name .. ".json"])
 		assert.same({ "ff", 8, 52, "5ha", "3.5.21", "65" }, { said.cluster_id, said.revision, said.size, said.sha256, said.version, said.members[1].id })
 		assert.equal(made.taken, said.taken)
-		assert.same({ "follower" }, asked)
+		assert.same({ "follower", "follower" }, asked) -- before and after the snapshot
 	end)
 
 	it("is taken once more where another machine was faster within the same second", function()
@@ -61,7 +65,7 @@ describe("a backup", function()
 		end
 		pause = function(seconds) slept = slept + seconds end
 		assert.matches("^ff%-", (quietly("take", { to = to, keep = 2 }, via, f.cluster)))
-		assert.same({ 1, { "follower", "follower" }, { "ff 8" } }, { slept, asked, names() })
+		assert.same({ 1, { "follower", "follower", "follower" }, { "ff 8" } }, { slept, asked, names() })
 	end)
 
 	it("is taken of the next member where one is silent or has no leader, and of none that may be behind", function()
@@ -151,7 +155,7 @@ describe("a backup", function()
 	it("is not displaced by one whose clock was ahead", function()
 		play "8"
 		now = now - 86400
-		assert.equal("10 8", play "9 10")
+		assert.equal("10", play "9 10")
 	end)
 
 	it("fails if a custom store ignores the filter's error", function()

@@ -3,6 +3,8 @@
 local build = require "spec.support.build"
 local crypto = require "core.crypto"
 local fresh = require "spec.support.fresh"
+local once = require "util.once"
+local origin = require "cluster.timeline.origin"
 local scratch = require "spec.support.scratch"
 require "cli.commands.backup" -- so that the modules below these never keep a fake
 require "cli.commands.restore"
@@ -11,18 +13,23 @@ local stored = require "spec.support.stored"
 local TEXT <const> = stored.TEXT
 
 describe("restore", function()
-	local here, f, run, policy, ran, failed, marked, tool, known
+	local here, f, run, policy, ran, failed, marked, tool, known, kept
 
 	before_each(function()
 		here, ran, failed, marked, tool = scratch.new(), nil, nil, nil, "3.6.1"
 		f = build.facts("b", "ab")
 		f.founding = { list = build.founders "ab" }
-		run = { place = { path = here.dir, wal_dir = "/wal" }, memory = { journal = f.journal } }
+		run = { place = { path = here.dir, wal_dir = "/wal", database = here:path "db" }, memory = { journal = f.journal }, once = once.new() }
+		kept = scratch.new()
 		policy = { path = "p.lua", marker = {}, etcd = { data_dir = here.dir, extra = {}, tls = {} }, backup = { to = stored.place { "ff 9 1" } } }
-		run.state = require "etcd.storage.state".open(here.dir, { readonly = true })
-		run.policy, policy.state_dir, known = policy, here.dir, nil
+		run.state = { dir = kept.dir, recall = function(_, key) return key == "last_backup" and known or nil end,
+			journal = function() return f.journal end }
+		run.policy, policy.state_dir, known = policy, kept.dir, nil
 	end)
-	after_each(function() here:remove() end)
+	after_each(function()
+		here:remove()
+		kept:remove()
+	end)
 
 	local function closed(t) return setmetatable(t, { __close = function() end }) end
 
@@ -33,7 +40,10 @@ describe("restore", function()
 			return failed or { status = 0, stderr = "" }
 		end } }
 		fakes["backup.etcdutl"] = fresh("backup.etcdutl", fakes)
+		local marker = { replace = function(_, m) marked = m return true end, look = function() return {} end }
 		local command = fresh("cli.commands.restore", {
+			["backup.manual_restore"] = fresh("backup.manual_restore", { ["cluster.marker"] = marker }),
+			["cluster.timeline.succession"] = { running_predecessor = function() end },
 			["cli.backup_common"] = fresh("cli.backup_common", {
 				["cluster.boot"] = { begin = function(_, _, _, mode)
 					assert.is_true(mode.thorough)
@@ -42,14 +52,14 @@ describe("restore", function()
 				["cluster.observe.observe"] = { look = function() return f end },
 			}),
 			["etcd.storage.state"] = {
-				open = function() return closed { dir = here.dir, recall = function() return known end } end,
+				open = function() return closed(run.state) end,
 				owner_of = function() end,
 			},
-			["cluster.marker"] = { replace = function(_, m) marked = m return true end },
+			["cluster.marker"] = marker,
 			["etcd.storage.installer"] = {
 				repair = function() return true end,
 				stage = function(place, _, make) return make(place.path .. "/staged", place.wal_dir .. ".staged") end,
-				install = function() return true end,
+				install = function() return true end, discard = function() end,
 			},
 			["backup.restore"] = fresh("backup.restore", fakes),
 		})
@@ -73,10 +83,12 @@ describe("restore", function()
 		for _, words in ipairs { "--name=b ", "--wal-dir=/wal.staged", "--bump-revision=1000000000 " } do assert.matches(words, ran, 1, true) end
 		assert.falsy(ran:find("skip-hash", 1, true))
 		assert.matches("t-" .. crypto.hex(crypto.sha256(TEXT)):sub(1, 8), marked.token, 1, true)
-		assert.same({ "b", true, { "255" } }, { marked.founder, marked.confirmed, f.journal.clusters })
-		assert.same({ cluster_id = marked.cluster_id, from = stored.name "ff 9 1", at = f.now }, run.state:recall "restored")
+		assert.same({ "b", true }, { marked.founder, marked.confirmed })
+		local record = assert(origin.of(run.state, marked.cluster_id))
+		assert.same({ "ff", stored.name "ff 9 1", f.now }, { record.parent, record.source, record.began })
+		local first = marked.cluster_id
 		assert.equal(0, (restore "latest"))
-		assert.same({ "255" }, f.journal.clusters)
+		assert.equal(first, marked.cluster_id)
 	end)
 
 	it("wants a place, a data directory, and a backup", function()
@@ -107,19 +119,22 @@ describe("restore", function()
 		end)
 	end
 
-	it("wants another token for each cluster that it makes, once etcd has run in the last", function()
+	it("makes a cluster with another ID and a higher revision once etcd has run in the last", function()
 		assert.equal(0, (restore "latest"))
-		f.journal.clusters, ran, marked = { "255", marked.cluster_id }, nil, nil
-		refused(4, "would reuse the ID of the earlier cluster", "latest")
+		f.journal.clusters = { "255", marked.cluster_id }
+		assert.equal(0, (restore "latest"))
+		assert.not_equal(f.journal.clusters[2], marked.cluster_id)
+		assert.matches("--bump-revision=2000000000 ", ran, 1, true)
 		assert.equal(0, (restore("latest", { token = "u" })))
 	end)
 
-	it("derives the token from the backup, and refuses it once that cluster has been backed up", function()
+	it("derives the token from the backup, and takes another once that cluster has been backed up", function()
 		assert.equal(0, (restore("latest", { token = false })))
 		assert.equal(("%s-%s-%s"):format(f.me.token, stored.name "ff 9 1", crypto.hex(crypto.sha256(TEXT))), marked.token)
 		policy.backup.to = stored.place { "ff 9 1", require "core.etcd".hex(marked.cluster_id) .. " 99 2" }
-		ran, marked = nil, nil
-		refused(4, "pass a new --token", stored.name "ff 9 1", { token = false })
+		local first = marked.cluster_id
+		assert.equal(0, (restore(stored.name "ff 9 1", { token = false })))
+		assert.not_equal(first, marked.cluster_id)
 	end)
 
 	it("refuses latest, naming both, if this node knows of a newer backup", function()
@@ -131,7 +146,7 @@ describe("restore", function()
 		assert.equal(0, (restore(older)))
 		known.taken = known.taken - 60
 		assert.equal(0, (restore "latest"))
-		require "backup.last".write(here.dir, newer, { cluster_id = "ff", taken = known.taken + 60 })
+		require "backup.last".write(kept.dir, newer, { cluster_id = "ff", taken = known.taken + 60 })
 		assert.equal(4, (restore "latest"))
 	end)
 
@@ -158,14 +173,14 @@ describe("restore", function()
 
 	-- The backups, the clusters that this machine remembers, and the latest: a revision, or what is said instead
 	for what, case in pairs {
-		["the newest of one cluster"] = { { "ff 7 1", "ff 9 2", "ff 8 3" }, {}, 8 },
+		["the highest revision of one cluster"] = { { "ff 7 1", "ff 9 2", "ff 8 3" }, {}, 9 },
 		["of its own cluster, where there are two"] = { { "ff 7 1", "ee 9 2" }, { "255" }, 7 },
 		["unknown where it was in none of two"] = { { "ff 7 1", "ee 9 2" }, {}, "there are backups of 2 clusters" },
 		["unknown where it was in neither of two"] = { { "ff 7 1", "ee 9 2" }, { "16" }, "this node was never a member of" },
 		["doubtful where its cluster was founded after one with more in it was lost"] = { { "ff 90 1", "ee 5 2" }, { "238" },
 			"has a lower revision than the older" },
 		["doubtful where the same machines were founded anew, and have less in them"] = { { "ff 90 1", "ff 5 3" }, {}, "has a lower revision than the older" },
-		["the newest where another member was a little behind"] = { { "ff 90 1", "ff 89 2" }, {}, 89 },
+		["the higher revision where another member was a little behind"] = { { "ff 90 1", "ff 89 2" }, {}, 90 },
 	} do
 		it("takes for the latest " .. what, function()
 			policy.backup.to, f.journal.clusters = stored.place(case[1]), case[2]

@@ -23,9 +23,9 @@ describe("commands", function()
 	end
 
 	local look = {
-		begin = function(_, _, mode)
+		begin = function(policy, _, mode)
 			says.mode = mode
-			return setmetatable({ policy = {}, mode = mode, memory = says.memory or {}, place = {}, state = {}, deadline = 120 },
+			return setmetatable({ policy = policy, mode = mode, memory = says.memory or {}, place = {}, state = {}, deadline = 120 },
 				{ __close = function() note "close run" end })
 		end,
 		left = function(run) return run.deadline - clock end,
@@ -57,6 +57,7 @@ describe("commands", function()
 		},
 		["etcd.storage.claims"] = { move_claim = function() return note("move claim", true) end },
 		["cluster.marker"] = { confirm = function(_, id) return note("confirm " .. id, true) end },
+		["cluster.timeline.origin"] = { is_drill = function() return says.drill end, find = function() end },
 		["etcd.certificates"] = { tell = function() return says.broken == true end },
 		["cluster.launch.config"] = { make = function(_, action) return note("make " .. action, { env = {}, pairs = {}, role = "member" }) end },
 		["cluster.launch.handover"] = {
@@ -65,10 +66,11 @@ describe("commands", function()
 		},
 		["cluster.launch.program"] = { unfit = function() return says.unfit end },
 		["cluster.registration"] = {
-			remind = function() end, finish = function() note "register" end, now = function() end, all = function(_, _, o)
+			cluster = function(_, _, o)
 				says.registering = o
 				return {}
 			end,
+			remind = function() end, finish = function() note "register" end, now = function() end,
 			once = function() return {}, says.unregistered end,
 		},
 		["cluster.replacement"] = { decide = function() return { action = says.unready and "wait" or "start", reason = says.unready } end },
@@ -213,6 +215,10 @@ describe("commands", function()
 		POLICY.marker = {}
 		assert.equal(0, verb "finish")
 		assert.same({ "watch", "confirm 255", "register", "close run" }, did)
+		says.drill, says.turns = true, { turn "start" }
+		assert.equal(0, verb "finish")
+		assert.same({ "watch", "register", "close run" }, did)
+		says.drill = nil
 		says["confirm 255"], says.turns = { nil, "denied" }, { turn "start" }
 		assert.equal(0, verb "finish")
 		POLICY.marker = nil

@@ -58,6 +58,12 @@ describe("the coordinator key", function()
 		assert.truthy(server.keys[seat.key])
 	end)
 
+	it("ignores a backup that is dated in the future", function()
+		local seat = { backup = { taken = 10 } }
+		require "etcd.lease".learn(seat, { taken = os.time() + 7200 })
+		assert.equal(10, seat.backup.taken)
+	end)
+
 	it("replaces the known backup only by a newer one, unless that is dated in the future", function()
 		for known, expected in pairs { [10] = 20, [30] = 30, [os.time() + 7200] = 20 } do
 			local seat = { backup = { taken = known } }

@@ -68,6 +68,13 @@ local function surviving()
 	return f
 end
 
+-- Makes a node the only member of a working cluster that was restored from C0.
+local function restored_on(name)
+	return function(f)
+		f.probes["i-" .. name], f.ancestry = etcd(name, "quorum", members(name), OTHER), { [OTHER] = { C0 } }
+	end
+end
+
 -- Gives the running cluster this ID, and adds a member of C0 without quorum.
 local function beside_old_member(cluster_id)
 	return function(f)
@@ -947,6 +954,11 @@ local cases = {
 	{ "marker", "of a recovery that this node has already started", surviving, recover, function(f)
 		f.marker, f.journal.clusters = { cluster_id = recovered_id("a", C0) }, { recovered_id("a", C0) }
 	end, true },
+	{ "superseded", "a restored successor has quorum", surviving, { action = "start" }, restored_on "b", true },
+	{ "superseded", "a restore was practised on an unlisted node", surviving, { action = "start" }, restored_on "x" },
+	{ "superseded", "a remembered successor is down", surviving, recover, function(f) f.superseded_by = OTHER end, true },
+	{ "superseded", "the operator gives up the successor", surviving, recover, function(f) f.superseded_by = OTHER end,
+		override = true },
 	{ "rivals", "a member of the replaced cluster", joining, add_learner, beside_old_member(recovered_id("f", C0)) },
 	{ "rivals", "a member from two recoveries ago", joining, add_learner,
 		beside_old_member(recovered_id("b", recovered_id("a", C0))) },
@@ -1008,7 +1020,8 @@ describe("gate", function()
 			if not rule.override then kept[#kept + 1] = rule.name end
 		end
 		assert.same({ "paused", "version", "one-at-a-time", "rivals", "incomplete-list", "desired-size", "leaving", "roll-call",
-			"claim", "recovery", "survivors", "marker", "amnesia", "data-dir", "previous-cluster", "restore", "not-proven-dead", "quorum-after", "pending", "resize" }, names)
+			"claim", "recovery", "survivors", "marker", "amnesia", "data-dir", "superseded", "previous-cluster", "restore",
+			"not-proven-dead", "quorum-after", "pending", "resize" }, names)
 		assert.same({ "rivals", "recovery", "amnesia", "data-dir", "restore" }, kept)
 		local f = founding()
 		f.paused, f.desired, f.inventory.complete = true, nil, false

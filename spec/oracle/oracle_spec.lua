@@ -5,6 +5,7 @@ local gate = require "core.gate"
 local keepers = require "spec.oracle.keepers"
 local oracle = require "spec.oracle.search"
 local recovery = require "spec.oracle.recovery"
+local succession = require "spec.oracle.succession"
 
 local function tell(...)
 	io.write(string.format(...), "\n")
@@ -91,8 +92,36 @@ describe("oracle", function()
 		end)
 	end
 
+	it("recovers from the only survivor exactly if its data is sound and no backup is newer", function()
+		local harms, permitted = recovery.sources()
+		assert.same({}, harms)
+		assert.is_true(permitted > 100)
+	end)
+
+	for rule, expected in pairs {
+		survivors = { ["a backed-up write is lost"] = true, ["corrupt data"] = true },
+		recovery = { ["an empty cluster"] = true },
+	} do
+		it("recovers from the wrong data without " .. rule, function()
+			gate.off(rule)
+			assert.same(expected, (recovery.sources()))
+		end)
+	end
+
+	it("never revives a cluster whose successor it has seen, and is not stopped by a practice restore", function()
+		local harms, permitted = succession.search()
+		assert.same({}, harms)
+		for action, count in pairs(permitted) do assert.is_true(count > 100, action) end
+	end)
+
+	it("revives a replaced cluster without " .. succession.rule, function()
+		gate.off(succession.rule)
+		assert.same({ ["start beside the successor"] = true, ["start while the successor is down"] = true,
+			["recover while the successor is down"] = true }, (succession.search()))
+	end)
+
 	it("covers every rule, but for those that pure specs show", function()
-		local covered = {}
+		local covered = { [succession.rule] = true }
 		for _, case in ipairs(oracle.protects) do covered[case[1]] = true end
 		for _, rule in ipairs(recovery.rules) do covered[rule] = true end
 		for _, pair in ipairs(oracle.layers) do covered[pair[1]] = true end

@@ -13,7 +13,7 @@ local LOGS = {
 }
 
 local PEERS = {}
-for state in ("down empty quorum learner login tls recovering recovered starting marked foreign"):gmatch "%S+" do
+for state in ("down empty blank quorum learner login tls recovering recovered starting marked foreign"):gmatch "%S+" do
 	table.insert(PEERS, { state = state })
 end
 for _, log in ipairs(LOGS) do
@@ -21,6 +21,7 @@ for _, log in ipairs(LOGS) do
 end
 
 local OLD_QUORUM = { quorum = true, learner = true, login = true }
+local NO_DATA = { down = true, empty = true, blank = true }
 local VERDICTS = { down = "unknown", empty = "waiting", quorum = "quorum", learner = "learner", login = "unknown",
 	tls = "unknown", recovering = "unknown", recovered = "quorum", marked = "refused", foreign = "quorum" }
 
@@ -35,13 +36,14 @@ end
 local function observe(f, name, peer)
 	local state, log, new = peer.state, peer.log, recovery.id(name, build.CLUSTER)
 	local probe = build.probe(name, VERDICTS[state] or "no-quorum")
-	if log or OLD_QUORUM[state] then
+	if log or OLD_QUORUM[state] or state == "blank" then
 		probe.cluster_id, probe.members, probe.healthy = build.CLUSTER, build.members "abcde", state == "login"
 	elseif state == "recovered" or state == "starting" or state == "foreign" then
 		probe.cluster_id, probe.members = state == "foreign" and "700" or new, build.members(name)
 	end
 	if state == "running" then probe.progress = { committed = log.committed, term = tonumber(log.entries:sub(-1)) } end
 	if state == "restarted" then probe.progress = { revision = log.committed } end
+	if state == "blank" then probe.progress = { revision = 1, blank = true } end
 	if state == "tls" then probe.code = "tls" end
 	if state == "recovering" then f.recovery.competitor = name end
 	if state == "marked" then f.marker = { cluster_id = new, confirmed = true } end
@@ -67,7 +69,7 @@ function HARM.recover(own, b, c)
 	if not own then return "an empty cluster" end
 	for _, peer in ipairs { b, c } do
 		local log = peer.log
-		if not log and peer.state ~= "down" and peer.state ~= "empty" then return "a second cluster" end
+		if not log and not NO_DATA[peer.state] then return "a second cluster" end
 		if log and own.entries:sub(1, log.committed) ~= log.entries:sub(1, log.committed) then return "a lost write" end
 	end
 	return b.log and c.log and "a majority with data is abandoned"
@@ -99,6 +101,40 @@ function recovery.search()
 		end
 	end
 	return nil, permitted
+end
+
+-- Returns why the data of this node must not become the cluster's, if there is a reason.
+local function flaw(own, disk, backed_up)
+	if disk == "blank" then return "an empty cluster" end
+	if disk == "corrupt" then return "corrupt data" end
+	return backed_up > #own.entries and "a backed-up write is lost" or nil
+end
+
+local function source_facts(own, disk, backed_up, b, c)
+	local f = facts(own, b, c)
+	f.data_dir.blank, f.recovery.corrupt, f.recovery.ceiling = disk == "blank", disk == "corrupt", #own.entries
+	f.recovery.backup = backed_up > 0 and { name = "a backup", needed = backed_up, command = "restore" } or nil
+	return f
+end
+
+---Compares the only survivor with the store's backup. Returns the harms that the gate permits, which include refusing
+---the best data there is, and how many recoveries it permitted.
+---@return table<string, true>, integer
+function recovery.sources()
+	local harms, permitted, others = {}, 0, { { state = "down" }, { state = "empty" }, { state = "blank" } }
+	for _, own in ipairs(LOGS) do
+		for disk in ("intact blank corrupt"):gmatch "%S+" do
+			for world = 0, 7 * #others * #others - 1 do
+				local backed_up, b, c = world % 7, others[world // 7 % #others + 1], others[world // 7 // #others + 1]
+				local permit = gate.check(source_facts(own, disk, backed_up, b, c), { action = "recover" })
+				local reason = flaw(own, disk, backed_up)
+				local harm = permit and reason or not permit and not reason and "the best data is refused"
+				if harm then harms[harm] = true end
+				permitted = permitted + (permit and 1 or 0)
+			end
+		end
+	end
+	return harms, permitted
 end
 
 ---The rules without which `search` finds harm.

@@ -12,6 +12,7 @@ local steady = require "policies.steady"
 local restores = {}
 
 local LOST, LOST_URL = "2748", "http://127.0.8.1:2380" -- the lost cluster and its unlisted member
+local UNSAVED = "3000" -- a later cluster, of which the store knows nothing
 local STEPS = 25 -- per node, with faults
 
 local function pick(list)
@@ -132,6 +133,7 @@ end
 local act = {}
 
 function act.claim(_, me, allowed)
+	if me.claim and me.claim.cluster_id == UNSAVED then return "a node that joined a later cluster restores an earlier one" end
 	if allowed.backup and allowed.backup.revision < me.known then return "an older backup replaces the claimed one" end
 	me.known = allowed.backup and allowed.backup.revision or 0
 	me.journal.seen = allowed.backup and LOST or me.journal.seen
@@ -216,6 +218,17 @@ function faults.old_volume(_, node)
 	node.data = { cluster_id = LOST, member_id = "1", used = true, token = "old",
 		members = { { name = node.name, peer_urls = { node.url } } } }
 end
+
+-- The node was added to a cluster that was lost before its etcd started.
+local function join_claim(cluster_id)
+	return function(_, node)
+		if node.data or node.claim then return end
+		crash(node)
+		node.claim = { kind = "join", cluster_id = cluster_id, member_id = "1", list = {} }
+	end
+end
+
+faults.join_claim, faults.later_join_claim = join_claim(LOST), join_claim(UNSAVED)
 
 function faults.second_loss(world)
 	for _, node in ipairs(world.served and world.nodes or {}) do

@@ -5,7 +5,7 @@ local restores = require "spec.oracle.restores"
 
 local SEEDS = math.tointeger(tonumber(os.getenv "ORACLE_SEEDS")) or 400
 local ANY_PLAN = { "claim", "reserve", "new", "restore", "start", "aside" }
-local TRANSIENT = { "crash", "replace", "partition", "outage", "stale_listing", "late_upload", "survivor" }
+local TRANSIENT = { "crash", "replace", "partition", "outage", "stale_listing", "late_upload", "survivor", "join_claim" }
 
 describe("the restore oracle", function()
 	if not gate.off then return pending "needs the test build: make testbin" end
@@ -18,7 +18,7 @@ describe("the restore oracle", function()
 	end)
 
 	it("finds no violation when old data returns, or the cluster or the store is lost too", function()
-		local faults = { "old_volume", "second_loss", "store_lost", table.unpack(TRANSIENT) }
+		local faults = { "old_volume", "second_loss", "store_lost", "later_join_claim", table.unpack(TRANSIENT) }
 		local violation, restored = restores.run(SEEDS, { faults = faults, careless = ANY_PLAN })
 		assert.is_nil(violation)
 		assert.truthy(restored > SEEDS // 10)
@@ -32,6 +32,7 @@ describe("the restore oracle", function()
 		{ "restore", "old_volume", "restore", "while a node has the lost cluster's data" },
 		{ "restore", "stale_listing", "claim", "an older backup replaces" },
 		{ "restore", "second_loss", "claim restore", "is restored again" },
+		{ "restore", "later_join_claim", "claim", "a node that joined a later cluster" },
 		{ "previous-cluster", "store_lost", "new", "an empty etcd starts" },
 	} do
 		local rule, fault, plans, expected = table.unpack(case)

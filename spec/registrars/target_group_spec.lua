@@ -112,6 +112,16 @@ describe("target_group.compare", function()
 		assert.same({ "10.0.0.1", "10.0.0.2", "10.0.0.3" }, plan.wanted)
 	end)
 
+	it("takes over the targets of a cluster that this one replaced, and of no other", function()
+		local targets = { target "10.0.0.1:2379", target "10.0.0.2:2379", target "10.9.9.9:2379" }
+		local known = merged(tags("10", "10.0.0.1/2379", "10.0.0.2/2379"), tags(OTHERS, "10.9.9.9/2379"))
+		local want = { cluster_id = "255", members = { A }, silent = {}, instances = {} }
+		assert.same({}, assert(target_group.compare({ kind = "ip", port = 2379 }, want, targets, known)).deregister)
+		want.replaces = { "16" }
+		local plan = assert(target_group.compare({ kind = "ip", port = 2379 }, want, targets, known))
+		assert.same({ {}, { "10.0.0.2" }, { "10.0.0.1" }, { "10.0.0.2" } }, { plan.register, plan.deregister, plan.tag, plan.untag })
+	end)
+
 	it("does nothing where a member has no such id", function()
 		local plan, why, code = compare { { { name = "a", address = "10.0.0.1" } }, {}, {}, {}, {}, { kind = "instance" } }
 		assert.same({ nil, "missing" }, { plan, code })

@@ -81,6 +81,7 @@ rule quorum-after for promote: no cluster with quorum: passes]] },
 rule version for start: local etcd 3.4.23, cluster version 3.4.0: passes
 rule amnesia for start: the data directory belongs to member 65 of cluster ff; this node is prepared to start as a member of cluster ff: passes
 rule data-dir for start: the data directory belongs to member 65 of cluster ff: passes
+rule superseded for start: no successor of this node's cluster is known: passes
 rule restore for start: no backup to restore: passes]] },
 		{ "where none is asked", changing(), { action = "wait" }, "no safety rule applies to the action `wait`" },
 	}

@@ -1,9 +1,12 @@
 -- Which backup an automatic restore selects, and when it leaves the choice to an operator.
 -- SPDX-License-Identifier: MIT
 local backups = require "cluster.backups"
-local candidate = require "backup.auto.candidate"
+local catalog = require "cluster.timeline.catalog"
+local fresh = require "spec.support.fresh"
 local json = require "core.json"
 local stream = require "backup.stream"
+
+local candidate = fresh("backup.auto.candidate", { ["cluster.observe.probes"] = { at = function() return {} end } })
 
 -- Each entry is a cluster ID and fields of its metadata, oldest first; `lacks` names a missing file.
 local function choose(entries, known)
@@ -19,7 +22,10 @@ local function choose(entries, known)
 	end
 	local store = { what = "the store", list = function() return listing end,
 		get = function(name) return stream.of(files[name]) end } --[[@as BackupStore]]
-	return candidate.select(store, assert(backups.list(store)), known)
+	local backup, message = candidate.select(store, assert(catalog.read(store)), known)
+	if not backup then return nil, message end
+	local run = { policy = { backup = { to = store } }, memory = {}, state = { dir = "/nonexistent", recall = function() end } }
+	return candidate.observe(run, { data_dir = {} }, assert(backups.list(store)))
 end
 
 describe("the backup for an automatic restore", function()
@@ -30,7 +36,7 @@ describe("the backup for an automatic restore", function()
 
 	it("follows a line of restores, also past backups that do not record it", function()
 		local choice = assert(choose { { "a" }, { "b", from = "a-1" }, { "b" }, { "c" }, { "c", from = "b" } })
-		assert.same({ 5, { "11", "10" } }, { choice.backup.revision, choice.ancestors })
+		assert.same({ 5, { "10", "11" } }, { choice.backup.revision, choice.ancestors })
 	end)
 
 	it("is the restored cluster's if both were backed up in the same second", function()
@@ -39,9 +45,9 @@ describe("the backup for an automatic restore", function()
 
 	local NEXT = "the next newest backup, a-00000000000000000001-"
 	for what, case in pairs {
-		["clusters are unrelated"] = { "backups of unrelated clusters", { { "a" }, { "b" } } },
-		["a cluster was restored twice"] = { "backups of unrelated clusters", { { "a" }, { "b", from = "a" }, { "c", from = "a" } } },
-		["the old cluster lived on"] = { "backups of unrelated clusters", { { "a" }, { "b", from = "a" }, { "a" }, { "b", from = "a" } } },
+		["clusters are unrelated"] = { "that are unrelated", { { "a" }, { "b" } } },
+		["a cluster was restored twice"] = { "with a common origin", { { "a" }, { "b", from = "a" }, { "c", from = "a" } } },
+		["the old cluster lived on"] = { "with a common origin", { { "a" }, { "b", from = "a" }, { "a" }, { "b", from = "a" } } },
 		["the revision went down"] = { "lower revision", { { "a", revision = 9 }, { "a" } } },
 		["the node knows a newer one"] = { "lacks the newest backup", { { "a" } }, { cluster_id = "a", taken = 9999 } },
 		["the snapshot is missing"] = { NEXT, { { "a" }, { "a", lacks = "db" } } },

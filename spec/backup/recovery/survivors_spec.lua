@@ -6,11 +6,13 @@ local survivors = require "backup.recovery.survivors"
 
 local function cluster(id, quorum) return { id = id, quorum = quorum or false, members = {}, lists = {}, alarms = {} } end
 
+local function member(name) return build.etcd(name, "no-quorum", build.members "abcd", "255") end
+
 -- Machine c, whose disk is of cluster 255; a and b answer without quorum.
 local function left(more)
 	local f = build.facts("c", "abc")
 	f.data_dir = { state = "member", cluster_id = "255", member_id = build.id "c", unused = false }
-	f.probes = { a = build.etcd("a", "no-quorum", {}, "255"), b = build.etcd("b", "no-quorum", {}, "255") }
+	f.probes = { a = member "a", b = member "b" }
 	f.clusters = { cluster "255" }
 	return build.with(f, more)
 end
@@ -36,6 +38,7 @@ describe("survivors", function()
 	local function rank(said, f)
 		return fresh("backup.recovery.survivors", {
 			["core.http"] = { request = function(o)
+				if o.url:find "/members/hashkv$" then return nil, "refused" end
 				assert.same({ "bearer", "/ca" }, { o.headers.authorization, o.tls.ca })
 				for name, body in pairs(said) do
 					if o.url:find(build.client(name), 1, true) then return { status = 200, body = body } end
@@ -66,18 +69,26 @@ describe("survivors", function()
 
 	it("are ranked by entries where they have the same revision, and then by name", function()
 		local f = left { data_dir = EMPTY }
-		f.probes.d = build.etcd("d", "no-quorum", {}, "255")
+		f.probes.d = member "d"
 		assert.equal("bad", names(rank({ a = status(7, 20), b = status(7, 21), d = status(7, 20) }, f)))
 	end)
 
 	it("have this machine among them once where its etcd answers", function()
 		local f = left()
-		f.probes.c = build.etcd("c", "no-quorum", {}, "255")
+		f.probes.c = member "c"
 		assert.equal("abc", names(rank({}, f)))
 	end)
 
+	it("do not include a joiner that has received nothing", function()
+		local f = left()
+		f.probes.b.members = {}
+		assert.equal("ac", names(rank({}, f)))
+		f.data_dir.blank = true
+		assert.equal("a", names(rank({}, f)))
+	end)
+
 	it("are no machines of another cluster, this one included", function()
-		local f = left { probes = { a = build.etcd("a", "no-quorum", {}, "255"), b = build.etcd("b", "founding", {}, "16") } }
+		local f = left { probes = { a = member "a", b = build.etcd("b", "founding", {}, "16") } }
 		f.data_dir.cluster_id = "16"
 		assert.equal("a", names(rank({}, f)))
 	end)

@@ -13,11 +13,12 @@ describe("diagnose", function()
 	end)
 
 	-- Everything that is found, where the survivors are these, the furthest first.
-	local function examined(survivors)
+	local function examined(survivors, backup)
 		local disk = { extent = function(at) return at == place and { index = 7 } end, asides = function() return 2 end, doubt = function() return "doubt" end }
 		local module = fresh("cli.diagnose.findings", { ["etcd.storage.installer"] = disk, ["etcd.storage.datadir"] = disk, ["backup.recovery.survivors"] = {
 			lost = function() return survivors and { id = "255", members = build.members "ab", name = "" } or nil end,
 			rank = function() return survivors end,
+			backup = function() return backup end, history = function() return {} end,
 		} })
 		return module.examine(run, { facts = f, plan = { action = "wait", reason = "" } }, {})
 	end
@@ -39,7 +40,18 @@ describe("diagnose", function()
 		assert.equal("t-after-ff", d.restore.token)
 		assert.matches("--wal-dir=/wal.restoring-ff", d.restore.machines[1].commands[3], 1, true)
 		f.me.token = nil
-		assert.equal("etcd-cluster-after-ff", examined({}).restore.token)
+		assert.equal("etcd-cluster-after-ff", examined({ { name = "a" } }).restore.token)
+	end)
+
+	it("recommends a restore if no member survived, or a backup has newer data than any survivor", function()
+		local survivors = { { name = "a", revision = 7, client_url = build.client "a" }, { name = "b", revision = 6 } }
+		local d = examined(survivors, { needed = 8, command = "restore it" })
+		assert.same({ nil, "restore it" }, { d.recover, d.restore_command })
+		d = examined(survivors, { needed = 7, command = "restore it" })
+		assert.same({ "etcd-bootstrap recover /p.lua" }, { d.recover, d.restore_command })
+		d = examined {}
+		assert.same({ nil, nil }, { d.recover, d.restore })
+		assert.matches("^etcd%-bootstrap restore .*/path/to/snapshot%.db", d.restore_command)
 	end)
 
 	it("has those for the members that were, where the machines are not known, and copies a database where nobody answers", function()

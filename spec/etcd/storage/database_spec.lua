@@ -28,6 +28,39 @@ describe("database", function()
 		assert.equal(0x0102030405060708, applied(meta(0, 3, 5), meta(1, 9, 4), full "", leaf_page(3, { { "key", "" }, { "meta", inline(INDEX), true } })))
 	end)
 
+	describe("revision", function()
+		local function key(main) return { string.pack(">i8c1i8", main, "_", 0), "" } end
+		local function revision(...)
+			assert(fs.write(path, table.concat { meta(0, 2, 1), meta(1, 2, 2), ... }))
+			return { database.revision(path) }
+		end
+		local function root(keys, compacted)
+			return leaf_page(2, { { "key", keys, true },
+				{ "meta", inline { compacted and { "scheduledCompactRev", key(compacted)[1] } }, true } })
+		end
+
+		it("is that of the last key, or 1 without keys", function()
+			assert.same({ 9, 9 }, revision(root(inline { key(2), key(9) }, 5)))
+			assert.same({ 1, 0 }, revision(root(inline {})))
+		end)
+
+		it("is that of the compaction if that removed the last deletions", function()
+			assert.same({ 30, 9 }, revision(root(inline { key(9) }, 30)))
+		end)
+
+		it("is found below a branch page", function()
+			local branch = full(header(3, 1, 2) .. string.pack("<I4I4i8I4I4i8", 32, 17, 4, 33, 17, 5) .. key(2)[1] .. key(7)[1])
+			assert.same({ 8, 8 }, revision(root(string.pack("<i8i8", 3, 0)), branch, leaf_page(4, { key(2) }), leaf_page(5, { key(7), key(8) })))
+		end)
+
+		it("is unknown if a page is missing or refers to itself", function()
+			local loop = full(header(3, 1, 1) .. string.pack("<I4I4i8", 16, 1, 3) .. "x")
+			assert.same({}, revision(root(string.pack("<i8i8", 3, 0))))
+			assert.same({}, revision(root(string.pack("<i8i8", 3, 0)), loop))
+			assert.same({}, revision())
+		end)
+	end)
+
 	it("is blank with buckets at most, and nothing in them", function()
 		local function blank(...)
 			assert(fs.write(path, table.concat { ... }))

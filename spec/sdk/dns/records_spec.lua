@@ -208,6 +208,18 @@ describe("records.compare", function()
 		end)
 	end
 
+	it("takes over the records of a cluster that this one replaced, and of no other", function()
+		local o, w, seen = options(), want(A), { set("A", NAME, { "10.7.7.7" }), OTHERS }
+		w.replaces = { "16" }
+		assert.equal("conflict", select(3, records.compare(o, w, assert(records.wanted(o, w)), seen)))
+		w.replaces = { "16", "119" }
+		local written = {}
+		for _, change in ipairs(assert(records.compare(o, w, assert(records.wanted(o, w)), seen)).changes) do
+			written[change.set.type] = change.action == "UPSERT" and change.set.values[1] or nil
+		end
+		assert.same({ A = "10.0.0.1", TXT = '"etcd-bootstrap cluster=8e9e05c52164694d token=prod"' }, written)
+	end)
+
 	it("reads the names above, where a delegation may be, and minds none above the zone itself", function()
 		local o, w = options { name = "etcd.a.example.com" }, want(A)
 		local function read(zone)
