@@ -9,6 +9,7 @@ local json = require "core.json"
 local log = require "core.log"
 local metadata = require "cluster.timeline.metadata"
 local task = require "util.task"
+local textfile = require "util.textfile"
 local timelines = require "cluster.timeline.timelines"
 
 local origin = {}
@@ -19,7 +20,7 @@ local LOOKUP_TIMEOUT, PUBLISH_TIMEOUT = 5, 15 -- seconds
 local LOOKUP_INTERVAL = 60 -- seconds until the store is asked again
 
 local function read(state)
-	local document = json.decode(fs.read(state.dir .. FILE) or "")
+	local document = json.decode(textfile.read(state.dir .. FILE) or "")
 	local ok, message = format.check(document, state.dir .. FILE)
 	local list = ok and type(document) == "table" and type(document.timelines) == "table" and document.timelines or {}
 	local records = {}

@@ -9,6 +9,7 @@ local json = require "core.json"
 local lazy = require "util.lazy"
 local log = require "core.log"
 local task = require "util.task"
+local textfile = require "util.textfile"
 local catalog = lazy "cluster.timeline.catalog"
 local marker = lazy "cluster.marker"
 local origin = lazy "cluster.timeline.origin"
@@ -81,7 +82,7 @@ end
 ---@param f Facts
 function succession.recall(run, f)
 	f.superseded_by = nil
-	local text = f.data_dir.cluster_id and fs.read(run.state.dir .. FILE)
+	local text = f.data_dir.cluster_id and textfile.read(run.state.dir .. FILE)
 	if not text then return end
 	if (run.mode.overrides or {}).superseded then return run.mode.acts and succession.forget(run.state) or nil end
 	local document = json.decode(text)
@@ -107,7 +108,9 @@ function succession.remember(run, f)
 	if not successor or not successor.lasting or successor.id == f.superseded_by then return end
 	if run.state.readonly and not run.mode.records then return end
 	local text = json.encode { cluster_id = etcd.hex(f.data_dir.cluster_id), by = etcd.hex(successor.id) }
-	local ok, message = fs.write(run.state.dir .. FILE, text .. "\n", { mode = "0600", inherit = true })
+	local path = run.state.dir .. FILE
+	local ok, message = format.check(json.decode(textfile.read(path) or ""), path)
+	if ok then ok, message = fs.write(path, text .. "\n", { mode = "0600", inherit = true }) end
 	if run.once("superseded", not ok and message or nil) then
 		log.warn(("cannot record that cluster %s replaced this node's cluster: %s. Keep the service stopped until this "
 			.. "node has rejoined"):format(etcd.hex(successor.id), message))
