@@ -72,6 +72,7 @@ end
 local function restored_on(name)
 	return function(f)
 		f.probes["i-" .. name], f.ancestry = etcd(name, "quorum", members(name), OTHER), { [OTHER] = { C0 } }
+		f.journal.clusters = { C0 }
 	end
 end
 

@@ -47,8 +47,19 @@ local function facts(look, remembered)
 	return f
 end
 
-local function judge(action, permit, first, second)
-	local replaced = serves(first) or serves(second)
+-- Returns the distinct outcomes of the first look: what the node remembers, and whether it really saw its successor.
+local function memories()
+	local found = {}
+	for _, look in ipairs(LOOKS) do
+		local successor, lasting = gate.successor(facts(look))
+		local memory = { successor = lasting and successor or nil, replaced = serves(look) }
+		found[("%s %s"):format(memory.successor, memory.replaced)] = memory
+	end
+	return found
+end
+
+local function judge(action, permit, memory, second)
+	local replaced = memory.replaced or serves(second)
 	if action == "rejoin" then return permit and not replaced and "data is moved that nothing has replaced" end
 	if not permit then return action == "start" and not replaced and "intact data does not start" end
 	return replaced and action .. (serves(second) and " beside the successor" or " while the successor is down")
@@ -58,13 +69,12 @@ end
 ---@return table<string, true>, table<string, integer>
 function succession.search()
 	local harms, permitted = {}, { start = 0, recover = 0, rejoin = 0 }
-	for _, first in ipairs(LOOKS) do
-		local successor, lasting = gate.successor(facts(first))
+	for _, memory in pairs(memories()) do
 		for _, second in ipairs(LOOKS) do
-			local f = facts(second, lasting and successor or nil)
+			local f = facts(second, memory.successor)
 			for action in pairs(permitted) do
 				local permit = gate.check(f, { action = action })
-				local harm = judge(action, permit, first, second)
+				local harm = judge(action, permit, memory, second)
 				if harm then harms[harm] = true end
 				permitted[action] = permitted[action] + (permit and 1 or 0)
 			end

@@ -89,7 +89,8 @@ describe("cluster.observe.observe", function()
 
 	local function begin(more, mode)
 		journal = build.journal()
-		local state = { dir = "/nonexistent", journal = function() return journal end, last = function() end, paused = function() return false end, recall = function() end }
+		local state = { dir = "/nonexistent", journal = function() return journal end, last = function() end, paused = function() return false end,
+			recall = function() end }
 		return look.begin(build.with(build.with({}, POLICY), more), state, build.with({ timeout = 20, acts = true }, mode))
 	end
 
