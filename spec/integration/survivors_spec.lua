@@ -47,7 +47,7 @@ describe("recover", function()
 	world.it("refuses after a rollback of the disk while a backup from before it holds more", function(w)
 		history.configure(w)
 		w:founded "a"
-		w:must_put("a", "k", "early")
+		back_up(w, "a", "early")
 		w:stop "a"
 		local data = w:machine "a".data
 		world.succeed("cp", "-a", data, data .. ".image")
@@ -60,6 +60,21 @@ describe("recover", function()
 		back_up(w, "a", "after the rollback")
 		w:stop "a"
 		assert.matches("backup " .. fuller .. " has newer data", command(w, "a", 4, "recover", "--yes"), 1, true)
+	end)
+
+	world.it("names a fuller backup from before the cluster was bootstrapped again, without recommending it", function(w)
+		history.configure(w)
+		w:founded "a"
+		for i = 1, 20 do w:must_put("a", "k", tostring(i)) end
+		local fuller = history.redate(w, back_up(w, "a"), os.time() - 600)
+		w:kill "a"
+		w:wipe "a"
+		w.policy.rebootstrap = "true"
+		w:founded "a"
+		back_up(w, "a", "new")
+		w:stop "a"
+		assert.matches("fork: backup " .. fuller, command(w, "a", 4, "recover", "--yes"), 1, true)
+		assert.is_string(diagnosis(w, "a").recover)
 	end)
 
 	world.it("compares the backup with what the WAL holds, not only with the database", function(w)

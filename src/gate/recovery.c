@@ -156,9 +156,9 @@ static bool better_than_backup(const struct view *v, struct why *why)
 		    v->recovery.backup, v->recovery.restore_command);
 	if (v->recovery.forked)
 		return rule_no(why,
-		    "the backup store holds a fork: backup %s is of another cluster with the same "
-		    "origin and writes of its own. If the clients used this node's cluster, pass "
-		    "`--override survivors`. Otherwise restore that backup by name",
+		    "the backup store holds a fork: backup %s has writes that this node's timeline "
+		    "lacks. If the clients used this node's data last, pass `--override "
+		    "survivors`. Otherwise restore that backup by name",
 		    v->recovery.forked);
 	return true;
 }

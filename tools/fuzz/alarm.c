@@ -1,4 +1,4 @@
-/* alarm.c - fuzzes the removal of NOSPACE alarms; the input is the root page of a database.
+/* alarm.c - fuzzes what a restore reads and edits; the input is the root page of a database.
  * SPDX-License-Identifier: MIT
  */
 #include "datadir.h"

@@ -1,4 +1,5 @@
--- Whatever the pages hold, removing alarms neither raises nor changes the size of the file. Called by alarm.c.
+-- Whatever the pages hold, reading the revision and the alarms does not raise, and removing the alarms neither raises
+-- nor changes the size of the file. Called by alarm.c.
 -- SPDX-License-Identifier: MIT
 local bolt = dofile "spec/support/bolt.lua"
 
@@ -8,6 +9,8 @@ return function(disarm, pages)
 	local path, before = os.tmpname(), META .. bolt.full(pages)
 	local file <close> = assert(io.open(path, "w+b"))
 	assert(file:setvbuf "no" and file:write(before))
+	require "etcd.storage.database".revision(path)
+	require "backup.stored_alarms".corrupt(path)
 	local changed = disarm(path)
 	local after = file:seek "set" and file:read "a"
 	os.remove(path)

@@ -9,6 +9,7 @@ local json = require "core.json"
 local lazy = require "util.lazy"
 local log = require "core.log"
 local task = require "util.task"
+local textfile = require "util.textfile"
 local catalog = lazy "cluster.timeline.catalog"
 local marker = lazy "cluster.marker"
 local origin = lazy "cluster.timeline.origin"
@@ -82,7 +83,7 @@ end
 ---@param cluster_id Id?
 ---@return Id?
 function succession.recorded(state, cluster_id)
-	local text = cluster_id and fs.read(state.dir .. FILE)
+	local text = cluster_id and textfile.read(state.dir .. FILE)
 	local document = text and json.decode(text)
 	if not cluster_id or type(document) ~= "table" or not format.check(document, FILE) then return nil end
 	if document.cluster_id ~= etcd.hex(cluster_id) or type(document.by) ~= "string" then return nil end
@@ -114,7 +115,9 @@ function succession.remember(run, f)
 	if not successor or not successor.lasting or successor.id == f.superseded_by then return end
 	if run.state.readonly and not run.mode.records then return end
 	local text = json.encode { cluster_id = etcd.hex(f.data_dir.cluster_id), by = etcd.hex(successor.id) }
-	local ok, message = fs.write(run.state.dir .. FILE, text .. "\n", { mode = "0600", inherit = true })
+	local path = run.state.dir .. FILE
+	local ok, message = format.check(json.decode(textfile.read(path) or ""), path)
+	if ok then ok, message = fs.write(path, text .. "\n", { mode = "0600", inherit = true }) end
 	if run.once("superseded", not ok and message or nil) then
 		log.warn(("cannot record that cluster %s replaced this node's cluster: %s. Keep the service stopped until this "
 			.. "node has rejoined"):format(etcd.hex(successor.id), message))

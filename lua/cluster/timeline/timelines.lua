@@ -490,18 +490,23 @@ function timelines.last_good(history, cluster_id, date)
 	end)
 end
 
--- A backup in a newer format counts too. So does one from before the disks were rolled back, if it holds more.
+-- A backup in a newer format counts too. So does one from before the disks were rolled back, if it holds more. The
+-- second result is a fuller backup of another life, which may have been given up on purpose.
 local function fullest_of(cluster)
 	local function usable(backup) return backup.whole and not backup.corrupt and (backup.meta or backup.opaque) end
 	local newest = last_of(cluster.backups, usable)
-	local best = newest
+	local best, earlier = newest, nil
 	for _, backup in ipairs(cluster.backups) do
-		local life, current = metadata_of(backup).life, newest and metadata_of(newest).life
-		if usable(backup) and (not life or not current or life == current) and backup.revision > best.revision then
-			best = backup
+		if usable(backup) and backup.revision > newest.revision then
+			local life, current = metadata_of(backup).life, metadata_of(newest).life
+			if life and current and life ~= current then
+				earlier = backup
+			elseif backup.revision > best.revision then
+				best = backup
+			end
 		end
 	end
-	return best
+	return best, earlier
 end
 
 ---Returns the good backup that a survivor of this cluster competes with, and the revision that the survivor needs to
@@ -513,7 +518,7 @@ end
 function timelines.best_backup(history, cluster_id)
 	local cluster = history.clusters[cluster_id]
 	if not cluster then return nil end
-	local best, heads, forked = fullest_of(cluster), timelines.heads(history, cluster_id, cluster_id), nil
+	local heads, best, forked = timelines.heads(history, cluster_id, cluster_id), fullest_of(cluster)
 	local needed = best and best.revision or 0
 	local continues = last_of(heads, function(head) return head.cluster_id == cluster_id end)
 	for _, head in ipairs(heads) do
