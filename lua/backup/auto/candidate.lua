@@ -100,7 +100,7 @@ end
 local function may_join(f, cluster)
 	local id, claim, size = etcd.decimal(cluster.id), f.data_dir.claim, #f.founding.list
 	local installed = #check.sorted(cluster.members)
-	if cluster.backups[1] or installed == size then return false end
+	if cluster.backups[1] then return false end
 	if installed <= size // 2 then return true end
 	for _, probe in pairs(f.probes) do
 		if probe.answer and probe.answer.claim ~= id then return false end
