@@ -192,6 +192,12 @@ describe("login", function()
 		case("P4 etcd " .. version .. ": a lost disk comes back with user and password", function(w)
 			w.policy.exec = ("{ %q, \"--logger=zap\" }"):format(binary)
 			w:founded "a b c"
+			for name in ("a b"):gmatch "%S" do -- a young cluster reports version 3.0, which has no learners
+				world.wait(function()
+					local response = http.request { url = w:client(name) .. "/version", timeout = 5 }
+					return response and response.body:find('"etcdcluster":"' .. version, 1, true)
+				end, 20, name .. " knows the cluster's version")
+			end
 			enable_auth(w, "a")
 			world.write(w.root .. "/password", "correct horse\n")
 			world.succeed("chmod", "600", w.root .. "/password")
