@@ -25,7 +25,8 @@ local timelines = require "cluster.timeline.timelines"
 local backup = {}
 
 local NAME_ATTEMPTS = 7 -- every node may pick the same name in the same second
-local FULL = { "no space left", "quota", "storagefull", "insufficient storage" } -- from the OS or an object store
+-- How the OS and object stores report a lack of space. An error also holds a path, so no single word will do.
+local FULL = { "no space left", "disk quota exceeded", "quotaexceeded", "storagefull", "insufficient storage" }
 local CORRUPT = "the cluster has a CORRUPT alarm, so its data may be wrong and the existing backups must stay; run "
 	.. "etcd-bootstrap diagnose"
 local DISPUTED = "the members have different revisions, and no majority shows which is right"

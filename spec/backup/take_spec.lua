@@ -146,6 +146,19 @@ describe("a backup", function()
 		assert.equal("21 63", play "63")
 	end)
 
+	for message, left in pairs {
+		["/mnt/quota/etcd: Read-only file system"] = { "ff 3", "ff 4" },
+		["/mnt/etcd: Disk quota exceeded"] = { "ff 4" },
+		["HTTP status 403: QuotaExceeded"] = { "ff 4" },
+	} do
+		it(("leaves %d of 2 backups if the store fails with %s"):format(#left, message), function()
+			for name, text in pairs(stored.place { "ff 3 1", "ff 4 2" }.files) do to.files[name] = text end
+			to.put = function() return nil, message, "io" end
+			assert.is_nil((quietly("take", { to = to, keep = 2 }, via, f.cluster)))
+			assert.same(left, names())
+		end)
+	end
+
 	it("never prunes a backup in a newer format", function()
 		play "8"
 		to.files[stored.name "ff 3 1" .. ".db"], to.files[stored.name "ff 3 1" .. ".json"] = "", '{"format":2}'
