@@ -1,6 +1,8 @@
 # CFLAGS, CPPFLAGS, LDFLAGS and DESTDIR are left to packagers. Required flags are in the OWN_ variables.
 
-VERSION  = 0.3.0
+VERSION  = 0.4.0
+# Between releases, the binary and the packages have the version of the last one with +dev.
+BUILT_VERSION := $(shell tools/release --version)
 BUILD    = build
 PREFIX   = /usr/local
 CFLAGS  ?= -O2 -g
@@ -19,7 +21,7 @@ WARNINGS = -Wall -Wextra -Wshadow -Wconversion -Wstrict-prototypes -Wmissing-pro
            -Wwrite-strings -Wundef -Wvla
 HARDEN   = -fstack-protector-strong -D_FORTIFY_SOURCE=2 -Wformat -Werror=format-security
 DEFINES  =
-OWN_CFLAGS  = -std=c11 -D_GNU_SOURCE -DVERSION='"$(VERSION)"' $(DEFINES) $(WARNINGS) $(HARDEN) \
+OWN_CFLAGS  = -std=c11 -D_GNU_SOURCE -DVERSION='"$(BUILT_VERSION)"' $(DEFINES) $(WARNINGS) $(HARDEN) \
               -fPIE -MMD -MP -Isrc $(PKG_CFLAGS)
 OWN_LDFLAGS = -pie -Wl,-z,relro -Wl,-z,now -Wl,--as-needed
 LDLIBS      = $(CJSON_LIBS) $(shell pkg-config --libs $(PKGS)) -lm
@@ -28,7 +30,7 @@ LDLIBS      = $(CJSON_LIBS) $(shell pkg-config --libs $(PKGS)) -lm
 override BUILD := $(patsubst $(CURDIR)/%,%,$(abspath $(BUILD)))
 
 BIN     = $(BUILD)/etcd-bootstrap
-MODULES = $(filter-out lua/types.lua lua/globals.lua,$(shell find lua -name '*.lua' | LC_ALL=C sort)) $(BUNDLED)
+MODULES = $(shell find lua -name '*.lua' | LC_ALL=C sort) $(BUNDLED)
 SOURCES = $(wildcard src/*.c src/*/*.c)
 OBJECTS = $(patsubst src/%.c,$(BUILD)/%.o,$(SOURCES)) $(BUILD)/embed.o
 SANITIZE = -fsanitize=address,undefined -fno-sanitize-recover=all -fno-omit-frame-pointer
@@ -76,7 +78,7 @@ static: ## build build/static/etcd-bootstrap, which runs on any Linux; ARCH=aarc
 
 deb: ## package the static binary for Debian and Ubuntu, in build/dist; likewise rpm and tar
 deb rpm tar: static
-	@VERSION=$(VERSION) tools/packaging/package $(STATIC) $(ARCH) $(BUILD)/dist $@
+	@VERSION=$(BUILT_VERSION) tools/packaging/package $(STATIC) $(ARCH) $(BUILD)/dist $@
 
 dist: ## build the tarballs, debs and rpms of both architectures, and SHA256SUMS, in build/dist; STRICT=1 accepts only pinned sources
 	@tools/deps --check static
@@ -93,7 +95,12 @@ release: ## stamp RELEASE=1.2.3 into version, manual page and CHANGELOG.md
 docs: $(BIN) ## regenerate the command reference, man page and completions
 	$(BIN) lua tools/cli-docs/generate.lua
 
-.PHONY: docs
+screenshot: $(BIN) ## regenerate docs/status-page.png from a real cluster
+	@tools/deps demo browser
+	PATH="$$PATH:$${ETCD_BOOTSTRAP_CACHE:-$$HOME/.cache/etcd-bootstrap}/etcd/usr/bin" ETCD_BOOTSTRAP=$(abspath $(BIN)) \
+		$(BIN) lua tools/screenshot.lua $(CURDIR)/docs/status-page.png
+
+.PHONY: docs screenshot
 
 clean: ## remove the build directory
 	rm -rf $(BUILD)
@@ -130,6 +137,10 @@ $(BUILD)/embed.c: tools/embed.lua $(MODULES) $(BUILD)/modules
 $(BUILD)/modules: FORCE | $(BUILD)
 	@echo '$(MODULES)' | cmp -s - $@ || echo '$(MODULES)' > $@
 
+$(BUILD)/main.o $(BUILD)/os/proc.o: $(BUILD)/version
+$(BUILD)/version: FORCE | $(BUILD)
+	@echo '$(BUILT_VERSION)' | cmp -s - $@ || echo '$(BUILT_VERSION)' > $@
+
 $(BUILD):
 	mkdir -p $@
 
@@ -165,7 +176,7 @@ bench-static: static ## run the benchmarks on the static binary, for which the s
 
 .PHONY: bench bench-static
 
-chaos: $(BIN) $(if $(BREAK),testbin) ## inject faults into a real cluster under write load: SEED=1 RUNS=10 SIZE=3 ETCD=PATH, KEEP=1 under supervise; BREAK=RULE off; SCENARIO=NAME from tools/chaos/scenarios, or disaster (see tools/chaos/disaster/main.lua)
+chaos: $(BIN) $(if $(BREAK),testbin) ## inject faults into a real cluster under write load: SEED=1 RUNS=10 SIZE=3 ETCD=PATH, KEEP=1 during maintenance, KEEP=membership under supervise; BREAK=RULE off; SCENARIO=NAME from tools/chaos/scenarios, or disaster or mistakes (see tools/chaos/runner.lua)
 	@BUILD=$(BUILD) SEED=$(SEED) RUNS=$(RUNS) SIZE=$(SIZE) ETCD=$(ETCD) BREAK=$(BREAK) LOSE=$(LOSE) KEEP=$(KEEP) SCENARIO=$(SCENARIO) \
 		STEPS=$(STEPS) JOBS=$(JOBS) SHRINK=$(SHRINK) SEQUENCE="$(SEQUENCE)" BINARY=$(abspath $(BINARY)) tools/chaos/run
 

@@ -40,6 +40,26 @@ groups:
         annotations:
           summary: "etcd has a {{ $labels.type }} alarm and rejects writes; run etcd-bootstrap diagnose"
           description: "For NOSPACE, compact the history and run etcd-bootstrap defrag. See docs/runbooks/nospace.md."
+      - alert: EtcdDataDiverged
+        expr: max by (job) (etcd_bootstrap_diverged_members) > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "the members of {{ $labels.job }} have different data; run etcd-bootstrap diagnose"
+          description: "See docs/guides/supervisor.md."
+      - alert: EtcdJobFails
+        expr: etcd_bootstrap_job_failed == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "the supervisor's job {{ $labels.name }} fails on {{ $labels.instance }}; its status page has the error"
+      - alert: EtcdPolicyInvalid
+        expr: etcd_bootstrap_policy_valid == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has rejected its policy file; its status page has the error"
+          description: "Correct the policy and reload the service. After a restart, backups and maintenance are suspended until then."
       - alert: EtcdStateDirUnusable
         expr: etcd_bootstrap_state_dir_usable == 0
         for: 5m
@@ -47,22 +67,22 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot use its state directory, so it cannot remove dead members; see /status"
       - alert: EtcdKeepsEnding
-        expr: sum by (instance) (increase(etcd_bootstrap_child_restarts_total[30m])) > 3
+        expr: sum by (job, instance) (increase(etcd_bootstrap_child_restarts_total[30m])) > 3
         labels: { severity: warning }
         annotations:
           summary: "etcd on {{ $labels.instance }} exited {{ $value | humanize }} times in 30 minutes"
       - alert: EtcdNotServing
-        expr: etcd_bootstrap_state{state="run"} == 0
+        expr: etcd_bootstrap_state{state="run"} == 0 unless on (job, instance) etcd_bootstrap_standby_ready == 1
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "etcd on {{ $labels.instance }} has not become a healthy voter for 10 minutes"
       - alert: EtcdHouseNotKept
-        expr: sum(etcd_bootstrap_keeper) == 0
+        expr: sum by (job) (etcd_bootstrap_keeper unless etcd_bootstrap_standby_ready == 1) == 0
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "no supervisor is running cluster maintenance: dead members are not removed and registrations are not updated"
+          summary: "no supervisor of {{ $labels.job }} is running cluster maintenance: dead members are not removed and registrations are not updated"
       - alert: EtcdChangeRefused
         expr: increase(etcd_bootstrap_refusals_total[30m]) > 0
         for: 1h
@@ -82,16 +102,16 @@ groups:
         annotations:
           summary: "the certificate of {{ $labels.instance }} is due for renewal, but the issuer fails or the node is paused"
       - alert: EtcdBackupOld
-        expr: time() - max(etcd_bootstrap_last_backup_timestamp_seconds) > 3 * 3600
+        expr: time() - max by (job) (etcd_bootstrap_last_backup_timestamp_seconds) > 3 * 3600
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "the last etcd backup is {{ $value | humanizeDuration }} old"
+          summary: "the last etcd backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old"
       - alert: EtcdBackupFails
-        expr: sum(increase(etcd_bootstrap_backup_failures_total[1h])) > 1
+        expr: sum by (job) (increase(etcd_bootstrap_backup_failures_total[1h])) > 1
         labels: { severity: warning }
         annotations:
-          summary: "etcd backups are failing; see the supervisor's log on the leader's node"
+          summary: "etcd backups of {{ $labels.job }} are failing; see the supervisor's log on the leader's node"
       - alert: EtcdArchiveBehind
         expr: |
           max by (job) (etcd_bootstrap_archive_lag_seconds) > max by (job) (etcd_bootstrap_archive_interval_seconds) + 60
@@ -99,7 +119,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "a restore would lose the etcd writes of the last {{ $value | humanizeDuration }}: the WAL archive is behind"
-          description: "Run etcd-bootstrap diagnose on the coordinator. See docs/reference/continuous-backup.md."
+          description: "Run etcd-bootstrap diagnose on the coordinator. See docs/guides/backups.md."
       - alert: EtcdArchiveStopped
         expr: max by (job) (etcd_bootstrap_archive_interval_seconds) unless max by (job) (etcd_bootstrap_archive_lag_seconds)
         for: 10m
@@ -107,13 +127,19 @@ groups:
         annotations:
           summary: "backup.continuous is set, but no node archives etcd's WAL"
           description: "Check that there is a coordinator, that its policy has the key, and that Prometheus scrapes it."
+      - alert: EtcdArchiveShortened
+        expr: max by (job) (etcd_bootstrap_archive_shortened) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "the etcd backup store was full, so the WAL archive covers less than backup.window"
+          description: "Enlarge the store, or lower backup.window or backup.keep. See docs/guides/backups.md#retention."
       - alert: EtcdRestoreTestFailed
         expr: min by (job) (etcd_bootstrap_restore_test_success) == 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "the newest etcd backup failed its restore test; run etcd-bootstrap diagnose"
-          description: "See docs/reference/continuous-backup.md#testing-a-restore."
+          description: "See docs/guides/backups.md#testing-a-restore."
       - alert: EtcdRestoreTestOverdue
         expr: |
           time() - max by (job) (etcd_bootstrap_restore_test_timestamp_seconds)
@@ -123,10 +149,17 @@ groups:
         annotations:
           summary: "no restore test of the etcd backups has finished within backup.test_restore"
           description: "Check that there is a coordinator and a backup, and run etcd-bootstrap diagnose on the coordinator."
-      - alert: EtcdTimelineForked
-        expr: max by (job) (etcd_bootstrap_timeline_forked) == 1
-        for: 5m
+      - alert: EtcdNameTaken
+        expr: max by (job) (etcd_bootstrap_registration_conflict) == 1
+        for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "two etcd clusters with a common origin have written backups to one store; automatic restore is blocked"
-          description: "Run etcd-bootstrap backup --list, and stop the cluster that should not exist. See docs/reference/timelines.md."
+          summary: "the DNS name of this etcd cluster belongs to another cluster or tool, so clients may use the wrong one"
+          description: "Run etcd-bootstrap status on the coordinator. See docs/reference/policy.md."
+      - alert: EtcdTimelineForked
+        expr: max by (job) (etcd_bootstrap_timeline_forked) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "a second etcd cluster serves beside this one, or writes to its backup store"
+          description: "Run etcd-bootstrap diagnose, which compares the two. See docs/reference/formats.md."

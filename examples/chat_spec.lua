@@ -10,6 +10,12 @@ describe("chat.lua", function()
 		assert.equal("etcd: add: a voter is silent", json.decode(room.calls[2].body).text)
 	end)
 
+	it("posts a failed backup with its node", function()
+		local room = testing.http { ["POST http://chat/hook"] = "" }
+		policy.on { kind = "backup", action = "failed", reason = "the store is full", node = "a" }
+		assert.equal("etcd: backup failed on a: the store is full", json.decode(room.calls[1].body).text)
+	end)
+
 	it("says nothing of plans", function()
 		local room = testing.http {}
 		policy.on { kind = "plan", action = "wait", reason = "a machine is silent" }

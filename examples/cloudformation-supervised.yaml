@@ -120,7 +120,7 @@ Resources:
             StateDirectoryMode=0700
             RuntimeDirectory=etcd
             ExecStart=/usr/local/bin/etcd-bootstrap supervise /etc/etcd-bootstrap.lua
-            ExecReload=/bin/kill -HUP $MAINPID
+            ExecReload=/usr/local/bin/etcd-bootstrap reload
             KillMode=mixed
             TimeoutStartSec=infinity
             TimeoutStopSec=120

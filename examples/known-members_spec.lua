@@ -8,7 +8,7 @@ it("the healthy members are in the hosts file, beside what is there", function()
 		me = "a", machines = { a = { state = "live", address = "192.0.2.1" }, b = { state = "live", address = "192.0.2.2" } },
 		members = { "a", "b" }, disk = "member", answers = { a = "quorum", b = "quorum" },
 	})
-	local text = fs.read(path)
+	local text = assert(fs.read(path))
 	os.remove(path)
 	assert.truthy(text:find("127.0.0.1 localhost", 1, true))
 	for _, address in ipairs { "192.0.2.1", "192.0.2.2" } do

@@ -51,6 +51,9 @@ spec:
         - name: etcd
           image: etcd-bootstrap
           args: ["supervise", "/policy/policy.lua"]
+          env:
+            - name: XDG_STATE_HOME # lets a pod find its data if the policy has an error
+              value: /data
           readinessProbe:
             httpGet:
               path: /readyz

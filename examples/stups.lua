@@ -35,7 +35,8 @@ end
 
 local function discover(ask)
 	local list, why, code = machines(ask)
-	for _, one in ipairs(list and regions and ask.acts and list.instances or {}) do
+	if not list then return nil, why, code end
+	for _, one in ipairs(regions and ask.acts and list.instances or {}) do
 		if one.id == list.self then
 			local done, problem, kind = let_in(one.tags[STACK], list)
 			if not done then return nil, problem, kind end

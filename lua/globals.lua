@@ -71,9 +71,10 @@ vsphere = nil
 
 ---@alias Decide fun(facts: Facts): Plan
 
+-- `modules --luarc` derives SteadyOptions and PolicyFile from the schemas.
 ---@class Maker
 ---@field decide Decide        as the maker gives it without options
----@overload fun(o: {evict: boolean?, evict_after: number?, evict_gone_after: number?}?): Decide
+---@overload fun(o: SteadyOptions?): Decide
 
 ---@type Maker
 steady = nil
@@ -151,7 +152,7 @@ template = {}
 ---@type core.xml
 xml = {}
 
----@class testing              in specs alone, see docs/guides/testing.md
+---@class testing              in specs alone, see docs/guides/editing-scripts.md
 ---@field load fun(path: string, o: {set: table?, args: string[]?, path: string[]?}?): table
 ---@field facts fun(words: Words): Facts
 ---@field cluster fun(options: table): testing.Cluster

@@ -7,7 +7,8 @@
 -- raises; the world failing returns nil, message, code.
 -- SPDX-License-Identifier: MIT
 
----@alias Code "timeout"|"refused"|"unreachable"|"dns"|"tls"|"auth"|"denied"|"missing"|"conflict"|"throttled"|"http"|"parse"|"io"|"quorum"|"gate"|"spawn"|"cancelled"|"usage"
+---@alias Code "timeout"|"refused"|"unreachable"|"dns"|"tls"|"auth"|"denied"|"missing"|"conflict"|"throttled"|"http"|"parse"|"io"|"quorum"|"gate"|"spawn"|"cancelled"|"usage"|EngineCode
+---@alias EngineCode "decrypt"|"full"  no script sees or returns these
 ---@alias Id string decimal, unsigned 64 bits
 
 ---@class Instance             a machine, as the provider tells of it
@@ -77,6 +78,7 @@
 ---@field code Code?           of an "unknown": what kind of failure, the gravest of both ports (tls, auth, http, parse before timeout)
 ---@field login boolean?      etcd is up and wants a login, or a newer one
 ---@field serving boolean?    with verdict "no-quorum": the client port responds
+---@field stalled boolean?    with verdict "unknown": the peer port failed, and the client port accepts but never responds
 ---@field cluster_id Id?       of an etcd that answered
 ---@field member_id Id?        which member answered, where it said so or its peer URL tells
 ---@field members Member[]?    the list that this node gave
@@ -92,6 +94,7 @@
 ---@field outvoted boolean?    a majority of the voters agrees, and holds other data than this member
 ---@field disputed boolean?    its data differs from another member's, and no majority settles that
 ---@field digest string?       HashKV with the revisions that it covers; only after comparison.hashes
+---@field peers table<Id, true>?  the members that it is connected to; only before a disruption
 ---@field db_size integer?     database size in bytes
 ---@field db_size_in_use integer?  the same without free pages
 ---@field quota integer?       space quota in bytes; only for policies.rules.defrag under an alarm, like the next
@@ -189,9 +192,16 @@
 ---@field withdrawn number?    clock since when this machine answers ready:false, its claim being for another list
 
 ---@class Facts
----@field successor {id: Id, command: string, lasting: boolean}?  the cluster that replaced this data's, how to join it, and whether it has had quorum
+---@field successor {id: Id, command: string, lasting: boolean, pending: boolean?}?  the cluster that replaced this data's, how to join it, whether it has had quorum, and whether the local etcd may still be electing a leader
 ---@field ancestry table<Id, Id[]>?  what each visible cluster replaced, by the timeline records; only if there are several
+---@field twin string?         the peer URL at which another etcd was last seen as this stopped member
 ---@field superseded_by Id?    the successor that the state directory records
+---@field order OrderFacts?    the order that keeps this data stopped; its successor is also superseded_by
+---@field forks Id[]?          the successors beside which this data's cluster is recorded to have had quorum; set with `ancestry`, like the next three
+---@field began table<Id, number>?  Unix time when each visible cluster began
+---@field quorum_at number?    Unix time when this node last saw its cluster with quorum
+---@field quorum_lost number?  seconds since it lost that
+---@field fork Fork?           a related cluster that has quorum, although neither replaced the other
 ---@field repair RepairFacts?  only while a repair is being decided
 ---@field recovery RecoveryFacts?  only during `recover`
 ---@field now integer        Unix time, whole seconds, as os.date wants it
@@ -254,6 +264,7 @@
 ---@field size integer         bytes
 ---@field members {id: string, name: string, peer_urls: string[]}[]
 ---@field taken integer        Unix time
+---@field data_dir string?     of the node that took it
 ---@class Stored               a backup, as its files' names tell of it
 ---@field name string
 ---@field cluster_id string    hex
@@ -309,7 +320,7 @@
 ---@class Refusal              of the gate
 ---@field rule string
 ---@field message string       what was seen, and what to do
----@class Turn                 what is made of one look; see cluster/reconcile.lua
+---@class Turn                 what is made of one look; see reconcile/reconcile.lua
 ---@field facts Facts
 ---@field plan Plan
 ---@field action string        what the permit is for: the plan's action, or `reserve` where that has to come first
@@ -317,73 +328,20 @@
 ---@field refusal Refusal?
 ---@field final boolean        the plan is permitted, and a run ends in it
 
----@class Mode                 what a run is for
----@field propose fun(f: Facts): Plan?, string?  what is to be done: the policy's decide, or the verb's own
----@field overrides table<string, boolean>?  rules of the gate that are set aside
----@field timeout number       seconds
----@field acts boolean?        this machine is to become a member: it answers the roll call and tries what it will need
----@field issues boolean?      may obtain a certificate with etcd.tls.issue; `acts` implies it
----@field records boolean?     may note in the state directory that its cluster was replaced, although it holds no lock
----@field on_renewal (fun(report: RenewalReport))?  replaces the logging of renewals
----@field thorough boolean?    everybody is asked in every look, even where less would decide
----@field no_exec boolean?     nothing is started
----@field stand_by (fun(argv: string[], env: table, endpoints: string[]): true)?  runs a standby's command as a child
----@field words (fun(policy: Policy): string[]?)?  what the policy's exec will be, where that is a function
----@field unkept string?       why nothing can be remembered; then nothing is done that must be
----@field clock (fun(): number)?  the monotonic clock by which facts are judged, if not the present one
----@field observers Observer[]?
----@field replay Replay?       supplies the facts instead of probing
----@field noted (fun(step: Step))?  is told of each change of the membership that was tried, and of each refusal
----@field start (fun(argv: string[], env: table<string,string>): any, string?)?  starts etcd, in the place of exec; nil, message: it could not
----@field falls_back (fun(command: EtcdCommand, f: Facts): boolean)?  whether the node can join although this command fails
----@field restorer table?      backup.auto.restorer; without it, backup.restore is ignored
----@field announce (fun(text: string))?  adds a line to the supervisor's recent events
----@class Run                  what the turns of a verb share; nothing of it changes but `memory`, and `deadline` where a machine is kept for longer
----@field policy Policy
----@field state State          this machine's memory over runs
----@field place table          where its data is
----@field mode Mode
----@field deadline number      clock
----@field once fun(key: string, text: any): boolean  whether a text is to be said; see util/once.lua
----@field memory Memory
----@class Memory               what the passes of a run leave to the next ones. Other packages keep theirs with util.private
----@field turn integer         the number of the last look
----@field restore RestoreFacts?  of the last pass
----@field backups_expire number?  until when `backups` and `restore` are reused
----@field thorough boolean?    as the mode's, or since a quick look did not suffice
----@field journal Journal
----@field history Step[]       the last steps, see cluster/apply/history.lua
----@field held {action: string, text: string}?  what on this machine keeps it from its next step
----@field refused string?      what others had against the last step
----@field rehearsed boolean?   this machine could use what its steps prepare
----@field stepped string?      the step that went through in the last turn
----@field backups BackupFacts?  the last listing of the backup store
----@field differences Differences?  members whose revisions contradict each other
----@field hashed boolean?      this run has compared the members' hashes
----@field witnesses table<Id, true>?  the voters whose data may outvote the local member's
----@field saw_quorum boolean?  in the last look
----@field probes table<string, Probe>?  of the last look
----@field leaderless_since number?  clock since when a cluster shows no quorum
----@field clock_offset number? between the wall clock and the monotonic one
----@field roll_call RollCall
----@field machines table       cluster/observe/discovery.lua's
----@field calling table        cluster/observe/rollcall.lua's
----@field names table          cluster/observe/hostnames.lua's
----@field silent table         cluster/observe/probes.lua's
----@field connections Hold      over which one look after the other reads
----@field login table          etcd/login.lua's
----@field connected table?     cluster/observe/connections.lua's
-
 ---@class Via                  how the members of a cluster are asked through their gateway
 ---@field endpoints string[]   client URLs, in the order in which they are tried
 ---@field api string           "/v3"
 ---@field tls Tls?
 ---@field login table?         etcd/login.lua's
+---@field data_dir string?     of this node, which a backup records
+---@field probes table<string, Probe>?  of the last pass
+---@field routine boolean?      its writes recur in an idle cluster, so etcd/quiet.lua treats them as reads
 
 ---@class Notice               that a machine is about to end
 ---@field at number?           Unix time of the end; nil: it may never come, and the machine stays a member
 ---@field why string
 ---@field done (fun(): true?, string?)?  is told when the machine has left, and may end; may wait
+---@field approve (fun(): any)?  lets a restart begin early; called if the other voters have quorum and one of them leads
 ---@field busy (fun(): any)?   holds the end back a little longer; may wait
 ---@field deadline number?     Unix time at which the instance stops even if `busy` holds it
 ---@field returns boolean?     the machine is only put away, and comes back when it is needed
@@ -397,6 +355,8 @@
 ---@field name string?
 
 ---@class Seat: Lease          the coordinator election, see etcd/election.lua
+---@field offer Lease          the key of a node that offers to take over
+---@field wants_offer boolean? the coordinator cannot use the backup store
 ---@field intent string        the key of the intent record, in base64
 ---@field holder string?       name of the machine that was seen to have it
 ---@field backup LastBackup?   the newest that this node knows of
@@ -452,7 +412,7 @@ function Permit:take(action) end
 ---@field [string] any         the other keys of recording.json, and `texts`: the files by their original path
 ---@field turns {turn: integer, clock: number, now: integer, facts: Facts, plan: Plan?, rule: string?, message: string?}[]
 
----@class Words                 of testing.facts: a world in a few words; docs/guides/testing.md has all of them
+---@class Words                 of testing.facts: a world in a few words; docs/guides/editing-scripts.md has all of them
 ---@field me string             the name of this machine
 ---@field machines table<string, string|table>  by name its state, or fields of an Instance; "gone": it was there, and is no longer listed
 ---@field members (string|{name: string, learner: boolean?, started: boolean?})[]?
@@ -521,7 +481,8 @@ function Permit:take(action) end
 ---@field wanted string[]
 
 ---@class Event                what the policy's `on` is told
----@field kind "plan"|"change"|"refusal"|"output"|"restore"
+---@field kind "plan"|"change"|"refusal"|"output"|"restore"|"repair"|"rollout"|"upgrade"|"backup"|"fork"
+---@field node string?         this node's name, in the supervisor's events
 ---@field backup string?       of "restore": the name
 ---@field revision integer?    of "restore"
 ---@field age integer?         of "restore": seconds since the backup was taken
@@ -532,81 +493,108 @@ function Permit:take(action) end
 ---@field message string?
 ---@field register (fun(): true|nil, string?)?  of "output"; (waits) registers at once those who are healthy now
 
--- What a policy file means after policy.lua has checked it and filled in defaults.
----@class Policy
----@field finish boolean
+-- What a policy file means after config/validate.lua has checked it and filled in defaults.
+---@class Policy: PolicyKeys
 ---@field path string
 ---@field warnings string[]    about settings that have no effect
+---@field last_good LastGood?  set if this policy only repeats that launch
 ---@field plaintext string?    the warning about ignored TLS settings, which forbids a bootstrap
----@field discover fun(ask: Ask): Inventory?, string?, Code?
----@field decide fun(facts: Facts): Plan
----@field size integer?
----@field found "rollcall"|"refused"
----@field marker MarkerStore?
----@field timeout number
----@field interval number
----@field rebootstrap boolean?  an empty cluster may replace a previous one
 ---@field args table?          the --set values and arguments that it was loaded with
 ---@field search string[]?     the --path directories that it was loaded with
----@field state_dir string
----@field output {path: string, template: string|function, mode: string?, owner: string?, reload: string[]?}[] sorted by path
----@field exec string[]|function|nil
----@field on fun(event: Event)?
----@field register Registrar[]?
----@field keep PolicyKeep
----@field upgrade {from: string}?  the older etcd
----@field notice (fun(): Notice?, string?, Code?)|false|nil  nil: the provider's own
+---@class IssueSettings: IssueKeys
+---@field registered string[]  what the policy's registrars publish
+
+-- Generated from lua/config/schema.lua by make docs. Do not edit.
+---@class PolicyKeys
 ---@field backup BackupSettings?
+---@field decide fun(facts: Facts): Plan
+---@field discover fun(ask: Ask): Inventory?, string?, Code?
 ---@field etcd PolicyEtcd
----@class PolicyKeep           of supervise; see docs/reference/supervisor.md
----@field interval number      seconds, as those of the others
----@field house boolean
----@field lease integer
----@field prefix string
----@field listen {address: string, port: integer}|false
----@field resize boolean?
----@field defrag {min_free: number, min_size: integer}|false|nil
----@field rollout {timeout: number}|false|nil
----@field restart_hung number|false|nil
----@field repair boolean?
----@field verify number?  seconds between comparisons of hashes
----@field stop_timeout number
----@field restart number[]     the first pause and the longest
----@field person "wait"|"exit"
+---@field exec string[]|function|nil
+---@field finish boolean?
+---@field found "rollcall"|"refused"
+---@field interval number  seconds
+---@field keep PolicyKeep
+---@field marker MarkerStore?
+---@field notice (fun(): Notice?, string?, Code?)|false|nil  nil: the provider's own
+---@field on fun(event: Event)?
+---@field output {path: string, mode: string?, owner: string?, reload: string[]?, template: string|function}[]  sorted by path
+---@field rebootstrap boolean?  an empty cluster may replace a previous one
+---@field register Registrar[]?
+---@field size integer?
+---@field state_dir string
+---@field timeout number  seconds
+---@field upgrade {from: string}?
+---@class BackupSettings
+---@field before_change boolean
+---@field compress "zstd"?
+---@field continuous number|false|nil  seconds between chunks of the WAL archive
+---@field decrypt string[]?
+---@field encrypt string[]?
+---@field every number  seconds
+---@field keep BackupKeep
+---@field restore "manual"|"auto"
+---@field test_restore number|false|nil  seconds between restore tests
+---@field to BackupStore
+---@field window number  seconds
 ---@class PolicyEtcd
----@field version string?
----@field data_dir string|false
----@field name string|function|nil
----@field token string|function
----@field scheme string
----@field peer_scheme string
----@field client_port integer
----@field peer_port integer
----@field http_port integer?
 ---@field address string|function
----@field listen any
----@field tls PolicyTls
----@field user string?
----@field password_file string?
----@field connect_timeout number
----@field probe_timeout number
+---@field client_port integer
+---@field connect_timeout number  seconds
+---@field data_dir string|false
 ---@field extra table<string, string>
----@field image string?       of a container that runs etcd
+---@field http_port integer?
+---@field image string?  of a container that runs etcd
+---@field listen any
+---@field name string|function|nil
+---@field password_file string?
+---@field peer_port integer
+---@field peer_scheme "http"|"https"
+---@field probe_timeout number  seconds
+---@field scheme "http"|"https"
+---@field tls PolicyTls
+---@field token string|function
+---@field user string?
+---@field version string?
 ---@class PolicyTls
----@field issue IssueSettings?
+---@field auto boolean?
 ---@field ca string?
 ---@field cert string?
----@field key string?
 ---@field client_auth boolean?
+---@field issue IssueSettings?
+---@field key string?
+---@field peer_auto boolean?
 ---@field peer_ca string?
 ---@field peer_cert string?
----@field peer_key string?
 ---@field peer_client_auth boolean?
+---@field peer_key string?
 ---@field probe_cert string?
 ---@field probe_key string?
----@field auto boolean?
----@field peer_auto boolean?
 ---@field verify boolean
+---@class IssueKeys
+---@field ca_cert string
+---@field ca_key string?
+---@field command string[]?
+---@field common_name string?
+---@field dir string
+---@field lifetime integer?  seconds; always set with ca_key
+---@field names string[]?
+---@class PolicyKeep
+---@field defrag {min_free: number, min_size: integer}|false|nil
+---@field house boolean
+---@field interval number  seconds
+---@field lease integer  seconds
+---@field listen {address: string, port: integer}|false
+---@field person "wait"|"exit"
+---@field prefix string
+---@field repair boolean?
+---@field resize boolean?
+---@field restart number[]  the initial and maximum backoff
+---@field restart_hung number|false|nil  seconds
+---@field rollout {timeout: number}|false|nil
+---@field stop_timeout number  seconds
+---@field verify number?  seconds between comparisons of hashes
+-- End of the generated types.
 
 ---@alias Place string|fun(item: table, also: table, here: table): any  where a value stands: "network.1.ip", "ips[kind=private].address"
 ---@class provider.Question    of provider.json: one question of a look
@@ -618,7 +606,7 @@ function Permit:take(action) end
 ---@field next Place?          where the next page's address or token is
 ---@field page string?         the parameter that takes that token
 ---@field optional boolean?    of a further question: where the answer may not be read, or is not there, it is false
----@class vsphere.Options      of vsphere {}; see docs/guides/vsphere.md
+---@class vsphere.Options      of vsphere {}; see docs/guides/providers.md
 ---@field server string?        HOST or HOST:PORT; `endpoint`, a URL, stands in its place
 ---@field endpoint string?
 ---@field user string
@@ -638,7 +626,7 @@ function Permit:take(action) end
 ---@field self string?          this machine's name, uuid or address
 ---@field timeout number?       seconds for one answer, 30
 ---@field pause number?         seconds of the first pause at most, 0.2
----@class provider.json: provider.Question  a cloud for provider.json; see docs/reference/providers.md
+---@class provider.json: provider.Question  a cloud for provider.json; see docs/guides/providers.md
 ---@field endpoint string|fun(here: table): string
 ---@field machine {id: Place?, name: Place?, private_v4: Place?, private_v6: Place?, public_v4: Place?, public_v6: Place?, hostname: Place?, zone: Place?, region: Place?, state: Place?, launched: Place?, tags: Place?}
 ---@field states table<string, string>?  what the API's words stand for; any other is "unknown"
@@ -673,7 +661,7 @@ function Permit:take(action) end
 ---@field expires integer?     Unix time
 ---@field source string        for messages: "the environment"
 ---@field stable boolean?      they may be used beyond their end where no others come
----@class AwsRequest           see lua/sdk/aws/api/request.lua
+---@class AwsRequest           see lua/cloud/aws/api/request.lua
 ---@field service "ec2"|"autoscaling"|"elasticloadbalancing"|"sts"|"route53"|"s3"
 ---@field region string?
 ---@field action string?       "DescribeInstances"
@@ -736,7 +724,8 @@ function Event:set() end
 ---@class core.http
 local http = {}
 --- (waits) One transfer; 4xx and 5xx are responses.  Redirects are off, protocols http and https.
----@param o {url: string, method: string?, headers: table<string,string|string[]>?, body: string?, sign: Signer?, timeout: number?, connect_timeout: number?, limit: integer?, tls: Tls?, proxy: boolean?, keep: boolean?, socket: string?}  socket: the path, of any length, of a Unix socket to connect to instead of the URL's host
+--- The header `accept = {}` sends no Accept header.
+---@param o {url: string, method: string?, headers: table<string,string|string[]>?, body: string?, sign: Signer?, timeout: number?, connect_timeout: number?, limit: integer?, tls: Tls?, proxy: boolean?, keep: boolean?, once: boolean?, socket: string?}  socket: the path, of any length, of a Unix socket to connect to instead of the URL's host
 ---@return {status: integer, headers: table<string,string>, body: string}|nil, string?, Code?
 ---@return string? detail  of a failure: "connected" for a timeout after connecting, or the thumbprint that a pin rejected
 function http.request(o) end
@@ -759,7 +748,7 @@ function HttpStream:wait() end
 function HttpStream:headers() end
 function HttpStream:close() end
 --- While it is held, a request with keep = true uses the connection that an earlier one with keep left.  Where that has
---- died meanwhile, the request is sent once more: keep is for what may be asked twice.
+--- died meanwhile, the request is sent once more: keep is for what may be asked twice. With once = true it fails instead.
 ---@return Hold  a <close> variable lets it go
 function http.hold() end
 --- Closes the kept connections, each once no request is using it.
@@ -856,7 +845,7 @@ function etcd.decimal(hex) end
 
 ---@class core.gate
 local gate = {}
---- Everything that a plan can ask for; cluster/apply/actions.lua has a row for each.  policy: a policy may propose it.
+--- Everything that a plan can ask for; reconcile/apply/actions.lua has a row for each.  policy: a policy may propose it.
 ---@return {name: string, member: boolean, changes: boolean, policy: boolean}[]
 function gate.actions() end
 --- Facts and plan pass every rule, or the first that refuses is named.  overrides[rule] = true skips a rule that may be skipped.
@@ -877,10 +866,26 @@ function gate.seconds() end
 ---@param facts Facts
 ---@return {evidence: string, advice: string}?
 function gate.previous_cluster(facts) end
---- Returns the cluster that replaced the one of this node's data, and whether it has had quorum.
+--- Returns the cluster that replaced the one of this node's data, whether it has had quorum, and whether the local etcd
+--- may still be electing a leader.
 ---@param facts Facts
----@return Id?, boolean
+---@return Id?, boolean, boolean
 function gate.successor(facts) end
+--- Returns the successors beside which this node's cluster has had quorum, and a related cluster that has quorum.
+---@param facts Facts
+---@return Id[], Id?
+function gate.forks(facts) end
+--- Returns whether the member's instance is proven dead, whether its absence would prove that, and the name of the
+--- instance that has taken its place.
+---@param facts {inventory: Inventory, cluster: Cluster?}
+---@param member {name: string, peer_urls: string[]?}
+---@return {gone: boolean, exhaustive: boolean, renamed: string?}
+function gate.liveness(facts, member) end
+--- Returns the instances that may be the member's under another name.
+---@param facts Facts
+---@param member Member
+---@return Instance[]
+function gate.unmatched(facts, member) end
 --- Returns why the rule restore would refuse to restore `facts.restore.backup`.
 ---@param facts Facts
 ---@return string?
@@ -1020,11 +1025,12 @@ function crypto.certificate(pem) end
 --- Whether a key, both PEM, is the one of the first certificate.
 ---@return boolean|nil, string?, Code?
 function crypto.matches(certificate, key) end
---- RS256 of RFC 7518: SHA-256, signed by an RSA key in PEM that has no password.
+--- RS256 or PS256 of RFC 7518: SHA-256, signed by an RSA key in PEM that has no password.
 ---@param key string
 ---@param s string
+---@param algorithm "RS256"|"PS256"|nil
 ---@return string|nil, string?, Code?  signature, raw bytes
-function crypto.sign(key, s) end
+function crypto.sign(key, s, algorithm) end
 
 ---@class core.fs
 local fs = {}
@@ -1292,6 +1298,9 @@ function log.debug(message) end
 function log.info(message) end
 function log.warn(message) end
 function log.error(message) end
+--- The number of warnings so far, including those that the level hides.
+---@return integer
+function log.warnings() end
 --- From now on this value is printed as [secret], wherever it stands.
 function log.secret(value) end
 --- The text with secrets and userinfo of URLs replaced.

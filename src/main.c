@@ -67,7 +67,10 @@ static const luaL_Reg modules[] = {
  * well. */
 static int load_embedded(lua_State *L, const struct embedded *e)
 {
-	if (strstr(lua_ident, embedded_by)) {
+	static bool same_release;
+
+	same_release = same_release || strstr(lua_ident, embedded_by);
+	if (same_release) {
 		if (luaL_loadbufferx(L, e->code, e->code_size, e->chunk, "b") == LUA_OK)
 			return LUA_OK;
 		lua_pop(L, 1);
@@ -120,13 +123,12 @@ static int embed_names(lua_State *L)
 {
 	size_t length;
 	const char *prefix = luaL_checklstring(L, 1, &length);
-	lua_Integer n = 0;
 
 	lua_newtable(L);
 	for (const struct embedded *e = embedded; e->module; e++) {
 		if (strncmp(e->module, prefix, length) == 0) {
 			lua_pushstring(L, e->module);
-			lua_rawseti(L, -2, ++n);
+			list_append(L, -2);
 		}
 	}
 	return 1;

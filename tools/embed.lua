@@ -80,6 +80,14 @@ end
 -- `etcd-bootstrap export` writes these byte for byte.
 local EDITABLE = { policies = true, providers = true, registrars = true, stores = true, templates = true }
 
+-- `modules --luarc` writes these for editors, with their comments.
+local function for_editors(path)
+	return path:find "^lua/sdk/[^/]+$" or path == "lua/testing/cluster.lua" or path == "lua/testing/simulation.lua"
+end
+
+-- It writes these too. Under their plain names they could hide a user's modules.
+local ANNOTATIONS = { ["lua/types.lua"] = "editor.types", ["lua/globals.lua"] = "editor.globals" }
+
 -- Set by the static build: it links the Lua release that runs this script, so it needs no source to fall back on.
 local BYTECODE_ONLY = os.getenv "BYTECODE_ONLY"
 
@@ -92,13 +100,13 @@ for i, path in ipairs(files) do
 	local name = path:match "^lua/.*" or path:match ".*/(lua/.*)" -- the static build adds files from outside the tree
 	local source = read(path)
 	local code = string.dump(assert(load(source, "@" .. name, "t")))
-	if not EDITABLE[path:match "^lua/(%l+)/"] then
+	if not EDITABLE[path:match "^lua/(%l+)/"] and not ANNOTATIONS[path] and not for_editors(path) then
 		source = BYTECODE_ONLY and "error 'incompatible bytecode'" or lean(source, "@" .. name, code)
 	end
 	code = unnamed(code)
 	print_array("source_" .. i, source)
 	print_array("code_" .. i, code)
-	local module = name:match "^lua/(.*)%.lua$":gsub("/", ".")
+	local module = ANNOTATIONS[path] or name:match "^lua/(.*)%.lua$":gsub("/", ".")
 	rows[i] = ('\t{ %d, "%s", "@%s", source_%d, %d, code_%d, %d },'):format(#module, module, name, i, #source, i, #code)
 end
 print "const struct embedded embedded[] = {"

@@ -138,6 +138,15 @@ resource "aws_security_group" "nodes" {
   }
 }
 
+# Terraform removes a new group's default rule that allows all outbound traffic.
+resource "aws_vpc_security_group_egress_rule" "clients" {
+  security_group_id            = aws_security_group.clients.id
+  referenced_security_group_id = aws_security_group.nodes.id
+  ip_protocol                  = "tcp"
+  from_port                    = 2379
+  to_port                      = 2379
+}
+
 resource "aws_launch_template" "node" {
   name_prefix            = "${var.name}-"
   image_id               = var.ami
@@ -156,7 +165,7 @@ resource "aws_launch_template" "node" {
 }
 
 # A changed launch template applies to new instances only. To replace the others, start an instance refresh with
-# MinHealthyPercentage=100.
+# MinHealthyPercentage=100,MaxHealthyPercentage=100. Without the second, AWS terminates an instance at once.
 resource "aws_autoscaling_group" "nodes" {
   name                = var.name
   min_size            = var.size
@@ -189,5 +198,10 @@ resource "aws_autoscaling_group" "nodes" {
     key                 = "Name"
     value               = var.name
     propagate_at_launch = true
+  }
+
+  # The last member cannot leave, so it holds its hook for ten minutes, which is all of the default timeout.
+  timeouts {
+    delete = "20m"
   }
 }

@@ -40,7 +40,7 @@ end
 
 local function decrypt(settings, input)
 	if not settings.decrypt then return input end
-	return filter.open("backup.decrypt", settings.decrypt, input)
+	return filter.open("backup.decrypt", settings.decrypt, input, "decrypt")
 end
 
 ---(waits)

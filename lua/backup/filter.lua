@@ -41,15 +41,15 @@ local function finish(job)
 	if result.status ~= 0 then
 		local stderr = result.stderr:gsub("%c+", " "):gsub(" $", "")
 		return nil, ("%s %s %d%s"):format(job.name, result.status and "exited with status" or "was killed by signal",
-			result.status or result.signal, stderr ~= "" and ": " .. stderr or ""), "spawn"
+			result.status or result.signal, stderr ~= "" and ": " .. stderr or ""), job.fault
 	end
 	if not job.fed or job.input:unread() ~= 0 then
 		return nil, ("%s exited without reading all its input; the command must read the whole snapshot from standard input")
-			:format(job.name), "spawn"
+			:format(job.name), job.fault
 	end
 	if not job.produced then
 		return nil, ("%s wrote nothing to its standard output; the command must write its result there, not to a file")
-			:format(job.name), "spawn"
+			:format(job.name), job.fault
 	end
 	return nil
 end
@@ -85,7 +85,7 @@ local function start(job, key, argv)
 	job.child, message = proc.spawn {
 		stdin = stdin, stdout = stdout, stderr = "pipe", limit = STDERR_LIMIT, table.unpack(argv),
 	}
-	if not job.child then return nil, ("%s: %s"):format(key, message), "spawn" end
+	if not job.child then return nil, ("%s: %s"):format(key, message), job.fault end
 	job.output:shutdown()
 	job.sender = task.spawn(send, job)
 	return true
@@ -96,9 +96,10 @@ end
 ---@param key string  the policy key, for messages
 ---@param argv string[]
 ---@param input Stream
+---@param fault Code?  for a command that fails, rather than hangs; default "spawn"
 ---@return Stream?, string?, Code?
-function filter.open(key, argv, input)
-	local job = { name = ("%s: %s"):format(key, argv[1]), source = input }
+function filter.open(key, argv, input, fault)
+	local job = { name = ("%s: %s"):format(key, argv[1]), source = input, fault = fault or "spawn" }
 	local ok, message, code = start(job, key, argv)
 	if not ok then
 		stop(job)

@@ -1,7 +1,7 @@
 -- The newest backup that this node knows of. The supervisor records it in the node's state; the `backup` command, which
 -- runs without the state lock, uses a file of its own.
 -- SPDX-License-Identifier: MIT
-local backups = require "cluster.backups"
+local backups = require "history.backups"
 local format = require "util.format"
 local fs = require "core.fs"
 local json = require "core.json"

@@ -1,16 +1,18 @@
 -- The output of `backup --list`.
 -- SPDX-License-Identifier: MIT
-local backups = require "cluster.backups"
-local catalog = require "cluster.timeline.catalog"
+local backups = require "history.backups"
+local catalog = require "history.catalog"
 local duration = require "util.duration"
-local format_size = require "cluster.report.members".size
+local format_size = require "report.members".size
 local json = require "core.json"
 local log = require "core.log"
-local points = require "backup.archive.points"
-local selection = require "backup.selection"
+local moment = require "backup.archive.moment"
+local points = require "history.points"
+local ranges = require "history.ranges"
+local selection = require "history.selection"
 local task = require "util.task"
 local terminal = require "util.terminal"
-local timelines = require "cluster.timeline.timelines"
+local timelines = require "history.timelines"
 
 local listing = {}
 
@@ -27,7 +29,25 @@ local listing = {}
 
 ---@class Listing
 ---@field [integer] ListedBackup
----@field ranges ArchiveRange[]
+---@field ranges ListedRange[]
+
+---@class ListedRange
+---@field cluster_id string
+---@field timeline string
+---@field from RangeEnd
+---@field to RangeEnd
+---@field uncertain_from integer?  times from this one on may be wrong
+
+local function listed_ranges(store, history)
+	local list = {}
+	for i, range in ipairs(ranges.list(history)) do
+		range.to.time = moment.end_of(store, range)
+		local uncertain = range.undated and range.from.time or range.uncertain
+		list[i] = { cluster_id = range.cluster_id, timeline = range.timeline, from = range.from, to = range.to,
+			uncertain_from = uncertain and uncertain <= range.to.time and math.max(uncertain, range.from.time) or nil }
+	end
+	return list
+end
 
 ---(waits) Returns the complete backups, oldest first.
 ---@param store BackupStore
@@ -35,7 +55,7 @@ local listing = {}
 function listing.entries(store)
 	local history, message, code = catalog.read(store)
 	if not history then return nil, message, code end
-	local entries, families = { ranges = points.ranges(history) }, {}
+	local entries, families = { ranges = listed_ranges(store, history) }, {}
 	for i, backup in ipairs(backups.complete(history.backups)) do
 		local cluster = history.clusters[backup.cluster_id]
 		if not backup.meta then log.warn(backup.problem) end
@@ -68,6 +88,10 @@ function listing.text(entries)
 		table.insert(lines, ("%sRestorable in timeline %s: %s to %s, revisions %d to %d, indexes %d to %d"):format(
 			i == 1 and "\n" or "", range.timeline, points.time(from.time), points.time(to.time), from.revision, to.revision,
 			from.index, to.index))
+		if range.uncertain_from then
+			table.insert(lines, ("  A clock may have been wrong from %s on; restore to a revision or an index instead")
+				:format(points.time(range.uncertain_from)))
+		end
 	end
 	return table.concat(lines, "\n")
 end
@@ -75,8 +99,8 @@ end
 ---@param entries Listing
 ---@return string
 function listing.json(entries)
-	local ranges = entries.ranges and entries.ranges[1] and entries.ranges
-	return json.encode { backups = json.list(table.move(entries, 1, #entries, 1, {})), restorable = ranges }
+	local restorable = entries.ranges and entries.ranges[1] and entries.ranges
+	return json.encode { backups = json.list(table.move(entries, 1, #entries, 1, {})), restorable = restorable }
 end
 
 return listing

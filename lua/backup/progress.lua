@@ -1,6 +1,6 @@
 -- Reports the progress of a transfer: a bar on a terminal, otherwise an occasional log line.
 -- SPDX-License-Identifier: MIT
-local format_size = require "cluster.report.members".size
+local format_size = require "report.members".size
 local log = require "core.log"
 local task = require "core.task"
 

@@ -2,30 +2,32 @@
 --
 -- Invariant: no backup is completed, and none is deleted, while the cluster's data is in doubt.
 -- SPDX-License-Identifier: MIT
-local archive = require "cluster.timeline.archive"
-local backups = require "cluster.backups"
-local catalog = require "cluster.timeline.catalog"
+local archive = require "history.archive"
+local backups = require "history.backups"
+local catalog = require "history.catalog"
 local encoding = require "backup.encoding"
 local etcd = require "core.etcd"
-local format_size = require "cluster.report.members".size
+local format_size = require "report.members".size
+local full_store = require "backup.full_store"
 local gateway = require "etcd.gateway"
 local json = require "core.json"
-local life = require "backup.life"
+local life = require "history.life"
 local log = require "core.log"
 local member_choice = require "backup.member_choice"
-local metadata = require "cluster.timeline.metadata"
+local metadata = require "history.metadata"
+local paths = require "util.paths"
 local progress = require "backup.progress"
 local retention = require "backup.retention"
-local selection = require "backup.selection"
+local selection = require "history.selection"
 local snapshot = require "etcd.snapshot"
+local tables = require "util.tables"
 local task = require "util.task"
-local timelines = require "cluster.timeline.timelines"
+local timelines = require "history.timelines"
 
 local backup = {}
 
 local NAME_ATTEMPTS = 7 -- every node may pick the same name in the same second
--- How the OS and object stores report a lack of space. An error also holds a path, so no single word will do.
-local FULL = { "no space left", "disk quota exceeded", "quotaexceeded", "storagefull", "insufficient storage" }
+local ROOM_ATTEMPTS = 20
 local CORRUPT = "the cluster has a CORRUPT alarm, so its data may be wrong and the existing backups must stay; run "
 	.. "etcd-bootstrap diagnose"
 local DISPUTED = "the members have different revisions, and no majority shows which is right"
@@ -35,18 +37,19 @@ local STORE_ERRORS = { io = true, http = true, denied = true, throttled = true }
 ---@class BackupAttempt
 ---@field settings BackupSettings
 ---@field cluster Cluster
+---@field data_dir string?  of this node, and usually of every member
 ---@field history History?  from before the snapshot; nil if the store could not be read completely
 ---@field obstacle string?  why nothing may be pruned
 ---@field disputed boolean?  no member is known to have the right data
 ---@field record TimelineRecord?
 ---@field outdated integer?  see archive.series_for
 ---@field full boolean?  the last write to the store failed for lack of space
+---@field extra boolean?  it is taken for the WAL archive, and not because it is due
 
--- Passes on the results of a write. A store reports a lack of space only in the words of its OS or service.
-local function note_full(job, ok, message, code)
-	for _, text in ipairs(not ok and FULL or {}) do
-		job.full = job.full or tostring(message):lower():find(text, 1, true) ~= nil
-	end
+-- Passes on the results of a write to the store.
+local function note_full(job, ...)
+	local ok, message, code, full = backups.classify(...)
+	job.full = job.full or full ~= nil
 	return ok, message, code
 end
 
@@ -63,16 +66,10 @@ local function member_status(via)
 	return status
 end
 
-local function client_urls(cluster, id)
-	for _, member in ipairs(cluster.members) do
-		if member.id == id then return member.client_urls end
-	end
-end
-
 -- Returns the size and SHA-256 of the stored file.
-local function upload(settings, via, cluster, status, file)
-	local urls = client_urls(cluster, status.header.member_id)
-	local source <close>, message, code = snapshot.open(via, via.endpoints[1], urls)
+local function upload(job, via, status, file)
+	local settings, member = job.settings, tables.find(job.cluster.members, "id", status.header.member_id)
+	local source <close>, message, code = snapshot.open(via, via.endpoints[1], member and member.client_urls)
 	if not source then return nil, message, code end
 	local _ <close> = progress.track("backing up", tonumber(status.dbSize) or 0, source)
 	local encoded <close>, problem, kind = encoding.apply(settings, source)
@@ -81,7 +78,7 @@ local function upload(settings, via, cluster, status, file)
 	if hash == "sha256" then encoded:add(hash) end
 	encoded:prefetch()
 	local ok
-	ok, message, code = settings.to.put(file, encoded:reader())
+	ok, message, code = note_full(job, settings.to.put(file, encoded:reader()))
 	if not ok then return nil, message, code end
 	if encoded.complete then return encoded:totals(hash) end
 	message = encoded.failure or ("the custom store's put function returned before the end of the snapshot; fix put to "
@@ -107,11 +104,20 @@ local function archive_position(job, meta, before, after)
 	local position = {
 		version = archive.version(job.cluster.version) or archive.version(meta.version),
 		index = math.tointeger(tonumber(before.raftAppliedIndex)), index_limit = math.tointeger(tonumber(after.raftIndex)),
+		revision_limit = math.tointeger(tonumber(after.header.revision)),
 	}
 	if not position.version or not position.index or not position.index_limit then return nil end
 	position.series = archive.series_for(job.history, meta, position,
 		{ wanted = job.settings.continuous, outdated = job.outdated })
 	return position.series and position
+end
+
+-- Every snapshot postpones the schedule, so one in each interval has to count for `backup.keep`.
+local function is_early(history, meta, every)
+	for _, earlier in ipairs((history.clusters[meta.cluster_id] or {}).backups or {}) do
+		if earlier.meta and not earlier.meta.extra and math.abs(meta.taken - earlier.at) < every then return true end
+	end
+	return false
 end
 
 local function add_history(job, meta)
@@ -123,6 +129,7 @@ local function add_history(job, meta)
 	end
 	if not history or not meta.life then return nil end
 	meta.sequence = timelines.next_sequence(history, meta.cluster_id)
+	meta.extra = job.extra and is_early(history, meta, job.settings.every) or nil
 	local new = assert(backups.parse(backups.name(meta) .. ".db"))
 	new.db, new.json, new.whole, new.meta = true, true, true, meta
 	history = catalog.extend(history, nil, new)
@@ -136,8 +143,7 @@ local function prune(job, history, new, obstacle)
 		return log.warn(("skipped deleting expired backups from %s (retried after each backup): %s"):format(store.what,
 			obstacle))
 	end
-	retention.prune(store, retention.expired(history, new, job.settings.keep))
-	retention.prune_archive(job.settings, history, new.cluster_id)
+	retention.apply(store, retention.plan(history, new, job.settings))
 	local heads = timelines.heads(history, new.cluster_id, new.cluster_id)
 	if heads[2] then log.warn(backup.fork_warning(store, heads)) end
 end
@@ -149,8 +155,9 @@ local function take_from(job, member)
 	if not status then return nil, message, code end
 	local meta = describe(settings, job.cluster, status)
 	local name = backups.name(meta)
+	meta.data_dir = job.data_dir
 	local stored, ok, obstacle
-	stored, message, code = note_full(job, upload(settings, via, job.cluster, status, name .. ".db"))
+	stored, message, code = upload(job, via, status, name .. ".db")
 	if not stored then return nil, message, code end
 	meta.size, meta.sha256 = stored.size, stored.sha256
 	local after
@@ -196,13 +203,16 @@ local function attempt(job, via, options)
 	return name, result, code
 end
 
--- Pruning normally follows a backup, so a store that is too full to take one would stay so.
-local function make_room(job, options)
+-- Pruning normally follows a backup, so a store that is too full to take one would stay so. Each attempt costs a
+-- snapshot, so later ones give up more of the WAL archive at once.
+local function make_room(job, options, attempts)
 	read_history(job, options)
-	if job.disputed or not job.history then return false end
-	local surplus = retention.surplus(job.history, etcd.hex(job.cluster.id), job.settings.keep, { full = job.full })
-	retention.prune(job.settings.to, surplus)
-	return retention.prune_archive(job.settings, job.history, etcd.hex(job.cluster.id)) or surplus[1] ~= nil
+	local settings, history, id = job.settings, job.history, etcd.hex(job.cluster.id)
+	if not history or job.disputed then return false end
+	local newest = attempts == 1 and timelines.last_good(history, id)
+	local plan = newest and retention.plan(history, newest, settings, { displace = job.full and not job.extra })
+	if plan and retention.apply(settings.to, plan) then return true end
+	return job.full and full_store.shorten(settings, history, id, attempts)
 end
 
 ---Returns the warning for a cluster whose store has a fork.
@@ -218,19 +228,22 @@ end
 ---@param settings BackupSettings
 ---@param via Via
 ---@param cluster Cluster
----@param options {record: TimelineRecord?, cache: table?, outdated: integer?}?  see BackupAttempt, CatalogOptions
+---@param options {record: TimelineRecord?, cache: table?, outdated: integer?, extra: boolean?}?  see BackupAttempt
 ---@return string? name, any metadata_or_message, Code? code
 function backup.take(settings, via, cluster, options)
 	options = options or {}
-	local job, name, result = { settings = settings, cluster = cluster, outdated = options.outdated }, nil, nil
-	local code = "gate" ---@type Code?
+	local job = { settings = settings, cluster = cluster, outdated = options.outdated, extra = options.extra }
+	local name, result, code = nil, nil, "gate" ---@type string?, any, Code?
+	job.data_dir = via.data_dir and utf8.len(via.data_dir) and paths.absolute(via.data_dir) or nil
 	for _, alarm in ipairs(cluster.alarms or {}) do result = alarm.alarm == "CORRUPT" and CORRUPT or result end
 	if options.record and options.record.drill then result = DRILL end
 	if not result then
 		options = { record = options.record, cache = options.cache or {} }
 		name, result, code = attempt(job, via, options)
-		local refused = not name and STORE_ERRORS[code]
-		if refused and make_room(job, options) then name, result, code = attempt(job, via, options) end
+		for attempts = 1, ROOM_ATTEMPTS do
+			if name or not STORE_ERRORS[code] or not make_room(job, options, attempts) then break end
+			name, result, code = attempt(job, via, options)
+		end
 	end
 	if name then return name, result end
 	return nil, ("backup to %s failed: %s"):format(settings.to.what, result), code

@@ -1,15 +1,16 @@
 -- What the `backup` and `restore` commands share.
 -- SPDX-License-Identifier: MIT
-local boot = require "cluster.boot"
 local etcd = require "core.etcd"
 local last = require "backup.last"
 local log = require "core.log"
-local observe = require "cluster.observe.observe"
-local points = require "backup.archive.points"
+local moment = require "backup.archive.moment"
+local observe = require "reconcile.observe.observe"
+local points = require "history.points"
 local proc = require "core.proc"
 local progress = require "backup.progress"
-local selection = require "backup.selection"
-local task = require "core.task"
+local rollback = require "history.rollback"
+local runs = require "reconcile.runs"
+local selection = require "history.selection"
 
 local common = {}
 
@@ -39,23 +40,44 @@ function common.target(options)
 	return first and target or nil
 end
 
+-- A node that still has the data of a rollback has lost nothing, so its operator is trying another point.
+---@return Stored?, any point_or_message, boolean? chosen
+local function latest_point(store, history, newest, held)
+	local recorded, message = rollback.find(store, history, newest)
+	local own = history.clusters[held]
+	if recorded ~= false and own and not own.backups[1] and rollback.is_manual(own.record) then
+		log.warn(("%s records a rollback, but this node still has restored data, so `latest` brings back what was discarded")
+			:format(store.what))
+	elseif recorded then
+		log.warn(("%s, so `latest` is that point. %s"):format(recorded.summary, recorded.undo))
+		return recorded.backup, recorded.point, true
+	elseif recorded == nil then
+		return nil, message
+	end
+	local point, refusal = points.latest(store, history, newest)
+	if point == nil then return nil, refusal end
+	return newest, point, false
+end
+
 ---Resolves a name or `latest`. A name alone stands for the snapshot, and `latest` for the end of the WAL archive.
 ---@param run Run
 ---@param history History
 ---@param wanted string
 ---@param options cli.Options
+---@param held string?  the cluster of this node's data directory
 ---@return Stored? backup, any point_or_message  a RestorePoint, or false for the backup as it is
----@return Code?
-function common.select(run, history, wanted, options)
+---@return boolean|Code|nil chosen_or_code  whether an operator chose it rather than the newest data
+function common.select(run, history, wanted, options, held)
 	local store, target, node, unreadable = run.policy.backup.to, common.target(options), common.node(run.state)
 	if unreadable and wanted == "latest" then return nil, unreadable end
-	local backup, message, code = selection.for_restore(store, history, wanted, node)
+	local backup, message, code = selection.for_restore(store, history, wanted, node, { timeline = target })
 	if not backup then return nil, message, code end
+	if wanted == "latest" and not target then return latest_point(store, history, backup, held) end
 	local point = false ---@type RestorePoint|false|nil
 	if target then
 		point, message = points.find(store, history, backup, target)
-	elseif wanted == "latest" then
-		point, message = points.latest(store, history, backup)
+		if point and target.time then point, message = moment.resolve(store, point) end
+		if point and message then log.warn(message) end
 	else
 		local warning = points.omitted(history, backup)
 		if warning then log.warn(warning) end
@@ -66,7 +88,7 @@ function common.select(run, history, wanted, options)
 		log.warn(("--to-index %d refers to the Raft log of cluster %s. For an index from before that cluster was "
 			.. "restored or recovered, name a backup of cluster %s"):format(target.index, backup.cluster_id, parent))
 	end
-	return backup, point
+	return backup, point, true
 end
 
 ---Switches progress from log lines to a bar if stderr is a terminal.
@@ -77,19 +99,14 @@ function common.show_progress(options)
 	end
 end
 
----(waits) Probes every node, and waits for a leader election to end.
+---(waits) Begins a run, and probes.
 ---@param policy Policy
 ---@param options cli.Options
 ---@param state State
 ---@return Run, Facts
 function common.observe(policy, options, state)
-	local run = boot.begin(policy, options, state, { thorough = true, issues = not state.readonly })
-	local f = observe.look(run)
-	while f.electing and observe.left(run) > 0 do
-		task.sleep(0.5)
-		f = observe.look(run)
-	end
-	return run, f
+	local run = runs.command(policy, options, { state = state })
+	return run, observe.after_election(run)
 end
 
 return common

@@ -1,6 +1,8 @@
 -- definitions.lua - the table of commands, options and exit statuses. The parser, the help, the man page, the
 -- completions and docs/reference/commands.md all derive from it; run `make docs` after a change.
 -- SPDX-License-Identifier: MIT
+local check = require "util.check"
+local schema = require "config.schema"
 local tables = require "util.tables"
 local values = require "cli.values"
 
@@ -10,6 +12,7 @@ local values = require "cli.values"
 ---@field summary string
 ---@field description string
 ---@field policy? "load"|"strict"|"path"  takes POLICY; "strict" tolerates no broken template, "path" does not load it
+---@field moves_data? boolean  it needs etcd.data_dir
 ---@field operands? cli.Operand[]  positional arguments after POLICY
 ---@field options? string  space-separated names, besides the common options
 ---@field synopsis? string  replaces the generated argument list
@@ -50,7 +53,7 @@ function definitions.command_names()
 end
 
 local function script_names()
-	return require "util.check".sorted(require "config.shipped".names)
+	return check.sorted(require "config.shipped".names)
 end
 
 ---@type cli.Command[]
@@ -80,7 +83,7 @@ definitions.commands = {
 		name = "status", summary = "show members, instances, and DNS or load balancer entries",
 		description = "Lists each member's role, health, version, database size, alarms and Raft lag (entries "
 			.. "behind the leader). Exits with status 0 if one cluster has quorum, 3 if none has, "
-			.. "5 on split brain, and 1 if no node could be discovered.",
+			.. "5 on split brain, and 1 if it cannot discover any node or read etcd's credentials.",
 		policy = "load", options = "json timeout record replay trace",
 		example = "status --json",
 	},
@@ -94,7 +97,8 @@ definitions.commands = {
 	{
 		name = "diagnose", summary = "explain what is wrong and how to recover",
 		description = "Changes nothing. Prints the recovery commands if quorum or data is lost. Exits with status 0 if one "
-			.. "cluster has quorum, 3 if none has, 5 on split brain, and 1 if no node could be discovered.",
+			.. "cluster has quorum, 3 if none has, 5 on split brain, and 1 if it cannot discover any node or read etcd's "
+			.. "credentials.",
 		policy = "load", options = "json timeout override record replay trace",
 		example = "diagnose --record /tmp/incident",
 	},
@@ -106,14 +110,15 @@ definitions.commands = {
 		example = "endpoints --format kubeadm",
 	},
 	{
-		name = "pause", summary = "stop this node from changing cluster membership",
+		name = "pause", summary = "stop this node's membership changes and maintenance",
 		description = "Creates the file `pause` in the state directory. This node then does not bootstrap, change "
-			.. "membership or upgrade; etcd keeps running and still restarts. To freeze the cluster, pause every node.",
+			.. "membership, upgrade, defragment, repair its data or renew its certificate, so a forgotten pause lets the "
+			.. "certificate expire. etcd keeps running and still restarts. To freeze the cluster, pause every node.",
 		policy = "load",
 		example = "pause",
 	},
 	{
-		name = "resume", summary = "let a paused node change cluster membership again",
+		name = "resume", summary = "let a paused node continue",
 		description = "Undoes `pause` by removing the file `pause` from the state directory. "
 			.. "Does nothing if the node is not paused.",
 		policy = "load",
@@ -141,6 +146,13 @@ definitions.commands = {
 		example = "restart --timeout 10m",
 	},
 	{
+		name = "reload", summary = "reload the supervisor's policy, as a systemd unit's ExecReload",
+		description = "Sends SIGHUP to the process in `MAINPID`, and exits with status 2 if the supervisor rejects the "
+			.. "policy. The unit needs `RuntimeDirectory=`. From a shell, use `systemctl reload` instead.",
+		options = "timeout",
+		example = "reload --timeout 1m",
+	},
+	{
 		name = "backup", summary = "take, list, verify or export backups",
 		description = "Writes an etcd snapshot to the location in the policy key `backup.to`, and prints the backup's name.",
 		policy = "load",
@@ -149,25 +161,29 @@ definitions.commands = {
 		example = "backup --list",
 	},
 	{
-		name = "restore", summary = "rebuild this node's data directory from a backup",
-		description = "Stop etcd everywhere, then run `restore` on every node with the same backup. With the policy key "
-			.. "`backup.continuous`, `latest` includes the WAL archive, and a `--to-*` option stops at an earlier point.",
-		policy = "load",
-		options = "to-time to-revision to-index allow-mismatch etcd token aside owner drill min-revision timeout",
+		name = "restore", summary = "restore the cluster, this node or deleted keys from a backup",
+		description = "With `--cluster` or `--prefix`, run it once, beside the supervisors; without `--yes` these only show "
+			.. "what they would do, and exit with status 4. Otherwise stop etcd everywhere, and run it on every node with the "
+			.. "same backup. With the policy key `backup.continuous`, `latest` includes the WAL archive, and a `--to-*` "
+			.. "option stops at an earlier point.",
+		policy = "load", moves_data = true,
+		options = "cluster prefix yes cancel to-time to-revision to-index allow-mismatch etcd token aside owner drill "
+			.. "min-revision timeout",
 		operands = { { key = "backup", label = "NAME|latest|FILE", choices = list "latest" } },
-		example = "restore latest --aside",
+		example = "restore latest --cluster --to-time 2026-12-25T10:00:00Z",
 	},
 	{
 		name = "recover", summary = "create a new cluster from this node after quorum loss",
-		description = "Run `recover` on one surviving member. Without `--yes` it only shows which writes may be lost.",
-		policy = "load", options = "yes rejoin timeout override",
-		example = "recover --yes",
+		description = "Run `recover` on one surviving member. Without `--yes` it only shows which writes may be lost. "
+			.. "With `--cluster`, the other survivors rejoin by themselves.",
+		policy = "load", moves_data = true, options = "cluster yes rejoin timeout override",
+		example = "recover --cluster --yes",
 	},
 	{
 		name = "repair", summary = "rebuild this node's member from the other members",
 		description = "Moves damaged or diverged data aside if a majority of the voters agrees without it, and rejoins as a "
 			.. "new member. Nothing is deleted. Without `--yes` it only shows what it would do, and exits with status 4.",
-		policy = "load", options = "yes timeout override",
+		policy = "load", moves_data = true, options = "yes timeout override",
 		example = "repair --yes",
 	},
 	{
@@ -183,7 +199,7 @@ definitions.commands = {
 		description = "`cert ca DIR` writes `ca.crt` and `ca.key`. `cert client NAME DIR` signs `NAME.crt` and `NAME.key` "
 			.. "with that CA. `cert node ADDRESS... DIR` does the same for a node's IP addresses and DNS names, and names "
 			.. "the files after the first. Prints the paths it wrote. Only `--renew` replaces a file.",
-		synopsis = "{ca | client NAME | node ADDRESS...} DIR [OPTIONS]", options = "lifetime renew",
+		synopsis = "{ca | client NAME | node ADDRESS...} DIR [OPTIONS]", options = "lifetime renew no-common-name",
 		operands = {
 			{ key = "kind", label = "KIND", required = true, choices = list("ca", "client", "node") },
 			{ key = "words", label = "DIR", repeated = true },
@@ -195,8 +211,9 @@ definitions.commands = {
 		description = "Loads the policy file and generates etcd's configuration for a sample node, without writing it. "
 			.. "Errors name the file, line and key. Also checks member names, and the programs, certificates and "
 			.. "credential files that the policy names. The policy may be for another host, so a missing file is only "
-			.. "a warning, and only if its directory exists. A missing backup.encrypt or backup.decrypt program is an error.",
-		policy = "strict", options = "output",
+			.. "a warning, and only if its directory exists. It also warns of a `decide` that returns no plan for a sample "
+			.. "node, a `size` above a fixed list, a misspelt `ETCD_*` name, and a backup directory inside the data directory.",
+		policy = "strict", options = "output strict",
 		example = "check policy.lua",
 	},
 	{
@@ -208,7 +225,7 @@ definitions.commands = {
 	{
 		name = "modules", summary = "list the built-in Lua scripts and your overrides of them",
 		description = "A script in a `--path` directory or beside the policy file overrides the built-in one of that name.",
-		policy = "path", options = "luarc",
+		policy = "path", options = "luarc busted",
 		example = "modules policy.lua",
 	},
 	{
@@ -231,7 +248,7 @@ definitions.commands = {
 		name = "simulate", summary = "test a policy against random failures in a simulated cluster",
 		description = "Needs no etcd or network. Exits with status 1 if the cluster stays broken after the faults stop, "
 			.. "splits or loses a live member, and prints the shortest such scenario as a spec for `test`.",
-		policy = "strict", options = "runs seed nodes within override json",
+		policy = "strict", options = "runs seed nodes zones within override json",
 		example = "simulate policy.lua --runs 1000 --nodes 5",
 	},
 	{
@@ -258,8 +275,6 @@ definitions.commands = {
 
 ---@type cli.Option[]
 definitions.options = {
-	{ name = "timeout", value = "DURATION", parse = values.duration, anywhere = true,
-		help = "how long to wait for progress, such as 90s or 10m; overrides the policy key `timeout`" },
 	{ name = "output", value = "PATH[=TEMPLATE]", parse = values.output, store = values.into "output", anywhere = true,
 		help = "where etcd's configuration goes (`-` is stdout), and in which format (default: `env`); repeatable; "
 			.. "overrides the policy key `output`" },
@@ -267,7 +282,7 @@ definitions.options = {
 	{ name = "override", value = "RULE", choices = values.overridable_rules, parse = values.rule,
 		store = values.into "overrides", anywhere = true,
 		help = "disable a safety rule; repeatable. This can lose data, so first read about the rule in "
-			.. "docs/reference/safety.md" },
+			.. "docs/reference/decision-rules.md" },
 	{ name = "json", anywhere = true, help = "print the report or list as one JSON object" },
 	{ name = "explain", help = "also print each check that led to the decision, and its result" },
 	{ name = "facts", help = "print the observed state of the nodes and the cluster as JSON, instead of the next action" },
@@ -283,8 +298,11 @@ definitions.options = {
 			.. "and compare them, or else start a scratch etcd on it" },
 	{ name = "changes", help = "list the writes in the WAL archive, with time, Raft index, user and key" },
 	{ name = "prefix", value = "KEY", help = "with `--changes`, only the writes to keys that begin with KEY" },
-	{ name = "since", value = "DURATION", parse = values.duration,
-		help = "with `--changes`, only the writes of the last DURATION, such as 1h" },
+	{ name = "prefix", command = "restore", value = "KEY",
+		store = function(options, key) options.prefix, options.prefix_repeated = key, options.prefix ~= nil end,
+		help = "with `restore`, copy the missing keys that begin with KEY into the running cluster" },
+	{ name = "since", value = "WHEN", parse = values.since,
+		help = "with `--changes`, only the writes since a time, or of the last duration, such as 1h" },
 	{ name = "export", value = "FILE",
 		help = "write the latest state, or that of a `--to-*` option, to FILE as an ordinary etcd snapshot" },
 	{ name = "from", value = "NAME",
@@ -300,6 +318,10 @@ definitions.options = {
 	{ name = "token", value = "TOKEN", parse = values.token,
 		help = "cluster token for the restored cluster, the same on every node; by default derived from the backup" },
 	{ name = "yes", help = "carry out the recovery or repair instead of only showing what it would do" },
+	{ name = "yes", command = "restore",
+		help = "with `--cluster` or `--prefix`, carry out the restore instead of only showing what it would do" },
+	{ name = "cluster", help = "have the supervisors of the other nodes move their data aside and join the new cluster" },
+	{ name = "cancel", help = "return to the old cluster after an interrupted `--cluster`, if that is safe" },
 	{ name = "rejoin", help = "move this node's old data aside, so that it joins the cluster that replaced its own" },
 	{ name = "aside", help = "before restoring, rename the existing `member` directory to `member.aside-TIME`" },
 	{ name = "drill", help = "practise a restore: the cluster writes nothing to the backup store, the marker or DNS" },
@@ -315,7 +337,9 @@ definitions.options = {
 	{ name = "seed", value = "N", parse = values.whole(0, math.maxinteger),
 		help = "selects the scenarios; the default is 1" },
 	{ name = "nodes", value = "N", parse = values.whole(1, 15),
-		help = "size of the simulated cluster; the default is the policy key `size`, or 3" },
+		help = "size of the simulated cluster; the default is the policy key `size`, the length of a static list, or 3" },
+	{ name = "zones", value = "ZONE,...", parse = values.zones,
+		help = "the zones over which the simulated nodes are spread; the default is `a`" },
 	{ name = "within", value = "DURATION", parse = values.duration,
 		help = "how long the cluster may take to heal after the last fault; the default is 24h" },
 	{ name = "format", value = "FORMAT", choices = list("urls", "env", "kubeadm"), explains_choices = true,
@@ -324,9 +348,15 @@ definitions.options = {
 	{ name = "for", value = "USE", choices = list "kubernetes", explains_choices = true,
 		help = "`kubernetes` prints a policy for the etcd of a Kubernetes control plane" },
 	{ name = "lifetime", value = "DURATION", parse = values.lifetime,
-		help = "how long the certificate is valid; the default is `3650d` for a CA and otherwise `365d`" },
+		help = "how long the certificate is valid, such as `90d` (a bare number is seconds); the default is `3650d` for "
+			.. "a CA and otherwise `365d`" },
+	{ name = "strict", help = "exit with status 2 if there is a warning" },
 	{ name = "renew", help = "replace an existing client or node certificate, and keep its key" },
-	{ name = "luarc", anywhere = true, help = "print a `.luarc.json` that enables editor autocompletion in policy files" },
+	{ name = "no-common-name",
+		help = "omit a client certificate's Common Name, which etcd's HTTP gateway rejects once authentication is enabled" },
+	{ name = "luarc", anywhere = true, help = "print a `.luarc.json` with which editors complete and check policies, "
+		.. "and write the types that it names below `~/.local/share`" },
+	{ name = "busted", help = "print a `.busted` with which plain `busted` runs a policy's specs" },
 	{ name = "set", value = "KEY=VALUE", parse = values.assignment, store = values.into "args", anywhere = true,
 		help = "pass VALUE to the policy file, which reads it as `args.KEY`; repeatable" },
 	{ name = "path", value = "DIR", store = function(options, dir) table.insert(options.path, dir) end, anywhere = true,
@@ -383,6 +413,20 @@ end
 ---@return boolean
 function definitions.takes(command, name)
 	return tables.find(definitions.options_named(command.options), "name", name) ~= nil
+end
+
+-- The flags of policy keys are declared with their keys.
+for position, path in ipairs(check.sorted(schema.flagged)) do
+	local key, name = schema.flagged[path], path:gsub("[._]", "-")
+	local flag = assert(key.flag)
+	table.insert(definitions.options, position, {
+		name = name, value = flag.value, parse = values.of_key(key[1]), anywhere = flag.anywhere,
+		help = ("%s; overrides the policy key `%s`"):format(flag.help, path),
+	})
+	for command_name in (flag.commands or ""):gmatch "%S+" do
+		local command = assert(definitions.command(command_name), command_name)
+		command.options = (command.options and command.options .. " " or "") .. name
+	end
 end
 
 return definitions

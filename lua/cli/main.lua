@@ -3,12 +3,12 @@
 local arguments = require "cli.arguments"
 local cleanup = require "util.cleanup"
 local definitions = require "cli.definitions"
-local exit = require "cluster.exit"
+local exit = require "reconcile.exit"
 local lazy = require "util.lazy"
 local help = lazy "cli.help"
 local instrument = lazy "cli.instrument"
 local log = require "core.log"
-local observers = require "cluster.observers"
+local observers = require "reconcile.observers"
 local policy_file = require "cli.policy_file"
 local signals = require "util.signals"
 local task = require "core.task"
@@ -22,9 +22,13 @@ local function execute(command, options)
 	if command.policy and command.policy ~= "path" then
 		options.allow_io = command.policy == "load" and command.name ~= "plan" and not options.replay
 		policy, why = policy_file.load(options, command.policy)
-		if not policy then return exit.usage(why) end
+		if not policy and command.name ~= "supervise" then return exit.usage(why) end
 	end
-	return require("cli.commands." .. command.name)(policy, options)
+	if policy and command.moves_data and not policy.etcd.data_dir then
+		return exit.usage(("%s: %s needs etcd.data_dir, which is false; set it to the path of etcd's data directory")
+			:format(policy.path, command.name))
+	end
+	return require("cli.commands." .. command.name)(policy, options, why)
 end
 
 -- Runs the command as a task that TERM, INT and HUP cancel, which releases what it holds. A command that has set
@@ -67,6 +71,7 @@ local function dispatch(argv)
 	log.setup { level = options.log_level, format = options.log_format }
 	if command.policy and not options.policy and not options.replay then
 		options.policy, why = policy_file.default()
+		if command.name == "supervise" then options.policy = options.policy or definitions.DEFAULT_POLICY end
 		if not options.policy and command.policy ~= "path" then return exit.usage(why) end
 	end
 	local instrumented = options.record or options.replay or options.trace or options.log_level == "debug"

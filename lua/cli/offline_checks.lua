@@ -5,14 +5,18 @@
 -- SPDX-License-Identifier: MIT
 local certificates = require "etcd.certificates"
 local check = require "util.check"
-local config = require "cluster.launch.config"
+local config = require "launch.config"
 local deferred_checks = require "util.deferred_checks"
+local fork = require "util.fork"
 local fs = require "core.fs"
 local guarded = require "util.guarded"
-local identity = require "cluster.facts.identity"
+local identity = require "facts.identity"
 local inventory = require "sdk.inventory"
-local issuer = require "cluster.tls.issuer"
-local program = require "cluster.launch.program"
+local issuer = require "tls.issuer"
+local paths = require "util.paths"
+local program = require "launch.program"
+local proposal = require "config.proposal"
+local sample = require "testing.facts"
 local standby = require "util.standby"
 local task = require "core.task"
 
@@ -25,6 +29,13 @@ local offline_checks = {}
 local SAMPLE_INSTANCE = {
 	id = "i-0123456789abcdef0", name = "node", state = "live", zone = "zone", region = "region", tags = {},
 	addresses = { private_v4 = "192.0.2.1", hostname = "node.example.com" },
+}
+
+local THREE = { a = "live", b = "live", c = "live" }
+local SITUATIONS = {
+	{ "a node that finds no cluster", { me = "a", machines = THREE } },
+	{ "an empty node that finds a cluster", { me = "a", machines = THREE, members = { "b", "c" } } },
+	{ "a member that restarts", { me = "a", machines = THREE, members = { "a", "b", "c" }, disk = "member" } },
 }
 
 local function add(list, subject, message)
@@ -54,16 +65,16 @@ local function check_programs(found, policy, programs)
 	-- Nothing else reveals a missing `decrypt` until a backup is needed.
 	for _, key in ipairs { "decrypt", "encrypt" } do
 		local argv = policy.backup and policy.backup[key]
-		if argv then add(found.errors, "backup." .. key, program.uninstalled(argv[1])) end
+		if argv then add(found.warnings, "backup." .. key, program.uninstalled(argv[1])) end
 	end
 	local issue = policy.etcd.tls.issue
 	if issue and issue.command then programs[issue.command[1]] = "etcd.tls.issue.command" end
 	for _, output in ipairs(policy.output) do
 		if output.reload then programs[output.reload[1]] = ("output %s: reload"):format(output.path) end
 	end
-	local sample = config.made_up(policy, "founder")
-	local argv = policy.exec and program.words(policy, sample)
-	if argv then add(found.errors, nil, program.disagrees(policy, argv, sample.env)) end
+	local founder = config.made_up(policy, "founder")
+	local argv = policy.exec and program.words(policy, founder)
+	if argv then add(found.errors, nil, program.disagrees(policy, argv, founder.env)) end
 	if argv and argv[1] ~= "etcd" then programs[argv[1]] = "exec" end
 	for _, name in ipairs(check.sorted(programs)) do add(found.warnings, programs[name], program.uninstalled(name)) end
 end
@@ -85,6 +96,39 @@ local function check_sample_name(found, policy)
 	if type(name) == "string" and name:find "[,=]" then
 		add(found.errors, "etcd.name", ("expected %s, got %s for a sample instance")
 			:format(check.member_name(name), check.shown(name)))
+	end
+end
+
+-- The function may need files or tags that the samples lack, so an error that it raises or returns is not reported.
+local function check_decide(found, policy)
+	for _, situation in ipairs(SITUATIONS) do
+		local result, failure = guarded.pure("decide", policy.decide, sample.facts(situation[2]))
+		if not failure or result ~= nil then
+			local plan, message = guarded.read("decide", policy.decide, proposal.read, result)
+			if not plan then return add(found.warnings, "for " .. situation[1], message) end
+		end
+	end
+end
+
+local function check_size(found, policy)
+	local listed = inventory.fixed_size(policy.discover)
+	if listed and policy.size and policy.size > listed then
+		add(found.warnings, "size", ("%d is more than the %d that `discover` lists, so a new cluster would wait forever; "
+			.. "lower it, or list the other nodes"):format(policy.size, listed))
+	end
+end
+
+local function is_inside(path, directory)
+	return (paths.resolved(path) .. "/"):find(paths.resolved(directory) .. "/", 1, true) == 1
+end
+
+-- A directory store is described by its path, which may be on a mount that hangs.
+local function check_backup_directory(found, policy)
+	local store = policy.backup and policy.backup.to.what
+	local data_dir = policy.etcd.data_dir and paths.absolute(policy.etcd.data_dir)
+	if store and store:find "^/" and data_dir and fork.call(store, is_inside, store, data_dir) then
+		add(found.warnings, "backup.to", ("%s is inside etcd.data_dir, so the backups would be lost with the data; use a "
+			.. "directory on other storage"):format(store))
 	end
 end
 
@@ -114,6 +158,9 @@ function offline_checks.run(policy)
 	end
 	run_validations(found, policy, deferred)
 	check_sample_name(found, policy)
+	check_decide(found, policy)
+	check_size(found, policy)
+	check_backup_directory(found, policy)
 	check_files(found, policy, deferred.files)
 	check_programs(found, policy, deferred.programs)
 	return found

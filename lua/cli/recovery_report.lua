@@ -48,6 +48,19 @@ Rejoining moves this node's data aside (renames it, deleting nothing).
 Writes that only this node has are lost to the cluster.
 ]]
 
+local FORK = [[
+Split brain: %s.
+Rejoining gives up this node's side: it moves this node's data aside (renames it, deleting nothing).
+Writes that only this side has are lost to the other.
+%s]]
+
+---@param f Facts
+---@return string
+function report.fork(f)
+	local larger = f.fork.keep == plan.hex(f.data_dir.cluster_id)
+	return FORK:format(f.fork.text, larger and "Warning: this node's side has more writes.\n" or "")
+end
+
 ---@param f Facts
 ---@return string  empty if there is no lost cluster to describe
 function report.text(f)

@@ -1,34 +1,64 @@
 -- survey.lua - the read-only view of the cluster that `status` and `diagnose` print.
 -- SPDX-License-Identifier: MIT
-local boot = require "cluster.boot"
-local exit = require "cluster.exit"
-local observe = require "cluster.observe.observe"
-local origin = require "cluster.timeline.origin"
-local pending = require "cluster.launch.pending"
-local registration = require "cluster.registration"
+local clusters = require "facts.clusters"
+local exit = require "reconcile.exit"
+local host = require "report.host"
+local observe = require "reconcile.observe.observe"
+local origin = require "history.origin"
+local pending = require "launch.pending"
+local registration = require "reconcile.registration"
+local runs = require "reconcile.runs"
+local standby = require "util.standby"
+local supervisor = require "cli.diagnose.supervisor"
 local task = require "core.task"
 local lazy = require "util.lazy"
-local restorer = lazy "backup.auto.restorer"
+local auto_restore = lazy "restore.auto.extension"
 
 local REGISTRAR_TIMEOUT = 5 -- seconds
+
+---@class SurveyFacts : Facts  A recording keeps these fields too.
+---@field host Host?
+---@field supervisor SupervisorStatus?
+
+-- Every failed probe would name the unreadable files again.
+local function blame_credentials(f, unreadable)
+	if not unreadable or f.clusters[1] and f.clusters[1].quorum or not clusters.obstacle(f) then return nil end
+	for _, probe in pairs(f.probes) do
+		if clusters.is_rejected(probe) then probe.why = "this user cannot read the credentials for etcd" end
+	end
+	return next(f.probes) and unreadable
+end
+
+local function inspect_host(run, f, unreadable)
+	local policy = run.policy
+	f.supervisor = supervisor.read(run)
+	f.host = { pause = policy.state_dir .. "/pause", unreadable = blame_credentials(f, unreadable) }
+	if f.host.unreadable then return end
+	f.host.foreign = not standby.is(policy) and host.foreign_address(policy, f) or nil
+	if f.supervisor and f.supervisor.running then
+		f.host.denied = f.supervisor.denied
+	elseif not f.me.running then
+		f.host.denied, f.host.root_only = host.predict(policy)
+	end
+end
 
 ---@param policy Policy
 ---@param options cli.Options
 ---@param mode? {await_election: boolean}  probe again while a leader election may be in progress
----@return Run, Facts, table[] registrations, integer status
+---@return Run, SurveyFacts, table[] registrations, integer status
 return function(policy, options, mode)
-	local run = boot.begin_readonly(policy, options, { thorough = true, restorer = restorer })
-	local f = observe.look(run)
-	while mode and mode.await_election and f.electing and observe.left(run) > 0 do
-		task.sleep(0.5)
-		f = observe.look(run)
-	end
+	local unreadable = not options.replayed and host.unreadable_credentials(policy.etcd) or nil
+	local run = runs.command(policy, options, { extension = auto_restore, reports_tls = unreadable ~= nil })
+	local f = mode and mode.await_election and observe.after_election(run) or observe.look(run)
+	---@cast f SurveyFacts
+	if not options.replayed then inspect_host(run, f, unreadable) end
 	if f.cluster then f.cluster.origin = origin.find(run, f.cluster.id) end
 	f.pending_restart = (pending.of(run, f) or {}).list
 	local registered = registration.cluster(run, f, {
 		dry = true, deadline = task.now() + REGISTRAR_TIMEOUT,
 	})
 	local status = f.cluster and exit.OK or f.clusters[2] and f.clusters[2].quorum and exit.SPLIT_BRAIN or exit.TIMEOUT
+	if f.host and f.host.unreadable then status = exit.FAILED end
 	if not f.inventory and next(f.probes) == nil then
 		status = exit.failed(f.inventory_why
 			or "no etcd nodes were discovered; check that the policy key discover selects this cluster's nodes")

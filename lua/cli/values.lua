@@ -1,10 +1,11 @@
 -- values.lua - parsers for option values. Each returns the value, or nil and a message.
 -- SPDX-License-Identifier: MIT
-local date = require "util.date"
+local check = require "util.check"
 local duration = require "util.duration"
 local gate = require "core.gate"
 local lazy = require "util.lazy"
 local tables = require "util.tables"
+local date = lazy "util.date"
 local nearest = lazy "util.nearest"
 
 local values = {}
@@ -20,10 +21,12 @@ function values.duration(text)
 end
 
 ---@param text string
----@return integer? seconds, string?
+---@return {seconds: integer, unitless: boolean}?, string?
 function values.lifetime(text)
 	local seconds = math.tointeger(values.duration(text) or 0)
-	if seconds and seconds >= 1 and seconds <= 36500 * 86400 then return seconds end
+	if seconds and seconds >= 1 and seconds <= 36500 * 86400 then
+		return { seconds = seconds, unitless = tonumber(text) ~= nil }
+	end
 	return nil, ('expected a duration from 1s to 36500d, such as 12h or 365d, got "%s"'):format(text)
 end
 
@@ -54,16 +57,19 @@ function values.token(text)
 end
 
 ---@param text string
----@return integer?, string?
-function values.revision(text)
-	if text:find "^%d+$" and #text <= 17 then return math.tointeger(tonumber(text)) end
-	return nil, ("expected an etcd revision, a whole number of up to 17 digits, got %q"):format(text)
+---@return string[]?, string?
+function values.zones(text)
+	local zones = {}
+	for zone in text:gmatch "[^,%s]+" do zones[#zones + 1] = zone end
+	if zones[1] then return zones end
+	return nil, ("expected zone names, separated by commas, got %q"):format(text)
 end
 
 ---@param text string
 ---@return number? unix_time, string?
 function values.time(text)
-	local standard = text:upper():gsub("^(%d+%-%d+%-%d+) ", "%1T"):gsub("(T%d%d:%d%d)([Z+-])", "%1:00%2")
+	local standard = text:upper():gsub("^(%d%d%d%d)(%d%d)(%d%d)T(%d%d)(%d%d)(%d%d)", "%1-%2-%3T%4:%5:%6")
+		:gsub(" ?UTC$", "Z"):gsub("^(%d+%-%d+%-%d+) ", "%1T"):gsub("(T%d%d:%d%d)([Z+-])", "%1:00%2")
 	local seconds, clock = date.parse(standard), standard:match "^(.-:%d%d:%d%d)"
 	-- date.parse carries an impossible day or minute over.
 	if seconds and os.date("!%Y-%m-%dT%H:%M:%S", date.parse(clock .. "Z")) == clock then
@@ -73,15 +79,41 @@ function values.time(text)
 		:format(text)
 end
 
+---@param text string
+---@return {ago: number?, time: number?}?, string?
+function values.since(text)
+	local since = { ago = values.duration(text), time = (values.time(text)) }
+	if next(since) then return since end
+	return nil, ("expected a duration such as 1h30m, or a time with its zone such as 2026-12-25T10:00:00Z, got %q")
+		:format(text)
+end
+
 ---Returns a parser for the whole numbers in a range.
 ---@param least integer
 ---@param most integer
+---@param expected string?  describes them in the message
 ---@return fun(text: string): integer?, string?
-function values.whole(least, most)
+function values.whole(least, most, expected)
 	return function(text)
 		local number = text:find "^%d+$" and tonumber(text)
 		if math.type(number) == "integer" and number >= least and number <= most then return math.tointeger(number) end
-		return nil, ("expected a whole number from %d to %d, got %q"):format(least, most, text)
+		return nil, ("expected %s, got %q"):format(expected or ("a whole number from %d to %d"):format(least, most), text)
+	end
+end
+
+values.revision = values.whole(0, 99999999999999999, "an etcd revision, a whole number of up to 17 digits")
+
+---Returns a parser for the flag of a policy key. The text is a number or boolean if the key accepts it as one.
+---@param validate Validator
+---@return fun(text: string): any, string?
+function values.of_key(validate)
+	if validate == check.seconds_or_none then return values.duration end
+	return function(text)
+		local literal = tonumber(text) or ({ ["true"] = true, ["false"] = false })[text]
+		if literal ~= nil and not validate(literal) then return literal end
+		local expected = validate(text)
+		if not expected then return text end
+		return nil, ("expected %s, got %s"):format(expected, check.shown(text))
 	end
 end
 

@@ -3,8 +3,10 @@
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
 local lazy = require "util.lazy"
+local nearest = lazy "util.nearest"
 local paths = lazy "util.paths"
 local registered_names = require "util.registered_names"
+local tables = require "util.tables"
 
 local ineffective = {}
 
@@ -14,6 +16,9 @@ local LISTENERS = {
 		"ETCD_PEER_CERT_ALLOWED_HOSTNAME" } },
 }
 local TLS_EXTRA = { "ETCD_CIPHER_SUITES", "ETCD_TLS_MIN_VERSION", "ETCD_TLS_MAX_VERSION" }
+-- The variables of etcd 3.4 to 3.7 that its configuration file lacks.
+local FLAGS_ONLY = [[CLIENT_CRL_FILE CONFIG_FILE FORCE_NEW_CLUSTER PEER_CRL_FILE PROXY_DIAL_TIMEOUT PROXY_FAILURE_WAIT
+	PROXY_READ_TIMEOUT PROXY_REFRESH_INTERVAL PROXY_WRITE_TIMEOUT RAFT_READ_TIMEOUT RAFT_WRITE_TIMEOUT]]
 local KEEPS_RELATIVE_PATHS = { env = true, shell = true, flags = true, yaml = true, docker = true }
 local IGNORES_IMAGE = { json = true, systemd = true, ["systemd-unit"] = true, upstart = true }
 
@@ -55,6 +60,23 @@ local function check_listener(etcd, given, listener, warn)
 			.. 'set etcd.%s = "https" (or "http" if this is intended)', key and "etcd.tls." .. key or "etcd.extra." .. variable,
 			scheme, listener.name, scheme)
 		return enables_tls and message
+	end
+end
+
+-- A name that resembles none of etcd's may be meant for a wrapper, or for a newer etcd.
+local function check_variable_names(extra, warn)
+	if not next(extra) then return end
+	local known, names = tables.set(FLAGS_ONLY, "ETCD_"), {}
+	for _, set in ipairs { require "etcd.config_keys", check.ours, check.contradicts } do
+		for name in pairs(set) do known[name] = true end
+	end
+	for name in pairs(known) do names[#names + 1] = name:sub(#"ETCD_" + 1) end
+	for _, name in ipairs(check.sorted(extra)) do
+		local suffix = name:sub(#"ETCD_" + 1)
+		if not known[name] and nearest.mistyped(suffix, names) then
+			warn("etcd.extra.%s is not a setting of etcd 3.4 to 3.7, and has no effect; did you mean ETCD_%s?", name,
+				nearest.name(suffix, names))
+		end
 	end
 end
 
@@ -102,6 +124,7 @@ function ineffective.find(policy, given)
 				.. "environment", name, name)
 		end
 	end
+	check_variable_names(etcd.extra, warn)
 	local _, relative = registered_names.first(policy.register)
 	if relative and etcd.tls.issue and not etcd.tls.issue.names then
 		warn("issued certificates do not cover the name of register[%d], because it is relative to its zone; write the "

@@ -2,13 +2,16 @@
 -- nil, message, "usage", and the message names the file, the line and the key.
 -- SPDX-License-Identifier: MIT
 local guarded = require "util.guarded"
+local holes = require "util.holes"
 local ineffective = require "config.ineffective"
+local later = require "util.lazy"
 local modules = require "config.modules"
 local proposal = require "config.proposal"
 local sandbox = require "config.sandbox"
 local seam = require "core.seam"
 local source = require "util.source"
 local standby = require "util.standby"
+local syntax_errors = later "config.syntax_errors"
 local task = require "core.task"
 local validate = require "config.validate"
 
@@ -27,6 +30,9 @@ end
 -- It names a field that is nil, and cannot know that the field is to come from the command line.
 local function told(path, raised, args)
 	local text = guarded.raised(raised)
+	if text:find '^[^\n]-:%d+: unknown name "[^\n]*$' or text:find '^[^\n]-:%d+: cannot assign global "[^\n]*$' then
+		text = syntax_errors.reword(path, source.texts[path] or "", text)
+	end
 	local name = args and text:match "a nil value %(field '([%w_]+)'%)"
 	if name and args[name] == nil and (source.texts[path] or ""):find("%f[%w_]args%." .. name .. "%f[^%w_]") then
 		text = ("%s; args.%s is not set, so pass --set %s=VALUE"):format(text, name, name)
@@ -82,7 +88,7 @@ local function run(what, chunk, allow_io)
 end
 
 ---@param path string
----@param options {path: string[]?, args: table?, output: table?, timeout: number?, allow_io: boolean?}?
+---@param options {path: string[]?, args: table?, output: table?, allow_io: boolean?, [string]: any}?
 ---@return Policy|nil, string?, Code?
 function policy.load(path, options)
 	options, loading = options or {}, true
@@ -91,20 +97,20 @@ function policy.load(path, options)
 	modules.env = sandbox.make(options.args or {})
 	local text, why = modules.source(path)
 	if not text then return usage("%s", why) end
-	local chunk, broken = source.compile(text, path, modules.env)
-	if not chunk then
-		---@cast broken string
-		local comma = broken:find "'}' expected" and not broken:find "near <eof>$"
-		return usage("%s%s", broken, comma and "; a comma may be missing between two table entries" or "")
-	end
+	local chunk, broken = source.compile(text, path, modules.env, { record_holes = true })
+	if not chunk then return usage("%s", syntax_errors.reword(path, text, tostring(broken))) end
 	local what = "the top level of " .. path
 	local offline = what .. " during the commands `check`, `plan`, `render` and `test`"
 	local member_errors <close> = standby.collect_errors()
+	local nil_entries <close> = holes.collect()
 	local fine, result, messages = run(offline, chunk, options.allow_io)
 	if not fine then return told(path, result, options.args or {}) end
 	fine, result = task.pure(what, PATIENCE, validate.policy, path, result, options) -- it runs templates of the user's
 	if fine and not standby.is(result) then messages[#messages + 1] = member_errors[1] end
-	if fine and not messages[1] then return result end
+	if fine and not messages[1] then
+		for _, hole in ipairs(nil_entries()) do table.insert(result.warnings, "a list ends early, because " .. hole) end
+		return result
+	end
 	if not fine then messages[#messages + 1] = select(2, explain(path, result)) end
 	return usage("%s", in_order(messages))
 end

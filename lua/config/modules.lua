@@ -5,6 +5,7 @@
 --
 -- Every script runs in the sandbox, built-in or not. It can require libraries and other scripts, but not the engine.
 -- SPDX-License-Identifier: MIT
+local check = require "util.check"
 local embed = require "core.embed"
 local fs = require "core.fs"
 local guarded = require "util.guarded"
@@ -13,6 +14,7 @@ local libraries = require "config.libraries"
 local log = require "core.log"
 local proc = require "core.proc"
 local later = require "util.lazy"
+local namesakes = require "config.namesakes"
 local nearest = later "util.nearest"
 local script_result = later "config.script_result"
 local sealed = require "util.sealed"
@@ -28,7 +30,8 @@ local modules = {
 	env = nil, -- the policy file's environment; set by config/load.lua
 }
 
-local loaded = {} -- by name
+local loaded = {} -- by name; by path if a name can mean several files
+local own = {} -- by path: the file overrides nothing, see config.namesakes
 local paths = {} -- of the modules that came from files, including those that failed to load
 local produced = setmetatable({}, { __mode = "k" }) -- every value that this loader has returned
 local stale = false -- the search path has changed since they were loaded
@@ -81,17 +84,23 @@ function modules.file(file)
 	end
 end
 
+-- Returns the user's files for a module, in the order of the directories and then of `aliases`.
+local function files_of(aliases)
+	local files = {}
+	for _, dir in ipairs(aliases[1]:find "^[%w_-][%w_.-]*$" and modules.dirs or {}) do
+		for _, alias in ipairs(aliases) do
+			local path = ("%s/%s.lua"):format(dir, (alias:gsub("%.", "/")))
+			if fs.stat(path) then table.insert(files, path) end
+		end
+	end
+	return files
+end
+
 -- The path of the user's file for a module; nil where there is none, and the binary's own module is used.
 ---@param name string
 ---@return string?
 function modules.find(name)
-	if not name:find "^[%w_-][%w_.-]*$" then return nil end
-	for _, dir in ipairs(modules.dirs) do
-		for _, alias in ipairs(legacy.names(name)) do
-			local path = ("%s/%s.lua"):format(dir, (alias:gsub("%.", "/")))
-			if fs.stat(path) then return path end
-		end
-	end
+	return files_of(legacy.names(name))[1]
 end
 
 ---@return boolean
@@ -140,7 +149,7 @@ local function script_require(name)
 	if type(name) ~= "string" then error("require: expected a module name, got " .. type(name), 2) end
 	local library = libraries.get(name, script_realm)
 	if library then return library end
-	return modules.require(name)
+	return modules.require(name, name)
 end
 
 local script_env = stdlib.environment({ require = script_require }, function(_, name)
@@ -155,19 +164,25 @@ local function run_builtin(name)
 	return chunk(name)
 end
 
-local function run_file(name, path)
+local function run_file(name, path, required)
 	local text, why = modules.source(path)
 	if not text then error(why, 0) end
-	local chunk, broken = source.compile(text, path, shipped.names[name] and script_env or modules.env or _G)
+	local env = shipped.names[name] and script_env or modules.env or _G
+	local chunk, broken = source.compile(text, path, env, { record_holes = env ~= script_env })
 	if not chunk then error(broken, 0) end
-	return script_result.accept(name, path, (chunk(name, path)), run_builtin)
+	local value = chunk(name, path)
+	own[path], why = namesakes.is_own(name,
+		{ path = path, text = text, value = value, callable = script_result.callable(value), required = required })
+	if why then log.warn(why) end
+	if own[path] then return value == nil or value end
+	return script_result.accept(name, path, value, run_builtin)
 end
 
 -- Like pcall. An overridden rule has its own CPU limit, so that an endless loop in it does not fail the policy file.
-local function run(name, path)
+local function run(name, path, required)
 	if not path then return pcall(run_builtin, name) end
-	if shipped.kind(name) or not shipped.names[name] then return pcall(run_file, name, path) end
-	return task.pure("the top level of " .. path, guarded.CPU_LIMIT, run_file, name, path)
+	if shipped.kind(name) or not shipped.names[name] then return pcall(run_file, name, path, required) end
+	return task.pure("the top level of " .. path, guarded.CPU_LIMIT, run_file, name, path, required)
 end
 
 local function unknown(name)
@@ -183,8 +198,54 @@ local function unknown(name)
 		hint ~= "" and hint or "; if the module is yours, pass its directory with --path DIR")
 end
 
+-- Returns the value of a file, or without `path` of the built-in script. It is run only once.
+local function load_once(name, path, required)
+	local key = namesakes.shared(name) and path or name
+	if loaded[key] == LOADING then
+		error(("module %q requires itself, directly or indirectly; remove the circular require"):format(name), 3)
+	elseif loaded[key] ~= nil then
+		return loaded[key]
+	end
+	loaded[key], paths[name] = LOADING, path or paths[name]
+	local fine, value = run(name, path, required)
+	loaded[key] = fine and value or nil
+	if not fine then error(value, 0) end
+	if shipped.names[name] and not own[path] then produced[value] = true end
+	return value
+end
+
+-- Of markers/NAME.lua and stores/NAME.lua in one directory, the second hides the first only as a built-in's override.
+local function candidates(name)
+	local aliases = legacy.names(name)
+	if aliases[2] and (not shipped.names[name] or namesakes.required(name)) then aliases = { aliases[2], aliases[1] } end
+	return files_of(aliases)
+end
+
+-- Returns the user's file for a module, or nil, and whether `require` named that very file.
+local function locate(name, written)
+	if stale then loaded, paths, stale = reusable(), {}, false end
+	if not namesakes.shared(name) then return modules.find(name), false end
+	local named = written and files_of { written }[1]
+	if named then return named, true end
+	local files = candidates(name)
+	for i, path in ipairs(files) do
+		if not namesakes.possible(name, path) then
+			if files[i + 1] == path:gsub("/markers/([^/]*)$", "/stores/%1") and not namesakes.required(name) then
+				log.warn(("using %s, not %s; remove the file that you do not need"):format(path, files[i + 1]))
+			end
+			return path, false
+		elseif loaded[path] ~= LOADING then -- in the file itself, the name means the script behind it
+			load_once(name, path, false)
+			if not own[path] then return path, false end
+		end
+	end
+	return not shipped.names[name] and files[1] or nil, false
+end
+
 -- Returns a script: the user's file if there is one, otherwise the built-in. Raises if it cannot be loaded.
-function modules.require(name)
+---@param name string
+---@param written string?  the name as a script passed it to `require`
+function modules.require(name, written)
 	name = legacy.current_name(name)
 	if stale then loaded, paths, stale = reusable(), {}, false end
 	-- A spec may stub a built-in script through package.loaded.
@@ -192,18 +253,12 @@ function modules.require(name)
 		local stub = shipped.names[name] and package.loaded[alias]
 		if stub and not produced[stub] and not modules.find(name) then return stub end
 	end
-	if loaded[name] == LOADING then
-		error(("module %q requires itself, directly or indirectly; remove the circular require"):format(name), 2)
-	elseif loaded[name] ~= nil then
-		return loaded[name]
-	end
-	local path = modules.find(name)
+	local key = namesakes.shared(name) and (written and "require " .. written or "script " .. name) or name
+	if loaded[key] ~= nil and loaded[key] ~= LOADING then return loaded[key] end
+	local path, required = locate(name, written)
 	if not path and not shipped.names[name] then error(unknown(name), 2) end
-	loaded[name], paths[name] = LOADING, path
-	local fine, value = run(name, path)
-	loaded[name] = fine and value or nil
-	if not fine then error(value, 0) end
-	if shipped.names[name] then produced[value] = true end
+	local value = load_once(name, path, required)
+	loaded[key] = value
 	return value
 end
 
@@ -223,10 +278,8 @@ local no_function, no_marker = instead_of(next), instead_of {
 	read = next, write = next, list = next, get = next, put = next, remove = next,
 }
 
--- The `require` of the user's files.
-function modules.reach(name)
-	if type(name) ~= "string" then error("require: expected a module name, got " .. type(name), 2) end
-	name = legacy.current_name(name)
+-- Returns a module as the user's files get it: libraries and built-in scripts are read-only.
+local function reach(name, written)
 	local library, path = libraries.get(name), modules.find(name)
 	if library and path and path ~= modules.policy then
 		-- A user's os.lua or core/log.lua is their own module.
@@ -234,11 +287,24 @@ function modules.reach(name)
 		error(("the file %s has the same name as the built-in library %q; rename the file"):format(path, name), 2)
 	elseif library then
 		return library
-	elseif shipped.names[name] and not path then
+	elseif shipped.names[name] and not (path and locate(name, written)) then
 		local intercept = name:find "^stores" and no_marker or no_function
-		return sealed.of(modules.require(name), name:match "[^.]*$", { intercept = intercept })
+		return sealed.of(modules.require(name, written), name:match "[^.]*$", { intercept = intercept })
 	end
-	return modules.require(name)
+	return modules.require(name, written)
+end
+
+-- The `require` of the user's files.
+function modules.reach(name)
+	if type(name) ~= "string" then error("require: expected a module name, got " .. type(name), 2) end
+	return reach(legacy.current_name(name), name)
+end
+
+---Returns the library or script that a global of the policy stands for.
+---@param name string  such as "stores.s3"
+---@return any
+function modules.global(name)
+	return reach(name, nil)
 end
 
 -- From now on Lua's own `require` finds the libraries as well, for specs and at the prompt.
@@ -272,7 +338,12 @@ local function user_scripts()
 	local found = {}
 	for _, dir in ipairs(modules.dirs) do
 		for _, kind in ipairs(shipped.kinds) do scan(dir .. "/" .. kind, kind .. ".", found, 1) end
-		scan(dir .. "/markers", "stores.", found, 1)
+		local former = {}
+		scan(dir .. "/markers", "markers.", former, 1)
+		for name, path in pairs(former) do
+			local key = found[legacy.current_name(name)] and name or legacy.current_name(name)
+			found[key] = found[key] or path
+		end
 	end
 	return found
 end
@@ -284,10 +355,7 @@ function modules.list()
 	for name in pairs(shipped.names) do
 		found[name] = found[name] or "(binary)"
 	end
-	for name, file in pairs(found) do
-		rows[#rows + 1] = { name = name, file = file }
-	end
-	table.sort(rows, function(a, b) return a.name < b.name end)
+	for i, name in ipairs(check.sorted(found)) do rows[i] = { name = name, file = found[name] } end
 	return rows
 end
 
@@ -295,10 +363,9 @@ end
 ---@return string[] names
 function modules.nested_overrides()
 	local names = {}
-	for name in pairs(user_scripts()) do
+	for _, name in ipairs(check.sorted(user_scripts())) do
 		if shipped.names[name] and not shipped.kind(name) then names[#names + 1] = name end
 	end
-	table.sort(names)
 	return names
 end
 

@@ -2,9 +2,11 @@
 -- library, our own libraries by short names, and every provider, policy, registrar and marker by its name alone.  What
 -- is not used is not loaded.
 -- SPDX-License-Identifier: MIT
+local holes = require "util.holes"
 local modules = require "config.modules"
 local later = require "util.lazy"
 local nearest = later "util.nearest"
+local shipped = require "config.shipped"
 local source = require "util.source"
 local stdlib = require "config.stdlib"
 
@@ -40,7 +42,10 @@ function sandbox.find(name)
 	local found = modules.libraries[name] and name
 	for _, kind in ipairs { "providers", "policies", "registrars", "stores" } do
 		local full = kind .. "." .. name
-		if modules.exists(full) then
+		-- A file in stores/ need not be a store, so it does not compete with another meaning.
+		local yields = found and kind == "stores" and not shipped.names[full]
+			and not modules.file(("markers/%s.lua"):format(name))
+		if not yields and modules.exists(full) then
 			if found then
 				return nil, ("ambiguous name: %q is both %s and %s; write require %q or require %q"):format(name,
 					described(found), described(full), found, full)
@@ -48,7 +53,7 @@ function sandbox.find(name)
 			found = full
 		end
 	end
-	return found and modules.reach(found) or nil
+	return found and modules.global(found) or nil
 end
 
 local function resolve(globals, name)
@@ -98,11 +103,20 @@ function sandbox.unread()
 	return messages
 end
 
+local function complete_ipairs(...)
+	local hole = holes.truncating((...))
+	if hole then error("ipairs would skip the rest of the list: " .. hole, 2) end
+	return ipairs(...)
+end
+
 -- The environment of a policy file and of the user's modules.
 ---@param args table  what follows -- and what --set gave
 ---@return table
 function sandbox.make(args)
-	return stdlib.environment({ require = modules.reach, args = noted(args) }, resolve)
+	local globals = { require = modules.reach, args = noted(args) }
+	local env = stdlib.environment(globals, resolve)
+	globals.ipairs = complete_ipairs
+	return env
 end
 
 return sandbox

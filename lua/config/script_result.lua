@@ -1,22 +1,23 @@
 -- Checks that a user's script returned what its callers expect.
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
+local holes = require "util.holes"
 local shipped = require "config.shipped"
 local source = require "util.source"
 
 local script_result = {}
 
-local function callable(value)
+function script_result.callable(value)
 	local meta = debug.getmetatable(value)
 	return type(value) == "function" or type(value) == "table" and meta and rawget(meta, "__call") ~= nil
 end
 
 -- Other scripts call the functions of a nested script by name, so its override needs all of them.
 local function expected_interface(builtin, value)
-	if callable(builtin) then return not callable(value) and "a function" or nil end
+	if script_result.callable(builtin) then return not script_result.callable(value) and "a function" or nil end
 	if type(value) ~= "table" then return "a table" end
 	for _, key in ipairs(check.sorted(builtin)) do
-		if type(builtin[key]) == "function" and not callable(value[key]) then
+		if type(builtin[key]) == "function" and not script_result.callable(value[key]) then
 			return ("a table with a `%s` function"):format(key), ("a table without `%s`"):format(key)
 		end
 	end
@@ -28,14 +29,17 @@ local function expected_result(name, value, builtin)
 	local kind, overrides = shipped.kind(name), shipped.names[name]
 	if kind == "templates" then return type(value) ~= "function" and "a function" or nil end
 	if overrides and not kind then return expected_interface(builtin(name), value) end
-	if not kind or callable(value) then return nil end
-	if overrides and callable(builtin(name)) then return "a function or callable table" end
+	if not kind or script_result.callable(value) then return nil end
+	if overrides and script_result.callable(builtin(name)) then return "a function or callable table" end
 	return type(value) ~= "table" and "a function or a table of functions" or nil
 end
 
 -- Makes a constructor that returns nil an error: `marker = file { ... }` would otherwise silently mean no marker.
+-- So is a nil entry in its options, which the script may read without sdk.options.
 local function strict(path, constructor)
 	return source.transparent(function(...)
+		local hole = holes.within((...))
+		if hole then error(("%s: %s"):format(path:match "([^/]*)%.lua$", hole), 2) end
 		local results = table.pack(pcall(constructor, ...))
 		local first = results[2]
 		-- error(message, 2) in the constructor points at pcall, which has no position.

@@ -9,7 +9,7 @@ local shipped = require "config.shipped"
 local function load_script(name)
 	local modules = require "config.modules"
 	if not modules.dirs[1] then modules.setup {} end
-	return modules.require(name)
+	return modules.require(name, name)
 end
 
 table.insert(package.searchers, 2, function(name)

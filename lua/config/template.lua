@@ -6,7 +6,7 @@ local modules = require "config.modules"
 local later = require "util.lazy"
 local nearest = later "util.nearest"
 local source = require "util.source"
-local text_template = later "sdk.template.text"
+local text_template = later "util.template.text"
 local textfile = require "util.textfile"
 local guarded = require "util.guarded"
 

@@ -1,18 +1,7 @@
--- Validates etcd.tls.issue and derives the TLS settings that it implies.
+-- Finds the keys that conflict with etcd.tls.issue, and derives the TLS settings that it implies.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local net = require "core.net"
 local registered_names = require "util.registered_names"
-
----@class IssueSettings
----@field ca_cert string
----@field ca_key string?
----@field command string[]?
----@field lifetime integer?  seconds; always set with ca_key
----@field names string[]?
----@field registered string[]  what the policy's registrars publish
----@field common_name string?
----@field dir string
 
 local tls_issue = {}
 
@@ -29,31 +18,6 @@ function tls_issue.host(text)
 	local rest = (name .. "."):gsub("^%*%.%f[%w]", ""):gsub("[%w_][%w_-]*%.", "")
 	return net.address(text) or rest == "" and name or nil
 end
-
-local function hosts(value)
-	local expected = "a list of DNS names or IP addresses"
-	if type(value) ~= "table" then return expected end
-	for i, key in ipairs(check.sorted(value)) do
-		if not tls_issue.host(value[i]) then return expected, nil, check.shown(value[i] or key) end
-	end
-end
-
-local function common_name(value)
-	if check.text(value) or (utf8.len(value) or math.huge) > 64 then return "a string of 1 to 64 characters" end
-end
-
----@type Validator
-local function pem_path(value)
-	if type(value) == "string" and value:find("-----BEGIN", 1, true) then
-		return "a path", nil, "PEM data; save it to a file and give that path"
-	end
-	return check.text(value)
-end
-
-tls_issue.fields = {
-	ca_cert = { pem_path, needed = true }, ca_key = pem_path, command = check.argv,
-	lifetime = check.whole_seconds(3, 36500 * DAY), names = hosts, common_name = common_name, dir = check.text,
-}
 
 ---Returns the path of a key that contradicts etcd.tls.issue and a message, or nothing.
 ---@param given table  the policy's `etcd` table without defaults

@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
 local guarded = require "util.guarded"
+local holes = require "util.holes"
 local ineffective = require "config.ineffective"
 local modules = require "config.modules"
 local schema = require "config.schema"
@@ -12,6 +13,7 @@ local tls_issue = require "config.tls_issue"
 local validate = {}
 
 local FAULTS = {} -- the metatable of what is raised here, which no file of the user's can raise
+local DISTINCT_PORTS = { { "http_port", "client_port" }, { "http_port", "peer_port" }, { "peer_port", "client_port" } }
 
 local function raise(faults)
 	error(setmetatable(faults, FAULTS), 0)
@@ -22,10 +24,20 @@ local function fault(path, fmt, ...)
 	raise { { path = path, why = fmt:format(...) } }
 end
 
--- Returns a copy of t with its defaults, or raises its faults.  `above` is the path of keys down to t.
-local function checked(t, above, fields)
-	local made, wrong = check.fields(t, fields or schema.tables[table.concat(above, ".")])
-	if not wrong then return made end
+-- Replaces the values of the keys whose flag was given. cli.definitions has validated the flags.
+local function apply_flags(made, fields, options)
+	for path, key in pairs(schema.flagged) do
+		local name, given = path:match "[^.]+$", options[path:gsub("%.", "_")]
+		if fields[name] == key and given ~= nil then made[name] = check.fields({ [name] = given }, fields)[name] end
+	end
+	return made
+end
+
+-- Returns a copy of t with its defaults and flags, or raises its faults.  `above` is the path of keys down to t.
+local function checked(t, above, options, fields)
+	fields = fields or schema.tables[table.concat(above, ".")]
+	local made, wrong = check.fields(t, fields)
+	if not wrong then return apply_flags(made, fields, options) end
 	for i, one in ipairs(wrong) do
 		local path = table.move(above, 1, #above, 1, {})
 		if type(one.key) ~= "number" or one.wanted then path[#path + 1] = tostring(one.key) end
@@ -66,40 +78,38 @@ local function needs_certificate(etcd, tls, scheme, prefix)
 	end
 end
 
-local function login_of(etcd)
-	if (etcd.user == nil) ~= (etcd.password_file == nil) then
-		fault({ "etcd", etcd.user and "user" or "password_file" },
-			"etcd.%s is missing; a user and a password file must both be set", etcd.user and "password_file" or "user")
-	end
+local function both_or_neither(t, above, one, other, what)
+	if (t[one] == nil) == (t[other] == nil) then return end
+	if t[one] == nil then one, other = other, one end
+	local missing = table.concat(above, ".") .. "." .. other
+	table.insert(above, one)
+	fault(above, "%s is missing; %s must both be set", missing, what)
 end
 
-local function pairs_of_files(tls)
+local function tls_of(t, options)
+	local tls = checked(type(t) == "table" and t or {}, { "etcd", "tls" }, options)
 	for _, prefix in ipairs { "", "peer_", "probe_" } do
-		local cert, key = prefix .. "cert", prefix .. "key"
-		if (tls[cert] == nil) ~= (tls[key] == nil) then
-			fault({ "etcd", "tls", tls[cert] and cert or key },
-				"etcd.tls.%s is missing; a certificate and its key must both be set", tls[cert] and key or cert)
-		end
+		both_or_neither(tls, { "etcd", "tls" }, prefix .. "cert", prefix .. "key", "a certificate and its key")
 	end
 	return tls
 end
 
-local function etcd_of(t)
+local function etcd_of(t, options)
 	local read = together {
-		etcd = function() return checked(t, { "etcd" }) end,
-		tls = function() return pairs_of_files(checked(type(t.tls) == "table" and t.tls or {}, { "etcd", "tls" })) end,
+		etcd = function() return checked(t, { "etcd" }, options) end,
+		tls = function() return tls_of(t.tls, options) end,
 	}
 	local etcd = read.etcd
 	etcd.tls = read.tls
 	if etcd.tls.issue then
-		etcd.tls.issue = checked(etcd.tls.issue, { "etcd", "tls", "issue" })
+		etcd.tls.issue = checked(etcd.tls.issue, { "etcd", "tls", "issue" }, options)
 		local path, conflict = tls_issue.conflict(t)
 		if path then fault(path, "%s", conflict) end
 	else
 		needs_certificate(etcd, etcd.tls, "scheme", "")
 		needs_certificate(etcd, etcd.tls, "peer_scheme", "peer_")
 	end
-	login_of(etcd)
+	both_or_neither(etcd, { "etcd" }, "user", "password_file", "a user and a password file")
 	etcd.extra = etcd.extra or {}
 	for _, name in ipairs(check.sorted(etcd.extra)) do
 		if check.ours[name] then
@@ -113,14 +123,10 @@ local function etcd_of(t)
 				.. "delete it from etcd.extra (to recover from quorum loss, see `etcd-bootstrap help recover`)")
 		end
 	end
-	for _, key in ipairs { "client_port", "peer_port" } do
-		if etcd.http_port == etcd[key] then
-			fault({ "etcd", "http_port" }, "this port and etcd.%s are both %d; use different ports", key, etcd[key])
+	for _, keys in ipairs(DISTINCT_PORTS) do
+		if etcd[keys[1]] == etcd[keys[2]] then
+			fault({ "etcd", keys[1] }, "this port and etcd.%s are both %d; use different ports", keys[2], etcd[keys[1]])
 		end
-	end
-	if etcd.client_port == etcd.peer_port then
-		fault({ "etcd", "peer_port" }, "this port and etcd.client_port are both %d; use different ports",
-			etcd.client_port)
 	end
 	return etcd
 end
@@ -149,7 +155,7 @@ local function output_of(key, path, spec)
 		fault(above, "expected a template name, a function or a table, got %s",
 			check.shown(spec))
 	end
-	local out = checked(spec, above, schema.output)
+	local out = checked(spec, above, {}, schema.output)
 	out.path = path
 	if type(out.template) == "string" then
 		local found, why = template.find(out.template)
@@ -171,6 +177,8 @@ local function outputs_of(given, t)
 end
 
 local function registrars_of(t)
+	local hole = holes.in_list(t)
+	if hole then fault({ "register" }, "%s", hole) end
 	for _, key in ipairs(check.sorted(t)) do
 		if math.type(key) ~= "integer" or key < 1 or key > #t then
 			fault({ "register" }, "expected a list such as { route53 { ... } }, got the key %s", check.shown(key))
@@ -180,10 +188,6 @@ local function registrars_of(t)
 		end
 	end
 	return t[1] and t or nil
-end
-
-local function state_dir(data_dir)
-	return data_dir and data_dir .. ".state" or "/var/lib/etcd-bootstrap"
 end
 
 local function default_decide()
@@ -201,20 +205,24 @@ local function taken(t)
 	if type(t) ~= "table" then
 		fault({}, "the policy must return a table, got %s; end the file with return { discover = ... }", check.shown(t))
 	end
-	local copy = {}
+	local copy, faults = {}, {}
 	for key, value in next, t do
 		local made, wrong = value, nil
 		if key ~= "marker" then made, wrong = guarded.plain(value) end
 		if wrong then fault({ tostring(key) }, "the value is %s", wrong) end
 		copy[key] = made
+		if key == "exec" then holes.allow_trailing(made) end -- an optional last flag drops nothing
+		local hole = holes.within(made)
+		if hole then table.insert(faults, { path = { tostring(key) }, why = hole }) end
 	end
+	if faults[1] then raise(faults) end
 	return copy
 end
 
 ---Returns the policy for the table that a file returned.  Raises all faults at once; see validate.describe.
 ---@param path string
 ---@param returned any
----@param options {path: string[]?, args: table?, output: table?, timeout: number?}
+---@param options {path: string[]?, args: table?, output: table?, [string]: any}  with the flags of keys
 ---@return Policy
 function validate.policy(path, returned, options)
 	local t = taken(returned)
@@ -222,23 +230,22 @@ function validate.policy(path, returned, options)
 		return type(t[key]) == "table" and t[key] or nil
 	end
 	local read = together {
-		keys = function() return checked(t, {}) end,
-		etcd = function() return etcd_of(below "etcd" or {}) end,
+		keys = function() return checked(t, {}, options) end,
+		etcd = function() return etcd_of(below "etcd" or {}, options) end,
 		output = function() return outputs_of(options.output, below "output") end,
 		register = function() return registrars_of(below "register" or {}) end,
-		keep = function() return checked(below "keep" or {}, { "keep" }) end,
-		backup = function() return below "backup" and checked(t.backup, { "backup" }) end,
-		upgrade = function() return below "upgrade" and checked(t.upgrade, { "upgrade" }) end,
+		keep = function() return checked(below "keep" or {}, { "keep" }, options) end,
+		backup = function() return below "backup" and checked(t.backup, { "backup" }, options) end,
+		upgrade = function() return below "upgrade" and checked(t.upgrade, { "upgrade" }, options) end,
 		decide = function() return t.decide == nil and default_decide() or nil end,
 	}
 	local p = read.keys
 	p.path, p.etcd, p.output, p.register, p.decide = path, read.etcd, read.output, read.register, p.decide or read.decide
 	p.keep, p.backup, p.upgrade = read.keep, read.backup, read.upgrade
 	if p.backup then check_backup(p.backup, p.etcd) end
-	p.state_dir = p.state_dir or state_dir(p.etcd.data_dir)
+	p.state_dir = p.state_dir or p.etcd.data_dir and p.etcd.data_dir .. ".state" or "/var/lib/etcd-bootstrap"
 	if p.etcd.tls.issue then tls_issue.apply(p.etcd, p.state_dir, p.register) end
 	p.args, p.search = options.args, options.path
-	p.timeout = options.timeout or p.timeout
 	p.warnings, p.plaintext = ineffective.find(p, below "etcd" or {})
 	return p
 end

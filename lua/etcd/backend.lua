@@ -6,8 +6,12 @@ local tasks = require "util.task"
 
 ---@class BackendMetrics
 ---@field quota integer?  bytes
+---@field in_use integer?  bytes of the database, without its free pages
 ---@field compactions integer?  finished since etcd started
 ---@field defragmenting boolean
+---@field active_peers table<string, true>?  the members that it is connected to, by hexadecimal ID
+---@field heartbeats_received number?  bytes, from all members
+---@field sent table<string, number>  bytes, by the hexadecimal ID of the receiver
 ---@field timed_out boolean
 
 local backend = {}
@@ -27,6 +31,23 @@ local function sample(text, name)
 	return text and math.tointeger(tonumber(text:match("\n" .. name .. " (%S+)")))
 end
 
+local function active_peers(text)
+	local peers
+	for id, value in (text or ""):gmatch '\netcd_network_active_peers{Local="%x+",Remote="(%x+)"} (%S+)' do
+		peers = peers or {}
+		peers[id] = (tonumber(value) or 0) > 0 or nil
+	end
+	return peers
+end
+
+local function peer_bytes(text, direction)
+	local bytes = {}
+	for id, value in (text or ""):gmatch("\netcd_network_peer_" .. direction .. '_bytes_total{%a+="(%x+)"} (%S+)') do
+		bytes[id] = tonumber(value)
+	end
+	return bytes
+end
+
 ---Reads each endpoint's /metrics. The status API has no quota before etcd 3.6, and none of the rest.
 ---@param via Via
 ---@return table<string, BackendMetrics>  by endpoint
@@ -36,8 +57,11 @@ function backend.metrics(via)
 		local text, _, code = request(via, endpoint, { url = endpoint .. "/metrics", method = "GET" })
 		all[endpoint] = {
 			quota = sample(text, "etcd_server_quota_backend_bytes"),
+			in_use = sample(text, "etcd_mvcc_db_total_size_in_use_in_bytes"),
 			compactions = sample(text, "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds_count"),
 			defragmenting = sample(text, "etcd_disk_defrag_inflight") == 1, timed_out = code == "timeout",
+			active_peers = active_peers(text), sent = peer_bytes(text, "sent"),
+			heartbeats_received = peer_bytes(text, "received")["0"], -- they name no sender
 		}
 		return true
 	end)

@@ -6,8 +6,9 @@ local crypto = require "core.crypto"
 local fs = require "core.fs"
 local log = require "core.log"
 local net = require "core.net"
-local pem_bundle = require "util.pem_bundle"
 local textfile = require "util.textfile"
+local lazy = require "util.lazy"
+local pem_bundle = lazy "util.pem_bundle"
 
 local certificates = {}
 
@@ -114,7 +115,7 @@ end
 ---@return {level: "warn"|"error", text: string, broken: boolean?, path: string?, code: Code?}[]
 function certificates.check(set, now)
 	local found = {}
-	local issue = set.tls.issue -- its certificate is checked by cluster.tls.renewal
+	local issue = set.tls.issue -- its certificate is checked by tls.renewal
 	if issue then look_at(found, set, "issue.ca_cert", now) end
 	if issue and set.tls.ca ~= issue.ca_cert then look_at(found, set, "ca", now) end
 	for _, prefix in ipairs(issue and { "probe_" } or { "", "peer_", "probe_" }) do
@@ -127,7 +128,7 @@ end
 
 -- Names ---------------------------------------------------------------------------------------
 
-local function covers(names, host)
+function certificates.covers(names, host)
 	local domain = host:match "^[^.]+%.(.+)$"
 	for _, name in ipairs(names) do
 		local its = net.address(name) or name:lower()
@@ -136,15 +137,13 @@ local function covers(names, host)
 	return false
 end
 
-certificates.covers = covers
-
-local function misnamed(found, set, key, url)
-	local pem = set.tls[key] and fs.read(set.tls[key])
-	local one, parsed = pem and crypto.certificate(pem), net.url(url)
-	if not one or parsed.scheme ~= "https" or covers(one.names, parsed.host) then return end
+local function misnamed(set, key, url)
+	local pem = url and set.tls[key] and fs.read(set.tls[key])
+	local one, parsed = pem and crypto.certificate(pem), url and net.url(url)
+	if not one or parsed.scheme ~= "https" or certificates.covers(one.names, parsed.host) then return nil end
 	local names = one.names[1] and table.concat(one.names, ", ") or "none"
-	table.insert(found, ("the certificate in %s (etcd.tls.%s) is not valid for %s, so TLS verification of this "
-		.. "node will fail. Reissue it with that address (current SANs: %s)"):format(set.tls[key], key, parsed.host, names))
+	return ("the certificate in %s (etcd.tls.%s) is not valid for %s, so TLS verification of this "
+		.. "node will fail. Reissue it with that address (current SANs: %s)"):format(set.tls[key], key, parsed.host, names)
 end
 
 -- Why this machine's certificate is not valid for its peer URL -> string | nil
@@ -152,9 +151,7 @@ end
 ---@param me Me
 ---@return string?
 function certificates.uncovered(set, me)
-	local found = {}
-	if me.peer_urls[1] then misnamed(found, set, "peer_cert", me.peer_urls[1]) end
-	return found[1]
+	return misnamed(set, "peer_cert", me.peer_urls[1])
 end
 
 -- Messages about certificates that are not valid for this machine's address.
@@ -162,9 +159,8 @@ end
 ---@param me Me
 ---@return string[]
 function certificates.misnamed(set, me)
-	local found = {}
-	if me.client_urls[1] then misnamed(found, set, "cert", me.client_urls[1]) end
-	if me.peer_urls[1] then misnamed(found, set, "peer_cert", me.peer_urls[1]) end
+	local found = { misnamed(set, "cert", me.client_urls[1]) }
+	found[#found + 1] = certificates.uncovered(set, me)
 	return found
 end
 

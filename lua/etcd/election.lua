@@ -1,5 +1,6 @@
--- election.lua - the coordinator's two keys. The leased key "keeper" names the coordinator and the last backup. The key
--- "change" records the membership change that a coordinator is about to make, and outlives its lease.
+-- election.lua - the coordinator's keys. The leased key "keeper" names the coordinator and the last backup. The key
+-- "change" records the membership change that a coordinator is about to make, and outlives its lease. A node that
+-- could replace a coordinator that has lost the backup store holds the leased key "keeper-offer".
 -- SPDX-License-Identifier: MIT
 local crypto = require "core.crypto"
 local task = require "core.task"
@@ -15,6 +16,7 @@ local CLOCK_SKEW = 300 -- seconds tolerated between nodes
 ---@return Seat
 function election.new(keep)
 	local seat = lease.new(keep, "keeper") --[[@as Seat]]
+	seat.offer = lease.new(keep, "keeper-offer")
 	seat.intent = crypto.base64(keep.prefix .. "change")
 	return seat
 end
@@ -45,6 +47,7 @@ function election.look(seat, via)
 	local value, message, code = lease.read(via, seat.key)
 	if value == nil then return nil, message, code end
 	seat.holder = value and (type(value.name) == "string" and value.name or "unknown") or nil
+	seat.wants_offer = value and value.store_lost == true
 	election.learn(seat, value and value.backup)
 	return true, seat.holder
 end
@@ -55,7 +58,7 @@ end
 ---@return boolean?, string?, Code?
 function election.take(seat, via)
 	local won, message, code = lease.take(seat, via, { name = seat.name, backup = seat.backup })
-	if won then seat.holder = seat.name end
+	if won then seat.holder, seat.wants_offer = seat.name, false end
 	return won, message, code
 end
 
@@ -67,6 +70,10 @@ function election.resign(seat, via)
 	if value and value.name == seat.name then gateway.call(via, "/lease/revoke", { ID = id }) end
 end
 
+local function value_of(seat)
+	return { name = seat.name, backup = seat.backup, store_lost = seat.wants_offer or nil }
+end
+
 ---Publishes the last backup. Returns false if this node is not the coordinator. (waits)
 ---@param seat Seat
 ---@param via Via
@@ -74,9 +81,38 @@ end
 ---@return boolean?, string?, Code?
 function election.tell(seat, via, last)
 	seat.backup = last
-	local ok, message, code = lease.write(seat, via, seat.key, { name = seat.name, backup = last })
+	local ok, message, code = lease.write(seat, via, seat.key, value_of(seat))
 	if ok then seat.published = last end
 	return ok, message, code
+end
+
+---Asks the other nodes for an offer, or withdraws that. Returns false if this node is not the coordinator. (waits)
+---@param seat Seat
+---@param via Via
+---@param wanted boolean
+---@return boolean?, string?, Code?
+function election.invite(seat, via, wanted)
+	seat.wants_offer = wanted
+	local ok, message, code = lease.write(seat, via, seat.key, value_of(seat))
+	if not ok then seat.wants_offer = not wanted end
+	return ok, message, code
+end
+
+---Offers to become the coordinator, until the offer's lease expires. Returns false if there is an offer. (waits)
+---@param seat Seat
+---@param via Via
+---@return boolean?, string?, Code?
+function election.offer(seat, via)
+	return lease.take(seat.offer, via, { name = seat.name })
+end
+
+---Returns the name of the node that offers to become the coordinator, if that can be read. (waits)
+---@param seat Seat
+---@param via Via
+---@return string?
+function election.offered(seat, via)
+	local value = lease.read(via, seat.offer.key)
+	return value and type(value.name) == "string" and value.name or nil
 end
 
 ---Records a change that is about to be made. Returns false if this node is not the coordinator. (waits)

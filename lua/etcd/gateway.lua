@@ -6,6 +6,7 @@ local http = require "core.http"
 local json = require "core.json"
 local certificates = require "etcd.certificates"
 local login = require "etcd.login"
+local quiet = require "etcd.quiet"
 
 local gateway = {}
 
@@ -21,27 +22,19 @@ local REPEATABLE = { ["/kv/range"] = true, ["/lease/keepalive"] = true }
 function gateway.via(run, cluster)
 	return {
 		endpoints = cluster.endpoints, api = cluster.api, tls = certificates.for_clients(run.policy.etcd.tls),
-		login = run.memory.login,
+		login = run.memory.login, probes = run.memory.probes, data_dir = run.policy.etcd.data_dir or nil,
 	}
 end
 
--- What a refusal says.
----@param response {body: string}
----@return string
-function gateway.said(response)
-	local body = json.decode(response.body)
-	if type(body) == "table" then
-		local text = body.message or body.error
-		if type(text) == "string" then return text end
-	end
-	return response.body:sub(1, 200)
-end
+gateway.said = login.said
 
-local function send(via, o)
+local function send(via, o, headers)
 	local token, body = via.login and via.login.token, type(o.body) == "function" and o.body() or o.body
+	headers = headers or {}
+	headers["content-type"], headers.authorization = "application/json", token or headers.authorization
 	local response, why, code = http.request {
 		url = o.url, method = o.method or "POST", body = body, timeout = o.timeout or PATIENCE, tls = via.tls,
-		keep = o.keep, headers = { ["content-type"] = "application/json", authorization = token },
+		keep = o.keep, once = o.once, headers = headers,
 	}
 	-- The token itself may be why etcd held the request; see login.lua.
 	if code == "timeout" and token and via.login.token == token then via.login.token = nil end
@@ -51,10 +44,17 @@ end
 -- (waits) One request to a member, and once more with a login where etcd refused it for want of one.
 ---@param via Via
 ---@param endpoint string  the member's client URL
----@param o {url: string, method: string?, body: string|function|nil, timeout: number?, keep: boolean?}
+---@param o {url: string, method: string?, body: string|function|nil, timeout: number?, keep: boolean?, once: boolean?}
+---keep: the request changes no data, so it may be repeated. once: it may use a kept connection, but is never repeated
 ---@return {status: integer, headers: table<string,string>, body: string}|nil, string?, Code?
 function gateway.request(via, endpoint, o)
-	local response, why, code = send(via, o)
+	if via.login and via.login.renew_at then login.refresh(via.login, endpoint, via.api) end
+	local response, why, code
+	if o.keep or via.routine then
+		response, why, code = quiet.request(via, endpoint, o.url, function(headers) return send(via, o, headers) end)
+	else
+		response, why, code = send(via, o)
+	end
 	if not response or response.status < 400 or not via.login or not login.wanted(gateway.said(response)) then
 		return response, why, code
 	end
@@ -68,7 +68,7 @@ end
 ---@param via Via
 ---@param path string
 ---@param body table|fun(): table  a function is called for each attempt
----@param options {repeatable: boolean}?  repeatable: it does no harm if etcd receives the request twice
+---@param options {repeatable: boolean}?  repeatable: the request changes no data
 ---@return table|nil answer, string?, Code?
 function gateway.call(via, path, body, options)
 	local keep = REPEATABLE[path] or options and options.repeatable

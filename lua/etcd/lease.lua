@@ -47,6 +47,22 @@ function lease.new(keep, name)
 	return { name = "", seconds = keep.lease, key = crypto.base64(keep.prefix .. name) }
 end
 
+---Returns a lease ID that every node derives from the same string.
+---@param text string
+---@return string
+function lease.derived_id(text)
+	return tostring(string.unpack(">i8", crypto.sha256(text)) & math.maxinteger)
+end
+
+---Returns whether etcd has a lease. (waits)
+---@param via Via
+---@param id string
+---@return boolean?, string?
+function lease.exists(via, id)
+	local response, message = gateway.call(via, "/lease/timetolive", { ID = id }, { repeatable = true })
+	return response and (tonumber(response.grantedTTL) or 0) > 0, message
+end
+
 ---Returns whether this node holds the key, judging by the local clock.
 ---@param seat Lease
 ---@return boolean

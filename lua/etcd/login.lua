@@ -4,6 +4,7 @@
 -- A token must not outlive its cluster: a simple token ends in a Raft index, and etcd holds a request until it has
 -- applied that index. After a restore or recovery, which restarts the index, the request hangs instead of failing.
 -- SPDX-License-Identifier: MIT
+local crypto = require "core.crypto"
 local http = require "core.http"
 local json = require "core.json"
 local log = require "core.log"
@@ -69,7 +70,10 @@ local function password(l)
 	return text
 end
 
-local function text_of(response)
+-- What a refusal says.
+---@param response {body: string}
+---@return string
+function login.said(response)
 	local body = json.decode(response.body)
 	local text = type(body) == "table" and (body.message or body.error)
 	return type(text) == "string" and text or response.body:sub(1, 200)
@@ -82,9 +86,17 @@ local function token_of(response)
 	return token, type(body.header) == "table" and body.header.cluster_id or nil
 end
 
+-- Returns when to replace a JWT, on the monotonic clock. Other tokens last for as long as they are used.
+local function renewal_time(token)
+	local payload = (token:match "^[^.]+%.([^.]+)%." or ""):gsub("[-_]", { ["-"] = "+", _ = "/" })
+	local claims = json.decode(crypto.unbase64(payload .. ("="):rep(-#payload % 4)) or "")
+	local lifetime = type(claims) == "table" and type(claims.exp) == "number" and claims.exp - task.time()
+	return lifetime and lifetime > 1 and task.now() + lifetime / 2 or nil
+end
+
 -- What a member answered to the password -> true | nil, message, code
 local function conclude(l, url, response)
-	local text = text_of(response)
+	local text = login.said(response)
 	if response.status == 200 then
 		local token, cluster_id = token_of(response)
 		if not token then
@@ -92,7 +104,7 @@ local function conclude(l, url, response)
 				:format(l.user, url), "parse"
 		end
 		log.secret(token)
-		l.token, l.cluster_id = token, cluster_id
+		l.token, l.cluster_id, l.renew_at = token, cluster_id, renewal_time(token)
 		return true
 	elseif text:find("authentication is not enabled", 1, true) then
 		l.token = nil
@@ -148,6 +160,16 @@ function login.renew(l, endpoints, api)
 		end
 	end
 	return nil, why, code
+end
+
+---(waits) Replaces a JWT before it expires, since etcd logs a warning for each request with an expired one.
+---@param l table
+---@param endpoint string
+---@param api string
+function login.refresh(l, endpoint, api)
+	if not l.token or task.now() < l.renew_at then return end
+	l.renew_at = nil
+	login.renew(l, { endpoint }, api)
 end
 
 return login

@@ -38,7 +38,7 @@ local FIELDS = {
 }
 
 -- Why a value is not a Marker; nil where it is one.
-local function not_a_marker(value)
+function marker.problem(value)
 	if type(value) ~= "table" then return "the bootstrap marker must be a JSON object" end
 	local supported, why = format.check(value, "the bootstrap marker")
 	if not supported then return why end
@@ -50,7 +50,7 @@ local function not_a_marker(value)
 end
 
 -- Returns a copy without unknown keys. Released versions reject a marker that has any, so none may be written back.
-local function known_fields(m)
+function marker.known_fields(m)
 	local known = {}
 	for key in pairs(FIELDS) do known[key] = m[key] end
 	known.list = {}
@@ -76,11 +76,9 @@ function marker.parse(text)
 	if type(m) == "table" then
 		m.cluster_id = type(m.cluster_id) == "string" and etcd.decimal(m.cluster_id) or nil
 	end
-	why = not_a_marker(m)
+	why = marker.problem(m)
 	if why then return nil, why, "parse" end
-	return known_fields(m)
+	return marker.known_fields(m)
 end
-
-marker.problem, marker.known_fields = not_a_marker, known_fields
 
 return marker

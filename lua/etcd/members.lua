@@ -38,8 +38,7 @@ local SOURCE <const> = "source: 3.4.0 to 3.7.1"
 --            member finds of its own connections before it proposes anything, and another may find
 --            otherwise: a peer that came back can count as lost there until etcd is started again (run:
 --            3.7.3).  The text is the same in every version; status, code and shape of the body are not
---            (see `bodies`), nor is "error" always there beside "message".
---   bodies, rules   for whoever reads a log: nothing here depends on them
+--            (see below), nor is "error" always there beside "message".
 members.differs = {
 	apis = {
 		["/v3"] = { change = V3, learners = "3.4", from = ALL },
@@ -66,19 +65,16 @@ members.differs = {
 		{ "any", "etcdserver: leader changed", "passes", from = SOURCE },
 		{ "any", "etcdserver: server stopped", "passes", from = SOURCE },
 	},
-	bodies = {
-		["a refusal for what the cluster is like"] = "status 412 on 3.4.23 (Debian), 400 on 3.5.35, 3.6.16, 3.7.3: run",
-		["a refusal's body"] = "error and message to 3.5.35, message only from 3.6.16 on: run",
-		["a learner that is asked"] = "status 503, code 14 to 3.5.35; 400, code 9 from 3.6.16 on: run",
-		["/health without a leader"] = "false; with a reason from 3.5.35 on: run",
-	},
-	rules = {
-		["add with one of five down"] = "refused before 3.5.30, 3.6.11: source; run on 3.4.23, 3.5.35, 3.6.16, 3.7.3",
-		["update of a learner"] = "makes it a voter before 3.5.31, 3.6.12: run on 3.4.23, source; never asked for",
-		["promote of a learner that never started"] = "goes through before 3.4.24, 3.5.7: source; asked for when it answers",
-		["a promotion that is lost at a restart"] = "3.5.1 to 3.5.19: source; upgrade within 3.5 before 3.6",
-	},
 }
+-- For whoever reads a log; nothing depends on these differences:
+--   a refusal for what the cluster is like: status 412 on 3.4.23 (Debian), 400 on 3.5.35, 3.6.16, 3.7.3: run
+--   a refusal's body: error and message to 3.5.35, message only from 3.6.16 on: run
+--   a learner that is asked: status 503, code 14 to 3.5.35; 400, code 9 from 3.6.16 on: run
+--   /health without a leader: false; with a reason from 3.5.35 on: run
+--   add with one of five down: refused before 3.5.30, 3.6.11: source; run on 3.4.23, 3.5.35, 3.6.16, 3.7.3
+--   update of a learner: makes it a voter before 3.5.31, 3.6.12: run on 3.4.23, source; never asked for
+--   promote of a learner that never started: goes through before 3.4.24, 3.5.7: source; asked for when it answers
+--   a promotion that is lost at a restart: 3.5.1 to 3.5.19: source; upgrade within 3.5 before 3.6
 
 -- Whether learners can be added to such a cluster; a version that is not known is taken for one of today.
 function members.can_learn(cluster)
@@ -120,7 +116,7 @@ local function added(api, body)
 end
 
 local function request_change(via, endpoint, url, method, body)
-	return gateway.request(via, endpoint, { url = url, method = method, body = body, timeout = PATIENCE })
+	return gateway.request(via, endpoint, { url = url, method = method, body = body, timeout = PATIENCE, once = true })
 end
 
 -- (waits) Asks the leader at this endpoint to transfer its leadership to another member -> true | nil, message, code

@@ -1,5 +1,6 @@
--- rollout_keys.lua - the keys "rollout/MEMBER", through which a node tells the others that it is waiting to restart, or
--- that a change has failed on it. They have no lease: a failure must outlast the supervisor that saw it.
+-- rollout_keys.lua - the keys "rollout/MEMBER", through which a node tells the others that it is waiting to
+-- restart, that its restart has yet to succeed, or that a change has failed on it. They have no lease: a failure must
+-- outlast the supervisor that saw it. Earlier releases read "restarting" as "pending".
 -- SPDX-License-Identifier: MIT
 local crypto = require "core.crypto"
 local etcd = require "core.etcd"
@@ -8,7 +9,7 @@ local gateway = require "etcd.gateway"
 local lease = require "etcd.lease"
 
 ---@class RolloutStatus
----@field state "pending"|"failed"
+---@field state "pending"|"restarting"|"failed"
 ---@field reason string?
 
 local rollout_keys = {}

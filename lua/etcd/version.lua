@@ -9,14 +9,15 @@ local private = require "util.private"
 
 local etcd_version = {}
 
-local state_of = private() -- the version; false if it cannot be determined
+local state_of = private() -- the version, and the binaries for which it was determined
 
 local PATIENCE = 5 -- seconds
+local ROUNDS = 3 -- passes in which a program that does not respond is asked
 local EXECUTABLE = tonumber("111", 8) -- bits of a file's mode
 
 -- A script that heeds no arguments starts etcd when it is asked, and that would found a cluster of its own.  No etcd
 -- starts with this variable; `etcd --version` does not read it.
-local HARMLESS <const> = { ETCD_ENABLE_PPROF = "asked for its version" }
+local HARMLESS <const> = "asked for its version" -- as ETCD_ENABLE_PPROF
 
 ---Returns the major, minor and patch numbers; nil for each that is missing.
 ---@param version string?
@@ -59,23 +60,32 @@ local function print_of(path)
 	return stat and ("%s %d %d %.6f"):format(path, stat.size, stat.inode, stat.mtime)
 end
 
--- (waits) -> version | false, where the program is another.  One that gives no answer may have had no time for it, and
--- is asked once more: the word of another etcd that is installed here would be wrong.
-local function ask(path)
+---Returns the variables of the policy without which etcd does not run at all, not even to print its version.
+---@param policy Policy
+---@return table<string, string>
+function etcd_version.environment(policy)
+	return { ETCD_UNSUPPORTED_ARCH = (policy.etcd.extra or {}).ETCD_UNSUPPORTED_ARCH }
+end
+
+-- (waits) -> version | false, where the program is another | nil.  One that gives no answer may have had no time for
+-- it, and is asked once more: the word of another etcd that is installed here would be wrong.
+local function ask(path, environment)
+	local env = { ETCD_ENABLE_PPROF = HARMLESS }
+	for name, value in pairs(environment or {}) do env[name] = value end
 	for _ = 1, 2 do
-		local result = proc.run { path, "--version", env = HARMLESS, timeout = PATIENCE, limit = 65536 }
+		local result = proc.run { path, "--version", env = env, timeout = PATIENCE, limit = 65536 }
 		if result and not result.signal then
 			return result.status == 0 and result.stdout:match "etcd Version:%s*(%d+%.%d+%.%d+%S*)" or false
 		end
 	end
-	return false
 end
 
 ---(waits) Returns the version of an etcd binary.
 ---@param path string
+---@param environment table<string, string>?  see etcd_version.environment
 ---@return string?
-function etcd_version.of(path)
-	return ask(path) or nil
+function etcd_version.of(path, environment)
+	return ask(path, environment) or nil
 end
 
 ---(waits) Returns the version of the etcd on PATH.
@@ -89,7 +99,7 @@ end
 -- one on PATH.
 local function candidates(run)
 	local words, names = run.policy.exec, {}
-	if type(words) == "function" then words = run.mode.words and run.mode.words(run.policy) end
+	if type(words) == "function" then words = run.words and run.words(run.policy) end
 	for i, word in ipairs(words or {}) do
 		if i == 1 or word:find "^/.*etcd[^/]*$" then names[#names + 1] = word end
 	end
@@ -97,32 +107,46 @@ local function candidates(run)
 	return names
 end
 
--- (waits) Returns the version and the path of the etcd that would be started.
+-- (waits) Returns the version and the path of the etcd that would be started, and whether a likelier program has
+-- not responded.
 function etcd_version.find(run)
+	local unsure
 	for _, name in ipairs(candidates(run)) do
 		local path = etcd_version.path(name)
 		local print = path and print_of(path)
 		local known = run.state:recall "etcd"
-		if print and known and known.print == print then return known.version, path end
-		local version = print and ask(path)
+		if print and known and known.print == print then return known.version, path, unsure end
+		local version = print and ask(path, etcd_version.environment(run.policy))
 		if version then
-			if run.mode.acts then run.state:remember("etcd", { print = print, version = version }) end
-			return version, path
+			if run.acts then run.state:remember("etcd", { print = print, version = version }) end
+			return version, path, unsure
 		end
+		unsure = unsure or print and version == nil or nil
 	end
+	return nil, nil, unsure
 end
 
 -- Finds out, in the background -> Task whose result is the version, or nothing when it is not known.
+-- If the policy does not say which etcd is started, the second result is the path of the one on PATH.
 function etcd_version.ask(run)
 	return task.spawn(function()
 		if run.policy.etcd.version then return run.policy.etcd.version end
-		local memory = state_of(run)
-		if memory.version == nil then memory.version = etcd_version.find(run) or false end
+		local memory, prints = state_of(run), {}
+		for i, name in ipairs(candidates(run)) do
+			local path = etcd_version.path(name)
+			prints[i] = path and print_of(path) or ""
+		end
+		local installed = table.concat(prints, "\n")
+		if memory.installed ~= installed then
+			local version, _, unsure = etcd_version.find(run)
+			memory.version, memory.rounds = version, unsure and (memory.rounds or 0) + 1 or 0
+			memory.installed = (not unsure or memory.rounds >= ROUNDS) and installed or nil
+		end
 		if not memory.version and run.once("version", true) then
 			log.warn("`etcd --version` gave no version, so the installed etcd is not checked against the cluster's "
 				.. "version; set the policy key `etcd.version` to enable that check")
 		end
-		return memory.version or nil
+		return memory.version, memory.version and not run.policy.exec and etcd_version.path "etcd" or nil
 	end)
 end
 

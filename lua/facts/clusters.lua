@@ -1,6 +1,7 @@
 -- clusters.lua - combines what was seen: it groups the answers by cluster, matches members with machines by name and by
 -- parsed address, and says what follows for a machine.  Pure.
 -- SPDX-License-Identifier: MIT
+local check = require "util.check"
 local net = require "core.net"
 local tables = require "util.tables"
 
@@ -31,19 +32,22 @@ local function has_url(urls, url)
 	return false
 end
 
--- Whether two hosts are the same machine; `resolved` has the addresses of host names.
-local function same_place(one, other, resolved)
-	if not one or not other then return false end
-	local here, there = resolved and resolved[one], resolved and resolved[other]
-	if one == other or tables.contains(here, other) or tables.contains(there, one) then return true end
-	for _, address in ipairs(here or {}) do
-		if tables.contains(there, address) then return true end
+local function overlap(addresses, others)
+	for _, address in ipairs(addresses or {}) do
+		if tables.contains(others, address) then return true end
 	end
 	return false
 end
 
+-- Whether two hosts are the same machine; `resolved` has the addresses of host names.
+local function same_place(one, other, resolved)
+	if not one or not other then return false end
+	local here, there = resolved and resolved[one], resolved and resolved[other]
+	return one == other or tables.contains(here, other) or tables.contains(there, one) or overlap(here, there)
+end
+
 -- Whether an address of an instance, or of a probe, is one of the member's.
-local function at_address(there, member, resolved)
+function facts.at_address(there, member, resolved)
 	for _, url in ipairs(member.peer_urls) do
 		local its = host(url)
 		if same_place(its, host(there.peer_url), resolved) then return true end
@@ -53,8 +57,6 @@ local function at_address(there, member, resolved)
 	end
 	return false
 end
-
-facts.at_address = at_address
 
 -- The list ------------------------------------------------------------------------------------
 
@@ -119,18 +121,30 @@ end
 
 -- Clusters ------------------------------------------------------------------------------------
 
+-- Whether a probe's member list is better than another's: one with quorum first, then the one that has applied more.
 local function knows_more(probe, other)
-	return not other or (probe.applied or -1) > (other.applied or -1)
+	if not other then return true end
+	local quorum = probe.verdict == "quorum"
+	if quorum ~= (other.verdict == "quorum") then return quorum end
+	return (probe.applied or -1) > (other.applied or -1)
+end
+
+---Returns whether an alarm of this kind names the member.
+---@param cluster Cluster
+---@param kind string
+---@param id Id?
+---@return boolean
+function facts.has_alarm(cluster, kind, id)
+	for _, alarm in ipairs(cluster.alarms) do
+		if alarm.alarm == kind and alarm.member_id == id then return true end
+	end
+	return false
 end
 
 -- Every witness tells of the same alarms; each is noted once.
 local function note_alarms(cluster, alarms)
 	for _, alarm in ipairs(alarms or {}) do
-		local known = false
-		for _, one in ipairs(cluster.alarms) do
-			known = known or one.alarm == alarm.alarm and one.member_id == alarm.member_id
-		end
-		if not known then table.insert(cluster.alarms, alarm) end
+		if not facts.has_alarm(cluster, alarm.alarm, alarm.member_id) then table.insert(cluster.alarms, alarm) end
 	end
 end
 
@@ -153,18 +167,14 @@ function facts.clusters(probes, me)
 		end
 		return cluster
 	end
-	local keys = {}
-	for key in pairs(probes) do table.insert(keys, key) end
-	table.sort(keys)
 	local best = {}
-	for _, key in ipairs(keys) do
+	for _, key in ipairs(check.sorted(probes)) do
 		local probe = probes[key]
 		if probe.cluster_id then
 			local cluster = group(probe)
 			table.insert(cluster.witnesses, key)
 			note_alarms(cluster, probe.alarms)
-			local quorum = probe.verdict == "quorum"
-			if quorum then
+			if probe.verdict == "quorum" then
 				cluster.quorum = true
 				cluster.leader = cluster.leader or probe.leader
 				cluster.version = cluster.version or probe.cluster_version
@@ -176,11 +186,8 @@ function facts.clusters(probes, me)
 					table.insert(cluster.endpoints, leads and 1 or #cluster.endpoints + 1, probe.client_url)
 				end
 			end
-			local known = best[cluster.id]
-			local better = known and known.quorum and not quorum
-			if probe.members and not better
-				and (quorum and not (known and known.quorum) or knows_more(probe, known and known.probe)) then
-				best[cluster.id] = { probe = probe, quorum = quorum }
+			if probe.members and knows_more(probe, best[cluster.id]) then
+				best[cluster.id] = probe
 				cluster.members = probe.members
 			end
 		end
@@ -198,21 +205,17 @@ end
 
 -- Whether a majority of the cluster's voters, not counting this machine, said themselves that they have quorum.
 function facts.strong(cluster, probes, me)
-	local voters, witnesses = 0, 0
+	local voters, witnesses = facts.voters(cluster), 0
 	local said = {}
 	for _, probe in pairs(probes) do
 		if probe.verdict == "quorum" and probe.cluster_id == cluster.id and probe.member_id then
 			said[probe.member_id] = true
 		end
 	end
-	for _, member in ipairs(cluster.members) do
-		if not member.learner then
-			voters = voters + 1
-			local mine = facts.is_mine(member, me)
-			if said[member.id] and not mine then witnesses = witnesses + 1 end
-		end
+	for _, member in ipairs(voters) do
+		if said[member.id] and not facts.is_mine(member, me) then witnesses = witnesses + 1 end
 	end
-	return witnesses >= facts.majority(voters)
+	return witnesses >= facts.majority(#voters)
 end
 
 -- U: the one cluster with quorum; nil where there is none, or two.
@@ -221,10 +224,39 @@ function facts.one_quorum(clusters)
 	if first and first.quorum and not (second and second.quorum) then return first end
 end
 
+---Returns whether no single cluster has quorum, and a member of this cluster, or of any, reports that it has none.
+---@param f Facts
+---@param cluster_id Id?
+---@return boolean
+function facts.leaderless(f, cluster_id)
+	for _, probe in pairs(not f.cluster and f.probes or {}) do
+		if probe.verdict == "no-quorum" and (not cluster_id or probe.cluster_id == cluster_id) then return true end
+	end
+	return false
+end
+
 -- Two cluster ids, each with quorum.
 function facts.two_with_quorum(f)
 	local first, second = f.clusters[1], f.clusters[2]
 	return first ~= nil and first.quorum and second ~= nil and second.quorum
+end
+
+---Returns whether a probe proves quorum: etcd is healthy only after a quorum read, also if our login is rejected.
+---@param probe Probe
+---@return boolean
+function facts.proves_quorum(probe)
+	return probe.verdict == "quorum" or probe.verdict == "learner" or probe.healthy == true
+end
+
+---Returns whether some probe proves that a cluster has quorum.
+---@param f Facts
+---@param cluster_id Id
+---@return boolean
+function facts.works(f, cluster_id)
+	for _, probe in pairs(f.probes) do
+		if probe.cluster_id == cluster_id and facts.proves_quorum(probe) then return true end
+	end
+	return false
 end
 
 -- An etcd of this cluster that may work although this cannot be seen from here -> its probe: it says that it is
@@ -292,6 +324,11 @@ end
 function facts.is_mine(member, me, claim)
 	if me.name and member.name == me.name then return true end
 	if claim and claim.member_id == member.id then return true end
+	return facts.has_my_url(member, me)
+end
+
+-- Whether a member has one of this node's peer URLs.
+function facts.has_my_url(member, me)
 	for _, url in ipairs(me.peer_urls or {}) do
 		if has_url(member.peer_urls, url) then return true end
 	end
@@ -311,10 +348,7 @@ local function is_here(host_, me, resolved)
 	local there = resolved and resolved[host_]
 	if tables.contains(me.addresses, host_) then return true end
 	if not there then return not net.address(host_) end
-	for _, address in ipairs(there) do
-		if tables.contains(me.addresses, address) then return true end
-	end
-	return false
+	return overlap(there, me.addresses)
 end
 
 -- Whether this machine's own member has no peer URL that leads to this machine.
@@ -335,13 +369,11 @@ end
 function facts.named_here(member, f)
 	local resolved, mine = f.inventory.resolved or {}, false
 	for _, url in ipairs(member.peer_urls) do
-		for _, address in ipairs(resolved[host(url) or ""] or {}) do
-			mine = mine or tables.contains(f.me.addresses, address)
-		end
+		mine = mine or overlap(resolved[host(url) or ""], f.me.addresses)
 	end
 	for _, instance in ipairs(mine and f.inventory.instances or {}) do
 		local other = instance.id ~= f.inventory.self and instance.state ~= "dead"
-		if other and at_address(instance, member, resolved) then return false end
+		if other and facts.at_address(instance, member, resolved) then return false end
 	end
 	return mine
 end

@@ -4,6 +4,7 @@
 -- SPDX-License-Identifier: MIT
 local alive = require "facts.liveness"
 local clusters = require "facts.clusters"
+local tables = require "util.tables"
 
 local journal = {}
 
@@ -43,18 +44,11 @@ function journal.note_pending(kept, cluster, now)
 	kept.pending_since = seen
 end
 
--- A member publishes its client URLs through Raft, so a started member proves a past quorum.
-local function had_quorum(cluster)
-	for _, member in ipairs(cluster.members) do
-		if member.started then return true end
-	end
-	return cluster.quorum
-end
-
 -- Records a cluster that has or had quorum, as evidence for the rule previous-cluster.
 function journal.note_seen(kept, f)
 	for _, cluster in ipairs(f.clusters) do
-		if had_quorum(cluster) or clusters.unseen(f, cluster.id) then
+		-- A member publishes its client URLs through Raft, so a started member proves a past quorum.
+		if cluster.quorum or tables.find(cluster.members, "started", true) or clusters.unseen(f, cluster.id) then
 			kept.seen = cluster.id
 			return
 		end

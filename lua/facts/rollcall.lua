@@ -1,10 +1,11 @@
 -- rollcall.lua - the roll call before a founding: what this machine answers, what it remembers of the others'
--- answers, and which steps they allow.  docs/reference/safety.md describes it.  Pure: cluster/observe/ asks the
+-- answers, and which steps they allow.  See docs/reference/decision-rules.md.  Pure: reconcile/observe/ asks the
 -- questions and serves the answers.
 --
 -- The memory lasts for one run only, on purpose: after a crash everybody is asked again.
 -- SPDX-License-Identifier: MIT
 local alive = require "facts.liveness"
+local check = require "util.check"
 local facts = require "facts.clusters"
 local tables = require "util.tables"
 
@@ -12,22 +13,6 @@ local rollcall = {}
 
 function rollcall.new()
 	return { heard = {}, running = {} }
-end
-
-local function heard(rc, name)
-	local entry = rc.heard[name]
-	if not entry then
-		entry = {}
-		rc.heard[name] = entry
-	end
-	return entry
-end
-
-local function names(set)
-	local list = {}
-	for name in pairs(set) do table.insert(list, name) end
-	table.sort(list)
-	return list
 end
 
 -- Memory --------------------------------------------------------------------------------------
@@ -57,7 +42,8 @@ end
 
 -- A machine answered the question that was sent at `sent`.
 function rollcall.store(rc, answer, sent, me)
-	local entry = heard(rc, answer.name)
+	local entry = rc.heard[answer.name] or {}
+	rc.heard[answer.name] = entry
 	entry.last = answer
 	rc.running[answer.name] = nil
 	local without_me = not tables.contains(answer.counts, me.name)
@@ -97,20 +83,12 @@ function rollcall.answer(rc, me, claim, asking)
 		cluster_id = not rc.unknown and rc.cluster_id or nil,
 		claim = claim and claim.cluster_id or nil,
 		ready = promised ~= nil and promised == rc.cluster_id and not rc.unknown,
-		counts = names(counted),
+		counts = check.sorted(counted),
 	}
 end
 
 -- Deciding ------------------------------------------------------------------------------------
 -- Each returns true, or false and for whom it waits: {instance, why}[].
-
-local function others(list, me)
-	local rest = {}
-	for _, founder in ipairs(list) do
-		if founder.name ~= me.name then table.insert(rest, founder) end
-	end
-	return rest
-end
 
 local function silence(f, founder)
 	local probe = facts.probe_at(f, founder.peer_urls[1])
@@ -123,8 +101,8 @@ end
 
 local function each(f, list, judge)
 	local waiting = {}
-	for _, founder in ipairs(others(list, f.me)) do
-		local why = judge(f.roll_call.heard[founder.name] or {}, founder)
+	for _, founder in ipairs(list) do
+		local why = founder.name ~= f.me.name and judge(f.roll_call.heard[founder.name] or {}, founder)
 		if why then table.insert(waiting, { instance = founder.name, why = why }) end
 	end
 	return waiting[1] == nil, waiting

@@ -92,6 +92,6 @@ local steady = plan.policy("steady", SCHEMA, function(settings)
 	return function(f) return plan.first(RULES, f, settings) end
 end)
 
-steady.rows = RULES
+steady.rows, steady.options = RULES, SCHEMA
 
 return steady

@@ -36,12 +36,12 @@ local function forgotten(parts, missing)
 	return names
 end
 
--- As many as all want together; nil where one does not say.
-local function desired(parts)
+-- The size of all together; nil where one does not say.
+local function total(list, size_of)
 	local sum = 0
-	for _, part in ipairs(parts) do
-		if not part.desired then return nil end
-		sum = sum + part.desired
+	for _, one in ipairs(list) do
+		if not size_of(one) then return nil end
+		sum = sum + size_of(one)
 	end
 	return sum
 end
@@ -66,7 +66,8 @@ local function machines(parts)
 end
 
 local function union(parts, ask)
-	local all = { instances = machines(parts), complete = true, gone = "dead", lag = 0, desired = desired(parts) }
+	local desired = total(parts, function(part) return part.desired end)
+	local all = { instances = machines(parts), complete = true, gone = "dead", lag = 0, desired = desired }
 	local sources = {} -- this machine's own first: by that one it is known who tells of its end
 	for _, part in ipairs(parts) do
 		all.self = all.self or part.self
@@ -97,14 +98,14 @@ local function discover(providers, ask)
 end
 
 return setmetatable({}, { __call = function(_, providers)
-	if type(providers) ~= "table" or #providers == 0 then
-		error('all_of: expected a list of providers, as in all_of { gcp.mig(), static { "10.0.0.11" } }', 2)
-	end
-	for key, one in pairs(providers) do
+	for key, one in pairs(type(providers) == "table" and providers or {}) do
 		if math.type(key) ~= "integer" or options.func(one) then
 			error(("all_of: expected a list of providers, such as gcp.mig(), but entry %s is %s")
 				:format(tostring(key), options.shown(one)), 2)
 		end
 	end
-	return function(ask) return discover(providers, ask or {}) end
+	if type(providers) ~= "table" or not options.read("all_of", providers, { options.func })[1] then
+		error('all_of: expected a list of providers, as in all_of { gcp.mig(), static { "10.0.0.11" } }', 2)
+	end
+	return inventory.fixed(function(ask) return discover(providers, ask or {}) end, total(providers, inventory.fixed_size))
 end })

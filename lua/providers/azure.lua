@@ -115,7 +115,7 @@ end
 
 local function cloud(o, what, here)
 	local known = {}
-	local made = rest.configure(o, {
+	return rest.configure(o, {
 		what = what, endpoint = function(seen) return seen.manager end,
 		token = o.token_file and rest.token { file = o.token_file } or identity(o, known),
 		here = function(deadline)
@@ -130,7 +130,6 @@ local function cloud(o, what, here)
 			zone = "zones.1", region = "location", launched = "properties.timeCreated", tags = "tags",
 		},
 	})
-	return made
 end
 
 -- A scale set is uniform, with machines of its own kind, or flexible, with ordinary ones.

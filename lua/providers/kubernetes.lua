@@ -18,12 +18,6 @@ local function endpoint()
 	return net.join("https", host, math.tointeger(tonumber(port)) or 443)
 end
 
--- For seconds after its start an API server refuses every token, and it locks nobody out: one that was refused is shown
--- again in the next turn.
-local function token_of(path)
-	return path and rest.token { file = path, lockout = false }
-end
-
 -- The endpoints in a list of slices; each slice is of one family of addresses.
 local function pods(answer)
 	if type(answer.items) ~= "table" or answer.kind ~= "EndpointSliceList" then return nil end
@@ -93,7 +87,10 @@ local function endpoints(given)
 	if o.endpoint and select(3, fs.stat(token)) == "missing" then token = nil end -- `kubectl proxy` needs none
 	o.token_file, o.ca = o.token_file or token, o.ca or not o.endpoint and ACCOUNT .. "ca.crt" or nil
 	return provider.json(rest.configure(o, {
-		what = "kubernetes.endpoints", endpoint = endpoint, token = token_of(o.token_file),
+		what = "kubernetes.endpoints", endpoint = endpoint,
+		-- For seconds after its start an API server refuses every token, and it locks nobody out: one that was refused is
+		-- shown again in the next turn.
+		token = o.token_file and rest.token { file = o.token_file, lockout = false },
 		here = function()
 			local namespace, why, code = o.namespace, nil, nil
 			if not namespace then namespace, why, code = fs.read(ACCOUNT .. "namespace") end

@@ -1,5 +1,5 @@
 -- provider.json { ... } builds a provider from a description of a JSON API.  Most cloud providers in this directory
--- use it; docs/reference/providers.md lists the keys.
+-- use it; docs/guides/writing-scripts.md lists the keys.
 -- SPDX-License-Identifier: MIT
 local http = require "http"
 local inventory = require "sdk.inventory"

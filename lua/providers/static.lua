@@ -70,8 +70,17 @@ local function read_listing(path)
 	return listing
 end
 
+local ONE_EACH = 'several addresses are in one string; write one string for each, as in { "10.0.0.11", "10.0.0.12" }'
+
+local function is_several(address)
+	return type(address) == "string" and address:find "[^,;%s][,;%s]+[^,;%s]"
+end
+
 local function make_inventory(listing, o)
 	local result, message, code = inventory.make(listing)
+	for _, instance in ipairs(result and {} or listing.instances) do
+		if not o.file and type(instance) == "table" and is_several(instance.address) then message = ONE_EACH end
+	end
 	if not result then return nil, ("static: %s%s"):format(o.file and o.file .. ": " or "", message), code end
 	result.desired = result.desired or inventory.count(result.instances)
 	return result
@@ -103,6 +112,7 @@ end
 
 return setmetatable({}, {
 	__call = function(_, given)
+		if is_several(given) then error("static: " .. ONE_EACH, 2) end
 		local o = options.read("static", given, OPTIONS)
 		if o.file and o[1] then error("static: set either `file = PATH` or a list of instances, not both", 2) end
 		if o.file then return from_file(o) end
@@ -116,6 +126,6 @@ return setmetatable({}, {
 		end
 		if not valid then error(message, 2) end
 		inventory.on_check("static " .. valid.instances[1].id, function() return valid end)
-		return function(ask) return discover(listing, o, ask) end
+		return inventory.fixed(function(ask) return discover(listing, o, ask) end, inventory.count(valid.instances))
 	end,
 })

@@ -1,6 +1,6 @@
 -- Turns the calls that pass through core.seam into events for the observers of a run.
 -- SPDX-License-Identifier: MIT
-local observers = require "cluster.observers"
+local observers = require "reconcile.observers"
 local policies = require "config.load"
 local secrets = require "util.secrets"
 local task = require "core.task"

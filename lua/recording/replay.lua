@@ -8,7 +8,7 @@ local fs = require "core.fs"
 local json = require "core.json"
 local policies = require "config.load"
 local textfile = require "util.textfile"
-local turns = require "cluster.reconcile"
+local turns = require "reconcile.reconcile"
 
 ---What a command uses instead of examining this node and the cluster.
 ---@class Replay

@@ -10,7 +10,7 @@
 --	members   true, or function(member) -> label: also write MEMBER.NAME for each member
 --	adopt     take over records that this cluster did not write
 --
--- Differences are written in one atomic batch. docs/reference/registration.md explains record ownership.
+-- Differences are written in one atomic batch. docs/reference/policy.md explains record ownership.
 -- SPDX-License-Identifier: MIT
 local aws = require "sdk.aws"
 local dns = require "sdk.dns"
@@ -28,6 +28,10 @@ local function ask(call, o)
 	local t, why, code, response = aws.request(o)
 	if not t then return nil, why, aws.error_code(code, response), response and response.error end
 	return t
+end
+
+local function malformed(problem)
+	return nil, problem .. "; check any custom endpoint (AWS_ENDPOINT_URL) or proxy", "parse"
 end
 
 local ZONES = { ListHostedZonesByNameResponse = { HostedZones = { HostedZone = { { Id = true, Name = true } } } } }
@@ -59,10 +63,7 @@ local function full_name(call)
 		shape = { GetHostedZoneResponse = { HostedZone = { Name = true } } } })
 	if not t then return nil, why, code end
 	local hosted = t.GetHostedZoneResponse.HostedZone
-	if not hosted or not hosted.Name then
-		return nil, "the GetHostedZone response has no Name element; "
-			.. "check any custom endpoint (AWS_ENDPOINT_URL) or proxy", "parse"
-	end
+	if not hosted or not hosted.Name then return malformed "the GetHostedZone response has no Name element" end
 	return dns.normalize(call.o.name .. "." .. hosted.Name)
 end
 
@@ -95,15 +96,11 @@ local function page(call, from)
 	})
 	if not t then return nil, why, code end
 	local answer, sets = t.ListResourceRecordSetsResponse, {}
-	if not answer.ResourceRecordSets then
-		return nil, "the record listing has no ResourceRecordSets element; "
-			.. "check any custom endpoint (AWS_ENDPOINT_URL) or proxy", "parse"
-	end
+	if not answer.ResourceRecordSets then return malformed "the record listing has no ResourceRecordSets element" end
 	for i, one in ipairs(answer.ResourceRecordSets.ResourceRecordSet) do sets[i] = set_of(one) end
 	if answer.IsTruncated ~= "true" then return sets end
 	if not answer.NextRecordName then
-		return nil, "the record listing is truncated and has no NextRecordName element; "
-			.. "check any custom endpoint (AWS_ENDPOINT_URL) or proxy", "parse"
+		return malformed "the record listing is truncated and has no NextRecordName element"
 	end
 	return sets, { answer.NextRecordName, answer.NextRecordType, answer.NextRecordIdentifier }
 end
@@ -149,8 +146,7 @@ local function read(call, names)
 		end
 		from = open[first] and rest or nil
 	end
-	return nil, ("the record listing exceeded %d pages; check any custom endpoint (AWS_ENDPOINT_URL) or proxy")
-		:format(PAGES), "parse"
+	return malformed(("the record listing exceeded %d pages"):format(PAGES))
 end
 
 -- Writing ---------------------------------------------------------------------------------------

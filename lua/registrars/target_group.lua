@@ -85,7 +85,6 @@ local function compare(o, want, targets, tags)
 		end
 	end
 	for _, id in ipairs(wanted) do
-		remaining[id] = true
 		if not there[id] then
 			table.insert(plan.register, id)
 			table.insert(plan.wanted, id)

@@ -2,18 +2,18 @@
 -- Its parts load on first use, because a restart with intact data does not call AWS.
 -- SPDX-License-Identifier: MIT
 local lazy = require "util.lazy"
-local arguments = lazy "sdk.aws.api.arguments"
-local credentials = lazy "sdk.aws.identity.credentials"
-local errors = lazy "sdk.aws.api.errors"
-local groups = lazy "sdk.aws.groups"
-local instances = lazy "sdk.aws.instances"
-local metadata = lazy "sdk.aws.metadata"
-local notices = lazy "sdk.aws.notices"
+local arguments = lazy "cloud.aws.api.arguments"
+local credentials = lazy "cloud.aws.identity.credentials"
+local errors = lazy "cloud.aws.api.errors"
+local groups = lazy "cloud.aws.groups"
+local instances = lazy "cloud.aws.instances"
+local metadata = lazy "cloud.aws.metadata"
+local notices = lazy "cloud.aws.notices"
 local pagination = lazy "util.pagination"
-local profiles = lazy "sdk.aws.identity.profiles"
-local region = lazy "sdk.aws.api.region"
-local regions = require "sdk.aws.api.regions"
-local request = lazy "sdk.aws.api.request"
+local profiles = lazy "cloud.aws.identity.profiles"
+local region = lazy "cloud.aws.api.region"
+local regions = require "cloud.aws.api.regions"
+local request = lazy "cloud.aws.api.request"
 
 ---@class S3Object
 ---@field bucket string
@@ -33,9 +33,10 @@ local request = lazy "sdk.aws.api.request"
 
 ---@class sdk.aws.s3
 ---@field get fun(object: S3Object): string?, string, Code?  (waits) returns the body and the ETag
----@field put fun(upload: S3Upload): string?, string?, Code?  (waits) returns the ETag
+---@field put fun(upload: S3Upload): string?, string?, Code?, string?  (waits) returns the ETag, or S3's error code last
 ---@field list fun(query: {bucket: string, prefix: string, region: string?}): string[]?, string?, Code?  (waits)
----@field remove fun(object: S3Object): true?, string?, Code?  (waits)
+---@field remove fun(object: S3Object): true?, string?, Code?, table?  (waits) fails as aws.request does
+---@field download fun(object: S3Object, range: string): string?, any, Code?, table?  (waits) as aws.request
 ---@field reader fun(object: S3Object): fun(): string?, string?, Code?  streams an object
 ---@field write fun(object: S3Object, read: fun(min: integer): string?): true?, string?, Code?  (waits) streams
 
@@ -45,7 +46,7 @@ local request = lazy "sdk.aws.api.request"
 
 ---@class sdk.aws
 ---@field s3 sdk.aws.s3
-local aws = { s3 = lazy "sdk.aws.s3" }
+local aws = { s3 = lazy "cloud.aws.s3" }
 
 ---@type Validator  a region name
 aws.region = regions.one
@@ -117,9 +118,7 @@ end
 ---(waits) Returns this instance's ID and region.
 ---@return {instance_id: string, region: string}? identity, string? message, Code? code
 function aws.identity()
-	local document, message, code = metadata.document()
-	if not document then return nil, message, code end
-	return { instance_id = document.instance_id, region = document.region }
+	return metadata.document()
 end
 
 ---Returns the EC2 filters that match all of these tags literally.
@@ -176,10 +175,7 @@ end
 ---@param action {region: string, group: string, hook: string, id: string, complete: boolean, deadline: number?}
 ---@return true? ok, string? message, Code? code
 function aws.lifecycle_action(action)
-	return groups.answer_hook {
-		region = action.region, group = action.group, hook = action.hook, id = action.id, go = action.complete,
-		deadline = action.deadline,
-	}
+	return groups.answer_hook(action)
 end
 
 ---(waits) Returns this instance's termination notice, or nothing. With `hook`, it answers only that lifecycle hook.

@@ -1,13 +1,13 @@
 -- sdk.dns: DNS lookups, dynamic updates, and the record management that DNS registrars share.
 -- SPDX-License-Identifier: MIT
 local lazy = require "util.lazy"
-local lookup = lazy "sdk.dns.lookup"
-local message = lazy "sdk.dns.message"
+local lookup = lazy "cloud.dns.lookup"
+local message = lazy "cloud.dns.message"
 local primitive = require "util.primitive"
 local registered_names = require "util.registered_names"
-local records = lazy "sdk.dns.records"
-local update = lazy "sdk.dns.update"
-local zone = lazy "sdk.dns.zone"
+local records = lazy "cloud.dns.records"
+local update = lazy "cloud.dns.update"
+local zone = lazy "cloud.dns.zone"
 
 ---@alias DnsRecord {name: string, type: string, ttl: integer, value: string?}
 ---@alias DnsRecordSet {name: string, type: string, ttl: integer, values: string[]}
@@ -20,6 +20,8 @@ local zone = lazy "sdk.dns.zone"
 
 ---@class sdk.dns
 local dns = {}
+
+local LAG = 15 -- seconds that a list counts as unsettled at most: longer ones are left to the roll call
 
 ---(waits) Returns the records of one type. A name that does not exist gives an empty list.
 ---@param name string
@@ -40,10 +42,15 @@ function dns.addresses(name, resolver)
 end
 
 ---Returns the `lag` of an inventory built from these records: their TTL, capped at 15 seconds.
+---The list may trail the truth until the caches on the way forget them.
 ---@param ... DnsRecord[]
 ---@return number
 function dns.lag(...)
-	return lookup.lag(...)
+	local longest = 0
+	for _, list in ipairs { ... } do
+		for _, record in ipairs(list) do longest = math.max(longest, record.ttl) end
+	end
+	return math.min(longest, LAG)
 end
 
 ---Returns the value of a TXT record without its quotes.
@@ -71,7 +78,7 @@ end
 ---@param value any
 ---@return string? expected
 function dns.server(value)
-	return lookup.check_server(value)
+	if not lookup.server(value) then return "a name server's IP address (ADDRESS or ADDRESS:PORT)" end
 end
 
 ---Adds the options of every DNS registrar (name, ttl, srv, members, adopt) to a schema, and returns it.

@@ -7,6 +7,7 @@ local journal = require "facts.journal"
 local lazy = require "util.lazy"
 local liveness = require "facts.liveness"
 local members = lazy "etcd.members"
+local precondition = require "facts.precondition"
 local rollcall = require "facts.rollcall"
 
 ---@class sdk.facts
@@ -39,6 +40,10 @@ facts.listed = clusters.listed
 ---Returns whether two clusters have quorum.
 ---@type fun(f: Facts): boolean
 facts.split_brain = clusters.two_with_quorum
+
+---Returns why a member must stay in service for `what`, such as "a restart", and true if waiting does not help.
+---@type fun(f: Facts, what: string, id: Id?): string?, boolean?
+facts.disruption_obstacle = precondition.obstacle
 
 ---Returns whether an etcd responded to a probe, healthy or not.
 ---@type fun(probe: Probe): boolean

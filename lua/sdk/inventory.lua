@@ -5,6 +5,8 @@
 local json = require "core.json"
 local net = require "core.net"
 local check = require "util.check"
+local holes = require "util.holes"
+local standby = require "util.standby"
 local tables = require "util.tables"
 local textfile = require "util.textfile"
 
@@ -76,9 +78,8 @@ end
 
 local STANDBY = "a standby outside the instance list"
 
--- false: see check_self. A table: see inventory.own.
+-- false: see check_self.
 local function self(value)
-	if type(value) == "table" and value.standby then return value.given and line(value.given) end
 	if value ~= false then return line(value) end
 end
 
@@ -242,6 +243,8 @@ end
 function inventory.instances(list, self_id)
 	if type(list) ~= "table" then return bad("instances: expected a list, got %s", check.shown(list)) end
 	if #list > inventory.MAX_INSTANCES then return too_many() end
+	local hole = holes.in_list(list, { of_nodes = true })
+	if hole then return bad("instances: %s", hole) end
 	local out = {}
 	for i, t in ipairs(list) do
 		local one, why = instance(i, t)
@@ -285,11 +288,10 @@ end
 function inventory.make(t)
 	local made, why = read("", t, INVENTORY)
 	if not made then return bad("%s", why) end
-	local standby = type(made.self) == "table" and made.self
-	if standby then made.self = standby.given end
+	local unlisted = standby.take_unlisted(made.self)
 	made.instances, why = inventory.instances(made.instances, made.self or nil)
 	if not made.instances then return bad("%s", why) end
-	if standby then made.self = include_standby(made.instances, made.self) end
+	if unlisted then made.self = include_standby(made.instances, made.self) end
 	local code
 	made.self, why, code = check_self(made.self, made.instances, made.source)
 	-- An empty list is more likely a wrong answer than one without this machine.
@@ -302,10 +304,10 @@ end
 -- added to a list that lacks it.
 ---@param given string?
 ---@param ask Ask?
----@return string|false|table|nil  for the field `self` of inventory.make
+---@return string|false|nil  for the field `self` of inventory.make
 function inventory.own(given, ask)
 	if given == nil and ask and ask.part then return false end
-	if ask and ask.standby then return { standby = true, given = given } end
+	standby.allow_unlisted(given, ask and ask.standby)
 	return given
 end
 
@@ -373,7 +375,7 @@ end
 
 ---Like error(), for a `self` that is not in the list. A policy for a standby loads nevertheless.
 ---@type fun(message: string, level: integer)
-inventory.reject_unlisted = require "util.standby".error_unless
+inventory.reject_unlisted = standby.error_unless
 
 ---Registers an offline validation of a provider's input for the `check` command. If it fails with the code "missing",
 ---the failure is ignored; with "denied" or "conflict" it is a warning; otherwise `check` fails. If it returns an
@@ -382,6 +384,24 @@ inventory.reject_unlisted = require "util.standby".error_unless
 ---@param validate DeferredCheck
 function inventory.on_check(name, validate)
 	require("util.deferred_checks").add(name, validate)
+end
+
+local fixed_sizes = setmetatable({}, { __mode = "k" })
+
+---Declares that a provider never lists more than `size` instances, so that `check` can report a larger desired size.
+---@param provider function
+---@param size integer?
+---@return function provider
+function inventory.fixed(provider, size)
+	fixed_sizes[provider] = size
+	return provider
+end
+
+---Returns the size that was declared with inventory.fixed.
+---@param provider function
+---@return integer?
+function inventory.fixed_size(provider)
+	return fixed_sizes[provider]
 end
 
 setmetatable(inventory --[[@as table]], {

@@ -60,11 +60,7 @@ options.needs_program = deferred_checks.add_program
 
 ---Validates a file's path, and has the `check` command try to read it.
 ---@type Validator
-function options.file(value, key)
-	local expected = check.text(value)
-	if not expected then deferred_checks.add_file(tostring(key), value) end
-	return expected
-end
+options.file = deferred_checks.file
 
 ---Returns a validator for an integer range. `expected` replaces its description in errors.
 ---@type fun(min: integer, max: integer, expected: string?): Validator

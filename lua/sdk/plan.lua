@@ -4,7 +4,7 @@ local check = require "util.check"
 local clusters = require "facts.clusters"
 local duration = require "util.duration"
 local etcd = require "core.etcd"
-local rule = require "sdk.plan.rule"
+local rule = require "util.rule"
 local standby = require "util.standby"
 local tables = require "util.tables"
 local tokens = require "etcd.tokens"
@@ -49,7 +49,7 @@ function plan.split_brain(f)
 		return plan.of("fail", ("split brain: two clusters have quorum, %s (on %s) and %s (on %s). Stop the cluster that the "
 			.. "clients do not use, and keep its data"):format(
 			etcd.hex(first.id), table.concat(first.witnesses, ", "), etcd.hex(second.id), table.concat(second.witnesses, ", ")),
-			{ exit = 5, advice = stop_one })
+			{ exit = 5, advice = f.fork and f.fork.advice or stop_one })
 	end
 	local marker, cluster = f.marker, f.cluster
 	if not cluster or not marker or not marker.confirmed then return nil end
@@ -63,15 +63,27 @@ function plan.split_brain(f)
 	end
 end
 
----Returns a `fail` plan if a restore or a recovery has replaced the cluster of this node's data.
+---Returns a `fail` plan if a restore or a recovery has replaced the cluster of this node's data, or a `wait` plan while
+---its running etcd may still be electing a leader.
 ---@param f Facts
 ---@return Plan?
 function plan.replaced(f)
+	if f.order and not clusters.works(f, f.order.successor) then
+		local advice = ("run `etcd-bootstrap diagnose` on node %s. If its `%s --cluster` was interrupted, run that again "
+			.. "there. To return to the old cluster, run `%s` there, or on any node if %s is terminated")
+			:format(f.order.node, f.order.command, f.order.cancel, f.order.node)
+		return plan.wait(("etcd is stopped, because `%s --cluster` on node %s is replacing its cluster with cluster %s")
+			:format(f.order.command, f.order.node, etcd.hex(f.order.successor)), { warn = true, advice = advice })
+	end
 	if not f.successor then return nil end
 	local id, responds = etcd.hex(f.successor.id), false
 	for _, probe in pairs(f.probes) do responds = responds or probe.cluster_id == f.successor.id end
 	local advice = ("to move this node's old data aside and join, run `%s`"):format(f.successor.command)
-	if not responds then
+	if f.successor.pending then
+		return plan.wait(("cluster %s has no quorum, and cluster %s was created from it in a restore or recovery. etcd is "
+			.. "stopped unless it regains quorum within 30 s"):format(etcd.hex(f.data_dir.cluster_id), id),
+			{ warn = true, advice = advice })
+	elseif not responds then
 		advice = ("start cluster %s. Then, %s. If that cluster is permanently lost, restore its backup, or start the service "
 			.. "once with `--override superseded` to use this node's older data"):format(id, advice)
 	end

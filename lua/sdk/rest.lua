@@ -3,18 +3,18 @@
 -- SPDX-License-Identifier: MIT
 local getenv = require "util.getenv"
 local lazy = require "util.lazy"
-local azure = lazy "sdk.rest.azure"
-local entra = lazy "sdk.rest.entra"
-local exchange = require "sdk.rest.exchange"
-local google = lazy "sdk.rest.google"
-local keystone = lazy "sdk.rest.keystone"
+local azure = lazy "cloud.rest.azure"
+local entra = lazy "cloud.rest.entra"
+local exchange = require "cloud.rest.exchange"
+local google = lazy "cloud.rest.google"
+local keystone = lazy "cloud.rest.keystone"
 local net = require "core.net"
-local options = require "sdk.rest.options"
+local options = require "cloud.rest.options"
 local pagination = require "util.pagination"
-local path = require "sdk.rest.path"
-local roster = lazy "sdk.rest.roster"
-local token = require "sdk.rest.token"
-local url = require "sdk.rest.url"
+local path = require "cloud.rest.path"
+local roster = lazy "cloud.rest.roster"
+local token = require "cloud.rest.token"
+local url = require "cloud.rest.url"
 
 ---@class sdk.rest
 local rest = {}

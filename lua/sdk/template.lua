@@ -1,8 +1,8 @@
 -- sdk.template: building blocks for output templates, which turn a node's etcd configuration into a file.
 -- SPDX-License-Identifier: MIT
 local lazy = require "util.lazy"
-local quote = lazy "sdk.template.quote"
-local text_template = lazy "sdk.template.text"
+local quote = lazy "util.template.quote"
+local text_template = lazy "util.template.text"
 
 ---@alias Template fun(config: Config): string?, string?, Code?
 
@@ -105,7 +105,7 @@ end
 ---@return Template
 function template.with_absolute_paths(render)
 	return function(config)
-		local absolute, message, code = require "sdk.template.absolute"(config)
+		local absolute, message, code = require "util.template.absolute"(config)
 		if not absolute then return nil, message, code end
 		return render(absolute)
 	end

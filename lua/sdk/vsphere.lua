@@ -4,9 +4,9 @@
 local backoff = require "util.backoff"
 local lockout = require "util.login_lockout"
 local log = require "core.log"
-local selection = require "sdk.vsphere.selection"
-local soap = require "sdk.vsphere.soap"
-local survey = require "sdk.vsphere.survey"
+local selection = require "cloud.vsphere.selection"
+local soap = require "cloud.vsphere.soap"
+local survey = require "cloud.vsphere.survey"
 local task = require "core.task"
 local textfile = require "util.textfile"
 

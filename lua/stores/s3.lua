@@ -11,8 +11,8 @@
 -- rejected, the test and the write are repeated without quotes.
 -- SPDX-License-Identifier: MIT
 local aws = require "sdk.aws"
+local objects = require "stores.common.objects"
 local options = require "sdk.options"
-local store = require "sdk.store"
 
 local WRONG_VERSION <const> = { if_match = '"00000000000000000000000000000000"' }
 local WRONG_UNQUOTED <const> = { if_match = "00000000000000000000000000000000" }
@@ -25,100 +25,94 @@ local function object(o, key, deadline)
 	}
 end
 
-local function label(o)
-	return ("the bootstrap marker s3://%s/%s"):format(o.bucket, o.key)
-end
-
----Formats an error about the marker. Drops the request's name from `message`, since it repeats the bucket and key.
----@param o table
----@param action "read"|"write"
----@param message string
----@return string
-local function failed(o, action, message)
-	return ("cannot %s %s: %s"):format(action, label(o), (message:gsub("^s3 %a+ [^:]*: ", "")))
-end
-
 local function is_blank(text)
 	return not text:find "%S"
 end
 
-local function read(o, deadline)
-	local text, tag, code = aws.s3.get(object(o, o.key, deadline))
-	if text and is_blank(text) or not text and code == "missing" then return false end
-	if not text then return nil, failed(o, "read", tag), code end
-	local marker, message
-	marker, message, code = store.decode_marker(text)
-	if not marker then return nil, failed(o, "read", message), code end
-	return marker, tag
+-- Drops the request's name from an error about the marker, since it repeats the bucket and key.
+local function failed(message, code)
+	return nil, (message:gsub("^s3 %a+ [^:]*: ", "")), code
 end
 
--- Writes the current text, so nothing is lost if the server accepts it. The added newline matters: after a retry,
--- s3.put reports success if the object already has the same text.
-local function test_conditions(o, put, text, conditions)
-	for _, condition in ipairs(conditions) do
+local function read_marker(o, deadline)
+	local text, tag, code = aws.s3.get(object(o, o.key, deadline))
+	if not text then return failed(tag, code) end
+	if is_blank(text) then return nil, "the object is blank", "missing" end
+	return text, { headers = { etag = tag } }
+end
+
+-- Writes `body` if the object, which holds `text`, still has this ETag. The tests before that write the current text,
+-- so nothing is lost if the server accepts one. The added newline matters: after a retry, s3.put reports success if the
+-- object already has the same text.
+local function replace(put, text, tests, body, etag)
+	for _, condition in ipairs(tests) do
 		local written, message, code = put(text .. "\n", condition)
 		if written then
-			return nil, ("%s cannot be trusted: the server ignores conditional writes; "
-				.. "use an S3 server that supports If-None-Match and If-Match"):format(label(o)), "usage"
+			return nil, "the server ignores conditional writes, so the marker cannot be trusted; "
+				.. "use an S3 server that supports If-None-Match and If-Match", "usage"
 		elseif code ~= "conflict" then
 			return nil, message, code
 		end
 	end
-	return true
-end
-
--- Writes `body` if the server passes the tests and the object, which holds `text`, still has this ETag.
-local function replace(o, put, text, tests, body, etag)
-	local ok, message, code = test_conditions(o, put, text, tests)
-	if not ok then return nil, message, code end
 	return put(body, { if_match = etag })
 end
 
--- Returns whether the server has failed the precondition although the object still has this ETag.
-local function rejects_current(o, etag, message, deadline)
-	if not message:find("PreconditionFailed", 1, true) then return false end
-	local text, current = aws.s3.get(object(o, o.key, deadline))
-	return text ~= nil and current == etag
-end
-
-local function write(o, marker, tag, deadline)
+---@param upload ObjectUpload
+local function write_marker(o, upload)
+	local function get() return aws.s3.get(object(o, o.key, upload.deadline)) end
 	local function put(body, condition)
-		local upload = object(o, o.key, deadline)
-		upload.body, upload.if_match, upload.if_none_match = body, condition.if_match, condition.if_none_match
-		local new, message, code = aws.s3.put(upload)
-		return new, not new and failed(o, "write", message) or nil, code
+		local request = object(o, o.key, upload.deadline)
+		request.body, request.if_match, request.if_none_match = body, condition.if_match, condition.if_none_match
+		return aws.s3.put(request)
 	end
+	local tag = upload.replaces
 	if not tag then
 		local created, message, code = put("", ABSENT)
-		if not created and code ~= "conflict" then return nil, message, code end
+		if not created and code ~= "conflict" then return failed(message, code) end
 	end
-	local text, current, unread = aws.s3.get(object(o, o.key, deadline))
-	if not text and unread ~= "missing" then return nil, failed(o, "read", current), unread end
+	local text, current, unread = get()
+	if not text and unread ~= "missing" then return failed(current, unread) end
 	if not text or current ~= (tag or current) or not tag and not is_blank(text) then
-		return nil, ("%s was changed by another node at the same time"):format(label(o)),
-			"conflict"
+		return nil, "it was changed by another node at the same time", "conflict"
 	end
-	local body, tests = store.encode_marker(marker), tag and { WRONG_VERSION } or { WRONG_VERSION, ABSENT }
+	local body, tests = upload.read(math.maxinteger), tag and { WRONG_VERSION } or { WRONG_VERSION, ABSENT }
 	for _, etag in ipairs { current, current:match '^"(.+)"$' } do
-		local new, message, code = replace(o, put, text, tests, body, etag)
-		if new or not rejects_current(o, current, message, deadline) then return new, message, code end
+		local new, message, code, s3_code = replace(put, text, tests, body, etag)
+		if new then return new end
+		if s3_code ~= "PreconditionFailed" or select(2, get()) ~= current then return failed(message, code) end
 		tests = { WRONG_UNQUOTED }
 	end
-	return nil, failed(o, "write", "the server rejects If-Match with the object's current ETag; "
-		.. "use an S3 server that supports conditional writes"), "http"
+	return nil, "the server rejects If-Match with the object's current ETag; "
+		.. "use an S3 server that supports conditional writes", "http"
 end
 
-local function backup_store(o)
+---@return ObjectClient
+local function connect(o)
+	if o.credentials_file or o.profile then
+		local name = (o.credentials_file or "") .. (o.profile and " profile " .. o.profile or "")
+		options.on_check(name, function() return aws.check_profile(o) end)
+	end
 	return {
-		what = ("s3://%s/%s"):format(o.bucket, o.prefix),
-		list = function()
+		url = "s3://" .. o.bucket,
+		version_header = "etag",
+		list = function(prefix)
 			local names, message, code = aws.s3.list(o)
-			if code == "missing" then return {} end -- the bucket does not exist yet
+			for i, name in ipairs(names or {}) do names[i] = prefix .. name end
 			return names, message, code
 		end,
-		get = function(name) return aws.s3.reader(object(o, o.prefix .. name)) end,
-		put = function(name, parts) return aws.s3.write(object(o, o.prefix .. name), parts) end,
-		remove = function(name) return aws.s3.remove(object(o, o.prefix .. name)) end,
+		download = function(name, range, deadline)
+			if o.key then return read_marker(o, deadline) end
+			return aws.s3.download(object(o, name), range)
+		end,
+		upload = function(upload)
+			if o.key then return write_marker(o, upload) end
+			return aws.s3.write(object(o, upload.name), upload.read)
+		end,
+		uploaded = function() return nil end, -- aws.s3 itself recognizes a write whose response was lost
+		remove = function(name)
+			local ok, message, code, failure = aws.s3.remove(object(o, name))
+			return ok, message, code == "missing" and not failure and "auth" or code -- the credentials, not the object
+		end,
 	}
 end
 
@@ -128,12 +122,6 @@ end
 
 local function prefix(value)
 	if type(value) ~= "string" then return "a string" end
-end
-
-local function endpoint(value)
-	if options.text(value) or not value:find "^https?://[^/%s@?#][^%s@?#]*$" then
-		return "a URL such as \"https://s3.example.com:9000\""
-	end
 end
 
 -- Returns the name of an option that tries to put a key into the policy.
@@ -151,20 +139,13 @@ local function make(_, given)
 			:format(inline), 2)
 	end
 	local schema = {
-		bucket = { aws.bucket, needed = true }, region = aws.region, endpoint = endpoint, ca = options.file,
-		kms_key = options.text, credentials_file = options.file, profile = options.text,
+		bucket = { aws.bucket, needed = true }, region = aws.region, kms_key = options.text,
+		credentials_file = options.file, profile = options.text,
 	}
+	local construct = objects.constructor("s3", schema, connect)
+	schema.key, schema.prefix = nil, nil -- replaces the constructor's validators, which reject some valid S3 keys
 	if type(given) == "table" and given.prefix then schema.prefix = prefix else schema.key = { key, needed = true } end
-	local o = options.read("s3", given, schema)
-	if o.credentials_file or o.profile then
-		local name = (o.credentials_file or "") .. (o.profile and " profile " .. o.profile or "")
-		options.on_check(name, function() return aws.check_profile(o) end)
-	end
-	if o.prefix then return backup_store(o) end
-	return {
-		read = function(ask) return read(o, ask and ask.deadline) end,
-		write = function(marker, tag, ask) return write(o, marker, tag, ask and ask.deadline) end,
-	}
+	return construct(given)
 end
 
 return setmetatable({}, { __call = make })

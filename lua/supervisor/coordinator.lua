@@ -1,4 +1,7 @@
 -- coordinator.lua - elects the one supervisor that performs cluster maintenance, normally the etcd leader's.
+--
+-- A coordinator resigns if its member has no quorum. If it cannot use the backup store, it resigns only once another
+-- node has tested the store and offers to take over, so the role stays where it is while no node has the store.
 -- SPDX-License-Identifier: MIT
 local log = require "core.log"
 local task = require "core.task"
@@ -6,7 +9,9 @@ local facts = require "facts.clusters"
 local gateway = require "etcd.gateway"
 local election = require "etcd.election"
 local liveness = require "facts.liveness"
-local origin = require "cluster.timeline.origin"
+local origin = require "history.origin"
+local store_access = require "supervisor.store_access"
+local supervised = require "reconcile.supervised"
 local tasks = require "util.task"
 
 ---@class Coordinator
@@ -16,16 +21,21 @@ local tasks = require "util.task"
 ---@field private services Services
 ---@field private leader Id?  the etcd leader when this node acquired the lease
 ---@field private free_since number?  when the lease was first seen to be free, on the monotonic clock
+---@field private unhealthy_since number?  likewise, of the local member
+---@field private store StoreAccess
+---@field private suspected boolean?  a job has had trouble with the store since the last test
 local coordinator = {}
 coordinator.__index = coordinator
 
-local STEP = require "cluster.timeline.timelines".STEP
+local STEP = require "history.timelines".STEP
+local tables = require "util.tables"
 local RESIGN_TIMEOUT = 2 -- seconds
 
 ---@param services Services
 ---@return Coordinator
 function coordinator.new(services)
-	return setmetatable({ services = services, seat = election.new(services.policy.keep) }, coordinator)
+	return setmetatable({ services = services, seat = election.new(services.policy.keep), store = store_access.new() },
+		coordinator)
 end
 
 ---Returns whether this node is the coordinator.
@@ -43,12 +53,8 @@ end
 
 -- The lease of a member that is both dead and unreachable is revoked without waiting for it to expire.
 local function is_gone(f, name)
-	for _, member in ipairs(f.cluster.members) do
-		if member.name == name then
-			return liveness.dead(member, f.inventory, f.cluster) ~= nil and facts.silent(member, f.probes)
-		end
-	end
-	return false
+	local member = tables.find(f.cluster.members, "name", name)
+	return member and liveness.dead(member, f.inventory, f.cluster) ~= nil and facts.silent(member, f.probes)
 end
 
 ---A restored or recovered cluster inherits the key of the old one's coordinator, whose lease nobody renews.
@@ -58,19 +64,72 @@ function coordinator:is_inherited(via, cluster)
 	return record and election.predates(self.seat, via, record.first_revision - STEP // 2) -- it may be an estimate
 end
 
+---Has the coordinator test its access to the backup store. A job calls this when a request to the store fails.
+function coordinator:suspect_store()
+	self.suspected = self.seat.id ~= nil
+end
+
+---Calls `suspect_store` unless the returned value is closed within one lease time, in case a request hangs.
+---@return table
+function coordinator:watch_store()
+	local timer = task.spawn(function()
+		task.sleep(self.seat.seconds)
+		self:suspect_store()
+	end)
+	return setmetatable({}, { __close = function() timer:cancel() end })
+end
+
+---Invites offers while this node cannot use the store. Returns the name of a node that can.
+---@private
+function coordinator:find_replacement(via, cluster)
+	local seat, backup = self.seat, self.services.policy.backup
+	local testable = backup and cluster.members[2] and not origin.is_drill(self.services.state_dir.store, cluster.id)
+	local due = self.suspected or self.store.failure
+	if backup and testable and due and self.store:refresh(backup.to, seat.seconds) then
+		self.suspected = false
+	end
+	local lost = testable and self.store.failure and true or false
+	if lost ~= (seat.wants_offer or false) and not cluster.alarms[1] then election.invite(seat, via, lost) end
+	local name = lost and election.offered(seat, via)
+	return name ~= seat.name and name or nil
+end
+
+---@private
+function coordinator:reason_to_resign(f, via)
+	local cluster = f.cluster
+	if not self.services.policy.keep.house then return "the policy key keep.house is false" end
+	if cluster.leader ~= f.me.running.member_id and cluster.leader ~= self.leader then return "the etcd leader changed" end
+	if self.unhealthy_since and task.now() - self.unhealthy_since >= self.seat.seconds / 2 then
+		return "the local etcd has no quorum, so it receives no writes"
+	end
+	local replacement = self:find_replacement(via, cluster)
+	return replacement and ("%s can reach the backup store, and this node cannot (%s)"):format(replacement,
+		self.store.failure)
+end
+
+---@private
+function coordinator:offer_to_replace(via)
+	local seat, backup = self.seat, self.services.policy.backup
+	if not backup or election.offered(seat, via) then return end
+	self.store:refresh(backup.to, seat.seconds)
+	if self.store:confirmed(seat.seconds) then election.offer(seat, via) end
+end
+
 ---Acquires, renews or releases the lease. Returns nil and a message if a request fails.
 ---@private
 function coordinator:update_lease(f)
-	local seat, cluster, eligible = self.seat, f.cluster, self.services.policy.keep.house
+	local seat, cluster = self.seat, f.cluster
 	local via, is_leader = gateway.via(self.services.run, cluster), cluster.leader == f.me.running.member_id
 	seat.name = f.me.name or ""
+	self.unhealthy_since = not supervised.healthy(f) and (self.unhealthy_since or task.now()) or nil
 	if seat.id then
-		if eligible and (is_leader or cluster.leader == self.leader) then return election.renew(seat, via) end
-		log.info(eligible and "this node is no longer the coordinator of cluster maintenance: the etcd leader changed"
-			or "this node is no longer the coordinator of cluster maintenance: the policy key keep.house is false")
+		local reason = self:reason_to_resign(f, via)
+		if not reason then return seat.id ~= nil and election.renew(seat, via) end
+		log.info("this node is no longer the coordinator of cluster maintenance: " .. reason)
 		election.leave(seat, via)
 		return true
 	end
+	local eligible = self.services.policy.keep.house and not self.unhealthy_since
 	local ok, holder = election.look(seat, via)
 	if not ok then return nil, holder end
 	if holder and eligible and is_leader and (is_gone(f, holder) or self:is_inherited(via, cluster)) then
@@ -78,11 +137,15 @@ function coordinator:update_lease(f)
 		holder = nil
 	end
 	if holder then self.free_since = nil end
-	if holder or not eligible or not self:may_acquire(is_leader) then return true end
+	if holder and eligible and seat.wants_offer then self:offer_to_replace(via) end
+	if holder or not eligible then return true end
+	local offered = election.offered(seat, via)
+	if offered ~= seat.name and (offered or not self:may_acquire(is_leader)) then return true end
 	local acquired, message = election.take(seat, via)
 	if acquired then
 		self.leader, self.free_since = cluster.leader, nil
 		log.info "this node is now the coordinator of cluster maintenance"
+		election.leave(seat.offer, via)
 	end
 	return acquired, message
 end
@@ -111,9 +174,7 @@ end
 ---@return number?
 function coordinator:stand_in_delay(f)
 	if not self.failed or not self.services.policy.keep.house or not f.cluster or not f.me.running then return nil end
-	for _, alarm in ipairs(f.cluster.alarms) do
-		if alarm.alarm == "CORRUPT" then return nil end -- backups of corrupt data would displace good ones
-	end
+	if tables.find(f.cluster.alarms, "alarm", "CORRUPT") then return nil end -- corrupt backups would displace good ones
 	if f.cluster.leader == f.me.running.member_id then return 0 end
 	return self:may_acquire(false) and 2 * self.seat.seconds or nil
 end

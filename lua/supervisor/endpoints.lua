@@ -4,19 +4,22 @@
 -- SPDX-License-Identifier: MIT
 local json = require "core.json"
 local log = require "core.log"
-local proc = require "core.proc"
 local serve = require "core.serve"
-local task = require "core.task"
-local clean = require "cluster.report.plan".clean
-local metrics = require "supervisor.metrics"
+local causes = require "report.causes"
+local clean = require "report.plan".clean
+local metrics = require "report.metrics"
 local once = require "util.once"
-local overview = require "cluster.report.status"
-local page = require "supervisor.status_page"
+local overview = require "report.status"
+local page = require "report.status_page"
+local problem_log = require "report.log"
+local problems = require "report.problems"
 local report = require "supervisor.report"
+local systemd = require "supervisor.systemd"
 local tables = require "util.tables"
 
 ---@class Endpoints
 ---@field private once fun(key: string, text: any): boolean
+---@field systemd Systemd
 ---@field private server Server?
 ---@field private address string?  where it listens
 local endpoints = {}
@@ -28,7 +31,7 @@ local NO_FACTS = { clusters = {}, probes = {}, me = {} }
 
 ---@return Endpoints
 function endpoints.new()
-	return setmetatable({ once = once.new() }, endpoints)
+	return setmetatable({ once = once.new(), systemd = systemd.new() }, endpoints)
 end
 
 -- A unit that waits for etcd's start must not wait for its promotion.
@@ -39,6 +42,16 @@ local function is_learner_in_sync(f)
 		if probe.verdict == "quorum" then most = math.max(most, probe.applied or 0) end
 	end
 	return own ~= nil and own >= IN_SYNC * most
+end
+
+-- Returns why the node is not ready, with the causes outside etcd, as one line.
+local function unready(r)
+	if not r.unready then return nil end
+	local parts = { r.unready, r.obstacle }
+	for _, problem in ipairs(r.problems) do
+		if causes.CODES[problem.cause] then table.insert(parts, problems.line(problem)) end
+	end
+	return (clean(table.concat(parts, "; ")):gsub("%c+", " "))
 end
 
 ---Opens keep.listen. The port stays open across a reload unless its address changes, so no health check is refused.
@@ -56,30 +69,26 @@ function endpoints:open(listen)
 end
 
 ---@private
-function endpoints:notify(text)
-	local ok, message = proc.notify(text)
-	if self.once("notify", ok == nil and message or nil) then log.warn(tostring(message)) end
-end
-
----@private
 ---@param r SupervisorReport
 ---@param store State
 function endpoints:render(r, store)
 	local f, object = r.history.facts, report.object(r)
 	if r.state ~= "start" or r.person then -- what changes with every reload would cost an fsync each time
 		store:remember("supervise",
-			{ state = r.state, person = object.person, last_exit = object.last_exit, jobs = object.jobs })
+			{ state = r.state, person = object.person, last_exit = object.last_exit, jobs = object.jobs,
+				denied = object.denied })
 	end
-	local reason = r.unready and clean(r.obstacle and r.unready .. "; " .. r.obstacle or r.unready):gsub("%c+", " ")
-	local headline = (r.coordinator.held and "run, coordinator" or r.state) .. (reason and ": " .. reason or "")
-	if self.once("headline", headline) then self:notify("STATUS=" .. headline) end
-	local started = not reason or r.state == "start" and is_learner_in_sync(f)
-	if started and self.once("ready", true) then self:notify "READY=1" end
+	problem_log.problems(r.problems)
+	local reason = unready(r)
+	local rejected = r.policy_error and "; policy rejected: " .. clean(r.policy_error):gsub("%c+", " ") or ""
+	self.systemd:status((r.coordinator.held and "run, coordinator" or r.state) .. (reason and ": " .. reason or "")
+		.. rejected)
+	if not reason or r.state == "start" and is_learner_in_sync(f) then self.systemd:ready() end
 	self:open(r.policy.keep.listen)
 	if not self.server then return end
 	local shown = tables.copy(f or NO_FACTS)
-	shown.pending_restart = report.status_of(r, "rollout")
-	local status = overview.object(shown, report.status_of(r, "registration"))
+	shown.pending_restart = assert(tables.find(r.jobs, "name", "rollout")).status
+	local status = overview.object(shown, assert(tables.find(r.jobs, "name", "registration")).status, r.problems)
 	status.supervise = object
 	self.server:set("/livez", "ok\n", TEXT)
 	self.server:set("/readyz", (reason or "ok") .. "\n", TEXT, reason and "503 Service Unavailable")
@@ -96,25 +105,7 @@ function endpoints:publish(node)
 		log.error(("internal error: cannot publish the supervisor's status: %s. /readyz, /metrics and /status may be stale, "
 			.. "but etcd is not affected. Report this as a bug"):format(tostring(message)))
 	end
-end
-
----Tells systemd that a reload has begun. The next report ends it.
-function endpoints:reloading()
-	self:notify(("RELOADING=1\nMONOTONIC_USEC=%d"):format(task.now() * 1000000 // 1))
-	self.once("ready", nil)
-end
-
-function endpoints:stopping()
-	if self.once("stopping", true) then self:notify "STOPPING=1" end
-end
-
----Feeds systemd's watchdog, if there is one for this process, until the task is cancelled.
-function endpoints:watchdog()
-	local microseconds, pid = tonumber(os.getenv "WATCHDOG_USEC"), tonumber(os.getenv "WATCHDOG_PID")
-	while microseconds and (not pid or pid == proc.pid()) do
-		self:notify "WATCHDOG=1"
-		task.sleep(microseconds / 2e6)
-	end
+	self.systemd:end_reload()
 end
 
 function endpoints:close()

@@ -1,5 +1,6 @@
 -- etcd_process.lua - the supervised etcd: its current process, its command, and why earlier processes exited.
 -- SPDX-License-Identifier: MIT
+local fs = require "core.fs"
 local log = require "core.log"
 local task = require "core.task"
 local children = require "supervisor.child"
@@ -54,17 +55,22 @@ function etcd_process:start(command, data_dir)
 	return true
 end
 
----Asks the state machine to stop etcd and to start it again. The caller holds the operation lock.
+---Asks the state machine to stop etcd and to start it again. The caller has begun an operation.
 ---@param hang string?  why etcd counts as hung; it is then killed, because it would not act on SIGTERM
 function etcd_process:restart(hang)
 	self.send("restart", hang, assert(self.child))
 end
 
----Forgets the process, and counts its unexpected exit.
----@param exit EtcdExit
-function etcd_process:record_exit(exit)
-	exit.at = math.floor(task.time())
-	self.child, self.last_exit, self.exits[exit.class] = nil, exit, (self.exits[exit.class] or 0) + 1
+---Asks the state machine to stop etcd, and to serve what this node knows of orders.
+function etcd_process:stop_for_order()
+	self.send("order", nil, self.child)
+end
+
+---Returns whether the process has been stopped by a signal, so that it makes no progress whatever its command is.
+---@return boolean
+function etcd_process:is_suspended()
+	local stat = self.child and fs.read(("/proc/%d/stat"):format(self.child.pid))
+	return stat ~= nil and stat:find "%) T " ~= nil
 end
 
 return etcd_process

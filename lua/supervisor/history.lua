@@ -42,6 +42,14 @@ function history:step(step)
 	self:event(("%s: %s"):format(STEP_LABELS[step.action] or step.action, step.ok and "done" or step.message or "failed"))
 end
 
+---Returns the observers of a run, with one that fills this history.
+---@param others Observer[]?
+---@return Observer[]
+function history:observers(others)
+	local own = { stepped = function(step) self:step(step) end, announced = function(text) self:event(text) end }
+	return { own, table.unpack(others or {}) }
+end
+
 ---@param turn Turn
 ---@param began number  when the pass began, on the monotonic clock
 function history:pass(turn, began)

@@ -1,11 +1,12 @@
--- jobs.lua - the list of the supervisor's jobs, and the interface through which they are run.
+-- jobs.lua - the list of the supervisor's jobs, and how they are run. job.lua has their interface.
 -- SPDX-License-Identifier: MIT
+local hook = require "supervisor.hook"
 local worker = require "supervisor.worker"
 
 -- The files in jobs/, in the order of their reports.
 local NAMES = {
 	"membership", "resize", "termination", "hung", "upgrade", "rollout", "defrag", "renewal", "backup", "archive",
-	"restore_test", "restore", "marker", "registration", "verify", "repair", "quota",
+	"restore_test", "restore", "marker", "registration", "verify", "repair", "quota", "fork", "order",
 }
 
 ---@class Services  All that jobs share. Only the state machine assigns these fields.
@@ -17,20 +18,15 @@ local NAMES = {
 ---@field rolling Rolling  planned restarts
 ---@field fallback Fallback
 ---@field history History
+---@field progress Event  a job sets it if the next pass should not wait for keep.interval
 ---@field run Run  the etcd client, for the state that the supervisor is in
-
----@class Job  What `new(services, earlier_jobs)` of a file in jobs/ returns. Only `report` is required.
----@field step? fun(self, f: Facts)  follows each pass beside a running etcd, in a task that a new state cancels
----@field report fun(self, f: Facts?): JobReport  must not wait
----@field reload? fun(self, previous: Policy)  the policy was replaced
----@field stop? fun(self)  etcd is stopping or down, or a command has taken the node over
----@field launch? fun(self, command: EtcdCommand, turn: Turn): EtcdCommand?  may replace the command that starts etcd
----@field exited? fun(self, exit: EtcdExit): boolean?  true: the job has a remedy, so no operator is needed
 
 ---@class JobReport
 ---@field name string?  added by Jobs:reports
 ---@field condition "ok"|"running"|"waiting"|"failed"
+---@field critical boolean?  the failure leads the status page
 ---@field detail string?  what is running, or why it is waiting
+---@field suspended boolean?  added by Jobs:reports
 ---@field since number?  Unix time when it began running
 ---@field error string?  the last failure, unless there has been a success since
 ---@field advice string?  the operator's next step
@@ -38,15 +34,11 @@ local NAMES = {
 ---@field metrics Metric[]?
 ---@field status table?  what /status shows of it
 
----@class Jobs  The jobs that the state machine calls by name are its fields.
+---@class Jobs  A job is also the field of its name, for the jobs that follow it. No state uses those.
 ---@field archive ArchiveJob
 ---@field backup BackupJob
----@field membership MembershipJob
----@field renewal RenewalJob
----@field repair RepairJob
----@field resize ResizeJob
----@field rollout RolloutJob
----@field termination TerminationJob
+---@field hook Hook
+---@field private services Services
 ---@field private list {name: string, job: Job, worker: Worker}[]
 local jobs = {}
 jobs.__index = jobs
@@ -54,7 +46,8 @@ jobs.__index = jobs
 ---@param services Services
 ---@return Jobs
 function jobs.new(services)
-	local self = { list = {} }
+	local self = { list = {}, services = services, hook = hook.new(services) }
+	function services.operations.on_result(...) self.hook:send(...) end
 	for i, name in ipairs(NAMES) do
 		self[name] = require("supervisor.jobs." .. name).new(services, self)
 		self.list[i] = { name = name, job = self[name], worker = worker.new(name) }
@@ -62,26 +55,39 @@ function jobs.new(services)
 	return setmetatable(self, jobs)
 end
 
+---Returns whether a job needs a policy that the node does not have, because it runs on its last good launch.
+---@private
+function jobs:suspended(name)
+	local record = self.services.policy.last_good
+	return record and record.jobs[name]
+end
+
 ---Starts the step of each job that has finished its last one.
 ---@param f Facts
 function jobs:step(f)
+	if self.services.policy.on then self.hook:review(self:reports(f), f) end
 	for _, entry in ipairs(self.list) do
-		if entry.job.step then entry.worker:start(entry.job.step, entry.job, f) end
+		if entry.job.step and not self:suspended(entry.name) then entry.worker:start(entry.job.step, entry.job, f) end
 	end
 end
 
----Cancels the steps in progress.
+---Cancels the steps in progress. No pass may follow, so the `on` hook learns of new failures now.
 function jobs:cancel()
+	local f = self.services.policy.on and self.services.history.facts
+	if f then self.hook:review(self:reports(f)) end
 	for _, entry in ipairs(self.list) do entry.worker:cancel() end
 end
 
----Calls an optional method of every job. Returns whether any returned true.
----@param method "reload"|"stop"|"exited"
----@return boolean
-function jobs:notify(method, ...)
-	local any = false
-	for _, entry in ipairs(self.list) do any = entry.job[method] and entry.job[method](entry.job, ...) or any end
-	return any
+---Calls an optional method of every job that has it. Returns the first result that is neither nil nor false.
+---@param method string  of Job
+---@return any
+function jobs:call(method, ...)
+	local first
+	for _, entry in ipairs(self.list) do
+		local result = entry.job[method] and entry.job[method](entry.job, ...)
+		first = first or result or nil
+	end
+	return first
 end
 
 ---Returns the command that starts etcd, after each job has had its say.
@@ -102,6 +108,9 @@ function jobs:reports(f)
 		if entry.worker.error then
 			report.condition, report.error = "failed", entry.worker.error
 			report.advice = "unless your own Lua code raised this error, report it as a bug"
+		elseif self:suspended(entry.name) then
+			report.condition, report.error = "failed", "it is suspended while the policy is invalid"
+			report.advice, report.detail, report.suspended = "correct the policy", nil, true
 		end
 		report.name, reports[i] = entry.name, report
 	end

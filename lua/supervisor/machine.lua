@@ -3,7 +3,7 @@
 -- Each state has one worker task. Its return values are the next event, and a change of state cancels it.
 -- SPDX-License-Identifier: MIT
 local task = require "core.task"
-local observe = require "cluster.observe.observe"
+local observe = require "reconcile.observe.observe"
 
 ---@class SupervisorState
 ---@field work fun(node: Supervisor, detail: any): string?, any  returns an event and its detail
@@ -27,6 +27,7 @@ local observe = require "cluster.observe.observe"
 ---@field wakeup Event  set when an event is queued
 ---@field status integer?  the exit status; setting it ends the machine
 ---@field person string?  what an operator must do
+---@field policy_error string?  why the policy file is not in force
 ---@field after_stop fun(node: Supervisor)?  called when etcd has stopped on request
 ---@field exiting boolean?  etcd is being stopped for good
 ---@field killed boolean?  etcd needed SIGKILL
@@ -52,7 +53,7 @@ end
 local function interrupt(node, state)
 	if node.worker then node.worker:cancel() end
 	node.jobs:cancel()
-	if state ~= "start" and state ~= "run" then node.jobs:notify "stop" end
+	if state ~= "start" and state ~= "run" then node.jobs:call "stop" end
 	if node.services.run then observe.stop(node.services.run) end
 end
 
@@ -91,7 +92,7 @@ end
 ---@param node Supervisor
 ---@param status integer
 function machine.exit(node, status)
-	node.endpoints:stopping()
+	node.endpoints.systemd:stopping()
 	node.status = status
 end
 

@@ -1,38 +1,38 @@
 -- maintenance.lua - one reconcile pass beside a running etcd: observe, decide, change the membership, step the jobs.
 -- SPDX-License-Identifier: MIT
 local task = require "core.task"
-local connections = require "cluster.observe.connections"
-local drill = require "cluster.timeline.drill"
-local observe = require "cluster.observe.observe"
-local program = require "cluster.launch.program"
-local reconcile = require "cluster.reconcile"
-local supervised = require "cluster.supervised"
+local connections = require "reconcile.observe.connections"
+local drill = require "history.drill"
+local reconcile = require "reconcile.reconcile"
+local runs = require "reconcile.runs"
+local supervised = require "reconcile.supervised"
 
 local maintenance = {}
 
 local PASS_TIMEOUT = 60 -- seconds
 
----Creates the run of these passes. It does not answer the roll call, whose port is now etcd's.
+---Creates the run of these passes.
 ---@param node Supervisor
 ---@return Run
 function maintenance.begin(node)
 	local services = node.services
-	return observe.begin(services.policy, services.state_dir.store, {
-		thorough = true, timeout = PASS_TIMEOUT, overrides = node.options.overrides, words = program.expected,
-		unkept = services.state_dir.unusable, observers = node.options.observers,
-		noted = function(step) services.history:step(step) end,
+	return runs.maintaining(services.policy, services.state_dir.store, services.etcd.command, {
+		timeout = PASS_TIMEOUT, overrides = node.options.overrides,
+		observers = services.history:observers(node.options.observers),
 		propose = function(f)
-			local coordinator = services.coordinator:held() or services.coordinator:stands_in(f)
+			local coordinator = (services.coordinator:held() or services.coordinator:stands_in(f))
+				and not node.jobs:call("withholds", f)
 			return supervised.propose(services.policy, f,
-				{ coordinator = coordinator, terminating = node.jobs.termination:must_leave(f) })
+				{ coordinator = coordinator, terminating = node.jobs:call("must_leave", f), established = services.etcd.ready })
 		end,
 	})
 end
 
 local function apply(jobs, turn)
-	local function may_remove() return jobs.backup:precede_removal(turn.facts, turn.plan.member) end
-	if jobs.resize:due(turn) then return may_remove() and jobs.resize:apply(turn) end
-	return jobs.membership:apply(turn, may_remove)
+	local function may_remove() return not jobs:call("delays_removal", turn.facts, turn.plan.member) end
+	local intercepted = jobs:call("intercept", turn)
+	if intercepted then return may_remove() and intercepted() end
+	return jobs:call("change", turn, may_remove)
 end
 
 ---@param node Supervisor
@@ -43,6 +43,7 @@ function maintenance.pass(node)
 	connections.refresh(run)
 	local turn = assert(reconcile.take(run))
 	node.services.history:pass(turn, began)
+	if supervised.healthy(turn.facts) then node.services.fallback:record(turn.facts) end
 	reconcile.tell(run, turn)
 	drill.share(run, turn.facts)
 	local changed = apply(node.jobs, turn)

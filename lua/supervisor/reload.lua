@@ -1,10 +1,16 @@
 -- reload.lua - reloads the policy file. A running etcd keeps the configuration that it was started with.
 -- SPDX-License-Identifier: MIT
+local fs = require "core.fs"
 local log = require "core.log"
+local task = require "core.task"
+local clean = require "report.plan".clean
 local machine = require "supervisor.machine"
+local paths = require "util.paths"
 local takeover = require "supervisor.takeover"
 
 local reload = {}
+
+local WATCH_INTERVAL, RECHECK_INTERVAL = 2, 30 -- seconds
 
 ---Sets what `supervise` implies: learners are promoted, and there is a command to run.
 ---@param policy Policy
@@ -14,23 +20,82 @@ function reload.with_defaults(policy)
 	return policy
 end
 
+local function differ(a, b)
+	return a ~= b and not (a and b and paths.identity(a) == paths.identity(b))
+end
+
+-- Returns the key of a directory that the new policy would change under the supervisor or its etcd, and the directory.
+local function moved_directory(node, policy)
+	local old, launch = node.services.policy, node.services.etcd.child and node.services.etcd.command
+	if differ(policy.etcd.data_dir, old.etcd.data_dir) then return "etcd.data_dir", old.etcd.data_dir end
+	if differ(policy.state_dir, old.state_dir) then return "state_dir", old.state_dir end
+	if launch and differ((policy.etcd.extra or {}).ETCD_WAL_DIR, launch.env.ETCD_WAL_DIR) then
+		return "etcd.extra.ETCD_WAL_DIR", launch.env.ETCD_WAL_DIR or "none"
+	end
+end
+
+-- Returns the policy in the file, or nil and why it cannot be used.
+local function read_policy(node)
+	local policy, message, undo = node.load(node.options)
+	if not policy then return nil, message end
+	local key, directory = moved_directory(node, policy)
+	if not key then return policy end
+	if undo then undo() end
+	return nil, ("changing the policy key %s requires a restart of the service, with the files moved (this node uses %s)")
+		:format(key, directory)
+end
+
+local function adopt(node, policy)
+	local old = node.services.policy
+	node.services.policy, node.policy_error = reload.with_defaults(policy), nil
+	node.jobs:call("reload", old)
+	log.info "policy reloaded"
+end
+
 -- Returns the error, if there is one.
 local function load_policy(node)
-	local policy, message, undo = node.load(node.options)
-	local old = node.services.policy
-	if policy and (policy.state_dir ~= old.state_dir or policy.etcd.data_dir ~= old.etcd.data_dir) then
-		local key = policy.etcd.data_dir ~= old.etcd.data_dir and "etcd.data_dir" or "state_dir"
-		policy, message = nil, ("changing the policy key %s requires a restart of the service"):format(key)
-		if undo then undo() end
-	end
-	if not policy then
-		message = "reload failed, keeping the current policy: " .. message
+	node.endpoints.systemd:begin_reload()
+	local policy, message = read_policy(node)
+	if policy then
+		adopt(node, policy)
+	else
+		node.policy_error, message = message, "reload failed, keeping the current policy: " .. message
 		log.error(message)
-		return message
 	end
-	node.services.policy = reload.with_defaults(policy)
-	node.jobs:notify("reload", old)
-	log.info "policy reloaded"
+	node.endpoints.systemd:set_reload_error(message and clean(message))
+	return message
+end
+
+---Sends the event "recheck" when the policy may have been corrected, while the node runs on its last good launch.
+---@param node Supervisor
+function reload.watch(node)
+	if not node.services.policy.last_good then return end
+	local path = node.services.policy.path
+	local text, due = fs.read(path), task.now() + RECHECK_INTERVAL
+	while node.services.policy.last_good do
+		task.sleep(math.min(node.services.policy.keep.interval, WATCH_INTERVAL))
+		local now = fs.read(path)
+		if now ~= text or task.now() >= due then -- the fault may be in another file
+			machine.send(node, "recheck", now ~= text)
+			text, due = now, task.now() + RECHECK_INTERVAL
+		end
+	end
+end
+
+---Takes up a corrected policy. One that is still invalid interrupts nothing.
+---@param node Supervisor
+---@param edited boolean  the file has changed
+function reload.recheck(node, edited)
+	if not node.services.policy.last_good then return end
+	local policy, message = read_policy(node)
+	if policy then
+		adopt(node, policy)
+		machine.resume(node)
+	elseif edited then
+		log.error("the policy is still invalid: " .. message)
+		node.policy_error = message
+		node.endpoints:publish(node)
+	end
 end
 
 ---Reloads the policy and resumes work with it.
@@ -40,21 +105,13 @@ function reload.and_resume(node)
 	machine.resume(node)
 end
 
----Handles SIGHUP.
----@param node Supervisor
-function reload.on_signal(node)
-	node.endpoints:reloading()
-	reload.and_resume(node)
-end
-
 ---Handles `etcd-bootstrap restart`, which must apply the policy file as it is now.
 ---@param node Supervisor
 function reload.for_restart(node)
 	local dir = node.services.policy.state_dir
 	takeover.reply(dir, "waiting", "reloading the policy") -- replaces the result of an earlier request
 	takeover.acknowledge(dir)
-	node.endpoints:reloading()
-	node.jobs.rollout:request(load_policy(node))
+	node.jobs:call("restart_requested", load_policy(node))
 	machine.resume(node)
 end
 
@@ -62,7 +119,6 @@ end
 ---@param node Supervisor
 function reload.in_place(node)
 	if node.exiting then return end
-	node.endpoints:reloading()
 	load_policy(node)
 	node.endpoints:publish(node)
 end

@@ -4,25 +4,34 @@
 local json = require "core.json"
 local proc = require "core.proc"
 local clusters = require "facts.clusters"
-local plan_report = require "cluster.report.plan"
-local steps = require "cluster.apply.history"
-local supervised = require "cluster.supervised"
+local exit_reasons = require "supervisor.exit_reasons"
+local host = require "report.host"
+local plan_report = require "report.plan"
+local problems = require "report.problems"
+local steps = require "reconcile.apply.history"
+local supervised = require "reconcile.supervised"
+local tables = require "util.tables"
 
 ---@class SupervisorReport
 ---@field version string
 ---@field policy Policy
+---@field policy_error string?  why the policy file is not in force
 ---@field state string
 ---@field since number  Unix time
 ---@field unready string?  why the local etcd is not a voter with quorum
 ---@field obstacle string?  the safety rule or the error that keeps it from becoming one
 ---@field person string?  what an operator must do
 ---@field exits table<string, integer>  unexpected exits of etcd, by class
+---@field exit_classes string[]
 ---@field last_exit EtcdExit?
 ---@field coordinator {held: boolean, holder: string?}
 ---@field state_dir_error string?
 ---@field history History
 ---@field operations table<string, Tracker>
 ---@field jobs JobReport[]
+---@field stale boolean  in this state no further pass updates the facts
+---@field denied Denial[]
+---@field problems Problem[]
 
 local report = {}
 
@@ -41,36 +50,47 @@ local function unready(node)
 	return last and last.text or turn.plan.reason -- the event came after that pass
 end
 
+local function denials(r)
+	local f = r.history.facts
+	local errors = { unready = r.unready, obstacle = r.obstacle, state_dir = r.state_dir_error,
+		backups = f and f.backups and f.backups.unknown }
+	for i, job in ipairs(r.jobs) do errors[i] = job.condition == "failed" and job.error or nil end
+	return host.explain(r.policy, errors)
+end
+
+---Returns the problems that a report shows.
+---@param r SupervisorReport
+---@return Problem[]
+function report.problems(r)
+	local f, turn = r.history.facts, r.history.turn
+	local joins = r.unready and not (turn and turn.plan.action == "standby")
+	return problems.of {
+		facts = f, stale = r.stale, turn = turn,
+		host = { pause = r.policy.state_dir .. "/pause", denied = r.denied,
+			foreign = joins and host.foreign_address(r.policy, f, r.person) or nil },
+		supervisor = { running = true, own = true, state = r.state, unready = r.unready, person = r.person, jobs = r.jobs,
+			policy_error = r.policy_error, last_good = r.policy.last_good ~= nil, state_dir_error = r.state_dir_error },
+	}
+end
+
 ---@param node Supervisor
 ---@return SupervisorReport
 function report.of(node)
 	local services, reason = node.services, unready(node)
 	local turn, coordinator = services.history.turn, services.coordinator
-	return {
+	local r = {
 		version = proc.version(), policy = services.policy, state = node.state, since = node.since, person = node.person,
 		unready = reason, obstacle = reason and not node.person and turn
 			and (turn.refusal and plan_report.refusal(turn.refusal) or steps.obstacle(services.run)) or nil,
+		policy_error = node.policy_error, exit_classes = exit_reasons.CLASSES,
+		stale = node.state ~= "boot" and node.state ~= "start" and node.state ~= "run",
 		exits = services.etcd.exits, last_exit = services.etcd.last_exit, state_dir_error = services.state_dir.error,
 		coordinator = { held = coordinator:held(), holder = coordinator.seat.holder }, history = services.history,
 		operations = services.operations.trackers, jobs = node.jobs:reports(services.history.facts),
 	}
-end
-
----Returns the `status` of a job's report.
----@param r SupervisorReport
----@param name string
----@return table?
-function report.status_of(r, name)
-	for _, job in ipairs(r.jobs) do
-		if job.name == name then return job.status end
-	end
-end
-
----Returns the facts of the last pass, unless the supervisor is in a state in which no further pass updates them.
----@param r SupervisorReport
----@return Facts?
-function report.current_facts(r)
-	return (r.state == "boot" or r.state == "start" or r.state == "run") and r.history.facts or nil
+	r.denied = denials(r)
+	r.problems = report.problems(r)
+	return r
 end
 
 local function clean(text)
@@ -82,15 +102,18 @@ end
 ---@return table
 function report.object(r)
 	local restarts, jobs, exit = 0, json.list {}, r.last_exit
+	local backup = assert(tables.find(r.jobs, "name", "backup")).status
 	for _, count in pairs(r.exits) do restarts = restarts + count end
 	for i, job in ipairs(r.jobs) do
 		jobs[i] = { name = job.name, condition = job.condition, detail = clean(job.detail), error = clean(job.error),
-			advice = clean(job.advice) }
+			advice = clean(job.advice), critical = job.critical or nil, suspended = job.suspended }
 	end
 	return {
 		state = r.state, since = math.floor(r.since), restarts = restarts, keeper = r.coordinator.held,
-		last_backup = (report.status_of(r, "backup") or {}).taken or json.null, person = clean(r.person) or json.null,
+		last_backup = backup and backup.taken or json.null, person = clean(r.person) or json.null,
 		state_dir = clean(r.policy.state_dir), state_dir_error = clean(r.state_dir_error), jobs = jobs,
+		policy_error = clean(r.policy_error), last_good = r.policy.last_good and true,
+		denied = r.denied[1] and json.list { table.unpack(r.denied) },
 		last_exit = exit and { class = exit.class, reason = clean(exit.why), at = exit.at },
 	}
 end

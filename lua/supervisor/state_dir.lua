@@ -2,14 +2,13 @@
 -- SPDX-License-Identifier: MIT
 local fs = require "core.fs"
 local log = require "core.log"
-local boot = require "cluster.boot"
+local boot = require "reconcile.boot"
 local states = require "etcd.storage.state"
 local takeover = require "supervisor.takeover"
 
 ---@class StateDir
 ---@field store State  replaced when the directory is locked again
----@field unusable string?  why the directory could not be locked; `store` is then read-only
----@field error string?  the same, or why the last write failed
+---@field error string?  why it could not be locked, or why the last write failed
 ---@field private policy Policy
 ---@field private presence Lock?  tells commands that a supervisor is running
 ---@field private identity string?  of the directory at the last test write
@@ -47,7 +46,7 @@ function state_dir:adopt(store, message)
 		end
 		self.presence = lock
 	end
-	self.store, self.unusable = store, message
+	self.store = store
 	self:set_error(message)
 	return true
 end
@@ -79,7 +78,7 @@ end
 ---Saves the state and updates `error`.
 ---@return boolean? reopened  `store` was replaced, because the directory has become usable
 function state_dir:check()
-	if self.unusable then
+	if self.store.unusable then
 		local store = states.open(self.policy.state_dir)
 		return store and (self:adopt(store))
 	end

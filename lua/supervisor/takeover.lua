@@ -86,8 +86,8 @@ Takeover.__close = Takeover.close
 local function lock_out_others(self)
 	local lock, message, code = fs.lock(self.policy.state_dir .. COMMAND_LOCK)
 	if code == "conflict" then
-		message = "another `etcd-bootstrap leave`, `recover`, `repair` or `restart` is already running on this node; "
-			.. "wait for it to finish"
+		message = "another `etcd-bootstrap leave`, `recover`, `repair` or `restart` is already running on this node, or a "
+			.. "`restore`; wait for it to finish"
 	end
 	self.lock = lock
 	return lock and true, message, code

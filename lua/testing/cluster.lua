@@ -1,12 +1,12 @@
 -- cluster.lua - `testing.cluster`: a simulated cluster in virtual time, with its events and queries.
--- The parts of the model are in testing/model/; docs/reference/simulation.md says what it leaves out.
+-- The parts of the model are in testing/model/; docs/guides/simulation.md says what it leaves out.
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
 local clusters = require "facts.clusters"
 local etcd = require "testing.model.etcd"
 local guarded = require "util.guarded"
 local history = require "testing.model.history"
-local identity = require "cluster.facts.identity"
+local identity = require "facts.identity"
 local inventory = require "sdk.inventory"
 local journal = require "facts.journal"
 local nearest = require "util.nearest"
@@ -34,6 +34,7 @@ local provider = require "testing.model.provider"
 ---@class model.World
 ---@field policy Policy
 ---@field supervised boolean
+---@field zones string[]
 ---@field overrides table<string, boolean>
 ---@field observers Observer[]?
 ---@field on_tick fun()?
@@ -89,6 +90,18 @@ local function erase(node)
 	node.wal, node.claim, node.state = nil, nil, { journal = journal.new() }
 end
 
+-- Returns the first of the zones with the fewest nodes, as a cloud's group would choose.
+local function emptiest_zone(world)
+	local counts, best = {}, nil
+	for _, node in ipairs(world.nodes) do
+		if not node.terminated then counts[node.instance.zone] = (counts[node.instance.zone] or 0) + 1 end
+	end
+	for _, zone in ipairs(world.zones) do
+		if not best or (counts[zone] or 0) < (counts[best] or 0) then best = zone end
+	end
+	return best
+end
+
 local function make_instance(world, name, fields)
 	local index = #world.nodes + 1
 	if index > MAX_LAUNCHES then return nil, ("at most %d nodes can be launched"):format(MAX_LAUNCHES) end
@@ -98,7 +111,7 @@ local function make_instance(world, name, fields)
 	if wrong or not given then return nil, wrong end
 	given.id, given.name = world.named[name] and ("%s#%d"):format(name, index) or name, name
 	given.address = given.address or ("10.0.%d.%d"):format(index // 200, 10 + index % 200)
-	given.launched = math.floor(world.now)
+	given.launched, given.zone = math.floor(world.now), given.zone or emptiest_zone(world)
 	local list, message = inventory.make { self = given.id, instances = { given } }
 	if not list then return nil, message end
 	assert(identity.derive(world.policy, list))
@@ -279,6 +292,7 @@ end
 ---@class testing.ClusterOptions
 ---@field policy Policy
 ---@field nodes (string|table)[]  names, or tables with `name` and the fields of Cluster:launch
+---@field zones string[]?  over which the nodes without a zone are spread
 ---@field now integer
 ---@field lag number
 ---@field supervised boolean
@@ -303,7 +317,7 @@ function cluster.new(options)
 	local world = {
 		policy = model_policy(options.policy, options), supervised = options.supervised, overrides = {}, skip_idle = true,
 		now = options.now, revision = 1, nodes = {}, named = {}, addresses = {}, clusters = {}, history = {},
-		observers = options.observers, on_tick = options.on_tick,
+		observers = options.observers, on_tick = options.on_tick, zones = options.zones or {},
 		provider = { lag = options.lag, desired = #options.nodes, listed = {}, pending = {} },
 	}
 	for _, rule in ipairs(options.overrides) do world.overrides[rule] = true end

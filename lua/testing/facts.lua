@@ -4,18 +4,19 @@
 --
 -- What is not said is as it would be: an etcd runs where a member's machine lives, and works where the majority of the
 -- voters runs; every other machine that lives waits with an empty disk; who is dead is so for an hour.  What follows
--- from that is concluded by cluster/facts/conclude.lua, as in a run.
+-- from that is concluded by facts/conclude.lua, as in a run.
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
-local conclude = require "cluster.facts.conclude"
+local conclude = require "facts.conclude"
 local etcd = require "core.etcd"
 local facts = require "facts.clusters"
 local gate = require "core.gate"
-local identity = require "cluster.facts.identity"
+local identity = require "facts.identity"
 local inventory = require "sdk.inventory"
 local journal = require "facts.journal"
 local policies = require "config.load"
 local rollcall = require "facts.rollcall"
+local schema = require "config.schema"
 local guarded = require "util.guarded"
 
 local build = {}
@@ -83,7 +84,7 @@ local WORDS = {
 	disk = { word(DISK, "state"), default = { state = "empty" } },
 	now = { check.whole(0, 1 << 40, "a Unix time (see testing.at)"), default = NOW },
 	desired = check.whole(0, 1000), list = { check.table, default = {} }, etcd = { check.table, default = {} },
-	finish = { check.boolean, default = false }, found = check.one_of("rollcall", "refused"),
+	finish = { check.boolean, default = false }, found = schema.tables[""].found,
 	previous = check.one_of("member", "seen", "backup", "unknown"),
 	restore = table_or(check.one_of("selected", "ready", "damaged")),
 	data_dir = check.table, inventory = check.table, inventory_why = check.text, probes = check.table,
@@ -97,6 +98,8 @@ local AS_GIVEN = {
 	electing = check.boolean, refused_since = check.number, roll_call = check.table,
 	backups = check.table, rebootstrap = check.boolean, resize = check.boolean, supervised = check.boolean,
 	keeps = check.boolean, quick = check.boolean, ancestry = check.table, superseded_by = check.text,
+	forks = check.texts, began = check.table, quorum_at = check.number, quorum_lost = check.number, fork = check.table,
+	order = check.table, twin = check.text,
 	repair = check.table,
 	recovery = check.table, pause_unknown = check.text, pending_restart = check.texts,
 }
@@ -335,13 +338,6 @@ local function add_restore(stage, f)
 	f.restore.blocked = gate.restore_blocked(f)
 end
 
-local function shows_no_quorum(f)
-	for _, probe in pairs(f.probes) do
-		if probe.verdict == "no-quorum" then return f.cluster == nil end
-	end
-	return false
-end
-
 local function overlay(target, fields)
 	for key, value in pairs(fields or {}) do target[key] = guarded.copy(value) end
 	return target
@@ -354,7 +350,7 @@ local function assume_coordinator(w, words)
 	if w.supervised == nil then w.supervised = true end
 end
 
----@param words table  see docs/guides/testing.md
+---@param words table  see docs/guides/editing-scripts.md
 ---@return Facts
 function build.facts(words)
 	local w = check.read("testing.facts", words, WORDS)
@@ -388,7 +384,7 @@ function build.facts(words)
 	add_evidence(w.previous or stage and not w.backups and "backup", f)
 	if stage then add_restore(stage, f) else f.restore = w.restore end
 	for name in pairs(DERIVED) do f[name] = w[name] or f[name] end
-	if f.electing == nil then f.electing = shows_no_quorum(f) end
+	if f.electing == nil then f.electing = facts.leaderless(f) end
 	return f
 end
 

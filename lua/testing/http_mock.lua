@@ -16,7 +16,7 @@ local FIRST, LAST = 20000, 32000 -- ports that the system gives to nobody by its
 local ANSWER = {
 	status = { check.whole(100, 599), default = 200 }, headers = { check.table, default = {} },
 	cut = check.whole(0, math.maxinteger, "a number of bytes"), delay = { check.seconds_or_none, default = 0 },
-	body = { function(value) if type(value) ~= "string" then return "a string" end end, default = "" },
+	body = { check.string, default = "" },
 }
 
 -- The bytes of an answer, as many as the test lets through.

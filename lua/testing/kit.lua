@@ -3,15 +3,15 @@
 -- SPDX-License-Identifier: MIT
 local build = require "testing.facts"
 local check = require "util.check"
-local config = require "cluster.launch.config"
+local config = require "launch.config"
 local date = require "util.date"
 local fs = require "core.fs"
 local gate = require "core.gate"
-local handover = require "cluster.launch.handover"
+local handover = require "reconcile.handover"
 local inventory = require "sdk.inventory"
 local maintenance = require "config.maintenance"
 local policies = require "config.load"
-local register = require "cluster.registration"
+local register = require "reconcile.registration"
 local replay = require "recording.replay"
 local scenario = require "testing.scenario"
 local script = require "testing.http_mock"
@@ -19,7 +19,7 @@ local simulated = require "testing.cluster"
 local simulation = require "testing.simulation"
 local tables = require "util.tables"
 local task = require "core.task"
-local turns = require "cluster.reconcile"
+local turns = require "reconcile.reconcile"
 local guarded = require "util.guarded"
 
 local testing = {}
@@ -109,7 +109,7 @@ local function node_list(value)
 	if type(value) ~= "table" or #value == 0 then return 'a list of node names, such as { "a", "b", "c" }' end
 end
 
----Returns a simulated cluster whose nodes have just been launched; see docs/reference/simulation.md.
+---Returns a simulated cluster whose nodes have just been launched; see docs/guides/simulation.md.
 ---@param options table
 ---@return testing.Cluster
 function testing.cluster(options)
@@ -117,7 +117,7 @@ function testing.cluster(options)
 		policy = any_policy, nodes = { node_list, default = { "a", "b", "c" } }, size = check.size,
 		now = { check.whole(0, 1 << 36, "a Unix time (see testing.at)"), default = simulated.START },
 		lag = { check.seconds_or_none, default = 0 }, supervised = { check.boolean, default = true },
-		overrides = { rule_list, default = {} },
+		overrides = { rule_list, default = {} }, zones = check.texts,
 	})
 	o.policy = o.policy or select(2, any_policy {})
 	local cluster, message = simulated.new(o)
@@ -127,13 +127,13 @@ end
 
 ---Plays random scenarios as `etcd-bootstrap simulate` does, and returns the report that its `--json` prints.
 ---@param policy table  as for testing.cluster
----@param options table?  runs, seed, nodes, within and overrides
+---@param options table?  runs, seed, nodes, zones, within and overrides
 ---@return SimulationReport
 function testing.simulate(policy, options)
 	local p = check.read("testing.simulate", { policy = policy }, { policy = { any_policy, needed = true } }).policy
 	local o = check.read("testing.simulate", options or {}, {
 		runs = check.whole(1, 1000000), seed = check.whole(0, math.maxinteger), nodes = check.whole(1, 15),
-		within = check.seconds_or_none, overrides = rule_list,
+		within = check.seconds_or_none, overrides = rule_list, zones = check.texts,
 	})
 	o.source = sources[p] or "POLICY"
 	local report, message = simulation.run(p, o)

@@ -19,6 +19,7 @@ local simulated = require "testing.cluster"
 ---@class scenario.Setup  What all scenarios of a simulation share.
 ---@field policy Policy
 ---@field nodes integer
+---@field zones string[]?
 ---@field within number  seconds
 ---@field overrides string[]
 ---@field observers Observer[]?
@@ -152,7 +153,7 @@ local function begin(setup, now, lag)
 	local cluster = assert(simulated.new {
 		policy = setup.policy, nodes = initial_names(setup), now = now, lag = lag, supervised = true,
 		size = setup.policy.size and setup.nodes, overrides = setup.overrides, observers = setup.observers,
-		on_tick = setup.on_tick,
+		on_tick = setup.on_tick, zones = setup.zones,
 	})
 	return { cluster = cluster, scenario = { now = now, lag = lag, faults = {} }, events = {} }, cluster.world
 end
@@ -259,6 +260,7 @@ end
 function scenario.spec(setup, outcome, policy)
 	local given, stuck = outcome.scenario, outcome.result == "stuck"
 	local options = { "nodes = " .. literal(initial_names(setup)) }
+	if setup.zones then table.insert(options, "zones = " .. literal(setup.zones)) end
 	if given.now ~= simulated.START then
 		table.insert(options, os.date('!now = testing.at "%Y-%m-%dT%H:%MZ"', given.now))
 	end

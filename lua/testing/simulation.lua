@@ -2,15 +2,19 @@
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
 local history = require "testing.model.history"
+local inventory = require "sdk.inventory"
+local kept_state = require "testing.kept_state"
 local scenario = require "testing.scenario"
 local shrink = require "testing.shrink"
 local simulated = require "testing.cluster"
+local tables = require "util.tables"
 local task = require "core.task"
 
 ---@class SimulationOptions
 ---@field runs integer?
 ---@field seed integer?
 ---@field nodes integer?
+---@field zones string[]?
 ---@field within number?  seconds
 ---@field overrides string[]?
 ---@field source string  a Lua expression for the policy, for the printed spec
@@ -35,12 +39,24 @@ local task = require "core.task"
 ---@field never_fired string[]  decision rules
 ---@field refusals table<string, integer>  by safety rule
 ---@field errors string[]  that the policy raised
+---@field state string[]  the variables in which `decide` keeps state
 ---@field failure SimulationFailure?
 
 local simulation = {}
 
 local DAY = 86400
 local PROGRESS_INTERVAL = 0.1 -- seconds
+
+-- Built-in rules for what no scenario brings about, such as a damaged disk or a restore.
+local OUT_OF_REACH = tables.set [[bootstrap.data_elsewhere bootstrap.only_learners bootstrap.probe_errors data.abandoned
+	data.damaged data.locked data.other_cluster data.unreadable join.hidden_vote join.missing_vote plan.split_brain
+	restore.from_backup restore.resume]]
+
+local function may_fire(policy, rule)
+	if rule == "bootstrap.marker" then return policy.marker end
+	if rule == "resize.retire" or rule == "data.removed" then return policy.keep.resize end
+	return not OUT_OF_REACH[rule]
+end
 
 local function failure(setup, outcome, source)
 	local cluster, events = outcome.cluster, {}
@@ -61,7 +77,9 @@ end
 -- Plays the runs, and fills in the report. Returns the outcome of the first one that fails.
 local function play(setup, runs, report)
 	local times, errors, fired, failed = {}, {}, {}, nil
+	local note_state = kept_state.watch(setup.policy)
 	setup.observers = { { decided = function(decision)
+		note_state(report.state)
 		for _, result in ipairs(decision.rows) do
 			local name = result.row.name or result.row[3] or ("row %s"):format(result.row[1])
 			fired[name] = fired[name] or result.action ~= nil
@@ -80,8 +98,9 @@ local function play(setup, runs, report)
 	table.sort(times)
 	report.healed, report.median_seconds, report.longest_seconds = #times, times[(#times + 1) // 2], times[#times]
 	for _, name in ipairs(check.sorted(fired)) do
-		if not fired[name] then table.insert(report.never_fired, name) end
+		if not fired[name] and may_fire(setup.policy, name) then table.insert(report.never_fired, name) end
 	end
+	table.sort(report.state)
 	report.errors = check.sorted(errors)
 	return failed
 end
@@ -94,10 +113,12 @@ function simulation.run(policy, options)
 	local unsupported = simulated.unsupported(policy)
 	if unsupported then return nil, unsupported end
 	local setup = {
-		policy = policy, nodes = options.nodes or policy.size or 3, within = options.within or DAY,
-		overrides = options.overrides or {},
+		policy = policy, nodes = options.nodes or policy.size or inventory.fixed_size(policy.discover) or 3,
+		zones = options.zones or { "a" }, within = options.within or DAY, overrides = options.overrides or {},
 	}
-	local report = { runs = 0, seed = options.seed or 1, nodes = setup.nodes, lost = 0, never_fired = {}, refusals = {} }
+	local report = {
+		runs = 0, seed = options.seed or 1, nodes = setup.nodes, lost = 0, never_fired = {}, refusals = {}, state = {},
+	}
 	local runs, failed, shown = options.runs or 100, nil, -math.huge
 	setup.on_tick = options.progress and function()
 		if task.now() < shown + PROGRESS_INTERVAL then return end

@@ -11,6 +11,7 @@
 --	local o = check.read("cloud", given, { zone = { check.text, needed = true }, port = { check.port, default = 443 } })
 -- SPDX-License-Identifier: MIT
 local duration = require "util.duration"
+local holes = require "util.holes"
 local log = require "core.log"
 local later = require "util.lazy"
 local nearest = later "util.nearest"
@@ -63,6 +64,14 @@ local function of(kind, words)
 	end
 end
 
+---Returns a check for a string that matches a Lua pattern.
+function check.matching(pattern, words)
+	return function(value)
+		if type(value) ~= "string" or not value:find(pattern) then return words end
+	end
+end
+
+check.string = of("string", "a string")
 check.func = of("function", "a function")
 check.boolean = of("boolean", "true or false")
 
@@ -171,17 +180,8 @@ function check.whole_seconds(least, most)
 	return function(value) return whole(duration.seconds(value)) end
 end
 
-function check.version(value)
-	if type(value) ~= "string" or not value:find "^%d+%.%d+" then
-		return "a version such as \"3.4.23\""
-	end
-end
-
-function check.mode(value)
-	if type(value) ~= "string" or not value:find "^0?[0-7][0-7][0-7]$" then
-		return "a file mode such as \"0644\""
-	end
-end
+check.version = check.matching("^%d+%.%d+", "a version such as \"3.4.23\"")
+check.mode = check.matching("^0?[0-7][0-7][0-7]$", "a file mode such as \"0644\"")
 
 function check.data_dir(value)
 	if value == false then return nil, false end
@@ -189,10 +189,19 @@ function check.data_dir(value)
 	return nil, value:find "^/+$" and "/" or (value:gsub("/+$", ""))
 end
 
+---Rejects a list with a nil entry.
+---@param list table
+---@return string? expected, nil, string? got
+function check.dense(list)
+	local hole = holes.in_list(list)
+	if hole then return "a list without nil", nil, "one whose " .. hole end
+end
+
 -- A list of texts, which may be empty.
 function check.texts(value)
 	local words = "a list of strings"
 	if type(value) ~= "table" then return words end
+	if check.dense(value) then return check.dense(value) end
 	for key, one in pairs(value) do
 		local place = math.type(key) == "integer" and key >= 1 and key <= #value
 		if not place or type(one) ~= "string" or one:find "%c" or not utf8.len(one) then return words end
@@ -207,6 +216,7 @@ end
 function check.argv(value)
 	local words = "a list of strings (program and arguments)"
 	if type(value) ~= "table" then return words end
+	if check.dense(value) then return check.dense(value) end
 	if next(value) == nil then return words, nil, "an empty list" end
 	for _, key in ipairs(check.sorted(value)) do
 		local one, place = value[key], math.type(key) == "integer" and key >= 1 and key <= #value
@@ -238,31 +248,41 @@ local function names_of(fields)
 	return names
 end
 
-local function field_of(t, key, fields)
-	local unnamed = math.type(key) == "integer" and key >= 1 and key <= #t
-	local field = fields[unnamed and 1 or key] or type(key) == "string" and fields["*"]
-	return type(field) == "function" and { field } or field
+local function field_of(key, fields)
+	local unnamed = math.type(key) == "integer" and key >= 1
+	return fields[unnamed and 1 or key] or type(key) == "string" and fields["*"]
 end
+
+local NODE_LISTS = tables.set "static names all_of" -- their entries are instances, addresses or providers
 
 -- Reads a table by its fields.  Returns a copy with the defaults filled in, and a list of faults, or nil where there is
 -- none.  A fault has the key, why it is wrong, and, where the key is unknown, a hint at a known one.
 ---@param t table
 ---@param fields table<any, function|table>
 ---@param open boolean?  unknown keys are no fault but left out, unless one is surely a field that is misspelt
+---@param owner string?  the script that takes these options
 ---@return table made, {key: any, why: string, hint: string?, wanted: string?, got: string?}[]|nil faults
-function check.fields(t, fields, open)
+function check.fields(t, fields, open, owner)
 	local made, faults, names, meant = {}, {}, names_of(fields), {}
+	local gap = fields[1] and holes.in_list(t, { of_nodes = NODE_LISTS[owner] })
+	if gap then faults[1] = { why = gap } end
 	local function take(key, field, value)
-		local wanted, used, got = field[1](value, key)
+		local hole = not open and holes.within(value)
+		if hole then
+			faults[#faults + 1] = { key = key, why = hole, wanted = "free of nil entries", got = hole }
+			return
+		end
+		local validate = type(field) == "function" and field or field[1]
+		local wanted, used, got = validate(value, key)
 		if used == nil then used = value end
 		if not wanted then made[key] = used return end
 		local quoted = type(value) == "string" and (tonumber(value) or value == "true" or value == "false")
-		got = field.secret and value ~= nil and "an invalid value (redacted)" or got
+		got = field ~= validate and field.secret and value ~= nil and "an invalid value (redacted)" or got
 			or (quoted and "the string " or "") .. check.shown(value)
 		faults[#faults + 1] = { key = key, why = ("expected %s, got %s"):format(wanted, got), wanted = wanted, got = got }
 	end
 	for key, value in pairs(t) do
-		local field = field_of(t, key, fields)
+		local field = field_of(key, fields)
 		if field then
 			take(key, field, value)
 		elseif type(key) == "number" and not open then
@@ -276,9 +296,11 @@ function check.fields(t, fields, open)
 	end
 	table.sort(faults, function(a, b) return before(a.key, b.key) end)
 	for _, name in ipairs(names) do
-		local field = type(fields[name]) == "table" and t[name] == nil and fields[name] or {}
-		if field.needed and not meant[name] then take(name, field, nil) end
-		if field.default ~= nil then made[name] = field.default end
+		local field = fields[name]
+		if type(field) == "table" and t[name] == nil then
+			if field.needed and not meant[name] then take(name, field, nil) end
+			if field.default ~= nil then made[name] = field.default end
+		end
 	end
 	return made, faults[1] and faults or nil
 end
@@ -288,6 +310,7 @@ end
 ---@param noun string?  what an unknown name is called: "key" unless given
 ---@return string
 function check.told(fault, noun)
+	if fault.key == nil then return fault.why end
 	if fault.hint then return ("unknown %s %s%s"):format(noun or "key", tostring(fault.key), fault.hint) end
 	return ("%s%s: %s"):format(math.type(fault.key) and "entry " or "", tostring(fault.key), fault.why)
 end
@@ -331,7 +354,7 @@ function check.read(what, o, fields, level)
 	level = (level or 2) + 1
 	local wrong = no_table(what, o)
 	if wrong then error(wrong, level) end
-	local made, faults = check.fields(o, fields)
+	local made, faults = check.fields(o, fields, false, what)
 	if not faults then return made end
 	local lines = {}
 	for i, fault in ipairs(faults) do
@@ -372,6 +395,7 @@ function check.listen(value)
 	if type(value) ~= "table" or next(value) == nil then return words end
 	for _, key in ipairs(check.sorted(value)) do
 		if key ~= "client" and key ~= "peer" then return words, nil, "the key " .. check.shown(key) end
+		if type(value[key]) == "table" and check.dense(value[key]) then return check.dense(value[key]) end
 		local wrong = no_url(value[key])
 		if wrong then return ('`%s` to be a list of URLs of the form "http(s)://IP:PORT"'):format(key), nil, wrong end
 	end
@@ -414,7 +438,7 @@ function check.extra(value)
 			local name = type(key) == "string" and key or "[" .. check.shown(key) .. "]"
 			return words, nil, name .. " = " .. check.shown(v)
 		end
-		out[key] = tostring(v)
+		out[key] = tostring(math.type(v) and math.tointeger(v) or v) -- 8 * 2^30 is a float, and etcd rejects its ".0"
 		if not is_setting(key, out[key]) then
 			return "UTF-8 text under 128 KiB without NUL bytes", nil, key .. " = " .. check.shown(out[key])
 		end

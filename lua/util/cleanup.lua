@@ -41,9 +41,17 @@ function farewell.wait()
 	if not next(open) then return end
 	local late = core.spawn(function()
 		core.sleep(PATIENCE)
-		for task in pairs(open) do task:cancel() end
+		while next(open) do -- cancelling one may start another
+			local task = next(open)
+			open[task] = nil
+			task:cancel()
+		end
 	end)
-	while next(open) do next(open):join() end
+	while next(open) do
+		local task = next(open)
+		task:join()
+		open[task] = nil -- one that was cancelled before it began has not removed itself
+	end
 	late:cancel()
 end
 

@@ -1,6 +1,8 @@
 -- Validations that scripts register while a policy loads, and that only the `check` command runs. They read files,
 -- which could block or fail the start of a node with intact data.
 -- SPDX-License-Identifier: MIT
+local check = require "util.check"
+
 local deferred_checks = {}
 
 ---@alias DeferredCheck fun(ask: {standby: boolean?}): any, string?, Code?
@@ -24,11 +26,12 @@ function deferred_checks.add(name, validate)
 	pending.validations[name] = validate
 end
 
----Registers a file that must be readable.
----@param option string  for messages
----@param path string
-function deferred_checks.add_file(option, path)
-	pending.files[path] = option
+---Validates a file's path, and registers the file as one that must be readable.
+---@type Validator
+function deferred_checks.file(value, key)
+	local expected = check.text(value)
+	if not expected then pending.files[value] = tostring(key) end
+	return expected
 end
 
 ---Registers a program that must be installed.

@@ -1,25 +1,37 @@
 -- The compatibility rule for stored JSON documents: no `format` field means format 1, readers ignore unknown keys, and
 -- a newer format is refused. See docs/reference/formats.md.
 -- SPDX-License-Identifier: MIT
+local lazy = require "util.lazy"
+local check = lazy "util.check"
+
 local format = {}
 
 ---Checks that this version can read a decoded document. Call it before validating the other fields. A document that
 ---fails is not damaged: the caller must not overwrite, rename or delete it.
 ---@param document any  anything but a table passes, and is left to the caller's validation
 ---@param name string  the file or key, for the error message
----@param supported integer?  the newest format that the caller reads; default 1
 ---@return true? ok, string? message, Code? code
-function format.check(document, name, supported)
-	supported = supported or 1
+function format.check(document, name)
 	if type(document) ~= "table" or document.format == nil then return true end
 	local number = math.type(document.format) and math.tointeger(document.format)
-	if number and number >= 1 and number <= supported then return true end
+	if number == 1 then return true end
 	if not number or number < 1 then
 		return nil, ("%s has an unknown format: its `format` field is not a positive integer, so it may be damaged")
 			:format(name), "parse"
 	end
-	return nil, ("%s has format %d, but this version of etcd-bootstrap supports up to format %d; upgrade etcd-bootstrap")
-		:format(name, number, supported), "parse"
+	return nil, ("%s has format %d, but this version of etcd-bootstrap supports up to format 1; upgrade etcd-bootstrap")
+		:format(name, number), "parse"
+end
+
+---Returns the known fields of a stored object, or nil if one is invalid. check.fields alone would reject near misses.
+---@param document any
+---@param fields table<any, function|table>
+---@return table?
+function format.fields(document, fields)
+	local given = {}
+	for key in pairs(type(document) == "table" and fields or {}) do given[key] = document[key] end
+	local known, faults = check.fields(given, fields)
+	return not faults and known or nil
 end
 
 return format

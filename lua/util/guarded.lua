@@ -1,6 +1,7 @@
 -- guarded.lua - calls the functions of a policy file.  An error, an endless loop or a change to an argument does not
 -- get out of the call: the caller gets nil, message, code.
 -- SPDX-License-Identifier: MIT
+local holes = require "util.holes"
 local sealed = require "util.sealed"
 local source = require "util.source"
 local tables = require "util.tables"
@@ -52,6 +53,7 @@ function guarded.plain(value)
 			error(("a table that contains itself or is nested too deeply (limit: %d levels)"):format(DEEPEST), 0)
 		end
 		local twin = {}
+		holes.inherit(twin, one)
 		for k, v in next, one do
 			count = count + 1
 			if count > MOST then error(("a table with too many entries (limit: %d)"):format(MOST), 0) end

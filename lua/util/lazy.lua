@@ -1,5 +1,5 @@
 -- lazy.lua - stands for a module that is loaded when something of it is first asked for.  So a run loads only what it
--- comes to: a restart needs none of the rows for empty machines.  `local report = later "cluster.report.plan"` stands
+-- comes to: a restart needs none of the rows for empty machines.  `local report = later "report.plan"` stands
 -- among the requires of a file and is used like one.
 -- SPDX-License-Identifier: MIT
 

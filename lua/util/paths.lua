@@ -30,4 +30,19 @@ function paths.identity(path)
 	return paths.identity(parent == "" and "/" or parent) .. ((name == "." or name == "") and "" or "/" .. name)
 end
 
+---Returns a path without symbolic links, "." and "..". The part that does not exist yet is taken as written.
+---@param path string  absolute
+---@return string  without a trailing slash, so "" for the root
+function paths.resolved(path)
+	local resolved = ""
+	for name in path:gmatch "[^/]+" do
+		if name == ".." then
+			resolved = resolved:match "^(.*)/" or ""
+		elseif name ~= "." then
+			resolved = (fs.realpath(resolved .. "/" .. name) or resolved .. "/" .. name):gsub("/$", "")
+		end
+	end
+	return resolved
+end
+
 return paths

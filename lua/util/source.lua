@@ -1,5 +1,6 @@
 -- source.lua - where in the user's Lua files something is written, for messages that name file and line.
 -- SPDX-License-Identifier: MIT
+local holes = require "util.holes"
 
 local source = {
 	texts = {}, -- the Lua files that were loaded, by path
@@ -90,12 +91,14 @@ end
 ---@param text string
 ---@param path string
 ---@param env table
+---@param options {record_holes: boolean}?  see util.holes
 ---@return function?, string?
-function source.compile(text, path, env)
+function source.compile(text, path, env, options)
 	local chunk, message = load(text, "@" .. path, "t", env)
 	if message and message:find "^C stack overflow" then
 		message = path .. ": tables, blocks or expressions are nested beyond Lua's limit of about 200 levels"
 	end
+	if chunk and options and options.record_holes then return holes.compile(text, path, env) or chunk end
 	return chunk, message
 end
 

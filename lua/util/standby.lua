@@ -36,4 +36,41 @@ function standby.collect_errors()
 	return postponed
 end
 
+-- The values of `self` that inventory.own has returned to a standby. They are plain IDs, which cannot carry that fact.
+local unlisted, discoveries = {}, 0
+local BY_ADDRESS = {} -- stands for nil
+
+---@return any
+local function key_of(self)
+	if self == nil then return BY_ADDRESS end
+	return self
+end
+
+---Notes whether the inventories that follow may lack the node that `self` identifies.
+---@param self string|false|nil
+---@param allowed boolean?
+function standby.allow_unlisted(self, allowed)
+	unlisted[key_of(self)] = allowed or nil
+end
+
+---Returns whether an inventory may lack the node. That holds for one inventory, or until the end of a discovery.
+---@param self string|false|nil
+---@return boolean
+function standby.take_unlisted(self)
+	local key = key_of(self)
+	local allowed = unlisted[key] == true
+	if discoveries == 0 then unlisted[key] = nil end
+	return allowed
+end
+
+---Begins a call of a standby's provider, which ends when the result is closed.
+---@return table
+function standby.discovery()
+	discoveries = discoveries + 1
+	return setmetatable({}, { __close = function()
+		discoveries = discoveries - 1
+		if discoveries == 0 then unlisted = {} end
+	end })
+end
+
 return standby

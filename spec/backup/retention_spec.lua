@@ -1,11 +1,11 @@
 -- Which backups `backup.keep` retains.
 -- SPDX-License-Identifier: MIT
-local backups = require "cluster.backups"
+local backups = require "history.backups"
 local check = require "util.check"
 local date = require "util.date"
 local retention = require "backup.retention"
-local schema = require "config.backup"
-local timelines = require "cluster.timeline.timelines"
+local schema = require "config.schema"
+local timelines = require "history.timelines"
 
 describe("tiered retention", function()
 	local function backup(at, whole)
@@ -14,7 +14,7 @@ describe("tiered retention", function()
 	end
 
 	local function expired(list, keep)
-		return retention.expired(timelines.build(list, {}, list[#list].at), list[#list], keep)
+		return retention.plan(timelines.build(list, {}, list[#list].at), list[#list], { keep = keep, every = 1800, window = 86400 }).backups
 	end
 
 	-- Takes a backup every 30 minutes and prunes after each. Returns the set of those left.
@@ -45,7 +45,7 @@ describe("tiered retention", function()
 	end)
 
 	it("rejects a setting that is misspelt or keeps nothing", function()
-		local validate = schema.keep[1]
+		local validate = schema.tables.backup.keep[1]
 		for _, keep in ipairs { 0, {}, { daily = 0 }, { daily = -1 }, { daily = 1.5 }, { 3 }, "3" } do assert.truthy((validate(keep))) end
 		assert.matches("dayly.*daily", (select(3, validate { hourly = 1, dayly = 7 })))
 		assert.same({ nil, { hourly = 0, weekly = 4 } }, { validate { hourly = 0, weekly = 4 } })

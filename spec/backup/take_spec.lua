@@ -1,9 +1,11 @@
 -- The backups of a kept cluster: of whom they are taken, when, and which of them stay.
 -- SPDX-License-Identifier: MIT
+local archive_store = require "spec.support.archive_store"
 local build = require "spec.support.build"
 local crypto = require "core.crypto"
 local fresh = require "spec.support.fresh"
 local json = require "core.json"
+local points = require "history.points"
 local scratch = require "spec.support.scratch"
 local stored = require "spec.support.stored"
 local stream = require "util.stream"
@@ -33,7 +35,7 @@ describe("a backup", function()
 			end },
 			["util.task"] = setmetatable({ time = function() return now end, sleep = function(seconds) pause(seconds) end }, { __index = require "util.task" }),
 		}
-		for _, name in ipairs { "backup.life", "backup.member_choice", "cluster.timeline.catalog" } do fakes[name] = fresh(name, fakes) end
+		for _, name in ipairs { "history.life", "backup.member_choice", "history.catalog" } do fakes[name] = fresh(name, fakes) end
 		backup = fresh("backup.take", fakes)
 		f = { cluster = { id = "255", members = build.members "ab" } }
 	end)
@@ -41,12 +43,12 @@ describe("a backup", function()
 	local function quietly(name, ...) return select(2, scratch.logged(backup[name], ...)) end
 	local function names()
 		local list = {}
-		for _, one in ipairs(require "cluster.backups".list(to)) do list[#list + 1] = one.cluster_id .. " " .. one.revision .. (one.whole and "" or " cut") end
+		for _, one in ipairs(require "history.backups".list(to)) do list[#list + 1] = one.cluster_id .. " " .. one.revision .. (one.whole and "" or " cut") end
 		return list
 	end
 
 	it("is taken of a member that does not lead, and says what it is", function()
-		local name, made = quietly("take", { to = to, keep = 2 }, via, f.cluster)
+		local name, made = quietly("take", { to = to, every = 3600, window = 86400, keep = 2 }, via, f.cluster)
 		assert.matches("^ff%-00000000000000000008%-%d+T%d+Z$", name)
 		assert.equal(stored.TEXT, to.files[name .. ".db"])
 		local said = json.decode(to.files[name .. ".json"])
@@ -64,27 +66,27 @@ describe("a backup", function()
 			return put(...)
 		end
 		pause = function(seconds) slept = slept + seconds end
-		assert.matches("^ff%-", (quietly("take", { to = to, keep = 2 }, via, f.cluster)))
+		assert.matches("^ff%-", (quietly("take", { to = to, every = 3600, window = 86400, keep = 2 }, via, f.cluster)))
 		assert.same({ 1, { "follower", "follower", "follower" }, { "ff 8" } }, { slept, asked, names() })
 	end)
 
 	it("is taken of the next member where one is silent or has no leader, and of none that may be behind", function()
 		for _, leader in ipairs { "0", false } do -- etcd leaves a 0 out
 			status.follower.leader = leader or nil
-			assert.matches("^ff%-00000000000000000009", (quietly("take", { to = to, keep = 2 }, via, f.cluster)))
+			assert.matches("^ff%-00000000000000000009", (quietly("take", { to = to, every = 3600, window = 86400, keep = 2 }, via, f.cluster)))
 		end
 		status.leader = nil
-		local name, why, code = quietly("take", { to = to, keep = 2 }, via, f.cluster)
+		local name, why, code = quietly("take", { to = to, every = 3600, window = 86400, keep = 2 }, via, f.cluster)
 		assert.same({ nil, "backup to /backups failed: leader does not answer", "timeout" }, { name, why, code })
 	end)
 
 	it("makes room for itself: the newest stay, those before a drop in revision, and those of other clusters", function()
 		for name, text in pairs(stored.place { "ff 3 1", "ff 7 2", "ff 4 3", "ff 5 4", "ff 6 5", "ee 99 7" }.files) do to.files[name] = text end
 		to.files[stored.name "ff 3 1" .. ".json"] = nil
-		quietly("take", { to = to, keep = 2 }, via, f.cluster)
+		quietly("take", { to = to, every = 3600, window = 86400, keep = 2 }, via, f.cluster)
 		assert.same({ "ff 7", "ff 6", "ee 99", "ff 8" }, names())
 		to.files[stored.name "ff 90 6" .. ".db"], to.files[stored.name "ff 90 6" .. ".json"] = "", ""
-		quietly("take", { to = to, keep = 1 }, via, f.cluster)
+		quietly("take", { to = to, every = 3600, window = 86400, keep = 1 }, via, f.cluster)
 		assert.same({ "ff 7", "ff 6", "ff 90", "ee 99", "ff 8" }, names())
 	end)
 
@@ -96,11 +98,11 @@ describe("a backup", function()
 			now = now + 60
 			if released == "*" then
 				local meta = { cluster_id = "ff", revision = tonumber(revision), taken = now, size = 0, sha256 = "" }
-				local name = require "cluster.backups".name(meta)
+				local name = require "history.backups".name(meta)
 				to.files[name .. ".db"], to.files[name .. ".json"] = "", json.encode(meta)
 			elseif revision then
 				status.follower.header.revision = revision
-				assert(quietly("take", { to = to, keep = 1 }, via, f.cluster))
+				assert(quietly("take", { to = to, every = 3600, window = 86400, keep = 1 }, via, f.cluster))
 			else
 				ttl = ({ nospace = false, outage = "unknown" })[step]
 			end
@@ -154,10 +156,93 @@ describe("a backup", function()
 		it(("leaves %d of 2 backups if the store fails with %s"):format(#left, message), function()
 			for name, text in pairs(stored.place { "ff 3 1", "ff 4 2" }.files) do to.files[name] = text end
 			to.put = function() return nil, message, "io" end
-			assert.is_nil((quietly("take", { to = to, keep = 2 }, via, f.cluster)))
+			assert.is_nil((quietly("take", { to = to, every = 3600, window = 86400, keep = 2 }, via, f.cluster)))
 			assert.same(left, names())
 		end)
 	end
+
+	it("takes the place of the oldest points of the WAL archive in a full store", function()
+		local store = archive_store.new()
+		for index = 0, 500, 100 do store:snapshot(index) end
+		store:chunks(1, 550)
+		local put = store.put
+		store.put = function(...)
+			if #store:series().files > 30 then return nil, "No space left on device", "io" end
+			return put(...)
+		end
+		status.follower.header.revision = "550"
+		assert(quietly("take", { to = store, every = 100, window = 86400, keep = 48 }, via, f.cluster))
+		assert.equal(301, store:series().files[1].first)
+	end)
+
+	it("never moves the newest restorable point back in a full store, whether or not it fits in the end", function()
+		for seed = 1, 25 do
+			math.randomseed(seed)
+			local store, last, series = archive_store.new(), 0, 1
+			for _ = 1, math.random(4) do
+				series = series + (math.random(4) == 1 and 1 or 0)
+				store:snapshot(last, { series = series })
+				local count = 10 * math.random(0, 4)
+				store:chunks(last + 1, last + count, { series = series })
+				last = last + count + (count == 0 and 1 or 0)
+			end
+			local function newest()
+				local history = store:history()
+				local base, position = points.newest(history, history.backups[#history.backups])
+				return (position or base).revision
+			end
+			local put, remove, reached, room = store.put, store.remove, newest(), #store.list() - math.random(-1, 8)
+			store.put = function(...)
+				if #store.list() >= room then return nil, "Disk quota exceeded", "io" end
+				return put(...)
+			end
+			store.remove = function(name)
+				remove(name)
+				assert(newest() >= reached, ("seed %d: deleting %s lost revision %d"):format(seed, name, reached))
+				return true
+			end
+			status.follower = { leader = "1", header = { revision = tostring(last + 1) }, dbSize = "1" }
+			quietly("take", { to = store, every = 100, window = 86400, keep = math.random(3) }, via, f.cluster)
+			assert.is_true(newest() >= reached)
+		end
+	end)
+
+	for name, case in pairs {
+		["takes the place of its parent's oldest points"] = { index = 500, first = 301, taken = true },
+		["does so after a recovery too"] = { kind = "recovery", first = 301, taken = true },
+		["keeps the point that it was rolled back to"] = { index = 100, first = 101 },
+		["keeps every point if it was restored from a file"] = { first = 1 },
+		["keeps every point of a parent that is still running"] = { index = 500, spared = { "ee" }, first = 1 },
+	} do
+		it("that is the first of a restored cluster, in a full store, " .. name, function()
+			local store, sources = archive_store.new(), {}
+			for index = 0, 500, 100 do sources[index] = store:snapshot(index, { cluster = "ee" }) end
+			store:chunks(1, 550, { cluster = "ee" })
+			local put = store.put
+			store.put = function(...)
+				if #store:series "ee".files > 30 then return nil, "No space left on device", "io" end
+				return put(...)
+			end
+			local record = { cluster_id = "ff", kind = case.kind or "restore", parent = "ee", first_revision = 1000000150,
+				spared = case.spared, source = sources[case.index] or "other", replaces = { ee = { revision = 550 } } }
+			local taken = quietly("take", { to = store, every = 100, window = 86400, keep = 1 }, via, f.cluster, { record = record })
+			assert.same({ case.taken or false, case.first }, { taken ~= nil, store:series "ee".files[1].first })
+			assert.equal(6, #store:series "ee".bases)
+		end)
+	end
+
+	it("displaces none if it is an extra one, but one in each interval counts for backup.keep", function()
+		local function take(revision, seconds, extra)
+			now, status.follower.header.revision = now + seconds, revision
+			assert(quietly("take", { to = to, every = 100, window = 86400, keep = 2 }, via, f.cluster, { extra = extra }))
+			return (table.concat(names(), " "):gsub("ff ", ""))
+		end
+		take("1", 0)
+		take("2", 100)
+		assert.equal("1 2 3", take("3", 40, true))
+		assert.equal("1 2 4", take("4", 59, true))
+		assert.equal("2 5", take("5", 1, true))
+	end)
 
 	it("never prunes a backup in a newer format", function()
 		play "8"
@@ -172,7 +257,7 @@ describe("a backup", function()
 	end)
 
 	it("fails if a custom store ignores the filter's error", function()
-		local name, message = quietly("take", { to = to, keep = 1, encrypt = { "false" } }, via, f.cluster)
+		local name, message = quietly("take", { to = to, every = 3600, window = 86400, keep = 1, encrypt = { "false" } }, via, f.cluster)
 		assert.same({ nil, {} }, { name, to.files })
 		assert.matches("backup.encrypt: false exited with status 1", message)
 	end)
@@ -184,7 +269,7 @@ describe("a backup", function()
 			tried[#tried + 1] = name
 			return nil, "denied"
 		end
-		local said = scratch.logged(backup.take, { to = to, keep = 1 }, via, f.cluster)
+		local said = scratch.logged(backup.take, { to = to, every = 3600, window = 86400, keep = 1 }, via, f.cluster)
 		assert.same({ stored.name "ff 3 1" .. ".json" }, tried)
 		assert.matches("^info: saved backup ff%-%g+ to /backups %(52 B%)$", said[1])
 		assert.matches("^warn: cannot delete expired backups from /backups %(retried after each backup%): denied", said[2])

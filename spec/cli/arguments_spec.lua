@@ -7,6 +7,23 @@ local function parse(...)
 end
 
 describe("argument parsing", function()
+	it("takes a time in every spelling that the product prints", function()
+		for _, text in ipairs { "2026-12-25T10:00:00Z", "2026-12-25 10:00:00 UTC", "20261225T100000Z", "2026-12-25 10:00 utc",
+			"2026-12-25T11:00:00+01:00" } do
+			assert.equal(1798192800, parse("restore", "latest", "--to-time", text).to_time)
+			assert.same({ time = 1798192800 }, parse("backup", "--changes", "--since", text).since)
+		end
+		assert.same({ ago = 3600 }, parse("backup", "--changes", "--since", "1h").since)
+	end)
+
+	it("rejects a time without a zone, or one that does not exist", function()
+		for _, text in ipairs { "2026-12-25 10:00:00", "20261225T100000", "20260230T100000Z", "2026-12-25 10:00:00 CET", "UTC" } do
+			for _, option in ipairs { "--to-time", "--since" } do
+				assert.matches("with its zone", select(2, arguments.parse(arguments.command "backup", { "backup", option, text })))
+			end
+		end
+	end)
+
 	it("tells the optional policy from the backup to restore", function()
 		for words, expected in pairs {
 			[{ "latest" }] = { backup = "latest" }, [{ "/b/x.db" }] = { backup = "/b/x.db" }, [{ "p.lua" }] = { policy = "p.lua" },

@@ -4,7 +4,7 @@ local build = require "spec.support.build"
 local crypto = require "core.crypto"
 local fresh = require "spec.support.fresh"
 local once = require "util.once"
-local origin = require "cluster.timeline.origin"
+local origin = require "history.origin"
 local scratch = require "spec.support.scratch"
 require "cli.commands.backup" -- so that the modules below these never keep a fake
 require "cli.commands.restore"
@@ -19,7 +19,7 @@ describe("restore", function()
 		here, ran, failed, marked, tool = scratch.new(), nil, nil, nil, "3.6.1"
 		f = build.facts("b", "ab")
 		f.founding = { list = build.founders "ab" }
-		run = { place = { path = here.dir, wal_dir = "/wal", database = here:path "db" }, memory = { journal = f.journal }, once = once.new() }
+		run = { place = { path = here.dir, wal_dir = "/wal", database = here:path "db" }, once = once.new() }
 		kept = scratch.new()
 		policy = { path = "p.lua", marker = {}, etcd = { data_dir = here.dir, extra = {}, tls = {} }, backup = { to = stored.place { "ff 9 1" } } }
 		run.state = { dir = kept.dir, recall = function(_, key) return key == "last_backup" and known or nil end,
@@ -39,29 +39,32 @@ describe("restore", function()
 			ran = table.concat(command, " ")
 			return failed or { status = 0, stderr = "" }
 		end } }
-		fakes["backup.etcdutl"] = fresh("backup.etcdutl", fakes)
+		fakes["restore.etcdutl"] = fresh("restore.etcdutl", fakes)
 		local marker = { replace = function(_, m) marked = m return true end, look = function() return {} end }
+		local installer = {
+			repair = function() return true end,
+			stage = function(place, _, make) return make(place.path .. "/staged", place.wal_dir .. ".staged") end,
+			install = function() return true end, discard = function() end,
+		}
+		local builder = fresh("restore.restore", fakes)
 		local command = fresh("cli.commands.restore", {
-			["backup.manual_restore"] = fresh("backup.manual_restore", { ["cluster.marker"] = marker }),
-			["cluster.timeline.succession"] = { running_predecessor = function() end },
+			["restore.manual_restore"] = false,
+			["reconcile.name_takeover"] = { begin = function() end, decide = function() return {} end },
 			["cli.backup_common"] = fresh("cli.backup_common", {
-				["cluster.boot"] = { begin = function(_, _, _, mode)
-					assert.is_true(mode.thorough)
+				["reconcile.runs"] = { command = function(_, _, purpose)
+					assert.is_nil(purpose.quick)
 					return closed(run)
 				end },
-				["cluster.observe.observe"] = { look = function() return f end },
+				["reconcile.observe.observe"] = { after_election = function() return f end },
 			}),
 			["etcd.storage.state"] = {
 				open = function() return closed(run.state) end,
 				owner_of = function() end,
 			},
-			["cluster.marker"] = marker,
-			["etcd.storage.installer"] = {
-				repair = function() return true end,
-				stage = function(place, _, make) return make(place.path .. "/staged", place.wal_dir .. ".staged") end,
-				install = function() return true end, discard = function() end,
-			},
-			["backup.restore"] = fresh("backup.restore", fakes),
+			["reconcile.marker"] = marker,
+			["etcd.storage.installer"] = installer,
+			["cli.restore_source"] = false,
+			["restore.restore"] = builder,
 		})
 		local status
 		local said = scratch.logged(function()
@@ -91,11 +94,9 @@ describe("restore", function()
 		assert.equal(first, marked.cluster_id)
 	end)
 
-	it("wants a place, a data directory, and a backup", function()
+	it("needs a store and a backup", function()
 		refused(2, "Pass `latest`, a backup name", nil)
 		refused(2, "newest backups in /backups: " .. stored.name "ff 9 1", nil)
-		policy.etcd.data_dir = false
-		refused(2, "restore needs etcd.data_dir", "latest")
 		policy.backup = nil
 		refused(2, "no backup store is configured", "latest")
 	end)
@@ -238,19 +239,18 @@ end)
 describe("backup", function()
 	-- What is said and printed, with a cluster that is there when its leader is elected; how: what the verb was begun with.
 	local function backup(policy, cluster, taken, clusters)
-		local f, how, printed, status, stdout = { electing = true }, {}, {}, nil, io.stdout
+		local how, printed, status, stdout = {}, {}, nil, io.stdout
 		local common = fresh("cli.backup_common", {
-			["cluster.boot"] = { begin = function(_, _, state, mode)
-				how = { state, mode.thorough }
+			["reconcile.runs"] = { command = function(_, _, purpose)
+				how = { purpose.state, not purpose.quick }
 				return setmetatable({ policy = { etcd = { tls = {} } }, memory = {} }, { __close = function() end })
 			end },
-			["cluster.observe.observe"] = { look = function() return f end, left = function() return f.left and 0 or 1 end },
-			["core.task"] = { sleep = function()
-				f = { cluster = cluster, clusters = clusters or { cluster }, left = true, electing = not cluster }
+			["reconcile.observe.observe"] = { after_election = function()
+				return { cluster = cluster, clusters = clusters or { cluster }, electing = not cluster, data_dir = {}, me = {} }
 			end },
 		})
 		local command = fresh("cli.commands.backup", {
-			["cli.backup_common"] = common, ["backup.last"] = { write = function() end }, ["backup.etcdutl"] = { warn = function() end },
+			["cli.backup_common"] = common, ["backup.last"] = { write = function() end }, ["restore.etcdutl"] = { warn = function() end },
 			["etcd.storage.state"] = { open = function(_, o) return { readonly = o and o.readonly, recall = function() end } end },
 			["backup.take"] = { take = function() return table.unpack(taken, 1, 2) end },
 		})
@@ -277,7 +277,7 @@ describe("backup", function()
 		end
 	end)
 
-	it("takes none while two clusters have quorum, and says so", function()
+	it("takes none if two clusters have quorum and this node is a member of neither", function()
 		local function one(id) return { id = id, quorum = true, witnesses = { "m" .. id } } end
 		local status, text = backup({ backup = {} }, nil, {}, { one "1", one "2" })
 		assert.equal(5, status)

@@ -4,6 +4,7 @@ local build = require "spec.support.build"
 local fresh = require "spec.support.fresh"
 local json = require "core.json"
 local log = require "core.log"
+local steps = require "reconcile.apply.history"
 local task = require "core.task"
 
 describe("commands", function()
@@ -23,15 +24,15 @@ describe("commands", function()
 	end
 
 	local look = {
-		begin = function(policy, _, mode)
-			says.mode = mode
-			return setmetatable({ policy = policy, mode = mode, memory = says.memory or {}, place = {}, state = {}, deadline = 120 },
-				{ __close = function() note "close run" end })
-		end,
 		left = function(run) return run.deadline - clock end,
 		stop = function() note "stop looking" end,
 		look = function() return says.look() end,
 	}
+	function look.after_election(run)
+		local f = says.look()
+		while f.electing and look.left(run) > 0 do clock, f = clock + 0.5, says.look() end
+		return f
+	end
 	local turns = {
 		settle = function()
 			local answer = table.remove(says.turns, 1)
@@ -47,26 +48,30 @@ describe("commands", function()
 	}
 	local fakes = {
 		["core.task"] = setmetatable({ now = function() return clock end, sleep = function(s) clock = clock + s end }, { __index = task }),
-		["cluster.observe.observe"] = look, ["cluster.reconcile"] = turns,
-		["config.load"] = policies,
-		["cluster.apply.history"] = { event = function(_, kind) note("event " .. kind) end },
-		["etcd.storage.state"] = { open = function(_, o) return note(o and o.readonly and "watch" or "lock", closing "state") end },
+		["reconcile.observe.observe"] = look, ["reconcile.reconcile"] = turns,
+		["config.load"] = policies, ["core.http"] = { hold = function() end },
+		["reconcile.apply.history"] = { event = function(_, kind) note("event " .. kind) end, obstacle = steps.obstacle },
+		["etcd.storage.state"] = { open = function(_, o)
+			local state = closing "state"
+			state.readonly = o and o.readonly
+			return note(state.readonly and "watch" or "lock", state)
+		end },
 		["etcd.storage.datadir"] = {
 			of = function() return {} end, read = function() return { state = says.disk or "empty" } end,
 			doubt = function() end,
 		},
 		["etcd.storage.claims"] = { move_claim = function() return note("move claim", true) end },
-		["cluster.marker"] = { confirm = function(_, id) return note("confirm " .. id, true) end },
-		["cluster.timeline.drill"] = { share = function() end },
-		["cluster.timeline.origin"] = { is_drill = function() return says.drill end, find = function() end },
+		["reconcile.marker"] = { confirm = function(_, id) return note("confirm " .. id, true) end },
+		["history.drill"] = { share = function() end },
+		["history.origin"] = { is_drill = function() return says.drill end, find = function() end },
 		["etcd.certificates"] = { tell = function() return says.broken == true end },
-		["cluster.launch.config"] = { make = function(_, action) return note("make " .. action, { env = {}, pairs = {}, role = "member" }) end },
-		["cluster.launch.handover"] = {
+		["launch.config"] = { make = function(_, action) return note("make " .. action, { env = {}, pairs = {}, role = "member" }) end },
+		["reconcile.handover"] = {
 			write = function() return note("write", { role = "member" }) end, become = function() return note("become", true) end,
 			preview = function() return note "preview" end, resume = function() note "resume" end,
 		},
-		["cluster.launch.program"] = { unfit = function() return says.unfit end },
-		["cluster.registration"] = {
+		["launch.program"] = { unfit = function() return says.unfit end },
+		["reconcile.registration"] = {
 			cluster = function(_, _, o)
 				says.registering = o
 				return {}
@@ -74,15 +79,30 @@ describe("commands", function()
 			remind = function() end, finish = function() note "register" end, now = function() end,
 			once = function() return {}, says.unregistered end,
 		},
-		["cluster.replacement"] = { decide = function() return { action = says.unready and "wait" or "start", reason = says.unready } end },
-		["cluster.operation_lock"] = { in_progress = function() return says.under_way end },
+		["reconcile.name_takeover"] = { copy = function() end, inherited = function() return {} end },
+		["reconcile.replacement"] = { decide = function() return { action = says.unready and "wait" or "start", reason = says.unready } end },
+		["operations.operation_lock"] = { in_progress = function() return says.under_way end },
+		["cli.diagnose.supervisor"] = { read = function() end }, ["report.log"] = { causes = function() end },
+		["report.host"] = { unreadable_credentials = function() return says.unreadable end, foreign_address = function() end,
+			predict = function() return {} end },
 		["cli.diagnose.findings"] = { examine = function(_, turn)
 			note("examine " .. turn.plan.action)
 			return {}
 		end },
 		["cli.diagnose.report"] = { json = function() return "{}\n" end, text = function() return "found\n" end },
 	}
-	for _, name in ipairs { "cluster.boot", "cli.survey", "supervisor.takeover" } do fakes[name] = fresh(name, fakes) end
+	for _, name in ipairs { "reconcile.runs", "reconcile.boot", "cli.survey", "supervisor.takeover" } do fakes[name] = fresh(name, fakes) end
+	local runs = fakes["reconcile.runs"]
+	local observing = runs.observing
+	function runs.observing(...) -- every kind of run is made from this one
+		says.run = setmetatable(observing(...), { __close = function() note "close run" end })
+		says.run.deadline = 120
+		local obstacles = says.memory or {}
+		says.run.once = function() return false end
+		if obstacles.held then steps.hold_up(says.run, obstacles.held.action, obstacles.held.text) end
+		if obstacles.refused then steps.refused(says.run, obstacles.refused) end
+		return says.run
+	end
 	local boot = {}
 	for name in ("run finish leave plan status diagnose"):gmatch "%l+" do boot[name] = fresh("cli.commands." .. name, fakes) end
 
@@ -126,7 +146,7 @@ describe("commands", function()
 			says.turns = { turn "start" }
 			assert.equal(0, verb "run")
 			assert.same({ "lock", "resume", "move claim", "stop looking", "write", "event output", "become", "close run", "close state" }, did)
-			assert.is_true(says.mode.acts)
+			assert.is_true(says.run.acts)
 		end)
 
 		it("answers until the other founders have heard it, where it starts no etcd itself", function()
@@ -193,7 +213,7 @@ describe("commands", function()
 			assert.same({ "lock" }, did)
 			says.disk, says.turns = "member", { turn "start" }
 			assert.equal(0, verb "run")
-			assert.equal("read-only", says.mode.unkept)
+			assert.equal("read-only", says.run.unkept)
 			says.lock, says.turns = { nil, "another run is at work", "conflict" }, { turn "start" }
 			assert.equal(1, verb "run")
 			assert.same({ "lock" }, did)
@@ -235,8 +255,8 @@ describe("commands", function()
 			assert.equal(status, verb "finish")
 			assert.is_false(done "register")
 		end
-		assert.is_true(says.mode.thorough)
-		assert.is_nil(says.mode.acts)
+		assert.is_true(says.run.thorough)
+		assert.is_nil(says.run.acts)
 	end)
 
 	it("finish with a gate also waits until the next machine may be replaced", function()
@@ -245,8 +265,8 @@ describe("commands", function()
 			assert.equal(status, verb("finish", { gate = true }))
 			assert.same({ "register", {} }, { did[2], says.turns })
 		end
-		assert.is_true(says.mode.thorough)
-		local propose = says.mode.propose
+		assert.is_true(says.run.thorough)
+		local propose = says.run.propose
 		assert.equal("start", propose({}).action)
 		for key, why in pairs { unready = "b is silent", under_way = "b is getting another etcd", unregistered = "dns: denied" } do
 			says = { [key] = why }
@@ -261,7 +281,7 @@ describe("commands", function()
 		assert.equal(0, verb "leave")
 		assert.same({ "lock", "close run", "close state" }, did)
 		assert.truthy(said[1]:find("left the cluster. Disable the service, or its next start will rejoin", 1, true))
-		assert.is_true(says.mode.thorough)
+		assert.is_true(says.run.thorough)
 		says.turns = { turn "standby" }
 		says.turns[1][1].facts.data_dir = { state = "member", path = "/data" }
 		verb "leave"
@@ -300,9 +320,9 @@ describe("commands", function()
 	it("plan asks everybody where the facts are wanted, also on a member, whose restart needs less", function()
 		says.turns = { turn "start" }
 		verb "plan"
-		assert.falsy(says.mode.thorough)
+		assert.falsy(says.run.thorough)
 		verb("plan", { facts = true })
-		assert.is_true(says.mode.thorough)
+		assert.is_true(says.run.thorough)
 	end)
 
 	it("plan tells an output that run would fail at, of which intact data does not care", function()
@@ -331,7 +351,7 @@ describe("commands", function()
 			says.look = function() return facts(case[1]) end
 			assert.equal(case[2], verb "status")
 		end
-		assert.is_true(says.mode.thorough)
+		assert.is_true(says.run.thorough)
 		assert.same({ dry = true, deadline = 105 }, says.registering)
 		assert.truthy(out[#out]:find("^INSTANCE"))
 		verb("status", { json = true })
@@ -346,6 +366,21 @@ describe("commands", function()
 		says.look = function() return build.with(build.facts("a", "abc"), { inventory = false }) end
 		verb "status"
 		assert.truthy(said[#said]:find("no etcd nodes were discovered", 1, true))
+	end)
+
+	it("status ends with 1 if this user cannot read the TLS files, and names them once", function()
+		says.unreadable = "cannot read /tls/node.key: Permission denied"
+		says.look = function()
+			local f = facts()
+			for name in ("ab"):gmatch "." do
+				f.probes["i-" .. name] = build.probe(name, "unknown", { code = "tls", why = "cannot use /tls/node.key" })
+			end
+			return f
+		end
+		assert.equal(1, verb "status")
+		assert.equal(1, select(2, (table.concat(out) .. table.concat(said)):gsub("/tls/node%.key", "")))
+		says.unreadable = nil
+		assert.equal(3, verb "status")
 	end)
 
 	it("diagnose looks on while a leader may be being elected, and survives a policy that is broken", function()
@@ -368,9 +403,9 @@ describe("commands", function()
 		says.turns = { turn "start" }
 		verb("run", { overrides = { marker = true } })
 		assert.truthy(said[1]:find("rule marker is overridden", 1, true))
-		assert.same({ marker = true }, says.mode.overrides)
-		assert.equal(20, says.mode.timeout)
+		assert.same({ marker = true }, says.run.overrides)
+		assert.equal(20, says.run.timeout)
 		policies.decide = function(_, f) return f end
-		assert.equal("f", says.mode.propose "f")
+		assert.equal("f", says.run.propose "f")
 	end)
 end)

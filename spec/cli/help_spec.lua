@@ -54,6 +54,7 @@ describe("the generated files", function()
 	it("include a man page that formats without warnings and has every command and option", function()
 		if not proc.run { "groff", "--version", timeout = 20 } then pending "groff is not installed" end
 		local page = run("groff", "-mdoc", "-Tascii", "-P-cbou", "-ww", "tools/packaging/etcd-bootstrap.1")
+		page = page:gsub("%s+", " ") -- groff 1.23 justifies the lines
 		for _, command in ipairs(definitions.commands) do assert.matches("etcd-bootstrap " .. command.name, page, 1, true) end
 		for _, option in ipairs(definitions.options) do assert.matches(" --" .. option.name, page, 1, true) end
 	end)
@@ -78,7 +79,7 @@ for shell, script in pairs {
 		local function offered(...) return matches(run(shell, "-fc", script, "etcd-bootstrap", ...), "%S+") end
 		assert.same(definitions.command_names(), offered "")
 		assert.same(definitions.command_names(), offered("help", ""))
-		assert.same({ "--output", "--set", "--path", "--log-level", "--log-format", "--help" }, offered("check", "--"))
+		assert.same({ "--output", "--strict", "--set", "--path", "--log-level", "--log-format", "--help" }, offered("check", "--"))
 		assert.same(require "cli.values".overridable_rules(), offered("run", "--override", ""))
 		assert.same(require "cli.starter_policies".providers(), offered("init", ""))
 	end)

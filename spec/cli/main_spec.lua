@@ -154,10 +154,19 @@ describe("the command line", function()
 		assert.same({ 0, "" }, { r.status, r.stderr })
 	end)
 
+	it("refuses a command that moves data if the policy hides the data directory", function()
+		local path = policy(("return { discover = static { '127.0.0.2' }, state_dir = %q, etcd = { data_dir = false } }"):format(here.dir))
+		for command, operand in pairs { restore = "latest", recover = "--yes", repair = "--yes" } do
+			local result = call(command, path, operand)
+			assert.equal(2, result.status)
+			assert.matches(command .. " needs etcd.data_dir", result.stderr, 1, true)
+		end
+	end)
+
 	it("prints a version", function()
 		local result = call "version"
 		assert.equal(0, result.status)
-		assert.truthy(result.stdout:find "^etcd%-bootstrap %d+%.%d+%.%d+\n$")
+		assert.matches("^etcd%-bootstrap %d+%.%d+%.%d+\n$", (result.stdout:gsub("%+dev\n", "\n")))
 	end)
 
 	it("renders the outputs of a machine that is made up", function()
@@ -220,11 +229,6 @@ describe("the command line", function()
 		assert.truthy(result.stdout:find("providers.static%s+" .. mine:gsub("%p", "%%%0") .. " %(differs"), result.stdout)
 		assert.truthy(result.stdout:find("policies.own%s+/"))
 		assert.truthy(result.stdout:find("policies.steady%s+%(binary%)\n"))
-	end)
-
-	it("prints settings for editors, which are JSON", function()
-		local r = call("modules", "--luarc")
-		assert.same({ 0, "Lua 5.4" }, { r.status, assert(json.decode(r.stdout))["runtime.version"] })
 	end)
 
 	for name, number in pairs { TERM = 15, INT = 2, HUP = 1 } do

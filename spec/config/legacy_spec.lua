@@ -84,7 +84,7 @@ describe("a policy of the first release", function()
 	it("does not show its string functions to the engine", function()
 		require "config.libraries".get "string".added_by_policy = tostring
 		assert.equal(tostring, load("return ('').added_by_policy", "@policy.lua")())
-		assert.is_nil(load("return ('').added_by_policy", "@lua/cluster/boot.lua")())
+		assert.is_nil(load("return ('').added_by_policy", "@lua/reconcile/boot.lua")())
 	end)
 
 	it("gets the stub that a spec puts in package.loaded", function()

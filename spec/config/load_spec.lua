@@ -1,7 +1,9 @@
 -- Policy files: defaults, free names, and every way to get one wrong.
 -- SPDX-License-Identifier: MIT
+local build = require "spec.support.build"
 local modules = require "config.modules"
 local policy = require "config.load"
+local schema = require "config.schema"
 local scratch = require "spec.support.scratch"
 
 describe("policy", function()
@@ -24,16 +26,16 @@ describe("policy", function()
 		local p = assert(load("return { " .. STATIC .. " }"))
 		assert.same({ 300, 2, "rollcall", "/var/lib/etcd.state" }, { p.timeout, p.interval, p.found, p.state_dir })
 		assert.same({ { path = "-", template = "env" } }, p.output)
-		assert.same({
+		assert.same(build.with(schema.defaults "etcd", {
 			data_dir = "/var/lib/etcd", token = "etcd-cluster", scheme = "http", peer_scheme = "http",
 			client_port = 2379, peer_port = 2380, address = "private_v4", connect_timeout = 2,
-			probe_timeout = 5, tls = { verify = true }, extra = {},
-		}, p.etcd)
+			probe_timeout = 5, tls = build.with(schema.defaults "etcd.tls", { verify = true }), extra = {},
+		}), p.etcd)
 		assert.equal(require "policies.steady".decide, p.decide)
-		assert.same({
+		assert.same(build.with(schema.defaults "keep", {
 			interval = 10, house = true, lease = 30, prefix = "/etcd-bootstrap/", listen = { address = "127.0.0.1", port = 2382 },
 			stop_timeout = 90, restart = { 1, 60 }, person = "wait",
-		}, p.keep)
+		}), p.keep)
 		assert.same({ p.backup, p.upgrade }, {})
 		p = assert(load("return { " .. STATIC .. ", backup = { to = directory { path = '/b' } } }"))
 		assert.same({ "/b", 3600, 48, true }, { p.backup.to.what, p.backup.every, p.backup.keep, p.backup.before_change })
@@ -228,11 +230,11 @@ describe("policy", function()
 	end)
 
 	it("does not take what decides from a user's directory, nor gives it away", function()
-		here:write("cluster/reconcile.lua", "return 'mine'")
-		here:write("mine.lua", "return { v = require 'cluster.reconcile' }")
+		here:write("reconcile/reconcile.lua", "return 'mine'")
+		here:write("mine.lua", "return { v = require 'reconcile.reconcile' }")
 		local p = assert(load("return { discover = function() return require 'mine'.v end }"))
 		assert.equal("mine", p.discover())
-		assert.equal("function", type(require "cluster.reconcile".settle))
+		assert.equal("function", type(require "reconcile.reconcile".settle))
 	end)
 
 	it("refuses a module that everybody may write", function()

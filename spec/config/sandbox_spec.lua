@@ -47,7 +47,7 @@ describe("a policy file", function()
 		"require('providers.static').x = error", "require('cjson').encode = error", "table.insert(string, error)",
 		"require 'core.gate'", "require 'core.etcd'", "require('core.fs').read = error", "require 'facts.clusters'",
 		"require 'etcd.members'", "require 'package'",
-		"require 'debug'", "require '_G'", "require 'io'", "require 'cluster.boot'", "require 'util.check'", "require 'aws.request'",
+		"require 'debug'", "require '_G'", "require 'io'", "require 'reconcile.boot'", "require 'util.check'", "require 'aws.request'",
 		"debug.getregistry()", "load('x = 1')()", "loadfile('x')", "dofile('x')", "package.loaded.x = 1", "io.write 'x'",
 		"coroutine.wrap(error)()", "collectgarbage()", "setmetatable({}, { __gc = error })",
 		"task.pure('x', 9, error)", "_G.string.format = error", "string.dump(error).x = 1",

@@ -3,7 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local bind = require "spec.support.bind"
 local dns = require "core.dns"
-local message = require "sdk.dns.message"
+local message = require "cloud.dns.message"
 local scratch = require "spec.support.scratch"
 local task = require "core.task"
 local listener = dofile "spec/core/listener.lua"

@@ -30,6 +30,8 @@ describe("http.request", function()
 			pages = { ["/"] = { 200, "secret" } } }
 		ports[#ports + 1] = { address = "127.44.6.20", port = 8444, kind = "reset", tls = tls }
 		ports[#ports + 1] = { address = "127.44.6.20", port = 8445, kind = "close", tls = tls }
+		ports[#ports + 1] = { address = "127.44.6.20", port = 8446, kind = "forgetful", tls = tls }
+		ports[#ports + 1] = { address = "127.44.6.20", port = 8447, kind = "forgetful" }
 		close = listener.open(directory, ports)
 	end)
 	teardown(function()
@@ -57,6 +59,39 @@ describe("http.request", function()
 		end
 		assert.not_equal(first, caller { keep = true })
 	end)
+
+	for scheme, port in pairs { https = 8446, http = 8447 } do
+		it("never repeats a request with `once`, nor reports its loss as a refusal, over " .. scheme, function()
+			local function post(path, option)
+				return http.request { url = ("%s://127.44.6.20:%d%s"):format(scheme, port, path), body = "x",
+					tls = { verify = false }, connect_timeout = 60, timeout = 60, [option] = true }
+			end
+			local function lose(path)
+				assert(post("/", "keep"))
+				local response, message, code = post(path, "once")
+				assert.same({ nil, "http" }, { response, code })
+				assert.matches("closed without a response", message)
+				assert.equal(scheme == "http", message:find "should begin with https" ~= nil)
+			end
+			local _ <close> = http.hold()
+			listener.until_true("a reused connection", function() -- a stalled test lets it grow too old
+				http.disconnect()
+				return assert(post("/", "keep")).body == assert(post("/", "once")).body
+			end)
+
+			lose "/lose"
+			assert.equal("1", assert(post("/count", "keep")).body)
+			local other = task.spawn(post, "/", "keep") -- libcurl would repeat it on a second idle connection
+			assert(post("/", "keep"))
+			assert(other:join())
+			lose "/lose"
+			assert.equal("2", assert(post("/count", "keep")).body)
+
+			lose "/die"
+			http.disconnect()
+			assert.equal("refused", select(3, post("/", "once")))
+		end)
+	end
 
 	it("asks on a connection of its own while another transfer is under way", function()
 		local slow = task.spawn(http.request, { url = "http://127.44.6.1:8005/", timeout = 5 })

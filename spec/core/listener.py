@@ -8,11 +8,14 @@ CONFIG is a list of {"address", "port", "kind", ...}.  Kinds:
   silent  reads and says nothing                   close    closes without a byte
   noise   answers what is not HTTP                 hole     a full queue: connections time out
   echo    answers the request itself                caller  answers the caller's port: that of a connection
+  forgetful  answers the caller's port; /lose is counted, and closes the connection unanswered, /die also
+          stops listening, and /count answers the count
   grpc    answers HTTP/2 with headers, then 20,000 bytes and trailers in one write, and stays connected
 "token" is wanted as Authorization by what begins with /v3/.  "plain": true answers before it reads, as a server does that is spoken TLS to.  "tls": {"cert", "key", "ca"} puts TLS in front; with "ca" a client certificate is demanded.
 Prints "ready" when all ports are open, ends when its standard input does.
 """
 import asyncio
+import errno
 import json
 import socket
 import ssl
@@ -106,6 +109,15 @@ def answer(conn, spec, path):
     if kind == "pages":
         conn.sendall(page(spec, path))
         return True
+    if kind == "forgetful":
+        if path.startswith("/die"):
+            spec["socket"].shutdown(socket.SHUT_RDWR)
+        if path.startswith(("/lose", "/die")):
+            spec["lost"] = spec.get("lost", 0) + 1
+            return False
+        body = str(spec.get("lost", 0) if path == "/count" else conn.getpeername()[1]).encode()
+        conn.sendall(head(200, len(body)) + body)
+        return True
     if kind == "cut":
         conn.sendall(head(200, 1000) + b'{"health":')
     elif kind == "large":
@@ -182,7 +194,12 @@ def serve(conn, spec, context):
 
 def accept(sock, spec, context):
     while True:
-        conn, _ = sock.accept()
+        try:
+            conn, _ = sock.accept()
+        except OSError as error:
+            if error.errno == errno.EINVAL:  # see /die
+                return
+            raise
         threading.Thread(target=serve, args=(conn, spec, context), daemon=True).start()
 
 
@@ -207,6 +224,7 @@ def main():
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         sock.bind((spec["address"], spec["port"]))
         kept.append(sock)
+        spec["socket"] = sock
         if spec["kind"] == "hole":
             sock.listen(0)
             fill(sock, kept)

@@ -25,6 +25,22 @@ describe("log lines", function()
 			said(every))
 	end)
 
+	it("begin with their priority in every format if, and only if, stderr is the journal", function()
+		local script = os.tmpname()
+		finally(function() os.remove(script) end)
+		local file <close> = assert(io.open(script, "w"))
+		assert(file:write "local log = require 'core.log' log.setup { format = arg[1] } log.warn 'w'"):flush()
+		local function logged(format, stream)
+			local pipe <close> = assert(io.popen(('exec 2>&1; JOURNAL_STREAM=$(stat -Lc %%d:%%i %s) /proc/$PPID/exe lua %s %s')
+				:format(stream, script, format)))
+			return pipe:read "a"
+		end
+		assert.equal("<4>etcd-bootstrap: warn: w\n", logged("text", "/dev/stderr"))
+		assert.equal("<4>w\n", logged("journald", "/dev/stderr"))
+		assert.matches('^<4>{"level":"warn"', logged("json", "/dev/stderr"))
+		assert.equal("etcd-bootstrap: warn: w\n", logged("text", "/dev/null"))
+	end)
+
 	for i, level in ipairs { "debug", "info", "warn", "error" } do
 		it("begin at level " .. level, function()
 			local text = said(("log.setup { level = %q } %s"):format(level, every))

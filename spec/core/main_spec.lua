@@ -20,7 +20,7 @@ describe("the binary", function()
 
 	it("tells its version", function()
 		local r = assert(proc.run { binary, "version" })
-		assert.matches("^etcd%-bootstrap %d+%.%d+%.%d+\n$", r.stdout)
+		assert.matches("^etcd%-bootstrap %d+%.%d+%.%d+\n$", (r.stdout:gsub("%+dev\n", "\n")))
 		assert.equal(0, r.status)
 	end)
 
@@ -102,7 +102,7 @@ describe("the binary", function()
 			for name in pairs(package.loaded) do print(name .. ";") end
 		]]
 		assert.matches("sdk.aws;", r.stdout, 1, true)
-		for _, module in ipairs { "sdk.aws.instances", "sdk.aws.metadata", "cluster.registration", "sdk.dns", "cli.diagnose.findings", "cli.diagnose.report" } do
+		for _, module in ipairs { "cloud.aws.instances", "cloud.aws.metadata", "reconcile.registration", "sdk.dns", "cli.diagnose.findings", "cli.diagnose.report" } do
 			assert.is_nil(r.stdout:find(module .. ";", 1, true), module)
 		end
 	end)

@@ -42,6 +42,7 @@ describe("xml.decode", function()
 	local cases = { -- within <a>, the shape of a, the value
 		{ "", true, "" }, { "x", true, "x" }, { " x\n", true, " x\n" }, { "x<!-- y -->z<?p q?>", true, "xz" },
 		{ "&lt;&gt;&amp;&quot;&apos;&#65;&#x20ac;", true, "<>&\"'A€" }, { "<![CDATA[<b>&amp;]]>c", true, "<b>&amp;c" },
+		{ "<![CDATA[]]>", true, "" },
 		{ "\r\n1\r2", true, "\n1\n2" }, { ("x"):rep(100000), true, ("x"):rep(100000) }, { "é€😀", true, "é€😀" },
 		{ "", {}, {} }, { "x<b/>y", {}, {} }, { "<b/>", { b = true }, { b = "" } }, { "<c/>", { b = true }, {} },
 		{ "<b c='1' d=\"2\">x</b>", { b = true, c = true }, { b = "x" } },

@@ -1,4 +1,4 @@
--- The AWS, registration and migration pages, and the index of examples.
+-- The AWS and migration pages, and the index of examples.
 -- SPDX-License-Identifier: MIT
 local fs = require "core.fs"
 local policies = require "config.load"
@@ -16,7 +16,6 @@ describe("the documentation", function()
 	local function load_examples(page)
 		local loaded = {}
 		local function add(source)
-			source = source:gsub("/etc/etcd%-members", dir:path "members")
 			table.insert(loaded, (assert(policies.load(dir:write("policy.lua", source)))))
 		end
 		for block in assert(fs.read("docs/" .. page .. ".md")):gmatch "```lua\n(.-)```" do
@@ -31,33 +30,26 @@ describe("the documentation", function()
 		return loaded
 	end
 
-	for page, count in pairs { ["guides/aws"] = 2, ["reference/aws"] = 5, ["reference/registration"] = 4, ["guides/migration"] = 1 } do
+	for page, count in pairs { ["guides/aws"] = 6, ["guides/migration"] = 1 } do
 		it("has policies that load: " .. page, function() assert.equal(count, #load_examples(page)) end)
 	end
-
-	it("shows a registrar that writes only differences", function()
-		local register = table.remove(load_examples "reference/registration").register[1]
-		local want = { members = { { address = "127.0.0.2" } } }
-		assert.is_true(register(want).changed)
-		assert.is_false(register(want).changed)
-		assert.equal("127.0.0.2\n", fs.read(dir:path "members"))
-	end)
 
 	it("shows migration commands that their policies accept", function()
 		local count = 0
 		for variables, arguments in assert(fs.read "docs/guides/migration.md"):gmatch "\n([^\n]*)etcd%-bootstrap %l+ (%S+%.lua[^\n]*)" do
-			local line = ('VSPHERE_PASSWORD=example %s "$0" check examples/%s'):format(variables, arguments)
+			local line = ('%s "$0" check examples/%s'):format(variables, arguments)
 			local result = assert(proc.run { "sh", "-c", line, BINARY, timeout = 60 })
 			assert.equal(0, result.status, line .. "\n" .. result.stderr)
 			count = count + 1
 		end
-		assert.equal(8, count)
+		assert.equal(6, count)
 	end)
 
 	it("lists every example", function()
 		local index = assert(fs.read "examples/README.md")
 		for _, name in ipairs(assert(fs.list "examples")) do
-			if name ~= "README.md" and not name:find "_spec%.lua$" then assert.matches("(" .. name .. ")", index, 1, true) end
+			local example = name ~= "README.md" and not name:find "_spec%.lua$" and not name:find "^%."
+			if example then assert.matches("(" .. name .. ")", index, 1, true) end
 		end
 	end)
 end)

@@ -1,13 +1,12 @@
 -- The pages on safety and decision rules agree with the code, and their examples work.
 -- SPDX-License-Identifier: MIT
-local fields = require "spec.support.fields"
 local fs = require "core.fs"
 local gate = require "core.gate"
 local scratch = require "spec.support.scratch"
 local steady = require "policies.steady"
 local testing = require "testing"
 
-local safety = assert(fs.read "docs/reference/safety.md")
+local safety = assert(fs.read "docs/guides/safety.md")
 local decisions = assert(fs.read "docs/reference/decision-rules.md")
 
 local function load_example(page)
@@ -18,19 +17,26 @@ local function load_example(page)
 end
 
 describe("the safety page", function()
-	it("lists the gate's rules in order", function()
-		local documented, actual = {}, {}
-		for name in safety:match "\n| Rule .-\n\n":gmatch "\n| `(.-)`" do table.insert(documented, name) end
-		for i, rule in ipairs(gate.rules()) do actual[i] = rule.name end
-		assert.same(actual, documented)
-	end)
-
 	it("has a valid marker policy", function()
 		assert.is_function(load_example(safety).marker.read)
 	end)
 end)
 
 describe("the decision rules page", function()
+	it("lists the gate's rules in order", function()
+		local documented, actual = {}, {}
+		for name in decisions:match "\n| Rule .-\n\n":gmatch "\n| `(.-)`" do table.insert(documented, name) end
+		for i, rule in ipairs(gate.rules()) do actual[i] = rule.name end
+		assert.same(actual, documented)
+	end)
+
+	it("names the rules that cannot be overridden", function()
+		local documented, actual = {}, {}
+		for name in decisions:match "disables any rule but(.-)%.":gmatch "`(.-)`" do table.insert(documented, name) end
+		for _, rule in ipairs(gate.rules()) do actual[#actual + 1] = not rule.override and rule.name or nil end
+		assert.same(actual, documented)
+	end)
+
 	it("lists steady's rules in order", function()
 		local index = 3 -- the supervisor's three rows are described in the text
 		for row, file, name in decisions:gmatch "\n| (%d+) | `(%l+)%.([%l_]+)`" do
@@ -48,14 +54,4 @@ describe("the decision rules page", function()
 			assert.equal(action, policy.decide(testing.facts { me = "n", machines = { n = { state = "live", zone = zone } } }).action)
 		end
 	end)
-
-	it("gives the type of every fact", function()
-		assert.same(fields.declared "Facts", fields.documented(decisions, "## Facts"))
-	end)
-
-	for class in decisions:match "\n## Facts\n.*":gmatch "\n### (%w+)" do
-		it("gives the type of every field of " .. class, function()
-			assert.same(fields.declared(class), fields.documented(decisions, "### " .. class))
-		end)
-	end
 end)

@@ -1,8 +1,8 @@
 -- The examples in place of other tools: their flags and variables, and what they write, byte for byte.
 -- SPDX-License-Identifier: MIT
-local config = require "cluster.launch.config"
+local config = require "launch.config"
 local fs = require "core.fs"
-local identity = require "cluster.facts.identity"
+local identity = require "facts.identity"
 local inventory = require "sdk.inventory"
 local log = require "core.log"
 local policy = require "config.load"

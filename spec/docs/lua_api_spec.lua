@@ -1,9 +1,10 @@
--- docs/reference/lua-api.md lists exactly the public names, and its examples run.
+-- docs/reference/lua-api.md lists exactly the public names and the fields of the facts, and its examples run.
 -- SPDX-License-Identifier: MIT
 local fields = require "spec.support.fields"
 local fs = require "core.fs"
 local libraries = require "config.libraries"
 local sandbox = require "config.sandbox"
+local scratch = require "spec.support.scratch"
 local sorted = require "util.check".sorted
 
 local PAGE = assert(fs.read "docs/reference/lua-api.md")
@@ -57,8 +58,31 @@ describe("docs/reference/lua-api.md", function()
 		end)
 	end
 
+	local modules, facts = PAGE:match "(.*)\n## Facts\n(.*)"
+
 	it("documents no module that does not exist", function()
-		for heading in PAGE:gmatch "\n### ([^\n]+)" do assert.truthy(public[heading], heading) end
+		for heading in modules:gmatch "\n### ([^\n]+)" do assert.truthy(public[heading], heading) end
+	end)
+
+	it("gives the type of every fact", function()
+		assert.same(fields.declared "Facts", fields.documented(PAGE, "## Facts"))
+	end)
+
+	for class in facts:gmatch "\n### (%w+)" do
+		it("gives the type of every field of " .. class, function()
+			assert.same(fields.declared(class), fields.documented(PAGE, "### " .. class))
+		end)
+	end
+
+	it("shows a registrar that writes only differences", function()
+		local here = scratch.new()
+		finally(function() here:remove() end)
+		local source = PAGE:match "\n## Writing a registrar\n.-```lua\n(.-)```":gsub("/etc/etcd%-members", here:path "members")
+		local register = assert(load(source, "=example", "t", sandbox.make {}))()
+		local want = { members = { { address = "127.0.0.2" } } }
+		assert.is_true(register(want).changed)
+		assert.is_false(register(want).changed)
+		assert.equal("127.0.0.2\n", fs.read(here:path "members"))
 	end)
 
 	for example in PAGE:gmatch "```lua\n(.-)```" do
@@ -72,6 +96,6 @@ describe("the sdk.aws section", function()
 	it("lists exactly the functions of aws.s3", function()
 		local listed = {}
 		for name in PAGE:gmatch "`s3%.(%l+)" do listed[name] = true end
-		assert.same(sorted((require "sdk.aws.s3")), sorted(listed))
+		assert.same(sorted((require "cloud.aws.s3")), sorted(listed))
 	end)
 end)

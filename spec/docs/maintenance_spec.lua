@@ -1,19 +1,18 @@
--- Runs the examples of docs/reference/maintenance.md and repair.md.
+-- Runs the example of docs/guides/supervisor.md.
 -- SPDX-License-Identifier: MIT
 local fs = require "core.fs"
 local proc = require "core.proc"
 local scratch = require "spec.support.scratch"
 
-describe("the maintenance reference", function()
-	for page, file in pairs { maintenance = "maintained", repair = "repaired" } do
-		it(("has a policy that passes its spec: %s.md"):format(page), function()
-			local here = scratch.new()
-			finally(function() here:remove() end)
-			local policy, spec = assert(fs.read(("docs/reference/%s.md"):format(page))):match "```lua\n(.-)```.-```lua\n(.-)```"
-			here:write(file .. ".lua", policy)
-			local binary = os.getenv "ETCD_BOOTSTRAP" or "build/etcd-bootstrap"
-			local result = assert(proc.run { binary, "test", here:write(file .. "_spec.lua", spec), timeout = 60 })
-			assert.equal(0, result.status, result.stdout .. result.stderr)
-		end)
-	end
+describe("the supervisor guide", function()
+	it("has a maintenance policy that passes its spec", function()
+		local here = scratch.new()
+		finally(function() here:remove() end)
+		local policy, spec = assert(fs.read "docs/guides/supervisor.md"):match "```lua\n(.-)```.-```lua\n(.-)```"
+		here:write("maintained.lua", policy)
+		local binary = os.getenv "ETCD_BOOTSTRAP" or "build/etcd-bootstrap"
+		local result = assert(proc.run { binary, "test", here:write("maintained_spec.lua", spec), timeout = 60 })
+		assert.equal(0, result.status, result.stdout .. result.stderr)
+		assert.matches("2 successes", result.stdout, 1, true)
+	end)
 end)

@@ -3,6 +3,7 @@
 local check = require "util.check"
 local fs = require "core.fs"
 local policies = require "config.load"
+local proc = require "core.proc"
 local scratch = require "spec.support.scratch"
 
 describe("the policy reference", function()
@@ -12,7 +13,7 @@ describe("the policy reference", function()
 		local heading = path == "" and "Top-level keys" or path
 		it("matches the schema: " .. heading, function()
 			local documented = {}
-			for keys, default in page:match("\n## " .. heading:gsub("%p", "%%%0") .. "\n(.-)\n## "):gmatch "\n|(.-)|(.-)|" do
+			for keys, default in page:match("\n## " .. heading:gsub("%p", "%%%0") .. "\n(.-)\n## "):gmatch "\n|(.-)|.-|(.-)|" do
 				local literals = load("return " .. default:gsub("`", ""), "=default", "t", {})
 				local position = 0
 				for key in keys:gmatch "`(.-)`" do
@@ -29,9 +30,30 @@ describe("the policy reference", function()
 		end)
 	end
 
-	it("has an example that loads", function()
-		local here = scratch.new()
-		finally(function() here:remove() end)
-		assert.equal(5400, assert(policies.load(here:write("p.lua", page:match "```lua\n(.-)```"))).backup.every)
+	describe("has examples:", function()
+		local here, path
+		before_each(function()
+			here = scratch.new()
+			path = here:write("policy.lua", page:match "```lua\n(.-)```")
+		end)
+		after_each(function() here:remove() end)
+
+		it("a policy that loads", function() assert.equal(5400, assert(policies.load(path)).backup.every) end)
+
+		it("registrars that load", function()
+			local count = 0
+			for line in page:gmatch "\nregister = [^\n]+" do
+				count = count + #assert(policies.load(here:write("p.lua", "return { discover = aws.asg()," .. line .. "}"))).register
+			end
+			assert.equal(3, count)
+		end)
+
+		it("a text template that renders as shown", function()
+			local script, shown = page:match "\n### Text templates\n.-```sh\n(.-)```%s*```text\n(.-)```"
+			local binary = assert(fs.realpath(os.getenv "ETCD_BOOTSTRAP" or "build/etcd-bootstrap"))
+			script = 'cd "$1"\n' .. script:gsub("etcd%-bootstrap", '"$0"')
+			local result = assert(proc.run { "sh", "-ec", script, binary, here.dir, timeout = 60 })
+			assert.same({ 0, shown }, { result.status, result.stdout }, result.stderr)
+		end)
 	end)
 end)

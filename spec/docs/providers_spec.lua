@@ -5,6 +5,7 @@ local fs = require "core.fs"
 local inventory = require "sdk.inventory"
 local policies = require "config.load"
 local scratch = require "spec.support.scratch"
+local scripts = require "spec.support.scripts"
 
 -- Returns the policies in a page: whole blocks, one per line of other blocks, and inline constructor calls.
 local function examples(text)
@@ -23,9 +24,7 @@ local function examples(text)
 end
 
 describe("the provider documentation", function()
-	for page, least in pairs {
-		["reference/providers"] = 19, ["guides/writing-a-provider"] = 1, ["guides/vsphere"] = 2, ["guides/kubernetes"] = 1, ["guides/docker"] = 1,
-	} do
+	for page, least in pairs { ["guides/providers"] = 20, ["guides/containers"] = 2 } do
 		it("has examples that load: " .. page, function()
 			local dir, sources = scratch.new(), examples(assert(fs.read("docs/" .. page .. ".md")))
 			finally(function() dir:remove() end)
@@ -37,10 +36,27 @@ describe("the provider documentation", function()
 		end)
 	end
 
-	local reference = assert(fs.read "docs/reference/providers.md")
+	local reference = assert(fs.read "docs/guides/providers.md")
 
 	it("says what each provider was tested against", function()
 		for name in pairs(clouds) do assert.matches("`" .. name .. "`", reference:match "Tested against.-\n\n", 1, true) end
+	end)
+
+	it("shows a custom provider that maps states, and fails rather than return a partial list", function()
+		local dir = scratch.new()
+		finally(function() dir:remove() end)
+		dir:write("cmdb.lua", assert(fs.read "docs/guides/writing-scripts.md"):match "```lua\n(.-)```")
+		dir:write("cmdb_spec.lua", [=[
+			it("discovers", function()
+				local hosts = json.encode { { name = "a", ip = "10.0.0.11", status = "running" },
+					{ name = "b", ip = "10.0.0.12", status = "stopped" }, { name = "c", status = "destroyed" } }
+				testing.http { ["GET https://cmdb.example.com/etcd"] = { hosts, { status = 503 }, hosts:sub(1, 60) } }
+				local discover = testing.load("cmdb.lua", { set = { self = "a" } }).discover
+				local a, b, c = table.unpack(assert(discover {}).instances)
+				assert.same({ "live", "unknown", "dead" }, { a.state, b.state, c.state })
+				assert.same({ "http", "parse" }, { select(3, discover {}), (select(3, discover {})) })
+			end)]=])
+		assert.matches("1 success / 0 failures / 0 errors", scripts.run_in(dir.dir, "test").stdout, 1, true)
 	end)
 
 	it("shows a valid inventory", function()

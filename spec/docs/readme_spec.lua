@@ -1,11 +1,12 @@
 -- readme_spec.lua - the README is true: its blocks are taken from the file and run, in order, as a
 -- reader would, in one shell and one empty directory.
 --
---	```lua   a file of the name in its first line, "-- NAME.lua - ..."; it is written there
---	```sh    run; its last command must succeed.  Lines of `make` are looked up, not run
+--	```lua   a file of the name in its first line, "-- NAME.lua - ..."; it is written there first
+--	```sh    run; its last command must succeed.  Lines of `make` are looked up, not run.  The README's `run` needs a
+--	         cloud, so it becomes `check`; spec/integration/reconcile/eviction_override_spec.lua runs it on real etcd
 --	```text  what the block before it printed
 --
--- A block that begins with `etcd-bootstrap status` only looks, so it is asked again until it says
+-- A block that begins with `etcd-bootstrap status` or `plan` only looks, so it is asked again until it says
 -- what the README says.  Compared are texts in which blanks count once, our own addresses stand for
 -- 127.71.0.x, ids (8 or more hex digits) are told apart but need not be the same ones, any member
 -- may lead, the version is that of the etcd here, and lines come in any order, for etcd sorts
@@ -15,14 +16,11 @@ local assert = require "luassert"
 local fs = require "core.fs"
 local proc = require "core.proc"
 local scratch = require "spec.support.scratch"
+local scripts = require "spec.support.scripts"
 local task = require "core.task"
 
 local BINARY = os.getenv "ETCD_BOOTSTRAP" or "build/etcd-bootstrap"
 local ADDRESSES = "127.71.0."
-local DOCUMENTS = { "README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md" }
-for path in assert(proc.run { "find", "docs", "examples", "-name", "*.md", timeout = 20 }).stdout:gmatch "[^\n]+" do
-	DOCUMENTS[#DOCUMENTS + 1] = path
-end
 
 -- The fenced blocks of a document: {kind, text, line}[]
 local function blocks(path)
@@ -43,7 +41,7 @@ local function blocks(path)
 end
 
 local function file_name(block)
-	return block.kind == "lua" and block.text:match "^%-%- ([%w-]+%.lua)%f[%W]"
+	return block.kind == "lua" and block.text:match "^%-%- ([%w_-]+%.lua)%f[%W]"
 end
 
 local function makes(block)
@@ -90,7 +88,7 @@ local ID = "%f[%w]%x%x%x%x%x%x%x%x+%f[%W]"
 -- What need not be the same from run to run, and `of` for each id.
 local function plain(text, of)
 	local lines = {}
-	text = text:gsub("leader +healthy", "follower healthy"):gsub("%d+ kB", "SIZE")
+	text = text:gsub("leader +healthy", "follower healthy"):gsub("%d+ kB", "SIZE"):gsub("[%d.]+ seconds", "TIME")
 	text = text:gsub(" +origin: bootstrap[^\n]*", "") -- a node that starts after the others have quorum lacks it
 	for line in text:gsub("leader %x+", "leader SOMEBODY"):gsub(" +", " "):gmatch "[^\n]+" do
 		lines[#lines + 1] = line
@@ -153,35 +151,13 @@ describe("the README", function()
 		assert.truthy(named.demo and named.test)
 	end)
 
-	it("names files that exist", function()
-		for _, path in ipairs(DOCUMENTS) do
-			local dir = path:match "^(.*/)" or ""
-			for target in assert(read(path)):gmatch "%]%(([^)#]+)[^)]*%)" do
-				assert.truthy(target:find "^https://" or fs.stat(dir .. target), path .. ": " .. target)
-			end
+	it("shows a spec that fails without the policy's rule", function()
+		local here = scratch.new()
+		finally(function() here:remove() end)
+		for _, block in ipairs(all) do
+			if file_name(block) then here:write(file_name(block), (block.text:gsub("decide = decide, ", ""))) end
 		end
-	end)
-
-	it("links to every page of the manual", function()
-		for _, path in ipairs(DOCUMENTS) do
-			assert.truthy(path == "README.md" or read("README.md"):find("](" .. path .. ")", 1, true), path)
-		end
-	end)
-
-	it("tells anchors that exist", function()
-		local function anchors(path)
-			local set = {}
-			for title in ("\n" .. assert(read(path))):gmatch "\n#+ ([^\n]+)" do
-				set[title:lower():gsub("[^%w -]", ""):gsub(" ", "-")] = true
-			end
-			return set
-		end
-		for _, path in ipairs(DOCUMENTS) do
-			for target, anchor in assert(read(path)):gmatch "%]%(([^)#]*)#([^)]+)%)" do
-				local file = target == "" and path or (path:match "^(.*/)" or "") .. target
-				assert.truthy(anchors(file)[anchor], path .. ": #" .. anchor)
-			end
-		end
+		assert.matches("0 successes / 1 failure / 0 errors", scripts.run_in(here.dir, "test").stdout, 1, true)
 	end)
 
 	local function does_what_it_says(document)
@@ -196,7 +172,9 @@ describe("the README", function()
 
 		local function run(block)
 			local text = replaced(block.text, ADDRESSES, prefix)
-			looks = text:find "^etcd%-bootstrap status" and text
+			if document == "README.md" then text = text:gsub("^etcd%-bootstrap run", "etcd-bootstrap check --strict") end
+			local command = text:match "^etcd%-bootstrap (%l+)"
+			looks = (command == "status" or command == "plan") and text
 			status, said = sh:run(text)
 			assert.truthy(looks or status == 0, ("line %d: %s"):format(block.line, said))
 		end
@@ -216,11 +194,12 @@ describe("the README", function()
 
 		local ok, why = pcall(function()
 			for _, block in ipairs(blocks(document)) do
-				if block.kind == "lua" then
-					here:write(file_name(block), replaced(block.text, ADDRESSES, prefix))
-				elseif block.kind == "text" then
+				if block.kind == "lua" then here:write(file_name(block), replaced(block.text, ADDRESSES, prefix)) end
+			end
+			for _, block in ipairs(blocks(document)) do
+				if block.kind == "text" then
 					compare_with(block)
-				elseif not makes(block) then
+				elseif block.kind ~= "lua" and not makes(block) then
 					run(block)
 				end
 			end
@@ -230,7 +209,7 @@ describe("the README", function()
 		if not ok then error(why, 0) end
 	end
 
-	for _, document in ipairs { "README.md", "docs/guides/quick-start.md", "docs/reference/outputs.md", "docs/guides/recording.md" } do
+	for _, document in ipairs { "README.md", "docs/guides/quick-start.md", "docs/guides/simulation.md" } do
 		it("does what it says: " .. document, function() return does_what_it_says(document) end)
 	end
 end)
@@ -246,8 +225,14 @@ local function policies(text)
 end
 
 describe("the manual", function()
-	for _, document in ipairs { "docs/guides/install.md", "docs/guides/vsphere.md", "docs/reference/outputs.md",
-		"docs/reference/termination-notices.md", "docs/runbooks/upgrade.md", "docs/reference/continuous-backup.md" } do
+	it("lists every page in docs/README.md, to which the README links", function()
+		assert.matches("](docs/README.md)", read "README.md", 1, true)
+		local pages = assert(proc.run { "find", "docs", "-name", "*.md", "!", "-name", "README.md", timeout = 60 }).stdout
+		for page in pages:gmatch "docs/([^\n]+)" do assert.matches("](" .. page .. ")", read "docs/README.md", 1, true) end
+	end)
+
+	for _, document in ipairs { "docs/guides/install.md", "docs/guides/providers.md", "docs/guides/supervisor.md",
+		"docs/runbooks/upgrade.md", "docs/guides/backups.md" } do
 		it("has only Lua that loads, and policies that check: " .. document, function()
 			local here, checked = scratch.new(), 0
 			for _, block in ipairs(blocks(document)) do

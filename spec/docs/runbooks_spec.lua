@@ -13,6 +13,6 @@ describe("docs/runbooks/node-will-not-join.md", function()
 				count = count + 1
 			end
 		end
-		assert.is_true(count > 20)
+		assert.equal(11, count)
 	end)
 end)

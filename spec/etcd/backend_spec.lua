@@ -12,7 +12,8 @@ describe("etcd.backend", function()
 	it("reads metrics, also in exponent notation", function()
 		testing.http { ["GET " .. URL .. "/metrics"] = "# TYPE etcd_disk_defrag_inflight gauge\netcd_disk_defrag_inflight 1\n"
 			.. "etcd_server_quota_backend_bytes 2.147483648e+09\n" }
-		assert.same({ quota = 1 << 31, defragmenting = true, timed_out = false }, backend.metrics(VIA)[URL])
+		assert.same({ quota = 1 << 31, defragmenting = true, timed_out = false, sent = {} },
+			backend.metrics(VIA)[URL])
 	end)
 
 	it("clears nothing while CORRUPT is active; resolve it first", function()

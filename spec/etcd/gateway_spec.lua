@@ -14,6 +14,7 @@ local function asking(answers, renewal)
 			return table.unpack(table.remove(answers, 1))
 		end },
 		["etcd.login"] = {
+			said = require "etcd.login".said,
 			wanted = function(text) return text:find("invalid auth token", 1, true) ~= nil end,
 			renew = function(login)
 				login.token = "new"

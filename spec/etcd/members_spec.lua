@@ -52,7 +52,7 @@ describe("what differs", function()
 	it("says of every entry on which version it was seen", function()
 		for name, part in pairs(members.differs) do
 			for key, entry in pairs(part) do
-				local from = type(entry) == "table" and entry.from or entry
+				local from = entry.from
 				assert.is_truthy(from:find "run" or from:find "source", ("%s: %s"):format(name, key))
 				assert.is_truthy(from:find "%d%.%d+%.%d", ("%s: %s"):format(name, key))
 			end
@@ -113,11 +113,24 @@ describe("members.change", function()
 			page(7, 201, "{\"id\":\"ffffffffffffffff\"}"),
 			page(8, 403, "{\"message\":\"etcdserver: permission denied\"}"),
 			page(9, 200, "<html>"),
+			{ address = "127.44.7.1", port = 8100, kind = "forgetful" },
 		})
 	end)
 	teardown(function()
 		close()
 		listener.forget(directory)
+	end)
+
+	it("asks no other member when a kept connection breaks after the change was sent", function()
+		local http = require "core.http"
+		local _ <close> = http.hold()
+		local dying = "http://127.44.7.1:8100"
+		assert(http.request { url = dying, keep = true, connect_timeout = 60, timeout = 60 })
+		local permit = { take = function() return { member_id = "255" } end }
+		local via = { api = "/v3", endpoints = { dying .. "/die", "http://127.44.7.1:8006" } }
+		local done, message, code = members.change(permit, "remove", via)
+		assert.is_nil(done)
+		assert.not_equal("refused", code, message)
 	end)
 
 	it("takes an answer of etcd's for done, and no other page", function()

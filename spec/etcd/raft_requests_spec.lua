@@ -1,4 +1,4 @@
--- Requests that a client cannot easily make a real etcd log; spec/integration/wal_tail_spec.lua has the others.
+-- Requests that a client cannot easily make a real etcd log; spec/integration/etcd/wal_tail_spec.lua has the others.
 -- SPDX-License-Identifier: MIT
 local message = require "spec.support.wal_log".message
 local raft_requests = require "etcd.raft_requests"

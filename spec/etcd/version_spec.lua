@@ -37,7 +37,7 @@ describe("version.ask", function()
 	before_each(function()
 		here = scratch.new()
 		asked = here:path "asked"
-		run = { policy = { etcd = {}, exec = { here:path "etcd" } }, state = memory(), mode = { acts = true }, once = once.new() }
+		run = { policy = { etcd = {}, exec = { here:path "etcd" } }, state = memory(), acts = true, once = once.new() }
 		warned, warn = 0, log.warn
 		log.warn = function() warned = warned + 1 end
 	end)
@@ -58,7 +58,7 @@ describe("version.ask", function()
 	it("asks the program that a function names, not another etcd on PATH", function()
 		program("etcd", "etcd Version: 3.6.16")
 		run.policy.exec = function() end
-		run.mode.words = function() return { here:path "etcd", "--x" } end
+		run.words = function() return { here:path "etcd", "--x" } end
 		assert.equal("3.6.16", ask())
 	end)
 
@@ -82,11 +82,21 @@ describe("version.ask", function()
 
 	it("remembers nothing for who only looks", function()
 		program("etcd", "etcd Version: 3.5.16")
-		run.mode.acts = false
+		run.acts = false
 		ask()
 		next_run()
 		assert.equal("3.5.16", ask())
 		assert.equal(2, times())
+	end)
+
+	it("calls the etcd on PATH a guess only if the policy has no exec", function()
+		local path = version.path
+		finally(function() version.path = path end)
+		version.path = function() return here:path "etcd" end
+		program("etcd", "etcd Version: 3.5.16")
+		assert.is_nil((select(2, version.ask(run):join())))
+		run.policy.exec = nil
+		for _ = 1, 2 do assert.same({ "3.5.16", here:path "etcd" }, { version.ask(run):join() }) end
 	end)
 
 	it("takes the policy's word, and asks nobody", function()
@@ -107,6 +117,17 @@ describe("version.ask", function()
 		here:write("etcd", "#!/bin/sh\nkill -9 $$\n", "0755")
 		assert.equal("3.4.23", ask())
 		version.path = path
+	end)
+
+	it("does not keep the version of another etcd once the program responds", function()
+		local path = version.path
+		version.path = function(name) return name == "etcd" and here:path "other" or path(name) end
+		finally(function() version.path = path end)
+		program("other", "etcd Version: 3.4.23")
+		here:write("etcd", ("#!/bin/sh\n[ -e %s ] || kill -9 $$\necho etcd Version: 3.7.3\n"):format(here:path "idle"), "0755")
+		assert.equal("3.4.23", ask())
+		here:write("idle", "")
+		assert.equal("3.7.3", ask())
 	end)
 
 	for what, make in pairs {

@@ -123,6 +123,35 @@ describe("alive.strangers", function()
 	end)
 end)
 
+describe("facts that a spec builds by hand", function()
+	local facts = require "sdk.facts"
+
+	it("may have IDs of any form, URLs that are not canonical, and only the fields that matter", function()
+		local gone = { id = "third", name = "c", peer_urls = { "HTTP://Node-C.example/" } }
+		local f = {
+			inventory = { self = 1, complete = 1, gone = "dead", read = 20, same_since = 0, lag = 15, forgotten = false,
+				instances = { { id = 1 }, { id = 2, addresses = { hostname = "b.example", public_v4 = false } }, { id = 3 } } },
+			cluster = { id = "prod", members = { { id = "second", name = "b", peer_urls = {} }, gone } },
+			probes = {}, journal = { dead_since = {} },
+		}
+		assert.same({ "absent", true, { { id = 3 } } }, { facts.dead(f, gone), facts.exhaustive(f, "c"), facts.unmatched(f, gone) })
+		f.probes[3] = { verdict = "quorum", cluster_id = "prod", member_id = "fourth" }
+		assert.same({}, facts.unmatched(f, gone))
+		gone.name, f.inventory.instances[3] = "", { id = 3, state = "dead", peer_url = "http://node-c.example:2380" }
+		assert.equal("terminated", (facts.dead(f, gone)))
+		assert.is_false(facts.exhaustive({ inventory = {} }, "c"))
+	end)
+
+	it("may leave out the cluster ID and the response of a waiting node", function()
+		local gone = { id = "c", name = "c", peer_urls = {}, started = true }
+		local f = {
+			inventory = { instances = { { id = "x" }, { id = "y" }, { id = "z" } } }, cluster = { members = { gone } },
+			probes = { x = { verdict = "waiting" }, y = { verdict = "quorum", member_id = "b" }, z = { verdict = "quorum" } },
+		}
+		assert.same({ { id = "z" } }, facts.unmatched(f, gone))
+	end)
+end)
+
 describe("alive.missing", function()
 	it("are the members whose machines are not listed as booting or live", function()
 		assert.equal("c", build.names(alive.missing(build.seen(build.voters "ab", "ab"))))

@@ -1054,6 +1054,7 @@ describe("gate", function()
 			if expected then
 				assert.is_nil(permit)
 				assert.truthy(#message > 20 and not message:find("[", 1, true), message)
+				assert.truthy(message:find "same peer URL" or not message:find "etcdctl member remove", message)
 			else
 				assert.equal(plan.action, permit:take(plan.action).action)
 			end
@@ -1112,7 +1113,7 @@ describe("gate", function()
 	it("names machines, and members in hex", function()
 		local _, message = gate.check(replacing(), remove "b")
 		assert.truthy(message:find("member 66 (b)", 1, true), message)
-		assert.matches("etcdctl member remove 66`$", message)
+		assert.matches("terminate its instance or mark it as dead in a static list$", message)
 		local f = founding()
 		f.roll_call.heard.a = nil
 		_, message = gate.check(f, claim)

@@ -61,6 +61,11 @@ describe("previous-cluster", function()
 		end)
 	end
 
+	it("advises the restore of the whole cluster first, as the runbook does", function()
+		local _, message = gate.check(single "backup", { action = "claim" })
+		assert.matches("start the service on all nodes[^.]* latest %-%-cluster %-%-yes`.*stop the service on all nodes", message)
+	end)
+
 	it("finds evidence in a journal that predates `seen`", function()
 		for key, value in pairs { asked_remove = { { cluster_id = "7", member_id = "8" } }, pending_since = { ["8"] = 1 },
 			dead_since = { ["8"] = { at = 1, word = true } } } do

@@ -43,10 +43,20 @@ local function begun(verdict)
 		probe.verdict, probe.cluster_id, probe.member_id, probe.members, probe.answer = verdict, id, ids[i + 1], members, nil
 	end
 	f.restore = nil
-	return require "cluster.facts.conclude".facts(f)
+	return require "facts.conclude".facts(f)
 end
 
 describe("an automatic restore", function()
+	it("may download while the old cluster can still answer through the store, and stops if it does", function()
+		for stage, case in pairs { selected = { "claim", "permitted" }, ready = { "restore", "restore" } } do
+			local f = facts(stage)
+			f.restore.asking = true
+			assert.equal(case[2], (outcome(f, case[1])))
+			f.restore.alive = "it answered"
+			assert.same({ "restore", "it answered" }, { outcome(f, case[1]) })
+		end
+	end)
+
 	it("claims the backup, then restores it", function()
 		for stage, action in pairs { selected = "claim", ready = "restore" } do
 			local f = facts(stage)

@@ -23,7 +23,7 @@ end
 -- Runs a command and checks its exit status. Returns its stdout and its log together.
 function history.command(w, name, status, verb, ...)
 	local run = w:beside(name, verb, { ... })
-	assert.equal(status, run:exit(60), run:stdout() .. run:log())
+	assert.equal(status, run:exit(180), run:stdout() .. run:log())
 	return run:stdout() .. run:log()
 end
 

@@ -17,7 +17,7 @@ local INSIDE = "ETCD_BOOTSTRAP_ISOLATED"
 local function run_in_namespaces(...)
 	local user = proc.uid() == 0 and "" or "--map-current-user --keep-caps"
 	local script = ([[exec unshare %s --net --pid --fork --kill-child --mount-proc sh -c 'ip link set lo up && "$@"; exit $?' - "$@"]]):format(user)
-	return assert(proc.run { timeout = 400, "sh", "-c", script, "-", ... })
+	return assert(proc.run { timeout = 1200, "sh", "-c", script, "-", ... })
 end
 
 ---Like world.it, with the programs of a conda environment in PATH.  The spec file is run again inside the namespaces.

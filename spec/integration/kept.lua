@@ -18,8 +18,14 @@ function kept.keep(w, name, more, etcd)
 	return w:boot(name, { verb = "supervise", policy = set, etcd = etcd })
 end
 
+-- On an overloaded host, the supervisor may drop a client that is slow to send its request.
 function kept.get(w, name, path)
-	return http.request { url = ("http://%s:2382%s"):format(w:address(name), path), timeout = 20 }
+	local response, message, code
+	for _ = 1, 3 do
+		response, message, code = http.request { url = ("http://%s:2382%s"):format(w:address(name), path), timeout = 20 }
+		if response or code == "refused" then break end
+	end
+	return response, message, code
 end
 
 function kept.status(w, name)

@@ -51,6 +51,12 @@ cp "$@" "$dir/usr/local/bin"
 grep -q ^etcd: /etc/passwd || echo "etcd:x:987:987::/var/lib/etcd:/usr/sbin/nologin" >>"$dir/etc/passwd"
 grep -q ^etcd: /etc/group || echo "etcd:x:987:" >>"$dir/etc/group"
 for unit in basic sysinit shutdown network-online; do cp "/lib/systemd/system/$unit.target" "$dir/units"; done
+# A journal that is kept below DIR/run, and takes nothing from the host's kernel.
+printf '[Journal]\nStorage=volatile\nReadKMsg=no\nAudit=\n' >"$dir/etc/systemd/journald.conf"
+echo 0123456789abcdef0123456789abcdef >"$dir/etc/machine-id"
+cp /lib/systemd/system/systemd-journald.socket "$dir/units"
+printf '[Unit]\nDefaultDependencies=no\nRequires=systemd-journald.socket\n[Service]\n%s\nStandardOutput=null\n%s\n' \
+	ExecStart=/lib/systemd/systemd-journald PrivateNetwork=yes >"$dir/units/systemd-journald.service"
 unshare --mount --pid --fork --kill-child --mount-proc --cgroup --uts "$0" "$dir" --inside &
 until pgrep -P $! >"$dir/pid.new"; do
 	kill -0 $! || cannot "it has ended"

@@ -7,7 +7,7 @@ local crypto = require "core.crypto"
 local http = require "core.http"
 local json = require "core.json"
 local proc = require "core.proc"
-local soap = require "sdk.vsphere.soap"
+local soap = require "cloud.vsphere.soap"
 local world = require "spec.integration.world"
 
 local vcsim = {}

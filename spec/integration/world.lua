@@ -73,11 +73,28 @@ function world.wait(holds, seconds, what, step)
 	end
 end
 
+--- Waits until `get()` returns a string that matches the pattern. A supervisor's pages lag behind its log and etcd.
+function world.await_match(pattern, get)
+	return world.wait(function()
+		local text = get()
+		return text and text:find(pattern) and text, text
+	end, 30, "a match for " .. pattern)
+end
+
+--- Waits until `get()` returns a value that is deeply equal to the expected one.
+function world.await_same(expected, get)
+	world.wait(function() return pcall(assert.same, expected, (get())) end, 30, "the expected value")
+end
+
 -- Runs ------------------------------------------------------------------------------------------
 
 local function start(w, name, argv, o)
 	w.count = w.count + 1
 	local base = ("%s/%s/%d"):format(w.root, name, w.count)
+	if w.network then
+		local wrap = w.network:wrap(w.machines[name].address)
+		argv = table.move(argv, 1, #argv, #wrap + 1, wrap)
+	end
 	argv.env = { ETCD_BOOTSTRAP_WORLD = w.root }
 	for _, part in ipairs { w.machines[name].env or {}, o.env or {} } do
 		for key, value in pairs(part) do
@@ -135,7 +152,8 @@ function World:machine(name, o)
 		o = o or {}
 		self.last = self.last + 1
 		local dir = self.root .. "/" .. name
-		m = { name = name, dir = dir, address = o.address or self.net .. "." .. self.last, env = o.env,
+		local address = o.address or self.network and self.network:host() or self.net .. "." .. self.last
+		m = { name = name, dir = dir, address = address, env = o.env,
 			data = dir .. "/data", output = dir .. "/etcd.env", list = self.root .. "/list.json" }
 		assert(fs.mkdir(dir))
 		if o.volume then
@@ -198,6 +216,7 @@ local function merged(...)
 end
 
 -- Each field is Lua source; what a test gives replaces what stands here, false leaves it out.
+-- A top-level field may also be a function that takes the machine and returns the source.
 local function policy(w, m, o)
 	local etcd = merged({
 		data_dir = ("%q"):format(m.data), connect_timeout = "1", probe_timeout = "5",
@@ -212,6 +231,9 @@ local function policy(w, m, o)
 		exec = ("{ %q, \"--logger=zap\" }"):format(world.etcd),
 		etcd = braces(etcd),
 	}, w.policy, o.policy or {})
+	for key, value in pairs(fields) do
+		if type(value) == "function" then fields[key] = value(m) end
+	end
 	return (o.prelude or "") .. "return " .. braces(fields) .. "\n"
 end
 
@@ -306,11 +328,36 @@ function World:stop(name)
 	run:exit(20)
 end
 
---- Power off: no process gets to say anything.
+local function ours(w)
+	local left = {}
+	for _, pid in ipairs(fs.list "/proc") do
+		local environ = pid:match "^%d+$" and read("/proc/" .. pid .. "/environ")
+		if environ and environ:find("ETCD_BOOTSTRAP_WORLD=" .. w.root .. "\0", 1, true) then
+			left[#left + 1] = pid
+		end
+	end
+	return left
+end
+
+-- The etcd of a killed supervisor gets SIGTERM, and needs time to exit. Returns the processes that remain.
+local function await_orphans(w)
+	local limit, left = task.now() + BUSY * 5, ours(w)
+	while left[1] and task.now() < limit do
+		task.sleep(0.1)
+		left = ours(w)
+	end
+	return left
+end
+
+--- Power off: no process gets to say anything. After the last one, it also waits for the supervised etcds.
 function World:kill(name)
 	local run = self:machine(name).run
 	run:kill "KILL"
 	run:exit(20)
+	for _, other in ipairs(self.runs) do
+		if not other.done then return end
+	end
+	await_orphans(self)
 end
 
 --- The disk is lost: data and everything that this machine remembered.
@@ -477,17 +524,6 @@ end
 
 -- The end of a world ------------------------------------------------------------------------------
 
-local function ours(w)
-	local left = {}
-	for _, pid in ipairs(fs.list "/proc") do
-		local environ = pid:match "^%d+$" and read("/proc/" .. pid .. "/environ")
-		if environ and environ:find("ETCD_BOOTSTRAP_WORLD=" .. w.root .. "\0", 1, true) then
-			left[#left + 1] = pid
-		end
-	end
-	return left
-end
-
 -- What we said, and the last words of etcd, whose lines are long.
 local function tail(log)
 	local mine, theirs = {}, {}
@@ -515,7 +551,7 @@ function World:close()
 		run:kill "KILL"
 		run:exit(20)
 	end
-	local orphans = ours(self)
+	local orphans = await_orphans(self)
 	for _, pid in ipairs(orphans) do
 		proc.run { "kill", "-9", pid }
 	end
@@ -532,6 +568,7 @@ function world.range()
 end
 
 --- A new world.  o: policy, etcd (fields of every policy file), scheme, tls (for our own questions).
+--- If its field `network` is set to a ChaosNetwork, every machine is a host of that.
 function world.new(o)
 	o = o or {}
 	local root = succeed("mktemp", "-d", "-t", "etcd-bootstrap-world.XXXXXX"):gsub("%s+$", "")

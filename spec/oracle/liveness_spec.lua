@@ -1,5 +1,5 @@
--- Policies judge a member's instance with facts/liveness.lua, and the gate does so again in liveness.c. If they
--- disagree, a policy proposes a removal that is refused forever, or never proposes one that is safe.
+-- liveness.c answers policies with fewer conditions than the gate applies. If the two disagree, a policy proposes a
+-- removal that is refused forever, or never proposes one that is safe.
 -- SPDX-License-Identifier: MIT
 local clusters = require "facts.clusters"
 local families = require "spec.oracle.worlds"
@@ -16,29 +16,35 @@ local function policy_verdict(f, member)
 	return how and "dead" or "alive"
 end
 
+-- Returns nil if the rule decides on other grounds: it needs no proof for this node's own member or an idle learner.
 local function gate_verdict(f, member)
-	local dead, unmatched = gate.liveness(f, member.id)
-	return dead and (unmatched and "unmatched" or "dead") or "alive"
+	local permit, message = gate.check(f, { action = "remove", member = member.id }, {})
+	if permit then return not member.learner and not clusters.is_mine(member, f.me, f.data_dir.claim) and "dead" or nil end
+	if message:find "under another name" then return "unmatched" end
+	return (message:find "discovery cannot confirm" or message:find "permanently lost") and "alive" or nil
 end
 
 describe("liveness", function()
-	if not gate.liveness then
+	if not gate.off then
 		pending "this is not the test build (make testbin)"
 		return
 	end
 
 	it("is judged alike by a policy and by the gate in every world of the oracle", function()
-		local seen = { alive = 0, dead = 0, unmatched = 0 }
+		local seen, others = { alive = 0, dead = 0, unmatched = 0 }, {}
+		for _, rule in ipairs(gate.rules()) do others[#others + 1] = rule.name ~= "not-proven-dead" and rule.name or nil end
+		gate.off(table.unpack(others))
+		finally(function() gate.off() end)
 		local function compare(world)
 			local f = truth.see(world)
 			f.cluster = clusters.one_quorum(clusters.clusters(f.probes, f.me))
 			for _, member in ipairs(f.cluster and f.cluster.members or {}) do
 				local policy, verdict = policy_verdict(f, member), gate_verdict(f, member)
-				if policy ~= verdict then
+				if verdict and policy ~= verdict then
 					error(("member %q is %s to a policy and %s to the gate\n%s"):format(member.name, policy, verdict,
 						oracle.describe(world)))
 				end
-				seen[verdict] = seen[verdict] + 1
+				if verdict then seen[verdict] = seen[verdict] + 1 end
 			end
 		end
 		for _, name in ipairs(families.order) do families[name](compare) end

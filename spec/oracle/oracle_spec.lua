@@ -121,6 +121,15 @@ describe("oracle", function()
 			["recover while the successor is down"] = true }, (succession.search()))
 	end)
 
+	it("obeys an order, and moves data aside only if the successor serves and nothing in it was unknown", function()
+		assert.same({}, succession.search_orders())
+		gate.off(succession.rule)
+		assert.same({ ["starts despite an order"] = true }, succession.search_orders())
+		gate.off "recovery"
+		assert.same({ ["data is moved with no cluster to join"] = true, ["a write that nobody saw is moved aside"] = true,
+			["data is moved before the order is complete"] = true }, succession.search_orders())
+	end)
+
 	it("repairs only wrong data, and only from an agreeing majority", function()
 		local harms, permitted = repair.search()
 		assert.same({}, harms)

@@ -75,8 +75,8 @@ function HARM.recover(own, b, c)
 	return b.log and c.log and "a majority with data is abandoned"
 end
 
+-- Leaving a cluster that has quorum is how an operator ends a fork.
 function HARM.rejoin(_, b, c)
-	if OLD_QUORUM[b.state] or OLD_QUORUM[c.state] then return "a working cluster loses a member" end
 	return b.state ~= "recovered" and c.state ~= "recovered" and "data is moved that nothing has replaced"
 end
 

@@ -1,7 +1,7 @@
 -- A model of an automatic restore. Nodes run the real roll call, safety gate and default policy in a random order, mixed
 -- with faults and with the plans of a careless policy. Disks, etcd, the store and the marker are simulated.
 -- SPDX-License-Identifier: MIT
-local conclude = require "cluster.facts.conclude"
+local conclude = require "facts.conclude"
 local copy = require "spec.oracle.truth".copy
 local etcd = require "core.etcd"
 local gate = require "core.gate"

@@ -24,7 +24,7 @@ describe("the defrag rule", function()
 		{ "skips a small file", "b", { b = { db_size = 99e6, db_size_in_use = 1 } }, "nothing" },
 		{ "lets the leader wait for followers", "a", { b = COMPACT }, "wait: member c .* first" },
 		{ "takes the leader last", "a", { b = COMPACT, c = COMPACT }, "defrag: a " },
-		{ "waits for an unreachable voter", "b", { c = { verdict = "unknown" } }, "wait: c .* unreachable" },
+		{ "waits for an unreachable voter", "b", { c = { verdict = "unknown" } }, "wait: member c .* unreachable" },
 		{ "waits for a lagging voter", "b", { all = { applied = 2000 }, c = { applied = 999 } }, "wait: member c .* caught up.* 1000 Raft entries" },
 		{ "needs disk space", "b", {}, "refuse: not enough free disk.* 174 MB", { disk_free = 173e6 } },
 		{ "backs off after a failure", "b", {}, "wait: .* 300 s .*EIO", { last = { at = NOW - 299, error = "EIO" } } },

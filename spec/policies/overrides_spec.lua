@@ -2,7 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local fs = require "core.fs"
 local load = require "config.load"
-local reconcile = require "cluster.reconcile"
+local reconcile = require "reconcile.reconcile"
 local scratch = require "spec.support.scratch"
 local testing = require "testing"
 

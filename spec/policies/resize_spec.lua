@@ -1,6 +1,6 @@
 -- keep.resize: when a successor joins, when a leaving member retires, and what the safety gate makes of both.
 -- SPDX-License-Identifier: MIT
-local replacement = require "cluster.replacement"
+local replacement = require "reconcile.replacement"
 local steady = require "policies.steady"
 local testing = require "testing"
 

@@ -10,7 +10,7 @@
 --	page     function(machines, following): the answer with these machines, { id, name, address, word, role } each;
 --	         `following` is the number of the next page
 --	words    state by word
---	others   function(machines): rules for what else is asked, as spec/sdk/aws/fake.py takes them
+--	others   function(machines): rules for what else is asked, as spec/cloud/aws/fake.py takes them
 --	environment  function(host): further variables; host is the server's, with its port
 --	proves   true: a machine that the API does not know any more is dead
 --	dated    true: the API tells since when a machine is there; the pages say 2026-03-01T12:00:00Z

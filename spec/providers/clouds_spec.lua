@@ -1,7 +1,7 @@
 -- The contract that every provider over a cloud's API keeps, whatever the API answers.
 -- SPDX-License-Identifier: MIT
 local clouds = require "spec.providers.clouds"
-local fake = require "spec.sdk.aws.fake"
+local fake = require "spec.cloud.aws.fake"
 local farewell = require "util.cleanup"
 local http = require "core.http"
 local json = require "core.json"

@@ -100,8 +100,8 @@ describe("machines in DNS", function()
 			asking = asking - 1
 			return answer, problem, code
 		end
-		local counting = fresh("sdk.dns.lookup", { ["core.dns"] = { query = query } })
-		local counted = fresh("providers.srv", { ["sdk.dns"] = fresh("sdk.dns", { ["sdk.dns.lookup"] = counting }) })
+		local counting = fresh("cloud.dns.lookup", { ["core.dns"] = { query = query } })
+		local counted = fresh("providers.srv", { ["sdk.dns"] = fresh("sdk.dns", { ["cloud.dns.lookup"] = counting }) })
 		assert(ask(counted, { domain = "example.com", service = "etcd-bootstrap", txt = true, self = "i-a" }))
 		assert.equal(2, steps)
 	end)

@@ -1,6 +1,6 @@
 -- What the clouds say of a machine's end, and what they are told when it may come.
 -- SPDX-License-Identifier: MIT
-local fake = require "spec.sdk.aws.fake"
+local fake = require "spec.cloud.aws.fake"
 local json = require "core.json"
 local proc = require "core.proc"
 local served = require "spec.providers.served"
@@ -17,8 +17,8 @@ served.describe("notices of aws", function(s)
 	local function notices(endpoint)
 		s:environment { HOME = s.here.dir, AWS_EC2_METADATA_SERVICE_ENDPOINT = endpoint or s.server.url,
 			AWS_METADATA_SERVICE_TIMEOUT = "60", AWS_ACCESS_KEY_ID = "A", AWS_SECRET_ACCESS_KEY = "hushhush", AWS_ENDPOINT_URL = s.server.url }
-		fake.fresh "sdk.aws.metadata"
-		return fake.fresh "sdk.aws.notices"
+		fake.fresh "cloud.aws.metadata"
+		return fake.fresh "cloud.aws.notices"
 	end
 
 	local function look(path, body)

@@ -1,7 +1,7 @@
 -- What is OpenStack's own: logins of both kinds, clouds.yaml, regions, parts of a cloud that are silent.
 -- SPDX-License-Identifier: MIT
 local clouds = require "spec.providers.clouds"
-local exchange = require "sdk.rest.exchange"
+local exchange = require "cloud.rest.exchange"
 local json = require "core.json"
 local log = require "core.log"
 local openstack = require "providers.openstack"

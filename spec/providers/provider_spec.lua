@@ -1,6 +1,6 @@
 -- provider.json as an author meets it: the example, what is wrong in a table, and the way of the questions.
 -- SPDX-License-Identifier: MIT
-local fake = require "spec.sdk.aws.fake"
+local fake = require "spec.cloud.aws.fake"
 local listener = require "spec.core.listener"
 local policies = require "config.load"
 local proc = require "core.proc"

@@ -1,4 +1,4 @@
--- served.lua - a describe whose providers ask a scripted server (spec/sdk/aws/fake.py) and see an environment of the test's.
+-- served.lua - a describe whose providers ask a scripted server (spec/cloud/aws/fake.py) and see an environment of the test's.
 --
 --	served.describe("gcp", function(s)
 --		s.server:say(...)
@@ -6,7 +6,7 @@
 --	end)
 -- SPDX-License-Identifier: MIT
 local busted = require "busted"
-local fake = require "spec.sdk.aws.fake"
+local fake = require "spec.cloud.aws.fake"
 local scratch = require "spec.support.scratch"
 local task = require "core.task"
 

@@ -1,11 +1,11 @@
 -- The options of the provider vsphere; what it asks and makes of the answers is tried on a simulator
--- (spec/integration/vsphere_spec.lua).
+-- (spec/integration/cloud/vsphere_spec.lua).
 -- SPDX-License-Identifier: MIT
 local build = require "spec.support.build"
 local fresh = require "spec.support.fresh"
 local log = require "core.log"
 local scratch = require "spec.support.scratch"
-local selection = require "sdk.vsphere.selection"
+local selection = require "cloud.vsphere.selection"
 local task = require "core.task"
 local vsphere = require "providers.vsphere"
 
@@ -154,11 +154,11 @@ describe("vsphere", function()
 		local function provider(more, time)
 			local sdk = fresh("sdk.vsphere", {
 				["core.task"] = time or task, ["util.backoff"] = fresh("util.backoff", { ["core.task"] = time or task }),
-				["sdk.vsphere.soap"] = { open = function()
+				["cloud.vsphere.soap"] = { open = function()
 					opened = opened + 1
 					return { begin = function() return true end, close = function() closed = closed + 1 end }
 				end },
-				["sdk.vsphere.survey"] = { read = function(session, o)
+				["cloud.vsphere.survey"] = { read = function(session, o)
 					asked = o
 					local failure = table.remove(failures, 1)
 					if failure then session.fault, session.busy = failure.fault, failure.busy end

@@ -3,7 +3,7 @@
 local build = require "spec.support.build"
 local explain = require "recording.explain"
 local steady = require "policies.steady"
-local turns = require "cluster.reconcile"
+local turns = require "reconcile.reconcile"
 
 -- What was seen when this machine, a, was to found a cluster, or to change one.
 local function founding(more)

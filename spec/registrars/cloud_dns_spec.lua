@@ -7,7 +7,7 @@ local json = require "core.json"
 local served = require "spec.providers.served"
 local task = require "core.task"
 
-local cloud_dns = fresh("registrars.cloud_dns", { ["sdk.dns"] = fresh("sdk.dns", { ["sdk.dns.zone"] = hasty }) })
+local cloud_dns = fresh("registrars.cloud_dns", { ["sdk.dns"] = fresh("sdk.dns", { ["cloud.dns.zone"] = hasty }) })
 
 local ZONE = "/dns/v1/projects/p/managedZones/prod"
 

@@ -3,4 +3,4 @@
 local fresh = require "spec.support.fresh"
 local task = require "core.task"
 
-return fresh("sdk.dns.zone", { ["core.task"] = setmetatable({ sleep = function() end }, { __index = task }) })
+return fresh("cloud.dns.zone", { ["core.task"] = setmetatable({ sleep = function() end }, { __index = task }) })

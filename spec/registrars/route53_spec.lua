@@ -1,7 +1,7 @@
 -- The zone of Route 53: reading pages that are ordered in a way that is not quite told, and one batch
 -- of what differs, against a zone in this process.
 -- SPDX-License-Identifier: MIT
-local answered = require "spec.sdk.aws.answered"
+local answered = require "spec.cloud.aws.answered"
 local fresh = require "spec.support.fresh"
 local hasty = require "spec.registrars.hasty"
 
@@ -45,8 +45,8 @@ local request = answered(function(o)
 	} }
 end)
 
-local route53 = fresh("registrars.route53", { ["sdk.aws"] = fresh("sdk.aws", { ["sdk.aws.api.request"] = request }),
-	["sdk.dns"] = fresh("sdk.dns", { ["sdk.dns.zone"] = hasty }) })
+local route53 = fresh("registrars.route53", { ["sdk.aws"] = fresh("sdk.aws", { ["cloud.aws.api.request"] = request }),
+	["sdk.dns"] = fresh("sdk.dns", { ["cloud.dns.zone"] = hasty }) })
 
 local function reversed(between)
 	return function(name)
@@ -191,7 +191,7 @@ describe("route53", function()
 
 	it("takes what the service calls wrong for final, and nothing that may pass", function()
 		for code, refusal in pairs { usage = { 400, "InvalidInput" }, http = { 400, "RequestTimeout" }, throttled = { 400, "Throttling" } } do
-			local refused = fresh("registrars.route53", { ["sdk.aws"] = fresh("sdk.aws", { ["sdk.aws.api.request"] = function()
+			local refused = fresh("registrars.route53", { ["sdk.aws"] = fresh("sdk.aws", { ["cloud.aws.api.request"] = function()
 				return nil, "no", code == "usage" and "http" or code, { status = refusal[1], error = { code = refusal[2] } }
 			end }) })
 			assert.equal(code, (select(3, refused { zone = "Z1", name = "etcd.example.com" }(want()))))

@@ -1,6 +1,6 @@
 -- Targets of a load balancer's group: which are registered, which leave, which are none of ours.
 -- SPDX-License-Identifier: MIT
-local answered = require "spec.sdk.aws.answered"
+local answered = require "spec.cloud.aws.answered"
 local build = require "spec.support.build"
 local fresh = require "spec.support.fresh"
 
@@ -19,7 +19,7 @@ local request = answered(function(o)
 	return { [o.action .. "Response"] = { [o.action .. "Result"] = ANSWERS[o.action] and ANSWERS[o.action]() or {} } }
 end)
 
-local target_group = fresh("registrars.target_group", { ["sdk.aws"] = fresh("sdk.aws", { ["sdk.aws.api.request"] = request }) })
+local target_group = fresh("registrars.target_group", { ["sdk.aws"] = fresh("sdk.aws", { ["cloud.aws.api.request"] = request }) })
 
 local OURS, OTHERS = "ff", "77"
 

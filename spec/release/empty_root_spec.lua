@@ -66,7 +66,7 @@ describe("in an empty root, the tarball's binary", function()
 		if bind.missing() then pending(bind.missing()) end
 		local server = bind.start(directory, { ["example.com"] = "one A 10.0.0.1\n" })
 		finally(function() server:stop() end)
-		assert.equal("10.0.0.1", evaluate([[require "sdk.dns.message".read(assert(
+		assert.equal("10.0.0.1", evaluate([[require "cloud.dns.message".read(assert(
 			require "core.dns".query { name = "one.example.com", type = 1, server = %q })).answers[1].value]], server.address))
 	end)
 

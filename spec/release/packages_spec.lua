@@ -35,7 +35,7 @@ describe("make dist", function()
 			"man/man1/etcd-bootstrap.1.gz", "etcd-bootstrap/types.lua", "bash-completion/completions/etcd-bootstrap",
 			"doc/etcd-bootstrap/docs/guides/install.md", "doc/etcd-bootstrap/examples/etcd.service",
 			"doc/etcd-bootstrap/licenses/openssl.txt", "etcd-bootstrap/lua/providers/static.lua",
-			"doc/etcd-bootstrap/sources.txt",
+			"doc/etcd-bootstrap/sources.txt", "doc/etcd-bootstrap/docs/README.md", "doc/etcd-bootstrap/docs/status-page.png",
 		} do
 			assert.truthy(fs.stat(root .. "/usr/share/" .. path), path)
 		end

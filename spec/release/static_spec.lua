@@ -40,11 +40,11 @@ describe("the static binary", function()
 	end
 
 	it("bootstraps a cluster and replaces two dead members", function()
-		assert_passes(listener.binary(), STATIC, "spec/integration/evicting_spec.lua", "--filter=E1 two dead of five")
+		assert_passes(listener.binary(), STATIC, "spec/integration/reconcile/evicting_spec.lua", "--filter=E1 two dead of five")
 	end)
 
 	it("bootstraps a cluster with mutual TLS and rejoins after a disk loss", function()
-		assert_passes(listener.binary(), STATIC, "spec/integration/tls_spec.lua", "--filter=P4 separate")
+		assert_passes(listener.binary(), STATIC, "spec/integration/tls/tls_spec.lua", "--filter=P4 separate")
 	end)
 end)
 
@@ -55,6 +55,6 @@ describe("the arm64 binary under qemu", function()
 		local wrapper = directory .. "/etcd-bootstrap"
 		local script = ('#!/bin/sh\nexec qemu-aarch64-static %q "$@"\n'):format(release.binaries.aarch64)
 		assert(fs.write(wrapper, script, { mode = "0755" }))
-		assert_passes(listener.binary(), wrapper, "spec/integration/tls_spec.lua", "--filter=P4 separate")
+		assert_passes(listener.binary(), wrapper, "spec/integration/tls/tls_spec.lua", "--filter=P4 separate")
 	end)
 end)

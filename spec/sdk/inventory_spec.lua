@@ -61,7 +61,7 @@ describe("inventory", function()
 
 	it("is none without a list of machines", function()
 		assert.same({ nil, "the provider's result has an invalid field `instances`: expected a table, got nothing", "parse" }, { inventory { self = "a" } })
-		assert.matches("instances: expected a list, got the key 3", (select(2, inventory { self = "a", instances = { { id = "a" }, [3] = { id = "b" } } })))
+		assert.matches("instances: entry 2 is nil", (select(2, inventory { self = "a", instances = { { id = "a" }, [3] = { id = "b" } } })))
 		assert.error_matches(function() inventory(nil) end, "inventory: expected a table, as in inventory { instances")
 	end)
 
@@ -108,6 +108,29 @@ describe("inventory", function()
 		for _, forgotten in ipairs { { "b", x = "c" }, { "b\n" }, { 7 } } do
 			assert.matches("field `forgotten`: expected a list of names", (select(2, inventory { self = "a", instances = { { id = "a" } }, forgotten = forgotten })))
 		end
+	end)
+
+	it("gives a standby its ID, and lets the next list lack it", function()
+		local function make(self) return inventory { self = self, complete = true, instances = { { id = "a" } } } end
+		for _, case in ipairs { { "a", "a", 1 }, { "b", "b", 2 }, { nil, "standby", 2 } } do
+			local own = inventory.own(case[1], { standby = true })
+			assert.equal(case[1], own)
+			local made = assert(make(own))
+			assert.same({ case[2], case[3], 1 }, { made.self, #made.instances, inventory.count(made.instances) })
+		end
+		assert.equal("conflict", select(3, make "b"))
+		inventory.own("b", { standby = true })
+		assert.equal("conflict", select(3, make(inventory.own("b", {}))))
+	end)
+
+	it("lets every list of a standby's discovery lack it, and none afterwards", function()
+		local function make() return inventory { self = "b", complete = true, instances = { { id = "a" } } } end
+		do
+			local _ <close> = require "util.standby".discovery()
+			inventory.own("b", { standby = true })
+			assert.same({ "b", "b" }, { assert(make()).self, assert(make()).self })
+		end
+		assert.equal("conflict", select(3, make()))
 	end)
 
 	it("need not have this machine where it is a part of another", function()

@@ -5,7 +5,10 @@ local crypto = require "core.crypto"
 local json = require "core.json"
 local log = require "core.log"
 local proc = require "core.proc"
+local scratch = require "spec.support.scratch"
+local send = require "stores.azure_blob.request"
 local served = require "spec.providers.served"
+local task = require "core.task"
 
 local SECRET = "sample~S3cr3t+&="
 local EMPTY = { body = "<EnumerationResults><Blobs/><NextMarker/></EnumerationResults>" }
@@ -89,13 +92,14 @@ served.describe("azure_blob", function(s)
 		assert(store { AZURE_CLIENT_CERTIFICATE_PATH = bundle }.list())
 		local fields = form(s.server:asked()[1])
 		local header, payload, signature = fields.client_assertion:match "^([%w_-]+)%.([%w_-]+)%.([%w_-]+)$"
-		run { "openssl", "dgst", "-sha256", "-prverify", key, "-signature", s.here:write("signature", unbase64url(signature)),
+		run { "openssl", "dgst", "-sha256", "-sigopt", "rsa_padding_mode:pss", "-sigopt", "rsa_pss_saltlen:32",
+			"-prverify", key, "-signature", s.here:write("signature", unbase64url(signature)),
 			s.here:write("signed", header .. "." .. payload) }
-		local fingerprint = run { "openssl", "x509", "-in", certificate, "-noout", "-sha1", "-fingerprint" }:match "=(%S+)"
+		local fingerprint = run { "openssl", "x509", "-in", certificate, "-noout", "-sha256", "-fingerprint" }:match "=(%S+)"
 		local claims = json.decode(unbase64url(payload))
 		header = json.decode(unbase64url(header))
-		assert.same({ JWT_BEARER, "RS256", fingerprint:gsub(":", ""):lower() },
-			{ fields.client_assertion_type, header.alg, crypto.hex(unbase64url(header.x5t)) })
+		assert.same({ JWT_BEARER, "PS256", fingerprint:gsub(":", ""):lower() },
+			{ fields.client_assertion_type, header.alg, crypto.hex(unbase64url(header["x5t#S256"])) })
 		assert.same({ s.server.url .. "/tenant/oauth2/v2.0/token", "client", "client", 600, "string" },
 			{ claims.aud, claims.iss, claims.sub, claims.exp - claims.nbf, type(claims.jti) })
 	end)
@@ -109,8 +113,56 @@ served.describe("azure_blob", function(s)
 		assert.matches("^GET /metadata/identity/.*client_id=managed", s.server:paths()[1])
 	end)
 
-	it("names what is wrong with the configuration, and sends nothing", function()
-		respond(EMPTY)
+	local NO_IDENTITY = { path = "/metadata/", answers = { { status = 400, body = '{"error":"Identity not found"}' } } }
+	local DENIED = { status = 403, headers = { ["x-ms-error-code"] = "AuthorizationPermissionMismatch" } }
+
+	-- The VM has a system-assigned identity, which alone may use the container.
+	local function only_managed_identity(login)
+		s.server:say(
+			{ path = "/tenant/", answers = { login } },
+			{ path = "/metadata/", with = "client_id=", answers = NO_IDENTITY.answers },
+			{ path = "/metadata/", answers = { token "managed-token" } },
+			{ with = "Bearer managed-token", answers = { EMPTY } },
+			{ answers = { DENIED } })
+	end
+
+	for name, case in pairs {
+		["has no role"] = { {}, token "foreign-token" },
+		["is rejected"] = { {}, { status = 401, body = '{"error":"invalid_client"}' } },
+		["is incomplete"] = { { AZURE_TENANT_ID = "", AZURE_CLIENT_ID = "" }, EMPTY },
+		["has no token file"] = { { AZURE_CLIENT_SECRET = "", AZURE_FEDERATED_TOKEN_FILE = "/nonexistent/token" }, EMPTY },
+	} do
+		it("uses the managed identity from then on if another tool's login " .. name, function()
+			only_managed_identity(case[2])
+			case[1].AZURE_CLIENT_SECRET = case[1].AZURE_CLIENT_SECRET or SECRET
+			local blobs = store(case[1])
+			local lines = scratch.logged(function() assert.same({}, assert(blobs.list())) end)
+			assert.matches("^warn.*using the managed identity, because .*AZURE_[%u_]+", lines[1])
+			only_managed_identity(case[2])
+			assert.same({}, scratch.logged(function() assert(blobs.list()) end))
+			assert.equal(1, #s.server:asked())
+		end)
+	end
+
+	it("starts with the managed identity after a login that took all the time of a request", function()
+		only_managed_identity { ["do"] = "hang" }
+		s:environment(environment { AZURE_CLIENT_SECRET = SECRET })
+		local o = { account = "etcd", container = "etcd", endpoint = s.server.url }
+		assert.is_nil((send(o, { method = "GET", deadline = task.now() + 0.2 })))
+		assert.equal(EMPTY.body, (send(o, { method = "GET" })))
+	end)
+
+	it("returns to the service principal when that has been granted the role", function()
+		local blobs = store { AZURE_CLIENT_SECRET = SECRET }
+		only_managed_identity(token "own-token")
+		scratch.logged(function() assert(blobs.list()) end)
+		s.server:say({ path = "/tenant/", answers = { token "own-token" } },
+			{ with = "Bearer own-token", answers = { EMPTY } }, { answers = { DENIED } })
+		assert.same({}, assert(blobs.list()))
+	end)
+
+	it("names what is wrong with the configuration, and sends no credentials", function()
+		s.server:say(NO_IDENTITY)
 		for _, case in ipairs {
 			{ "AZURE_TENANT_ID must", { AZURE_CLIENT_SECRET = SECRET, AZURE_TENANT_ID = "" } },
 			{ "AZURE_TENANT_ID must", { AZURE_CLIENT_SECRET = SECRET, AZURE_TENANT_ID = "a/b" } },
@@ -125,17 +177,19 @@ served.describe("azure_blob", function(s)
 			assert.matches(case[1], message)
 			assert.equal("auth", code)
 		end
-		assert.same({}, s.server:asked())
+		for _, request in ipairs(s.server:paths()) do assert.matches("^GET /metadata/identity/", request) end
 	end)
 
 	it("reports a rejected login, and names the identity that lacks a role", function()
 		for _, status in ipairs { 400, 401, 404 } do
-			respond { status = status, body = '{"error":"invalid_client","error_description":"AADSTS7000215: Invalid client secret"}' }
+			s.server:say(NO_IDENTITY, { answers = {
+				{ status = status, body = '{"error":"invalid_client","error_description":"AADSTS7000215: Invalid client secret"}' },
+			} })
 			local _, message, code = store { AZURE_CLIENT_SECRET = SECRET }.list()
 			assert.matches("cannot log in as the service principal of AZURE_CLIENT_SECRET: .*AADSTS7000215", message)
 			assert.equal("auth", code)
 		end
-		respond(token "first-token", { status = 403, headers = { ["x-ms-error-code"] = "AuthorizationPermissionMismatch" } })
+		respond(token "first-token", DENIED)
 		assert.matches("grant the service principal of AZURE_CLIENT_SECRET the role", (select(2, store { AZURE_CLIENT_SECRET = SECRET }.list())))
 	end)
 

@@ -49,6 +49,14 @@ served.describe("object stores", function(s)
 			assert.equal("parse", select(3, stored.read_all(new { prefix = "" }.get "a")))
 		end)
 
+		it(name .. " downloads the rest if a part has status 200", function()
+			respond({ status = 200, body = "ab", headers = { ["Content-Range"] = "bytes 0-1/4" } },
+				{ status = 200, body = "cd", headers = { ["Content-Range"] = "bytes 2-3/4" } })
+			assert.equal("abcd", stored.read_all(new { prefix = "" }.get "a"))
+			respond { status = 200, body = "", headers = { ["Content-Range"] = "bytes 0-0/0" } }
+			assert.equal("", stored.read_all(new { prefix = "" }.get "a"))
+		end)
+
 		it(name .. " rejects invalid names", function()
 			for _, o in ipairs { {}, { key = "" }, { key = "a", prefix = "b" }, { prefix = "../" }, { prefix = 1 } } do
 				assert.error_matches(function() new(o) end, name .. ": .*prefix")

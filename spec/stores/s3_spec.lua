@@ -60,7 +60,7 @@ describe("stores.s3", function()
 		local tag = assert(its.write(marker "a"))
 		local writes, get = store.writes, store.get
 		store.get = function() return nil, "not allowed", "denied" end
-		assert.same({ nil, "cannot read the bootstrap marker s3://etcd-prod/m: not allowed", "denied" }, { its.write(marker "b", tag) })
+		assert.same({ nil, "cannot write the bootstrap marker s3://etcd-prod/m: not allowed", "denied" }, { its.write(marker "b", tag) })
 		assert.equal(writes, store.writes)
 		store.get = get
 		assert.equal("a", its.read().founder)
@@ -78,11 +78,13 @@ describe("stores.s3", function()
 		local function note(what)
 			return function(o) asked[#asked + 1] = { what, o.bucket, o.key or o.prefix, o.region } end
 		end
-		local s3 = with_client { list = note "list", reader = note "get", write = note "put", remove = note "remove" }
+		local s3 = with_client { list = note "list", download = note "get", write = note "put", remove = note "remove" }
 		local store = s3 { bucket = "etcd-prod", prefix = "b/", region = "eu-west-1" }
 		assert.equal("s3://etcd-prod/b/", store.what)
 		store.list()
-		for _, what in ipairs { "get", "put", "remove" } do store[what] "x" end
+		store.get "x"()
+		store.put "x"
+		store.remove "x"
 		assert.same({ { "list", "etcd-prod", "b/", "eu-west-1" }, { "get", "etcd-prod", "b/x", "eu-west-1" }, { "put", "etcd-prod", "b/x", "eu-west-1" },
 			{ "remove", "etcd-prod", "b/x", "eu-west-1" } }, asked)
 	end)
@@ -108,7 +110,7 @@ describe("stores.s3", function()
 					local tag, why, code = its.write(marker "a")
 					assert.is_nil(tag)
 					assert.is_false(its.read(), ("write %d lost, turn %d"):format(lost, turn))
-					if turn == 3 then assert.same({ "usage", true }, { code, why:find("s3://etcd-prod/m cannot be trusted", 1, true) ~= nil }) end
+					if turn == 3 then assert.same({ "usage", true }, { code, why:find "s3://etcd%-prod/m: .* cannot be trusted" ~= nil }) end
 				end
 			end
 		end
@@ -117,7 +119,7 @@ describe("stores.s3", function()
 	it("that was written by other means is not replaced on such a store, and not lost", function()
 		local store = object {}
 		local its = kept_in(store)
-		store.put { body = require "cluster.marker".text(marker "x") }
+		store.put { body = require "reconcile.marker".text(marker "x") }
 		assert.equal("usage", select(3, its.write(marker "a", store.tag)))
 		assert.same(marker "x", (its.read()))
 	end)

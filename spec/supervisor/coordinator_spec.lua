@@ -14,6 +14,7 @@ describe("the coordinator lease", function()
 		f = build.facts("a", "abc", { b = "dead" })
 		f.cluster = { id = "7", leader = build.id "a", members = build.members "abc", alarms = {} }
 		f.me.running, services.history.facts = { member_id = build.id "a", cluster_id = "7" }, f
+		f.probes["i-a"] = build.etcd("a", "quorum", f.cluster.members)
 		local function request(effect)
 			return function(seat)
 				if etcd.error then return nil, etcd.error end
@@ -25,9 +26,18 @@ describe("the coordinator lease", function()
 			["etcd.election"] = {
 				new = require "etcd.election".new, look = request(type), renew = request(type),
 				take = request(function(seat) etcd.holder, seat.id = seat.name, "1" end),
-				leave = request(function(seat) etcd.holder, seat.id = nil, nil end),
+				leave = request(function(seat) etcd.holder, seat.id = not seat.id and etcd.holder or nil, nil end),
+				invite = function(seat, _, wanted) seat.wants_offer = wanted end,
+				offer = function(seat) etcd.offer = seat.name end, offered = function() return etcd.offer end,
 				resign = request(function() etcd.holder = nil end),
 			},
+			["supervisor.store_access"] = { new = function()
+				return { confirmed = function(self) return self.tested and not self.failure end, refresh = function(self)
+					self.tested, self.failure, etcd.store_tests = true, etcd.store_error, (etcd.store_tests or 0) + 1
+					return true
+				end }
+			end },
+			["history.origin"] = { of = function() end, is_drill = function() return etcd.drill end },
 			["etcd.gateway"] = { via = function() return {} end },
 			["core.task"] = setmetatable({ now = function() return now end, sleep = error }, { __index = task }),
 		}).new(services)
@@ -84,6 +94,53 @@ describe("the coordinator lease", function()
 		f.cluster.leader = build.id "c"
 		assert.matches("no longer the coordinator.*the etcd leader changed$", (select(2, elect())))
 		assert.is_nil(etcd.holder)
+	end)
+
+	it("is released, and not taken again, while the local etcd has no quorum", function()
+		elect()
+		f.probes["i-a"].verdict = "no-quorum"
+		assert.equal("a", (elect()))
+		now = 15
+		assert.matches("no longer the coordinator.*has no quorum", (select(2, elect())))
+		now = 999
+		assert.is_nil((elect()))
+	end)
+
+	it("moves from a node that has lost the store only to one that offers to take over", function()
+		services.policy.backup, etcd.store_error = { to = {} }, "timed out"
+		elect()
+		assert.same({ "a" }, { (elect()), etcd.store_tests })
+		coordinator:suspect_store()
+		assert.same({ "a", true }, { (elect()), coordinator.seat.wants_offer })
+		etcd.offer = "c"
+		assert.matches("no longer the coordinator.*c can reach the backup store.*timed out", (select(2, elect())))
+		assert.is_nil((elect()))
+	end)
+
+	it("causes no test write to the store in a drill", function()
+		services.policy.backup, etcd.drill = { to = {} }, true
+		elect()
+		coordinator:suspect_store()
+		assert.same({ "a" }, { (elect()), etcd.store_tests })
+	end)
+
+	it("stays with a node whose store works again", function()
+		services.policy.backup, etcd.store_error = { to = {} }, "timed out"
+		elect()
+		coordinator:suspect_store()
+		elect()
+		etcd.store_error, etcd.offer = nil, "c"
+		assert.same({ "a", false }, { (elect()), coordinator.seat.wants_offer })
+	end)
+
+	it("is asked for by a follower's node only if that can use the store, and is then taken at once", function()
+		services.policy.backup, etcd.store_error = { to = {} }, "timed out"
+		f.cluster.leader, etcd.holder, coordinator.seat.wants_offer = build.id "c", "c", true
+		assert.same({ "c" }, { (elect()), etcd.offer })
+		etcd.store_error = nil
+		assert.same({ "c", "a" }, { (elect()), etcd.offer })
+		etcd.holder = nil
+		assert.equal("a", (elect()))
 	end)
 
 	it("warns once, from the second failure on, since one may be a leader election", function()

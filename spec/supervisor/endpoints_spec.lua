@@ -6,6 +6,7 @@ local json = require "core.json"
 local log = require "core.log"
 local report = require "supervisor.report"
 local scratch = require "spec.support.scratch"
+local steps = require "reconcile.apply.history"
 local supervisor = require "spec.support.supervisor"
 local task = require "core.task"
 
@@ -31,17 +32,16 @@ local function unhealthy(node, plan, refusal)
 end
 
 describe("public", function()
-	local pages, told, opened, unheard, public
+	local pages, told, opened, public
 
 	before_each(function()
-		pages, told, opened, unheard = {}, {}, {}, false
+		pages, told, opened = {}, {}, {}
 		public = fresh("supervisor.endpoints", {
 			["supervisor.report"] = report,
-			["core.proc"] = { notify = function(text)
-				if unheard then return nil, "no socket" end
+			["supervisor.systemd"] = fresh("supervisor.systemd", { ["core.proc"] = { notify = function(text)
 				told[#told + 1] = text
 				return true
-			end, pid = function() return 1 end },
+			end } }),
 			["core.serve"] = { listen = function(o)
 				opened[#opened + 1] = o.port
 				return {
@@ -67,10 +67,10 @@ describe("public", function()
 	it("tells the service manager of a reload, after which it is ready anew and may listen elsewhere, and of its end", function()
 		local kept = machine()
 		for _ = 1, 2 do public:publish(kept) end
-		public:reloading()
+		public.systemd:begin_reload()
 		kept.services.policy.keep.listen.port = 2
 		public:publish(kept)
-		for _ = 1, 2 do public:stopping() end
+		for _ = 1, 2 do public.systemd:stopping() end
 		local at = told[3]:match "^RELOADING=1\nMONOTONIC_USEC=(%d+)$"
 		assert.near(task.now(), at / 1e6, 60)
 		assert.same({ "READY=1", "STOPPING=1" }, table.move(told, 4, 9, 1, {}))
@@ -80,7 +80,7 @@ describe("public", function()
 	it("keeps listening during a reload, unless the new policy turns the port off", function()
 		local kept = machine()
 		public:publish(kept)
-		public:reloading()
+		public.systemd:begin_reload()
 		public:publish(kept)
 		assert.same({ 1 }, opened)
 		kept.services.policy.keep.listen = false
@@ -128,9 +128,10 @@ describe("public", function()
 
 	it("says what others, or this machine itself, have against a step", function()
 		local kept = unhealthy(machine { state = "boot" }, { action = "remove", reason = "c is dead" })
-		for memory, why in pairs { [{ refused = "remove did not go through" }] = "remove did not go through",
-			[{ held = { text = "the disk is full" }, refused = "no" }] = "the disk is full" } do
-			kept.services.run.memory = memory
+		for _, why in ipairs { "remove did not go through", "the disk is full" } do
+			local run = kept.services.run
+			run.once = function() return false end
+			if why:find "^remove" then steps.refused(run, why) else steps.hold_up(run, "remove", why) end
 			public:publish(kept)
 			assert.equal("c is dead; " .. why .. "\n", pages["/readyz"].body)
 		end
@@ -155,21 +156,6 @@ describe("public", function()
 		assert.same({ "STATUS=run, coordinator: correct exec" }, told)
 		assert.equal("correct exec\n", pages["/readyz"].body)
 		assert.equal("correct exec", json.decode(pages["/status"].body).supervise.person)
-	end)
-
-	it("goes on telling the service manager that it is at work, if that wants to know it from this process", function()
-		local getenv, environment = os.getenv, {}
-		os.getenv = function(name) return environment[name] end -- luacheck: ignore 122
-		public:watchdog()
-		environment = { WATCHDOG_USEC = "4000", WATCHDOG_PID = "2" }
-		public:watchdog()
-		assert.same({}, told)
-		environment.WATCHDOG_PID = "1"
-		local dog, last = task.spawn(public.watchdog, public), task.now() + 10
-		while #told < 3 and task.now() < last do task.sleep(0.001) end
-		dog:cancel()
-		os.getenv = getenv -- luacheck: ignore 122
-		assert.same({ "WATCHDOG=1", "WATCHDOG=1", "WATCHDOG=1" }, told)
 	end)
 
 	it("says in /status what the last look showed, and how the supervisor is", function()
@@ -209,11 +195,9 @@ describe("public", function()
 		assert.same({ {}, 2, "run" }, { opened, #told, kept.services.state_dir.store:recall "supervise".state })
 	end)
 
-	it("says once that the service manager does not hear it, or that a fault of ours keeps its pages from being made", function()
-		unheard = true
+	it("logs an internal error in rendering once", function()
 		local kept = machine()
 		local function said() return scratch.logged(function() for _ = 1, 2 do public:publish(kept) end end) end
-		assert.same({ "warn: no socket" }, said())
 		kept.services.coordinator.seat = nil
 		local lines = said()
 		assert.equal(1, #lines)

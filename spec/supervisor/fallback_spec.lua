@@ -3,7 +3,8 @@
 local build = require "spec.support.build"
 local fallback = require "supervisor.fallback"
 local fs = require "core.fs"
-local pending = require "cluster.launch.pending"
+local json = require "core.json"
+local pending = require "launch.pending"
 local scratch = require "spec.support.scratch"
 local supervisor = require "spec.support.supervisor"
 
@@ -159,6 +160,104 @@ describe("the fallback", function()
 			assert.is_false(way:exited { class = class, answer = "person" })
 			assert.equal("--good", (start(command "--bad")))
 		end
+	end)
+
+	it("saves no secret, and takes that from the current command when it returns to the previous one", function()
+		start(command("--good", { ETCD_PASSWORD = "first-secret" }))
+		way:healthy("3.5.32", true)
+		start(command("--bad", { ETCD_PASSWORD = "second-secret" }))
+		way:exited(FLAG)
+		assert.not_matches("%-secret", json.encode(services.state_dir.store.memory))
+		assert.equal("--good", (start(command("--bad", { ETCD_PASSWORD = "second-secret" }))))
+		assert.equal("second-secret", services.etcd.command.env.ETCD_PASSWORD)
+	end)
+
+	it("never returns to another data directory", function()
+		start(command("--bad", { ETCD_DATA_DIR = "/moved" }))
+		assert.is_false(way:exited(FLAG))
+	end)
+
+	describe("without keep.rollout, after the binary was replaced", function()
+		local function review(installed, cluster_version)
+			f.me, f.cluster = { etcd_version = installed }, cluster_version and { version = cluster_version }
+			services.history.facts = f
+			return way:review_version(f)
+		end
+
+		before_each(function()
+			way:healthy("3.5.32", false)
+			services.policy.output = {}
+			start(command "--good")
+			f = { data_dir = { state = "member", cluster_id = "1", member_id = "2" }, cluster = { version = "3.5.0" },
+				me = { name = "a", address = "127.0.0.1", peer_urls = { "url" } }, probes = { { peer_url = "url", version = "3.5.32" } } }
+			way:record(f)
+			here:write("etcd", "new", "0755")
+			way:exited(CRASH)
+		end)
+
+		for _, row in ipairs {
+			{ "3.7.3", "3.5.0", "old" }, { "3.7.3", nil, "old" }, { "3.4.23", "3.5.0", "old" }, { "3.7.3", "3.6.0", "new" },
+			{ "3.6.4", "3.5.0", "new" }, { "3.6.4", nil, "new" }, { "3.5.33", "3.0.0", "new" }, { "3.4.23", nil, "new" },
+		} do
+			it(("starts the %s one if %s is installed and the cluster has %s"):format(row[3], row[1], row[2]), function()
+				assert.is_nil(review(row[1], row[2]))
+				assert.equal(row[3] == "old" and "3.5.32" or row[1], f.me.etcd_version)
+				assert.same({ "--good", row[3] }, { start(command "--good") })
+				f.me.etcd_version = row[1] -- as the next pass finds it
+				assert.equal(row[3] == "old", way:rejection(pending.describe(command "--good")) ~= nil)
+			end)
+		end
+
+		it("does not blame a binary that was installed between the check of the version and the start", function()
+			review("3.4.23", "3.5.0")
+			here:write("etcd", "corrected", "0755")
+			assert.same({ "--good", "old" }, { start(command "--good") })
+			f.me.etcd_version = "3.5.33"
+			assert.is_nil(way:rejection(pending.describe(command "--good")))
+		end)
+
+		it("starts the old one after the new one has refused the data", function()
+			review "3.4.23"
+			start(command "--good")
+			assert.is_true(way:exited { class = "version", answer = "person" })
+			review "3.4.23"
+			assert.same({ "--good", "old" }, { start(command "--good") })
+		end)
+
+		it("does not try one that is two versions older than the data", function()
+			f.cluster.version, f.probes[1].version = "3.7.0", "3.7.3"
+			way:record(f)
+			assert.is_nil(review "3.4.23")
+			assert.same({ "--good", "old" }, { start(command "--good") })
+		end)
+
+		it("blames no version on a command that is the previous one already", function()
+			review "3.7.3"
+			local previous = { argv = way:previous_program(), env = command "--good".env }
+			start(previous)
+			assert.is_nil(way:rejection(pending.describe(previous)))
+		end)
+
+		it("holds back one that skips a version if there is no copy and no cluster to ask", function()
+			assert(fs.remove(here:path "etcd.previous"))
+			assert.matches("etcd 3.7.3 is installed", review "3.7.3")
+		end)
+
+		it("keeps the previous command, also without keep.rollout, while the new quota is too small for the data", function()
+			services.run.place.database = here:path "db"
+			for _ = 1, 2 do
+				assert.equal("--good", (start(command "--quota-backend-bytes=8192")))
+				way:healthy("3.5.32", false)
+				way:record(f)
+			end
+			assert.matches("too small", way:rejection(pending.describe(command "--quota-backend-bytes=8192")))
+			assert.equal("--quota-backend-bytes=81920000", (start(command "--quota-backend-bytes=81920000")))
+		end)
+
+		it("forgets the last good launch of a removed member", function()
+			way:exited { class = "removed", answer = "again" }
+			assert.is_nil(way:previous_program())
+		end)
 	end)
 
 	it("keeps nothing unless it is wanted, and ignores a damaged record", function()

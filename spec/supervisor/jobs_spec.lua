@@ -84,7 +84,7 @@ end)
 describe("the marker job", function()
 	it("reports a failure until the marker is confirmed, and confirms it again only after a reload", function()
 		local writes, allowed = 0, false
-		local job = fresh("supervisor.jobs.marker", { ["cluster.marker"] = { confirm = function()
+		local job = fresh("supervisor.jobs.marker", { ["reconcile.marker"] = { confirm = function()
 			writes = writes + (allowed and 1 or 0)
 			return allowed, "access denied"
 		end } }).new((supervisor.services { marker = {} }))
@@ -104,7 +104,7 @@ end)
 describe("the registration job", function()
 	it("keeps the last results, and reports a failure only while it is the coordinator", function()
 		local results = { { what = "dns", ok = false, why = "denied" } }
-		local job = fresh("supervisor.jobs.registration", { ["cluster.registration"] = { keep = function()
+		local job = fresh("supervisor.jobs.registration", { ["reconcile.registration"] = { keep = function()
 			return table.remove(results) and { { what = "dns", ok = false, why = "denied" } }
 		end } }).new((supervisor.services { register = {} }))
 		local f = { keeps = true, cluster = {} }

@@ -38,22 +38,28 @@ local function machine(says)
 				acquire = function() return not says.locked, says.locked end,
 			}
 		end },
-		["cluster.observe.observe"] = { stop = function() m.at_work = false end },
+		["reconcile.observe.observe"] = { stop = function() m.at_work = false end },
+		["reconcile.observe.rollcall"] = { port_conflict = function() return says.calling and says.calling.taken end },
+		["reconcile.observe.discovery"] = { absent_for = function(_, seconds)
+			return says.machines ~= nil and task.now() - says.machines.absent >= seconds
+		end },
 		["supervisor.states.suspended"] = { listen = function() end },
-		["cluster.boot"] = {
-			enter = function(_, _, _, mode)
+		["supervisor.states.ordered"] = { await = function() task.event():wait() end },
+		["restore.order.follower"] = { must_stop = function() return false end },
+		["reconcile.boot"] = {
+			enter = function(_, _, _, _, supervisor)
 				if says.broken then return nil, 1, says.broken end
 				m.at_work = true
-				return { mode = mode, once = once.new(), memory = { machines = says.machines or {}, calling = says.calling or {} } }
+				return { supervisor = supervisor, once = once.new() }
 			end,
 			hand_over = function(run)
 				if says.lacking then return table.unpack(says.lacking, 1, 3) end
-				local started, why = run.mode.start(says.words or { "etcd" }, says.env or {})
+				local started, why = run.supervisor.start(says.words or { "etcd" }, says.env or {})
 				if says.at_start then m.options.signal(says.at_start) end
 				return started, why
 			end,
 		},
-		["cluster.reconcile"] = {
+		["reconcile.reconcile"] = {
 			next = function(run)
 				assert(run.deadline > task.now(), "a look that has no time")
 				if says.fault then error(says.fault) end
@@ -107,8 +113,10 @@ local function machine(says)
 			return task.sleep((says.quick or s == 30 or s == 5) and 0.001 or s)
 		end }, { __index = task }),
 		["supervisor.endpoints"] = { new = function()
-			return { publish = noted, stopping = function() m.stopping = true end, reloading = function() m.reloads = m.reloads + 1 end,
-				watchdog = function() task.event():wait() end, close = function() end }
+			return { publish = noted, close = function() end, systemd = {
+				stopping = function() m.stopping = true end, begin_reload = function() m.reloads = m.reloads + 1 end,
+				set_reload_error = function() end, attend = function() task.event():wait() end,
+			} }
 		end },
 	})
 	local policy = { path = says.path or "/none", etcd = { data_dir = says.data_dir or "/none" }, keep = {
@@ -120,7 +128,11 @@ local function machine(says)
 	local last = 0
 	function m.comes_to(state)
 		repeat
-			while not m.states[last + 1] do task.sleep(0.001) end
+			local deadline = task.now() + 60
+			while not m.states[last + 1] do
+				assert(task.now() < deadline, "no state follows " .. table.concat(m.states, " "))
+				task.sleep(0.001)
+			end
 			last = last + 1
 		until m.states[last] == state
 	end

@@ -1,9 +1,9 @@
 -- A store in memory with snapshots and a WAL archive. Entry N is a put that gives revision N, and one is committed each
 -- second, so an index, a revision and a time (after START) are the same number.
 -- SPDX-License-Identifier: MIT
-local archive = require "cluster.timeline.archive"
-local backups = require "cluster.backups"
-local catalog = require "cluster.timeline.catalog"
+local archive = require "history.archive"
+local backups = require "history.backups"
+local catalog = require "history.catalog"
 local check = require "util.check"
 local chunk = require "backup.archive.chunk"
 local json = require "core.json"
@@ -45,22 +45,24 @@ function archive_store.put_request(key)
 end
 
 -- Adds a snapshot, and returns its name. o: cluster, series (false for none), revision, at, life (likewise), version,
--- timeline.
+-- timeline, limit and revision_limit (of its contents), release (of etcd).
 function Store:snapshot(index, o)
 	o, self.sequence = o or {}, self.sequence + 1
 	local meta = {
 		cluster_id = o.cluster or "ff", revision = o.revision or index, taken = archive_store.START + (o.at or index),
 		size = 1, sha256 = ("%064x"):format(self.sequence), life = o.life ~= false and (o.life or "1") or nil,
 		sequence = o.life ~= false and self.sequence or nil,
-		timeline = o.timeline, archive = o.series ~= false
-			and { series = o.series or 1, version = o.version or "3.6", index = index, index_limit = index } or nil,
+		version = o.release, timeline = o.timeline, archive = o.series ~= false
+			and { series = o.series or 1, version = o.version or "3.6", index = index, index_limit = o.limit or index,
+				revision_limit = o.revision_limit } or nil,
 	}
 	local name = backups.name(meta)
 	self.files[name .. ".db"], self.files[name .. ".json"] = "x", json.encode(meta)
 	return name
 end
 
--- Adds a chunk, and returns its name. o: cluster, series, revision and at (of `last`), term, key (of every put).
+-- Adds a chunk, and returns its name. o: cluster, series, revision and at (of `last`), term, key (of every put),
+-- marks (each an index, a time, and perhaps `since` or `late` for one without a revision).
 function Store:chunk(first, last, o)
 	o = o or {}
 	local file = { cluster_id = o.cluster or "ff", series = o.series or 1, first = first, last = last, kind = "wal",
@@ -69,11 +71,16 @@ function Store:chunk(first, last, o)
 	for index = first, last do
 		table.insert(entries, { index = index, data = archive_store.put_request(o.key or "key" .. index) })
 	end
-	local name = archive.name(file)
+	local name, marks = archive.name(file), {}
+	for i, mark in ipairs(o.marks or { { last, o.at or last } }) do
+		marks[i] = { index = mark[1], time = math.floor((archive_store.START + mark[2]) * 1000),
+			revision = not mark.late and file.revision - last + mark[1] or nil,
+			since = mark.since and (archive_store.START + mark.since) * 1000 }
+	end
 	self.files[name] = assert(chunk.encode({}, {
 		cluster_id = file.cluster_id, series = file.series, version = "3.6", first = first, last = last, digest = "0",
 		term = o.term or 2, previous_term = o.term or 2, previous = self.previous,
-		marks = { { index = last, time = file.at * 1000, revision = file.revision } },
+		marks = marks,
 	}, entries))
 	self.previous = name
 	return name

@@ -35,8 +35,8 @@ end
 
 --- BIND's own word on a name: "127.0.0.1 127.0.0.2", sorted; nil where no server answers.
 function Bind:dig(kind, name)
-	local said = assert(proc.run { "dig", "+short", "+tcp", "+tries=1", "+time=20", "-p", tostring(self.port), "@127.0.0.1",
-		name, kind, timeout = 60 })
+	local said = assert(proc.run { "dig", "+short", "+tcp", "+tries=1", "+time=20", "-p", tostring(self.port),
+		"@" .. (self.host or "127.0.0.1"), name, kind, timeout = 60 })
 	if said.status ~= 0 then return nil end
 	local lines = {}
 	for line in said.stdout:gmatch "[^\n]+" do lines[#lines + 1] = line end

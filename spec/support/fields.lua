@@ -24,12 +24,13 @@ function fields.declared(class)
 end
 
 ---Returns the same from the first table after a heading, or the first one whose first column has this title.
+---The type is "" if the table has none.
 function fields.documented(page, heading, title)
 	local _, section = assert(page:find("\n" .. heading .. "\n", 1, true))
 	local start = assert(page:find("\n| " .. (title or ""), section, true))
 	local types = {}
-	for names, type in (page .. "\n"):match(".-\n\n", start):gmatch "\n| (`[^|]+) | %[?`(.-)`" do
-		for name in names:gmatch "`(.-)`" do types[name] = type end
+	for names, cell in (page .. "\n"):match(".-\n\n", start):gmatch "\n| (`[^|]+) | ([^|]+)" do
+		for name in names:gmatch "`(.-)`" do types[name] = cell:match "^%[?`(.-)`" or "" end
 	end
 	return types
 end

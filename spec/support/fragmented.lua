@@ -16,6 +16,6 @@ return function(me, probes)
 	local f = testing.facts {
 		me = me, machines = { a = "live", b = "live", c = "live" }, members = { "a", "b", "c" }, answers = answers,
 	}
-	for _, member in ipairs(f.clusters[1].members) do ids[member.name] = member.id end
+	for _, member in ipairs(f.clusters[1] and f.clusters[1].members or {}) do ids[member.name] = member.id end
 	return f, ids
 end

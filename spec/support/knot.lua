@@ -9,8 +9,11 @@ local knot = {}
 
 local CONFIG = [[
 server:
-  listen: 127.0.0.1@PORT
+  listen: HOST@PORT
   rundir: DIR
+  udp-workers: 1
+  tcp-workers: 1
+  background-workers: 1
 database:
   storage: DIR
 key:
@@ -30,13 +33,18 @@ zone:
 ---Serves example.com with these records, and writes its TSIG key to DIR/key. The result is to be closed.
 ---@param dir string
 ---@param records string
-function knot.start(dir, records)
+---@param host? {address: string, wrap: string[]}  another network namespace to run in
+function knot.start(dir, records, host)
+	host = host or { address = "127.0.0.1", wrap = {} }
 	local port, key = 20000 + proc.pid() % 10000, bind.keys["hmac-sha256"]
 	assert(fs.write(dir .. "/key", key))
 	assert(fs.write(dir .. "/zone", "$TTL 1\n@ SOA ns hostmaster 1 3600 600 86400 1\n@ NS ns\nns A 127.0.0.1\n" .. records))
-	assert(fs.write(dir .. "/knot.conf", (CONFIG:gsub("%u+", { PORT = port, DIR = dir, SECRET = key:match 'secret "(.-)"' }))))
-	local child = assert(proc.spawn { "knotd", "-c", dir .. "/knot.conf", stdout = "null", stderr = dir .. "/log" })
-	local server = setmetatable({ address = "127.0.0.1:" .. port, port = port, dig = bind.dig }, { __close = function()
+	local values = { HOST = host.address, PORT = port, DIR = dir, SECRET = key:match 'secret "(.-)"' }
+	assert(fs.write(dir .. "/knot.conf", (CONFIG:gsub("%u+", values))))
+	local argv = table.move(host.wrap, 1, #host.wrap, 1, { stdout = "null", stderr = dir .. "/log" })
+	local child = assert(proc.spawn(table.move({ "knotd", "-c", dir .. "/knot.conf" }, 1, 3, #argv + 1, argv)))
+	local server = { address = host.address .. ":" .. port, host = host.address, port = port, dig = bind.dig }
+	setmetatable(server, { __close = function()
 		child:kill "KILL"
 		child:wait()
 	end })

@@ -1,7 +1,7 @@
 -- The worlds that testing.facts makes of a few words: who answers what, and what follows where a test does not say.
 -- SPDX-License-Identifier: MIT
 local build = require "testing.facts"
-local conclude = require "cluster.facts.conclude"
+local conclude = require "facts.conclude"
 local etcd = require "core.etcd"
 
 local function url(n) return "http://10.0.0.1" .. n .. ":2380" end

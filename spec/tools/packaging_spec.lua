@@ -5,30 +5,10 @@ local policies = require "config.load"
 local proc = require "core.proc"
 local scratch = require "spec.support.scratch"
 
-local BINARY = os.getenv "ETCD_BOOTSTRAP" or "build/etcd-bootstrap"
-
 local function read(path)
 	local file <close> = assert(io.open(path))
 	return file:read "a"
 end
-
-local function run(argv)
-	argv.timeout = argv.timeout or 60
-	local result = assert(proc.run(argv))
-	assert.equal(0, result.status, result.stderr)
-	return result.stdout
-end
-
-describe("modules --luarc", function()
-	it("names the types that were installed beside the program, wherever that is", function()
-		local here = scratch.new()
-		run { "install", "-D", BINARY, here.dir .. "/opt/bin/etcd-bootstrap" }
-		local printed = run { here.dir .. "/opt/bin/etcd-bootstrap", "modules", "--luarc" }
-		run { "rm", "-r", here.dir .. "/opt" }
-		here:remove()
-		assert.truthy(printed:find(("%q"):format(here.dir .. "/opt/share/etcd-bootstrap"), 1, true), printed)
-	end)
-end)
 
 describe("the example units", function()
 	it("pass systemd-analyze verify", function()
@@ -47,7 +27,7 @@ describe("the example units", function()
 		local unit, order = read "examples/etcd.service", {}
 		for key, command in unit:gmatch "\n(Exec%w+)=%S+/(%S+ ?%l*)" do table.insert(order, key .. " " .. command) end
 		assert.same({ "ExecStartPre etcd-bootstrap run", "ExecStart etcd", "ExecStartPost etcd-bootstrap finish" }, order)
-		assert.matches(read "docs/guides/without-supervisor.md":match "```ini\n(.-)```", unit, 1, true)
+		assert.matches(read "docs/guides/supervisor.md":match "```ini\n(.-)```", unit, 1, true)
 	end)
 end)
 

@@ -17,8 +17,9 @@ end
 
 describe("the version", function()
 	it("is the same in the binary, the Makefile, the man page and the changelog", function()
-		local version = proc.version()
+		local version = proc.version():gsub("%+dev$", "")
 		assert.same({ version, version, version }, versions ".")
+		assert.equal(proc.version() .. "\n", assert(proc.run { timeout = 60, "tools/release", "--version" }).stdout)
 	end)
 end)
 
@@ -47,6 +48,29 @@ describe("tools/release", function()
 		assert.equal(0, release "1.10.0".status)
 		assert.same({ "1.10.0", "1.10.0", "1.10.0" }, versions(here.dir))
 		assert.equal("\n### Added\n\n- New.\n\n", release("--notes", "v1.10.0").stdout)
+	end)
+
+	it("calls a tree with unreleased changes a development build", function()
+		assert.equal("1.9.0+dev\n", release "--version".stdout)
+		release "2.0.0"
+		assert.equal("2.0.0\n", release "--version".stdout)
+	end)
+
+	it("calls a tree that differs from its tag a development build, also without a line in the changelog", function()
+		local function git(...)
+			local result = proc.run { timeout = 60, "git", "-C", here.dir, "-c", "user.name=spec", "-c", "user.email=spec@example.com", ... }
+			assert.equal(0, assert(result).status, result.stderr)
+		end
+		release "2.0.0"
+		git "init"
+		git("add", ".")
+		git("commit", "-m", "release")
+		git("tag", "v2.0.0")
+		assert.equal("2.0.0\n", release "--version".stdout)
+		here:write("Makefile", "\nVERSION  = 2.0.0\nchanged:\n")
+		assert.equal("2.0.0+dev\n", release "--version".stdout)
+		git("commit", "-am", "change")
+		assert.equal("2.0.0+dev\n", release "--version".stdout)
 	end)
 
 	it("refuses a version that is malformed or not newer", function()

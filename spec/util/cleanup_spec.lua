@@ -1,6 +1,7 @@
 -- util/cleanup.lua: what goes on when its task is cancelled, and for how long.
 -- SPDX-License-Identifier: MIT
 local farewell = require "util.cleanup"
+local fresh = require "spec.support.fresh"
 local task = require "core.task"
 
 describe("farewell", function()
@@ -45,6 +46,19 @@ describe("farewell", function()
 		end)
 		farewell.wait()
 		assert.is_true(ended)
+		assert.equal(0, task.pending().tasks)
+	end)
+
+	it("ends in time if a task was cancelled before it began, or starts another when it is cancelled", function()
+		local fast = fresh("util.cleanup", { ["core.task"] = setmetatable({ sleep = function() return task.sleep(0.01) end },
+			{ __index = task }) })
+		local function hang() task.event():wait() end
+		fast.task(function()
+			local _ <close> = setmetatable({}, { __close = function() fast.task(hang) end })
+			hang()
+		end)
+		fast.task(hang):cancel()
+		assert(task.guard(5, fast.wait))
 		assert.equal(0, task.pending().tasks)
 	end)
 end)

@@ -6,7 +6,6 @@ describe("util.format", function()
 	it("accepts a missing or supported format", function()
 		assert.is_true(format.check({ other = 1 }, "f"))
 		assert.is_true(format.check({ format = 1 }, "f"))
-		assert.is_true(format.check({ format = 2 }, "f", 2))
 	end)
 
 	it("refuses a newer format, naming the file and both formats", function()

@@ -164,22 +164,21 @@ static bool read_number(struct reader *r)
 	bool integer = true;
 
 	p = whole;
-	if (!skip_digits(&p, r->end) || (*whole == '0' && p - whole > 1))
-		return refuse(r, r->at, "malformed number");
-	if (p < r->end && *p == '.') {
+	bool valid = skip_digits(&p, r->end) && (*whole != '0' || p - whole == 1);
+	if (valid && p < r->end && *p == '.') {
 		integer = false;
 		p++;
-		if (!skip_digits(&p, r->end))
-			return refuse(r, r->at, "malformed number");
+		valid = skip_digits(&p, r->end);
 	}
-	if (p < r->end && (*p == 'e' || *p == 'E')) {
+	if (valid && p < r->end && (*p == 'e' || *p == 'E')) {
 		integer = false;
 		p++;
 		if (p < r->end && (*p == '+' || *p == '-'))
 			p++;
-		if (!skip_digits(&p, r->end))
-			return refuse(r, r->at, "malformed number");
+		valid = skip_digits(&p, r->end);
 	}
+	if (!valid)
+		return refuse(r, r->at, "malformed number");
 	lua_stringtonumber(r->L, lua_pushlstring(r->L, r->at, (size_t)(p - r->at)));
 	if (!integer && isinf(lua_tonumber(r->L, -1)))
 		return refuse(r, r->at, "number out of range for a 64-bit float");
@@ -207,7 +206,7 @@ static bool read_item(struct reader *r)
 {
 	if (!read_value(r))
 		return false;
-	lua_rawseti(r->L, -2, (lua_Integer)lua_rawlen(r->L, -2) + 1);
+	list_append(r->L, -2);
 	return true;
 }
 

@@ -49,7 +49,8 @@ static void write_string(struct writer *w, const char *s, size_t n)
 
 	put(w, "\"", 1);
 	for (size_t step; n > 0; s += step, n -= step) {
-		const char *found = memchr(plain, *s, sizeof plain - 1);
+		bool special = *s < ' ' || *s == '"' || *s == '\\';
+		const char *found = special ? memchr(plain, *s, sizeof plain - 1) : NULL;
 
 		step = utf8_decode(s, n, &point);
 		if (step == 0)
@@ -143,7 +144,7 @@ static void write_object(struct writer *w, size_t n)
 static void write_table(struct writer *w)
 {
 	lua_State *L = w->L;
-	lua_Unsigned n = lua_rawlen(L, -1), keys = 0;
+	lua_Unsigned n = lua_rawlen(L, -1);
 	bool marked = false;
 
 	if (w->depth-- == 0)
@@ -153,10 +154,9 @@ static void write_table(struct writer *w)
 		marked = luaL_getmetatable(L, JSON_LIST) == LUA_TTABLE && lua_rawequal(L, -1, -2);
 		lua_pop(L, 2);
 	}
-	for (lua_pushnil(L); lua_next(L, -2); lua_pop(L, 1))
-		keys++;
+	size_t keys = count_keys(L, -1);
 	if (!marked && n == 0)
-		write_object(w, (size_t)keys);
+		write_object(w, keys);
 	else if (keys == n)
 		write_list(w, (lua_Integer)n);
 	else

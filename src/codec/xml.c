@@ -18,9 +18,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define READER "core.xml.reader"
 #define DEPTH 64
 #define FIELDS 64 /* names that one element of a shape may have: bits of `seen` */
+#define BAD_SHAPE                                                                                  \
+	"xml.decode: argument 2 (the shape) must map each element name to `true` or to a table "   \
+	"of its children, as in { Response = { Id = true } }"
 
 struct node { /* of a shape */
 	const xmlChar *name;
@@ -57,9 +59,9 @@ struct reader {
 	long byte;
 };
 
-static int reader_gc(lua_State *L)
+static void release_reader(void *object)
 {
-	struct reader *r = luaL_checkudata(L, 1, READER);
+	struct reader *r = object;
 
 	if (r->parser) {
 		xmlFreeDoc(r->parser->myDoc);
@@ -67,8 +69,6 @@ static int reader_gc(lua_State *L)
 	}
 	free(r->records);
 	free(r->text);
-	*r = (struct reader){ 0 };
-	return 0;
 }
 
 /* The document. */
@@ -97,6 +97,8 @@ static void *larger(struct reader *r, void *list, size_t n, size_t *room, size_t
 	void *new = realloc(list, more * size);
 	if (new)
 		*room = more;
+	else
+		refuse(r, "out of memory%s", "");
 	r->starved = r->starved || !new;
 	return new;
 }
@@ -121,10 +123,8 @@ static void begin(struct reader *r, const struct node *node)
 	}
 	above->seen |= bit;
 	struct record *records = larger(r, r->records, r->filled + 1, &r->room, sizeof *r->records);
-	if (!records) {
-		refuse(r, "out of memory%s", "");
+	if (!records)
 		return;
-	}
 	r->records = records;
 	records[r->filled] = (struct record){ .node = node, .at = (uint32_t)r->text_filled };
 	r->frames[++r->depth] = (struct frame){ .node = node, .record = r->filled++ };
@@ -186,10 +186,8 @@ static void text_came(void *user, const xmlChar *s, int n)
 	if (*r->wrong || r->unnamed || !(node->text || node->either))
 		return;
 	char *text = larger(r, r->text, r->text_filled + (size_t)n, &r->text_room, 1);
-	if (!text) {
-		refuse(r, "out of memory%s", "");
+	if (!text)
 		return;
-	}
 	r->text = text;
 	memcpy(text + r->text_filled, s, (size_t)n);
 	r->text_filled += (size_t)n;
@@ -258,15 +256,6 @@ static void read_document(struct reader *r)
 
 static void read_fields(lua_State *L, struct reader *r, struct node *node, int shape, int depth);
 
-static size_t count(lua_State *L, int table)
-{
-	size_t n = 0;
-
-	for (lua_pushnil(L); lua_next(L, table); lua_pop(L, 1))
-		n++;
-	return n;
-}
-
 static bool is_true(lua_State *L, int i)
 {
 	return lua_isboolean(L, i) && lua_toboolean(L, i);
@@ -275,7 +264,8 @@ static bool is_true(lua_State *L, int i)
 /* Fill in what the shape at the index says of a node. */
 static void read_shape(lua_State *L, struct reader *r, struct node *node, int shape, int depth)
 {
-	node->list = lua_istable(L, shape) && lua_rawlen(L, shape) == 1 && count(L, shape) == 1;
+	node->list =
+	    lua_istable(L, shape) && lua_rawlen(L, shape) == 1 && count_keys(L, shape) == 1;
 	if (node->list) {
 		lua_rawgeti(L, shape, 1);
 		shape = lua_gettop(L);
@@ -289,9 +279,7 @@ static void read_shape(lua_State *L, struct reader *r, struct node *node, int sh
 		lua_pop(L, 1);
 	}
 	if (!lua_istable(L, shape) || lua_rawlen(L, shape) > node->either)
-		luaL_error(L,
-		    "xml.decode: argument 2 (the shape) must map each element name to `true` or "
-		    "to a table of its children, as in { Response = { Id = true } }");
+		luaL_error(L, BAD_SHAPE);
 	read_fields(L, r, node, shape, depth);
 }
 
@@ -306,7 +294,7 @@ static void read_fields(lua_State *L, struct reader *r, struct node *node, int s
 		    "xml.decode: the shape (argument 2) is recursive or nested too deeply (limit: "
 		    "%d levels)",
 		    DEPTH);
-	node->n = count(L, shape) - node->either;
+	node->n = count_keys(L, shape) - node->either;
 	if (node->n > FIELDS)
 		luaL_error(L,
 		    "xml.decode: the shape (argument 2) has more than %d names in one element",
@@ -322,9 +310,7 @@ static void read_fields(lua_State *L, struct reader *r, struct node *node, int s
 			continue;
 		}
 		if (lua_type(L, key) != LUA_TSTRING)
-			luaL_error(L, "xml.decode: argument 2 (the shape) must map each element "
-				      "name to `true` or to a table of its children, as in { "
-				      "Response = { Id = true } }");
+			luaL_error(L, BAD_SHAPE);
 		const char *name = lua_tolstring(L, key, &length);
 		if (length > INT_MAX / 2)
 			luaL_error(L, "xml.decode: an element name in the shape (argument 2) is "
@@ -405,7 +391,7 @@ static int xml_decode(lua_State *L)
 	    "xml.decode: the shape (argument 2) must name the root element, as in { Response = { "
 	    "Id = true } }");
 	lua_settop(L, 2);
-	struct reader *r = new_scoped(L, READER, sizeof *r);
+	struct reader *r = new_scoped(L, release_reader, sizeof *r);
 	*r = (struct reader){ .frames = { { .node = &root } } };
 	const char *wrong = look(text, n, &at);
 	if (!wrong && !(r->parser = xmlCreateMemoryParserCtxt(text + at, (int)(n - at))))
@@ -463,7 +449,6 @@ int luaopen_core_xml(lua_State *L)
 	};
 
 	xmlInitParser();
-	new_type(L, READER, reader_gc, NULL);
 	luaL_newlib(L, functions);
 	return 1;
 }

@@ -15,7 +15,6 @@
 #include <string.h>
 #include <yaml.h>
 
-#define READER "core.yaml.reader"
 #define DIGITS "0123456789"
 #define MAX_BYTES (16 << 20)
 #define MAX_DEPTH 64
@@ -262,14 +261,12 @@ static bool push_document(struct reader *r)
 	return false;
 }
 
-/* Both functions zero their argument, so __gc after __close is harmless. */
-static int reader_gc(lua_State *L)
+static void release_reader(void *object)
 {
-	struct reader *r = luaL_checkudata(L, 1, READER);
+	struct reader *r = object;
 
 	yaml_event_delete(&r->event);
 	yaml_parser_delete(&r->parser);
-	return 0;
 }
 
 /* yaml.decode(text) -> value | nil, message, code */
@@ -284,7 +281,7 @@ static int yaml_decode(lua_State *L)
 		    "bytes",
 		    n, MAX_BYTES);
 	lua_settop(L, 1);
-	struct reader *r = new_scoped(L, READER, sizeof *r);
+	struct reader *r = new_scoped(L, release_reader, sizeof *r);
 	*r = (struct reader){ .L = L };
 	lua_newtable(L);
 	lua_newtable(L);
@@ -308,7 +305,6 @@ int luaopen_core_yaml(lua_State *L)
 		{ NULL, NULL },
 	};
 
-	new_type(L, READER, reader_gc, NULL);
 	luaL_newmetatable(L, JSON_LIST);
 	luaL_newlib(L, functions);
 	return 1;

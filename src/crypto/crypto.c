@@ -5,43 +5,49 @@
  * it.  Random bytes come from the kernel, which needs no setting up at all.
  * SPDX-License-Identifier: MIT
  */
+#define OPENSSL_SUPPRESS_DEPRECATED /* see crypto_sha256 */
 #include "crypto/crypto.h"
 #include "runtime/core.h"
 
 #include <errno.h>
 #include <limits.h>
 #include <openssl/evp.h>
+#include <openssl/sha.h>
 #include <string.h>
 #include <sys/random.h>
 
 #define RANDOM_MAX (1 << 20)
 #define DIGEST "core.crypto.digest"
 
-static int push_digest(lua_State *L, const char *name)
-{
-	unsigned char digest[EVP_MAX_MD_SIZE];
-	size_t n, length = 0;
-	const char *s = luaL_checklstring(L, 1, &n);
-
-	if (!EVP_Q_digest(NULL, name, NULL, s, n, digest, &length))
-		return luaL_error(L,
-		    "cannot compute a digest: OpenSSL does not provide %s; check the providers in "
-		    "openssl.cnf",
-		    name);
-	lua_pushlstring(L, (char *)digest, length);
-	return 1;
-}
-
 /* crypto.sha1(s) -> digest */
 static int crypto_sha1(lua_State *L)
 {
-	return push_digest(L, "SHA1");
+	unsigned char digest[SHA_DIGEST_LENGTH];
+	size_t n;
+	const char *s = luaL_checklstring(L, 1, &n);
+
+	if (!EVP_Q_digest(NULL, "SHA1", NULL, s, n, digest, NULL))
+		return luaL_error(L,
+		    "cannot compute a digest: OpenSSL does not provide SHA1; check "
+		    "the providers in openssl.cnf");
+	lua_pushlstring(L, (char *)digest, sizeof digest);
+	return 1;
 }
 
-/* crypto.sha256(s) -> digest */
+/* crypto.sha256(s) -> digest
+ * Every start calls this, and the EVP functions would load a provider first. */
 static int crypto_sha256(lua_State *L)
 {
-	return push_digest(L, "SHA256");
+	unsigned char digest[SHA256_DIGEST_LENGTH];
+	size_t n;
+	const char *s = luaL_checklstring(L, 1, &n);
+	SHA256_CTX context;
+
+	SHA256_Init(&context);
+	SHA256_Update(&context, s, n);
+	SHA256_Final(digest, &context);
+	lua_pushlstring(L, (char *)digest, sizeof digest);
+	return 1;
 }
 
 /* crypto.hmac(key, s, "sha256"|"sha512") -> digest */
@@ -64,19 +70,25 @@ static int crypto_hmac(lua_State *L)
 	return 1;
 }
 
+void crypto_write_hex(const unsigned char *bytes, size_t n, char *out)
+{
+	static const char digits[] = "0123456789abcdef";
+
+	for (size_t i = 0; i < n; i++) {
+		*out++ = digits[bytes[i] >> 4];
+		*out++ = digits[bytes[i] & 15];
+	}
+	*out = '\0';
+}
+
 /* crypto.hex(s) -> string */
 static int crypto_hex(lua_State *L)
 {
-	static const char digits[] = "0123456789abcdef";
 	size_t n;
 	const char *s = luaL_checklstring(L, 1, &n);
 	luaL_Buffer b;
-	char *out = luaL_buffinitsize(L, &b, 2 * n);
 
-	for (size_t i = 0; i < n; i++) {
-		out[2 * i] = digits[(unsigned char)s[i] >> 4];
-		out[2 * i + 1] = digits[s[i] & 15];
-	}
+	crypto_write_hex((const unsigned char *)s, n, luaL_buffinitsize(L, &b, 2 * n + 1));
 	luaL_pushresultsize(&b, 2 * n);
 	return 1;
 }
@@ -229,7 +241,6 @@ int luaopen_core_crypto(lua_State *L)
 		{ NULL, NULL },
 	};
 
-	x509_scope_type(L);
 	new_type(L, DIGEST, digest_gc, digest);
 	luaL_newlib(L, functions);
 	return 1;

@@ -12,11 +12,15 @@
 #include <limits.h>
 #include <openssl/err.h>
 #include <openssl/pem.h>
+#include <openssl/rsa.h>
 #include <openssl/x509v3.h>
+#include <string.h>
 #include <time.h>
 
-#define SCOPE "core.x509.scope"
 #define SERIAL_BITS 127
+#define NO_CA                                                                                      \
+	"the file in etcd.tls.issue.ca_cert contains no PEM certificate; expected a BEGIN "        \
+	"CERTIFICATE block"
 
 struct scope {
 	BIO *in, *out;
@@ -37,10 +41,28 @@ static const char *const role_names[] = { "node", "client", "ca", NULL };
 
 static char no_password[] = ""; /* or OpenSSL prompts on the terminal */
 
+static void release_scope(void *object)
+{
+	struct scope *s = object;
+
+	X509_STORE_CTX_free(s->verifier);
+	EVP_MD_CTX_free(s->signer);
+	sk_X509_pop_free(s->chain, X509_free);
+	sk_X509_pop_free(s->trusted, X509_free);
+	sk_X509_EXTENSION_pop_free(s->extensions, X509_EXTENSION_free);
+	GENERAL_NAMES_free(s->names);
+	X509_free(s->certificate);
+	X509_REQ_free(s->request);
+	EVP_PKEY_free(s->key);
+	BIO_free(s->in);
+	BIO_free(s->out);
+	ERR_clear_error();
+}
+
 static struct scope *push_scope(lua_State *L, int arguments)
 {
 	lua_settop(L, arguments);
-	struct scope *s = new_scoped(L, SCOPE, sizeof *s);
+	struct scope *s = new_scoped(L, release_scope, sizeof *s);
 
 	ERR_clear_error();
 	if (!(s->out = BIO_new(BIO_s_mem())))
@@ -244,26 +266,6 @@ static void put_time(lua_State *L, const char *key, const ASN1_TIME *at)
 		put_integer(L, key, (lua_Integer)timegm(&tm));
 }
 
-static int scope_gc(lua_State *L)
-{
-	struct scope *s = luaL_checkudata(L, 1, SCOPE);
-
-	X509_STORE_CTX_free(s->verifier);
-	EVP_MD_CTX_free(s->signer);
-	sk_X509_pop_free(s->chain, X509_free);
-	sk_X509_pop_free(s->trusted, X509_free);
-	sk_X509_EXTENSION_pop_free(s->extensions, X509_EXTENSION_free);
-	GENERAL_NAMES_free(s->names);
-	X509_free(s->certificate);
-	X509_REQ_free(s->request);
-	EVP_PKEY_free(s->key);
-	BIO_free(s->in);
-	BIO_free(s->out);
-	*s = (struct scope){ 0 };
-	ERR_clear_error();
-	return 0;
-}
-
 /* x509.key() -> key | nil, message, code */
 static int x509_key(lua_State *L)
 {
@@ -323,10 +325,7 @@ static int x509_sign(lua_State *L)
 		    "the key file contains no unencrypted PEM private key; use a key without a "
 		    "passphrase");
 	if (!lua_isnil(L, 3) && !(s->trusted = read_certificates(input(L, s, 3))))
-		return fail(L, "parse",
-		    "the file in etcd.tls.issue.ca_cert contains no PEM certificate; expected a "
-		    "BEGIN "
-		    "CERTIFICATE block");
+		return fail(L, "parse", NO_CA);
 	X509 *x = s->certificate = X509_new();
 	if (!x)
 		return luaL_error(L, "cannot sign the certificate: out of memory");
@@ -354,10 +353,7 @@ static int x509_verify(lua_State *L)
 		return fail(
 		    L, "parse", "no PEM certificate found; expected a BEGIN CERTIFICATE block");
 	if (!(s->trusted = read_certificates(input(L, s, 2))))
-		return fail(L, "parse",
-		    "the file in etcd.tls.issue.ca_cert contains no PEM certificate; expected a "
-		    "BEGIN "
-		    "CERTIFICATE block");
+		return fail(L, "parse", NO_CA);
 	const char *problem = serves ? verify(s, X509_PURPOSE_SSL_SERVER, at) : NULL;
 	if (!problem)
 		problem = verify(s, X509_PURPOSE_SSL_CLIENT, at);
@@ -383,7 +379,7 @@ int crypto_certificate(lua_State *L)
 	for (int i = 0; i < sk_GENERAL_NAME_num(s->names); i++) {
 		push_name(L, sk_GENERAL_NAME_value(s->names, i));
 		if (lua_rawlen(L, -1))
-			lua_rawseti(L, -2, (lua_Integer)lua_rawlen(L, -2) + 1);
+			list_append(L, -2);
 		else
 			lua_pop(L, 1);
 	}
@@ -405,32 +401,33 @@ int crypto_matches(lua_State *L)
 	return 1;
 }
 
-/* crypto.sign(key, s) -> signature | nil, message, code: RS256 of RFC 7518, by an RSA key in PEM */
+/* crypto.sign(key, s, "PS256"?) -> signature | nil, message, code: RS256 or PS256 of
+ * RFC 7518, by an RSA key in PEM */
 int crypto_sign(lua_State *L)
 {
 	size_t n;
 	const char *text = luaL_checklstring(L, 2, &n);
+	bool pss = lua_type(L, 3) == LUA_TSTRING && strcmp(lua_tostring(L, 3), "PS256") == 0;
 	struct scope *s = push_scope(L, 2);
+	EVP_PKEY_CTX *context;
 
 	if (!(s->key = PEM_read_bio_PrivateKey(input(L, s, 1), NULL, NULL, no_password)))
 		return failed(L, "parse", "no unencrypted private key in PEM format found");
 	if (!EVP_PKEY_is_a(s->key, "RSA"))
-		return fail(
-		    L, "parse", "the private key is not an RSA key, which RS256 signing requires");
+		return fail(L, "parse",
+		    "the private key is not an RSA key, which %s signing requires",
+		    pss ? "PS256" : "RS256");
 	size_t length = (size_t)EVP_PKEY_get_size(s->key);
 	unsigned char *out = lua_newuserdatauv(L, length, 0);
 	if (!(s->signer = EVP_MD_CTX_new()) ||
-	    !EVP_DigestSignInit_ex(s->signer, NULL, "SHA256", NULL, NULL, s->key, NULL) ||
+	    !EVP_DigestSignInit_ex(s->signer, &context, "SHA256", NULL, NULL, s->key, NULL) ||
+	    (pss && EVP_PKEY_CTX_set_rsa_padding(context, RSA_PKCS1_PSS_PADDING) <= 0) ||
+	    (pss && EVP_PKEY_CTX_set_rsa_pss_saltlen(context, RSA_PSS_SALTLEN_DIGEST) <= 0) ||
 	    EVP_DigestSign(s->signer, out, &length, (const unsigned char *)text, n) != 1)
 		return luaL_error(L, "OpenSSL cannot sign with RSA-SHA256; check the size of the "
 				     "private key, and the providers in openssl.cnf");
 	lua_pushlstring(L, (char *)out, length);
 	return 1;
-}
-
-void x509_scope_type(lua_State *L)
-{
-	new_type(L, SCOPE, scope_gc, NULL);
 }
 
 int luaopen_core_x509(lua_State *L)
@@ -443,7 +440,6 @@ int luaopen_core_x509(lua_State *L)
 		{ NULL, NULL },
 	};
 
-	x509_scope_type(L);
 	luaL_newlib(L, functions);
 	return 1;
 }

@@ -14,7 +14,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define PROBING "core.etcd.probing"
 #define FLYING_MAX 1024 /* targets; libcurl needs time quadratic in its concurrent transfers */
 
 static struct line *take(struct probing *p)
@@ -103,9 +102,9 @@ static int push_results(lua_State *L, struct op *op)
 	return 1;
 }
 
-static int probing_gc(lua_State *L)
+static void release_probing(void *object)
 {
-	struct probing *p = luaL_checkudata(L, 1, PROBING);
+	struct probing *p = object;
 
 	for (struct target *t; (t = p->targets);) {
 		p->targets = t->next;
@@ -113,7 +112,6 @@ static int probing_gc(lua_State *L)
 		http_end(&t->client.transfer);
 		free(t);
 	}
-	return 0;
 }
 
 /* Push the header line of o.authorization, where it stays; NULL without one. */
@@ -150,7 +148,7 @@ static int start(lua_State *L, enum kind kind)
 	luaL_checkstack(L, 40, NULL);
 	for (int i = RESULTS; i < OPERATION; i++)
 		lua_newtable(L);
-	struct probing *p = new_scoped(L, PROBING, sizeof *p);
+	struct probing *p = new_scoped(L, release_probing, sizeof *p);
 	*p = (struct probing){ .op.push = push_results, .kind = kind };
 	p->tail = &p->targets;
 	p->last = &p->answered;
@@ -205,7 +203,6 @@ int luaopen_core_etcd(lua_State *L)
 		{ NULL, NULL },
 	};
 
-	new_type(L, PROBING, probing_gc, NULL);
 	luaL_newlib(L, functions);
 	seam_route(L, "etcd", "ask");
 	seam_route(L, "etcd", "lists");

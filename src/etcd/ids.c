@@ -72,11 +72,6 @@ uint64_t etcd_single_cluster_id(const char *peer_url, const char *token)
 	return hash(&member, sizeof member);
 }
 
-static int by_text(const void *a, const void *b)
-{
-	return strcmp(*(const char *const *)a, *(const char *const *)b);
-}
-
 static int by_value(const void *a, const void *b)
 {
 	uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
@@ -100,7 +95,7 @@ static uint64_t member_id(lua_State *L, const char *token)
 		lua_geti(L, urls, i + 1);
 		sorted[i] = luaL_checkstring(L, -1);
 	}
-	qsort(sorted, (size_t)n, sizeof *sorted, by_text);
+	qsort(sorted, (size_t)n, sizeof *sorted, compare_strings);
 	luaL_buffinit(L, &b);
 	for (lua_Integer i = 0; i < n; i++)
 		luaL_addstring(&b, sorted[i]);
@@ -121,15 +116,13 @@ static void push_id(lua_State *L, uint64_t id)
 	lua_pushstring(L, text);
 }
 
-/* The id of the cluster that these members found; sorts them. */
+/* The id of the cluster that these members found; overwrites `ids`. */
 static void push_cluster(lua_State *L, uint64_t *ids, size_t n)
 {
 	qsort(ids, n, sizeof *ids, by_value);
-	unsigned char *bytes = lua_newuserdatauv(L, 8 * n + 1, 0);
-	for (size_t i = 0; i < 8 * n; i++)
-		bytes[i] = (unsigned char)(ids[i / 8] >> (56 - 8 * (i % 8)));
-	push_id(L, hash(bytes, 8 * n));
-	lua_remove(L, -2);
+	for (size_t i = 0; i < n; i++)
+		ids[i] = htobe64(ids[i]);
+	push_id(L, hash(ids, n * sizeof *ids));
 }
 
 /* etcd.founded(member_ids) -> cluster_id */

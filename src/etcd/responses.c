@@ -8,7 +8,6 @@
 #include "runtime/core.h"
 
 #include <lauxlib.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -24,17 +23,8 @@ static const struct form {
 	[ETCD_V2] = { "id", 16, true },
 };
 
-static bool bad(char *why, size_t n, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
-
-static bool bad(char *why, size_t n, const char *fmt, ...)
-{
-	va_list ap;
-
-	va_start(ap, fmt);
-	vfit(why, n, fmt, ap);
-	va_end(ap);
-	return false;
-}
+/* As fit, and is false. */
+#define bad(why, n, ...) (fit(why, n, __VA_ARGS__), false)
 
 /* Copy the words of text that fit into n bytes, on one line and printable. */
 static void excerpt(const char *text, size_t length, char *out, size_t n)
@@ -71,9 +61,9 @@ static bool decode(lua_State *L, const char *body, size_t length, char *why, siz
 	if (*words == '<')
 		return bad(why, n, "HTML instead of JSON: %s", words);
 	if (!json_decode(L, body, length)) {
-		bad(why, n, "%s: %s", lua_tostring(L, -1), words);
+		fit(why, n, "%s: %s", lua_tostring(L, -1), words);
 	} else if (!lua_istable(L, -1)) {
-		bad(why, n, "expected a JSON object or list, got %s", words);
+		fit(why, n, "expected a JSON object or list, got %s", words);
 	} else {
 		return true;
 	}
@@ -168,7 +158,7 @@ static bool push_urls(lua_State *L, const char *key, bool *odd, char *why, size_
 		if (!usable)
 			continue;
 		lua_pushstring(L, url);
-		lua_rawseti(L, from + 1, (lua_Integer)lua_rawlen(L, from + 1) + 1);
+		list_append(L, from + 1);
 	}
 	lua_remove(L, from);
 	return true;
@@ -305,11 +295,10 @@ static void add_alarm(lua_State *L, int alarms, const char *text)
 	    (member && !etcd_id(member + 9, strspn(member + 9, "0123456789"), 10, id)))
 		return;
 	lua_createtable(L, 0, 2);
-	lua_pushlstring(L, kind + 6, n);
-	lua_setfield(L, -2, "alarm");
+	put_bytes(L, "alarm", kind + 6, n);
 	if (member)
 		put_string(L, "member_id", id);
-	lua_rawseti(L, alarms, (lua_Integer)lua_rawlen(L, alarms) + 1);
+	list_append(L, alarms);
 }
 
 /* Push Alarm[] out of the status on top. */
@@ -455,7 +444,7 @@ bool etcd_read_answer(lua_State *L, const char *body, size_t length, char *why, 
 	lua_setfield(L, answer, "counts");
 	ok = move_id(L, from, "cluster_id") && move_id(L, from, "claim") && ok;
 	if (!ok)
-		bad(why, n, "the JSON is not from etcd-bootstrap");
+		fit(why, n, "the JSON is not from etcd-bootstrap");
 	lua_remove(L, from);
 	lua_settop(L, ok ? top + 1 : top);
 	return ok;

@@ -151,22 +151,17 @@ bool etcd_push_member(lua_State *L, const struct target *t, int lists, const cha
 {
 	int top = lua_gettop(L);
 	lua_Integer at = 0;
+	bool listed = lua_rawgeti(L, lists, t->index) == LUA_TTABLE;
 
-	if (lua_rawgeti(L, lists, t->index) != LUA_TTABLE) {
-		lua_settop(L, top);
-		return false;
-	}
-	for (lua_Integer i = 1; lua_rawgeti(L, top + 1, i) == LUA_TTABLE; i++) {
+	for (lua_Integer i = 1; listed && lua_rawgeti(L, top + 1, i) == LUA_TTABLE; i++) {
 		if (is_member(L, t, id))
 			at = at ? -1 : i;
 		lua_settop(L, top + 1);
 	}
-	lua_settop(L, top + 1);
-	if (at > 0)
+	if (at > 0) {
 		lua_rawgeti(L, top + 1, at);
-	else
-		lua_pushnil(L);
-	lua_replace(L, top + 1);
+		lua_replace(L, top + 1);
+	}
 	lua_settop(L, at > 0 ? top + 1 : top);
 	return at > 0;
 }

@@ -160,6 +160,9 @@ static void report_probe(lua_State *L, struct target *t)
 	set_flag(L, "healthy", unknown && t->healthy && t->peer_listed && !t->listed);
 	set_flag(L, "login", t->login);
 	set_flag(L, "serving", strcmp(verdict, "no-quorum") == 0 && t->client.outcome == UNHEALTHY);
+	set_flag(L, "stalled",
+	    unknown && t->client.outcome == SILENT &&
+		(t->peer.outcome == FAILED || t->peer.outcome == REFUSED));
 	set(L, "cluster_id",
 	    (client || !*t->peer_cluster) ? t->status.cluster_id : t->peer_cluster);
 	set(L, "member_id", *t->status.member_id ? t->status.member_id : t->peer_member);

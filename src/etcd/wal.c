@@ -13,9 +13,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
-#define SEGMENT "core.wal.segment"
 /* Bytes of a record's data that are kept: more than the numbers that are read there take.  A whole
  * one holds more than a founder with all its URLs takes. */
 #define NUMBERS 96
@@ -36,24 +34,13 @@ struct told {
 static uint64_t number_in(const struct record *r, uint64_t field)
 {
 	size_t at = 0;
-	uint64_t value[2]; /* key, what follows it */
+	uint64_t key, value;
 
-	while (at < r->kept) {
-		for (int part = 0; part < 2; part++) {
-			unsigned shift = 0;
-
-			value[part] = 0;
-			do {
-				if (at == r->kept || shift > 63)
-					return 0;
-				value[part] |= (uint64_t)(r->head[at] & 0x7f) << shift;
-				shift += 7;
-			} while (r->head[at++] & 0x80);
-		}
-		if ((value[0] & 7) != 0)
+	while (frame_varint(r, &at, &key) && frame_varint(r, &at, &value)) {
+		if ((key & 7) != 0)
 			return 0; /* numbers come first in what etcd writes */
-		if (value[0] >> 3 == field)
-			return value[1];
+		if (key >> 3 == field)
+			return value;
 	}
 	return 0;
 }
@@ -114,7 +101,7 @@ static void note(lua_State *L, const struct record *r, struct told *t)
 		snprintf(name, sizeof name, "%016" PRIx64 "-%016" PRIx64, number_in(r, 2),
 		    number_in(r, 1));
 		lua_pushstring(L, name);
-		lua_rawseti(L, SNAPSHOTS, (lua_Integer)lua_rawlen(L, SNAPSHOTS) + 1);
+		list_append(L, SNAPSHOTS);
 		break;
 	default:
 		break;
@@ -153,14 +140,9 @@ static enum verdict read_segment(
 
 /* Lua ---------------------------------------------------------------------------------------- */
 
-static int close_segment(lua_State *L)
+static void release_segment(void *object)
 {
-	struct segment *g = luaL_checkudata(L, 1, SEGMENT);
-
-	if (g->fd >= 0)
-		close(g->fd);
-	g->fd = -1;
-	return 0;
+	close_fd(&((struct segment *)object)->fd);
 }
 
 /* The last segment ends in a record that was cut.  etcd repairs it, for which it reads this segment
@@ -229,14 +211,9 @@ static enum verdict read_log(
 /* Push a segment that is to be opened, and closed when the function returns. */
 static struct segment *push_segment(lua_State *L, size_t room)
 {
-	struct segment *g = lua_newuserdatauv(L, sizeof *g, 0);
+	struct segment *g = new_scoped(L, release_segment, sizeof *g);
 
-	g->fd = -1;
-	g->error = 0;
-	g->room = room;
-	g->head = NULL;
-	luaL_setmetatable(L, SEGMENT);
-	lua_toclose(L, -1);
+	*g = (struct segment){ .fd = -1, .room = room };
 	return g;
 }
 
@@ -272,9 +249,8 @@ static void push_record(lua_State *L, uint64_t type, const void *data, size_t n)
 {
 	lua_createtable(L, 0, 2);
 	put_integer(L, "type", (lua_Integer)type);
-	lua_pushlstring(L, data, n);
-	lua_setfield(L, -2, "data");
-	lua_rawseti(L, -2, (lua_Integer)lua_rawlen(L, -2) + 1);
+	put_bytes(L, "data", data, n);
+	list_append(L, -2);
 }
 
 /* Add the records to the list on top.  Sums are not heeded here, and what is whole and yet no
@@ -339,7 +315,6 @@ int luaopen_core_wal(lua_State *L)
 		{ NULL, NULL },
 	};
 
-	new_type(L, SEGMENT, close_segment, NULL);
 	wal_reader_register(L);
 	luaL_newlib(L, functions);
 	return 1;

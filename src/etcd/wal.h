@@ -43,6 +43,8 @@ void frame_seek(struct segment *g, uint64_t offset);
 enum verdict frame_read(struct segment *g, uint32_t *sum, struct record *r);
 /* Pass what is left of a frame that holds no sound record. */
 void frame_skip(struct segment *g);
+/* Read the varint at *at in a record's kept data, and advance; false if it is cut or too long. */
+bool frame_varint(const struct record *r, size_t *at, uint64_t *value);
 /* CRC-32C, which goes on from sum. */
 uint32_t frame_sum(uint32_t sum, const unsigned char *s, size_t n);
 /* Why a record is invalid, as the end of a sentence; NULL for another verdict. */

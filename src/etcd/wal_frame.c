@@ -11,6 +11,7 @@
 #include "etcd/wal.h"
 
 #include "os/disk.h"
+#include "runtime/core.h"
 
 #include <endian.h>
 #include <errno.h>
@@ -79,8 +80,7 @@ void frame_seek(struct segment *g, uint64_t offset)
 
 bool frame_open(struct segment *g, const char *path, bool last)
 {
-	if (g->fd >= 0)
-		close(g->fd);
+	close_fd(&g->fd);
 	g->fd = disk_open(path, O_RDONLY | O_NONBLOCK);
 	g->last = last;
 	frame_seek(g, 0);
@@ -284,6 +284,19 @@ enum verdict frame_read(struct segment *g, uint32_t *sum, struct record *r)
 	if (length + padding > rest - sizeof head)
 		return CUT;
 	return read_record(g, length, padding, sum, r);
+}
+
+bool frame_varint(const struct record *r, size_t *at, uint64_t *value)
+{
+	*value = 0;
+	for (unsigned shift = 0; shift < 64 && *at < r->kept; shift += 7) {
+		unsigned char byte = r->head[(*at)++];
+
+		*value |= (uint64_t)(byte & 0x7f) << shift;
+		if (byte < 0x80)
+			return true;
+	}
+	return false;
 }
 
 void frame_skip(struct segment *g)

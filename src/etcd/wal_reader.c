@@ -37,26 +37,13 @@ struct message {
 	size_t size;
 };
 
-static bool next_varint(const struct record *r, size_t *at, uint64_t *value)
-{
-	*value = 0;
-	for (unsigned shift = 0; shift < 64 && *at < r->kept; shift += 7) {
-		unsigned char byte = r->head[(*at)++];
-
-		*value |= (uint64_t)(byte & 0x7f) << shift;
-		if (byte < 0x80)
-			return true;
-	}
-	return false;
-}
-
 static bool decode(const struct record *r, struct message *m)
 {
 	*m = (struct message){ 0 };
 	for (size_t at = 0; at < r->kept;) {
 		uint64_t key, value;
 
-		if (!next_varint(r, &at, &key) || !next_varint(r, &at, &value))
+		if (!frame_varint(r, &at, &key) || !frame_varint(r, &at, &value))
 			return false;
 		if ((key & 7) == 0) {
 			if (key >> 3 < 4)
@@ -94,10 +81,9 @@ static bool append(lua_State *L, const struct record *r)
 	if (r->type != STATE)
 		put_integer(L, "term", (lua_Integer)m.numbers[2]);
 	if (r->type == ENTRY && m.numbers[1] == NORMAL && m.size > 0) {
-		lua_pushlstring(L, (const char *)m.data, m.size);
-		lua_setfield(L, -2, "data");
+		put_bytes(L, "data", (const char *)m.data, m.size);
 	}
-	lua_rawseti(L, BATCH, (lua_Integer)lua_rawlen(L, BATCH) + 1);
+	list_append(L, BATCH);
 	return true;
 }
 
@@ -139,9 +125,7 @@ static int reader_close(lua_State *L)
 {
 	struct reader *reader = luaL_checkudata(L, SELF, READER);
 
-	if (reader->segment.fd >= 0)
-		close(reader->segment.fd);
-	reader->segment.fd = -1;
+	close_fd(&reader->segment.fd);
 	return 0;
 }
 
@@ -153,11 +137,8 @@ static int reader_open(lua_State *L)
 	struct segment opened = { .fd = -1 };
 
 	if (!frame_open(&opened, path, false)) {
-		int error = errno;
-
-		if (opened.fd >= 0)
-			close(opened.fd);
-		return fail_io(L, path, error);
+		close_fd(&opened.fd);
+		return fail_io(L, path, errno);
 	}
 	reader_close(L);
 	lua_getiuservalue(L, SELF, 1);
@@ -234,10 +215,9 @@ static int reader_read(lua_State *L)
 /* wal.reader() -> WalReader */
 int wal_reader(lua_State *L)
 {
-	struct reader *reader = lua_newuserdatauv(L, sizeof *reader, 1);
+	struct reader *reader = new_object(L, READER, sizeof *reader);
 
 	*reader = (struct reader){ .segment.fd = -1 };
-	luaL_setmetatable(L, READER);
 	return 1;
 }
 

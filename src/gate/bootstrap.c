@@ -193,16 +193,14 @@ static bool all_refused(const struct view *v, struct why *why)
 	return true;
 }
 
-static bool marked(const struct view *v)
-{
-	return v->marker.given && v->founding.given && v->marker.cluster == v->founding.cluster;
-}
-
 static bool by_refusals(const struct view *v, const struct plan *p, struct why *why)
 {
+	bool marked =
+	    v->marker.given && v->founding.given && v->marker.cluster == v->founding.cluster;
+
 	if (!all_refused(v, why))
 		return false;
-	if (marked(v) || p->reserve || v->roll_call_waived)
+	if (marked || p->reserve || v->roll_call_waived)
 		return true;
 	return rule_no(why,
 	    "the other nodes refuse connections, so they could be stopped members with data. "

@@ -18,6 +18,14 @@ bool seen_holds(const struct texts *t, const char *s)
 	return false;
 }
 
+bool seen_among(const uint64_t *ids, size_t n, uint64_t id)
+{
+	for (size_t i = 0; i < n; i++)
+		if (ids[i] == id)
+			return true;
+	return false;
+}
+
 bool seen_has_id(const struct texts *ids, uint64_t id)
 {
 	uint64_t listed;
@@ -51,11 +59,6 @@ size_t seen_majority(size_t n)
 
 /* The clusters ---------------------------------------------------------------------------------*/
 
-static bool witness(const struct view *v, const struct probe *p)
-{
-	return p->verdict == QUORUM && p->cluster == v->u;
-}
-
 /* Which of two members has applied more entries; the key decides a tie, so that the same facts
  * always give the same answer. */
 static bool knows_more(const struct probe *p, const struct probe *than)
@@ -67,7 +70,7 @@ static bool knows_more(const struct probe *p, const struct probe *than)
 void seen_clusters(struct view *v)
 {
 	static const struct members nobody;
-	const struct probe *best = NULL;
+	const struct probe *best = NULL, **last = &v->witnesses;
 
 	for (size_t i = 0; i < v->nprobes; i++) {
 		const struct probe *p = &v->probes[i];
@@ -77,36 +80,34 @@ void seen_clusters(struct view *v)
 		v->ids[v->nquorum++] = p->cluster;
 	}
 	v->u = v->nquorum == 1 ? v->ids[0] : 0;
-	for (size_t i = 0; v->u && i < v->nprobes; i++) {
-		const struct probe *p = &v->probes[i];
-		if (witness(v, p) && p->list.n && (!best || knows_more(p, best)))
+	for (size_t i = 0; i < v->nprobes; i++) {
+		struct probe *p = &v->probes[i];
+		if (p->verdict != QUORUM || p->cluster != v->u || !p->list.n)
+			continue;
+		*last = p;
+		last = &p->next;
+		v->nwitnesses++;
+		if (v->u && (!best || knows_more(p, best)))
 			best = p;
 	}
 	v->roster = best ? &best->list : &nobody;
 }
 
-size_t seen_listings(const struct view *v, uint64_t id, size_t *lists)
+size_t seen_listings(const struct view *v, uint64_t id)
 {
 	size_t n = 0;
 
-	*lists = 0;
-	for (size_t i = 0; v->u && i < v->nprobes; i++) {
-		const struct probe *p = &v->probes[i];
-		if (!witness(v, p) || !p->list.n)
-			continue;
-		++*lists;
-		n += seen_member(&p->list, id) != NULL;
-	}
+	for (const struct probe *q = v->witnesses; q; q = q->next)
+		n += seen_member(&q->list, id) != NULL;
 	return n;
 }
 
-const struct member *seen_without_quorum(
-    const struct view *v, uint64_t cluster, uint64_t id, bool founding_too)
+/* Returns the member as a founding or quorumless etcd of this cluster lists it, or NULL. */
+static const struct member *without_quorum(const struct view *v, uint64_t cluster, uint64_t id)
 {
 	for (size_t i = 0; cluster && i < v->nprobes; i++) {
 		const struct probe *p = &v->probes[i];
-		if (p->cluster != cluster ||
-		    (p->verdict != NO_QUORUM && !(founding_too && p->verdict == FOUNDING)))
+		if (p->cluster != cluster || (p->verdict != NO_QUORUM && p->verdict != FOUNDING))
 			continue;
 		const struct member *m = seen_member(&p->list, id);
 		if (m)
@@ -139,7 +140,7 @@ bool seen_resumes(const struct view *v)
 		const struct member *own = seen_member(v->roster, c->member);
 		return c->backup.name && v->u == c->cluster && own && !own->started;
 	}
-	const struct member *m = seen_without_quorum(v, c->cluster, c->member, true);
+	const struct member *m = without_quorum(v, c->cluster, c->member);
 	return m ? !m->started : founding_blank(v, c->cluster);
 }
 
@@ -153,14 +154,19 @@ bool seen_begun(const struct view *v, const struct probe *p)
 
 /* The members ----------------------------------------------------------------------------------*/
 
-bool seen_as(const struct view *v, const struct member *m, enum verdict verdict)
+const struct probe *seen_probe(const struct view *v, const struct member *m, enum verdict verdict)
 {
 	for (size_t i = 0; i < v->nprobes; i++) {
 		const struct probe *p = &v->probes[i];
-		if (p->verdict == verdict && p->cluster == v->u && p->member == m->id && m->id)
-			return true;
+		if (p->verdict == verdict && p->cluster == v->u && p->member == m->id)
+			return p;
 	}
-	return false;
+	return NULL;
+}
+
+bool seen_as(const struct view *v, const struct member *m, enum verdict verdict)
+{
+	return m->id && seen_probe(v, m, verdict);
 }
 
 /* An etcd of the cluster at the member's address that does not say who it is may be the member. */
@@ -187,7 +193,7 @@ bool seen_silent(const struct view *v, const struct member *m)
 
 bool seen_known(const struct view *v, const struct member *m)
 {
-	if (*m->name && (seen_named(v, m->name) || !seen_answers(v, m)))
+	if (*m->name && (seen_named(v, m->name) || v->proposing || !seen_answers(v, m)))
 		return seen_named(v, m->name);
 	for (size_t i = 0; i < v->inventory.n; i++)
 		if (seen_lives_at(v, &v->inventory.at[i], &m->urls))
@@ -246,11 +252,9 @@ size_t seen_votes(const struct view *v, const struct members *list, uint64_t exc
  * smaller majority. */
 bool seen_strong(const struct view *v)
 {
-	for (size_t i = 0; v->u && i < v->nprobes; i++) {
-		const struct members *list = &v->probes[i].list;
+	for (const struct probe *q = v->witnesses; q; q = q->next) {
+		const struct members *list = &q->list;
 		size_t votes = 0;
-		if (!witness(v, &v->probes[i]) || !list->n)
-			continue;
 		for (size_t j = 0; j < list->n; j++) {
 			const struct member *m = &list->at[j];
 			votes += !m->learner && !seen_mine(v, m) && m->id != v->data.member &&

@@ -5,11 +5,6 @@
 
 #include <string.h>
 
-static bool empty_start(const struct view *v, const struct plan *p)
-{
-	return p->action == START && (v->data.state == DATA_EMPTY || v->data.state == DATA_HIDDEN);
-}
-
 static bool asked_to_remove(const struct view *v, uint64_t cluster, uint64_t member)
 {
 	for (size_t i = 0; i < v->nasked; i++)
@@ -50,26 +45,18 @@ const struct member *rule_slot(const struct view *v, uint64_t *cluster)
 	return NULL;
 }
 
-static bool added_here(const struct view *v, uint64_t id)
-{
-	for (size_t i = 0; i < v->nadded; i++)
-		if (v->added[i] == id)
-			return true;
-	return false;
-}
-
 bool rule_amnesia(const struct view *v, const struct plan *p, struct why *why)
 {
 	uint64_t cluster;
 	const struct claim *c = &v->data.claim;
 
-	if (!empty_start(v, p))
+	if (p->action != START || (v->data.state != DATA_EMPTY && v->data.state != DATA_HIDDEN))
 		return true;
 	const struct member *m = rule_slot(v, &cluster);
 	if (!m)
 		return true;
 	if (v->data.state == DATA_HIDDEN) {
-		if (m->started || added_here(v, m->id))
+		if (m->started || seen_among(v->added, v->nadded, m->id))
 			return true;
 	} else if (c->given && c->cluster == cluster && c->member == m->id && !m->started) {
 		return true;
@@ -84,9 +71,9 @@ bool rule_amnesia(const struct view *v, const struct plan *p, struct why *why)
 	return rule_no(why,
 	    "cannot start member %" PRIx64 " of cluster %" PRIx64
 	    " without its data, because acknowledged writes could be lost. Mount its data volume. "
-	    "If the data is gone, run `etcdctl member remove %" PRIx64
-	    "` so that this node joins as a new member",
-	    m->id, cluster, m->id);
+	    "If the data is gone, stop the service and run `etcd-bootstrap leave`, so that this "
+	    "node joins as a new member at its next start",
+	    m->id, cluster);
 }
 
 /* The URL of an etcd that answers as this disk's member while no etcd runs on this machine.  One
@@ -123,14 +110,12 @@ static bool runs_on_data(const struct view *v, struct why *why)
 
 static bool start_with_data(const struct view *v, struct why *why)
 {
-	size_t lists;
-
 	if (!runs_on_data(v, why))
 		return false;
 	if (!v->u)
 		return true;
 	if (v->u == v->data.cluster) {
-		if (!seen_listings(v, v->data.member, &lists) && seen_strong(v))
+		if (!seen_listings(v, v->data.member) && seen_strong(v))
 			return rule_no(why,
 			    "member %" PRIx64 " was removed from cluster %" PRIx64
 			    ", so its data is obsolete; move %s/member away so that this node "
@@ -138,9 +123,8 @@ static bool start_with_data(const struct view *v, struct why *why)
 			    v->data.member, v->u, v->data.path);
 		return true;
 	}
-	for (size_t i = 0; i < v->nown; i++)
-		if (v->own_clusters[i] == v->data.cluster)
-			return true;
+	if (seen_among(v->own_clusters, v->nown, v->data.cluster))
+		return true;
 	return rule_no(why,
 	    "the data in %s belongs to cluster %" PRIx64 ", but the running cluster is %" PRIx64
 	    "; mount the right volume, or move %s/member away (do not delete it) to join the "
@@ -151,7 +135,6 @@ static bool start_with_data(const struct view *v, struct why *why)
 static bool start_without_data(const struct view *v, struct why *why)
 {
 	uint64_t cluster;
-	size_t lists = 0;
 	const struct member *m = rule_slot(v, &cluster);
 
 	if (v->me.running && (v->data.state == DATA_EMPTY || !m || v->me.member != m->id))
@@ -166,7 +149,7 @@ static bool start_without_data(const struct view *v, struct why *why)
 		return rule_no(why,
 		    "the policy's custom `decide` function tried to start etcd with an empty data "
 		    "directory before this node was added to a cluster; fix that function");
-	if (v->u && (seen_listings(v, m->id, &lists) < lists))
+	if (v->u && seen_listings(v, m->id) < v->nwitnesses)
 		return rule_no(why,
 		    "the members disagree on whether member %" PRIx64
 		    " exists, because a membership change is still being applied; retrying",
@@ -300,10 +283,8 @@ static bool cannot_finish(const struct view *v, struct why *why)
 	return true;
 }
 
-static bool disk_obsolete(const struct view *v, struct why *why)
+static bool disk_obsolete(const struct view *v, const struct plan *p, struct why *why)
 {
-	size_t lists;
-
 	if (v->data.state != DATA_MEMBER)
 		return rule_no(why,
 		    "the data directory %s holds no readable etcd data, but the policy's custom "
@@ -314,10 +295,7 @@ static bool disk_obsolete(const struct view *v, struct why *why)
 		    "etcd is using the data directory %s; stop etcd on this node first",
 		    v->data.path);
 	if (v->nquorum == 2)
-		return rule_no(why,
-		    "split brain: two clusters have quorum, %" PRIx64 " and %" PRIx64
-		    "; stop etcd in the cluster that the clients do not use, and keep its data",
-		    v->ids[0], v->ids[1]);
+		return rule_rivals(v, p, why);
 	if (!v->nquorum)
 		return cannot_finish(v, why);
 	if (v->u != v->data.cluster)
@@ -329,7 +307,7 @@ static bool disk_obsolete(const struct view *v, struct why *why)
 				 "; mount the right volume, or move %s/member away yourself (do "
 				 "not delete it) to join the running cluster",
 				 v->data.path, v->data.cluster, v->u, v->data.path);
-	if (seen_listings(v, v->data.member, &lists) || !lists || !seen_strong(v))
+	if (seen_listings(v, v->data.member) || !seen_strong(v))
 		return rule_no(why,
 		    "a majority of cluster %" PRIx64 " has not confirmed that member %" PRIx64
 		    " was removed, so the cluster may still need %s; keep the data and start etcd "
@@ -354,9 +332,9 @@ static bool address_mine(const struct view *v, const struct plan *p, struct why 
 		return rule_no(why,
 		    "member %" PRIx64
 		    " is a learner, and some etcd versions turn a learner into a voter when its "
-		    "peer URL is updated; run `etcdctl member remove %" PRIx64
-		    "` so that this node joins again at its new address",
-		    p->member, p->member);
+		    "peer URL is updated; stop the service and run `etcd-bootstrap leave`, so that "
+		    "this node joins at its new address at its next start",
+		    p->member);
 	if (seen_here(v, m))
 		return rule_no(why,
 		    "member %" PRIx64
@@ -376,17 +354,16 @@ static bool leaves_itself(const struct view *v, const struct plan *p, struct why
 	bool seen = v->data.state == DATA_MEMBER;
 	bool hidden = v->data.state == DATA_HIDDEN && v->me.running;
 	uint64_t cluster = seen ? v->data.cluster : v->me.cluster;
-	size_t lists;
 
 	if (!m || (!seen && !hidden) || cluster != v->u ||
 	    (seen ? v->data.member : v->me.member) != m->id)
 		return rule_no(why,
 		    "member %" PRIx64 " does not belong to this node; run `etcd-bootstrap leave` "
-		    "on that member's own node, or use `etcdctl member remove`",
+		    "on that member's own node",
 		    p->member);
 	if (seen && !runs_on_data(v, why))
 		return false;
-	if (seen_listings(v, m->id, &lists) < lists)
+	if (seen_listings(v, m->id) < v->nwitnesses)
 		return rule_no(why,
 		    "the members disagree on whether member %" PRIx64
 		    " exists, because a membership change is still being applied; retrying",
@@ -427,7 +404,7 @@ bool rule_data_dir(const struct view *v, const struct plan *p, struct why *why)
 	case START:
 		return disk_starts(v, why);
 	case ASIDE:
-		return disk_obsolete(v, why);
+		return disk_obsolete(v, p, why);
 	case UPDATE:
 		return address_mine(v, p, why);
 	case LEAVE:

@@ -2,8 +2,8 @@
  * SPDX-License-Identifier: MIT
  */
 #include "gate/field.h"
+#include "runtime/core.h"
 
-#include <lauxlib.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -11,15 +11,23 @@
 
 static void expect(struct reader *r, int type, const char *what)
 {
-	if (lua_type(r->L, -1) != type)
+	if (r->lenient && type == LUA_TSTRING) {
+		luaL_tolstring(r->L, -1, NULL);
+		lua_copy(r->L, -1, -2);
+		list_append(r->L, r->anchor);
+	} else if (r->lenient && type == LUA_TTABLE && !lua_istable(r->L, -1)) {
+		lua_newtable(r->L);
+		lua_replace(r->L, -2);
+	} else if (!r->lenient && lua_type(r->L, -1) != type) {
 		luaL_error(r->L, INVALID "a %s, got %s", what, lua_typename(r->L, type),
 		    luaL_typename(r->L, -1));
+	}
 }
 
 /* Pushes a field and returns true, or pushes nothing if it is missing. */
 static bool push(struct reader *r, const char *key, int type)
 {
-	if (lua_getfield(r->L, -1, key) == LUA_TNIL) {
+	if (lua_getfield(r->L, -1, key) == LUA_TNIL && !(r->lenient && type == LUA_TTABLE)) {
 		lua_pop(r->L, 1);
 		return false;
 	}
@@ -27,17 +35,12 @@ static bool push(struct reader *r, const char *key, int type)
 	return true;
 }
 
-static void anchor(struct reader *r)
-{
-	lua_rawseti(r->L, r->anchor, (lua_Integer)lua_rawlen(r->L, r->anchor) + 1);
-}
-
 void *field_allocate(struct reader *r, size_t n, size_t size)
 {
 	void *p = lua_newuserdatauv(r->L, n ? n * size : 1, 0);
 
 	memset(p, 0, n ? n * size : 1);
-	anchor(r);
+	list_append(r->L, r->anchor);
 	return p;
 }
 
@@ -56,7 +59,7 @@ static const char *text_on_top(struct reader *r, const char *what)
 		luaL_addstring(&b, s[i] ? (char[]){ s[i], '\0' } : "\\0\x7f");
 	luaL_pushresult(&b);
 	s = lua_tostring(r->L, -1);
-	anchor(r);
+	list_append(r->L, r->anchor);
 	return s;
 }
 
@@ -114,7 +117,12 @@ uint64_t field_as_id(struct reader *r, const char *s, const char *what)
 
 uint64_t field_id(struct reader *r, const char *key)
 {
-	return field_as_id(r, field_text(r, key), key);
+	if (!r->lenient)
+		return field_as_id(r, field_text(r, key), key);
+	uint64_t hash = 0xcbf29ce484222325; /* FNV-1a: invented IDs are only ever compared */
+	for (const char *s = field_string(r, key); *s; s++)
+		hash = (hash ^ (unsigned char)*s) * 0x100000001b3;
+	return hash;
 }
 
 bool field_enter(struct reader *r, const char *key)
@@ -131,7 +139,9 @@ void field_require(struct reader *r, const char *key)
 
 void field_check_entry(struct reader *r, const char *what)
 {
-	if (!lua_istable(r->L, -1))
+	if (r->lenient)
+		expect(r, LUA_TTABLE, what);
+	else if (!lua_istable(r->L, -1))
 		luaL_error(
 		    r->L, INVALID "tables as entries, got %s", what, luaL_typename(r->L, -1));
 }
@@ -166,15 +176,6 @@ struct texts field_texts(struct reader *r, const char *key)
 	return t;
 }
 
-size_t field_count(struct reader *r)
-{
-	size_t n = 0;
-
-	for (lua_pushnil(r->L); lua_next(r->L, -2); lua_pop(r->L, 1))
-		n++;
-	return n;
-}
-
 const char *field_key(struct reader *r, const char *what)
 {
 	lua_pushvalue(r->L, -2);
@@ -189,7 +190,7 @@ struct texts field_values(struct reader *r, const char *key)
 
 	if (!field_enter(r, key))
 		return t;
-	t.at = field_allocate(r, field_count(r), sizeof *t.at);
+	t.at = field_allocate(r, count_keys(r->L, -1), sizeof *t.at);
 	for (lua_pushnil(r->L); lua_next(r->L, -2); lua_pop(r->L, 1))
 		t.at[t.n++] = text_on_top(r, key);
 	lua_pop(r->L, 1);

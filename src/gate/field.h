@@ -1,6 +1,6 @@
 /* field.h - typed access to the fields of the facts table.
  *
- * Our own Lua builds the facts, so a wrong type is a bug and raises.  Unless noted, a function
+ * Our own Lua builds the facts that rules see, so a wrong type raises.  Unless noted, a function
  * reads the table on top of the stack and leaves the stack as it was; `what` names the field in
  * errors. SPDX-License-Identifier: MIT
  */
@@ -11,7 +11,8 @@
 
 struct reader {
 	lua_State *L;
-	int anchor; /* index of the table that owns what is allocated */
+	int anchor;   /* index of the table that owns what is allocated */
+	bool lenient; /* converts instead of raising; a missing table is empty.  Never for a rule */
 };
 
 /* Returns n zeroed elements that live as long as the anchor. */
@@ -35,8 +36,6 @@ void field_require(struct reader *r, const char *key);
 void field_element(struct reader *r, size_t i, const char *what);
 /* Raises unless the value on top is a table. */
 void field_check_entry(struct reader *r, const char *what);
-/* Returns the number of pairs. */
-size_t field_count(struct reader *r);
 /* Returns the key of the pair that lua_next has pushed. */
 const char *field_key(struct reader *r, const char *what);
 /* Returns the strings of the list on top. */

@@ -31,8 +31,8 @@ static struct {
 /* Who may ask for an action: a policy, or only the program itself. */
 enum { OURS, POLICY };
 
-/* Everything that a plan can ask for; lua/cluster/apply/actions.lua has a row for each.  What holds
- * for new, holds for the marker that is reserved for it. */
+/* Everything that a plan can ask for; lua/reconcile/apply/actions.lua has a row for each.  What
+ * holds for new, holds for the marker that is reserved for it. */
 static const struct asked {
 	const char *name;
 	enum action action;
@@ -169,6 +169,8 @@ static struct plan read_plan(lua_State *L, int index)
 	p.restore = !strcmp(name, "restore");
 	lua_getfield(L, index, "learner");
 	p.learner = lua_toboolean(L, -1);
+	lua_getfield(L, index, "ordered");
+	p.ordered = lua_toboolean(L, -1);
 	lua_getfield(L, index, "member");
 	if (lua_type(L, -1) == LUA_TSTRING
 		? !field_parse_id(lua_tostring(L, -1), &p.member) || !p.member
@@ -177,7 +179,7 @@ static struct plan read_plan(lua_State *L, int index)
 		    "internal error: gate.check got an invalid plan: the action '%s' needs the "
 		    "decimal id of a member",
 		    name);
-	lua_pop(L, 3);
+	lua_pop(L, 4);
 	return p;
 }
 
@@ -259,6 +261,8 @@ static void push_allowed(lua_State *L, const struct view *v, const struct plan *
 	} else if (p->action == START) {
 		const struct member *m = rule_slot(v, &cluster);
 		member = m ? m->id : 0;
+	} else if (p->action == REJOIN) {
+		cluster = p->ordered ? v->order.successor : seen_relative(v);
 	} else if (p->action == RECOVER) {
 		struct recovered recovered = seen_next_recovery(v);
 		cluster = recovered.cluster;
@@ -311,8 +315,7 @@ static int gate_check(lua_State *L)
 	lua_settop(L, 3);
 	struct plan p = read_plan(L, 2);
 	read_overrides(L, 3, waived);
-	lua_newtable(L);
-	view_read(L, &v, 4);
+	view_read(L, &v);
 	v.changed_at = changes.at;
 	v.roll_call_waived = waived[rule_named("roll-call") - rules];
 	for (size_t i = 0; i < RULES; i++) {
@@ -325,9 +328,8 @@ static int gate_check(lua_State *L)
 		lua_pushstring(L, r->name);
 		return 3;
 	}
-	struct permit *permit = lua_newuserdatauv(L, sizeof *permit, 1);
+	struct permit *permit = new_object(L, PERMIT, sizeof *permit);
 	*permit = (struct permit){ .change = p.action & CHANGES, .changes = changes.count };
-	luaL_setmetatable(L, PERMIT);
 	push_allowed(L, &v, &p);
 	lua_setiuservalue(L, -2, 1);
 	return 1;
@@ -340,8 +342,7 @@ static int gate_previous_cluster(lua_State *L)
 	struct why evidence, advice = { "" };
 
 	lua_settop(L, 1);
-	lua_newtable(L);
-	view_read(L, &v, 2);
+	view_read(L, &v);
 	if (!rule_evidence(&v, &evidence)) {
 		lua_pushnil(L);
 		return 1;
@@ -360,24 +361,81 @@ static int gate_restore_blocked(lua_State *L)
 	struct why why = { "" };
 
 	lua_settop(L, 1);
-	lua_newtable(L);
-	view_read(L, &v, 2);
+	view_read(L, &v);
 	lua_pushstring(L, rule_restorable(&v, &why) ? NULL : why.text);
 	return 1;
 }
 
-/* gate.successor(facts) -> cluster ID, whether it has had quorum | nil */
+/* gate.successor(facts) -> cluster ID | nil, whether it has had quorum, whether the local etcd may
+ * still be electing a leader */
 static int gate_successor(lua_State *L)
 {
 	struct view v = { 0 };
 
 	lua_settop(L, 1);
-	lua_newtable(L);
-	view_read(L, &v, 2);
+	view_read(L, &v);
 	uint64_t superseder = seen_superseder(&v);
 	push_id(L, superseder ? superseder : seen_recovered(&v));
-	lua_pushboolean(L, superseder != 0);
+	lua_pushboolean(L, superseder && !seen_electing(&v));
+	lua_pushboolean(L, seen_electing(&v));
+	return 3;
+}
+
+/* gate.forks(facts) -> the successors that are forks, a related cluster that has quorum | nil */
+static int gate_forks(lua_State *L)
+{
+	struct view v = { 0 };
+
+	lua_settop(L, 1);
+	view_read(L, &v);
+	lua_newtable(L);
+	for (size_t i = 0; i <= v.nprobes; i++) {
+		uint64_t successor = seen_fork_at(&v, i);
+
+		if (!successor)
+			continue;
+		push_id(L, successor);
+		list_append(L, -2);
+	}
+	push_id(L, seen_relative(&v));
 	return 2;
+}
+
+/* gate.liveness(facts, member) -> {gone, exhaustive, renamed} */
+static int gate_liveness(lua_State *L)
+{
+	struct view v;
+	struct members roster;
+
+	lua_settop(L, 2);
+	const struct member m = view_read_query(L, &v, &roster);
+	const char *asked_as = seen_asked_as(&v, &(struct founder){ m.name, m.urls });
+	lua_createtable(L, 0, 3);
+	put_boolean(L, "gone", !seen_alive(&v, m.name, &m.urls));
+	put_boolean(L, "exhaustive", seen_exhaustive(&v, m.name));
+	put_string(L, "renamed", asked_as != m.name ? asked_as : NULL);
+	return 1;
+}
+
+/* gate.unmatched(facts, member) -> Instance[] */
+static int gate_unmatched(lua_State *L)
+{
+	struct view v;
+	struct members roster;
+	size_t position = 0;
+
+	lua_settop(L, 2);
+	const struct member m = view_read_query(L, &v, &roster);
+	const struct who who = { v.u, m.id, m.name, &m.urls, m.started, NULL };
+	lua_getfield(L, 1, "inventory");
+	lua_getfield(L, -1, "instances");
+	lua_newtable(L);
+	for (const struct instance *in; (in = seen_unmatched(&v, &who, position));) {
+		position = (size_t)(in - v.inventory.at) + 1;
+		lua_geti(L, -2, (lua_Integer)position);
+		list_append(L, -2);
+	}
+	return 1;
 }
 
 /* gate.rules() -> {name, override, actions}[] */
@@ -435,23 +493,6 @@ static int gate_off(lua_State *L)
 	}
 	return 0;
 }
-
-/* gate.liveness(facts, member ID) -> dead, an unmatched instance or nil   for the oracle alone */
-static int gate_liveness(lua_State *L)
-{
-	struct view v = { 0 };
-	uint64_t id = 0;
-
-	field_parse_id(luaL_checkstring(L, 2), &id);
-	lua_newtable(L);
-	view_read(L, &v, lua_gettop(L));
-	const struct member *m = seen_member(v.roster, id);
-	luaL_argcheck(L, m, 2, "no such member");
-	const struct instance *unmatched = seen_stranger_to(&v, m);
-	lua_pushboolean(L, !seen_alive(&v, m->name, &m->urls));
-	lua_pushstring(L, unmatched ? unmatched->id : NULL);
-	return 2;
-}
 #endif
 
 int luaopen_core_gate(lua_State *L)
@@ -461,8 +502,10 @@ int luaopen_core_gate(lua_State *L)
 		{ "previous_cluster", gate_previous_cluster },
 		{ "restore_blocked", gate_restore_blocked }, { "rules", gate_rules },
 		{ "seconds", gate_seconds }, { "successor", gate_successor },
+		{ "forks", gate_forks }, { "liveness", gate_liveness },
+		{ "unmatched", gate_unmatched },
 #ifdef GATE_TEST
-		{ "liveness", gate_liveness }, { "off", gate_off },
+		{ "off", gate_off },
 #endif
 		{ NULL, NULL } };
 

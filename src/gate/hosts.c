@@ -49,16 +49,20 @@ static bool one_of(const struct texts *hosts, const char *url)
 	return false;
 }
 
+static bool overlap(const struct texts *hosts, const struct texts *urls)
+{
+	for (size_t i = 0; urls && i < urls->n; i++)
+		if (one_of(hosts, urls->at[i]))
+			return true;
+	return false;
+}
+
 bool seen_same_place(const struct view *v, const char *url, const char *other)
 {
 	const struct texts *here = addresses_of(v, url), *there = addresses_of(v, other);
 
-	if (same_host(url, other) || one_of(here, other) || one_of(there, url))
-		return true;
-	for (size_t i = 0; here && i < here->n; i++)
-		if (one_of(there, here->at[i]))
-			return true;
-	return false;
+	return same_host(url, other) || one_of(here, other) || one_of(there, url) ||
+	       overlap(there, here);
 }
 
 bool seen_any_place(const struct view *v, const struct texts *urls, const char *url)
@@ -81,20 +85,14 @@ bool seen_lives_at(const struct view *v, const struct instance *in, const struct
 
 bool seen_at_mine(const struct view *v, const struct member *m)
 {
-	for (size_t i = 0; i < v->me.urls.n; i++)
-		if (one_of(&m->urls, v->me.urls.at[i]))
-			return true;
-	return false;
+	return overlap(&m->urls, &v->me.urls);
 }
 
 bool seen_named_here(const struct view *v, const struct member *m)
 {
-	for (size_t i = 0; i < m->urls.n; i++) {
-		const struct texts *there = addresses_of(v, m->urls.at[i]);
-		for (size_t j = 0; there && j < there->n; j++)
-			if (one_of(&v->me.addresses, there->at[j]))
-				return true;
-	}
+	for (size_t i = 0; i < m->urls.n; i++)
+		if (overlap(&v->me.addresses, addresses_of(v, m->urls.at[i])))
+			return true;
 	return false;
 }
 
@@ -121,12 +119,7 @@ static bool here(const struct view *v, const char *url)
 
 	if (one_of(&v->me.addresses, url))
 		return true;
-	if (!there)
-		return seen_is_name(url);
-	for (size_t i = 0; i < there->n; i++)
-		if (one_of(&v->me.addresses, there->at[i]))
-			return true;
-	return false;
+	return there ? overlap(&v->me.addresses, there) : seen_is_name(url);
 }
 
 bool seen_here(const struct view *v, const struct member *m)

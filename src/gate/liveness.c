@@ -1,5 +1,8 @@
 /* liveness.c - whether the machine of a member, or of a founder, is proven to be gone, by the
  * provider's list: a machine that is merely not listed may be there under another name.
+ *
+ * Policies get their answers here too (`proposing`).  Those are part of sdk.facts and must not
+ * change, so the few conditions that only the gate applies are marked where they occur.
  * SPDX-License-Identifier: MIT
  */
 #include "gate/seen.h"
@@ -38,11 +41,20 @@ static bool forgotten(const struct view *v, const char *name)
 	       seen_known_voters(v) >= seen_majority(seen_voters(v->roster));
 }
 
-/* Whether it proves that a machine is gone when no machine of this name is listed. */
-static bool absence_counts(const struct view *v, const char *name)
+bool seen_exhaustive(const struct view *v, const char *name)
 {
-	return (v->inventory.exhaustive || forgotten(v, name)) && !seen_incomplete(v) &&
-	       seen_settled(v);
+	bool complete = v->proposing ? v->inventory.complete : !seen_incomplete(v);
+
+	return (v->inventory.exhaustive || forgotten(v, name)) && complete && seen_settled(v);
+}
+
+/* Whether a machine of this name or, for "", at this address is listed, in any state. */
+static bool is_listed(const struct view *v, const char *name, const struct texts *urls)
+{
+	for (size_t i = 0; !*name && i < v->inventory.n; i++)
+		if (seen_lives_at(v, &v->inventory.at[i], urls))
+			return true;
+	return *name && seen_named(v, name);
 }
 
 const char *seen_alive(const struct view *v, const char *name, const struct texts *urls)
@@ -67,46 +79,45 @@ const char *seen_alive(const struct view *v, const char *name, const struct text
 			return "the provider still lists an instance at its address";
 	if (!*name && placed && seen_settled(v))
 		return NULL;
-	if (!absence_counts(v, name))
+	if (!seen_exhaustive(v, name))
 		return "its instance is not listed, but the provider's list may be stale or "
 		       "partial";
 	return NULL;
 }
 
-/* Whether the only sign that the machine is gone is that it is not listed. */
-static bool merely_absent(const struct view *v, const struct who *who)
+/* Whether an address of the machine is this name, or a host name that begins with it. */
+static bool abbreviates(
+    const struct view *v, const struct instance *in, const char *address, const char *name)
 {
-	if (*who->name)
-		return !seen_named(v, who->name) && !forgotten(v, who->name);
-	for (size_t i = 0; i < v->inventory.n; i++)
-		if (seen_lives_at(v, &v->inventory.at[i], who->urls))
-			return false;
-	return true;
+	size_t n = strlen(name);
+
+	if (strncasecmp(address, name, n) != 0 || (address[n] && address[n] != '.'))
+		return false;
+	if (!v->proposing)
+		return !address[n] || seen_is_name(address);
+	bool first_label = in->hostname && !strcmp(address, in->hostname) && !strchr(name, '.');
+	return (!address[n] || first_label) && strcspn(address, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") >= n;
 }
 
 /* Whether a member of that name is called as the machine is, by anything that the provider says of
  * it; of its host name the first part is enough. */
-static bool called(const struct instance *in, const char *name)
+static bool called(const struct view *v, const struct instance *in, const char *name)
 {
-	size_t n = strlen(name);
-
-	if (!n)
+	if (!*name)
 		return false;
 	if (!strcmp(in->id, name) || (in->name && !strcmp(in->name, name)) ||
 	    (in->title && !strcmp(in->title, name)))
 		return true;
-	for (size_t i = 0; i < in->addresses.n; i++) {
-		const char *a = in->addresses.at[i];
-		if (!strncasecmp(a, name, n) && (!a[n] || (a[n] == '.' && seen_is_name(a))))
+	for (size_t i = 0; i < in->addresses.n; i++)
+		if (abbreviates(v, in, in->addresses.at[i], name))
 			return true;
-	}
 	return false;
 }
 
 /* Whether the machine is called as a member is, is at its address, or answers as it. */
 static bool fits(const struct view *v, const struct instance *in, const struct who *who)
 {
-	if (called(in, who->name) || seen_lives_at(v, in, who->urls))
+	if (called(v, in, who->name) || seen_lives_at(v, in, who->urls))
 		return true;
 	for (size_t i = 0; who->id && i < v->nprobes; i++)
 		if (v->probes[i].member == who->id && !strcmp(v->probes[i].key, in->id))
@@ -169,20 +180,25 @@ static bool may_be_me(const struct view *v, const struct who *who)
 	return v->data.state != DATA_EMPTY && v->data.state != DATA_HIDDEN;
 }
 
-const struct instance *seen_stranger(const struct view *v, const struct who *who)
+const struct instance *seen_unmatched(const struct view *v, const struct who *who, size_t from)
 {
-	const struct inventory *list = &v->inventory;
-
-	for (size_t i = 0; i < list->n && merely_absent(v, who); i++) {
-		const struct instance *in = &list->at[i];
+	if (forgotten(v, who->name))
+		return NULL;
+	for (size_t i = from; i < v->inventory.n; i++) {
+		const struct instance *in = &v->inventory.at[i];
 		bool me = v->me.id && !strcmp(in->id, v->me.id);
 		if (in->state == DEAD || (me && !may_be_me(v, who)))
 			continue;
-		bool other = of_another(v, in, who) && !called(in, who->name);
+		bool other = of_another(v, in, who) && !called(v, in, who->name);
 		if (me || (!other && !says_another(v, in, who)))
 			return in;
 	}
 	return NULL;
+}
+
+const struct instance *seen_stranger(const struct view *v, const struct who *who)
+{
+	return is_listed(v, who->name, who->urls) ? NULL : seen_unmatched(v, who, 0);
 }
 
 bool seen_younger(const struct view *v, const struct member *m)
@@ -190,11 +206,8 @@ bool seen_younger(const struct view *v, const struct member *m)
 	const struct inventory *in = &v->inventory;
 	double read = v->now - (v->clock - in->read);
 
-	if (*m->name && seen_named(v, m->name))
+	if (is_listed(v, m->name, &m->urls))
 		return false;
-	for (size_t i = 0; !*m->name && i < in->n; i++)
-		if (seen_lives_at(v, &in->at[i], &m->urls))
-			return false;
 	for (size_t i = 0; i < v->nabsent; i++)
 		if (v->absent[i].member == m->id)
 			return v->absent[i].at > read - in->lag;
@@ -221,5 +234,5 @@ const char *seen_asked_as(const struct view *v, const struct founder *f)
 			return f->name;
 		name = a->name;
 	}
-	return name && absence_counts(v, f->name) ? name : f->name;
+	return name && seen_exhaustive(v, f->name) ? name : f->name;
 }

@@ -86,7 +86,6 @@ static bool unshared(const struct view *v, const struct member *m, struct why *w
 bool rule_not_proven_dead(const struct view *v, const struct plan *p, struct why *why)
 {
 	const struct member *m = seen_member(v->roster, p->member);
-	size_t lists;
 
 	if (p->action != REMOVE)
 		return !m || unshared(v, m, why);
@@ -97,7 +96,7 @@ bool rule_not_proven_dead(const struct view *v, const struct plan *p, struct why
 		    p->member);
 	if (!unshared(v, m, why))
 		return false;
-	if (seen_listings(v, m->id, &lists) < lists)
+	if (seen_listings(v, m->id) < v->nwitnesses)
 		return rule_no(why,
 		    "the members disagree on whether member %" PRIx64
 		    " (%s) exists, because a membership change is still being applied; retrying",
@@ -113,8 +112,8 @@ bool rule_not_proven_dead(const struct view *v, const struct plan *p, struct why
 	if (alive)
 		return rule_no(why,
 		    "member %" PRIx64 " (%s) may still be running: %s; if the member is "
-		    "permanently lost, run `etcdctl member remove %" PRIx64 "`",
-		    m->id, seen_name(m), alive, m->id);
+		    "permanently lost, terminate its instance or mark it as dead in a static list",
+		    m->id, seen_name(m), alive);
 	if (!seen_silent(v, m) && !seen_answers(v, m))
 		return rule_no(why,
 		    "member %" PRIx64
@@ -150,16 +149,14 @@ bool rule_quorum_after(const struct view *v, const struct plan *p, struct why *w
 		return rule_no(why,
 		    "no cluster with quorum responds, and a membership change needs quorum; "
 		    "run `etcd-bootstrap diagnose` to see which members are down");
-	for (size_t i = 0; i < v->nprobes; i++) {
-		const struct members *list = &v->probes[i].list;
+	for (const struct probe *q = v->witnesses; q; q = q->next) {
+		const struct members *list = &q->list;
 		const struct member *m = seen_member(list, p->member);
-		if (v->probes[i].verdict != QUORUM || v->probes[i].cluster != v->u || !list->n)
-			continue;
 		if (p->action == PROMOTE && (!m || !m->learner))
 			return rule_no(why,
 			    "etcd on %s does not list member %" PRIx64
 			    " as a learner, so it may already be promoted or removed; retrying",
-			    v->probes[i].key, p->member);
+			    q->key, p->member);
 		size_t after = seen_voters(list), up = seen_votes(v, list, p->member);
 		after -= p->action & (REMOVE | LEAVE) && m && !m->learner;
 		after += p->action == PROMOTE || (p->action == ADD && !p->learner);
@@ -178,12 +175,9 @@ bool rule_quorum_after(const struct view *v, const struct plan *p, struct why *w
 
 bool rule_pending(const struct view *v, const struct plan *p, struct why *why)
 {
-	for (size_t i = 0; i < v->nprobes; i++) {
-		const struct members *list = &v->probes[i].list;
-		if (v->probes[i].verdict != QUORUM || v->probes[i].cluster != v->u)
-			continue;
-		for (size_t j = 0; j < list->n; j++) {
-			const struct member *m = &list->at[j];
+	for (const struct probe *q = v->witnesses; q; q = q->next) {
+		for (size_t j = 0; j < q->list.n; j++) {
+			const struct member *m = &q->list.at[j];
 			if (m->id != p->member && m->learner)
 				return rule_no(why,
 				    "member %" PRIx64
@@ -194,9 +188,9 @@ bool rule_pending(const struct view *v, const struct plan *p, struct why *why)
 				return rule_no(why,
 				    "member %" PRIx64
 				    " (%s) was added and has not started yet, and members join or "
-				    "leave one at a time; start that member, or remove it with "
-				    "`etcdctl member remove %" PRIx64 "`",
-				    m->id, seen_name(m), m->id);
+				    "leave one at a time; start that member, or terminate its "
+				    "instance so that it is evicted",
+				    m->id, seen_name(m));
 		}
 	}
 	return true;

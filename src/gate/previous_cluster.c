@@ -54,9 +54,11 @@ void rule_remedy(const struct view *v, struct why *why)
 	if (v->backups.unknown)
 		rule_append(why, "repair access to the backup store first. ");
 	rule_append(why,
-	    "%s restore the data, stop the service on all nodes, then run `%s` on each. To start "
-	    "empty instead, pass `--override previous-cluster`",
-	    v->backups.unknown ? "To" : "to", command);
+	    "%s restore the data, use `%s`. Under `supervise`, start the service on all nodes and "
+	    "run `%s --cluster --yes` on one. Otherwise stop the service on "
+	    "all nodes and run the first command on each. To start empty instead, pass "
+	    "`--override previous-cluster`",
+	    v->backups.unknown ? "To" : "to", command, command);
 }
 
 bool rule_previous_cluster(const struct view *v, const struct plan *p, struct why *why)

@@ -46,15 +46,33 @@ static bool has_data(const struct view *v, struct why *why)
 	    v->data.path);
 }
 
+/* Damaged data has no log to compare, and no write that a recovery could save. */
+static bool follows_order(const struct view *v, struct why *why)
+{
+	const struct position *limit = &v->order.limit, *log = &v->order.log;
+
+	if (!v->order.successor || !seen_working(v, v->order.successor) || !limit->given)
+		return rule_no(why, "no cluster with quorum shows that the order to replace this "
+				    "node's cluster was completed");
+	if (v->data.locked || (v->data.state != DATA_MEMBER && v->data.state != DATA_DAMAGED))
+		return rule_no(why, "the data directory %s is in use or unreadable", v->data.path);
+	if (v->data.state == DATA_DAMAGED ||
+	    (log->given && (log->term < limit->term ||
+			       (log->term == limit->term && log->index <= limit->index))))
+		return true;
+	return rule_no(why,
+	    "this node may have writes that were not known when cluster %" PRIx64
+	    " replaced its own. To give them up and join, run `etcd-bootstrap recover --rejoin "
+	    "--yes`",
+	    v->order.successor);
+}
+
 bool rule_recovery(const struct view *v, const struct plan *p, struct why *why)
 {
+	if (p->action == REJOIN && p->ordered)
+		return follows_order(v, why);
 	if (p->action == REJOIN) {
-		if (seen_working(v, v->data.cluster) && seen_superseder(v))
-			return rule_no(why,
-			    "the replaced cluster %" PRIx64
-			    " still has quorum; stop etcd on its members first",
-			    v->data.cluster);
-		if (v->u && seen_superseder(v) == v->u)
+		if (seen_relative(v))
 			return true;
 		return rule_no(why, "--rejoin found no cluster with quorum that replaced this "
 				    "node's cluster; start "
@@ -150,8 +168,8 @@ static bool better_than_backup(const struct view *v, struct why *why)
 	if (v->recovery.backup && v->recovery.ceiling < v->recovery.needed)
 		return rule_no(why,
 		    "backup %s has newer data than this node. To keep those writes, stop the "
-		    "service on "
-		    "all nodes, then run `%s` on each. To recover without them, pass `--override "
+		    "service on all nodes, then run `%s` on each; under `supervise`, run it once "
+		    "with `--cluster --yes` instead. To recover without them, pass `--override "
 		    "survivors`",
 		    v->recovery.backup, v->recovery.restore_command);
 	if (v->recovery.forked)
@@ -167,6 +185,12 @@ bool rule_survivors(const struct view *v, const struct plan *p, struct why *why)
 {
 	if (p->action == REPAIR)
 		return rule_repair_survivors(v, why);
+	if (v->recovery.alive)
+		return rule_no(why,
+		    "cluster %" PRIx64 " has quorum on nodes that this one cannot reach: it "
+		    "answered through the backup store. Repair the network instead. To create a "
+		    "second cluster from this node's data anyway, pass `--override survivors`",
+		    v->data.cluster);
 	if (!v->inventory.given)
 		return rule_no(why,
 		    "another node may have newer data, and discovery failed: %s. To recover "
@@ -207,7 +231,7 @@ bool rule_recovery_marker(const struct view *v, struct why *why)
 		    "another node may have already recovered: %s. To recover without checking the "
 		    "bootstrap marker, pass `--override marker`",
 		    v->marker.unknown);
-	if (!v->marker.given || named == v->data.cluster ||
+	if (!v->marker.given || named == v->data.cluster || seen_has_id(&v->forks, named) ||
 	    named == seen_next_recovery(v).cluster || seen_replaces(v, v->data.cluster, named))
 		return true;
 	return rule_no(why,

@@ -23,30 +23,18 @@ static const struct member *own_member(const struct view *v)
 	return NULL;
 }
 
-/* Returns the probe in which this member has quorum, or NULL. */
-static const struct probe *probe_of(const struct view *v, const struct member *m)
-{
-	for (size_t i = 0; m && i < v->nprobes; i++) {
-		const struct probe *q = &v->probes[i];
-
-		if (q->verdict == QUORUM && q->cluster == v->u && q->member == m->id)
-			return q;
-	}
-	return NULL;
-}
-
 static bool is_named(const struct view *v, const struct member *m)
 {
 	for (size_t i = 0; i < v->nprobes; i++)
-		for (size_t j = 0; v->probes[i].cluster == v->u && j < v->probes[i].ncorrupt; j++)
-			if (v->probes[i].corrupt[j] == m->id)
-				return true;
+		if (v->probes[i].cluster == v->u &&
+		    seen_among(v->probes[i].corrupt, v->probes[i].ncorrupt, m->id))
+			return true;
 	return false;
 }
 
 static bool is_wrong(const struct view *v, const struct member *m)
 {
-	const struct probe *q = probe_of(v, m);
+	const struct probe *q = seen_probe(v, m, QUORUM);
 
 	return is_named(v, m) || (q && q->outvoted);
 }
@@ -54,7 +42,7 @@ static bool is_wrong(const struct view *v, const struct member *m)
 /* Returns the probe of another voter that is healthy, or NULL. */
 static const struct probe *healthy_peer(const struct view *v, const struct member *m)
 {
-	const struct probe *q = m && !m->learner && !is_own(v, m) ? probe_of(v, m) : NULL;
+	const struct probe *q = m && !m->learner && !is_own(v, m) ? seen_probe(v, m, QUORUM) : NULL;
 
 	return q && !q->disputed && !is_wrong(v, m) ? q : NULL;
 }
@@ -75,13 +63,9 @@ static size_t count_peers(const struct view *v, const struct members *list, cons
 /* Like quorum-after, this must hold for every member list, since any of them may be the newest. */
 static bool are_majority(const struct view *v, const char *digest)
 {
-	for (size_t i = 0; i < v->nprobes; i++) {
-		const struct probe *q = &v->probes[i];
-
-		if (q->verdict == QUORUM && q->cluster == v->u && q->list.n &&
-		    count_peers(v, &q->list, digest) < seen_majority(seen_voters(&q->list)))
+	for (const struct probe *q = v->witnesses; q; q = q->next)
+		if (count_peers(v, &q->list, digest) < seen_majority(seen_voters(&q->list)))
 			return false;
-	}
 	return v->roster->n;
 }
 
@@ -171,7 +155,7 @@ bool rule_repair_survivors(const struct view *v, struct why *why)
 
 static uint64_t leader_of(const struct view *v, const struct member *m)
 {
-	const struct probe *q = probe_of(v, m);
+	const struct probe *q = seen_probe(v, m, QUORUM);
 
 	return q ? q->leader : 0;
 }
@@ -182,7 +166,7 @@ static bool goes_first(const struct view *v, const struct member *m, const struc
 {
 	uint64_t leader = leader_of(v, m);
 
-	if (!own || !v->me.running || !probe_of(v, m)->alarmed || !is_wrong(v, m))
+	if (!own || !v->me.running || !seen_probe(v, m, QUORUM)->alarmed || !is_wrong(v, m))
 		return false;
 	return leader == m->id || (leader != own->id && m->id < own->id);
 }
@@ -203,21 +187,19 @@ bool rule_one_repair(const struct view *v, const struct plan *p, struct why *why
 	const struct member *own = own_member(v);
 
 	(void)p;
-	for (size_t i = 0; i < v->nprobes; i++) {
-		const struct probe *q = &v->probes[i];
-
-		for (size_t j = 0; q->verdict == QUORUM && q->cluster == v->u && j < q->list.n;
-		     j++) {
+	for (const struct probe *q = v->witnesses; q; q = q->next) {
+		for (size_t j = 0; j < q->list.n; j++) {
 			const struct member *m = &q->list.at[j];
 
 			if (is_own(v, m))
 				continue;
-			if (m->learner || !probe_of(v, m))
+			if (m->learner || !seen_probe(v, m, QUORUM))
 				return rule_no(why,
 				    "member %" PRIx64
 				    " (%s) is %s, and may be under repair itself. If it does not "
-				    "come back, run `etcdctl member remove %" PRIx64 "`",
-				    m->id, seen_name(m), m->learner ? "a learner" : "down", m->id);
+				    "come back, run `etcd-bootstrap leave` on its node, or replace "
+				    "that node",
+				    m->id, seen_name(m), m->learner ? "a learner" : "down");
 			if (goes_first(v, m, own))
 				return rule_no(why,
 				    "member %" PRIx64

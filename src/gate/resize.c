@@ -68,12 +68,8 @@ bool rule_resize(const struct view *v, const struct plan *p, struct why *why)
 				    "`size` to the number of members");
 	if (p->retire && !reported_leaving(v, why))
 		return false;
-	for (size_t i = 0; i < v->nprobes; i++) {
-		const struct members *list = &v->probes[i].list;
-		if (v->probes[i].verdict != QUORUM || v->probes[i].cluster != v->u || !list->n)
-			continue;
-		if (!(p->retire ? enough_remain : at_most_one_extra)(v, p, list, why))
+	for (const struct probe *q = v->witnesses; q; q = q->next)
+		if (!(p->retire ? enough_remain : at_most_one_extra)(v, p, &q->list, why))
 			return false;
-	}
 	return true;
 }

@@ -32,7 +32,8 @@ static bool token_names(const char *token, const struct backup *backup)
 	       !strcmp(name + length + 1, backup->sha256);
 }
 
-bool rule_in_lineage(const struct view *v, uint64_t cluster)
+/* Returns whether this is the backup's cluster, or a relative whose data is no newer. */
+static bool in_lineage(const struct view *v, uint64_t cluster)
 {
 	return cluster == v->restore.backup.cluster || seen_has_id(&v->restore.ancestors, cluster);
 }
@@ -51,7 +52,7 @@ static bool nothing_newer(const struct view *v, struct why *why)
 	const struct backup *claimed = &c->backup;
 
 	for (size_t i = 0; i < sizeof known / sizeof *known; i++)
-		if (known[i] && !rule_in_lineage(v, known[i]))
+		if (known[i] && !in_lineage(v, known[i]))
 			return rule_no(why,
 			    "the state directory records cluster %" PRIx64
 			    ", but the newest backup is of a different cluster, %" PRIx64
@@ -71,7 +72,7 @@ static bool marker_matches(const struct view *v, struct why *why)
 {
 	const struct backup *backup = &v->restore.backup;
 
-	if (!v->marker.given || rule_in_lineage(v, v->marker.cluster))
+	if (!v->marker.given || in_lineage(v, v->marker.cluster))
 		return true;
 	const char *reserved = v->marker.confirmed ? NULL : rule_token_backup(v->marker.token);
 	if (reserved && strtoull(reserved, NULL, 16) == backup->cluster &&
@@ -104,7 +105,7 @@ static bool members_gone(const struct view *v, struct why *why)
 			    "the backed-up cluster's member at %s has not been probed yet and may "
 			    "still be running; retrying",
 			    url);
-		if (p->cluster && rule_in_lineage(v, p->cluster))
+		if (p->cluster && in_lineage(v, p->cluster))
 			return rule_no(why,
 			    "the backed-up cluster %" PRIx64
 			    " is still running at %s; run `etcd-bootstrap diagnose` there, or "
@@ -169,8 +170,10 @@ bool rule_restorable(const struct view *v, struct why *why)
 		    "restore manually with `etcd-bootstrap restore`",
 		    v->found_refused ? "the policy setting `found = \"refused\"`"
 				     : "`--override roll-call`");
-	return nothing_newer(v, why) && marker_matches(v, why) && members_gone(v, why) &&
-	       no_other_cluster(v, 0, why) && nodes_reachable(v, why);
+	if (!nothing_newer(v, why) || !marker_matches(v, why) || !members_gone(v, why) ||
+	    !no_other_cluster(v, 0, why) || !nodes_reachable(v, why))
+		return false;
+	return !v->restore.alive || rule_no(why, "%s", v->restore.alive);
 }
 
 bool rule_restore(const struct view *v, const struct plan *p, struct why *why)
@@ -195,6 +198,10 @@ bool rule_restore(const struct view *v, const struct plan *p, struct why *why)
 		return true;
 	if (!rule_restorable(v, why))
 		return false;
+	if (p->action == NEW && v->restore.asking)
+		return rule_no(why,
+		    "the backed-up cluster may still be running; waiting up to 20 s "
+		    "for its answer through the backup store");
 	if (starts_etcd || !v->founding.given ||
 	    !token_names(v->founding.token, &v->restore.backup))
 		return rule_no(why,

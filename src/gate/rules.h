@@ -32,6 +32,7 @@ struct plan {
 	bool reserve;       /* of NEW: its marker alone, before all else */
 	bool retire;        /* of LEAVE: proposed by a policy, so the rule resize applies */
 	bool restore;       /* of NEW: install the claimed backup instead of starting empty */
+	bool ordered;       /* of REJOIN: by an order, with no operator on this node */
 };
 
 struct why {
@@ -88,8 +89,6 @@ void rule_remedy(const struct view *v, struct why *why);
 
 /* restore.c: returns whether the selected backup may be restored once the roll call is complete. */
 bool rule_restorable(const struct view *v, struct why *why);
-/* Returns whether this is the backup's cluster, or a relative whose data is no newer. */
-bool rule_in_lineage(const struct view *v, uint64_t cluster);
 /* Returns the "NAME-SHA256" that ends the token of a restore, or NULL for any other token. */
 const char *rule_token_backup(const char *token);
 

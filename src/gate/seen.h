@@ -13,12 +13,14 @@ void seen_clusters(struct view *v);
 const struct member *seen_member(const struct members *list, uint64_t id);
 /* The machine whose member has, or would have, this name, or NULL. */
 const struct instance *seen_named(const struct view *v, const char *name);
-/* How many of the lists of u's quorum witnesses hold the member, and how many lists there are. */
-size_t seen_listings(const struct view *v, uint64_t id, size_t *lists);
+/* How many of the lists of u's quorum witnesses hold the member. */
+size_t seen_listings(const struct view *v, uint64_t id);
 /* Whether something of cluster u that may be the member answers. */
 bool seen_answers(const struct view *v, const struct member *m);
 /* Whether the member was asked and does not answer. */
 bool seen_silent(const struct view *v, const struct member *m);
+/* Returns the probe in which this member of u has the verdict, or NULL. */
+const struct probe *seen_probe(const struct view *v, const struct member *m, enum verdict verdict);
 /* Whether the member itself answered so. */
 bool seen_as(const struct view *v, const struct member *m, enum verdict verdict);
 /* Whether the provider's list has its machine, in any state. */
@@ -35,9 +37,6 @@ bool seen_settled(const struct view *v);
 bool seen_fresh(const struct view *v);
 /* What the roll call has heard of the machine with this name, or NULL. */
 const struct heard *seen_heard(const struct view *v, const char *name);
-/* The list of a founding or quorumless etcd of this cluster that holds this member. */
-const struct member *seen_without_quorum(
-    const struct view *v, uint64_t cluster, uint64_t id, bool founding_too);
 /* Whether this empty disk is promised to a founding that has begun elsewhere. */
 bool seen_resumes(const struct view *v);
 /* Whether the probed etcd is bootstrapping the same cluster, and this node never started in it. */
@@ -56,6 +55,8 @@ size_t seen_votes(const struct view *v, const struct members *list, uint64_t exc
 size_t seen_majority(size_t n);
 /* Whether the text is one of them. */
 bool seen_holds(const struct texts *t, const char *s);
+/* Returns whether one of n IDs is this one. */
+bool seen_among(const uint64_t *ids, size_t n, uint64_t id);
 /* Returns whether a list of decimal IDs has this one. */
 bool seen_has_id(const struct texts *ids, uint64_t id);
 
@@ -74,11 +75,20 @@ bool seen_replaces(const struct view *v, uint64_t cluster, uint64_t old);
 bool seen_works(const struct probe *p);
 /* Returns whether some probe proves that this cluster has quorum. */
 bool seen_working(const struct view *v, uint64_t cluster);
+/* Returns whether this node's cluster is known to have had quorum since a successor began. */
+bool seen_forked(const struct view *v, uint64_t successor);
+/* Returns whether the local etcd lost quorum so recently that it may be electing a leader. */
+bool seen_electing(const struct view *v);
 /* Returns a responding cluster, with or without quorum, that was recovered from the one of this
- * node's data while that has none; or 0. */
+ * node's data and is no fork; or 0. */
 uint64_t seen_recovered(const struct view *v);
-/* Returns the cluster that replaced this node's and has, or was seen to have, quorum; or 0. */
+/* Returns a successor that has, or was seen to have, quorum, and is no fork; or 0. */
 uint64_t seen_superseder(const struct view *v);
+/* Returns the successor that probe i shows, or for i = nprobes the recorded one, if it is a fork;
+ * or 0. */
+uint64_t seen_fork_at(const struct view *v, size_t i);
+/* Returns another cluster with the same origin that has quorum, preferably a successor; or 0. */
+uint64_t seen_relative(const struct view *v);
 
 /* hosts.c */
 /* Whether two URLs, or bare addresses, are of one host, names resolved. */
@@ -108,11 +118,15 @@ struct who {                           /* a member or a founder, whose machine i
 
 /* NULL when complete, else what is missing. */
 const char *seen_incomplete(const struct view *v);
+/* Returns whether the list would prove a machine of this name gone by not having it. */
+bool seen_exhaustive(const struct view *v, const char *name);
 /* NULL when the machine of this name and address is dead, or absent from a list that proves it;
  * else why that is not proven.  Absence wants seen_stranger as well. */
 const char *seen_alive(const struct view *v, const char *name, const struct texts *urls);
-/* A listed machine that may be this one, which is known to be gone only because the list lacks it:
- * it is neither this machine nor another member's, and no empty one.  NULL where there is none. */
+/* Returns the first listed machine, from that position on, that may be the one that is looked for:
+ * it is neither this machine nor another member's, and no empty one.  NULL if there is none. */
+const struct instance *seen_unmatched(const struct view *v, const struct who *who, size_t from);
+/* Likewise, if the one that is looked for is known to be gone only because the list lacks it. */
 const struct instance *seen_stranger(const struct view *v, const struct who *who);
 const struct instance *seen_stranger_to(const struct view *v, const struct member *m);
 /* Whether the list of machines lacks the member's, and may be older than the member: a provider's

@@ -4,9 +4,13 @@
  * that and the member's peer URL into the cluster ID, so any node can verify which cluster it
  * replaced, without a login or shared storage.  The token is part of the protocol between releases.
  * What a restore replaced is known only from the timeline records, which the facts carry.
+ *
+ * Invariant: without an order, a successor never stops a cluster that has had quorum since that
+ * successor began.  The two are a fork, which only an operator ends.
  * SPDX-License-Identifier: MIT
  */
 #include "etcd/etcd.h"
+#include "gate/field.h"
 #include "gate/rules.h"
 
 #include <stdio.h>
@@ -80,22 +84,6 @@ bool seen_working(const struct view *v, uint64_t cluster)
 	return false;
 }
 
-uint64_t seen_recovered(const struct view *v)
-{
-	uint64_t found = 0;
-
-	if (v->data.state != DATA_MEMBER || seen_working(v, v->data.cluster))
-		return 0;
-	for (size_t i = 0; i < v->nprobes; i++) {
-		const struct probe *p = &v->probes[i];
-
-		if ((!found || p->cluster == v->u) &&
-		    recovered_from(v, p->cluster, v->data.cluster))
-			found = p->cluster;
-	}
-	return found;
-}
-
 static bool is_listed(const struct view *v, const struct probe *p)
 {
 	for (size_t i = 0; i < v->inventory.n; i++)
@@ -105,22 +93,95 @@ static bool is_listed(const struct view *v, const struct probe *p)
 }
 
 /* The address matters, because a restore that was practised elsewhere is a descendant too. */
-uint64_t seen_superseder(const struct view *v)
+static bool shows_successor(const struct view *v, const struct probe *p)
 {
-	uint64_t recovered = seen_recovered(v);
+	return seen_works(p) && (is_listed(v, p) ? seen_replaces(v, p->cluster, v->data.cluster)
+						 : recovered_from(v, p->cluster, v->data.cluster));
+}
 
-	if (v->data.state != DATA_MEMBER)
-		return v->data.state == DATA_DAMAGED && v->repair.cluster ? v->superseded_by : 0;
-	if (recovered && seen_working(v, recovered))
-		return recovered;
-	for (size_t i = 0; i < v->nprobes; i++) {
+bool seen_forked(const struct view *v, uint64_t successor)
+{
+	if (successor == v->order.successor)
+		return false;
+	if (seen_working(v, v->data.cluster) || seen_has_id(&v->forks, successor))
+		return true;
+	for (size_t i = 0; i < v->nbegan; i++)
+		if (v->began[i].member == successor && v->quorum_at > v->began[i].at)
+			return true;
+	return false;
+}
+
+bool seen_electing(const struct view *v)
+{
+	return !v->order.successor && v->me.running && v->quorum_lost >= 0 &&
+	       v->quorum_lost < ELECTION_GRACE;
+}
+
+uint64_t seen_recovered(const struct view *v)
+{
+	uint64_t found = 0;
+
+	for (size_t i = 0; v->data.state == DATA_MEMBER && i < v->nprobes; i++) {
 		const struct probe *p = &v->probes[i];
 
-		if (seen_works(p) && is_listed(v, p) &&
-		    seen_replaces(v, p->cluster, v->data.cluster))
-			return p->cluster;
+		if ((!found || seen_works(p)) && recovered_from(v, p->cluster, v->data.cluster) &&
+		    !seen_forked(v, p->cluster))
+			found = p->cluster;
 	}
-	return v->superseded_by;
+	return found;
+}
+
+uint64_t seen_superseder(const struct view *v)
+{
+	if (v->order.successor)
+		return v->order.successor;
+	if (v->data.state != DATA_MEMBER)
+		return v->data.state == DATA_DAMAGED && v->repair.cluster ? v->superseded_by : 0;
+	for (size_t i = 0; i < v->nprobes; i++)
+		if (shows_successor(v, &v->probes[i]) && !seen_forked(v, v->probes[i].cluster))
+			return v->probes[i].cluster;
+	return v->superseded_by && !seen_forked(v, v->superseded_by) ? v->superseded_by : 0;
+}
+
+uint64_t seen_fork_at(const struct view *v, size_t i)
+{
+	bool shows = i < v->nprobes && shows_successor(v, &v->probes[i]);
+	uint64_t successor = shows ? v->probes[i].cluster : i == v->nprobes ? v->superseded_by : 0;
+
+	return v->data.state == DATA_MEMBER && successor && seen_forked(v, successor) ? successor
+										      : 0;
+}
+
+/* Returns whether a cluster is one that this node's has replaced, or descends from such a one. */
+static bool shares_origin(const struct view *v, uint64_t cluster)
+{
+	for (size_t i = 0; cluster != v->data.cluster && i < v->nancestry; i++) {
+		const struct texts *replaced = &v->ancestry[i].replaced;
+		uint64_t ancestor;
+
+		for (size_t j = 0; v->ancestry[i].cluster == v->data.cluster && j < replaced->n;
+		     j++)
+			if (field_parse_id(replaced->at[j], &ancestor) &&
+			    seen_replaces(v, cluster, ancestor))
+				return true;
+	}
+	return seen_replaces(v, v->data.cluster, cluster);
+}
+
+uint64_t seen_relative(const struct view *v)
+{
+	uint64_t found = 0;
+
+	for (size_t i = 0; v->data.state == DATA_MEMBER && i < v->nprobes; i++) {
+		const struct probe *p = &v->probes[i];
+
+		if (shows_successor(v, p))
+			return p->cluster;
+		if (seen_works(p) && p->cluster &&
+		    (p->cluster == v->superseded_by || shares_origin(v, p->cluster)))
+			found = found ? found : p->cluster;
+	}
+	return found;
 }
 
 /* An ID is never reused: a member from the first use would rejoin with different entries. */
@@ -129,10 +190,9 @@ struct recovered seen_next_recovery(const struct view *v)
 	for (int attempt = 1; v->me.urls.n && attempt <= ATTEMPTS; attempt++) {
 		struct recovered r = derive(v->data.cluster, v->me.urls.at[0], attempt);
 		bool used = r.cluster == v->seen_cluster || r.cluster == v->superseded_by ||
-			    seen_has_id(&v->recovery.taken, r.cluster);
+			    seen_has_id(&v->recovery.taken, r.cluster) ||
+			    seen_among(v->own_clusters, v->nown, r.cluster);
 
-		for (size_t i = 0; i < v->nown; i++)
-			used = used || v->own_clusters[i] == r.cluster;
 		if (!used)
 			return r;
 	}
@@ -141,10 +201,18 @@ struct recovered seen_next_recovery(const struct view *v)
 
 bool rule_superseded(const struct view *v, const struct plan *p, struct why *why)
 {
-	uint64_t successor = seen_superseder(v);
+	bool recorded =
+	    p->action == REPAIR && v->superseded_by; /* a start lifts the record first */
+	uint64_t successor = recorded ? v->superseded_by : seen_superseder(v);
 
 	if (!successor || (p->action == START && v->me.running))
 		return true;
+	if (v->order.successor && !seen_working(v, successor))
+		return rule_no(why,
+		    "this node has stopped so that cluster %" PRIx64
+		    " can replace its own; run `etcd-bootstrap diagnose` to see how to finish or "
+		    "cancel that",
+		    successor);
 	return rule_no(why,
 	    "this node's cluster %" PRIx64 " was replaced by cluster %" PRIx64
 	    ". To join it, run `etcd-bootstrap recover --rejoin --yes`. If that cluster is "

@@ -6,9 +6,32 @@
  */
 #include "gate/field.h"
 #include "gate/seen.h"
+#include "net/net.h"
+#include "runtime/core.h"
 
-#include <lauxlib.h>
 #include <string.h>
+
+/* The engine's URLs are canonical already.  An invalid one in a user's spec matches no host. */
+static const char *canonical(struct reader *r, const char *url)
+{
+	if (!r->lenient || !url)
+		return url;
+	size_t room = strlen(url) + NET_ADDRESS;
+	char *out = field_allocate(r, room, 1);
+	return net_canonical(url, strlen(url), out, room) ? out : "";
+}
+
+static struct member member(struct reader *r)
+{
+	struct member m = { .id = field_id(r, "id"),
+		.name = field_string(r, "name"),
+		.urls = field_texts(r, "peer_urls"),
+		.learner = field_flag(r, "learner"),
+		.started = field_flag(r, "started") };
+	for (size_t i = 0; i < m.urls.n; i++)
+		m.urls.at[i] = canonical(r, m.urls.at[i]);
+	return m;
+}
 
 static struct members members(struct reader *r, const char *key)
 {
@@ -20,11 +43,7 @@ static struct members members(struct reader *r, const char *key)
 	list.at = field_allocate(r, list.n, sizeof *list.at);
 	for (size_t i = 0; i < list.n; i++) {
 		field_element(r, i, key);
-		list.at[i] = (struct member){ .id = field_id(r, "id"),
-			.name = field_string(r, "name"),
-			.urls = field_texts(r, "peer_urls"),
-			.learner = field_flag(r, "learner"),
-			.started = field_flag(r, "started") };
+		list.at[i] = member(r);
 		lua_pop(r->L, 1);
 	}
 	lua_pop(r->L, 1);
@@ -55,7 +74,7 @@ static struct answer *answer(struct reader *r, const char *key)
 		return NULL;
 	struct answer *a = field_allocate(r, 1, sizeof *a);
 	*a = (struct answer){ .name = field_string(r, "name"),
-		.empty = !strcmp(field_string(r, "data"), "empty"),
+		.empty = r->lenient || !strcmp(field_string(r, "data"), "empty"),
 		.ready = field_flag(r, "ready"),
 		.cluster = field_id(r, "cluster_id"),
 		.claim = field_id(r, "claim"),
@@ -101,10 +120,14 @@ static void read_instances(struct reader *r, struct inventory *v)
 		field_element(r, i, "instances");
 		v->at[i] = (struct instance){ .id = field_string(r, "id"),
 			.name = field_text(r, "etcd_name"),
-			.url = field_text(r, "peer_url"),
+			.url = canonical(r, field_text(r, "peer_url")),
 			.title = field_text(r, "name"),
 			.addresses = field_values(r, "addresses"),
 			.state = (enum state)index_of(field_string(r, "state"), states) };
+		if (field_enter(r, "addresses")) {
+			v->at[i].hostname = field_text(r, "hostname");
+			lua_pop(r->L, 1);
+		}
 		lua_pop(r->L, 1);
 	}
 	lua_pop(r->L, 1);
@@ -114,7 +137,7 @@ static void read_places(struct reader *r, struct inventory *v)
 {
 	if (!field_enter(r, "resolved"))
 		return;
-	v->places = field_allocate(r, field_count(r), sizeof *v->places);
+	v->places = field_allocate(r, count_keys(r->L, -1), sizeof *v->places);
 	for (lua_pushnil(r->L); lua_next(r->L, -2); lua_pop(r->L, 1))
 		v->places[v->nplaces++] =
 		    (struct place){ field_key(r, "resolved"), field_list(r, "resolved") };
@@ -182,7 +205,7 @@ static struct probe *probes(struct reader *r, size_t *count)
 		"no-quorum", "learner", "quorum", NULL };
 
 	field_require(r, "probes");
-	struct probe *list = field_allocate(r, field_count(r), sizeof *list);
+	struct probe *list = field_allocate(r, count_keys(r->L, -1), sizeof *list);
 	for (lua_pushnil(r->L); lua_next(r->L, -2); lua_pop(r->L, 1)) {
 		const char *key = field_key(r, "probes");
 		field_check_entry(r, "probes");
@@ -194,7 +217,8 @@ static struct probe *probes(struct reader *r, size_t *count)
 			.tls_error = !strcmp(field_string(r, "code"), "tls"),
 			.verdict = (enum verdict)index_of(field_string(r, "verdict"), verdicts),
 			.cluster = field_id(r, "cluster_id"),
-			.member = field_id(r, "member_id"),
+			/* A lenient reader gives a missing ID a value too. */
+			.member = field_text(r, "member_id") ? field_id(r, "member_id") : 0,
 			.sent = -1e9,
 			.applied = -1,
 			.healthy = field_flag(r, "healthy"),
@@ -265,7 +289,7 @@ static void read_roll_call(struct reader *r, struct view *v)
 	v->roll_call.cluster = field_id(r, "cluster_id");
 	v->roll_call.withdrawn = field_number(r, "withdrawn", &v->roll_call.withdrawn_at);
 	if (field_enter(r, "heard")) {
-		v->roll_call.at = field_allocate(r, field_count(r), sizeof *v->roll_call.at);
+		v->roll_call.at = field_allocate(r, count_keys(r->L, -1), sizeof *v->roll_call.at);
 		for (lua_pushnil(r->L); lua_next(r->L, -2); lua_pop(r->L, 1)) {
 			const char *key = field_key(r, "heard");
 			struct heard *h = &v->roll_call.at[v->roll_call.n++];
@@ -288,7 +312,7 @@ static void read_absent(struct reader *r, struct view *v)
 {
 	if (!field_enter(r, "dead_since"))
 		return;
-	v->ndead = field_count(r);
+	v->ndead = count_keys(r->L, -1);
 	v->absent = field_allocate(r, v->ndead, sizeof *v->absent);
 	for (lua_pushnil(r->L); lua_next(r->L, -2); lua_pop(r->L, 1)) {
 		struct since *one = &v->absent[v->nabsent];
@@ -297,6 +321,20 @@ static void read_absent(struct reader *r, struct view *v)
 		v->nabsent += !field_flag(r, "word") && field_number(r, "at", &one->at);
 	}
 	lua_pop(r->L, 1);
+}
+
+/* Reads a map from IDs to times. */
+static struct since *sinces(struct reader *r, const char *key, size_t *count)
+{
+	if (!field_enter(r, key))
+		return NULL;
+	struct since *list = field_allocate(r, count_keys(r->L, -1), sizeof *list);
+
+	for (lua_pushnil(r->L); lua_next(r->L, -2); lua_pop(r->L, 1))
+		list[(*count)++] = (struct since){ field_as_id(r, field_key(r, key), key),
+			luaL_checknumber(r->L, -1) };
+	lua_pop(r->L, 1);
+	return list;
 }
 
 static void read_journal(struct reader *r, struct view *v)
@@ -319,15 +357,7 @@ static void read_journal(struct reader *r, struct view *v)
 	v->own_clusters = field_allocate(r, own.n, sizeof *v->own_clusters);
 	for (size_t i = 0; i < own.n; i++)
 		v->own_clusters[i] = field_as_id(r, own.at[i], "clusters");
-	if (field_enter(r, "pending_since")) {
-		v->pending = field_allocate(r, field_count(r), sizeof *v->pending);
-		for (lua_pushnil(r->L); lua_next(r->L, -2); lua_pop(r->L, 1))
-			v->pending[v->npending++] = (struct since){
-				field_as_id(r, field_key(r, "pending_since"), "pending_since"),
-				luaL_checknumber(r->L, -1)
-			};
-		lua_pop(r->L, 1);
-	}
+	v->pending = sinces(r, "pending_since", &v->npending);
 	read_absent(r, v);
 	lua_pop(r->L, 1);
 }
@@ -367,6 +397,8 @@ static void read_restore(struct reader *r, struct view *v)
 	v->restore.backup = backup(r);
 	v->restore.claim_listed = field_flag(r, "claim_listed");
 	v->restore.problem = field_text(r, "problem");
+	v->restore.alive = field_text(r, "alive");
+	v->restore.asking = field_flag(r, "asking");
 	v->restore.ancestors = field_texts(r, "ancestors");
 	v->restore.peer_urls = field_texts(r, "peer_urls");
 	if (v->restore.peer_urls.n)
@@ -384,6 +416,7 @@ static void read_recovery(struct reader *r, struct view *v)
 	v->recovery.preliminary = field_flag(r, "preliminary");
 	v->recovery.corrupt = field_flag(r, "corrupt");
 	v->recovery.forked = field_text(r, "forked");
+	v->recovery.alive = field_flag(r, "alive");
 	v->recovery.taken = field_texts(r, "taken");
 	field_number(r, "ceiling", &v->recovery.ceiling);
 	if (field_enter(r, "backup")) {
@@ -408,12 +441,39 @@ static void read_repair(struct reader *r, struct view *v)
 	lua_pop(r->L, 1);
 }
 
+static struct position read_position(struct reader *r, const char *key)
+{
+	struct position p = { 0 };
+
+	if (!field_enter(r, key))
+		return p;
+	p.given = field_number(r, "term", &p.term) && field_number(r, "index", &p.index);
+	lua_pop(r->L, 1);
+	return p;
+}
+
+static void read_order(struct reader *r, struct view *v)
+{
+	if (!field_enter(r, "order"))
+		return;
+	v->order.successor = field_id(r, "successor");
+	v->order.limit = read_position(r, "limit");
+	v->order.log = read_position(r, "log");
+	lua_pop(r->L, 1);
+}
+
 static void read_succession(struct reader *r, struct view *v)
 {
+	read_order(r, v);
 	v->superseded_by = field_id(r, "superseded_by");
+	v->forks = field_texts(r, "forks");
+	v->began = sinces(r, "began", &v->nbegan);
+	field_number(r, "quorum_at", &v->quorum_at);
+	if (!field_number(r, "quorum_lost", &v->quorum_lost))
+		v->quorum_lost = -1;
 	if (!field_enter(r, "ancestry"))
 		return;
-	v->ancestry = field_allocate(r, field_count(r), sizeof *v->ancestry);
+	v->ancestry = field_allocate(r, count_keys(r->L, -1), sizeof *v->ancestry);
 	for (lua_pushnil(r->L); lua_next(r->L, -2); lua_pop(r->L, 1))
 		v->ancestry[v->nancestry++] =
 		    (struct ancestry){ field_as_id(r, field_key(r, "ancestry"), "ancestry"),
@@ -421,12 +481,19 @@ static void read_succession(struct reader *r, struct view *v)
 	lua_pop(r->L, 1);
 }
 
-void view_read(lua_State *L, struct view *v, int anchor)
+/* Pushes the anchor, then the table at index 1. */
+static struct reader begin(lua_State *L, bool lenient)
 {
-	struct reader r = { L, anchor };
-
 	luaL_checktype(L, 1, LUA_TTABLE);
+	lua_newtable(L);
 	lua_pushvalue(L, 1);
+	return (struct reader){ L, lua_gettop(L) - 1, lenient };
+}
+
+void view_read(lua_State *L, struct view *v)
+{
+	struct reader r = begin(L, false);
+
 	if (!field_number(&r, "now", &v->now) || !field_number(&r, "clock", &v->clock))
 		luaL_error(L, "internal error: core.gate got invalid facts: the fields now and "
 			      "clock must be numbers");
@@ -467,4 +534,20 @@ void view_read(lua_State *L, struct view *v, int anchor)
 	v->paused = field_flag(&r, "paused");
 	lua_pop(L, 1);
 	seen_clusters(v);
+}
+
+struct member view_read_query(lua_State *L, struct view *v, struct members *roster)
+{
+	struct reader r = begin(L, true);
+
+	*v = (struct view){ .proposing = true, .data.state = DATA_EMPTY, .roster = roster };
+	read_inventory(&r, v);
+	v->me.id = v->inventory.self;
+	v->probes = probes(&r, &v->nprobes);
+	field_require(&r, "cluster");
+	v->u = field_id(&r, "id");
+	*roster = members(&r, "members");
+	lua_settop(L, r.anchor);
+	lua_pushvalue(L, 2);
+	return member(&r);
 }

@@ -52,7 +52,7 @@ struct answer {              /* of a machine that waits, to the roll call */
 
 enum verdict { UNKNOWN, REFUSED, WAITING, FOUNDING, NO_QUORUM, LEARNER, QUORUM };
 
-struct progress { /* see RaftProgress in lua/backup/recovery/survey.lua; -1 is unknown */
+struct progress { /* see RaftProgress in lua/restore/recovery/survey.lua; -1 is unknown */
 	double committed, revision, term, last;
 	bool blank; /* a joiner that has received nothing */
 };
@@ -80,6 +80,8 @@ struct probe {                       /* what answered at one address */
 	bool alarmed;       /* the cluster has an alarm of any kind */
 	uint64_t *corrupt;  /* the members that CORRUPT alarms name */
 	size_t ncorrupt;    /* how many */
+
+	const struct probe *next; /* in view.witnesses */
 };
 
 enum state { ODD, BOOTING, LIVE, LEAVING, DEAD };
@@ -90,6 +92,7 @@ struct instance {               /* a machine of the provider's list */
 	const char *url;        /* the peer URL that it would have, or NULL */
 	const char *title;      /* what the provider calls it, or NULL */
 	struct texts addresses; /* all of them, host names too */
+	const char *hostname;   /* the one that is its host name, or NULL */
 	enum state state;       /* ODD: a word that is not known */
 };
 
@@ -155,6 +158,11 @@ struct since {           /* a member that has not started, or whose machine is n
 struct ancestry {
 	uint64_t cluster;
 	struct texts replaced; /* IDs of the clusters that it replaced */
+};
+
+struct position { /* the end of a Raft log */
+	bool given;
+	double term, index;
 };
 
 struct view {
@@ -224,6 +232,8 @@ struct view {
 		struct texts peer_urls; /* of its members */
 		struct probe *probes;   /* of those URLs */
 		size_t nprobes;         /* how many */
+		const char *alive;      /* why the old cluster counts as alive, or NULL */
+		bool asking;            /* it may still answer through the store */
 	} restore;
 	const char *restore_command;  /* for messages, or NULL */
 	bool rebootstrap;             /* an empty cluster may replace a previous one */
@@ -246,6 +256,7 @@ struct view {
 	double desired;        /* how many */
 	bool resize;           /* keep.resize is set */
 	bool paused;           /* the file `pause` exists */
+	bool proposing;        /* the view of a policy, which permits nothing; see liveness.c */
 	bool roll_call_waived; /* the rule roll-call is overridden */
 	double changed_at;     /* when the last permit for a change was taken, -1e9: never */
 
@@ -260,6 +271,7 @@ struct view {
 		double needed;          /* the revision that is as good as that */
 		const char *restore_command; /* for messages */
 		const char *forked;          /* the backup of the other side of a fork, or NULL */
+		bool alive;                  /* the cluster has answered through the store */
 		struct texts taken;          /* cluster IDs that the store or the marker knows */
 	} recovery;
 	struct {
@@ -269,15 +281,27 @@ struct view {
 		bool preliminary;  /* etcd may still be running */
 		double spare;      /* bytes that stay free after the copy */
 	} repair;
+	struct {
+		uint64_t successor;    /* that an order names for this node's cluster, or 0 */
+		struct position limit; /* the longest log that may be moved aside */
+		struct position log;   /* this node's */
+	} order;
 	struct ancestry *ancestry; /* of the clusters that were seen, from timeline records */
 	size_t nancestry;          /* how many */
 	uint64_t superseded_by;    /* the successor that the state directory records, or 0 */
+	struct texts forks;        /* the successors that are recorded as forks */
+	struct since *began;       /* when each successor began; `member` is its cluster ID */
+	size_t nbegan;             /* how many */
+	double quorum_at;          /* when this node's cluster last had quorum, on the wall clock */
+	double quorum_lost;        /* seconds since the local etcd lost it, or -1 */
 
 	/* what follows from the above, see clusters.c */
-	uint64_t u;                   /* the one cluster id with quorum, 0 where none or two */
-	size_t nquorum;               /* ids with quorum */
-	uint64_t ids[2];              /* the first two of them */
-	const struct members *roster; /* of the witness of u that has applied most */
+	uint64_t u;                    /* the one cluster id with quorum, 0 where none or two */
+	size_t nquorum;                /* ids with quorum */
+	uint64_t ids[2];               /* the first two of them */
+	const struct probe *witnesses; /* the probes of u that have quorum and a member list */
+	size_t nwitnesses;             /* how many */
+	const struct members *roster;  /* of the witness of u that has applied most */
 };
 
 /* Seconds that the rules and the decision table share; Lua reads them by gate.seconds(). */
@@ -285,9 +309,14 @@ struct view {
 #define REFUSING 30   /* that all others refuse connections, for found = "refused" */
 #define UNSTARTED 900 /* that a learner may take until its first start; then anybody removes it */
 #define PROMISED 450  /* after which it is not started any more, since a removal may come late */
+#define ELECTION_GRACE 30 /* that an etcd without quorum runs on beside a successor */
 
 /* view.c: read the facts at index 1 of an otherwise disposable stack; raises on a caller's
- * bug.  What the view borrows is kept by the facts and by the table at index `anchor`. */
-void view_read(lua_State *L, struct view *v, int anchor);
+ * bug.  What the view borrows is kept by the facts and by a table that this pushes. */
+void view_read(lua_State *L, struct view *v);
+
+/* Likewise reads what a policy's question needs, and returns the member at index 2.  It is lenient,
+ * because a user's spec may leave out fields and invent IDs.  The view borrows `roster`. */
+struct member view_read_query(lua_State *L, struct view *v, struct members *roster);
 
 #endif

@@ -59,29 +59,36 @@ static const char *explain_connect(const struct transfer *t, char *why, size_t n
 	}
 }
 
-/* Whether the handshake of TLS was done. */
+static bool uses_tls(const struct transfer *t)
+{
+	char *scheme = NULL;
+
+	curl_easy_getinfo(t->easy, CURLINFO_SCHEME, &scheme);
+	return scheme && strcasecmp(scheme, "https") == 0;
+}
+
+/* Whether the handshake of TLS was done. libcurl has no time for that of a reused connection. */
 static bool secured(const struct transfer *t)
 {
 	curl_off_t at = 0;
 
 	curl_easy_getinfo(t->easy, CURLINFO_APPCONNECT_TIME_T, &at);
-	return at != 0;
+	return at != 0 || (t->sent && uses_tls(t));
 }
 
 static const char *explain_timeout(const struct transfer *t, char *why, size_t n)
 {
 	curl_off_t total = 0;
-	char *scheme = NULL, limit[32];
+	char limit[32];
 
 	curl_easy_getinfo(t->easy, CURLINFO_TOTAL_TIME_T, &total);
-	curl_easy_getinfo(t->easy, CURLINFO_SCHEME, &scheme);
 	double s = (double)total / 1e6;
 	snprintf(limit, sizeof limit, s < 1 ? "%.1g s" : "%.0f s", s); /* not to change each time */
 	if (!t->connected && !t->sockets)
 		fit(why, n, "DNS lookup timed out after %s", limit);
 	else if (!t->connected)
 		fit(why, n, "connection timed out after %s", limit);
-	else if (scheme && strcasecmp(scheme, "https") == 0 && !secured(t))
+	else if (uses_tls(t) && !secured(t))
 		fit(why, n, "connected, but no TLS handshake within %s", limit);
 	else if (t->head.n)
 		fit(why, n, "connected, but the response was not complete within %s", limit);

@@ -13,9 +13,7 @@
 #include <strings.h>
 #include <sys/un.h>
 #include <time.h>
-#include <unistd.h>
 
-#define REQUEST "core.http.request"
 #define HOLD "core.http.hold"
 #define STREAM "core.http.stream"
 
@@ -29,13 +27,10 @@ struct request {
 
 static int request_gc(lua_State *L)
 {
-	struct request *r = luaL_testudata(L, 1, STREAM);
+	struct request *r = luaL_checkudata(L, 1, STREAM);
 
-	r = r ? r : luaL_checkudata(L, 1, REQUEST);
 	http_end(&r->transfer);
-	if (r->socket_fd >= 0)
-		close(r->socket_fd);
-	r->socket_fd = -1;
+	close_fd(&r->socket_fd);
 	return 0;
 }
 
@@ -118,8 +113,7 @@ static int push_response(lua_State *L, struct op *op)
 		return push_failure(L, t);
 	lua_createtable(L, 0, 3);
 	put_integer(L, "status", t->status);
-	lua_pushlstring(L, t->body.s ? t->body.s : "", t->body.n);
-	lua_setfield(L, -2, "body");
+	put_bytes(L, "body", t->body.s ? t->body.s : "", t->body.n);
 	push_headers(L, t->head.s);
 	lua_setfield(L, -2, "headers");
 	return 1;
@@ -152,6 +146,11 @@ void http_tls(lua_State *L, int o, const char *key, struct tls *tls)
 		    key);
 }
 
+static void add_raw(lua_State *L, struct transfer *t, const char *line)
+{
+	require_that(L, http_header(t, line), "cannot send the HTTP request: out of memory");
+}
+
 /* Add one header, whose value is on top of the stack. */
 static void add_line(lua_State *L, struct transfer *t, const char *name)
 {
@@ -166,9 +165,7 @@ static void add_line(lua_State *L, struct transfer *t, const char *name)
 	}
 	credentials_register(L, name, value);
 	/* libcurl sends an empty value only when asked with a semicolon */
-	lua_pushfstring(L, *value ? "%s: %s" : "%s;", name, value);
-	if (!http_header(t, lua_tostring(L, -1)))
-		luaL_error(L, "cannot send the HTTP request: out of memory");
+	add_raw(L, t, lua_pushfstring(L, *value ? "%s: %s" : "%s;", name, value));
 	lua_pop(L, 1);
 }
 
@@ -189,6 +186,8 @@ static void add_headers(lua_State *L, struct transfer *t)
 		const char *name = lua_tostring(L, -2);
 		if (lua_type(L, -1) != LUA_TTABLE)
 			add_line(L, t, name);
+		else if (lua_rawlen(L, -1) == 0 && strcasecmp(name, "accept") == 0)
+			add_raw(L, t, "Accept:"); /* or libcurl would send its own */
 		else
 			for (lua_Integer i = 1; lua_rawgeti(L, at + 2, i) != LUA_TNIL; i++)
 				add_line(L, t, name);
@@ -229,8 +228,8 @@ static void set_headers(lua_State *L, int o, struct transfer *t)
 		    lua_typename(L, type));
 	}
 	for (size_t i = 0; i < sizeof unasked / sizeof *unasked; i++)
-		if (!has_header(t, unasked[i]) && !http_header(t, unasked[i]))
-			luaL_error(L, "cannot send the HTTP request: out of memory");
+		if (!has_header(t, unasked[i]))
+			add_raw(L, t, unasked[i]);
 }
 
 static void set_method(lua_State *L, int o, CURL *easy)
@@ -298,19 +297,18 @@ static void use_socket(lua_State *L, struct request *r, const char *path)
 }
 
 /* Make the transfer that the options at 1 describe, at 2; what it borrows stays on the stack. */
-static struct request *make_request(lua_State *L, const char *function, const char *type)
+static struct request *make_request(lua_State *L, const char *function)
 {
 	static const char *const names[] = { "url", "method", "headers", "body", "sign", "timeout",
-		"connect_timeout", "limit", "tls", "proxy", "keep", "socket", NULL };
+		"connect_timeout", "limit", "tls", "proxy", "keep", "once", "socket", NULL };
 
 	no_effect(L, function);
 	luaL_checktype(L, 1, LUA_TTABLE);
 	option_names(L, 1, function, names);
 	lua_settop(L, 1);
-	struct request *r = lua_newuserdatauv(L, sizeof *r, 1);
+	struct request *r = new_object(L, STREAM, sizeof *r);
 	*r = (struct request){ .op.push = push_response, .transfer.finished = request_finished };
 	r->socket_fd = -1;
-	luaL_setmetatable(L, type);
 	struct transfer *t = &r->transfer;
 
 	luaL_checkstack(L, 20, NULL);
@@ -323,6 +321,8 @@ static struct request *make_request(lua_State *L, const char *function, const ch
 	    "expected at least 1 and below 1e12 bytes");
 	t->limit = (size_t)limit;
 	t->reuse = option_flag(L, 1, "keep", false) ? REUSE_ANY : REUSE_NONE;
+	if (option_flag(L, 1, "once", false))
+		t->reuse = REUSE_ONCE;
 	if (!http_begin(t, url, &r->tls))
 		luaL_error(
 		    L, "cannot send the HTTP request: out of memory, or the URL is too long");
@@ -341,11 +341,12 @@ static struct request *make_request(lua_State *L, const char *function, const ch
 }
 
 /* http.request{url=, method=, headers={}, body=, sign={}, timeout=, connect_timeout=, limit=, tls=,
- * proxy=, keep=, socket=} -> {status=, headers={}, body=} | nil, message, code, detail   (waits)
+ * proxy=, keep=, once=, socket=} -> {status=, headers={}, body=} | nil, message, code, detail
+ * (waits)
  * detail: "connected" for a timeout after connecting, or the thumbprint that a pin rejected */
 static int http_request(lua_State *L)
 {
-	struct request *r = make_request(L, "http.request", REQUEST);
+	struct request *r = make_request(L, "http.request");
 
 	lua_toclose(L, 2); /* however this ends, the transfer ends with it */
 	if (!http_start(&r->transfer))
@@ -373,13 +374,13 @@ static int start_stream(lua_State *L, struct request *r)
 /* http.open{as http.request} -> HttpStream */
 static int http_open(lua_State *L)
 {
-	return start_stream(L, make_request(L, "http.open", STREAM));
+	return start_stream(L, make_request(L, "http.open"));
 }
 
 /* http.open_http2{as http.request} -> HttpStream | nil, message, code */
 static int http_open_http2(lua_State *L)
 {
-	struct request *r = make_request(L, "http.open_http2", STREAM);
+	struct request *r = make_request(L, "http.open_http2");
 	bool plain = strncasecmp(option_text(L, 1, "url"), "http:", 5) == 0;
 	long version = plain ? CURL_HTTP_VERSION_2_PRIOR_KNOWLEDGE : CURL_HTTP_VERSION_2TLS;
 
@@ -512,7 +513,6 @@ int luaopen_core_http(lua_State *L)
 		{ "hold", http_keep }, { "lead", lead_to }, { "open", http_open },
 		{ "open_http2", http_open_http2 }, { "request", http_request }, { NULL, NULL } };
 
-	new_type(L, REQUEST, request_gc, NULL);
 	new_type(L, STREAM, request_gc, stream);
 	new_type(L, HOLD, hold_gc, NULL);
 	luaL_newlib(L, functions);

@@ -23,11 +23,12 @@ struct tls { /* file names borrowed until http_end; NULL: default */
 };
 
 /* libcurl repeats a request if a reused connection turns out to be dead, so a request that changes
- * something must get a new one. */
+ * something must not have REUSE_ANY. */
 enum reuse {
 	REUSE_OWN,  /* a new connection, which stays open for http_again */
 	REUSE_NONE, /* a new connection, for one request */
 	REUSE_ANY,  /* any idle connection */
+	REUSE_ONCE, /* a recently used connection; the request fails instead of being repeated */
 };
 
 struct transfer {
@@ -45,6 +46,7 @@ struct transfer {
 	curl_socket_t socket; /* the last of them */
 	bool connected;       /* TCP is; libcurl tells only when TLS is too */
 	bool headed;          /* the empty line after the head has come */
+	bool sent;            /* with REUSE_ONCE: the server may have received the request */
 	bool added, overflow;
 	bool peer;        /* the server is etcd's peer port */
 	bool paused;      /* a stream that waits for its reader */
@@ -56,7 +58,7 @@ struct transfer {
 };
 
 /* Make the easy handle of a zeroed transfer with this program's defaults; url is copied.  Returns
- * false when out of memory.  The caller may set more options, then calls http_start. */
+ * false when out of memory.  The caller sets `limit` and the deadline, then calls http_start. */
 bool http_begin(struct transfer *t, const char *url, const struct tls *tls);
 /* Append a header line; false when out of memory. */
 bool http_header(struct transfer *t, const char *line);

@@ -8,7 +8,6 @@
 
 #include <openssl/ssl.h>
 #include <openssl/x509.h>
-#include <stdio.h>
 #include <string.h>
 #include <strings.h>
 
@@ -18,11 +17,8 @@ static bool print(X509 *x, const EVP_MD *kind, char *out)
 	unsigned char digest[EVP_MAX_MD_SIZE];
 	unsigned n;
 
-	if (!x || !X509_digest(x, kind, digest, &n))
-		return false;
-	for (size_t i = 0; i < n; i++)
-		snprintf(out + 3 * i, 4, i + 1 < n ? "%02X:" : "%02X", digest[i]);
-	return true;
+	return x && X509_digest(x, kind, digest, &n) &&
+	       OPENSSL_buf2hexstr_ex(out, (size_t)3 * 32, NULL, digest, n, ':');
 }
 
 /* Whether the server's own certificate is the one that was named; the chain does not matter. */

@@ -64,6 +64,10 @@ static void drain(struct pool *p)
 		curl_easy_getinfo(t->easy, CURLINFO_NAMELOOKUP_TIME_T, &resolved);
 		t->connected = /* on a reused connection */
 		    t->connected || (!opened && !t->sockets && resolved);
+		/* Report the lost response, not the repetition that transfer.c has prevented. */
+		if (t->sent &&
+		    (t->result == CURLE_COULDNT_CONNECT || t->result == CURLE_ABORTED_BY_CALLBACK))
+			t->result = CURLE_GOT_NOTHING;
 		/* libcurl accepts truncated headers */
 		if (t->result == CURLE_OK && !t->headed)
 			t->result = CURLE_PARTIAL_FILE;

@@ -30,7 +30,7 @@
 
 struct page {
 	struct page *next;
-	char *path, *body;
+	char *path, *body; /* follow the struct, in the same allocation */
 	size_t length;
 	char type[48], status[48];
 };
@@ -291,8 +291,6 @@ static bool welcome(struct server *s, int fd)
 		free(c);
 		return false;
 	}
-	if (c->ssl)
-		SSL_set_accept_state(c->ssl);
 	c->link = s->last;
 	*s->last = c;
 	s->last = &c->next;
@@ -336,23 +334,19 @@ static void unset(struct page **at)
 	if (!page)
 		return;
 	*at = page->next;
-	free(page->path);
-	free(page->body);
 	free(page);
 }
 
 static bool set(struct server *s, const char *path, const char *body, size_t length,
     const char *type, const char *status)
 {
-	struct page *page = calloc(1, sizeof *page);
+	size_t path_size = strlen(path) + 1;
+	struct page *page = malloc(sizeof *page + path_size + length);
 
-	if (!page || !(page->path = strdup(path)) || !(page->body = malloc(length + 1))) {
-		if (page)
-			free(page->path);
-		free(page);
+	if (!page)
 		return false;
-	}
-	memcpy(page->body, body, length);
+	page->path = memcpy(page + 1, path, path_size);
+	page->body = memcpy(page->path + path_size, body, length);
 	page->length = length;
 	snprintf(page->type, sizeof page->type, "%s", type);
 	snprintf(page->status, sizeof page->status, "%s", status);
@@ -371,11 +365,8 @@ static void shut(struct server *s)
 	while (s->pages)
 		unset(&s->pages);
 	timers_unset(&s->pause);
-	if (s->fd >= 0) {
-		loop_watch(&s->watch, s->fd, 0);
-		close(s->fd);
-	}
-	s->fd = -1;
+	loop_watch(&s->watch, s->fd, 0);
+	close_fd(&s->fd);
 	SSL_CTX_free(s->ctx);
 	s->ctx = NULL;
 }

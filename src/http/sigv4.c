@@ -6,6 +6,7 @@
  */
 #include "http/sigv4.h"
 
+#include "crypto/crypto.h"
 #include "http/sigv4_canonical.h"
 #include "runtime/core.h"
 
@@ -41,17 +42,6 @@ static const char *line(lua_State *L, int o, const char *key, bool needed)
 	return s;
 }
 
-static void to_hex(const unsigned char *digest, char out[2 * DIGEST + 1])
-{
-	static const char digits[] = "0123456789abcdef";
-
-	for (size_t i = 0; i < DIGEST; i++) {
-		*out++ = digits[digest[i] >> 4];
-		*out++ = digits[digest[i] & 15];
-	}
-	*out = '\0';
-}
-
 static void hash(lua_State *L, const char *s, size_t n, char out[2 * DIGEST + 1])
 {
 	unsigned char digest[EVP_MAX_MD_SIZE];
@@ -59,7 +49,7 @@ static void hash(lua_State *L, const char *s, size_t n, char out[2 * DIGEST + 1]
 	if (!EVP_Q_digest(NULL, "SHA256", NULL, s, n, digest, NULL))
 		luaL_error(L, "cannot sign the AWS request: OpenSSL does not provide SHA256; check "
 			      "the providers in openssl.cnf");
-	to_hex(digest, out);
+	crypto_write_hex(digest, DIGEST, out);
 }
 
 static void read_time(lua_State *L, int keys, double now, struct signing *s)
@@ -161,7 +151,7 @@ static bool sign(
 	for (size_t i = 0; ok && i < sizeof scope / sizeof *scope; i++)
 		ok = hmac(digest, DIGEST, scope[i], strlen(scope[i]), digest);
 	ok = ok && hmac(digest, DIGEST, text, n, digest);
-	to_hex(digest, signature);
+	crypto_write_hex(digest, DIGEST, signature);
 	OPENSSL_cleanse(key, sizeof key);
 	return ok;
 }

@@ -6,8 +6,8 @@
  * SPDX-License-Identifier: MIT
  */
 #include "http/sigv4_canonical.h"
+#include "runtime/core.h"
 
-#include <lauxlib.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
@@ -204,23 +204,18 @@ static void push_trimmed(lua_State *L, const char *name)
 /* Push the value on top of the stack, a string or a list of them, in canonical form. */
 static void push_value(lua_State *L, const char *name)
 {
+	static const char wrong[] =
+	    "cannot sign the AWS request: header %s must be a string or a list of strings";
 	int value = lua_gettop(L);
 
 	if (lua_type(L, value) == LUA_TSTRING) {
 		push_trimmed(L, name);
 		return;
 	}
-	if (lua_type(L, value) != LUA_TTABLE || lua_rawlen(L, value) == 0)
-		luaL_error(L,
-		    "cannot sign the AWS request: header %s must be a string or a list of strings",
-		    name);
+	require_that(L, lua_istable(L, value) && lua_rawlen(L, value) > 0, wrong, name);
 	lua_pushliteral(L, "");
 	for (lua_Integer i = 1; lua_rawgeti(L, value, i) != LUA_TNIL; i++) {
-		if (lua_type(L, -1) != LUA_TSTRING)
-			luaL_error(L,
-			    "cannot sign the AWS request: header %s must be a string or a list of "
-			    "strings",
-			    name);
+		require_that(L, lua_type(L, -1) == LUA_TSTRING, wrong, name);
 		push_trimmed(L, name);
 		lua_remove(L, -2);
 		if (i > 1) {
@@ -304,23 +299,16 @@ static void push_fields(lua_State *L, const struct signing *s, int request, int 
 	lua_settop(L, fields);
 }
 
-static int compare_names(const void *a, const void *b)
-{
-	return strcmp(*(const char *const *)a, *(const char *const *)b);
-}
-
 /* Push the names of the table at index `fields`, sorted and joined by ;, then their lines. */
 static void push_lines(lua_State *L, int fields)
 {
-	size_t count = 0, filled = 0;
+	size_t count = count_keys(L, fields), filled = 0;
 	luaL_Buffer b;
 
-	for (lua_pushnil(L); lua_next(L, fields); lua_pop(L, 1))
-		count++;
 	const char **names = lua_newuserdatauv(L, count * sizeof *names, 0);
 	for (lua_pushnil(L); lua_next(L, fields); lua_pop(L, 1))
 		names[filled++] = lua_tostring(L, -2);
-	qsort(names, count, sizeof *names, compare_names);
+	qsort(names, count, sizeof *names, compare_strings);
 	luaL_buffinit(L, &b);
 	for (size_t i = 0; i < count; i++) {
 		if (i > 0)

@@ -21,6 +21,8 @@
 /* libcurl 7.88 reads HTTP/2 in pieces of 32 KiB.  With a smaller buffer, it leaves the end of a
  * response unprocessed until its next timer. */
 #define READ_SIZE (64L << 10)
+#define RECENT                                                                                     \
+	5L /* seconds; a connection that was idle for longer may have been dropped silently */
 
 static struct curl_slist *led; /* of http_lead, the latest first; transfers under way use them */
 
@@ -80,11 +82,26 @@ static curl_socket_t open_socket(void *user, curlsocktype purpose, struct curl_s
 	struct transfer *t = user;
 
 	(void)purpose;
+	if (t->sent)
+		return CURL_SOCKET_BAD;
 	int fd = socket(a->family, a->socktype | SOCK_CLOEXEC, a->protocol);
 	t->os_errno = fd < 0 ? errno : 0;
 	t->socket = fd;
 	t->sockets++;
 	return fd < 0 ? CURL_SOCKET_BAD : fd;
+}
+
+/* libcurl calls this whenever it has a connection and is about to send the request. */
+/* NOLINTNEXTLINE(readability-non-const-parameter): libcurl defines the signature */
+static int send_once(void *user, char *remote, char *local, int remote_port, int local_port)
+{
+	struct transfer *t = user;
+
+	(void)remote, (void)local, (void)remote_port, (void)local_port;
+	if (t->sent)
+		return CURL_PREREQFUNC_ABORT;
+	t->sent = true;
+	return CURL_PREREQFUNC_OK;
 }
 
 static struct ca_store ca_store_for(const struct tls *tls)
@@ -110,19 +127,25 @@ static void set_tls(CURL *easy, const struct tls *tls, struct ca_store ca)
 	curl_easy_setopt(easy, CURLOPT_KEYPASSWD, ""); /* or OpenSSL asks on the terminal */
 }
 
-static void set_reuse(CURL *easy, enum reuse reuse)
+static void set_reuse(struct transfer *t)
 {
-	curl_easy_setopt(easy, CURLOPT_FRESH_CONNECT, (long)(reuse != REUSE_ANY));
-	curl_easy_setopt(easy, CURLOPT_FORBID_REUSE, (long)(reuse == REUSE_NONE));
-	curl_easy_setopt(easy, CURLOPT_SSL_SESSIONID_CACHE, (long)(reuse != REUSE_NONE));
+	bool fresh = t->reuse == REUSE_OWN || t->reuse == REUSE_NONE;
+
+	curl_easy_setopt(t->easy, CURLOPT_FRESH_CONNECT, (long)fresh);
+	curl_easy_setopt(t->easy, CURLOPT_FORBID_REUSE, (long)(t->reuse == REUSE_NONE));
+	curl_easy_setopt(t->easy, CURLOPT_SSL_SESSIONID_CACHE, (long)(t->reuse != REUSE_NONE));
+	if (t->reuse != REUSE_ONCE)
+		return;
+	curl_easy_setopt(t->easy, CURLOPT_MAXAGE_CONN, RECENT);
+	curl_easy_setopt(t->easy, CURLOPT_PREREQFUNCTION, send_once);
+	curl_easy_setopt(t->easy, CURLOPT_PREREQDATA, t);
 }
 
 bool http_begin(struct transfer *t, const char *url, const struct tls *tls)
 {
-	static const struct tls none;
 	bool secure = strncasecmp(url, "http:", 5) != 0;
 
-	t->tls = tls ? tls : &none;
+	t->tls = tls;
 	struct ca_store ca = secure ? ca_store_for(t->tls) : (struct ca_store){ 0 };
 	if (!(t->pool = pool_acquire(ca.file, t->reuse != REUSE_OWN)))
 		return false;
@@ -132,8 +155,6 @@ bool http_begin(struct transfer *t, const char *url, const struct tls *tls)
 	}
 	loop_alive.transfers++;
 	t->socket = CURL_SOCKET_BAD;
-	if (!t->limit)
-		t->limit = HTTP_LIMIT;
 	curl_easy_setopt(t->easy, CURLOPT_PRIVATE, t);
 	curl_easy_setopt(t->easy, CURLOPT_ERRORBUFFER, t->error);
 	curl_easy_setopt(t->easy, CURLOPT_NOSIGNAL, 1L);
@@ -152,8 +173,7 @@ bool http_begin(struct transfer *t, const char *url, const struct tls *tls)
 	curl_easy_setopt(t->easy, CURLOPT_HEADERFUNCTION, got_header);
 	curl_easy_setopt(t->easy, CURLOPT_HEADERDATA, t);
 	curl_easy_setopt(t->easy, CURLOPT_CONNECT_TO, led);
-	http_deadline(t, 2, 10);
-	set_reuse(t->easy, t->reuse);
+	set_reuse(t);
 	if (secure)
 		set_tls(t->easy, t->tls, ca);
 	if (t->tls->thumbprint)

@@ -1,7 +1,7 @@
 /* dns.c - core.dns: questions to name servers, asked by c-ares on the loop.
  *
  * c-ares knows resolv.conf, asks the next server when one is silent, and asks again over TCP when
- * an answer was cut.  What a message says is read in lua/sdk/dns/message.lua: c-ares 1.18 has no
+ * an answer was cut.  What a message says is read in lua/cloud/dns/message.lua: c-ares 1.18 has no
  * parser that shows the whole of one.
  *
  * Each question has a channel of its own, so that nothing is left when it ends, and no answer comes
@@ -18,7 +18,6 @@
 #include <string.h>
 #include <sys/epoll.h>
 
-#define QUERY "core.dns.query"
 #define TRY                                                                                        \
 	1000 /* milliseconds that a server gets at first; each round over all of them doubles it   \
 	      */
@@ -185,23 +184,20 @@ static int push_answer(lua_State *L, struct op *op)
 	return fail(L, "dns", "no usable answer from %s: %s", servers, ares_strerror(q->status));
 }
 
-static int query_gc(lua_State *L)
+static void release_query(void *object)
 {
-	struct query *q = luaL_checkudata(L, 1, QUERY);
+	struct query *q = object;
 
 	q->op.done = true;
 	timers_unset(&q->timer);
 	if (q->channel)
 		ares_destroy(q->channel);
 	free(q->answer);
-	q->channel = NULL;
-	q->answer = NULL;
-	return 0;
 }
 
 static struct query *new_query(lua_State *L)
 {
-	struct query *q = new_scoped(L, QUERY, sizeof *q);
+	struct query *q = new_scoped(L, release_query, sizeof *q);
 	struct ares_options options = { .flags = ARES_FLAG_EDNS, .timeout = TRY, .ednspsz = UDP };
 
 	*q = (struct query){ .op.push = push_answer, .timer.fired = timer_fired };
@@ -255,8 +251,6 @@ int luaopen_core_dns(lua_State *L)
 
 	if (ares_library_init(ARES_LIB_INIT_ALL) != ARES_SUCCESS)
 		return luaL_error(L, "cannot initialize c-ares, the DNS resolver library");
-	new_type(L, QUERY, query_gc, NULL);
-	dns_exchange_type(L);
 	luaL_newlib(L, functions);
 	seam_route(L, "dns", "exchange");
 	seam_route(L, "dns", "query");

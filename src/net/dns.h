@@ -9,6 +9,5 @@
 
 /* dns_tcp.c */
 int dns_exchange(lua_State *L);
-void dns_exchange_type(lua_State *L);
 
 #endif

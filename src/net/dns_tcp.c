@@ -13,18 +13,14 @@
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/socket.h>
-#include <unistd.h>
-
-#define EXCHANGE "core.dns.exchange"
 
 struct exchange {
 	struct op op;
 	struct timer timer;
 	struct watch watch;
 	int fd, error;
-	const unsigned char *out; /* the message after its length, kept alive by the user value */
 	size_t sent, n, got;
-	unsigned char in[2 + 65535];
+	unsigned char frame[2 + 65535]; /* a length and the request, then the response likewise */
 };
 
 static void end(struct exchange *x, int error)
@@ -43,15 +39,15 @@ static void timer_fired(struct timer *t)
 /* The length of the answer, with the two bytes that say it. */
 static size_t expected(const struct exchange *x)
 {
-	return x->got < 2 ? 2 : 2 + ((size_t)x->in[0] << 8 | x->in[1]);
+	return x->got < 2 ? 2 : 2 + ((size_t)x->frame[0] << 8 | x->frame[1]);
 }
 
 static void socket_ready(struct watch *w, uint32_t events)
 {
 	struct exchange *x = (struct exchange *)((char *)w - offsetof(struct exchange, watch));
 	bool sending = x->sent < x->n;
-	ssize_t n = sending ? send(x->fd, x->out + x->sent, x->n - x->sent, MSG_NOSIGNAL)
-			    : recv(x->fd, x->in + x->got, expected(x) - x->got, 0);
+	ssize_t n = sending ? send(x->fd, x->frame + x->sent, x->n - x->sent, MSG_NOSIGNAL)
+			    : recv(x->fd, x->frame + x->got, expected(x) - x->got, 0);
 
 	(void)events;
 	if (n < 0 && (errno == EAGAIN || errno == EINTR))
@@ -82,20 +78,17 @@ static int push_answer(lua_State *L, struct op *op)
 	if (x->error)
 		return fail(
 		    L, code, "TCP request to the name server failed: %s", strerror(x->error));
-	lua_pushlstring(L, (const char *)x->in + 2, x->got - 2);
+	lua_pushlstring(L, (const char *)x->frame + 2, x->got - 2);
 	return 1;
 }
 
-static int exchange_gc(lua_State *L)
+static void release_exchange(void *object)
 {
-	struct exchange *x = luaL_checkudata(L, 1, EXCHANGE);
+	struct exchange *x = object;
 
 	timers_unset(&x->timer);
 	loop_watch(&x->watch, x->fd, 0);
-	if (x->fd >= 0)
-		close(x->fd);
-	x->fd = -1;
-	return 0;
+	close_fd(&x->fd);
 }
 
 /* Whether the connection is made, or on its way; else errno tells. */
@@ -116,24 +109,6 @@ static bool dial(struct exchange *x, const char *address, in_port_t port)
 	       loop_watch(&x->watch, x->fd, EPOLLOUT);
 }
 
-/* Push the message at index i with its length before it, and let x send that. */
-static void frame(lua_State *L, struct exchange *x, int i)
-{
-	size_t n;
-	luaL_Buffer b;
-
-	lua_tolstring(L, i, &n);
-	require_that(L, n > 0 && n <= 65535,
-	    "cannot send the DNS request: a DNS message must have 1 to 65535 bytes");
-	luaL_buffinit(L, &b);
-	luaL_addchar(&b, (char)(n >> 8));
-	luaL_addchar(&b, (char)(n & 0xff));
-	lua_pushvalue(L, i);
-	luaL_addvalue(&b);
-	luaL_pushresult(&b);
-	x->out = (const unsigned char *)lua_tolstring(L, -1, &x->n);
-}
-
 /* dns.exchange{address=, port=, message=, timeout=} -> message | nil, message, code   (waits) */
 int dns_exchange(lua_State *L)
 {
@@ -151,25 +126,22 @@ int dns_exchange(lua_State *L)
 	    "the name server's port is out of range: must be from 1 to 65535");
 	require_that(
 	    L, timeout < 1e9, "the DNS timeout is out of range: must be below 1e9 seconds");
+	size_t n = (size_t)lua_rawlen(L, 3);
+	require_that(L, n > 0 && n <= 65535,
+	    "cannot send the DNS request: a DNS message must have 1 to 65535 bytes");
 
-	struct exchange *x = lua_newuserdatauv(L, sizeof *x, 1);
-	memset(x, 0, offsetof(struct exchange, in));
+	struct exchange *x = new_scoped(L, release_exchange, sizeof *x);
 	x->fd = -1;
 	x->op.push = push_answer;
 	x->timer.fired = timer_fired;
 	x->watch.ready = socket_ready;
-	luaL_setmetatable(L, EXCHANGE);
-	frame(L, x, 3);
-	lua_setiuservalue(L, -2, 1);
-	lua_toclose(L, -1);
+	x->frame[0] = (unsigned char)(n >> 8);
+	x->frame[1] = (unsigned char)n;
+	memcpy(x->frame + 2, lua_tostring(L, 3), n);
+	x->n = 2 + n;
 	if (!dial(x, address, (in_port_t)port))
 		end(x, errno);
 	else if (!timers_set(&x->timer, loop_now() + timeout))
 		return luaL_error(L, "cannot send the DNS request: out of memory");
 	return loop_wait(L, &x->op);
-}
-
-void dns_exchange_type(lua_State *L)
-{
-	new_type(L, EXCHANGE, exchange_gc, NULL);
 }

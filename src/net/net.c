@@ -18,9 +18,7 @@
 #include <string.h>
 #include <strings.h>
 #include <sys/socket.h>
-#include <unistd.h>
 
-#define INTERFACES "core.net.interfaces"
 #define DIGITS "0123456789"
 
 struct ip {
@@ -369,14 +367,12 @@ static int net_inside(lua_State *L)
 	return 1;
 }
 
-static int interfaces_gc(lua_State *L)
+static void release_interfaces(void *object)
 {
-	struct ifaddrs **list = luaL_checkudata(L, 1, INTERFACES);
+	struct ifaddrs **list = object;
 
 	if (*list)
 		freeifaddrs(*list);
-	*list = NULL;
-	return 0;
 }
 
 bool net_sockaddr(const struct sockaddr *a, char out[NET_ADDRESS])
@@ -397,9 +393,8 @@ bool net_sockaddr(const struct sockaddr *a, char out[NET_ADDRESS])
 /* net.interfaces() -> addresses | nil, message, code */
 static int net_interfaces(lua_State *L)
 {
-	struct ifaddrs **list = new_scoped(L, INTERFACES, sizeof *list);
+	struct ifaddrs **list = new_scoped(L, release_interfaces, sizeof *list);
 	char out[INET6_ADDRSTRLEN];
-	lua_Integer n = 0;
 
 	if (getifaddrs(list) != 0)
 		return fail(L, "io",
@@ -410,7 +405,7 @@ static int net_interfaces(lua_State *L)
 		if (!i->ifa_addr || !(i->ifa_flags & IFF_UP) || !net_sockaddr(i->ifa_addr, out))
 			continue;
 		lua_pushstring(L, out);
-		lua_rawseti(L, -2, ++n);
+		list_append(L, -2);
 	}
 	return 1;
 }
@@ -442,11 +437,9 @@ static int net_source(lua_State *L)
 	int fd = socket(at.any.sa_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
 	bool found =
 	    fd >= 0 && connect(fd, &at.any, size) == 0 && getsockname(fd, &at.any, &size) == 0;
-	int error = errno;
-	if (fd >= 0)
-		close(fd);
+	close_fd(&fd);
 	if (!found || !net_sockaddr(&at.any, out))
-		return fail(L, "io", "cannot find the route to %s: %s", text, strerror(error));
+		return fail(L, "io", "cannot find the route to %s: %s", text, strerror(errno));
 	lua_pushstring(L, out);
 	return 1;
 }
@@ -465,8 +458,6 @@ int luaopen_core_net(lua_State *L)
 		{ NULL, NULL },
 	};
 
-	new_type(L, INTERFACES, interfaces_gc, NULL);
-	net_resolve_type(L);
 	luaL_newlib(L, functions);
 	seam_route(L, "net", "resolve");
 	return 1;

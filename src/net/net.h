@@ -20,6 +20,5 @@ bool net_sockaddr(const struct sockaddr *a, char out[NET_ADDRESS]);
 
 /* resolve.c */
 int net_resolve(lua_State *L);
-void net_resolve_type(lua_State *L);
 
 #endif

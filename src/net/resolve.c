@@ -21,9 +21,6 @@
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
 #include <sys/socket.h>
-#include <unistd.h>
-
-#define RESOLVING "core.net.resolving"
 
 struct lookup {
 	atomic_int owners;
@@ -45,7 +42,7 @@ static void release(struct lookup *l)
 		return;
 	if (l->found)
 		freeaddrinfo(l->found);
-	close(l->answered);
+	close_fd(&l->answered);
 	free(l);
 }
 
@@ -91,7 +88,6 @@ static int push_found(lua_State *L, struct op *op)
 {
 	const struct lookup *l = ((struct resolving *)op)->lookup;
 	char text[NET_ADDRESS];
-	lua_Integer n = 0;
 
 	if (l->error)
 		return fail(L, "dns", "cannot resolve the host name %s: %s", l->host,
@@ -100,20 +96,18 @@ static int push_found(lua_State *L, struct op *op)
 	for (const struct addrinfo *a = l->found; a; a = a->ai_next)
 		if (net_sockaddr(a->ai_addr, text)) {
 			lua_pushstring(L, text);
-			lua_rawseti(L, -2, ++n);
+			list_append(L, -2);
 		}
 	return 1;
 }
 
-static int resolving_gc(lua_State *L)
+static void release_resolving(void *object)
 {
-	struct resolving *r = luaL_checkudata(L, 1, RESOLVING);
+	struct resolving *r = object;
 
 	loop_watch(&r->watch, -1, 0);
 	if (r->lookup)
 		release(r->lookup);
-	r->lookup = NULL;
-	return 0;
 }
 
 /* net.resolve(host) -> addresses | nil, message, code   (waits) */
@@ -121,34 +115,24 @@ int net_resolve(lua_State *L)
 {
 	size_t n;
 	const char *host = luaL_checklstring(L, 1, &n);
-	int error;
 
 	require_that(L, n && n < sizeof((struct lookup *)0)->host && strlen(host) == n,
 	    "net.resolve: expected a host name of 1 to 255 bytes without a NUL byte");
-	struct resolving *r = new_scoped(L, RESOLVING, sizeof *r);
+	struct resolving *r = new_scoped(L, release_resolving, sizeof *r);
 	*r = (struct resolving){ .op.push = push_found, .watch.ready = answered };
-	struct lookup *l = calloc(1, sizeof *l);
+	struct lookup *l = r->lookup = calloc(1, sizeof *l);
 	if (!l)
 		return luaL_error(L, "cannot resolve the host name %s: out of memory", host);
 	atomic_init(&l->owners, 1);
 	memcpy(l->host, host, n + 1);
-	if ((l->answered = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)) < 0) {
-		error = errno;
-		free(l);
-		return fail(L, "io", "cannot resolve the host name %s: %s", host, strerror(error));
-	}
-	r->lookup = l;
-	if (!loop_watch(&r->watch, l->answered, EPOLLIN))
+	l->answered = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+	if (l->answered < 0 || !loop_watch(&r->watch, l->answered, EPOLLIN))
 		return fail(L, "io", "cannot resolve the host name %s: %s", host, strerror(errno));
 	atomic_store(&l->owners, 2);
-	if ((error = begin(l))) {
+	int error = begin(l);
+	if (error) {
 		atomic_store(&l->owners, 1);
 		return fail(L, "io", "cannot resolve the host name %s: %s", host, strerror(error));
 	}
 	return loop_wait(L, &r->op);
-}
-
-void net_resolve_type(lua_State *L)
-{
-	new_type(L, RESOLVING, resolving_gc, NULL);
 }

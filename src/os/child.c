@@ -58,6 +58,9 @@ bool proc_pass(struct memory *m)
 		fallocate(m->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, 0, free);
 	for (ssize_t n; m->passed < size && poll(&to, 1, 0) == 1; m->passed += n) {
 		n = pread(m->fd, bytes, sizeof bytes, m->passed);
+		/* Stop at a line's end: a log line of ours may follow, and must start a line. */
+		const char *last = n > 0 ? memrchr(bytes, '\n', (size_t)n) : NULL;
+		n = last ? last + 1 - bytes : n;
 		n = n > 0 ? write(STDERR_FILENO, bytes, (size_t)n) : n;
 		if (n <= 0)
 			return false;
@@ -129,11 +132,9 @@ int proc_notify(lua_State *L)
 	int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
 	socklen_t size = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + length);
 	bool sent = fd >= 0 && sendto(fd, text, n, MSG_NOSIGNAL, (struct sockaddr *)&to, size) >= 0;
-	int error = errno;
-	if (fd >= 0)
-		close(fd);
+	close_fd(&fd);
 	if (!sent)
-		return fail(L, "io", "cannot notify systemd at %s: %s", name, strerror(error));
+		return fail(L, "io", "cannot notify systemd at %s: %s", name, strerror(errno));
 	lua_pushboolean(L, 1);
 	return 1;
 }

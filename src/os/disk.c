@@ -7,6 +7,7 @@
  * SPDX-License-Identifier: MIT
  */
 #include "os/disk.h"
+#include "runtime/core.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -119,12 +120,14 @@ static bool step_link(char path[PATH_MAX], struct trouble *t)
 	return true;
 }
 
-/* Replace path by what it links to, in the end: a file, or a name that is still free.  realpath
+/* Set path to what `from` links to, in the end: a file, or a name that is still free.  realpath
  * would not do, for the file that /etc/foo points to in /run is gone after each boot. */
-static bool resolve(char path[PATH_MAX], struct trouble *t)
+static bool resolve(const char *from, char path[PATH_MAX], struct trouble *t)
 {
 	struct stat st;
 
+	if (snprintf(path, PATH_MAX, "%s", from) >= PATH_MAX)
+		return stuck(t, "", ENAMETOOLONG);
 	for (int links = 0; links < LINKS_MAX; links++) {
 		if (lstat(path, &st) != 0)
 			return errno == ENOENT || stuck(t, "", errno);
@@ -238,9 +241,7 @@ static bool place(const char *target, const char *data, size_t n, const struct a
 	char temporary[PATH_MAX + sizeof TEMPORARY];
 
 	errno = ENAMETOOLONG;
-	if (!parent_of(target, temporary))
-		return stuck(t, "creating a temporary file in the same directory failed", errno);
-	int fd = make_temporary(temporary);
+	int fd = parent_of(target, temporary) ? make_temporary(temporary) : -1;
 	if (fd < 0)
 		return stuck(t, "creating a temporary file in the same directory failed", errno);
 	int lock = fcntl(fd, F_DUPFD_CLOEXEC, 0); /* holds the lock until the file has its name */
@@ -253,8 +254,7 @@ static bool place(const char *target, const char *data, size_t n, const struct a
 		ok = stuck(t, "", errno);
 	if (!ok || way != REPLACE)
 		unlink(temporary);
-	if (lock >= 0)
-		close(lock);
+	close_fd(&lock);
 	return ok;
 }
 
@@ -280,9 +280,7 @@ bool disk_put(const char *path, const char *data, size_t n, const struct access 
 
 	if (way == FRESH)
 		return place_durably(path, data, n, a, way, t);
-	if (snprintf(target, sizeof target, "%s", path) >= (int)sizeof target)
-		return stuck(t, "", ENAMETOOLONG);
-	return resolve(target, t) && place_durably(target, data, n, a, way, t);
+	return resolve(path, target, t) && place_durably(target, data, n, a, way, t);
 }
 
 static void remove_abandoned(int dir, const char *name)
@@ -302,15 +300,12 @@ bool disk_sweep(const char *path, struct trouble *t)
 	char target[PATH_MAX];
 	const struct dirent *entry;
 
-	if (snprintf(target, sizeof target, "%s", path) >= (int)sizeof target)
-		return stuck(t, "", ENAMETOOLONG);
-	if (!resolve(target, t))
+	if (!resolve(path, target, t))
 		return false;
 	int fd = open_parent(target, t);
 	DIR *dir = fd >= 0 ? fdopendir(fd) : NULL;
 	if (!dir) {
-		if (fd >= 0)
-			close(fd);
+		close_fd(&fd);
 		return t->step ? false : stuck(t, "cannot open the parent directory", errno);
 	}
 	while ((entry = readdir(dir)))
@@ -327,8 +322,7 @@ static bool make_directory(const char *path, const struct access *a, struct trou
 		return stuck(t, "", errno);
 	int fd = disk_open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW);
 	bool ok = fd >= 0 ? give(fd, path, a, t) : stuck(t, "", errno);
-	if (fd >= 0)
-		close(fd);
+	close_fd(&fd);
 	if (!ok)
 		rmdir(path);
 	return ok && flush_parent(path, t);
@@ -409,10 +403,8 @@ bool disk_rename(const char *from, const char *to, struct trouble *t)
 
 	if (ok && (!flush(target, true) || !flush(source, true)))
 		ok = stuck(t, "fsync of the parent directory failed", errno);
-	if (source >= 0)
-		close(source);
-	if (target >= 0)
-		close(target);
+	close_fd(&source);
+	close_fd(&target);
 	return ok;
 }
 

@@ -20,12 +20,7 @@
 #include <unistd.h>
 
 #define FILE_TYPE "core.fs.lock"
-#define NAMES "core.fs.names"
 #define LIMIT (16 << 20)
-
-struct file {
-	int fd; /* -1 closed */
-};
 
 struct names {
 	struct dirent **list;
@@ -190,33 +185,28 @@ static int check_access(lua_State *L, const char *function, int arg, struct acce
 	return results;
 }
 
-static struct file *new_file(lua_State *L)
+/* Pushes a descriptor, -1 so far, that is closed with its userdata. */
+static int *new_file(lua_State *L)
 {
-	struct file *f = new_object(L, FILE_TYPE, sizeof *f);
+	int *fd = new_object(L, FILE_TYPE, sizeof *fd);
 
-	f->fd = -1;
-	return f;
+	*fd = -1;
+	return fd;
 }
 
 static int file_gc(lua_State *L)
 {
-	struct file *f = luaL_checkudata(L, 1, FILE_TYPE);
-
-	if (f->fd >= 0)
-		close(f->fd);
-	f->fd = -1;
+	close_fd(luaL_checkudata(L, 1, FILE_TYPE));
 	return 0;
 }
 
-static int names_gc(lua_State *L)
+static void release_names(void *object)
 {
-	struct names *names = luaL_checkudata(L, 1, NAMES);
+	struct names *names = object;
 
 	while (names->n > 0)
 		free(names->list[--names->n]);
 	free(names->list);
-	names->list = NULL;
-	return 0;
 }
 
 /* fs.cwd() -> path | nil, message, code */
@@ -248,15 +238,15 @@ static int fs_read(lua_State *L)
 {
 	const char *path = fs_check_path(L, 1);
 	lua_Integer limit = luaL_optinteger(L, 2, LIMIT);
-	struct file *f = new_file(L);
+	int *fd = new_file(L);
 	lua_Integer n = 0;
 	struct stat st;
 	luaL_Buffer b;
 
 	require_that(L, limit >= 0, "fs.read: the size limit (argument 2) must not be negative");
 	lua_toclose(L, -1);
-	f->fd = disk_open(path, O_RDONLY | O_NONBLOCK); /* a pipe without a writer would block */
-	if (f->fd < 0 || fstat(f->fd, &st) != 0)
+	*fd = disk_open(path, O_RDONLY | O_NONBLOCK); /* a pipe without a writer would block */
+	if (*fd < 0 || fstat(*fd, &st) != 0)
 		return fail_errno(L, "read", path, errno);
 	if (S_ISDIR(st.st_mode))
 		return fail(L, "io", "cannot read %s: it is a directory", path);
@@ -267,7 +257,7 @@ static int fs_read(lua_State *L)
 	/* files of /proc have no size */
 	const size_t room = st.st_size < 1 << 16 ? (size_t)st.st_size + 4096 : 1 << 16;
 	for (;;) {
-		ssize_t got = read(f->fd, luaL_prepbuffsize(&b, room), room);
+		ssize_t got = read(*fd, luaL_prepbuffsize(&b, room), room);
 
 		if (got < 0 && errno == EINTR)
 			continue;
@@ -358,12 +348,9 @@ static int fs_rename(lua_State *L)
 	struct trouble t = { 0 };
 
 	no_effect(L, "fs.rename");
-	if (disk_rename(from, to, &t)) {
-		lua_pushboolean(L, true);
-		return 1;
-	}
-	return fail(L, code_of(t.error), "cannot rename %s to %s: %s%s%s", from, to, t.step,
-	    *t.step ? ": " : "", strerror(t.error));
+	const char *both = lua_pushfstring(L, "%s to %s", from, to);
+	disk_rename(from, to, &t);
+	return fs_finish(L, "rename", both, &t);
 }
 
 /* fs.append(path, data) -> true | nil, message, code */
@@ -422,7 +409,7 @@ static int fs_available(lua_State *L)
 static int fs_list(lua_State *L)
 {
 	const char *path = fs_check_path(L, 1);
-	struct names *names = new_scoped(L, NAMES, sizeof *names);
+	struct names *names = new_scoped(L, release_names, sizeof *names);
 	int n;
 
 	n = scandir(path, &names->list, not_dots, compare_names);
@@ -491,21 +478,18 @@ static int fs_fits(lua_State *L)
 static int fs_lock(lua_State *L)
 {
 	const char *path = fs_check_path(L, 1);
-	struct file *f = new_file(L);
+	int *fd = new_file(L);
 
 	no_effect(L, "fs.lock");
-	f->fd = disk_open(path, O_RDWR | O_CREAT | O_NONBLOCK | O_NOFOLLOW);
-	if (f->fd >= 0 && lock_file(f->fd, LOCK_EX)) {
-		disk_inherit(f->fd, path);
+	*fd = disk_open(path, O_RDWR | O_CREAT | O_NONBLOCK | O_NOFOLLOW);
+	if (*fd >= 0 && lock_file(*fd, LOCK_EX)) {
+		disk_inherit(*fd, path);
 		return 1;
 	}
-	int error = errno;
-	if (f->fd >= 0)
-		close(f->fd);
-	f->fd = -1;
-	if (error == EWOULDBLOCK)
+	close_fd(fd);
+	if (errno == EWOULDBLOCK)
 		return fail(L, "conflict", "cannot lock %s: another process holds it", path);
-	return fail_errno(L, "lock", path, error);
+	return fail_errno(L, "lock", path, errno);
 }
 
 /* fs.locked(path) -> boolean | nil, message, code
@@ -524,15 +508,14 @@ static int fs_locked(lua_State *L)
 		return fail_errno(L, "check the lock on", path, errno);
 	bool regular = fstat(fd, &st) == 0 && S_ISREG(st.st_mode);
 	bool free_now = regular && lock_file(fd, LOCK_SH);
-	int error = errno;
-	close(fd); /* releases it */
+	close_fd(&fd); /* releases it */
 	if (!regular)
 		return fail(L, "io",
 		    "cannot check the lock on %s: it is a directory or special file, not a regular "
 		    "file; correct the path",
 		    path);
-	if (!free_now && error != EWOULDBLOCK)
-		return fail_errno(L, "check the lock on", path, error);
+	if (!free_now && errno != EWOULDBLOCK)
+		return fail_errno(L, "check the lock on", path, errno);
 	lua_pushboolean(L, !free_now);
 	return 1;
 }
@@ -567,7 +550,6 @@ int luaopen_core_fs(lua_State *L)
 	};
 
 	new_type(L, FILE_TYPE, file_gc, file_methods);
-	new_type(L, NAMES, names_gc, NULL);
 	luaL_newlib(L, functions);
 	seam_route(L, "fs", "list");
 	seam_route(L, "fs", "read");

@@ -43,8 +43,7 @@ static void close_end(struct pipe *p, enum pipe_end end)
 	if (p->fd[end] < 0)
 		return;
 	wake(&p->watch, 0);
-	close(p->fd[end]);
-	p->fd[end] = -1;
+	close_fd(&p->fd[end]);
 }
 
 int pipe_descriptor(lua_State *L, int arg, enum pipe_end end)
@@ -55,13 +54,6 @@ int pipe_descriptor(lua_State *L, int arg, enum pipe_end end)
 	    "internal error: the pipe to a child process was used after it was closed; please "
 	    "report this bug");
 	return p->fd[end];
-}
-
-static int push_ready(lua_State *L, struct op *op)
-{
-	(void)op;
-	lua_pushboolean(L, true);
-	return 1;
 }
 
 static int pipe_gc(lua_State *L)
@@ -153,7 +145,7 @@ static int pipe_open(lua_State *L)
 {
 	struct pipe *p = new_object(L, PIPE, sizeof *p);
 
-	*p = (struct pipe){ .watch.ready = wake, .op.push = push_ready, .fd = { -1, -1 } };
+	*p = (struct pipe){ .watch.ready = wake, .op.push = loop_push_true, .fd = { -1, -1 } };
 	if (pipe2(p->fd, O_CLOEXEC | O_NONBLOCK) != 0)
 		return fail(
 		    L, "io", "cannot create a pipe to a child process: %s", strerror(errno));

@@ -307,20 +307,15 @@ static int start(lua_State *L, const char *streams[3], bool group, struct child 
 	return 0;
 }
 
-static void push_end(lua_State *L, struct child *c)
+static int push_end(lua_State *L, struct op *op)
 {
+	const struct child *c = (struct child *)op;
+
 	lua_createtable(L, 0, 3);
 	put_integer(L, WIFSIGNALED(c->status) ? "signal" : "status",
 	    WIFSIGNALED(c->status) ? WTERMSIG(c->status) : WEXITSTATUS(c->status));
-	lua_pushlstring(L, c->out.n ? c->out.bytes : "", c->out.n);
-	lua_setfield(L, -2, "stdout");
-	lua_pushlstring(L, c->err.n ? c->err.bytes : "", c->err.n);
-	lua_setfield(L, -2, "stderr");
-}
-
-static int push_waited(lua_State *L, struct op *op)
-{
-	push_end(L, (struct child *)op);
+	put_bytes(L, "stdout", c->out.n ? c->out.bytes : "", c->out.n);
+	put_bytes(L, "stderr", c->err.n ? c->err.bytes : "", c->err.n);
 	return 1;
 }
 
@@ -338,8 +333,7 @@ static int push_run(lua_State *L, struct op *op)
 		return fail(L, "io",
 		    "%s wrote more than the limit of %zu bytes to its standard output", name,
 		    c->out.limit);
-	push_end(L, c);
-	return 1;
+	return push_end(L, op);
 }
 
 static struct child *check_child(lua_State *L)
@@ -448,11 +442,9 @@ static int proc_spawn(lua_State *L)
 	streams[1] = option(L, "stdout", "inherit");
 	streams[2] = option(L, "stderr", "inherit");
 	int error = start(L, streams, false, &c);
-	if (error) {
-		lua_geti(L, 1, 1);
-		return proc_failed(L, lua_tostring(L, -1), error);
-	}
-	c->op.push = push_waited;
+	if (error)
+		return proc_failed(L, error);
+	c->op.push = push_end;
 	return 1;
 }
 
@@ -468,10 +460,8 @@ static int proc_run(lua_State *L)
 	lua_getfield(L, 1, "timeout");
 	lua_Number timeout = luaL_optnumber(L, -1, 0);
 	int error = start(L, streams, true, &c);
-	if (error) {
-		lua_geti(L, 1, 1);
-		return proc_failed(L, lua_tostring(L, -1), error);
-	}
+	if (error)
+		return proc_failed(L, error);
 	lua_toclose(L, -1);
 	c->op.push = push_run;
 	c->timer.fired = time_is_up;

@@ -32,8 +32,8 @@ char **proc_argv(lua_State *L, int index);
 char **proc_env(lua_State *L, int index);
 /* Fork and exec; 0 or the error number of what failed. */
 int proc_launch(struct start *p, pid_t *pid);
-/* Push nil, message, code for that error number. */
-int proc_failed(lua_State *L, const char *what, int error);
+/* Push nil, message, code for that error number and the command at index 1. */
+int proc_failed(lua_State *L, int error);
 /* A descriptor by which a child writes into the memory, which is made if need be; 0 or an error
  * number. */
 int proc_share(struct memory *m, int *fd);

@@ -79,10 +79,12 @@ char **proc_env(lua_State *L, int index)
 	return env;
 }
 
-int proc_failed(lua_State *L, const char *what, int error)
+int proc_failed(lua_State *L, int error)
 {
 	const char *code = error == ENOENT ? "missing" : error == EACCES ? "denied" : "spawn";
 
+	lua_geti(L, 1, 1);
+	const char *what = lua_tostring(L, -1);
 	return fail(
 	    L, code, "cannot start %s: %s", what ? what : "a child process", strerror(error));
 }
@@ -204,5 +206,5 @@ int proc_exec(lua_State *L)
 	if (interrupted)
 		return fail(L, "cancelled",
 		    "cannot start %s: etcd-bootstrap was interrupted by a signal", argv[0]);
-	return proc_failed(L, argv[0], error);
+	return proc_failed(L, error);
 }

@@ -3,9 +3,18 @@
  */
 #include "runtime/core.h"
 
+#include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
+
+#define SCOPED "core.scoped"
+
+struct scoped {
+	void (*release)(void *object); /* NULL once it has been called */
+	lua_Integer object[];
+};
 
 void vfit(char *out, size_t n, const char *fmt, va_list ap)
 {
@@ -79,11 +88,26 @@ double clock_seconds(clockid_t clock)
 	return (double)ts.tv_sec + (double)ts.tv_nsec / 1e9;
 }
 
+void close_fd(int *fd)
+{
+	int error = errno;
+
+	if (*fd >= 0)
+		close(*fd);
+	*fd = -1;
+	errno = error;
+}
+
 bool is_one_of(const char *text, const char *const *list)
 {
 	while (*list && strcmp(text, *list) != 0)
 		list++;
 	return *list != NULL;
+}
+
+int compare_strings(const void *a, const void *b)
+{
+	return strcmp(*(const char *const *)a, *(const char *const *)b);
 }
 
 void new_type(lua_State *L, const char *name, lua_CFunction release, const luaL_Reg *methods)
@@ -103,18 +127,45 @@ void new_type(lua_State *L, const char *name, lua_CFunction release, const luaL_
 
 void *new_object(lua_State *L, const char *type, size_t size)
 {
-	void *object = memset(lua_newuserdatauv(L, size, 0), 0, size);
+	void *object = memset(lua_newuserdatauv(L, size, 1), 0, size);
 
 	luaL_setmetatable(L, type);
 	return object;
 }
 
-void *new_scoped(lua_State *L, const char *type, size_t size)
+static int scoped_gc(lua_State *L)
 {
-	void *object = new_object(L, type, size);
+	struct scoped *s = luaL_checkudata(L, 1, SCOPED);
 
+	if (s->release)
+		s->release(s->object);
+	s->release = NULL;
+	return 0;
+}
+
+void *new_scoped(lua_State *L, void (*release)(void *object), size_t size)
+{
+	new_type(L, SCOPED, scoped_gc, NULL);
+	struct scoped *s = new_object(L, SCOPED, sizeof *s + size);
+
+	s->release = release;
 	lua_toclose(L, -1);
-	return object;
+	return s->object;
+}
+
+void list_append(lua_State *L, int list)
+{
+	lua_rawseti(L, list, (lua_Integer)lua_rawlen(L, list) + 1);
+}
+
+size_t count_keys(lua_State *L, int table)
+{
+	size_t n = 0;
+
+	table = lua_absindex(L, table);
+	for (lua_pushnil(L); lua_next(L, table); lua_pop(L, 1))
+		n++;
+	return n;
 }
 
 static const char *computes;

@@ -31,22 +31,38 @@ const char *raised_text(lua_State *L);
 /* The time on a clock of the system. */
 double clock_seconds(clockid_t clock);
 
+/* Close *fd unless it is negative, and set it to -1.  Preserves errno. */
+void close_fd(int *fd);
+
 /* Whether text is in a list that ends in NULL. */
 bool is_one_of(const char *text, const char *const *list);
+
+/* For qsort on an array of strings. */
+int compare_strings(const void *a, const void *b);
 
 /* Register a userdata type: `release` is its __close and __gc.  Both arguments may be NULL. */
 void new_type(lua_State *L, const char *name, lua_CFunction release, const luaL_Reg *methods);
 
-/* Push a zeroed userdata of a registered type.  The caller sets any other initial value before
- * anything can raise.  A scoped one is released when the entry point ends, however it ends. */
+/* Push a zeroed userdata of a registered type, with one user value.  The caller sets any other
+ * initial value before anything can raise. */
 void *new_object(lua_State *L, const char *type, size_t size);
-void *new_scoped(lua_State *L, const char *type, size_t size);
+
+/* Likewise for an object that Lua code never sees, and that needs no type.  `release` is called
+ * exactly once, when the entry point ends, however it ends. */
+void *new_scoped(lua_State *L, void (*release)(void *object), size_t size);
 
 /* Set a field of the table on top of the stack.  A NULL string is nil. */
 #define put_string(L, key, value) (lua_pushstring(L, value), lua_setfield(L, -2, key))
+#define put_bytes(L, key, s, n) (lua_pushlstring(L, s, n), lua_setfield(L, -2, key))
 #define put_integer(L, key, value) (lua_pushinteger(L, value), lua_setfield(L, -2, key))
 #define put_number(L, key, value) (lua_pushnumber(L, value), lua_setfield(L, -2, key))
 #define put_boolean(L, key, value) (lua_pushboolean(L, value), lua_setfield(L, -2, key))
+
+/* Pop a value and append it to the list at this index. */
+void list_append(lua_State *L, int list);
+
+/* The number of keys of the table at this index. */
+size_t count_keys(lua_State *L, int table);
 
 /* What only computes while it runs ("decide (policy.lua:3)"), NULL for nothing: sets it, and
  * returns what it was. */

@@ -16,8 +16,10 @@
 #include <limits.h>
 #include <poll.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -36,7 +38,7 @@ enum format { TEXT, JSON, JOURNALD };
 
 static const char *const levels[] = { "debug", "info", "warn", "error", NULL };
 static const char *const formats[] = { "text", "json", "journald", NULL };
-static const int priorities[] = { 7, 6, 4, 3 };
+static const char *const priorities[] = { "<7>", "<6>", "<4>", "<3>" };
 
 /* Names in front of a secret: of a header, and of keys in the shared files of the AWS tools. */
 static const char *const secret_names[] = { "authorization", "aws_secret_access_key",
@@ -46,6 +48,7 @@ static struct log {
 	enum level level;
 	enum format format;
 	int recent_count;
+	lua_Integer warnings;
 } log_state = { .level = INFO };
 
 static void mark(char *hidden, const char *text, const char *from, const char *to)
@@ -217,44 +220,56 @@ static void write_line(const char *s, size_t n)
 	}
 }
 
-static void log_json(lua_State *L, enum level level, const char *text, size_t n)
+/* Whether stderr is the journal. JOURNAL_STREAM is inherited even if stderr is redirected. */
+static bool writes_to_journal(void)
 {
-	struct timespec now;
-	char stamp[64];
+	const char *stream = getenv("JOURNAL_STREAM");
+	char identity[48];
+	struct stat stat;
+
+	if (!stream || fstat(STDERR_FILENO, &stat) != 0)
+		return false;
+	snprintf(identity, sizeof identity, "%llu:%llu", (unsigned long long)stat.st_dev,
+	    (unsigned long long)stat.st_ino);
+	return strcmp(stream, identity) == 0;
+}
+
+/* The journal strips the priority, so it stores the message that a file would get. */
+static void log_line(
+    lua_State *L, enum level level, const char *head, const char *text, size_t n, const char *tail)
+{
 	luaL_Buffer b;
 
-	clock_gettime(CLOCK_REALTIME, &now);
-	snprintf(stamp, sizeof stamp, "\",\"time\":%lld.%03ld}\n", (long long)now.tv_sec,
-	    now.tv_nsec / 1000000);
 	luaL_buffinit(L, &b);
-	luaL_addstring(&b, "{\"level\":\"");
-	luaL_addstring(&b, levels[level]);
-	luaL_addstring(&b, "\",\"text\":\"");
-	add_harmless(&b, text, n, true);
-	luaL_addstring(&b, stamp);
+	if (log_state.format == JOURNALD || writes_to_journal())
+		luaL_addstring(&b, priorities[level]);
+	luaL_addstring(&b, head);
+	add_harmless(&b, text, n, log_state.format == JSON);
+	luaL_addstring(&b, tail);
 	luaL_pushresult(&b);
 	write_line(lua_tostring(L, -1), lua_rawlen(L, -1));
 	lua_pop(L, 1);
 }
 
+static void log_json(lua_State *L, enum level level, const char *text, size_t n)
+{
+	struct timespec now;
+	char head[64], stamp[64];
+
+	clock_gettime(CLOCK_REALTIME, &now);
+	snprintf(head, sizeof head, "{\"level\":\"%s\",\"text\":\"", levels[level]);
+	snprintf(stamp, sizeof stamp, "\",\"time\":%lld.%03ld}\n", (long long)now.tv_sec,
+	    now.tv_nsec / 1000000);
+	log_line(L, level, head, text, n, stamp);
+}
+
 static void log_text(lua_State *L, enum level level, const char *s, size_t n, bool first)
 {
+	const char *indent = first ? "" : "  ";
 	char head[64];
-	luaL_Buffer b;
 
-	if (log_state.format == JOURNALD)
-		snprintf(head, sizeof head, "<%d>", priorities[level]);
-	else
-		snprintf(head, sizeof head, "etcd-bootstrap: %s: ", levels[level]);
-	luaL_buffinit(L, &b);
-	luaL_addstring(&b, head);
-	if (!first)
-		luaL_addstring(&b, "  ");
-	add_harmless(&b, s, n, false);
-	luaL_addchar(&b, '\n');
-	luaL_pushresult(&b);
-	write_line(lua_tostring(L, -1), lua_rawlen(L, -1));
-	lua_pop(L, 1);
+	snprintf(head, sizeof head, "etcd-bootstrap: %s: %s", levels[level], indent);
+	log_line(L, level, log_state.format == TEXT ? head : indent, s, n, "\n");
 }
 
 /* log.debug(message), log.info, log.warn and log.error; the upvalue is the level. */
@@ -265,6 +280,7 @@ static int log_message(lua_State *L)
 	size_t n;
 	const char *text = luaL_checklstring(L, 1, &n);
 
+	log_state.warnings += level == WARN;
 	if (level < log_state.level)
 		return 0;
 	push_redacted(L, text, n);
@@ -382,6 +398,13 @@ static int log_escape(lua_State *L)
 	return 1;
 }
 
+/* log.warnings() -> how many there have been, including those that the level hides */
+static int log_warnings(lua_State *L)
+{
+	lua_pushinteger(L, log_state.warnings);
+	return 1;
+}
+
 int luaopen_core_log(lua_State *L)
 {
 	static const luaL_Reg functions[] = {
@@ -389,6 +412,7 @@ int luaopen_core_log(lua_State *L)
 		{ "redact", log_redact },
 		{ "secret", log_secret },
 		{ "setup", log_setup },
+		{ "warnings", log_warnings },
 		{ NULL, NULL },
 	};
 

@@ -9,18 +9,14 @@
 #include "runtime/loop.h"
 #include "runtime/core.h"
 #include "runtime/guard.h"
-#include "runtime/process.h"
 
-#include <errno.h>
 #include <math.h>
-#include <string.h>
 #include <sys/epoll.h>
 #include <time.h>
 #include <unistd.h>
 
 #define TASK "core.task"
 #define EVENT "core.event"
-#define SLEEP "core.sleep"
 #define BATCH 256
 #define CANCELLED (-1) /* beside the statuses of Lua */
 
@@ -66,7 +62,7 @@ bool loop_watch(struct watch *w, int fd, uint32_t events)
 	if (w->events && (!events || w->fd != fd)) {
 		epoll_ctl(loop.epoll, EPOLL_CTL_DEL, w->fd, NULL);
 		w->events = 0;
-		loop.watches--;
+		loop.watches -= !w->permanent;
 		for (int i = loop.at; i < loop.got; i++) /* w may be freed before its turn comes */
 			if (loop.batch[i].data.ptr == w)
 				loop.batch[i].data.ptr = NULL;
@@ -76,7 +72,7 @@ bool loop_watch(struct watch *w, int fd, uint32_t events)
 	if (epoll_ctl(loop.epoll, w->events ? EPOLL_CTL_MOD : EPOLL_CTL_ADD, fd, &e) != 0)
 		return false;
 	if (!w->events)
-		loop.watches++;
+		loop.watches += !w->permanent;
 	w->fd = fd;
 	w->events = events;
 	return true;
@@ -193,13 +189,12 @@ static int push_ended(lua_State *L, struct op *op)
 /* Make a task of the function and its n arguments on top of the stack, which it replaces. */
 static struct task *spawn(lua_State *L, int n)
 {
-	struct task *t = lua_newuserdatauv(L, sizeof *t, 1);
+	struct task *t = new_object(L, TASK, sizeof *t);
 
 	*t = (struct task){ .ended.push = push_ended,
 		.turn = loop.turn,
 		.limit = guard_limit(),
 		.status = LUA_YIELD };
-	luaL_setmetatable(L, TASK);
 	t->co = lua_newthread(L);
 	lua_setiuservalue(L, -2, 1);
 	require_that(L, lua_checkstack(t->co, n + 1),
@@ -308,7 +303,7 @@ int loop_run(lua_State *L, int n)
 
 /* core.task */
 
-static int push_true(lua_State *L, struct op *op)
+int loop_push_true(lua_State *L, struct op *op)
 {
 	(void)op;
 	lua_pushboolean(L, 1);
@@ -351,7 +346,7 @@ static int task_event(lua_State *L)
 {
 	struct op *op = new_object(L, EVENT, sizeof *op);
 
-	*op = (struct op){ .push = push_true };
+	*op = (struct op){ .push = loop_push_true };
 	return 1;
 }
 
@@ -373,12 +368,9 @@ static void wake_sleeper(struct timer *t)
 	loop_done(&((struct sleep *)((char *)t - offsetof(struct sleep, timer)))->op);
 }
 
-static int sleep_gc(lua_State *L)
+static void release_sleep(void *object)
 {
-	struct sleep *s = luaL_checkudata(L, 1, SLEEP);
-
-	timers_unset(&s->timer);
-	return 0;
+	timers_unset(&((struct sleep *)object)->timer);
 }
 
 /* task.sleep(seconds) -> true   (waits) */
@@ -389,8 +381,8 @@ static int task_sleep(lua_State *L)
 	no_effect(L, "task.sleep");
 
 	require_that(L, !isnan(due), "task.sleep: expected a duration in seconds, got NaN");
-	struct sleep *s = new_scoped(L, SLEEP, sizeof *s);
-	*s = (struct sleep){ .op.push = push_true, .timer.fired = wake_sleeper };
+	struct sleep *s = new_scoped(L, release_sleep, sizeof *s);
+	*s = (struct sleep){ .op.push = loop_push_true, .timer.fired = wake_sleeper };
 	if (!timers_set(&s->timer, due))
 		return luaL_error(L, "task.sleep: cannot set a timer: out of memory");
 	return loop_wait(L, &s->op);
@@ -430,25 +422,22 @@ static int loop_gc(lua_State *L)
 	return 0;
 }
 
-static void loop_init(lua_State *L)
+static bool init(lua_State *L)
 {
 	lua_rawgeti(L, LUA_REGISTRYINDEX, LUA_RIDX_MAINTHREAD);
 	loop.L = lua_tothread(L, -1);
 	loop.epoll = epoll_create1(EPOLL_CLOEXEC);
-	if (loop.epoll < 0 || !process_init())
-		luaL_error(L,
-		    "cannot start etcd-bootstrap's event loop: %s; check the open file limit "
-		    "(ulimit -n)",
-		    strerror(errno));
-	loop.watches = 0; /* the signal pipe is not pending work */
+	if (loop.epoll < 0)
+		return false;
 	new_type(L, "core.loop", loop_gc, NULL);
 	lua_newtable(L); /* pointer -> task; first object with __gc, so the last to be collected */
 	luaL_setmetatable(L, "core.loop");
 	lua_rawsetp(L, LUA_REGISTRYINDEX, &loop);
 	lua_pop(L, 1);
+	return true;
 }
 
-int luaopen_core_task(lua_State *L)
+bool loop_open(lua_State *L)
 {
 	static const luaL_Reg event_methods[] = {
 		{ "set", event_set },
@@ -466,19 +455,17 @@ int luaopen_core_task(lua_State *L)
 		{ "now", task_now },
 		{ "pending", task_pending },
 		{ "pure", task_pure },
-		{ "signal", task_signal },
 		{ "sleep", task_sleep },
 		{ "spawn", task_spawn },
 		{ "time", task_time },
 		{ NULL, NULL },
 	};
 
-	if (loop.epoll < 0)
-		loop_init(L);
+	if (loop.epoll < 0 && !init(L))
+		return false;
 	new_type(L, TASK, NULL, task_methods);
 	new_type(L, EVENT, NULL, event_methods);
-	new_type(L, SLEEP, sleep_gc, NULL);
 	luaL_newlib(L, functions);
 	seam_route(L, "task", "time");
-	return 1;
+	return true;
 }

@@ -41,13 +41,20 @@ extern struct loop_alive {
 struct watch {
 	int fd;
 	uint32_t events; /* EPOLLIN | EPOLLOUT as asked for, 0 when not watched */
+	bool permanent;  /* it lasts as long as the process, so task.pending() leaves it out */
 	void (*ready)(
 	    struct watch *w, uint32_t events); /* never calls Lua; EPOLLERR, EPOLLHUP too */
 };
 
+/* Create the loop if there is none, and push its part of core.task; false with errno. */
+bool loop_open(lua_State *L);
+
 /* Wait for op; use as `return loop_wait(L, op);` from a lua_CFunction.  Yields inside a task,
  * turns the loop outside of one. */
 int loop_wait(lua_State *L, struct op *op);
+
+/* The `push` of an op whose only result is true. */
+int loop_push_true(lua_State *L, struct op *op);
 
 /* Mark op done and make its waiters runnable.  Never calls Lua. */
 void loop_done(struct op *op);

@@ -1,14 +1,16 @@
 /* process.c - signal handlers and the open file limit: the settings of this process that we change,
- * and that a child must get back as they were.
+ * and that a child must get back as they were.  It adds task.signal to the loop's core.task.
  * SPDX-License-Identifier: MIT
  */
 #include "runtime/process.h"
+#include "runtime/core.h"
 #include "runtime/loop.h"
 
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
+#include <string.h>
 #include <sys/epoll.h>
 #include <sys/resource.h>
 #include <unistd.h>
@@ -158,7 +160,7 @@ static int push_signal(lua_State *L, struct op *op)
 }
 
 /* task.signal() -> number, name   (waits) */
-int task_signal(lua_State *L)
+static int task_signal(lua_State *L)
 {
 	for (int i = HUP; i <= TERM; i++) /* until somebody asks, a signal just ends the process */
 		if (!signals[i].ours)
@@ -166,9 +168,10 @@ int task_signal(lua_State *L)
 	return push_signal(L, &process.signal);
 }
 
-bool process_init(void)
+/* Ignores SIGPIPE, raises the open file limit and watches the signal pipe; false with errno. */
+static bool init(void)
 {
-	static struct watch w = { .ready = read_signals };
+	static struct watch w = { .ready = read_signals, .permanent = true };
 
 	process.signal.push = push_signal;
 	if (pipe2(process.pipe, O_CLOEXEC | O_NONBLOCK) != 0 ||
@@ -178,4 +181,16 @@ bool process_init(void)
 	raise_files();
 	take(&signals[PIPE]);
 	return true;
+}
+
+int luaopen_core_task(lua_State *L)
+{
+	if (!loop_open(L) || (process.pipe[0] < 0 && !init()))
+		return luaL_error(L,
+		    "cannot start etcd-bootstrap's event loop: %s; check the open file limit "
+		    "(ulimit -n)",
+		    strerror(errno));
+	lua_pushcfunction(L, task_signal);
+	lua_setfield(L, -2, "signal");
+	return 1;
 }

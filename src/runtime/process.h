@@ -4,12 +4,8 @@
 #ifndef EB_PROCESS_H
 #define EB_PROCESS_H
 
-#include <lua.h>
 #include <stdbool.h>
 #include <stddef.h>
-
-/* Ignores SIGPIPE, raises the open file limit and watches the signal pipe; false with errno. */
-bool process_init(void);
 
 /* How many descriptors may still be opened: the limit less those open now. */
 size_t process_spare_files(void);
@@ -24,7 +20,5 @@ void process_catch_again(void);
 
 /* Whether a HUP, INT or TERM was caught that task.signal() has not returned yet. */
 bool process_signal_pending(void);
-
-int task_signal(lua_State *L);
 
 #endif

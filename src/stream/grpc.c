@@ -6,8 +6,6 @@
  */
 #include "stream/stage.h"
 
-#include <stdio.h>
-
 #define PREFIX_SIZE 5          /* a compression flag and the length */
 #define MAX_MESSAGE (4u << 20) /* gRPC's default limit; etcd sends messages of 32 KiB */
 #define BLOB_FIELD 3           /* of SnapshotResponse */
@@ -25,8 +23,7 @@ struct parser {
 
 static bool refuse(struct stage *s, const char *problem)
 {
-	snprintf(s->error, sizeof s->error, "etcd's response %s", problem);
-	return false;
+	return stage_fail(s, "etcd's response %s", problem);
 }
 
 static bool malformed(struct stage *s)

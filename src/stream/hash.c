@@ -7,7 +7,6 @@
 #include "stream/stage.h"
 
 #include <openssl/evp.h>
-#include <stdio.h>
 #include <string.h>
 
 struct hash {
@@ -33,19 +32,13 @@ static void close_hash(struct stage *s)
 	EVP_MD_CTX_free(h->copy);
 }
 
-static bool refuse(struct stage *s, const char *message)
-{
-	snprintf(s->error, sizeof s->error, "%s", message);
-	return false;
-}
-
 static bool current_value(struct stage *s, unsigned char value[STAGE_DIGEST])
 {
 	struct hash *h = s->state;
 
 	return (EVP_MD_CTX_copy_ex(h->copy, h->digest) &&
 		   EVP_DigestFinal_ex(h->copy, value, NULL)) ||
-	       refuse(s, "cannot compute a SHA-256 digest: out of memory");
+	       stage_fail(s, "cannot compute a SHA-256 digest: out of memory");
 }
 
 /* Hashes everything before the last STAGE_DIGEST bytes. */
@@ -90,7 +83,7 @@ static bool verify(struct stage *s, struct span *in, bool end, struct span *out)
 	if (!current_value(s, expected) || !measure(s, in, true, out))
 		return false;
 	return (h->held == STAGE_DIGEST && memcmp(expected, h->tail, STAGE_DIGEST) == 0) ||
-	       refuse(s,
+	       stage_fail(s,
 		   "the snapshot's SHA-256 checksum is missing or wrong (truncated, corrupt or "
 		   "a plain copy of member/snap/db)");
 }

@@ -7,6 +7,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
 
 #define STAGE_DIGEST 32 /* bytes of a SHA-256 */
 
@@ -41,6 +42,9 @@ struct stage_kind {
 
 extern const struct stage_kind grpc_stage, hash_sha256_stage, hash_checksum_stage,
     zstd_compress_stage, zstd_decompress_stage;
+
+/* Sets s->error, and is false. */
+#define stage_fail(s, ...) (snprintf((s)->error, sizeof((s)->error), __VA_ARGS__), false)
 
 /* Removes up to `size` bytes from the start of `from`, and returns them. */
 static inline struct span span_take(struct span *from, size_t size)

@@ -164,8 +164,7 @@ static int pipeline_gc(lua_State *L)
 /* stream.pipeline() -> Pipeline */
 static int stream_pipeline(lua_State *L)
 {
-	memset(lua_newuserdatauv(L, sizeof(struct pipeline), 1), 0, sizeof(struct pipeline));
-	luaL_setmetatable(L, PIPELINE);
+	new_object(L, PIPELINE, sizeof(struct pipeline));
 	return 1;
 }
 

@@ -5,7 +5,6 @@
  */
 #include "stream/stage.h"
 
-#include <stdio.h>
 #include <zstd.h>
 
 /* One of the two contexts is set. */
@@ -55,19 +54,16 @@ static bool convert(struct stage *s, struct span *in, bool end, struct span *out
 		return true;
 	size_t left = c->compressor ? ZSTD_compressStream2(c->compressor, &to, &from, mode)
 				    : ZSTD_decompressStream(c->decompressor, &to, &from);
-	if (ZSTD_isError(left)) {
-		snprintf(s->error, sizeof s->error, "cannot %s the data with zstd: %s",
-		    s->kind->name, ZSTD_getErrorName(left));
-		return false;
-	}
+	if (ZSTD_isError(left))
+		return stage_fail(
+		    s, "cannot %s the data with zstd: %s", s->kind->name, ZSTD_getErrorName(left));
 	span_take(in, from.pos);
 	*out = (struct span){ c->block, to.pos };
 	c->full = to.pos == to.size;
 	c->complete = left == 0 && (end || c->decompressor);
 	if (!end || c->complete || out->size)
 		return true;
-	snprintf(s->error, sizeof s->error, "the zstd-compressed data is truncated");
-	return false;
+	return stage_fail(s, "the zstd-compressed data is truncated");
 }
 
 const struct stage_kind zstd_compress_stage = {

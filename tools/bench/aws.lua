@@ -26,7 +26,7 @@
 -- with the dead one; after the removal two with each, after the addition one; and the two changes.
 --
 -- Its connections: two to the metadata and two to the API, where independent questions are asked at once; two to each
--- of three members, which have two ports; one for each change, which is never sent on a connection that was kept.
+-- of three members, which have two ports; the changes use one of these, and are never repeated if it breaks.
 -- SPDX-License-Identifier: MIT
 local cloud = require "spec.integration.cloud"
 local secure = require "tools.bench.secure"

@@ -5,7 +5,7 @@
 local bind = require "spec.support.bind"
 local clouds = require "spec.providers.clouds"
 local dns = require "core.dns"
-local fake = require "spec.sdk.aws.fake"
+local fake = require "spec.cloud.aws.fake"
 local http = require "core.http"
 local json = require "core.json"
 local proc = require "core.proc"

@@ -6,7 +6,7 @@ local fs = require "core.fs"
 local proc = require "core.proc"
 local record = require "recording.record"
 local testing = require "testing.kit"
-local turns = require "cluster.reconcile"
+local turns = require "reconcile.reconcile"
 local steady = require "policies.steady"
 
 local LOOKS <const>, INTERVAL <const> = 1000, 2

@@ -3,8 +3,8 @@
 -- DIR/page, and prints the least CPU seconds that decoding it took.  Run by etcd-bootstrap lua.
 -- SPDX-License-Identifier: MIT
 local fs = require "core.fs"
-local properties = require "sdk.vsphere.properties"
-local soap = require "sdk.vsphere.soap"
+local properties = require "cloud.vsphere.properties"
+local soap = require "cloud.vsphere.soap"
 local task = require "core.task"
 local vcsim = require "spec.integration.vcsim"
 local vsphere = require "providers.vsphere"

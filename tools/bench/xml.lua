@@ -3,7 +3,7 @@
 -- Run by etcd-bootstrap lua.
 -- SPDX-License-Identifier: MIT
 local fs, xml = require "core.fs", require "core.xml"
-local instances = require "sdk.aws.instances"
+local instances = require "cloud.aws.instances"
 
 local INSTANCE = [[
         <item>

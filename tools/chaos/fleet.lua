@@ -8,8 +8,8 @@ local world = require "spec.integration.world"
 local schedule = require "tools.chaos.schedule"
 local faults = require "tools.chaos.faults"
 local keeping = require "tools.chaos.keeping"
-local network = require "tools.chaos.network"
 local pki = require "spec.integration.pki"
+local site = require "tools.chaos.site"
 
 local fleet = {}
 local Fleet = {}
@@ -30,7 +30,7 @@ end
 function Fleet:machine(slot, address)
 	self.made = self.made + 1
 	local name = "m" .. self.made
-	local m = self.world:machine(name, { address = address or self.net:host(), volume = self.volumes and "volume" or nil })
+	local m = self.world:machine(name, { address = address, volume = self.volumes and "volume" or nil })
 	m.host = self.net:called(name, m.address)
 	m.slot, m.off_until, m.list, m.orphans = slot, math.huge, m.dir .. "/list.json", {}
 	m.notice, m.farewell = m.dir .. "/notice", m.dir .. "/farewell"
@@ -43,8 +43,7 @@ local function powered(m)
 end
 
 local function launch(f, m)
-	local o = { wrap = f.net:wrap(m.address), env = { ETCD_BOOTSTRAP_PATH = world.here .. "/chaos" } }
-	table.move(f.before, 1, #f.before, #o.wrap + 1, o.wrap)
+	local o = { wrap = f.before, env = { ETCD_BOOTSTRAP_PATH = world.here .. "/chaos" } }
 	o.verb = f.keep and "supervise" or "run"
 	o.policy = f.keep and { notice = keeping.notice(m) }
 	m.main = f.world:boot(m.name, o)
@@ -216,7 +215,7 @@ function Fleet:heal()
 	for _, ending in ipairs(self.ends) do
 		ending:cancel()
 	end
-	self.net:heal()
+	self.site:heal()
 	for _, m in ipairs(self.slots) do
 		m.stale, m.partial, m.off_until = nil, nil, 0
 		faults.remount(self, m)
@@ -235,8 +234,7 @@ function Fleet:close()
 	for _, service in ipairs(self.services) do
 		service:join()
 	end
-	local orphans = self.world:close()
-	self.net:close()
+	local orphans = self.site:close()
 	self.log:close()
 	return orphans
 end
@@ -245,19 +243,23 @@ end
 --- before (command line before the binary), decide, snapshots, volumes (logs on a disk of their own), keep
 --- (each machine runs `supervise`), tls (with short-lived issued certificates).
 function fleet.new(o)
-	local w = world.new { policy = {
+	local place = site.new(o.keep and "supervise" or "run")
+	local w = place.world
+	w.policy = {
 		keep = "{ defrag = { min_size = 1000000 }, restart_hung = 2, resize = true, repair = true, verify = 5, "
 			.. "rollout = true, interval = 0.5, lease = 3, listen = false, stop_timeout = 20, restart = { 0.2, 1 } }",
 		finish = "true", interval = "0.3", timeout = "45",
 		exec = ("{ %q, \"--logger=zap\"%s }"):format(o.etcd, o.snapshots and ", \"--snapshot-count=60\"" or ""),
 		decide = o.decide,
-	} }
+	}
 	if o.tls then pki.self_issuing(w, "lifetime = 12") end
-	local backups, setting = w.root .. "/backups", w.root .. "/setting"
+	local backups, setting = place.share.directory .. "/backups", w.root .. "/setting"
 	world.write(setting, "128")
 	if o.keep then w.policy.exec = ('%s, "--max-txn-ops=" .. fs.read %q }'):format(w.policy.exec:sub(1, -3), setting) end
-	w.policy.backup = o.keep and ("{ to = directory { path = %q }, every = 3, keep = 1000 }"):format(backups) or nil
-	local f = setmetatable({ world = w, net = network.new(w.root, w.net), slots = {}, dead = {}, made = 0,
+	w.policy.backup = o.keep and function(m)
+		return ("{ to = directory { path = %q }, every = 3, keep = 1000 }"):format(place.share:path(m.name) .. "/backups")
+	end or nil
+	local f = setmetatable({ site = place, world = w, net = place.network, slots = {}, dead = {}, made = 0,
 		services = {}, ends = {}, counts = {}, destroyed = {}, spared = 0, skipped = 0,
 		reached = {}, tls = o.tls, caught = 0, backed_up = 0, before = o.before or {},
 		listed = o.listed, volumes = o.volumes, growing = o.listed < o.size, lose = o.lose, keep = o.keep,

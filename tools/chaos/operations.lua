@@ -1,4 +1,4 @@
--- operations.lua - the supervisor's operations that every seed of KEEP=1 must reach.
+-- operations.lua - the supervisor's operations that every seed of KEEP=membership must reach.
 --
 -- The faults of a schedule rule out many operations, since those need a healthy cluster. Whatever a seed has not
 -- reached when it has converged is therefore provoked afterwards: first with a fault that interrupts it, then without.

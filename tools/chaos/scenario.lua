@@ -37,11 +37,10 @@ local function run_seed(name, scenario, seed)
 end
 
 io.stdout:setvbuf "line"
-if os.getenv "CHAOS_PRIVATE" then world.succeed("ip", "link", "set", "lo", "up") end
 local name, first, runs, passed = os.getenv "SCENARIO", setting("SEED", os.time()), setting("RUNS", 10), 0
 local scenario = require("tools.chaos.scenarios." .. name)
 for seed = first, first + runs - 1 do
 	if run_seed(name, scenario, seed) then passed = passed + 1 end
 end
-print(("%s on etcd %s: %d of %d seeds passed"):format(name, world.etcd_version(), passed, runs))
+if runs > 1 then print(("%s on etcd %s: %d of %d seeds passed"):format(name, world.etcd_version(), passed, runs)) end
 os.exit(passed == runs)

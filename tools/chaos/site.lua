@@ -1,10 +1,12 @@
--- The nodes of one scenario seed: their services, the faults that scenarios share, and a monitor that records every
--- cluster that serves a read.
+-- The nodes of one seed of any scenario: their services, network and shared directory, the faults that scenarios share,
+-- and a monitor that records every cluster that serves a read.
 -- SPDX-License-Identifier: MIT
 local cluster = require "spec.integration.cluster"
 local crypto = require "core.crypto"
 local fs = require "core.fs"
+local network = require "tools.chaos.network"
 local proc = require "core.proc"
+local share = require "tools.chaos.share"
 local task = require "core.task"
 local world = require "spec.integration.world"
 
@@ -15,6 +17,9 @@ site.CANARY = "canary"
 
 ---@class ChaosSite
 ---@field world table  see spec/integration/world.lua
+---@field network ChaosNetwork
+---@field share ChaosShare
+---@field paused table<string, string[]>  process IDs by node
 ---@field command "run"|"supervise"
 ---@field options table<string, table>  per node, for World:boot
 ---@field served table<string, string|false>  the canary's value by cluster ID
@@ -49,11 +54,13 @@ end
 -- Signals take effect later: the parent must stop forking before its children are listed.
 local function kill_tree(run)
 	run:kill "STOP"
-	world.wait(function() return in_state(run.pid, "TZX") end, 20, run.name .. " is stopped", 0.002)
+	world.wait(function() return in_state(run.pid, "DTZX") end, 20, run.name .. " is stopped", 0.002)
 	local pids = descendants(run.pid, {})
 	proc.run { "kill", "-KILL", table.unpack(pids) }
+	local stuck_after = task.now() + 5 -- a child in a hung store outlasts SIGKILL, but never runs again
 	for _, pid in ipairs(pids) do
-		world.wait(function() return in_state(pid, "ZX") end, 20, "process " .. pid .. " has exited", 0.002)
+		world.wait(function() return in_state(pid, task.now() < stuck_after and "ZX" or "DZX") end, 20,
+			"process " .. pid .. " has exited", 0.002)
 	end
 	run:exit(20)
 end
@@ -62,12 +69,66 @@ end
 ---@param names string
 function Site:kill(names)
 	for name in names:gmatch "%S+" do
+		self.paused[name] = nil
 		for _, run in ipairs(self.world.runs) do
 			if run.name == name and not run.done then
 				kill_tree(run)
 			end
 		end
 	end
+end
+
+local function etcd_or_not(pid)
+	local program = (world.read(("/proc/%s/comm"):format(pid)) or ""):match "[^\n]*"
+	return (program == "etcd" or program:find "^etcd%-%d") and "etcd" or "supervisor"
+end
+
+---Stops processes of each node with SIGSTOP until `resume`.
+---@param names string
+---@param what? "etcd"|"supervisor"  by default both; "supervisor" is every process but etcd
+function Site:pause(names, what)
+	for name in names:gmatch "%S+" do
+		local pids = self.paused[name] or {}
+		for _, run in ipairs(self.world.runs) do
+			for _, pid in ipairs(run.name == name and not run.done and descendants(run.pid, {}) or {}) do
+				if not what or etcd_or_not(pid) == what then table.insert(pids, pid) end
+			end
+		end
+		self.paused[name] = pids[1] and pids
+		if pids[1] then proc.run { "kill", "-STOP", table.unpack(pids) } end
+	end
+end
+
+---@param names string
+function Site:resume(names)
+	for name in names:gmatch "%S+" do
+		local pids = self.paused[name]
+		self.paused[name] = nil
+		if pids then proc.run { "kill", "-CONT", table.unpack(pids) } end
+	end
+end
+
+local function addresses(self, names)
+	local list = {}
+	for name in names:gmatch "%S+" do table.insert(list, self.world:address(name)) end
+	return list
+end
+
+---Cuts nodes off from all others, or from those in `to`. ChaosCut explains the options. Returns the cut.
+---@param names string
+---@param options? {to: string?, one_way: boolean?, inbound: boolean?, ports: integer[]?, reject: boolean?}
+---@return ChaosCut
+function Site:partition(names, options)
+	local cut = addresses(self, names)
+	for key, value in pairs(options or {}) do cut[key] = key == "to" and addresses(self, value) or value end
+	return self.network:cut(cut)
+end
+
+---Ends every partition, pause and outage of the shared directory.
+function Site:heal()
+	self.network:heal()
+	self.share:heal()
+	while next(self.paused) do self:resume((next(self.paused))) end
 end
 
 ---Kills a node as soon as a condition holds.
@@ -135,7 +196,9 @@ end
 ---@return string[] orphans  process IDs
 function Site:close()
 	if self.monitor then self.monitor:cancel() end
+	self.share:heal()
 	for name in pairs(self.world.machines) do self:kill(name) end
+	self.network:close()
 	for _, path in ipairs(self.mounts) do world.succeed("umount", "--lazy", path) end
 	return self.world:close()
 end
@@ -144,8 +207,10 @@ end
 ---@return ChaosSite
 function site.new(command)
 	local keep = "{ interval = 0.5, lease = 3, listen = false, stop_timeout = 20, restart = { 0.2, 1 } }"
-	return setmetatable({ world = world.new { policy = { keep = keep } }, command = command, options = {}, served = {},
-		mounts = {} }, Site)
+	local w = world.new { policy = { keep = keep } }
+	w.network = network.new(w.root, w.net)
+	return setmetatable({ world = w, network = w.network, share = share.new(w.root), command = command, options = {},
+		paused = {}, served = {}, mounts = {} }, Site)
 end
 
 return site

@@ -42,13 +42,14 @@ local function write(w, hand, clients)
 			w.clusters[id] = w.clusters[id] or key .. " through " .. base
 		end
 		n = n + 1
-		task.sleep(PAUSE)
+		task.sleep(w.pause)
 	end
 end
 
 --- Starts to write; `clients` gives the client URLs of the machines that there are.
-function writer.start(clients, tls)
-	local w = setmetatable({ acked = {}, clusters = {}, count = 0, next = 1, hands = {}, tls = tls }, Writer)
+function writer.start(clients, tls, pause)
+	local w = setmetatable({ acked = {}, clusters = {}, count = 0, next = 1, hands = {}, tls = tls,
+		pause = pause or PAUSE }, Writer)
 	for hand = 1, HANDS do
 		w.hands[hand] = task.spawn(write, w, hand, clients)
 	end

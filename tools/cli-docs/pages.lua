@@ -23,22 +23,47 @@ local FILES = {
 	{ "/var/lib/etcd.state/", "default state directory, which holds the `pause` file" },
 }
 
-local function flags(names)
-	return (names:gsub("%S+", "`--%0`"):gsub(" ", ", "))
+local function flags(options)
+	local names = {}
+	for i, option in ipairs(options) do names[i] = "`--" .. option.name .. "`" end
+	return table.concat(names, ", ")
 end
 
--- Returns the sections that both formats share.
+-- Returns the set of the options that several commands take.
+local function shared_options()
+	local seen, shared = {}, {}
+	for _, option in ipairs(definitions.options_named(definitions.common)) do shared[option] = true end
+	for _, command in ipairs(definitions.commands) do
+		for _, option in ipairs(definitions.options_named(command.options, command)) do
+			shared[option], seen[option] = shared[option] or seen[option], true
+		end
+	end
+	return shared
+end
+
+-- Returns the options that are in the set, and the others.
+local function split(options, set)
+	local inside, outside = {}, {}
+	for _, option in ipairs(options) do table.insert(set[option] and inside or outside, option) end
+	return inside, outside
+end
+
+-- Returns the sections that both formats share. An option of a single command is described with that command.
 local function body(format)
 	local parts = { format.text(help.POLICY), format.text(STREAMS), format.section "Commands" }
 	local function add(part) parts[#parts + 1] = part end
+	local shared = shared_options()
 	for _, command in ipairs(definitions.commands) do
+		local named, own = split(definitions.options_named(command.options, command), shared)
 		add(format.command(command.name, help.synopsis(command)))
-		add(format.text(help.purpose(command) .. (command.options and " Options: " .. flags(command.options) .. "." or "")))
+		add(format.text(help.purpose(command) .. (named[1] and " Takes " .. flags(named) .. "." or "")))
+		if own[1] then add(format.options(help.option_rows(own))) end
 		add(format.example("etcd-bootstrap " .. command.example))
 	end
 	add(format.section "Options")
-	add(format.text(("Every command that takes a policy accepts %s."):format(flags(definitions.common))))
-	add(format.list("Option", help.option_rows(definitions.options)))
+	local common = flags(definitions.options_named(definitions.common))
+	add(format.text(("Several commands share these options. All that take a policy accept %s."):format(common)))
+	add(format.options(help.option_rows((split(definitions.options, shared)))))
 	add(format.section "Environment" .. format.list("Variable", ENVIRONMENT))
 	add(format.section "Files" .. format.list("Path", FILES))
 	add(format.section "Exit status" .. format.list("Status", definitions.exit_statuses))
@@ -49,8 +74,14 @@ local markdown = {
 	section = function(title) return ("\n## %s\n"):format(title) end,
 	command = function(name, synopsis) return ("\n### %s\n\n`%s`\n"):format(name, synopsis) end,
 	text = function(text) return ("\n%s\n"):format(text) end,
-	example = function(line) return ("\n    %s\n"):format(line) end,
+	example = function() return "" end, -- `help COMMAND` and the man page have the examples
 }
+
+function markdown.options(rows)
+	local lines = {}
+	for i, row in ipairs(rows) do lines[i] = ("- `%s`: %s\n"):format(row[1], row[2]) end
+	return "\n" .. table.concat(lines)
+end
 
 function markdown.list(heading, rows)
 	local lines = {}
@@ -60,8 +91,8 @@ end
 
 ---@return string
 function pages.markdown()
-	return ("<!-- %s -->\n# Command line\n"):format(GENERATED)
-		.. markdown.example("etcd-bootstrap " .. help.SYNOPSIS) .. body(markdown)
+	return ("<!-- %s -->\n# Command line\n\n    etcd-bootstrap %s\n"):format(GENERATED, help.SYNOPSIS)
+		.. markdown.text "`etcd-bootstrap help COMMAND` also shows an example." .. body(markdown)
 end
 
 local function roff(text)
@@ -80,6 +111,8 @@ function mdoc.list(_, rows)
 	for i, row in ipairs(rows) do items[i] = ('.It Sy "%s"\n%s\n'):format(roff(row[1]), roff(row[2])) end
 	return (".Bl -tag -width indent\n%s.El\n"):format(table.concat(items))
 end
+
+function mdoc.options(rows) return mdoc.list(nil, rows) end
 
 local MAN_PAGE = [[
 .\" %s
@@ -107,7 +140,7 @@ Guides, runbooks and examples are installed in
 ---@param date string
 ---@return string
 function pages.man(date)
-	local page = MAN_PAGE:format(GENERATED, date, proc.version(), roff(help.SYNOPSIS), body(mdoc))
+	local page = MAN_PAGE:format(GENERATED, date, proc.version():match "^[^+]*", roff(help.SYNOPSIS), body(mdoc))
 	return (page:gsub("(\n%.S[hs] [^\n]*\n)%.Pp\n", "%1"))
 end
 

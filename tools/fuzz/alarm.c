@@ -6,7 +6,7 @@
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 {
 	static bool ready;
-	lua_State *L = datadir_state("backup/stored_alarms", "disarm");
+	lua_State *L = datadir_state("restore/stored_alarms", "disarm");
 
 	if (!ready) {
 		ready = true;

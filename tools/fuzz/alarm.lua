@@ -11,7 +11,7 @@ return function(disarm, pages)
 	assert(file:setvbuf "no" and file:write(before))
 	require "etcd.storage.database".revision(path)
 	require "etcd.storage.database".each(path, "key", function() return true end)
-	require "backup.stored_alarms".corrupt(path)
+	require "restore.stored_alarms".corrupt(path)
 	local changed = disarm(path)
 	local after = file:seek "set" and file:read "a"
 	os.remove(path)

@@ -12,7 +12,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 		luaL_requiref(L, "core.net", luaopen_core_net, 0);
 		lua_pop(L, 1);
 	}
-	L = datadir_state("sdk/dns/message", "read");
+	L = datadir_state("cloud/dns/message", "read");
 	if (!ready) {
 		ready = true;
 		MUST(luaL_dofile(L, "tools/fuzz/dns.lua") == LUA_OK);

@@ -1,6 +1,6 @@
 -- dns.lua - what must hold of every answer of a name server; tools/fuzz/dns.c calls it.
 -- SPDX-License-Identifier: MIT
-local message = require "sdk.dns.message"
+local message = require "cloud.dns.message"
 
 local WRITTEN = { A = true, AAAA = true, CNAME = true, SRV = true, TXT = true }
 

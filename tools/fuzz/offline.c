@@ -10,8 +10,3 @@ int net_resolve(lua_State *L)
 	(void)L;
 	abort();
 }
-
-void net_resolve_type(lua_State *L)
-{
-	(void)L;
-}

@@ -12,13 +12,14 @@ _etcd-bootstrap() {
 		'plan:show what the run command would do next, and why'
 		'diagnose:explain what is wrong and how to recover'
 		'endpoints:print the client URLs, or settings for etcdctl or kubeadm'
-		'pause:stop this node from changing cluster membership'
-		'resume:let a paused node change cluster membership again'
+		'pause:stop this node'\''s membership changes and maintenance'
+		'resume:let a paused node continue'
 		'leave:remove this node'\''s member from the cluster'
 		'defrag:defragment every member and clear a NOSPACE alarm'
 		'restart:restart this node'\''s etcd when that is safe'
+		'reload:reload the supervisor'\''s policy, as a systemd unit'\''s ExecReload'
 		'backup:take, list, verify or export backups'
-		'restore:rebuild this node'\''s data directory from a backup'
+		'restore:restore the cluster, this node or deleted keys from a backup'
 		'recover:create a new cluster from this node after quorum loss'
 		'repair:rebuild this node'\''s member from the other members'
 		'init:print a production policy (configuration file) to start from'
@@ -39,6 +40,8 @@ _etcd-bootstrap() {
 	fi
 	case "$verb,$previous,$current" in
 	backup,--replay,*) offers='--list --verify --replay --changes --prefix --since --export --from --to-time --to-revision --to-index --allow-mismatch --etcd --json --timeout --set --path --log-level --log-format --help' kind='' ;;
+	restore,--prefix,*) offers='--cluster --prefix --yes --cancel --to-time --to-revision --to-index --allow-mismatch --etcd --token --aside --owner --drill --min-revision --timeout --set --path --log-level --log-format --help' kind='' ;;
+	restore,--yes,*) offers='--cluster --prefix --yes --cancel --to-time --to-revision --to-index --allow-mismatch --etcd --token --aside --owner --drill --min-revision --timeout --set --path --log-level --log-format --help' kind='' ;;
 	*,--timeout,*) offers='' kind='' ;;
 	*,--output,*) offers='' kind='file' ;;
 	*,--override,*) offers='paused version one-at-a-time incomplete-list desired-size leaving roll-call claim survivors marker superseded previous-cluster not-proven-dead quorum-after pending resize one-repair repair-needed' kind='' ;;
@@ -46,6 +49,7 @@ _etcd-bootstrap() {
 	*,--replay,*) offers='' kind='directory' ;;
 	*,--trace,*) offers='' kind='file' ;;
 	*,--verify,*) offers='' kind='' ;;
+	*,--prefix,*) offers='' kind='' ;;
 	*,--prefix,*) offers='' kind='' ;;
 	*,--since,*) offers='' kind='' ;;
 	*,--export,*) offers='' kind='file' ;;
@@ -61,6 +65,7 @@ _etcd-bootstrap() {
 	*,--runs,*) offers='' kind='' ;;
 	*,--seed,*) offers='' kind='' ;;
 	*,--nodes,*) offers='' kind='' ;;
+	*,--zones,*) offers='' kind='' ;;
 	*,--within,*) offers='' kind='' ;;
 	*,--format,*) offers='urls env kubeadm' kind='' ;;
 	*,--for,*) offers='kubernetes' kind='' ;;
@@ -81,26 +86,27 @@ _etcd-bootstrap() {
 	leave,*,-*) offers='--timeout --override --record --trace --set --path --log-level --log-format --help' kind='' ;;
 	defrag,*,-*) offers='--timeout --set --path --log-level --log-format --help' kind='' ;;
 	restart,*,-*) offers='--timeout --set --path --log-level --log-format --help' kind='' ;;
+	reload,*,-*) offers='--timeout --help' kind='' ;;
 	backup,*,-*) offers='--list --verify --replay --changes --prefix --since --export --from --to-time --to-revision --to-index --allow-mismatch --etcd --json --timeout --set --path --log-level --log-format --help' kind='' ;;
-	restore,*,-*) offers='--to-time --to-revision --to-index --allow-mismatch --etcd --token --aside --owner --drill --min-revision --timeout --set --path --log-level --log-format --help' kind='' ;;
+	restore,*,-*) offers='--cluster --prefix --yes --cancel --to-time --to-revision --to-index --allow-mismatch --etcd --token --aside --owner --drill --min-revision --timeout --set --path --log-level --log-format --help' kind='' ;;
 	restore,*) offers='latest' kind='file' ;;
-	recover,*,-*) offers='--yes --rejoin --timeout --override --set --path --log-level --log-format --help' kind='' ;;
+	recover,*,-*) offers='--cluster --yes --rejoin --timeout --override --set --path --log-level --log-format --help' kind='' ;;
 	repair,*,-*) offers='--yes --timeout --override --set --path --log-level --log-format --help' kind='' ;;
 	init,*,-*) offers='--for --help' kind='' ;;
 	init,*) offers='aws azure consul digitalocean gcp hetzner kubernetes openstack srv static vsphere' kind='' ;;
-	cert,*,-*) offers='--lifetime --renew --help' kind='' ;;
+	cert,*,-*) offers='--lifetime --renew --no-common-name --help' kind='' ;;
 	cert,*) offers='ca client node' kind='' ;;
-	check,*,-*) offers='--output --set --path --log-level --log-format --help' kind='' ;;
+	check,*,-*) offers='--output --strict --set --path --log-level --log-format --help' kind='' ;;
 	render,*,-*) offers='--as --output --json --set --path --log-level --log-format --help' kind='' ;;
-	modules,*,-*) offers='--luarc --set --path --log-level --log-format --help' kind='' ;;
+	modules,*,-*) offers='--luarc --busted --set --path --log-level --log-format --help' kind='' ;;
 	export,*,-*) offers='--help' kind='' ;;
 	export,*) offers='policies.cautious policies.rules.bootstrap policies.rules.certificate policies.rules.data policies.rules.defrag policies.rules.eviction policies.rules.join policies.rules.promotion policies.rules.repair policies.rules.resize policies.rules.restart_hung policies.rules.restore policies.rules.rollout policies.standby policies.steady providers.all_of providers.aws providers.aws.discovery providers.aws.roster providers.azure providers.command providers.consul providers.digitalocean providers.gcp providers.hetzner providers.kubernetes providers.linode providers.names providers.nomad providers.openstack providers.provider providers.srv providers.static providers.static.hostnames providers.vsphere registrars.aws.in_service registrars.aws.ingress registrars.cloud_dns registrars.hosts registrars.rfc2136 registrars.route53 registrars.target_group stores.azure_blob stores.azure_blob.credentials stores.azure_blob.request stores.common.objects stores.directory stores.file stores.gcs stores.s3 templates.docker templates.env templates.flags templates.json templates.shell templates.static-pod templates.systemd templates.systemd-unit templates.upstart templates.yaml' kind='' ;;
 	test,*,-*) offers='--path --help' kind='' ;;
-	simulate,*,-*) offers='--runs --seed --nodes --within --override --json --set --path --log-level --log-format --help' kind='' ;;
+	simulate,*,-*) offers='--runs --seed --nodes --zones --within --override --json --set --path --log-level --log-format --help' kind='' ;;
 	lua,*,-*) offers='--replay --path --help' kind='' ;;
 	version,*,-*) offers='--json --help' kind='' ;;
 	help,*,-*) offers='--help' kind='' ;;
-	help,*) offers='run supervise finish status plan diagnose endpoints pause resume leave defrag restart backup restore recover repair init cert check render modules export test simulate lua version help' kind='' ;;
+	help,*) offers='run supervise finish status plan diagnose endpoints pause resume leave defrag restart reload backup restore recover repair init cert check render modules export test simulate lua version help' kind='' ;;
 	*) offers='' kind='lua' ;;
 	esac
 	[[ -z $offers ]] || compadd -- ${=offers}

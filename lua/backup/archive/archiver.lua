@@ -5,8 +5,10 @@
 --
 -- Entries have neither a time nor a revision. So after each poll that finds writes, the archiver deletes a random key
 -- that does not exist. That changes nothing, but it has a place in the WAL, and its response has the exact revision.
+-- While the store keeps it from reading, it does so every second, so that the backlog has true times too.
 -- SPDX-License-Identifier: MIT
-local archive = require "cluster.timeline.archive"
+local archive = require "history.archive"
+local backups = require "history.backups"
 local chunk = require "backup.archive.chunk"
 local crypto = require "core.crypto"
 local database = require "etcd.storage.database"
@@ -23,6 +25,7 @@ local wal_tail = require "etcd.storage.wal_tail"
 ---@field waiting_since number?  when the oldest write that is not in the store was first seen, on the monotonic clock
 ---@field cluster_id string
 ---@field uploads integer
+---@field archived integer  bytes of the entries in those
 ---@field private place table
 ---@field private prefix string  of the marker keys
 ---@field private tail WalTail
@@ -32,8 +35,12 @@ local wal_tail = require "etcd.storage.wal_tail"
 ---@field private size integer  of those, in bytes
 ---@field private marks table[]  ArchiveMark, and the term and digest of its entry
 ---@field private markers table<string, table>  the marks that were requested since the last upload, by key
+---@field private requests integer  how many marks were requested
+---@field private uploaded integer  how many of them are in the store
+---@field private marked_at number  when the last was requested, on the monotonic clock
 ---@field private unmarked number?  like waiting_since, for the writes after the last mark
 ---@field private current_at integer  Unix time in milliseconds at which every write had a mark
+---@field private exact_at integer  the same, without relying on the WAL being current
 ---@field private checked boolean?  the cluster's log is as long as the archive
 ---@field private upload {file: ArchiveFile, bytes: string, mark: table}?  encoded, and not known to be stored
 local archiver = {}
@@ -44,6 +51,7 @@ archiver.POLL = 1 -- seconds
 
 local READ_SIZE, CHUNK_SIZE, BACKLOG_SIZE = 1 << 20, 4 << 20, 8 << 20 -- bytes
 local LATE = 3000 -- milliseconds without a mark after which the time of a write counts as unknown
+local UNREAD_MARKS = 20000 -- not yet in the store, after which no more are made without reading the WAL
 local LAST_MARK_TIMEOUT = 1 -- seconds
 local KEY_LENGTH = 24 -- random hexadecimal digits
 local REPEATABLE = { repeatable = true }
@@ -79,6 +87,7 @@ function archiver.open(settings, series, place, prefix)
 		settings = settings, cluster_id = series.cluster_id, series = series.number, place = place, stored = stored,
 		version = series.bases[1].meta.archive.version, prefix = prefix .. archiver.MARKER, current_at = result * 1000,
 		tail = wal_tail.open(place.wal, stored.index), entries = {}, size = 0, marks = {}, markers = {}, uploads = 0,
+		archived = 0, requests = 0, uploaded = 0, marked_at = 0, exact_at = result * 1000,
 	}, archiver)
 	return self
 end
@@ -94,9 +103,20 @@ function archiver:add_mark(entry, mark)
 	if last and last.request == mark then table.remove(self.marks) end -- see holds_marker
 	table.insert(self.marks, {
 		index = entry.index, time = mark.time, revision = mark.revision, since = since, request = mark, term = entry.term,
-		digest = chunk.digest(entry.data),
+		digest = chunk.digest(entry.data), complete_at = mark.revision and mark.time or self.current_at,
 	})
-	self.unmarked, self.current_at = nil, mark.revision and mark.time or self.current_at
+	self.exact_at = mark.revision and mark.time or self.exact_at
+	self.unmarked, self.current_at, mark.read = nil, mark.revision and mark.time or self.current_at, true
+end
+
+---Marks an entry that has no marker. It was committed before any marker that has not been read yet.
+---@private
+function archiver:add_late_mark(entry)
+	local time = milliseconds()
+	for _, request in pairs(self.markers) do
+		if not request.read then time = math.min(time, request.time) end
+	end
+	self:add_mark(entry, { time = time })
 end
 
 -- Returns the key if this is a marker of any archiver. Markers are archived too, so that overlapping chunks agree.
@@ -174,8 +194,9 @@ function archiver:holds_writes()
 end
 
 ---@private
-function archiver:mark(via)
+function archiver:request_mark(via)
 	local key
+	self.marked_at = task.now()
 	local function request() -- an attempt that etcd refuses has an entry too, so each needs its own key
 		key = crypto.hex(crypto.random(KEY_LENGTH // 2))
 		return { key = crypto.base64(self.prefix .. key) }
@@ -183,9 +204,23 @@ function archiver:mark(via)
 	local response, message, code = gateway.call(via, "/kv/deleterange", request, REPEATABLE)
 	local revision = response and type(response.header) == "table" and math.tointeger(tonumber(response.header.revision))
 	if not revision then return nil, message or "etcd's response has no revision", code or "parse" end
-	local mark = { time = milliseconds(), revision = revision }
+	self.requests = self.requests + 1
+	self.markers[key] = { time = milliseconds(), revision = revision, number = self.requests }
+	return self.markers[key]
+end
+
+---Requests a mark if one is due, without knowing of any write. A failure only leaves some times unknown.
+---@private
+function archiver:mark_unread(via)
+	local due = task.now() - self.marked_at >= archiver.POLL / 2
+	if due and self.checked and self.requests - self.uploaded < UNREAD_MARKS then self:request_mark(via) end
+end
+
+---@private
+function archiver:mark(via)
+	local mark, message, code = self:request_mark(via)
+	if not mark then return nil, message, code end
 	local ok
-	self.markers[key] = mark
 	ok, message, code = self:collect()
 	if not ok or self.marks[1] and self.marks[#self.marks].request == mark then return ok, message, code end
 	-- A member writes its commit index only together with the next entry.
@@ -222,7 +257,7 @@ function archiver:encode(mark)
 	}, entries)
 	if not bytes then return nil, message, code end
 	local file = { cluster_id = self.cluster_id, series = self.series, first = stored.index + 1, last = mark.index,
-		revision = revision, at = math.ceil(mark.time / 1000), kind = "wal" }
+		revision = revision, at = math.ceil(mark.complete_at / 1000), kind = "wal" }
 	file.name = archive.name(file)
 	return { file = file, bytes = bytes, mark = mark }
 end
@@ -232,13 +267,15 @@ function archiver:forget(upload)
 	local mark, entries, marks = upload.mark, {}, {}
 	self.stored = { index = mark.index, revision = upload.file.revision, term = mark.term, digest = mark.digest,
 		name = upload.file.name }
-	self.size = 0
+	local size = 0
 	for _, entry in ipairs(self.entries) do
-		if entry.index > mark.index then entries[#entries + 1], self.size = entry, self.size + #entry.data end
+		if entry.index > mark.index then entries[#entries + 1], size = entry, size + #entry.data end
 	end
+	self.size, self.archived = size, self.archived + self.size - size
 	for _, later in ipairs(self.marks) do marks[#marks + 1] = later.index > mark.index and later or nil end
+	self.uploaded = mark.request.number or self.uploaded
 	for key, request in pairs(self.markers) do
-		if request.time <= mark.time and mark.revision then self.markers[key] = nil end
+		if request.number <= self.uploaded then self.markers[key] = nil end
 	end
 	self.entries, self.marks, self.upload, self.uploads = entries, marks, nil, self.uploads + 1
 	self.waiting_since = marks[1] and self.waiting_since or self.unmarked
@@ -253,14 +290,30 @@ function archiver:flush()
 	if not upload then return nil, message, code end
 	self.upload = upload
 	local parts = { upload.bytes }
-	local ok
-	ok, message, code = store.put(upload.file.name, function() return table.remove(parts) end)
+	local ok, full
+	ok, message, code, full = backups.classify(store.put(upload.file.name, function() return table.remove(parts) end))
 	if code == "conflict" then ok, message, code = reader.verify(store, upload.file) end
 	if not ok then
-		return nil, ("cannot write to %s: %s"):format(store.what, message), code == "parse" and "conflict" or "io"
+		return nil, ("cannot write to %s: %s"):format(store.what, message), code == "parse" and "conflict" or full or "io"
 	end
 	self:forget(upload)
 	return true
+end
+
+---(waits) Like flush, but goes on making marks while the store is slow.
+---@private
+function archiver:flush_marking(via)
+	return task.race(function() return self:flush() end, function()
+		while true do
+			task.sleep(archiver.POLL)
+			self:mark_unread(via)
+		end
+	end)
+end
+
+---Tells the archiver that the member may be cut off, so that a quiet WAL did not mean that there were no writes.
+function archiver:distrust_wal()
+	self.current_at, self.unmarked = self.exact_at, self.unmarked or task.now()
 end
 
 ---Returns whether the WAL has more than one chunk can hold, so that the next poll should follow at once.
@@ -278,6 +331,7 @@ function archiver:advance(via)
 	end
 	if not self.checked then ok, message, code = self:check_length(via) end
 	if ok then ok, message, code = self:collect() end
+	if ok and self.size >= BACKLOG_SIZE then self:mark_unread(via) end
 	if not ok or self.size >= BACKLOG_SIZE then return ok, message, code end
 	if self:holds_writes() then self:note_write() end
 	if self.unmarked then return self:mark(via) end
@@ -287,18 +341,20 @@ end
 
 ---(waits) Reads what the member has committed, and stores a chunk if one is due.
 ---@param via Via
+---@param options {hold: boolean?}?  hold: store nothing yet
 ---@return true?, string?, Code?  "conflict" if the series cannot be continued
-function archiver:poll(via)
+function archiver:poll(via, options)
 	local ok, message, code = self:advance(via)
 	local marked = self.marks[#self.marks]
 	if self.size >= BACKLOG_SIZE and not marked and self.last then
-		self:add_mark(self.last, { time = milliseconds() })
+		self:add_late_mark(self.last)
 		self.unmarked = self.waiting_since
 	end
+	if options and options.hold then return ok, message, code end
 	local interval = self.settings.continuous --[[@as number]]
 	local due = self.waiting_since and task.now() - self.waiting_since >= interval - archiver.POLL
 	if ok and not due and not self.upload and self.size < CHUNK_SIZE then return true end
-	local flushed, flush_error, flush_code = self:flush()
+	local flushed, flush_error, flush_code = self:flush_marking(via)
 	if not ok then return nil, message, code end
 	return flushed, flush_error, flush_code
 end
@@ -311,7 +367,7 @@ function archiver:finish(via)
 	local readable = code ~= "conflict" and code ~= "usage" and self.checked and self:collect()
 	local newest = self.entries[#self.entries]
 	if readable and newest and newest.index > (self.marks[#self.marks] or self.stored).index then
-		self:add_mark(newest, { time = milliseconds() })
+		self:add_late_mark(newest)
 	end
 	if self.upload then self:flush() end
 	return self:flush()

@@ -178,7 +178,7 @@ end
 function chunk.entries(found, decrypt)
 	local header = found.header
 	if header.encrypted and not decrypt then
-		return nil, "it is encrypted; set the policy key backup.decrypt to the command that decrypts it", "usage"
+		return nil, "it is encrypted; set the policy key backup.decrypt to the command that decrypts it", "decrypt"
 	end
 	local payload = found.payload
 	if header.compress or header.encrypted then

@@ -2,8 +2,8 @@
 --
 -- Invariant: it returns every archived entry after the starting index exactly once, or fails by naming a file.
 -- SPDX-License-Identifier: MIT
-local archive = require "cluster.timeline.archive"
-local backups = require "cluster.backups"
+local archive = require "history.archive"
+local backups = require "history.backups"
 local chunk = require "backup.archive.chunk"
 
 ---@class ArchiveReader
@@ -13,7 +13,7 @@ local chunk = require "backup.archive.chunk"
 ---@field private files ArchiveFile[]  without those that have failed
 ---@field private failed table<string, true>
 ---@field private chain ArchiveFile[]  the files to read next, last one first
----@field private file ArchiveFile?  being read
+---@field file ArchiveFile?  being read
 ---@field private chunks (fun(): Chunk?, string?, Code?)?
 ---@field private previous {header: ChunkHeader, entries: ArchivedEntry[], name: string}?
 local reader = {}
@@ -78,7 +78,7 @@ function reader.hole(store, index, beyond)
 		beyond.first - 1, lost and "the file " .. lost.name or "a file", beyond.name)
 end
 
----@param settings BackupSettings
+---@param settings BackupSettings|{to: BackupStore}
 ---@param series Series
 ---@param index integer  start after this one
 ---@return ArchiveReader
@@ -147,21 +147,47 @@ function reader:accept(found)
 	return batch
 end
 
----(waits) Returns the next chunk's entries. The code is "missing" at a hole, and also at the end of the series.
----@return ArchiveBatch?, string?, Code?
-function reader:next()
+---(waits) Returns the next chunk that has new entries.
+---@private
+---@return Chunk?, string?, Code?
+function reader:fetch()
 	while true do
 		if not self.chunks then
 			local opened, beyond = self:open()
 			if not opened then return nil, reader.hole(self.settings.to, self.index, beyond), "missing" end
 		end
 		local found, message, code = self.chunks()
-		if found and found.header.last > self.index then return self:accept(found) end
+		if found and found.header.last > self.index then return found end
 		if message and not ((code == "missing" or code == "parse") and self:replace_file(code)) then
 			return nil, message, code
 		end
 		if not found and not message then self.chunks = nil end
 	end
+end
+
+---(waits) Returns the next chunk's entries. The code is "missing" at a hole, and also at the end of the series. If only
+---the entries cannot be decoded, as without their key, the fourth result is the header, and the reader can `skip` it.
+---@return ArchiveBatch?, string?, Code?, ChunkHeader?
+function reader:next()
+	local found, message, code = self:fetch()
+	if not found then return nil, message, code end
+	local batch
+	batch, message, code = self:accept(found)
+	return batch, message, code, not batch and code ~= "conflict" and found.header or nil
+end
+
+---Goes on after a chunk.
+---@param header ChunkHeader
+function reader:skip(header)
+	self.previous, self.index = nil, header.last
+end
+
+---(waits) Like next, but returns only the header, which needs no key.
+---@return ChunkHeader?, string?, Code?
+function reader:next_header()
+	local found, message, code = self:fetch()
+	if found then self:skip(found.header) end
+	return found and found.header, message, code
 end
 
 return reader

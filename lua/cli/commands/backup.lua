@@ -1,29 +1,35 @@
 -- The `backup` command: takes, lists, verifies or exports backups, and lists the changes in the WAL archive.
 -- SPDX-License-Identifier: MIT
-local alarms = require "cluster.report.alarms"
-local archive = require "cluster.timeline.archive"
+local alarms = require "report.alarms"
 local backup = require "backup.take"
-local boot = require "cluster.boot"
-local catalog = require "cluster.timeline.catalog"
+local catalog = require "history.catalog"
 local changes = require "backup.archive.changes"
 local common = require "cli.backup_common"
+local conclude = require "facts.conclude"
 local plan = require "sdk.plan"
-local etcdutl = require "backup.etcdutl"
-local exit = require "cluster.exit"
-local export = require "backup.export"
+local etcdutl = require "restore.etcdutl"
+local exit = require "reconcile.exit"
+local export = require "restore.export"
 local facts = require "facts.clusters"
 local gateway = require "etcd.gateway"
+local json = require "core.json"
 local last = require "backup.last"
 local listing = require "backup.listing"
 local log = require "core.log"
-local origin = require "cluster.timeline.origin"
-local points = require "backup.archive.points"
-local restore_test = require "backup.restore_test"
-local selection = require "backup.selection"
-local source = require "backup.source"
+local name_takeover = require "reconcile.name_takeover"
+local origin = require "history.origin"
+local replay_etcd = require "restore.replay_etcd"
+local restore_test = require "restore.restore_test"
+local runs = require "reconcile.runs"
+local selection = require "history.selection"
+local source = require "restore.source"
+local stall = require "backup.stall"
 local states = require "etcd.storage.state"
+local tables = require "util.tables"
 local task = require "core.task"
+local undo_delete = require "cli.undo_delete"
 
+local MIN_STORE_TIMEOUT = 300 -- seconds; a short `timeout` in the policy is meant for the bootstrap
 local ACTIONS = { "list", "verify", "changes", "export" }
 local NEEDS = {
 	{ "prefix", "changes" }, { "since", "changes" }, { "to-index", "export" }, { "to-revision", "export" },
@@ -32,7 +38,11 @@ local NEEDS = {
 
 local function take(policy, options, state)
 	local run <close>, f = common.observe(policy, options, state)
-	if facts.two_with_quorum(f) then
+	if facts.two_with_quorum(f) then conclude.own_cluster(f) end
+	local copy = f.cluster and name_takeover.copy(state, f.cluster.id)
+	if copy then
+		return exit.failed("cannot take a backup: " .. copy)
+	elseif not f.cluster and facts.two_with_quorum(f) then
 		log.error("cannot take a backup: " .. plan.split_brain(f).reason)
 		return exit.SPLIT_BRAIN
 	elseif not f.cluster then
@@ -40,12 +50,16 @@ local function take(policy, options, state)
 		log.error("cannot take a backup: " .. plan.no_cluster(f))
 		return facts.obstacle(f) and exit.FAILED or exit.TIMEOUT
 	end
-	local name, result = backup.take(policy.backup, gateway.via(run, f.cluster), f.cluster,
+	local settings, given = tables.copy(policy.backup), options.timeout ~= 0 and options.timeout
+	settings.to = stall.limit(settings.to, given or math.max(policy.timeout or 0, MIN_STORE_TIMEOUT))
+	local name, result = backup.take(settings, gateway.via(run, f.cluster), f.cluster,
 		{ record = origin.of(state, f.cluster.id) })
 	if not name then return exit.failed(result) end
 	last.write(policy.state_dir, name, result)
 	io.stdout:write(name, ".db\n")
 	etcdutl.warn(policy, result.version)
+	local warning = replay_etcd.warning(run, f.cluster.version)
+	if warning then log.warn(warning) end
 	return exit.OK
 end
 
@@ -59,7 +73,7 @@ end
 local function verify(settings, wanted, state)
 	local found, from, sha256
 	local history, message = catalog.read(settings.to, { records = origin.records(state) })
-	if history then found, message = selection.find(settings.to, history, wanted, common.node(state)) end
+	if history then found, message = selection.find(settings.to, history, wanted, (common.node(state))) end
 	if found then from, message = source.stored(settings, found) end
 	if from then sha256, message = source.read(from) end
 	if not from or not sha256 then return exit.failed(message) end
@@ -72,10 +86,10 @@ local function verify(settings, wanted, state)
 end
 
 local function test_restore(policy, options, state)
-	local run <close> = boot.begin(policy, options, state, {})
+	local run <close> = runs.command(policy, options, { state = state })
 	local store, found, done = policy.backup.to, nil, nil
 	local history, message = catalog.read(store, { records = origin.records(state) })
-	if history then found, message = selection.find(store, history, options.verify, common.node(state)) end
+	if history then found, message = selection.find(store, history, options.verify, (common.node(state))) end
 	if history and found then done, message = restore_test.run(run, history, found) end
 	if not found or not done then return exit.failed(message) end
 	io.stdout:write(found.name, ".db: ok: ", done, "\n")
@@ -83,29 +97,36 @@ local function test_restore(policy, options, state)
 end
 
 local function list_changes(policy, options, state)
-	local settings, wanted, found = policy.backup, options.from or "latest", nil
+	local settings, wanted = policy.backup, options.from or "latest"
 	local history, message = catalog.read(settings.to, { records = origin.records(state) })
-	if history then found, message = selection.find(settings.to, history, wanted, common.node(state)) end
-	if not history or not found then return exit.failed(message) end
-	local filter = { prefix = options.prefix, since = options.since and task.time() - options.since,
-		own_prefix = policy.keep.prefix }
-	local separator = ""
+	if not history then return exit.failed(message) end
+	local found, refusal = selection.find(settings.to, history, wanted, common.node(state), { timeline = true })
+	if not found then return exit.failed(refusal) end
+	local since = options.since and (options.since.time or task.time() - options.since.ago)
+	local filter = { prefix = options.prefix, since = since, own_prefix = policy.keep.prefix }
+	local separator, notes = "", json.list {} --[[@as table]]
+	local undo = undo_delete.new(policy, history, options.prefix)
 	io.stdout:write(options.json and '{"changes":[' or changes.HEADING .. "\n")
 	local problems = changes.each(settings, history, found, filter, function(change)
 		io.stdout:write(options.json and separator .. changes.json(change) or changes.text(change) .. "\n")
 		separator = ","
+		undo:add(change)
+	end, function(text)
+		table.insert(notes, text)
+		io.stdout:flush() -- the note refers to the rows above it
+		if not options.json then log.info(text) end
 	end)
-	io.stdout:write(options.json and "]}\n" or "")
+	local advice, command = undo:advice()
+	local field = command and ',"undo":' .. json.encode(command) or ""
+	io.stdout:write(options.json and ('],"notes":%s%s}\n'):format(json.encode(notes), field) or "")
+	io.stdout:flush()
 	for _, problem in ipairs(problems) do log.error(problem) end
-	local tip = (archive.current(history, found.cluster_id) or {}).tip
-	if tip and not options.json then
-		log.info(("the WAL archive ends at index %d, %s; later writes are not listed"):format(tip.last, points.time(tip.at)))
-	end
+	if advice and not options.json then log.info(command and advice .. ": " .. command or advice) end
 	return problems[1] and exit.FAILED or exit.OK
 end
 
 local function export_file(policy, options, state)
-	local run <close> = boot.begin(policy, options, state, {})
+	local run <close> = runs.command(policy, options, { state = state })
 	local found, point, revision
 	local history, message = catalog.read(policy.backup.to, { records = origin.records(state) })
 	if history then found, point = common.select(run, history, options.from or "latest", options) end

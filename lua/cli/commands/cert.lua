@@ -1,13 +1,15 @@
 -- The `cert` command: creates a CA, and client and node certificates.
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
-local exit = require "cluster.exit"
+local exit = require "reconcile.exit"
+local log = require "core.log"
 local net = require "core.net"
-local pki_directory = require "cluster.tls.pki_directory"
+local pki_directory = require "tls.pki_directory"
 local tls_issue = require "config.tls_issue"
 local values = require "cli.values"
 
 local USAGE = { ca = "DIR", client = "NAME DIR", node = "ADDRESS... DIR" }
+local MAX_DAYS = 36500 -- a larger --lifetime cannot have been meant as days
 
 -- Each takes the arguments before DIR, and returns its part of a CertificateOrder, or nil and a message.
 local subjects = {}
@@ -16,13 +18,13 @@ function subjects.ca()
 	return { name = "ca", common_name = "etcd-ca", hosts = {} }
 end
 
-function subjects.client(words)
+function subjects.client(words, options)
 	local name = words[1]
 	if #name > 64 or not name:find "^[%w_][%w_.:@+-]*$" then
-		return nil, ("NAME is a file name and the Common Name: expected up to 64 letters, digits and _.:@+- that start "
-			.. "with a letter or digit, got %s"):format(check.shown(name))
+		return nil, ("NAME is a file name and the Common Name: expected up to 64 letters, digits and the characters "
+			.. "_ . : @ + - that start with a letter or digit, got %s"):format(check.shown(name))
 	end
-	return { name = name, common_name = name, hosts = {} }
+	return { name = name, common_name = not options.no_common_name and name or nil, hosts = {} }
 end
 
 -- A node's certificate has no Common Name, which etcd's HTTP gateway rejects when authentication is enabled.
@@ -49,13 +51,16 @@ local function order_of(options)
 		return nil, ("expected the arguments %s; see etcd-bootstrap help cert"):format(USAGE[role])
 	elseif role == "ca" and options.renew then
 		return nil, "--renew is for client and node certificates; to extend a CA, see docs/runbooks/expired-certificates.md"
+	elseif role == "ca" and options.no_common_name then
+		return nil, "--no-common-name is for client certificates"
 	end
-	local order, message = subjects[role](words)
+	local order, message = subjects[role](words, options)
 	if not order then return nil, message end
 	if role ~= "ca" and order.name:lower() == "ca" then
 		return nil, "the name ca is reserved for the CA's own files; choose another"
 	end
-	order.role, order.dir, order.lifetime, order.renew = role, dir:gsub("/+$", ""), options.lifetime, options.renew
+	order.role, order.dir, order.renew = role, dir:gsub("/+$", ""), options.renew
+	order.lifetime = options.lifetime and options.lifetime.seconds
 	return order
 end
 
@@ -68,6 +73,11 @@ return function(_, options)
 	if not order then return exit.usage(("cert %s: %s"):format(role, message)) end
 	local written, failure, code = pki_directory.issue(order)
 	if not written then return exit.failed(("cert %s: %s"):format(role, failure), code) end
+	if options.lifetime and options.lifetime.unitless and order.lifetime <= MAX_DAYS then
+		log.warn(("--lifetime %d has no unit, so %s expires in %d seconds; if you meant days, %s --lifetime %dd"):format(
+			order.lifetime, written[1], order.lifetime, role == "ca" and "delete ca.crt and ca.key, and run this again with"
+			or "run this again with --renew and", order.lifetime))
+	end
 	io.stdout:write(table.concat(written, "\n"), "\n")
 	return exit.OK
 end

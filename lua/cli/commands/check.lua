@@ -1,11 +1,33 @@
 -- check.lua - the `check` command: validates a policy and its outputs offline.
 -- SPDX-License-Identifier: MIT
-local etcdutl = require "backup.etcdutl"
-local exit = require "cluster.exit"
-local handover = require "cluster.launch.handover"
+local coverage = require "backup.coverage"
+local database = require "etcd.storage.database"
+local datadir = require "etcd.storage.datadir"
+local duration = require "util.duration"
+local etcdutl = require "restore.etcdutl"
+local exit = require "reconcile.exit"
+local handover = require "reconcile.handover"
 local log = require "core.log"
 local offline_checks = require "cli.offline_checks"
-local program = require "cluster.launch.program"
+local program = require "launch.program"
+local replay_etcd = require "restore.replay_etcd"
+local states = require "etcd.storage.state"
+
+-- The cluster's version comes from this node's data, if it has any.
+local function check_replay(policy)
+	local state, path = states.open(policy.state_dir, { readonly = true }), datadir.of(policy).database
+	local warning = state and replay_etcd.warning({ policy = policy, state = state, words = program.expected },
+		path and database.cluster_version(path))
+	if warning then log.warn(warning) end
+end
+
+-- The store is not contacted; `backup --list` shows what it holds.
+local function check_coverage(settings)
+	local least, most = coverage.predict(settings)
+	local text = ("backup: with this retention, the WAL archive covers the last %s to %s"):format(
+		duration.format(math.floor(least)), duration.format(math.floor(most)))
+	if least < settings.window then log.warn(text .. ", which is less than backup.window") else log.debug(text) end
+end
 
 ---@param policy Policy
 ---@param options cli.Options
@@ -24,6 +46,15 @@ return function(policy, options)
 		if refusal then return exit.usage(("%s: exec: %s"):format(options.policy, refusal)) end
 	end
 	etcdutl.warn(policy)
+	if policy.backup and policy.backup.continuous then
+		check_replay(policy)
+		check_coverage(policy.backup)
+	end
+	local count = log.warnings()
+	if options.strict and count > 0 then
+		return exit.usage(("%s: %d warning%s, and --strict allows none")
+			:format(options.policy, count, count > 1 and "s" or ""))
+	end
 	io.stdout:write(options.policy, ": ok\n")
 	return exit.OK
 end

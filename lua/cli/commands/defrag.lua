@@ -3,13 +3,13 @@
 local log = require "core.log"
 local task = require "core.task"
 local backend = require "etcd.backend"
-local boot = require "cluster.boot"
-local defrag = require "cluster.defrag"
-local exit = require "cluster.exit"
+local defrag = require "operations.defrag"
+local exit = require "reconcile.exit"
 local gateway = require "etcd.gateway"
-local observe = require "cluster.observe.observe"
-local operation_lock = require "cluster.operation_lock"
+local observe = require "reconcile.observe.observe"
+local operation_lock = require "operations.operation_lock"
 local plans = require "sdk.plan"
+local runs = require "reconcile.runs"
 local terminal = require "util.terminal"
 
 local RETRY_INTERVAL = 0.5 -- seconds
@@ -19,10 +19,7 @@ local function report(line)
 	io.stdout:flush()
 end
 
-local function give_up(status, reason)
-	log.error("defrag: " .. reason)
-	return status
-end
+local give_up = exit.aborter "defrag: "
 
 local function defragment(run, f, plan, state)
 	local lock <close>, reason, code = operation_lock.acquire(run, f, "defrag",
@@ -37,7 +34,7 @@ local function defragment(run, f, plan, state)
 	if attempt.error then return give_up(exit.FAILED, message) end
 	report(message)
 	state.done[plan.member] = true
-	run.deadline = task.now() + run.mode.timeout
+	run.deadline = task.now() + run.timeout
 end
 
 -- Returns the exit status, or nil and a reason to wait, or nothing after one more member.
@@ -61,13 +58,13 @@ end
 ---@param options cli.Options
 ---@return integer status
 return function(policy, options)
-	local run <close> = boot.begin_readonly(policy, options, { thorough = true })
+	local run <close> = runs.command(policy, options)
 	local state = { done = {} }
 	while true do
 		local status, reason = step(run, state)
 		if status then return status end
 		if reason and observe.left(run) <= RETRY_INTERVAL then
-			return give_up(exit.TIMEOUT, ("timed out after %g s: %s"):format(run.mode.timeout, reason))
+			return give_up(exit.TIMEOUT, ("timed out after %g s: %s"):format(run.timeout, reason))
 		end
 		if run.once("defrag", reason) then log.info("waiting to defragment etcd: " .. reason) end
 		task.sleep(RETRY_INTERVAL)

@@ -2,8 +2,8 @@
 -- SPDX-License-Identifier: MIT
 local diagnosis = require "cli.diagnose.report"
 local findings = require "cli.diagnose.findings"
-local observers = require "cluster.observers"
-local reconcile = require "cluster.reconcile"
+local observers = require "reconcile.observers"
+local reconcile = require "reconcile.reconcile"
 local survey = require "cli.survey"
 local terminal = require "util.terminal"
 
@@ -12,7 +12,7 @@ local terminal = require "util.terminal"
 ---@return integer status
 return function(policy, options)
 	local run, f, registered, status = survey(policy, options, { await_election = true })
-	local turn, why = reconcile.judge(run.mode, f)
+	local turn, why = reconcile.judge(run, f)
 	turn = turn or { facts = f, plan = { action = "fail", reason = why }, action = "fail" }
 	local found = findings.examine(run, turn, registered)
 	if options.replayed then found = options.replayed.findings(found) end

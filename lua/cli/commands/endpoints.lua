@@ -1,20 +1,20 @@
 -- The `endpoints` command: prints the client URLs, alone or as settings for etcdctl or kubeadm.
 -- SPDX-License-Identifier: MIT
-local boot = require "cluster.boot"
 local certificates = require "etcd.certificates"
 local check = require "util.check"
 local clusters = require "facts.clusters"
 local crypto = require "core.crypto"
-local exit = require "cluster.exit"
+local exit = require "reconcile.exit"
 local fs = require "core.fs"
 local guarded = require "util.guarded"
-local identity = require "cluster.facts.identity"
+local identity = require "facts.identity"
 local inventory = require "sdk.inventory"
 local log = require "core.log"
 local net = require "core.net"
-local observe = require "cluster.observe.observe"
+local observe = require "reconcile.observe.observe"
 local paths = require "util.paths"
 local registered_names = require "util.registered_names"
+local runs = require "reconcile.runs"
 local task = require "core.task"
 local template = require "sdk.template"
 
@@ -82,7 +82,7 @@ end
 
 -- (waits) Returns the voters' URLs as a set, which is empty if no member responds; nil on split brain.
 local function voter_urls(policy, options)
-	local run <close> = boot.begin_readonly(policy, options, { thorough = true })
+	local run <close> = runs.command(policy, options)
 	local f, urls = observe.look(run), {}
 	if clusters.two_with_quorum(f) then return nil end
 	for _, member in ipairs(f.clusters[1] and clusters.voters(f.clusters[1]) or {}) do

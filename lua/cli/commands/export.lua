@@ -2,9 +2,10 @@
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
 local embed = require "core.embed"
-local exit = require "cluster.exit"
+local exit = require "reconcile.exit"
 local fs = require "core.fs"
 local legacy = require "config.legacy"
+local namesakes = require "config.namesakes"
 local nearest = require "util.nearest"
 local shipped = require "config.shipped"
 
@@ -37,7 +38,9 @@ return function(_, options)
 	end
 	for _, alias in ipairs(legacy.names(name)) do -- of two copies, one would hide the other
 		local copy = path_of(alias, options.directory)
-		if fs.stat(copy) then
+		local unrelated = alias ~= options.script and namesakes.possible(name, copy)
+			and not namesakes.defines_store(fs.read(copy) or "")
+		if fs.stat(copy) and not unrelated then
 			return exit.usage(("export: %s already exists; move it away or choose another directory"):format(copy))
 		end
 	end

@@ -1,41 +1,80 @@
 -- finish.lua - the `finish` command: waits for etcd, promotes it, confirms the marker and registers the members.
 -- It takes no lock, because `run` may still hold it.
 -- SPDX-License-Identifier: MIT
-local boot = require "cluster.boot"
-local exit = require "cluster.exit"
-local finish = require "cluster.finish"
+local clusters = require "facts.clusters"
+local conclude = require "facts.conclude"
+local exit = require "reconcile.exit"
+local finish = require "reconcile.finish"
 local log = require "core.log"
-local observe = require "cluster.observe.observe"
-local reconcile = require "cluster.reconcile"
-local replacement = require "cluster.replacement"
+local observe = require "reconcile.observe.observe"
+local reconcile = require "reconcile.reconcile"
+local replacement = require "reconcile.replacement"
+local runs = require "reconcile.runs"
+local succession = require "reconcile.succession"
+local tasks = require "util.task"
 local lazy = require "util.lazy"
-local drill = lazy "cluster.timeline.drill"
-local first_backup = lazy "backup.auto.first_backup"
-local marker = lazy "cluster.marker"
-local origin = lazy "cluster.timeline.origin"
-local registration = lazy "cluster.registration"
-local operation_lock = lazy "cluster.operation_lock"
+local catalog = lazy "history.catalog"
+local drill = lazy "history.drill"
+local first_backup = lazy "restore.auto.first_backup"
+local links = lazy "reconcile.observe.links"
+local marker = lazy "reconcile.marker"
+local name_takeover = lazy "reconcile.name_takeover"
+local origin = lazy "history.origin"
+local registration = lazy "reconcile.registration"
+local operation_lock = lazy "operations.operation_lock"
+
+local STORE_TIMEOUT, GATEWAY_TIMEOUT = 10, 30 -- seconds
+
+-- etcd can be healthy while its gateway, which the marker and the backup need, times out. Returns the newest facts.
+local function await_gateway(run, f)
+	if f.cluster or not (run.policy.backup or run.policy.marker) then return f end
+	local probe, deadline = clusters.probe_at(f, f.me.peer_urls[1]) or {}, tasks.now() + GATEWAY_TIMEOUT
+	while not f.cluster and probe.code == "timeout" and tasks.now() < deadline and observe.left(run) > 0 do
+		reconcile.pause(run)
+		f = observe.look(run)
+		conclude.own_cluster(f)
+	end
+	if not f.cluster then
+		log.warn(("etcd is running, but its members cannot be listed: %s. The marker was not updated, and a restored "
+			.. "cluster gets no first backup; fix that, then run `etcd-bootstrap finish` again")
+			:format(probe.why or "no quorum"))
+	end
+	return f
+end
 
 -- A failure is only a warning: a service manager would stop a healthy etcd if `finish` failed.
 local function confirm(run, f)
 	if not run.policy.marker or not f.cluster or origin.is_drill(run.state, f.cluster.id) then return end
-	local ok, why = marker.confirm(run.policy.marker, f.cluster.id, f)
+	if name_takeover.copy(run.state, f.cluster.id) then return end
+	local ok, why = marker.confirm(run.policy.marker, f.cluster.id, f, (name_takeover.inherited(run, f)))
 	if not ok then
 		log.warn(("%s. etcd keeps running, but the guard against a second bootstrap (policy key `marker`) "
 			.. "was not updated"):format(why))
 	end
 end
 
+local function settle_name(run, f)
+	if not f.cluster or not (run.policy.marker or run.policy.register) then return end
+	tasks.within(math.max(1, observe.left(run)), function()
+		local history = catalog.within(STORE_TIMEOUT, run.policy.backup.to, { records = origin.records(run.state) })
+		if history then succession.review(run, f.cluster.id, history) end
+		name_takeover.settle(run, f)
+	end)
+	local copy = name_takeover.copy(run.state, f.cluster.id)
+	if copy then log.warn(copy) end
+end
+
 -- Waits until the next node can be replaced, no operation is in progress and the members are registered.
 local function wait_for_others(own)
 	local function propose(f)
+		if replacement.decide(f).action == "start" then links.measure(own, f) end
 		local plan = replacement.decide(f)
 		if plan.action ~= "start" then return plan end
 		local why = operation_lock.in_progress(own, f.cluster) or select(2, registration.once(own, f))
 		return why and { action = "wait", reason = "not safe to replace the next node: " .. why } or plan
 	end
-	local run <close> = observe.begin(own.policy, own.state,
-		{ thorough = true, timeout = own.mode.timeout, propose = propose, observers = own.mode.observers })
+	local run <close> = runs.observing(own.policy, own.state,
+		{ timeout = own.timeout, propose = propose, observers = own.observers })
 	run.deadline = own.deadline
 	local turn, why, code = reconcile.settle(run)
 	if not turn then return exit.failed(why, code) end
@@ -46,13 +85,16 @@ end
 ---@param options cli.Options
 ---@return integer status
 return function(policy, options)
-	local run <close> = boot.begin_readonly(policy, options, { thorough = true, records = true, propose = finish.decide })
+	local run <close> = runs.command(policy, options, { records = true, propose = finish.decide })
 	local turn, why, code = reconcile.settle(run)
 	if not turn then return exit.failed(why, code) end
 	if not turn.final or turn.plan.action ~= "start" then return exit.give_up(run, turn) end
-	drill.share(run, turn.facts)
-	confirm(run, turn.facts)
-	registration.finish(run, turn.facts)
-	if policy.backup then first_backup.ensure(run, turn.facts) end
+	conclude.own_cluster(turn.facts)
+	local f = await_gateway(run, turn.facts)
+	drill.share(run, f)
+	if policy.backup then settle_name(run, f) end
+	confirm(run, f)
+	registration.finish(run, f)
+	if policy.backup then first_backup.ensure(run, f) end
 	return options.gate and wait_for_others(run) or exit.OK
 end

@@ -1,7 +1,7 @@
 -- help.lua - the `help` command: lists the commands, or describes one.
 -- SPDX-License-Identifier: MIT
 local arguments = require "cli.arguments"
-local exit = require "cluster.exit"
+local exit = require "reconcile.exit"
 local help = require "cli.help"
 
 ---@param options cli.Options

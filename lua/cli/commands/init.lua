@@ -1,7 +1,7 @@
 -- init.lua - the `init` command: prints a policy to start from.
 -- SPDX-License-Identifier: MIT
 local etcd_version = require "etcd.version"
-local exit = require "cluster.exit"
+local exit = require "reconcile.exit"
 local starters = require "cli.starter_policies"
 local values = require "cli.values"
 

@@ -6,7 +6,7 @@
 --	> policy = testing.load "own.lua"
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
-local exit = require "cluster.exit"
+local exit = require "reconcile.exit"
 local modules = require "config.modules"
 local proc = require "core.proc"
 local replay = require "recording.replay"

@@ -1,22 +1,38 @@
 -- modules.lua - the `modules` command: lists the editable scripts and where each is loaded from.
 -- SPDX-License-Identifier: MIT
+local editor = require "cli.editor"
 local embed = require "core.embed"
-local exit = require "cluster.exit"
+local exit = require "reconcile.exit"
+local fs = require "core.fs"
 local modules = require "config.modules"
-local proc = require "core.proc"
 local shipped = require "config.shipped"
 local textfile = require "util.textfile"
 
 -- Prints settings that let lua-language-server complete policy files.
 local function print_luarc()
-	local _, share = proc.version()
-	io.stdout:write(([[
-{
-	"runtime.version": "Lua 5.4",
-	"workspace.library": ["%s"],
-	"diagnostics.disable": ["lowercase-global"]
-}
-]]):format(share))
+	local settings, message = editor.settings()
+	if not settings then return exit.failed(message) end
+	io.stdout:write(settings)
+	return exit.OK
+end
+
+-- busted's own `lua` setting would split arguments that contain spaces. This runs on any version of Lua.
+local BUSTED = [[
+-- Has busted start again inside etcd-bootstrap, which provides `testing` and a policy's globals.
+if not package.preload["core.embed"] then
+	local program = %q
+	local words = { io.open(program) and program or "etcd-bootstrap", "test", "--busted" }
+	for _, word in ipairs(arg) do words[#words + 1] = word end
+	for i, word in ipairs(words) do words[i] = "'" .. word:gsub("'", [=['\'']=]) .. "'" end
+	local status = os.execute(table.concat(words, " "))
+	os.exit((status == true or status == 0) and 0 or 1)
+end
+
+return { _all = { ROOT = { "." } } }
+]]
+
+local function print_busted()
+	io.stdout:write(BUSTED:format(fs.realpath "/proc/self/exe" or "etcd-bootstrap"))
 	return exit.OK
 end
 
@@ -32,6 +48,7 @@ end
 ---@param options cli.Options
 ---@return integer status
 return function(_, options)
+	if options.busted then return print_busted() end
 	if options.luarc then return print_luarc() end
 	modules.setup { path = options.path, policy = options.policy }
 	for _, row in ipairs(modules.list()) do

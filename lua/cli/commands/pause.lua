@@ -1,6 +1,6 @@
 -- pause.lua - the `pause` command: creates the pause file. It takes no lock, so it works beside a running supervisor.
 -- SPDX-License-Identifier: MIT
-local exit = require "cluster.exit"
+local exit = require "reconcile.exit"
 local fs = require "core.fs"
 local log = require "core.log"
 local states = require "etcd.storage.state"
@@ -25,6 +25,7 @@ return function(policy)
 		if not ok then return exit.failed("cannot pause membership changes on this node: " .. why) end
 	end
 	log.info(("paused: this node makes no membership changes until you run `etcd-bootstrap resume`, which removes "
-		.. "%s; other nodes are not affected"):format(path))
+		.. "%s; other nodes are not affected. Certificate renewal, repair, upgrades and defragmentation stop too, so its "
+		.. "certificate can expire"):format(path))
 	return exit.OK
 end

@@ -1,15 +1,16 @@
 -- plan.lua - the `plan` command: prints what `run` would do next, and exits as `run` would.
 -- SPDX-License-Identifier: MIT
-local boot = require "cluster.boot"
-local config = require "cluster.launch.config"
-local exit = require "cluster.exit"
-local handover = require "cluster.launch.handover"
+local boot = require "reconcile.boot"
+local config = require "launch.config"
+local exit = require "reconcile.exit"
+local handover = require "reconcile.handover"
 local log = require "core.log"
-local reconcile = require "cluster.reconcile"
-local report = require "cluster.report.plan"
+local reconcile = require "reconcile.reconcile"
+local report = require "report.plan"
+local runs = require "reconcile.runs"
 local lazy = require "util.lazy"
+local auto_restore = lazy "restore.auto.extension"
 local explain = lazy "recording.explain"
-local restorer = lazy "backup.auto.restorer"
 
 local function render(options, turn, made, decision)
 	if options.facts then return report.facts_json(turn.facts) .. "\n" end
@@ -25,7 +26,7 @@ return function(policy, options)
 	local decision
 	options.observers = options.observers or {}
 	table.insert(options.observers, { decided = function(latest) decision = latest end })
-	local run, broken = boot.begin_readonly(policy, options, { thorough = options.facts, restorer = restorer })
+	local run, broken = runs.command(policy, options, { quick = not options.facts, extension = auto_restore })
 	if boot.blocked_by_tls(run, broken) then return exit.FAILED end
 	local turn, why, code = reconcile.take(run)
 	if not turn then return exit.failed(why, code) end

@@ -1,37 +1,44 @@
 -- The `recover` command: creates a new cluster from a survivor of quorum loss, or rejoins that cluster.
 -- SPDX-License-Identifier: MIT
-local boot = require "cluster.boot"
-local command_line = require "cluster.report.command_line"
+local clusters = require "facts.clusters"
+local cluster_command = require "cli.cluster_command"
+local command_line = require "config.command_line"
 local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
-local exit = require "cluster.exit"
+local exit = require "reconcile.exit"
 local gate = require "core.gate"
 local installer = require "etcd.storage.installer"
+local issuer = require "restore.order.issuer"
 local log = require "core.log"
-local observe = require "cluster.observe.observe"
-local origin = require "cluster.timeline.origin"
-local ownership = require "backup.ownership"
+local name_takeover = require "reconcile.name_takeover"
+local observe = require "reconcile.observe.observe"
+local origin = require "history.origin"
+local ownership = require "restore.ownership"
 local plan = require "sdk.plan"
-local rebuild = require "backup.recovery.rebuild"
+local rebuild = require "restore.recovery.rebuild"
 local report = require "cli.recovery_report"
-local survey = require "backup.recovery.survey"
+local runs = require "reconcile.runs"
+local succession = require "reconcile.succession"
+local survey = require "restore.recovery.survey"
 local takeover = require "supervisor.takeover"
-local task = require "core.task"
 
 local RUNNING = "etcd is running on this node; stop its service, then run this command again"
 
-local function abort(status, message)
-	log.error("cannot recover: " .. message)
-	return status
-end
+local abort = exit.aborter "cannot recover: "
 
 -- Returns a permit, or logs the refusal.
 local function authorize(run, f, action)
-	local permit, message, rule = gate.check(f, plan.of(action, "requested by an operator"), run.mode.overrides)
+	local permit, message, rule = gate.check(f, plan.of(action, "requested by an operator"), run.overrides)
 	if permit then return permit end
 	if rule == "paused" then message = f.pause_unknown or message end
 	local rejoin = action == "recover" and f.successor and f.cluster
 	abort(exit.REFUSED, ("%s%s [%s]"):format(message, rejoin and "; " .. plan.replaced(f).advice or "", rule))
+end
+
+---@return OrderScope?, string?, integer? status
+local function check_nodes(run, f)
+	return cluster_command.check(run, f, ("make sure that they stay down, and run `%s`")
+		:format(command_line(run.policy, "recover", "--yes")))
 end
 
 -- Prints the findings and checks everything that can be checked while etcd runs.
@@ -44,16 +51,25 @@ local function review(run, f, options)
 			:format(recovered.cluster_id))
 		return exit.OK
 	end
-	if f.successor or not options.rejoin then io.stdout:write(report.text(f)):flush() end
+	if f.fork and options.rejoin then
+		io.stdout:write(report.fork(f)):flush()
+	elseif f.successor or not options.rejoin then
+		io.stdout:write(report.text(f)):flush()
+	end
 	f.recovery.preliminary = true
 	if not authorize(run, f, options.rejoin and "rejoin" or "recover") then return exit.REFUSED end
 	if options.rejoin then return nil end
+	if options.cluster then
+		local found, refusal, status = check_nodes(run, f)
+		if not found then return abort(options.yes and status or exit.REFUSED, refusal) end
+		io.stdout:write(cluster_command.nodes(found)):flush()
+	end
 	local binary, message = rebuild.tools(run)
 	return not binary and abort(options.yes and exit.FAILED or exit.REFUSED, message) or nil, binary
 end
 
 local function preview(policy, options)
-	local run <close> = boot.begin_readonly(policy, options, { thorough = true })
+	local run <close> = runs.command(policy, options, { reissues = options.cluster })
 	local f = survey.take(run)
 	local status = review(run, f, options)
 	if status then return status end
@@ -64,8 +80,29 @@ local function preview(policy, options)
 	return exit.REFUSED
 end
 
+-- Stops the other survivors. Only then is it certain how far each has come.
+---@return true?, string?, OrderFailure?
+local function stop_cluster(node, run, f, record, server)
+	local found, refusal = check_nodes(run, f)
+	if not found then return nil, refusal, "refused" end
+	local order = issuer.new(run, f, found, "recover", record.cluster_id)
+	local stopped, message, failure = cluster_command.stop_cluster(run.policy, node, order, "recover", server)
+	if not stopped then return nil, message, failure end
+	local own = f.recovery.progress
+	for name, member in pairs(not run.overrides.survivors and stopped or {}) do
+		if member.committed > (member.term <= (own.term or 0) and own.last or own.committed) then
+			return order:cancel(("node %s is further ahead (commit index %d); run `%s` on that node to lose fewer writes")
+				:format(name, member.committed, command_line(run.policy, "recover", "--cluster", "--yes")), "refused")
+		end
+	end
+	cluster_command.cover(record, order.order, stopped)
+	return order:complete(stopped)
+end
+
 -- The gate is asked again after each slow step, because other members may have come back.
-local function recover(run, first, binary)
+local function recover(node, run, first, binary, options)
+	local own = etcd.hex(first.data_dir.cluster_id)
+	local query <close> = not origin.is_drill(run.state, first.data_dir.cluster_id) and name_takeover.begin(run) or nil
 	local announcement <close>, message = survey.announce(run, first)
 	if not announcement then return abort(exit.FAILED, message) end
 	local before = survey.take(run, first.recovery.progress)
@@ -74,28 +111,41 @@ local function recover(run, first, binary)
 	if not permit then return exit.REFUSED end
 	local staged, stage_error = rebuild.stage(run, before, permit, binary)
 	if not staged then return abort(exit.FAILED, stage_error) end
+	local alive = query and name_takeover.await(query, own)
 	local f = survey.take(run, before.recovery.progress)
 	if f.data_dir.locked or f.recovery.progress.last ~= before.recovery.progress.last then
 		return abort(exit.REFUSED, "etcd was started on this node during the recovery; stop its service and retry; "
 			.. "the old data is still in place")
 	end
-	f.recovery.ceiling = staged.revision
+	f.recovery.ceiling, f.recovery.alive = staged.revision, alive
 	permit = authorize(run, f, "recover")
 	if not permit then return exit.REFUSED end
-	local id, install_error = rebuild.install(run, f, permit, staged)
-	if not id then return abort(exit.FAILED, install_error) end
+	local failure
+	local id, install_error = rebuild.install(run, f, permit, staged, query, options.cluster and function(record)
+		local ok, problem
+		ok, problem, failure = stop_cluster(node, run, f, record, announcement)
+		return ok, problem
+	end or nil)
+	if not id then
+		local text, status = cluster_command.failure(run.policy, install_error, failure)
+		return abort(status, text)
+	end
+	if options.cluster then return exit.OK, id end
 	io.stdout:write(("\nRecovered revision %d as cluster %s. Nodes without data join by themselves.\n"
 		.. "On every other node that has old data, run:\n  %s\n"):format(staged.revision, etcd.hex(id),
 		command_line(run.policy, "recover", "--rejoin", "--yes"))):flush()
 	return exit.OK, id
 end
 
-local function rejoin(run)
+local function rejoin(run, first)
 	local f = survey.take(run)
 	local permit = authorize(run, f, "rejoin")
 	if not permit then return exit.REFUSED end
-	local ok, message = rebuild.rejoin(run, f, permit)
-	return ok and exit.OK or abort(exit.FAILED, message)
+	local id, message = rebuild.rejoin(run, f, permit)
+	if not id then return abort(exit.FAILED, message) end
+	local own = assert(f.data_dir.cluster_id)
+	if not first.successor and not clusters.works(f, own) then succession.give_up(run, own, id) end
+	return exit.OK
 end
 
 ---@return integer status
@@ -106,7 +156,7 @@ local function act(policy, options)
 	local ok
 	if node then ok, message = installer.repair(datadir.of(policy)) end
 	if not node or not ok then return abort(exit.FAILED, message) end
-	local run <close> = boot.begin(policy, options, node.state, { thorough = true, issues = true })
+	local run <close> = runs.command(policy, options, { state = node.state, reissues = options.cluster })
 	local f = survey.take(run)
 	local status, binary = review(run, f, options)
 	if status then return status end
@@ -114,7 +164,7 @@ local function act(policy, options)
 	if not ok then return abort(exit.FAILED, message) end
 	if observe.disk(run).locked then return abort(exit.REFUSED, RUNNING) end
 	local id
-	if options.rejoin then status = rejoin(run) else status, id = recover(run, f, binary) end
+	if options.rejoin then status = rejoin(run, f) else status, id = recover(node, run, f, binary, options) end
 	installer.discard(run.place)
 	if status == exit.OK and not node.supervised then
 		log.info "recover has finished; now start the service that runs etcd on this node"
@@ -123,29 +173,29 @@ local function act(policy, options)
 end
 
 local function await_quorum(policy, options, id)
-	local run <close> = boot.begin_readonly(policy, { timeout = options.timeout }, { thorough = true })
-	repeat
-		local cluster = observe.look(run).cluster
-		if cluster and cluster.id == id then
-			log.info(("cluster %s has quorum"):format(etcd.hex(id)))
-			return exit.OK
-		end
-		task.sleep(0.5)
-	until observe.left(run) <= 0
+	local ok, timeout = cluster_command.poll(policy, options, function(f) return f.cluster and f.cluster.id == id end)
+	if ok then
+		log.info(("cluster %s has quorum"):format(etcd.hex(id)))
+		return exit.OK
+	end
 	log.error(("the recovered cluster %s has no quorum yet after %g s; look for the cause in the log of "
-		.. "`etcd-bootstrap supervise` on this node"):format(etcd.hex(id), run.mode.timeout))
+		.. "`etcd-bootstrap supervise` on this node"):format(etcd.hex(id), timeout))
 	return exit.TIMEOUT
+end
+
+-- Returns the cluster that an interrupted `recover --cluster` has started.
+local function started(policy, options)
+	local run <close> = runs.command(policy, options)
+	return cluster_command.started(run, observe.look(run), "recover")
 end
 
 ---@param policy Policy
 ---@param options cli.Options
 ---@return integer status
 return function(policy, options)
-	if not policy.etcd.data_dir then
-		return exit.usage(("%s: recover needs etcd.data_dir, which is false; set it to the path of etcd's data directory")
-			:format(policy.path))
-	end
+	if options.cluster and options.rejoin then return exit.usage "recover: --cluster and --rejoin cannot be combined" end
 	if not options.yes then return preview(policy, options) end
-	local status, starting = act(policy, options)
-	return starting and await_quorum(policy, options, starting) or status
+	local status, starting = exit.OK, options.cluster and started(policy, options) or nil ---@type integer, Id?
+	if not starting then status, starting = act(policy, options) end
+	return starting and (options.cluster and cluster_command.await or await_quorum)(policy, options, starting) or status
 end

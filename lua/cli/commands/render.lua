@@ -1,7 +1,7 @@
 -- render.lua - the `render` command: prints the outputs for a sample node.
 -- SPDX-License-Identifier: MIT
-local exit = require "cluster.exit"
-local handover = require "cluster.launch.handover"
+local exit = require "reconcile.exit"
+local handover = require "reconcile.handover"
 local json = require "core.json"
 
 ---@param policy Policy

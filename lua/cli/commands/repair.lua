@@ -3,14 +3,14 @@
 local log = require "core.log"
 local task = require "core.task"
 local backoff = require "util.backoff"
-local boot = require "cluster.boot"
 local datadir = require "etcd.storage.datadir"
-local exit = require "cluster.exit"
+local exit = require "reconcile.exit"
 local installer = require "etcd.storage.installer"
-local observe = require "cluster.observe.observe"
-local operation_lock = require "cluster.operation_lock"
-local ownership = require "backup.ownership"
-local repair = require "cluster.repair"
+local observe = require "reconcile.observe.observe"
+local operation_lock = require "operations.operation_lock"
+local ownership = require "restore.ownership"
+local repair = require "operations.repair"
+local runs = require "reconcile.runs"
 local states = require "etcd.storage.state"
 local takeover = require "supervisor.takeover"
 local tables = require "util.tables"
@@ -21,14 +21,11 @@ local LOCK_BACKOFF = { base = 1, cap = 15, jitter = 0.5 } -- each attempt hashes
 local RUNNING = "etcd is running on this node; stop its service, then run this command again"
 local NOT_DAMAGE = tables.set "flag certificate permission port disk-full version" -- classes of etcd's exit
 
-local function abort(status, message)
-	log.error("cannot repair: " .. message)
-	return status
-end
+local abort = exit.aborter "cannot repair: "
 
 -- Returns why the supervisor's etcd is down, if the new member would fail in the same way.
 local function other_fault(run, f)
-	if f.me.running or repair.needed(f) or (run.mode.overrides or {})["repair-needed"] then return nil end
+	if f.me.running or repair.needed(f) or run.overrides["repair-needed"] then return nil end
 	local report = takeover.offered(run.policy.state_dir) and run.state:recall "supervise"
 	local last = type(report) == "table" and report.last_exit
 	return type(last) == "table" and NOT_DAMAGE[last.class] and tostring(last.reason) or nil
@@ -54,7 +51,7 @@ local function review(run)
 end
 
 local function preview(policy, options)
-	local run <close> = boot.begin_readonly(policy, options, { thorough = true })
+	local run <close> = runs.command(policy, options)
 	local request, f = review(run)
 	if not request or not f then return exit.REFUSED end
 	io.stdout:write(terminal.escape(("Would move %s/member aside and rejoin as a new member, because %s."):format(
@@ -108,26 +105,23 @@ local function act(policy, options)
 	local ok
 	if node then ok, message = installer.repair(datadir.of(policy)) end
 	if not node or not ok then return abort(exit.FAILED, message) end
-	local run <close> = boot.begin(policy, options, node.state, { thorough = true, issues = true })
+	local run <close> = runs.command(policy, options, { state = node.state })
 	local lock <close>, request, f = await_lock(run, node.supervised)
 	if not lock then return request end
-	repair.hand_over(run, f)
+	local obstacle = repair.hand_over(run, f)
+	if obstacle then return abort(exit.REFUSED, obstacle) end
 	ok, message = node:stop_etcd()
 	if not ok then return abort(exit.FAILED, message) end
 	local moved, move_error, code = repair.move(run, request, lock)
 	if not moved then return abort(code == "conflict" and exit.REFUSED or exit.FAILED, move_error) end
 	if not node.supervised then return finish_unsupervised(run, moved) end
 	node:close()
-	return await_rejoin(policy, run.mode.timeout)
+	return await_rejoin(policy, run.timeout)
 end
 
 ---@param policy Policy
 ---@param options cli.Options
 ---@return integer status
 return function(policy, options)
-	if not policy.etcd.data_dir then
-		return exit.usage(("%s: repair needs etcd.data_dir, which is false; set it to the path of etcd's data directory")
-			:format(policy.path))
-	end
 	return (options.yes and act or preview)(policy, options)
 end

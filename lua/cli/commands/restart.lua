@@ -3,16 +3,13 @@
 local fs = require "core.fs"
 local log = require "core.log"
 local task = require "core.task"
-local exit = require "cluster.exit"
+local exit = require "reconcile.exit"
 local takeover = require "supervisor.takeover"
 local terminal = require "util.terminal"
 
 local POLL_INTERVAL = 0.1 -- seconds
 
-local function give_up(status, reason)
-	log.error("restart: " .. reason)
-	return status
-end
+local give_up = exit.aborter "restart: "
 
 ---@param policy Policy
 ---@param options cli.Options

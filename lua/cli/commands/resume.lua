@@ -1,6 +1,6 @@
 -- resume.lua - the `resume` command: removes the pause file.
 -- SPDX-License-Identifier: MIT
-local exit = require "cluster.exit"
+local exit = require "reconcile.exit"
 local fs = require "core.fs"
 local log = require "core.log"
 

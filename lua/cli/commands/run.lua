@@ -1,17 +1,19 @@
 -- run.lua - the `run` command: reconciles until the plan is final, writes the configuration and executes etcd.
 -- SPDX-License-Identifier: MIT
-local boot = require "cluster.boot"
-local exit = require "cluster.exit"
+local boot = require "reconcile.boot"
+local exit = require "reconcile.exit"
 local log = require "core.log"
-local observe = require "cluster.observe.observe"
-local reconcile = require "cluster.reconcile"
+local observe = require "reconcile.observe.observe"
+local reconcile = require "reconcile.reconcile"
 local task = require "core.task"
 local lazy = require "util.lazy"
-local first_backup = lazy "backup.auto.first_backup"
-local origin = lazy "cluster.timeline.origin"
-local restorer = lazy "backup.auto.restorer"
-local roll_call_client = lazy "cluster.observe.rollcall"
+local auto_restore = lazy "restore.auto.extension"
+local first_backup = lazy "restore.auto.first_backup"
+local origin = lazy "history.origin"
+local problem_log = lazy "report.log"
+local roll_call_client = lazy "reconcile.observe.rollcall"
 local rollcall = lazy "facts.rollcall"
+local steps = lazy "reconcile.apply.history"
 
 local ROLL_CALL_GRACE = 10 -- seconds
 
@@ -29,6 +31,23 @@ local function settle_together(run)
 	return turn, why, code
 end
 
+local function fail(policy, why, code)
+	problem_log.causes(policy, nil, { why })
+	return exit.failed(why, code)
+end
+
+-- Logs the cause whenever a pass is held up. An ordinary start loads nothing for this.
+local function explain_waits(run)
+	run.observers = { table.unpack(run.observers or {}) }
+	table.insert(run.observers, { decided = function(decision)
+		local turn = decision.turn
+		if not turn or turn.final and turn.action ~= "fail" then return end
+		if not (turn.refusal or turn.action == "wait" or turn.action == "fail" or steps.obstacle(run)) then return end
+		problem_log.causes(run.policy, turn.facts,
+			{ turn.plan.reason, refusal = turn.refusal and turn.refusal.message, step = steps.obstacle(run) })
+	end })
+end
+
 ---@param policy Policy
 ---@param options cli.Options
 ---@return integer status
@@ -44,19 +63,20 @@ return function(policy, options)
 		end
 	end
 	local state <close>, state_error = boot.memory_for(policy)
-	if not state then return exit.failed(state_error) end
-	local run <close>, status = boot.enter(policy, options, state, { unkept = state_error, restorer = restorer })
+	if not state then return fail(policy, state_error) end
+	local run <close>, status = boot.enter(policy, options, state, auto_restore)
 	if not run then return status or exit.FAILED end
+	explain_waits(run)
 	local settle = policy.exec and not options.no_exec and reconcile.settle or settle_together
 	while true do
 		local turn, why, code = settle(run)
-		if not turn then return exit.failed(why, code) end
+		if not turn then return fail(policy, why, code) end
 		if not turn.final or turn.plan.action == "fail" then return exit.give_up(run, turn) end
 		local record = policy.backup and origin.of(state, turn.facts.data_dir.cluster_id)
 		if record and record.kind ~= "bootstrap" then first_backup.delegate(run, turn.facts) end
 		local done, failure, cause = boot.hand_over(run, turn)
 		if done then return exit.OK end
-		if cause ~= "missing" then return exit.failed(failure) end
+		if cause ~= "missing" then return fail(policy, failure) end
 		turn = { facts = turn.facts, plan = { action = "wait", reason = tostring(failure) }, action = "wait",
 			final = false }
 		reconcile.tell(run, turn)

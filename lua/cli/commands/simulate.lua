@@ -2,7 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
 local duration = require "util.duration"
-local exit = require "cluster.exit"
+local exit = require "reconcile.exit"
 local json = require "core.json"
 local plan = require "sdk.plan"
 local proc = require "core.proc"
@@ -32,6 +32,10 @@ local function summary(report)
 		"Refusals by the safety gate: " .. (refusals[1] and table.concat(refusals, ", ") or "none"),
 	}
 	for _, message in ipairs(report.errors) do table.insert(lines, "Policy error: " .. message) end
+	for _, variable in ipairs(report.state) do
+		table.insert(lines, ("Warning: decide keeps state in %s, so these results do not hold for real nodes, which share "
+			.. "no variables and lose them when they restart; decide from the facts alone"):format(variable))
+	end
 	return lines
 end
 
@@ -50,6 +54,7 @@ end
 
 local function as_json(report)
 	report.never_fired, report.errors = json.list(report.never_fired), json.list(report.errors)
+	report.state = json.list(report.state)
 	if report.failure then report.failure.events = json.list(report.failure.events) end
 	return json.encode(report) .. "\n"
 end
@@ -64,7 +69,7 @@ return function(policy, options)
 		if interactive then io.stderr:write("\r\27[K", text) end
 	end
 	local report, message = simulation.run(policy, {
-		runs = options.runs, seed = options.seed, nodes = options.nodes, within = options.within,
+		runs = options.runs, seed = options.seed, nodes = options.nodes, zones = options.zones, within = options.within,
 		overrides = check.sorted(options.overrides),
 		source = scenario.load_call(options.policy, { set = set, args = args, path = options.path }),
 		progress = function(text)

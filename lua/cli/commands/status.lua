@@ -1,6 +1,8 @@
 -- status.lua - the `status` command: prints members, instances and registrations.
 -- SPDX-License-Identifier: MIT
-local overview = require "cluster.report.status"
+local json = require "core.json"
+local overview = require "report.status"
+local problems = require "report.problems"
 local survey = require "cli.survey"
 local terminal = require "util.terminal"
 
@@ -9,6 +11,8 @@ local terminal = require "util.terminal"
 ---@return integer status
 return function(policy, options)
 	local _, f, registered, status = survey(policy, options)
-	io.stdout:write(options.json and overview.json(f, registered) or overview.text(f, registered, terminal.painter()))
+	local found = problems.of { facts = f, host = f.host, supervisor = f.supervisor }
+	io.stdout:write(options.json and json.encode(overview.object(f, registered, found)) .. "\n"
+		or overview.text(f, registered, terminal.painter(), found))
 	return status
 end

@@ -30,6 +30,7 @@ end
 
 -- Words of the command line -> files, --path directories, options of busted
 local function parse(words)
+	if words[1] == "--busted" then return {}, {}, table.move(words, 2, #words, 1, {}) end
 	local files, dirs, i = {}, {}, 1
 	while words[i] and words[i] ~= "--" do
 		local dir = words[i]:match "^%-%-path=(.+)$"
@@ -66,7 +67,7 @@ end
 
 return function(...)
 	local files, dirs, options = parse { ... }
-	modules.setup { path = dirs, policy = files[1] }
+	modules.setup { path = dirs, policy = files[1] or "./" }
 	modules.libraries.testing = "testing.kit"
 	modules.offer()
 	local found, runner = pcall(require, "busted.runner")
@@ -76,7 +77,9 @@ return function(...)
 		os.exit(1, true)
 	end
 	package.preload["trial.prepare"] = prepare
-	arg = { [0] = "etcd-bootstrap test", "--ignore-lua", "--helper=trial.prepare" } -- luacheck: ignore
+	-- With --busted, the files are busted's to choose, and so is the helper, which editors use.
+	local setup = files[1] and "--helper=trial.prepare" or "-e=package.preload['trial.prepare']()"
+	arg = { [0] = "etcd-bootstrap test", "--ignore-lua", setup } -- luacheck: ignore
 	for _, list in ipairs { options, files } do table.move(list, 1, #list, #arg + 1, arg) end
 	runner { standalone = false }
 end

@@ -1,6 +1,6 @@
 -- version.lua - the `version` command: reached only with unsupported options; src/main.c prints the version.
 -- SPDX-License-Identifier: MIT
-local exit = require "cluster.exit"
+local exit = require "reconcile.exit"
 local json = require "core.json"
 local libraries = require "core.libraries"
 local proc = require "core.proc"

@@ -2,16 +2,20 @@
 -- after a loss of quorum who is left, how far each has come, and how the cluster is made anew.
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
-local advice = require "cli.diagnose.advice"
 local installer = require "etcd.storage.installer"
-local command_line = require "cluster.report.command_line"
+local causes = require "report.causes"
+local check = require "util.check"
+local command_line = require "config.command_line"
 local datadir = require "etcd.storage.datadir"
 local facts = require "facts.clusters"
-local finish = require "cluster.finish"
-local marker = require "cluster.marker"
-local restore = require "backup.restore_commands"
-local supervisor = require "cli.diagnose.supervisor"
-local survivors = require "backup.recovery.survivors"
+local exchange = require "restore.order.exchange"
+local finish = require "reconcile.finish"
+local marker = require "reconcile.marker"
+local overview = require "report.status"
+local problems = require "report.problems"
+local restore = require "restore.restore_commands"
+local survivors = require "restore.recovery.survivors"
+local tables = require "util.tables"
 
 local diagnose = {}
 
@@ -38,12 +42,6 @@ local function founders(f, lost)
 	return list
 end
 
-local function version(f, lost)
-	for _, probe in pairs(f.probes) do
-		if probe.cluster_id == lost.id and probe.version then return probe.version end
-	end
-end
-
 -- The manual equivalent of a recovery, for the JSON field `restore`.
 local function remedy(run, f, lost, ranking)
 	local list = founders(f, lost)
@@ -52,7 +50,7 @@ local function remedy(run, f, lost, ranking)
 	if run.policy.etcd.user then best = nil end -- a login stands in the log, so without quorum nobody is let in
 	return restore.commands {
 		lost = lost.id, best = best, founders = list, etcd = run.policy.etcd, token = f.me.token or "etcd-cluster",
-		version = f.me.etcd_version or version(f, lost), wal_dir = run.place.wal_dir,
+		version = f.me.etcd_version or overview.version(f, lost), wal_dir = run.place.wal_dir,
 	}
 end
 
@@ -76,6 +74,46 @@ local function recommend(run, f, d)
 		d.restore_command = backup and backup.command
 			or command_line(run.policy, "restore", "/path/to/snapshot.db", "--aside")
 	end
+	if not (d.supervisor or {}).running then return end
+	d.cluster_command = d.recover and command_line(run.policy, "recover", "--cluster")
+		or backup and backup.cluster_command or command_line(run.policy, "restore", "/path/to/snapshot.db", "--cluster")
+end
+
+-- To a probe, a node that has stopped for an order looks like a foreign server.
+local function stopped_peer(run, f)
+	for _, key in ipairs(not f.order and not f.cluster and check.sorted(f.probes) or {}) do
+		local probe = f.probes[key]
+		local order = exchange.may_serve(probe) and (exchange.fetch(run, probe.peer_url) or {}).order
+		if order then
+			return ("node %s has stopped for `%s --cluster` on node %s. If that was interrupted, repeat it, or run `%s` on %s")
+				:format(probe.name or key, order.command, order.node, command_line(run.policy, "restore", "--cancel"),
+					probe.name or key)
+		end
+	end
+end
+
+local function notes(run, f)
+	local list = {}
+	local function note(severity, cause, detail)
+		list[#list + 1] = detail and { severity = severity, subject = "node", cause = cause, detail = detail } or nil
+	end
+	note("critical", "peer-stopped", not run.replay and stopped_peer(run, f))
+	note("notice", "wal-doubtful", datadir.doubt(run.place))
+	for _, warning in ipairs(run.policy.warnings or {}) do note("notice", "policy-warning", warning) end
+	return list
+end
+
+-- The lines under "what to do", of which there is at least one.
+local function advice(f, d)
+	local lines = {}
+	for i, problem in ipairs(d.problems) do lines[i] = problems.line(problem) end
+	if d.problems[1] and d.problems[1].severity ~= "notice" or tables.find(d.problems, "cause", "not-started") then
+		return lines
+	end
+	table.insert(lines, 1, d.after and d.after.action == "start" and "nothing: etcd on this node is healthy"
+		or d.supervisor and d.supervisor.running and not f.me.running and "wait: the supervisor is about to start etcd"
+		or "nothing: no problem is visible from this node")
+	return lines
 end
 
 -- (waits) Everything that is told: what run would do now, what is registered, and what else can be found out.
@@ -84,14 +122,14 @@ end
 ---@param registered Registered[]
 ---@return table
 function diagnose.examine(run, turn, registered)
-	local f = turn.facts
+	local f = turn.facts --[[@as SurveyFacts]]
 	look_at_marker(run, f)
 	local d = { turn = turn, facts = f, registered = registered }
-	local hidden = next(f.probes) and facts.obstacle(f) -- a rejected probe is no evidence of lost quorum
-	d.lost = not f.electing and not f.successor and not hidden and survivors.lost(f) or nil
-	d.after = f.me.running and finish.decide(f) or nil
-	d.supervisor = supervisor.read(run)
-	d.damaged = not f.me.running and supervisor.blocker(d.supervisor) and (d.supervisor.last_exit or {}).class == "data"
+	local hidden = next(f.probes) and facts.obstacle(f) or causes.hide_quorum(f) -- neither is evidence of lost quorum
+	d.lost = not f.electing and not f.successor and not f.order and not hidden and survivors.lost(f) or nil
+	d.after = f.me.running and finish.decide(f, { established = f.data_dir.used }) or nil
+	d.supervisor = f.supervisor
+	d.damaged = not f.me.running and problems.blocker(d.supervisor) and (d.supervisor.last_exit or {}).class == "data"
 	if d.lost then
 		d.survivors = survivors.rank(run, f, d.lost)
 		d.restore = d.survivors[1] and remedy(run, f, d.lost, d.survivors)
@@ -100,9 +138,9 @@ function diagnose.examine(run, turn, registered)
 	if f.data_dir.state == "member" then d.log, d.log_why = datadir.extent(run.place) end
 	d.asides = installer.asides(run.place)
 	d.pause = run.policy.state_dir .. "/pause"
-	d.advice = advice.of(turn, d)
-	table.insert(d.advice, datadir.doubt(run.place))
-	for _, warning in ipairs(run.policy.warnings or {}) do table.insert(d.advice, warning) end
+	d.problems = problems.of { facts = f, turn = turn, after = d.after, lost = d.lost, damaged = d.damaged, host = f.host,
+		supervisor = d.supervisor, notes = notes(run, f) }
+	d.advice = advice(f, d)
 	return d
 end
 

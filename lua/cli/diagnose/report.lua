@@ -3,9 +3,8 @@
 local etcd = require "core.etcd"
 local json = require "core.json"
 local installer = require "etcd.storage.installer"
-local overview = require "cluster.report.status"
-local report = require "cluster.report.plan"
-local supervisor = require "cli.diagnose.supervisor"
+local overview = require "report.status"
+local report = require "report.plan"
 local terminal = require "util.terminal"
 
 local diagnosis = {}
@@ -92,6 +91,14 @@ local function told_survivor(one)
 	return text
 end
 
+local function list_commands(lines, d, otherwise, command)
+	if d.cluster_command then
+		table.insert(lines, "    " .. printable(d.cluster_command))
+		table.insert(lines, "If that is refused because too few nodes respond, " .. otherwise)
+	end
+	table.insert(lines, "    " .. printable(command))
+end
+
 local function recommend_recovery(lines, d)
 	local condition, best = "only if most members have lost their data for good, ", d.survivors[1]
 	for _, probe in pairs(d.facts.probes) do condition = probe.passed_over and "" or condition end
@@ -100,7 +107,8 @@ local function recommend_recovery(lines, d)
 	table.insert(lines, ("\n%srun the command below on %s. It rebuilds the cluster from that node's data. Without --yes, "
 		.. "it only shows what may be lost"):format(condition,
 		ranked and best.name and printable(best.name) or "the node with the highest WAL term and index"))
-	table.insert(lines, "    " .. printable(d.recover or "etcd-bootstrap recover POLICY")) -- older recordings lack it
+	local command = d.recover or "etcd-bootstrap recover POLICY" -- older recordings lack it
+	list_commands(lines, d, "make sure that they stay down, and run", command)
 end
 
 local function recommend_restore(lines, d)
@@ -108,9 +116,21 @@ local function recommend_restore(lines, d)
 		or d.damaged and not d.survivors[2] and "This node's data is damaged, and no other survivor is reachable"
 		or d.backup and ("Backup %s has better data than any reachable survivor"):format(d.backup.name)
 		or "A CORRUPT alarm names the only reachable survivor"
-	table.insert(lines, ("\n%s. If the other members have lost their data for good, stop the service on all nodes, run "
-		.. "the command below on each, and start the service again"):format(reason))
-	table.insert(lines, "    " .. printable(d.restore_command))
+	local each_node = "stop the service on all nodes, run the command below on each, and start the service again"
+	table.insert(lines, ("\n%s. If the other members have lost their data for good, %s"):format(reason,
+		d.cluster_command and "run the command below on one node. Without --yes, it only shows what would be lost"
+			or each_node))
+	list_commands(lines, d, each_node, d.restore_command)
+end
+
+local function describe_supervisor(say, status)
+	local exit = status.last_exit
+	say("service", status.running and "the supervisor is in state " .. status.state or "no supervisor is running")
+	if exit then say("exit", ("%s: %s"):format(os.date("!%Y-%m-%dT%H:%M:%SZ", exit.at), exit.reason)) end
+	for _, job in ipairs(status.jobs) do
+		local text = job.condition == "failed" and job.error or job.detail
+		if job.condition ~= "ok" then say("job", table.concat({ job.name, job.condition, text }, ": ")) end
+	end
 end
 
 local function tell_disk(say, d)
@@ -123,7 +143,7 @@ local function tell_disk(say, d)
 		say("old data", ("%s/member.aside-* (%d found, limit %d); delete the directories that you no longer need"):format(
 			f.data_dir.path or "DATA_DIR", d.asides, installer.ASIDES_KEPT))
 	end
-	for _, line in ipairs(supervisor.lines(d.supervisor)) do say(line[1], line[2]) end
+	if d.supervisor then describe_supervisor(say, d.supervisor) end
 	say("marker", told_marker(f))
 	if f.backups then say("backups", describe_backups(f.backups)) end
 	say("paused", f.pause_unknown and "unknown: " .. f.pause_unknown
@@ -161,14 +181,7 @@ end
 
 -- The same as one object --------------------------------------------------------------------------
 
-local function or_null(value)
-	if value == nil then return json.null end
-	return value
-end
-
-local function hex_or_null(id)
-	return id and hex(id) or json.null
-end
+local or_null, hex_or_null = report.or_null, report.hex
 
 local function extent(log)
 	return log and { committed = or_null(log.committed), index = log.index, term = log.term } or json.null
@@ -227,13 +240,13 @@ end
 
 ---@return string one line
 function diagnosis.json(d)
-	local o = overview.object(d.facts, d.registered)
+	local o = overview.object(d.facts, d.registered, d.problems or {})
 	o.advice, o.data_dir, o.journal = cleaned(d.advice), data_object(d), cleaned(told_journal(d.facts.journal))
 	o.marker = marker_object(d.facts)
 	o.plan, o.row = report.plan_object(d.turn), or_null(d.turn.plan.row)
 	o.lost, o.survivors, o.restore = hex_or_null(d.lost and d.lost.id), survivor_objects(d), restore_object(d.restore)
 	o.recover, o.restore_command = or_null(d.recover), d.restore_command
-	o.supervise = d.supervisor
+	o.cluster_command, o.supervise = d.cluster_command, d.supervisor
 	return json.encode(o) .. "\n"
 end
 

@@ -121,12 +121,8 @@ function claims.joined(place, cluster_id, member_id)
 end
 
 ---Writes back the claim from which etcd created a WAL that has no entry. It counts once that WAL is moved aside.
----@param place table
----@param claim Claim
----@return true?, string?, Code?
-function claims.renew(place, claim)
-	return promise(place, claim)
-end
+---@type fun(place: table, claim: Claim): true?, string?, Code?
+claims.renew = promise
 
 -- Moves a claim that an earlier version wrote to where it belongs, or forgets it where it proves nothing any more.  So
 -- is one beside a log, which a crash has left there: etcd may have used the log since, and the claim would outlive it.

@@ -29,13 +29,13 @@ local function read_at(file, at, size)
 	return text and #text == size and text or nil
 end
 
--- The meta page at this place of the file -> {size, root, tx} | nil
+-- The meta page at this place of the file -> {size, root, pages, tx} | nil
 local function meta_at(file, at)
 	local text = read_at(file, at + HEADER, 64)
 	if not text then return nil end
-	local magic, version, size, _, root, _, _, _, tx, sum = string.unpack("<I4I4I4I4i8i8i8i8i8i8", text)
+	local magic, version, size, _, root, _, _, pages, tx, sum = string.unpack("<I4I4I4I4i8i8i8i8i8i8", text)
 	if magic ~= MAGIC or version ~= VERSION or sum ~= fnv(text:sub(1, 56)) then return nil end
-	return { size = size, root = root, tx = tx }
+	return { size = size, root = root, pages = pages, tx = tx }
 end
 
 local function meta(file)
@@ -123,6 +123,13 @@ function database.applied(path)
 	end)
 end
 
+---Returns the size in bytes that etcd compares with its quota. The file may be larger.
+---@param path string
+---@return integer?, string?
+function database.size(path)
+	return at_one_time(path, function(_, from) return from.pages * from.size end)
+end
+
 -- What a tree of one leaf page holds -> {key, value, bucket = whether it is one}[] | nil
 local function leaf(text)
 	if not text or #text < HEADER then return nil end
@@ -161,17 +168,17 @@ end
 
 -- Visits the elements below a page, and returns whether they were all readable. No page belongs to a tree twice, so
 -- `walk.budget`, which starts as the size of the file, ends a cycle.
-local function visit_tree(walk, text, depth)
+local function visit_tree(walk, text, start, depth)
 	if not text or #text < HEADER or depth > DEPTH then return false end
 	walk.budget = walk.budget - #text
 	local _, kind, count = string.unpack("<i8I2I2", text)
 	if kind ~= BRANCH and kind ~= LEAF or walk.budget < 0 then return false end
 	for i = 1, count do
-		local key, value, below = element(text, kind, i)
+		local key, value, below, offset = element(text, kind, i)
 		if not key then return false end
 		if kind == LEAF then
-			if not walk.visit(key, value) then return false end
-		elseif not visit_tree(walk, page(walk.file, walk.size, below), depth + 1) then
+			if not walk.visit(key, value, start + offset) then return false end
+		elseif not visit_tree(walk, page(walk.file, walk.size, below), below * walk.size, depth + 1) then
 			return false
 		end
 	end
@@ -181,16 +188,22 @@ end
 ---Calls `visit` for every key of a bucket, in order, with one path of pages in memory. A missing bucket is empty.
 ---@param path string  of a database that no etcd is writing to
 ---@param name string
----@param visit fun(key: string, value: string): boolean  returns whether the element is valid; it may wait
+---@param visit fun(key: string, value: string, offset: integer): boolean  returns whether the element is valid; it may
+---wait. `offset` is the value's position in the file.
 ---@return true?, string?, Code?
 function database.each(path, name, visit)
 	local file <close>, message = io.open(path, "rb")
 	if not file then return nil, message, "io" end
 	local from = meta(file)
-	local value = from and find(file, from.size, page(file, from.size, from.root), name)
+	local value, offset
+	if from then value, offset = find(file, from.size, page(file, from.size, from.root), name, from.root) end
 	if value == false then return true end
-	local walk = from and { file = file, size = from.size, budget = file:seek "end", visit = visit }
-	if walk and visit_tree(walk, bucket(file, walk.size, value), 1) then return true end
+	local text = from and bucket(file, from.size, value)
+	if from and text then
+		local walk = { file = file, size = from.size, budget = file:seek "end", visit = visit }
+		local root = string.unpack("<i8", value)
+		if visit_tree(walk, text, root == 0 and offset + 16 or root * from.size, 1) then return true end
+	end
 	return nil, ("%s is not a readable etcd database: its bucket %q is damaged, or the file has another format")
 		:format(path, name), "parse"
 end
@@ -244,6 +257,18 @@ function database.auth_enabled(path)
 		return value == false and "" or value
 	end)
 	return flag == nil or flag == "\1", message
+end
+
+---Returns a user's stored record, which has a hash of its password; false if there is none; nil if it is unreadable.
+---@param path string
+---@param name string
+---@return string|false|nil
+function database.user(path, name)
+	local found = at_one_time(path, function(file, from)
+		local value = in_bucket(file, from, "authUsers", name)
+		return value ~= nil and { value } or nil
+	end)
+	return found and found[1]
 end
 
 ---Returns whether the database lists a member.

@@ -135,13 +135,6 @@ function datadir.segments(place)
 	return wal.segments(names), is_log
 end
 
--- Whether there is a database -> boolean | nil, message
-local function has_database(place)
-	local stat, why, code = fs.stat(place.database)
-	if not stat and code ~= "missing" then return nil, why end
-	return stat ~= nil
-end
-
 -- The last entry that the database knows of -> its index, 0 where there is no database | nil: not known
 local function applied(place)
 	if not fs.stat(place.database) then return 0 end
@@ -217,9 +210,9 @@ end
 -- always counts as used, so it is never moved aside.
 local function only_restored(place, dir, names, log)
 	local entries = #log.founders
-	if names[2] or (dir.applied or math.huge) > entries or not installer.automatic(place) then return false end
+	if names[2] or (dir.applied or math.huge) > entries then return false end
 	local extent = wal.extent(place.wal, names)
-	return extent ~= nil and extent.index == entries and extent.committed == entries
+	return extent ~= nil and extent.index == entries and extent.committed == entries and installer.automatic(place)
 end
 
 -- Returns whether this is the WAL of a member that has received neither an entry nor a snapshot.
@@ -293,11 +286,11 @@ local function look(place, dir, last)
 	if link then
 		return "unknown", ("%s is a dangling symbolic link: mount its volume, or remove the link"):format(link)
 	end
-	local names, is_log, database
-	names, is_log = datadir.segments(place)
+	local names, is_log = datadir.segments(place)
 	if not names then return "unknown", is_log end
-	database, why = has_database(place)
-	if database == nil then return "unknown", why end
+	stat, why, code = fs.stat(place.database)
+	if not stat and code ~= "missing" then return "unknown", why end
+	local database = stat ~= nil
 	dir.locked = database and fs.locked(place.database) == true
 	dir.applied = applied(place)
 	if names[1] then return look_at_log(place, dir, names, last) end

@@ -7,7 +7,7 @@ local mounts = {}
 ---@param dir string
 ---@return string
 function mounts.plain(dir)
-	return dir:find "^/+$" and "/" or (dir:gsub("/+$", ""))
+	return dir:match "^.*[^/]" or dir:sub(1, 1)
 end
 
 local function unescape(word)
@@ -16,7 +16,7 @@ end
 
 -- Returns the rest of a path that is `dir` or lies below it, such as "/" or "/name/".
 local function below(dir, path)
-	dir, path = dir:gsub("/*$", "/", 1), path:gsub("/*$", "/", 1)
+	dir, path = dir == "/" and dir or dir .. "/", path .. "/"
 	return path:sub(1, #dir) == dir and path:sub(#dir) or nil
 end
 
@@ -70,11 +70,11 @@ end
 -- Returns the mounts that a lookup of this path crosses, outermost first. Mounts that others hide are not among them.
 local function crossed(mountinfo, path)
 	local all, listed, chain = {}, {}, {}
-	for id, parent, device, root, point in ("\n" .. mountinfo):gmatch "\n(%d+) (%d+) (%S+) (%S+) (%S+)" do
+	for id, parent, device, root, point, flags in ("\n" .. mountinfo):gmatch "\n(%d+) (%d+) (%S+) (%S+) (%S+) ?(%S*)" do
 		listed[id] = id ~= parent
 		point = unescape(point)
 		if below(point, path) then
-			table.insert(all, { id = id, parent = parent, device = device, root = unescape(root), point = point })
+			table.insert(all, { id = id, parent = parent, device = device, root = unescape(root), point = point, flags = flags })
 		end
 	end
 	for depth = 1, #all do
@@ -102,6 +102,12 @@ function mounts.holding(mountinfo, path)
 	for _, mount in ipairs(chain) do
 		if source(mount) == source(chain[#chain]) then return mount.point ~= "/" and mount.point or nil end
 	end
+end
+
+---Returns whether an absolute path without symbolic links is on a read-only mount.
+function mounts.read_only(mountinfo, path)
+	local mount = table.remove(crossed(mountinfo, path))
+	return mount ~= nil and mount.flags:find "^ro" ~= nil
 end
 
 return mounts

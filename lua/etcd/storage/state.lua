@@ -21,6 +21,8 @@ local AS_OWNER = "; run etcd-bootstrap as root or as etcd's user"
 ---@class State
 ---@field dir string
 ---@field readonly boolean?
+---@field denied string?  why a read-only state could not be read
+---@field unusable string?  why it is read-only although the run would have locked it
 local State = {}
 State.__index = State
 

@@ -298,18 +298,34 @@ local function next_step(f)
 		or claim(f, ("all %d nodes have an empty data directory"):format(size))
 end
 
+local function probe_named(f, name)
+	for key, probe in pairs(f.probes) do
+		if key == name or probe.name == name then return probe end
+	end
+	return {}
+end
+
 local function default_advice(f, waiting)
 	if not waiting or not waiting[1] then
 		return f.inventory and "compare the instances that etcd-bootstrap status lists with the desired size (the policy key "
 			.. "size, or the provider's capacity)" or nil
 	end
-	local advice = ("check that etcd-bootstrap is running, with the same instance list, on %s"):format(plan.names(waiting))
-	for _, probe in pairs(f.probes) do
-		if probe.verdict == "refused" then
-			return ("%s; if etcd already runs there, check the policy keys etcd.client_port and etcd.peer_port"):format(advice)
+	local stopped, responding, refused = {}, {}, false
+	for _, node in ipairs(waiting) do
+		local probe = probe_named(f, node.instance)
+		refused = refused or probe.verdict == "refused"
+		if probe.verdict == "waiting" then
+			table.insert(responding, node)
+		elseif probe.code ~= "timeout" and probe.code ~= "unreachable" then -- that is the network, or a node that is down
+			table.insert(stopped, node)
 		end
 	end
-	return advice
+	if stopped[1] then
+		return ("check that etcd-bootstrap is running, with the same instance list, on %s%s"):format(plan.names(stopped),
+			refused and "; if etcd already runs there, check the policy keys etcd.client_port and etcd.peer_port" or "")
+	end
+	return responding[1] and ("if this persists, run `etcd-bootstrap diagnose` on %s: it may have another instance list, "
+		.. "or a firewall may keep it from reaching this node at %s"):format(plan.names(responding), f.me.peer_urls[1]) or nil
 end
 
 ---Takes the next step towards a new cluster.  As the last rule, it always returns a plan.

@@ -82,15 +82,13 @@ local function check_cluster(f)
 	if has_alarm(f, "CORRUPT") then
 		return refuse "alarm CORRUPT is active, so no member is defragmented; run etcd-bootstrap diagnose"
 	end
+	local obstacle, lasting = facts.disruption_obstacle(f, "defragmentation")
+	if obstacle then return lasting and refuse("%s", obstacle) or plan.wait(obstacle) end
 	local newest = 0
 	for _, member in ipairs(f.cluster.members) do
 		local probe, who = facts.probe(f, member), plan.who(member)
 		if member.learner then return wait("%s is still a learner; defragmentation starts after its promotion", who) end
-		if not probe or probe.verdict ~= "quorum" then
-			return wait("%s is unhealthy or unreachable, and defragmentation needs every member to be healthy; run "
-				.. "etcd-bootstrap diagnose", who)
-		end
-		if not probe.db_size then
+		if not probe or not probe.db_size then
 			return wait("member %s did not report its database size; check it with etcdctl endpoint status", who)
 		end
 		if has_alarm(f, "NOSPACE") and not probe.quota then

@@ -7,6 +7,7 @@ local plan = require "sdk.plan"
 local join = {}
 
 local START_ORDER_TIMEOUT = 15 -- seconds after this node was added; the other node may never start
+local GIVE_UP = "terminate its instance, or mark it as dead in a static list"
 
 ---Keeps an instance that is shutting down out of the cluster.
 ---@param f Facts
@@ -132,7 +133,7 @@ function join.replace_self(f)
 	end
 	local why, waiting_for = other_owner(f, member)
 	if why then
-		local hint = ("%s is gone for good, run `etcdctl member remove %s`"):format(member.name, plan.hex(member.id))
+		local hint = ("%s is gone for good, %s"):format(member.name, GIVE_UP)
 		return plan.wait(("cannot join: member %s already has this node's address. That member is not removed because %s. "
 			.. "If %s"):format(who, why, hint), { waiting_for = waiting_for, advice = "if " .. hint })
 	end
@@ -158,8 +159,7 @@ local function pending_member(cluster)
 		if member.learner and member.started then
 			return member, ("run etcd-bootstrap finish on the node of %s to promote that learner"):format(plan.who(member))
 		elseif not member.started then
-			return member, ("check why %s does not start, or remove it with etcdctl member remove %s"):format(plan.who(member),
-				plan.hex(member.id))
+			return member, ("check why %s does not start. If its node is lost for good, %s"):format(plan.who(member), GIVE_UP)
 		end
 	end
 end
@@ -189,7 +189,8 @@ local function wait_to_add(f, id, voters, extra)
 	if voters >= f.desired and not extra then
 		return plan.wait(("cluster %s already has %s, and the desired size is %d; this node joins once a member is removed "
 			.. "or the desired size is raised"):format(id, plan.count(voters, "voter"), f.desired), { waiting_for = unhealthy,
-				advice = repair or finish or "to let this node join, raise the desired size or remove a member" })
+				advice = repair or finish or "to let this node join, raise the desired size, or run `etcd-bootstrap leave` on "
+					.. "another node" })
 	elseif pending then
 		local reason = pending.started
 			and "%s was added to cluster %s and has not been promoted yet; members join one at a time, so this node waits"

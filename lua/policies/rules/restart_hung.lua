@@ -1,11 +1,12 @@
 -- When keep.restart_hung restarts the local etcd. Consulted only while that responds on neither port.
--- Whatever this file returns, the engine requires the operation lock and quorum among the other members.
+-- Whatever this file returns, the engine never kills an etcd that the other members may need for quorum.
 -- SPDX-License-Identifier: MIT
 local plan = require "sdk.plan"
 
 ---@class HungState
----@field unresponsive_for number  seconds; starts again after an activity or a loss of quorum
+---@field unresponsive_for number  seconds; starts again after an activity, and while `needed` is true
 ---@field activity "start-up"|"defragmentation"|"snapshot transfer"|nil  a reason for etcd not to respond
+---@field needed boolean?  the other members may have quorum only with this one
 
 local restart_hung = {}
 
@@ -20,9 +21,9 @@ function restart_hung.decide(f, timeout, state)
 		return plan.wait(("local etcd is unresponsive, but its %s is in progress and must finish first"):format(
 			state.activity))
 	end
-	if not f.cluster or not f.cluster.strong then
-		return plan.wait("local etcd is unresponsive, but a restart is unsafe until the other members confirm that they have "
-			.. "quorum; run etcd-bootstrap diagnose")
+	if state.needed then
+		return plan.wait("local etcd is unresponsive, but the other members may still depend on it for quorum; run "
+			.. "etcd-bootstrap diagnose")
 	end
 	if state.unresponsive_for < timeout then return nil end
 	if f.paused then return plan.wait(plan.paused(f)) end

@@ -44,7 +44,8 @@ function restore.from_backup(f)
 	if blocked then
 		-- The usual advice is `restore latest`, which would fail for the same reason.
 		local advice = f.restore.archive_failed
-			and "Fix the cause, or stop the service on all nodes and restore the last intact point on each"
+			and "Fix the cause, or restore the last intact point: under `supervise` on one node, with `--cluster --yes`. "
+				.. "Otherwise stop the service on all nodes, and restore it on each"
 			or f.previous_cluster.advice:gsub("^%l", string.upper)
 		return plan.wait("cannot restore automatically: " .. blocked, { advice = ("%s. %s"):format(blocked, advice) })
 	end

@@ -1,6 +1,6 @@
 -- When keep.rollout, or `etcd-bootstrap restart`, restarts the local etcd. Edit it to add a maintenance window.
--- Whatever this file returns, the engine requires the operation lock, every voter healthy, no pause, and no failed
--- change on another node.
+-- Whatever this file returns, the engine requires no pause and no failed change on another node. To stop a healthy
+-- member, it also requires the operation lock and every voter healthy.
 -- SPDX-License-Identifier: MIT
 local plan = require "sdk.plan"
 

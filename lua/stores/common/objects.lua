@@ -1,4 +1,4 @@
--- Builds a marker store or a backup store on an object storage client. Shared by gcs and azure_blob.
+-- Builds a marker store or a backup store on an object storage client. Shared by s3, gcs and azure_blob.
 -- SPDX-License-Identifier: MIT
 local crypto = require "sdk.crypto"
 local options = require "sdk.options"
@@ -50,8 +50,8 @@ local function reader(client, name)
 		if offset == 0 and failure and failure.status == 416 then return nil end -- an empty object has no valid range
 		if not body then return nil, response, code end
 		local first, total = (response.headers["content-range"] or ""):match "^bytes (%d+)%-%d+/(%d+)$"
-		if response.status == 200 then first, total = 0, #body end
-		if tonumber(first) ~= offset or body == "" and total ~= 0 then
+		if response.status == 200 and not first then first, total = 0, #body end
+		if tonumber(first) ~= offset or body == "" and tonumber(total) ~= 0 then
 			return nil, ("the download from %s returned the wrong byte range for offset %d; "
 				.. "check that the endpoint and any proxy support Range requests"):format(client.url, offset), "parse"
 		elseif version and version ~= response.headers[client.version_header] then

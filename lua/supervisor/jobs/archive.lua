@@ -2,22 +2,23 @@
 -- SPDX-License-Identifier: MIT
 local archiver = require "backup.archive.archiver"
 local backoff = require "util.backoff"
-local catalog = require "cluster.timeline.catalog"
+local catalog = require "history.catalog"
 local etcd = require "core.etcd"
+local full_store = require "backup.full_store"
 local gateway = require "etcd.gateway"
+local job = require "supervisor.job"
 local log = require "core.log"
-local model = require "cluster.timeline.archive"
-local once = require "util.once"
-local origin = require "cluster.timeline.origin"
-local replay = require "backup.archive.replay"
+local model = require "history.archive"
+local origin = require "history.origin"
+local replay = require "restore.replay"
+local supervised = require "reconcile.supervised"
+local tables = require "util.tables"
 local task = require "util.task"
 local upkeep = require "backup.archive.upkeep"
 local worker = require "supervisor.worker"
 
 ---@class ArchiveJob : Job
----@field private services Services
 ---@field private backup BackupJob  takes the snapshots that begin a series
----@field private once fun(key: string, text: any): boolean
 ---@field private archiving Worker  outlives a change of state, to store what it has read
 ---@field private tidying Worker
 ---@field private cache table  see CatalogOptions
@@ -32,25 +33,23 @@ local worker = require "supervisor.worker"
 ---@field private known_backup LastBackup?  the newest when the store was last read
 ---@field private behind_since number?  every earlier write is in the store; nil if all are
 ---@field private active Archiver?
+---@field private full boolean?  the last write failed for lack of space
+---@field private verified table<string, true>  see upkeep.delete_packed
 ---@field private errors {archiving: string?, upkeep: string?}
-local archive = {}
-archive.__index = archive
+local archive = job.class(function(_, jobs)
+	return {
+		backup = jobs.backup, archiving = worker.new "WAL archiving",
+		tidying = worker.new "WAL archive upkeep", cache = setmetatable({}, { __mode = "k" }), requests = 0, errors = {},
+		verified = {},
+	}
+end)
 
 local RETRY = 5 -- seconds
 local UPKEEP_INTERVALS, UPKEEP_LIMIT = 6, 60 -- times backup.continuous; seconds
 local DRAIN_TIMEOUT = 5 -- seconds
 local LOG_EVERY = 300 -- seconds, while a failure lasts
 local OVERDUE = 300 -- seconds behind
-
----@param services Services
----@param jobs Jobs
----@return ArchiveJob
-function archive.new(services, jobs)
-	return setmetatable({
-		services = services, backup = jobs.backup, once = once.new(), archiving = worker.new "WAL archiving",
-		tidying = worker.new "WAL archive upkeep", cache = setmetatable({}, { __mode = "k" }), requests = 0, errors = {},
-	}, archive)
-end
+local SIZE_CHECKS = 8 -- of the database, while as many bytes are archived
 
 ---@private
 function archive:wanted()
@@ -111,7 +110,7 @@ local function is_usable(store, series, version)
 		end
 	end
 	local _, beyond = model.chain(series.files, base.meta.archive.index)
-	return not beyond, beyond and ("%s has lost a file before %s"):format(store.what, beyond.name)
+	return not beyond, beyond and ("%s lacks a file before %s"):format(store.what, beyond.name)
 end
 
 ---Returns the series to continue, or requests one.
@@ -131,6 +130,21 @@ function archive:continues(active)
 		and (model.version(self.facts.cluster.version) or active.version) == active.version
 end
 
+---Requests a snapshot while it still fits, so that older points can make room for the next one in a full store.
+---@private
+---@param tally {counted: integer, next_check: number}  of the archiver's bytes; updated
+function archive:keep_reserve(active, via, tally)
+	local due = active.archived > tally.next_check and not self.backup:running()
+	local status = due and gateway.call(via, "/maintenance/status", {})
+	if self.backup:running() then return end -- what is archived meanwhile follows that snapshot
+	full_store.count(active.settings, (self.services.coordinator.seat.backup or {}).name, active.archived - tally.counted)
+	tally.counted = active.archived
+	local size = status and math.tointeger(tonumber(status.dbSize))
+	if not size then return end
+	tally.next_check = active.archived + size / SIZE_CHECKS
+	if full_store.needs_snapshot(active.settings, size) then self.backup:request() end
+end
+
 ---@private
 function archive:follow(active)
 	local _ <close> = setmetatable({}, { __close = function()
@@ -138,21 +152,28 @@ function archive:follow(active)
 		if self.drained then self.drained:set() end
 	end })
 	self.active = active
+	local tally, refused = { counted = 0, next_check = 0 }, false
 	while self:continues(active) do
 		local began, via = task.now(), gateway.via(self.services.run, self.facts.cluster)
 		if self.drained then return self:note("archiving", (select(2, active:finish(via)))) end
-		local ok, message, code = active:poll(via)
+		if not refused then self:keep_reserve(active, via, tally) end
+		local hold = refused and self.backup:running() -- or the chunks would take the room that the snapshot makes
+		local ok, message, code = active:poll(via, { hold = hold })
 		if ok and not active:behind() then self.behind_since = active.waiting_since end
 		self.behind_since = self.behind_since or not ok and began or nil
 		if code == "conflict" then
 			active:flush()
 			return self:request_series(active.settings, active.cluster_id, active.series, message)
 		end
-		self:note("archiving", message)
+		if not hold then
+			self:note("archiving", message)
+			refused = code == "full"
+			self.full = refused
+		end
 		if active.uploads > 0 then self.requests, self.next_request = 0, nil end
 		self.wake = task.event()
 		local pause = self.drained and 0 or began + math.min(archiver.POLL, active.settings.continuous) - task.now()
-		if not ok or not active:behind() then task.within(math.max(0, pause), self.wake.wait, self.wake) end
+		if not ok or hold or not active:behind() then task.within(math.max(0, pause), self.wake.wait, self.wake) end
 	end
 	active:flush()
 end
@@ -192,6 +213,19 @@ function archive:serve()
 	end
 end
 
+---Only a snapshot lets the points after the newest one go, so the last of the older points are left for it.
+---@private
+function archive:make_room(settings, history, series, cluster)
+	if tables.find(cluster.alarms, "alarm", "CORRUPT") then return end
+	local unsaved = series.tip and series.tip.last > series.bases[#series.bases].meta.archive.index_limit
+	if unsaved and not full_store.has_surplus(settings, history, series.cluster_id) then
+		self.backup:request()
+	else
+		full_store.shorten(settings, history, series.cluster_id, 1)
+	end
+	self.full = false
+end
+
 ---@private
 function archive:tidy(active, cluster)
 	local settings, store, id = active.settings, active.settings.to, active.cluster_id
@@ -200,10 +234,22 @@ function archive:tidy(active, cluster)
 	local series = self:choose(settings, history, cluster)
 	if not series then return end
 	if series.number > active.series then self.outdated = { cluster_id = id, series = series.number - 1 } end
-	local ok, message, code = upkeep.delete_packed(store, series)
-	if ok then message, code = select(2, upkeep.pack(store, series)) end
+	local ok, message, code = upkeep.delete_packed(store, series, self.verified)
+	if ok and not self.full then message, code = select(2, upkeep.pack(store, series)) end
+	local full = self.full or code == "full"
+	if full then self:make_room(settings, history, series, cluster) end
 	if code == "parse" then return self:request_series(settings, id, series.number, message) end
 	self:note("upkeep", code ~= "missing" and message or nil) -- a backup may have expired the file meanwhile
+end
+
+---Returns the age of the oldest write that is not in the store. That is unknown if the member has no quorum: the others
+---may be taking writes that its WAL does not show.
+---@private
+---@return number?
+function archive:lag(f)
+	local since = self.behind_since or self.active and self.active.waiting_since -- a poll may hang in the store
+	if since then return task.now() - since end
+	return self.active and f and supervised.healthy(f) and 0 or nil
 end
 
 function archive:step(f)
@@ -214,7 +260,10 @@ function archive:step(f)
 		self.behind_since, self.errors, self.next_open = nil, {}, nil
 		return self.tidying:cancel()
 	end
-	if self.active and task.now() >= (self.next_upkeep or 0) then
+	if self.active and not supervised.healthy(f) then self.active:distrust_wal() end
+	local overdue = (self:lag(f) or 0) > settings.continuous + self.services.policy.keep.lease
+	if overdue or self.errors.archiving then self.services.coordinator:suspect_store() end
+	if self.active and (self.full or task.now() >= (self.next_upkeep or 0)) then
 		self.next_upkeep = task.now() + math.min(UPKEEP_LIMIT, UPKEEP_INTERVALS * settings.continuous)
 		self.tidying:start(self.tidy, self, self.active, f.cluster)
 	end
@@ -243,26 +292,32 @@ function archive:reload(previous)
 	if (old and old.to.what) == (new and new.to.what) then return end
 	self.archiving:cancel()
 	self.tidying:cancel()
-	self.outdated, self.next_request = nil, nil
+	self.outdated, self.next_request, self.verified = nil, nil, {}
 end
 
-function archive:report()
+function archive:report(f)
 	local settings = self.services.policy.backup
 	local archives = self:coordinates()
-	local since = self.behind_since or self.active and self.active.waiting_since -- a poll may hang in the store
-	local lag = archives and (since and task.now() - since or 0) or nil
+	local lag = archives and self:lag(f or self.facts) or nil
 	local message = self.errors.archiving or self.archiving.error or self.errors.upkeep or self.tidying.error
 		or settings and lag and lag > OVERDUE + settings.continuous
 			and ("the WAL archive is %.0f s behind"):format(lag) or nil
+	local shortened = settings and self:wanted() and (full_store.shortened(settings) and 1 or 0) or nil
+	local advice = message and "fix that, then check the restorable range with `etcd-bootstrap backup --list`"
+	if settings and shortened == 1 and not message then
+		message = ("%s was full, so the WAL archive covers less than backup.window"):format(settings.to.what)
+		advice = "enlarge the store, or lower backup.window or backup.keep; then reload the supervisor"
+	end
 	local waiting = archives and not self.active
 	return {
 		condition = message and "failed" or waiting and "waiting" or "ok", error = message,
 		detail = waiting and "waiting for the snapshot that begins the WAL archive" or nil,
-		advice = message and "fix that, then check the restorable range with `etcd-bootstrap backup --list`",
+		advice = advice,
 		metrics = {
 			{ "archive_lag_seconds", "gauge", "Age of the oldest write that is not in the WAL archive; coordinator only.", lag },
 			{ "archive_interval_seconds", "gauge", "The policy key backup.continuous.",
 				settings and self:wanted() and settings.continuous },
+			{ "archive_shortened", "gauge", "1 if a full store has cost the WAL archive points of backup.window.", shortened },
 		},
 	}
 end

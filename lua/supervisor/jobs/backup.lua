@@ -2,54 +2,54 @@
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
 local log = require "core.log"
-local archive = require "cluster.timeline.archive"
+local archive = require "history.archive"
 local backoff = require "util.backoff"
 local backups = require "backup.take"
-local catalog = require "cluster.timeline.catalog"
+local catalog = require "history.catalog"
 local election = require "etcd.election"
-local etcdutl = require "backup.etcdutl"
+local etcdutl = require "restore.etcdutl"
 local gateway = require "etcd.gateway"
+local job = require "supervisor.job"
 local last_backup = require "backup.last"
-local once = require "util.once"
-local origin = require "cluster.timeline.origin"
+local origin = require "history.origin"
+local replay_etcd = require "restore.replay_etcd"
+local tables = require "util.tables"
 local task = require "util.task"
-local timelines = require "cluster.timeline.timelines"
+local timelines = require "history.timelines"
 local worker = require "supervisor.worker"
 
 ---@class BackupJob : Job
----@field private services Services
 ---@field private seat Seat  holds the newest known backup
----@field private once fun(key: string, text: any): boolean
 ---@field private scheduled Worker  like `removal`, outlives a reload, or frequent reloads would never let it finish
 ---@field private removal Worker
 ---@field private cache table  see CatalogOptions
 ---@field private due number?  when to check the schedule again, on the monotonic clock
 ---@field private listed number?  when the store was last read
+---@field private searched boolean?  it has been read at least once
 ---@field private removal_of Id?  the member before whose removal a backup was begun
 ---@field private failures {total: integer, consecutive: integer, message: string?, at: number?}
 ---@field private etcdutl_checked string?  for this etcd version
+---@field private next_replay_check number?  on the monotonic clock
+---@field private versions table<Id, string>  of the members' etcd, as last seen
+---@field private saved_versions table<Id, string>  the same when this job began its last backup
 ---@field private store_error string?
----@field private fork string|false|nil  the warning; nil on a node that does not read the store
+---@field private fork string?  the warning, on a node that reads the store
 ---@field private misdated boolean?  every backup of the cluster is dated in the future
 ---@field private outdated {cluster_id: string, series: integer}?  the WAL archive needs a later series than this
+---@field private requested boolean?  a backup is due whatever the age of the last
 ---@field private watched_since number?  Unix time since when backups are expected
-local backup = {}
-backup.__index = backup
+local backup = job.class(function(services)
+	return {
+		seat = services.coordinator.seat, failures = { total = 0, consecutive = 0 },
+		scheduled = worker.new "backup", removal = worker.new "backup before a removal",
+		cache = setmetatable({}, { __mode = "k" }), versions = {}, saved_versions = {},
+	}
+end)
 
 local RETRY = { base = 5, cap = 300, jitter = 0.5 } -- seconds after a failure
 local CLOCK_SKEW = 300 -- seconds tolerated between nodes
 local REMOVAL_TIMEOUT = 600 -- seconds that a member removal waits for its backup
 local LIST_EVERY = 6 -- times keep.interval
-
----@param services Services
----@return BackupJob
-function backup.new(services)
-	return setmetatable({
-		services = services, seat = services.coordinator.seat, once = once.new(), failures = { total = 0, consecutive = 0 },
-		scheduled = worker.new "backup", removal = worker.new "backup before a removal",
-		cache = setmetatable({}, { __mode = "k" }),
-	}, backup)
-end
 
 ---Shares the newest backup with the other nodes through the coordinator key. etcd refuses writes under an alarm.
 ---@private
@@ -66,6 +66,7 @@ end
 function backup:fail(message)
 	local last = self.failures
 	self.failures = { total = last.total + 1, consecutive = last.consecutive + 1, message = message, at = task.time() }
+	self.services.coordinator:suspect_store()
 	if message ~= last.message then log.warn(message) end
 end
 
@@ -81,15 +82,52 @@ function backup:replace_series(outdated)
 	if self.failures.consecutive == 0 then self.due = nil end
 end
 
+---Makes an extra backup due; see backup/full_store.lua.
+function backup:request()
+	self.requested = true
+	if self.failures.consecutive == 0 then self.due = nil end
+end
+
+---@return boolean
+function backup:running()
+	return self.scheduled.task ~= nil or self.removal.task ~= nil
+end
+
+---Has the schedule checked at once if a member runs another etcd than before.
+---@private
+function backup:watch_versions(f)
+	for _, probe in pairs(f.probes) do
+		local id = probe.cluster_id == f.cluster.id and probe.version and probe.member_id
+		if id and self.versions[id] ~= probe.version then
+			self.versions = tables.copy(self.versions) -- a backup in progress holds the old table
+			self.versions[id] = probe.version
+			if self.failures.consecutive == 0 then self.due = nil end
+		end
+	end
+end
+
+---Even a patch release may apply an entry differently, so a replay should not have to cross a change of version.
+---@private
+---@param last Stored?
+function backup:version_changed(f, last)
+	local recorded = self.services.policy.backup.continuous and last and last.meta and last.meta.version
+	for _, member in ipairs(recorded and f.cluster.members or {}) do
+		local version = self.versions[member.id]
+		if version and version ~= (self.saved_versions[member.id] or recorded) then return true end
+	end
+	return false
+end
+
 ---@private
 function backup:take(f)
-	local services = self.services
+	local services, versions = self.services, self.versions
 	local name, result = backups.take(services.policy.backup, gateway.via(services.run, f.cluster), f.cluster,
 		{ record = origin.of(services.state_dir.store, f.cluster.id), cache = self.cache,
-			outdated = self:outdated_series(f) })
+			outdated = self:outdated_series(f), extra = self.requested })
 	self.listed = nil
 	if not name then return self:fail(tostring(result)) end
-	self.failures = { total = self.failures.total, consecutive = 0 }
+	self.failures, self.saved_versions = { total = self.failures.total, consecutive = 0 }, versions
+	self.requested = nil
 	election.learn(self.seat, { taken = result.taken, size = result.size, name = name })
 	self:publish(f)
 	return name
@@ -114,14 +152,16 @@ end
 function backup:find_newest(f)
 	local store, id = self.services.policy.backup.to, etcd.hex(f.cluster.id)
 	self.listed = task.now()
+	local _ <close> = self.services.coordinator:watch_store()
 	local history, message = catalog.read(store,
 		{ records = origin.records(self.services.state_dir.store), cache = self.cache })
 	self.store_error = message
+	if message then self.services.coordinator:suspect_store() end
 	if self.once("store", message) then log.warn(tostring(message)) end
 	if not history then return nil end
+	self.searched = true
 	local heads = timelines.heads(history, id, id)
-	self.fork = heads[2] ~= nil and backups.fork_warning(store, heads)
-	if self.once("fork", heads[2] and true) then log.warn(tostring(self.fork)) end
+	self.fork = heads[2] and backups.fork_warning(store, heads) -- the job `fork` logs it
 	local newest, dated = timelines.last_good(history, id), timelines.last_good(history, id, task.time() + CLOCK_SKEW)
 	self.misdated = newest and not dated
 	if dated then election.learn(self.seat, { taken = dated.at, name = dated.name }) end
@@ -131,7 +171,7 @@ end
 ---Takes a backup if the newest one in the store is older than backup.every, plus `delay` to let another node go first.
 ---@private
 function backup:on_schedule(f, delay)
-	local options, began = assert(self.services.policy.backup), task.now()
+	local options, began, versions = assert(self.services.policy.backup), task.now(), self.versions
 	local every = options.every + delay
 	self.due = began + math.min(RETRY.cap, every) -- in case a custom store raises an error
 	local last, history = self:find_newest(f)
@@ -140,12 +180,26 @@ function backup:on_schedule(f, delay)
 	-- A backup dated in the future must not postpone the next one until then.
 	local outdated, series = self:outdated_series(f), history and archive.current(history, etcd.hex(f.cluster.id))
 	local due = age <= -CLOCK_SKEW or age >= every or outdated and (series and series.number or 0) <= outdated
+		or self.requested or self:version_changed(f, last)
 	local failed = due and not self:take(f)
 	self:publish(f)
 	if self.services.policy.backup ~= options then return end -- a reload may have changed backup.every
-	if not failed and self:outdated_series(f) ~= outdated then return end -- requested meanwhile, so still due
+	local requested = self.requested or self:outdated_series(f) ~= outdated or self.versions ~= versions
+	if not failed and requested then return end -- meanwhile, so still due
 	self.due = failed and task.now() + math.min(every, backoff.delay(self.failures.consecutive, RETRY))
 		or began + every - (due and 0 or math.max(0, age))
+end
+
+---Repeats the check, because a package upgrade can replace etcd at any time.
+---@private
+function backup:check_replay(f)
+	if task.now() < (self.next_replay_check or 0) then return end
+	for _, probe in pairs(f.probes) do
+		if probe.downgrading then return end -- the newer etcd may replay what it writes meanwhile
+	end
+	local warning = replay_etcd.warning(self.services.run, f.cluster.version)
+	self.next_replay_check = task.now() + LIST_EVERY * self.services.policy.keep.interval
+	if self.once("replay", warning) then log.warn(tostring(warning)) end
 end
 
 ---Keeps this node's view of the newest backup current, including manual backups, and stores it for `restore latest`.
@@ -180,19 +234,21 @@ end
 function backup:step(f)
 	if not self.services.policy.backup or not f.cluster then return end
 	self.watched_since = self:wanted(f) and (self.watched_since or task.time()) or nil
+	if self.services.policy.backup.continuous then self:watch_versions(f) end
 	local delay = f.keeps and 0 or self.services.coordinator:stand_in_delay(f)
 	if delay and self.watched_since and task.now() >= (self.due or 0) then
 		self.scheduled:start(self.on_schedule, self, f, delay)
 	end
 	self:track(f)
+	if (self.services.policy.backup or {}).continuous then self:check_replay(f) end
 end
 
----Starts the backup that precedes a member's removal. Returns whether that has ended, with or without success.
+---Starts the backup that precedes a member's removal. Returns whether it is still running.
 ---@param f Facts
 ---@param member Id
 ---@return boolean
-function backup:precede_removal(f, member)
-	if not self:wanted(f) or not self.services.policy.backup.before_change then return true end
+function backup:delays_removal(f, member)
+	if not self:wanted(f) or not self.services.policy.backup.before_change then return false end
 	if self.removal_of ~= member then
 		self.removal_of = member
 		log.info(("taking a backup before removing member %s"):format(etcd.hex(member)))
@@ -202,7 +258,7 @@ function backup:precede_removal(f, member)
 				:format(REMOVAL_TIMEOUT))
 		end)
 	end
-	return not self.removal.task
+	return self.removal.task ~= nil
 end
 
 -- Cancels the backups in progress, which are then due again.
@@ -214,7 +270,7 @@ end
 
 function backup:reload(previous)
 	local old, new = previous.backup, self.services.policy.backup
-	self.due, self.watched_since, self.outdated = nil, nil, nil
+	self.due, self.watched_since, self.outdated, self.next_replay_check = nil, nil, nil, nil
 	if (old and old.to.what) ~= (new and new.to.what) then self:stop() end
 end
 
@@ -232,20 +288,37 @@ function backup:problem()
 		:format(self.seat.holder or "none is known")
 end
 
-function backup:report()
-	local last, options = self.seat.backup, self.services.policy.backup
+---Without quorum no step runs, so the newest backup is known only from the state directory.
+---@private
+function backup:last_known(f)
+	if self.seat.backup or not self.services.policy.backup or not f or not f.data_dir.cluster_id then
+		return self.seat.backup
+	end
+	local known = last_backup.read(self.services.state_dir.store)
+	if not known or known.taken > task.time() + CLOCK_SKEW then return nil end -- it would hide that backups have stopped
+	return known.cluster_id == etcd.hex(f.data_dir.cluster_id) and known or nil
+end
+
+---@private
+function backup:summary(f, last)
+	local listed = f and f.backups or {}
+	local taken = last and last.taken or listed.newest and listed.newest.at
+	local none = not self.services.policy.backup or listed.count == 0 or self.searched and not self.store_error
+	return "Last backup: " .. (taken and os.date("!%Y-%m-%d %H:%M:%S UTC", taken) or none and "none" or "unknown")
+end
+
+function backup:report(f)
+	local last, options = self:last_known(f), self.services.policy.backup
 	local message, advice
 	if options then message, advice = self:problem() end
 	return {
 		condition = message and "failed" or "ok", error = message, advice = advice, status = last,
-		summary = "Last backup: " .. (last and os.date("!%Y-%m-%d %H:%M:%S UTC", last.taken) or "none"),
+		summary = self:summary(f, last),
 		metrics = {
 			{ "last_backup_timestamp_seconds", "gauge", "Unix time of the cluster's last backup.",
 				last and last.taken or self.misdated and 0 },
 			{ "last_backup_bytes", "gauge", "Size of the last backup in bytes.", last and last.size },
 			{ "backup_failures_total", "counter", "Failed backup attempts on this node.", options and self.failures.total },
-			{ "timeline_forked", "gauge", "1 if another cluster with the same origin also writes backups to the store.",
-				self.fork and 1 or self.fork == false and 0 },
 		},
 	}
 end

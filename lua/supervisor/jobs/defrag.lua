@@ -3,31 +3,26 @@
 local lazy = require "util.lazy"
 local backend = require "etcd.backend"
 local gateway = require "etcd.gateway"
-local procedure = lazy "cluster.defrag"
+local job = require "supervisor.job"
+local procedure = lazy "operations.defrag"
 
 ---@class DefragJob : Job
----@field private services Services
 ---@field private tracker Tracker
 ---@field private disarm Tracker
 ---@field private state DefragState
-local defrag = {}
-defrag.__index = defrag
-
----@param services Services
----@return DefragJob
-function defrag.new(services)
+local defrag = job.class(function(services)
 	local operations = services.operations
-	return setmetatable({
-		services = services, state = {}, tracker = operations:track("defrag", "defragment etcd"),
+	return {
+		state = {}, tracker = operations:track("defrag", "defragment etcd"),
 		disarm = operations:track "disarm",
-	}, defrag)
-end
+	}
+end)
 
 ---@private
 function defrag:defragment(f, plan)
 	local operation <close> = self.tracker:begin(f, plan.reason, { member = plan.member, timeout = procedure.TIMEOUT })
 	if not operation then return end
-	local attempt, message = procedure.apply(self.services.run, f, plan, self.state, operation)
+	local attempt, message = procedure.apply(self.services.run, f, plan, self.state, operation.lock)
 	if not attempt then return self.tracker:wait(message) end
 	self.state.last = attempt
 	operation:finish(not attempt.error, message)

@@ -3,19 +3,22 @@
 local fs = require "core.fs"
 local task = require "core.task"
 local clusters = require "facts.clusters"
+local disruption = require "operations.disruption"
+local job = require "supervisor.job"
 local maintenance = require "config.maintenance"
-local reprobe = require "cluster.observe.reprobe"
-local supervised = require "cluster.supervised"
+local reprobe = require "reconcile.observe.reprobe"
+local supervised = require "reconcile.supervised"
 
 ---@class HungJob : Job
----@field private services Services
 ---@field private tracker Tracker
 ---@field private cluster_id Id?  set once the current etcd process has been healthy
 ---@field private since number?  when it became unresponsive, on the monotonic clock
-local hung = {}
-hung.__index = hung
+local hung = job.class(function(services)
+	return { tracker = services.operations:track("restart", "restart etcd") }
+end)
 
 local STALE_AFTER = 900 -- seconds without a write after which a temporary file is a leftover
+local LAST_PROBE = { min_timeout = 2 } -- seconds; timeouts in the wrong unit must not make a healthy etcd look hung
 
 -- The files that etcd keeps in member/snap during these activities, whoever requested them.
 local TEMPORARY_FILES = {
@@ -29,9 +32,14 @@ local function is_unresponsive(f)
 	return probe.verdict == "refused" or probe.verdict == "unknown" and probe.code == "timeout"
 end
 
+local function is_refused(f)
+	return clusters.probe_at(f, f.me.peer_urls[1]).verdict == "refused"
+end
+
 local function activity(services)
 	local operation, dir = services.operations.current, services.run.place.snap
-	if operation and operation.tracker.kind == "defrag" then return "defragmentation" end
+	local requested = operation and operation.tracker.kind == "defrag" and not operation.lock.relaxed
+	if requested and not services.etcd:is_suspended() then return "defragmentation" end
 	for _, name in ipairs(dir and fs.list(dir) or {}) do
 		for pattern, what in pairs(TEMPORARY_FILES) do
 			local stat = name:find(pattern) and fs.stat(dir .. "/" .. name)
@@ -40,38 +48,43 @@ local function activity(services)
 	end
 end
 
----@param services Services
----@return HungJob
-function hung.new(services)
-	return setmetatable({ services = services, tracker = services.operations:track("restart", "restart etcd") }, hung)
+---(waits) Returns what killing etcd would cost; see precondition.cost_of_remedy. A refused connection may mean that
+---this node probes the wrong port, so then the other members must confirm it.
+---@private
+function hung:cost(f)
+	local services = self.services
+	if f.cluster and self.cluster_id and f.cluster.id ~= self.cluster_id then return nil end
+	if not f.cluster and is_refused(f) then return nil end
+	return disruption.cost_of_remedy(services.run, f, f.data_dir.member_id or services.history.member)
 end
 
----Returns the reason for a restart, if one is due.
+---(waits) Returns the reason for a restart, if one is due, and its cost.
 ---@private
 function hung:restart_reason(f)
 	if not is_unresponsive(f) then
 		self.since = nil
 		return self.tracker:wait(nil)
 	end
-	local busy = not self.cluster_id and "start-up" or activity(self.services)
-	local quorum = f.cluster and f.cluster.strong and f.cluster.id == self.cluster_id
-	self.since = quorum and not busy and (self.since or f.clock) or nil
-	local plan, message = maintenance.decide(self.services.policy, "restart_hung", f,
-		{ unresponsive_for = f.clock - (self.since or f.clock), activity = busy })
-	if plan and plan.action == "restart" then return quorum and plan.reason or nil end
+	local services = self.services
+	local busy = not self.cluster_id and not services.etcd:is_suspended() and "start-up" or activity(services)
+	local cost = not busy and self:cost(f) or nil
+	self.since = cost and (self.since or f.clock)
+	local plan, message = maintenance.decide(services.policy, "restart_hung", f,
+		{ unresponsive_for = f.clock - (self.since or f.clock), activity = busy, needed = not busy and not cost })
+	if plan and plan.action == "restart" then return cost and plan.reason, cost end
 	self.tracker:wait(message or plan and plan.reason, "warn")
 end
 
 local function finish_restart(operation, healthy)
 	if operation and healthy then
 		operation:finish(true, "the hung etcd was restarted and is healthy")
-	elseif operation and not operation:held() then
+	elseif operation and not operation.lock:held() then
 		operation:finish(false, "the hung etcd was killed, but the new process did not become healthy in time; look for "
 			.. "etcd's errors earlier in this log")
 	end
 end
 
--- After a restart, the operation lock is held until the next etcd is healthy.
+-- The lock is needed only for an etcd that refuses connections, but is still connected to the other members.
 function hung:step(f)
 	local services, healthy = self.services, supervised.healthy(f)
 	if not services.policy.keep.restart_hung then
@@ -80,13 +93,16 @@ function hung:step(f)
 	end
 	if healthy then self.cluster_id = f.me.running.cluster_id end
 	finish_restart(self.tracker:current(), healthy)
-	local reason = self:restart_reason(f)
-	local operation = reason and self.tracker:begin(f, reason, { member = services.history.member })
+	local reason, cost = self:restart_reason(f)
+	local begin = reason and (cost == "nothing" or not is_refused(f)) and self.tracker.begin_remedy or self.tracker.begin
+	local operation = reason and begin(self.tracker, f, reason, { member = services.history.member })
 	if not operation then return end
 	local confirmed
 	local _ <close> = setmetatable({}, { __close = function() return confirmed or operation:cancel() end })
-	confirmed = self:restart_reason(reprobe(services.run, f)) and operation:held()
-	if confirmed then services.etcd:restart(reason) end
+	confirmed = self:restart_reason(reprobe(services.run, f, LAST_PROBE)) and operation.lock:held()
+	if not confirmed then return end
+	operation.lock:relax()
+	services.etcd:restart(reason)
 end
 
 function hung:launch()

@@ -1,30 +1,33 @@
 -- marker.lua - on the coordinator, records in the bootstrap marker that the cluster has had quorum.
 -- SPDX-License-Identifier: MIT
+local fork_state = require "history.fork_state"
+local job = require "supervisor.job"
 local log = require "core.log"
-local markers = require "cluster.marker"
-local origin = require "cluster.timeline.origin"
+local markers = require "reconcile.marker"
+local name_takeover = require "reconcile.name_takeover"
+local origin = require "history.origin"
+local task = require "core.task"
 
 ---@class MarkerJob : Job
----@field private services Services
----@field private confirmed Id?  the cluster that the marker is known to name
+---@field private confirmed string?  the cluster that the marker is known to name, and its rights then
+---@field private watch_until number?  the other side of a fork may still take the marker; on the monotonic clock
 ---@field private error string?
-local marker = {}
-marker.__index = marker
+local marker = job.class()
 
----@param services Services
----@return MarkerJob
-function marker.new(services)
-	return setmetatable({ services = services }, marker)
-end
+local WATCH = 600 -- seconds
 
 function marker:step(f)
 	local store, id, previous = self.services.policy.marker, f.keeps and f.cluster and f.cluster.id, self.error
-	if not store or not id or self.confirmed == id or origin.is_drill(self.services.state_dir.store, id) then
+	local state = self.services.state_dir.store
+	local rights = store and id and id .. fork_state.fingerprint(state, id)
+	if rights and self.confirmed and self.confirmed ~= rights then self.watch_until = task.now() + WATCH end
+	local contested = f.fork or task.now() < (self.watch_until or 0)
+	if not store or not rights or self.confirmed == rights and not contested or origin.is_drill(state, id) then
 		self.error = nil
 		return
 	end
-	local ok, message = markers.confirm(store, id, f)
-	self.confirmed, self.error = ok and id or nil, not ok and message or nil
+	local ok, message = markers.confirm(store, id, f, (name_takeover.inherited(self.services.run, f)))
+	self.confirmed, self.error = ok and rights or nil, not ok and message or nil
 	if self.error and self.error ~= previous then
 		log.warn(("%s. etcd keeps running, but the guard against a second bootstrap (policy key `marker`) "
 			.. "was not updated"):format(message))

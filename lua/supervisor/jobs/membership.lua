@@ -6,19 +6,17 @@
 -- SPDX-License-Identifier: MIT
 local log = require "core.log"
 local task = require "core.task"
-local actions = require "cluster.apply.actions"
+local actions = require "reconcile.apply.actions"
 local clusters = require "facts.clusters"
 local election = require "etcd.election"
 local gateway = require "etcd.gateway"
-local member_status = require "cluster.report.members"
-local once = require "util.once"
+local job = require "supervisor.job"
+local member_status = require "report.members"
 local plan = require "sdk.plan"
-local reconcile = require "cluster.reconcile"
-local steps = require "cluster.apply.history"
+local reconcile = require "reconcile.reconcile"
+local steps = require "reconcile.apply.history"
 
 ---@class MembershipJob : Job
----@field private services Services
----@field private once fun(key: string, text: any): boolean
 ---@field private inherited {member: Id, at: number}?  a change that an earlier coordinator began, and when it was seen
 ---@field private unrecorded {change: string, at: number}?  the change that waits under NOSPACE, and since when
 ---@field private nospace boolean?  in the last pass with a cluster
@@ -26,18 +24,13 @@ local steps = require "cluster.apply.history"
 ---@field private postponed string?  why the last change was not made
 ---@field private discovery_failures integer  consecutive ones
 ---@field private healthy_logged number?  on the monotonic clock
-local membership = {}
-membership.__index = membership
+local membership = job.class(function()
+	return { discovery_failures = 0 }
+end)
 
 local PASS_TIMEOUT, DAY = 60, 86400 -- seconds
 local SETTLE = 10 -- seconds after which etcd has applied a requested change, or never will
 local CHANGES = { promote = "promotion", add = "addition" }
-
----@param services Services
----@return MembershipJob
-function membership.new(services)
-	return setmetatable({ services = services, once = once.new(), discovery_failures = 0 }, membership)
-end
 
 ---Returns the member of an earlier coordinator's unfinished change, while that may still take effect.
 ---@private
@@ -108,7 +101,7 @@ end
 ---@param turn Turn
 ---@param may_remove fun(): boolean  asked just before the coordinator removes a member
 ---@return true?  whether the next pass should start at once
-function membership:apply(turn, may_remove)
+function membership:change(turn, may_remove)
 	local run, cluster = self.services.run, turn.facts.cluster
 	local coordinated = turn.facts.keeps and turn.permit and actions[turn.action].changes
 	self.postponed = nil

@@ -1,25 +1,18 @@
 -- quota.lua - reports how much of its space quota the local database takes.
 -- SPDX-License-Identifier: MIT
+local alarms = require "report.alarms"
 local backend = require "etcd.backend"
 local clusters = require "facts.clusters"
 local gateway = require "etcd.gateway"
-local health = require "cluster.report.health"
-local size = require "cluster.report.members".size
+local job = require "supervisor.job"
+local size = require "report.members".size
 
 ---@class QuotaJob : Job
----@field private services Services
 ---@field private child Child?  the etcd process whose quota is known
 ---@field private bytes integer?  nil if it has none
-local quota = {}
-quota.__index = quota
+local quota = job.class()
 
 local NEARLY_FULL = 0.8 -- as in examples/alerts.yaml
-
----@param services Services
----@return QuotaJob
-function quota.new(services)
-	return setmetatable({ services = services }, quota)
-end
 
 local function own_probe(f)
 	local id = f and f.me.running and f.me.running.member_id
@@ -52,7 +45,7 @@ function quota:report(f)
 	if ratio >= NEARLY_FULL and not (f.cluster and clusters.out_of_space(f.cluster)) then -- the alarm says it all
 		report.condition = "waiting"
 		report.detail = ("the database takes %s, and etcd rejects writes at 100 %%"):format(usage)
-		report.advice = health.FREE_SPACE
+		report.advice = alarms.FREE_SPACE
 	end
 	return report
 end

@@ -3,29 +3,23 @@
 -- SPDX-License-Identifier: MIT
 local task = require "core.task"
 local certificates = require "etcd.certificates"
+local job = require "supervisor.job"
 local lazy = require "util.lazy"
-local tls_renewal = lazy "cluster.tls.renewal"
-
----@class RenewalJob : Job
----@field private services Services
----@field private tracker Tracker
----@field private certificate CertificateState?
----@field private warning_due number  on the monotonic clock
-local renewal = {}
-renewal.__index = renewal
+local tls_renewal = lazy "tls.renewal"
 
 local CHECKS_PER_LIFETIME, DAY = 60, 86400
 
----@param services Services
----@return RenewalJob
-function renewal.new(services)
-	local tracker = services.operations:track("certificate", "renew the certificate")
-	return setmetatable({ services = services, tracker = tracker, warning_due = task.now() + DAY }, renewal)
-end
+---@class RenewalJob : Job
+---@field private tracker Tracker
+---@field private certificate CertificateState?
+---@field private warning_due number  on the monotonic clock
+local renewal = job.class(function(services)
+	return { tracker = services.operations:track("certificate", "renew the certificate"), warning_due = task.now() + DAY }
+end)
 
 ---Records the result of an attempt, including one made before etcd's start.
 ---@param result RenewalReport
-function renewal:record(result)
+function renewal:renewed(result)
 	self.certificate = result.state
 	local message = result.renewed or result.failed
 	if not message then return self.tracker:wait(result.waiting, "warn") end
@@ -53,7 +47,7 @@ function renewal:step()
 	self:warn_of_expiry()
 	while services.policy.etcd.tls.issue do
 		local result = tls_renewal.attempt(services.run, current_facts(services), "running")
-		self:record(result)
+		self:renewed(result)
 		local lifetime = result.state.expires and result.state.expires - result.state.issued or math.huge
 		task.sleep(math.min(services.policy.keep.interval, math.max(0.25, lifetime / CHECKS_PER_LIFETIME)))
 		self:warn_of_expiry()

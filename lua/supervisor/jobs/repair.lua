@@ -1,42 +1,36 @@
--- repair.lua - keep.repair: rebuilds the local member when its data is wrong. cluster/repair.lua has the procedure.
+-- repair.lua - keep.repair: rebuilds the local member when its data is wrong. operations/repair.lua has the procedure.
 --
--- Beside a running etcd the job takes the lock and has etcd stopped. The state "boot" calls `rebuild`, which moves the
--- data, and then joins as on any empty node. The lock is held until the new member is a voter.
+-- Beside a running etcd the job takes the lock and has etcd stopped. The state "boot" calls `prepare`, which moves the
+-- data, and then joins as on any empty node. The lock is held until the new member is a voter, or another
+-- member fails.
 -- SPDX-License-Identifier: MIT
 local log = require "core.log"
 local task = require "core.task"
 local backoff = require "util.backoff"
 local clusters = require "facts.clusters"
-local observe = require "cluster.observe.observe"
-local procedure = require "cluster.repair"
-local reprobe = require "cluster.observe.reprobe"
-local supervised = require "cluster.supervised"
+local job = require "supervisor.job"
+local observe = require "reconcile.observe.observe"
+local procedure = require "operations.repair"
+local reprobe = require "reconcile.observe.reprobe"
+local runs = require "reconcile.runs"
+local supervised = require "reconcile.supervised"
 
 ---@class RepairJob : Job
----@field private services Services
 ---@field private tracker Tracker
 ---@field private pending {request: RepairRequest, member_id: Id?}?  what only the last etcd process could show
 ---@field private moved boolean?  the current operation has moved the data
----@field private blocked {request: RepairRequest, state: string}?  what waits for an operator, and the data's state
 ---@field private refused boolean?  the rule leaves it to an operator
 ---@field private retry_at number  on the monotonic clock
-local repair = {}
-repair.__index = repair
+local repair = job.class(function(services)
+	return { tracker = services.operations:track("repair", "repair the local member"), retry_at = 0 }
+end)
 
 local PASS_TIMEOUT, START_TIMEOUT, RETRY_AFTER_ABORT = 60, 10, 30 -- seconds
 local IDLE_FACTOR = 10 -- a refused review may have hashed every member's keyspace; it is repeated this much later
 
----@param services Services
----@return RepairJob
-function repair.new(services)
-	local tracker = services.operations:track("repair", "repair the local member")
-	return setmetatable({ services = services, tracker = tracker, retry_at = 0 }, repair)
-end
-
 local function thorough_run(services)
-	local mode = services.run.mode
-	return observe.begin(services.policy, services.state_dir.store,
-		{ thorough = true, timeout = PASS_TIMEOUT, overrides = mode.overrides, words = mode.words, propose = mode.propose })
+	return runs.observing(services.policy, services.state_dir.store,
+		{ timeout = PASS_TIMEOUT, overrides = services.run.overrides, words = services.run.words })
 end
 
 ---Returns the operation if the repair may begin and the lock is free.
@@ -60,7 +54,8 @@ function repair:stop_etcd(seen)
 	self.retry_at = task.now() + IDLE_FACTOR * (task.now() - began)
 	if not request or not operation then return end
 	local _ <close> = setmetatable({}, { __close = function() return self.pending or operation:cancel() end })
-	procedure.hand_over(run, f)
+	local obstacle = procedure.hand_over(run, f)
+	if obstacle then return self.tracker:wait(obstacle, "warn") end
 	log.warn("stopping etcd to repair the local member: " .. request.reason)
 	request.stopped = true
 	self.pending = { request = request, member_id = f.data_dir.member_id }
@@ -88,9 +83,8 @@ function repair:step(f)
 	self.pending = nil
 	if operation and not self.moved then
 		operation:cancel() -- a reload or a command came between the request and the stop
-	elseif operation and not operation:held() then
-		operation:finish(false, "the maintenance lock expired before the new member became a healthy voter; the node keeps "
-			.. "trying to join")
+	elseif operation and not operation.lock:held() then
+		operation:finish(false, "the new member did not become a healthy voter in time; the node keeps trying to join")
 	end
 	if self.tracker:current() then return end
 	if not self.services.policy.keep.repair or f.data_dir.state ~= "member" or not procedure.needed(f) then
@@ -132,9 +126,8 @@ end
 
 ---(waits) Moves wrong data aside. Called before etcd starts.
 ---@param f Facts
----@return boolean? changed  the facts are out of date
----@return string? obstacle  the data is damaged and cannot be repaired now
-function repair:rebuild(f)
+---@return Preparation?  with an obstacle if the data is damaged and cannot be repaired now
+function repair:prepare(f)
 	local request, operation = self:request_for(f), self.tracker:current()
 	if not request then
 		if operation and not self.moved then operation:cancel() end
@@ -145,22 +138,17 @@ function repair:rebuild(f)
 	local run <close> = thorough_run(self.services)
 	if not operation then operation, request = self:await_turn(run) end
 	local moved, obstacle = nil, self.tracker.waiting
-	if operation and request then moved, obstacle = procedure.move(run, request, operation) end
+	if operation and request then moved, obstacle = procedure.move(run, request, operation.lock) end
 	if operation and not moved then operation:finish(false, obstacle or "the data was left in place") end
 	self.pending, self.moved = nil, moved ~= nil
 	self.retry_at = moved and 0 or task.now() + RETRY_AFTER_ABORT * (1 + math.random())
-	if moved or not request or request.cause ~= "damaged" then return true end
-	self.blocked = { request = request, state = f.data_dir.state }
-	return nil, ("%s. It cannot be repaired automatically: %s"):format(request.reason, obstacle)
-end
-
----(waits) Returns whether the obstacle that `rebuild` reported is gone.
----@return boolean
-function repair:unblocked()
-	local run <close> = thorough_run(self.services)
-	local f = observe.look(run)
-	local blocked = assert(self.blocked)
-	return f.data_dir.state ~= blocked.state or procedure.review(run, f, blocked.request).action == "repair"
+	if moved or not request or request.cause ~= "damaged" then return {} end
+	local function gone()
+		local later <close> = thorough_run(self.services)
+		local now = observe.look(later)
+		return now.data_dir.state ~= f.data_dir.state or procedure.review(later, now, request).action == "repair"
+	end
+	return { obstacle = ("%s. It cannot be repaired automatically: %s"):format(request.reason, obstacle), gone = gone }
 end
 
 function repair:report()

@@ -1,22 +1,15 @@
 -- restore.lua - takes the first backup of a restored or recovered cluster, and reports what it was restored from.
 -- SPDX-License-Identifier: MIT
 local task = require "core.task"
-local backups = require "cluster.backups"
-local first_backup = require "backup.auto.first_backup"
-local origin = require "cluster.timeline.origin"
+local backups = require "history.backups"
+local first_backup = require "restore.auto.first_backup"
+local job = require "supervisor.job"
+local origin = require "history.origin"
 
 ---@class RestoreJob : Job
----@field private services Services
 ---@field private due number?  when to check again, on the monotonic clock
 ---@field private error string?
-local restore = {}
-restore.__index = restore
-
----@param services Services
----@return RestoreJob
-function restore.new(services)
-	return setmetatable({ services = services }, restore)
-end
+local restore = job.class()
 
 function restore:step(f)
 	if not f.cluster or task.now() < (self.due or 0) then return end

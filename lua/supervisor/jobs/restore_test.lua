@@ -3,20 +3,20 @@
 -- The schedule and the result are in a key in etcd, so they outlast restarts and changes of coordinator. A test is
 -- recorded before it starts, and continues if its node stops being the coordinator.
 -- SPDX-License-Identifier: MIT
-local catalog = require "cluster.timeline.catalog"
+local catalog = require "history.catalog"
 local crypto = require "core.crypto"
 local etcd = require "core.etcd"
 local gateway = require "etcd.gateway"
+local job = require "supervisor.job"
 local json = require "core.json"
 local lease = require "etcd.lease"
 local log = require "core.log"
-local once = require "util.once"
-local origin = require "cluster.timeline.origin"
-local selection = require "backup.selection"
+local origin = require "history.origin"
+local selection = require "history.selection"
 local task = require "util.task"
-local test_directory = require "backup.test_directory"
-local tester = require "backup.restore_test"
-local timelines = require "cluster.timeline.timelines"
+local test_directory = require "restore.test_directory"
+local tester = require "restore.restore_test"
+local timelines = require "history.timelines"
 local worker = require "supervisor.worker"
 
 ---@class RestoreTestRecord  The value of the key. Times are Unix times.
@@ -27,26 +27,19 @@ local worker = require "supervisor.worker"
 ---@field message string?
 
 ---@class RestoreTestJob : Job
----@field private services Services
----@field private once fun(key: string, text: any): boolean
 ---@field private testing Worker  outlives a reload, or frequent reloads would never let it finish
 ---@field private record RestoreTestRecord?  nil until the key has been read, and if no tests are wanted
 ---@field private unsaved RestoreTestRecord?  a result that is not in etcd yet
 ---@field private error string?  why the key cannot be read or written
-local restore_test = {}
-restore_test.__index = restore_test
+local restore_test = job.class(function()
+	return { testing = worker.new "restore test" }
+end)
 
 local KEY = "restore-test" -- below keep.prefix
 local RETRY = 3600 -- seconds after a test that failed or was interrupted
 local TIMEOUT = 6 * 3600 -- seconds
 local CLOCK_SKEW = 300 -- seconds tolerated between nodes
 local MESSAGE_LIMIT = 2000 -- bytes
-
----@param services Services
----@return RestoreTestJob
-function restore_test.new(services)
-	return setmetatable({ services = services, once = once.new(), testing = worker.new "restore test" }, restore_test)
-end
 
 -- A date in the future would postpone the next test, and hide that it is overdue.
 local function past(time)

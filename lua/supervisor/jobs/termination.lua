@@ -3,29 +3,27 @@
 -- SPDX-License-Identifier: MIT
 local log = require "core.log"
 local lazy = require "util.lazy"
-local aws = lazy "sdk.aws.notices"
-local clouds = lazy "sdk.rest.notices"
-local disruption = require "cluster.disruption"
+local aws = lazy "cloud.aws.notices"
+local clouds = lazy "cloud.rest.notices"
+local clusters = require "facts.clusters"
+local disruption = require "operations.disruption"
 local guarded = require "util.guarded"
-local once = require "util.once"
-local supervised = require "cluster.supervised"
+local job = require "supervisor.job"
+local supervised = require "reconcile.supervised"
 local task = require "util.task"
 
 ---@class TerminationJob : Job
 ---@field notice Notice?
----@field private services Services
----@field private once fun(key: string, text: any): boolean
 ---@field private source function?  the provider's own source of notices
 ---@field private leads boolean?  the local member is the leader
 ---@field private error string?  why the last check failed
-local termination = {}
-termination.__index = termination
+local termination = job.class()
 
 local AHEAD = 600 -- seconds before the termination at which the member leaves; until then it may be called off
 local HANDOVER = 10 -- seconds for the leadership to move
 local HOLD = 600 -- seconds for which a lifecycle hook is held if the member cannot leave
 local SUCCESSOR_WAIT = HOLD / 2 -- the part of that in which keep.resize may wait for a successor
-local DEADLINE_MARGIN, TIMEOUT = 30, 30 -- seconds
+local DEADLINE_MARGIN, TIMEOUT, BOOT_TIMEOUT = 30, 30, 2 -- seconds
 
 -- By the first word of the inventory's source.
 local SOURCES = {
@@ -34,10 +32,13 @@ local SOURCES = {
 	gcp = function() return clouds.google() end,
 }
 
----@param services Services
----@return TerminationJob
-function termination.new(services)
-	return setmetatable({ services = services, once = once.new() }, termination)
+---Returns whether a node gets termination notices.
+---@param policy Policy
+---@param f Facts
+---@return boolean
+function termination.configured(policy, f)
+	if policy.notice ~= nil then return policy.notice ~= false end
+	return SOURCES[f.inventory and f.inventory.source:match "^%a+"] ~= nil
 end
 
 local function validate(value)
@@ -121,6 +122,13 @@ function termination:update(notice)
 	notice.finished, notice.handed = same.finished, same.handed
 end
 
+-- Lets a restart begin early if the cluster can do without this member.
+local function approve(notice, f)
+	if type(notice.approve) ~= "function" or not f.cluster then return end
+	if not clusters.strong(f.cluster, f.probes, f.me) then return end
+	return select(2, task.within(TIMEOUT, guarded.call, "notice.approve", notice.approve))
+end
+
 -- If the check fails, the last notice stands. Leadership is handed over once per notice, or two nodes with distant
 -- notices would pass it back and forth.
 function termination:step(f)
@@ -130,6 +138,7 @@ function termination:step(f)
 		log.warn("etcd keeps running, but this node cannot check for a termination notice: " .. message)
 	end
 	if message then return end
+	local was_due = self:due()
 	self:update(notice)
 	local own = f.me.running and f.me.running.member_id
 	self.leads = f.cluster ~= nil and own ~= nil and f.cluster.leader == own
@@ -137,13 +146,36 @@ function termination:step(f)
 	if self.leads and not notice.handed then
 		notice.handed, message = disruption.hand_over(self.services.run, f, own, "because of the termination notice")
 		if message then log.warn("this instance may stop soon, but " .. message) end
+		if notice.handed then self.services.progress:set() end
 	end
+	if self:due() and not was_due then self.services.progress:set() end -- a notice may leave only 30 s
+	message = not self.leads and approve(notice, f) or nil
+	if self.once("approve", message) then log.warn("cannot approve the restart, so it will begin late: " .. message) end
 	if notice.since and task.now() - notice.since > HOLD then return self:release() end
 	local held, hold_error
 	if notice.busy and not notice.finished then held, hold_error = notice.busy() end
 	if self.once("hold", not held and hold_error or nil) then
 		log.warn("cannot delay the termination of this instance: " .. hold_error)
 	end
+end
+
+-- A notice may be withdrawn while etcd is down. An empty node is released at once: it has no member to remove, and
+-- holding it would block a bootstrap.
+function termination:prepare(f)
+	local own, empty = clusters.myself(f.inventory), f.data_dir.state == "empty"
+	if not self.notice and not (empty and own and own.state == "leaving") then return end
+	task.within(BOOT_TIMEOUT, self.step, self, f)
+	if empty and self:due() then self:release() end
+end
+
+-- The operator's fix may be to terminate this instance, so its lifecycle hook must not hold that up.
+function termination:idle(f)
+	self:step(f)
+	if self:due() and not self.services.etcd.child then self:release() end
+end
+
+function termination:retirement()
+	return self:due() and "the instance is being terminated" or nil
 end
 
 function termination:report()

@@ -9,31 +9,27 @@ local backup = require "backup.take"
 local datadir = require "etcd.storage.datadir"
 local etcd_version = require "etcd.version"
 local gateway = require "etcd.gateway"
-local once = require "util.once"
-local pending = require "cluster.launch.pending"
+local job = require "supervisor.job"
+local origin = require "history.origin"
+local pending = require "launch.pending"
 local plans = require "sdk.plan"
-local program = require "cluster.launch.program"
+local precondition = require "facts.precondition"
+local program = require "launch.program"
+local store_access = require "supervisor.store_access"
 local told = require "etcd.overrides"
 
 ---@class UpgradeJob : Job
----@field private services Services
 ---@field private tracker Tracker
----@field private once fun(key: string, text: any): boolean
 ---@field private error string?  why the newer etcd cannot be used
+---@field private backup_failed boolean?  in the last attempt
 ---@field private snapshot "wanted"|"taken"|nil  the older etcd is restarted once, to take a Raft snapshot
-local upgrade = {}
-upgrade.__index = upgrade
+local upgrade = job.class(function(services)
+	return { tracker = services.operations:track("upgrade", "upgrade etcd") }
+end)
 
 local minor = etcd_version.minor
 -- The oldest release from which etcd's upgrade guides allow an upgrade, by the newer minor version.
 local MINIMUM = { [6] = "3.5.32", [7] = "3.6.11" }
-
----@param services Services
----@return UpgradeJob
-function upgrade.new(services)
-	local tracker = services.operations:track("upgrade", "upgrade etcd")
-	return setmetatable({ services = services, tracker = tracker, once = once.new() }, upgrade)
-end
 
 local function remember(store, version)
 	store:remember("upgrade", { to = minor(version) })
@@ -80,10 +76,6 @@ local function of_members(f, new, snapshot)
 	for _, member in ipairs(f.cluster.members) do
 		local probe = said[member.id]
 		if member.learner then return ("member %s is still a learner and must be promoted first"):format(member.name) end
-		if not probe then
-			return ("member %s is unhealthy or unreachable, and all members must be healthy; run etcd-bootstrap diagnose")
-				:format(member.name)
-		end
 		if probe.downgrading then
 			return "a cluster downgrade is in progress; let it finish, or abort it with etcdctl downgrade cancel"
 		end
@@ -138,7 +130,8 @@ function upgrade:obstacle(f)
 		return ("the cluster version is %s, but the new etcd 3.%d (policy key exec) can only upgrade a 3.%d cluster; "
 			.. "upgrade one minor version at a time"):format(f.cluster.version, new, new - 1)
 	end
-	local why = new == 6 and v2_obstacle(self.services.run, f) or of_members(f, new, self.snapshot)
+	local why = precondition.obstacle(f, "an upgrade") or new == 6 and v2_obstacle(self.services.run, f)
+		or of_members(f, new, self.snapshot)
 	if why then return why end
 	local entry = self.snapshot == "taken" and datadir.unreadable(place, new)
 	if entry then
@@ -169,10 +162,18 @@ function upgrade:restart(f)
 			commit = function() self.snapshot = "wanted" end,
 		})
 	end
+	local record = origin.of(services.state_dir.store, f.cluster.id)
+	local drill = record and record.drill -- it must write nothing to the store
+	local check = self.backup_failed and store_access.test or store_access.list
+	local unusable = not drill and select(2, check(services.policy.backup.to)) -- not under the lock
+	if unusable then return self.tracker:wait("an upgrade requires a backup, but cannot use " .. unusable, "warn") end
 	services.rolling:restart(f, {
 		tracker = self.tracker, detail = "to etcd " .. version, done = "local etcd upgraded to " .. version,
 		prepare = function()
-			local name, message = backup.take(services.policy.backup, gateway.via(services.run, f.cluster), f.cluster)
+			if drill then return self:obstacle(services.history.facts) end
+			local name, message = backup.take(services.policy.backup, gateway.via(services.run, f.cluster), f.cluster,
+				{ record = record })
+			self.backup_failed = not name
 			return not name and tostring(message) or self:obstacle(services.history.facts)
 		end,
 		commit = function() remember(services.state_dir.store, version) end,

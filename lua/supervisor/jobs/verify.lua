@@ -1,39 +1,33 @@
 -- verify.lua - keep.verify: compares the members' hashes periodically, and reports members whose data differs.
+--
+-- A member applies no writes while it hashes. So the first node that finds a comparison due takes a lock, hashes the
+-- members in turn, and publishes the result if they agree. After any other result, each node compares for itself.
 -- SPDX-License-Identifier: MIT
 local log = require "core.log"
 local task = require "core.task"
 local clusters = require "facts.clusters"
-local comparison = require "cluster.observe.comparison"
-local divergence = require "cluster.report.divergence"
-local reprobe = require "cluster.observe.reprobe"
-local supervised = require "cluster.supervised"
+local comparison = require "reconcile.observe.comparison"
+local divergence = require "report.divergence"
+local gateway = require "etcd.gateway"
+local job = require "supervisor.job"
+local reprobe = require "reconcile.observe.reprobe"
+local supervised = require "reconcile.supervised"
+local tables = require "util.tables"
+local verify_keys = require "etcd.verify_keys"
 
 ---@class VerifyJob : Job
----@field private services Services
 ---@field private tracker Tracker
 ---@field private last number?  Unix time of the last comparison since etcd started
+---@field private wanted {at: number, revision: integer?}?  since when one is due; it must begin after this revision
 ---@field private unsettled boolean?  it was incomplete, or found a difference
 ---@field private alarmed boolean?  a CORRUPT alarm was active then
----@field private covered table<Id, true>  the new members that have been compared
+---@field private covered table<Id, true>  the members that have been compared
 ---@field private announced string?  the differences that were last logged
-local verify = {}
-verify.__index = verify
+local verify = job.class(function(services)
+	return { tracker = services.operations:track("verify", "compare the members' hashes"), covered = {} }
+end)
 
 local RECHECK_INTERVAL = 300 -- seconds
-
----@param services Services
----@return VerifyJob
-function verify.new(services)
-	local tracker = services.operations:track("verify", "compare the members' hashes")
-	return setmetatable({ services = services, tracker = tracker, covered = {} }, verify)
-end
-
-local function is_corrupt(cluster)
-	for _, alarm in ipairs(cluster.alarms) do
-		if alarm.alarm == "CORRUPT" then return true end
-	end
-	return false
-end
 
 -- The periods follow the wall clock, so that all nodes find a difference at the same time. keep.repair alone compares
 -- hashes after a join, and under a CORRUPT alarm, which etcd 3.4 and 3.5 raise without naming a member.
@@ -41,7 +35,7 @@ end
 function verify:due(cluster)
 	local keep, now = self.services.policy.keep, task.time()
 	if not keep.verify and not keep.repair then return false end
-	if is_corrupt(cluster) and not self.alarmed then return true end
+	if tables.find(cluster.alarms, "alarm", "CORRUPT") and not self.alarmed then return true end
 	for _, id in ipairs(comparison.newcomers(self.services.run, cluster)) do
 		if not self.covered[id] then return true end
 	end
@@ -62,25 +56,72 @@ function verify:announce(f)
 	end
 end
 
-function verify:step(seen)
-	self:announce(seen)
-	if not seen.cluster or not supervised.healthy(seen) then return end
-	self.alarmed = self.alarmed and is_corrupt(seen.cluster)
-	if not self:due(seen.cluster) then return end
-	local run = self.services.run
-	local f = reprobe(run, seen)
-	local cluster = f.cluster
-	if not cluster then return end
-	for _, id in ipairs(comparison.newcomers(run, cluster)) do self.covered[id] = true end
-	local complete = comparison.hashes(run, f)
-	self.last, self.alarmed = task.time(), is_corrupt(cluster)
-	self.unsettled = not complete or comparison.hashes_differ(run, cluster)
-	if complete then return self.tracker:record(true) end
-	self.tracker:record(false, "not every voter returned a hash of the same revision")
+---@private
+function verify:conclude(cluster, complete)
+	self.last, self.wanted, self.alarmed = task.time(), nil, tables.find(cluster.alarms, "alarm", "CORRUPT") ~= nil
+	self.unsettled = not complete or comparison.hashes_differ(self.services.run, cluster)
+	for _, voter in ipairs(clusters.voters(cluster)) do self.covered[voter.id] = true end
+	self.tracker:wait(nil)
+	self.tracker:record(complete, not complete and "not every voter returned a hash of the same revision" or nil)
+end
+
+---(waits) Returns the digests if the voters agree.
+---@private
+function verify:compare(seen)
+	local f = reprobe(self.services.run, seen)
+	if not f.cluster then return nil end
+	local complete, digests = comparison.hashes(self.services.run, f)
+	self:conclude(f.cluster, complete)
+	return not self.unsettled and digests or nil
+end
+
+---(waits) Returns whether another node's comparison serves for the one that is due.
+---@private
+function verify:adopt(f, via)
+	local keep, wanted = self.services.policy.keep, assert(self.wanted)
+	local agreement = verify_keys.read(via, keep)
+	if not agreement or agreement.revision <= (wanted.revision or 0) then return false end
+	local period, at = keep.verify, agreement.at_ms / 1000
+	if period and (at // period < wanted.at // period or at > task.time() + period) then return false end
+	if not comparison.accept(self.services.run, f, agreement.digests) then return false end
+	self:conclude(f.cluster, true)
+	return true
+end
+
+-- Without access to the keys, as under an alarm, the node compares without the lock.
+---@private
+function verify:compare_in_turn(f)
+	local keep, via = self.services.policy.keep, gateway.via(self.services.run, f.cluster)
+	if f.cluster.alarms[1] then return self:compare(f) end
+	via.routine = true
+	if self:adopt(f, via) then return end
+	local lock <close>, message, code = verify_keys.lock(via, keep, f.me.name or "")
+	if code == "auth" then return self:compare(f) end
+	if not lock then return self.tracker:wait(message) end
+	local digests = not self:adopt(f, via) and self:compare(f)
+	if not digests then return end
+	verify_keys.write(via, keep, { at_ms = math.floor(task.time() * 1000), revision = lock.revision, digests = digests })
+end
+
+function verify:step(f)
+	self:announce(f)
+	if not f.cluster or not supervised.healthy(f) then return end
+	self.alarmed = self.alarmed and tables.find(f.cluster.alarms, "alarm", "CORRUPT") ~= nil
+	if not self:due(f.cluster) then
+		self.wanted = nil
+		return self.tracker:wait(nil)
+	end
+	if #clusters.voters(f.cluster) == 1 then return self:conclude(f.cluster, true) end
+	if not self.wanted then
+		local outdated = self.unsettled or not self.last and self.services.policy.keep.verify -- etcd has just started
+		local own = outdated and clusters.answered({ id = f.me.running.member_id }, f.probes, "quorum")
+		self.wanted = { at = task.time(), revision = own and own.revision or nil }
+	end
+	self:compare_in_turn(f)
 end
 
 function verify:launch()
-	self.last = nil
+	self.last, self.wanted = nil, nil
 end
 
 function verify:report(f)

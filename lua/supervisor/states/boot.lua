@@ -1,24 +1,25 @@
 -- boot.lua - the state "boot": does what `run` does, without a deadline, and starts etcd as a child process.
 -- SPDX-License-Identifier: MIT
+local auto_restore = require "restore.auto.extension"
 local log = require "core.log"
 local task = require "core.task"
 local certificates = require "etcd.certificates"
-local discovery = require "cluster.observe.discovery"
-local exit = require "cluster.exit"
+local discovery = require "reconcile.observe.discovery"
+local exit = require "reconcile.exit"
 local facts = require "facts.clusters"
+local follower = require "restore.order.follower"
 local intervention = require "supervisor.states.intervention"
+local last_good = require "supervisor.last_good"
 local machine = require "supervisor.machine"
 local plan = require "sdk.plan"
-local reconcile = require "cluster.reconcile"
-local restorer = require "backup.auto.restorer"
-local rollcall = require "cluster.observe.rollcall"
-local startup = require "cluster.boot"
-local tasks = require "util.task"
+local policies = require "config.load"
+local reconcile = require "reconcile.reconcile"
+local rollcall = require "reconcile.observe.rollcall"
+local startup = require "reconcile.boot"
 
 local boot = {}
 
 local PASS_TIMEOUT = 300 -- seconds
-local NOTICE_TIMEOUT = 2 -- seconds
 local ABSENCE_GRACE = 60 -- seconds; long, because nothing restarts a supervisor that exited with status 0
 
 local function start_etcd(node, argv, env)
@@ -37,12 +38,10 @@ end
 -- Returns why a node whose member was removed should not rejoin, or nil.
 local function retirement_reason(node, f)
 	if f.data_dir.state == "member" then return nil end
-	if node.jobs.termination:due() then return "the instance is being terminated" end
-	local own = facts.myself(f.inventory)
-	if own and (own.state == "leaving" or own.state == "dead") then
-		return own.state == "dead" and "the provider reports the instance as terminated"
-			or "the provider reports that the instance is being terminated"
-	end
+	local reason, own = node.jobs:call "retirement", facts.myself(f.inventory)
+	if reason then return reason end
+	if own and own.state == "dead" then return "the provider reports the instance as terminated" end
+	if own and own.state == "leaving" then return "the provider reports that the instance is being terminated" end
 	-- If no cluster is reachable, a network failure may be why this node cannot find itself in the list.
 	local absent = f.cluster and discovery.absent_for(node.services.run, ABSENCE_GRACE)
 	return absent and "the provider no longer lists the instance" or nil
@@ -90,28 +89,23 @@ local function launch(node, turn)
 	return node.services.etcd.child and "started" or nil
 end
 
--- A termination notice may be withdrawn while etcd is down. An empty node is released at once: it has no member to
--- remove, and holding it would block a bootstrap.
-local function check_termination(node, f)
-	local termination, own, empty = node.jobs.termination, facts.myself(f.inventory), f.data_dir.state == "empty"
-	if not termination.notice and not (empty and own and own.state == "leaving") then return end
-	tasks.within(NOTICE_TIMEOUT, termination.step, termination, f)
-	if empty and termination:due() then termination:release() end
-end
-
 local function step(node, turn)
-	if node.jobs.resize:due(turn) then return node.jobs.resize:apply(turn) end
+	local intercepted = node.jobs:call("intercept", turn)
+	if intercepted then return intercepted() end
 	return reconcile.step(node.services.run, turn)
 end
 
 -- Returns the event that ends this state after a reconcile pass, or nil.
 local function outcome(node, turn)
+	local obsolete, removed = last_good.obsolete(node.services.policy.last_good, turn.facts)
+	if removed then node.services.fallback:forget() end
+	if obsolete then return "obsolete", obsolete end
 	local stale = stale_hidden_data(node, turn.facts)
 	if node.leave_requested and (stale or turn.action == "aside") then
 		return "retired", "an operator requested that with `etcd-bootstrap leave`"
 	end
 	local retired = (stale or node.removed) and retirement_reason(node, turn.facts)
-	if retired and node.jobs.termination:await_return(turn.facts) then
+	if retired and node.jobs:call("await_return", turn.facts) then
 		node.removed = nil -- the provider's list may lag behind its notice
 		return "retry"
 	end
@@ -122,17 +116,26 @@ local function outcome(node, turn)
 	if turn.final then return launch(node, turn) end
 end
 
+local function propose(node, f)
+	local services = node.services
+	local obstacle = not (node.options.overrides or {}).version and services.fallback:review_version(f)
+	local wanted, message, code = policies.decide(services.policy, f)
+	if obstacle and (not wanted or wanted.action == "start") then return plan.wait(obstacle, { warn = true }) end
+	return wanted, message, code
+end
+
 ---@param node Supervisor
----@return string event, string? detail
+---@return string event, any detail
 function boot.work(node)
 	local services, jobs = node.services, node.jobs
-	local run, _, tls_error = startup.enter(services.policy, node.options, services.state_dir.store, {
-		unkept = services.state_dir.unusable, restorer = restorer, start = function(...) return start_etcd(node, ...) end,
+	local run, _, tls_error = startup.enter(services.policy, node.options, services.state_dir.store, auto_restore, {
+		start = function(...) return start_etcd(node, ...) end,
 		stand_by = function(...) return node.standby:run(...) end,
 		falls_back = function(...) return services.fallback:can_replace(...) end,
-		noted = function(change) services.history:step(change) end,
-		announce = function(text) services.history:event(text) end,
-		on_renewal = function(result) jobs.renewal:record(result) end,
+		previous = function() return services.fallback:previous_program() end,
+		propose = function(f) return propose(node, f) end,
+		observers = services.history:observers(node.options.observers),
+		renewed = function(result) jobs:call("renewed", result) end,
 	})
 	if tls_error then return "bad_tls", tls_error end
 	if not run then
@@ -149,9 +152,9 @@ function boot.work(node)
 		services.history:pass(turn, began)
 		if services.state_dir:check() then return "retry" end
 		node.endpoints:publish(node)
-		check_termination(node, turn.facts)
-		local changed, obstacle = jobs.repair:rebuild(turn.facts)
-		if changed or obstacle then return changed and "retry" or "unrepaired", obstacle end
+		if follower.must_stop(run, turn.facts) then return "order" end
+		local prepared = jobs:call("prepare", turn.facts)
+		if prepared then return prepared.obstacle and "unprepared" or "retry", prepared end
 		local event, detail = outcome(node, turn)
 		if event then return event, detail end
 		local stepped = not turn.final and step(node, turn)
@@ -172,10 +175,10 @@ function boot.on_failed(node, message)
 end
 
 ---@param node Supervisor
----@param message string
-function boot.on_unrepaired(node, message)
+---@param prepared Preparation
+function boot.on_unprepared(node, prepared)
 	local edited = node.services.etcd.command and intervention.watch_inputs(node)
-	intervention.request(node, message, function() return edited and edited() or node.jobs.repair:unblocked() end)
+	intervention.request(node, prepared.obstacle, function() return edited and edited() or prepared.gone() end)
 end
 
 ---@param node Supervisor
@@ -197,7 +200,7 @@ end
 ---@param node Supervisor
 ---@param reason string
 function boot.on_retired(node, reason)
-	node.jobs.termination:release()
+	node.jobs:call "release"
 	log.info(("the local member was removed and %s; exiting instead of rejoining the cluster"):format(reason))
 	machine.exit(node, exit.OK)
 end
@@ -208,6 +211,15 @@ function boot.on_broken(node, message)
 	log.error(message)
 	node.person = message
 	machine.exit(node, exit.FAILED)
+end
+
+---The last good launch must not be repeated. The next start of the service has only the policy to go by.
+---@param node Supervisor
+---@param reason string
+function boot.on_obsolete(node, reason)
+	local message = ("cannot start etcd as it last ran, because %s. %s"):format(reason, node.policy_error)
+	local policy = node.load(node.options)
+	machine.exit(node, policy and exit.failed(message .. ". Start the service again") or exit.usage(message))
 end
 
 ---The policy would bootstrap a cluster that ignores its TLS settings.

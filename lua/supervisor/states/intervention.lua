@@ -5,7 +5,9 @@ local log = require "core.log"
 local task = require "core.task"
 local etcd_version = require "etcd.version"
 local machine = require "supervisor.machine"
+local ordered = require "supervisor.states.ordered"
 local stop = require "supervisor.states.stop"
+local tasks = require "util.task"
 
 local intervention = {}
 
@@ -61,25 +63,20 @@ function intervention.request(node, message, fixed)
 	if node.services.etcd.child then stop.etcd(node, exit) else exit() end
 end
 
--- The operator's fix may be to terminate this instance, so its lifecycle hook must not hold that up.
-local function allow_termination(node)
-	local termination, f = node.jobs.termination, node.services.history.facts
-	if not f then return end
-	termination:step(f)
-	if termination:due() and not node.services.etcd.child then termination:release() end
-end
-
 ---@param node Supervisor
 ---@param fixed (fun(): boolean?)?
 ---@return string event
 function intervention.work(node, fixed)
 	local path = node.services.policy.path
 	local before = fingerprint(path)
-	repeat
-		task.sleep(CHECK_INTERVAL)
-		allow_termination(node)
-	until fingerprint(path) ~= before or fixed and fixed()
-	return "fixed"
+	local function await_fix()
+		repeat
+			task.sleep(CHECK_INTERVAL)
+			if node.services.history.facts then node.jobs:call("idle", node.services.history.facts) end
+		until fingerprint(path) ~= before or fixed and fixed()
+		return "fixed"
+	end
+	return tasks.race(await_fix, function() return ordered.await(node) end)
 end
 
 return intervention

@@ -10,17 +10,13 @@ local restart = {}
 
 local RESET_AFTER = 600 -- seconds of uptime that reset the backoff
 
-local function next_delay(node)
-	local base, cap = table.unpack(node.services.policy.keep.restart)
-	node.failures = node.failures + 1
-	return backoff.delay(node.failures, { base = base, cap = cap, jitter = 0.5 })
-end
-
 ---Logs a failure and schedules the next attempt.
 ---@param node Supervisor
 ---@param message string
 function restart.later(node, message)
-	local seconds = next_delay(node)
+	local base, cap = table.unpack(node.services.policy.keep.restart)
+	node.failures = node.failures + 1
+	local seconds = backoff.delay(node.failures, { base = base, cap = cap, jitter = 0.5 })
 	log.warn(("%s. Retrying in %.1f s"):format(message, seconds))
 	node.services.history:event(message)
 	machine.enter(node, "pause", seconds)
@@ -32,7 +28,8 @@ end
 function restart.record_exit(node, exit)
 	local etcd = node.services.etcd
 	if task.now() - etcd.started >= RESET_AFTER then node.failures = 0 end
-	etcd:record_exit(exit)
+	exit.at = math.floor(task.time())
+	etcd.child, etcd.last_exit, etcd.exits[exit.class] = nil, exit, (etcd.exits[exit.class] or 0) + 1
 	node.left = exit.class == "removed" and node.services.history.member or nil
 end
 
@@ -42,17 +39,10 @@ end
 function restart.on_exit(node, exit)
 	restart.record_exit(node, exit)
 	if node.services.fallback:exited(exit) then exit.answer = "again" end
-	if not node.jobs:notify("exited", exit) and exit.answer == "person" then
+	if not node.jobs:call("exited", exit) and exit.answer == "person" then
 		return intervention.request(node, exit.why, intervention.watch_inputs(node))
 	end
 	restart.later(node, exit.why)
-end
-
----@param seconds number
----@return string event
-function restart.work(_, seconds)
-	task.sleep(seconds)
-	return "retry"
 end
 
 return restart

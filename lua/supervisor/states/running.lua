@@ -2,13 +2,14 @@
 -- SPDX-License-Identifier: MIT
 local log = require "core.log"
 local task = require "core.task"
+local follower = require "restore.order.follower"
 local intervention = require "supervisor.states.intervention"
 local machine = require "supervisor.machine"
 local maintenance = require "supervisor.maintenance"
-local reconcile = require "cluster.reconcile"
+local reconcile = require "reconcile.reconcile"
 local restart = require "supervisor.states.restart"
 local stop = require "supervisor.states.stop"
-local supervised = require "cluster.supervised"
+local supervised = require "reconcile.supervised"
 local tasks = require "util.task"
 
 local running = {}
@@ -25,7 +26,11 @@ local function loop(node, sleep)
 		end
 		if node.services.state_dir:check() then return "retry" end
 		node.endpoints:publish(node)
-		if turn and turn.plan.action == "fail" then return "misplaced", turn.plan.reason end
+		local misplaced = turn and turn.plan.action == "fail"
+		if turn and (turn.facts.order or misplaced and follower.must_stop(node.services.run, turn.facts)) then
+			return "order"
+		end
+		if turn and misplaced then return "misplaced", turn.plan.reason end
 		if node.state == "start" and turn and supervised.healthy(turn.facts) then return "healthy" end
 		if not turn or not result then sleep() end
 	end
@@ -43,9 +48,15 @@ end
 ---@param node Supervisor
 ---@return string event, string? detail
 function running.maintain(node)
-	local election = task.spawn(node.services.coordinator.campaign, node.services.coordinator)
+	local services = node.services
+	local election = task.spawn(services.coordinator.campaign, services.coordinator)
 	local _ <close> = setmetatable({}, { __close = function() election:cancel() end })
-	return loop(node, function() task.sleep(node.services.policy.keep.interval * (0.9 + 0.2 * math.random())) end)
+	return loop(node, function()
+		tasks.race(function() task.sleep(services.policy.keep.interval * (0.9 + 0.2 * math.random())) end, function()
+			services.progress:wait()
+			services.progress = task.event()
+		end)
+	end)
 end
 
 ---@param node Supervisor

@@ -6,7 +6,7 @@ local task = require "core.task"
 
 local stop = {}
 
-local SECOND_SIGNAL_TIMEOUT = 5 -- seconds
+local SECOND_SIGNAL_TIMEOUT, ORDER_TIMEOUT = 5, 1 -- seconds
 local EXIT_KILLED = 137
 
 ---Signals etcd, kills it after keep.stop_timeout, and calls `after` once it has exited.
@@ -19,11 +19,16 @@ function stop.etcd(node, after, signal)
 	machine.enter(node, "stop", node.services.policy.keep.stop_timeout)
 end
 
----@param seconds number
----@return string event, number seconds
-function stop.work(_, seconds)
-	task.sleep(seconds)
-	return "timeout", seconds
+---Stops etcd for an order. Writes are paused meanwhile, and etcd would wait for its watchers and for a new leader.
+---@param node Supervisor
+---@param after fun(node: Supervisor)
+function stop.quickly(node, after)
+	local child = assert(node.services.etcd.child)
+	stop.etcd(node, after)
+	task.spawn(function()
+		task.sleep(ORDER_TIMEOUT)
+		if node.services.etcd.child == child then child:kill "KILL" end
+	end)
 end
 
 local function exit(node)
@@ -36,9 +41,10 @@ end
 ---@param signal string
 function stop.shut_down(node, signal)
 	if not node.services.etcd.child then return machine.exit(node, 0) end
-	node.endpoints:stopping()
+	node.endpoints.systemd:stopping()
 	node.worker:cancel() -- or it would acquire the lease again
-	node.jobs.archive:drain()
+	node.services.fallback:preserve()
+	node.jobs:call "drain"
 	node.services.coordinator:resign()
 	node.exiting = true
 	local text = ("received SIG%s; stopping etcd"):format(signal)

@@ -2,13 +2,15 @@
 -- SPDX-License-Identifier: MIT
 local log = require "core.log"
 local task = require "core.task"
-local boot = require "cluster.boot"
-local exit = require "cluster.exit"
-local finish = require "cluster.finish"
+local exit = require "reconcile.exit"
+local finish = require "reconcile.finish"
 local machine = require "supervisor.machine"
-local reconcile = require "cluster.reconcile"
+local order_file = require "history.order_file"
+local reconcile = require "reconcile.reconcile"
 local restart = require "supervisor.states.restart"
+local runs = require "reconcile.runs"
 local stop = require "supervisor.states.stop"
+local tables = require "util.tables"
 local takeover = require "supervisor.takeover"
 
 local suspended = {}
@@ -55,8 +57,10 @@ end
 
 -- Keeps /readyz and the metrics current, without acting on what it sees.
 local function observe(node)
-	local services, mode = node.services, { thorough = true, propose = finish.decide }
-	local run <close> = boot.begin(services.policy, { observers = node.options.observers }, services.state_dir.store, mode)
+	local services = node.services
+	local run <close> = runs.maintaining(services.policy, services.state_dir.store, services.etcd.command,
+		{ timeout = PROBE_TIMEOUT, propose = finish.decide, observers = node.options.observers })
+	runs.warn(run)
 	while services.etcd.child do
 		task.sleep(services.policy.keep.interval)
 		local began = task.now()
@@ -95,7 +99,9 @@ end
 ---@param request TakeoverRequest
 function suspended.on_stop_etcd(node, request)
 	announce(node, ("stopping etcd because an operator is running `etcd-bootstrap %s`"):format(request.command))
-	stop.etcd(node, enter)
+	local f = node.services.history.facts
+	local stop_etcd = f and order_file.binding(node.services.state_dir.store, f.data_dir) and stop.quickly or stop.etcd
+	stop_etcd(node, enter)
 end
 
 ---@param node Supervisor
@@ -121,10 +127,7 @@ end
 function suspended.on_released(node)
 	local history = node.services.history
 	local own = history.facts and history.facts.data_dir.member_id or history.member
-	node.leave_requested = false
-	for _, removal in ipairs(node.services.state_dir.store:journal().asked_remove) do
-		if removal.member_id == own then node.leave_requested = true end
-	end
+	node.leave_requested = tables.find(node.services.state_dir.store:journal().asked_remove, "member_id", own) ~= nil
 	announce(node, "supervisor resumed, because the command that suspended it has ended")
 	machine.resume(node)
 end

@@ -2,11 +2,11 @@
 -- from it by the same code as in a real run.
 -- SPDX-License-Identifier: MIT
 local clusters = require "facts.clusters"
-local conclude = require "cluster.facts.conclude"
+local conclude = require "facts.conclude"
 local etcd = require "testing.model.etcd"
 local gate = require "core.gate"
 local guarded = require "util.guarded"
-local identity = require "cluster.facts.identity"
+local identity = require "facts.identity"
 local journal = require "facts.journal"
 local provider = require "testing.model.provider"
 local rollcall = require "facts.rollcall"
@@ -106,13 +106,6 @@ local function call_roll(world, node, f)
 	if summary(process.answer) ~= before then world.revision = world.revision + 1 end
 end
 
-local function note_election(world, process, f)
-	local down = false
-	for _, probe in pairs(f.probes) do down = down or probe.verdict == "no-quorum" end
-	process.leaderless_since = down and not f.cluster and (process.leaderless_since or world.now) or nil
-	f.electing = process.leaderless_since ~= nil and world.now < process.leaderless_since + ELECTION
-end
-
 ---Returns a node's facts, and the time when they next change if nothing else happens.
 ---@param world model.World
 ---@param node model.Node
@@ -133,7 +126,8 @@ function observe.facts(world, node)
 	journal.note_dead(f.journal, f.cluster, f.inventory, now)
 	journal.note_pending(f.journal, f.cluster, now)
 	journal.note_seen(f.journal, f)
-	note_election(world, process, f)
+	process.leaderless_since = clusters.leaderless(f) and (process.leaderless_since or world.now) or nil
+	f.electing = process.leaderless_since ~= nil and world.now < process.leaderless_since + ELECTION
 	if not node.wal then
 		f.marker, f.marker_tag = world.marker, world.marker and "1"
 		f.previous_cluster = not f.cluster and gate.previous_cluster(f) or nil

@@ -1,20 +1,20 @@
 -- process.lua - etcd-bootstrap on a simulated node. The real policy, supervisor rules and safety gate decide each
 -- pass; this file schedules the passes and applies their plans to the model.
 -- SPDX-License-Identifier: MIT
-local actions = require "cluster.apply.actions"
+local actions = require "reconcile.apply.actions"
 local clusters = require "facts.clusters"
 local etcd = require "testing.model.etcd"
-local finish = require "cluster.finish"
+local finish = require "reconcile.finish"
 local guarded = require "util.guarded"
 local history = require "testing.model.history"
 local idle = require "testing.model.idle"
 local journal = require "facts.journal"
 local observe = require "testing.model.observe"
 local policies = require "config.load"
-local reconcile = require "cluster.reconcile"
+local reconcile = require "reconcile.reconcile"
 local rollcall = require "facts.rollcall"
-local steps = require "cluster.apply.history"
-local supervised = require "cluster.supervised"
+local steps = require "reconcile.apply.history"
+local supervised = require "reconcile.supervised"
 local tables = require "util.tables"
 
 ---@class model.Process  The memory of one run. Starting or stopping etcd begins another.

@@ -4,6 +4,7 @@ local crypto = require "core.crypto"
 local fresh = require "spec.support.fresh"
 local reader = require "backup.archive.reader"
 local scratch = require "spec.support.scratch"
+local task = require "util.task"
 local wal_log = require "spec.support.wal_log"
 
 local message = wal_log.message
@@ -172,6 +173,76 @@ describe("the archiver", function()
 		for _, file in ipairs(store:series().files) do assert.is_true(#store.files[file.name] < 11 << 20) end
 		assert.equal(20, #archived() >> 20)
 		assert.equal(21, store:series().tip.revision)
+	end)
+
+	describe("with a backlog", function()
+		local now, active, real_put
+
+		local function write_large(count)
+			for _ = 1, count do put(("x"):rep(3 << 20)) end
+		end
+
+		before_each(function()
+			now, real_put = archive_store.START + 10, store.put
+			local function time() return now end
+			archiver = fresh("backup.archive.archiver", { ["etcd.gateway"] = { call = call },
+				["etcd.storage.database"] = { auth_enabled = function() end },
+				["util.task"] = setmetatable({ time = time, now = time }, { __index = task }) })
+			active = open()
+			put "first"
+			assert(active:poll())
+		end)
+
+		it("knows the time of each write, although the store was down", function()
+			store.put = function() return nil, "connection refused", "io" end
+			local written = {}
+			for _ = 1, 9 do
+				now = now + 1
+				write_large(1)
+				written[member.revision] = now * 1000
+				assert.is_nil((active:poll()))
+			end
+			store.put, now = real_put, now + 1
+			repeat assert(active:poll()) until not active:behind() and not active.waiting_since
+			for _, mark in ipairs(select(2, archived())) do
+				if written[mark.revision] == mark.time then written[mark.revision] = nil end
+			end
+			assert.same({}, written)
+		end)
+
+		it("names a chunk after the time up to which the archive is complete", function()
+			write_large(7)
+			now = now + 60
+			assert(active:poll())
+			assert.same({ 2, archive_store.START + 10 }, { #store:series().files, store:series().tip.at })
+			now = now + 5
+			repeat assert(active:poll()) until not active:behind() and not active.waiting_since
+			local marks = select(2, archived())
+			for i = 2, 4 do assert.equal(archive_store.START + 70, marks[i].time // 1000) end
+			assert.equal(archive_store.START + 10, marks[2].since // 1000)
+		end)
+
+		it("does not claim to know the time of writes that a member received after it was cut off", function()
+			now = now + 20
+			assert(active:poll())
+			active:distrust_wal()
+			put "made elsewhere, some time ago"
+			assert(active:poll())
+			assert.equal(archive_store.START + 10, select(2, archived())[2].since // 1000)
+		end)
+
+		it("makes marks while an upload hangs", function()
+			archiver.POLL, settings.continuous = 0.01, 0.01
+			store.put = function(...)
+				now, member.calls = now + 1, {}
+				while not member.calls[1] do task.sleep(0.01) end
+				return real_put(...)
+			end
+			put "second"
+			now = now + 1
+			assert(task.within(10, active.poll, active))
+			assert.same({ "/kv/deleterange" }, member.calls)
+		end)
 	end)
 
 	it("goes on where another archiver stopped, and agrees with it where they overlap", function()

@@ -33,6 +33,7 @@ describe("a chunk of the WAL archive", function()
 		local found = assert(first_of(bytes))
 		assert.same(ENTRIES, chunk.entries(found, { "base64", "-d" }))
 		assert.matches("backup.decrypt", select(2, chunk.entries(found)))
+		assert.same({ "decrypt", "decrypt" }, { select(3, chunk.entries(found)), select(3, chunk.entries(found, { "false" })) })
 	end)
 
 	it("is damaged after any change of a byte, and after any truncation", function()

@@ -43,6 +43,20 @@ describe("cert", function()
 		assert.equal("755 644 600 644 600 644 600 ", (sh "cd a/pki; stat --printf '%a ' . *"))
 	end)
 
+	it("leaves out a client's Common Name on request, and does not bring it back at a renewal", function()
+		sh "cert ca .; cert client web . --no-common-name; cert client app .; cert client old ."
+		sh "cert client web . --renew; cert client app . --renew; cert client old . --renew --no-common-name"
+		sh "openssl verify -x509_strict -CAfile ca.crt -purpose sslclient web.crt old.crt"
+		assert.not_matches("CN", parsed "web.crt".subject .. parsed "old.crt".subject)
+		assert.matches("CN ?= ?app", parsed "app.crt".subject)
+	end)
+
+	it("warns of a lifetime without a unit that may have been meant as days", function()
+		assert.matches("warn: .*a/ca.crt expires in 3650 seconds; .* %-%-lifetime 3650d", select(2, sh "cert ca a --lifetime 3650"))
+		assert.matches("%-%-renew and %-%-lifetime 365d", select(2, sh "cert client app a --lifetime 365"))
+		assert.equal("", select(2, sh "cert ca b --lifetime 3650s; cert ca c --lifetime 3650d; cert ca d --lifetime 86400"))
+	end)
+
 	it("never gives a key a wider mode than 0600", function()
 		if not proc.run { "strace", "-V", timeout = 20 } then pending "strace is not installed" end
 		local _, trace = sh 'strace -f -y -e trace=openat,fchmod,write -s 40 "$0" cert ca .'
@@ -114,6 +128,8 @@ describe("cert", function()
 		{ "", "client ca . --renew", "reserved" },
 		{ "", "node CA. . --renew", "reserved" },
 		{ "", "client ../b .", "NAME is a file name" },
+		{ "", "client 'a b' .", "the characters _ . : @ + -" },
+		{ "", "ca new --no-common-name", "is for client certificates" },
 		{ "", "client '' .", "NAME is a file name" },
 		{ "", "client " .. ("x"):rep(65) .. " .", "up to 64" },
 		{ "", "node 10.0.0.256 .", "ADDRESS: expected" },

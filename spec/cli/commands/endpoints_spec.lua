@@ -1,4 +1,4 @@
--- The `endpoints` command without a cluster. spec/integration/endpoints_spec.lua has the cases with one.
+-- The `endpoints` command without a cluster. spec/integration/report/endpoints_spec.lua has the cases with one.
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
 local proc = require "core.proc"

@@ -44,7 +44,7 @@ describe("export", function()
 
 	for name, hint in pairs {
 		["providers.hetzer"] = "providers.hetzner?", hetzner = "providers.hetzner?", ["templates/env.lua"] = "templates.env?",
-		eviction = "policies.rules.eviction?", ["cluster.reconcile"] = "etcd-bootstrap modules",
+		eviction = "policies.rules.eviction?", ["reconcile.reconcile"] = "etcd-bootstrap modules",
 	} do
 		it("rejects " .. name .. " with a hint", function()
 			local result = run("export", name)

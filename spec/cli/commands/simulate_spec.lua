@@ -38,11 +38,63 @@ describe("etcd-bootstrap simulate", function()
 			assert.same({ 0, runs, runs }, { status, result.runs, result.healed + result.lost }, result.failure and result.failure.spec)
 			assert.is_true(result.healed > runs * 0.75)
 			assert.is_true(result.median_seconds > 0 and result.longest_seconds > 600, "an unlisted node is evicted after 600 s")
-			local unused = table.concat(result.never_fired, " ")
-			assert.matches("data.damaged", unused, 1, true)
-			assert.not_matches("eviction.evict", unused, 1, true)
+			assert.not_matches("eviction.evict", table.concat(result.never_fired, " "), 1, true)
+			assert.same({}, result.state)
 		end)
 	end
+
+	it("lists a rule that could have fired, but none that the model or the policy rules out", function()
+		here:write("policy.lua", "return { discover = aws.asg(), decide = steady { evict = false } }")
+		local unused = table.concat(report("--runs", "1", "--within", "10m").never_fired, " ")
+		assert.matches("eviction.evict", unused, 1, true)
+		for _, name in ipairs { "data.damaged", "restore.resume", "bootstrap.marker", "resize.retire" } do
+			assert.not_matches(name, unused, 1, true)
+		end
+		write_policy(nil, "keep = { resize = true },")
+		assert.matches("resize.retire", table.concat(report("--runs", "1").never_fired, " "), 1, true)
+	end)
+
+	it("takes the size of a static list, unless `size` or --nodes is given", function()
+		local list = 'discover = static { "10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4", "10.0.0.5" }'
+		here:write("policy.lua", ("return { %s }"):format(list))
+		assert.same({ 5, 3 }, { report("--runs", "1").nodes, report("--runs", "1", "--nodes", "3").nodes })
+		here:write("policy.lua", ("return { %s, size = 3 }"):format(list))
+		assert.equal(3, report("--runs", "1").nodes)
+	end)
+
+	it("passes the manual's zone example, and prints the zones with which it is stuck", function()
+		local file <close> = assert(io.open "docs/reference/decision-rules.md")
+		here:write("policy.lua", assert(file:read "a":match '```lua\n(%-%- Only nodes in zone "a".-)```'))
+		assert.equal(0, select(2, report("--runs", "5")))
+		local result, status = report("--zones", "a,b", "--within", "10m")
+		assert.equal(1, status)
+		assert.matches('zones = { "a", "b" }', result.failure.spec, 1, true)
+		here:write("stuck_spec.lua", result.failure.spec)
+		assert.matches(table.concat(result.failure.timeline, "\n"), call("test").stdout, 1, true)
+	end)
+
+	for name, text in pairs {
+		calls = "local calls = 0\nlocal function note() calls = calls + 1 end",
+		seen = "local seen = { since = {} }\nlocal function note(f) seen.since[f.me.id] = seen.since[f.me.id] or f.now end",
+		down = "local down\nlocal function note(f) down = not f.cluster or nil end",
+	} do
+		it(("reports that decide keeps state in `%s`"):format(name), function()
+			here:write("policy.lua", text .. [[
+
+				return { discover = aws.asg(), decide = function(f) note(f) return steady.decide(f) end }]])
+			assert.same({ name .. " (policy.lua:2)" }, report("--runs", "1").state)
+			assert.matches("\nWarning: decide keeps state in " .. name, call("simulate", "policy.lua", "--runs", "1").stdout)
+		end)
+	end
+
+	it("reports the state of an edited rule", function()
+		write_policy()
+		assert.equal(0, call("export", "policies.rules.join").status)
+		local file <close> = assert(io.open(here:path "policies/rules/join.lua"))
+		here:write("policies/rules/join.lua",
+			(file:read "a":gsub("function join.leaving%(f%)", "local last\n%0 last = f.now")))
+		assert.matches("^last %(.*join.lua:%d+%)$", report("--runs", "1").state[1])
+	end)
 
 	it("prints the same report for the same seed, and no progress without a terminal", function()
 		write_policy()
@@ -122,6 +174,7 @@ describe("etcd-bootstrap simulate", function()
 		for message, words in pairs {
 			["--runs: expected a whole number"] = { "--runs", "0" }, ["--seed: expected a whole number"] = { "--seed", "1e3" },
 			["--nodes: expected a whole number"] = { "--nodes", "99" }, ["--within: expected seconds"] = { "--within", "x" },
+			["--zones: expected zone names"] = { "--zones", "," },
 			["etcd.data_dir = false cannot be simulated"] = {},
 		} do
 			local r = call("simulate", "policy.lua", table.unpack(words))

@@ -26,17 +26,17 @@ describe("etcd-bootstrap test", function()
 		end
 	end)
 
-	it("runs the specs of docs/guides/testing.md as they stand", function()
-		local file <close> = assert(io.open "docs/guides/testing.md")
+	it("runs the specs of docs/guides/editing-scripts.md as they stand", function()
+		local file <close> = assert(io.open "docs/guides/editing-scripts.md")
 		local text, n = file:read "a", 0
 		assert(proc.run { "cp", "examples/own-rule.lua", here.dir })
-		for block in text:gmatch "```lua\n(.-)```" do
+		for block in text:gmatch "```lua\n(it%(.-)```" do -- spec/docs/editing_scripts_spec.lua runs those that need an edit
 			n = n + 1
 			here:write(("%d_spec.lua"):format(n), block)
 		end
 		local r = call {}
 		assert.equal(0, r.status, r.stdout .. r.stderr)
-		assert.truthy(r.stdout:find("3 successes", 1, true), r.stdout)
+		assert.truthy(r.stdout:find("2 successes", 1, true), r.stdout)
 	end)
 
 	it("runs what lies there, with the free names of a policy file, and ends as busted does", function()
@@ -59,6 +59,29 @@ describe("etcd-bootstrap test", function()
 		assert.equal(1, call({}).status)
 		r = call { "p_spec.lua", "--", "-o", "TAP" }
 		assert.same({ 0, true }, { r.status, r.stdout:find("ok 1 - is there", 1, true) ~= nil })
+	end)
+
+	it("runs under plain busted with the file that `modules --busted` prints", function()
+		local function shell(script)
+			return assert(proc.run { "sh", "-c", 'cd "$0" && ' .. script, here.dir, BINARY, timeout = 120 })
+		end
+		here:write("util/check.lua", "error 'the program takes nothing from here'")
+		here:write("p.lua", "return { discover = aws.asg() }")
+		here:write("p_spec.lua", [[it("isn't slow", function() assert(testing.load "p.lua" and steady) end)]])
+		here:write("spec/q_spec.lua", "it('fails', function() assert.is_nil(testing) end)")
+		here:write("helper.lua", "print(testing and 'helped')")
+		assert.equal(0, shell([[mkdir "a b" && cp "$1" "a b" && "a b"/etcd-bootstrap modules --busted >.busted]]).status)
+		for script, expected in pairs {
+			["busted"] = { 1, "1 success / 1 failure / 0 errors" },
+			["busted --helper=helper.lua p_spec.lua"] = { 0, "helped\n.*1 success / 0 failures" },
+			[ [[busted --filter "isn't slow" -o TAP]] ] = { 0, "^ok 1 %- isn't slow\n1..1" },
+			['"$1" test p_spec.lua'] = { 0, "1 success / 0 failures" },
+		} do
+			local r = shell(script)
+			assert.equal(expected[1], r.status, r.stdout .. r.stderr)
+			assert.matches(expected[2], r.stdout)
+		end
+		assert.equal(0, shell([[mv "a b" bin && PATH="$PWD/bin:$PATH" busted p_spec.lua]]).status, "on another host")
 	end)
 
 	it("finds modules below --path, and gives testing to those who require it", function()

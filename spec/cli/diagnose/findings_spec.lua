@@ -10,20 +10,33 @@ describe("diagnose", function()
 		f = build.facts("c", "abc")
 		place = { path = "/d", wal_dir = "/wal" }
 		run = { policy = { path = "/p.lua", state_dir = "/state", etcd = { data_dir = "/d", extra = {}, tls = {}, scheme = "http" } }, place = place }
-		run.policy.keep, run.state = {}, { recall = function() end }
+		run.policy.keep, run.state, run.mode = {}, { recall = function() end }, {}
 	end)
 
 	-- Everything that is found, where the survivors are these, the furthest first.
-	local function examined(survivors, backup)
+	local function examined(survivors, backup, action)
 		local disk = { extent = function(at) return at == place and { index = 7 } end, asides = function() return 2 end, doubt = function() return "doubt" end }
-		local module = fresh("cli.diagnose.findings", { ["etcd.storage.installer"] = disk, ["etcd.storage.datadir"] = disk, ["backup.recovery.survivors"] = {
+		local module = fresh("cli.diagnose.findings", { ["etcd.storage.installer"] = disk, ["etcd.storage.datadir"] = disk, ["restore.recovery.survivors"] = {
 			lost = function() return survivors and { id = "255", members = build.members "ab", name = "" } or nil end,
 			rank = function() return survivors end,
 			backup = function() return backup end, history = function() return {} end,
 			ceiling = function() return 9 end, is_corrupt = function() return false end,
+		}, ["restore.order.exchange"] = {
+			may_serve = function(probe) return probe.code == "http" end,
+			fetch = function() return { order = { command = "restore", node = "a" } } end,
 		} })
-		return module.examine(run, { facts = f, plan = { action = "wait", reason = "" } }, {})
+		return module.examine(run, { facts = f, plan = { action = action or "wait", reason = "it waits" } }, {})
 	end
+
+	it("begins its advice with the order for which a peer has stopped", function()
+		f.probes["i-b"] = build.probe("b", "unknown", { code = "http", why = "HTTP status 404" })
+		assert.matches("b has stopped for `restore %-%-cluster` on node a.*%-%-cancel", examined().advice[1])
+	end)
+
+	it("says that nothing is wrong if the problems are only notices", function()
+		f.supervisor = { state = "boot", running = true, jobs = {} }
+		assert.same({ "wait: the supervisor is about to start etcd", "doubt" }, examined(nil, nil, "start").advice)
+	end)
 
 	it("has no cluster to restore where none is lost, or a leader may be being elected", function()
 		local d = examined()
@@ -46,12 +59,19 @@ describe("diagnose", function()
 	end)
 
 	it("recommends a restore, not a recovery, if etcd has found the only survivor's data damaged", function()
-		run.state.recall = function()
-			return { state = "person", person = "it is damaged", last_exit = { class = "data", reason = "it is damaged", at = 1 } }
-		end
+		f.supervisor = { state = "person", person = "it is damaged", last_exit = { class = "data", reason = "it is damaged", at = 1 } }
 		local d = examined({ { name = "c", mine = true } }, { needed = 1, command = "restore it" })
 		assert.same({ nil, "restore it" }, { d.recover, d.restore_command })
 		assert.no_matches("no restore is needed while the node", table.concat(d.advice, "\n"))
+	end)
+
+	it("adds the command for the whole cluster only beside a supervisor", function()
+		local survivors = { { name = "a", revision = 7, client_url = build.client "a" } }
+		local backup = { needed = 8, cluster_command = "restore all" }
+		assert.is_nil(examined(survivors, backup).cluster_command)
+		f.supervisor = { state = "start", running = true, jobs = {} }
+		assert.equal("restore all", examined(survivors, backup).cluster_command)
+		assert.equal("etcd-bootstrap recover /p.lua --cluster", examined(survivors).cluster_command)
 	end)
 
 	it("recommends a restore if no member survived, or a backup has newer data than any survivor", function()
@@ -89,6 +109,18 @@ describe("diagnose", function()
 		f.me.running = { cluster_id = build.CLUSTER, member_id = build.id "c" }
 		local d = examined()
 		assert.same({ { index = 7 }, "string" }, { d.log, type(d.after.action) })
+	end)
+
+	it("says that a cluster which has had quorum has lost it, even while the client port does not respond", function()
+		f.data_dir = { state = "member", cluster_id = build.CLUSTER, member_id = build.id "c", used = true }
+		f.me.running, f.probes["i-c"] = {}, build.etcd("c", "no-quorum", build.members "abc")
+		assert.matches("has lost quorum", examined().after.reason)
+	end)
+
+	it("recommends no recovery if only the client ports are blocked", function()
+		f.probes["i-a"] = build.probe("a", "unknown", { cluster_id = "255", why = "client port " .. build.client "a" .. ": connection refused" })
+		f.clusters = { { id = "255", quorum = false, alarms = {}, members = build.members "a" } }
+		assert.is_nil(examined({ { name = "a" } }).lost)
 	end)
 
 	it("asks for the marker, which a look does only where it could matter", function()

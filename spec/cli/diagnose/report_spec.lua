@@ -3,7 +3,7 @@
 local build = require "spec.support.build"
 local diagnosis = require "cli.diagnose.report"
 local json = require "core.json"
-local overview = require "cluster.report.status"
+local overview = require "report.status"
 
 -- What was found on machine a of three, with more fields of the diagnosis and of its facts.
 local function found(more, facts)

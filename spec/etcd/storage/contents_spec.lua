@@ -1,4 +1,4 @@
--- Comparing databases, on hand-made files. spec/integration/scratch_etcd_spec.lua compares those of real etcd.
+-- Comparing databases, on hand-made files. spec/integration/restore/scratch_etcd_spec.lua compares those of real etcd.
 -- SPDX-License-Identifier: MIT
 local bolt = require "spec.support.bolt"
 local contents = require "etcd.storage.contents"

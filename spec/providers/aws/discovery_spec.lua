@@ -1,6 +1,6 @@
 -- The provider aws: what it asks, in which order, and what it makes of the answers.
 -- SPDX-License-Identifier: MIT
-local answered = require "spec.sdk.aws.answered"
+local answered = require "spec.cloud.aws.answered"
 local build = require "spec.support.build"
 local task = require "core.task"
 local tasks = require "util.task"
@@ -9,7 +9,7 @@ local SELF <const>, B <const>, C <const> = "i-0000000a", "i-0000000b", "i-000000
 
 -- Everything that would leave this machine; the real modules are tried on real servers elsewhere.
 local said, asked
-package.loaded["sdk.aws.metadata"] = {
+package.loaded["cloud.aws.metadata"] = {
 	document = function() return said.document, said.why, said.code end,
 	get = function(path)
 		table.insert(asked, path)
@@ -18,12 +18,12 @@ package.loaded["sdk.aws.metadata"] = {
 		return text
 	end,
 }
-package.loaded["sdk.aws.identity.credentials"] = { get = function() return said.credentials, said.why, said.code end }
-package.loaded["sdk.aws.api.request"] = answered(function(o)
+package.loaded["cloud.aws.identity.credentials"] = { get = function() return said.credentials, said.why, said.code end }
+package.loaded["cloud.aws.api.request"] = answered(function(o)
 	table.insert(asked, o)
 	return said.request(o)
 end)
-package.loaded["sdk.aws.api.region"] = {}
+package.loaded["cloud.aws.api.region"] = {}
 local aws = require "providers.aws"
 
 local function machine(id, more)
@@ -75,7 +75,7 @@ describe("providers.aws", function()
 	before_each(function()
 		asked = {}
 		said = { document = { instance_id = SELF, region = "here-1" }, credentials = {}, request = everything }
-		package.loaded["sdk.aws.api.region"].get = function() return "here-1" end
+		package.loaded["cloud.aws.api.region"].get = function() return "here-1" end
 	end)
 
 	it("finds its own group in its metadata, and asks twice", function()
@@ -222,7 +222,7 @@ describe("providers.aws", function()
 
 	it("needs neither an identity nor a region of its own where it is a part of the list, and its regions are given", function()
 		said.document, said.why, said.code = nil, "no metadata", "timeout"
-		package.loaded["sdk.aws.api.region"].get = function() return nil, "no region", "missing" end
+		package.loaded["cloud.aws.api.region"].get = function() return nil, "no region", "missing" end
 		local find = aws.tags { role = "etcd", regions = { "there-1" } }
 		assert.equal("a:live b:live c:live", ids(assert(find { part = true })))
 		said.document = { instance_id = SELF }
@@ -333,6 +333,6 @@ describe("providers.aws", function()
 
 	it("offers what it asks with to policies", function()
 		assert.equal(require "sdk.aws".request, aws.request)
-		assert.equal(require "sdk.aws.s3".get, aws.s3.get)
+		assert.equal(require "cloud.aws.s3".get, aws.s3.get)
 	end)
 end)

@@ -1,7 +1,7 @@
 -- What EC2 and Auto Scaling said, put together: states, who is missing, who is forgotten.
 -- SPDX-License-Identifier: MIT
 local build = require "spec.support.build"
-local groups = require "sdk.aws.groups"
+local groups = require "cloud.aws.groups"
 local inventory = require "sdk.inventory"
 local mapping = require "providers.aws".states
 local roster = require "providers.aws.roster"

@@ -1,7 +1,7 @@
 -- Machines that a lifecycle hook holds back in their launch, and what their Auto Scaling group is told of them.
 -- SPDX-License-Identifier: MIT
 local asked, lifecycle, refusal
-package.loaded["sdk.aws.api.request"] = function(o)
+package.loaded["cloud.aws.api.request"] = function(o)
 	if o.action ~= "DescribeAutoScalingInstances" then
 		table.insert(asked, ("%s %s %s %s %s"):format(o.action, o.params.AutoScalingGroupName, o.params.LifecycleHookName,
 			o.params.InstanceId, o.params.LifecycleActionResult))

@@ -1,6 +1,6 @@
 -- Rules of security groups for the machines of other regions: which are missing, and which may be ours to remove.
 -- SPDX-License-Identifier: MIT
-local answered = require "spec.sdk.aws.answered"
+local answered = require "spec.cloud.aws.answered"
 local build = require "spec.support.build"
 local fresh = require "spec.support.fresh"
 local task = require "core.task"
@@ -53,8 +53,8 @@ local request = answered(function(o)
 end)
 
 local ingress = fresh("registrars.aws.ingress", {
-	["sdk.aws"] = fresh("sdk.aws", { ["sdk.aws.api.request"] = request,
-		["sdk.aws.instances"] = fresh("sdk.aws.instances", { ["sdk.aws.api.request"] = request }) }),
+	["sdk.aws"] = fresh("sdk.aws", { ["cloud.aws.api.request"] = request,
+		["cloud.aws.instances"] = fresh("cloud.aws.instances", { ["cloud.aws.api.request"] = request }) }),
 	task = setmetatable({ sleep = function() end }, { __index = require "util.task" }),
 })
 

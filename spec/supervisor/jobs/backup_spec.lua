@@ -1,6 +1,6 @@
 -- When the supervisor takes a backup.
 -- SPDX-License-Identifier: MIT
-local backups = require "cluster.backups"
+local backups = require "history.backups"
 local fresh = require "spec.support.fresh"
 local json = require "core.json"
 local scratch = require "spec.support.scratch"
@@ -12,7 +12,7 @@ describe("the backup job", function()
 	local job, services, options, etcd, taken, f, now
 
 	local function add(revision, at)
-		local meta = { cluster_id = "ff", revision = revision, taken = at, size = 0, sha256 = "" }
+		local meta = { cluster_id = "ff", revision = revision, taken = at, size = 0, sha256 = "", version = etcd.version }
 		local name = backups.name(meta)
 		options.to.files[name .. ".db"], options.to.files[name .. ".json"] = "", json.encode(meta)
 		return name
@@ -23,12 +23,13 @@ describe("the backup job", function()
 		job = fresh("supervisor.jobs.backup", {
 			["util.task"] = setmetatable({ now = function() return now end, time = function() return task.time() + now end },
 				{ __index = require "util.task" }),
-			["etcd.gateway"] = { via = function() return {} end }, ["backup.etcdutl"] = { warn = function() end },
+			["etcd.gateway"] = { via = function() return {} end }, ["restore.etcdutl"] = { warn = function() end },
+			["restore.replay_etcd"] = { warning = function() end },
 			["etcd.election"] = { learn = require "etcd.election".learn, tell = function(seat, _, last)
 				etcd.published, seat.published = last, last
 				return true
 			end },
-			["backup.take"] = { take = function()
+			["backup.take"] = { fork_warning = require "backup.take".fork_warning, take = function()
 				if etcd.blocked then etcd.blocked:wait() end
 				if etcd.error then return nil, etcd.error end
 				taken = taken + 1
@@ -39,7 +40,7 @@ describe("the backup job", function()
 
 	before_each(function()
 		options, etcd, taken, now = { to = stored.place {}, keep = 2, every = 1000, before_change = true }, {}, 0, 0
-		f = { keeps = true, me = {}, cluster = { id = "255", alarms = {} } }
+		f = { keeps = true, me = {}, probes = {}, cluster = { id = "255", alarms = {}, members = { { id = "1" }, { id = "2" } } } }
 		start()
 	end)
 
@@ -61,6 +62,49 @@ describe("the backup job", function()
 		now = 1010
 		step()
 		assert.equal(2, taken)
+	end)
+
+	it("reports the last backup that it remembers before it has seen quorum, and none only after reading the store", function()
+		f.data_dir = { cluster_id = "255" }
+		assert.equal("Last backup: unknown", job:report(f).summary)
+		services.state_dir.store:remember("last_backup", { cluster_id = "ee", taken = 1700000000 })
+		assert.equal("Last backup: unknown", job:report(f).summary)
+		services.state_dir.store:remember("last_backup", { cluster_id = "ff", taken = 1700000000 })
+		assert.equal("Last backup: 2023-11-14 22:13:20 UTC", job:report(f).summary)
+		services.state_dir.store:remember("last_backup", nil)
+		etcd.error = "no snapshot"
+		step()
+		assert.equal("Last backup: none", job:report(f).summary)
+	end)
+
+	it("does not report a remembered backup that is dated in the future, which would silence the alert", function()
+		f.data_dir = { cluster_id = "255" }
+		add(9, os.time() + 7200)
+		services.state_dir.store:remember("last_backup", { cluster_id = "ff", taken = os.time() + 7200 })
+		etcd.error = "no snapshot"
+		step()
+		assert.equal(0, job:report(f).metrics[1][4])
+	end)
+
+	it("takes one when a member's etcd version changes, if the WAL is archived", function()
+		local function count_with(a, b)
+			f.probes = { a = { cluster_id = "255", member_id = "1", version = a }, b = { cluster_id = "255", member_id = "2", version = b },
+				other = { cluster_id = "7", member_id = "3", version = "3.7.0" } }
+			etcd.version = a
+			step()
+			return taken
+		end
+		assert.equal(1, count_with("3.5.16", "3.5.16"))
+		assert.equal(1, count_with("3.5.16", "3.5.20"))
+		options.continuous = 10
+		assert.equal(2, count_with("3.5.16", "3.5.35"))
+		assert.equal(2, count_with("3.5.16", nil))
+		assert.equal(2, count_with("3.5.16", "3.5.35"))
+		assert.equal(3, count_with("3.5.35", "3.5.35"))
+		start()
+		assert.equal(3, count_with("3.5.35", "3.5.35"))
+		start()
+		assert.equal(4, count_with("3.5.36", "3.5.35"))
 	end)
 
 	it("publishes a backup that it finds in the store", function()
@@ -122,6 +166,22 @@ describe("the backup job", function()
 		assert.no_matches("not from the running cluster", step())
 	end)
 
+	it("fails while the store shows a fork, and goes on taking backups", function()
+		local files, record = options.to.files, { kind = "restore", cluster_id = "ee", parent = "ff", began = os.time() - 5000,
+			first_revision = 1000000010, replaces = { ff = { revision = 5 } } }
+		add(5, os.time() - 6000)
+		add(8, os.time() - 2000)
+		local meta = { cluster_id = "ee", revision = 1000000020, taken = os.time() - 2000, size = 0, sha256 = "", timeline = record }
+		local name = backups.name(meta)
+		files[name .. ".db"], files[name .. ".json"] = "", json.encode(meta)
+		step()
+		assert.same({ 1, "failed" }, { taken, job:report().condition })
+		assert.matches("`restore latest` are refused", job:report().error, 1, true)
+		files[name .. ".db"], files[name .. ".json"], now = nil, nil, 100
+		step()
+		assert.equal("ok", job:report().condition)
+	end)
+
 	it("finishes a backup across a reload, unless the store changes", function()
 		etcd.blocked = task.event()
 		step()
@@ -138,17 +198,17 @@ describe("the backup job", function()
 		it("lets a removal proceed once its backup has " .. what .. ", and begins that again after an interruption", function()
 			etcd.error = message
 			scratch.logged(function()
-				assert.is_false(job:precede_removal(f, "7"))
+				assert.is_true(job:delays_removal(f, "7"))
 				job:stop()
-				assert.is_false(job:precede_removal(f, "7"))
+				assert.is_true(job:delays_removal(f, "7"))
 				job.removal.task:join()
 			end)
-			assert.same({ true, message and 0 or 1 }, { job:precede_removal(f, "7"), taken })
+			assert.same({ false, message and 0 or 1 }, { job:delays_removal(f, "7"), taken })
 		end)
 	end
 
 	it("does not delay a removal with backup.before_change = false", function()
 		options.before_change = false
-		assert.is_true(job:precede_removal(f, "7"))
+		assert.is_false(job:delays_removal(f, "7"))
 	end)
 end)

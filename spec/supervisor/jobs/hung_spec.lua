@@ -7,10 +7,12 @@ local scratch = require "spec.support.scratch"
 local supervisor = require "spec.support.supervisor"
 
 local TIMEOUT = { verdict = "unknown", version = false }
+local REFUSED = { verdict = "refused", version = false }
+local NO_QUORUM = { verdict = "no-quorum" }
 local HEALTHY, HUNG = {}, { b = TIMEOUT }
 
 describe("keep.restart_hung", function()
-	local here, services, hung, lock, paused, recheck
+	local here, services, hung, lock, paused, recheck, connected
 
 	-- Returns why etcd is killed, if it is.
 	local function pass(clock, probes, final)
@@ -22,21 +24,31 @@ describe("keep.restart_hung", function()
 	end
 
 	before_each(function()
-		here, paused = scratch.new(), nil
+		here, paused, connected = scratch.new(), nil, true
 		services, lock = supervisor.services { keep = { restart_hung = 120 } }
 		services.run.place.snap = here:write("db", ""):match "(.*)/"
-		hung = fresh("supervisor.jobs.hung", { ["cluster.observe.reprobe"] = function() return recheck end }).new(services)
+		services.history.member = select(2, fragmented "b").b
+		local function survey(_, f)
+			for _, probe in pairs(f.probes) do probe.peers = { [services.history.member] = connected } end
+		end
+		hung = fresh("supervisor.jobs.hung", {
+			["reconcile.observe.reprobe"] = function(_, _, options)
+				assert.is_true(options.min_timeout >= 2)
+				return recheck
+			end,
+			["operations.disruption"] = fresh("operations.disruption", { ["reconcile.observe.links"] = { survey = survey } }),
+		}).new(services)
 		pass(0, HEALTHY)
 		pass(10, HUNG)
 	end)
 	after_each(function() here:remove() end)
 
-	it("restarts after the timeout, and holds the lock until the next etcd is healthy", function()
+	it("restarts after the timeout, and reports that until the next etcd is healthy", function()
 		assert.is_nil(pass(129, HUNG))
 		assert.matches("no response for 120 s", pass(130, HUNG))
 		hung:launch()
 		pass(131, HUNG)
-		assert.is_true(lock.held)
+		assert.equal("running", hung:report().condition)
 		pass(132, HEALTHY)
 		assert.same({ false, 1 }, { lock.held, services.operations.trackers.restart.done })
 	end)
@@ -44,7 +56,8 @@ describe("keep.restart_hung", function()
 	for what, probes in pairs {
 		["an unhealthy response"] = { b = { verdict = "no-quorum" } },
 		["a TLS error"] = { b = { verdict = "unknown", version = false, code = "tls" } },
-		["a loss of quorum"] = { b = TIMEOUT, c = TIMEOUT, a = { verdict = "no-quorum" } },
+		["a sign that the others need it for quorum"] = { b = TIMEOUT, c = TIMEOUT },
+		["a refused connection that no other member confirms"] = { b = REFUSED, a = NO_QUORUM, c = NO_QUORUM },
 	} do
 		it("counts again after " .. what, function()
 			assert.is_nil(pass(200, probes))
@@ -64,23 +77,50 @@ describe("keep.restart_hung", function()
 		end)
 	end
 
-	it("never restarts during start-up", function()
+	for what, probes in pairs {
+		["another member is down"] = { b = TIMEOUT, c = TIMEOUT, a = NO_QUORUM }, ["all members hang"] = { all = TIMEOUT },
+		["the others are still connected to it"] = HUNG,
+	} do
+		it("restarts without the lock if " .. what, function()
+			lock.busy = "c is repairing its member"
+			assert.is_string(pass(130, probes))
+			assert.equal("running", hung:report().condition)
+			pass(131, HEALTHY)
+			assert.equal(1, services.operations.trackers.restart.done)
+		end)
+	end
+
+	it("restarts beside an operation of this node that waits for etcd, but not while paused", function()
+		local operation = services.operations:track "rollout":begin(fragmented "b", "a change")
+		paused = true
+		assert.is_nil(pass(130, HUNG))
+		paused = nil
+		assert.is_string(pass(131, HUNG))
+		assert.equal(operation, services.operations.current)
+	end)
+
+	it("restarts during start-up only if the process is stopped", function()
 		hung:launch()
 		pass(20, HUNG)
 		assert.is_nil(pass(9999, HUNG))
+		services.etcd.suspended = true
+		pass(10000, HUNG)
+		assert.is_string(pass(10120, HUNG))
 	end)
 
-	it("waits for a pause and for the lock", function()
+	it("waits for a pause, and for the lock if etcd refuses connections but has peers", function()
 		paused = true
 		assert.is_nil(pass(200, HUNG))
 		assert.matches("paused", hung:report().detail)
 		paused, lock.busy = false, "c is upgrading etcd"
-		assert.is_nil(pass(210, HUNG))
+		assert.is_nil(pass(210, { b = REFUSED }))
 		assert.matches("c is upgrading", hung:report().detail)
+		connected = nil
+		assert.is_string(pass(220, { b = REFUSED }))
 	end)
 
 	it("releases the lock if etcd responds to the final probe", function()
-		assert.is_nil(pass(200, HUNG, HEALTHY))
+		assert.is_nil(pass(200, { b = REFUSED }, HEALTHY))
 		assert.is_false(lock.held)
 	end)
 end)

@@ -30,7 +30,7 @@ describe("the membership job", function()
 					return not etcd.fenced
 				end,
 			},
-			["cluster.reconcile"] = {
+			["reconcile.reconcile"] = {
 				take = function() return etcd.next_pass or services.history.turn end,
 				step = function(_, turn)
 					if not turn.permit or not turn.plan.member then return nil end
@@ -47,7 +47,7 @@ describe("the membership job", function()
 	local function apply(turn, backing_up)
 		services.history:pass(turn, 0)
 		return scratch.logged(function()
-			job:apply(turn, function() return not backing_up end)
+			job:change(turn, function() return not backing_up end)
 			job:step(turn.facts)
 		end)
 	end
@@ -187,6 +187,6 @@ describe("the membership job", function()
 		apply(turn)
 		local report = job:report(turn.facts)
 		assert.matches("^learner 67 at http.* is unstarted", report.detail)
-		assert.matches("etcdctl member remove 67", report.advice)
+		assert.matches("lost for good, replace it: terminate its instance", report.advice)
 	end)
 end)

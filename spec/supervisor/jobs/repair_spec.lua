@@ -13,11 +13,10 @@ describe("the repair job", function()
 		f.data_dir = { state = "member", member_id = build.id "a" }
 		services.history.facts, model = f, { decision = "repair", moves = 0 }
 		job = fresh("supervisor.jobs.repair", {
-			["cluster.observe.reprobe"] = function() return f end,
-			["cluster.observe.observe"] = {
-				begin = function() return setmetatable({}, { __close = function() end }) end, look = function() return f end,
-			},
-			["cluster.repair"] = {
+			["reconcile.observe.reprobe"] = function() return f end,
+			["reconcile.runs"] = { observing = function() return setmetatable({}, { __close = function() end }) end },
+			["reconcile.observe.observe"] = { look = function() return f end },
+			["operations.repair"] = {
 				needed = function() return model.cause and { cause = model.cause, reason = "it is wrong" } end,
 				review = function() return { action = model.decision, reason = "the rule says so" } end,
 				member = function() end, last = function() end, hand_over = function() end,
@@ -36,7 +35,7 @@ describe("the repair job", function()
 		model.cause = "outvoted"
 		job:step(f)
 		assert.same({ 1, 0 }, { #services.etcd.restarts, model.moves })
-		assert.is_true(job:rebuild(f))
+		assert.same({}, job:prepare(f))
 		assert.same({ 1, true, "running" }, { model.moves, lock.held, job:report().condition })
 	end)
 
@@ -54,8 +53,8 @@ describe("the repair job", function()
 	it("starts etcd again on its old data if the second check refuses, and backs off", function()
 		model.cause, model.refusal = "outvoted", "b is down"
 		job:step(f)
-		assert.is_true(job:rebuild(f))
-		assert.is_nil(job:rebuild(f))
+		assert.same({}, job:prepare(f))
+		assert.is_nil(job:prepare(f))
 		job:step(f)
 		assert.same({ 1, false, "b is down" }, { #services.etcd.restarts, lock.held, job:report().error })
 	end)
@@ -65,34 +64,35 @@ describe("the repair job", function()
 		job:step(f)
 		model.cause = nil
 		job:step(f)
-		assert.is_nil(job:rebuild(f))
+		assert.is_nil(job:prepare(f))
 		assert.same({ 0, false }, { model.moves, lock.held })
 	end)
 
 	it("repairs after an exit on damaged data, and after no other exit", function()
 		for _, class in ipairs { "flag", "certificate", "disk-full", "permission", "version", "crash" } do
 			assert.is_nil(crash(class))
-			assert.is_nil(job:rebuild(f))
+			assert.is_nil(job:prepare(f))
 		end
 		assert.is_true(crash "data")
-		assert.is_true(job:rebuild(f))
+		assert.same({}, job:prepare(f))
 		assert.equal(1, model.moves)
 	end)
 
 	it("does not apply an exit to another member's data", function()
 		crash "data"
 		f.data_dir.member_id = "999"
-		assert.is_nil(job:rebuild(f))
+		assert.is_nil(job:prepare(f))
 	end)
 
 	it("consults the rule again if the new copy is damaged while it still holds the lock", function()
 		crash "data"
-		job:rebuild(f)
+		job:prepare(f)
 		model.decision = "refuse"
 		crash "data"
-		assert.matches("cannot be repaired automatically: the rule says so", select(2, job:rebuild(f)))
-		assert.same({ 1, false, false }, { model.moves, lock.held, job:unblocked() })
+		local prepared = job:prepare(f)
+		assert.matches("cannot be repaired automatically: the rule says so", prepared.obstacle)
+		assert.same({ 1, false, false }, { model.moves, lock.held, prepared.gone() })
 		model.decision = "repair"
-		assert.is_true(job:unblocked())
+		assert.is_true(prepared.gone())
 	end)
 end)

@@ -14,7 +14,8 @@ end
 describe("a resize", function()
 	it("is due for a retirement or an extra member, but not to fill a vacancy", function()
 		local job = require "supervisor.jobs.resize".new((supervisor.services()))
-		assert.same({ true, true, false }, { job:due(pass("retire", 2)), job:due(pass("add", 3)), job:due(pass("add", 4)) })
+		assert.same({ true, true, false },
+			{ job:intercept(pass("retire", 2)) ~= nil, job:intercept(pass("add", 3)) ~= nil, job:intercept(pass("add", 4)) ~= nil })
 	end)
 
 	for _, case in ipairs {
@@ -31,7 +32,7 @@ describe("a resize", function()
 			local again, changed = pass(case.again or case[2], 3), nil
 			if case.refused then again.permit = nil end
 			for key, value in pairs(case.lock or {}) do lock[key] = value end
-			local job = fresh("supervisor.jobs.resize", { ["cluster.reconcile"] = {
+			local job = fresh("supervisor.jobs.resize", { ["reconcile.reconcile"] = {
 				take = function() return lock.held and again end,
 				step = function(_, turn)
 					changed = turn == again and lock.held and not case.fails or nil

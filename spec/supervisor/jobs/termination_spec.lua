@@ -12,7 +12,7 @@ local testing = require "testing"
 describe("a notice", function()
 	it("moves the leadership to a voter that works, once, since the next leader may have a notice as well", function()
 		local moved = {}
-		local notice = fresh("supervisor.jobs.termination", { ["cluster.disruption"] = fresh("cluster.disruption", {
+		local notice = fresh("supervisor.jobs.termination", { ["operations.disruption"] = fresh("operations.disruption", {
 			["etcd.gateway"] = { via = function() return {} end },
 			["etcd.members"] = { transfer = function(_, endpoint, id)
 				moved[#moved + 1] = ("%s to %s"):format(endpoint, id)
@@ -36,8 +36,8 @@ describe("a notice", function()
 			local one = { instances = { { id = "a", address = "198.51.100.1" } }, self = "a", source = source }
 			local other = { instances = { { id = "b", address = "198.51.100.2" } }, self = false, source = "static" }
 			local list = assert(all_of { function() return inventory(other) end, function() return inventory(one) end } {})
-			local notice = fresh("supervisor.jobs.termination", { ["sdk.aws.notices"] = { look = function() return { why = "replaced" } end },
-				["sdk.rest.notices"] = { google = function() return { why = "preempted" } end, azure = function() return { why = "redeployed" } end } })
+			local notice = fresh("supervisor.jobs.termination", { ["cloud.aws.notices"] = { look = function() return { why = "replaced" } end },
+				["cloud.rest.notices"] = { google = function() return { why = "preempted" } end, azure = function() return { why = "redeployed" } end } })
 			local job = notice.new((supervisor.services()))
 			scratch.logged(function() job:step({ me = {}, probes = {}, inventory = list }) end)
 			assert.equal(why, job.notice and job.notice.why)
@@ -57,6 +57,36 @@ describe("a notice", function()
 		scratch.logged(function() job:step({ me = {}, probes = {} }) end)
 		return job:due()
 	end
+
+	-- Node a of three, with the leader and the members that have quorum.
+	local function facts(leader, healthy)
+		local f, members = build.facts("a", "abc"), build.members "abc"
+		f.me.running, f.probes = { member_id = build.id "a" }, {}
+		f.cluster = { id = build.CLUSTER, leader = build.id(leader), members = members, alarms = {} }
+		for name in healthy:gmatch "." do f.probes[name] = build.etcd(name, "quorum", members) end
+		return f
+	end
+
+	it("of a requested restart is approved once this node is a follower and the others have quorum", function()
+		local approved = 0
+		told = { why = "it is restarted", approve = function() approved = approved + 1 return true end }
+		job = fresh("supervisor.jobs.termination", { ["operations.disruption"] = { hand_over = function() return true end } }).new(services)
+		for _, case in ipairs { { "a", "abc", 0 }, { "b", "ab", 0 }, { "b", "abc", 1 } } do
+			scratch.logged(job.step, job, facts(case[1], case[2]))
+			assert.equal(case[3], approved)
+		end
+	end)
+
+	it("starts the next pass at once after the handover, and when the member can leave, but not again", function()
+		told.at = os.time() + 30
+		job = fresh("supervisor.jobs.termination", { ["operations.disruption"] = { hand_over = function() return true end } }).new(services)
+		for _, case in ipairs { { "a", true }, { "a", false }, { "b", true }, { "b", false } } do
+			local hurried = false
+			services.progress = { set = function() hurried = true end }
+			scratch.logged(job.step, job, facts(case[1], "abc"))
+			assert.equal(case[2], hurried)
+		end
+	end)
 
 	it("of an end that is far off lets the member stay, however long it is known", function()
 		assert.is_false(see())

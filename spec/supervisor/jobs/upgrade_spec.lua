@@ -20,7 +20,10 @@ describe("an upgrade", function()
 		for name in ("abc"):gmatch "%l" do
 			f.probes["i-" .. name] = build.with(build.etcd(name, "quorum", members), { version = "3.5.32" })
 		end
-		services, lock = supervisor.services { upgrade = { from = "etcd-3.5" }, backup = {} }
+		local function respond() return not node.store_error and {} or nil, node.store_error end
+		local store = { what = "the store", list = respond, remove = respond,
+			put = function() return not node.backup_error or nil, node.backup_error end }
+		services, lock = supervisor.services { upgrade = { from = "etcd-3.5" }, backup = { to = store } }
 		services.history.facts, services.run.place.database = f, "/nowhere"
 		services.etcd.command = { argv = { "etcd-3.5" }, env = {} }
 		services.rolling = {
@@ -37,8 +40,10 @@ describe("an upgrade", function()
 				unfit = function(place, ...) return disowns(place.database, ...) end },
 			["etcd.gateway"] = { via = function() return {} end,
 				request = function(_, url) return { status = url == node.serves_v2 and 200 or 404 } end },
-			["cluster.launch.pending"] = { of = function() return {}, { env = {} } end },
-			["backup.take"] = { take = function()
+			["launch.pending"] = { of = function() return {}, { env = {} } end },
+			["history.origin"] = { of = function() return node.origin end },
+			["backup.take"] = { take = function(_, _, _, options)
+				assert.equal(node.origin, options and options.record)
 				if node.during_backup then node.during_backup() end
 				node.backups = node.backups + 1
 				return not node.backup_error and "a backup" or nil, node.backup_error
@@ -62,6 +67,16 @@ describe("an upgrade", function()
 		assert.same({ true, 1, "etcd -x" }, { step(), node.backups, (launch()) })
 		f.probes["i-b"].version = "3.6.4"
 		assert.same({ false, "ok" }, { step(), job:report().condition })
+	end)
+
+	it("records the origin of a restored cluster in its backup", function()
+		node.origin = { kind = "restore" }
+		assert.same({ true, 1 }, { step(), node.backups })
+	end)
+
+	it("of a drill neither writes to the store nor needs it", function()
+		node.origin, node.store_error = { kind = "restore", drill = true }, "denied"
+		assert.same({ true, 0 }, { step(), node.backups })
 	end)
 
 	it("fails without a restart while the newer etcd rejects the command", function()
@@ -88,7 +103,8 @@ describe("an upgrade", function()
 		["there is no backup store"] = { function() services.policy.backup = nil end, "requires a backup" },
 		["the cluster is two versions behind"] = { function() f.cluster.version = "3.4.0" end, "version is 3.4.0" },
 		["a member is a learner"] = { function() f.cluster.members[3].learner = true end, "c is still a learner" },
-		["a voter is unhealthy"] = { of("c", { verdict = "no-quorum" }), "c is unhealthy" },
+		["a voter is unhealthy"] = { of("c", { verdict = "no-quorum" }), "c (67) is unhealthy" },
+		["the store hangs"] = { function() node.store_error = "timed out" end, "cannot use the store: timed out" },
 		["a downgrade is in progress"] = { of("a", { downgrading = true }), "downgrade is in progress" },
 		["a member is two versions behind"] = { of("a", { version = "3.4.23" }), "a runs etcd 3.4.23" },
 		["a member has an unfit patch release"] = { of("a", { version = "3.5.16" }), "requires 3.5.32 or later" },
@@ -131,6 +147,13 @@ describe("an upgrade", function()
 			assert.matches(case[2], job:report().error, 1, true)
 		end)
 	end
+
+	it("does not take the lock for another backup until the store accepts a write", function()
+		node.backup_error = "the disk is full"
+		assert.same({ false, false, 1 }, { step(), step(), node.backups })
+		node.backup_error = nil
+		assert.is_true(step())
+	end)
 
 	it("has the older etcd take a Raft snapshot first if the newer one could not read the WAL", function()
 		node.unreadable = 7

@@ -1,4 +1,5 @@
 -- An etcd client for one node. It logs in when etcd asks for it, and has timeouts that suit a node without quorum.
+-- If the node has a field `tls`, as for http.request, the client port is reached with TLS.
 -- SPDX-License-Identifier: MIT
 local crypto = require "core.crypto"
 local etcd = require "core.etcd"
@@ -15,7 +16,8 @@ local LOGIN_ERRORS = { "user name is empty", "invalid auth token", "revision of 
 local ALL_KEYS = { key = crypto.base64(history.PREFIX), range_end = crypto.base64(history.PREFIX .. "~") }
 
 local function request(node, path, body)
-	return { url = ("http://%s:2379/v3/%s"):format(node.address, path), method = "POST", body = json.encode(body),
+	local url = ("%s://%s:2379/v3/%s"):format(node.tls and "https" or "http", node.address, path)
+	return { url = url, tls = node.tls, keep = node.tls ~= nil, method = "POST", body = json.encode(body),
 		headers = { ["Content-Type"] = "application/json", Authorization = node.token }, timeout = TIMEOUT, proxy = false }
 end
 
@@ -48,11 +50,12 @@ end
 
 ---(waits) Returns the ID of the cluster whose etcd runs on the node. The peer port responds even without quorum.
 ---@param node DisasterNode
----@return string?
+---@return string? id
+---@return boolean timed_out  etcd is paused or slow
 function client.cluster(node)
-	local response = http.request { url = ("http://%s:2380/members"):format(node.address), timeout = TIMEOUT,
+	local response, _, code = http.request { url = ("http://%s:2380/members"):format(node.address), timeout = TIMEOUT,
 		proxy = false }
-	return response and response.status == 200 and response.headers["x-etcd-cluster-id"] or nil
+	return response and response.status == 200 and response.headers["x-etcd-cluster-id"] or nil, code == "timeout"
 end
 
 ---(waits) Returns the ID of the cluster that acknowledged the write, or nil and the error.

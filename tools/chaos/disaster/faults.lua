@@ -30,6 +30,7 @@ function faults.alarm(trial, node, alarm)
 		return client.call(node, "maintenance/alarm",
 			{ action = "ACTIVATE", memberID = reported.header.member_id, alarm = alarm })
 	end, TIMEOUT)
+	timeline.alarmed = true
 	timeline.corrupt = timeline.corrupt or raised and alarm == "CORRUPT"
 end
 

@@ -1,23 +1,37 @@
--- The nodes of one sequence: their policy, instance lists, services, disks and clocks.
+-- The nodes of one sequence: their policy, instance lists, services, disks, clocks and network.
 -- SPDX-License-Identifier: MIT
 local client = require "tools.chaos.disaster.client"
+local entries = require "tools.chaos.disaster.entries"
 local fs = require "core.fs"
+local http = require "core.http"
+local json = require "core.json"
 local site = require "tools.chaos.site"
 local world = require "spec.integration.world"
 
 local fleet = {}
 
-fleet.SIZE = 3
-
 -- Without the strict check, etcd accepts a new member at once instead of after five seconds.
-local ETCD_SETTINGS = [[{ ETCD_HEARTBEAT_INTERVAL = "50", ETCD_ELECTION_TIMEOUT = "500", ETCD_BCRYPT_COST = "4",
+local ETCD_SETTINGS = [[{ ETCD_HEARTBEAT_INTERVAL = "100", ETCD_ELECTION_TIMEOUT = "700", ETCD_BCRYPT_COST = "4",
 	ETCD_STRICT_RECONFIG_CHECK = "false", ETCD_LOG_LEVEL = "error" }]]
+local KEEP = [[{ interval = 0.5, lease = 10, listen = "%s:2382", stop_timeout = 20, restart = { 0.2, 1 } }]]
 
 ---@class DisasterNode
 ---@field name string
 ---@field address string
 ---@field data string  the data directory
 ---@field listed boolean  false once it was replaced; its own instance list then stays as it was
+---@field staging boolean?  it belongs to the second environment
+---@field spare boolean?  a staging node in production's instance list
+---@field firewall ChaosCut?  between a staging node and all others
+---@field retired boolean?  a staging node that was terminated
+---@field clone {of: DisasterNode, cluster: string, registered: boolean?}?  it began with a copy of that node's disk
+---@field restore "auto"?  replaces the setup's backup.restore
+---@field started number?  when its service was last started
+---@field steady DisasterTimeline?  see serving.lua
+---@field forked DisasterTimeline?  it has reported a fork of this cluster of its own
+---@field commanded boolean?  a command is running that may stop its etcd
+---@field order DisasterOrder?  its last command with --cluster
+---@field asides table<string, true>?  the data that it had moved aside when it began to run its cluster
 ---@field sees table<string, true>  the names in its instance list
 ---@field service table?  the process of `run` or `supervise`
 ---@field finish table?  the process of `finish` that follows `run`
@@ -35,6 +49,9 @@ local ETCD_SETTINGS = [[{ ETCD_HEARTBEAT_INTERVAL = "50", ETCD_ELECTION_TIMEOUT 
 ---@class DisasterFleet
 ---@field site ChaosSite
 ---@field world table
+---@field size integer  of production
+---@field entries DisasterEntries
+---@field store ShareState  for new nodes
 ---@field nodes DisasterNode[]  also by name
 ---@field skewed integer[]  the processes that were started with a wrong clock
 local Fleet = {}
@@ -71,23 +88,38 @@ end
 ---@param node DisasterNode
 ---@param nodes DisasterNode[]
 function Fleet:show(node, nodes)
-	local entries = fleet.names(nodes)
+	local list = fleet.names(nodes)
 	node.sees = {}
-	for _, name in ipairs(entries) do node.sees[name] = true end
-	entries.desired = fleet.SIZE
-	self.world:list(entries, node.name)
+	for _, name in ipairs(list) do node.sees[name] = true end
+	list.desired = node.staging and 1 or self.size
+	self.world:list(list, node.name)
+end
+
+---Gives every listed node the current instance list.
+function Fleet:publish()
+	local visible = self:select(function(node) return node.listed or node.spare end)
+	for _, node in ipairs(self:listed()) do self:show(node, visible) end
+end
+
+---(waits) Adds an unlisted node with the next free name and a new address.
+---@return DisasterNode
+function Fleet:add()
+	local machine = self.world:machine(string.char(("a"):byte() + #self.nodes))
+	local node = { name = machine.name, address = machine.address, data = machine.data, superseded = {}, sees = {} }
+	self.site.share:set(node.name, self.store)
+	self.nodes[#self.nodes + 1], self.nodes[node.name] = node, node
+	return node
 end
 
 ---Adds nodes on new addresses until the list is full, and returns them.
 ---@return DisasterNode[]
 function Fleet:fill()
 	local added = {}
-	for i = 1, fleet.SIZE - #self:listed() do
-		local machine = self.world:machine(string.char(("a"):byte() + #self.nodes))
-		added[i] = { name = machine.name, address = machine.address, data = machine.data, listed = true, superseded = {} }
-		self.nodes[#self.nodes + 1], self.nodes[machine.name] = added[i], added[i]
+	for i = 1, self.size - #self:listed() do
+		added[i] = self:add()
+		added[i].listed = true
 	end
-	for _, node in ipairs(self:listed()) do self:show(node, self:listed()) end
+	self:publish()
 	return added
 end
 
@@ -114,6 +146,7 @@ end
 function Fleet:wipe(node)
 	self.world:wipe(node.name)
 	node.holds, node.diverged, node.rolled_back, node.blank, node.superseded = nil, nil, nil, nil, {}
+	node.forked, node.order, node.asides = nil, nil, nil
 end
 
 ---Copies the disk of a stopped node, as a volume snapshot does.
@@ -153,8 +186,75 @@ function Fleet:set_clock(node, offset)
 		FAKETIME = offset, FAKETIME_DONT_FAKE_MONOTONIC = "1", NO_FAKE_STAT = "1" }
 end
 
+---(waits) Cuts nodes off from the other nodes, but not from the DNS server.
+---@param nodes DisasterNode[]
+---@param options table  see Site:partition
+---@return ChaosCut
+function Fleet:cut(nodes, options)
+	local all = { except = self.entries.server and self.entries.server.host }
+	for key, value in pairs(options) do all[key] = value end
+	return self.site:partition(table.concat(fleet.names(nodes), " "), all)
+end
+
+---(waits) Ends every pause, store outage and cut, except the firewall of a staging node.
+function Fleet:heal()
+	local network = self.site.network
+	network.cuts, self.store = {}, "up"
+	for _, node in ipairs(self.nodes) do
+		if node.firewall then network.cuts[node.firewall] = true end
+		self.site:resume(node.name)
+	end
+	network:mend()
+	self.site.share:heal()
+end
+
+---@param node DisasterNode
+---@return boolean
+function Fleet:is_paused(node)
+	return self.site.paused[node.name] ~= nil
+end
+
+---@param node DisasterNode
+---@return boolean
+function Fleet:has_store(node)
+	return self.site.share:state(node.name) == "up"
+end
+
+---Returns whether one node gets a response from another on every port.
+---@param node DisasterNode
+---@param other DisasterNode
+---@return boolean
+function Fleet:reaches(node, other)
+	return self.site.network:reaches(node.address, other.address) and not self:is_paused(other)
+end
+
+---Returns whether a node reaches every other one that runs its cluster.
+---@param node DisasterNode
+---@return boolean
+function Fleet:reaches_members(node)
+	return not self:select(function(other)
+		return other.cluster == node.cluster and not other.clone and not self:reaches(node, other)
+	end)[1]
+end
+
+---@param node DisasterNode
+---@return boolean
+function Fleet:reaches_dns(node)
+	return self.entries.server ~= nil and self.site.network:reaches(node.address, self.entries.server.host)
+end
+
+---(waits) Returns the jobs that the node's supervisor reports.
+---@param node DisasterNode
+---@return {name: string, condition: string}[]
+function fleet.jobs(node)
+	local response = http.request { url = ("http://%s:2382/status"):format(node.address), timeout = 2, proxy = false }
+	local status = response and json.decode(response.body)
+	return status and status.supervise and status.supervise.jobs or {}
+end
+
 ---Kills every process and deletes every file.
 function Fleet:close()
+	self.entries:close()
 	self.site:close()
 	for _, pid in ipairs(self.skewed) do -- libfaketime leaves these behind if a process is killed
 		fs.remove("/dev/shm/faketime_shm_" .. pid)
@@ -162,19 +262,27 @@ function Fleet:close()
 	end
 end
 
+-- Releases that lack backup.continuous reject the key, whatever its value.
+local function backup_policy(self, setup, node)
+	return ("{ to = directory { path = %q }, keep = %d, restore = %q%s%s }"):format(
+		self.site.share:path(node.name) .. "/backups", setup.schedule and 6 or 2, node.restore or setup.restore,
+		setup.archive and ", continuous = 0.5" or "", setup.schedule and ", every = 6" or "")
+end
+
 ---@param setup DisasterSetup
 ---@return DisasterFleet
 function fleet.new(setup)
 	local place = site.new(setup.command)
 	local w = place.world
-	world.write(w.root .. "/password", client.PASSWORD)
-	w.etcd = { connect_timeout = "1", probe_timeout = "1", extra = ETCD_SETTINGS, user = ("%q"):format(client.USER),
+	local self = setmetatable({ site = place, world = w, size = setup.single and 1 or setup.five and 5 or 3,
+		entries = entries.new(place, setup), store = "up", nodes = {}, skewed = {} }, Fleet)
+	assert(fs.write(w.root .. "/password", client.PASSWORD, { mode = "0600" }))
+	w.etcd = { connect_timeout = "1", probe_timeout = "3", extra = ETCD_SETTINGS, user = ("%q"):format(client.USER),
 		password_file = ("%q"):format(w.root .. "/password") }
-	w.policy.finish, w.policy.interval, w.policy.timeout = "true", "0.3", "600"
-	w.policy.backup = ("{ to = directory { path = %q }, keep = 2, restore = %q, continuous = %s }")
-		:format(w.root .. "/store", setup.restore, setup.archive and 0.3)
-	w.policy.marker = setup.marker and ("file { path = %q }"):format(w.root .. "/marker.json") or nil
-	return setmetatable({ site = place, world = w, nodes = {}, skewed = {} }, Fleet)
+	w.policy.finish, w.policy.interval, w.policy.timeout = "true", "0.5", "600"
+	function w.policy.keep(machine) return KEEP:format(machine.address) end
+	function w.policy.backup(machine) return backup_policy(self, setup, self.nodes[machine.name]) end
+	return self
 end
 
 return fleet

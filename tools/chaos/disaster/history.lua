@@ -14,6 +14,17 @@ history.PREFIX = "write/"
 ---@field first integer  no write before this one went to this timeline
 ---@field inherited Writes  what it began with
 ---@field watched integer?  the highest revision that the watcher received
+---@field origin DisasterOrigin
+---@field served_at number?  when its last acknowledged write was sent
+---@field resumed_at number?  when it last began to serve after a long outage
+---@field disturbed_at number?  when a fault last hit it
+---@field steady_since number?  see serving.lua
+---@field answering_since number?  likewise
+---@field may_take_back table<DisasterEntry, boolean>  it was serving when it lost that entry
+---@field checked table  what serving.lua need not check again
+---@field abandoned boolean?  the operator has given it up for another cluster
+---@field successor DisasterTimeline?  that an order has replaced it with
+---@field alarmed boolean?  an alarm was raised
 ---@field since number?  when it first had quorum, unless the store has been down since then
 ---@field recorded boolean?  the store has had the chance to learn of it
 ---@field corrupt boolean?  it has a CORRUPT alarm
@@ -59,13 +70,13 @@ function History:allocate()
 end
 
 ---@param id string
----@param cause string
----@param parent DisasterTimeline?
+---@param origin DisasterOrigin
 ---@param inherited Writes
 ---@return DisasterTimeline
-function History:begin(id, cause, parent, inherited)
+function History:begin(id, origin, inherited)
 	self.count = self.count + 1
-	self.timelines[id] = { id = id, cause = cause, parent = parent, inherited = inherited, first = self.next }
+	self.timelines[id] = { id = id, origin = origin, cause = origin.cause, parent = origin.parent,
+		inherited = inherited, first = self.next, may_take_back = {}, checked = {} }
 	return self.timelines[id]
 end
 
@@ -96,6 +107,14 @@ function History:lost(data, other, source)
 	end
 	table.sort(lost)
 	return lost
+end
+
+---Returns the number of acknowledged writes that one timeline has and another lacks.
+---@param timeline DisasterTimeline
+---@param other DisasterTimeline
+---@return integer
+function History:ahead(timeline, other)
+	return #self:lost(self:expected(other), self:expected(timeline))
 end
 
 ---@return DisasterHistory

@@ -7,11 +7,20 @@ local sequence = {}
 
 sequence.VERSIONS = { "3.4", "3.5", "3.6", "3.7" }
 
+local FLAGS = { "marker", "archive", "schedule", "name", "single", "five", "orders" }
+local THEMES = { "disks", "partitions", "staging", "orders", "orders", "partitions", "staging", "orders", "disks",
+	"orders", "partitions", "staging", "orders" }
+
 ---@class DisasterSetup
 ---@field command "run"|"supervise"
 ---@field restore "auto"|"manual"  the policy's backup.restore
 ---@field marker boolean
 ---@field archive boolean  the policy has backup.continuous
+---@field schedule boolean  a backup is due every few seconds
+---@field name boolean  the policy registers a DNS name
+---@field single boolean  production has one node instead of three
+---@field five boolean  it has five
+---@field orders boolean  the operator prefers the commands with --cluster
 ---@field version string  of etcd, unless ETCD is set
 
 ---@class DisasterSequence
@@ -21,10 +30,10 @@ sequence.VERSIONS = { "3.4", "3.5", "3.6", "3.7" }
 ---@param played DisasterSequence
 ---@return string
 function sequence.format(played)
-	local setup = played.setup
-	local head = ("%s %s %s%s%s"):format(setup.command, setup.restore, setup.marker and "marker " or "",
-		setup.archive and "archive " or "", setup.version)
-	return table.concat({ head, table.unpack(played.steps) }, "; ")
+	local head = { played.setup.command, played.setup.restore }
+	for _, flag in ipairs(FLAGS) do head[#head + 1] = played.setup[flag] and flag or nil end
+	table.insert(head, played.setup.version)
+	return table.concat({ table.concat(head, " "), table.unpack(played.steps) }, "; ")
 end
 
 ---@param text string
@@ -34,36 +43,45 @@ function sequence.parse(text)
 	for step in text:gmatch "[^;%s][^;]*" do table.insert(steps, (step:gsub("%s+$", ""))) end
 	local head = table.remove(steps, 1) or ""
 	local command, restore, version = head:match "^(%l+) (%l+) .-(3%.%d)$"
-	local setup = { command = command, restore = restore, version = version, marker = head:find " marker " ~= nil,
-		archive = head:find " archive " ~= nil }
+	local setup = { command = command, restore = restore, version = version }
+	for _, flag in ipairs(FLAGS) do setup[flag] = head:find(" " .. flag .. " ") ~= nil end
 	assert((command == "run" or command == "supervise") and (restore == "auto" or restore == "manual")
 		and sequence.format { setup = setup, steps = {} } == head,
-		"a sequence begins with `run|supervise auto|manual [marker] [archive] VERSION`, such as `run auto 3.5`")
+		"a sequence begins with `run|supervise auto|manual [marker] [archive] [schedule] [name] [single] [five] "
+			.. "[orders] VERSION`")
 	return { setup = setup, steps = steps }
 end
 
----Splits a step into its name, its node names and its other argument.
+---Splits a step into its name, its node names and its other arguments.
 ---@param step string
----@return string, string[], string?
+---@return string, string[], string[]
 function sequence.split(step)
 	local name, rest = step:match "^(%S+)(.*)$"
-	local nodes, argument = {}, nil
-	for word in rest:gmatch "%S+" do
-		if word:find "^%l$" then table.insert(nodes, word) else argument = word end
-	end
-	return name, nodes, argument
+	local nodes, arguments = {}, {}
+	for word in rest:gmatch "%S+" do table.insert(word:find "^%l$" and nodes or arguments, word) end
+	return name, nodes, arguments
 end
 
----Returns the setup of a seed. Any 32 consecutive seeds cover every combination of version, command, restore and
----marker. Half of them have `archive`: most of those under `supervise`, since `run` archives nothing.
+---Returns what a seed's steps concentrate on.
+---@param seed integer
+---@return "disks"|"partitions"|"staging"|"orders"
+function sequence.theme(seed)
+	return THEMES[seed % #THEMES + 1]
+end
+
+---Returns the setup of a seed. Consecutive seeds cycle through the combinations. Most seeds about the network run
+---`supervise`, since only a supervisor acts on a running cluster.
 ---@param seed integer
 ---@return DisasterSetup
 function sequence.setup(seed)
 	local function bit(n) return (seed >> n) & 1 end
-	local supervised, exception = bit(0) ~= bit(2), (seed // 8 + seed // 2) % 4 == 2
+	local theme = sequence.theme(seed)
+	local supervised = theme == "orders" or bit(0) ~= bit(2) or theme ~= "disks" and seed % 3 > 0
 	return { version = sequence.VERSIONS[seed % 4 + 1], command = supervised and "supervise" or "run",
 		restore = bit(1) == bit(3) and "auto" or "manual", marker = bit(0) ~ bit(1) ~ bit(4) == 1,
-		archive = supervised ~= exception }
+		archive = supervised and seed % 7 < 4, schedule = supervised and theme == "staging", name = true,
+		single = theme == "staging" and seed % 11 < 3, five = theme == "orders" and seed % 5 == 0,
+		orders = theme == "orders" or supervised and seed % 5 < 2 }
 end
 
 return sequence

@@ -1,7 +1,8 @@
--- The backup store as the test sees it: which backups and archive files appeared, what they hold, and outages.
+-- The backup store as the test sees it: which backups and archive files appeared, and what they hold.
 -- SPDX-License-Identifier: MIT
 local fs = require "core.fs"
 local history = require "tools.chaos.disaster.history"
+local task = require "core.task"
 local world = require "spec.integration.world"
 
 local store = {}
@@ -10,32 +11,24 @@ local store = {}
 ---@field name string
 ---@field cluster string
 ---@field writes Writes
+---@field at number  when it appeared
 ---@field flaw string?  why it is not a good backup
 ---@field deleted boolean?
 ---@field revision integer?  at the end of an archive file
 
 ---@class DisasterStore
----@field path string  a symbolic link, which points at a regular file during an outage
 ---@field directory string
----@field down boolean?
 ---@field backups DisasterBackup[]  in the order of their appearance, whatever their dates say
 ---@field chunks DisasterBackup[]  likewise of the WAL archive, including those that were packed or have expired
 ---@field by_name table<string, DisasterBackup>
 local Store = {}
 Store.__index = Store
 
----@param state "up"|"down"
-function Store:set(state)
-	self.down = state == "down"
-	world.succeed("ln", "-s", self.directory .. (self.down and ".outage" or ""), self.path .. ".new")
-	assert(os.rename(self.path .. ".new", self.path))
-end
-
 local function note_chunk(self, file)
 	local cluster, revision = file:match "^(%x+)%-%d+%-%d+%-%d+%-(%d+)%-%w+%.wal$"
 	local bytes = cluster and not self.by_name[file] and world.read(self.directory .. "/" .. file)
 	if not bytes then return end
-	self.by_name[file] = { name = file, cluster = cluster, writes = history.writes_in(bytes),
+	self.by_name[file] = { name = file, cluster = cluster, writes = history.writes_in(bytes), at = task.now(),
 		revision = math.tointeger(tonumber(revision)) }
 	table.insert(self.chunks, self.by_name[file])
 end
@@ -48,7 +41,7 @@ function Store:scan(flaw)
 		local name, cluster = file:match "^((%x+)%-%d+%-%w+)%.json$"
 		local bytes = name and not self.by_name[name] and world.read(("%s/%s.db"):format(self.directory, name))
 		if bytes then
-			local backup = { name = name, cluster = cluster, writes = history.writes_in(bytes) }
+			local backup = { name = name, cluster = cluster, writes = history.writes_in(bytes), at = task.now() }
 			backup.flaw, self.by_name[name] = flaw(backup), backup
 			table.insert(self.backups, backup)
 		end
@@ -69,22 +62,17 @@ function Store:good()
 end
 
 ---Returns the good backups and the chunks: all that a new cluster must not be older than.
----@param chunks integer?  only so many of the first chunks
 ---@return DisasterBackup[]
-function Store:holdings(chunks)
+function Store:holdings()
 	local list = self:good()
-	return table.move(self.chunks, 1, chunks or #self.chunks, #list + 1, list)
+	return table.move(self.chunks, 1, #self.chunks, #list + 1, list)
 end
 
----@param root string
+---@param directory string
 ---@return DisasterStore
-function store.new(root)
-	local self = setmetatable({ path = root .. "/store", directory = root .. "/backups", backups = {}, chunks = {},
-		by_name = {} }, Store)
-	assert(fs.mkdir(self.directory))
-	world.write(self.directory .. ".outage", "")
-	self:set "up"
-	return self
+function store.new(directory)
+	assert(fs.mkdir(directory))
+	return setmetatable({ directory = directory, backups = {}, chunks = {}, by_name = {} }, Store)
 end
 
 return store

@@ -4,6 +4,8 @@ local client = require "tools.chaos.disaster.client"
 local fleet = require "tools.chaos.disaster.fleet"
 local history = require "tools.chaos.disaster.history"
 local invariants = require "tools.chaos.disaster.invariants"
+local json = require "core.json"
+local serving = require "tools.chaos.disaster.serving"
 local store = require "tools.chaos.disaster.store"
 local task = require "core.task"
 local workload = require "tools.chaos.disaster.workload"
@@ -19,11 +21,13 @@ local QUIET, SETTLE_TIMEOUT = 1.5, 12 -- seconds
 ---@field fleet DisasterFleet
 ---@field store DisasterStore
 ---@field history DisasterHistory
----@field origins table<string, DisasterOrigin>  of the clusters that commands created, by ID
+---@field origins table<string, DisasterOrigin>  by cluster ID
+---@field owners table<DisasterEntry, string>  cluster IDs
 ---@field recovering {node: DisasterNode, origin: DisasterOrigin}?  the `recover` that is running
+---@field orders table<DisasterNode|string, string>  each node's last ordered successor, and what each of those replaces
+---@field cancelled table<string, true>  the successors of cancelled orders
 ---@field tasks table<DisasterNode|string, Task>
 ---@field skipped Writes?  what a diverged member lacks, while a majority contradicts it
----@field chunks_at_start integer?  in the store when a service was last started; an automatic restore sees those
 ---@field auth boolean?  authentication was enabled
 ---@field violation Violation?  the first
 ---@field began number
@@ -56,7 +60,10 @@ end
 function Trial:scan_store()
 	self.store:scan(function(backup)
 		local timeline = self.history.timelines[backup.cluster]
-		if timeline then timeline.recorded = true end
+		if timeline then timeline.recorded, timeline.origin.saved = true, true end
+		if timeline and timeline.origin.drill then
+			self:report(invariants.violation("6 (a drill wrote to the store)", "the store holds %s", backup.name))
+		end
 		if timeline and timeline.corrupt then return "CORRUPT alarm" end
 		for number in pairs(self.skipped or {}) do
 			if self.history.acknowledged[number] == backup.cluster and not backup.writes[number] then
@@ -83,7 +90,7 @@ function Trial:await(condition, seconds)
 		self:check()
 		local value = condition()
 		if value then return value end
-		task.sleep(0.1)
+		task.sleep(0.2)
 	until task.now() > deadline
 end
 
@@ -92,15 +99,57 @@ local function visible_successor(self, node)
 	local old = self.history.timelines[node.holds]
 	for _, other in ipairs(self:serving()) do
 		local timeline = self.history.timelines[other.cluster]
-		local provable = timeline.cause == "recover" and timeline.parent == old or timeline.recorded and not self.store.down
-		if node.sees[other.name] and provable and history.descends(timeline, old) and client.writes(other) then
+		local provable = timeline.cause == "recover" and timeline.parent == old
+			or timeline.recorded and self.fleet:has_store(node)
+		local visible = node.sees[other.name] and self.fleet:reaches(node, other) and not timeline.origin.drill
+		if visible and provable and history.descends(timeline, old) and client.writes(other) then
 			return timeline
 		end
 	end
 end
 
-local function has_decided(node)
-	return node.cluster or not fleet.running(node) or node.service:log():find("--rejoin", 1, true)
+-- Returns the successor that the node has recorded for its data.
+local function recorded_successor(self, node)
+	local record = json.decode(world.read(node.data .. ".state/superseded.json") or "")
+	return record and record.cluster_id == node.holds and self.history.timelines[record.by] or nil
+end
+
+local function has_decided(self, node)
+	return node.cluster or not fleet.running(node) or recorded_successor(self, node)
+end
+
+local function is_isolated(self, node)
+	local network = self.fleet.site.network
+	return not self.fleet:select(function(other)
+		return other.name ~= node.name and other.cluster == node.cluster and not other.clone
+			and (network:reaches(node.address, other.address) or network:reaches(other.address, node.address))
+	end)[1]
+end
+
+---Records that a fault may have cost the clusters of these nodes their quorum. That of an isolated node keeps it.
+---@param nodes DisasterNode[]
+function Trial:disturb(nodes)
+	for _, node in ipairs(nodes) do
+		local timeline = self.history.timelines[node.cluster]
+		if timeline and (node.steady or not timeline.steady_since or not is_isolated(self, node)) then
+			timeline.disturbed_at, timeline.steady_since, timeline.answering_since = task.now(), nil, nil
+			for _, other in ipairs(self.fleet.nodes) do other.steady = other.steady ~= timeline and other.steady or nil end
+		end
+	end
+end
+
+---(waits) Applies a fault to these nodes.
+---@param nodes DisasterNode[]
+---@param fault fun()
+function Trial:inject(nodes, fault)
+	local before = {}
+	for i, node in ipairs(nodes) do
+		before[i] = { name = node.name, address = node.address, cluster = node.cluster, steady = node.steady }
+	end
+	self:disturb(nodes)
+	fault()
+	self:disturb(before)
+	for _, node in ipairs(self.fleet.nodes) do node.serving = node.steady and node.serving end
 end
 
 ---Starts the service on the nodes where it is not running.
@@ -114,14 +163,13 @@ function Trial:start(nodes, ...)
 	for _, node in ipairs(nodes) do
 		if not fleet.running(node) then
 			self:stop { node }
-			self.chunks_at_start = #self.store.chunks
-			node.service = self.fleet:spawn(node, self.setup.command, ...)
+			node.started, node.service = task.now(), self.fleet:spawn(node, self.setup.command, ...)
 			self.tasks[node] = background(self, workload.write, node)
 		end
 	end
 	for node, successor in pairs(successors) do
 		local old = node.holds
-		self:await(function() return has_decided(node) end, SETTLE_TIMEOUT)
+		self:await(function() return has_decided(self, node) end, SETTLE_TIMEOUT)
 		if old and node.cluster == old and visible_successor(self, node) then node.superseded[old] = successor end
 	end
 end
@@ -130,13 +178,36 @@ end
 ---@param nodes DisasterNode[]
 function Trial:stop(nodes)
 	self:scan_store()
-	for _, node in ipairs(nodes) do
-		if self.tasks[node] then self.tasks[node]:cancel() end
-		if node.cluster then self.skipped = nil end
-		self.tasks[node] = nil
-		self.fleet:kill(node)
+	self:inject(nodes, function()
+		for _, node in ipairs(nodes) do
+			if self.tasks[node] then self.tasks[node]:cancel() end
+			if node.cluster then self.skipped = nil end
+			self.tasks[node] = nil
+		end
+		for _, node in ipairs(nodes) do self.fleet:kill(node) end
+	end)
+end
+
+-- Returns where a process and its children are waiting.
+local function whereabouts(pid)
+	local function proc(name) return (world.read(("/proc/%s/%s"):format(pid, name)) or ""):gsub("%s+$", "") end
+	local lines = { ("%s\n%s\n%s"):format(proc "stat", proc "syscall", proc "stack") }
+	for child in proc(("task/%s/children"):format(pid)):gmatch "%d+" do table.insert(lines, whereabouts(child)) end
+	return table.concat(lines, "\n")
+end
+
+---(waits) Waits for a command. Returns its exit status, its stdout, and all of its output.
+---@param run table
+---@param text string  its arguments
+---@param seconds number  on an idle machine
+---@return integer, string, string
+function Trial:await_command(run, text, seconds)
+	local ended, status = pcall(run.exit, run, seconds)
+	if not ended then
+		error(invariants.violation("5 (a command hangs)", "%s$ %s\n%s%s", run.name, text, run:log(), whereabouts(run.pid)), 0)
 	end
-	for _, node in ipairs(self.fleet.nodes) do node.serving = nil end
+	self:log("%s$ %s: status %d %s", run.name, text, status, run:log():match "([^\n]*)\n*$")
+	return status, run:stdout(), run:stdout() .. run:log()
 end
 
 ---(waits) Runs an etcd-bootstrap command on a node. Returns its exit status, its stdout, and all of its output.
@@ -144,19 +215,33 @@ end
 ---@param ... string  the command and its arguments
 ---@return integer, string, string
 function Trial:command(node, ...)
-	local run = self.fleet:spawn(node, ...)
-	local status = run:exit(30)
-	self:log("%s$ %s: status %d %s", node.name, table.concat({ ... }, " "), status, run:log():match "([^\n]*)\n*$")
-	return status, run:stdout(), run:stdout() .. run:log()
+	return self:await_command(self.fleet:spawn(node, ...), table.concat({ ... }, " "), 30)
 end
 
--- A node that advises `recover --rejoin` has seen the successor. The message names the old cluster first.
-local function note_superseded(self, node)
-	for line in node.service:log():gmatch "[^\n]+" do
-		local old, new = (line:find("--rejoin --yes", 1, true) and line or ""):match "cluster (%x+)%f[%W].-cluster (%x+)"
-		local successor = self.history.timelines[new]
-		if successor and old == node.holds and not node.cluster then node.superseded[old] = successor end
+local function without_nulls(value)
+	if value == json.null then return nil end
+	for key, field in pairs(type(value) == "table" and value or {}) do value[key] = without_nulls(field) end
+	return value
+end
+
+---(waits) Returns the output of `diagnose --json` on a node, without its null fields.
+---@param node DisasterNode
+---@return table
+function Trial:diagnose(node)
+	local run = self.fleet:spawn(node, "diagnose", "--json")
+	run:exit(30)
+	local report = assert(json.decode(run:stdout()), "diagnose printed no JSON: " .. run:log())
+	local advice = table.concat(report.advice, " | ")
+	self:log("%s$ diagnose: %s", node.name, advice)
+	if os.getenv "BINARY" and not report.successor and not report.fork and advice:find("--rejoin --yes", 1, true) then
+		report.successor = { responds = not advice:find("--override superseded", 1, true) } -- 0.3.0 has only the text
 	end
+	return without_nulls(report)
+end
+
+local function note_superseded(self, node)
+	local successor = node.service and not node.cluster and recorded_successor(self, node)
+	if successor then node.superseded[node.holds] = successor end
 end
 
 -- Returns a string that changes when anything happens, and whether every running node serves.
@@ -194,8 +279,9 @@ function Trial:settle()
 		return task.now() - since > (complete and 0.3 or QUIET)
 	end, SETTLE_TIMEOUT)
 	for _, node in ipairs(self:serving()) do check_data(self, node) end
-	for _, node in ipairs(self.fleet:select(function(node) return node.service end)) do note_superseded(self, node) end
+	for _, node in ipairs(self.fleet.nodes) do note_superseded(self, node) end
 	self.fleet:reclaim_space()
+	serving.check(self)
 	self:check()
 end
 
@@ -214,8 +300,10 @@ end
 function Trial:bootstrap()
 	self:start(self.fleet:fill())
 	self.tasks.watcher = background(self, workload.watch)
+	self.tasks.monitor = background(self, serving.monitor)
 	assert(self:await(function() return self:healthy() end, 120), "the first cluster did not become healthy")
 	assert(self:await(function() return self:command(self.fleet.nodes.a, "backup") == 0 end, 30), "cannot take a backup")
+	assert(not self.setup.name or self:await(function() return self.owners.name end, 60), "the name was not registered")
 	self:settle()
 end
 
@@ -232,8 +320,9 @@ end
 ---@return DisasterTrial
 function trial.new(setup)
 	local nodes = fleet.new(setup)
-	local self = setmetatable({ setup = setup, fleet = nodes, store = store.new(nodes.world.root), history = history.new(),
-		origins = {}, tasks = {}, began = task.now() }, Trial)
+	local self = setmetatable({ setup = setup, fleet = nodes, store = store.new(nodes.site.share.directory .. "/backups"),
+		history = history.new(), origins = {}, owners = {}, orders = {}, cancelled = {}, tasks = {},
+		began = task.now() }, Trial)
 	self:log("%s on etcd %s in %s", world.binary, world.etcd_version(), nodes.world.root)
 	return self
 end

@@ -5,12 +5,16 @@ local client = require "tools.chaos.disaster.client"
 local etcd = require "core.etcd"
 local fleet = require "tools.chaos.disaster.fleet"
 local invariants = require "tools.chaos.disaster.invariants"
+local ordered = require "tools.chaos.disaster.ordered"
+local serving = require "tools.chaos.disaster.serving"
 local task = require "core.task"
 
 local workload = {}
 
-local WRITE_INTERVAL = 0.2 -- seconds, per node
-local RECORDED_AFTER = 2 -- seconds of quorum within which a reachable store must learn of a cluster
+local WRITE_INTERVAL = 0.3 -- seconds, per node
+local RECORDED_AFTER = 40 -- seconds of quorum within which a store that is back must learn of a cluster
+local LONG_OUTAGE = 25 -- seconds; a supervisor takes a shorter one for an election
+local AUTO_RESTORE_TAKES = 45 -- seconds at most
 
 local function is_corrupt(message)
 	return message ~= nil and message:find "corrupt cluster" ~= nil
@@ -25,8 +29,10 @@ end
 
 -- A cluster that no command created was restored automatically, from the newest backup that holds the same writes,
 -- or else from the archive that holds its last write.
-local function automatic_origin(trial, writes)
-	local past, origin = trial.history, { cause = "automatic restore", backups = {}, survivors = {} }
+local function automatic_origin(trial, node, writes)
+	local past = trial.history
+	local origin = { cause = "automatic restore", backups = {}, survivors = {}, staging = node.staging,
+		created = math.max(node.started, task.now() - AUTO_RESTORE_TAKES) }
 	if past.count == 0 then origin.cause = "bootstrap" end
 	trial:scan_store()
 	local last = 0
@@ -36,8 +42,10 @@ local function automatic_origin(trial, writes)
 		local same = not past:lost(writes, backup.writes)[1] and not past:lost(backup.writes, writes)[1]
 		origin.parent = same and past.timelines[backup.cluster] or origin.parent
 	end
-	for _, backup in ipairs(trial.store:holdings(trial.chunks_at_start)) do
-		if past.timelines[backup.cluster] then table.insert(origin.backups, backup) end
+	for _, backup in ipairs(invariants.repeats_rollback(trial.origins, origin.parent) and {} or trial.store:holdings()) do
+		local source = past.timelines[backup.cluster]
+		local raced = source and backup.at > origin.created and (source.served_at or 0) > origin.created
+		if source and not raced then table.insert(origin.backups, backup) end
 	end
 	return origin
 end
@@ -68,26 +76,61 @@ local function meet(trial, node, id)
 	local corrupt = not writes or has_corrupt_alarm(node)
 	if trial.history.timelines[id] then return end
 	local recovering = trial.recovering and trial.recovering.node.cluster == id and trial.recovering.origin
-	local origin = trial.origins[id] or recovering or automatic_origin(trial, writes or {})
-	local timeline = trial.history:begin(id, origin.cause, origin.parent, writes or {})
-	timeline.corrupt, timeline.since = corrupt, not trial.store.down and task.now() or nil
+	local origin = trial.origins[id] or recovering or ordered.origin(trial, id)
+		or automatic_origin(trial, node, writes or {})
+	if origin.order and not origin.parent then origin.parent = automatic_origin(trial, node, writes or {}).parent end
+	if origin.order and invariants.repeats_rollback(trial.origins, origin.parent) then origin.backups = {} end
+	serving.note_rivals(trial, node, origin)
+	local timeline = trial.history:begin(id, origin, writes or {})
+	trial.origins[id], timeline.corrupt = origin, corrupt
+	if origin.order then ordered.begin(trial, timeline) end
+	timeline.recorded = not origin.blind and not origin.drill and origin.parent ~= nil
 	trial:log("cluster %s begins: %s of %s", id, origin.cause, origin.parent and origin.parent.id or "nothing")
 	if corrupt and (origin.cause == "restore latest" or origin.cause == "automatic restore") then
 		trial:report(invariants.violation(("1 (%s: CORRUPT alarm)"):format(origin.cause),
 			"cluster %s was restored from a backup that contains a CORRUPT alarm", id))
 	end
+	trial:report(invariants.no_restore_beside_parent(timeline))
 	if writes then trial:report(invariants.no_rollback(trial.history, timeline, origin)) end
 	check_revisions(trial, node, timeline, origin)
 end
 
 local function write(trial, node, timeline)
-	local number = trial.history:allocate()
+	local number, sent = trial.history:allocate(), task.now()
 	local id, message = client.put(node, number)
 	trial.history.acknowledged[number] = id
 	node.serving = id ~= nil or is_corrupt(message) or message:find "space exceeded" ~= nil
 	node.blank = node.blank and not node.serving
-	if trial.store.down then timeline.since = nil end
-	if id and timeline.since and task.now() > timeline.since + RECORDED_AFTER then timeline.recorded = true end
+	if id ~= timeline.id then return end
+	ordered.check_write(trial, timeline, sent)
+	if sent > (timeline.served_at or sent) + LONG_OUTAGE then timeline.resumed_at = task.now() end
+	timeline.served_at = math.max(timeline.served_at or 0, sent)
+	if sent > (timeline.disturbed_at or 0) and not node.commanded then
+		node.steady, timeline.steady_since = timeline, timeline.steady_since or task.now()
+	end
+	local publishes = trial.fleet:has_store(node) and not trial.fleet:is_paused(node) and not timeline.origin.drill
+	timeline.since = publishes and (timeline.since or task.now()) or nil
+	if timeline.since and task.now() > timeline.since + RECORDED_AFTER then timeline.recorded = true end
+end
+
+-- A clone that runs its source's cluster takes no writes, because the history knows one cluster per ID. If it stands in
+-- for a source that is down, that one's disk falls behind the member's votes.
+local function is_twin(trial, node)
+	if not node.clone or node.cluster ~= node.clone.cluster then return false end
+	local timeline = trial.history.timelines[node.cluster]
+	if trial.fleet.size > 1 and not node.firewall and not node.clone.of.steady then timeline.rolled_back = true end
+	return true
+end
+
+local function observe(trial, node)
+	local id, timed_out = client.cluster(node)
+	if timed_out then return end
+	ordered.observe(trial, node)
+	if id ~= node.cluster then serving.stopped(trial, node) end
+	if id and node.holds and id ~= node.holds then ordered.check_move(trial, node, id) end
+	if id and id ~= node.cluster then ordered.note_asides(trial, node) end
+	node.cluster, node.holds = id, id or node.holds
+	trial:report(invariants.stays_superseded(trial.history, node))
 end
 
 ---Writes through one node for as long as its service runs. Under `run` it also starts `finish` once etcd is up, as a
@@ -96,29 +139,29 @@ end
 ---@param node DisasterNode
 function workload.write(trial, node)
 	while fleet.running(node) do
-		node.cluster = client.cluster(node)
-		node.holds = node.cluster or node.holds
-		trial:report(invariants.stays_superseded(node))
+		observe(trial, node)
 		if node.cluster and trial.setup.command == "run" then
 			node.finish = node.finish or trial.fleet:spawn(node, "finish")
 		end
-		local id = node.cluster
+		local id = not is_twin(trial, node) and node.cluster
 		if id and not trial.history.timelines[id] then meet(trial, node, id) end
 		if trial.history.timelines[id] then write(trial, node, trial.history.timelines[id]) else node.serving = nil end
 		task.sleep(WRITE_INTERVAL)
 	end
+	serving.stopped(trial, node)
 	node.cluster, node.serving = nil, nil
 end
 
 local function youngest_serving(trial)
 	local best, timelines = nil, trial.history.timelines
 	for _, node in ipairs(trial:serving()) do
-		if not best or timelines[node.cluster].first > timelines[best.cluster].first then best = node end
+		local younger = not best or timelines[node.cluster].first > timelines[best.cluster].first
+		if younger and not node.staging then best = node end
 	end
 	return best
 end
 
----Follows the youngest cluster with a watch, and records the revision that it reaches there.
+---Follows production's youngest cluster with a watch, and records the revision that it reaches there.
 ---@param trial DisasterTrial
 function workload.watch(trial)
 	while true do

@@ -1,15 +1,18 @@
 -- A random workload runs through crashes, member replacement and NOSPACE, with `backup.continuous`. Every restore must
 -- then equal what the source itself reported for that point. STEPS is the number of faults (8), and of exports.
+-- Every fourth seed tests times instead, under wrong clocks and store outages; see archive/times.lua.
 -- SPDX-License-Identifier: MIT
 local archived = require "spec.integration.archived"
 local base64 = require "core.crypto".base64
 local database = require "etcd.storage.database"
 local fs = require "core.fs"
 local history = require "spec.integration.history"
+local json = require "core.json"
 local oracle = require "tools.chaos.archive.oracle"
 local secrets = require "tools.chaos.archive.secrets"
 local session = require "tools.chaos.archive.session"
 local sources = require "tools.chaos.archive.source"
+local times = require "tools.chaos.archive.times"
 local world = require "spec.integration.world"
 
 local STEPS = math.tointeger(tonumber(os.getenv "STEPS")) or 8
@@ -76,10 +79,6 @@ local function check_export(source, point, option, value)
 	return count
 end
 
-local function timestamp(time)
-	return os.date("!%Y-%m-%dT%H:%M:%S", math.floor(time)) .. (".%06dZ"):format(math.floor(time % 1 * 1e6))
-end
-
 -- Leaves only the first snapshot, so that a replay passes through every fault. Closing the result undoes that.
 local function hide_later_snapshots(w)
 	local store, hidden = w.root .. "/store", w.root .. "/hidden"
@@ -95,7 +94,7 @@ end
 
 local function check_exports(source)
 	local count, targets = 0, {
-		function(point) return point, "--to-time", timestamp(point.time) end,
+		function(point) return point, "--to-time", times.format(point.time) end,
 		function(point) return point, "--to-index", point.index end,
 		function()
 			local revision = pick(source.revisions)
@@ -133,9 +132,24 @@ local function hash(url, revision)
 		"--command-timeout=60s", "--dial-timeout=60s", "endpoint", "hashkv", "--rev=" .. revision):match ", (%d+)")
 end
 
+-- Returns the revision that the store holds, and the one that a restore counts its step from. These differ if `latest`
+-- is a snapshot that no chunk follows: its step counts from its last row; see new_timeline.bump.
+local function newest_revisions(w)
+	local path = w.root .. "/latest.db"
+	local tip, names = table.remove(archived.files(w)), history.listed(w, COPY)
+	local meta = json.decode(world.read(("%s/store/%s.json"):format(w.root, names[#names])))
+	history.command(w, COPY, 0, "backup", "--export", path, "--from", names[#names])
+	local revision, last_row = database.revision(path)
+	assert(fs.remove(path))
+	local continued = meta.archive and tip.last > meta.archive.index or not meta.archive and tip.revision > meta.revision
+	if not continued then return revision, last_row end
+	return math.max(revision, tip.revision), math.max(revision, tip.revision)
+end
+
 local function check_restore(source, accounts)
-	local w, names, tip = source.world, table.concat(source.names, " "), table.remove(archived.files(source.world))
-	local runs, revision = {}, tip.revision + REVISION_STEP
+	local w, names, runs = source.world, table.concat(source.names, " "), {}
+	local newest, counted_from = newest_revisions(w)
+	local revision = counted_from + REVISION_STEP
 	for i, name in ipairs(source.names) do runs[i] = w:beside(name, "restore", { "latest", "--aside" }) end
 	for i, name in ipairs(source.names) do
 		assert(runs[i]:exit() == 0, runs[i]:log())
@@ -151,8 +165,8 @@ local function check_restore(source, accounts)
 		assert(found == written, ("one write has the revisions %s and %s"):format(written, found))
 		hashes[i] = hash(w:client(name), written)
 		assert(hashes[i] == hashes[1], "the restored members differ in HashKV")
-		if source.keys[tip.revision] then
-			oracle.compare("the restored " .. name, source.keys[tip.revision], assert(oracle.keys(member, revision)))
+		if source.keys[newest] then
+			oracle.compare("the restored " .. name, source.keys[newest], assert(oracle.keys(member, revision)))
 		end
 	end
 	oracle.compare("the restored cluster", accounts, oracle.accounts(root))
@@ -180,6 +194,7 @@ local function check_refusal(source)
 end
 
 local function play(site, setup)
+	if setup.times then return times.play(site, STEPS) end
 	local w, backup, decrypt = site.world, setup.compress and 'compress = "zstd", ' or "", nil
 	local plain_passwords = world.etcd_version():find "^3%.4" and not setup.encrypt
 	if setup.encrypt then
@@ -217,5 +232,6 @@ return {
 		{ "authentication, compression and encryption", { auth = true, compress = true, encrypt = true } },
 		{ "authentication", { auth = true } },
 		{ "no authentication", {} },
+		{ "wrong clocks and store outages", { times = true } },
 	},
 }

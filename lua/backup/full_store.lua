@@ -1,0 +1,97 @@
+-- Makes room in a store that is full, by giving up the oldest points of the WAL archive.
+--
+-- Invariant: the newest restorable point never moves back, and the snapshots that `backup.keep` covers stay. So only
+-- what precedes the newest snapshot can give way, and extra snapshots see to it that this is enough for the next one.
+-- SPDX-License-Identifier: MIT
+local log = require "core.log"
+local private = require "util.private"
+local retention = require "backup.retention"
+local tables = require "util.tables"
+local task = require "util.task"
+local timelines = require "history.timelines"
+
+local full_store = {}
+
+local state_of = private() -- what this process has archived in a store, and when it last shortened that
+
+local RESERVE = 2 -- times the database
+local SMALLEST_DATABASE = 128 << 10 -- bytes; a smaller one counts as this
+
+-- A restored cluster needs room for its first snapshot. Until then, the point that it was restored from is its backup.
+---@return RetentionPlan?
+local function plan_for_first(settings, history, cluster_id, count)
+	local cluster = history.clusters[cluster_id]
+	local record = cluster and cluster.record or {}
+	local newest = record.parent and not cluster.spared[record.parent] and timelines.last_good(history, record.parent)
+	if not newest then return nil end
+	local source, files = tables.find(history.backups, "name", record.source), {}
+	local position = source and source.meta and source.meta.archive or { series = 0 }
+	for _, file in ipairs(retention.plan(history, newest, settings, { shorten = count }).files) do
+		local precedes = file.cluster_id ~= record.parent or file.series < position.series
+			or file.series == position.series and file.last <= position.index
+		if precedes or record.kind == "recovery" then table.insert(files, file) end
+	end
+	return { backups = {}, files = files }
+end
+
+---(waits) Deletes the oldest points, but none after the newest snapshot. Returns whether there were any.
+---@param settings BackupSettings
+---@param history History
+---@param cluster_id string
+---@param count integer  see window.plan
+---@return boolean
+function full_store.shorten(settings, history, cluster_id, count)
+	local newest, state = timelines.last_good(history, cluster_id), state_of(settings.to)
+	local plan = newest and retention.plan(history, newest, settings, { shorten = count })
+		or plan_for_first(settings, history, cluster_id, count)
+	if not plan or not plan.files[1] or not retention.apply(settings.to, plan) then return false end
+	state.shortened, state.reserve = task.now(), nil
+	log.warn(("%s is full, so the oldest points were deleted from the WAL archive before the end of backup.window; "
+		.. "enlarge the store, or lower backup.window or backup.keep"):format(settings.to.what))
+	return true
+end
+
+---Returns whether more could give way after the oldest points.
+---@param settings BackupSettings
+---@param history History
+---@param cluster_id string
+---@return boolean
+function full_store.has_surplus(settings, history, cluster_id)
+	local newest = timelines.last_good(history, cluster_id)
+	local function freed(count) return #retention.plan(history, assert(newest), settings, { shorten = count }).files end
+	return newest ~= nil and freed(#history.backups + 1) > freed(1)
+end
+
+---Counts what was archived. A listing has no sizes, so the uploads of other processes are unknown.
+---@param settings BackupSettings
+---@param snapshot string?  the name of the newest
+---@param bytes integer  of entries, uncompressed like the database
+function full_store.count(settings, snapshot, bytes)
+	local state, now = state_of(settings.to), task.now()
+	if snapshot ~= state.snapshot then
+		local reserve = { { bytes = state.unsaved or 0, expires = now + settings.window } }
+		for _, part in ipairs(state.reserve or {}) do reserve[#reserve + 1] = part.expires > now and part or nil end
+		state.snapshot, state.unsaved, state.reserve = snapshot, 0, reserve
+	end
+	state.unsaved = (state.unsaved or 0) + bytes
+end
+
+---Returns whether the writes since the newest snapshot outweigh the database, while too little precedes that snapshot.
+---@param settings BackupSettings
+---@param database_size integer  bytes
+---@return boolean
+function full_store.needs_snapshot(settings, database_size)
+	local state, size, reserve = state_of(settings.to), math.max(database_size, SMALLEST_DATABASE), 0
+	for _, part in ipairs(state.reserve or {}) do reserve = reserve + part.bytes end
+	return (state.unsaved or 0) > size and reserve < RESERVE * size
+end
+
+---Returns whether this process has shortened the archive in a store within the window.
+---@param settings BackupSettings
+---@return boolean
+function full_store.shortened(settings)
+	local time = state_of(settings.to).shortened
+	return time ~= nil and task.now() - time < settings.window
+end
+
+return full_store

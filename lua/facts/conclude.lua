@@ -1,0 +1,118 @@
+-- conclude.lua - derives the facts that a policy and the gate get from what was seen: which clusters there are, which
+-- machine runs which member, and which cluster the list would found.  Pure: a look, a replayed recording, a test and
+-- a simulated world all derive their facts here.
+-- SPDX-License-Identifier: MIT
+local crypto = require "core.crypto"
+local etcd = require "core.etcd"
+local alive = require "facts.liveness"
+local facts = require "facts.clusters"
+local gate = require "core.gate"
+local journal = require "facts.journal"
+local rollcall = require "facts.rollcall"
+local tables = require "util.tables"
+local tokens = require "etcd.tokens"
+
+local conclude = {}
+
+-- The token contains a digest of the machines' names, so that other machines at the same addresses found another
+-- cluster.
+local function token_of(list, configured)
+	local called = {}
+	for i, founder in ipairs(list) do called[i] = founder.name end
+	return configured .. "-" .. crypto.hex(crypto.sha256(table.concat(called, ","))):sub(1, 8)
+end
+
+-- The cluster that the machines of this list would found, with the ids that etcd computes for it -> Founding | nil:
+-- the list is not known, or does not contain this machine as a founder
+---@param inventory Inventory?
+---@param me Me
+---@param restore RestoreFacts?  nodes that selected different backups get different cluster IDs
+---@return Founding?
+function conclude.founding(inventory, me, restore)
+	if not inventory or not inventory.complete then return nil end
+	for _, instance in ipairs(inventory.instances) do
+		if facts.counts_in(instance) and not instance.peer_url then return nil end
+	end
+	local list = facts.founders(inventory)
+	local token, backup = token_of(list, me.token), restore and restore.backup
+	if backup then token = tokens.restore(token, restore.steps, backup.name .. "-" .. backup.sha256) end
+	local cluster_id, ids = etcd.identify(list, token)
+	for i, founder in ipairs(list) do
+		if founder.name == me.name then
+			return { list = list, token = token, cluster_id = cluster_id, member_id = ids[i] }
+		end
+	end
+end
+
+-- An answer without a cluster's id that may be etcd's all the same: its own word that it is not healthy, or a port with
+-- TLS that refuses us.  Any other program's is not.
+local MAY_BE_ETCD = { quorum = true, tls = true }
+
+-- What runs on this machine, by one answer from its own ports.  An answer that is not etcd's usual one still counts
+-- as etcd where some process has the database open; the lock alone proves nothing.
+local function running(f, probe)
+	local answers = probe.cluster_id or probe.login or MAY_BE_ETCD[probe.code]
+	if not facts.is_etcd(probe) and not probe.healthy and not (f.data_dir.locked and answers) then return nil end
+	return { cluster_id = probe.cluster_id, member_id = probe.member_id }
+end
+
+-- What answers on this machine's own ports -> Running | nil
+local function running_here(f)
+	for _, url in ipairs(f.me.peer_urls) do
+		for _, probe in pairs(f.probes) do
+			local found = probe.peer_url == url and running(f, probe)
+			if found then return found end
+		end
+	end
+end
+
+-- Returns the cluster that replaced the one of this node's data, if there is one.
+local function successor(f)
+	local suspect = f.superseded_by ~= nil
+	for _, probe in pairs(f.probes) do
+		suspect = suspect or probe.cluster_id and probe.cluster_id ~= f.data_dir.cluster_id
+	end
+	if not suspect or f.data_dir.state ~= "member" then return nil end
+	local id, lasting, pending = gate.successor(f)
+	return id and { id = id, lasting = lasting, pending = pending or nil,
+		command = "etcd-bootstrap recover POLICY --rejoin --yes" }
+end
+
+-- Fills in the values of facts that were not given.
+local function complete(seen)
+	seen.clock, seen.turn = seen.clock or seen.now, seen.turn or 1
+	seen.probes, seen.history = seen.probes or {}, seen.history or {}
+	seen.roll_call, seen.journal = seen.roll_call or rollcall.new(), seen.journal or journal.new()
+	seen.found = seen.found or "rollcall"
+	for _, key in ipairs { "promoter", "paused", "marker_configured" } do seen[key] = seen[key] or false end
+end
+
+-- Completes what was seen to whole facts, and returns it.  `seen` has the fields of Facts that are no conclusions:
+-- `now`, `me` and `data_dir`; `probes`, `inventory` (as facts.track returns it) and `clock`, as far as anybody was
+-- asked; and whichever of the others is known.  `desired` is the policy's size, nil where the provider's number counts.
+---@param seen table
+---@return Facts
+function conclude.facts(seen)
+	complete(seen)
+	seen.desired = seen.desired or seen.inventory and seen.inventory.desired
+	seen.founding = conclude.founding(seen.inventory, seen.me, seen.restore)
+	seen.me.running = running_here(seen)
+	seen.clusters = facts.clusters(seen.probes, seen.me)
+	seen.cluster = facts.one_quorum(seen.clusters)
+	alive.match(seen.inventory, seen.cluster)
+	seen.successor = successor(seen)
+	return seen
+end
+
+---Makes `f.cluster` the cluster of this node's data, or nil if that has no quorum. Backups, registration and
+---maintenance concern only that one, whichever other responds. The safety gate still sees both.
+---@param f Facts
+function conclude.own_cluster(f)
+	local id = f.data_dir.cluster_id or f.me.running and f.me.running.cluster_id
+	if not id or f.cluster and f.cluster.id == id then return end
+	local own = tables.find(f.clusters, "id", id)
+	f.cluster = own and own.quorum and own or nil
+	alive.match(f.inventory, f.cluster)
+end
+
+return conclude

@@ -1,0 +1,137 @@
+-- Which cluster replaced which, according to the timeline records. Pure.
+-- SPDX-License-Identifier: MIT
+local backups = require "history.backups"
+local check = require "util.check"
+local order = require "history.order"
+
+local ancestry = {}
+
+---A new timeline starts a whole number of steps above its source, so that nodes agree despite small differences.
+ancestry.STEP = 1000000000
+
+function ancestry.sorted_clusters(history)
+	local list = {}
+	for i, id in ipairs(check.sorted(history.clusters)) do list[i] = history.clusters[id] end
+	return list
+end
+
+local function cluster_of(history, id)
+	history.clusters[id] = history.clusters[id]
+		or { id = id, backups = {}, replaces = {}, members = {}, spared = {}, family = id, first_revision = 0 }
+	return history.clusters[id]
+end
+
+function ancestry.raise(points, id, revision, life, sequence)
+	if not points[id] or points[id].revision < revision then
+		points[id] = { revision = revision, life = life, sequence = sequence }
+	end
+end
+
+local function add_record(history, record)
+	local cluster = cluster_of(history, record.cluster_id)
+	cluster.first_revision = math.max(cluster.first_revision, record.first_revision)
+	if record.member then cluster.members[record.member] = true end
+	cluster.decided = cluster.decided or record.decided
+	for _, id in ipairs(record.spared or {}) do cluster.spared[id] = true end
+	for id, point in pairs(record.replaces or {}) do
+		if id ~= cluster.id then
+			ancestry.raise(cluster.replaces, cluster_of(history, id).id, point.revision, point.life, point.sequence)
+		end
+	end
+end
+
+local function group_families(history)
+	for _, cluster in ipairs(ancestry.sorted_clusters(history)) do
+		for id in pairs(cluster.replaces) do
+			local merged = history.clusters[id].family
+			for _, other in pairs(merged ~= cluster.family and history.clusters or {}) do
+				if other.family == merged then other.family = cluster.family end
+			end
+		end
+	end
+end
+
+function ancestry.first_date(cluster)
+	local date = cluster.record and cluster.record.began or math.huge
+	for _, backup in ipairs(cluster.backups) do date = math.min(date, backup.at) end
+	return date
+end
+
+---Orders the backups, and sets the field `timeline` of each.
+---@param history History
+function ancestry.sort(history)
+	local position = {}
+	for _, cluster in pairs(history.clusters) do
+		cluster.backups = order.in_order(cluster.backups, history.now)
+		order.name_timelines(cluster)
+		for i, backup in ipairs(cluster.backups) do
+			position[backup], history.backups[#history.backups + 1] = i, backup
+		end
+	end
+	table.sort(history.backups, backups.older)
+	local function family_of(backup) return history.clusters[backup.cluster_id].family end
+	order.sort_groups(history.backups, family_of, function(a, b)
+		local first, second = history.clusters[a.cluster_id], history.clusters[b.cluster_id]
+		if first == second then return position[a] < position[b] end
+		local difference = #check.sorted(first.replaces) - #check.sorted(second.replaces)
+		return difference < 0 or difference == 0 and first.id < second.id
+	end)
+end
+
+---Returns a history with the clusters that the records and backups name, and what each of them replaced.
+---@param stored Stored[]
+---@param records TimelineRecord[]
+---@param now number  Unix time
+---@return History
+function ancestry.link(stored, records, now)
+	local history = { clusters = {}, backups = {}, now = now }
+	for _, record in ipairs(records) do add_record(history, record) end
+	for _, backup in ipairs(stored) do
+		local cluster = cluster_of(history, backup.cluster_id)
+		if backup.json then table.insert(cluster.backups, backup) end
+	end
+	group_families(history)
+	return history
+end
+
+---Returns whether two clusters are the same, or connected by restores and recoveries.
+---@param history History
+---@param first string
+---@param second string
+---@return boolean
+function ancestry.related(history, first, second)
+	local a, b = history.clusters[first], history.clusters[second]
+	return first == second or a ~= nil and b ~= nil and a.family == b.family
+end
+
+---Returns the IDs of the clusters that a cluster has replaced, directly or not.
+---@param history History
+---@param cluster_id string
+---@return table<string, true>
+function ancestry.replaced(history, cluster_id)
+	local found, queue = {}, { cluster_id }
+	for _, id in ipairs(queue) do
+		for earlier in pairs(history.clusters[id] and history.clusters[id].replaces or {}) do
+			if not found[earlier] and earlier ~= cluster_id then found[earlier], queue[#queue + 1] = true, earlier end
+		end
+	end
+	return found
+end
+
+-- Returns whether a cluster began in the knowledge of this backup.
+function ancestry.covers(cluster, backup)
+	local point, meta = cluster.replaces[backup.cluster_id], order.metadata_of(backup)
+	if not point or backup.revision > point.revision then return false end
+	if meta.life and point.life and meta.life ~= point.life then return false end
+	return (meta.sequence or 0) <= (point.sequence or math.huge)
+end
+
+-- Returns whether such a cluster has a backup of its own, not counting the one with the ID `except`.
+function ancestry.is_covered(history, backup, except)
+	for _, cluster in pairs(history.clusters) do
+		if cluster.id ~= except and ancestry.covers(cluster, backup) and order.newest_of(cluster) then return true end
+	end
+	return false
+end
+
+return ancestry

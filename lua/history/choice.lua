@@ -1,0 +1,212 @@
+-- Which data in a history is newest: the heads, `latest`, and what retention must keep. Pure.
+-- SPDX-License-Identifier: MIT
+local ancestry = require "history.ancestry"
+local archive = require "history.archive"
+local check = require "util.check"
+local forks = require "history.forks"
+local order = require "history.order"
+
+local choice = {}
+
+local ABANDONED_AFTER = 86400 -- seconds for which one side of a fork goes on alone until the other is out of use
+
+local function has_writes(history, backup)
+	return backup.revision ~= history.clusters[backup.cluster_id].start
+		or archive.revision(history, backup.cluster_id) > backup.revision
+end
+
+-- A cluster without writes is still in use while it takes backups.
+local function is_unchanged(seen, other)
+	return seen ~= nil and seen.revision == other.revision and (seen.taken or other.at) == other.at
+end
+
+-- Both dates come from one cluster's clock, and one in the future proves nothing.
+local function outlasts(history, backup, other)
+	local seen = (order.metadata_of(backup).forks or {})[other.cluster_id]
+	return is_unchanged(seen, other) and backup.at - seen.since >= ABANDONED_AFTER and backup.at <= history.now
+end
+
+-- Returns the entries that pass, or all if none does.
+local function prefer(list, wanted)
+	local kept = {}
+	for _, entry in ipairs(list) do kept[#kept + 1] = wanted(entry) and entry or nil end
+	return kept[1] and kept or list
+end
+
+-- Returns the newest backup of each related cluster whose data no successor has taken over.
+local function tips(history, cluster_id)
+	local list = {}
+	for _, cluster in ipairs(ancestry.sorted_clusters(history)) do
+		list[#list + 1] = ancestry.related(history, cluster.id, cluster_id) and order.newest_of(cluster) or nil
+	end
+	list = prefer(list, function(backup) return not ancestry.is_covered(history, backup) end)
+	list = prefer(list, function(backup) return not forks.is_ended(history, backup.cluster_id) end)
+	table.sort(list, function(a, b) return a.revision < b.revision or a.revision == b.revision and a.name < b.name end)
+	return prefer(list, function(backup) return has_writes(history, backup) end)
+end
+
+---Returns the newest backup of each timeline in use among a cluster's relatives. More than one is a fork.
+---@param history History
+---@param cluster_id string
+---@param own string?  a cluster that is known to be in use
+---@return Stored[]
+function choice.heads(history, cluster_id, own)
+	local list = tips(history, cluster_id)
+	return prefer(list, function(backup)
+		return backup.cluster_id == own
+			or not order.last_of(list, function(other) return outlasts(history, other, backup) end)
+	end)
+end
+
+---Returns the field `forks` for a new backup: since when each other side of a fork has not advanced.
+---@param history History  including the new backup
+---@param backup Stored
+---@return table<string, {revision: integer, taken: integer?, since: integer}>?
+function choice.forks(history, backup)
+	local before = order.last_of(history.clusters[backup.cluster_id].backups,
+		function(other) return other ~= backup and other.meta ~= nil end)
+	local inherited, sides = before and before.meta.forks or {}, {}
+	for _, other in ipairs(tips(history, backup.cluster_id)) do
+		local seen = inherited[other.cluster_id]
+		local unchanged = is_unchanged(seen, other) and seen.since <= backup.at
+		if other.cluster_id ~= backup.cluster_id then
+			sides[other.cluster_id] = unchanged and seen
+				or { revision = other.revision, taken = math.floor(other.at), since = math.floor(backup.at) }
+		end
+	end
+	return next(sides) and sides or nil
+end
+
+---@class Latest
+---@field backup Stored?  nil if no backup qualifies
+---@field doubt "unrelated"|"foreign"|"fork"|"fell"|nil  why an operator has to choose
+---@field others Stored[]  the alternatives; without a doubt, the last backups of earlier lives
+
+local function reached(history, backup)
+	local series = archive.beyond(history, backup)
+	return math.max(backup.revision, series and series.tip.revision or 0)
+end
+
+-- A bootstrap or a rollback may have put less data in the place of more, so their backups are compared by revision.
+local function check_predecessors(history, head)
+	local cluster, ends, lives = history.clusters[head.cluster_id], {}, {}
+	local began = ancestry.first_date(cluster)
+	for _, backup in ipairs(history.backups) do
+		local other = history.clusters[backup.cluster_id]
+		local precedes = other == cluster or other.family ~= cluster.family and other.backups[#other.backups].at < began
+		if precedes and backup.timeline ~= head.timeline and not backup.corrupt then ends[backup.timeline] = backup end
+	end
+	local best = head
+	for _, name in ipairs(check.sorted(ends)) do
+		local backup = ends[name]
+		local fell = backup.revision > head.revision or reached(history, backup) > reached(history, head)
+		if fell and not order.is_lag(backup, head) then
+			return { backup = head, doubt = "fell", others = { backup } }
+		end
+		if backup.revision > best.revision then best = backup end
+		if backup.cluster_id == head.cluster_id and order.metadata_of(backup).life ~= order.metadata_of(head).life then
+			table.insert(lives, backup)
+		end
+	end
+	return { backup = best, others = lives }
+end
+
+local function newest_per_family(history)
+	local newest, list = {}, {}
+	for _, backup in ipairs(history.backups) do
+		if not backup.corrupt then newest[history.clusters[backup.cluster_id].family] = backup end
+	end
+	for _, backup in ipairs(history.backups) do
+		list[#list + 1] = newest[history.clusters[backup.cluster_id].family] == backup and backup or nil
+	end
+	return list
+end
+
+---Returns the backup that `latest` stands for.
+---@param history History
+---@param own string[]  the clusters that this node was a member of, oldest first
+---@return Latest
+function choice.latest(history, own)
+	local families = newest_per_family(history)
+	local home = order.last_of(own, function(id) return tips(history, id)[1] end)
+	if not home and (own[1] or #families ~= 1) then
+		return { backup = families[#families], doubt = own[1] and "foreign" or "unrelated", others = families }
+	end
+	local heads = choice.heads(history, home or families[1].cluster_id, home)
+	local head = heads[#heads]
+	if heads[2] and has_writes(history, head) then return { backup = head, doubt = "fork", others = heads } end
+	return check_predecessors(history, head)
+end
+
+---Returns the newest good backup of a cluster.
+---@param history History
+---@param cluster_id string
+---@param date number?  ignore those that are dated later
+---@return Stored?
+function choice.last_good(history, cluster_id, date)
+	return history.clusters[cluster_id] and order.last_of(history.clusters[cluster_id].backups, function(backup)
+		return order.is_good(backup) and backup.at <= (date or math.huge)
+	end)
+end
+
+-- A backup in a newer format counts too. So does one from before the disks were rolled back, if it holds more. The
+-- second result is a fuller backup of another life, which may have been given up on purpose.
+local function fullest_of(cluster)
+	local function usable(backup) return backup.whole and not backup.corrupt and (backup.meta or backup.opaque) end
+	local newest = order.last_of(cluster.backups, usable)
+	local best, earlier = newest, nil
+	for _, backup in ipairs(cluster.backups) do
+		if usable(backup) and backup.revision > newest.revision then
+			local life, current = order.metadata_of(backup).life, order.metadata_of(newest).life
+			if life and current and life ~= current then
+				earlier = backup
+			elseif backup.revision > best.revision then
+				best = backup
+			end
+		end
+	end
+	return best, earlier
+end
+
+---Returns the good backup that a survivor of this cluster competes with, and the revision that the survivor needs to
+---hold as much. No revision is enough beside a successor that has writes of its own. The other side of a fork is
+---neither newer nor older, and is returned apart.
+---@param history History
+---@param cluster_id string
+---@return Stored? best, integer? needed, Stored? forked
+function choice.best_backup(history, cluster_id)
+	local cluster = history.clusters[cluster_id]
+	if not cluster then return nil end
+	local heads, best, forked = choice.heads(history, cluster_id, cluster_id), fullest_of(cluster)
+	local needed = best and best.revision or 0
+	local continues = order.last_of(heads, function(head) return head.cluster_id == cluster_id end)
+	for _, head in ipairs(heads) do
+		local other = history.clusters[head.cluster_id]
+		local backup = other ~= cluster and not ancestry.covers(cluster, head) and fullest_of(other)
+		local point = other.replaces[cluster_id]
+		if backup and (continues or not point) then
+			forked = backup
+		elseif backup then
+			local revision = has_writes(history, backup) and math.maxinteger or point.revision
+			if revision > needed then best, needed = backup, revision end
+		end
+	end
+	return best, best and needed, forked
+end
+
+---Returns the names of the backups that retention must keep: the last, and the last good one, of each timeline.
+---@param history History
+---@param current Stored  its timeline goes on, and is left out
+---@return string[]
+function choice.ends(history, current)
+	local last, last_good, names = {}, {}, {}
+	for _, backup in ipairs(history.clusters[current.cluster_id].backups) do
+		if backup.timeline ~= current.timeline and backup.whole and not backup.corrupt then
+			last[backup.timeline], last_good[backup.timeline] = backup, backup.meta and backup or last_good[backup.timeline]
+		end
+	end
+	for timeline, backup in pairs(last) do names[backup.name], names[(last_good[timeline] or backup).name] = true, true end
+	return check.sorted(names)
+end
+
+return choice

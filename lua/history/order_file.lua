@@ -1,0 +1,98 @@
+-- The orders that this node knows, in STATE_DIR/order.json. The file is its promise not to start the old cluster.
+-- SPDX-License-Identifier: MIT
+local datadir = require "etcd.storage.datadir"
+local etcd = require "core.etcd"
+local format = require "util.format"
+local fs = require "core.fs"
+local json = require "core.json"
+local lazy = require "util.lazy"
+local command_line = lazy "config.command_line"
+local orders = lazy "history.orders"
+local log = require "core.log"
+local once = require "util.once"
+local textfile = require "util.textfile"
+
+local order_file = {}
+
+local FILE = "/order.json"
+
+local is_news = once.new()
+
+---@class OrderFacts  The order that keeps this node's data stopped.
+---@field successor Id
+---@field node string  that issued it
+---@field command "restore"|"recover"
+---@field limit LogPosition?  the longest log that may be moved aside; unknown until the order is committed or complete
+---@field log LogPosition?  this node's, unless its data is damaged
+---@field cancel string  the command that cancels it
+
+local function decode(state)
+	local text = textfile.read(state.dir .. FILE)
+	return json.decode(text or ""), text
+end
+
+---Returns what this node knows, and the ID of the last order that it issued itself.
+---@param state State
+---@return Orders, string?
+function order_file.read(state)
+	local document, text = decode(state)
+	local known = orders.parse(document)
+	if text and not known.order and (type(document) ~= "table" or document.order) and is_news(state.dir, text) then
+		log.warn(("ignoring the damaged or newer state file %s. This node may not know that its cluster was stopped for a "
+			.. "restore"):format(state.dir .. FILE))
+	end
+	return { order = known.order, cancelled = known.cancelled }, type(document) == "table" and document.issued or nil
+end
+
+---Replaces the file durably.
+---@param state State
+---@param known Orders
+---@param issued string?  the ID of an order that this node issues
+---@return true?, string?
+function order_file.write(state, known, issued)
+	local path = state.dir .. FILE
+	if state.readonly then return nil, ("the state directory %s is not writable"):format(state.dir) end
+	local ok, message = format.check((decode(state)), path)
+	if not ok then return nil, message end
+	issued = issued or select(2, order_file.read(state))
+	local document = { order = known.order, cancelled = known.cancelled, issued = issued }
+	ok, message = fs.write(path, json.encode(document) .. "\n", { mode = "0600", inherit = true })
+	return ok, message
+end
+
+---Returns the hexadecimal ID of the cluster whose data a node may have. Damaged data is that of its last launch.
+---@param state State
+---@param data DataDir
+---@return string?
+function order_file.cluster(state, data)
+	local unreadable = data.state == "damaged" or data.state == "unknown"
+	local id = data.cluster_id or unreadable and (state:recall "members" or {}).cluster_id
+	return id and etcd.hex(id) or nil
+end
+
+---Returns the order that keeps this node's data stopped, if there is one.
+---@param state State
+---@param data DataDir
+---@return Order?
+function order_file.binding(state, data)
+	if not fs.stat(state.dir .. FILE) then return nil end
+	return orders.binding(order_file.read(state), order_file.cluster(state, data))
+end
+
+---Returns the facts of that order.
+---@param run Run
+---@param data DataDir
+---@return OrderFacts?
+function order_file.facts(run, data)
+	local order = order_file.binding(run.state, data)
+	if not order then return nil end
+	local extent = data.state == "member" and datadir.extent(run.place)
+	return {
+		successor = assert(etcd.decimal(order.successor)), node = order.node, command = order.command,
+		limit = (order.committed or order.complete) and order.limits[order_file.cluster(run.state, data)] or nil,
+		log = extent and { term = extent.term, index = extent.index } or nil,
+		cancel = command_line(run.policy, "restore", "--cancel"),
+	}
+end
+
+return order_file

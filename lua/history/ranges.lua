@@ -1,0 +1,200 @@
+-- Maps a store's listing to the ranges of points that can be restored. Pure. Listing, restoring, retention and the
+-- advice in refusals all build on this.
+--
+-- Invariant: the store has a good snapshot and every later entry for each point of a range, and a range claims no time
+-- that the order of its entries contradicts.
+-- SPDX-License-Identifier: MIT
+local archive = require "history.archive"
+local clock = require "history.clock"
+
+local ranges = {}
+
+---@class RangeEnd
+---@field index integer
+---@field revision integer
+---@field time integer  Unix time
+---@field backup string?  the snapshot with which a range begins
+
+---@class ArchiveRange  A snapshot, and the entries that continue it without a hole.
+---@field cluster_id string
+---@field timeline string
+---@field series Series
+---@field bases Stored[]  the snapshots in it, oldest first
+---@field files ArchiveFile[]  the fewest that hold its entries; none if it is only a snapshot
+---@field from RangeEnd
+---@field to RangeEnd
+---@field dates SeriesDates
+---@field misdated boolean?  the marks do not confirm the date of its first snapshot
+---@field undated boolean?  none of its times fits, so they are only what the files claim
+---@field uncertain number?  see clock.fit
+
+---@class SeriesDates
+---@field series Series
+---@field files ArchiveFile[]  the fewest that hold all its entries, in order
+---@field times table<ArchiveFile, integer>  of those whose time fits
+---@field floor number  the time of what precedes the series
+---@field now number
+
+---Returns the snapshots of a series, grouped by the unbroken runs of entries that continue them.
+---@param series Series
+---@return {bases: Stored[], files: ArchiveFile[]}[]
+function ranges.runs(series)
+	local runs = {}
+	for _, base in ipairs(series.bases) do
+		local run, index = runs[#runs], base.meta.archive.index
+		if run and run.files[1] and run.files[1].first <= index + 1 and index <= run.files[#run.files].last then
+			table.insert(run.bases, base)
+		else
+			table.insert(runs, { bases = { base }, files = (archive.chain(series.files, index)) })
+		end
+	end
+	return runs
+end
+
+-- Returns the last backup of the timeline that a cluster was restored or recovered from. A parent that was lost
+-- before its first backup is skipped.
+local function parent_of(history, cluster_id, seen)
+	local record = not seen[cluster_id] and (history.clusters[cluster_id] or {}).record
+	if not record or not record.parent then return nil end
+	seen[cluster_id] = true
+	local timeline, last
+	for _, backup in ipairs((history.clusters[record.parent] or {}).backups or {}) do
+		if backup.name == record.source then timeline = backup.timeline end
+		if backup.timeline == (timeline or backup.timeline) then last = backup end
+	end
+	return last or parent_of(history, record.parent, seen)
+end
+
+---Returns one backup of each timeline that leads to a backup, oldest first, and that backup last.
+---@param history History
+---@param backup Stored
+---@return Stored[]
+function ranges.lineage(history, backup)
+	local list, seen, current = {}, {}, backup ---@type Stored[], table, Stored?
+	while current and not seen[current.cluster_id] do
+		table.insert(list, 1, current)
+		current = parent_of(history, current.cluster_id, seen)
+	end
+	return list
+end
+
+---Returns the latest time that fits among the files of a series up to an index.
+---@param dates SeriesDates
+---@param index number
+---@return number
+function ranges.time_at(dates, index)
+	local time = dates.floor
+	for _, file in ipairs(dates.files) do
+		if file.last <= index then time = dates.times[file] or time end
+	end
+	return time
+end
+
+-- A series may go on for a while after the next one has begun, and a cluster after it was replaced.
+local function floor_of(history, series, previous)
+	if not previous then return 0 end
+	local base, index = series.bases[1], 0
+	local replaced = history.clusters[series.cluster_id].replaces[previous.series.cluster_id]
+	for _, file in ipairs(previous.files) do
+		local precedes = replaced and file.revision <= replaced.revision
+			or not replaced and file.last <= base.meta.archive.index and file.revision <= base.revision
+		if precedes then index = file.last end
+	end
+	return ranges.time_at(previous, index)
+end
+
+-- A chunk without an exact mark repeats an earlier revision and time, so it says nothing about the clock.
+local function date_series(series, floor, now)
+	local dates = { series = series, files = archive.cover(series.files), times = {}, floor = floor, now = now }
+	local dated, times, revision = {}, {}, series.bases[1].revision
+	for _, file in ipairs(dates.files) do
+		if file.revision > revision or file.at >= (times[#times] or floor) then
+			dated[#dated + 1], times[#times + 1] = file, file.at
+		end
+		revision = math.max(revision, file.revision)
+	end
+	local fitted, uncertain = clock.fit(times, floor, now)
+	for i, file in ipairs(dated) do dates.times[file] = fitted[i] or nil end
+	return dates, uncertain
+end
+
+-- Only a file with a higher revision is known to have a mark after the snapshot.
+local function time_after(range, base)
+	for _, file in ipairs(range.files) do
+		local time = range.dates.times[file]
+		if time and file.last >= base.meta.archive.index_limit and file.revision > base.revision then return time end
+	end
+end
+
+-- A snapshot's date is rounded down, and it begins just after that. The date must lie between the files around it,
+-- so it cannot be checked if the file before it has expired.
+local function date_start(range)
+	local dates, base = range.dates, range.bases[1]
+	local index, date, oldest = base.meta.archive.index, base.at + 1, dates.files[1]
+	local before, after = ranges.time_at(dates, index), time_after(range, base)
+	range.misdated = oldest and oldest.first <= index and index < oldest.last or clock.is_future(date, dates.now)
+		or date < before - clock.TOLERANCE or after and date > after + clock.TOLERANCE or nil
+	if range.misdated then return after end
+	return math.max(date, before)
+end
+
+local function add_times(range)
+	local first, last = date_start(range), nil
+	for _, file in ipairs(range.files) do last = range.dates.times[file] or last end
+	range.undated = not (first and last) or nil
+	if range.undated then first, last = range.bases[1].at + 1, (range.files[#range.files] or range.bases[1]).at end
+	range.from.time, range.to.time = first, math.max(first, last)
+end
+
+-- A snapshot may hold more than its name says, so a range begins where it certainly ends.
+local function complete(range, dates, timeline)
+	local base, last, series = range.bases[1], range.files[#range.files], dates.series
+	local position = base.meta.archive
+	local file = position.index_limit > position.index and archive.first_after(range.files, position.index_limit - 1)
+	range.cluster_id, range.timeline, range.series, range.dates = series.cluster_id, timeline, series, dates
+	range.to = { index = last and last.last or position.index,
+		revision = math.max(last and last.revision or 0, range.bases[#range.bases].revision) }
+	range.from = { backup = base.name, index = math.min(position.index_limit, range.to.index),
+		revision = math.min(position.revision_limit or (file or base).revision, range.to.revision) }
+	add_times(range)
+	return range
+end
+
+---Returns the ranges of a backup's timeline and of its ancestors, oldest first.
+---@param history History
+---@param backup Stored
+---@param now number?  the default is that of the history
+---@return ArchiveRange[]
+function ranges.of(history, backup, now)
+	local list, dates, uncertain = {}, nil, math.huge
+	for _, last in ipairs(ranges.lineage(history, backup)) do
+		local timeline = archive.timeline(history, last)
+		for _, series in ipairs(archive.series(history, last.cluster_id)) do
+			if series.timeline == timeline and series.bases[1] then
+				local since
+				dates, since = date_series(series, floor_of(history, series, dates), now or history.now)
+				uncertain = math.min(uncertain, since or uncertain)
+				for _, run in ipairs(ranges.runs(series)) do table.insert(list, complete(run, dates, timeline)) end
+			end
+		end
+	end
+	for _, range in ipairs(list) do range.uncertain = uncertain < math.huge and uncertain or nil end
+	return list
+end
+
+---Returns the ranges of every timeline that are more than a snapshot, oldest first.
+---@param history History
+---@return ArchiveRange[]
+function ranges.list(history)
+	local list, listed = {}, {}
+	for _, backup in ipairs(history.backups) do
+		local wanted = backup.meta and backup.meta.archive and not listed[backup.timeline]
+		for _, range in ipairs(wanted and ranges.of(history, backup) or {}) do
+			list[#list + 1] = range.timeline == backup.timeline and range.files[1] and range or nil
+			listed[backup.timeline] = true
+		end
+	end
+	return list
+end
+
+return ranges

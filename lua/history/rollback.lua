@@ -1,0 +1,196 @@
+-- Finds a rollback that the store records, but whose cluster was lost before its first backup.
+--
+-- Invariant: `latest` does not bring back writes that an operator has discarded, and discards none that the operator
+-- did not know of.
+-- SPDX-License-Identifier: MIT
+local ancestry = require "history.ancestry"
+local archive = require "history.archive"
+local backups = require "history.backups"
+local check = require "util.check"
+local clock = require "history.clock"
+local database = require "etcd.storage.database"
+local forks = require "history.forks"
+local order = require "history.order"
+local points = require "history.points"
+local tables = require "util.tables"
+
+local rollback = {}
+
+---@class RestoreTargetRecord  What an operator restored. Empty for the newest data.
+---@field revision integer?
+---@field index integer?  in the WAL archive of the record's `source`; nil for that snapshot alone, or a file
+---@field time integer?  Unix time of the last mark that was restored
+
+---@class Rollback
+---@field cluster_id string  of the restored cluster
+---@field backup Stored
+---@field point RestorePoint|false  false for the snapshot alone
+---@field target RestoreTargetRecord
+---@field summary string
+---@field undo string  how to restore what it discarded
+
+-- A restore on a minority of the nodes never had quorum, and may have been given up.
+local function is_complete(cluster)
+	return #check.sorted(cluster.members) > #(cluster.record.peer_urls or {}) // 2
+end
+
+---Returns whether an operator made a restore. An automatic one by an earlier release cannot be told from that.
+---@param record TimelineRecord?
+---@return boolean
+function rollback.is_manual(record)
+	return record ~= nil and (record.target or record.steps) ~= nil and not record.automatic and not record.derived
+end
+
+-- Earlier releases recorded no target, but began a whole number of steps above it.
+---@return RestoreTargetRecord
+local function target_of(record)
+	return record.target or { revision = math.max(0, record.first_revision - record.steps * ancestry.STEP) }
+end
+
+local function is_file(record)
+	return not backups.parse((record.source or "") .. ".db")
+end
+
+-- A file that was copied from the store has the name of its backup.
+local function source_of(history, record)
+	return tables.find(history.backups, "name", (tostring(record.source):gsub("%.db$", "")))
+end
+
+-- Returns whether the store has received nothing newer since a cluster began. New nodes that restore a file of an
+-- unknown cluster record no predecessor, so only the time tells.
+local function follows(history, cluster, newest)
+	local function is_related(backup) return ancestry.related(history, cluster.id, backup.cluster_id) end
+	if order.last_of(history.backups, is_related) then
+		return ancestry.covers(cluster, newest)
+			and archive.revision(history, newest.cluster_id) <= cluster.replaces[newest.cluster_id].revision
+	end
+	local series = archive.beyond(history, newest)
+	return is_file(cluster.record)
+		and (cluster.record.began or 0) + clock.TOLERANCE >= math.max(newest.at, series and series.tip.at or 0)
+end
+
+-- Returns an operator's last restore, among those without a backup. One of the newest data counts from its first node.
+---@return TimelineRecord?
+local function last_restore(history, newest)
+	local last
+	for _, cluster in ipairs(ancestry.sorted_clusters(history)) do
+		local record = cluster.record
+		local counts = record and rollback.is_manual(record) and not record.drill and not order.newest_of(cluster)
+			and (is_complete(cluster) or not target_of(record).revision) and follows(history, cluster, newest)
+			and not forks.is_ended(history, cluster.id)
+		if record and counts and (not last or record.first_revision > last.first_revision) then last = record end
+	end
+	return last
+end
+
+-- The revision of a record without a target is too low if compaction had removed the last rows of its snapshot.
+local function revision_of(history, record)
+	local source = not record.target and source_of(history, record)
+	return math.max(target_of(record).revision, source and source.revision or 0)
+end
+
+local function discards_writes(history, record, newest)
+	local series = archive.beyond(history, newest)
+	if not record.target or is_file(record) then
+		return revision_of(history, record) < math.max(newest.revision, series and series.tip.revision or 0)
+	end
+	return record.source ~= newest.name or series ~= nil and (record.target.index or 0) < series.tip.last
+end
+
+-- A snapshot may hold more than its name says.
+local function may_end_at(backup, revision)
+	local position = backup.meta.archive
+	return not position or revision <= backup.revision + position.index_limit - position.index
+end
+
+---@return Stored?, RestorePoint|false|string
+local function from_backup(store, history, record, backup)
+	local index, revision, point, message = target_of(record).index, revision_of(history, record), nil, nil
+	if index or not record.target and not is_file(record) and revision > backup.revision then
+		point, message = points.find(store, history, backup, index and { index = index } or { revision = revision })
+	end
+	if point then return point.backup, point end
+	if not index and order.is_good(backup) and (not message or may_end_at(backup, revision)) then return backup, false end
+	return nil, message or ("backup %s is missing or damaged"):format(backup.name)
+end
+
+-- A revision identifies a cluster's data, unless that cluster was bootstrapped more than once.
+---@return Stored?, RestorePoint|false|nil
+local function from_parent(store, history, record)
+	local list, revision = (history.clusters[record.parent] or {}).backups or {}, target_of(record).revision
+	local last, same = list[#list], tables.find(list, "revision", revision)
+	if not last or archive.timeline(history, list[1]) ~= archive.timeline(history, last) then return nil end
+	local exact = same and order.is_good(same) and ((same.meta.archive or {}).revision_limit or revision) == revision
+	if exact then return same, false end
+	local point = points.find(store, history, last, { revision = revision })
+	return point and point.backup.cluster_id == record.parent and point.backup or nil, point
+end
+
+-- Returns the backup and the point that repeat a restore, or nil and why there are none.
+---@return Stored?, any
+local function point_of(store, history, record)
+	local source = source_of(history, record)
+	if source then return from_backup(store, history, record, source) end
+	if not is_file(record) then return nil, ("backup %s is missing or damaged"):format(record.source) end
+	local backup, point = from_parent(store, history, record)
+	if backup then return backup, point end
+	return nil, ("that was restored from %s, which the store is not known to hold. To keep the rollback, run "
+		.. "`etcd-bootstrap restore %s` with the path of that file"):format(record.source, record.source)
+end
+
+local function undo(history, newest)
+	local base, position = points.newest(history, newest)
+	return ("To restore the writes that it discarded, run `etcd-bootstrap restore %s`")
+		:format(points.arguments(base or newest, position))
+end
+
+local function refusal(store, history, record, newest, cause)
+	local revision = target_of(record).revision
+	if is_file(record) and points.find(store, history, newest, { revision = revision }) then
+		cause = ("%s. If the file holds this cluster's data, `etcd-bootstrap restore latest --to-revision %d` needs no file")
+			:format(cause, revision)
+	end
+	return ("%s. %s"):format(cause, undo(history, newest))
+end
+
+---Returns the rollback that `latest` stands for, false if there is none, or nil and why it cannot be restored.
+---@param store BackupStore
+---@param history History
+---@param newest Stored  what `latest` would be otherwise
+---@return Rollback|false|nil, string?
+function rollback.find(store, history, newest)
+	local record = last_restore(history, newest)
+	if not record or not target_of(record).revision or not discards_writes(history, record, newest) then return false end
+	local summary = ("%s records a rollback to revision %d, as cluster %s, which took no backup"):format(store.what,
+		revision_of(history, record), record.cluster_id)
+	local backup, point = point_of(store, history, record)
+	if not backup then return nil, ("%s, but %s"):format(summary, refusal(store, history, record, newest, point)) end
+	return { cluster_id = record.cluster_id, backup = backup, point = point, target = target_of(record), summary = summary,
+		undo = undo(history, newest) }
+end
+
+---Returns the point of a recorded rollback that has an identity; see points.identified.
+---@param store BackupStore
+---@param history History
+---@param identity string
+---@return RestorePoint?
+function rollback.identified(store, history, identity)
+	for _, record in ipairs(history.records) do
+		local target, backup, point = rollback.is_manual(record) and target_of(record) or {}, nil, nil
+		if target.revision then backup, point = point_of(store, history, record) end
+		if backup and point and points.identity(point, target.index, target.revision) == identity then return point end
+	end
+end
+
+---Returns the field `target` for the record of an operator's restore.
+---@param staged StagedSnapshot
+---@return RestoreTargetRecord
+function rollback.target(staged)
+	local meta, point = staged.source.metadata, staged.point
+	if not meta then return { revision = database.revision(staged.file) or 1 } end
+	if not staged.chosen then return {} end
+	if not point then return { revision = meta.revision } end
+	return { revision = point.revision, index = point.index, time = point.time and math.floor(point.time) }
+end
+
+return rollback

@@ -1,0 +1,341 @@
+-- locator.lua - finds the directories in which the nodes of a policy file last ran, without loading that file.
+--
+-- The default state directory follows etcd.data_dir, so a wrong or unreadable policy hides both. Each start therefore
+-- writes an entry outside them. One policy file may serve several nodes of a host; their peer URLs tell them apart.
+--
+-- Invariant: a node's data directory never counts as empty, or as current, while the one in its entry holds newer
+-- intact data, unless a cluster has quorum without that data or an operator gives it up.
+-- SPDX-License-Identifier: MIT
+local crypto = require "core.crypto"
+local etcd = require "core.etcd"
+local fs = require "core.fs"
+local json = require "core.json"
+local log = require "core.log"
+local net = require "core.net"
+local proc = require "core.proc"
+local check = require "util.check"
+local datadir = require "etcd.storage.datadir"
+local format = require "util.format"
+local getenv = require "util.getenv"
+local lazy = require "util.lazy"
+local once = require "util.once"
+local overrides = require "etcd.overrides"
+local paths = require "util.paths"
+local private = require "util.private"
+local redaction = lazy "launch.redaction"
+local secrets = lazy "util.secrets"
+
+---@class LocatorEntry  Its paths are absolute.
+---@field state_dir string
+---@field data_dir string
+---@field wal_dir string?
+---@field peer_url string
+---@field member_id Id?
+---@field arguments string  a digest of --set and the policy's arguments
+---@field variables string[]  the environment variables that the policy file mentions
+---@field environment string  a digest of their values and the working directory
+---@field file string?  where it was read
+
+local locator = {}
+
+local state_of = private() -- what the guard has found in this pass, and whether the node may join nevertheless
+local is_news = once.new()
+
+local PACKAGED = "/var/lib/etcd.state" -- besides the data, all that the packaged unit can write
+local REQUIRED = { "state_dir", "data_dir", "peer_url", "arguments", "environment" }
+
+local function digest(text)
+	return crypto.hex(crypto.sha256(text)):sub(1, 16)
+end
+
+local function absolute(path)
+	return path and (paths.absolute(path) or path)
+end
+
+-- Returns the directories for a policy's entries, in order of preference, and the start of the entries' names.
+-- Anyone may be able to write beside the policy, as in /tmp, so that directory is `shared`.
+local function places(path)
+	path = absolute(path)
+	if path:match "^(.*)/" == "/dev" or path:find "^/dev/fd/" or path:find "^/proc/" then return {}, "" end
+	local list, xdg, home = {}, getenv "XDG_STATE_HOME", getenv "HOME"
+	local packaged = fs.stat(PACKAGED, { follow = true })
+	list[#list + 1] = xdg and { dir = xdg .. "/etcd-bootstrap" }
+	list[#list + 1] = (path:find "^/etc/" or packaged and packaged.uid == proc.uid())
+		and { dir = PACKAGED .. "/nodes" } or nil
+	list[#list + 1] = { dir = path:match "^(.*)/" .. "/.etcd-bootstrap", shared = true }
+	list[#list + 1] = home and { dir = home .. "/.local/state/etcd-bootstrap" }
+	return list, digest(path) .. "-"
+end
+
+local function is_complete(entry)
+	if type(entry) ~= "table" or type(entry.variables) ~= "table" then return false end
+	for _, key in ipairs(REQUIRED) do
+		if check.text(entry[key]) then return false end
+	end
+	return entry.wal_dir == nil or not check.text(entry.wal_dir)
+end
+
+local function read(file, shared)
+	local stat = fs.stat(file)
+	if not stat or stat.type ~= "file" or shared and stat.uid ~= 0 and stat.uid ~= proc.uid() then return nil end
+	local text = fs.read(file, 1 << 20)
+	local entry = text and json.decode(text)
+	if not text or not format.check(entry, file) then return nil end
+	if not is_complete(entry) then
+		if is_news(file, text) then
+			log.warn(("ignoring the damaged file %s, which records where a node keeps its data"):format(file))
+		end
+		return nil
+	end
+	entry.file = file
+	return entry, stat.mtime
+end
+
+-- Returns the newest entry of each node, and all entries.
+local function entries(path)
+	local list, prefix = places(path)
+	local newest, times, all = {}, {}, {}
+	for _, place in ipairs(list) do
+		for _, name in ipairs(fs.list(place.dir) or {}) do
+			local entry, time
+			if name:find(prefix, 1, true) == 1 and name:find "%.json$" then
+				entry, time = read(place.dir .. "/" .. name, place.shared)
+			end
+			if entry and time >= (times[entry.peer_url] or 0) then
+				newest[entry.peer_url], times[entry.peer_url] = entry, time
+			end
+			all[#all + 1] = entry
+		end
+	end
+	return newest, all
+end
+
+local function arguments_digest(args)
+	local lines = {}
+	for key, value in pairs(args or {}) do
+		lines[#lines + 1] = ("%s=%s"):format(key, secrets.named(key) and "" or value)
+	end
+	table.sort(lines)
+	return digest(table.concat(lines, "\0"))
+end
+
+local function environment_digest(names)
+	local lines = { fs.cwd() or "" }
+	for i, name in ipairs(names) do lines[i + 1] = os.getenv(tostring(name)) or "" end
+	return digest(table.concat(lines, "\0"))
+end
+
+local function mentioned_variables()
+	local names = { ETCD_NAME = true, ETCD_DATA_DIR = true } -- inherited.etcd reads these
+	for name in pairs(redaction.variables()) do names[name] = not secrets.named(name) or nil end
+	return json.list(check.sorted(names))
+end
+
+local function write(place, name, text)
+	local file = place.dir .. "/" .. name
+	if fs.read(file) == text then return file end
+	local ok, message = fs.mkdir(place.dir, { mode = "0700", inherit = not place.shared })
+	if ok then ok, message = fs.write(file, text, { mode = "0600", inherit = not place.shared }) end
+	return ok and file, message
+end
+
+local function write_entry(run, peer_url, member_id)
+	local policy, variables = run.policy, mentioned_variables()
+	local list, prefix = places(policy.path)
+	local encoded, text = pcall(json.encode, {
+		state_dir = absolute(policy.state_dir), data_dir = absolute(run.place.path), wal_dir = absolute(run.place.wal_dir),
+		peer_url = peer_url, member_id = member_id, arguments = arguments_digest(policy.args), variables = variables,
+		environment = environment_digest(variables),
+	})
+	local file, message = nil, not encoded and text or nil
+	for _, place in ipairs(encoded and list or {}) do
+		file, message = write(place, prefix .. digest(peer_url) .. ".json", text .. "\n")
+		if file then break end
+	end
+	return file, message
+end
+
+---Records where a node keeps its data from now on, in place of its earlier entries. With etcd.data_dir = false, it only
+---removes those. A failure is only logged.
+---@param run Run
+---@param peer_url string?
+---@param member_id Id?
+function locator.record(run, peer_url, member_id)
+	local policy = run.policy
+	local stat = peer_url and policy.path and fs.stat(policy.path, { follow = true })
+	if not stat or stat.type ~= "file" then return end
+	local file, message
+	if run.place.path then file, message = write_entry(run, peer_url, member_id) end
+	for _, entry in ipairs(select(2, entries(policy.path))) do
+		local own = entry.peer_url == peer_url or member_id and entry.member_id == member_id
+		if own and entry.file ~= file then fs.remove(entry.file) end
+	end
+	if message and run.once("locator", true) then
+		log.warn(("cannot record where this node keeps its data, so a mistake in the policy could hide it: %s. Set "
+			.. "XDG_STATE_HOME to a writable directory that outlasts a reboot"):format(message))
+	end
+end
+
+---Returns whether an entry was written by a process with these arguments and this environment.
+---@param entry LocatorEntry
+---@param args table?
+---@return boolean
+function locator.same_invocation(entry, args)
+	return entry.arguments == arguments_digest(args) and entry.environment == environment_digest(entry.variables)
+end
+
+---Returns the entry of the node that this process stands for, judging by its arguments and, if that leaves several, by
+---its environment.
+---@param path string  of the policy file
+---@param args table?
+---@return LocatorEntry?
+function locator.find(path, args)
+	local arguments, same_arguments, same_environment = arguments_digest(args), {}, {}
+	for _, entry in pairs((entries(path))) do
+		if entry.arguments == arguments and fs.stat(entry.state_dir) then
+			same_arguments[entry.state_dir] = entry
+			same_environment[entry.state_dir] = locator.same_invocation(entry, args) and entry or nil
+		end
+	end
+	for _, found in ipairs { same_arguments, same_environment } do
+		local first, entry = next(found)
+		if first and not next(found, first) then return entry end
+	end
+end
+
+-- Returns whether an entry's data takes precedence over what the policy's directory holds. The data of another cluster
+-- does not: that is how a restore into a new directory looks. Another member's may be another local node's.
+local function outranks(recorded, data, same_node)
+	if recorded.state ~= "member" or recorded.unused or recorded.locked then return false end
+	if data.state ~= "member" then return true end
+	return data.cluster_id == recorded.cluster_id and (same_node or data.member_id == recorded.member_id)
+		and (data.applied or math.huge) < (recorded.applied or 0)
+end
+
+local function has_moved(policy, place, other)
+	if not place.path then -- etcd may be told of its directory in another way
+		local path = overrides.setting(policy, "data-dir")
+		return not path or paths.identity(other.path) ~= paths.identity(path)
+	end
+	return paths.identity(other.path) ~= paths.identity(place.path)
+		or paths.identity(other.wal) ~= paths.identity(place.wal)
+end
+
+---@class Misplaced
+---@field entry LocatorEntry
+---@field data DataDir  what its directory holds
+---@field instead DataDir  what the policy's directory holds
+
+---Returns, by peer URL, the nodes of a policy whose intact data is not where the policy now says.
+---@param policy Policy
+---@param data DataDir  what the policy's directory holds
+---@return table<string, Misplaced>
+function locator.misplaced(policy, data)
+	local found, place = {}, datadir.of(policy)
+	for url, entry in pairs(policy.path and not data.locked and entries(policy.path) or {}) do
+		local other = datadir.at(entry.data_dir, entry.wal_dir)
+		local recorded = has_moved(policy, place, other) and datadir.read(other)
+		if recorded and outranks(recorded, data, locator.same_invocation(entry, policy.args)) then
+			found[url] = { entry = entry, data = recorded, instead = data }
+		end
+	end
+	return found
+end
+
+local function last_ran(found)
+	return ("member %s last ran in %s, where its data is intact"):format(etcd.hex(found.data.member_id),
+		found.entry.data_dir)
+end
+
+---Returns the error for a policy whose node has its data elsewhere.
+---@param place table  the policy's
+---@param found Misplaced
+---@return string
+function locator.explain(place, found)
+	local entry = found.entry
+	if not place.path then
+		return ("%s, but the policy key etcd.data_dir is false. Correct that key. If etcd is told of its directory in "
+			.. "another way, delete %s"):format(last_ran(found), entry.file)
+	elseif paths.identity(entry.data_dir) == paths.identity(place.path) then
+		return ("member %s last ran with the WAL in %s, which is intact, but the WAL directory is now %s. Correct "
+			.. "ETCD_WAL_DIR, or stop the service and move the WAL"):format(etcd.hex(found.data.member_id),
+			datadir.at(entry.data_dir, entry.wal_dir).wal, place.wal)
+	end
+	return ("%s, but the policy key etcd.data_dir is %s, which has %s. Correct that key. To change the directory, stop "
+		.. "the service and move the data there; to give the data up, move %s/member away"):format(last_ran(found),
+		place.path, found.instead.state == "member" and "an outdated copy" or "no usable data", entry.data_dir)
+end
+
+-- One mistake, such as a lost `etcd` table, can change the port or the scheme together with the directory.
+local function own_misplaced(policy, data, peer_url)
+	local candidates, host = locator.misplaced(policy, data), (net.url(peer_url) or {}).host
+	if candidates[peer_url] then return candidates[peer_url] end
+	for _, url in ipairs(check.sorted(candidates)) do
+		local same_host = (net.url(url) or {}).host == host
+		if same_host and locator.same_invocation(candidates[url].entry, policy.args) then return candidates[url] end
+	end
+end
+
+---Makes `f.data_dir` unknown if this node's data is elsewhere, as for a volume that is not mounted. The safety gate
+---then permits no start, bootstrap or restore, and the roll call gets no answer.
+---@param run Run
+---@param f Facts
+function locator.guard(run, f)
+	local state, url = state_of(run), f.me.peer_urls[1]
+	local data = state.found and state.stand_in == f.data_dir and state.found.instead or f.data_dir
+	local fresh_start = f.rebootstrap and data.state == "empty"
+	state.found = url and not run.configured and not fresh_start and own_misplaced(run.policy, data, url) or nil
+	state.stand_in = state.found and not state.may_join and { state = "unknown", path = data.path, read = data.read,
+		why = locator.explain(run.place, state.found), unused = false, locked = false } or nil
+	f.data_dir = state.stand_in or data
+end
+
+-- An outdated copy of the member must never start: it has forgotten votes and writes.
+local function may_join(found, cluster)
+	local data = found.instead
+	return cluster ~= nil and cluster.strong == true and (data.state == "empty" or data.state == "hidden"
+		or data.state == "member" and data.member_id ~= found.data.member_id)
+end
+
+---Lifts the guard for as long as a cluster has quorum without this node, which can then join from the policy's
+---directory. Returns true if that has changed `f.data_dir`.
+---@param run Run
+---@param f Facts
+---@return boolean
+function locator.review(run, f)
+	local state, before = state_of(run), f.data_dir
+	state.may_join = state.found and may_join(state.found, f.cluster)
+	if not state.found then return false end
+	if state.may_join and run.acts and run.once("relocation", true) then
+		log.warn(("%s, but the policy key etcd.data_dir is now %s. The cluster has quorum, so this node joins without "
+			.. "that data"):format(last_ran(state.found), run.place.path))
+	end
+	if state.may_join == (state.stand_in ~= nil) then locator.guard(run, f) end
+	return f.data_dir ~= before
+end
+
+---Returns what keeps the node from starting after the last pass.
+---@param run Run
+---@return Misplaced?
+function locator.obstacle(run)
+	local state = state_of(run)
+	return state.stand_in and state.found
+end
+
+---Lifts the guard from these facts, for an operator's restore into the policy's directory. Returns a function to call
+---once that has succeeded.
+---@param run Run
+---@param f Facts
+---@return function
+function locator.waive(run, f)
+	local found = locator.obstacle(run)
+	f.data_dir = found and found.instead or f.data_dir
+	return function()
+		if not found then return end
+		fs.remove(found.entry.file)
+		log.warn(("%s and may be newer than the backup. It is no longer used. If etcd.data_dir is wrong, correct it "
+			.. "before you start the service"):format(last_ran(found)))
+	end
+end
+
+return locator

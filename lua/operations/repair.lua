@@ -1,0 +1,261 @@
+-- repair.lua - rebuilds this node's member from the others, for keep.repair and the `repair` command.
+--
+-- Invariant: data is only renamed, never deleted, and only while etcd is stopped here, every other member is a running
+-- voter, and a majority of the voters has just shown the same hash. The safety gate checks that; see src/gate/repair.c.
+--
+-- The caller runs `review`, takes the operation lock, calls `hand_over`, stops etcd and calls `move`. The node is then
+-- empty and joins like any node that lost its disk. `conclude` clears the alarm. The move is the only step that commits
+-- anything: a process that is killed before it leaves the old member as it was, and one that is killed after it leaves
+-- an empty node and a record of what remains to be done.
+-- SPDX-License-Identifier: MIT
+local fs = require "core.fs"
+local gate = require "core.gate"
+local log = require "core.log"
+local task = require "core.task"
+local backend = require "etcd.backend"
+local backoff = require "util.backoff"
+local clusters = require "facts.clusters"
+local comparison = require "reconcile.observe.comparison"
+local datadir = require "etcd.storage.datadir"
+local disruption = require "operations.disruption"
+local gateway = require "etcd.gateway"
+local installer = require "etcd.storage.installer"
+local maintenance = require "config.maintenance"
+local observe = require "reconcile.observe.observe"
+local plan = require "sdk.plan"
+local reprobe = require "reconcile.observe.reprobe"
+local succession = require "reconcile.succession"
+local wal = require "etcd.storage.wal"
+
+local repair = {}
+
+local STATE_KEY, AHEAD_KEY = "repair", "repair_ahead"
+local DATABASE_MARGIN, WAL_BYTES = 1.1, 128000000 -- etcd preallocates two WAL segments
+local SETTLE_TIMEOUT, RETRY_INTERVAL = 10, 0.5 -- seconds; stopping etcd may cause a leader election
+local WAS_AHEAD = "this node's database was ahead of the other members at an earlier check, so they may have "
+	.. "lost writes that it still holds; to copy their data anyway, run `etcd-bootstrap repair --yes --override "
+	.. "survivors` [survivors]"
+
+---@class RepairRequest
+---@field cause "damaged"|"outvoted"|"alarm"|"operator"
+---@field reason string
+---@field stopped boolean?  etcd was running, and is stopped for this repair
+---@field manual boolean?  an operator asked, so policies.rules.repair is not consulted
+
+---@class RepairFacts
+---@field cluster_id Id?  that the data belongs to, even if it is damaged
+---@field cause string
+---@field stopped boolean?
+---@field preliminary boolean?  etcd may still be running
+---@field spare number  bytes that stay free after the copy
+
+---@class RepairRecord  the last repair of this node, in the state directory
+---@field at number  Unix time
+---@field cluster_id Id
+---@field member_id Id?  the member whose data was moved; nil if the cluster no longer listed it
+---@field done boolean?
+
+---Returns the cluster's entry for this node's data.
+---@param f Facts
+---@return Member?
+function repair.member(f)
+	for _, member in ipairs(f.cluster and f.cluster.members or {}) do
+		if member.id == f.data_dir.member_id or not f.data_dir.member_id and clusters.is_mine(member, f.me) then
+			return member
+		end
+	end
+end
+
+local function own_id(f)
+	local member = repair.member(f)
+	return f.data_dir.member_id or member and member.id
+end
+
+---Returns a request if the facts show that this node's data is wrong.
+---@param f Facts
+---@return RepairRequest?
+function repair.needed(f)
+	local data, member, running = f.data_dir, repair.member(f), f.me.running ~= nil
+	if data.state == "damaged" and not data.misconfigured then
+		return { cause = "damaged", reason = "the local data is damaged: " .. data.why, stopped = running }
+	end
+	if not member or not f.cluster or data.state ~= "member" then return nil end
+	if clusters.divergence(member, f.probes) == "outvoted" then
+		return { cause = "outvoted", reason = "the local data differs from the majority's", stopped = running }
+	end
+	if clusters.has_alarm(f.cluster, "CORRUPT", member.id) then
+		return { cause = "alarm", reason = "alarm CORRUPT names the local member", stopped = running }
+	end
+end
+
+---@param state State
+---@return RepairRecord?
+function repair.last(state)
+	local record = state:recall(STATE_KEY)
+	return type(record) == "table" and type(record.at) == "number" and record or nil
+end
+
+-- Deciding ----------------------------------------------------------------------------------------
+
+local function cluster_of_data(run, f)
+	if f.data_dir.state ~= "damaged" then return f.data_dir.cluster_id end
+	local names = datadir.segments(run.place)
+	local known = names and names[1] and wal.read(run.place.wal, names) or run.state:last()
+	return known and known.cluster_id
+end
+
+local function spare_bytes(run, f)
+	local database = 0
+	for _, probe in pairs(f.probes) do
+		if probe.verdict == "quorum" and not probe.outvoted then database = math.max(database, probe.db_size or 0) end
+	end
+	local spare = (run.place.path and fs.available(run.place.path) or 0) - DATABASE_MARGIN * database - WAL_BYTES
+	local wal_volume = run.place.wal_dir and fs.available(run.place.wal_dir)
+	return wal_volume and math.min(spare, wal_volume - WAL_BYTES) or spare
+end
+
+-- Lost writes show only until the other members have applied as many new entries, so the refusal is recorded. The
+-- first probe may have read a member's index while it was still catching up.
+local function note_ahead(run, f, asked, member_id)
+	local _, _, rule = gate.check(reprobe(run, f), asked, run.overrides)
+	if rule ~= "survivors" or f.data_dir.locked then return end
+	run.state:remember(AHEAD_KEY, { cluster_id = f.repair.cluster_id, member_id = member_id })
+	run.state:save()
+end
+
+local function was_ahead(run, f, member_id)
+	local record = not run.overrides.survivors and run.state:recall(AHEAD_KEY)
+	return type(record) == "table" and record.cluster_id == f.repair.cluster_id and record.member_id == member_id
+end
+
+-- Hashing reads the whole keyspace, so it waits until no other rule refuses.
+local function authorize(run, f, request, preliminary)
+	local cluster_id = cluster_of_data(run, f)
+	f.repair = { cluster_id = cluster_id, cause = request.cause, stopped = request.stopped, preliminary = preliminary,
+		spare = spare_bytes(run, f) }
+	f.superseded_by = succession.recorded(run.state, cluster_id)
+	local asked, member_id = plan.of("repair", request.reason), own_id(f)
+	local permit, message, rule = gate.check(f, asked, run.overrides)
+	if rule == "survivors" then
+		note_ahead(run, f, asked, member_id)
+	elseif f.cluster and was_ahead(run, f, member_id) then
+		return nil, WAS_AHEAD
+	end
+	if rule == "agreement" or rule == "repair-needed" and f.cluster then
+		comparison.hashes(run, f)
+		f.paused = run.state:paused()
+		permit, message, rule = gate.check(f, asked, run.overrides)
+	end
+	return permit, not permit and ("%s [%s]"):format(message, rule) or nil
+end
+
+local function consult_rule(run, f, request)
+	if run.state.readonly then return plan.wait "the state directory is not writable" end
+	if installer.asides(run.place) >= installer.ASIDES_KEPT then
+		return plan.of("refuse", ("%s already has %d member.aside-* directories of old data; delete those that you no "
+			.. "longer need"):format(run.place.path, installer.ASIDES_KEPT))
+	end
+	local last = repair.last(run.state)
+	local interrupted = last and not last.done and last.member_id == own_id(f)
+	local decision, message = maintenance.decide(run.policy, "repair", f, {
+		cause = request.cause, reason = request.reason,
+		since_last = last and not interrupted and math.abs(f.now - last.at) or nil,
+	})
+	return decision or plan.of("refuse", message or "policies.rules.repair does not ask for a repair")
+end
+
+---(waits) Decides whether the repair may begin. Changes no data, and etcd may be running.
+---@param run Run  thorough
+---@param f Facts  of the caller alone, because the comparison adds to them
+---@param request RepairRequest
+---@return MaintenancePlan|Plan  "repair"; "wait"; or "refuse" if an operator has to act
+function repair.review(run, f, request)
+	local decision = request.manual and plan.of("repair", request.reason) or consult_rule(run, f, request)
+	if decision.action ~= "repair" then return decision end
+	local _, refusal = authorize(run, f, request, true)
+	return refusal and plan.wait(refusal) or decision
+end
+
+-- Acting ------------------------------------------------------------------------------------------
+
+---(waits) Transfers leadership to a member of the majority, if the local etcd leads. Call it after `review`.
+---@param run Run
+---@param f Facts
+---@return string? obstacle  why etcd must not be stopped
+function repair.hand_over(run, f)
+	return disruption.step_down(run, f, own_id(f), "before the repair")
+end
+
+local function await_permit(run, request)
+	return backoff.retry(task.now() + SETTLE_TIMEOUT, function()
+		run.deadline = task.now() + run.timeout
+		local f = observe.look(run)
+		local permit, refusal = authorize(run, f, request, nil)
+		return not permit and not f.paused and RETRY_INTERVAL, f, permit, refusal
+	end)
+end
+
+local function save(run, record)
+	run.state:remember(STATE_KEY, record)
+	return run.state:save()
+end
+
+---(waits) Observes the cluster again, and moves the data of the stopped etcd aside if the gate permits it.
+---@param run Run  thorough, with the state directory locked
+---@param request RepairRequest
+---@param lock OperationLock
+---@return Facts?  what was observed before the move
+---@return string? message
+---@return Code?  "conflict" if the repair was refused
+function repair.move(run, request, lock)
+	local f, permit, refusal = await_permit(run, request)
+	if not permit then return nil, refusal, "conflict" end
+	if not lock:held() then return nil, "the cluster-wide maintenance lock has expired", "conflict" end
+	permit:take "repair"
+	local ok, message = save(run, { at = f.now, cluster_id = f.cluster.id, member_id = own_id(f) })
+	if not ok then return nil, "the state directory is not writable: " .. message, "io" end
+	local path, move_error = installer.aside(run.place, f.now)
+	if not path then return nil, move_error, "io" end
+	lock:relax()
+	log.warn(("%s. Moved it to %s; this node rejoins as a new member"):format(request.reason, path))
+	table.insert(run.state:journal().asides, { path = path, why = request.reason, at = f.now })
+	run.state:save()
+	return f
+end
+
+-- Concluding --------------------------------------------------------------------------------------
+
+-- etcd 3.4 and 3.5 raise CORRUPT without naming a member. That alarm is over once all that remain agree.
+local function all_agree(run, f, old_id)
+	comparison.hashes(run, f)
+	local digest
+	for _, voter in ipairs(clusters.voters(f.cluster)) do
+		local probe = clusters.answered(voter, f.probes, "quorum")
+		if voter.id ~= old_id then
+			digest = digest or probe and probe.digest
+			if not probe or not digest or probe.digest ~= digest or clusters.divergence(voter, f.probes) then return false end
+		end
+	end
+	return true
+end
+
+---(waits) Clears the CORRUPT alarm of the member whose data was moved, and records that the repair is done.
+---@param run Run
+---@param f Facts  of the caller alone, with a cluster
+---@param record RepairRecord
+---@return true?, string?
+function repair.conclude(run, f, record)
+	local cluster = assert(f.cluster)
+	for _, alarm in ipairs(cluster.id == record.cluster_id and cluster.alarms or {}) do
+		local id = alarm.member_id
+		if alarm.alarm == "CORRUPT" and (id and id == record.member_id or not id and all_agree(run, f, record.member_id)) then
+			local ok, message = backend.clear_corrupt(gateway.via(run, cluster), id)
+			if not ok then return nil, "cannot clear alarm CORRUPT: " .. message end
+			log.info "cleared alarm CORRUPT, because the member with the wrong data was replaced"
+		end
+	end
+	record.done = true
+	return save(run, record)
+end
+
+return repair

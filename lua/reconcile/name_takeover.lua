@@ -1,0 +1,230 @@
+-- Decides whose DNS records, targets and marker a cluster may take.
+--
+-- Invariant: a takeover is decided once, and recorded. It spares every cluster that was found alive, directly or
+-- through the store, and no later silence changes that. Only an ancestor that had quorum at the takeover takes its
+-- name back.
+-- SPDX-License-Identifier: MIT
+local check = require "util.check"
+local clusters = require "facts.clusters"
+local etcd = require "core.etcd"
+local fork_state = require "history.fork_state"
+local lazy = require "util.lazy"
+local log = require "core.log"
+local origin = require "history.origin"
+local probes = require "reconcile.observe.probes"
+local tables = require "util.tables"
+local task = require "core.task"
+local store_query = lazy "history.store_query"
+
+local name_takeover = {}
+
+local SPARED = "the old cluster %s may still be running%s, so the new one never takes over its marker, DNS records or "
+	.. "targets, unless you set `adopt = true`. For a test, use `restore --drill`, or both clusters "
+	.. "write to one backup store"
+
+local function has_name(policy)
+	return policy.register or policy.marker
+end
+
+-- Returns the replaced clusters that are seen with quorum, each with a peer URL. The second result is one of their last
+-- known URLs at which a TLS handshake fails, which may hide any of them.
+local function reachable(run, f, record)
+	local alive, hidden = {}, nil
+	for _, responses in ipairs { f.probes, probes.at(run, f, record.previous_urls or {}) } do
+		for _, probe in pairs(responses) do
+			local id = probe.cluster_id and etcd.hex(probe.cluster_id)
+			if id and record.replaces[id] and clusters.proves_quorum(probe) then alive[id] = probe.peer_url end
+			if not id and probe.code == "tls" and responses ~= f.probes then hidden = probe.peer_url end
+		end
+	end
+	return alive, hidden
+end
+
+local function announce(query)
+	if query.complete or query.error then return end
+	log.info(("asking through the backup store whether the old cluster is still running (at most %d s)")
+		:format(store_query.TIMEOUT))
+end
+
+-- Adds the replaced clusters that answer through the store to `alive`. Returns whether the others had their time.
+local function ask_store(run, query, record, alive, ordered)
+	local function counts(answer)
+		return answer.cluster_id ~= ordered and record.replaces[answer.cluster_id]
+			and (answer.member or record.kind == "restore")
+	end
+	local conclusive = query:await(function(answer) return counts(answer) and answer.cluster_id == record.parent end)
+	for _, answer in ipairs(query.answers) do
+		if counts(answer) then alive[answer.cluster_id] = alive[answer.cluster_id] or true end
+	end
+	if run.once("takeover", not conclusive and query.error or nil) then
+		log.warn(("cannot ask whether the old cluster is still running, because %s. DNS records and targets are taken over "
+			.. "once `supervise` or `finish` can ask. To take them now, set the registrar's option `adopt = true`")
+			:format(query.error))
+	end
+	return conclusive
+end
+
+---Begins to ask through the store, if a restore or recovery has something to take over. Its other work need not wait.
+---@param run Run
+---@return StoreQuery?  to be closed
+function name_takeover.begin(run)
+	local query = run.policy.backup and has_name(run.policy) and store_query.new(run.policy.backup.to)
+	if query then query:poll() end
+	return query or nil
+end
+
+---(waits) Returns whether a cluster answers a query. A new file is no answer, since a survivor may have finished it.
+---@param query StoreQuery
+---@param cluster_id string
+---@return boolean
+function name_takeover.await(query, cluster_id)
+	local alive = false
+	announce(query)
+	query:await(function(answer)
+		alive = answer.cluster_id == cluster_id and answer.member ~= nil
+		return alive
+	end)
+	return alive
+end
+
+---(waits) Decides the takeover of a new timeline, and completes its record.
+---@param run Run
+---@param f Facts
+---@param record TimelineRecord
+---@param query StoreQuery?
+---@param history History  another node of the same restore may have decided already
+---@param ordered string?  a cluster that an order stops, and that is therefore not spared
+---@return table<string, string|true>  the clusters that are spared, with the peer URL at which each was found
+function name_takeover.decide(run, f, record, query, history, ordered)
+	local alive, hidden = reachable(run, f, record)
+	local others = tables.copy(record.replaces)
+	if ordered then alive[ordered], others[ordered] = nil, nil end
+	local stopped = history.clusters[ordered]
+	for id in pairs(stopped and stopped.decided and stopped.replaces or {}) do -- it has taken their names already
+		others[id] = stopped.spared[id] and others[id] or nil
+	end
+	local begun = history.clusters[record.cluster_id]
+	for id in pairs(begun and begun.spared or {}) do alive[id] = alive[id] or true end
+	record.decided = alive[record.parent] or not next(others) or not run.policy.backup
+		or record.kind == "restore" and begun and begun.decided
+	if query and not record.decided then
+		announce(query)
+		record.decided = ask_store(run, query, record, alive, ordered)
+	end
+	record.began = math.floor(task.time()) -- an ancestor that lost quorum while it was asked must not take the name back
+	record.decided, record.spared = record.decided and true or nil, next(alive) and check.sorted(alive) or nil
+	-- That is no proof of quorum, so such a cluster keeps its name, but its nodes stay down if they see this one.
+	for id in pairs(hidden and others or {}) do alive[id] = alive[id] or hidden end
+	for id, url in pairs(alive) do
+		record.replaces[id] = { revision = 0 } -- it goes on, so none of its backups is replaced
+		log.warn(SPARED:format(id, url == true and ", as the backup store shows" or " at " .. url))
+	end
+	return alive
+end
+
+-- Copies -----------------------------------------------------------------------------------------
+
+---Returns whether this node's member may be a copy of one that runs elsewhere, because its address has changed.
+---@param run Run
+---@param f Facts
+---@return boolean
+function name_takeover.has_moved(run, f)
+	local member = run.policy.backup and f.cluster and clusters.find(f.cluster.members, f.data_dir.member_id)
+	if not member or f.cluster.id ~= f.data_dir.cluster_id or not f.me.peer_urls[1] then return false end
+	local known = fork_state.read(run.state, f.cluster.id).peer_url
+	if known then return known ~= f.me.peer_urls[1] end
+	return clusters.moved(member, f.me, f.inventory and f.inventory.resolved)
+end
+
+---Returns why this node must leave the store, the marker and the registrars to the original of its cluster, or nil.
+---@param state State
+---@param cluster_id Id?
+---@return string?
+function name_takeover.copy(state, cluster_id)
+	local original = fork_state.read(state, cluster_id).original
+	if not cluster_id or not original then return nil end
+	return ("this node is a copy of cluster %s, which runs at %s, so it takes no backups and registers "
+		.. "nothing. If the original is permanently gone, delete %s/forks.json")
+		:format(etcd.hex(cluster_id), original, state.dir)
+end
+
+-- Returns the peer URL of an answer from this cluster's ID that no member of this cluster gave.
+local function elsewhere(query, answer, f)
+	local url = answer.member and answer.cluster_id == etcd.hex(f.cluster.id) and query:peer_url(answer)
+	local probe = url and answer.member ~= etcd.hex(f.data_dir.member_id) and clusters.probe_at(f, url)
+	return url and url ~= f.me.peer_urls[1] and not (probe and clusters.proves_quorum(probe)) and url or nil
+end
+
+local function settle_copy(run, f)
+	local id = f.cluster.id
+	if not name_takeover.has_moved(run, f) then return fork_state.add(run, id, { peer_url = f.me.peer_urls[1] }) end
+	local query <close>, original = store_query.new(run.policy.backup.to), nil
+	local conclusive = query:await(function(answer)
+		original = elsewhere(query, answer, f)
+		return original
+	end)
+	if conclusive then fork_state.add(run, id, { original = original, peer_url = not original and f.me.peer_urls[1] }) end
+end
+
+-- Later ------------------------------------------------------------------------------------------
+
+-- The revision 0 alone marks a cluster behind a failed TLS handshake, or one that an earlier release found running.
+local function spared_by(record)
+	local spared, parent = {}, record.replaces[record.parent]
+	for _, id in ipairs(record.spared or {}) do spared[id] = true end
+	if parent and parent.revision == 0 and not record.derived then spared[record.parent] = true end
+	return spared
+end
+
+local function is_decided(run, record, known)
+	return record.decided or known.decided or not run.policy.backup or spared_by(record)[record.parent]
+end
+
+---(waits) Makes the decisions that are still open on a member with quorum: whether it is a copy, and a takeover for
+---which the store could not be asked.
+---@param run Run
+---@param f Facts
+function name_takeover.settle(run, f)
+	local id = f.data_dir.cluster_id
+	if not id or not run.policy.backup or not f.cluster or f.cluster.id ~= id then return end
+	if origin.is_drill(run.state, id) or name_takeover.copy(run.state, id) then return end
+	settle_copy(run, f)
+	local record, alive = has_name(run.policy) and origin.find(run, id), {}
+	if not record or not next(record.replaces or {}) then return end
+	if is_decided(run, record, fork_state.read(run.state, id)) then return end
+	origin.publish(run, record)
+	local query <close> = store_query.new(run.policy.backup.to)
+	if ask_store(run, query, record, alive) then fork_state.add(run, id, { decided = true, spared = alive }) end
+end
+
+---(waits) Returns the clusters whose entries count as those of the working cluster.
+---@param run Run
+---@param f Facts
+---@param options {once: boolean?}?  once: leave out a takeover that this node has completed
+---@return Id[]
+---@return boolean? final  they include all that the takeover gives
+function name_takeover.inherited(run, f, options)
+	local id, ids = f.cluster and f.cluster.id, {}
+	if not id then return ids end
+	local known, record = fork_state.read(run.state, id), origin.find(run, id)
+	local taken, final = {}, nil
+	local completed = options and options.once and known.registered
+	if record and record.replaces and is_decided(run, record, known) and not completed then
+		local alive, hidden = reachable(run, f, record)
+		local spared = spared_by(record)
+		known, final = fork_state.add(run, id, { spared = alive }), not hidden
+		for old in pairs(not hidden and record.replaces or {}) do
+			taken[old] = not spared[old] and not known.spared[old] or nil
+		end
+	end
+	-- A cluster that left the name to its parent has none to take back, also once that parent is replaced.
+	local parent = record and record.replaces and record.parent
+	local nameless = parent and (spared_by(record)[parent] or known.spared[parent]) and not known.inherited[parent]
+	for other in pairs(not nameless and known.kept or {}) do taken[other] = true end
+	for other in pairs(known.inherited) do taken[other] = true end
+	for other in pairs(known.yielded) do taken[other] = known.inherited[other] end
+	for i, other in ipairs(check.sorted(taken)) do ids[i] = etcd.decimal(other) end
+	return ids, final
+end
+
+return name_takeover

@@ -1,0 +1,313 @@
+-- comparison.lua - compares the voters' revisions and hashes, and sets `outvoted` or `disputed` in their probes.
+--
+-- A difference stands until the same kind of comparison shows the two members to agree. Differences of revisions last
+-- for the run. Those of hashes are expensive to find, so the state directory keeps them for commands such as `status`.
+--
+-- A new member copies the leader's data, right or wrong. So one that joined while the local member was running does not
+-- outvote it here, unless their hashes have agreed once.
+-- SPDX-License-Identifier: MIT
+local etcd = require "core.etcd"
+local http = require "core.http"
+local json = require "core.json"
+local certificates = require "etcd.certificates"
+local clusters = require "facts.clusters"
+local conclude = require "facts.conclude"
+local consistency = require "facts.consistency"
+local private = require "util.private"
+local lazy = require "util.lazy"
+local gateway = lazy "etcd.gateway"
+local tables = require "util.tables"
+local tasks = require "util.task"
+
+local comparison = {}
+
+-- `differences` of revisions; `witnesses`, the voters that may outvote the local member; `hashed`, once it has hashed.
+local state_of = private(function() return { differences = {} } end)
+
+local STATE_KEY, COPIES_KEY = "hash_differences", "possible_copies"
+local REVISION_ROUNDS, SAMPLES_PER_ROUND, HASH_ROUNDS, HASH_ATTEMPTS = 4, 3, 5, 5
+local STATUS_TIMEOUT, HASH_TIMEOUT = 1, 120 -- seconds
+local CATCH_UP = 0.2 -- seconds between two hashes, in which the last member applies the writes that it held back
+
+local function voter_probes(f)
+	local list = {}
+	for _, member in ipairs(f.cluster and clusters.voters(f.cluster) or {}) do
+		local probe = clusters.answered(member, f.probes, "quorum")
+		if probe and probe.cluster_id == f.cluster.id and probe.revision and probe.applied then table.insert(list, probe) end
+	end
+	return list
+end
+
+local function each_pair(probes, visit)
+	for i = 1, #probes do
+		for j = i + 1, #probes do visit(i, j, consistency.pair(probes[i].member_id, probes[j].member_id)) end
+	end
+end
+
+local function integer(value)
+	return (type(value) == "string" or type(value) == "number") and math.tointeger(tonumber(value)) or nil
+end
+
+-- Returns the body of a response that has a revision, and that revision.
+local function decode(response)
+	local body = response and response.status == 200 and json.decode(response.body)
+	local revision = type(body) == "table" and type(body.header) == "table" and integer(body.header.revision)
+	if revision then return body, revision end
+end
+
+local function recorded_hashes(run)
+	local keep = run.policy.keep
+	local recorded = (keep.verify or keep.repair or state_of(run).hashed) and run.state:recall(STATE_KEY)
+	return type(recorded) == "table" and recorded or {}
+end
+
+local function of_members(differences, cluster)
+	local kept = {}
+	for _, a in ipairs(cluster.members) do
+		for _, b in ipairs(cluster.members) do
+			local pair = consistency.pair(a.id, b.id)
+			kept[pair] = differences[pair]
+		end
+	end
+	return next(kept) and kept or nil
+end
+
+---Returns the voters that joined during this run, and whose hash has not agreed with the local member's since.
+---@param run Run
+---@param cluster Cluster
+---@return Id[]
+function comparison.newcomers(run, cluster)
+	local list, witnesses = {}, state_of(run).witnesses
+	if not witnesses then return list end
+	for _, voter in ipairs(clusters.voters(cluster)) do
+		if not witnesses[voter.id] then table.insert(list, voter.id) end
+	end
+	return list
+end
+
+local function recorded_copies(run)
+	local recorded = run.state:recall(COPIES_KEY)
+	return type(recorded) == "table" and recorded or {}
+end
+
+-- Records the local member's differences with newcomers, so that a restart does not make witnesses of them.
+local function note_copies(run, f, own, differences)
+	local keep, copies = run.policy.keep, recorded_copies(run)
+	if not state_of(run).witnesses and (keep.verify or keep.repair) then
+		state_of(run).witnesses = {}
+		for _, voter in ipairs(clusters.voters(f.cluster)) do state_of(run).witnesses[voter.id] = true end
+	end
+	for _, id in ipairs(comparison.newcomers(run, f.cluster)) do
+		local pair = consistency.pair(own, id)
+		copies[pair] = copies[pair] or differences[pair]
+	end
+	run.state:remember(COPIES_KEY, of_members(copies, f.cluster))
+end
+
+local function judge(run, f, differences)
+	local voters, own = clusters.voters(f.cluster), f.data_dir.member_id
+	if own and f.me.running then note_copies(run, f, own, differences) end
+	local verdicts = consistency.verdicts(voters, differences)
+	if verdicts[own] ~= "outvoted" then return verdicts end
+	local witnessed = tables.copy(differences)
+	for pair in pairs(recorded_copies(run)) do witnessed[pair] = nil end
+	if consistency.verdicts(voters, witnessed)[own] == "outvoted" then return verdicts end
+	for _, voter in ipairs(voters) do
+		if voter.id == own or differences[consistency.pair(own, voter.id)] then verdicts[voter.id] = "disputed" end
+	end
+	return verdicts
+end
+
+local function mark(run, f)
+	local differences = recorded_hashes(run)
+	for pair in pairs(state_of(run).differences) do differences[pair] = true end
+	local verdicts, changed = judge(run, f, differences), false
+	for _, probe in pairs(f.probes) do
+		local verdict = probe.cluster_id == f.cluster.id and verdicts[probe.member_id]
+		changed = changed or probe.outvoted or verdict == "outvoted"
+		probe.outvoted, probe.disputed = verdict == "outvoted" or nil, verdict == "disputed" or nil
+	end
+	if changed then conclude.facts(f) end
+end
+
+-- Revisions ---------------------------------------------------------------------------------------
+
+-- The usual case, which costs no request: the same revision, or only writes between the two probes.
+local function look_alike(a, b)
+	return a.revision == b.revision or a.applied - a.revision == b.applied - b.revision
+end
+
+local function add_samples(via, series)
+	local probe = series.probe
+	for _ = 1, series.applied and SAMPLES_PER_ROUND or 0 do
+		local status, revision = decode((gateway.request(via, probe.client_url,
+			{ url = probe.client_url .. probe.api .. "/maintenance/status", body = "{}", timeout = STATUS_TIMEOUT })))
+		local low, high = series.applied, status and status.header.member_id == probe.member_id and integer(status.raftIndex)
+		series.applied = status and high and integer(status.raftAppliedIndex)
+		if not series.applied then break end
+		table.insert(series, { revision = revision, low = low, high = high })
+	end
+	return true
+end
+
+local function compare_revisions(run, f, differences)
+	local probes, open, series = voter_probes(f), {}, {}
+	each_pair(probes, function(i, j, pair)
+		open[pair] = (differences[pair] or not look_alike(probes[i], probes[j])) or nil
+	end)
+	for i, probe in ipairs(probes) do series[i] = { probe = probe, applied = probe.applied } end
+	for _ = 1, REVISION_ROUNDS do
+		if not next(open) then return end
+		local via = gateway.via(run, f.cluster)
+		assert(tasks.map(series, function(one) return add_samples(via, one) end))
+		each_pair(probes, function(i, j, pair)
+			local relation = consistency.revisions(series[i], series[j])
+			if relation then differences[pair], open[pair] = relation == "differ" or nil, nil end
+		end)
+	end
+end
+
+---(waits) Compares the revisions, and marks the probes by the result and by the last comparison of hashes.
+---@param run Run
+---@param f Facts
+function comparison.revisions(run, f)
+	if not f.cluster then return end
+	compare_revisions(run, f, state_of(run).differences)
+	mark(run, f)
+end
+
+-- Hashes ------------------------------------------------------------------------------------------
+
+-- Revision 0 is the member's current one. The peer port has served this since etcd 3.4.4, and needs no login; the JSON
+-- gateway of many later releases has no route to HashKV. Returns the sample, or false and why: etcd's refusal,
+-- or the error's code.
+local function hash_of(run, probe, revision)
+	local response, _, code = http.request {
+		url = probe.peer_url .. "/members/hashkv", method = "GET", body = json.encode { revision = revision },
+		headers = { ["x-etcd-cluster-id"] = etcd.hex(probe.cluster_id) }, timeout = HASH_TIMEOUT,
+		tls = certificates.for_peers(run.policy.etcd.tls),
+	}
+	local body, current = decode(response)
+	if not body then return false, response and response.body or code end
+	local hashed, compacted = revision > 0 and revision or current, integer(body.compact_revision) or 0
+	return {
+		position = ("%d/%d"):format(hashed, compacted), hash = integer(body.hash) or 0, version = probe.version,
+		revision = hashed, compacted = compacted,
+	}
+end
+
+-- Retries if the member has not hashed: it is restarting, or has not reached the revision (an outvoted one never may).
+local function hash_when_applied(run, probe, revision)
+	for attempt = 1, HASH_ATTEMPTS do
+		local sample, refusal = hash_of(run, probe, revision)
+		local transient = refusal == "refused" or not probe.outvoted and (refusal or ""):find "future revision"
+		if not transient or attempt == HASH_ATTEMPTS then return sample, refusal end
+		tasks.sleep(CATCH_UP * attempt)
+	end
+end
+
+-- A member applies no writes while it hashes, so this asks one at a time. The first to respond sets the revision.
+-- Returns the samples, and whether a compaction or a write came between two of them.
+local function hash_in_turn(run, probes)
+	local hashes, first, overtaken = {}, nil, false
+	for i, probe in ipairs(probes) do
+		if i > 1 then tasks.sleep(CATCH_UP) end
+		-- For the revision of the last compaction, etcd refuses or returns a stored hash without reading its data.
+		local revision = first and first.revision > first.compacted and first.revision or 0
+		local sample, refusal = hash_when_applied(run, probe, revision)
+		hashes[i], first = sample, first or sample
+		local moved = sample and first and sample.position ~= first.position or (refusal or ""):find "compacted"
+		overtaken = overtaken or moved and not probe.outvoted or false
+	end
+	return hashes, overtaken
+end
+
+-- The member that is furthest behind goes first, so that the others have reached its revision.
+local function in_hashing_order(probes)
+	table.sort(probes, function(a, b)
+		if a.outvoted ~= b.outvoted then return not a.outvoted end
+		if a.revision ~= b.revision then return a.revision < b.revision end
+		return a.member_id < b.member_id
+	end)
+	return probes
+end
+
+-- A difference counts once it has been seen twice. Returns whether a pair lacked comparable hashes, and whether a
+-- difference still needs confirming.
+local function weigh_hashes(probes, hashes, suspected, differences)
+	local missed, unconfirmed = false, false
+	each_pair(probes, function(i, j, pair)
+		local x, y = hashes[i], hashes[j]
+		local relation = consistency.hashes(x, y)
+		if relation then
+			differences[pair] = relation == "differ" and (suspected[pair] or differences[pair]) or nil
+			suspected[pair] = relation == "differ" or nil
+		end
+		unconfirmed = unconfirmed or suspected[pair] and not differences[pair] or false
+		missed = missed or not (x and y and x.position == y.position or probes[i].outvoted or probes[j].outvoted)
+	end)
+	return missed, unconfirmed
+end
+
+local function note_witnesses(run, f, digests)
+	local own, copies = f.data_dir.member_id, recorded_copies(run)
+	if not digests[own] or not state_of(run).witnesses then return end
+	for _, voter in ipairs(clusters.voters(f.cluster)) do
+		local pair = consistency.pair(own, voter.id)
+		if digests[voter.id] == digests[own] and not state_of(run).differences[pair] then -- a hash omits the later revisions
+			state_of(run).witnesses[voter.id], copies[pair] = true, nil
+		end
+	end
+	run.state:remember(COPIES_KEY, next(copies) and copies or nil)
+end
+
+---(waits) Compares HashKV at one revision, which makes each voter in turn read its whole keyspace. Sets `digest` in the
+---probes, marks them, and records the differences.
+---@param run Run
+---@param f Facts  with a cluster
+---@return boolean complete  every voter that responds and is not outvoted was compared
+---@return table<Id, string> digests
+function comparison.hashes(run, f)
+	state_of(run).hashed = true
+	local probes, differences, suspected = in_hashing_order(voter_probes(f)), recorded_hashes(run), {}
+	local digests, missed, unconfirmed = {}, false, false
+	for round = 1, HASH_ROUNDS do
+		local hashes, overtaken = hash_in_turn(run, probes)
+		for i, probe in ipairs(probes) do
+			probe.digest = hashes[i] and ("%s/%d"):format(hashes[i].position, hashes[i].hash) or nil
+			digests[probe.member_id] = probe.digest
+		end
+		missed, unconfirmed = weigh_hashes(probes, hashes, suspected, differences)
+		if not overtaken and not unconfirmed or round == HASH_ROUNDS then break end
+		tasks.sleep(CATCH_UP)
+	end
+	run.state:remember(STATE_KEY, of_members(differences, f.cluster))
+	note_witnesses(run, f, digests)
+	mark(run, f)
+	return not missed and not unconfirmed, digests
+end
+
+---Accepts another node's finding that the voters agree, in place of a comparison. It never adds or clears a difference,
+---and never sets `digest`: the safety gate acts only on hashes that this node has requested.
+---@param run Run
+---@param f Facts  with a cluster
+---@param digests table<Id, string>
+---@return boolean accepted  it covers every voter that responds, and this node knows of no difference
+function comparison.accept(run, f, digests)
+	if comparison.hashes_differ(run, f.cluster) then return false end
+	for _, probe in ipairs(voter_probes(f)) do
+		if not digests[probe.member_id] then return false end
+	end
+	note_witnesses(run, f, digests)
+	return true
+end
+
+---Returns whether the last comparison of hashes found a difference between current members.
+---@param run Run
+---@param cluster Cluster
+---@return boolean
+function comparison.hashes_differ(run, cluster)
+	return of_members(recorded_hashes(run), cluster) ~= nil
+end
+
+return comparison

@@ -1,0 +1,122 @@
+-- discovery.lua - asks the provider who the machines are, beside everything else that a look does.
+-- SPDX-License-Identifier: MIT
+local task = require "core.task"
+local alive = require "facts.liveness"
+local facts = require "facts.clusters"
+local identity = require "facts.identity"
+local later = require "util.lazy"
+local inventories = later "sdk.inventory"
+local standby = require "util.standby"
+local tasks = require "util.task"
+local guarded = require "util.guarded"
+local private = require "util.private"
+
+local machines = {}
+
+-- Seconds that a look waits for the provider: then intact data starts without its list, and an empty machine says for
+-- whom it waits and answers the roll call.
+machines.PATIENCE = 10
+
+local LEAST = 2 -- seconds that the provider gets in the look at the deadline, which the last words rest on
+local REUSE = 5 -- seconds for which a list that may trail the truth anyway is used again
+
+-- What a run remembers of its provider: `last`, the list that was read last; `track`, since when it reads the same;
+-- `missing`, the members whose machines are asked for by id; `asked`, the names of those that have been; `asking`, the
+-- task that waits for an answer; `wanted`, the event that somebody waits for it; `absent`, the clock since when a
+-- complete list lacks this machine.
+local state_of = private(function() return { track = {}, missing = {}, asked = {}, wanted = task.event() } end)
+
+---Returns the last list that this run has read.
+---@return Inventory?
+function machines.last(run)
+	return state_of(run).last
+end
+
+---Sets the members whose instances the provider is asked for by ID.
+function machines.look_for(run, members)
+	state_of(run).missing = members
+end
+
+-- Seconds that a look may wait for what is outside of etcd.
+function machines.patience(run)
+	return math.max(run.deadline - task.now(), LEAST)
+end
+
+-- Whether a member's machine is in no list, and the provider has not been asked for it: it may know it by its id.  Only
+-- where its list may trail the truth does it look anything up.
+---@param run Run
+---@return boolean
+function machines.unasked(run)
+	local known = state_of(run)
+	for _, member in ipairs(known.last and known.last.lag > 0 and known.missing or {}) do
+		if not known.asked[member.name] and not alive.own_instances(member, known.last)[1] then return true end
+	end
+	return false
+end
+
+local function read(run, known)
+	local began, last = task.now(), known.last
+	if last and last.lag > 0 and began - last.read < REUSE and not machines.unasked(run) then return last end
+	local ask = {
+		missing = guarded.copy(known.missing), deadline = began + machines.patience(run), acts = run.acts or nil,
+		standby = standby.is(run.policy) or nil,
+	}
+	for _, member in ipairs(known.missing) do known.asked[member.name] = true end
+	local _ <close> = ask.standby and standby.discovery()
+	local list, why, code = guarded.read("discover", run.policy.discover, inventories.read,
+		guarded.call("discover", run.policy.discover, ask))
+	known.absent = code == "conflict" and (known.absent or began) or nil
+	if not list then return nil, why, code end
+	local ok, problem = identity.derive(run.policy, list)
+	if not ok then return nil, problem, "parse" end
+	known.last = facts.track(known.track, list, began, task.now())
+	return known.last
+end
+
+-- Asks the provider, as a task of its own -> Task whose result is the list.  A provider that takes longer than a turn
+-- is not asked again meanwhile: its answer is the next turn's.
+---@param run Run
+---@param patience number?  seconds after which it is asked at the latest; before that, only when its list is waited for
+---@return Task
+function machines.ask(run, patience)
+	local known = state_of(run)
+	known.asking = known.asking or task.spawn(function()
+		if patience then tasks.within(patience, known.wanted.wait, known.wanted) end
+		return read(run, known)
+	end)
+	return known.asking
+end
+
+-- (waits) The list that such a task reads, for at most `patience` seconds.
+---@return Inventory|nil, string?
+function machines.await(run, asking, patience)
+	state_of(run).wanted:set()
+	return tasks.race(function()
+		local list, why = asking:join()
+		state_of(run).asking = nil
+		return list, why
+	end, function()
+		task.sleep(patience)
+		return nil, ("the provider did not respond within %.0f s; check that this node can reach the provider's API (policy "
+			.. "key discover)"):format(patience)
+	end)
+end
+
+---Returns whether complete instance lists have lacked this node for `seconds`, or for the provider's lag if longer.
+---@param run Run
+---@param seconds number
+---@return boolean
+function machines.absent_for(run, seconds)
+	local known = state_of(run)
+	return known.absent ~= nil and task.now() - known.absent >= math.max(seconds, known.last and known.last.lag or 0)
+end
+
+-- The provider's answer is not waited for any more; `asking` is by default the task that is under way.
+function machines.stop(run, asking)
+	local known = state_of(run)
+	asking = asking or known.asking
+	if asking then asking:cancel() end
+	known.asking = nil
+end
+
+return machines

@@ -1,0 +1,84 @@
+-- local_node.lua - who this machine is: as the provider says, else as it was remembered, else as its disk and its
+-- interfaces tell.
+-- SPDX-License-Identifier: MIT
+local etcd = require "core.etcd"
+local net = require "core.net"
+local check = require "util.check"
+local discovery = require "reconcile.observe.discovery"
+local identity = require "facts.identity"
+local lazy = require "util.lazy"
+local launched = lazy "launch.launched"
+local names = require "reconcile.observe.hostnames"
+
+local me = {}
+
+-- This machine as it was when it last wrote a configuration, with the schemes and ports of today's policy -> Me | nil
+-- An address that is on no interface of this machine cannot be checked, and a copied disk would carry another
+-- machine's: an empty disk without a claim must not act by it.
+function me.remembered(run, data)
+	local known, set = run.state:recall "me", (run.configured or run.policy).etcd
+	if not known then return nil end
+	if known.address then
+		known.peer_urls = { net.join(set.peer_scheme, known.address, set.peer_port) }
+		known.client_urls = { net.join(set.scheme, known.address, set.client_port) }
+	end
+	if known.on_interface then return identity.is_local(known.address) and known or nil end
+	if data.state == "empty" and not data.claim then return nil end
+	return known
+end
+
+-- What the log, and after it the policy and the interfaces, tell of a machine whose data must start -> Me
+local function unremembered(run, data)
+	local mine = identity.me(run.policy, nil)
+	for _, founder in ipairs(data.founders or {}) do
+		local url = founder.id == data.member_id and net.url(founder.peer_urls[1])
+		if url then mine.address, mine.peer_urls = url.host, founder.peer_urls end
+		if url and not check.member_name(founder.name) then mine.name = mine.name or founder.name end
+	end
+	if data.state ~= "member" then return mine end
+	mine.name = mine.name or "id-" .. etcd.hex(data.member_id)
+	for _, address in ipairs(net.interfaces() or {}) do
+		mine.address = mine.address or names.reachable(address) and address or nil
+	end
+	if not mine.address then return mine end
+	local set = run.policy.etcd
+	if not mine.peer_urls[1] then mine.peer_urls = { net.join(set.peer_scheme, mine.address, set.peer_port) } end
+	if not mine.client_urls[1] then mine.client_urls = { net.join(set.scheme, mine.address, set.client_port) } end
+	return mine
+end
+
+-- Why the provider takes this machine for another: by its word etcd would listen at an address that this machine does
+-- not have, and so not start, while the remembered address is still this machine's -> message | nil
+local function mistaken(run, mine, known)
+	local set = (run.configured or run.policy).etcd
+	local elsewhere = not set.listen and not set.extra.ETCD_LISTEN_PEER_URLS and net.address(mine.address or "")
+		and not identity.is_local(mine.address)
+	if not elsewhere or not known or not known.on_interface then return nil end
+	return ("the provider identifies this node as %s at %s, which is not a local address. This node was previously %s "
+		.. "at %s. Check the provider option `self` and the instance metadata")
+		:format(mine.id, mine.address, known.id, known.address)
+end
+
+-- Who this machine is; an earlier list still says so while the provider is silent.
+local function configured(run, f)
+	local inventory = f.inventory or discovery.last(run)
+	local mine, why
+	if inventory then mine, why = identity.me(run.configured or run.policy, inventory) end
+	local known = me.remembered(run, f.data_dir)
+	local wrong = mine and f.data_dir.state == "member" and mistaken(run, mine, known)
+	if wrong then return known, wrong end
+	return mine or known or unremembered(run, f.data_dir), why
+end
+
+---Returns this node's identity. Beside a supervised etcd, that is the one which etcd was started with.
+---@param run Run
+---@param f Facts
+---@return Me, string?  what is wrong with what the provider says
+function me.of(run, f)
+	local mine, problem = configured(run, f)
+	if not run.configured then return mine, problem end
+	run.configured_me = mine
+	return launched.me(mine, run.launch), problem
+end
+
+return me

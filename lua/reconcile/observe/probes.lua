@@ -1,0 +1,337 @@
+-- probes.lua - asking etcd: whom, how, and what an answer is worth.
+-- SPDX-License-Identifier: MIT
+local etcd = require "core.etcd"
+local net = require "core.net"
+local task = require "core.task"
+local certificates = require "etcd.certificates"
+local facts = require "facts.clusters"
+local identity = require "facts.identity"
+local private = require "util.private"
+local later = require "util.lazy"
+local login = later "etcd.login"
+local told = require "etcd.overrides"
+
+local probes = {}
+
+local silent_of = private() -- by peer URL
+
+local KNOWN_SILENT = 10 -- seconds during which those who did not answer in time get less of it
+local MOMENT = 5 -- seconds for which an etcd need not say again what a change of the members does not alter
+local DOUBT = 1 -- seconds within which etcd applies what it is about to apply
+
+-- The port at which clients have HTTP to themselves, also where etcd was told so by other means than the policy's key.
+local function http_port(policy)
+	local urls = not policy.etcd.http_port and told.setting(policy, "listen-client-http-urls")
+	return policy.etcd.http_port or urls and math.tointeger(tonumber(urls:match ":(%d+)")) or nil
+end
+
+-- How etcd is asked, as etcd.probe, etcd.lists and etcd.ask take it; targets may follow later.
+function probes.connection(run, targets)
+	local o, least = run.policy.etcd, targets and targets.min_timeout or 0
+	return {
+		targets = targets, tls = certificates.for_clients(o.tls), peer_tls = certificates.for_peers(o.tls),
+		connect_timeout = math.max(o.connect_timeout, least), timeout = math.max(o.probe_timeout, least),
+		http_port = http_port(run.policy), learn = true,
+		except = targets and targets.except, authorization = run.memory.login.token,
+	}
+end
+
+-- Who did not answer in time a moment ago, by peer URL: they get less of it now, so that one machine that is gone does
+-- not hold up every look, and after a while their full time once more.
+local function known_silent(run)
+	local silent = silent_of(run)
+	for url, one in pairs(silent) do
+		if task.now() - one.at > KNOWN_SILENT then silent[url] = nil end
+	end
+	return silent
+end
+
+-- Notes who did not answer in time.  Who is silent again is told as before: the words name the time that it had first.
+local function note_silence(run, probe)
+	local silent, before = silent_of(run), silent_of(run)[probe.peer_url]
+	if probe.verdict ~= "unknown" or probe.code ~= "timeout" then
+		silent[probe.peer_url] = nil
+	elseif before then
+		probe.why = before.why
+	else
+		silent[probe.peer_url] = { at = task.now(), why = probe.why, name = probe.name, client_url = probe.client_url }
+	end
+end
+
+-- What this etcd said in the look before a step of this run, if it had quorum then -> Probe | nil
+local function said_before(run, peer_url)
+	local memory = run.memory
+	if not memory.stepped or run.thorough or memory.insufficient or not memory.probes then return nil end
+	local probe = facts.probe_at(memory, peer_url)
+	return probe and probe.verdict == "quorum" and task.now() - probe.at < MOMENT and probe or nil
+end
+
+-- An etcd that had quorum before the step is asked again for its health, and then for its list.  Where the step has
+-- added this machine, it is asked for its list alone: that is read after a health that was true, as `quorum` wants it,
+-- and what follows is this machine's start, which is no change of the members.
+local function ask_again(run, target)
+	local before = said_before(run, target.peer_url)
+	if not before then return target end
+	target.before, target.brief, target.client_url = before, true, before.client_url
+	target.healthy = run.memory.stepped:find "^add" ~= nil
+	return target
+end
+
+-- The members that this machine remembers.  One that was made from another's image has the other's memory, which must
+-- not lead an empty disk into the other's cluster.
+local function remembered(run, f)
+	local known, before = run.state:recall "members", run.state:recall "me"
+	local another = f.data_dir.state ~= "member" and before and f.me.id and before.id ~= f.me.id
+		and before.address ~= f.me.address
+	return known and not another and known.addresses or {}
+end
+
+-- Everyone whom this disk's founding names.  Of a cluster that was used since, they may be long gone, and an address
+-- that nobody has takes its time to say nothing: the members that were remembered at the last start are newer.
+local function founders(run, f)
+	local data, known = f.data_dir, run.state:recall "members"
+	if data.state == "member" and not data.unused and known and known.cluster_id == data.cluster_id then return {} end
+	return data.founders or data.claim and data.claim.list or {}
+end
+
+-- Whom to ask: the listed machines that are not dead, the members known from before, and everyone whom this disk's
+-- founding names.  Each address is asked once; this machine's own only with ask_myself.
+function probes.targets(run, f, ask_myself)
+	local list, taken, silent = { except = not ask_myself and f.me.peer_urls or nil }, {}, known_silent(run)
+	local mine = identity.own_client(run.policy, f)
+	for _, url in ipairs(f.me.peer_urls) do taken[url] = not ask_myself or nil end
+	local function add(key, name, peer_url, client_url)
+		if not peer_url or taken[peer_url] or not net.url(peer_url) then return end
+		taken[peer_url] = true
+		table.insert(list, ask_again(run, {
+			key = key or peer_url, name = name, peer_url = peer_url, client_url = client_url,
+			hurried = silent[peer_url] ~= nil,
+		}))
+	end
+	for _, instance in ipairs(f.inventory and f.inventory.instances or {}) do
+		if instance.id == f.me.id and instance.state ~= "dead" then
+			add(instance.id, instance.etcd_name, f.me.peer_urls[1], mine) -- etcd may run at another address than is listed
+		elseif instance.state ~= "dead" then
+			add(instance.id, instance.etcd_name, instance.peer_url, instance.client_url)
+		end
+	end
+	add(f.me.id, f.me.name, f.me.peer_urls[1], mine)
+	for _, member in ipairs(remembered(run, f)) do
+		add(nil, member.name, member.peer_url, member.client_url)
+	end
+	for _, founder in ipairs(founders(run, f)) do
+		add(nil, founder.name, founder.peer_urls[1])
+	end
+	for url, one in pairs(silent) do add(nil, one.name, url, one.client_url) end
+	return list
+end
+
+-- (waits) Probes again with a new token. Members of other clusters do not get it, and keep their answers -> Probe[]
+local function ask_logged_in(run, targets, answers)
+	local own, except, foreign = {}, { table.unpack(targets.except or {}) }, {}
+	for _, probe in ipairs(answers) do
+		if login.is_foreign(run.memory.login, probe) then
+			foreign[probe.key] = true
+			table.insert(except, probe.peer_url)
+		end
+	end
+	for _, target in ipairs(targets) do
+		if not foreign[target.key] then table.insert(own, target) end
+	end
+	own.except, own.min_timeout = except, targets.min_timeout
+	local again = etcd.probe(probes.connection(run, own))
+	for i, probe in ipairs(answers) do
+		if foreign[probe.key] then table.insert(again, math.min(i, #again + 1), probe) end
+	end
+	return again
+end
+
+-- (waits) Probe, and once more with a login where some etcd wants one -> Probe[]
+local function ask(run, targets)
+	local session, options = run.memory.login, probes.connection(run, targets)
+	if session.withheld then options.authorization = nil end
+	local answers, wanting = etcd.probe(options), {}
+	for _, one in ipairs(answers) do
+		if one.login then table.insert(wanting, one.client_url) end
+	end
+	local ok, why
+	if wanting[1] then ok, why = login.renew(session, wanting) end
+	if ok then answers = ask_logged_in(run, targets, answers) end
+	for _, one in ipairs(answers) do
+		-- Without a user, the probe's own message already names the keys to set.
+		if why and one.login and session.user then one.why = why end
+	end
+	if session.token then login.review(session, answers) end
+	return answers
+end
+
+local LASTS <const> = { "alarms", "cluster_version", "downgrading", "leader", "version" }
+
+-- Completes a short answer by what the same etcd said before -> whether it is the same one, and has quorum
+local function complete(probe, target)
+	local before = target.before
+	if probe.verdict ~= "quorum" or probe.member_id ~= before.member_id or probe.cluster_id ~= before.cluster_id then
+		return false
+	end
+	for _, key in ipairs(LASTS) do probe[key] = before[key] end
+	-- The time of the question for its health: by one from before a change the gate permits no other.
+	if target.healthy then probe.sent = before.sent end
+	return true
+end
+
+-- (waits) As ask.  Where a short answer does not say the same as before, all are asked for everything.
+local function ask_shortly(run, f, targets)
+	local answers = ask(run, targets)
+	for i, target in ipairs(targets) do
+		if target.before and not complete(answers[i], target) then
+			for _, one in ipairs(targets) do one.brief, one.healthy = nil, nil end
+			return ask(run, targets)
+		end
+	end
+	for _, target in ipairs(targets) do f.quick = f.quick or target.healthy or nil end
+	return answers
+end
+
+-- An address that was remembered or learnt may be that of a listed machine which is dead, and was not asked as such:
+-- its answer is noted by the machine's id.
+---@param f Facts
+function probes.place(f)
+	for _, instance in ipairs(f.inventory and f.inventory.instances or {}) do
+		local url = instance.peer_url
+		if url and f.probes[url] and not f.probes[instance.id] then
+			f.probes[instance.id], f.probes[url] = f.probes[url], nil
+		end
+	end
+end
+
+-- (waits) The answers, where one is of a process that has ended meanwhile: the connection broke off, which looks like a
+-- port of another kind.  Who was understood in the look before is asked once more, and refuses connections by now.  An
+-- etcd that runs there instead is for the next look: it may be newer than what the others have said of its member.
+local function without_farewells(run, answers)
+	local ended, at = {}, {}
+	for i, probe in ipairs(answers) do
+		local broke = probe.verdict == "unknown" and (probe.code == "http" or probe.code == "tls")
+		local before = broke and run.memory.probes and facts.probe_at(run.memory, probe.peer_url)
+		if before and before.verdict ~= "unknown" then
+			at[probe.key] = i
+			table.insert(ended, { key = probe.key, name = probe.name, peer_url = probe.peer_url, client_url = probe.client_url })
+		end
+	end
+	if not ended[1] then return answers end
+	local o = probes.connection(run, ended)
+	o.learn = false
+	for _, probe in ipairs(etcd.probe(o)) do
+		if probe.verdict == "refused" then answers[at[probe.key]] = probe end
+	end
+	return answers
+end
+
+-- (waits) Asks all of them and notes what they say in the facts.
+function probes.ask(run, f, targets)
+	for _, probe in ipairs(without_farewells(run, ask_shortly(run, f, targets))) do
+		note_silence(run, probe)
+		f.probes[probe.key] = probe
+	end
+	probes.place(f)
+end
+
+---(waits) Returns what responds at the peer URLs of another cluster, by URL. The addresses may belong to other hosts by
+---now, so no login is sent and no member list is followed.
+---@param run Run
+---@param f Facts  whose probes are reused
+---@param urls string[]
+---@return table<string, Probe>
+function probes.at(run, f, urls)
+	local targets, results = {}, {}
+	for _, url in ipairs(urls) do
+		results[url] = facts.probe_at(f, url)
+		if not results[url] and net.url(url) then table.insert(targets, { key = url, peer_url = url }) end
+	end
+	local options = probes.connection(run, targets)
+	options.learn, options.authorization = false, nil
+	for _, probe in ipairs(targets[1] and etcd.probe(options) or {}) do results[probe.key] = probe end
+	return results
+end
+
+local function published_urls(probe)
+	local member = facts.find(probe.members or {}, probe.member_id)
+	return member and table.concat(member.client_urls, ",")
+end
+
+---Disregards another etcd that responds as the local member, but has published other client URLs: one of the two runs
+---on a copy of the other's disk, with a quorum of its own. Their IDs alone would make them one cluster.
+---@param f Facts
+function probes.drop_twins(f)
+	local own = f.me.peer_urls[1] and facts.probe_at(f, f.me.peer_urls[1])
+	if not own or own.verdict ~= "quorum" or not own.members or own.members[2] then return end
+	for key, probe in pairs(f.probes) do
+		local same = probe.cluster_id == own.cluster_id and probe.member_id == own.member_id
+		if same and published_urls(probe) ~= published_urls(own) then
+			f.probes[key] = { key = probe.key, name = probe.name, peer_url = probe.peer_url, verdict = "unknown",
+				sent = probe.sent, at = probe.at, why = "another etcd with the local member's ID runs there, from a copied disk" }
+		end
+	end
+end
+
+---Sets `f.twin` to where another etcd was last seen as this stopped node's member, in a cluster of several. That is
+---remembered until etcd runs here, because losing sight of it does not show that it is gone.
+---@param run Run
+---@param f Facts
+function probes.recall_twin(run, f)
+	local data, known = f.data_dir, run.state:recall "twin"
+	for _, probe in pairs(data.state == "member" and not f.me.running and f.probes or {}) do
+		local same = probe.cluster_id == data.cluster_id and probe.member_id == data.member_id
+		if same and (probe.members or {})[2] then known = { member_id = data.member_id, peer_url = probe.peer_url } end
+	end
+	if type(known) ~= "table" or known.member_id ~= data.member_id or data.locked then known = nil end
+	run.state:remember("twin", known)
+	f.twin = known and known.peer_url
+end
+
+-- The etcds of this data's cluster that say they work, and have applied less than this disk has -> Probe[]
+-- A follower may be behind for a while, and only this machine's own counts then.  The leader is never behind: where it
+-- is, the whole cluster has lost entries.
+local function behind(f, list)
+	local data, mine, all, led = f.data_dir, {}, {}, false
+	for _, probe in pairs(list) do
+		local less = (probe.applied or math.huge) < (data.applied or 0)
+		if less and probe.verdict == "quorum" and probe.cluster_id == data.cluster_id then
+			all[#all + 1] = probe
+			if probe.member_id == data.member_id then mine[1] = probe end
+			led = led or probe.member_id == probe.leader and facts.find(probe.members or {}, data.member_id) ~= nil
+		end
+	end
+	return led and all or mine
+end
+
+-- (waits) Looks through etcds that call themselves healthy and keep nothing.  After a log was cut short beside its
+-- database, its entries are counted anew: etcd commits what is written, and passes it over as applied already, so that
+-- every write hangs (seen with etcd 3.4 and 3.5).  This machine's database was read before etcd was asked, so it is
+-- ahead only in that case, or while many entries are being applied: then etcd has caught up a moment later.
+function probes.doubt(run, f)
+	local suspects = behind(f, f.probes)
+	if not suspects[1] then return end
+	task.sleep(DOUBT)
+	local targets = {}
+	for i, probe in ipairs(suspects) do
+		targets[i] = { key = probe.key, peer_url = probe.peer_url, client_url = probe.client_url }
+	end
+	local o, applied = probes.connection(run, targets), f.data_dir.applied
+	o.learn = false
+	for _, again in ipairs(behind(f, etcd.probe(o))) do
+		for _, probe in ipairs(suspects) do
+			if probe.key == again.key then
+				probe.verdict, probe.passed_over = "no-quorum", applied
+				local own = probe.member_id == f.data_dir.member_id
+				-- Where the log is stays out of it: the same words each time are said once.
+				probe.why = (own
+					and "the local WAL ends before entry %d, which the database has already applied, so new writes are "
+						.. "silently ignored"
+					or "that member's WAL ends before entry %d, which the local database has already applied, so new writes are "
+						.. "silently ignored"):format(applied)
+			end
+		end
+	end
+end
+
+return probes

@@ -1,0 +1,249 @@
+-- reconcile.lua - a turn is a look, a judgement of it, and at most one step; a run is turns until a plan is final or
+-- time is up.  Whoever keeps a machine for longer takes the same turns, one by one.
+-- SPDX-License-Identifier: MIT
+local etcd = require "core.etcd"
+local gate = require "core.gate"
+local log = require "core.log"
+local task = require "core.task"
+local later = require "util.lazy"
+local actions = later "reconcile.apply.actions"
+local alarms = later "report.alarms"
+local look = require "reconcile.observe.observe"
+local marker = later "reconcile.marker"
+local observers = require "reconcile.observers"
+local report = later "report.plan"
+local rules = require "util.rule"
+local steps = later "reconcile.apply.history"
+local guarded = require "util.guarded"
+local private = require "util.private"
+
+local turns = {}
+
+---@class Judge  What turns facts into a plan and a permit. Every run is one.
+---@field propose fun(f: Facts): Plan?, string?
+---@field overrides table<string, boolean>?  the safety rules that are disabled
+---@field observers Observer[]?
+---@field unkept string?  why the state directory is unusable; then nothing is done that must be remembered
+---@field clock (fun(): number)?  replaces the monotonic clock
+
+---@class Extension  How a higher layer takes part in the passes of a run.
+---@field listed fun(run: Run, f: Facts, list: StoreListing): table?  (waits) see observe/previous_cluster.lua
+---@field step fun(turn: Turn, perform: function?, name: string): function?, string  may replace the action's `perform`
+---(see apply/actions.lua) and its name in errors
+
+local state_of = private()
+
+local GARBAGE = 130 -- percent to which memory grows before garbage is looked for, in a run that may wait for months
+
+-- Judge -------------------------------------------------------------------------------------------
+
+-- What the gate says of a plan, or of another action that has to come first -> Turn
+local function weigh(judge, f, plan, action)
+	local asked = action == plan.action and plan or { action = action }
+	local permit, message, rule = gate.check(f, asked, judge.overrides)
+	if rule == "paused" then message = f.pause_unknown or message end
+	return {
+		facts = f, plan = plan, action = action, permit = permit,
+		refusal = not permit and { rule = rule, message = message } or nil,
+		final = permit ~= nil and actions[action].final == true,
+	}
+end
+
+-- Whether what keeps a founding from its next step may be that the marker is not reserved for it.
+local function unreserved(turn)
+	local f, rule = turn.facts, turn.refusal and turn.refusal.rule
+	if not f.marker_configured then return false end
+	local bootstraps = turn.plan.action == "new" or turn.plan.action == "restore"
+	return bootstraps and rule == "marker" or f.found == "refused" and rule == "roll-call"
+end
+
+-- The marker is reserved in a step of its own, before the one that is planned.  The step passes every rule that `new`
+-- passes: a marker reserved by a machine that may not found then would keep the others waiting.
+local function reserve_first(judge, turn)
+	local first = weigh(judge, turn.facts, turn.plan, "reserve")
+	if not first.permit then return first end
+	first.plan = guarded.copy(turn.plan)
+	first.plan.reason = turn.plan.reason .. "; writing the bootstrap marker first"
+	return first
+end
+
+local UNREMEMBERED <const> = { start = true, wait = true, fail = true }
+
+-- Without a memory nothing may be done that must be remembered.
+local function without_memory(plan, why)
+	if UNREMEMBERED[plan.action] then return plan end
+	return { action = "wait", reason = "cannot proceed until the state directory is writable: " .. why }
+end
+
+-- A new member without a usable certificate would count towards quorum but never connect.
+local function without_certificate(plan, f)
+	local data = f.data_dir.state
+	if data == "member" or plan.action == "fail" or data == "hidden" and plan.action == "start" then return plan end
+	return { action = "wait", reason = f.me.no_certificate }
+end
+
+-- Returns the turn for a proposed plan, or for the reason why the policy proposed none.
+local function review(judge, f, plan, why)
+	if not plan and f.data_dir.state ~= "member" then return nil, why, "usage" end
+	plan = plan or { action = "start", warn = true,
+		reason = why .. ". Starting etcd anyway because the data directory is intact" }
+	if f.me.no_certificate then plan = without_certificate(plan, f) end
+	if judge.unkept then plan = without_memory(plan, judge.unkept) end
+	if f.rebootstrap and f.previous_cluster and (plan.action == "claim" or plan.action == "new") then
+		plan = guarded.copy(plan)
+		plan.warn, plan.reason = true, ("%s. The new cluster starts empty, because the safety rule previous-cluster is "
+			.. "disabled. Ignored evidence of an earlier cluster: %s"):format(plan.reason, f.previous_cluster.evidence)
+	end
+	f.clock = (judge.clock or task.now)()
+	local turn = weigh(judge, f, plan, plan.action)
+	return unreserved(turn) and reserve_first(judge, turn) or turn
+end
+
+-- What is to be done about these facts: `judge.propose` proposes, the gate has the last word.  Nothing is asked and
+-- nothing changed, and no run is needed: recorded facts are judged like those of a look.
+---@param judge Judge
+---@param f Facts  its clock is set to the present
+---@return Turn|nil, string?, Code?  "usage": no plan came, and there is no intact data to be started all the same
+function turns.judge(judge, f)
+	observers.notify(judge.observers, "deciding", f)
+	local rows, plan, failure = rules.collect(judge.propose, f)
+	local turn, why, code = review(judge, f, plan, failure)
+	observers.notify(judge.observers, "decided",
+		{ facts = f, rows = rows, overrides = judge.overrides or {}, turn = turn, error = why })
+	return turn, why, code
+end
+
+-- Look --------------------------------------------------------------------------------------------
+
+-- The marker learns that the founding is over when what runs is what it is reserved for; when it is not, a person does.
+local function confirm(run, f)
+	local known, cluster = f.marker, f.cluster
+	if not known or not cluster or known.confirmed then return end
+	local ok, why = marker.confirm(run.policy.marker, cluster.id)
+	if ok then log.info(("recorded in the bootstrap marker that cluster %s has quorum"):format(etcd.hex(cluster.id))) end
+	if run.once("unconfirmed", not ok and why or nil) then
+		log.warn(why:find "^cannot " and why or "cannot update the bootstrap marker (policy key marker): " .. why)
+	end
+end
+
+-- (waits) Looks and judges.  No plan but `start` may rest on a quick look, which leaves much out: then all are asked.
+---@param run Run
+---@return Turn|nil, string?, Code?  as of turns.judge
+function turns.take(run)
+	local f = look.look(run)
+	if run.acts then confirm(run, f) end
+	local turn, why, code = turns.judge(run, f)
+	local enough = not f.quick or turn and turn.permit and turn.plan.action == "start"
+	if enough then return turn, why, code end
+	run.memory.insufficient = true
+	return turns.take(run)
+end
+
+-- Tell --------------------------------------------------------------------------------------------
+
+-- (waits) Says what is planned, or waited for, and which alarms etcd has raised, when it is something new.
+---@param run Run
+---@param turn Turn
+function turns.tell(run, turn)
+	local raised = alarms.told(turn.facts.clusters)
+	if run.once("alarms", table.concat(raised, "\n")) then
+		for _, line in ipairs(raised) do log.warn(line) end
+	end
+	local plan, refusal = turn.plan, turn.refusal
+	local text = report.telling(turn)
+	if not run.once("plan", table.concat(text, "\n")) then return end
+	local level = (plan.action == "fail" or plan.warn or refusal) and "warn" or "info"
+	for _, line in ipairs(text) do log[level](line) end
+	steps.event(run, refusal and "refusal" or "plan", plan, refusal and { rule = refusal.rule, message = refusal.message })
+end
+
+-- Step --------------------------------------------------------------------------------------------
+
+-- (waits) Before the first step for a machine without data: whether it could use what the step prepares.  A member that
+-- cannot be started is one that the others wait for.
+local function rehearse(run, turn)
+	local rehearsal = turn.permit and actions[turn.action].rehearse
+	if not rehearsal or not run.acts or state_of(run).rehearsed or turn.facts.data_dir.state == "member" then
+		return true
+	end
+	local ok, why = rehearsal(run, turn.facts)
+	state_of(run).rehearsed = ok
+	return ok, why
+end
+
+-- How an error names the actions whose own names mean nothing to an operator.
+local STEPS <const> = {
+	claim = "preparing the bootstrap", aside = "moving the old data aside", remove = "removing a member",
+	leave = "leaving the cluster", retire = "leaving the cluster",
+}
+
+-- (waits) The step that a turn allows.  A turn whose plan waits, is final or was refused has none.
+---@param run Run
+---@param turn Turn
+---@return true|nil  whether the next look should come at once
+function turns.step(run, turn)
+	local before, since = run.memory.stepped, task.now()
+	run.memory.stepped = nil
+	if turn.refusal then
+		steps.note(run, turn.plan, { ok = false, rule = turn.refusal.rule, message = turn.refusal.message })
+		return nil
+	end
+	local perform, name = actions[turn.action].perform, STEPS[turn.action] or turn.action
+	if run.extension then perform, name = run.extension.step(turn, perform, name) end
+	if not perform then return nil end
+	local ok, why = perform(run, turn)
+	if ok then steps.free(run) end
+	if why then steps.hold_up(run, turn.action, ("%s failed: %s"):format(name, why)) end
+	if not ok then return nil end
+	-- What went through in the turn before as well has had no effect yet, and may never have one.
+	run.memory.stepped = turn.action .. " " .. (turn.plan.member or "")
+	if run.memory.stepped == before then return nil end
+	observers.notify(run.observers, "acted", turn.action, since)
+	return true
+end
+
+-- (waits) Until the next turn: the policy's interval, give or take a half, so that machines do not act in step.  What
+-- was learned is on the disk by then.
+---@param run Run
+function turns.pause(run)
+	local since = task.now()
+	run.state:save()
+	-- A new pause takes effect only after a collection, which the initial one may put off for tens of megabytes.
+	if collectgarbage("setpause", GARBAGE) ~= GARBAGE then collectgarbage() end
+	local interval = run.policy.interval * (0.5 + math.random())
+	task.sleep(math.max(0, math.min(interval, look.left(run))))
+	observers.notify(run.observers, "acted", "wait", since)
+end
+
+-- (waits) A turn up to its step: looked, judged, told, and what the first step needs tried.
+---@param run Run
+---@return Turn|nil, string?, Code?  nil: as of turns.judge, or without a code where a rehearsal failed
+function turns.next(run)
+	local turn, why, code = turns.take(run)
+	if not turn then return nil, why, code end
+	turns.tell(run, turn)
+	local fit, unfit = rehearse(run, turn)
+	if not fit then return nil, unfit end
+	if turn.permit then -- the rehearsal and the policy's listener may have taken their time
+		turn.facts.clock = task.now()
+		turn = weigh(run, turn.facts, turn.plan, turn.action)
+	end
+	if turn.final and run.acts and turn.facts.inventory_why then
+		log.warn(("continuing without the instance list, because discovery failed: %s"):format(turn.facts.inventory_why))
+	end
+	return turn
+end
+
+-- (waits) Turns until a plan is final and permitted, or time is up.
+---@param run Run
+---@return Turn|nil, string?, Code?  the last turn; nil: as of turns.next
+function turns.settle(run)
+	while true do
+		local turn, why, code = turns.next(run)
+		if not turn then return nil, why, code end
+		if turn.final or look.left(run) <= 0 then return turn end
+		if not turns.step(run, turn) then turns.pause(run) end
+	end
+end
+
+return turns

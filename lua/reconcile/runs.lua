@@ -1,0 +1,164 @@
+-- runs.lua - one constructor for each kind of run: observing, booting and maintaining. A run is what the reconcile
+-- passes of one command, or of one state of the supervisor, share. It must be closed.
+-- SPDX-License-Identifier: MIT
+local certificates = require "etcd.certificates"
+local datadir = require "etcd.storage.datadir"
+local http = require "core.http"
+local log = require "core.log"
+local observe = require "reconcile.observe.observe"
+local once = require "util.once"
+local policies = require "config.load"
+local states = require "etcd.storage.state"
+local task = require "core.task"
+local lazy = require "util.lazy"
+local launched = lazy "launch.launched"
+local login = lazy "etcd.login"
+local program = lazy "launch.program"
+local renewal = lazy "tls.renewal"
+
+local runs = {}
+
+---@class Run : Judge, Run.Command, Run.Booting, Run.Maintaining  The fields of another kind of run are nil.
+---@field policy Policy
+---@field state State
+---@field place table  where the node's data is
+---@field timeout number  seconds
+---@field deadline number  on the monotonic clock; a supervisor moves it for each pass
+---@field once fun(key: string, text: any): boolean  see util/once.lua
+---@field overrides table<string, boolean>
+---@field thorough boolean  every pass probes all nodes and compares the members, even if less would decide
+---@field words (fun(policy: Policy): string[]?)?  predicts the result of an `exec` that is a function
+---@field connections Hold?  keeps them open until observe.stop
+---@field memory Memory
+
+---@class Memory  What several modules share between passes. The state of a single module is kept with util.private.
+---@field turn integer  the number of the last pass
+---@field probes table<string, Probe>?  of the last pass
+---@field stepped string?  the change that the last pass made
+---@field insufficient boolean?  a quick pass was not enough to decide, so no other is tried
+---@field history Step[]  see apply/history.lua
+---@field login table  see etcd/login.lua
+
+---@class RunSettings
+---@field timeout number  seconds
+---@field propose (fun(f: Facts): Plan?, string?)?  default: the policy
+---@field overrides table<string, boolean>?
+---@field observers Observer[]?
+---@field words (fun(policy: Policy): string[]?)?
+
+---Creates a run that observes the cluster, and neither starts etcd nor obtains a certificate.
+---@param policy Policy
+---@param state State
+---@param settings RunSettings
+---@return Run
+function runs.observing(policy, state, settings)
+	local session = policy.etcd.user and login.new(policy.etcd, certificates.for_clients(policy.etcd.tls)) or {}
+	return setmetatable({
+		policy = policy, state = state, place = datadir.of(policy), once = once.new(), thorough = true,
+		timeout = settings.timeout, deadline = task.now() + settings.timeout, words = settings.words,
+		overrides = settings.overrides or {}, observers = settings.observers,
+		propose = settings.propose or function(f) return policies.decide(policy, f) end,
+		connections = http.hold(), memory = { turn = 0, history = {}, login = session },
+	}, { __close = observe.stop })
+end
+
+---Logs what is wrong with a run's policy and TLS files. Returns an error if those files are unusable.
+---@param run Run
+---@return string?
+function runs.warn(run)
+	local policy = run.configured or run.policy
+	for _, warning in ipairs(policy.warnings or {}) do log.warn(warning) end
+	for rule in pairs(run.overrides) do
+		log.warn(("safety rule %s is overridden (--override) and will not protect the cluster during this run"):format(rule))
+	end
+	if run.replay or run.reports_tls then return nil end
+	if policy.etcd.tls.issue and not run.issues then renewal.warn_if_unusable(run) end
+	return certificates.tell(policy.etcd, task.time())
+end
+
+local function expected_words(policy)
+	return program.expected(policy)
+end
+
+local function from_options(policy, options, state, propose)
+	local replay = options.replayed -- it has only one pass, so waiting would change nothing
+	if replay then state:remember("config", replay.config) end
+	local run = runs.observing(policy, state, {
+		timeout = replay and 0 or options.timeout or policy.timeout, propose = propose, words = expected_words,
+		overrides = options.overrides, observers = options.observers,
+	})
+	run.no_exec, run.replay, run.clock = options.no_exec, replay, replay and replay.clock
+	return run
+end
+
+---@class Run.Command : Purpose
+---@field no_exec boolean?  --no-exec
+---@field replay Replay?  supplies the facts instead of probing
+---@field issues boolean?  it may obtain a certificate with etcd.tls.issue
+
+---@class Purpose  How a command differs from one that only reads.
+---@field records boolean?  it may record that its cluster was replaced, although it holds no lock
+---@field reissues boolean?  it may replace an order, so the facts show none
+---@field reports_tls boolean?  it reports unusable TLS files itself
+---@field extension Extension?
+
+---Creates the observing run of a command.
+---@param policy Policy
+---@param options table  the parsed command line
+---@param purpose? Purpose|{state: State?, propose: function?, quick: boolean?}  without `state`, the state directory is
+---neither locked nor written; with `quick`, a pass probes no more than one of the command `run` would
+---@return Run, string? tls_error
+function runs.command(policy, options, purpose)
+	purpose = purpose or {}
+	local state = purpose.state or assert(states.open(policy.state_dir, { readonly = true }))
+	local run = from_options(policy, options, state, purpose.propose)
+	run.issues, run.thorough, run.reports_tls = not state.readonly, not purpose.quick, purpose.reports_tls
+	run.extension, run.records, run.reissues = purpose.extension, purpose.records, purpose.reissues
+	return run, runs.warn(run)
+end
+
+---@class Run.Booting
+---@field acts boolean?  the node is to become a member: it serves the roll call, and checks that etcd could start
+---@field supervisor Launcher?  nil if this process becomes etcd
+
+---@class Launcher  What a supervisor does for a booting run.
+---@field propose fun(f: Facts): Plan?, string?  decides in place of the policy
+---@field observers Observer[]  replace those of the command line
+---@field start fun(argv: string[], env: table): any, string?  starts etcd as a child process
+---@field stand_by fun(argv: string[], env: table, endpoints: string[]): true  the same for a standby's command
+---@field falls_back fun(command: EtcdCommand, f: Facts): boolean  whether the node can join although this command fails
+---@field previous fun(): string[]?  the command line of an earlier binary, for when the program is missing
+---@field renewed fun(report: RenewalReport)  replaces the logging of certificate renewals
+
+---Creates a run that makes this node a member. boot.enter also prepares the node for it.
+---@param policy Policy
+---@param options table  the parsed command line
+---@param state State
+---@param extension Extension?
+---@param supervisor Launcher?
+---@return Run, string? tls_error
+function runs.booting(policy, options, state, extension, supervisor)
+	local run = from_options(policy, options, state, supervisor and supervisor.propose)
+	run.acts, run.issues, run.thorough, run.unkept = true, true, false, state.unusable
+	run.extension, run.supervisor, run.observers = extension, supervisor, (supervisor or options).observers
+	return run, runs.warn(run)
+end
+
+---@class Run.Maintaining
+---@field launch EtcdCommand?  of the running etcd; its settings replace those of the policy in `policy`
+---@field configured Policy?  the policy without them
+---@field configured_me Me?  this node according to `configured`, in the last pass
+
+---Creates a run beside a supervised etcd. It does not serve the roll call, whose port is now etcd's.
+---@param policy Policy
+---@param state State
+---@param launch EtcdCommand?  nil if etcd has never been started
+---@param settings RunSettings
+---@return Run
+function runs.maintaining(policy, state, launch, settings)
+	local run = runs.observing(launch and launched.policy(policy, launch) or policy, state, settings)
+	run.launch, run.configured, run.unkept, run.words = launch, launch and policy, state.unusable, expected_words
+	return run
+end
+
+return runs

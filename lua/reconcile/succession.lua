@@ -1,0 +1,244 @@
+-- Finds out which of the visible clusters replaced which, and records what the safety gate concludes (see
+-- src/gate/succession.c): a fork in STATE_DIR/forks.json, or in superseded.json that this node's cluster was replaced.
+-- SPDX-License-Identifier: MIT
+local check = require "util.check"
+local clusters = require "facts.clusters"
+local etcd = require "core.etcd"
+local gate = require "core.gate"
+local lazy = require "util.lazy"
+local log = require "core.log"
+local private = require "util.private"
+local task = require "util.task"
+local cluster_file = require "history.cluster_file"
+local catalog = lazy "history.catalog"
+local command_line = lazy "config.command_line"
+local fork_state = lazy "history.fork_state"
+local forks = lazy "history.forks"
+local marker = lazy "reconcile.marker"
+local metadata = lazy "history.metadata"
+local order_file = require "history.order_file"
+local origin = lazy "history.origin"
+local quorum_log = lazy "history.quorum_log"
+local timelines = lazy "history.timelines"
+
+local succession = {}
+
+local state_of = private(function() return { catalog = {} } end) -- caches
+
+local FILE = "superseded.json"
+local TIMEOUT = 10 -- seconds for the store and the marker
+local LOOKUP_INTERVAL = 15 -- seconds until they are asked again about the same clusters
+
+local function decimal_ids(set)
+	local list = {}
+	for i, id in ipairs(check.sorted(set)) do list[i] = etcd.decimal(id) end
+	return list
+end
+
+local function visible_clusters(f)
+	local ids = {}
+	for _, id in pairs { f.data_dir.cluster_id, f.superseded_by } do ids[etcd.hex(id)] = true end
+	if f.marker and f.marker.confirmed then ids[etcd.hex(f.marker.cluster_id)] = true end
+	for _, probe in pairs(f.probes) do
+		if probe.cluster_id then ids[etcd.hex(probe.cluster_id)] = true end
+	end
+	return check.sorted(ids)
+end
+
+-- Returns the cluster that replaced all the others.
+local function youngest(history, ids)
+	for _, id in ipairs(ids) do
+		local replaced, count = timelines.replaced(history, id), 0
+		for _, other in ipairs(ids) do count = count + (replaced[other] and 1 or 0) end
+		if count == #ids - 1 then return id end
+	end
+end
+
+local function read_history(run, records)
+	local policy, history, message = run.policy, nil, nil
+	local marking = policy.marker and task.spawn(marker.look, policy.marker, TIMEOUT)
+	if policy.backup then
+		history, message = catalog.within(TIMEOUT, policy.backup.to, { records = records, cache = state_of(run).catalog })
+	end
+	message = message or history and history.unreadable
+	if run.once("ancestry", message) then
+		log.warn(("cannot tell whether one of the responding clusters has replaced another: %s"):format(message))
+	end
+	local seen = marking and marking:join()
+	local marked = seen and seen.marker and timelines.of_marker(seen.marker)
+	return catalog.extend(history or catalog.of_records(records), marked)
+end
+
+-- The store and the marker are asked only about clusters that this node's own records do not explain. A node whose
+-- cluster is replaced and has no quorum keeps asking, because a peer may record a fork.
+local function find_history(run, f, ids)
+	local own = f.data_dir.cluster_id
+	local settled = not own or clusters.works(f, own)
+	local key, cached = ("%s %s"):format(table.concat(ids, " "), settled), state_of(run).lookup
+	if cached and cached.key == key and task.now() < cached.expires then return cached.history end
+	local records = origin.records(run.state)
+	local history = catalog.of_records(records)
+	local function explained()
+		local id = youngest(history, ids)
+		return id and (settled or id == etcd.hex(own))
+	end
+	if not explained() then history = read_history(run, records) end
+	local expires = explained() and math.huge or task.now() + LOOKUP_INTERVAL
+	state_of(run).lookup = { key = key, history = history, expires = expires }
+	return history
+end
+
+---Forgets that this node's cluster was replaced, or has forked.
+---@param state State
+function succession.forget(state)
+	cluster_file.remove(state, FILE)
+	fork_state.forget(state)
+end
+
+---Returns the successor that the state directory records for a cluster.
+---@param state State
+---@param cluster_id Id?
+---@return Id?
+function succession.recorded(state, cluster_id)
+	local by = cluster_file.read(state, FILE, cluster_id).by
+	return type(by) == "string" and etcd.decimal(by) or nil
+end
+
+---Forgets a successor whose order was cancelled, and takes back its name and marker.
+---@param run Run
+---@param f Facts
+---@param successor string
+function succession.withdraw(run, f, successor)
+	local own = f.data_dir.cluster_id
+	if succession.recorded(run.state, own) == etcd.decimal(successor) then cluster_file.remove(run.state, FILE) end
+	if own then fork_state.add(run, own, { inherited = { [successor] = true } }) end
+end
+
+---Sets `f.order` and `f.superseded_by` from the state directory. `--override superseded` discards those records.
+---@param run Run
+---@param f Facts
+function succession.recall(run, f)
+	local overridden = run.overrides.superseded
+	if overridden and run.acts and f.data_dir.cluster_id then
+		cluster_file.remove(run.state, FILE)
+		if order_file.binding(run.state, f.data_dir) then order_file.write(run.state, { cancelled = {} }) end
+	end
+	f.order = not overridden and not run.reissues and order_file.facts(run, f.data_dir) or nil
+	f.superseded_by = f.order and f.order.successor
+		or not overridden and succession.recorded(run.state, f.data_dir.cluster_id) or nil
+end
+
+---(waits) Sets `f.ancestry`, and the evidence of a fork, if more than one cluster is visible or recorded.
+---@param run Run
+---@param f Facts
+function succession.observe(run, f)
+	local ids, own = visible_clusters(f), f.data_dir.cluster_id
+	if not ids[2] then return end
+	local history = find_history(run, f, ids)
+	f.ancestry, f.began = {}, {}
+	for _, id in ipairs(ids) do
+		local cluster_id = assert(etcd.decimal(id))
+		f.ancestry[cluster_id] = decimal_ids(timelines.replaced(history, id))
+		local began = own and forks.began(history, id, etcd.hex(own))
+		f.began[cluster_id] = began ~= math.huge and began or nil
+	end
+	if not own then return end
+	f.forks = decimal_ids(fork_state.add(run, own, forks.records(history, etcd.hex(own))).forks)
+	quorum_log.recall(run, f)
+end
+
+-- Records that this node's cluster has had quorum beside these successors, and beside which of them it keeps its name.
+local function record_forks(run, cluster_id, history, successors)
+	local more, known = forks.records(history, etcd.hex(cluster_id)), fork_state.read(run.state, cluster_id)
+	for _, id in ipairs(successors) do
+		local began = forks.began(history, id, etcd.hex(cluster_id))
+		local judged = began or not known.forks[id] -- without a date, only the first sighting tells
+		more.forks[id], more.kept[id] = true, more.kept[id] or judged and quorum_log.held_at(run, cluster_id, began) or nil
+	end
+	return fork_state.add(run, cluster_id, more)
+end
+
+local function side(f, history, cluster_id)
+	local id, revision = etcd.hex(cluster_id), nil
+	for _, probe in pairs(f.probes) do
+		if probe.cluster_id == cluster_id and probe.revision then revision = math.max(revision or 0, probe.revision) end
+	end
+	return { id = id, revision = revision, record = history.clusters[id] and history.clusters[id].record }
+end
+
+local function conclude_fork(run, f, history)
+	local own, found, relative = assert(f.data_dir.cluster_id), gate.forks(f)
+	local successors, forked = {}, clusters.works(f, own)
+	for i, id in ipairs(found) do successors[i], forked = etcd.hex(id), forked or id == relative end
+	if found[1] then record_forks(run, own, history, successors) end
+	local writes = not run.state.readonly or run.records
+	if writes and f.superseded_by and not f.successor then
+		log.warn(("cluster %s has had quorum since cluster %s began, so it was not replaced, and this node may start")
+			:format(etcd.hex(own), etcd.hex(f.superseded_by)))
+		cluster_file.remove(run.state, FILE)
+	end
+	if not relative or f.successor or not forked then return end
+	f.fork = forks.compare(side(f, history, own), side(f, history, relative),
+		command_line(run.policy, "recover", "--rejoin", "--yes"))
+end
+
+---Records what follows from complete facts: that this node's cluster has quorum, has forked or was replaced. The last
+---keeps it down while its successor is unreachable. Sets `f.fork`.
+---@param run Run
+---@param f Facts
+function succession.conclude(run, f)
+	local own, successor = f.data_dir.cluster_id, f.successor
+	if f.data_dir.state ~= "member" or not own then return end
+	quorum_log.note(run, f)
+	if f.forks then conclude_fork(run, f, state_of(run).lookup.history) end
+	if not successor then return end
+	successor.command = command_line(run.policy, "recover", "--rejoin", "--yes")
+	if successor.lasting and successor.id ~= f.superseded_by then
+		cluster_file.write(run, FILE, own, { by = etcd.hex(successor.id) })
+	end
+end
+
+local function publish(store, name)
+	local ok, message, code = task.within(TIMEOUT, metadata.put, store, name, {})
+	if ok or code == "conflict" then return true end
+	log.warn(("cannot record a fork in the backup store %s: %s"):format(store.what, message))
+end
+
+---Returns the hexadecimal IDs of the clusters that replace one.
+---@param history History
+---@param cluster_id Id
+---@return string[]
+function succession.successors(history, cluster_id)
+	local list = {}
+	for _, id in ipairs(check.sorted(history.clusters)) do
+		list[#list + 1] = timelines.replaced(history, id)[etcd.hex(cluster_id)] and id or nil
+	end
+	return list
+end
+
+---(waits) Records every successor in the store as a fork, here and there. Returns whether the store took the records.
+---@param run Run
+---@param cluster_id Id  this node's, which has had quorum since the store was listed
+---@param history History
+---@return boolean
+function succession.review(run, cluster_id, history)
+	if origin.is_drill(run.state, cluster_id) or fork_state.read(run.state, cluster_id).original then return true end
+	local records = record_forks(run, cluster_id, history, succession.successors(history, cluster_id))
+	for _, name in ipairs(forks.unpublished(history, etcd.hex(cluster_id), records)) do
+		if not publish(run.policy.backup.to, name) then return false end
+	end
+	return true
+end
+
+---(waits) Records that an operator has given up one side of a fork, whose name and marker now go to the other.
+---@param run Run
+---@param cluster_id Id  has lost quorum because this node left it
+---@param other Id
+function succession.give_up(run, cluster_id, other)
+	local id, store = etcd.hex(cluster_id), run.policy.backup and run.policy.backup.to
+	fork_state.add(run, other, { inherited = { [id] = true } })
+	local history = store and catalog.within(TIMEOUT, store)
+	if history then publish(store, forks.ended_name(history, id, etcd.hex(other))) end
+end
+
+return succession

@@ -1,0 +1,56 @@
+-- health.lua - how well the cluster is as a whole. Pure.
+-- SPDX-License-Identifier: MIT
+local clusters = require "facts.clusters"
+local members = require "report.members"
+
+---@class ClusterHealth
+---@field cluster Cluster?  the one with quorum, or else the first that responds
+---@field quorum boolean
+---@field voters integer
+---@field healthy integer  voters
+---@field down MemberStatus[]  the other voters
+
+local health = {}
+
+-- NOSPACE is the whole cluster's trouble, whichever member raised it.
+local function is_healthy(f, status)
+	if status.health == "healthy" then return true end
+	return #status.alarms == 1 and status.alarms[1] == "NOSPACE" and not status.divergence
+		and clusters.answered(status.member, f.probes, "quorum") ~= nil
+end
+
+-- A member that calls itself healthy has quorum, even if it refuses our other requests.
+local function claims_health(f, member)
+	for _, probe in pairs(f.probes) do
+		if probe.healthy and probe.member_id == member.id then return true end
+	end
+	return false
+end
+
+---@param f Facts
+---@return ClusterHealth
+function health.of(f)
+	local cluster = f.cluster or f.clusters[1]
+	local result = { cluster = cluster, quorum = cluster ~= nil and cluster.quorum, voters = 0, healthy = 0, down = {} }
+	for _, status in ipairs(cluster and members.of(f, cluster) or {}) do
+		if not status.member.learner then
+			local claims = claims_health(f, status.member)
+			result.voters, result.quorum = result.voters + 1, result.quorum or claims
+			if claims or is_healthy(f, status) then
+				result.healthy = result.healthy + 1
+			else
+				table.insert(result.down, status)
+			end
+		end
+	end
+	return result
+end
+
+---Returns whether a cluster should exist, as opposed to one that is yet to be bootstrapped.
+---@param f Facts
+---@return boolean
+function health.expected(f)
+	return f.clusters[1] ~= nil or f.data_dir.state ~= "empty" or f.previous_cluster ~= nil
+end
+
+return health

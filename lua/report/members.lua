@@ -1,0 +1,107 @@
+-- members.lua - each member's role, health, version, database size, Raft lag and alarms, derived from the probes.
+-- SPDX-License-Identifier: MIT
+local etcd = require "core.etcd"
+
+local members = {}
+
+---@class MemberStatus
+---@field member Member
+---@field role "leader"|"follower"|"learner"
+---@field health "healthy"|"unhealthy"|"unreachable"|"unstarted"|"unknown"
+---@field version? string
+---@field db_size? integer  bytes
+---@field raft_lag? integer  entries behind the leader or, without one, the most advanced member
+---@field alarms string[]
+---@field divergence? "outvoted"|"disputed"
+
+---The advice for a lost node. Its member is then removed through the safety gate.
+members.REPLACE = "If a node is lost for good, replace it: terminate its instance, or mark it as dead in a static "
+	.. "list, and start a new node"
+
+-- Indexes the probes by member ID or, if the response had none, by peer URL. Another etcd at a member's address says
+-- nothing about that member.
+local function index_probes(f, cluster)
+	local index = {}
+	for _, probe in pairs(f.probes) do
+		local key = probe.member_id or probe.peer_url
+		if key and (probe.cluster_id or cluster.id) == cluster.id then index[key] = probe end
+	end
+	return index
+end
+
+local function probe_of(index, member)
+	local probe = index[member.id]
+	for _, url in ipairs(member.peer_urls) do probe = probe or index[url] end
+	return probe or {}
+end
+
+local function alarms_of(cluster, member)
+	local names = {}
+	for _, alarm in ipairs(cluster.alarms) do
+		if alarm.member_id == member.id then names[#names + 1] = alarm.alarm end
+	end
+	return names
+end
+
+local function health_of(member, probe, alarms)
+	local verdict = probe.verdict
+	if probe.outvoted or probe.disputed then return probe.outvoted and "unhealthy" or "unknown" end
+	if verdict == "quorum" or verdict == "learner" and probe.leader then return alarms[1] and "unhealthy" or "healthy" end
+	if not member.started then return "unstarted" end
+	if verdict == "no-quorum" or verdict == "founding" or verdict == "learner" then return "unhealthy" end
+	if verdict == "refused" or verdict == "waiting" then return "unreachable" end
+	return (probe.code == "timeout" or probe.code == "unreachable" or probe.code == "dns") and "unreachable" or "unknown"
+end
+
+-- The probe of a member without quorum has only the commit index.
+local function raft_position(probe)
+	return probe.applied or probe.raft_index
+end
+
+---Returns the status of each of the cluster's members, in the cluster's order.
+---@param f Facts
+---@param cluster Cluster
+---@return MemberStatus[]
+function members.of(f, cluster)
+	local index, newest, list = index_probes(f, cluster), 0, {}
+	for _, member in ipairs(cluster.members) do newest = math.max(newest, raft_position(probe_of(index, member)) or 0) end
+	newest = raft_position(index[cluster.leader] or {}) or newest -- a follower probed later can appear to be ahead
+	for i, member in ipairs(cluster.members) do
+		local probe, alarms = probe_of(index, member), alarms_of(cluster, member)
+		local position = raft_position(probe)
+		list[i] = {
+			member = member, role = member.learner and "learner" or member.id == cluster.leader and "leader" or "follower",
+			health = health_of(member, probe, alarms), version = probe.version, db_size = probe.db_size,
+			raft_lag = position and math.max(0, newest - position), alarms = alarms,
+			divergence = probe.outvoted and "outvoted" or probe.disputed and "disputed" or nil,
+		}
+	end
+	return list
+end
+
+---Describes a learner that cannot be promoted because it is not healthy, and what to do about it.
+---@param f Facts
+---@return string? problem, string? advice
+function members.stuck_learner(f)
+	for i, member in ipairs(f.cluster and f.cluster.members or {}) do
+		local status = member.learner and members.of(f, f.cluster)[i]
+		if status and status.health ~= "healthy" then
+			return ("learner %s at %s is %s, so it cannot be promoted"):format(etcd.hex(member.id),
+				table.concat(member.peer_urls, ","), status.health),
+				"if that lasts, run `etcd-bootstrap diagnose` on its node. " .. members.REPLACE
+		end
+	end
+end
+
+local UNITS = { "B", "kB", "MB", "GB", "TB" }
+
+---Formats a size in decimal units, as etcdctl does: "20 kB", "2.1 GB".
+---@param bytes number
+---@return string
+function members.size(bytes)
+	local unit = 1
+	while bytes >= 999.5 and unit < #UNITS do bytes, unit = bytes / 1000, unit + 1 end
+	return (unit > 1 and bytes < 9.95 and "%.1f %s" or "%.0f %s"):format(bytes, UNITS[unit])
+end
+
+return members

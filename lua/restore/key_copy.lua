@@ -1,0 +1,200 @@
+-- Creates keys in a running cluster, in batches.
+--
+-- Invariant: every write is a transaction that etcd applies only if none of its keys exists. So no key is ever changed
+-- or deleted, and any request can be repeated. No key below keep.prefix is written.
+-- SPDX-License-Identifier: MIT
+local backend = require "etcd.backend"
+local backoff = require "util.backoff"
+local base64 = require "core.crypto".base64
+local format_size = require "report.members".size
+local gateway = require "etcd.gateway"
+local json = require "core.json"
+local tables = require "util.tables"
+local task = require "core.task"
+
+local key_copy = {}
+
+local BATCH_KEYS, BATCH_BYTES = 128, 512 << 10 -- within etcd's default limits; halved while a cluster refuses them
+local CACHED_LEASES = 4096
+local RETRY = { base = 0.2, cap = 2 }
+local USABLE_QUOTA = 0.95 -- the rest is left to the clients
+local GROWTH, ROW_OVERHEAD = 3, 128 -- a write may take this many times its size in the database, with these bytes added
+local MAX_ALLOWANCE = 64 << 20 -- bytes to write before the database's size is read again
+local COMMIT_INTERVAL = 0.2 -- seconds after which that size includes a write
+
+-- The refusals that repeating a request would not change, by a part of etcd's message.
+local REFUSALS = {
+	["too many operations"] = "count", ["request is too large"] = "size", ["larger than max"] = "size",
+	["lease not found"] = "lease", ["database space exceeded"] = "nospace", ["corrupt cluster"] = "corrupt",
+	["permission denied"] = "auth",
+}
+
+---@class KeyCounts
+---@field created integer  in a dry run, those that would be
+---@field existing integer
+---@field expired integer  their lease has ended
+---@field too_large integer
+
+---@class KeyCopyOptions
+---@field own_prefix string  keep.prefix
+---@field timeout number  seconds for which a failing request is repeated
+---@field dry_run boolean?
+---@field missing fun(keys: LiveKey[])?  is called before each attempt to create keys, also in a dry run
+---@field too_large fun(key: string)?
+
+---@alias KeyCopyFailure "timeout"|"quota"|"nospace"|"corrupt"|"auth"|"io"
+
+---(waits) Repeats a request on one member after another, until it succeeds or is refused.
+---@return table?, string?, string? refusal
+local function call(self, path, body, options)
+	return backoff.retry(task.now() + self.options.timeout, function(count)
+		local response, message, code = gateway.call(self.via, path, body, options)
+		if response or code == "auth" then return nil, response, message, code end
+		for text, refusal in pairs(REFUSALS) do
+			if tostring(message):find(text, 1, true) then return nil, nil, message, refusal end
+		end
+		table.insert(self.via.endpoints, table.remove(self.via.endpoints, 1))
+		return backoff.delay(count, RETRY), nil, message, "timeout"
+	end)
+end
+
+local function count(self, outcome, number)
+	self.counts[outcome] = self.counts[outcome] + number
+end
+
+local function size_of(entry)
+	return 2 * #entry.key + #entry.value
+end
+
+---@return boolean?, string?, string?
+local function is_alive(self, lease)
+	if self.leases[lease] ~= nil then return self.leases[lease] end
+	local response, message, code = call(self, "/lease/timetolive", { ID = tostring(lease) }, { repeatable = true })
+	if not response and code ~= "lease" then return nil, message, code end
+	if self.cached >= CACHED_LEASES then self.leases, self.cached = {}, 0 end
+	self.leases[lease], self.cached = response ~= nil and tonumber(response.TTL or 0) >= 0, self.cached + 1
+	return self.leases[lease]
+end
+
+-- Returns the keys that can be created, and counts the others.
+---@return LiveKey[]?, string?, string?
+local function find_missing(self, batch)
+	local reads, missing = json.list {}, {}
+	for i, entry in ipairs(batch) do reads[i] = { request_range = { key = base64(entry.key), count_only = true } } end
+	local response, message, code = call(self, "/kv/txn", { success = reads }, { repeatable = true })
+	if not response then return nil, message, code end
+	for i, entry in ipairs(batch) do
+		local exists = tonumber(response.responses[i].response_range.count or 0) > 0
+		local alive = true ---@type boolean?
+		if entry.lease and not exists then alive, message, code = is_alive(self, entry.lease) end
+		if alive == nil then return nil, message, code end
+		if alive and not exists then table.insert(missing, entry) else count(self, exists and "existing" or "expired", 1) end
+	end
+	return missing
+end
+
+-- Deleted keys take space until they are compacted, so copying them back could raise NOSPACE, which stops all writes.
+---@return true?, string?, string?
+local function reserve(self, batch)
+	local bytes = 0
+	for _, entry in ipairs(batch) do bytes = bytes + size_of(entry) + ROW_OVERHEAD end
+	if bytes > self.allowance then
+		if self.counts.created > 0 then task.sleep(COMMIT_INTERVAL) end
+		self.allowance = MAX_ALLOWANCE
+		for endpoint, member in pairs(backend.metrics(self.via)) do
+			local free = member.in_use and (member.quota or 0) > 0 and USABLE_QUOTA * member.quota - member.in_use
+			if free and free < GROWTH * bytes then
+				return nil, ("the database of %s uses %s of its quota of %s, and more keys could raise NOSPACE")
+					:format(endpoint, format_size(member.in_use), format_size(member.quota)), "quota"
+			end
+			self.allowance = math.min(self.allowance, free and free // GROWTH or MAX_ALLOWANCE)
+		end
+	end
+	self.allowance = self.allowance - bytes
+	return true
+end
+
+-- Returns false if one of the keys exists; nothing is written then.
+---@return boolean?, string?, string?
+local function create(self, batch)
+	local ok, message, code = reserve(self, batch)
+	if not ok then return nil, message, code end
+	local absent, puts = json.list {}, json.list {}
+	for i, entry in ipairs(batch) do
+		local key = base64(entry.key)
+		absent[i] = { key = key, target = "CREATE", result = "EQUAL", create_revision = 0 }
+		puts[i] = { request_put = { key = key, value = base64(entry.value), lease = entry.lease and tostring(entry.lease) } }
+	end
+	local response
+	response, message, code = call(self, "/kv/txn", { compare = absent, success = puts })
+	return response and response.succeeded == true, message, code
+end
+
+---@return true?, string?, string?
+local function copy(self, batch)
+	local missing, message, code = find_missing(self, batch)
+	if missing and not missing[1] then return true end
+	if missing then
+		if self.options.missing then self.options.missing(missing) end
+		local created = self.options.dry_run
+		if not created then created, message, code = create(self, missing) end
+		if created then count(self, "created", #missing) return true end
+		if created == false then return copy(self, missing) end
+		batch = missing
+	end
+	if code == "lease" and not batch[2] then
+		self.leases[batch[1].lease] = false
+		count(self, "expired", 1)
+		return true
+	elseif code == "size" and not batch[2] then
+		if self.options.too_large then self.options.too_large(batch[1].key) end
+		count(self, "too_large", 1)
+		return true
+	elseif not batch[2] or code ~= "count" and code ~= "size" and code ~= "lease" then
+		return nil, message, code
+	end
+	local half = #batch // 2
+	if code == "count" then self.batch_keys = math.min(self.batch_keys, half) end
+	if code == "size" then self.batch_bytes = math.max(self.batch_bytes // 2, BATCH_BYTES // 64) end
+	local ok
+	ok, message, code = copy(self, table.move(batch, 1, half, 1, {}))
+	if not ok then return nil, message, code end
+	return copy(self, table.move(batch, half + 1, #batch, 1, {}))
+end
+
+---@return true?, string?, string?
+local function copy_all(self, next_key)
+	local batch, bytes, own_prefix = {}, 0, self.options.own_prefix
+	repeat
+		local entry, message = next_key()
+		if entry == nil then return nil, message, "io" end
+		if batch[1] and (not entry or #batch >= self.batch_keys or bytes + size_of(entry) > self.batch_bytes) then
+			local ok, failure, code = copy(self, batch)
+			if not ok then return nil, failure, code end
+			batch, bytes = {}, 0
+		end
+		if entry and entry.key:sub(1, #own_prefix) ~= own_prefix then
+			batch[#batch + 1], bytes = entry, bytes + size_of(entry)
+		end
+	until not entry
+	return true
+end
+
+---(waits) Creates those of the keys that do not exist, and whose lease still does. A key that is created by a request
+---whose response is lost counts as existing.
+---@param via Via
+---@param next_key fun(): LiveKey|false|nil, string?  returns each key once
+---@param options KeyCopyOptions
+---@return KeyCounts?, string?, KeyCopyFailure?, KeyCounts? before_failure
+function key_copy.run(via, next_key, options)
+	local self = {
+		via = tables.copy(via), options = options, counts = { created = 0, existing = 0, expired = 0, too_large = 0 },
+		batch_keys = BATCH_KEYS, batch_bytes = BATCH_BYTES, leases = {}, cached = 0, allowance = 0,
+	}
+	self.via.endpoints = tables.copy(via.endpoints)
+	local ok, message, code = copy_all(self, next_key)
+	if ok then return self.counts end
+	return nil, message, code --[[@as KeyCopyFailure]], self.counts
+end
+
+return key_copy

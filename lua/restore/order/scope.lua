@@ -1,0 +1,211 @@
+-- Finds the cluster that an order would replace, its nodes, and whether enough of them can take part.
+-- SPDX-License-Identifier: MIT
+local clusters = require "facts.clusters"
+local etcd = require "core.etcd"
+local exchange = require "restore.order.exchange"
+local liveness = require "facts.liveness"
+local order_file = require "history.order_file"
+local orders = require "history.orders"
+local tables = require "util.tables"
+local task = require "util.task"
+
+local scope = {}
+
+local POLL_INTERVAL, RESPONSE_TIMEOUT = 0.1, 30 -- seconds
+
+---@class OrderScope
+---@field cluster_id string?  of the old cluster; nil if no node has its data
+---@field cluster Cluster?  if it has quorum
+---@field nodes OrderNode[]
+---@field known Orders  this node's, with the cancellations that its peers know
+---@field issued string?  the ID of the last order that this node issued
+---@field pending Order?  an earlier order that keeps the old cluster stopped
+
+-- A cluster that responds counts before the one on this node's disk, which it may have replaced.
+local function old_cluster(run, f)
+	local own = order_file.cluster(run.state, f.data_dir)
+	local seen = f.cluster or own and tables.find(f.clusters, "id", etcd.decimal(own)) or f.clusters[1]
+	return seen and etcd.hex(seen.id) or own, seen
+end
+
+-- A member list without quorum may be stale, so every listed instance may then be a voter.
+local function candidates(run, f, cluster_id, seen)
+	local members, nodes = seen and seen.members or {}, {}
+	local function add(member, voter)
+		local instance = f.inventory and liveness.instances_of(member, f.inventory)[1]
+		local url = instance and instance.state ~= "dead" and instance.peer_url or member.peer_urls[1]
+		if not url or tables.find(nodes, "peer_url", url) then return end
+		table.insert(nodes, { name = member.name ~= "" and member.name or url, peer_url = url, member_id = member.id,
+			voter = voter, listed = instance and clusters.counts_in(instance), mine = clusters.is_mine(member, f.me),
+			state = liveness.dead(member, f.inventory, seen) and "dead" or "unreachable" })
+	end
+	for _, member in ipairs(members) do add(member, not member.learner or not f.cluster) end
+	for _, instance in ipairs(f.inventory and f.inventory.instances or {}) do
+		local member = { name = instance.etcd_name, peer_urls = { instance.peer_url } }
+		if instance.state ~= "dead" then add(member, not f.cluster) end
+	end
+	local remembered = not members[1] and run.state:recall "members"
+	for _, member in ipairs(remembered and etcd.hex(remembered.cluster_id) == cluster_id and remembered.addresses or {}) do
+		add({ name = member.name or "", peer_urls = { member.peer_url } }, true)
+	end
+	return nodes
+end
+
+---Updates a node by what it serves on its peer port. A promise stands when the node falls silent, but an empty disk
+---must be seen anew.
+---@param node OrderNode
+---@param response OrderResponse?
+function scope.update(node, response)
+	if response then
+		node.response, node.state = response, response.empty and "empty" or "stopped"
+	elseif node.state == "empty" then
+		node.response, node.state = nil, "unreachable"
+	end
+end
+
+local function examine(run, f, node)
+	local probe = clusters.probe_at(f, node.peer_url)
+	if node.mine then
+		node.state = f.data_dir.state == "empty" and "empty" or f.me.running and "running" or "stopped"
+	elseif probe and probe.cluster_id then
+		node.state = "running"
+	elseif probe and (probe.verdict == "waiting" or exchange.may_serve(probe)) then
+		scope.update(node, exchange.fetch(run, node.peer_url))
+	end
+	return true
+end
+
+---(waits) Returns the old cluster and its nodes.
+---@param run Run
+---@param f Facts
+---@return OrderScope
+function scope.of(run, f)
+	local cluster_id, seen = old_cluster(run, f)
+	local known, issued = order_file.read(run.state)
+	local nodes = candidates(run, f, cluster_id, seen)
+	task.map(nodes, function(node) return examine(run, f, node) end)
+	local stored = f.cluster and exchange.read(run, f.cluster, "orders")
+	for _, node in ipairs(nodes) do known = orders.cancel(known, node.response and node.response.cancelled or {}) end
+	known = orders.cancel(known, stored and stored.cancelled or {})
+	local pending = orders.binding(known, cluster_id)
+	for _, node in ipairs(nodes) do
+		local order = node.response and node.response.order
+		pending = pending
+			or order and orders.binding({ order = order, cancelled = known.cancelled }, cluster_id or order.cluster_id)
+	end
+	if not pending and stored and stored.order and stored.order.successor == cluster_id then known.order = stored.order end
+	return { cluster_id = cluster_id or pending and pending.cluster_id, cluster = f.cluster, nodes = nodes, known = known,
+		issued = issued, pending = pending }
+end
+
+---Returns why an earlier order must stand, or nil if it may be cancelled or replaced. An order is never resumed, so
+---the node that issued it knows whether its successor has started.
+---@param found OrderScope
+---@param f Facts
+---@param order Order
+---@return string?
+function scope.stands(found, f, order)
+	local successor = etcd.decimal(order.successor)
+	if f.data_dir.cluster_id == successor or tables.find(f.clusters, "id", successor) then
+		return ("cluster %s has already started"):format(order.successor)
+	end
+	if found.issued == order.id and not tables.contains(f.journal.clusters, successor) then return nil end
+	local nodes = found.nodes
+	if not tables.find(nodes, "name", order.node) and liveness.dead({ name = order.node, peer_urls = { order.peer_url } },
+		f.inventory) then
+		nodes = { { name = order.node, peer_url = order.peer_url, voter = true, state = "dead" }, table.unpack(nodes) }
+	end
+	return orders.may_start(order, nodes)
+end
+
+---Returns the seconds within which a supervisor notices a command, even on a busy node.
+---@param run Run
+---@return number
+function scope.response_time(run)
+	local policy = run.policy
+	local passes = 2 * (math.max(policy.keep.interval, policy.interval) + policy.etcd.probe_timeout)
+	return math.max(passes, math.min(run.timeout, RESPONSE_TIMEOUT))
+end
+
+---Returns the message for nodes whose etcd runs, but whose supervisor does not respond.
+---@param names string[]
+---@return string
+function scope.unable(names)
+	return ("%s cannot take part: etcd runs there, but no supervisor has responded. Each node needs `etcd-bootstrap "
+		.. "supervise` of this release or a later one, not paused and not suspended by another command. Fix that, or stop "
+		.. "etcd there"):format(table.concat(names, ", "))
+end
+
+-- Returns the running members whose supervisor has not responded in time, or nil if etcd grants no lease.
+local function unresponsive(run, found)
+	local deadline, waiting = task.now() + scope.response_time(run), {}
+	for _, node in ipairs(found.nodes) do
+		local asked = node.state == "running" and node.member_id and not (node.mine and not run.state.readonly)
+		waiting[#waiting + 1] = asked and node or nil
+	end
+	repeat
+		if not exchange.announce(run, found.cluster) and found.cluster.alarms[1] then return nil end
+		for i = #waiting, 1, -1 do
+			if exchange.announced(run, found.cluster, waiting[i].member_id) then table.remove(waiting, i) end
+		end
+		if waiting[1] then task.sleep(POLL_INTERVAL) end
+	until not waiting[1] or task.now() > deadline
+	local names = {}
+	for i, node in ipairs(waiting) do names[i] = node.name end
+	return names
+end
+
+local function other_cluster(f, found)
+	local old = found.cluster_id and etcd.decimal(found.cluster_id)
+	for _, cluster in ipairs(f.clusters) do
+		local replaced = not cluster.quorum and tables.contains((f.ancestry or {})[old], cluster.id)
+			or orders.inherited(found.known.order, found.cluster_id)[etcd.hex(cluster.id)]
+		if cluster.id ~= old and not replaced then
+			return ("clusters %s and %s are both running on the listed nodes; stop the one that the clients do not use")
+				:format(found.cluster_id, etcd.hex(cluster.id))
+		end
+	end
+end
+
+local function local_obstacle(f)
+	if f.paused then return f.pause_unknown or "this node is paused; run `etcd-bootstrap resume`" end
+	if f.data_dir.state == "unknown" then return "the data directory cannot be read: " .. f.data_dir.why end
+	if not f.inventory then return "discovery has failed: " .. tostring(f.inventory_why) end
+	if not f.me.name or not f.me.peer_urls[1] then return "the provider's instance list lacks this node" end
+	return f.me.no_certificate or not f.cluster and clusters.obstacle(f) or nil
+end
+
+---(waits) Returns why no order may be issued, or nil. Changes nothing but leases.
+---
+---A node whose etcd is down shows no supervisor until it has stopped for an order. It is counted on only if the local
+---etcd is down too, so that an attempt disturbs nothing.
+---@param run Run
+---@param f Facts
+---@param found OrderScope
+---@return string? message, boolean? too_few  too few nodes respond, so only the commands for single nodes work
+function scope.refusal(run, f, found)
+	local pending, message = found.pending, local_obstacle(f) or other_cluster(f, found)
+	local stands = pending and scope.stands(found, f, pending)
+	if pending and stands then
+		return ("`%s --cluster` on node %s has not finished, and %s. Run that command again there, or `restore --cancel`")
+			:format(pending.command, pending.node, stands)
+	end
+	if message then return message end
+	local enough, missing = orders.majority(found.nodes, function(node)
+		local probe = clusters.probe_at(f, node.peer_url)
+		return node.state ~= "unreachable" or not f.me.running and not f.cluster and probe and probe.verdict == "refused"
+	end)
+	if not enough then return scope.too_few(missing), true end
+	local names = found.cluster and unresponsive(run, found)
+	return names and names[1] and scope.unable(names) or nil
+end
+
+---Returns the message for voters that do not respond, and without which there is no majority.
+---@param names string[]
+---@return string
+function scope.too_few(names)
+	return ("too few nodes respond to be sure that the old cluster stays stopped (no response from %s). Start their "
+		.. "supervisors, or have the provider report them as terminated"):format(table.concat(names, ", "))
+end
+
+return scope

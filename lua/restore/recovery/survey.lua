@@ -1,0 +1,138 @@
+-- Collects what the safety gate needs to judge a recovery: each survivor's progress, the best backup, the marker, and
+-- whether another node is recovering at the same time.
+-- SPDX-License-Identifier: MIT
+local check = require "util.check"
+local datadir = require "etcd.storage.datadir"
+local etcd = require "core.etcd"
+local forks = require "history.forks"
+local json = require "core.json"
+local log = require "core.log"
+local marker = require "reconcile.marker"
+local observe = require "reconcile.observe.observe"
+local origin = require "history.origin"
+local private = require "util.private"
+local quorum_log = require "history.quorum_log"
+local rollcall = require "reconcile.observe.rollcall"
+local survivors = require "restore.recovery.survivors"
+local task = require "util.task"
+local timelines = require "history.timelines"
+
+local survey = {}
+
+local state_of = private() -- a timeout of the marker
+
+local ROUTE = "/recovery"
+
+---@class RaftProgress  A missing field is unknown.
+---@field committed integer?  the commit index
+---@field revision integer?  at the commit index
+---@field term integer?  another member's current term; for this node, the term of its last entry
+---@field last integer?  the index of this node's last entry
+---@field blank boolean?  a joiner that has received nothing
+
+---@class RecoveryFacts
+---@field progress RaftProgress  of this node
+---@field competitor string?  another node that is running `recover`
+---@field preliminary boolean?  the WAL has not been replayed yet
+---@field ceiling integer?  the highest revision that this node's data can have; exact after the replay
+---@field corrupt boolean?  a CORRUPT alarm names this node's member
+---@field backup RivalBackup?
+---@field forked string?  the newest backup of the other side of a fork
+---@field alive boolean?  the cluster has answered through the store
+---@field taken Id[]?  the cluster IDs that the store or the marker knows
+
+local function query(run, f, probe)
+	local is_local = probe.peer_url == f.me.peer_urls[1]
+	if probe.cluster_id == f.data_dir.cluster_id then
+		probe.progress = survivors.progress(run, probe)
+		if is_local then f.recovery.progress = probe.progress end
+	elseif not is_local then
+		local announced = survivors.peer_get(run, probe.peer_url .. ROUTE, run.policy.etcd.connect_timeout)
+		f.recovery.competitor = announced.recovering and (probe.name or probe.key) or f.recovery.competitor
+	end
+	return true
+end
+
+-- Returns the successors after whose beginning this node's cluster has had quorum, including recoveries that this node
+-- recorded but never installed.
+local function outlived(run, f, history)
+	local own, ids = assert(f.data_dir.cluster_id), {}
+	local found = forks.records(history, etcd.hex(own)).forks
+	quorum_log.recall(run, f)
+	for _, record in ipairs(origin.records(run.state)) do
+		local earlier = record.parent == etcd.hex(own) and (f.quorum_at or 0) > (record.began or math.huge)
+		found[record.cluster_id] = found[record.cluster_id] or earlier or nil
+	end
+	for id in pairs(found) do ids[assert(etcd.decimal(id))] = true end
+	for _, id in ipairs(f.forks or {}) do ids[id] = true end
+	return check.sorted(ids)
+end
+
+-- A recovery that this node recorded but never installed may be repeated under the same ID, unless the other nodes
+-- would take that ID for a fork.
+local function taken_ids(run, f, history)
+	local ids = f.marker and { [f.marker.cluster_id] = true } or {}
+	for id in pairs(history.clusters) do ids[assert(etcd.decimal(id))] = true end
+	for _, record in ipairs(origin.records(run.state)) do
+		if not history.clusters[record.cluster_id].backups[1] then ids[assert(etcd.decimal(record.cluster_id))] = nil end
+	end
+	for _, id in ipairs(f.forks) do ids[id] = true end
+	return check.sorted(ids)
+end
+
+local function add_history(run, f)
+	local own, history, problem = assert(f.data_dir.cluster_id), survivors.history(run)
+	if run.once("recovery history", problem) then
+		log.warn(("%s. A backup may have newer data than this node, but that cannot be checked"):format(problem))
+	end
+	f.recovery.backup, f.recovery.forked = survivors.backup(run, own)
+	f.forks = outlived(run, f, history)
+	f.recovery.taken = taken_ids(run, f, history)
+	f.recovery.ceiling, f.recovery.corrupt = survivors.ceiling(run.place), survivors.is_corrupt(run, f)
+	f.ancestry = f.ancestry or {}
+	f.ancestry[own] = {}
+	for id in pairs(timelines.replaced(history, etcd.hex(own))) do table.insert(f.ancestry[own], (etcd.decimal(id))) end
+end
+
+-- A recovery takes several surveys, whose timeouts must not add up.
+local function read_marker(run, f)
+	if not run.policy.marker or origin.is_drill(run.state, f.data_dir.cluster_id) then return {} end
+	if state_of(run).timed_out then return state_of(run).timed_out end
+	local stored, code = marker.look(run.policy.marker)
+	state_of(run).timed_out = code == "timeout" and stored or nil
+	return stored
+end
+
+---(waits) Probes the cluster, after any leader election has had time to end.
+---@param run Run
+---@param earlier RaftProgress?  of this node, from before its etcd was stopped
+---@return Facts
+function survey.take(run, earlier)
+	run.deadline = task.now() + run.timeout
+	local f = observe.after_election(run)
+	f.recovery = { progress = earlier or {} }
+	if f.cluster or f.data_dir.state ~= "member" then return f end
+	local probes = {}
+	for _, probe in pairs(f.probes) do table.insert(probes, probe) end
+	task.map(probes, function(probe) return query(run, f, probe) end)
+	local own, wal = f.recovery.progress, datadir.extent(run.place) or {}
+	f.recovery.progress = { term = wal.term, last = wal.index, revision = own.revision,
+		committed = math.max(own.committed or 0, wal.committed or 0, f.data_dir.applied or 0) }
+	local stored = read_marker(run, f)
+	f.marker, f.marker_tag, f.marker_unknown = stored.marker, stored.marker_tag, stored.marker_unknown
+	add_history(run, f)
+	return f
+end
+
+---Announces this recovery on the peer port, which also keeps a local etcd from starting. Each node announces before it
+---checks the others, so at most one of two concurrent recoveries proceeds.
+---@param run Run
+---@param f Facts
+---@return any server  to be closed
+---@return string?
+function survey.announce(run, f)
+	local server, message = rollcall.listen(run, f, { [ROUTE] = json.encode { recovering = true } })
+	return server, message
+end
+
+return survey

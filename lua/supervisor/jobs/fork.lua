@@ -1,0 +1,183 @@
+-- Reports a second cluster with the same origin. On the coordinator it also polls the backup store, to answer queries
+-- and to learn of successors that no probe shows.
+-- SPDX-License-Identifier: MIT
+local backups = require "history.backups"
+local catalog = require "history.catalog"
+local clusters = require "facts.clusters"
+local etcd = require "core.etcd"
+local forks = require "history.forks"
+local job = require "supervisor.job"
+local log = require "core.log"
+local name_takeover = require "reconcile.name_takeover"
+local origin = require "history.origin"
+local plan = require "sdk.plan"
+local probes = require "reconcile.observe.probes"
+local selection = require "history.selection"
+local store_query = require "history.store_query"
+local succession = require "reconcile.succession"
+local task = require "util.task"
+local timelines = require "history.timelines"
+local worker = require "supervisor.worker"
+
+---@class ForkJob : Job
+---@field private poller Worker  keeps its own pace, because a pass may take longer than a query waits
+---@field private cache table  see CatalogOptions
+---@field private expiry table<string, number>  see store_query.answer
+---@field private reviewed {key: string, due: number}?  the listing from which `stored` was derived
+---@field private stored {text: string, advice: string}?  the fork that the store's backups show
+---@field private settle_at number?  on the monotonic clock
+---@field private unsettled boolean?  the store could not tell whether this node is a copy
+---@field private error string?  why a query could not be answered
+local fork = job.class(function()
+	return { poller = worker.new "store queries", expiry = {},
+		cache = setmetatable({}, { __mode = "k" }) }
+end)
+
+local STORE_TIMEOUT = 10 -- seconds
+local REVIEW_INTERVAL = 600 -- seconds; other nodes than the coordinator list the store this often
+local RETRY = 10 -- seconds
+
+-- Returns the facts of the last pass if this node is a member with quorum that may write to the store.
+---@private
+function fork:member_facts()
+	local services = self.services
+	local f, state = services.history.facts, services.state_dir.store
+	local running = f and f.cluster and f.me.running
+	if not f or not running or not running.member_id or running.cluster_id ~= f.cluster.id then return nil end
+	local passive = origin.is_drill(state, f.cluster.id) or name_takeover.copy(state, f.cluster.id)
+	return services.policy.backup and not passive and f or nil
+end
+
+-- Every node polls while none holds the lease, as under NOSPACE, or while its holder has lost the store.
+---@private
+function fork:polls()
+	local coordinator = self.services.coordinator
+	return coordinator:held() or not coordinator.seat.holder or coordinator.seat.wants_offer == true
+end
+
+---Returns whether this node must not act as the coordinator, because it is or may be a copy.
+---@param f Facts
+---@return boolean
+function fork:withholds(f)
+	local services = self.services
+	if name_takeover.copy(services.state_dir.store, f.data_dir.cluster_id) then return true end
+	return not self.unsettled and name_takeover.has_moved(services.run, f)
+end
+
+local function stored_fork(store, history, id)
+	local heads = timelines.heads(history, id, id)
+	if not heads[2] then return nil end
+	local sides = {}
+	for _, head in ipairs(heads) do
+		sides[head.cluster_id == id and 1 or 2] =
+			{ id = head.cluster_id, revision = head.revision, record = history.clusters[head.cluster_id].record }
+	end
+	local compared = sides[1] and not heads[3] and forks.compare(sides[1], sides[2])
+	return {
+		text = ("%s. Automatic restore and `restore latest` are refused meanwhile%s"):format(selection.fork(store, heads),
+			compared and ". By those backups, " .. compared.text or ""),
+		advice = "list both sides with `etcd-bootstrap backup --list`. Stop the cluster that the clients do not use, and "
+			.. "move its newer backups out of the store",
+	}
+end
+
+-- Reads the history again if the listing, apart from the WAL archive, or the visible forks have changed.
+---@private
+function fork:review(f, store, list, has_quorum)
+	local id, run = etcd.hex(f.cluster.id), self.services.run
+	local parts = { id, store.what, table.concat(f.forks or {}, " ") }
+	for _, backup in ipairs(list) do parts[#parts + 1] = ("%s %s %s"):format(backup.name, backup.json, backup.corrupt) end
+	for _, name in ipairs(list.others) do parts[#parts + 1] = not name:find "Z%.%l+$" and name or nil end
+	local key, last = table.concat(parts, " "), self.reviewed
+	if last and last.key == key and task.now() < last.due then return end
+	local history = catalog.within(STORE_TIMEOUT, store,
+		{ list = list, records = origin.records(run.state), cache = self.cache })
+	if not history then return end
+	if succession.successors(history, f.cluster.id)[1] and not has_quorum() then return end
+	local ok = succession.review(run, f.cluster.id, history)
+	self.stored = stored_fork(store, history, id)
+	self.reviewed = { key = key, due = task.now() + (ok and not history.unreadable and REVIEW_INTERVAL or RETRY) }
+end
+
+---@private
+function fork:poll(f)
+	local run, store = self.services.run, self.services.policy.backup.to
+	local list = task.within(STORE_TIMEOUT, backups.list, store) -- the backup job reports a failure
+	if not list then return self.services.coordinator:suspect_store() end
+	local function has_quorum() -- the facts may be older than a loss of quorum
+		local url = f.me.peer_urls[1]
+		local probe = probes.at(run, { probes = {} } --[[@as table]], { url })[url]
+		return probe ~= nil and probe.cluster_id == f.cluster.id and clusters.proves_quorum(probe)
+	end
+	if self:polls() and not name_takeover.has_moved(run, f) then
+		self.error = select(2, store_query.answer(store, list.others, f, self.expiry, has_quorum))
+		if self.error then self.services.coordinator:suspect_store() end
+	end
+	self:review(f, store, list, has_quorum)
+end
+
+---@private
+function fork:watch_store()
+	local due, known = 0, nil
+	for f in function() return self:member_facts() end do
+		local began, visible = task.now(), table.concat(f.forks or {}, " ")
+		if self:polls() or began >= due or visible ~= known then
+			self:poll(f)
+			due, known = began + REVIEW_INTERVAL, visible
+		end
+		local interval = math.min(store_query.POLL_INTERVAL, math.max(1, self.services.policy.keep.interval))
+		task.sleep(math.max(interval / 5, began + interval - task.now()))
+	end
+end
+
+function fork:step(f)
+	local text = self:problem(f)
+	local subject = text and text:gsub("%-%d+%-%w+Z", ""):gsub("%f[%w]%d+%f[%W]", "") -- without backups and counts
+	if self.once("fork", subject) then log.warn(tostring(text)) end
+	if not self:member_facts() then return end
+	self.poller:start(self.watch_store, self)
+	local run = self.services.run
+	local asks = self:polls() or not name_takeover.has_moved(run, f) and not self.settle_at
+	if not asks or task.now() < (self.settle_at or 0) then return end
+	name_takeover.settle(run, f)
+	self.settle_at, self.unsettled = task.now() + RETRY, name_takeover.has_moved(run, f)
+end
+
+function fork:stop()
+	self.poller:cancel()
+	self.reviewed, self.settle_at = nil, nil
+end
+
+function fork:reload()
+	self:stop()
+	self.stored, self.error = nil, nil
+end
+
+---Returns what is wrong, and what to do.
+---@private
+function fork:problem(f)
+	if f.fork then return f.fork.text, f.fork.advice end
+	if clusters.two_with_quorum(f) then
+		local split = assert(plan.split_brain(f))
+		return split.reason, split.advice
+	end
+	local copy = name_takeover.copy(self.services.state_dir.store, f.data_dir.cluster_id)
+	if copy then return copy, "stop this node, or make a test cluster with `etcd-bootstrap restore --drill --aside`" end
+	local stored = self:polls() and self.stored
+	if stored then return stored.text, stored.advice end
+end
+
+function fork:report(f)
+	local text, advice
+	if f then text, advice = self:problem(f) end
+	local unanswered = not text and self:polls() and self.error
+	return {
+		condition = (text or unanswered) and "failed" or "ok", critical = text ~= nil,
+		error = text or unanswered and "cannot tell a restoring node that this cluster is alive: " .. unanswered or nil,
+		advice = advice or unanswered and "make the backup store writable for this node" or nil,
+		metrics = { { "timeline_forked", "gauge",
+			"1 if another cluster with the same origin has quorum, or writes backups to the store.", f and (text and 1 or 0) } },
+	}
+end
+
+return fork

@@ -1,0 +1,240 @@
+-- last_good.lua - the launch with which etcd was last healthy, and the policy that repeats it if the real one cannot be
+-- used. fallback.lua keeps the record.
+--
+-- Invariant: that policy starts only the recorded member, on its data, through the safety gate, and changes neither
+-- data nor membership.
+-- SPDX-License-Identifier: MIT
+local etcd = require "core.etcd"
+local fs = require "core.fs"
+local net = require "core.net"
+local clusters = require "facts.clusters"
+local datadir = require "etcd.storage.datadir"
+local inventory = require "sdk.inventory"
+local journal = require "facts.journal"
+local launched = require "launch.launched"
+local locator = require "launch.locator"
+local modules = require "config.modules"
+local observe = require "reconcile.observe.observe"
+local paths = require "util.paths"
+local pending = require "launch.pending"
+local plan = require "sdk.plan"
+local policies = require "config.load"
+local runs = require "reconcile.runs"
+local states = require "etcd.storage.state"
+local termination = require "supervisor.jobs.termination"
+
+---@class LastGood  the key "last_good" of the state directory. It has no secret, and nothing that a script made.
+---@field launch Launch
+---@field cluster_id Id
+---@field member_id Id
+---@field version string?  of the etcd that ran
+---@field cluster_version string?
+---@field self string  this node's key in `instances`
+---@field instances table<string, {name: string, host: string}>  the listed ones, by ID
+---@field desired integer?
+---@field settings {etcd: table, tls: table, keep: table}  the policy keys that probes and the supervisor need
+---@field outputs table<string, {text: string, mode: string?, owner: string?}>  by path
+---@field jobs table<string, true>  those that need the rest of the policy
+
+local last_good = {}
+
+local LOOK_TIMEOUT = 20 -- seconds
+
+local function pick(from, keys)
+	local picked = {}
+	for key in keys:gmatch "%S+" do picked[key] = from[key] end
+	return picked
+end
+
+local function jobs_of(policy, f)
+	local keep, backup, jobs = policy.keep, policy.backup or {}, {}
+	for name, configured in pairs {
+		membership = true, resize = keep.resize, termination = termination.configured(policy, f), hung = keep.restart_hung,
+		upgrade = policy.upgrade, rollout = keep.rollout, defrag = keep.defrag, renewal = policy.etcd.tls.issue,
+		backup = backup.to, archive = backup.continuous, restore_test = backup.test_restore, marker = policy.marker,
+		registration = policy.register, verify = keep.verify, repair = keep.repair,
+	} do
+		jobs[name] = configured and true or nil
+	end
+	return jobs
+end
+
+local function instances_of(f, before)
+	local listed, own = {}, f.me.id or f.me.name
+	for _, instance in ipairs(f.inventory and f.inventory.instances or {}) do
+		local url = instance.state ~= "dead" and instance.peer_url and net.url(instance.peer_url)
+		listed[instance.id] = url and { name = instance.etcd_name, host = url.host } or nil
+	end
+	if not f.inventory and before then listed = before.instances end
+	for id, other in pairs(listed) do
+		if other.name == f.me.name or other.host == f.me.address then listed[id] = nil end
+	end
+	listed[own] = { name = f.me.name, host = f.me.address }
+	return listed, own
+end
+
+---Returns the record of a state directory, unless it is damaged.
+---@param store State
+---@return LastGood?
+function last_good.read(store)
+	local record = store:recall "last_good"
+	if type(record) ~= "table" or not pending.valid(record.launch) then return nil end
+	for _, key in ipairs { "instances", "settings", "outputs", "jobs" } do
+		if type(record[key]) ~= "table" then return nil end
+	end
+	return record
+end
+
+---Returns the record of a healthy etcd.
+---@param policy Policy
+---@param f Facts
+---@param launch Launch
+---@param specs table[]  the policy's outputs at that launch
+---@param store State
+---@return LastGood
+function last_good.describe(policy, f, launch, specs, store)
+	local before, texts, outputs = last_good.read(store), store:recall "outputs" or {}, {}
+	local instances, own = instances_of(f, before)
+	for _, spec in ipairs(specs) do
+		local text = launch.file and launch.file.path == spec.path and launch.file.text or texts[spec.path]
+		outputs[spec.path] = spec.path ~= "-" and text and { text = text, mode = spec.mode, owner = spec.owner } or nil
+	end
+	return {
+		launch = launch, cluster_id = f.data_dir.cluster_id, member_id = f.data_dir.member_id,
+		version = (clusters.probe_at(f, f.me.peer_urls[1]) or {}).version, cluster_version = f.cluster and f.cluster.version,
+		self = own, instances = instances, desired = f.desired, outputs = outputs, jobs = jobs_of(policy, f),
+		settings = {
+			etcd = pick(policy.etcd, "connect_timeout probe_timeout user password_file"),
+			tls = pick(policy.etcd.tls, "probe_cert probe_key verify"),
+			keep = pick(policy.keep, "interval lease prefix listen stop_timeout restart person"),
+		},
+	}
+end
+
+---Returns whether a data directory holds the recorded member.
+---@param record LastGood
+---@param data DataDir
+---@return boolean
+function last_good.matches(record, data)
+	return data.state == "member" and data.cluster_id == record.cluster_id and data.member_id == record.member_id
+end
+
+-- Without the backup store and the marker, a cluster that has replaced this one looks like any other.
+local function other_cluster(f)
+	if f.successor or f.fork or f.cluster and f.cluster.id == f.data_dir.cluster_id then return nil end
+	for _, cluster in ipairs(f.clusters) do
+		if cluster.id ~= f.data_dir.cluster_id then
+			return plan.wait(("not starting etcd, because cluster %s responds and may have replaced this node's cluster %s")
+				:format(plan.hex(cluster.id), plan.hex(f.data_dir.cluster_id)), { warn = true, advice = "correct the policy" })
+		end
+	end
+end
+
+local function decide(f)
+	local wanted = other_cluster(f) or modules.require "policies.steady".decide(f)
+	if wanted.action == "wait" or wanted.action == "fail" then return wanted end
+	if f.data_dir.state ~= "member" then return plan.wait "the data of the last good launch is gone" end
+	return wanted.action == "start" and wanted or plan.of("start", "starting etcd as it last ran")
+end
+
+-- A setting whose default is a number, or a list of numbers, must be one too.
+local function fits(value, default)
+	if type(default) == "number" then return type(value) == "number" and value > 0 end
+	for i, entry in ipairs(type(default) == "table" and default or {}) do
+		if type(value) ~= "table" or not fits(value[i], entry) then return false end
+	end
+	return true
+end
+
+local function policy_of(record, path, state_dir)
+	local outputs, instances = { ["-"] = function() return "" end }, {}
+	for file, output in pairs(record.outputs) do
+		outputs[file] = { template = function() return output.text end, mode = output.mode, owner = output.owner }
+	end
+	for id, instance in pairs(record.instances) do
+		local address = net.address(instance.host)
+		local addresses = not address and { hostname = instance.host } or nil
+		table.insert(instances, { id = id, name = instance.name, address = address, addresses = addresses })
+	end
+	local listing = { self = record.self, instances = instances, desired = record.desired, source = "last good launch" }
+	local policy = launched.policy(assert(policies.of(path, {
+		discover = function() return inventory.make(listing) end, decide = decide, exec = record.launch.argv,
+		output = outputs, state_dir = state_dir, notice = false, keep = { house = false },
+		etcd = { address = function(instance) return record.instances[instance.id].host end },
+	})), record.launch)
+	for name, target in pairs { etcd = policy.etcd, tls = policy.etcd.tls, keep = policy.keep } do
+		for key, value in pairs(record.settings[name]) do
+			assert(fits(value, target[key]))
+			target[key] = value
+		end
+	end
+	policy.last_good = record
+	return policy
+end
+
+---Returns the policy that repeats a node's last good launch, or nil and why there is none.
+---@param path string  of the policy file
+---@param entry LocatorEntry?
+---@return Policy?, string?
+function last_good.policy(path, entry)
+	local store = entry and states.open(entry.state_dir, { readonly = true })
+	local record = store and last_good.read(store)
+	if not entry or not store or not record then return nil end
+	local built, policy = pcall(policy_of, record, path, entry.state_dir)
+	if not built then return nil, ("the record in %s is damaged"):format(entry.state_dir) end
+	if not last_good.matches(record, datadir.read(datadir.of(policy))) then
+		return nil, ("%s no longer holds the intact data of that member"):format(entry.data_dir)
+	elseif journal.asked_remove(store:journal(), record.cluster_id, record.member_id) then
+		return nil, "this node has asked for the removal of that member"
+	elseif record.launch.secret then
+		return nil, ("etcd needs a secret (%s), and secrets are not saved"):format(record.launch.secret)
+	end
+	return policy
+end
+
+---Returns why the last good launch will never be started again, and whether that is because its member was removed.
+---@param record LastGood?  nil while the real policy is in force
+---@param f Facts
+---@return string?, boolean?
+function last_good.obsolete(record, f)
+	if not record then return nil end
+	local data, cluster = f.data_dir, f.cluster
+	if data.state == "empty" or data.state == "member" and not last_good.matches(record, data) then
+		return ("%s no longer holds the data of member %s"):format(data.path, etcd.hex(record.member_id))
+	end
+	local confirmed = cluster and cluster.id == record.cluster_id and cluster.strong
+	if confirmed and not clusters.listed(cluster, record.member_id) then
+		return ("member %s was removed from the cluster"):format(etcd.hex(record.member_id)), true
+	end
+end
+
+-- With etcd.tls.issue, the certificate follows the state directory, and etcd cannot start without it.
+local function lost_certificate(policy)
+	local tls = policy.etcd.tls
+	local entry = tls.issue and not fs.stat(tls.key) and locator.find(policy.path, policy.args)
+	if not entry or paths.identity(entry.state_dir) == paths.identity(policy.state_dir) then return nil end
+	local store <close>, message, code = states.open(policy.state_dir)
+	if store or code == "conflict" then return nil end
+	return ("%s: this node's certificate cannot be saved: %s. Correct the policy key state_dir, which was %s")
+		:format(policy.path, message, entry.state_dir), entry
+end
+
+---(waits) Returns the error of a policy that names other directories than those with this node's data and certificate.
+---@param policy Policy
+---@param options table  of the command line
+---@return string? message, LocatorEntry? entry
+function last_good.misplaced(policy, options)
+	local place = datadir.of(policy)
+	local candidates = locator.misplaced(policy, datadir.read(place))
+	if not next(candidates) then return lost_certificate(policy) end
+	local store = assert(states.open(policy.state_dir, { readonly = true }))
+	local run <close> = runs.observing(policy, store, { timeout = LOOK_TIMEOUT, overrides = options.overrides })
+	local f = observe.look(run)
+	local found = locator.obstacle(run)
+	for _, candidate in pairs(not f.me.peer_urls[1] and candidates or {}) do -- discovery has failed as well
+		found = locator.same_invocation(candidate.entry, policy.args) and candidate or found
+	end
+	return found and ("%s: %s"):format(policy.path, locator.explain(place, found)), found and found.entry
+end
+
+return last_good

@@ -1,0 +1,49 @@
+-- What a repeated `restore --cluster` makes of the run that was interrupted.
+-- SPDX-License-Identifier: MIT
+local build = require "spec.support.build"
+local cluster_command = require "cli.cluster_command"
+local json = require "core.json"
+local scratch = require "spec.support.scratch"
+
+describe("after an interrupted restore,", function()
+	local here, run, f
+
+	local function record(id, node, cancelled)
+		here:write("order.json", json.encode { issued = "1", cancelled = cancelled, order = { id = id, cluster_id = "a",
+			successor = "b", command = "restore", node = node, peer_url = "http://" .. node, complete = true } })
+	end
+
+	before_each(function()
+		here = scratch.new()
+		run, f = { policy = { state_dir = here.dir }, state = { dir = here.dir, recall = function() end } }, build.facts("a", "a")
+		f.data_dir = { state = "member", cluster_id = "11", used = true }
+		f.probes["i-a"] = build.probe("a", "quorum", { cluster_id = "11" })
+		here:write("timelines.json", json.encode { timelines = {
+			{ cluster_id = "b", kind = "restore", first_revision = 1, began = f.now - 600 } } })
+		here:write("replacing", "1 restore x")
+		record("1", "a")
+	end)
+
+	after_each(function() here:remove() end)
+
+	it("the same command waits for the cluster that it has started, and another one does not", function()
+		assert.equal("11", cluster_command.started(run, f, "restore x"))
+		assert.is_nil(cluster_command.started(run, f, "restore y"))
+		assert.is_nil(cluster_command.overtaken(run, "restore x"))
+	end)
+
+	it("it restores again after a day, or if that cluster has lost quorum", function()
+		assert.is_nil(cluster_command.started(run, build.with({ now = f.now + 86400 }, { data_dir = f.data_dir, probes = f.probes }),
+			"restore x"))
+		f.probes = {}
+		assert.is_nil(cluster_command.started(run, f, "restore x"))
+	end)
+
+	it("it is refused once if another node has replaced the cluster since, unless its own order was cancelled", function()
+		record("2", "b", { "1" })
+		assert.is_nil(cluster_command.overtaken(run, "restore x"))
+		record("2", "b")
+		assert.equal("b", cluster_command.overtaken(run, "restore x").node)
+		assert.is_nil(cluster_command.overtaken(run, "restore x"))
+	end)
+end)

@@ -1,0 +1,109 @@
+-- `restore --cluster`, `restore --cancel` and `recover --cluster` on real etcd. Partitions, and a kill at every step, are
+-- in the disaster test.
+-- SPDX-License-Identifier: MIT
+local assert = require "luassert"
+local fs = require "core.fs"
+local history = require "spec.integration.history"
+local kept = require "spec.integration.kept"
+local world = require "spec.integration.world"
+
+local command, back_up = history.command, history.back_up
+
+local function pids(w, names)
+	local list = {}
+	for name in names:gmatch "%S+" do list[name] = kept.child(w, name) end
+	return list
+end
+
+-- The etcd of a killed supervisor shuts down gracefully, and meanwhile still votes.
+local function power_off(w, names)
+	for name, pid in pairs(pids(w, names)) do
+		w:kill(name)
+		kept.kill(pid, "KILL")
+		world.wait(function() return not (world.read(("/proc/%d/stat"):format(pid)) or ") Z"):find "%) [^Z]" end, 60, "etcd exits")
+	end
+end
+
+local function has_order(w, name)
+	return fs.stat(w:machine(name).data .. ".state/order.json") ~= nil
+end
+
+describe("restore --cluster", function()
+	world.it("rolls a healthy cluster back, and a node that was off joins when it returns", function(w)
+		history.configure(w)
+		local old = kept.founded(w, "a b c")
+		local name = back_up(w, "a", "before")
+		w:must_put("a", "k", "accident")
+		local before = pids(w, "a b c")
+		assert.matches("%-%-to%-time", command(w, "b", 4, "restore", "latest", "--cluster", "--yes"))
+		local preview = command(w, "b", 4, "restore", name, "--cluster")
+		assert.matches("Every write after that point is lost.*is at revision.*c +stops, and joins", preview)
+		assert.same(before, pids(w, "a b c"))
+		assert.is_false(has_order(w, "b"))
+
+		power_off(w, "c")
+		w:must_put("b", "k", "accident") -- after any election
+		local run = w:beside("b", "restore", { name, "--cluster", "--yes", "--timeout", "120" })
+		run:says("these nodes are not voters yet: c", 120)
+		run:kill "KILL"
+		w:must_get("a", "k", "before")
+		w:must_put("a", "k", "after")
+		assert.matches("not voters yet: c", command(w, "b", 3, "restore", name, "--cluster", "--yes", "--timeout", "1"))
+		command(w, "a", 4, "restore", "--cancel")
+		kept.keep(w, "c")
+		command(w, "b", 0, "restore", name, "--cluster", "--yes")
+		assert.not_equal(old, w:converge "a b c")
+		w:must_get("c", "k", "after")
+		for node in ("a b c"):gmatch "%S+" do assert.equal(1, #w:asides(node)) end
+	end)
+
+	world.it("needs a majority and every supervisor, and works without quorum and without data", function(w)
+		history.configure(w)
+		local old = kept.founded(w, "a b c")
+		local name = back_up(w, "a", "before")
+		w:must_put("a", "k", "accident")
+		command(w, "c", 0, "pause")
+		world.wait(function() return kept.status(w, "c").paused end, 30, "c is paused")
+		assert.matches("c cannot take part", command(w, "a", 4, "restore", name, "--cluster", "--yes", "--timeout", "1"))
+		assert.is_false(has_order(w, "a"))
+		command(w, "c", 0, "resume")
+
+		assert.matches("nothing to cancel", command(w, "a", 0, "restore", "--cancel"))
+		assert.equal(old, w:converge "a b c")
+
+		power_off(w, "b c")
+		assert.matches("too few nodes respond.*%-%-aside", command(w, "a", 4, "restore", name, "--cluster", "--yes"))
+		for node in ("b c"):gmatch "%S+" do
+			w:wipe(node)
+			kept.keep(w, node)
+			w.machines[node].run:says("no quorum", 60)
+		end
+		assert.matches("node a has newer data", command(w, "b", 4, "restore", "latest", "--cluster", "--yes"))
+		command(w, "b", 0, "restore", name, "--cluster", "--yes")
+		w:must_get("a", "k", "before")
+
+		power_off(w, "a b c")
+		for node in ("a b c"):gmatch "%S+" do
+			w:wipe(node)
+			kept.keep(w, node)
+		end
+		for node in ("a b c"):gmatch "%S+" do w.machines[node].run:says("latest --cluster --yes", 60) end
+		command(w, "c", 0, "restore", "latest", "--cluster", "--yes")
+		w:must_get("a", "k", "before")
+	end)
+end)
+
+describe("recover --cluster", function()
+	world.it("has the other survivor rejoin by itself", function(w)
+		history.configure(w)
+		local old = kept.founded(w, "a b c d")
+		w:must_put("a", "k", "kept")
+		power_off(w, "c d")
+		assert.matches("too few nodes respond.*recover", command(w, "a", 4, "recover", "--cluster", "--yes"))
+		w:list { "a", "b" }
+		command(w, "a", 0, "recover", "--cluster", "--yes")
+		assert.not_equal(old, w:converge "a b")
+		w:must_get("b", "k", "kept")
+		assert.equal(1, #w:asides "b")
+	end)
+end)

@@ -1,0 +1,191 @@
+-- The comparison of the members' data, against fake members a, b and c.
+-- SPDX-License-Identifier: MIT
+local build = require "spec.support.build"
+local conclude = require "facts.conclude"
+local fresh = require "spec.support.fresh"
+local json = require "core.json"
+local registration = require "reconcile.registration"
+local replacement = require "reconcile.replacement"
+local report = require "report.members"
+local tasks = require "util.task"
+
+describe("comparison", function()
+	local members, requests, hashed, run, comparison
+
+	local function member_at(url)
+		requests = requests + 1
+		local name = string.char(96 + tonumber(url:match "(%d+):23"))
+		return members[name], build.id(name)
+	end
+
+	local function status(_, _, request)
+		local member, id = member_at(request.url)
+		return { status = 200, body = json.encode { header = { member_id = id, revision = tostring(member.revision) },
+			raftIndex = tostring(member.applied), raftAppliedIndex = tostring(member.applied) } }
+	end
+
+	local function hashkv(request)
+		local member, revision = member_at(request.url), json.decode(request.body).revision
+		if member.down then return nil, "connection refused", "refused" end
+		member.revision = table.remove(member.advances or {}, 1) or member.revision
+		if revision > 0 and revision < member.compacted then return { status = 400, body = "has been compacted" } end
+		if revision > member.revision then return { status = 400, body = "is a future revision" } end
+		if revision == member.compacted then -- the hash that etcd stored during that compaction
+			return { status = 200, body = json.encode { header = { revision = member.revision }, hash = 7, compact_revision = -1 } }
+		end
+		hashed = hashed .. "<" .. request.url:match "(%d+):23"
+		tasks.sleep(0)
+		hashed = hashed .. ">"
+		local hash = table.remove(member.glitches or {}) or member.hash
+		return { status = 200,
+			body = json.encode { header = { revision = member.revision }, hash = hash, compact_revision = member.compacted } }
+	end
+
+	local function observe(names)
+		local f = build.seen(build.voters(names or "abc", names))
+		f.data_dir.member_id, f.me.running = build.id "a", { member_id = build.id "a" }
+		for name in (names or "abc"):gmatch "." do
+			build.with(f.probes["i-" .. name], { revision = members[name].revision, applied = members[name].applied, api = "/v3" })
+		end
+		comparison.revisions(run, conclude.facts(f))
+		return f
+	end
+
+	local function health(f)
+		local list = {}
+		for i, row in ipairs(report.of(f, f.cluster)) do list[i] = row.health end
+		return table.concat(list, " ")
+	end
+
+	before_each(function()
+		members, requests, hashed = {}, 0, ""
+		for name in ("abc"):gmatch "." do members[name] = { revision = 5, applied = 10, hash = 7, compacted = -1 } end
+		local stored = {}
+		run = { policy = { keep = { verify = 60 }, etcd = { tls = {} } }, memory = {}, state = {
+			remember = function(_, key, value) stored[key] = value and json.encode(value) end,
+			recall = function(_, key) return stored[key] and json.decode(stored[key]) end,
+		} }
+		comparison = fresh("reconcile.observe.comparison", {
+			["util.lazy"] = function() return { via = function() return {} end, request = status } end,
+			["core.http"] = { request = hashkv }, ["util.task"] = { map = tasks.map, sleep = function() end },
+		})
+	end)
+
+	it("sends no request while the probes look alike", function()
+		members.b.applied, members.c.applied, members.c.revision = 10, 13, 8
+		assert.equal("healthy healthy healthy", health(observe()))
+		assert.equal(0, requests)
+	end)
+
+	it("takes an outvoted member out of health, endpoints, registration and the replacement gate", function()
+		members.c.revision = 4
+		local f = observe()
+		assert.equal("healthy healthy unhealthy", health(f))
+		assert.same({ build.client "a", build.client "b" }, f.cluster.endpoints)
+		local want = assert(registration.want({ etcd = {} }, f))
+		assert.same({ "ab", "" }, { build.names(want.members), build.names(want.silent) })
+		assert.matches("differs from the majority's", replacement.refusal(f))
+	end)
+
+	it("keeps a verdict through passes that show nothing, until the members agree at one index", function()
+		members.c.revision = 4
+		observe()
+		members.c.applied = 9
+		assert.equal("healthy healthy unhealthy", health(observe()))
+		members.c.applied, members.c.revision = 10, 5
+		assert.equal("healthy healthy healthy", health(observe()))
+	end)
+
+	it("outvotes nobody if all three differ", function()
+		members.b.revision, members.c.revision = 4, 3
+		local f = observe()
+		assert.equal("unknown unknown unknown", health(f))
+		assert.matches("no majority decides", replacement.refusal(f))
+	end)
+
+	it("records a different hash for other runs, as long as keep.verify is set", function()
+		members.c.hash = 8
+		assert.is_true(comparison.hashes(run, observe()))
+		run = { policy = run.policy, state = run.state, memory = {} }
+		assert.equal("healthy healthy unhealthy", health(observe()))
+		run.policy.keep.verify = nil
+		assert.equal("healthy healthy healthy", health(observe()))
+	end)
+
+	for field, wrong in pairs { revision = 4, hash = 8 } do
+		it(("does not let a new member's copy of a wrong %s outvote the local member, also after a restart"):format(field), function()
+			observe "ab"
+			members.b[field], members.c[field] = wrong, wrong
+			for _ = 1, 2 do
+				local f = observe()
+				comparison.hashes(run, f)
+				assert.equal("unknown unknown unknown", health(f))
+				run = { policy = run.policy, state = run.state, memory = {} }
+			end
+		end)
+	end
+
+	it("counts a new member once its hash has agreed with the local member's", function()
+		observe "ab"
+		comparison.hashes(run, observe())
+		members.a.revision = 4
+		assert.equal("unhealthy healthy healthy", health(observe()))
+	end)
+
+	it("outvotes a new member that alone is wrong", function()
+		observe "ab"
+		members.c.revision = 4
+		assert.equal("healthy healthy unhealthy", health(observe()))
+	end)
+
+	it("ignores a hash that differs only once", function()
+		members.c.glitches = { 8 }
+		local f = observe()
+		assert.is_true(comparison.hashes(run, f))
+		assert.equal("healthy healthy healthy", health(f))
+	end)
+
+	it("hashes each member once and one at a time, under writes and beside an unreachable member", function()
+		local f = observe()
+		members.a.advances, members.b.advances, members.c.advances = { 9 }, { 8, 12 }, { 15 }
+		assert.is_true(comparison.hashes(run, f))
+		members.a.down = true
+		assert.is_false(comparison.hashes(run, f))
+		assert.equal("<1><2><3><2><3>", hashed)
+	end)
+
+	it("starts again if a write overtakes a cluster that is compacted up to its revision", function()
+		for _, member in pairs(members) do member.compacted, member.advances = 5, { 6 } end
+		members.a.advances = { 5, 6 }
+		assert.is_true(comparison.hashes(run, observe()))
+		assert.equal("<1><2><3><1><2><3>", hashed)
+	end)
+
+	it("accepts another node's agreement only for all voters, and never against its own finding or for the gate", function()
+		local f, digests = observe(), { [build.id "a"] = "x", [build.id "b"] = "x" }
+		assert.is_false(comparison.accept(run, f, digests))
+		digests[build.id "c"] = "x"
+		assert.is_true(comparison.accept(run, f, digests))
+		assert.is_nil(f.probes["i-a"].digest)
+		members.c.hash = 8
+		comparison.hashes(run, f)
+		assert.is_false(comparison.accept(run, f, digests))
+		assert.equal("healthy healthy unhealthy", health(observe()))
+	end)
+
+	it("compares an idle cluster that is compacted up to its revision", function()
+		for _, member in pairs(members) do member.compacted = 5 end
+		members.c.hash = 8
+		local f = observe()
+		assert.is_true(comparison.hashes(run, f))
+		assert.equal("healthy healthy unhealthy", health(f))
+	end)
+
+	it("does not compare hashes of different compactions, or count a failed request", function()
+		members.b.down, members.c.compacted, members.c.hash = true, 3, 8
+		local f = observe()
+		assert.is_false(comparison.hashes(run, f))
+		assert.equal("healthy healthy healthy", health(f))
+		assert.is_nil(f.probes["i-b"].digest)
+	end)
+end)

@@ -1,0 +1,47 @@
+-- What each kind of run may do.
+-- SPDX-License-Identifier: MIT
+local fresh = require "spec.support.fresh"
+local history = require "supervisor.history"
+local steps = require "reconcile.apply.history"
+
+describe("a run", function()
+	local POLICY = { timeout = 20, etcd = { tls = {} } }
+	local runs = fresh("reconcile.runs", {
+		["etcd.certificates"] = { tell = function() end },
+		["etcd.storage.datadir"] = { of = function() return {} end },
+		["etcd.storage.state"] = { open = function(_, options) return options end },
+		["launch.launched"] = { policy = function(policy, launch) return { etcd = policy.etcd, from = launch } end },
+	})
+
+	local function rights(made)
+		local run <close> = made
+		return { acts = run.acts, issues = run.issues or nil, thorough = run.thorough or nil, unkept = run.unkept }
+	end
+
+	it("obtains a certificate only for booting, or for a command that has locked the state directory", function()
+		local unusable = { readonly = true, unusable = "read-only" }
+		assert.same({ thorough = true }, rights(runs.observing(POLICY, {}, { timeout = 1 })))
+		assert.same({ thorough = true }, rights(runs.command(POLICY, {})))
+		assert.same({ thorough = true, issues = true }, rights(runs.command(POLICY, {}, { state = {} })))
+		assert.same({ acts = true, issues = true, unkept = "read-only" }, rights(runs.booting(POLICY, {}, unusable)))
+		assert.same({ thorough = true, unkept = "read-only" }, rights(runs.maintaining(POLICY, unusable, {}, { timeout = 1 })))
+	end)
+
+	it("beside etcd has the policy of its launch, and keeps the configured one", function()
+		local run <close> = runs.maintaining(POLICY, {}, "launch", { timeout = 1 })
+		assert.same({ "launch", "launch", POLICY }, { run.launch, run.policy.from, run.configured })
+	end)
+
+	it("reports its steps to the supervisor's history, and shares no failure with the next run", function()
+		local recent = history.new()
+		local supervisor = { observers = recent:observers() }
+		local first <close> = runs.booting(POLICY, {}, {}, nil, supervisor)
+		local second <close> = runs.booting(POLICY, {}, {}, nil, supervisor)
+		steps.note(first, { action = "add" }, { ok = true })
+		first.once("refused", "no quorum") -- so that it is not logged
+		steps.refused(first, "no quorum")
+		assert.same({ add = 1 }, recent.counts.done)
+		assert.same({ "no quorum" }, { steps.obstacle(first), (steps.obstacle(second)) })
+		assert.same({ 1, 0 }, { #first.memory.history, #second.memory.history })
+	end)
+end)

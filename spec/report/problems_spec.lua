@@ -1,0 +1,258 @@
+-- The list of problems, and the advice for each.
+-- SPDX-License-Identifier: MIT
+local build = require "spec.support.build"
+local conclude = require "facts.conclude"
+local problems = require "report.problems"
+local steady = require "policies.steady"
+
+local function facts(more)
+	return build.with({ me = { name = "a", peer_urls = { "http://127.9.0.1:2380" } }, inventory = { instances = {} }, probes = {}, clusters = {},
+		data_dir = { state = "member", path = "/data", why = "" }, desired = 3 }, more)
+end
+
+local WAIT <const> = { action = "wait", reason = "" }
+
+local function member(id, more)
+	return build.with({ id = id, name = "m" .. id, peer_urls = { "http://127.9.0.9:2380" }, learner = false, started = true }, more)
+end
+
+-- A cluster of n members, by default three, with an alarm.
+local function raised(alarm, n)
+	local cluster = { id = "255", quorum = true, alarms = { alarm }, members = {} }
+	for i = 1, n or 3 do cluster.members[i] = member(tostring(8 - i)) end
+	return facts { cluster = cluster, clusters = { cluster } }
+end
+
+-- Node a, with these verdicts or probes for the members of one cluster.
+local function seen(names, verdicts, more)
+	local f = build.facts("a", names)
+	f.data_dir = { state = "member", path = "/data", why = "", cluster_id = build.CLUSTER, member_id = build.id "a" }
+	for name in names:gmatch "." do
+		local verdict = verdicts[name] or "quorum"
+		f.probes["i-" .. name] = type(verdict) == "table" and verdict or verdict == "refused" and build.probe(name, verdict)
+			or build.etcd(name, verdict, build.members(names))
+	end
+	return build.with(conclude.facts(f), more)
+end
+
+local START <const> = { action = "start", reason = "" }
+
+local cases = {
+	{ "etcd could be started", facts(), { plan = START }, "start the service (etcd-bootstrap run or supervise): nothing blocks this node" },
+	{ "two of five voters are down", seen("abcde", { d = "no-quorum", e = "refused" }), { plan = START, after = START },
+		"find out why voters d (68), e (69) are unhealthy: run `etcd-bootstrap diagnose` on their nodes" },
+	{ "my etcd runs in one of two clusters with quorum", facts { me = { running = {} },
+		clusters = { { id = "1", quorum = true, alarms = {}, members = {} },
+		{ id = "2", quorum = true, alarms = {} } } }, { plan = START, after = { action = "start" } }, "split brain: two clusters have quorum; find out" },
+	{ "etcd could be started, and had better not", facts(), { plan = { action = "start", reason = "", advice = "look twice" } }, "look twice" },
+	{ "a pause", facts { paused = true }, { plan = START, rule = "paused", host = { pause = "/s/pause" } }, "remove /s/pause" },
+	{ "another rule refuses before previous-cluster", facts { previous_cluster = { evidence = "a backup", advice = "restore it" } },
+		{ plan = { action = "claim", reason = "" }, rule = "incomplete-list" }, "existed before: a backup; restore it" },
+	{ "a rule refuses", facts(), { plan = { action = "remove", reason = "" }, rule = "quorum-after" }, "[quorum-after]" },
+	{ "no list of machines", { me = {}, probes = {}, clusters = {}, inventory_why = "no route", data_dir = {} }, { plan = WAIT },
+		"discovery failed: no route; check the provider" },
+	{ "my etcd is a learner", facts { me = { running = {} } }, { plan = START, after = { action = "promote" } }, "run etcd-bootstrap finish" },
+	{ "my etcd was removed", facts { me = { running = {} } }, { plan = START, after = { action = "fail", reason = "stop it" } }, "stop it" },
+	{ "my etcd waits for what a person can do", facts { me = { running = {} } },
+		{ plan = START, after = { action = "wait", reason = "", advice = "put it back" } }, "put it back" },
+	{ "no quorum", facts(), { plan = WAIT, lost = { id = "255", members = { member "3", member "1", member "2" } } },
+		"cluster ff needs 2 of its 3 voters for quorum; unreachable: m1 (1), m2 (2), m3 (3). Start etcd on the stopped members" },
+	{ "no quorum, one member up and one on this machine", facts { me = { name = "a", peer_urls = { build.url "a" } },
+		probes = { b = build.etcd("b", "no-quorum", {}) } }, { plan = WAIT, lost = { id = "255", members = build.members "abc" } },
+		"needs 2 of its 3 voters for quorum; unreachable: c (67). Start etcd on the stopped members; no restore is needed" },
+	{ "damaged data, where quorum is lost as well", facts { data_dir = { state = "damaged", path = "/data", why = "" } },
+		{ plan = { action = "fail", reason = "", advice = "move it away" }, lost = { id = "255", members = {} } }, "move it away" },
+	{ "no quorum, nobody saying who the members are", facts(), { plan = WAIT, lost = { id = "255", members = {} } },
+		"cluster ff needs a majority of its voters for quorum. Start etcd on the stopped members; no restore is needed" },
+	{ "no quorum of one", facts(), { plan = WAIT, lost = { id = "255", members = { member "3" } } },
+		"needs its only voter for quorum; unreachable: m3 (3). Start etcd on that node" },
+	{ "a corrupt member", raised { alarm = "CORRUPT", member_id = "7" }, { plan = WAIT },
+		"alarm CORRUPT on m7 (7): the member's data differs from the other members', so etcd rejects writes; compare the members with `etcdctl endpoint "
+			.. "hashkv --cluster`. On a node whose hash differs, run `etcd-bootstrap repair`" },
+	{ "a corrupt member, and too few others", raised({ alarm = "CORRUPT", member_id = "7" }, 2), { plan = WAIT },
+		"restore a snapshot from before the corruption" },
+	{ "an alarm of a member that is gone", raised { alarm = "CORRUPT", member_id = "9" }, { plan = WAIT },
+		"If it remains once the hashes match, clear the alarm" },
+	{ "a cluster that wants a login", facts { clusters = { { id = "255", quorum = false, alarms = {}, members = {} } },
+		probes = { b = { verdict = "unknown", cluster_id = "255", login = true, why = "login needed" } } }, { plan = WAIT },
+		"cluster ff may have quorum, but this node cannot verify it. The probe failed: login needed" },
+	{ "a full database", raised { alarm = "NOSPACE", member_id = "7" }, { plan = WAIT },
+		"raise --quota-backend-bytes; then run etcd-bootstrap defrag, which also clears the alarm" },
+	{ "an alarm of a later etcd", raised { alarm = "NEW" }, { plan = WAIT }, "find the cause in etcd's log and fix it, then clear the alarm" },
+	{ "what holds the plan up", facts(), { plan = { action = "wait", reason = "", advice = "repair b" } }, "repair b" },
+	{ "a lock, where quorum is lost as well", facts { data_dir = { state = "member", locked = true } },
+		{ plan = { action = "wait", reason = "", advice = "find the process" }, lost = { id = "255", members = {} } }, "find the process" },
+	{ "a policy's own wait", facts(), { plan = { action = "wait", reason = "needs approval" } },
+		"needs approval" },
+}
+
+local function list_of(f, o)
+	local s = build.with({ facts = f }, o)
+	s.turn = s.plan and { facts = f, plan = s.plan, refusal = s.rule and { rule = s.rule, message = "" } }
+	return problems.of(s)
+end
+
+local function text_of(f, o)
+	local lines = {}
+	for i, problem in ipairs(list_of(f, o)) do lines[i] = problems.line(problem) end
+	return table.concat(lines, "\n")
+end
+
+local function causes_of(f, o)
+	local list = {}
+	for i, problem in ipairs(list_of(f, o)) do list[i] = problem.severity .. " " .. problem.cause end
+	return list
+end
+
+-- What the empty node a makes of this probe of node b at first boot.
+local function first_boot(probe, host)
+	local f = build.with(build.facts("a", "ab"), { desired = 2, probes = { ["i-b"] = probe } })
+	return text_of(conclude.facts(f), { plan = steady.decide(f), host = host })
+end
+
+local function failed(code, why)
+	return build.probe("b", "unknown", { code = code, why = why:gsub("%u+", { PEER = build.url "b", CLIENT = build.client "b" }) .. "" })
+end
+
+describe("the list of problems", function()
+	for _, case in ipairs(cases) do
+		it("advises for " .. case[1], function()
+			assert.matches(case[4], text_of(case[2], case[3]), 1, true)
+		end)
+	end
+
+	it("is empty for a healthy node", function()
+		assert.same({}, list_of(seen("abc", {}), { plan = START, after = START }))
+	end)
+
+	it("does not say that nothing blocks a paused node", function()
+		assert.not_matches("nothing blocks", text_of(facts { paused = true }, { plan = START }))
+	end)
+
+	it("does not advise starting members that lost each other by their addresses", function()
+		local text = text_of(facts { me = { running = {} } }, { plan = START, lost = { id = "255", members = { member "3" } },
+			after = { action = "wait", reason = "they moved", advice = "put them back" } })
+		assert.matches("they moved; put them back$", text)
+		assert.not_matches("tart etcd", text)
+	end)
+
+	it("names a failed discovery once", function()
+		local f = { me = {}, probes = {}, clusters = {}, inventory_why = "no route", data_dir = {} }
+		assert.same({ "warning discovery-failed" }, causes_of(f, { plan = { action = "wait", reason = "discovery failed: no route" } }))
+	end)
+
+	it("gives every view the same advice for a lost node, which does not bypass the safety gate", function()
+		local f = seen("abc", { c = "refused" })
+		local status = list_of(f, {})
+		assert.matches("replace it: terminate its instance", status[1].advice)
+		assert.not_matches("etcdctl", status[1].advice)
+		assert.same(status, list_of(f, { plan = START, after = START }))
+		assert.same(status, list_of(f, { plan = START, supervisor = { running = true, own = true, jobs = {} } }))
+	end)
+
+	for name, case in pairs {
+		["rejects both ports"] = { build.probe("b", "refused"), "ports 2379 and 2380 of i-b are refused" },
+		["drops both ports"] = { failed("timeout", "peer port PEER and client port CLIENT: connection timed out after 1 s"),
+			"ports 2379 and 2380 of i-b do not get through" },
+		["prohibits both ports"] = { failed("unreachable", "peer port PEER and client port CLIENT: no route to host"),
+			"ports 2379 and 2380 of i-b do not get through" },
+		["drops the peer port"] = { failed("timeout", "peer port PEER: connection timed out after 1 s; client port CLIENT: connection refused"),
+			"port 2380 of i-b do not get through" },
+	} do
+		it("names the ports if a firewall " .. name .. " at first boot", function()
+			local text = first_boot(case[1])
+			assert.matches("^connections to " .. case[2]:gsub("%-", "%%-") .. "; [^\n]*open TCP ports 2379 and 2380 .* firewall", text)
+			assert.equal(case[1].verdict == "refused", text:find "check that etcd%-bootstrap is running" ~= nil)
+		end)
+	end
+
+	it("names a client port that is blocked in a running cluster, but blames no firewall for a stopped member", function()
+		for reason, result in pairs { ["connection refused"] = "are refused", ["connection timed out after 1 s"] = "do not get through" } do
+			local f = seen("abc", { b = failed("timeout", "client port CLIENT: " .. reason) })
+			assert.matches("connections to port 2379 of i-b " .. result, text_of(f, {}), 1, true)
+		end
+		assert.same({ "warning member-down" }, causes_of(seen("abc", { b = "refused" }), {}))
+	end)
+
+	it("names a blocked client port before its effect, also on this node", function()
+		for name in ("ab"):gmatch "." do
+			local probe = build.probe(name, "unknown", { cluster_id = build.CLUSTER, why = "client port " .. build.client(name) .. ": connection refused" })
+			assert.same({ "warning port-filtered", "warning member-down" }, causes_of(seen("abc", { [name] = probe }), {}))
+		end
+	end)
+
+	it("does not report lost quorum if only the client ports are blocked", function()
+		for verdict, reason in pairs { unknown = "connection refused", ["no-quorum"] = "connection timed out after 1 s" } do
+			local probes = {}
+			for name in ("abc"):gmatch "." do
+				probes[name] = build.probe(name, verdict, { cluster_id = build.CLUSTER, members = build.members "abc",
+					why = ("client port %s: %s"):format(build.client(name), reason) })
+			end
+			assert.same({ "critical probe-failed", "warning port-filtered" }, causes_of(seen("abc", probes), {}))
+			for _, change in ipairs { { a = "no-quorum", b = probes.b, c = probes.c }, { a = "refused", b = "refused", c = probes.c } } do
+				assert.same({ "critical no-quorum", "warning port-filtered" }, causes_of(seen("abc", change), {}))
+			end
+		end
+	end)
+
+	it("does not advise starting members that are up without their data", function()
+		local b, c = build.probe("b", "waiting"), build.probe("c", "waiting")
+		local text = text_of(seen("abc", { a = "no-quorum", b = b, c = c }, { electing = true }), {})
+		assert.matches("for quorum; without data: b (66), c (67). Too few members have their data", text, 1, true)
+		assert.not_matches("stopped members", text)
+		text = text_of(seen("abc", { a = "no-quorum", b = b, c = "refused" }), {})
+		assert.matches("; unreachable: c (67); without data: b (66). Start etcd on the stopped members", text, 1, true)
+	end)
+
+	it("gives `status`, which never outlasts an election, more advice than to retry", function()
+		local f = seen("abc", { a = "no-quorum", b = "refused", c = "refused" }, { electing = true })
+		assert.matches("retry in a few seconds.*If this persists, .*etcd%-bootstrap diagnose", text_of(f, {}))
+	end)
+
+	it("names the listed nodes on which to start the service, as after a recovery", function()
+		local f = build.facts("a", "abcd", { d = "dead" })
+		f.probes = { ["i-a"] = build.etcd("a", "quorum", build.members "a"), ["i-b"] = build.probe("b", "refused") }
+		assert.matches("only 1 of 3 desired voters[^;]*; start the service on i%-b, i%-c%. ",
+			text_of(build.with(conclude.facts(f), { desired = 3 }), {}))
+	end)
+
+	it("does not say that nothing blocks a node whose directories only root can use", function()
+		local text = text_of(facts(), { plan = START, host = { root_only = { "/data", "/state" } } })
+		assert.matches("Only root can write to /data, /state", text, 1, true)
+		assert.not_matches("nothing blocks", text)
+	end)
+
+	it("names etcd.listen behind NAT, and does not blame the other nodes", function()
+		local text = first_boot(build.probe("b", "refused"), { foreign = "192.0.2.1" })
+		assert.matches("^this node cannot listen on 192.0.2.1[^\n]*`etcd.listen`", text)
+		assert.not_matches("firewall", text)
+		assert.not_matches("is running", text)
+	end)
+
+	it("names a path that the service cannot use, and its owner", function()
+		local denial = { path = "/state/lock", wanted = "/state/lock", directory = "/state", user = "etcd", owner = "root", mode = "0600" }
+		local text = text_of(facts(), { plan = START, host = { denied = { denial } } })
+		assert.matches("^permission denied for user etcd at /state/lock, which belongs to root and has mode 0600; run `chown %-R etcd /state`", text)
+		assert.not_matches("nothing blocks", text)
+		denial.directory, denial.assumed = nil, "caller"
+		assert.matches("if the service runs as etcd, give user etcd access to /state/lock; otherwise run this command as root",
+			text_of(facts(), { host = { denied = { denial } } }), 1, true)
+	end)
+
+	it("begins with an invalid policy, even without quorum", function()
+		assert.same({ "critical policy-invalid", "critical no-quorum" },
+			causes_of(seen("ab", { a = "no-quorum", b = "refused" }), { supervisor = { running = true, jobs = {}, policy_error = "typo" } }))
+	end)
+
+	it("reports a pause as a notice until something waits for it", function()
+		local f, job = seen("abc", {}, { paused = true }), { name = "renewal", condition = "ok" }
+		local situation = { supervisor = { running = true, jobs = { job } } }
+		assert.same({ "notice paused" }, causes_of(f, situation))
+		assert.matches("does not renew certificates, repair", text_of(f, situation))
+		job.condition, job.detail = "waiting", require "sdk.plan".paused(f)
+		assert.same({ "warning paused" }, causes_of(f, situation))
+		assert.matches("wait for it: renewal", text_of(f, situation))
+		job.condition, job.error, job.advice = "failed", "the certificate has expired", "check the issuer"
+		assert.matches("has expired; run `etcd%-bootstrap resume`$", text_of(f, situation))
+	end)
+end)

@@ -1,0 +1,34 @@
+-- The catalog of `make chaos SCENARIO=mistakes` follows the policy's schema.
+-- SPDX-License-Identifier: MIT
+local catalog = require "tools.chaos.mistakes.catalog"
+local generator = require "tools.chaos.mistakes.generator"
+local policy = require "tools.chaos.mistakes.policy"
+local schema = require "config.schema"
+local sequence = require "tools.chaos.mistakes.sequence"
+
+describe("the mistakes scenario", function()
+	it("misspells every policy key, and has a wrong value for it", function()
+		local made = {}
+		for _, mistake in ipairs(catalog.list { tls = "issued", auth = true, version = "3.5" }) do
+			made[mistake.kind .. " " .. mistake.target] = true
+		end
+		for above, fields in pairs(schema.tables) do
+			for key in pairs(fields) do
+				local path = above == "" and key or above .. "." .. key
+				assert.is_true(made["misspelt " .. path], path)
+				assert.is_true(made["wrong " .. path] or made["removed " .. path], path .. " needs a value in BY_KEY")
+			end
+		end
+	end)
+
+	it("prints sequences that parse again and give a policy file", function()
+		for seed = 1, 20 do
+			local played = { setup = sequence.setup(seed), steps = generator.steps(seed, 10) }
+			assert.same(played, sequence.parse(sequence.format(played)))
+			for _, step in ipairs(played.steps) do
+				local tree = catalog.policy(played.setup, sequence.step(step))
+				assert(load(policy.text(tree, { node = "/n", shared = "/s", addresses = { a = "1", b = "2", c = "3" } })))
+			end
+		end
+	end)
+end)

@@ -1,0 +1,344 @@
+-- One cluster with its writers, and the checks of a mistake.
+--
+-- No check depends on the machine's speed: it either waits long for a condition, or rests on refused connections.
+-- SPDX-License-Identifier: MIT
+local catalog = require "tools.chaos.mistakes.catalog"
+local client = require "tools.chaos.disaster.client"
+local exceptions = require "tools.chaos.mistakes.exceptions"
+local faults = require "tools.chaos.disaster.faults"
+local fleet = require "tools.chaos.mistakes.fleet"
+local fs = require "core.fs"
+local http = require "core.http"
+local invariants = require "tools.chaos.disaster.invariants"
+local policies = require "config.load"
+local policy = require "tools.chaos.mistakes.policy"
+local task = require "core.task"
+local world = require "spec.integration.world"
+
+local trial = {}
+
+local TIMEOUT = tonumber(os.getenv "CHAOS_TIMEOUT") or 60 -- seconds for whatever must happen
+local BUSY_LOAD = 12 -- above this load average, the timeout grows in proportion
+local WRITE_INTERVAL, SLOW = 0.4, 1 -- seconds
+-- These only give a mistake the time to do harm.
+local QUIET, SETTLE_TIMEOUT = 1.5, 12 -- seconds
+
+---@class MistakesTrial
+---@field fleet MistakesFleet
+---@field cluster string?  its ID
+---@field acknowledged integer[]
+---@field written integer  the number of the last write that was sent
+---@field outage boolean  two members may be down at once
+---@field violation Violation?  the first
+---@field tasks Task[]
+---@field began number
+local Trial = {}
+Trial.__index = Trial
+
+---@param format string
+function Trial:log(format, ...)
+	io.stderr:write(("%6.1f  "):format(task.now() - self.began), format:format(...), "\n")
+end
+
+local function report(self, kind, format, ...)
+	self.violation = self.violation or invariants.violation(("8 (%s)"):format(kind), format, ...)
+end
+
+-- Two members were down at once if one refused a connection between two refusals by the other.
+local function note_refusal(self, node, sent)
+	for _, other in ipairs(self.fleet.nodes) do
+		local refusal = other ~= node and node.down_since and other.refusal
+		local between = refusal and refusal[1] > node.down_since and refusal[2] < sent
+		if between and not self.outage then
+			report(self, "quorum lost", "etcd was down on %s and %s at once", node.name, other.name)
+		end
+	end
+	node.refusal = not self.outage and { sent, task.now() } or nil
+	node.down_since = node.down_since or task.now()
+end
+
+local function write(self, node)
+	self.written = self.written + 1
+	local number, sent = self.written, task.now()
+	local cluster, message = client.put(node, number)
+	if task.now() - sent > SLOW then node.slow_at = task.now() end
+	node.error = not cluster and message or nil
+	if not cluster and message:lower():find "connection refused" then return note_refusal(self, node, sent) end
+	node.down_since = nil
+	if not cluster then return end
+	self.cluster, node.written_at = self.cluster or cluster, sent
+	table.insert(self.acknowledged, number)
+	if cluster ~= self.cluster then
+		report(self, "writes lost", "%s acknowledged a write for cluster %s, not %s", node.name, cluster, self.cluster)
+	end
+end
+
+-- Returns what the node's supervisor has logged since the last call.
+local function news(node)
+	local log = node.service:log()
+	local from = node.log_of == node.service and node.log_length or 0
+	node.log_of, node.log_length = node.service, #log
+	local lines = {}
+	for line in log:sub(from + 1):gmatch "etcd%-bootstrap: ([^\n]*)" do table.insert(lines, line) end
+	return lines
+end
+
+-- On an overloaded machine, a probe can run into the correct policy's timeout while our open connection still works.
+local function note_probe(node, line)
+	if line:find "^info: %l+: .-local etcd" then
+		node.timed_out = line:find " within [1-9]%d* s" or line:find " timed out after [1-9]%d* s"
+	end
+end
+
+---Copies the supervisors' logs to ours, and raises the first violation.
+function Trial:check()
+	for _, node in ipairs(self.fleet.nodes) do
+		for _, line in ipairs(node.service and news(node) or {}) do
+			self:log("%s: %s", node.name, line:sub(1, 400))
+			self.active_at = task.now()
+			node.complained = node.complained or line:find "^warn" or line:find "^error"
+			node.needs_restart = node.needs_restart or line:find "restart the service" or line:find "a restart of the service"
+			note_probe(node, line)
+			local slow = node.timed_out or task.now() - (node.slow_at or -math.huge) <= SETTLE_TIMEOUT
+			if line:find "local etcd is hung" and not slow then
+				report(self, "healthy etcd killed", "%s: %s", node.name, line)
+			end
+		end
+	end
+	if self.violation then error(self.violation, 0) end
+end
+
+---(waits) Returns whether a condition came true in time, and otherwise its reason.
+---@param condition fun(): any, string?
+---@param seconds number
+---@return any, string?
+function Trial:await(condition, seconds)
+	local deadline = task.now() + seconds
+	while true do
+		self:check()
+		local value, reason = condition()
+		if value or task.now() > deadline then return value, reason end
+		task.sleep(0.2)
+	end
+end
+
+-- By how much a second counts for less while the machine is overloaded.
+local function slowdown()
+	return math.max(1, tonumber(world.read("/proc/loadavg"):match "%S+") / BUSY_LOAD)
+end
+
+---(waits) Raises a violation of this kind unless the condition comes true.
+---@param kind string
+---@param condition fun(): any, string?
+function Trial:expect(kind, condition)
+	local began, waited = task.now(), 0
+	local value, reason
+	while not value and waited < TIMEOUT do
+		value, reason = self:await(condition, 1)
+		waited = waited + 1 / slowdown()
+	end
+	if not value then report(self, kind, "after %.0f s, %s", task.now() - began, reason) end
+	self:check()
+end
+
+---(waits) Lets the supervisors react, for at least this long.
+---@param seconds number
+function Trial:settle(seconds)
+	local earliest = task.now() + seconds
+	self:await(function() return task.now() > math.max(earliest, self.active_at + QUIET) end, SETTLE_TIMEOUT)
+end
+
+---(waits) Expects the cluster to acknowledge a new write.
+function Trial:expect_quorum()
+	local since = task.now()
+	self:expect("quorum lost", function()
+		local errors = {}
+		for i, node in ipairs(self.fleet.nodes) do
+			if (node.written_at or 0) > since then return true end
+			errors[i] = ("%s: %s"):format(node.name, node.error)
+		end
+		return false, "no member takes writes: " .. table.concat(errors, "; ")
+	end)
+end
+
+local function node_health(node, since)
+	if (node.written_at or 0) < since then return false, "takes no writes: " .. tostring(node.error) end
+	local metrics = fleet.page(node, "/readyz") and fleet.page(node, "/metrics")
+	if not metrics then return false, "is not ready" end
+	local problem = metrics:match "\netcd_bootstrap_(pending_restart 1)"
+		or metrics:match "\netcd_bootstrap_(policy_valid 0)"
+	return not problem, problem and "reports " .. problem
+end
+
+local function health(self, since)
+	local nodes = self.fleet.nodes
+	for _, node in ipairs(nodes) do
+		local healthy, reason = node_health(node, since)
+		if not healthy then return false, node.name .. " " .. reason end
+	end
+	local list, alarms, voters = client.call(nodes[1], "cluster/member/list", {}), client.alarms(nodes[1]), 0
+	for _, member in ipairs(list and list.members or {}) do voters = voters + (member.isLearner and 0 or 1) end
+	if voters ~= #nodes or #list.members ~= #nodes then return false, ("the cluster has %d voters"):format(voters) end
+	return alarms and not alarms[1], "the cluster has an alarm"
+end
+
+-- Some corrections, such as that of a port, take effect only at a restart. The operator does as the log says.
+local function restart_if_asked(self)
+	local asking = {}
+	for _, node in ipairs(self.fleet.nodes) do
+		asking[#asking + 1] = node.needs_restart and node or nil
+	end
+	if not asking[1] then return end
+	self.outage = true
+	self:apply("restart", asking)
+end
+
+---(waits) Expects three voters without an alarm or a pending restart, each of which holds every acknowledged write.
+---@param kind string
+function Trial:expect_health(kind)
+	local since = task.now()
+	self:expect(kind, function()
+		restart_if_asked(self)
+		return health(self, since)
+	end)
+	self.outage = false
+	for _, node in ipairs(self.fleet.nodes) do
+		local count, writes, lost = #self.acknowledged, nil, 0
+		self:expect(kind, function()
+			writes = client.writes(node)
+			return writes, node.name .. " serves no reads"
+		end)
+		for i = 1, count do lost = lost + (writes[self.acknowledged[i]] and 0 or 1) end
+		if lost > 0 then report(self, "writes lost", "%s lacks %d of %d acknowledged writes", node.name, lost, count) end
+	end
+	self:check()
+end
+
+-- A policy that does not load shows in the metrics, and a member that is down in the log or at /readyz.
+local function visibility(nodes, invalid, elsewhere)
+	for _, node in ipairs(nodes) do
+		if invalid and not (fleet.page(node, "/metrics") or ""):find "\netcd_bootstrap_policy_valid 0" then
+			return false, node.name .. " does not report its invalid policy"
+		end
+		local unreported = node.down_since and not elsewhere and not node.complained
+			and (fleet.page(node, "/readyz") or not fleet.page(node, "/livez"))
+		if unreported then return false, node.name .. " is down, and does not report that" end
+	end
+	return true
+end
+
+---Puts a mistake on the nodes' disks.
+---@param mistake Mistake
+---@param nodes MistakesNode[]
+function Trial:make(mistake, nodes)
+	for _, node in ipairs(nodes) do
+		node.complained = nil
+		if mistake.kind == "file" then
+			self.fleet:damage(node, mistake.target, mistake.value)
+		elseif mistake.kind == "etcd" then
+			fleet.install(node, mistake.target)
+		else
+			self.fleet:write_policy(node, catalog.policy(self.fleet.setup, mistake))
+		end
+	end
+end
+
+-- A supervisor saves a replaced binary at its next pass. A power cut before that would leave no binary to return to.
+local function has_saved_binary(nodes)
+	for _, node in ipairs(nodes) do
+		if not fs.stat(node.dir .. "/data.state/etcd.previous") then return false end
+	end
+	return true
+end
+
+---(waits) Reloads, restarts or power-cycles the nodes.
+---@param action "reload"|"restart"|"power"
+---@param nodes MistakesNode[]
+function Trial:apply(action, nodes)
+	self:check()
+	self:log("-- %s", action)
+	self.outage = self.outage or action ~= "reload" and #nodes > 1
+	for _, node in ipairs(nodes) do node.needs_restart = nil end
+	self.fleet:apply(action, nodes)
+end
+
+---(waits) Makes a mistake, applies it, undoes it, and checks each stage.
+---@param step MistakeStep
+function Trial:play(step)
+	local nodes = {}
+	for i, name in ipairs(step.nodes) do nodes[i] = self.fleet.nodes[name] end
+	self:make(step, nodes)
+	if step.kind == "etcd" or step.target == "bin/etcd" then
+		self:await(function() return has_saved_binary(nodes) end, TIMEOUT)
+	end
+	local invalid, visible = not policies.load(nodes[1].dir .. "/policy.lua"), true
+	local reason, elsewhere
+	local function shows() return visibility(nodes, invalid, elsewhere) end
+	for _, action in ipairs(step.actions) do
+		reason, elsewhere = exceptions.outage(self.fleet.setup, step, action)
+		local ordered = #nodes > 1 and reason
+		if ordered then self:log("-- an outage is allowed: %s", ordered) end
+		self.outage = self.outage or ordered and true
+		self:apply(action, nodes)
+		self:settle(action == "reload" and not invalid and policy.HUNG_AFTER + 2 * QUIET or QUIET)
+		if not ordered then self:expect_quorum() end
+		visible = visible and self:await(shows, QUIET)
+	end
+	if not visible then self:expect("not visible", shows) end
+	self:log "-- the mistake is undone"
+	for _, node in ipairs(nodes) do self.fleet:undo(node) end
+	self:apply(step.undo, nodes)
+	self:settle(QUIET)
+	self:expect_health "undoing is not enough"
+end
+
+local function has_backup(self)
+	for _, name in ipairs(fs.list(self.fleet.world.root .. "/backups") or {}) do
+		if name:find "%.db" then return true end
+	end
+	return false, "there is no backup"
+end
+
+---(waits) Bootstraps the cluster, starts the writers and waits for the first backup.
+function Trial:bootstrap()
+	for i, node in ipairs(self.fleet.nodes) do
+		self.fleet:start(node)
+		self.tasks[i] = task.spawn(function()
+			local _ <close> = http.hold()
+			while true do
+				local ok, message = xpcall(write, debug.traceback, self, node)
+				self.violation = self.violation or not ok and { kind = "error", message = message } or nil
+				task.sleep(WRITE_INTERVAL)
+			end
+		end)
+	end
+	self:expect_quorum()
+	if self.fleet.setup.auth then
+		self:expect("bootstrap", function()
+			faults.enable_auth(self, self.fleet.nodes[1])
+			return self.fleet.nodes[2].token, "authentication is not enabled"
+		end)
+	end
+	self:expect("bootstrap", function() return has_backup(self) end)
+	self:expect_health "bootstrap"
+end
+
+---Stops everything. Returns the end of every process's log.
+---@return string
+function Trial:close()
+	for _, running in ipairs(self.tasks) do running:cancel() end
+	local logs = self.fleet.world:tails()
+	self.fleet.site:close()
+	return logs
+end
+
+---@param setup MistakesSetup
+---@return MistakesTrial
+function trial.new(setup)
+	local self = setmetatable({ fleet = fleet.new(setup), acknowledged = {}, written = 0, outage = true, tasks = {},
+		began = task.now() }, Trial)
+	self:log("%s on etcd %s in %s", world.binary, world.etcd_version(), self.fleet.world.root)
+	return self
+end
+
+return trial
