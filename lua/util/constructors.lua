@@ -13,6 +13,7 @@ local constructors = {}
 ---@field line integer
 ---@field source string?  the expression, if it is a variable or a call of os.getenv, and so holds no secret
 ---@field optional boolean  it is `nil`, or ends in `or nil`
+---@field conditional boolean  it has the form `condition and value or nil`
 
 local BUILT, LAST = "etcd_bootstrap_list_", "etcd_bootstrap_last_"
 local OPENS, CLOSES = tables.set "{ ( [ function if do repeat", tables.set "} ) ] end until"
@@ -60,7 +61,10 @@ local function entry_of(text, tokens, first, last)
 	local source = to - from < 80 and text:sub(from, to) or ""
 	local plain = source:find "^[%a_.][%w_.]*$" or source:find "^os%.getenv *%(? *[\"']?[%w_]+[\"']? *%)?$"
 	local optional = tokens[last].kind == "nil" and (first == last or tokens[last - 1].kind == "or")
-	return { line = tokens[first].line, source = plain and source ~= "nil" and source or nil, optional = optional }
+	local conditional = false
+	for i = first, last do conditional = conditional or optional and tokens[i].kind == "and" end
+	return { line = tokens[first].line, source = plain and source ~= "nil" and source or nil, optional = optional,
+		conditional = conditional }
 end
 
 -- Ends the field of a constructor before the token at `stop`.

@@ -87,6 +87,8 @@ end
 -- `nil` or `condition and value or nil` at the end of a list is deliberate, and drops nothing.
 local function is_optional(entry, trailing) return entry.optional and trailing end
 
+local function is_conditional(entry, trailing) return entry.conditional and trailing end
+
 local function never() return false end
 
 ---Treats the nil entries at the end of a list as optional ones.
@@ -97,10 +99,10 @@ end
 
 ---Describes the first nil entry of a table that must be a list, however it was built.
 ---@param list table
----@param options? {of_nodes: boolean}  a list of instances or providers has no optional entries: it sizes the cluster
+---@param options? {of_nodes: boolean}  the list sizes the cluster, so an optional entry must state its condition
 ---@return string?
 function holes.in_list(list, options)
-	local message = recorded(list, options and options.of_nodes and never or is_optional)
+	local message = recorded(list, options and options.of_nodes and is_conditional or is_optional)
 	if message then return message end
 	local position = 1
 	while rawget(list, position) ~= nil do position = position + 1 end

@@ -80,6 +80,8 @@ describe("a nil in a list", function()
 		["an optional last instance"] = { 'return { discover = static { "10.0.0.1", UNSET or nil } }', "entry 2 is nil" },
 		["an optional last name"] = { 'return { discover = names { "a.test", UNSET or nil } }', "entry 2 is nil" },
 		["an optional last provider"] = { "return { discover = all_of { next, UNSET or nil } }", "entry 2 is nil" },
+		["a conditional instance that is not the last"] = {
+			'return { discover = static { "10.0.0.1", args.b and "10.0.0.2" or nil, "10.0.0.3" } }', "entry 2 is nil" },
 		["a list before options"] = { 'return { discover = static { "10.0.0.1", UNSET, desired = 3 } }', "entry 2 is" },
 		["the only entry"] = { "return { DISCOVER, register = { UNSET } }", "register: entry 1 is nil" },
 		["a list in a variable"] = { 'local l = { "10.0.0.1", UNSET } return { discover = static(l) }', "entry 2 is" },
@@ -117,6 +119,9 @@ describe("a nil in a list", function()
 		["the last word of exec"] = 'return { DISCOVER, exec = { "etcd", UNSET } }',
 		["an optional last entry"] = 'return { DISCOVER, exec = { "etcd", args.debug and "--debug" or nil } }',
 		["an optional last registrar"] = "return { DISCOVER, register = { next, args.dns and next or nil } }",
+		["a conditional last instance"] = 'return { discover = static { "10.0.0.1", args.b and "10.0.0.2" or nil } }',
+		["a conditional last name"] = 'return { discover = names { "a.test", args.b and "b.test" or nil } }',
+		["a conditional last provider"] = "return { discover = all_of { next, args.b and next or nil } }",
 		["a literal nil after the registrars"] = "return { DISCOVER, register = { next, nil } }",
 		["an optional last argument"] = 'return { discover = command { "true", args.all and "--all" or nil } }',
 		["an optional last entry of an option"] = 'return { discover = aws.tags { role = "x", regions = { "eu-west-1", nil } } }',
