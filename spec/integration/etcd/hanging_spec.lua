@@ -8,14 +8,24 @@ local wal = require "core.wal"
 local world = require "spec.integration.world"
 
 local LOG <const> = "/member/wal/0000000000000000-0000000000000000.wal"
+local LAST_ENTRY <const> = 200
 
 local function has(text, part)
 	assert.is_truthy(text:find(part, 1, true), part .. " in:\n" .. text)
 end
 
+-- Truncates the WAL after the same entry on every member. One with more committed entries than the next leader would
+-- never follow it.
 local function cut(w, name)
-	local path = w:machine(name).data .. LOG
-	world.succeed("truncate", "-s", tostring(assert(wal.sound { path }).offset // 2), path)
+	local path, reader = w:machine(name).data .. LOG, wal.reader()
+	assert(reader:open(path))
+	local batch
+	repeat
+		batch = assert(reader:read(1))
+		assert(batch.bytes > 0, "the WAL is too short")
+	until batch[1] and batch[1].index == LAST_ENTRY
+	reader:close()
+	world.succeed("truncate", "-s", tostring(batch.offset), path)
 end
 
 -- Whether it lies: etcd 3.4 and 3.5 do.
