@@ -601,10 +601,13 @@ describe("supervise", function()
 	end)
 
 	it("waits on a machine that was put away, and joins anew although the provider still calls it leaving", function()
-		local says, away = {}, true
+		local says, away, asked = {}, true, 0
 		local m = machine(says)
 		m.comes_to "run"
-		local function ask() return away and { at = os.time(), why = "it is put away", returns = true } or nil end
+		local function ask()
+			asked = asked + 1
+			return away and { at = os.time(), why = "it is put away", returns = true } or nil
+		end
 		m.kept.jobs.termination.notice, m.kept.services.policy.notice = ask(), ask
 		says.turns = { ASIDE }
 		says.turn = { plan = { action = "wait" }, facts = { me = {}, probes = {}, data_dir = { state = "empty" },
@@ -612,6 +615,9 @@ describe("supervise", function()
 		m.child:finish({ status = 0 }, "the member has been permanently removed from the cluster\n")
 		m.comes_to "boot"
 		while m.kept.services.history.counts.passes < 3 do task.sleep(0.001) end
+		asked = 0
+		while asked < 2 do task.sleep(0.001) end -- the first query may be that of the pass, before the wait begins
+		assert.equal(3, m.kept.services.history.counts.passes)
 		away = false
 		while m.kept.services.history.counts.passes < 6 do task.sleep(0.001) end
 		says.turn = nil
