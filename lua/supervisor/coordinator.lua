@@ -18,6 +18,7 @@ local tasks = require "util.task"
 ---@field seat Seat  the lease, and the last backup that is published with it
 ---@field failed boolean?  the last request about the lease failed
 ---@field error string?  why, if the one before it failed too; a single failure may be a leader election
+---@field withheld boolean?  the last pass found that this node is, or may be, a copy of a member's disk
 ---@field private services Services
 ---@field private leader Id?  the etcd leader when this node acquired the lease
 ---@field private free_since number?  when the lease was first seen to be free, on the monotonic clock
@@ -174,6 +175,7 @@ end
 ---@return number?
 function coordinator:stand_in_delay(f)
 	if not self.failed or not self.services.policy.keep.house or not f.cluster or not f.me.running then return nil end
+	if self.withheld then return nil end
 	if tables.find(f.cluster.alarms, "alarm", "CORRUPT") then return nil end -- corrupt backups would displace good ones
 	if f.cluster.leader == f.me.running.member_id then return 0 end
 	return self:may_acquire(false) and 2 * self.seat.seconds or nil
@@ -187,6 +189,14 @@ function coordinator:stands_in(f)
 	local cluster, own = f.cluster, f.me.running
 	if not cluster or not own or cluster.leader ~= own.member_id or not facts.out_of_space(cluster) then return false end
 	return self.services.policy.keep.house and self.failed == true and not self.seat.holder
+end
+
+---Returns whether this node does the coordinator's work. A copy holds the lease of its own etcd, but shares the store,
+---the marker and the registrars with the original.
+---@param f Facts
+---@return boolean
+function coordinator:acts(f)
+	return not self.withheld and (self:held() or self:stands_in(f))
 end
 
 ---Releases the lease, so that the next coordinator need not wait for it to expire.

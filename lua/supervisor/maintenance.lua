@@ -20,8 +20,8 @@ function maintenance.begin(node)
 		timeout = PASS_TIMEOUT, overrides = node.options.overrides,
 		observers = services.history:observers(node.options.observers),
 		propose = function(f)
-			local coordinator = (services.coordinator:held() or services.coordinator:stands_in(f))
-				and not node.jobs:call("withholds", f)
+			services.coordinator.withheld = node.jobs:call("withholds", f)
+			local coordinator = services.coordinator:acts(f)
 			return supervised.propose(services.policy, f,
 				{ coordinator = coordinator, terminating = node.jobs:call("must_leave", f), established = services.etcd.ready })
 		end,

@@ -156,6 +156,9 @@ describe("the coordinator lease", function()
 		etcd.error = "no space"
 		elect()
 		assert.equal(0, coordinator:stand_in_delay(f))
+		coordinator.withheld = true -- a copy of a member's disk
+		assert.is_nil(coordinator:stand_in_delay(f))
+		coordinator.withheld = nil
 		f.cluster.leader = build.id "c"
 		assert.is_nil(coordinator:stand_in_delay(f))
 		now = 61

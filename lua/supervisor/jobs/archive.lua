@@ -60,8 +60,7 @@ end
 
 ---@private
 function archive:coordinates()
-	local coordinator = self.services.coordinator
-	return self:wanted() and (coordinator:held() or coordinator:stands_in(self.facts))
+	return self:wanted() and self.services.coordinator:acts(self.facts)
 end
 
 ---@private

@@ -10,6 +10,7 @@ local datadir = require "etcd.storage.datadir"
 local etcd_version = require "etcd.version"
 local gateway = require "etcd.gateway"
 local job = require "supervisor.job"
+local name_takeover = require "reconcile.name_takeover"
 local origin = require "history.origin"
 local pending = require "launch.pending"
 local plans = require "sdk.plan"
@@ -163,14 +164,19 @@ function upgrade:restart(f)
 		})
 	end
 	local record = origin.of(services.state_dir.store, f.cluster.id)
-	local drill = record and record.drill -- it must write nothing to the store
+	-- A drill and a copy of a member's disk must write nothing to the store.
+	local passive = record and record.drill or name_takeover.copy(services.state_dir.store, f.cluster.id)
+	if not passive and services.coordinator.withheld and not f.cluster.members[2] then
+		return self.tracker:wait("this node's address has changed, and the backup store has not shown yet that it is no "
+			.. "copy of a running member")
+	end
 	local check = self.backup_failed and store_access.test or store_access.list
-	local unusable = not drill and select(2, check(services.policy.backup.to)) -- not under the lock
+	local unusable = not passive and select(2, check(services.policy.backup.to)) -- not under the lock
 	if unusable then return self.tracker:wait("an upgrade requires a backup, but cannot use " .. unusable, "warn") end
 	services.rolling:restart(f, {
 		tracker = self.tracker, detail = "to etcd " .. version, done = "local etcd upgraded to " .. version,
 		prepare = function()
-			if drill then return self:obstacle(services.history.facts) end
+			if passive then return self:obstacle(services.history.facts) end
 			local name, message = backup.take(services.policy.backup, gateway.via(services.run, f.cluster), f.cluster,
 				{ record = record })
 			self.backup_failed = not name

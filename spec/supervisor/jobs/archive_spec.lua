@@ -2,6 +2,7 @@
 local fragmented = require "spec.support.fragmented"
 local fresh = require "spec.support.fresh"
 local scratch = require "spec.support.scratch"
+local supervisor = require "spec.support.supervisor"
 
 describe("the job that archives the WAL", function()
 	it("reports a lag while an upload hangs, exactly none when it is idle, and nothing if the member is cut off", function()
@@ -12,12 +13,22 @@ describe("the job that archives the WAL", function()
 				return now
 			end },
 			["history.origin"] = { is_drill = function() return false end },
-		}).new({ policy = { backup = { continuous = 1, to = {} } }, state_dir = {}, coordinator = { held = function() return true end } }, {})
+		}).new({ policy = { backup = { continuous = 1, to = {} } }, state_dir = {}, coordinator = { acts = function() return true end } }, {})
 		job.facts, job.active = fragmented "b", {}
 		assert.equal(0, job:report().metrics[1][4])
 		assert.is_nil(job:report((fragmented("b", { b = { verdict = "no-quorum" } }))).metrics[1][4])
 		job.active.waiting_since = now - 59
 		assert.equal(60, job:report().metrics[1][4])
+	end)
+
+	it("leaves the archive alone on a copy of a member's disk, although that holds the lease", function()
+		local services = supervisor.services { backup = { to = {} } }
+		local job = require "supervisor.jobs.archive".new(services, {})
+		services.policy.backup.continuous, job.facts = 1, fragmented "b"
+		function services.coordinator.held() return true end
+		assert.is_true(job:coordinates())
+		services.coordinator.withheld = true
+		assert.is_false(job:coordinates())
 	end)
 
 	it("logs a lasting failure every five minutes, even if its message has a random part", function()

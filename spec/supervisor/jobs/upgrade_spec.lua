@@ -42,6 +42,7 @@ describe("an upgrade", function()
 				request = function(_, url) return { status = url == node.serves_v2 and 200 or 404 } end },
 			["launch.pending"] = { of = function() return {}, { env = {} } end },
 			["history.origin"] = { of = function() return node.origin end },
+			["reconcile.name_takeover"] = { copy = function() return node.copy end },
 			["backup.take"] = { take = function(_, _, _, options)
 				assert.equal(node.origin, options and options.record)
 				if node.during_backup then node.during_backup() end
@@ -77,6 +78,19 @@ describe("an upgrade", function()
 	it("of a drill neither writes to the store nor needs it", function()
 		node.origin, node.store_error = { kind = "restore", drill = true }, "denied"
 		assert.same({ true, 0 }, { step(), node.backups })
+	end)
+
+	it("of a cluster of one waits while the node may be a copy, and takes no backup if it is one", function()
+		f.cluster.members, services.coordinator.withheld = build.members "b", true
+		assert.same({ false, 0 }, { step(), node.backups })
+		assert.matches("address has changed", job:report().detail, 1, true)
+		node.copy, node.store_error = "this node is a copy", "denied"
+		assert.same({ true, 0 }, { step(), node.backups })
+	end)
+
+	it("goes ahead on a member whose address has changed, since only the coordinator asks through the store", function()
+		services.coordinator.withheld = true
+		assert.same({ true, 1 }, { step(), node.backups })
 	end)
 
 	it("fails without a restart while the newer etcd rejects the command", function()
