@@ -261,9 +261,11 @@ function locator.explain(place, found)
 			.. "ETCD_WAL_DIR, or stop the service and move the WAL"):format(etcd.hex(found.data.member_id),
 			datadir.at(entry.data_dir, entry.wal_dir).wal, place.wal)
 	end
+	local state = found.instead.state
 	return ("%s, but the policy key etcd.data_dir is %s, which has %s. Correct that key. To change the directory, stop "
-		.. "the service and move the data there; to give the data up, move %s/member away"):format(last_ran(found),
-		place.path, found.instead.state == "member" and "an outdated copy" or "no usable data", entry.data_dir)
+		.. "the service and move the data there; to give the data up, move %s/member away%s"):format(last_ran(found),
+		place.path, state == "member" and "an outdated copy" or "no usable data", entry.data_dir,
+		state == "empty" and ", or start once with `--override previous-cluster` to bootstrap an empty cluster" or "")
 end
 
 -- One mistake, such as a lost `etcd` table, can change the port or the scheme together with the directory.

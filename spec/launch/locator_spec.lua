@@ -107,6 +107,19 @@ describe("the locator", function()
 			assert.equal("unknown", pass(member("1", 99), { rebootstrap = true }).data_dir.state)
 		end)
 
+		it("names both ways to give the data up, but the override only if it would help", function()
+			local why = pass(EMPTY, {}).data_dir.why
+			assert.matches("Correct that key.*move [^ ]*/old/member away, or .*`%-%-override previous%-cluster`", why)
+			assert.not_matches("--override", pass(member("1", 99), {}).data_dir.why, 1, true)
+		end)
+
+		it("does not apply once the old directory has no data", function()
+			local policy = { path = path, etcd = { extra = {}, data_dir = here:path "new" } }
+			assert.same({}, locator.misplaced(policy, EMPTY))
+			assert(fs.mkdir(here:path "old"))
+			assert.same({}, locator.misplaced(policy, EMPTY))
+		end)
+
 		it("permits etcd.data_dir = false if a flag names the directory, and forgets the entry at the start", function()
 			run.policy.exec = { "etcd", "--data-dir=" .. here:path "old" }
 			assert.equal("hidden", pass(HIDDEN, {}).data_dir.state)
