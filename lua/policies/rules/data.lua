@@ -168,9 +168,10 @@ function data.intact(f)
 		end
 	end
 	if f.twin then -- as soon as the network healed, both would vote as one member
-		local advice = ("if this disk is the copy, move %s/member away; otherwise start another member"):format(dir.path)
-		return plan.wait(("another etcd was running as member %s at %s, and no member responds now to show that it has "
-			.. "stopped"):format(plan.hex(dir.member_id), f.twin), { advice = advice })
+		local advice = ("if this disk is a copy, move %s/member away; otherwise start another member, or repair the network")
+			:format(dir.path)
+		return plan.wait(("member %s may still be running at %s, and no member responds to show that it has stopped")
+			:format(plan.hex(dir.member_id), f.twin), { advice = advice })
 	end
 	return plan.of("start", identity(dir) .. "; starting without confirmation from other members")
 end

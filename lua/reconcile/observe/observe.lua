@@ -19,6 +19,7 @@ local locator = require "launch.locator"
 local machines = require "reconcile.observe.discovery"
 local marker = later "reconcile.marker"
 local me = require "reconcile.observe.local_node"
+local moved_disk = later "reconcile.observe.moved_disk"
 local names = require "reconcile.observe.hostnames"
 local observers = require "reconcile.observers"
 local private = require "util.private"
@@ -268,13 +269,22 @@ local function gather(run)
 	return f
 end
 
+-- (waits) Intact data leaves half of its time for the pass that follows a query through the store.
+local function gather_with_store(run)
+	local f = gather(run)
+	if f.data_dir.state ~= "member" or f.quick or f.cluster then return f end
+	if moved_disk.ask(run, f, look.left(run) / 2) then f = gather(run) end
+	moved_disk.recall(run, f)
+	return f
+end
+
 -- (waits) One look -> Facts
 ---@param run Run
 ---@return Facts
 function look.look(run)
 	local since = task.now()
 	observers.notify(run.observers, "probing", run)
-	local f = run.replay and run.replay.facts or gather(run)
+	local f = run.replay and run.replay.facts or gather_with_store(run)
 	observers.notify(run.observers, "probed", f, since)
 	return f
 end

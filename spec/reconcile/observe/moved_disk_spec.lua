@@ -1,0 +1,108 @@
+-- A member's disk that boots at another address, on a store in memory and a fake clock.
+-- SPDX-License-Identifier: MIT
+local archive_store = require "spec.support.archive_store"
+local build = require "spec.support.build"
+local data = require "policies.rules.data"
+local fresh = require "spec.support.fresh"
+local once = require "util.once"
+local scratch = require "spec.support.scratch"
+local states = require "etcd.storage.state"
+local tasks = require "util.task"
+
+describe("a member's disk at a new address", function()
+	local run, f, store, clock, serving, drill, store_query
+	local time = setmetatable({ now = function() return clock end, sleep = function(seconds)
+		clock = clock + seconds
+		local coordinator = { me = { running = { cluster_id = serving, member_id = "1" }, peer_urls = { build.url "a" } } }
+		if serving then assert(store_query.answer(store, store.list(), coordinator, {}, function() return true end)) end
+	end }, { __index = tasks })
+	store_query = fresh("history.store_query", { ["util.task"] = time })
+	local moved_disk = fresh("reconcile.observe.moved_disk", { ["history.store_query"] = store_query,
+		["history.origin"] = { is_drill = function() return drill end } })
+
+	local function remember(name, members, cluster_id)
+		local addresses = {}
+		for member in members:gmatch "%l" do table.insert(addresses, { name = member, peer_url = build.url(member) }) end
+		run.state:remember("members", { cluster_id = cluster_id or build.CLUSTER, addresses = addresses })
+		run.state:remember("me", { address = build.address(name), peer_urls = { build.url(name) }, client_urls = {} })
+	end
+
+	-- Node d has the disk of member c.
+	before_each(function()
+		store, clock, serving, drill = archive_store.new(), 0, build.CLUSTER, false
+		run = { acts = true, once = once.new(), state = states.open("/nonexistent", { readonly = true }), policy = {
+			backup = { to = store }, etcd = { scheme = "http", peer_scheme = "http", client_port = 2379, peer_port = 2380 } } }
+		remember("c", "abc")
+		f = build.facts("d", "d")
+		f.me.address, f.probes.a = build.address "d", build.probe("a", "unknown", { code = "timeout" })
+		f.data_dir = { state = "member", path = "/d", cluster_id = build.CLUSTER, member_id = build.id "c" }
+	end)
+
+	-- Returns the action for intact data, and whether the store was asked.
+	local function pass(timeout)
+		f.twin = nil
+		local _, asked = scratch.logged(moved_disk.ask, run, f, timeout or 100)
+		require "util.cleanup".wait()
+		moved_disk.recall(run, f)
+		return { data.intact(f).action, asked }
+	end
+
+	it("waits while it cannot reach a cluster that has answered through the store, also once that is silent", function()
+		assert.same({ "wait", true }, pass())
+		assert.same({ build.url "c", {} }, { f.twin, store.files })
+		serving, run.once = nil, once.new()
+		assert.same({ "wait", false }, pass())
+		run.policy.backup = nil
+		assert.same({ "wait", false }, pass())
+	end)
+
+	it("waits also if the provider does not know the node, which then takes the member's address from the WAL", function()
+		f.me.address = "192.0.2.1"
+		run.state:remember("me", { address = f.me.address, on_interface = true, peer_urls = { build.url "c" } })
+		assert.same({ "wait", true }, pass())
+	end)
+
+	for what, change in pairs {
+		["no cluster has quorum, as when all addresses have changed"] = function() serving = nil end,
+		["only another cluster answers"] = function() serving = "5" end,
+		["the store fails"] = function() store.list = function() return nil, "connection refused", "refused" end end,
+		["the store raises an error"] = function() store.list = function() error "a bug" end end,
+	} do
+		it("starts after one query if " .. what, function()
+			change()
+			assert.same({ { "start", true }, { "start", false }, {} }, { pass(), pass(), store.files })
+			assert.is_true(clock <= store_query.TIMEOUT)
+		end)
+	end
+
+	it("starts if the store hangs", function()
+		store.list = function() tasks.sleep(3600) end
+		assert.same({ "start", true }, pass(0.01))
+	end)
+
+	for what, change in pairs {
+		["a member responds"] = function() f.probes.a = build.etcd("a", "no-quorum", build.members "abc") end,
+		["a member rejects the probe"] = function() f.probes.a.code = "tls" end,
+		["it is back at its old address"] = function() f.me.address = build.address "c" end,
+	} do
+		it("starts if " .. what .. ", even after an answer", function()
+			assert.same({ "wait", true }, pass())
+			change()
+			assert.same({ "start", false }, pass())
+		end)
+	end
+
+	for what, change in pairs {
+		["its address is the same"] = function() remember("d", "abd") end,
+		["it is the only member"] = function() remember("c", "c") end,
+		["it was restored since its last start"] = function() remember("c", "abc", "5") end,
+		["it is a drill"] = function() drill = true end,
+		["there is no backup store"] = function() run.policy.backup = nil end,
+		["the command only reads"] = function() run.acts = nil end,
+	} do
+		it("is not asked about if " .. what, function()
+			change()
+			assert.same({ "start", false }, pass())
+		end)
+	end
+end)
