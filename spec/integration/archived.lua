@@ -18,6 +18,11 @@ function archived.files(w)
 	return files
 end
 
+-- Returns the revision at which the archive ends. A supervisor writes too, shortly after every backup.
+function archived.last_revision(w)
+	return table.remove(archived.files(w)).revision
+end
+
 -- Waits until the archive has a member's current revision. Returns that revision and the file that reaches it.
 function archived.await(w, name, revision)
 	revision = revision or history.revision(w, name)

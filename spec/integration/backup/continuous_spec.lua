@@ -43,7 +43,7 @@ describe("with backup.continuous", function()
 		assert.equal(1, #history.listed(w, others[1]))
 		history.kill(w, table.concat(others, " "))
 
-		local revision = table.remove(archived.files(w)).revision
+		local revision = archived.last_revision(w)
 		w:list { "d", "e", "f" }
 		history.start(w, "d e f")
 		w:must_get("e", "k", "second")
@@ -234,7 +234,7 @@ describe("with backup.continuous", function()
 		local others = kept.others("a b c", stale)
 		archived.put(w, "a", "old")
 		w:must_get(stale, "k", "old")
-		w:kill(stale)
+		w:stop(stale) -- the etcd of a killed supervisor could still receive the next write
 		archived.put(w, others[1], "new")
 		history.kill(w, table.concat(others, " "))
 		world.wait(function() return kept.running(w) == 0 end, 10, "every etcd has exited")

@@ -65,7 +65,8 @@ describe("scheduled backups", function()
 			world.wait(function() return last_backup(w, name) > first end, 10, name .. " reports the manual backup")
 			assert.matches("Last backup: %d", kept.get(w, name, "/").body)
 			world.wait(function()
-				return json.decode(world.read(w.machines[name].data .. ".state/memory.json")).last_backup.taken > first
+				local stored = json.decode(world.read(w.machines[name].data .. ".state/memory.json")).last_backup
+				return stored and stored.taken > first
 			end, 10, name .. " has stored it")
 		end
 		kept.stop_all(w, "a b")

@@ -222,7 +222,7 @@ describe("damaged", function()
 
 	world.it("a damaged log is ranked with none, and says so, when its cluster has lost its quorum", function(w)
 		w:founded "a b c"
-		for i = 1, 20 do w:must_put("a", "k" .. i, VALUE) end
+		for i = 1, 20 do w:must_put("c", "k" .. i, VALUE) end -- a and b would not wait for c's WAL
 		w:kill "b"
 		w:kill "c"
 		flip(log_of(w, "c"), VALUE)

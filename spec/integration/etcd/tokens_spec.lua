@@ -149,7 +149,9 @@ describe("tokens", function()
 			assert(login.renew(token, { w:client "a" }))
 			local recorded = world.succeed("sh", "-c", "cat " .. w.root .. "/recording/*.json*")
 			assert.truthy(recorded:find("/v3/auth/authenticate", 1, true))
-			for _, text in ipairs { w.machines.c.run:log(), recorded } do
+			-- etcd itself logs a token that has expired.
+			local logged = w.machines.c.run:log():gsub('"caller":"auth/[^\n]*', "")
+			for _, text in ipairs { logged, recorded } do
 				assert.is_nil(text:find(token.token:match "^[^.]+%.", 1, true))
 			end
 			assert.equal(0, (w:ends("c", { verb = "status" })))

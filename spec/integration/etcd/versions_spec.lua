@@ -154,6 +154,11 @@ local function versions(w, name)
 	return said.etcdserver, said.etcdcluster
 end
 
+-- If a member starts after the first election, the cluster has version 3.0 for some seconds.
+local function await_cluster_version(w, name, version)
+	world.await_same(version .. ".0", function() return select(2, versions(w, name)) end)
+end
+
 local function status_shape(version)
 	return function(w)
 		local seen = status(w, "a")
@@ -349,6 +354,7 @@ for _, pair in ipairs {
 		case("a machine is replaced by one with the newer etcd", function(w)
 			w.policy.exec = exec(older)
 			w:founded "a b c"
+			await_cluster_version(w, "a", older)
 			w:must_put("a", "k", "v")
 			w:kill "c"
 			w:list { "a", "b", { "c", state = "dead" }, "d" }
@@ -369,9 +375,7 @@ for _, pair in ipairs {
 				w:boot(name, with_newer)
 				w:converge "a b d"
 			end
-			world.wait(function()
-				return select(2, versions(w, "d")) == newer .. ".0"
-			end, 20, "the cluster is of version " .. newer)
+			await_cluster_version(w, "d", newer)
 			assert.equal((versions(w, "d")), status(w, "d").clusters[1].version)
 			w:must_get("a", "k", "v")
 		end)
@@ -411,6 +415,7 @@ for _, pair in ipairs { { "3.5", "3.4.0" }, { "3.6", "3.5.0" }, { "3.7", "3.6.0"
 		case("a lost disk does not give its member up", function(w)
 			w.policy.exec = exec(pair[1])
 			w:founded "a b c"
+			await_cluster_version(w, "a", pair[1])
 			downgrade(w, "ENABLE", pair[2])
 			w:kill "c"
 			w:wipe "c"

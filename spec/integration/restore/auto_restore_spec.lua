@@ -105,8 +105,9 @@ describe("after the loss of all data", function()
 		assert.equal(name, first_backup(w, id).restored_from)
 		assert_documented("Restore automatically", run:log())
 		local age = assert(run:log():match(("hook %%S+ %d (%%d+)"):format(revision)))
-		local metrics = supervised.get(w, "f", "/metrics").body
-		assert.matches("\netcd_bootstrap_restored_revision " .. revision .. "\n", metrics, 1, true)
+		local metrics = world.await_match("\netcd_bootstrap_restored_revision " .. revision .. "\n", function()
+			return supervised.get(w, "f", "/metrics").body
+		end)
 		assert.matches("\netcd_bootstrap_restored_backup_age_seconds " .. age .. "\n", metrics, 1, true)
 		assert.matches("restored revision " .. revision, supervised.get(w, "f", "/").body, 1, true)
 		for _, node in ipairs { "d", "e", "f" } do

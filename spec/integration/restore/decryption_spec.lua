@@ -32,7 +32,7 @@ describe("after a change of key", function()
 		archived.start(w, "a", ('encrypt = { "age", "-e", "-i", %q }, decrypt = { "age", "-d", "-i", %q }'):format(key, key))
 		archived.put(w, "a", "old key")
 		w:kill "a"
-		local revision = table.remove(archived.files(w)).revision
+		local revision = archived.last_revision(w)
 		use_key(w, "new")
 		kept.keep(w, "a")
 		archived.put(w, "a", "new key")

@@ -1,6 +1,7 @@
 -- `restore --cluster`, `restore --cancel` and `recover --cluster` on real etcd. Partitions, and a kill at every step, are
 -- in the disaster test.
 -- SPDX-License-Identifier: MIT
+local archived = require "spec.integration.archived"
 local assert = require "luassert"
 local fs = require "core.fs"
 local history = require "spec.integration.history"
@@ -60,6 +61,7 @@ describe("restore --cluster", function()
 	world.it("needs a majority and every supervisor, and works without quorum and without data", function(w)
 		history.configure(w)
 		local old = kept.founded(w, "a b c")
+		archived.await_base(w, "a") -- or the supervisor's first backup could hold the accident
 		local name = back_up(w, "a", "before")
 		w:must_put("a", "k", "accident")
 		command(w, "c", 0, "pause")

@@ -175,8 +175,8 @@ describe("recover", function()
 		recover(w, "a", 0, { "--yes" })
 		world.wait(function() return etcdctl("b", "--user=root:secret", "get", "k") == "k\nv\n" end, 30, "b has the key")
 		assert.equal("", etcdctl("b", "get", "k"))
+		kept.stop_all(w, "a b") -- find fails if a temporary file is renamed under it
 		assert.equal("", world.succeed("find", w.machines.a.data, w.machines.a.data .. ".state", "!", "-uid", "65534"))
-		kept.stop_all(w, "a b")
 	end)
 
 	world.it("refuses behind another survivor, and lets nodes join while an old member runs", function(w)

@@ -115,9 +115,9 @@ describe("a replay", function()
 		archived.start(w, "a")
 		assert(cluster.change(w:client "a", "/v3/maintenance/downgrade", { action = "ENABLE", version = "3.5.0" }))
 		world.wait(function() return #history.listed(w, "a") > 1 end, 20, "the next series begins")
-		local revision = archived.put(w, "a", "while downgrading")
+		archived.put(w, "a", "while downgrading")
 		w:kill "a"
-		assert.equal(revision, (export(w)))
+		assert.equal(archived.last_revision(w), (export(w)))
 	end)
 
 	world.it("that differs with another patch release names the snapshot's, and uses that if the node has it", function(w)
@@ -128,7 +128,7 @@ describe("a replay", function()
 		local first = history.listed(w, "a")[1]
 		history.back_up(w, "a")
 		assert(cluster.change(w:client "a", "/v3/kv/deleterange", { key = base64 "victim" }))
-		local revision = archived.await(w, "a")
+		archived.await(w, "a")
 		w:kill "a"
 		world.succeed("rm", "-f", ("%s/store/%s.json"):format(w.root, first), ("%s/store/%s.db"):format(w.root, first))
 		-- Stands for a release that applies entries differently: its delete finds no key.
@@ -140,7 +140,7 @@ describe("a replay", function()
 		assert.no_matches("allow%-mismatch", output)
 		assert.no_matches("`[^`]*%-%-to%-index", output:match "%-%-etcd [^`]*`(.*)")
 		w.policy.upgrade = ("{ from = %q }"):format(real)
-		assert.equal(revision, (export(w)))
+		assert.equal(archived.last_revision(w), (export(w)))
 	end)
 
 	world.it("ends defragmented, and passes ETCD_UNSUPPORTED_ARCH from etcd.extra to etcd", function(w)

@@ -152,6 +152,9 @@ end)
 describe("backup.test_restore", function()
 	world.it("keeps its schedule through a change of coordinator, and every node reports the result", function(w)
 		local store = history.configure(w, 'test_restore = "24h"')
+		local function logged(text) -- by any node, because an election moves the coordinator
+			return select(2, (w.machines.a.run:log() .. w.machines.b.run:log() .. w.machines.c.run:log()):gsub(text, ""))
+		end
 		kept.founded(w, "a b c")
 		await_success(w, "a b c", 1)
 		local first = kept.keeper(w, "a b c")
@@ -164,7 +167,7 @@ describe("backup.test_restore", function()
 			assert(fs.mkdir(leftover .. "/rebuilt"))
 			world.wait(function() return not fs.stat(leftover) end, 20, "the leftover is deleted")
 		end
-		assert.not_matches("testing a restore", w.machines[second].run:log())
+		assert.equal(1, logged "testing a restore")
 
 		local path = store .. "/" .. history.listed(w, second)[1] .. ".db"
 		local bytes = world.read(path)
@@ -184,8 +187,7 @@ describe("backup.test_restore", function()
 		age("finished", 3600)
 		await_success(w, others, 1)
 		age("started", 3600) -- as if the node of a test had crashed
-		world.wait(function() return select(2, w.machines[second].run:log():gsub("restore test passed", "")) == 2 end, 30,
-			"the interrupted test is repeated")
+		world.wait(function() return logged "restore test passed" == 3 end, 30, "the interrupted test is repeated")
 		kept.stop_all(w, others)
 	end)
 end)

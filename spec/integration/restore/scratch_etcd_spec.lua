@@ -17,7 +17,7 @@ local task = require "core.task"
 local wal_tail = require "etcd.storage.wal_tail"
 local world = require "spec.integration.world"
 
-local PUT, COMPACTION, CHECKPOINT, HEADER = 4, 7, 11, 100 -- fields of etcdserverpb.InternalRaftRequest
+local PUT, COMPACTION, GRANT, CHECKPOINT, HEADER = 4, 7, 8, 11, 100 -- fields of etcdserverpb.InternalRaftRequest
 
 local function request(kind, ...)
 	return protobuf.field(kind, protobuf.encode(...)) .. protobuf.field(HEADER, protobuf.encode(1))
@@ -177,10 +177,11 @@ describe("a scratch etcd", function()
 
 	world.it("expires no lease, and accepts entries after elections have timed out", function(w)
 		local etcd = source(w, world.etcd)
-		assert(etcd.call("lease/grant", { ID = "1", TTL = "1" }))
-		w:stop "a"
+		-- The source could expire a lease of one second before it has stopped.
+		local granting <close> = assert(scratch_etcd.start(etcd.snapshot(), w.root .. "/granting", etcd.binary))
+		assert(granting:send { request(GRANT, 1, 1) })
 		local dir = w.root .. "/scratch"
-		local scratch <close> = assert(scratch_etcd.start(datadir.at(w:machine("a").data).database, dir, etcd.binary))
+		local scratch <close> = assert(scratch_etcd.start(assert(granting:finish()), dir, etcd.binary))
 		assert(scratch:send { request(PUT, "k", "v", 1) })
 		assert.equal(2, scratch:revision())
 		world.wait(function()

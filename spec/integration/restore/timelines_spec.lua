@@ -164,7 +164,7 @@ describe("a member of a replaced cluster", function()
 		for name in ("a b"):gmatch "%S" do kept.keep(w, name) end
 		for name in ("a b"):gmatch "%S" do
 			assert.matches("--rejoin --yes", kept.person(w, name), 1, true)
-			assert.is_nil(kept.child(w, name))
+			assert.not_matches("info: starting ", w.machines[name].run:log())
 		end
 		for name in ("a b"):gmatch "%S" do command(w, name, 0, "recover", "--rejoin", "--yes") end
 		assert.equal(id, w:converge "a b d")
