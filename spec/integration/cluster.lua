@@ -55,6 +55,12 @@ function cluster.status(base, tls)
 	return call(base, "/v3/maintenance/status", {}, tls, PATIENCE)
 end
 
+--- The cluster version as this etcd reports it, such as "3.4.0", or nil if it has none or does not respond.
+function cluster.version(base, tls)
+	local response = http.request { url = base .. "/version", timeout = 3, tls = tls }
+	return response and response.body:match '"etcdcluster":%s*"([%d.]+)"'
+end
+
 function cluster.healthy(base, tls)
 	local response = http.request { url = base .. "/health", timeout = 3, tls = tls }
 	return response ~= nil and response.status == 200

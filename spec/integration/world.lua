@@ -511,6 +511,25 @@ function World:converge(names, seconds)
 	end, seconds or 60, "one healthy cluster of " .. names)
 end
 
+--- Waits until a new cluster has its members' version. If one started after the first election, it is 3.0 for up to 4 s.
+function World:await_cluster_version(names)
+	for name in names:gmatch "%S+" do
+		world.wait(function()
+			local version = cluster.version(self:client(name), self.tls)
+			return version and version ~= "3.0.0", version
+		end, 30, name .. " knows the cluster version")
+	end
+end
+
+--- Runs the bootstrap on these nodes without starting etcd, so that none of them sees a cluster with quorum.
+function World:configure_all(names)
+	self:boot_all(names, { "--no-exec" })
+	for name in names:gmatch "%S+" do
+		local run = self.machines[name].run
+		assert.equal(0, run:exit(), run:log())
+	end
+end
+
 --- Founds a cluster of these and waits for it.
 function World:founded(names, list)
 	local entries = list or {}
@@ -519,7 +538,9 @@ function World:founded(names, list)
 	end
 	self:list(entries)
 	self:boot_all(names)
-	return self:converge(names)
+	local id = self:converge(names)
+	self:await_cluster_version(names)
+	return id
 end
 
 -- The end of a world ------------------------------------------------------------------------------

@@ -65,8 +65,8 @@ describe("first start", function()
 
 	-- Each is told its founding by the output of its run, since none would begin it while another's etcd is killed.
 	world.it("W1 all three founders are killed before they have an entry", function(w)
-		w:founded "a b c"
-		for name in ("abc"):gmatch "." do w:kill(name) end
+		w:list { "a", "b", "c" }
+		w:configure_all "a b c"
 		for name in ("abc"):gmatch "." do
 			local data = w.machines[name].data
 			world.succeed("rm", "-r", data)

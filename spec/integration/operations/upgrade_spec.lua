@@ -301,7 +301,11 @@ describe("an upgrade", function()
 	world.it("can be taken back one machine at a time, and nobody joins or is upgraded meanwhile", function(w)
 		if missing then busted.pending(missing) end
 		w:list { "a", "b", "c" }
-		local id = kept(w, "a b c", 4)
+		want(w, 4, 0) -- with `upgrade`, a node that bootstraps after the first election would start the older etcd
+		for name in ("a b c"):gmatch "%S" do keep(w, name) end
+		local id = w:converge "a b c"
+		w:await_cluster_version "a b c"
+		reload(w, "a b c", 4)
 		w:must_put("a", "k", "v")
 		local writing = writer(w)
 		assert(cluster.call(w:client "a", "/v3/maintenance/downgrade", { action = "ENABLE", version = "3.6.0" }, nil, 20))

@@ -117,6 +117,7 @@ describe("evicting", function()
 		end
 		w:founded "a b c"
 		w:kill "c"
+		w:must_work "a" -- the grace period begins only with a leader, which c may have been
 		w:list { "a", "b", { "c", state = "dead" }, "d" }
 		stays()
 		later(300)

@@ -17,6 +17,14 @@ local function shared(before, after)
 	return count
 end
 
+-- Returns a's member list once it has the member that was just added. As a follower, a applies that after the leader.
+local function with_unstarted(w)
+	return world.wait(function()
+		local seen = w:members "a"
+		return seen and seen.by[""] and seen
+	end, 20, "a lists an unstarted member")
+end
+
 describe("joining", function()
 	world.it("J1 replacement: one removal, one addition, the data readable", function(w)
 		w:founded "a b c"
@@ -56,7 +64,7 @@ describe("joining", function()
 		w:list { "a", "b", { "c", state = "dead" }, "d" }
 		assert.equal(0, (w:ends("d", { "--no-exec" })))
 		assert.is_true(w:claimed "d")
-		local before = w:members "a"
+		local before = with_unstarted(w)
 		assert.equal(1, before.waiting)
 		w:boot "d"
 		w:converge "a b d"
@@ -211,7 +219,7 @@ describe("joining", function()
 		w:list { "a", "b", "d" }
 		w.policy.finish = "true"
 		assert.equal(0, (w:ends("d", { "--no-exec" })))
-		next_gets_in(w, w:members("a").by[""].id)
+		next_gets_in(w, with_unstarted(w).by[""].id)
 	end)
 
 	world.it("J10 a learner that had started, its machine dead: the next joiner gets in", function(w)

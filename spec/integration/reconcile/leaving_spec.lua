@@ -3,6 +3,7 @@
 
 local assert = require "luassert"
 local json = require "core.json"
+local kept = require "spec.integration.kept"
 local world = require "spec.integration.world"
 
 -- Leaves, and says how it ended.
@@ -67,16 +68,18 @@ describe("leaving", function()
 
 	world.it("nobody leaves two others of which one is down, or a cluster without quorum", function(w)
 		w:founded "a b c"
-		w:stop "b"
-		local code, log = leave(w, "c", { "--timeout", "1.5" })
+		local leader = w:leader "a b c" -- it would spend the timeout on the transfer of its leadership
+		local down, leaving = table.unpack(kept.others("a b c", leader))
+		w:stop(down)
+		local code, log = leave(w, leaving, { "--timeout", "1.5" })
 		assert.equal(4, code, log)
 		assert.is_truthy(log:find("cluster %x+ would have only 1 healthy voter out of 2, and quorum needs 2; [^\n]* %[quorum%-after%]\n"), log)
-		assert.equal("a b c", w:members("a").names)
-		w:stop "a"
-		code, log = leave(w, "c", { "--timeout", "1.5" })
+		assert.equal("a b c", w:members(leader).names)
+		w:stop(leader)
+		code, log = leave(w, leaving, { "--timeout", "1.5" })
 		assert.equal(3, code, log)
 		assert.is_truthy(log:find("wait: cannot leave: no cluster with quorum", 1, true), log)
-		w:boot_all "a b"
+		w:boot_all(leader .. " " .. down)
 		w:converge "a b c"
 	end)
 

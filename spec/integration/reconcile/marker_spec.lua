@@ -69,15 +69,17 @@ end
 describe("a marker", function()
 	world.it("is reserved once, confirmed by finish, and tells machines that all are new", function(w)
 		marked(w)
-		local id = w:founded "a b c"
-		local m = kept(w)
-		assert.same({ id, false, 3 }, { m.cluster_id, m.confirmed, #m.list })
+		w:list { "a", "b", "c" }
+		w:configure_all "a b c" -- a run that sees the others' quorum would confirm the marker
 		local reserved = 0
 		for name in ("a b c"):gmatch "%S" do
 			local _, n = w.machines[name].run:log():gsub("wrote the bootstrap marker for new cluster", "")
 			reserved = reserved + n
+			w:process(name, { world.etcd, "--logger=zap", env = w:env(name) })
 		end
 		assert.equal(1, reserved)
+		local id, m = w:converge "a b c", kept(w)
+		assert.same({ id, false, 3 }, { m.cluster_id, m.confirmed, #m.list })
 		assert.equal(0, (beside(w, "b", "finish")))
 		m.confirmed = true
 		assert.same(m, kept(w))

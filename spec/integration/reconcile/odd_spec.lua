@@ -68,6 +68,7 @@ describe("odd members", function()
 		assert.matches("have the same peer URL http://localhost:3999", run:log())
 		w:kill "c"
 		w:wipe "c"
+		for _, name in ipairs { "a", "b" } do w:must_work(name) end -- c may have been the leader
 		local ids = w:members("a").ids
 		local code, refused = w:ends("c", { "--timeout", "3" })
 		assert.equal(4, code, refused:log())

@@ -87,11 +87,11 @@ describe("supervise", function()
 		local run = w:boot("a", { verb = "supervise", wrap = { "unshare", "-pf", "--kill-child", "--mount-proc" },
 			policy = { keep = "{ interval = 0.5, listen = false }", exec = exec:format(world.etcd) } })
 		w:converge "a"
+		local inner = kept.child(w, "a")
 		world.wait(function()
-			local all = assert(proc.run { "ps", "-eo", "stat,args", timeout = 5 }).stdout
-			return not all:find "\nZ[^\n]*sleep"
+			local children = world.succeed("ps", "--ppid", tostring(inner), "-o", "stat,args")
+			return not children:find "\nZ[^\n]*sleep", children
 		end, 5, "no zombie is left")
-		local inner = world.read(("/proc/%d/task/%d/children"):format(run.pid, run.pid)):match "%d+"
 		kept.kill(inner, "TERM")
 		assert.equal(0, run:exit(20))
 	end)
