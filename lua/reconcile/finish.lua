@@ -125,16 +125,19 @@ local function apart(f, probe)
 				:format(f.data_dir.path or "DATA_DIR") })
 end
 
--- A starting etcd responds to clients only once it has had quorum. Just after losing it, etcd does not respond either.
+-- A starting etcd responds to clients only once it has had quorum. Just after losing it, etcd does not respond either,
+-- but its members show the loss: starting one took quorum, and too few of them respond to elect a leader.
 local function lack_of_quorum(f, probe, established)
-	if not established and (founding(f, probe) or not probe.serving) then return "has no quorum yet" end
 	local voters, unreachable = facts.voters { members = probe.members or {} }, {}
 	for _, member in ipairs(voters) do
 		local name = member.name ~= "" and member.name or plan.who(member)
 		if facts.silent(member, f.probes) then table.insert(unreachable, name) end
 	end
+	local needed = facts.majority(#voters)
+	local lost = probe.serving or tables.find(voters, "started", true) and #voters - #unreachable < needed
+	if not established and (founding(f, probe) or not lost) then return "has no quorum yet" end
 	table.sort(unreachable)
-	return ("has lost quorum: %d of its %s must run%s"):format(facts.majority(#voters), plan.count(#voters, "voter"),
+	return ("has lost quorum: %d of its %s must run%s"):format(needed, plan.count(#voters, "voter"),
 		unreachable[1] and "; unreachable: " .. table.concat(unreachable, ", ") or "")
 end
 

@@ -101,7 +101,7 @@ describe("finish", function()
 
 	it("says where the other members look for this machine's etcd in vain", function()
 		local f = seen({ a = "no-quorum" }, ABC)
-		assert.matches("no quorum yet$", finish.decide(f).reason)
+		assert.matches("unreachable: b, c$", finish.decide(f).reason)
 		f.me = { name = "a", peer_urls = { "https://127.9.0.1:2380" }, addresses = { "127.9.0.1" } }
 		f.probes.a.peer_url = f.me.peer_urls[1]
 		local plan = finish.decide(f)
@@ -110,8 +110,26 @@ describe("finish", function()
 	end)
 
 	it("says that quorum is lost if this etcd has had it, even while its client port does not respond", function()
-		assert.matches("has lost quorum", finish.decide(seen({ a = "no-quorum" }, ABC), { established = true }).reason)
+		local f = seen({ a = "no-quorum", b = "no-quorum" }, ABC)
+		assert.matches("has lost quorum", finish.decide(f, { established = true }).reason)
 	end)
+
+	it("says that quorum is lost if the cluster has had it, and too few voters respond to regain it", function()
+		for _, f in ipairs { seen({ a = "no-quorum", b = "refused" }, ABC), used(seen({ a = "founding" }, ABC)) } do
+			assert.matches("has lost quorum: 2 of its 3 voters must run; unreachable: b, c$", finish.decide(f).reason)
+		end
+	end)
+
+	for what, f in pairs {
+		["a bootstrap"] = seen({ a = "founding" }, UNSTARTED),
+		["the first start of a restored cluster"] = used(seen({ a = "no-quorum" }, UNSTARTED)),
+		["the election after a majority has restarted"] = used(seen({ a = "no-quorum", b = "no-quorum" }, ABC)),
+		["the restart of the only member"] = used(seen({ a = "no-quorum" }, members "a")),
+	} do
+		it("does not say that quorum is lost during " .. what, function()
+			assert.matches("has no quorum yet$", finish.decide(f).reason)
+		end)
+	end
 
 	it("says why no etcd is seen here", function()
 		local function why(f) return finish.decide(f).reason:match "^local etcd is not responding yet: (.*)" end

@@ -119,7 +119,8 @@ describe("keeping", function()
 		w.machines.a.run:says "info: starting etcd"
 		local run = w:beside("a", "finish", { "--timeout", "5" })
 		assert.equal(3, run:exit(30))
-		assert.is_truthy(run:log():find("error: gave up after 5 s: local etcd is running, but cluster %x+ has no quorum yet\n"), run:log())
+		assert.matches("error: gave up after 5 s: local etcd is running, but cluster %x+ has lost quorum: 2 of its 3 voters must run; "
+			.. "unreachable: b, c\n", run:log())
 		w:boot_all "b c"
 		w:converge "a b c"
 	end)
