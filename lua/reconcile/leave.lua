@@ -48,8 +48,8 @@ local function without_data(f)
 		if facts.is_mine(member, f.me, f.data_dir.claim) then
 			if f.data_dir.state == "hidden" then
 				return plan.of("fail", ("cannot leave: the local member ID is unknown, because etcd is stopped and the policy "
-					.. "has `etcd.data_dir = false`. Start etcd and retry. If etcd cannot start, remove %s with `etcdctl "
-					.. "member remove`"):format(plan.who(member)))
+					.. "has `etcd.data_dir = false`. Start etcd and retry. If etcd cannot start, set that key to etcd's data "
+					.. "directory and retry, or terminate this instance so that %s can be evicted"):format(plan.who(member)))
 			end
 			return plan.of("remove", ("removing this node's member %s, whose data directory is empty")
 				:format(plan.who(member)), { member = member.id, own = true })

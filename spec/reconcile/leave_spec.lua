@@ -68,6 +68,12 @@ describe("leave", function()
 		end
 	end)
 
+	it("advises a way through the safety gate if the data directory is hidden", function()
+		local reason = leave.decide(seen("ab", "abc", { data_dir = HIDDEN })).reason
+		assert.matches("set that key to etcd's data directory and retry", reason, 1, true)
+		assert.not_matches("etcdctl", reason)
+	end)
+
 	it("ends with 5 where two clusters have quorum", function()
 		local f = seen("ab", "abc")
 		f.probes.x = { key = "x", peer_url = url "x", verdict = "quorum", cluster_id = "7", member_id = "9", members = members "x", why = "" }
