@@ -76,6 +76,8 @@
 ---@field verdict "quorum"|"learner"|"no-quorum"|"founding"|"waiting"|"refused"|"unknown"
 ---@field why string           reason, a sentence part; "" where the verdict says all
 ---@field code Code?           of an "unknown": what kind of failure, the gravest of both ports (tls, auth, http, parse before timeout)
+---@field peer_connect_error Code?  with verdict "unknown" or "no-quorum": why no TCP connection to that port was made
+---@field client_connect_error Code?
 ---@field login boolean?      etcd is up and wants a login, or a newer one
 ---@field serving boolean?    with verdict "no-quorum": the client port responds
 ---@field stalled boolean?    with verdict "unknown": the peer port failed, and the client port accepts but never responds

@@ -45,19 +45,11 @@ function causes.of_host(host, f, add)
 	end
 end
 
-local FAILURES = {
-	["connection refused"] = "refused", ["connection timed out"] = "dropped", ["no route to host"] = "dropped",
-	["connection failed"] = "dropped",
-}
+local FAILURES = { refused = "refused", timeout = "dropped", unreachable = "dropped" }
 
--- Returns how connecting to the "peer" or the "client" port failed. Only the probe's reason tells the ports apart.
+-- Returns how connecting to the "peer" or the "client" port failed.
 local function failure(probe, kind)
-	if probe.verdict == "refused" then return "refused" end
-	local why = probe.why or ""
-	local reason = why:match(kind .. " port %S+ and client port %S+: (.*)") or why:match(kind .. " port %S+: (.*)") or ""
-	for start, how in pairs(FAILURES) do
-		if reason:sub(1, #start) == start then return how end
-	end
+	return probe.verdict == "refused" and "refused" or FAILURES[probe[kind .. "_connect_error"]]
 end
 
 ---Returns whether most voters run, but respond only on their peer ports. Quorum shows only on the client port.

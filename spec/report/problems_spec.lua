@@ -110,8 +110,8 @@ local function first_boot(probe, host)
 	return text_of(conclude.facts(f), { plan = steady.decide(f), host = host })
 end
 
-local function failed(code, why)
-	return build.probe("b", "unknown", { code = code, why = why:gsub("%u+", { PEER = build.url "b", CLIENT = build.client "b" }) .. "" })
+local function failed(peer, client)
+	return build.probe("b", "unknown", { code = peer or client, peer_connect_error = peer, client_connect_error = client })
 end
 
 describe("the list of problems", function()
@@ -152,12 +152,9 @@ describe("the list of problems", function()
 
 	for name, case in pairs {
 		["rejects both ports"] = { build.probe("b", "refused"), "ports 2379 and 2380 of i-b are refused" },
-		["drops both ports"] = { failed("timeout", "peer port PEER and client port CLIENT: connection timed out after 1 s"),
-			"ports 2379 and 2380 of i-b do not get through" },
-		["prohibits both ports"] = { failed("unreachable", "peer port PEER and client port CLIENT: no route to host"),
-			"ports 2379 and 2380 of i-b do not get through" },
-		["drops the peer port"] = { failed("timeout", "peer port PEER: connection timed out after 1 s; client port CLIENT: connection refused"),
-			"port 2380 of i-b do not get through" },
+		["drops both ports"] = { failed("timeout", "timeout"), "ports 2379 and 2380 of i-b do not get through" },
+		["prohibits both ports"] = { failed("unreachable", "unreachable"), "ports 2379 and 2380 of i-b do not get through" },
+		["drops the peer port"] = { failed("timeout", "refused"), "port 2380 of i-b do not get through" },
 	} do
 		it("names the ports if a firewall " .. name .. " at first boot", function()
 			local text = first_boot(case[1])
@@ -167,26 +164,30 @@ describe("the list of problems", function()
 	end
 
 	it("names a client port that is blocked in a running cluster, but blames no firewall for a stopped member", function()
-		for reason, result in pairs { ["connection refused"] = "are refused", ["connection timed out after 1 s"] = "do not get through" } do
-			local f = seen("abc", { b = failed("timeout", "client port CLIENT: " .. reason) })
+		for code, result in pairs { refused = "are refused", timeout = "do not get through" } do
+			local f = seen("abc", { b = failed(nil, code) })
 			assert.matches("connections to port 2379 of i-b " .. result, text_of(f, {}), 1, true)
 		end
 		assert.same({ "warning member-down" }, causes_of(seen("abc", { b = "refused" }), {}))
 	end)
 
+	it("blames no firewall if this node cannot open a socket", function()
+		assert.not_matches("firewall", first_boot(failed("io", "io")))
+	end)
+
 	it("names a blocked client port before its effect, also on this node", function()
 		for name in ("ab"):gmatch "." do
-			local probe = build.probe(name, "unknown", { cluster_id = build.CLUSTER, why = "client port " .. build.client(name) .. ": connection refused" })
+			local probe = build.probe(name, "unknown", { cluster_id = build.CLUSTER, client_connect_error = "refused" })
 			assert.same({ "warning port-filtered", "warning member-down" }, causes_of(seen("abc", { [name] = probe }), {}))
 		end
 	end)
 
 	it("does not report lost quorum if only the client ports are blocked", function()
-		for verdict, reason in pairs { unknown = "connection refused", ["no-quorum"] = "connection timed out after 1 s" } do
+		for verdict, code in pairs { unknown = "refused", ["no-quorum"] = "timeout" } do
 			local probes = {}
 			for name in ("abc"):gmatch "." do
 				probes[name] = build.probe(name, verdict, { cluster_id = build.CLUSTER, members = build.members "abc",
-					why = ("client port %s: %s"):format(build.client(name), reason) })
+					client_connect_error = code })
 			end
 			assert.same({ "critical probe-failed", "warning port-filtered" }, causes_of(seen("abc", probes), {}))
 			for _, change in ipairs { { a = "no-quorum", b = probes.b, c = probes.c }, { a = "refused", b = "refused", c = probes.c } } do

@@ -42,7 +42,7 @@ struct line {
 	enum question question;
 	enum outcome outcome;
 	bool queued;
-	const char *code;
+	const char *code, *connect_error; /* the second only if no connection was made */
 	char why[600];
 };
 

@@ -134,6 +134,9 @@ static void explain(struct line *l)
 	enum outcome outcome = FAILED;
 
 	l->code = http_explain(x, l->why, sizeof l->why);
+	if (x->result == CURLE_COULDNT_CONNECT ||
+	    (x->result == CURLE_OPERATION_TIMEDOUT && x->sockets && !x->connected))
+		l->connect_error = l->code;
 	if (x->result == CURLE_COULDNT_CONNECT && x->os_errno == ECONNREFUSED && x->sockets == 1)
 		outcome = REFUSED;
 	else if (x->result == CURLE_OPERATION_TIMEDOUT && x->connected && !x->head.n)

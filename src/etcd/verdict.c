@@ -151,10 +151,13 @@ static void report_probe(lua_State *L, struct target *t)
 	bool client = t->listed && (unknown || strcmp(verdict, "quorum") == 0);
 
 	set(L, "verdict", verdict);
-	if (unknown || strcmp(verdict, "no-quorum") == 0)
+	if (unknown || strcmp(verdict, "no-quorum") == 0) {
+		set(L, "peer_connect_error", t->peer.connect_error);
+		set(L, "client_connect_error", t->client.connect_error);
 		push_why(L, t);
-	else
+	} else {
 		lua_pushliteral(L, "");
+	}
 	lua_setfield(L, -2, "why");
 	set(L, "code", unknown ? gravest(t) : NULL);
 	set_flag(L, "healthy", unknown && t->healthy && t->peer_listed && !t->listed);
