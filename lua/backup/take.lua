@@ -78,8 +78,10 @@ local function upload(job, via, status, file)
 	if hash == "sha256" then encoded:add(hash) end
 	encoded:prefetch()
 	local ok
-	ok, message, code = note_full(job, settings.to.put(file, encoded:reader()))
-	if not ok then return nil, message, code end
+	ok, message, code = settings.to.put(file, encoded:reader())
+	-- The store quotes the error of the stream, and an encrypt command may have filled another disk.
+	if not ok and encoded.failure and encoded.code ~= "cancelled" then return nil, message, code end
+	if not ok then return note_full(job, nil, message, code) end
 	if encoded.complete then return encoded:totals(hash) end
 	message = encoded.failure or ("the custom store's put function returned before the end of the snapshot; fix put to "
 		.. "read until its reader returns nil")

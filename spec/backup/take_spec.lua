@@ -161,6 +161,25 @@ describe("a backup", function()
 		end)
 	end
 
+	it("deletes nothing if the store only quotes an encrypt command that has run out of space", function()
+		for name, text in pairs(stored.place { "ff 3 1", "ff 4 2" }.files) do to.files[name] = text end
+		to.put = function(_, read) return nil, "upload failed: " .. select(2, stored.read_all(read)), "io" end
+		local encrypt = { "sh", "-c", "echo No space left on device >&2; exit 1" }
+		local _, message = quietly("take", { to = to, every = 3600, window = 86400, keep = 2, encrypt = encrypt }, via, f.cluster)
+		assert.matches("upload failed: backup.encrypt.*No space left", message)
+		assert.same({ "ff 3", "ff 4" }, names())
+	end)
+
+	it("makes room if a full store has closed the snapshot's stream", function()
+		for name, text in pairs(stored.place { "ff 3 1", "ff 4 2" }.files) do to.files[name] = text end
+		to.put = function(_, read)
+			stream.from(read):close()
+			return nil, "No space left on device", "io"
+		end
+		quietly("take", { to = to, every = 3600, window = 86400, keep = 2 }, via, f.cluster)
+		assert.same({ "ff 4" }, names())
+	end)
+
 	it("takes the place of the oldest points of the WAL archive in a full store", function()
 		local store = archive_store.new()
 		for index = 0, 500, 100 do store:snapshot(index) end
