@@ -16,6 +16,8 @@ local tables = require "util.tables"
 
 local rollback = {}
 
+local UNDO = "To restore the writes that it discarded, run `etcd-bootstrap restore %s`"
+
 ---@class RestoreTargetRecord  What an operator restored. Empty for the newest data.
 ---@field revision integer?
 ---@field index integer?  in the WAL archive of the record's `source`; nil for that snapshot alone, or a file
@@ -70,12 +72,14 @@ local function follows(history, cluster, newest)
 end
 
 -- Returns an operator's last restore, among those without a backup. One of the newest data counts from its first node.
+---@param lost string?  a cluster whose backups are unusable
 ---@return TimelineRecord?
-local function last_restore(history, newest)
+local function last_restore(history, newest, lost)
 	local last
 	for _, cluster in ipairs(ancestry.sorted_clusters(history)) do
 		local record = cluster.record
-		local counts = record and rollback.is_manual(record) and not record.drill and not order.newest_of(cluster)
+		local counts = record and rollback.is_manual(record) and not record.drill
+			and (cluster.id == lost or not order.newest_of(cluster))
 			and (is_complete(cluster) or not target_of(record).revision) and follows(history, cluster, newest)
 			and not forks.is_ended(history, cluster.id)
 		if record and counts and (not last or record.first_revision > last.first_revision) then last = record end
@@ -140,8 +144,7 @@ end
 
 local function undo(history, newest)
 	local base, position = points.newest(history, newest)
-	return ("To restore the writes that it discarded, run `etcd-bootstrap restore %s`")
-		:format(points.arguments(base or newest, position))
+	return UNDO:format(points.arguments(base or newest, position))
 end
 
 local function refusal(store, history, record, newest, cause)
@@ -167,6 +170,21 @@ function rollback.find(store, history, newest)
 	if not backup then return nil, ("%s, but %s"):format(summary, refusal(store, history, record, newest, point)) end
 	return { cluster_id = record.cluster_id, backup = backup, point = point, target = target_of(record), summary = summary,
 		undo = undo(history, newest) }
+end
+
+---Returns advice for a refusal, if the newest point that is left has writes that a recorded rollback discarded.
+---@param history History
+---@param base Stored  with `position`, that point; see points.newest
+---@param position {index: integer}?
+---@param unusable Stored?  the backup that was refused
+---@return string?
+function rollback.advice(history, base, position, unusable)
+	local record = last_restore(history, base, unusable and unusable.cluster_id)
+	local target = record and record.target or {}
+	local source = target.revision and discards_writes(history, record, base) and source_of(history, record)
+	if not source or source == unusable or not order.is_good(source) then return nil end
+	return ("To keep the rollback to revision %d, run `etcd-bootstrap restore %s`. %s"):format(target.revision,
+		points.arguments(source, target.index and { index = target.index }), UNDO:format(points.arguments(base, position)))
 end
 
 ---Returns the point of a recorded rollback that has an identity; see points.identified.

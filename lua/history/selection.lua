@@ -3,6 +3,7 @@
 local backups = require "history.backups"
 local log = require "core.log"
 local points = require "history.points"
+local rollback = require "history.rollback"
 local tables = require "util.tables"
 local timelines = require "history.timelines"
 
@@ -48,6 +49,11 @@ function selection.fork(store, heads)
 		:format(#heads, store.what, selection.summary(heads))
 end
 
+-- Returns advice for a result of points.newest, or nil if that is a snapshot alone and undoes no rollback.
+local function advice(history, base, position, unusable)
+	return base and (rollback.advice(history, base, position, unusable) or position and points.fallback(base, position))
+end
+
 ---Adds to the error of a damaged backup the newest point that an operator could restore instead.
 ---@param history History
 ---@param name string  of the damaged backup
@@ -57,7 +63,8 @@ function selection.damaged(history, name, message)
 	local damaged, fallback = tables.find(history.backups, "name", name), nil
 	local base, position
 	if damaged then base, position = points.newest(history, damaged, damaged) end
-	if base and position then return ("%s. %s"):format(message, points.fallback(base, position)) end
+	local instead = advice(history, base, position, damaged)
+	if instead then return ("%s. %s"):format(message, instead) end
 	for _, backup in ipairs(history.backups) do
 		if backup.name == name then break end
 		fallback = backup.whole and backup.meta and not backup.corrupt and backup.name or fallback
@@ -87,7 +94,8 @@ local function incomplete(store, history, backup)
 	local message = ("backup %s is incomplete: its .db or .json file is missing from %s"):format(backup.name, store.what)
 	local known, base, position = backup.json and backup or timelines.last_good(history, backup.cluster_id), nil, nil
 	if known then base, position = points.newest(history, known) end
-	if base and position then return ("%s. %s"):format(message, points.fallback(base, position)) end
+	local instead = advice(history, base, position, backup)
+	if instead then return ("%s. %s"):format(message, instead) end
 	return message .. "; choose another from `etcd-bootstrap backup --list`"
 end
 
@@ -151,7 +159,8 @@ local function lacking(store, history, backup, known)
 	local message = ("%s lacks the newest backup that this node knows of (%s). Copy it back if you can"):format(store.what,
 		known.name or os.date("!taken at %Y%m%dT%H%M%SZ", known.taken))
 	local base, position = points.newest(history, backup)
-	if base and position then return ("%s. %s"):format(message, points.fallback(base, position)) end
+	local instead = advice(history, base, position)
+	if instead then return ("%s. %s"):format(message, instead) end
 	return ("%s. Otherwise, restore %s by name, which loses the newer writes"):format(message, (base or backup).name)
 end
 

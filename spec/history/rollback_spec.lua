@@ -5,6 +5,7 @@ local common = require "cli.backup_common"
 local points = require "history.points"
 local rollback = require "history.rollback"
 local scratch = require "spec.support.scratch"
+local selection = require "history.selection"
 local states = require "etcd.storage.state"
 
 describe("`latest` after a restore whose cluster took no backup", function()
@@ -213,6 +214,44 @@ describe("`latest` after a restore whose cluster took no backup", function()
 		restore(first, { revision = 0 })
 		store.files[first .. ".db"] = nil
 		assert.matches("records a rollback to revision 0.* is missing or damaged.*%-%-to%-index 150", latest())
+	end)
+
+	describe("that can be restored", function()
+		local function back_up(id) return store:snapshot(5, { cluster = id, revision = 3000000000, at = 200 }) end
+		local function advice(kept)
+			return ("To keep the rollback to revision %s`. To restore the writes that it discarded, run `etcd-bootstrap "
+				.. "restore %s --to-index 150`"):format(kept, second)
+		end
+
+		it("is refused with the recorded point, however that backup was lost", function()
+			local id = restore(first, { revision = 55, index = 56 })
+			local name, expected = back_up(id), advice(("55, run `etcd-bootstrap restore %s --to-index 56"):format(first))
+			assert.matches(expected, selection.damaged(store:history(), name, "damaged"), 1, true)
+			store.files[name .. ".db"] = nil
+			assert.matches(expected, latest(), 1, true)
+			assert.matches(expected, select(2, selection.find(store, store:history(), name, { clusters = {} })), 1, true)
+			store.files[name .. ".json"] = nil
+			local node = { clusters = { "ff", id }, last = { name = name, cluster_id = id, taken = 0 } }
+			assert.matches(expected, select(2, selection.latest(store, store:history(), node)), 1, true)
+		end)
+
+		it("is refused with the recorded snapshot, also after an automatic restore of that", function()
+			restore(first, { revision = 0 })
+			local name = back_up(restore(first, nil, 3, 0, { automatic = true }))
+			assert.matches(advice("0, run `etcd-bootstrap restore " .. first),
+				selection.damaged(store:history(), name, "damaged"), 1, true)
+		end)
+
+		it("is refused with the end of the archive if the restore discarded nothing", function()
+			local name = back_up(restore(second, { revision = 150, index = 150 }))
+			assert.matches("^damaged. The last point .* %-%-to%-index 150`$", selection.damaged(store:history(), name, "damaged"))
+		end)
+
+		it("is refused with an older backup of that cluster, if it has one", function()
+			local id = restore(first, { revision = 55, index = 55 })
+			local older, name = back_up(id), store:snapshot(9, { cluster = id, revision = 3000000004, at = 300 })
+			assert.matches("next newest backup, " .. older, selection.damaged(store:history(), name, "damaged"), 1, true)
+		end)
 	end)
 
 	it("is found again by its identity", function()
