@@ -26,4 +26,15 @@ describe("plan", function()
 		f.inventory = nil
 		assert.same({}, plan.waiting_for(f))
 	end)
+
+	it("advises a node that stopped for an order to rejoin if another cluster than the ordered one has quorum", function()
+		local f = build.facts("c", "abc")
+		f.data_dir, f.successor = { state = "member", cluster_id = "1" }, { id = "2", command = "REJOIN" }
+		f.order = { successor = "2", node = "a", command = "restore", cancel = "CANCEL" }
+		assert.matches("run that again.*CANCEL", plan.replaced(f).advice)
+		f.cluster = { id = "1" }
+		assert.matches("run that again.*CANCEL", plan.replaced(f).advice)
+		f.cluster = { id = "3" }
+		assert.matches("^cluster 3 has quorum.*REJOIN", plan.replaced(f).advice)
+	end)
 end)

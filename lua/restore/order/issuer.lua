@@ -46,7 +46,7 @@ function issuer.alert(run, cluster, member_id)
 	end })
 end
 
----Describes a new order, which takes the place of a pending one. Makes no change.
+---Describes a new order, which takes the place of a pending one, and of this node's unfinished one. Makes no change.
 ---@param run Run
 ---@param f Facts
 ---@param found OrderScope  that scope.refusal has accepted
@@ -61,7 +61,8 @@ function issuer.new(run, f, found, command, successor)
 		limits = pending and tables.copy(pending.limits) or orders.inherited(found.known.order, cluster_id),
 	}
 	order.committed = pending and pending.committed
-	local known = orders.cancel(found.known, { pending and pending.id })
+	local known, own = orders.cancel(found.known, { pending and pending.id }), found.known.order
+	if own and own.id == found.issued and not own.complete then known = orders.cancel(known, { own.id }) end
 	known.order = order
 	return setmetatable({ run = run, facts = f, found = found, order = order, known = known, binding = order.committed },
 		issuer)

@@ -21,10 +21,21 @@ local POLL_INTERVAL, RESPONSE_TIMEOUT = 0.1, 30 -- seconds
 ---@field issued string?  the ID of the last order that this node issued
 ---@field pending Order?  an earlier order that keeps the old cluster stopped
 
+-- Returns whether a cluster is known to have replaced one that responds without quorum, such as on a returning node.
+---@param cluster_id string?
+---@param other Cluster?
+local function has_replaced(f, known, cluster_id, other)
+	if not cluster_id or not other or other.quorum or etcd.hex(other.id) == cluster_id then return false end
+	local order = known.order
+	local limits = order and (order.cluster_id == cluster_id or order.successor == cluster_id) and order.limits or {}
+	return limits[etcd.hex(other.id)] ~= nil or tables.contains((f.ancestry or {})[etcd.decimal(cluster_id)], other.id)
+end
+
 -- A cluster that responds counts before the one on this node's disk, which it may have replaced.
-local function old_cluster(run, f)
+local function old_cluster(run, f, known)
 	local own = order_file.cluster(run.state, f.data_dir)
-	local seen = f.cluster or own and tables.find(f.clusters, "id", etcd.decimal(own)) or f.clusters[1]
+	local seen = f.cluster or own and tables.find(f.clusters, "id", etcd.decimal(own))
+	for _, cluster in ipairs(f.clusters) do seen = seen or not has_replaced(f, known, own, cluster) and cluster or nil end
 	return seen and etcd.hex(seen.id) or own, seen
 end
 
@@ -63,10 +74,13 @@ function scope.update(node, response)
 	end
 end
 
-local function examine(run, f, node)
+local function examine(run, f, node, known, cluster_id)
 	local probe = clusters.probe_at(f, node.peer_url)
+	local other = not f.cluster and probe and probe.cluster_id and tables.find(f.clusters, "id", probe.cluster_id) or nil
 	if node.mine then
 		node.state = f.data_dir.state == "empty" and "empty" or f.me.running and "running" or "stopped"
+	elseif has_replaced(f, known, cluster_id, other) then
+		node.state, node.voter = "stopped", false -- it has no data of the old cluster, and ignores the order
 	elseif probe and probe.cluster_id then
 		node.state = "running"
 	elseif probe and (probe.verdict == "waiting" or exchange.may_serve(probe)) then
@@ -80,10 +94,10 @@ end
 ---@param f Facts
 ---@return OrderScope
 function scope.of(run, f)
-	local cluster_id, seen = old_cluster(run, f)
 	local known, issued = order_file.read(run.state)
+	local cluster_id, seen = old_cluster(run, f, known)
 	local nodes = candidates(run, f, cluster_id, seen)
-	task.map(nodes, function(node) return examine(run, f, node) end)
+	task.map(nodes, function(node) return examine(run, f, node, known, cluster_id) end)
 	local stored = f.cluster and exchange.read(run, f.cluster, "orders")
 	for _, node in ipairs(nodes) do known = orders.cancel(known, node.response and node.response.cancelled or {}) end
 	known = orders.cancel(known, stored and stored.cancelled or {})
@@ -158,11 +172,22 @@ end
 local function other_cluster(f, found)
 	local old = found.cluster_id and etcd.decimal(found.cluster_id)
 	for _, cluster in ipairs(f.clusters) do
-		local replaced = not cluster.quorum and tables.contains((f.ancestry or {})[old], cluster.id)
+		local replaced = has_replaced(f, found.known, found.cluster_id, cluster)
 			or orders.inherited(found.known.order, found.cluster_id)[etcd.hex(cluster.id)]
 		if cluster.id ~= old and not replaced then
 			return ("clusters %s and %s are both running on the listed nodes; stop the one that the clients do not use")
 				:format(found.cluster_id, etcd.hex(cluster.id))
+		end
+	end
+end
+
+-- A node with the data of a replaced cluster cannot see the one that its interrupted command has stopped.
+local function stopped_unseen(found)
+	local order = not found.cluster and not found.pending and found.known.order
+	for _, node in ipairs(order and order.id == found.issued and not order.complete and found.nodes or {}) do
+		if order and orders.has_stopped(node, order) then
+			return ("an interrupted `%s --cluster` on this node has stopped cluster %s, but this node has other data. Run "
+				.. "`restore --cancel`, and then this command again"):format(order.command, order.cluster_id)
 		end
 	end
 end
@@ -184,7 +209,7 @@ end
 ---@param found OrderScope
 ---@return string? message, boolean? too_few  too few nodes respond, so only the commands for single nodes work
 function scope.refusal(run, f, found)
-	local pending, message = found.pending, local_obstacle(f) or other_cluster(f, found)
+	local pending, message = found.pending, local_obstacle(f) or other_cluster(f, found) or stopped_unseen(found)
 	local stands = pending and scope.stands(found, f, pending)
 	if pending and stands then
 		return ("`%s --cluster` on node %s has not finished, and %s. Run that command again there, or `restore --cancel`")

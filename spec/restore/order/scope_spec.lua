@@ -1,0 +1,89 @@
+-- Which cluster an order replaces if the nodes hold data of several, and what becomes of this node's earlier order.
+-- SPDX-License-Identifier: MIT
+local build = require "spec.support.build"
+local fresh = require "spec.support.fresh"
+local issuer = require "restore.order.issuer"
+local json = require "core.json"
+local order_file = require "history.order_file"
+local orders = require "history.orders"
+local scratch = require "spec.support.scratch"
+local tables = require "util.tables"
+
+local STALE, CURRENT = "1", "2" -- cluster 2 has replaced cluster 1
+
+describe("an order", function()
+	local here, run, served
+	local scope = fresh("restore.order.scope", { ["restore.order.exchange"] = {
+		may_serve = function(probe) return probe.code == "http" end,
+		fetch = function(_, url) return served[url] end,
+	} })
+
+	-- Records an order of node a against the current cluster.
+	local function interrupted(more)
+		local order = build.with({ id = "f", cluster_id = CURRENT, successor = "3", command = "restore", node = "a",
+			peer_url = build.url "a", committed = true, limits = { [STALE] = orders.UNLIMITED, [CURRENT] = orders.UNLIMITED },
+		}, more)
+		here:write("order.json", json.encode { order = order, issued = order.id })
+		return order
+	end
+
+	local function stopped(name, order)
+		served[build.url(name)] = { order = order, cancelled = {}, stopped = {} }
+		return build.probe(name, "unknown", { code = "http" })
+	end
+
+	local function running(name, cluster_id)
+		return build.etcd(name, "member", build.members "abc", cluster_id)
+	end
+
+	-- Returns the facts of node a, whose etcd is down.
+	local function facts(cluster_id, b, c)
+		local f = build.seen { ["i-b"] = b, ["i-c"] = c }
+		f.data_dir = { state = "member", cluster_id = cluster_id }
+		return f
+	end
+
+	before_each(function()
+		here, served = scratch.new(), {}
+		run = { state = { dir = here.dir, recall = function() end } }
+	end)
+
+	after_each(function() here:remove() end)
+
+	it("replaces this node's cluster, not an older one that a returning node runs", function()
+		local f = facts(CURRENT, build.probe("b", "refused"), running("c", STALE))
+		f.ancestry = { [CURRENT] = { STALE } }
+		local found = scope.of(run, f)
+		assert.equal(CURRENT, found.cluster_id)
+		assert.is_nil(scope.refusal(run, f, found))
+		local c = tables.find(found.nodes, "name", "c")
+		assert.same({ false, "stopped" }, { c.voter, c.state }, "c would be waited for")
+	end)
+
+	it("replaces a cluster that responds, unless this node's is known to be younger", function()
+		assert.equal(CURRENT, scope.of(run, facts(STALE, nil, running("c", CURRENT))).cluster_id)
+	end)
+
+	it("takes the place of the interrupted one beside such a returning node, also without a store", function()
+		local order = interrupted()
+		local f = facts(CURRENT, stopped("b", order), running("c", STALE))
+		local found = scope.of(run, f)
+		assert.same({ CURRENT, order }, { found.cluster_id, found.pending })
+		assert.is_nil(scope.refusal(run, f, found))
+	end)
+
+	it("is refused on a node with older data while its peers are stopped for its earlier order", function()
+		local order = interrupted()
+		local f = facts(STALE, stopped("b", order), stopped("c", order))
+		assert.matches("has stopped cluster 2.*restore %-%-cancel", (scope.refusal(run, f, scope.of(run, f))))
+	end)
+
+	it("cancels this node's unfinished order against another cluster, which no other node could", function()
+		local f = facts(STALE, build.probe("b", "refused"), build.probe("c", "refused"))
+		for complete, cancelled in pairs { [false] = { "f" }, [true] = {} } do
+			interrupted { complete = complete, limits = {} }
+			assert(issuer.new(run, f, scope.of(run, f), "restore", "4"):issue())
+			assert.same(cancelled, order_file.read(run.state).cancelled)
+		end
+	end)
+end)
