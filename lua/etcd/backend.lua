@@ -6,7 +6,7 @@ local tasks = require "util.task"
 
 ---@class BackendMetrics
 ---@field quota integer?  bytes
----@field in_use integer?  bytes of the database, without its free pages
+---@field size integer?  bytes of the database, with its free pages, which count against the quota
 ---@field compactions integer?  finished since etcd started
 ---@field defragmenting boolean
 ---@field active_peers table<string, true>?  the members that it is connected to, by hexadecimal ID
@@ -57,7 +57,7 @@ function backend.metrics(via)
 		local text, _, code = request(via, endpoint, { url = endpoint .. "/metrics", method = "GET" })
 		all[endpoint] = {
 			quota = sample(text, "etcd_server_quota_backend_bytes"),
-			in_use = sample(text, "etcd_mvcc_db_total_size_in_use_in_bytes"),
+			size = sample(text, "etcd_mvcc_db_total_size_in_bytes"),
 			compactions = sample(text, "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds_count"),
 			defragmenting = sample(text, "etcd_disk_defrag_inflight") == 1, timed_out = code == "timeout",
 			active_peers = active_peers(text), sent = peer_bytes(text, "sent"),

@@ -102,10 +102,10 @@ local function reserve(self, batch)
 		if self.counts.created > 0 then task.sleep(COMMIT_INTERVAL) end
 		self.allowance = MAX_ALLOWANCE
 		for endpoint, member in pairs(backend.metrics(self.via)) do
-			local free = member.in_use and (member.quota or 0) > 0 and USABLE_QUOTA * member.quota - member.in_use
+			local free = member.size and (member.quota or 0) > 0 and USABLE_QUOTA * member.quota - member.size
 			if free and free < GROWTH * bytes then
 				return nil, ("the database of %s uses %s of its quota of %s, and more keys could raise NOSPACE")
-					:format(endpoint, format_size(member.in_use), format_size(member.quota)), "quota"
+					:format(endpoint, format_size(member.size), format_size(member.quota)), "quota"
 			end
 			self.allowance = math.min(self.allowance, free and free // GROWTH or MAX_ALLOWANCE)
 		end
