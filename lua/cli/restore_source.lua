@@ -84,8 +84,11 @@ local function replayed(run, f, choice, options)
 	if options.etcd and own and not etcd_version.at_least(own, needed) then
 		return nil, ("the WAL archive is from etcd %s; upgrade this node from etcd %s"):format(needed, own), exit.FAILED
 	end
-	local staged, message = replay.stage(run, choice.point,
+	local staged, message, damaged = replay.stage(run, choice.point,
 		{ dir = run.place.path, allow_mismatch = options.allow_mismatch, etcd = options.etcd })
+	if damaged and choice.point.tip then
+		message = selection.damaged(choice.history, choice.point.bases[1].name, message)
+	end
 	if staged then staged, message = restore.disarm(staged) end
 	if staged then staged.chosen = choice.chosen end
 	return staged, message, exit.FAILED

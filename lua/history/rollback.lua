@@ -164,7 +164,7 @@ end
 function rollback.find(store, history, newest)
 	local record = last_restore(history, newest)
 	if not record or not target_of(record).revision or not discards_writes(history, record, newest) then return false end
-	local summary = ("%s records a rollback to revision %d, as cluster %s, which took no backup"):format(store.what,
+	local summary = ("%s records a rollback to revision %d, as cluster %s, which has no backup"):format(store.what,
 		revision_of(history, record), record.cluster_id)
 	local backup, point = point_of(store, history, record)
 	if not backup then return nil, ("%s, but %s"):format(summary, refusal(store, history, record, newest, point)) end

@@ -1,5 +1,7 @@
 -- Resolves a backup name or `latest`. If `latest` could lose data, an operator has to name the backup.
 -- SPDX-License-Identifier: MIT
+local ancestry = require "history.ancestry"
+local archive = require "history.archive"
 local backups = require "history.backups"
 local log = require "core.log"
 local points = require "history.points"
@@ -164,6 +166,18 @@ local function lacking(store, history, backup, known)
 	return ("%s. Otherwise, restore %s by name, which loses the newer writes"):format(message, (base or backup).name)
 end
 
+-- An archive begins after a backup, so a successor that has only an archive has lost its backups.
+local function warn_of_lost_backups(store, history, backup)
+	for _, cluster in ipairs(ancestry.sorted_clusters(history)) do
+		local revision = not cluster.backups[1] and ancestry.covers(cluster, backup) and archive.revision(history, cluster.id)
+		if revision and revision > 0 then
+			log.warn(("%s has the WAL archive of the newer cluster %s up to revision %d, but no complete backup of it, so "
+				.. "`latest` lacks those writes. If you can, copy a backup of that cluster back and restore again")
+				:format(store.what, cluster.id, revision))
+		end
+	end
+end
+
 ---Returns the backup that `latest` stands for, unless an operator has to choose.
 ---@param store BackupStore
 ---@param history History
@@ -189,6 +203,7 @@ function selection.latest(store, history, node, options)
 	if damage and not (backup.meta and options and options.timeline) then
 		return nil, selection.damaged(history, backup.name, damage), "parse"
 	end
+	warn_of_lost_backups(store, history, backup)
 	local final = history.backups[#history.backups]
 	if not timelines.related(history, final.cluster_id, backup.cluster_id) then
 		log.warn(("ignoring the later backup %s, because its cluster is not known to be related to this node's")

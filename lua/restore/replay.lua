@@ -54,6 +54,7 @@ local SPACE = "A replay needs free space for twice the database, plus 128 MiB, p
 ---@field mismatch boolean?  a revision differed from the cluster's
 ---@field warned boolean?
 ---@field undecryptable boolean?  the snapshot
+---@field damaged boolean?  likewise
 ---@field message string?  why the attempt failed
 ---@field code Code?
 
@@ -123,7 +124,8 @@ local function from_base(job)
 	local from, message, code = source.stored(job.settings, base)
 	local staged
 	if from then staged, message, code = restore.download(from, dir) end
-	if not staged then return nil, message, code == "parse" and "conflict" or code end
+	job.damaged = code == "parse"
+	if not staged then return nil, message, job.damaged and "conflict" or code end
 	local result
 	local _ <close> = setmetatable({}, { __close = function()
 		if not result then fs.remove(staged.file) end
@@ -237,7 +239,7 @@ local function from_best_base(policy, point, options, etcd)
 end
 
 ---@param binaries ReplayEtcd[]
----@return StagedSnapshot?, string?
+---@return StagedSnapshot?, string?, boolean? damaged
 local function with_best_etcd(policy, point, options, binaries)
 	local message
 	for i, etcd in ipairs(binaries) do
@@ -245,7 +247,7 @@ local function with_best_etcd(policy, point, options, binaries)
 		local staged, job = from_best_base(policy, point, options, etcd)
 		if staged then return staged end
 		message = i == 1 and job.message or message
-		if not job.mismatch then break end
+		if not job.mismatch then return nil, message, job.damaged and job.base == point.bases[1] end
 	end
 	return nil, message
 end
@@ -254,7 +256,7 @@ end
 ---@param run Run
 ---@param point RestorePoint
 ---@param options ReplayOptions
----@return StagedSnapshot?, string?
+---@return StagedSnapshot?, string?, boolean? damaged  the first base is, and no other could take its place
 function replay.stage(run, point, options)
 	local settings, base = assert(run.policy.backup), point.bases[1]
 	local beyond, reach = find_hole(point, base)
@@ -268,10 +270,10 @@ function replay.stage(run, point, options)
 			.. "revision %d"):format(message, replay_etcd.advice(run.policy, base.meta.archive.version, command_for(point)),
 			point.backup.revision)
 	end
-	local ok, staged
+	local ok, staged, damaged
 	ok, message = etcdutl.check(point.backup.meta.version)
-	if ok then staged, message = with_best_etcd(run.policy, point, options, binaries) end
-	if not staged then return nil, message end
+	if ok then staged, message, damaged = with_best_etcd(run.policy, point, options, binaries) end
+	if not staged then return nil, message, damaged end
 	staged.sha256 = points.identity(point, staged.point.index, staged.point.revision)
 	staged.source.name, staged.source.metadata = point.backup.name, point.backup.meta
 	return staged

@@ -2,7 +2,10 @@
 local archive_store = require "spec.support.archive_store"
 local catalog = require "history.catalog"
 local common = require "cli.backup_common"
+local etcdutl = require "restore.etcdutl"
 local points = require "history.points"
+local replay_etcd = require "restore.replay_etcd"
+local restore_source = require "cli.restore_source"
 local rollback = require "history.rollback"
 local scratch = require "spec.support.scratch"
 local selection = require "history.selection"
@@ -46,6 +49,13 @@ describe("`latest` after a restore whose cluster took no backup", function()
 		local point, logged = latest()
 		assert.equal("0 to 55", point)
 		assert.matches(("`etcd-bootstrap restore %s --to-index 150`"):format(second), logged, 1, true)
+	end)
+
+	it("warns of the writes that it lacks, if the archive shows that the cluster's backups were lost", function()
+		local id = restore(first, { revision = 55, index = 55 })
+		assert.not_matches("lacks", (select(2, latest())))
+		store:chunk(6, 15, { cluster = id, revision = 1000000160, at = 210 })
+		assert.matches("cluster b1 up to revision 1000000160.*lacks those writes", (select(2, latest())))
 	end)
 
 	it("is the recorded snapshot", function()
@@ -233,6 +243,21 @@ describe("`latest` after a restore whose cluster took no backup", function()
 			store.files[name .. ".json"] = nil
 			local node = { clusters = { "ff", id }, last = { name = name, cluster_id = id, taken = 0 } }
 			assert.matches(expected, select(2, selection.latest(store, store:history(), node)), 1, true)
+		end)
+
+		it("is refused with the recorded point if the replay finds that backup damaged", function()
+			local id = restore(first, { revision = 55, index = 56 })
+			back_up(id)
+			store:chunk(6, 15, { cluster = id, revision = 3000000010, at = 210 })
+			local find, check = replay_etcd.find, etcdutl.check
+			finally(function() replay_etcd.find, etcdutl.check = find, check end)
+			replay_etcd.find = function() return { { version = "3.6.0", path = "etcd" } } end
+			etcdutl.check = function() return true end
+			local run, f = { policy = { backup = { to = store } }, place = { path = dir:path "data" },
+				state = states.open(dir:path "state", { readonly = true }) }, { me = {}, data_dir = {} }
+			local choice = assert(restore_source.resolve(run, f, { backup = "latest" }))
+			local _, _, message = scratch.logged(restore_source.stage, run, f, choice, {})
+			assert.matches(advice(("55, run `etcd-bootstrap restore %s --to-index 56"):format(first)), message, 1, true)
 		end)
 
 		it("is refused with the recorded snapshot, also after an automatic restore of that", function()
