@@ -118,7 +118,7 @@ describe("diagnose", function()
 	end)
 
 	it("recommends no recovery if only the client ports are blocked", function()
-		f.probes["i-a"] = build.probe("a", "unknown", { cluster_id = "255", why = "client port " .. build.client "a" .. ": connection refused" })
+		f.probes["i-a"] = build.probe("a", "unknown", { cluster_id = "255", client_connect_error = "refused" })
 		f.clusters = { { id = "255", quorum = false, alarms = {}, members = build.members "a" } }
 		assert.is_nil(examined({ { name = "a" } }).lost)
 	end)
