@@ -417,7 +417,10 @@ local function undo_delete(w)
 	end))
 	assert.not_equal(old, await_cluster(w, a, b, c).cluster_id)
 	assert.equal(original, contents())
-	for _, node in ipairs(nodes) do assert.equal("", node.sh "find /var/lib/etcd /var/lib/etcd.state ! -user etcd") end
+	for _, node in ipairs(nodes) do
+		power_off(node) -- find fails if a temporary file is renamed under it
+		assert.equal("", node.sh "find /var/lib/etcd /var/lib/etcd.state ! -user etcd")
+	end
 end
 
 describe("the runbooks", function()

@@ -73,6 +73,15 @@ local function data_dir(w, name, suffix)
 	return { data_dir = ("%q"):format(w.machines[name].data .. suffix) }
 end
 
+-- Puts a script in etcd's place that waits while the returned file exists.
+local function holding_etcd(w)
+	local path, hold = w.root .. "/holding-etcd", w.root .. "/hold"
+	world.write(path, ('#!/bin/sh\nwhile [ "$1" != --version ] && [ -e %s ]; do sleep 0.1; done\nexec %s "$@"\n'):format(hold, world.etcd))
+	world.succeed("chmod", "+x", path)
+	w.policy.exec = ("{ %q, '--logger=zap' }"):format(path)
+	return hold
+end
+
 local function with_store(w)
 	w.policy.backup = ("{ to = directory { path = %q }, restore = 'auto' }"):format(w.root .. "/store")
 end
@@ -201,11 +210,16 @@ end)
 describe("a wrong data directory", function()
 	world.it("on all nodes loses no write to an automatic restore, and the data can still be moved", function(w)
 		with_store(w)
+		local hold = holding_etcd(w)
 		local id = kept.founded(w, "a b c")
 		back_up(w, "a")
 		w:must_put("a", "key", "after the backup")
 		power_cut(w, "a b c")
-		for name in ("a b c"):gmatch "%S+" do kept.keep(w, name, nil, data_dir(w, name, "-typo")) end
+		world.write(hold, "") -- a node that sees the quorum of the other two would join without its data
+		for name in ("a b c"):gmatch "%S+" do
+			kept.keep(w, name, nil, data_dir(w, name, "-typo")):says "starting etcd as it last ran, because"
+		end
+		assert(os.remove(hold))
 		assert.equal(id, w:converge "a b c")
 		w:must_get("b", "key", "after the backup")
 		await_metric(w, "a", "policy_valid", 0)
