@@ -90,6 +90,13 @@ local function note_probe(node, line)
 	end
 end
 
+-- A node that starts after the others have quorum joins from a wrong data directory. It leaves that directory only if
+-- they have quorum at its next start too, so it needs a restart of its own after one of all nodes.
+local function note_relocation(node, line)
+	node.relocated = node.relocated or line:find "joins without that data"
+	node.needs_restart = node.needs_restart or node.relocated and line:find "starting etcd as it last ran, because"
+end
+
 ---Copies the supervisors' logs to ours, and raises the first violation.
 function Trial:check()
 	for _, node in ipairs(self.fleet.nodes) do
@@ -98,6 +105,7 @@ function Trial:check()
 			self.active_at = task.now()
 			node.complained = node.complained or line:find "^warn" or line:find "^error"
 			node.needs_restart = node.needs_restart or line:find "restart the service" or line:find "a restart of the service"
+			note_relocation(node, line)
 			note_probe(node, line)
 			local slow = node.timed_out or task.now() - (node.slow_at or -math.huge) <= SETTLE_TIMEOUT
 			if line:find "local etcd is hung" and not slow then
@@ -232,7 +240,7 @@ end
 ---@param nodes MistakesNode[]
 function Trial:make(mistake, nodes)
 	for _, node in ipairs(nodes) do
-		node.complained = nil
+		node.complained, node.relocated = nil, nil
 		if mistake.kind == "file" then
 			self.fleet:damage(node, mistake.target, mistake.value)
 		elseif mistake.kind == "etcd" then
