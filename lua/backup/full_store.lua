@@ -1,11 +1,13 @@
--- Makes room in a store that is full, by giving up the oldest points of the WAL archive.
+-- Makes room in a store that is full, by giving up the oldest backup, and the oldest points of the WAL archive.
 --
--- Invariant: the newest restorable point never moves back, and the snapshots that `backup.keep` covers stay. So only
--- what precedes the newest snapshot can give way, and extra snapshots see to it that this is enough for the next one.
+-- Invariant: the newest restorable point never moves back, and the snapshots that `backup.keep` covers stay, except the
+-- one that the next would displace. So only what precedes the newest snapshot can give way, and extra snapshots see to
+-- it that this is enough for the next one.
 -- SPDX-License-Identifier: MIT
 local log = require "core.log"
 local private = require "util.private"
 local retention = require "backup.retention"
+local stream = require "util.stream"
 local tables = require "util.tables"
 local task = require "util.task"
 local timelines = require "history.timelines"
@@ -32,6 +34,29 @@ local function plan_for_first(settings, history, cluster_id, count)
 		if precedes or record.kind == "recovery" then table.insert(files, file) end
 	end
 	return { backups = {}, files = files }
+end
+
+-- Returns nil if the snapshot cannot be read.
+local function is_intact(store, backup)
+	local stored <close> = stream.from(store.get(backup.name .. ".db")):add "sha256"
+	if not stored:drain() then return nil end
+	return assert(stored:totals "sha256").sha256 == backup.meta.sha256
+end
+
+---(waits) Prunes before a backup instead of after it. Returns whether that has deleted something.
+---@param settings BackupSettings
+---@param history History
+---@param newest Stored  the newest good backup, by its metadata; it goes instead of the others if it is damaged
+---@param displace boolean?  see retention.plan
+---@return boolean
+function full_store.prune(settings, history, newest, displace)
+	local plan = retention.plan(history, newest, settings, { displace = displace })
+	local intact = not plan.backups[1] or is_intact(settings.to, newest)
+	if intact == false then
+		log.warn(("backup %s does not match its SHA-256, so it is deleted instead of an older one"):format(newest.name))
+		plan = { backups = { newest }, files = {} }
+	end
+	return intact ~= nil and retention.apply(settings.to, plan)
 end
 
 ---(waits) Deletes the oldest points, but none after the newest snapshot. Returns whether there were any.

@@ -212,8 +212,7 @@ local function make_room(job, options, attempts)
 	local settings, history, id = job.settings, job.history, etcd.hex(job.cluster.id)
 	if not history or job.disputed then return false end
 	local newest = attempts == 1 and timelines.last_good(history, id)
-	local plan = newest and retention.plan(history, newest, settings, { displace = job.full and not job.extra })
-	if plan and retention.apply(settings.to, plan) then return true end
+	if newest and full_store.prune(settings, history, newest, job.full and not job.extra) then return true end
 	return job.full and full_store.shorten(settings, history, id, attempts)
 end
 

@@ -161,6 +161,32 @@ describe("a backup", function()
 		end)
 	end
 
+	it("never gives up the newest intact backup in a full store", function()
+		for seed = 1, 40 do
+			math.randomseed(seed)
+			local keep, intact = math.random(2, 4), nil
+			to = stored.place {}
+			for revision = 1, keep do
+				local backup_name, damaged = stored.name(("ff %d %d"):format(revision, revision)), math.random(2) == 1
+				for name, text in pairs(stored.place { ("ff %d %d"):format(revision, revision) }.files) do to.files[name] = text end
+				if damaged then to.files[backup_name .. ".db"] = stored.TEXT:reverse() else intact = backup_name end
+			end
+			to.put = function() return nil, "No space left on device", "io" end
+			for _ = 1, 3 do quietly("take", { to = to, every = 3600, window = 86400, keep = keep }, via, f.cluster) end
+			assert.equal(keep - 1, #names(), "seed " .. seed)
+			assert.truthy(not intact or to.files[intact .. ".db"], "seed " .. seed)
+		end
+	end)
+
+	it("deletes nothing from a full store whose newest backup cannot be read", function()
+		local get = to.get
+		for name, text in pairs(stored.place { "ff 3 1", "ff 4 2" }.files) do to.files[name] = text end
+		to.get = function(name) return name:find "%.db$" and function() return nil, "I/O error", "io" end or get(name) end
+		to.put = function() return nil, "No space left on device", "io" end
+		quietly("take", { to = to, every = 3600, window = 86400, keep = 2 }, via, f.cluster)
+		assert.same({ "ff 3", "ff 4" }, names())
+	end)
+
 	it("deletes nothing if the store only quotes an encrypt command that has run out of space", function()
 		for name, text in pairs(stored.place { "ff 3 1", "ff 4 2" }.files) do to.files[name] = text end
 		to.put = function(_, read) return nil, "upload failed: " .. select(2, stored.read_all(read)), "io" end

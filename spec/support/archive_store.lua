@@ -6,6 +6,7 @@ local backups = require "history.backups"
 local catalog = require "history.catalog"
 local check = require "util.check"
 local chunk = require "backup.archive.chunk"
+local crypto = require "core.crypto"
 local json = require "core.json"
 local stored = require "spec.support.stored"
 local wal_log = require "spec.support.wal_log"
@@ -48,16 +49,17 @@ end
 -- timeline, limit and revision_limit (of its contents), release (of etcd).
 function Store:snapshot(index, o)
 	o, self.sequence = o or {}, self.sequence + 1
+	local data = string.char(self.sequence % 256)
 	local meta = {
 		cluster_id = o.cluster or "ff", revision = o.revision or index, taken = archive_store.START + (o.at or index),
-		size = 1, sha256 = ("%064x"):format(self.sequence), life = o.life ~= false and (o.life or "1") or nil,
+		size = 1, sha256 = crypto.hex(crypto.sha256(data)), life = o.life ~= false and (o.life or "1") or nil,
 		sequence = o.life ~= false and self.sequence or nil,
 		version = o.release, timeline = o.timeline, archive = o.series ~= false
 			and { series = o.series or 1, version = o.version or "3.6", index = index, index_limit = o.limit or index,
 				revision_limit = o.revision_limit } or nil,
 	}
 	local name = backups.name(meta)
-	self.files[name .. ".db"], self.files[name .. ".json"] = "x", json.encode(meta)
+	self.files[name .. ".db"], self.files[name .. ".json"] = data, json.encode(meta)
 	return name
 end
 
