@@ -148,19 +148,25 @@ function name_takeover.copy(state, cluster_id)
 		:format(etcd.hex(cluster_id), original, state.dir)
 end
 
--- Returns the peer URL of an answer from this cluster's ID that no member of this cluster gave.
-local function elsewhere(query, answer, f)
-	local url = answer.member and answer.cluster_id == etcd.hex(f.cluster.id) and query:peer_url(answer)
-	local probe = url and answer.member ~= etcd.hex(f.data_dir.member_id) and clusters.probe_at(f, url)
-	return url and url ~= f.me.peer_urls[1] and not (probe and clusters.proves_quorum(probe)) and url or nil
+-- (waits) Returns whether another member of this cluster runs at a URL. It may have started since the facts were taken.
+local function is_peer(run, f, member, url)
+	local before = member ~= etcd.hex(f.data_dir.member_id) and clusters.probe_at(f, url)
+	if not before then return false end
+	if clusters.proves_quorum(before) then return true end
+	local now = probes.at(run, { probes = {} } --[[@as table]], { url })[url]
+	return now ~= nil and now.cluster_id == f.cluster.id
 end
 
 local function settle_copy(run, f)
 	local id = f.cluster.id
 	if not name_takeover.has_moved(run, f) then return fork_state.add(run, id, { peer_url = f.me.peer_urls[1] }) end
 	local query <close>, original = store_query.new(run.policy.backup.to), nil
+	local own = { [f.me.peer_urls[1]] = true } -- every poll repeats the answers, and a peer may stop again
 	local conclusive = query:await(function(answer)
-		original = elsewhere(query, answer, f)
+		local url = answer.member and answer.cluster_id == etcd.hex(id) and query:peer_url(answer)
+		if not url then return nil end
+		own[url] = own[url] or is_peer(run, f, answer.member, url)
+		original = not own[url] and url or nil
 		return original
 	end)
 	if conclusive then fork_state.add(run, id, { original = original, peer_url = not original and f.me.peer_urls[1] }) end

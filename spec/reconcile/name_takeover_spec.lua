@@ -1,0 +1,47 @@
+-- Whether a member with quorum, whose address has changed, takes itself for a copy.
+-- SPDX-License-Identifier: MIT
+local build = require "spec.support.build"
+local etcd = require "core.etcd"
+local fresh = require "spec.support.fresh"
+
+describe("a moved member that gets an answer through the store", function()
+	-- Node a has moved, and b was down when it last probed. Returns what a records as the original's peer URL.
+	local function original(answering, probe_now)
+		local known = { peer_url = build.url "z" }
+		local query = setmetatable({
+			peer_url = function() return build.url(answering) end,
+			await = function(_, enough)
+				local answer = { cluster_id = etcd.hex(build.CLUSTER), member = etcd.hex(build.id(answering)) }
+				if enough(answer) then return true end
+				probe_now = build.probe(answering, "refused") -- it has stopped by the next poll
+				enough(answer)
+				return true
+			end,
+		}, { __close = function() end })
+		local name_takeover = fresh("reconcile.name_takeover", {
+			["history.fork_state"] = { read = function() return known end, add = function(_, _, more) known = more end },
+			["history.origin"] = { is_drill = function() return false end },
+			["history.store_query"] = { new = function() return query end },
+			["reconcile.observe.probes"] = { at = function(_, f, urls)
+				assert.same({}, f.probes)
+				return { [urls[1]] = probe_now }
+			end },
+		})
+		local f = build.seen(build.with(build.voters "ac", { ["i-b"] = build.probe("b", "refused") }))
+		f.data_dir = { state = "member", cluster_id = build.CLUSTER, member_id = build.id "a" }
+		name_takeover.settle({ policy = { backup = {} }, state = {} }, f)
+		return known.original
+	end
+
+	it("is no copy if the answer is from a member of its own cluster that has started meanwhile", function()
+		assert.is_nil(original("b", build.etcd("b", "quorum", build.members "abc")))
+	end)
+
+	it("is a copy if it cannot reach the member that answers", function()
+		assert.equal(build.url "b", original("b", build.probe("b", "unknown")))
+	end)
+
+	it("is a copy if the answer is from an address that neither its cluster nor its provider lists", function()
+		assert.equal(build.url "d", original("d", build.etcd("d", "quorum", build.members "abd")))
+	end)
+end)
