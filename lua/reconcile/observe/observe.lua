@@ -273,7 +273,7 @@ end
 local function gather_with_store(run)
 	local f = gather(run)
 	if f.data_dir.state ~= "member" or f.quick or f.cluster then return f end
-	if moved_disk.ask(run, f, look.left(run) / 2) then f = gather(run) end
+	f = moved_disk.ask(run, f, look.left(run) / 2, gather)
 	moved_disk.recall(run, f)
 	return f
 end

@@ -10,7 +10,7 @@ local states = require "etcd.storage.state"
 local tasks = require "util.task"
 
 describe("a member's disk at a new address", function()
-	local run, f, store, clock, serving, drill, store_query
+	local run, f, store, clock, serving, drill, store_query, resolved, probing
 	local time = setmetatable({ now = function() return clock end, sleep = function(seconds)
 		clock = clock + seconds
 		local coordinator = { me = { running = { cluster_id = serving, member_id = "1" }, peer_urls = { build.url "a" } } }
@@ -18,30 +18,45 @@ describe("a member's disk at a new address", function()
 	end }, { __index = tasks })
 	store_query = fresh("history.store_query", { ["util.task"] = time })
 	local moved_disk = fresh("reconcile.observe.moved_disk", { ["history.store_query"] = store_query,
+		["reconcile.observe.hostnames"] = { resolve = function() return resolved end },
 		["history.origin"] = { is_drill = function() return drill end } })
 
 	local function remember(name, members, cluster_id)
 		local addresses = {}
 		for member in members:gmatch "%l" do table.insert(addresses, { name = member, peer_url = build.url(member) }) end
 		run.state:remember("members", { cluster_id = cluster_id or build.CLUSTER, addresses = addresses })
-		run.state:remember("me", { address = build.address(name), peer_urls = { build.url(name) }, client_urls = {} })
+		run.state:remember("me",
+			{ name = name, address = build.address(name), peer_urls = { build.url(name) }, client_urls = {} })
+	end
+
+	local function use_host_name(address)
+		local members = run.state:recall "members"
+		members.addresses[3].peer_url, resolved = "http://c.test:2380", { ["c.test"] = { address } }
+		run.state:remember("members", members)
 	end
 
 	-- Node d has the disk of member c.
 	before_each(function()
 		store, clock, serving, drill = archive_store.new(), 0, build.CLUSTER, false
+		resolved, probing = nil, nil
 		run = { acts = true, once = once.new(), state = states.open("/nonexistent", { readonly = true }), policy = {
-			backup = { to = store }, etcd = { scheme = "http", peer_scheme = "http", client_port = 2379, peer_port = 2380 } } }
+			backup = { to = store }, interval = 0.001 } }
 		remember("c", "abc")
 		f = build.facts("d", "d")
 		f.me.address, f.probes.a = build.address "d", build.probe("a", "unknown", { code = "timeout" })
+		f.me.addresses = { f.me.address }
 		f.data_dir = { state = "member", path = "/d", cluster_id = build.CLUSTER, member_id = build.id "c" }
 	end)
 
 	-- Returns the action for intact data, and whether the store was asked.
 	local function pass(timeout)
 		f.twin = nil
-		local _, asked = scratch.logged(moved_disk.ask, run, f, timeout or 100)
+		local asked = false
+		scratch.logged(moved_disk.ask, run, f, timeout or 100, function()
+			asked = true
+			if probing then probing() end
+			return f
+		end)
 		require "util.cleanup".wait()
 		moved_disk.recall(run, f)
 		return { data.intact(f).action, asked }
@@ -56,10 +71,22 @@ describe("a member's disk at a new address", function()
 		assert.same({ "wait", false }, pass())
 	end)
 
-	it("waits also if the provider does not know the node, which then takes the member's address from the WAL", function()
-		f.me.address = "192.0.2.1"
-		run.state:remember("me", { address = f.me.address, on_interface = true, peer_urls = { build.url "c" } })
+	it("waits also if the member's host name resolves to another node", function()
+		use_host_name(build.address "c")
 		assert.same({ "wait", true }, pass())
+	end)
+
+	it("starts as soon as a member responds, without waiting for the store", function()
+		local hangs = false
+		function store.list()
+			hangs = true
+			local _ <close> = setmetatable({}, { __close = function() hangs = false end })
+			tasks.event():wait()
+		end
+		function probing()
+			if hangs then f.probes.a = build.etcd("a", "no-quorum", build.members "abc") end
+		end
+		assert.same({ { "start", true }, false }, { pass(), hangs })
 	end)
 
 	for what, change in pairs {
@@ -83,6 +110,7 @@ describe("a member's disk at a new address", function()
 	for what, change in pairs {
 		["a member responds"] = function() f.probes.a = build.etcd("a", "no-quorum", build.members "abc") end,
 		["a member rejects the probe"] = function() f.probes.a.code = "tls" end,
+		["discovery fails, so that not all members may be known"] = function() f.inventory = nil end,
 		["it is back at its old address"] = function() f.me.address = build.address "c" end,
 	} do
 		it("starts if " .. what .. ", even after an answer", function()
@@ -94,6 +122,8 @@ describe("a member's disk at a new address", function()
 
 	for what, change in pairs {
 		["its address is the same"] = function() remember("d", "abd") end,
+		["the member's host name resolves to it"] = function() use_host_name(f.me.address) end,
+		["discovery fails"] = function() f.inventory = nil end,
 		["it is the only member"] = function() remember("c", "c") end,
 		["it was restored since its last start"] = function() remember("c", "abc", "5") end,
 		["it is a drill"] = function() drill = true end,
