@@ -10,12 +10,15 @@ local hostnames = require "reconcile.observe.hostnames"
 local lazy = require "util.lazy"
 local log = require "core.log"
 local net = require "core.net"
+local private = require "util.private"
 local tables = require "util.tables"
 local task = require "util.task"
 local origin = lazy "history.origin"
 local store_query = lazy "history.store_query"
 
 local moved_disk = {}
+
+local state_of = private() -- `waited`: this run has asked, or was held back
 
 -- (waits) Returns whether the other members find this node at a peer URL, as when a host name has followed it.
 local function leads_here(run, f, peer_url)
@@ -60,7 +63,8 @@ function moved_disk.ask(run, f, timeout, gather)
 	local backup = run.acts and timeout > 0 and not f.twin and not f.successor and run.policy.backup
 	local members = backup and cut_off(run, f)
 	if not backup or not members or members.quorum_elsewhere then return f end
-	if origin.is_drill(run.state, members.cluster_id) or not run.once("moved disk", true) then return f end
+	if state_of(run).waited or origin.is_drill(run.state, members.cluster_id) then return f end
+	state_of(run).waited = true
 	local id, ended, answered = etcd.hex(members.cluster_id), false, false
 	log.info(("this node's address has changed, and no member responds; asking through the backup store whether cluster "
 		.. "%s is running (at most %d s)"):format(id, store_query.TIMEOUT))
@@ -83,12 +87,14 @@ function moved_disk.ask(run, f, timeout, gather)
 	return f
 end
 
----(waits) Sets `f.twin` to the member's last peer URL while the disk is held back.
+---(waits) Sets `f.twin` to the member's last peer URL while the disk is held back. After any wait it clears
+---`f.electing`: the member that has ended the wait may need this one to elect a leader.
 ---@param run Run
 ---@param f Facts
 function moved_disk.recall(run, f)
 	local members, peer_url = cut_off(run, f)
-	if members and members.quorum_elsewhere then f.twin = f.twin or peer_url end
+	if members and members.quorum_elsewhere then f.twin, state_of(run).waited = f.twin or peer_url, true end
+	if run.acts and state_of(run).waited then f.electing = false end
 end
 
 return moved_disk

@@ -4,9 +4,9 @@ local archive_store = require "spec.support.archive_store"
 local build = require "spec.support.build"
 local data = require "policies.rules.data"
 local fresh = require "spec.support.fresh"
-local once = require "util.once"
 local scratch = require "spec.support.scratch"
 local states = require "etcd.storage.state"
+local tables = require "util.tables"
 local tasks = require "util.task"
 
 describe("a member's disk at a new address", function()
@@ -39,7 +39,7 @@ describe("a member's disk at a new address", function()
 	before_each(function()
 		store, clock, serving, drill = archive_store.new(), 0, build.CLUSTER, false
 		resolved, probing = nil, nil
-		run = { acts = true, once = once.new(), state = states.open("/nonexistent", { readonly = true }), policy = {
+		run = { acts = true, state = states.open("/nonexistent", { readonly = true }), policy = {
 			backup = { to = store }, interval = 0.001 } }
 		remember("c", "abc")
 		f = build.facts("d", "d")
@@ -65,7 +65,7 @@ describe("a member's disk at a new address", function()
 	it("waits while it cannot reach a cluster that has answered through the store, also once that is silent", function()
 		assert.same({ "wait", true }, pass())
 		assert.same({ build.url "c", {} }, { f.twin, store.files })
-		serving, run.once = nil, once.new()
+		serving, run = nil, tables.copy(run)
 		assert.same({ "wait", false }, pass())
 		run.policy.backup = nil
 		assert.same({ "wait", false }, pass())
@@ -88,6 +88,16 @@ describe("a member's disk at a new address", function()
 		end
 		assert.same({ { "start", true }, false }, { pass(), hangs })
 	end)
+
+	for what, cluster in pairs { ["was held back"] = build.CLUSTER, ["has asked in vain"] = false } do
+		it("does not wait for an election once it " .. what, function()
+			serving = cluster
+			pass()
+			f.probes.a, f.electing = build.etcd("a", "no-quorum", build.members "abc"), true
+			f.clusters = { { id = build.CLUSTER, members = build.members "abc" } }
+			assert.same({ "start", false }, pass())
+		end)
+	end
 
 	for what, change in pairs {
 		["no cluster has quorum, as when all addresses have changed"] = function() serving = nil end,
