@@ -5,6 +5,7 @@
 -- it that this is enough for the next one.
 -- SPDX-License-Identifier: MIT
 local log = require "core.log"
+local order = require "history.order"
 local private = require "util.private"
 local retention = require "backup.retention"
 local stream = require "util.stream"
@@ -14,7 +15,7 @@ local timelines = require "history.timelines"
 
 local full_store = {}
 
-local state_of = private() -- what this process has archived in a store, and when it last shortened that
+local state_of = private() -- what this process has archived and verified in a store, and when it last shortened that
 
 local RESERVE = 2 -- times the database
 local SMALLEST_DATABASE = 128 << 10 -- bytes; a smaller one counts as this
@@ -36,11 +37,28 @@ local function plan_for_first(settings, history, cluster_id, count)
 	return { backups = {}, files = files }
 end
 
--- Returns nil if the snapshot cannot be read.
-local function is_intact(store, backup)
-	local stored <close> = stream.from(store.get(backup.name .. ".db")):add "sha256"
-	if not stored:drain() then return nil end
-	return assert(stored:totals "sha256").sha256 == backup.meta.sha256
+-- Returns a plan that relies on the newest backup, or one that deletes that backup if it is damaged, or nil if that is
+-- unknown. An older backup has to be intact, or the fault may lie in how the store is read.
+---@return RetentionPlan?
+local function verified(store, history, newest, plan)
+	local list = history.clusters[newest.cluster_id].backups
+	for i = #list, 1, -1 do
+		local backup = list[i]
+		if order.is_good(backup) then
+			local stored <close> = stream.from(store.get(backup.name .. ".db")):add "sha256"
+			local ok, message = stored:drain()
+			if not ok then
+				log.warn(("cannot make room in %s, because backup %s cannot be verified: %s. If this persists, enlarge the "
+					.. "store or move that backup out of it"):format(store.what, backup.name, message))
+				return nil
+			elseif assert(stored:totals "sha256").sha256 == backup.meta.sha256 then
+				if backup == newest then return plan end
+				log.warn(("backup %s does not match its SHA-256, so it is deleted instead of older data"):format(newest.name))
+				return { backups = { newest }, files = {} }
+			end
+		end
+	end
+	return plan
 end
 
 ---(waits) Prunes before a backup instead of after it. Returns whether that has deleted something.
@@ -51,15 +69,12 @@ end
 ---@return boolean
 function full_store.prune(settings, history, newest, displace)
 	local plan = retention.plan(history, newest, settings, { displace = displace })
-	local intact = not plan.backups[1] or is_intact(settings.to, newest)
-	if intact == false then
-		log.warn(("backup %s does not match its SHA-256, so it is deleted instead of an older one"):format(newest.name))
-		plan = { backups = { newest }, files = {} }
-	end
-	return intact ~= nil and retention.apply(settings.to, plan)
+	local safe = not tables.find(plan.backups, "whole", true) and plan or verified(settings.to, history, newest, plan)
+	return safe ~= nil and retention.apply(settings.to, safe)
 end
 
----(waits) Deletes the oldest points, but none after the newest snapshot. Returns whether there were any.
+---(waits) Deletes the oldest points, but none after the newest snapshot; or that snapshot, if it is damaged. Returns
+---whether it has deleted something.
 ---@param settings BackupSettings
 ---@param history History
 ---@param cluster_id string
@@ -69,7 +84,13 @@ function full_store.shorten(settings, history, cluster_id, count)
 	local newest, state = timelines.last_good(history, cluster_id), state_of(settings.to)
 	local plan = newest and retention.plan(history, newest, settings, { shorten = count })
 		or plan_for_first(settings, history, cluster_id, count)
-	if not plan or not plan.files[1] or not retention.apply(settings.to, plan) then return false end
+	if not plan or not plan.files[1] then return false end
+	if newest and newest.name ~= state.verified then
+		local instead = verified(settings.to, history, newest, plan)
+		if instead ~= plan then return instead ~= nil and retention.apply(settings.to, instead) end
+		state.verified = newest.name
+	end
+	if not retention.apply(settings.to, plan) then return false end
 	state.shortened, state.reserve = task.now(), nil
 	log.warn(("%s is full, so the oldest points were deleted from the WAL archive before the end of backup.window; "
 		.. "enlarge the store, or lower backup.window or backup.keep"):format(settings.to.what))

@@ -178,13 +178,39 @@ describe("a backup", function()
 		end
 	end)
 
-	it("deletes nothing from a full store whose newest backup cannot be read", function()
-		local get = to.get
+	it("deletes only incomplete backups from a full store whose newest backup cannot be read, and logs why", function()
+		local get, settings = to.get, { to = to, every = 3600, window = 86400, keep = 2 }
 		for name, text in pairs(stored.place { "ff 3 1", "ff 4 2" }.files) do to.files[name] = text end
 		to.get = function(name) return name:find "%.db$" and function() return nil, "I/O error", "io" end or get(name) end
 		to.put = function() return nil, "No space left on device", "io" end
-		quietly("take", { to = to, every = 3600, window = 86400, keep = 2 }, via, f.cluster)
+		assert.matches(stored.name "ff 4 2" .. " cannot be verified: I/O error",
+			scratch.logged(backup.take, settings, via, f.cluster)[1], 1, true)
 		assert.same({ "ff 3", "ff 4" }, names())
+		to.files[stored.name "ff 3 1" .. ".json"] = nil
+		quietly("take", settings, via, f.cluster)
+		assert.same({ "ff 4" }, names())
+	end)
+
+	it("keeps the newest backup in a full store that returns wrong bytes for every snapshot", function()
+		local get = to.get
+		for name, text in pairs(stored.place { "ff 3 1", "ff 4 2" }.files) do to.files[name] = text end
+		to.get = function(name) return name:find "%.db$" and stream.of "" or get(name) end
+		to.put = function() return nil, "No space left on device", "io" end
+		quietly("take", { to = to, every = 3600, window = 86400, keep = 2 }, via, f.cluster)
+		assert.same({ "ff 4" }, names())
+	end)
+
+	it("keeps the WAL archive that bypasses a damaged newest snapshot in a full store", function()
+		local store = archive_store.new()
+		local intact = store:snapshot(0)
+		store.files[store:snapshot(100) .. ".db"] = "damaged"
+		store:chunks(1, 150)
+		store.put = function() return nil, "No space left on device", "io" end
+		status.follower.header.revision = "150"
+		quietly("take", { to = store, every = 100, window = 86400, keep = 48 }, via, f.cluster)
+		local history = store:history()
+		local base, position = points.newest(history, history.backups[#history.backups])
+		assert.same({ intact, 150 }, { base.name, position and position.revision })
 	end)
 
 	it("deletes nothing if the store only quotes an encrypt command that has run out of space", function()
