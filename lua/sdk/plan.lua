@@ -72,7 +72,7 @@ function plan.replaced(f)
 		local advice = ("run `etcd-bootstrap diagnose` on node %s. If its `%s --cluster` was interrupted, run that again "
 			.. "there. To return to the old cluster, run `%s` there, or on any node if %s is terminated")
 			:format(f.order.node, f.order.command, f.order.cancel, f.order.node)
-		if f.successor and f.cluster and f.cluster.id ~= f.data_dir.cluster_id then -- another restore or recovery came later
+		if f.successor and f.cluster and replaces(f, f.cluster.id, f.data_dir.cluster_id) then
 			advice = ("cluster %s has quorum instead. To move this node's old data aside and join it, run `%s`")
 				:format(etcd.hex(f.cluster.id), f.successor.command)
 		end

@@ -27,14 +27,16 @@ describe("plan", function()
 		assert.same({}, plan.waiting_for(f))
 	end)
 
-	it("advises a node that stopped for an order to rejoin if another cluster than the ordered one has quorum", function()
+	it("advises a node that stopped for an order to rejoin only if a later cluster than its own has quorum", function()
 		local f = build.facts("c", "abc")
 		f.data_dir, f.successor = { state = "member", cluster_id = "1" }, { id = "2", command = "REJOIN" }
 		f.order = { successor = "2", node = "a", command = "restore", cancel = "CANCEL" }
 		assert.matches("run that again.*CANCEL", plan.replaced(f).advice)
 		f.cluster = { id = "1" }
 		assert.matches("run that again.*CANCEL", plan.replaced(f).advice)
-		f.cluster = { id = "3" }
+		f.cluster, f.ancestry = { id = "3" }, { ["1"] = { "3" } }
+		assert.matches("run that again.*CANCEL", plan.replaced(f).advice)
+		f.ancestry = { ["3"] = { "1", "2" } }
 		assert.matches("^cluster 3 has quorum.*REJOIN", plan.replaced(f).advice)
 	end)
 end)
