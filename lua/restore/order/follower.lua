@@ -94,7 +94,8 @@ end
 ---@return boolean ordered, boolean relay
 function follower.learn(run, f)
 	if run.overrides.superseded then return false, false end
-	local concerned = order_file.cluster(run.state, f.data_dir) or order_file.read(run.state).cancelled[1]
+	local own = order_file.cluster(run.state, f.data_dir)
+	local concerned = own or order_file.read(run.state).cancelled[1]
 	local responses, relay = concerned and fetch_all(run, f) or {}, false
 	for _, response in ipairs(read_cluster(run, f, responses) and responses or {}) do
 		if not response.empty then follower.record(run, f, response, has_quorum(run, f)) end
@@ -102,7 +103,8 @@ function follower.learn(run, f)
 	for _, response in ipairs(responses) do
 		relay = relay or response.order ~= nil and tables.contains(order_file.read(run.state).cancelled, response.order.id)
 	end
-	return order_file.binding(run.state, f.data_dir) ~= nil, relay and not f.cluster
+	local shared = f.cluster and (not own or etcd.hex(f.cluster.id) == own) -- the peer reads it from etcd
+	return order_file.binding(run.state, f.data_dir) ~= nil, relay and not shared
 end
 
 ---(waits) The same, but returns whether etcd must give up the peer port. Without quorum it serves nobody, so it may

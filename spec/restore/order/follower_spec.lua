@@ -1,0 +1,37 @@
+-- When a node stops etcd to tell a peer of a cancellation.
+-- SPDX-License-Identifier: MIT
+local build = require "spec.support.build"
+local fresh = require "spec.support.fresh"
+local json = require "core.json"
+local scratch = require "spec.support.scratch"
+
+describe("a node whose peer is still stopped for a cancelled order", function()
+	local here
+	local order = { id = "f", cluster_id = "2", successor = "3", limits = {} }
+	local follower = fresh("restore.order.follower", { ["restore.order.exchange"] = {
+		may_serve = function(probe) return probe.code == "http" end,
+		fetch = function() return { order = order, cancelled = {} } end,
+		read = function() return { cancelled = {} } end,
+	} })
+
+	before_each(function() here = scratch.new() end)
+	after_each(function() here:remove() end)
+
+	local function relays_beside(cluster_id)
+		here:write("order.json", json.encode { cancelled = { order.id } })
+		local f = build.seen {
+			["i-b"] = build.probe("b", "unknown", { code = "http" }),
+			["i-c"] = build.etcd("c", "quorum", build.members "abc", cluster_id),
+		}
+		f.data_dir = { state = "member", cluster_id = "2" }
+		return (select(2, follower.learn({ state = { dir = here.dir }, overrides = {} }, f)))
+	end
+
+	it("leaves it to its cluster to tell the peer if that has quorum", function()
+		assert.is_false(relays_beside "2")
+	end)
+
+	it("tells the peer itself if only another cluster has quorum", function()
+		assert.is_true(relays_beside "1")
+	end)
+end)
