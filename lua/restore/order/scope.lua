@@ -21,21 +21,29 @@ local POLL_INTERVAL, RESPONSE_TIMEOUT = 0.1, 30 -- seconds
 ---@field issued string?  the ID of the last order that this node issued
 ---@field pending Order?  an earlier order that keeps the old cluster stopped
 
--- Returns whether a cluster is known to have replaced one that responds without quorum, such as on a returning node.
+-- Returns whether a cluster is known to have replaced another.
 ---@param cluster_id string?
----@param other Cluster?
+---@param other string
 local function has_replaced(f, known, cluster_id, other)
-	if not cluster_id or not other or other.quorum or etcd.hex(other.id) == cluster_id then return false end
+	if not cluster_id or other == cluster_id then return false end
 	local order = known.order
 	local limits = order and (order.cluster_id == cluster_id or order.successor == cluster_id) and order.limits or {}
-	return limits[etcd.hex(other.id)] ~= nil or tables.contains((f.ancestry or {})[etcd.decimal(cluster_id)], other.id)
+	return limits[other] ~= nil or tables.contains((f.ancestry or {})[etcd.decimal(cluster_id)], etcd.decimal(other))
+end
+
+-- The same for one that responds without quorum, such as on a returning node. The safety gate, which needs no record
+-- of earlier recoveries, has refused `recover` beside any other.
+---@param other Cluster?
+local function is_stale(f, known, cluster_id, other)
+	if not other or other.quorum or etcd.hex(other.id) == cluster_id then return false end
+	return f.recovery ~= nil or has_replaced(f, known, cluster_id, etcd.hex(other.id))
 end
 
 -- A cluster that responds counts before the one on this node's disk, which it may have replaced.
 local function old_cluster(run, f, known)
 	local own = order_file.cluster(run.state, f.data_dir)
 	local seen = f.cluster or own and tables.find(f.clusters, "id", etcd.decimal(own))
-	for _, cluster in ipairs(f.clusters) do seen = seen or not has_replaced(f, known, own, cluster) and cluster or nil end
+	for _, cluster in ipairs(f.clusters) do seen = seen or not is_stale(f, known, own, cluster) and cluster or nil end
 	return seen and etcd.hex(seen.id) or own, seen
 end
 
@@ -79,7 +87,7 @@ local function examine(run, f, node, known, cluster_id)
 	local other = not f.cluster and probe and probe.cluster_id and tables.find(f.clusters, "id", probe.cluster_id) or nil
 	if node.mine then
 		node.state = f.data_dir.state == "empty" and "empty" or f.me.running and "running" or "stopped"
-	elseif has_replaced(f, known, cluster_id, other) then
+	elseif is_stale(f, known, cluster_id, other) then
 		node.state, node.voter = "stopped", false -- it has no data of the old cluster, and ignores the order
 	elseif probe and probe.cluster_id then
 		node.state = "running"
@@ -87,6 +95,13 @@ local function examine(run, f, node, known, cluster_id)
 		scope.update(node, exchange.fetch(run, node.peer_url))
 	end
 	return true
+end
+
+-- Returns the order for which a node has stopped, if its data is not of the old cluster, and that has no quorum.
+---@return Order?
+local function other_order(f, node, cluster_id)
+	local order = not f.cluster and node.response and node.response.stopped and node.response.order
+	return order and not orders.binding({ order = order, cancelled = {} }, cluster_id) and order or nil
 end
 
 ---(waits) Returns the old cluster and its nodes.
@@ -108,8 +123,15 @@ function scope.of(run, f)
 			or order and orders.binding({ order = order, cancelled = known.cancelled }, cluster_id or order.cluster_id)
 	end
 	if not pending and stored and stored.order and stored.order.successor == cluster_id then known.order = stored.order end
-	return { cluster_id = cluster_id or pending and pending.cluster_id, cluster = f.cluster, nodes = nodes, known = known,
-		issued = issued, pending = pending }
+	cluster_id = cluster_id or pending and pending.cluster_id
+	for _, node in ipairs(nodes) do
+		local order = other_order(f, node, cluster_id)
+		if order and (order.successor == cluster_id or has_replaced(f, known, cluster_id, order.cluster_id)) then
+			node.voter = false -- it has yet to join the old cluster
+		end
+	end
+	return { cluster_id = cluster_id, cluster = f.cluster, nodes = nodes, known = known, issued = issued,
+		pending = pending }
 end
 
 ---Returns why an earlier order must stand, or nil if it may be cancelled or replaced. An order is never resumed, so
@@ -172,7 +194,7 @@ end
 local function other_cluster(f, found)
 	local old = found.cluster_id and etcd.decimal(found.cluster_id)
 	for _, cluster in ipairs(f.clusters) do
-		local replaced = has_replaced(f, found.known, found.cluster_id, cluster)
+		local replaced = is_stale(f, found.known, found.cluster_id, cluster)
 			or orders.inherited(found.known.order, found.cluster_id)[etcd.hex(cluster.id)]
 		if cluster.id ~= old and not replaced then
 			return ("clusters %s and %s are both running on the listed nodes; stop the one that the clients do not use")
@@ -181,13 +203,14 @@ local function other_cluster(f, found)
 	end
 end
 
--- A node with the data of a replaced cluster cannot see the one that its interrupted command has stopped.
-local function stopped_unseen(found)
-	local order = not found.cluster and not found.pending and found.known.order
-	for _, node in ipairs(order and order.id == found.issued and not order.complete and found.nodes or {}) do
-		if order and orders.has_stopped(node, order) then
-			return ("an interrupted `%s --cluster` on this node has stopped cluster %s, but this node has other data. Run "
-				.. "`restore --cancel`, and then this command again"):format(order.command, order.cluster_id)
+-- No probe shows a cluster that has stopped for an order, and it may have newer data than one that responds.
+local function stopped_cluster(f, found)
+	for _, node in ipairs(found.nodes) do
+		local order = node.voter and other_order(f, node, found.cluster_id)
+		if order then
+			return ("node %s is stopped for `%s --cluster`, and its cluster %s may have newer data. Run `restore --cancel` on "
+				.. "node %s, and then this command again. If that is refused, run this command on node %s instead")
+				:format(node.name, order.command, order.cluster_id, order.node, node.name)
 		end
 	end
 end
@@ -209,7 +232,7 @@ end
 ---@param found OrderScope
 ---@return string? message, boolean? too_few  too few nodes respond, so only the commands for single nodes work
 function scope.refusal(run, f, found)
-	local pending, message = found.pending, local_obstacle(f) or other_cluster(f, found) or stopped_unseen(found)
+	local pending, message = found.pending, local_obstacle(f) or other_cluster(f, found) or stopped_cluster(f, found)
 	local stands = pending and scope.stands(found, f, pending)
 	if pending and stands then
 		return ("`%s --cluster` on node %s has not finished, and %s. Run that command again there, or `restore --cancel`")

@@ -75,7 +75,29 @@ describe("an order", function()
 	it("is refused on a node with older data while its peers are stopped for its earlier order", function()
 		local order = interrupted()
 		local f = facts(STALE, stopped("b", order), stopped("c", order))
-		assert.matches("has stopped cluster 2.*restore %-%-cancel", (scope.refusal(run, f, scope.of(run, f))))
+		assert.matches("cluster 2 may have newer data.*%-%-cancel` on node a", (scope.refusal(run, f, scope.of(run, f))))
+	end)
+
+	it("is refused against an older cluster while a survivor of the current one is stopped for another order", function()
+		local order = { id = "e", cluster_id = CURRENT, successor = "3", command = "recover", node = "b", limits = {} }
+		local f = facts(STALE, stopped("b", order), running("c", STALE))
+		assert.matches("cluster 2 may have newer data.*%-%-cancel` on node b", (scope.refusal(run, f, scope.of(run, f))))
+	end)
+
+	it("does not wait for nodes that are still stopped for the order that created the cluster", function()
+		local order = { id = "e", cluster_id = STALE, successor = CURRENT, command = "restore", node = "a", limits = {} }
+		local f = facts(CURRENT, stopped("b", order), stopped("c", order))
+		local found = scope.of(run, f)
+		assert.is_nil(scope.refusal(run, f, found))
+		assert.is_true((orders.majority(found.nodes, function(node) return node.mine end)))
+	end)
+
+	it("replaces this node's cluster in a recovery, even without a record of what that has replaced", function()
+		local f = facts(CURRENT, build.probe("b", "refused"), running("c", STALE))
+		f.recovery = { progress = {} }
+		local found = scope.of(run, f)
+		assert.equal(CURRENT, found.cluster_id)
+		assert.is_nil(scope.refusal(run, f, found))
 	end)
 
 	it("cancels this node's unfinished order against another cluster, which no other node could", function()
