@@ -3,9 +3,11 @@
 local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
 local exchange = require "restore.order.exchange"
+local forks = require "history.forks"
 local liveness = require "facts.liveness"
 local order_file = require "history.order_file"
 local orders = require "history.orders"
+local survivors = require "restore.recovery.survivors"
 local tables = require "util.tables"
 local task = require "util.task"
 
@@ -191,12 +193,19 @@ local function unresponsive(run, found)
 	return names
 end
 
-local function other_cluster(f, found)
+-- Returns whether a replaced cluster has served beside its successor, and so may have the newer data.
+local function has_forked(run, cluster_id, successor)
+	local history = survivors.history(run)
+	return forks.records(history, cluster_id).forks[successor] and not forks.is_ended(history, cluster_id)
+end
+
+local function other_cluster(run, f, found)
 	local old = found.cluster_id and etcd.decimal(found.cluster_id)
 	for _, cluster in ipairs(f.clusters) do
 		local replaced = is_stale(f, found.known, found.cluster_id, cluster)
 			or orders.inherited(found.known.order, found.cluster_id)[etcd.hex(cluster.id)]
-		if cluster.id ~= old and not replaced then
+		local forked = replaced and not f.cluster and has_forked(run, etcd.hex(cluster.id), found.cluster_id)
+		if cluster.id ~= old and (forked or not replaced) then
 			return ("clusters %s and %s are both running on the listed nodes; stop the one that the clients do not use")
 				:format(found.cluster_id, etcd.hex(cluster.id))
 		end
@@ -232,7 +241,7 @@ end
 ---@param found OrderScope
 ---@return string? message, boolean? too_few  too few nodes respond, so only the commands for single nodes work
 function scope.refusal(run, f, found)
-	local pending, message = found.pending, local_obstacle(f) or other_cluster(f, found) or stopped_cluster(f, found)
+	local pending, message = found.pending, local_obstacle(f) or other_cluster(run, f, found) or stopped_cluster(f, found)
 	local stands = pending and scope.stands(found, f, pending)
 	if pending and stands then
 		return ("`%s --cluster` on node %s has not finished, and %s. Run that command again there, or `restore --cancel`")

@@ -12,11 +12,11 @@ local tables = require "util.tables"
 local STALE, CURRENT = "1", "2" -- cluster 2 has replaced cluster 1
 
 describe("an order", function()
-	local here, run, served
+	local here, run, served, history
 	local scope = fresh("restore.order.scope", { ["restore.order.exchange"] = {
 		may_serve = function(probe) return probe.code == "http" end,
 		fetch = function(_, url) return served[url] end,
-	} })
+	}, ["restore.recovery.survivors"] = { history = function() return history end } })
 
 	-- Records an order of node a against the current cluster.
 	local function interrupted(more)
@@ -44,7 +44,7 @@ describe("an order", function()
 	end
 
 	before_each(function()
-		here, served = scratch.new(), {}
+		here, served, history = scratch.new(), {}, { clusters = {} }
 		run = { state = { dir = here.dir, recall = function() end } }
 	end)
 
@@ -58,6 +58,14 @@ describe("an order", function()
 		assert.is_nil(scope.refusal(run, f, found))
 		local c = tables.find(found.nodes, "name", "c")
 		assert.same({ false, "stopped" }, { c.voter, c.state }, "c would be waited for")
+	end)
+
+	it("is refused beside an older cluster that has served since, until an operator gives that up", function()
+		local f = facts(CURRENT, build.probe("b", "refused"), running("c", STALE))
+		f.ancestry, history.files = { [CURRENT] = { STALE } }, { "1-2.fork" }
+		assert.matches("clusters 2 and 1 are both running", (scope.refusal(run, f, scope.of(run, f))))
+		table.insert(history.files, "1-2-0.ended")
+		assert.is_nil(scope.refusal(run, f, scope.of(run, f)))
 	end)
 
 	it("replaces a cluster that responds, unless this node's is known to be younger", function()
