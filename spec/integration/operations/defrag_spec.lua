@@ -13,6 +13,11 @@ local function db_size(w, name)
 	return tonumber(assert(cluster.status(w:client(name))).dbSize)
 end
 
+local function is_fragmented(w, name)
+	local status = cluster.status(w:client(name))
+	return status and 4 * tonumber(status.dbSizeInUse) < tonumber(status.dbSize)
+end
+
 -- Returns the members in the order of their defragmentations, by etcd's own logs, and checks that none overlapped.
 local function defragmented(w)
 	local events, order = {}, {}
@@ -39,15 +44,22 @@ describe("keep.defrag", function()
 	world.it("waits for an earlier release's upgrade, then takes one member at a time, the leader last", function(w)
 		maintained.start(w, "defrag = { min_size = 2000000 }", 100000000)
 		local via = { endpoints = { w:client "a" }, api = "/v3" }
-		local leader, seat = w:leader "a b c", lease.new({ lease = 600, prefix = "/etcd-bootstrap/" }, "upgrade")
-		seat.name = leader
+		local seat, leader = lease.new({ lease = 600, prefix = "/etcd-bootstrap/" }, "upgrade"), nil
+		-- The holder is paused, because a supervisor takes back a lock in its own name.
+		seat.name = kept.others("a b c", w:leader "a b c")[1]
+		assert.equal(0, w:beside(seat.name, "pause"):exit())
 		assert.is_true(lease.take(seat, via))
 		maintained.while_writing(w, function()
 			maintained.fill(w, 20)
 			maintained.compact(w)
-			for _, name in ipairs(kept.others("a b c", leader)) do w.machines[name].run:says(leader .. " is upgrading etcd") end
+			for _, name in ipairs(maintained.NAMES) do -- each compacts in its own time, and the leader may be the first
+				world.wait(function() return is_fragmented(w, name) end, 30, name .. " is fragmented")
+			end
+			kept.says(w, kept.others("a b c", seat.name), seat.name .. " is upgrading etcd")
 			assert.same({}, defragmented(w))
+			leader = w:leader "a b c"
 			lease.leave(seat, via)
+			assert.equal(0, w:beside(seat.name, "resume"):exit())
 			for _, name in ipairs(maintained.NAMES) do
 				maintained.await(w, name, "defrag")
 				assert.is_true(db_size(w, name) < 2000000)
