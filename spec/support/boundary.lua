@@ -8,6 +8,7 @@ local json = require "core.json"
 local load_policy = require "config.load"
 local log = require "core.log"
 local proc = require "core.proc"
+local scratch = require "spec.support.scratch"
 local task = require "core.task"
 
 local boundary = {}
@@ -116,12 +117,10 @@ return {
 }
 ]]
 
--- Below /dev/shm where there is one, for a run forces what it writes to the disk.
+-- In memory, because a run flushes what it writes.
 ---@return string dir
 function boundary.machine()
-	local dir = os.tmpname()
-	os.remove(dir)
-	if fs.stat "/dev/shm" then dir = "/dev/shm/" .. dir:match "[^/]*$" end
+	local dir = scratch.new { in_memory = true }.dir
 	assert(fs.mkdir(dir .. "/data/member/wal", { mode = "0700" }))
 	local meta = frame(4, "") .. frame(1, int(1, 1) .. int(2, 0x869b3badfbf1d6b7)) .. frame(5, "")
 	local log_text = framed.sealed(meta .. founder(1, "b", "http://127.9.1.2:2") .. founder(2, "a", "http://127.9.1.1:2")

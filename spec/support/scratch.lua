@@ -10,10 +10,12 @@ Scratch.__index = Scratch
 
 local count = 0
 
-function scratch.new()
+-- With `options.in_memory` it is below /dev/shm, if that exists: for a spec that flushes many small files.
+function scratch.new(options)
 	count = count + 1
 	local dir = ("%s.%d"):format(os.tmpname(), count)
 	assert(os.remove((dir:gsub("%.%d+$", ""))))
+	if options and options.in_memory and fs.stat "/dev/shm" then dir = "/dev/shm/" .. dir:match "[^/]*$" end
 	assert(fs.mkdir(dir, { mode = "0700" }))
 	return setmetatable({ dir = dir }, Scratch)
 end

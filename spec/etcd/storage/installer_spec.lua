@@ -17,7 +17,7 @@ local CLAIM = json.encode {
 }
 
 local function put(path, text)
-	assert(os.execute(("mkdir -p '%s'"):format(path:match "^(.*)/")))
+	assert(fs.mkdir(path:match "^(.*)/"))
 	local file <close> = assert(io.open(path, "w"))
 	assert(file:write(text))
 end
@@ -81,7 +81,7 @@ end
 
 describe("etcd.storage.installer", function()
 	local dir, count
-	before_each(function() dir, count = scratch.new(), 0 end)
+	before_each(function() dir, count = scratch.new { in_memory = true }, 0 end)
 	after_each(function() dir:remove() end)
 
 	local BEFORE = {
