@@ -19,6 +19,7 @@ end)
 
 local STALE_AFTER = 900 -- seconds without a write after which a temporary file is a leftover
 local LAST_PROBE = { min_timeout = 2 } -- seconds; timeouts in the wrong unit must not make a healthy etcd look hung
+local TICK, MIN_STALL = 0.1, 0.5 -- seconds
 
 -- The files that etcd keeps in member/snap during these activities, whoever requested them.
 local TEMPORARY_FILES = {
@@ -75,6 +76,19 @@ function hung:restart_reason(f)
 	self.tracker:wait(message or plan and plan.reason, "warn")
 end
 
+---(waits) Probes again. The second result is true if this process was stalled for most of that time, as on a host that
+---is swapping. Its probes then time out however healthy etcd is.
+---@return Facts, boolean
+local function last_probe(run, f)
+	local began, awake = task.now(), 0
+	local ticker = task.spawn(function()
+		while task.sleep(TICK) do awake = awake + TICK end
+	end)
+	local _ <close> = setmetatable({}, { __close = function() ticker:cancel() end })
+	local fresh = reprobe(run, f, LAST_PROBE)
+	return fresh, task.now() - began - awake > math.max(awake, MIN_STALL)
+end
+
 local function finish_restart(operation, healthy)
 	if operation and healthy then
 		operation:finish(true, "the hung etcd was restarted and is healthy")
@@ -99,8 +113,13 @@ function hung:step(f)
 	if not operation then return end
 	local confirmed
 	local _ <close> = setmetatable({}, { __close = function() return confirmed or operation:cancel() end })
-	confirmed = self:restart_reason(reprobe(services.run, f, LAST_PROBE)) and operation.lock:held()
-	if not confirmed then return end
+	local fresh, stalled = last_probe(services.run, f)
+	if not self:restart_reason(fresh) or not operation.lock:held() then return end
+	if stalled then
+		return self.tracker:wait("this node is overloaded, so a timeout does not show that etcd is hung; check its CPU "
+			.. "load and free memory", "warn")
+	end
+	confirmed = true
 	operation.lock:relax()
 	services.etcd:restart(reason)
 end

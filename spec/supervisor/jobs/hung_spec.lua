@@ -1,6 +1,7 @@
 -- When keep.restart_hung restarts etcd, with the built-in rule.
 -- SPDX-License-Identifier: MIT
 local proc = require "core.proc"
+local task = require "core.task"
 local fragmented = require "spec.support.fragmented"
 local fresh = require "spec.support.fresh"
 local scratch = require "spec.support.scratch"
@@ -12,7 +13,7 @@ local NO_QUORUM = { verdict = "no-quorum" }
 local HEALTHY, HUNG = {}, { b = TIMEOUT }
 
 describe("keep.restart_hung", function()
-	local here, services, hung, lock, paused, recheck, connected
+	local here, services, hung, lock, paused, recheck, connected, stall
 
 	-- Returns why etcd is killed, if it is.
 	local function pass(clock, probes, final)
@@ -24,7 +25,8 @@ describe("keep.restart_hung", function()
 	end
 
 	before_each(function()
-		here, paused, connected = scratch.new(), nil, true
+		here, paused, connected, stall = scratch.new(), nil, true, 0
+		local now = 0
 		services, lock = supervisor.services { keep = { restart_hung = 120 } }
 		services.run.place.snap = here:write("db", ""):match "(.*)/"
 		services.history.member = select(2, fragmented "b").b
@@ -32,8 +34,10 @@ describe("keep.restart_hung", function()
 			for _, probe in pairs(f.probes) do probe.peers = { [services.history.member] = connected } end
 		end
 		hung = fresh("supervisor.jobs.hung", {
+			["core.task"] = setmetatable({ now = function() return now end }, { __index = task }),
 			["reconcile.observe.reprobe"] = function(_, _, options)
 				assert.is_true(options.min_timeout >= 2)
+				now = now + stall
 				return recheck
 			end,
 			["operations.disruption"] = fresh("operations.disruption", { ["reconcile.observe.links"] = { survey = survey } }),
@@ -117,6 +121,14 @@ describe("keep.restart_hung", function()
 		assert.matches("c is upgrading", hung:report().detail)
 		connected = nil
 		assert.is_string(pass(220, { b = REFUSED }))
+	end)
+
+	it("does not trust a final probe during which the supervisor itself was stalled", function()
+		stall = 2
+		assert.is_nil(pass(130, { all = TIMEOUT }))
+		assert.matches("this node is overloaded", hung:report().detail)
+		stall = 0
+		assert.is_string(pass(131, { all = TIMEOUT }))
 	end)
 
 	it("releases the lock if etcd responds to the final probe", function()
