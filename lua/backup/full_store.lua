@@ -20,45 +20,67 @@ local state_of = private() -- what this process has archived and verified in a s
 local RESERVE = 2 -- times the database
 local SMALLEST_DATABASE = 128 << 10 -- bytes; a smaller one counts as this
 
--- A restored cluster needs room for its first snapshot. Until then, the point that it was restored from is its backup.
----@return RetentionPlan?
-local function plan_for_first(settings, history, cluster_id, count)
-	local cluster = history.clusters[cluster_id]
-	local record = cluster and cluster.record or {}
-	local newest = record.parent and not cluster.spared[record.parent] and timelines.last_good(history, record.parent)
-	if not newest then return nil end
-	local source, files = tables.find(history.backups, "name", record.source), {}
-	local position = source and source.meta and source.meta.archive or { series = 0 }
-	for _, file in ipairs(retention.plan(history, newest, settings, { shorten = count }).files) do
-		local precedes = file.cluster_id ~= record.parent or file.series < position.series
-			or file.series == position.series and file.last <= position.index
-		if precedes or record.kind == "recovery" then table.insert(files, file) end
-	end
-	return { backups = {}, files = files }
-end
-
--- Returns a plan that relies on the newest backup, or one that deletes that backup if it is damaged, or nil if that is
--- unknown. An older backup has to be intact, or the fault may lie in how the store is read.
----@return RetentionPlan?
-local function verified(store, history, newest, plan)
-	local list = history.clusters[newest.cluster_id].backups
+-- (waits) Returns the newest backup of a cluster, up to `last`, that matches its SHA-256. Returns false if none does,
+-- and nil if that is unknown.
+---@return Stored|false|nil
+local function last_intact(store, history, last)
+	local list, reached = history.clusters[last.cluster_id].backups, false
 	for i = #list, 1, -1 do
 		local backup = list[i]
-		if order.is_good(backup) then
+		reached = reached or backup == last
+		if reached and order.is_good(backup) then
 			local stored <close> = stream.from(store.get(backup.name .. ".db")):add "sha256"
 			local ok, message = stored:drain()
 			if not ok then
 				log.warn(("cannot make room in %s, because backup %s cannot be verified: %s. If this persists, enlarge the "
 					.. "store or move that backup out of it"):format(store.what, backup.name, message))
 				return nil
-			elseif assert(stored:totals "sha256").sha256 == backup.meta.sha256 then
-				if backup == newest then return plan end
-				log.warn(("backup %s does not match its SHA-256, so it is deleted instead of older data"):format(newest.name))
-				return { backups = { newest }, files = {} }
 			end
+			if assert(stored:totals "sha256").sha256 == backup.meta.sha256 then return backup end
 		end
 	end
-	return plan
+	return false
+end
+
+-- A restored cluster needs room for its first snapshot.
+---@return RetentionPlan?
+local function plan_for_first(settings, history, cluster_id, count)
+	local cluster = history.clusters[cluster_id]
+	local record = cluster and cluster.record or {}
+	local newest = record.parent and not cluster.spared[record.parent] and timelines.last_good(history, record.parent)
+	if not newest then return nil end
+	return { backups = {}, files = retention.plan(history, newest, settings, { shorten = count }).files }
+end
+
+-- (waits) Until a cluster has an intact snapshot, the point that it was restored from is its backup. Returns those of
+-- the files that this point does not need.
+---@return ArchiveFile[]
+local function without_origin(store, history, cluster_id, files)
+	local record, unneeded = history.clusters[cluster_id].record or {}, {}
+	if not record.parent then return files end
+	local recovered = record.kind == "recovery" and timelines.last_good(history, record.parent)
+	local source = recovered or tables.find(history.backups, "name", record.source)
+	local base = source and last_intact(store, history, source)
+	if base == false then base = source end
+	if recovered and base == recovered then return files end
+	local position = base and base.meta and base.meta.archive or { series = 0 }
+	for _, file in ipairs(files) do
+		local precedes = file.cluster_id ~= record.parent or file.series < position.series
+			or file.series == position.series and file.last <= position.index
+		if precedes then table.insert(unneeded, file) end
+	end
+	return unneeded
+end
+
+-- Returns a plan that relies on the newest backup, or one that deletes that backup if it is damaged, or nil if that is
+-- unknown. An older backup has to be intact, or the fault may lie in how the store is read.
+---@return RetentionPlan?, boolean? intact  the newest backup is
+local function verified(store, history, newest, plan)
+	local intact = last_intact(store, history, newest)
+	if intact == nil then return nil end
+	if not intact or intact == newest then return plan, intact == newest end
+	log.warn(("backup %s does not match its SHA-256, so it is deleted instead of older data"):format(newest.name))
+	return { backups = { newest }, files = {} }
 end
 
 ---(waits) Prunes before a backup instead of after it. Returns whether that has deleted something.
@@ -86,11 +108,12 @@ function full_store.shorten(settings, history, cluster_id, count)
 		or plan_for_first(settings, history, cluster_id, count)
 	if not plan or not plan.files[1] then return false end
 	if newest and newest.name ~= state.verified then
-		local instead = verified(settings.to, history, newest, plan)
+		local instead, intact = verified(settings.to, history, newest, plan)
 		if instead ~= plan then return instead ~= nil and retention.apply(settings.to, instead) end
-		state.verified = newest.name
+		state.verified, state.intact = newest.name, intact
 	end
-	if not retention.apply(settings.to, plan) then return false end
+	if not newest or not state.intact then plan.files = without_origin(settings.to, history, cluster_id, plan.files) end
+	if not plan.files[1] or not retention.apply(settings.to, plan) then return false end
 	state.shortened, state.reserve = task.now(), nil
 	log.warn(("%s is full, so the oldest points were deleted from the WAL archive before the end of backup.window; "
 		.. "enlarge the store, or lower backup.window or backup.keep"):format(settings.to.what))

@@ -284,12 +284,19 @@ describe("a backup", function()
 		["keeps the point that it was rolled back to"] = { index = 100, first = 101 },
 		["keeps every point if it was restored from a file"] = { first = 1 },
 		["keeps every point of a parent that is still running"] = { index = 500, spared = { "ee" }, first = 1 },
+		["keeps the points that bypass its damaged source"] = { index = 300, damaged = { 300 }, first = 201 },
+		["keeps those that bypass damage after a recovery"] = { kind = "recovery", damaged = { 300, 400, 500 }, first = 201 },
+		["keeps every point while its source cannot be read"] = { index = 500, unreadable = true, first = 1 },
+		["keeps the point of its rollback if an earlier one is damaged"] = { index = 100, own = "damaged", first = 101 },
 	} do
 		it("that is the first of a restored cluster, in a full store, " .. name, function()
 			local store, sources = archive_store.new(), {}
 			for index = 0, 500, 100 do sources[index] = store:snapshot(index, { cluster = "ee" }) end
 			store:chunks(1, 550, { cluster = "ee" })
-			local put = store.put
+			for _, index in ipairs(case.damaged or {}) do store.files[sources[index] .. ".db"] = "damaged" end
+			if case.own then store.files[store:snapshot(5, { revision = 1000000150, at = 600 }) .. ".db"] = case.own end
+			local get, put = store.get, store.put
+			store.get = function(file) return get(case.unreadable and file:find "%.db$" and "nothing" or file) end
 			store.put = function(...)
 				if #store:series "ee".files > 30 then return nil, "No space left on device", "io" end
 				return put(...)
