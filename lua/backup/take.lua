@@ -190,6 +190,8 @@ end
 ---@return string? name, any metadata_or_message, Code? code
 local function attempt(job, via, options)
 	read_history(job, options) -- first, so that every backup in it is older than the revisions read next
+	local veto = options.veto and options.veto()
+	if veto then return nil, veto, "gate" end
 	local name
 	local members, result, code = member_choice.list(via, job.cluster)
 	job.disputed, job.full = not members or members[1].disputed, false
@@ -229,7 +231,8 @@ end
 ---@param settings BackupSettings
 ---@param via Via
 ---@param cluster Cluster
----@param options {record: TimelineRecord?, cache: table?, outdated: integer?, extra: boolean?}?  see BackupAttempt
+---@param options {record: TimelineRecord?, cache: table?, outdated: integer?, extra: boolean?, veto: function?}?
+---see BackupAttempt. veto: called before each attempt; returns why nothing may be written, or nil
 ---@return string? name, any metadata_or_message, Code? code
 function backup.take(settings, via, cluster, options)
 	options = options or {}
@@ -239,7 +242,7 @@ function backup.take(settings, via, cluster, options)
 	for _, alarm in ipairs(cluster.alarms or {}) do result = alarm.alarm == "CORRUPT" and CORRUPT or result end
 	if options.record and options.record.drill then result = DRILL end
 	if not result then
-		options = { record = options.record, cache = options.cache or {} }
+		options = { record = options.record, cache = options.cache or {}, veto = options.veto }
 		name, result, code = attempt(job, via, options)
 		for attempts = 1, ROOM_ATTEMPTS do
 			if name or not STORE_ERRORS[code] or not make_room(job, options, attempts) then break end

@@ -9,6 +9,7 @@ local facts = require "facts.clusters"
 local gateway = require "etcd.gateway"
 local election = require "etcd.election"
 local liveness = require "facts.liveness"
+local name_takeover = require "reconcile.name_takeover"
 local origin = require "history.origin"
 local store_access = require "supervisor.store_access"
 local supervised = require "reconcile.supervised"
@@ -19,6 +20,7 @@ local tasks = require "util.task"
 ---@field failed boolean?  the last request about the lease failed
 ---@field error string?  why, if the one before it failed too; a single failure may be a leader election
 ---@field withheld boolean?  the last pass found that this node is, or may be, a copy of a member's disk
+---@field unsettled boolean?  the store could not tell whether it is one
 ---@field private services Services
 ---@field private leader Id?  the etcd leader when this node acquired the lease
 ---@field private free_since number?  when the lease was first seen to be free, on the monotonic clock
@@ -197,6 +199,16 @@ end
 ---@return boolean
 function coordinator:acts(f)
 	return not self.withheld and (self:held() or self:stands_in(f))
+end
+
+---(waits) Returns why this node must not write to the store, or nil. A node that could not ask whether it is a copy
+---acts meanwhile, so it asks again first: a store that takes a backup takes the query too.
+---@param f Facts
+---@return string?
+function coordinator:recheck_copy(f)
+	if not self.unsettled then return nil end
+	name_takeover.settle(self.services.run, f)
+	return name_takeover.copy(self.services.state_dir.store, f.cluster.id)
 end
 
 ---Releases the lease, so that the next coordinator need not wait for it to expire.

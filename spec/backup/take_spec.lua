@@ -222,6 +222,18 @@ describe("a backup", function()
 		assert.same({ "ff 3", "ff 4" }, names())
 	end)
 
+	it("is not written once the room that it has made shows that it must not be", function()
+		for name, text in pairs(stored.place { "ff 3 1", "ff 4 2" }.files) do to.files[name] = text end
+		local put = to.put
+		to.put = function(...)
+			if to.files[stored.name "ff 3 1" .. ".db"] then return nil, "No space left on device", "io" end
+			return put(...)
+		end
+		local _, message = quietly("take", { to = to, every = 3600, window = 86400, keep = 2 }, via, f.cluster,
+			{ veto = function() return not names()[2] and "this node is a copy" or nil end })
+		assert.same({ "backup to /backups failed: this node is a copy", { "ff 4" } }, { message, names() })
+	end)
+
 	it("makes room if a full store has closed the snapshot's stream", function()
 		for name, text in pairs(stored.place { "ff 3 1", "ff 4 2" }.files) do to.files[name] = text end
 		to.put = function(_, read)

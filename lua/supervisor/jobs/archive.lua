@@ -181,6 +181,7 @@ end
 function archive:resume(settings, f)
 	self.next_open = task.now() + RETRY
 	local history, message = self:read(settings)
+	if history and self.services.coordinator:recheck_copy(f) then return end
 	local series = history and self:choose(settings, history, f.cluster)
 	if not series then
 		self.next_open = history and math.min(self.next_request, task.now() + UPKEEP_LIMIT) or self.next_open

@@ -123,7 +123,8 @@ function backup:take(f)
 	local services, versions = self.services, self.versions
 	local name, result = backups.take(services.policy.backup, gateway.via(services.run, f.cluster), f.cluster,
 		{ record = origin.of(services.state_dir.store, f.cluster.id), cache = self.cache,
-			outdated = self:outdated_series(f), extra = self.requested })
+			outdated = self:outdated_series(f), extra = self.requested,
+			veto = function() return services.coordinator:recheck_copy(f) end })
 	self.listed = nil
 	if not name then return self:fail(tostring(result)) end
 	self.failures, self.saved_versions = { total = self.failures.total, consecutive = 0 }, versions

@@ -26,7 +26,6 @@ local worker = require "supervisor.worker"
 ---@field private reviewed {key: string, due: number}?  the listing from which `stored` was derived
 ---@field private stored {text: string, advice: string}?  the fork that the store's backups show
 ---@field private settle_at number?  on the monotonic clock
----@field private unsettled boolean?  the store could not tell whether this node is a copy
 ---@field private error string?  why a query could not be answered
 local fork = job.class(function()
 	return { poller = worker.new "store queries", expiry = {},
@@ -61,7 +60,7 @@ end
 function fork:withholds(f)
 	local services = self.services
 	if name_takeover.copy(services.state_dir.store, f.data_dir.cluster_id) then return true end
-	return not self.unsettled and name_takeover.has_moved(services.run, f)
+	return not services.coordinator.unsettled and name_takeover.has_moved(services.run, f)
 end
 
 local function stored_fork(store, history, id)
@@ -140,7 +139,7 @@ function fork:step(f)
 	local asks = self:polls() or not name_takeover.has_moved(run, f) and not self.settle_at
 	if not asks or task.now() < (self.settle_at or 0) then return end
 	name_takeover.settle(run, f)
-	self.settle_at, self.unsettled = task.now() + RETRY, name_takeover.has_moved(run, f)
+	self.settle_at, self.services.coordinator.unsettled = task.now() + RETRY, name_takeover.has_moved(run, f)
 end
 
 function fork:stop()

@@ -178,7 +178,7 @@ function upgrade:restart(f)
 		prepare = function()
 			if passive then return self:obstacle(services.history.facts) end
 			local name, message = backup.take(services.policy.backup, gateway.via(services.run, f.cluster), f.cluster,
-				{ record = record })
+				{ record = record, veto = function() return services.coordinator:recheck_copy(f) end })
 			self.backup_failed = not name
 			return not name and tostring(message) or self:obstacle(services.history.facts)
 		end,

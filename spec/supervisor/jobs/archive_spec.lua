@@ -31,6 +31,15 @@ describe("the job that archives the WAL", function()
 		assert.is_false(job:coordinates())
 	end)
 
+	it("opens no series if the store, once it is back, shows that this node is a copy", function()
+		local services = supervisor.services { backup = { to = {} } }
+		local job = require "supervisor.jobs.archive".new(services, {})
+		function services.coordinator.recheck_copy() return "this node is a copy" end
+		function job.read() return {} end
+		function job.choose() error "it has chosen a series" end
+		job:resume(services.policy.backup, (fragmented "b"))
+	end)
+
 	it("logs a lasting failure every five minutes, even if its message has a random part", function()
 		local now
 		local job = fresh("supervisor.jobs.archive", { ["util.task"] = { now = function() return now end } }).new({}, {})
