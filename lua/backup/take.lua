@@ -214,7 +214,8 @@ local function make_room(job, options, attempts)
 	local settings, history, id = job.settings, job.history, etcd.hex(job.cluster.id)
 	if not history or job.disputed then return false end
 	local newest = attempts == 1 and timelines.last_good(history, id)
-	if newest and full_store.prune(settings, history, newest, job.full and not job.extra) then return true end
+	local extra = job.extra and is_early(history, { cluster_id = id, taken = task.time() }, settings.every)
+	if newest and full_store.prune(settings, history, newest, job.full and not extra) then return true end
 	return job.full and full_store.shorten(settings, history, id, attempts)
 end
 

@@ -334,6 +334,20 @@ describe("a backup", function()
 		assert.equal("2 5", take("5", 1, true))
 	end)
 
+	it("displaces one from a full store if it is an extra one, but only once it counts for backup.keep", function()
+		local settings = { to = to, every = 100, window = 86400, keep = 2 }
+		for revision = 1, 2 do
+			now, status.follower.header.revision = now + 100, tostring(revision)
+			assert(quietly("take", settings, via, f.cluster))
+		end
+		to.put = function() return nil, "No space left on device", "io" end
+		for _, left in ipairs { { "ff 1", "ff 2" }, { "ff 2" }, { "ff 2" } } do
+			now = now + 50
+			quietly("take", settings, via, f.cluster, { extra = true })
+			assert.same(left, names())
+		end
+	end)
+
 	it("never prunes a backup in a newer format", function()
 		play "8"
 		to.files[stored.name "ff 3 1" .. ".db"], to.files[stored.name "ff 3 1" .. ".json"] = "", '{"format":2}'
