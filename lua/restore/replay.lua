@@ -208,28 +208,32 @@ local function from_other_key(first, job_for)
 	return nil, first
 end
 
--- A base that is doubtful or gives the wrong revisions gets the one before it as a substitute. If that fails too, a
--- doubtful one is used after all, since its revisions are checked like any others. Still older ones are downloaded,
--- until one is not doubtful, only if that check fails or cannot cover the target.
+-- A base that is damaged, doubtful or gives the wrong revisions gets the last intact one before it as a substitute. If
+-- that fails too, a doubtful one is used after all, since its revisions are checked like any others. Still older ones
+-- are downloaded, until one is not doubtful, only if that check fails or cannot cover the target.
 ---@return StagedSnapshot?, Replay  the attempt whose failure is to be reported
 local function from_best_base(policy, point, options, etcd)
 	local function job_for(base, strict)
 		return { policy = policy, settings = policy.backup, etcd = etcd, point = point, options = options, base = base,
 			strict = strict }
 	end
-	local older = point.bases[2] and not find_hole(point, point.bases[2]) and point.bases[2] or nil
-	local first = job_for(point.bases[1], older ~= nil)
+	local function leads_there(i) return point.bases[i] ~= nil and not find_hole(point, point.bases[i]) end
+	local first = job_for(point.bases[1], leads_there(2))
 	local staged = attempt(first)
 	if first.undecryptable then return from_other_key(first, job_for) end
-	if staged or not older or first.code ~= "conflict" then return staged, first end
-	log.warn(("%s; trying the backup before it"):format(first.message))
-	local second = job_for(older, first.doubtful)
-	staged = attempt(second)
+	if staged or not leads_there(2) or first.code ~= "conflict" then return staged, first end
+	local second, tried = first, 1
+	repeat
+		log.warn(("%s; trying the backup before it"):format(second.message))
+		tried = tried + 1
+		second = job_for(point.bases[tried], first.doubtful)
+		staged = attempt(second)
+	until not second.damaged or not leads_there(tried + 1)
 	if staged or not first.doubtful then return staged, first.scratch and first or second end
 	local function from_still_older()
-		for i = 3, second.doubtful and #point.bases or 0 do
+		for i = tried + 1, second.doubtful and #point.bases or 0 do
 			local job = job_for(point.bases[i], true)
-			local result = not find_hole(point, job.base) and attempt(job) or nil
+			local result = leads_there(i) and attempt(job) or nil
 			if not job.doubtful then return result end
 		end
 	end

@@ -163,16 +163,18 @@ describe("with backup.continuous", function()
 		w:must_get("d", "k", "good")
 	end)
 
-	world.it("a damaged snapshot is replaced by the one before it, and a wrong revision is refused", function(w)
+	world.it("damaged snapshots are replaced by the last intact one, and a wrong revision is refused", function(w)
 		local store = archived.start(w, "a")
 		archived.put(w, "a", "before the second snapshot")
 		local second = history.back_up(w, "a")
+		archived.put(w, "a", "before the third snapshot")
+		local third = history.back_up(w, "a")
 		archived.put(w, "a", "good")
 		archived.put(w, "a", "last")
 		w:kill "a"
 		local files = archived.files(w)
 		local file, revision, good = files[#files], files[#files].revision, files[#files - 1].revision
-		world.write(("%s/%s.db"):format(store, second), "damaged")
+		for _, name in ipairs { second, third } do world.write(("%s/%s.db"):format(store, name), "damaged") end
 		assert.equal(revision, exported(w, "a"))
 
 		local path = store .. "/" .. file.name
