@@ -104,7 +104,7 @@ function follower.learn(run, f)
 		relay = relay or response.order ~= nil and tables.contains(order_file.read(run.state).cancelled, response.order.id)
 	end
 	local shared = f.cluster and (not own or etcd.hex(f.cluster.id) == own) -- the peer reads it from etcd
-	return order_file.binding(run.state, f.data_dir) ~= nil, relay and not shared
+	return order_file.binding(run.state, f.data_dir) ~= nil, relay and not shared and not has_quorum(run, f)
 end
 
 ---(waits) The same, but returns whether etcd must give up the peer port. Without quorum it serves nobody, so it may

@@ -17,18 +17,22 @@ describe("a node whose peer is still stopped for a cancelled order", function()
 	before_each(function() here = scratch.new() end)
 	after_each(function() here:remove() end)
 
-	local function relays_beside(cluster_id)
+	local function relays_beside(cluster_id, probe, running)
 		here:write("order.json", json.encode { cancelled = { order.id } })
 		local f = build.seen {
 			["i-b"] = build.probe("b", "unknown", { code = "http" }),
-			["i-c"] = build.etcd("c", "quorum", build.members "abc", cluster_id),
+			["i-c"] = build.with(build.etcd("c", "quorum", build.members "abc", cluster_id), probe),
 		}
-		f.data_dir = { state = "member", cluster_id = "2" }
+		f.data_dir, f.me.running = { state = "member", cluster_id = "2" }, running
 		return (select(2, follower.learn({ state = { dir = here.dir }, overrides = {} }, f)))
 	end
 
 	it("leaves it to its cluster to tell the peer if that has quorum", function()
 		assert.is_false(relays_beside "2")
+	end)
+
+	it("keeps etcd running if its cluster has quorum, but rejects the login", function()
+		assert.is_false(relays_beside("2", { verdict = "unknown", healthy = true }, { cluster_id = "2" }))
 	end)
 
 	it("tells the peer itself if only another cluster has quorum", function()
