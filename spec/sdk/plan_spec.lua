@@ -32,11 +32,20 @@ describe("plan", function()
 		f.data_dir, f.successor = { state = "member", cluster_id = "1" }, { id = "2", command = "REJOIN" }
 		f.order = { successor = "2", node = "a", command = "restore", cancel = "CANCEL" }
 		assert.matches("run that again.*CANCEL", plan.replaced(f).advice)
-		f.cluster = { id = "1" }
+		f.cluster = { id = "1", alarms = {} }
 		assert.matches("run that again.*CANCEL", plan.replaced(f).advice)
 		f.cluster, f.ancestry = { id = "3" }, { ["1"] = { "3" } }
 		assert.matches("run that again.*CANCEL", plan.replaced(f).advice)
 		f.ancestry = { ["3"] = { "1", "2" } }
 		assert.matches("^cluster 3 has quorum.*REJOIN", plan.replaced(f).advice)
+	end)
+
+	it("advises a stopped node to discard its order only if an alarm may hide a cancellation", function()
+		local f = build.facts("c", "abc")
+		f.data_dir, f.cluster = { state = "member", cluster_id = "1" }, { id = "1", alarms = {} }
+		f.order = { successor = "2", node = "a", command = "restore", cancel = "CANCEL" }
+		assert.not_matches("override", plan.replaced(f).advice)
+		f.cluster.alarms[1] = { alarm = "NOSPACE" }
+		assert.matches("CANCEL.*nothing to cancel.*%-%-override superseded", plan.replaced(f).advice)
 	end)
 end)
