@@ -21,6 +21,7 @@ local USABLE_QUOTA = 0.95 -- the rest is left to the clients
 local GROWTH, ROW_OVERHEAD = 3, 128 -- a write may take this many times its size in the database, with these bytes added
 local MAX_ALLOWANCE = 64 << 20 -- bytes to write before the database's size is read again
 local COMMIT_INTERVAL = 0.2 -- seconds after which that size includes a write
+local WRITERS = 8 -- that may share the free space between two readings, such as copies of other prefixes
 
 -- The refusals that repeating a request would not change, by a part of etcd's message.
 local REFUSALS = {
@@ -107,7 +108,7 @@ local function reserve(self, batch)
 				return nil, ("the database of %s uses %s of its quota of %s, and more keys could raise NOSPACE")
 					:format(endpoint, format_size(member.size), format_size(member.quota)), "quota"
 			end
-			self.allowance = math.min(self.allowance, free and free // GROWTH or MAX_ALLOWANCE)
+			self.allowance = math.min(self.allowance, free and free // (GROWTH * WRITERS) or MAX_ALLOWANCE)
 		end
 	end
 	self.allowance = self.allowance - bytes

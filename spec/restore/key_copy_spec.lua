@@ -1,4 +1,5 @@
 -- SPDX-License-Identifier: MIT
+local fresh = require "spec.support.fresh"
 local key_copy = require "restore.key_copy"
 local testing = require "testing.kit"
 
@@ -25,4 +26,24 @@ describe("copying a key into a database with a quota of 100 MB, of which 10 MB a
 	it("is refused if free pages fill the quota, since etcd counts them", function()
 		assert.equal("quota", (select(3, copy(96000000))))
 	end)
+end)
+
+describe("copying keys beside other copies", function()
+	for _, copies in ipairs { 3, 8 } do
+		it(("stops below the quota if %d of them fill the database"):format(copies), function()
+			local size, quota, value = 100000000, 200000000, ("v"):rep(400000)
+			local copier = fresh("restore.key_copy", {
+				["core.task"] = { now = function() return 0 end, sleep = function() end },
+				["etcd.backend"] = { metrics = function() return { [URL] = { size = size, quota = quota } } end },
+				["etcd.gateway"] = { call = function(_, _, body)
+					if body.compare then size = size + copies * 2 * #value end
+					return { succeeded = true, responses = { { response_range = {} } } }
+				end },
+			})
+			local _, _, cause = copier.run({ endpoints = { URL } }, function() return { key = "/k", value = value } end,
+				{ own_prefix = "/etcd-bootstrap/", timeout = 0 })
+			assert.equal("quota", cause)
+			assert.is_true(size < quota)
+		end)
+	end
 end)
