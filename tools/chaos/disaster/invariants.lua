@@ -148,7 +148,7 @@ end
 local function takeover_fault(past, change)
 	local loser, taker, origin = past.timelines[change.from], past.timelines[change.to], change.origin
 	if origin.drill then return "6 (a drill took the %s)" end
-	if not loser or loser.abandoned then return nil end
+	if not loser or loser.abandoned or loser.rejoining then return nil end
 	if origin.created < loser.origin.created then
 		return not (taker and taker.may_take_back[change.entry]) and "6 (an older cluster took the %s)" or nil
 	end
