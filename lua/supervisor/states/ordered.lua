@@ -86,7 +86,7 @@ function ordered.begin(node)
 	if node.services.etcd.child then stop.quickly(node, enter) else enter() end
 end
 
----(waits) Returns once an order concerns a node that makes no passes of its own.
+---(waits) Returns once an order, or a cancellation to pass on, concerns a node that makes no passes of its own.
 ---@param node Supervisor
 ---@return string event
 function ordered.await(node)
@@ -96,7 +96,7 @@ function ordered.await(node)
 	repeat
 		task.sleep(math.max(services.policy.keep.interval, services.policy.interval))
 		run.deadline = task.now() + PASS_TIMEOUT
-	until order_file.cluster(run.state, observe.disk(run)) and follower.learn(run, observe.look(run))
+	until order_file.cluster(run.state, observe.disk(run)) and follower.must_stop(run, observe.look(run))
 	return "order"
 end
 

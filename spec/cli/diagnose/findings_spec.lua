@@ -30,7 +30,7 @@ describe("diagnose", function()
 
 	it("begins its advice with the order for which a peer has stopped", function()
 		f.probes["i-b"] = build.probe("b", "unknown", { code = "http", why = "HTTP status 404" })
-		assert.matches("b has stopped for `restore %-%-cluster` on node a.*%-%-cancel", examined().advice[1])
+		assert.matches("b has stopped for `restore %-%-cluster` on node a.*%-%-cancel` on a ", examined().advice[1])
 	end)
 
 	it("says that nothing is wrong if the problems are only notices", function()

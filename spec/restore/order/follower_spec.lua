@@ -17,14 +17,22 @@ describe("a node whose peer is still stopped for a cancelled order", function()
 	before_each(function() here = scratch.new() end)
 	after_each(function() here:remove() end)
 
-	local function relays_beside(cluster_id, probe, running)
+	local function facts_beside(cluster_id, probe, running)
 		here:write("order.json", json.encode { cancelled = { order.id } })
 		local f = build.seen {
 			["i-b"] = build.probe("b", "unknown", { code = "http" }),
 			["i-c"] = build.with(build.etcd("c", "quorum", build.members "abc", cluster_id), probe),
 		}
 		f.data_dir, f.me.running = { state = "member", cluster_id = "2" }, running
-		return (select(2, follower.learn({ state = { dir = here.dir }, overrides = {} }, f)))
+		return f
+	end
+
+	local function new_run()
+		return setmetatable({ state = { dir = here.dir }, overrides = {} }, { __close = function() end })
+	end
+
+	local function relays_beside(...)
+		return (select(2, follower.learn(new_run(), facts_beside(...))))
 	end
 
 	it("leaves it to its cluster to tell the peer if that has quorum", function()
@@ -37,5 +45,17 @@ describe("a node whose peer is still stopped for a cancelled order", function()
 
 	it("tells the peer itself if only another cluster has quorum", function()
 		assert.is_true(relays_beside "1")
+	end)
+
+	it("does so while it waits for an operator", function()
+		local f = facts_beside "1"
+		local passes = { f }
+		local ordered = fresh("supervisor.states.ordered", {
+			["restore.order.follower"] = follower, ["reconcile.runs"] = { observing = new_run },
+			["reconcile.observe.observe"] = { disk = function() return f.data_dir end,
+				look = function() return assert(table.remove(passes), "it keeps waiting") end },
+		})
+		local services = { policy = { interval = 0, keep = { interval = 0 } }, state_dir = {} }
+		assert.equal("order", ordered.await { services = services, options = {} })
 	end)
 end)
