@@ -204,11 +204,11 @@ end
 ---(waits) Returns why this node must not write to the store, or nil. A node that could not ask whether it is a copy
 ---acts meanwhile, so it asks again first: a store that takes a backup takes the query too.
 ---@param f Facts
----@return string?
+---@return string?, boolean? unknown  the store has still not shown that this node is no copy
 function coordinator:recheck_copy(f)
 	if not self.unsettled then return nil end
 	name_takeover.settle(self.services.run, f)
-	return name_takeover.copy(self.services.state_dir.store, f.cluster.id)
+	return name_takeover.copy(self.services.state_dir.store, f.cluster.id), name_takeover.has_moved(self.services.run, f)
 end
 
 ---Releases the lease, so that the next coordinator need not wait for it to expire.

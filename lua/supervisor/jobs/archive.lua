@@ -145,18 +145,23 @@ function archive:keep_reserve(active, via, tally)
 end
 
 ---@private
-function archive:follow(active)
+function archive:follow(active, f)
 	local _ <close> = setmetatable({}, { __close = function()
 		self.active = nil
 		if self.drained then self.drained:set() end
 	end })
 	self.active = active
 	local tally, refused = { counted = 0, next_check = 0 }, false
-	while self:continues(active) do
+	while true do
+		f = self.facts and self.facts.cluster and self.facts or f
+		local copy, unknown = self.services.coordinator:recheck_copy(f) -- a full store lets a copy open the series
+		local must_ask = refused and unknown -- new room goes to the query first
+		if copy or must_ask and (self.drained or not self:continues(active)) then return end
+		if not self:continues(active) then break end
 		local began, via = task.now(), gateway.via(self.services.run, self.facts.cluster)
 		if self.drained then return self:note("archiving", (select(2, active:finish(via)))) end
 		if not refused then self:keep_reserve(active, via, tally) end
-		local hold = refused and self.backup:running() -- or the chunks would take the room that the snapshot makes
+		local hold = must_ask or refused and self.backup:running() -- or chunks would take the room that the snapshot makes
 		local ok, message, code = active:poll(via, { hold = hold })
 		if ok and not active:behind() then self.behind_since = active.waiting_since end
 		self.behind_since = self.behind_since or not ok and began or nil
@@ -192,7 +197,7 @@ function archive:resume(settings, f)
 	if code == "conflict" then return self:request_series(settings, series.cluster_id, series.number, problem) end
 	if not active then return self:note("archiving", problem) end
 	self.next_open = nil
-	self:follow(active)
+	self:follow(active, f)
 end
 
 ---Does not wait for a pass to notice the lease or a snapshot, since writes are unprotected meanwhile.

@@ -40,6 +40,29 @@ describe("the job that archives the WAL", function()
 		job:resume(services.policy.backup, (fragmented "b"))
 	end)
 
+	for name, case in pairs {
+		["drops it if this node proves to be a copy"] = { polls = 2, copy = "this node is a copy", writes = 1 },
+		["does not store it when a copy stops archiving"] = { polls = 1, copy = "this node is a copy", writes = 1 },
+		["holds it back while the store refuses the query too"] = { polls = 2, unknown = true, writes = 1 },
+		["retries it if this node is no copy"] = { polls = 2, writes = 3 },
+	} do
+		it("after a full store has refused a chunk, " .. name, function()
+			local services, polls, writes = supervisor.services { backup = { to = {} } }, 0, 0
+			local job = require "supervisor.jobs.archive".new(services, { backup = { running = function() end } })
+			local active = { uploads = 0, settings = { continuous = 0 }, flush = function() writes = writes + 1 end }
+			function active.poll(_, _, options)
+				polls, writes = polls + 1, writes + (options.hold and 0 or 1)
+				return nil, nil, "full"
+			end
+			function services.coordinator.recheck_copy() return polls > 0 and case.copy or nil, case.unknown end
+			function job.continues() return polls < case.polls end
+			function job.keep_reserve() end
+			job.facts = fragmented "b"
+			job:follow(active, job.facts)
+			assert.equal(case.writes, writes)
+		end)
+	end
+
 	it("logs a lasting failure every five minutes, even if its message has a random part", function()
 		local now
 		local job = fresh("supervisor.jobs.archive", { ["util.task"] = { now = function() return now end } }).new({}, {})

@@ -71,7 +71,7 @@ describe("the backup job", function()
 		local settle, copy, answer, known = name_takeover.settle, name_takeover.copy, nil, nil
 		finally(function() name_takeover.settle, name_takeover.copy = settle, copy end)
 		name_takeover.settle, name_takeover.copy = function() known = answer end, function() return known end
-		services.coordinator.unsettled = true
+		services.coordinator.unsettled, f.data_dir = true, {}
 		step()
 		answer, now = "this node is a copy", 1010
 		assert.matches(answer, step())
