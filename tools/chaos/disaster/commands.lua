@@ -90,9 +90,11 @@ end
 ---@return boolean, string
 function commands.rejoin(trial, node)
 	local timeline = trial.history.timelines[node.holds]
-	if timeline then timeline.rejoining = true end
+	local takeovers = {}
+	if timeline then timeline.rejoining = takeovers end
 	local status, output, stopped = run_recover(trial, node, "--rejoin")
 	if timeline then timeline.rejoining = nil end
+	if status ~= 0 then trial:report(takeovers[1]) end
 	if status == 0 then node.holds, node.diverged, node.forked = nil, nil, nil end
 	if status == 0 and timeline then timeline.abandoned = true end
 	if status == 0 or stopped then trial:start { node } end

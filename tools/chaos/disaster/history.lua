@@ -23,7 +23,7 @@ history.PREFIX = "write/"
 ---@field may_take_back table<DisasterEntry, boolean>  it was serving when it lost that entry
 ---@field checked table  what serving.lua need not check again
 ---@field abandoned boolean?  the operator has given it up for another cluster
----@field rejoining boolean?  the command for that is running, and may pass on the name before it exits
+---@field rejoining Violation[]?  takeovers while the command for that runs; they count only if it fails
 ---@field successor DisasterTimeline?  that an order has replaced it with
 ---@field alarmed boolean?  an alarm was raised
 ---@field since number?  when it first had quorum, unless the store has been down since then

@@ -148,7 +148,7 @@ end
 local function takeover_fault(past, change)
 	local loser, taker, origin = past.timelines[change.from], past.timelines[change.to], change.origin
 	if origin.drill then return "6 (a drill took the %s)" end
-	if not loser or loser.abandoned or loser.rejoining then return nil end
+	if not loser or loser.abandoned then return nil end
 	if origin.created < loser.origin.created then
 		return not (taker and taker.may_take_back[change.entry]) and "6 (an older cluster took the %s)" or nil
 	end
@@ -163,8 +163,12 @@ end
 ---@return Violation?
 function invariants.takeover(past, change)
 	local kind = takeover_fault(past, change)
-	return kind and violation(kind:format(change.entry), "cluster %s (%s) took the %s from cluster %s", change.to,
+	local found = kind and violation(kind:format(change.entry), "cluster %s (%s) took the %s from cluster %s", change.to,
 		change.origin.cause, change.entry, change.from)
+	local deferred = not change.origin.drill and (past.timelines[change.from] or {}).rejoining
+	if not found or not deferred then return found end
+	table.insert(deferred, found)
+	return nil
 end
 
 ---Checks advice to give up one side of a fork. The margin allows for the writes since the advice was given.
