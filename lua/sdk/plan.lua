@@ -75,7 +75,7 @@ function plan.replaced(f)
 		if f.successor and f.cluster and replaces(f, f.cluster.id, f.data_dir.cluster_id) then
 			advice = ("cluster %s has quorum instead. To move this node's old data aside and join it, run `%s`")
 				:format(etcd.hex(f.cluster.id), f.successor.command)
-		elseif f.cluster and f.cluster.id == f.data_dir.cluster_id and f.cluster.alarms[1] then
+		elseif f.cluster and f.cluster.id == f.data_dir.cluster_id and (f.cluster.alarms or {})[1] then
 			advice = advice .. ". A cluster with an alarm cannot record a cancellation: if that command finds nothing to "
 				.. "cancel, start this node's service once with `--override superseded`"
 		end

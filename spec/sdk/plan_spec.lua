@@ -32,7 +32,7 @@ describe("plan", function()
 		f.data_dir, f.successor = { state = "member", cluster_id = "1" }, { id = "2", command = "REJOIN" }
 		f.order = { successor = "2", node = "a", command = "restore", cancel = "CANCEL" }
 		assert.matches("run that again.*CANCEL", plan.replaced(f).advice)
-		f.cluster = { id = "1", alarms = {} }
+		f.cluster = { id = "1" }
 		assert.matches("run that again.*CANCEL", plan.replaced(f).advice)
 		f.cluster, f.ancestry = { id = "3" }, { ["1"] = { "3" } }
 		assert.matches("run that again.*CANCEL", plan.replaced(f).advice)

@@ -86,8 +86,8 @@ local function stopped_peer(run, f)
 		local order = exchange.may_serve(probe) and (exchange.fetch(run, probe.peer_url) or {}).order
 		if order then
 			return ("node %s has stopped for `%s --cluster` on node %s. If that was interrupted, repeat it there, or run "
-				.. "`%s` on %s (on %s if that node is gone)"):format(probe.name or key, order.command, order.node,
-				command_line(run.policy, "restore", "--cancel"), order.node, probe.name or key)
+				.. "`%s` on %s (or, if %s is gone, on %s)"):format(probe.name or key, order.command, order.node,
+				command_line(run.policy, "restore", "--cancel"), order.node, order.node, probe.name or key)
 		end
 	end
 end

@@ -34,10 +34,12 @@ describe("the job that archives the WAL", function()
 	it("opens no series if the store, once it is back, shows that this node is a copy", function()
 		local services = supervisor.services { backup = { to = {} } }
 		local job = require "supervisor.jobs.archive".new(services, {})
-		function services.coordinator.recheck_copy() return "this node is a copy" end
 		function job.read() return {} end
-		function job.choose() error "it has chosen a series" end
-		job:resume(services.policy.backup, (fragmented "b"))
+		function job.choose() error("it has chosen a series", 0) end
+		local function resume() job:resume(services.policy.backup, (fragmented "b")) end
+		assert.has_error(resume, "it has chosen a series")
+		function services.coordinator.recheck_copy() return "this node is a copy" end
+		assert.has_no_error(resume)
 	end)
 
 	for name, case in pairs {
