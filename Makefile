@@ -41,8 +41,7 @@ asan: ## build build/asan/etcd-bootstrap with AddressSanitizer and UBSan
 	+@$(MAKE) --no-print-directory BUILD=$(BUILD)/asan HARDEN= \
 		CFLAGS='-O1 -g $(SANITIZE)' LDFLAGS='$(SANITIZE)'
 
-testbin: ## build build/test/etcd-bootstrap, the only build whose gate rules can be switched off
-	+@$(MAKE) --no-print-directory BUILD=$(BUILD)/test DEFINES=-DGATE_TEST
+testbin: $(BUILD)/test/etcd-bootstrap ## build build/test/etcd-bootstrap, the only build whose gate rules can be switched off
 
 # Pages keep their relative paths, so that their links work.
 SHARE = $(DESTDIR)$(PREFIX)/share
@@ -121,7 +120,14 @@ prerequisites:
 lint $(OBJECTS) $(BUILD)/embed.c: | prerequisites
 
 $(BIN): $(OBJECTS)
+$(BUILD)/test/etcd-bootstrap: $(patsubst $(BUILD)/gate/gate.o,$(BUILD)/test/gate.o,$(OBJECTS))
+$(BIN) $(BUILD)/test/etcd-bootstrap:
 	$(CC) $(CFLAGS) $(OWN_LDFLAGS) $(LDFLAGS) -o $@ $^ $(LDLIBS)
+
+# Only this file reads GATE_TEST. The ordinary object stands for its headers.
+$(BUILD)/test/gate.o: src/gate/gate.c $(BUILD)/gate/gate.o
+	@mkdir -p $(@D)
+	$(CC) $(OWN_CFLAGS) -DGATE_TEST $(CPPFLAGS) $(CFLAGS) -c -o $@ $<
 
 $(BUILD)/%.o: src/%.c Makefile
 	@mkdir -p $(@D)
