@@ -122,9 +122,11 @@ function cluster.put(base, key, value, tls)
 		{ key = crypto.base64(key), value = crypto.base64(value) }, tls) ~= nil
 end
 
+--- Returns the key's value, nil if it has none, or nil and a message if the read fails.
 function cluster.get(base, key, tls)
-	local answer = call(base, "/v3/kv/range", { key = crypto.base64(key) }, tls)
-	local pair = answer and answer.kvs and answer.kvs[1]
+	local answer, message = call(base, "/v3/kv/range", { key = crypto.base64(key) }, tls)
+	if not answer then return nil, message end
+	local pair = answer.kvs and answer.kvs[1]
 	return pair and crypto.unbase64(pair.value)
 end
 

@@ -1,6 +1,7 @@
 -- kept.lua - what the specs of `supervise` share: machines of a world that are supervised, and what these say.
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
+local cluster = require "spec.integration.cluster"
 local fs = require "core.fs"
 local http = require "core.http"
 local json = require "core.json"
@@ -46,16 +47,33 @@ function kept.ready(w, name)
 	return response and response.status == 200, response and response.body
 end
 
+-- Waits until supervised nodes have settled as in World:settle. Besides, all are ready, and the leader's node is the
+-- coordinator. With `backs_up`, it has taken the first backup. Returns the cluster's ID and the leader's name.
+function kept.settle(w, names, backs_up)
+	local id, leader = w:settle(names)
+	for name in names:gmatch "%S+" do
+		world.wait(function() return kept.ready(w, name) end, 20, name .. " is ready")
+	end
+	world.wait(function()
+		local coordinators = table.concat(kept.keepers(w, names), " ")
+		return coordinators == leader, "it is " .. coordinators
+	end, 30, leader .. " is the only coordinator")
+	if backs_up then
+		world.wait(function()
+			local status = kept.status(w, leader)
+			return status and status.supervise.last_backup ~= json.null
+		end, 30, "the first backup is taken")
+	end
+	return id, leader
+end
+
+-- Bootstraps a cluster of these nodes under `supervise`, and returns its ID once it has settled.
 function kept.founded(w, names, more)
 	local list = {}
 	for name in names:gmatch "%S+" do list[#list + 1] = name end
 	w:list(list)
 	for _, name in ipairs(list) do kept.keep(w, name, more) end
-	local id = w:converge(names)
-	for _, name in ipairs(list) do
-		world.wait(function() return kept.ready(w, name) end, 20, name .. " is ready")
-	end
-	return id
+	return (kept.settle(w, names, w.policy.backup or more and more.backup))
 end
 
 -- The etcd that a supervisor has as its child -> process id
@@ -78,9 +96,21 @@ function kept.running(w)
 	return n
 end
 
-function kept.stop_all(w, names)
+-- Stops these nodes at the same moment. Each must exit with status 0.
+function kept.stop_together(w, names)
 	for name in names:gmatch "%S+" do w.machines[name].run:kill "TERM" end
 	for name in names:gmatch "%S+" do assert.equal(0, w.machines[name].run:exit(30), name) end
+end
+
+-- Likewise, but the leader stops last. It would spend 7 s on handing over to a member that is shutting down.
+function kept.stop_all(w, names)
+	local leader = ""
+	for name in names:gmatch "%S+" do
+		local status = names ~= name and cluster.call(w:client(name), "/v3/maintenance/status", {}, w.tls, 1)
+		if status and status.leader == status.header.member_id then leader = name end
+	end
+	kept.stop_together(w, table.concat(kept.others(names, leader), " "))
+	kept.stop_together(w, leader)
 end
 
 -- Machines whose supervisors say that they do the housekeeping.

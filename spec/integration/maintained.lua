@@ -22,10 +22,7 @@ function maintained.start(w, settings, quota)
 	for _, name in ipairs(maintained.NAMES) do
 		kept.keep(w, name, { keep = ("{ interval = 0.5, listen = '%s:2382', %s }"):format(w:address(name), settings) })
 	end
-	w:converge "a b c"
-	for _, name in ipairs(maintained.NAMES) do
-		world.wait(function() return kept.ready(w, name) end, 20, name .. " is ready")
-	end
+	kept.settle(w, "a b c", w.policy.backup)
 end
 
 ---Overwrites one key with 250 kB, `count` times or until the quota is exceeded.
@@ -72,7 +69,7 @@ function maintained.while_writing(w, body, targets)
 	body()
 	await_writes(writing)
 	for _, client in ipairs(clients) do
-		assert.same({}, world.wait(function() return writing:missing(client) end, 20, client .. " serves reads"))
+		world.invariant(assert.same, {}, world.wait(function() return writing:missing(client) end, 20, client .. " serves reads"))
 	end
 	return writing:longest_pause()
 end

@@ -87,7 +87,7 @@ function resizing.observe(w, change)
 	assert(watcher:join())
 	assert.is_nil(writes:rivals())
 	for name in names:gmatch "%S+" do
-		assert.same({}, world.wait(function() return writes:missing(w:client(name)) end, 20, name .. " serves reads"))
+		world.invariant(assert.same, {}, world.wait(function() return writes:missing(w:client(name)) end, 20, name .. " serves reads"))
 	end
 	kept.stop_all(w, names)
 	record.pause = writes:longest_pause()

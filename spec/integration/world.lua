@@ -50,6 +50,7 @@ world.read, world.write, world.succeed = read, write, succeed
 world.here = succeed("pwd"):gsub("%s+$", "")
 world.binary = os.getenv "ETCD_BOOTSTRAP" or world.here .. "/build/etcd-bootstrap"
 world.etcd = os.getenv "ETCD" or "etcd"
+world.seed = math.tointeger(tonumber(os.getenv "SEED")) or 1
 
 --- The version of the etcd that worlds run.
 function world.etcd_version()
@@ -84,6 +85,12 @@ end
 --- Waits until `get()` returns a value that is deeply equal to the expected one.
 function world.await_same(expected, get)
 	world.wait(function() return pcall(assert.same, expected, (get())) end, 30, "the expected value")
+end
+
+--- Calls an assertion about data safety, such as that no acknowledged write is lost. Its failure is never rerun.
+function world.invariant(check, ...)
+	local holds, message = pcall(check, ...)
+	if not holds then error("#invariant violated: " .. tostring(message), 2) end
 end
 
 -- Runs ------------------------------------------------------------------------------------------
@@ -140,6 +147,35 @@ function Run:kill(signal)
 	if not self.done then
 		self.child:kill(signal)
 	end
+end
+
+local function add_descendants(pids, pid)
+	pids[#pids + 1] = tostring(pid)
+	for _, thread in ipairs(fs.list(("/proc/%s/task"):format(pid)) or {}) do
+		for child in (read(("/proc/%s/task/%s/children"):format(pid, thread)) or ""):gmatch "%d+" do
+			add_descendants(pids, child)
+		end
+	end
+	return pids
+end
+
+local function exited(pid)
+	local stat = read(("/proc/%s/stat"):format(pid))
+	return not stat or stat:find "%) [ZX] " and #(fs.list(("/proc/%s/task"):format(pid)) or {}) <= 1
+end
+
+-- Kills the runs with all their descendants. An etcd that outlived its supervisor would shut down in good order, which
+-- takes up to 7 s without its peers.
+local function power_off(runs)
+	local pids = {}
+	for _, run in ipairs(runs) do
+		if not run.done then add_descendants(pids, run.pid) end
+	end
+	if pids[1] then assert(proc.run { "sh", "-c", 'kill -KILL "$@"', "-", timeout = 60, table.unpack(pids) }) end
+	for _, pid in ipairs(pids) do
+		world.wait(function() return exited(pid) end, 20, "process " .. pid .. " has exited", 0.005)
+	end
+	for _, run in ipairs(runs) do run:exit(20) end
 end
 
 -- Machines --------------------------------------------------------------------------------------
@@ -349,15 +385,9 @@ local function await_orphans(w)
 	return left
 end
 
---- Power off: no process gets to say anything. After the last one, it also waits for the supervised etcds.
+--- Power off: no process gets to say anything.
 function World:kill(name)
-	local run = self:machine(name).run
-	run:kill "KILL"
-	run:exit(20)
-	for _, other in ipairs(self.runs) do
-		if not other.done then return end
-	end
-	await_orphans(self)
+	power_off { self:machine(name).run }
 end
 
 --- The disk is lost: data and everything that this machine remembered.
@@ -478,9 +508,11 @@ function World:must_put(via, key, value)
 	end, 30, ("%s takes a write of %s"):format(via, key))
 end
 
+--- Waits until the key has that value. If etcd keeps responding with another one, a write is lost.
 function World:must_get(via, key, value)
 	world.wait(function()
-		return self:get(via, key) == value
+		local found, message = self:get(via, key)
+		return found == value, message or "#invariant violated: it is " .. tostring(found):sub(1, 200)
 	end, 30, ("%s reads %s as %s"):format(via, key, value))
 end
 
@@ -492,9 +524,7 @@ local function agreed(w, names)
 			return nil
 		end
 		id = id or seen.cluster_id
-		if seen.cluster_id ~= id then
-			error("two clusters: " .. id .. " and " .. seen.cluster_id, 0)
-		end
+		world.invariant(assert.equal, id, seen.cluster_id, "there are two clusters")
 	end
 	return id
 end
@@ -511,14 +541,51 @@ function World:converge(names, seconds)
 	end, seconds or 60, "one healthy cluster of " .. names)
 end
 
---- Waits until a new cluster has its members' version. If one started after the first election, it is 3.0 for up to 4 s.
-function World:await_cluster_version(names)
+--- Moves the leadership to the chosen one of these members, and waits until all of them follow it.
+function World:lead(chosen, names)
+	world.wait(function()
+		local own = cluster.status(self:client(chosen), self.tls)
+		if not own then return nil, chosen .. " does not respond" end
+		local id, followed = own.header.member_id, true
+		for name in names:gmatch "%S+" do
+			local status = cluster.status(self:client(name), self.tls) or { header = {} }
+			if status.leader ~= id then followed = false end
+			if name ~= chosen and status.leader and status.leader == status.header.member_id then
+				cluster.call(self:client(name), "/v3/maintenance/transfer-leadership", { targetID = id }, self.tls)
+			end
+		end
+		return followed
+	end, 30, chosen .. " leads")
+end
+
+local function await_caught_up(w, name, index)
+	world.wait(function()
+		local status, message = cluster.status(w:client(name), w.tls)
+		return status and tonumber(status.raftAppliedIndex) >= index, message
+	end, 30, name .. " has caught up")
+end
+
+-- If a member started after the first election, the cluster version is 3.0 for up to 4 s.
+local function await_cluster_version(w, name)
+	world.wait(function()
+		local version = cluster.version(w:client(name), w.tls)
+		return version and version ~= "3.0.0", version
+	end, 30, name .. " knows the cluster version")
+end
+
+--- Waits until these nodes are a settled cluster: all are started voters, follow the chosen leader, know the cluster
+--- version and have applied the leader's log. The leader is $LEADER if that is one of them, and otherwise the first.
+--- Returns the cluster's ID and the leader's name.
+function World:settle(names)
+	local id, leader = self:converge(names), names:match "%S+"
 	for name in names:gmatch "%S+" do
-		world.wait(function()
-			local version = cluster.version(self:client(name), self.tls)
-			return version and version ~= "3.0.0", version
-		end, 30, name .. " knows the cluster version")
+		if name == os.getenv "LEADER" then leader = name end
 	end
+	self:lead(leader, names)
+	for name in names:gmatch "%S+" do await_cluster_version(self, name) end
+	local index = tonumber(assert(cluster.status(self:client(leader), self.tls)).raftIndex)
+	for name in names:gmatch "%S+" do await_caught_up(self, name, index) end
+	return id, leader
 end
 
 --- Runs the bootstrap on these nodes without starting etcd, so that none of them sees a cluster with quorum.
@@ -530,7 +597,7 @@ function World:configure_all(names)
 	end
 end
 
---- Founds a cluster of these and waits for it.
+--- Bootstraps a cluster of these nodes under `run`, and returns its ID once it has settled.
 function World:founded(names, list)
 	local entries = list or {}
 	for name in names:gmatch "%S+" do
@@ -538,9 +605,7 @@ function World:founded(names, list)
 	end
 	self:list(entries)
 	self:boot_all(names)
-	local id = self:converge(names)
-	self:await_cluster_version(names)
-	return id
+	return (self:settle(names))
 end
 
 -- The end of a world ------------------------------------------------------------------------------
@@ -568,10 +633,7 @@ end
 
 --- Stops what is left; an orphan, a process that no run of ours waits for, is an error.
 function World:close()
-	for _, run in ipairs(self.runs) do
-		run:kill "KILL"
-		run:exit(20)
-	end
+	power_off(self.runs)
 	local orphans = await_orphans(self)
 	for _, pid in ipairs(orphans) do
 		proc.run { "kill", "-9", pid }
@@ -600,6 +662,7 @@ end
 --- A test with a world of its own; on failure the tails of all logs are shown.
 function world.it(name, body)
 	busted.it(name, function()
+		math.randomseed(world.seed)
 		local w = world.new()
 		local ok, why = xpcall(body, function(message)
 			return type(message) == "string" and debug.traceback(message, 2) or message

@@ -251,7 +251,7 @@ describe("damaged", function()
 			w:kill "a"
 			for _, writer in ipairs(writers) do writer:join() end
 			local data = datadir.read(place)
-			assert.equal("member", data.state, data.why)
+			world.invariant(assert.equal, "member", data.state, data.why)
 			w:boot "a"
 			w:converge "a"
 		end

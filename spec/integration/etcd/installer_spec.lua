@@ -49,7 +49,7 @@ end
 
 local function assert_serves(w, value, wrap)
 	w:boot("a", { wrap = wrap })
-	assert.equal(value, world.wait(function() return w:get("a", "key") end, 30, "etcd serves the key"))
+	world.invariant(assert.equal, value, world.wait(function() return w:get("a", "key") end, 30, "etcd serves the key"))
 	w:stop "a"
 end
 

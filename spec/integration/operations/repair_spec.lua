@@ -34,7 +34,7 @@ local function start(w, names, settings)
 	for name in names:gmatch "%S+" do table.insert(list, name) end
 	w:list(list)
 	for _, name in ipairs(list) do supervise(w, name, settings) end
-	w:converge(names)
+	kept.settle(w, names)
 	w:must_put("a", KEY, VALUE)
 	write_many(w, "a", "before")
 end
@@ -83,18 +83,9 @@ local DAMAGE = {
 	end },
 }
 
--- Stops the supervisors in order at the end, so that no etcd outlives the test.
-local function supervised(name, body)
-	world.it(name, function(w)
-		body(w)
-		for _, machine in pairs(w.machines) do machine.run:kill "TERM" end
-		for _, machine in pairs(w.machines) do machine.run:exit(30) end
-	end)
-end
-
 describe("repair", function()
 	for version, binary in pairs { ["3.4"] = "etcd", ["3.7"] = "etcd-3.7" } do
-		supervised(("rebuilds a zeroed page, a truncated WAL and a diverged member on etcd %s"):format(version), function(w)
+		world.it(("rebuilds a zeroed page, a truncated WAL and a diverged member on etcd %s"):format(version), function(w)
 			w.policy.exec = ("{ %q, '--logger=zap' }"):format(binary)
 			start(w, "a b c", "repair = true")
 			local left = "a b c"
@@ -113,12 +104,12 @@ describe("repair", function()
 				end)
 				assert.not_equal(old, w:members(peer).by[name].id)
 				assert.equal(1, #w:asides(name))
-				assert.equal(VALUE, w:get(name, KEY))
+				world.invariant(assert.equal, VALUE, w:get(name, KEY))
 			end
 		end)
 	end
 
-	supervised("rejoins with the previous command if etcd does not come up with the policy's", function(w)
+	world.it("rejoins with the previous command if etcd does not come up with the policy's", function(w)
 		local settings = "repair = true, rollout = true"
 		start(w, "a b c", settings)
 		local old, changed = w:members("a").by.c.id, keep(w, "c", settings)
@@ -130,12 +121,12 @@ describe("repair", function()
 		kept.keep(w, "c", changed)
 		await_repair(w, "c")
 		assert.not_equal(old, w:members("a").by.c.id)
-		assert.equal(VALUE, w:get("c", KEY))
+		world.invariant(assert.equal, VALUE, w:get("c", KEY))
 		assert.equal(1, #w:asides "c")
 		world.wait(function() return kept.get(w, "c", "/").body:find "no%-such%-flag" end, 20, "c reports the rejected change")
 	end)
 
-	supervised("raises no false alarm under busy writers, compaction and a lagging member", function(w)
+	world.it("raises no false alarm under busy writers, compaction and a lagging member", function(w)
 		w.policy.exec = ("{ %q, '--logger=zap', '--snapshot-count=50' }"):format(world.etcd)
 		start(w, "a b c", "verify = '1s', repair = true")
 		local names, writers, stopped = { "a", "b", "c" }, {}, false
@@ -161,17 +152,13 @@ describe("repair", function()
 		end
 	end)
 
-	supervised("reports an outvoted leader as unhealthy, and repairs it by hand only with --yes", function(w)
+	world.it("reports an outvoted leader as unhealthy, and repairs it by hand only with --yes", function(w)
 		start(w, "a b c", "verify = '1s'")
 		assert.equal(4, command(w, "c", "repair", { "--yes" }))
 		damage.change_value(stop(w, "c"), VALUE)
 		supervise(w, "c", "verify = '1s'")
 		w:converge "a b c"
-		world.wait(function()
-			local leader = w:leader "a b c"
-			cluster.call(w:client(leader), "/v3/maintenance/transfer-leadership", { targetID = w:members("a").by.c.id })
-			return leader == "c"
-		end, 20, "c leads")
+		w:lead("c", "a b c")
 		world.wait(function() return member_row(kept.status(w, "a"), "c").divergence == "outvoted" end, 20, "c is outvoted")
 		world.wait(function() return not kept.ready(w, "c") end, 20, "c is not ready")
 		has(kept.get(w, "a", "/").body, "differs from the majority")
@@ -192,11 +179,11 @@ describe("repair", function()
 			has(run:log(), "transferring leadership")
 			assert.not_matches("cannot transfer", run:log())
 		end)
-		assert.equal(VALUE, w:get("c", KEY))
+		world.invariant(assert.equal, VALUE, w:get("c", KEY))
 		assert.equal(0, command(w, "a", "finish", { "--gate" }, "verify = '1s'"))
 	end)
 
-	supervised("clears the alarm despite SIGKILLs, waits while paused, and leaves a second repair to an operator", function(w)
+	world.it("clears the alarm despite SIGKILLs, waits while paused, and leaves a second repair to an operator", function(w)
 		start(w, "a b c", "repair = true")
 		local old = w:members("a").by.c.id
 		assert.equal(0, command(w, "c", "pause", {}))
@@ -223,10 +210,10 @@ describe("repair", function()
 		assert.equal(1, #w:asides "c")
 		assert.equal(0, command(w, "c", "repair", { "--yes" }))
 		assert.equal(2, #w:asides "c")
-		assert.equal(VALUE, w:get("c", KEY))
+		world.invariant(assert.equal, VALUE, w:get("c", KEY))
 	end)
 
-	supervised("repairs two members of five one after the other, under alarms that rule out the lock, and keeps NOSPACE", function(w)
+	world.it("repairs two members of five one after the other, under alarms that rule out the lock, and keeps NOSPACE", function(w)
 		start(w, "a b c d e", "repair = true")
 		for _, name in ipairs { "d", "e" } do assert.equal(0, command(w, name, "pause", {})) end
 		for _, name in ipairs { "d", "e" } do alarm(w, "ACTIVATE", w:members("a").by[name].id) end
@@ -247,7 +234,7 @@ describe("repair", function()
 		assert.matches("space exceeded", select(2, cluster.call(w:client "a", "/v3/kv/put", { key = "aw==" })))
 	end)
 
-	supervised("keeps the only copy of writes that the others have lost, also after they have moved on", function(w)
+	world.it("keeps the only copy of writes that the others have lost, also after they have moved on", function(w)
 		start(w, "a b c", "repair = true")
 		for _, name in ipairs { "b", "c" } do
 			assert(proc.run { "cp", "-a", stop(w, name) .. "/member", w.root .. "/old-" .. name, timeout = 30 })
@@ -272,7 +259,7 @@ describe("repair", function()
 		assert.equal(0, command(w, "a", "repair", { "--yes", "--override", "survivors" }))
 	end)
 
-	supervised("moves nothing without a majority, or when etcd rejects a flag", function(w)
+	world.it("moves nothing without a majority, or when etcd rejects a flag", function(w)
 		start(w, "a b c", "repair = true")
 		local dirs = { b = stop(w, "b") }
 		local more = keep(w, "b", "repair = true")

@@ -52,8 +52,8 @@ end
 local function has_all(w, name, acknowledged)
 	for key, n in pairs(acknowledged) do
 		world.wait(function()
-			local found = w:get(name, key)
-			return found and tonumber(found) >= n, "it has " .. tostring(found)
+			local found, message = w:get(name, key)
+			return found and tonumber(found) >= n, message or "#invariant violated: it has " .. tostring(found)
 		end, 30, ("%s reads %s as %d"):format(name, key, n))
 	end
 end
@@ -79,7 +79,7 @@ end
 local function kept(w, names, i, more)
 	want(w, i)
 	for name in names:gmatch "%S" do keep(w, name, more) end
-	return w:converge(names)
+	return (w:settle(names))
 end
 
 local function reload(w, names, i, from)
@@ -303,8 +303,7 @@ describe("an upgrade", function()
 		w:list { "a", "b", "c" }
 		want(w, 4, 0) -- with `upgrade`, a node that bootstraps after the first election would start the older etcd
 		for name in ("a b c"):gmatch "%S" do keep(w, name) end
-		local id = w:converge "a b c"
-		w:await_cluster_version "a b c"
+		local id = w:settle "a b c"
 		reload(w, "a b c", 4)
 		w:must_put("a", "k", "v")
 		local writing = writer(w)

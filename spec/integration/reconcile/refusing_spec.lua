@@ -17,6 +17,7 @@ local function refused(w, name, rule, plan, o)
 	o.policy = o.policy or {}
 	o.policy.decide = plan and careless(plan) or nil
 	local code, run = w:ends(name, o)
+	world.invariant(assert.is_nil, w:output(name))
 	assert.equal(4, code)
 	local message
 	for line in run:log():gmatch "[^\n]+" do
@@ -30,7 +31,6 @@ local function refused(w, name, rule, plan, o)
 	assert.is_true(words >= 10, "it says what was seen and what to do")
 	local last = run:log():match "etcd%-bootstrap: error: ([^\n]+)\n*$"
 	assert.matches("^gave up after .* refused: .* %[" .. rule:gsub("%-", "%%-") .. "%]$", last)
-	assert.is_nil(w:output(name))
 end
 
 local new = "{ action = \"new\", reason = \"careless\", members = facts.founding and facts.founding.list }"

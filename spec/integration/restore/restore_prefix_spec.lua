@@ -144,7 +144,7 @@ describe("copying keys back", function()
 			for seed = first, first + (tonumber(os.getenv "RUNS") or 3) - 1 do
 				math.randomseed(seed)
 				local ok, failure = pcall(check_history, w, etcd)
-				assert(ok, ("seed %d: %s"):format(seed, type(failure) == "table" and failure.message or failure))
+				world.invariant(assert, ok, ("seed %d: %s"):format(seed, type(failure) == "table" and failure.message or failure))
 			end
 		end)
 	end
