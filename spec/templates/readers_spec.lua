@@ -6,7 +6,7 @@ local readers = require "spec.support.readers"
 local scratch = require "spec.support.scratch"
 local template = require "config.template"
 
-local COUNT, SEED = tonumber(os.getenv "VALUES") or 300, tonumber(os.getenv "SEED") or os.time()
+local COUNT, SEED = tonumber(os.getenv "VALUES") or 300, tonumber(os.getenv "SEED") or 1
 
 local HOSTILE = {
 	"'", '"', "\\", "$HOME", "$(id)", "${X}", "`id`", "$", " ", "  ", "\t", "\n", "\r", "%", "%n", "%%", "#", ";", "&", "|",

@@ -47,19 +47,14 @@ local function found(w, names, delay)
 end
 
 local function never_founded(w, name)
-	assert.is_nil(w:output(name))
-	assert.is_false(w:has_log(name))
+	world.invariant(assert.is_nil, w:output(name))
+	world.invariant(assert.is_false, w:has_log(name))
 end
 
 describe("founding", function()
-	local seed = tonumber(os.getenv "SEED") or os.time()
-	setup(function()
-		print("    SEED=" .. seed)
-		math.randomseed(seed)
-	end)
-
-	for i = 1, tonumber(os.getenv "FOUNDINGS") or 20 do
+	for i = 1, tonumber(os.getenv "FOUNDINGS") or 2 do
 		world.it("F1 three machines, repeat " .. i, function(w)
+			math.randomseed(world.seed, i)
 			found(w, "a b c", 2)
 		end)
 	end

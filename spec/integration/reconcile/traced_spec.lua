@@ -1,5 +1,5 @@
 -- traced_spec.lua - F12, W1: SIGKILL at the steps that a record of system calls shows, and the next run
--- converges and leaves no orphan.  By default at some of them, drawn anew each time; STEPS=all takes
+-- converges and leaves no orphan.  By default at some of them, drawn with SEED; STEPS=all takes
 -- every one.
 -- SPDX-License-Identifier: MIT
 
@@ -49,12 +49,6 @@ local function killed_everywhere(w, some, scenario)
 end
 
 describe("traced", function()
-	local seed = tonumber(os.getenv "SEED") or os.time()
-	setup(function()
-		print("    SEED=" .. seed)
-		math.randomseed(seed)
-	end)
-
 	world.it("W1 founding alone up to the hand-over, killed at every step", function(w)
 		w:list { "a" }
 		killed_everywhere(w, math.huge, { least = 20,

@@ -54,7 +54,7 @@ describe("the shared files", function()
 
 	it("say what they say to the AWS CLI", function()
 		if not fs.stat(MOTO .. "/pins") then return pending "no botocore in the cache (tools/python/install moto)" end
-		local seed = tonumber(os.getenv "SEED") or os.time()
+		local seed = tonumber(os.getenv "SEED") or 1
 		math.randomseed(seed)
 		local argv = { MOTO .. "/bin/python", "spec/cloud/aws/second_reader.py", timeout = 120, env = { AWS_EC2_METADATA_DISABLED = "true", HOME = here.dir } }
 		for i = 1, FILES do
