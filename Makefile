@@ -155,19 +155,22 @@ $(BUILD):
 deps: ## install missing dependencies (tools/deps GROUP...)
 	@tools/deps all
 
-test: ## run the unit specs and the main integration specs on real etcd
-	@BUILD=$(BUILD) SUITE=main tools/test
+test: ## run the unit specs and the main integration specs on real etcd; GROUP=NAME runs another tier
+	@BUILD=$(BUILD) GROUP="$(GROUP)" tools/test
 
-test-all: ## run every spec; SUITE=rest leaves out those of `make test`
-	@BUILD=$(BUILD) SUITE=$(SUITE) tools/test
+test-all: ## run every tier, as before a release; a flaky test fails
+	@BUILD=$(BUILD) GROUP=all NO_FLAKY=1 tools/test
 
-check: ## run the format check, linters, static analyzers and repository checks
+tiers: ## list the test tiers; SINCE=REVISION lists those that guard what has changed since
+	@$(LUA) tools/tiers.lua $(SINCE)
+
+check: ## run the format check, linters, type checker and repository checks
 	@tools/check
 
 demo: ## bootstrap a local cluster, lose a node and replace it; BREAK=step skips a step
 	@BUILD=$(BUILD) BREAK=$(BREAK) tools/demo
 
-.PHONY: deps test test-all check demo
+.PHONY: deps test test-all tiers check demo
 
 fuzz: ## run each fuzzer for TIME=60 seconds; TARGET=json selects one (see tools/fuzz/run)
 	@BUILD=$(BUILD) tools/fuzz/run "$(TIME)" "$(TARGET)"

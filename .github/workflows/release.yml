@@ -12,6 +12,8 @@ permissions:
 jobs:
   test:
     uses: ./.github/workflows/ci.yml
+    with:
+      no_flaky: true
 
   # Without a cache, so that everything is built from the pinned sources.
   build:

@@ -1,11 +1,13 @@
 -- handler.lua - how busted speaks in this repository: a line per test, failures readable, and a
--- tally for tools/test in the file that $TALLY names.  A run that dies leaves no tally, which is
+-- TestResult for tools/test in the file that $TALLY names.  A run that dies leaves no tally, which is
 -- how a crash is told from a success.
 -- SPDX-License-Identifier: MIT
 
 local busted = require "busted"
+local json = require "core.json"
 
 local SUMMARY_LENGTH = 500 -- bytes
+local INVARIANT = "#invariant" -- in a test's name or in its error, this rules out a rerun
 
 -- Returns the message on one line, after the lines of the spec file that led to it. tools/test repeats it at the end.
 local function summary(message, traceback)
@@ -23,7 +25,7 @@ end
 
 return function()
 	local handler = require "busted.outputHandlers.base" ()
-	local trouble = {}
+	local trouble, failures = {}, json.list {}
 	local started, failure = 0, nil
 
 	local function write(...)
@@ -43,10 +45,13 @@ return function()
 		trouble[#trouble + 1] = ("%s:%s: %s\n%s"):format(trace.short_src or "?",
 			trace.currentline or "?", handler.getFullName(element), without_busted_frames(text(message)))
 		local line = summary(text(message), (debug or trace).traceback)
+		local name = handler.getFullName(element)
+		failures[#failures + 1] = { name = name, message = line:gsub("[\128-\255]", "?"),
+			final = element.descriptor ~= "it" or (name .. text(message)):find(INVARIANT, 1, true) ~= nil }
 		if element.descriptor == "it" then
 			failure = failure or line
 		else
-			write("  BROKEN  %s: %s", handler.getFullName(element), line)
+			write("  BROKEN  %s: %s", name, line)
 		end
 		return nil, true
 	end
@@ -71,7 +76,7 @@ return function()
 			write("\n--- %s", one)
 		end
 		local failed = handler.failuresCount + handler.errorsCount
-		local tally = ("%d %d %d"):format(handler.successesCount, failed, handler.pendingsCount)
+		local tally = json.encode { passed = handler.successesCount, skipped = handler.pendingsCount, failures = failures }
 		local path = os.getenv "TALLY"
 		if path then
 			local file = assert(io.open(path, "w"))

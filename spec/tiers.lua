@@ -1,0 +1,152 @@
+-- The tiers of the test suite: their specs, the sources that they guard, and what they need.
+--
+-- `make test` runs `quick`, and .ci/run adds the tiers with `ci`. The others are the groups of `make test GROUP=NAME`.
+-- A spec belongs to the tier with the longest entry that covers it. Jobs start in the order of the entries, so list
+-- long ones first. tools/testing/tiers.lua describes the fields.
+-- SPDX-License-Identifier: MIT
+
+-- Debian 12 has etcd 3.4 itself.
+local ETCD_34 = [[$(etcd --version | grep -q ' 3\.4\.' || echo etcd-3.4)]]
+local ETCD = { "etcdutl", ETCD_34, "etcd-3.5", "etcd-3.6", "etcd-3.7" }
+
+local function with_etcd(...)
+	return table.move(ETCD, 1, #ETCD, select("#", ...) + 1, { ... })
+end
+
+---@type TestTier[]
+return {
+	{
+		name = "quick", ci = true,
+		about = "unit specs, and bootstrap, replacement, leaving, supervision and backup on Debian's etcd",
+		specs = {
+			"integration/supervisor/supervising", "integration/reconcile/leaving", "integration/reconcile/replacing",
+			"integration/backup/schedule", "integration/examples/demo", "integration/etcd/protocol",
+			"integration/fixtures", "docs/", "config/", "core/", "cli/", "backup/", "cloud/", "etcd/", "facts/", "gate/",
+			"history/", "launch/", "operations/", "policies/", "providers/", "reconcile/", "recording/", "registrars/",
+			"report/", "restore/", "sdk/", "stores/", "supervisor/", "templates/", "testing/", "tls/", "tools/", "util/",
+		},
+	},
+	{
+		name = "core", ci = true,
+		about = "the oracle, and the main job, the supervisor, backup and restore on etcd 3.4 to 3.7",
+		needs = { deps = { "core" }, go = with_etcd("metadata-mock", "readers"), python = { "moto" }, conda = { "luals" },
+			make = { "testbin" } },
+		specs = {
+			"integration/operations/", "integration/restore/", "integration/supervisor/", "integration/reconcile/",
+			"integration/backup/", "integration/tls/", "integration/etcd/", "integration/cloud/aws", "integration/report/",
+			"integration/launch/", "integration/examples/exported", "integration/examples/guides",
+			"oracle/", "cli/commands/simulate", "etcd/storage/installer", "gate/boundary", "history/restorable",
+			"cli/editor", "etcd/storage/database", "templates/readers", "providers/notices", "providers/dns",
+			"registrars/rfc2136", "cloud/dns/manual", "cloud/dns/update", "cloud/aws/identity/files",
+			"cloud/rest/clouds_yaml",
+		},
+	},
+	{
+		name = "sanitizers", ci = true, sanitizes = true,
+		about = "the specs of the C core under AddressSanitizer and UBSan",
+		needs = { deps = { "dns" }, python = { "moto" }, make = { "asan" } },
+		specs = { "core/starved", "core/sigv4", "core/dns" },
+	},
+	{
+		name = "aws",
+		about = "the rest of AWS on moto, with the CloudFormation, Terraform and cloud-init examples",
+		needs = { deps = { "deploy" }, go = with_etcd "metadata-mock", python = { "moto" }, conda = { "opentofu" } },
+		sources = { "lua/cloud/aws/", "lua/providers/aws", "lua/registrars/aws/", "lua/registrars/route53.lua",
+			"lua/registrars/target_group.lua", "src/crypto/", "examples/" },
+		specs = {
+			"integration/examples/dropins", "integration/cloud/machines", "integration/cloud/aws_answers",
+			"integration/cloud/cloudformation", "integration/cloud/instance_refresh", "integration/examples/deployment",
+			"integration/cloud/registrars", "integration/cloud/permissions", "integration/cloud/regions",
+			"integration/cloud/cloud",
+		},
+	},
+	{
+		name = "providers",
+		about = "the other providers, on vcsim, Keystone, Consul, Nomad, BIND and fakes",
+		needs = { deps = { "dns", "openstack" }, go = { "vcsim", "metadata-mock" }, python = { "moto", "keystone" },
+			conda = { "consul", "nomad" } },
+		sources = { "lua/providers/", "lua/cloud/", "lua/sdk/" },
+		specs = {
+			"integration/cloud/contract", "integration/cloud/clouds", "integration/cloud/vsphere",
+			"integration/cloud/vsphere_cluster", "integration/cloud/keystone", "integration/cloud/nomad",
+			"integration/cloud/consul", "integration/cloud/dns",
+		},
+	},
+	{
+		name = "stores",
+		about = "backup stores on MinIO, Azurite and fake-gcs-server",
+		needs = { deps = { "node" }, go = { "etcdutl", "fake-gcs-server" }, conda = { "minio" }, node = { "azurite" } },
+		sources = { "lua/stores/", "lua/cloud/aws/", "lua/cloud/rest/" },
+		specs = { "integration/backup/stores" },
+	},
+	{
+		name = "kubernetes",
+		about = "the Kubernetes provider, and a control plane through a restore, on kube-apiserver",
+		needs = { deps = { "dns" }, go = { "etcdutl", "etcd-3.5", "etcd-3.6", "etcdctl-3.6" }, conda = { "kubernetes" } },
+		sources = { "lua/providers/kubernetes.lua", "examples/kubernetes", "examples/static-pod.lua", "lua/restore/",
+			"docs/guides/" },
+		specs = { "integration/examples/control_plane", "integration/cloud/kubernetes" },
+	},
+	{
+		name = "systemd",
+		about = "the service units and the runbooks under systemd",
+		needs = { deps = { "systemd" }, go = { "etcdutl", "etcd-3.5", "etcd-3.6", "etcdctl-3.6" } },
+		sources = { "tools/packaging/", "examples/etcd.service", "examples/etcd-supervised.service", "lua/supervisor/",
+			"lua/cli/", "docs/guides/", "docs/runbooks/" },
+		specs = { "integration/examples/runbooks", "integration/supervisor/systemd" },
+	},
+	{
+		name = "monitoring",
+		about = "the alerts and the dashboard on Prometheus, and the status page in a browser",
+		needs = { deps = { "prometheus", "browser" }, go = { "etcdutl" } },
+		sources = { "lua/report/", "examples/alerts.yaml", "examples/grafana.json" },
+		specs = { "integration/report/monitoring", "integration/report/status_page" },
+	},
+	{
+		name = "versions",
+		about = "what differs between etcd 3.4 to 3.7, and upgrades from one to the next",
+		needs = { go = ETCD },
+		sources = { "src/etcd/", "lua/etcd/", "lua/launch/", "lua/operations/", "lua/supervisor/jobs/upgrade.lua",
+			"tools/go/etcd" },
+		specs = { "integration/etcd/versions", "integration/operations/upgrade" },
+	},
+	{
+		name = "endurance",
+		about = "a supervisor over thousands of passes, and an idle cluster over several maintenance periods",
+		needs = { deps = { "metrics" }, go = ETCD },
+		sources = { "lua/supervisor/", "src/runtime/", "src/http/" },
+		specs = { "integration/supervisor/idle", "integration/supervisor/memory" },
+	},
+	{
+		name = "chaos",
+		about = "fixed seeds and sequences of every chaos scenario",
+		needs = { deps = { "chaos" }, go = ETCD, make = { "testbin" } },
+		sources = { "tools/chaos/", "src/gate/", "lua/reconcile/", "lua/supervisor/", "lua/operations/", "lua/history/",
+			"lua/backup/", "lua/restore/", "lua/launch/" },
+		specs = { "integration/restore/disaster", "integration/supervisor/mistakes", "integration/restore/point_in_time",
+			"integration/operations/maintenance_chaos", "integration/tools/" },
+	},
+	{
+		name = "analysis",
+		about = "the static analyzers of C, and every fuzzer for 2 s",
+		needs = { deps = { "analysis", "fuzz" } },
+		sources = { "src/", "tools/fuzz/" },
+		specs = {},
+		commands = { { "analyzers", "tools/check analyzers" }, { "fuzzers", "tools/fuzz/run 2" } },
+	},
+	{
+		name = "packages",
+		about = "the static binaries for x86-64 and arm64, and their packages",
+		needs = { deps = { "release", "dns" }, go = { "etcdutl" }, python = { "moto" }, make = { "dist" } },
+		sources = { "src/", "Makefile", "tools/static/", "tools/packaging/", "tools/embed.lua" },
+		specs = { "release/" },
+	},
+	{
+		name = "debian", host_network = true,
+		about = "the other Debian release, with clang's sanitizers, and the container image",
+		needs = { deps = { "image" }, go = ETCD },
+		sources = { "src/", "Makefile", "Dockerfile", "tools/deps", "tools/debian", "tools/image" },
+		specs = { "integration/examples/image" },
+		commands = { { "the other Debian release", "tools/testing/other-debian" } },
+	},
+}

@@ -1,0 +1,134 @@
+-- How tools/test judges jobs. Each case runs a small spec file under the real busted.
+-- SPDX-License-Identifier: MIT
+local fs = require "core.fs"
+local jobs = require "tools.testing.jobs"
+local runner = require "tools.testing.runner"
+local scratch = require "spec.support.scratch"
+local task = require "core.task"
+
+local BINARY = os.getenv "ETCD_BOOTSTRAP" or "build/etcd-bootstrap"
+
+-- `first_time(name)` is true only at its first call with that name, over all attempts.
+local PRELUDE = [[
+local function first_time(name)
+	local path = os.getenv "ATTEMPTS" .. name
+	return not io.open(path) and io.open(path, "w"):close()
+end
+]]
+
+describe("the test runner", function()
+	local here
+	before_each(function() here = scratch.new() end)
+	after_each(function() here:remove() end)
+
+	-- Returns the totals, the output, and how many processes were run.
+	local function run_job(job)
+		local lines, count = {}, 0
+		local totals = runner.run({ job }, { computing = 1, waiting = 1,
+			print = function(line) lines[#lines + 1] = line end,
+			run = function(one)
+				count = count + 1
+				return jobs.run(one, { base = here:path(tostring(count)), isolate = false })
+			end })
+		return { totals.passed, totals.failed, totals.skipped, totals.flaky }, table.concat(lines, "\n"), count
+	end
+
+	local function run_spec(source, job)
+		job = job or { rerun = true }
+		job.name, job.env = "sample", { ATTEMPTS = here:path "attempt-" }
+		job.argv = { BINARY, "lua", "/usr/bin/busted", "--ignore-lua", "-o", "spec/support/handler.lua",
+			here:write("sample_spec.lua", PRELUDE .. source) }
+		return run_job(job)
+	end
+
+	it("prints a job's CPU time, including that of its children", function()
+		local totals, output = run_spec(([[it("computes", function()
+			assert(os.execute "%s lua %s")
+		end)]]):format(BINARY, here:write("busy.lua", "repeat until os.clock() > 0.5")))
+		assert.same({ 1, 0, 0, 0 }, totals)
+		assert.is_true(tonumber(output:match "([%d.]+) s CPU") >= 0.5, output)
+	end)
+
+	it("reruns only the failed test, and prints it as flaky with its first failure", function()
+		local totals, output, count = run_spec [[describe("a (group)", function()
+			it("passes, once", function() assert(first_time "passing") end)
+			it("passes", function() assert(not first_time "flaky", "the first attempt") end)
+		end)]]
+		assert.same({ { 2, 0, 0, 1 }, 2 }, { totals, count })
+		assert.matches("\nflaky: sample: a %(group%) passes: [^\n]*the first attempt", output)
+	end)
+
+	it("fails a test that fails twice, without a third attempt", function()
+		local totals, output, count = run_spec [[it("fails", function() error "always" end)]]
+		assert.same({ { 0, 1, 0, 0 }, 2 }, { totals, count })
+		assert.matches("\nfailed: sample: fails: [^\n]*always", output)
+	end)
+
+	it("fails a test that is skipped when it is rerun", function()
+		local totals = run_spec [[it("gives up", function() assert(not first_time "a") pending "no more" end)]]
+		assert.same({ 0, 1, 0, 0 }, totals)
+	end)
+
+	for what, source in pairs {
+		["a violated invariant"] = [[it("loses", function()
+			require "spec.integration.world".invariant(assert.is_falsy, first_time "a")
+		end)]],
+		["a test that is tagged as an invariant"] = [[it("holds #invariant", function() assert(not first_time "a") end)]],
+		["an error outside a test"] = [[describe("a", function() assert(not first_time "a") it("b", function() end) end)]],
+		["a crash"] = [[it("exits", function() if first_time "a" then os.exit(0) end end)]],
+		["a file without tests"] = "",
+	} do
+		it("never reruns " .. what, function()
+			local totals, _, count = run_spec(source)
+			assert.same({ { 0, 1, 0, 0 }, 1 }, { totals, count })
+		end)
+	end
+
+	it("never reruns a unit test", function()
+		local totals, _, count = run_spec([[it("a", function() assert(not first_time "a") end)]], {})
+		assert.same({ { 0, 1, 0, 0 }, 1 }, { totals, count })
+	end)
+
+	it("names a skipped test", function()
+		local totals, output = run_spec [[it("needs more", function() pending "no server" end)]]
+		assert.same({ 0, 0, 1, 0 }, totals)
+		assert.matches("\nskipped: sample: needs more: [^\n]*no server", output)
+	end)
+
+	it("kills a process that a job left running, and fails the job", function()
+		local totals, output = run_job { name = "command", env = { EXIT_TIMEOUT = "0" },
+			argv = { "sh", "-c", 'setsid sleep 600 & echo $! >"$0"; echo 1 passed, 0 failed, 0 skipped', here:path "pid" } }
+		assert.same({ 1, 1, 0, 0 }, totals)
+		assert.matches("left processes running", output)
+		local environ, deadline = ("/proc/%d/environ"):format(tonumber((fs.read(here:path "pid")))), task.now() + 60
+		while (fs.read(environ) or "") ~= "" do
+			assert(task.now() < deadline, "the process still runs")
+			task.sleep(0.01)
+		end
+	end)
+
+	for script, expected in pairs {
+		["echo 7 passed, 0 failed, 1 skipped"] = { 7, 0, 1, 0 },
+		["echo 7 passed, 1 failed, 0 skipped"] = { 7, 1, 0, 0 },
+		["echo 7 passed, 0 failed, 0 skipped; exit 1"] = { 7, 1, 0, 0 },
+		["echo failed: a; echo failed: b; echo 7 passed, 2 failed, 0 skipped; exit 1"] = { 7, 2, 0, 0 },
+		["true"] = { 0, 1, 0, 0 },
+	} do
+		it("counts the command `" .. script .. "`", function()
+			assert.same(expected, (run_job { name = "command", argv = { "sh", "-c", script } }))
+		end)
+	end
+
+	it("limits the jobs that wait and those that compute separately", function()
+		local queue, running, most = {}, { [true] = 0, [false] = 0 }, { [true] = 0, [false] = 0 }
+		for i = 1, 20 do queue[i] = { name = tostring(i), waits = i % 2 == 0 } end
+		local totals = runner.run(queue, { computing = 2, waiting = 5, print = function() end, run = function(job)
+			running[job.waits] = running[job.waits] + 1
+			most[job.waits] = math.max(most[job.waits], running[job.waits])
+			task.sleep(0)
+			running[job.waits] = running[job.waits] - 1
+			return { passed = 1, skipped = 0, failures = {}, seconds = 0, cpu = 1, log = "" }
+		end })
+		assert.same({ 20, 20, 2, 5 }, { totals.passed, totals.cpu, most[false], most[true] })
+	end)
+end)

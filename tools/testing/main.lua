@@ -1,0 +1,120 @@
+-- The body of tools/test: turns the chosen tiers into jobs, sets them up and runs them.
+-- SPDX-License-Identifier: MIT
+local all_tiers = require "spec.tiers"
+local jobs = require "tools.testing.jobs"
+local proc = require "core.proc"
+local runner = require "tools.testing.runner"
+local setup = require "tools.testing.setup"
+local task = require "util.task"
+local tiers = require "tools.testing.tiers"
+
+local BUILD = assert(os.getenv "BUILD", "run this through tools/test")
+local WAITING_PER_CORE = 4
+local OTHER_VERSIONS = { "3.5", "3.6", "3.7" }
+
+local function setting(name)
+	local value = os.getenv(name)
+	return value ~= "" and value or nil
+end
+
+local function shell(script, ...)
+	return assert(proc.run { "bash", "-c", script, "-", timeout = 60, ... }).stdout
+end
+
+local function usage(message)
+	io.stderr:write("tools/test: ", message, "\n")
+	os.exit(2)
+end
+
+-- Returns the spec files of each tier: in the order of its entries, and within a directory the largest first.
+local function spec_files(pattern)
+	local files, rank = {}, {}
+	local listing = shell([[find spec -name '*_spec.lua' -printf '%s %p\n' | sort -rn | cut -d ' ' -f 2 | grep -Ee "$1"]],
+		pattern or "")
+	for _, tier in ipairs(all_tiers) do files[tier] = {} end
+	for path in listing:gmatch "[^\n]+" do
+		local tier, position = tiers.of(all_tiers, path)
+		if not tier then usage(path .. " is in no tier; add it to spec/tiers.lua") end
+		table.insert(files[tier], path)
+		rank[path] = position * 10000 + #files[tier]
+	end
+	for _, list in pairs(files) do table.sort(list, function(a, b) return rank[a] < rank[b] end) end
+	return files
+end
+
+local function is_core(path)
+	return path:find "^spec/core/" ~= nil
+end
+
+---@return TestJob
+local function spec_job(path, build)
+	local integration = path:find "^spec/integration/" ~= nil
+	return {
+		name = path:match "^spec/(.*)_spec%.lua$",
+		argv = { ("%s/%s/etcd-bootstrap"):format(BUILD, build), "lua", "/usr/bin/busted", "--ignore-lua", "-o",
+			"spec/support/handler.lua", path },
+		waits = integration,
+		rerun = integration and not path:find "^spec/integration/chaos/",
+	}
+end
+
+local function add_spec_jobs(queue, tier, path)
+	local job = spec_job(path, path:find "^spec/oracle/" and "test" or ".")
+	queue[#queue + 1], job.host_network = job, tier.host_network
+	for _, version in ipairs(job.rerun and setting "VERSIONS" == "all" and OTHER_VERSIONS or {}) do
+		local repeated = spec_job(path, ".")
+		repeated.name, repeated.env = job.name .. " on " .. version, { ETCD = "etcd-" .. version }
+		queue[#queue + 1] = repeated
+	end
+end
+
+local function add_sanitized_jobs(queue, files)
+	for _, tier in ipairs(all_tiers) do
+		for _, path in ipairs(files[tier]) do
+			if is_core(path) then queue[#queue + 1] = spec_job(path, "asan") end
+		end
+	end
+end
+
+-- Returns the jobs of the chosen tiers, and those of the tiers that have any.
+local function plan(chosen, pattern)
+	local files, queue, used, sanitized = spec_files(pattern), {}, {}, false
+	for _, tier in ipairs(chosen) do sanitized = sanitized or tier.sanitizes end
+	for _, tier in ipairs(chosen) do
+		local before = #queue
+		for _, command in ipairs(not pattern and tier.commands or {}) do
+			queue[#queue + 1] = { name = command[1], argv = { "bash", "-c", command[2] }, host_network = true }
+		end
+		for _, path in ipairs(files[tier]) do
+			if not (sanitized and is_core(path)) then add_spec_jobs(queue, tier, path) end
+		end
+		if tier.sanitizes then add_sanitized_jobs(queue, files) end
+		if #queue > before then used[#used + 1] = tier end
+	end
+	return queue, used
+end
+
+io.stdout:setvbuf "line"
+local began, pattern = task.now(), arg[1]
+local chosen, message = tiers.named(all_tiers, setting "GROUP" or pattern and "all" or "quick")
+local queue, used = plan(chosen or usage(message), pattern)
+if not queue[1] then usage("no spec file matches " .. tostring(pattern)) end
+local failed_builds = setting "SETUP" ~= "0" and setup.run(used) or 0
+local directory, count = shell "mktemp -d -t etcd-bootstrap-test.XXXXXX":match "[^\n]+", 0
+local cores, isolate = tonumber(shell "nproc"), jobs.can_isolate()
+local totals = runner.run(queue, {
+	run = function(job)
+		count = count + 1
+		return jobs.run(job, { base = directory .. "/" .. count, isolate = isolate })
+	end,
+	print = print,
+	computing = cores,
+	waiting = math.tointeger(tonumber(setting "JOBS")) or WAITING_PER_CORE * cores,
+})
+shell('rm -rf "$1"', directory)
+totals.failed = totals.failed + failed_builds
+print(("%d jobs took %.0f s and %.0f s of CPU; %d tests were flaky"):format(#queue, task.now() - began, totals.cpu,
+	totals.flaky))
+print(("%d passed, %d failed, %d skipped"):format(totals.passed, totals.failed, totals.skipped))
+os.exit(totals.failed == 0 and (totals.skipped == 0 or setting "REQUIRE_REAL" ~= "1")
+	and (totals.flaky == 0 or setting "NO_FLAKY" ~= "1"))
