@@ -35,8 +35,11 @@ local ENDINGS = {
 	{ "data", nil, "person", "illegal tag" }, -- a zeroed record, whatever was being decoded
 	{ "version", nil, "person", "panic: not implemented", "unmarshal should never fail",
 		"server version is lower than determined cluster version", "version \\?\"[%d.]+\\?\" is not supported" },
-	{ "version", nil, "person", "incompatible with current running cluster",
+	{ "version", nil, "person", "cluster version of remote member is not compatible", "the running cluster version%(",
 		advice = "Install the etcd version that the other members run" },
+	-- Without the warning above, no member reported a cluster version, as when the cluster has only just started.
+	{ "members", nil, "again", "incompatible with current running cluster",
+		advice = "The other members may still be starting. If this persists, install the etcd version that they run" },
 	{ "version", nil, "person", "disallowed v2 WAL", "disallowed custom content in v2store", "illegal v2store content",
 		advice = "Go back to etcd 3.5, then delete the v2 keys and remove --enable-v2 on all nodes" },
 	{ "data", nil, "person", "walpb: crc mismatch", "max entry size limit exceeded", "cannot use none as id",

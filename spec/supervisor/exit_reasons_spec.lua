@@ -101,11 +101,25 @@ describe("endings", function()
 			["open /var/log/etcd.log: permission denied"] = "access to that path",
 			["listen tcp 10.0.0.1:80: bind: permission denied"] = "CAP_NET_BIND_SERVICE",
 			["listen tcp 10.0.0.1:2380: bind: cannot assign requested address"] = "etcd.address",
-			["incompatible with current running cluster"] = "that the other members run",
 		} do
 			assert.matches(advice, endings.read({ status = 1 }, fatal(cause), false, "/d").why, 1, true)
 		end
 	end)
+
+	for warning, expected in pairs {
+		['{"msg":"cluster version of remote member is not compatible; too high"}'] = { "version", "person" },
+		["W | etcdserver: the running cluster version(3.9.0) is higher than the maximum cluster version(3.4.0) supported"] =
+			{ "version", "person" },
+		['{"msg":"failed to parse cluster version of remote member","error":"not_decided is not in dotted-tri format"}'] =
+			{ "members", "again" },
+		['{"msg":"failed to get version","error":"EOF"}'] = { "members", "again" },
+	} do
+		it("waits for an operator after an incompatible join only if the versions differ: " .. warning, function()
+			local exit = endings.read({ status = 1 }, warning .. "\n" .. fatal "incompatible with current running cluster")
+			assert.same(expected, { exit.class, exit.answer })
+			assert.matches("etcd version that the", exit.why)
+		end)
+	end
 
 	it("omits the member dump that precedes the cause", function()
 		local cause = "error validating peerURLs {Members:[" .. ("&{ID:1} "):rep(60) .. "]}: member count is unequal"
