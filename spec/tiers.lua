@@ -20,7 +20,7 @@ return {
 		about = "unit specs, and bootstrap, replacement, leaving, supervision and backup on Debian's etcd",
 		specs = {
 			"integration/supervisor/supervising", "integration/reconcile/leaving", "integration/reconcile/replacing",
-			"integration/backup/schedule", "integration/examples/demo", "integration/etcd/protocol",
+			"integration/backup/schedule", "integration/etcd/protocol",
 			"integration/fixtures", "docs/", "config/", "core/", "cli/", "backup/", "cloud/", "etcd/", "facts/", "gate/",
 			"history/", "launch/", "operations/", "policies/", "providers/", "reconcile/", "recording/", "registrars/",
 			"report/", "restore/", "sdk/", "stores/", "supervisor/", "templates/", "testing/", "tls/", "tools/", "util/",
@@ -34,7 +34,7 @@ return {
 		specs = {
 			"integration/operations/", "integration/restore/", "integration/supervisor/", "integration/reconcile/",
 			"integration/backup/", "integration/tls/", "integration/etcd/", "integration/cloud/aws", "integration/report/",
-			"integration/launch/", "integration/examples/exported", "integration/examples/guides",
+			"integration/launch/", "integration/examples/demo", "integration/examples/guides",
 			"oracle/", "cli/commands/simulate", "etcd/storage/installer", "gate/boundary", "history/restorable",
 			"cli/editor", "etcd/storage/database", "templates/readers", "providers/notices", "providers/dns",
 			"registrars/rfc2136", "cloud/dns/manual", "cloud/dns/update", "cloud/aws/identity/files",
@@ -116,6 +116,13 @@ return {
 		needs = { deps = { "metrics" }, go = ETCD },
 		sources = { "lua/supervisor/", "src/runtime/", "src/http/" },
 		specs = { "integration/supervisor/idle", "integration/supervisor/memory" },
+	},
+	{
+		name = "scripts",
+		about = "users' exported scripts, and the model of `simulate`, against real clusters",
+		needs = { go = { "etcdutl" } },
+		sources = { "lua/policies/", "lua/sdk/", "lua/testing/", "lua/config/", "lua/templates/", "lua/reconcile/" },
+		specs = { "integration/reconcile/simulation", "integration/examples/exported" },
 	},
 	{
 		name = "chaos",
