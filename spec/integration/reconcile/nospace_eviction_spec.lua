@@ -7,7 +7,6 @@ local world = require "spec.integration.world"
 
 local function terminate(w, name)
 	local rest = kept.others("a b c", name)
-	kept.kill(kept.child(w, name), "KILL")
 	w:kill(name)
 	w:list { rest[1], rest[2], { name, state = "dead" }, desired = 3 }
 	return rest

@@ -81,11 +81,6 @@ local function headline(w, name)
 	return page:match "<h2 class=%a+>(.-)</h2>"
 end
 
-local function power_off(w, name)
-	kept.kill(kept.child(w, name), "KILL")
-	w:kill(name)
-end
-
 describe("monitoring", function()
 	world.it("raises the matching alert and headline in each outage, and none otherwise", function(w)
 		if proc.run { "promtool", "--version", timeout = 20 } == nil then pending "no promtool (tools/deps prometheus)" end
@@ -95,12 +90,12 @@ describe("monitoring", function()
 		assert_alerts(w, "a b c", {})
 		assert.equal("The cluster is healthy", headline(w, "a"))
 
-		power_off(w, "c")
+		w:kill "c"
 		await(w, "a b", "healthy_voters", 2)
 		assert_alerts(w, "a b", { EtcdMemberDown = "warning" })
 		assert.matches("^Only 2 of 3 voters are healthy: c is unreachable", headline(w, "a"))
 
-		power_off(w, "b")
+		w:kill "b"
 		await(w, "a", "quorum", 0)
 		world.wait(function() return headline(w, "a"):find "^No quorum: this node reaches 1 of 3" end, 30, "the headline")
 		assert_alerts(w, "a", { EtcdQuorumLost = "critical" })

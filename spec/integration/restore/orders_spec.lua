@@ -1,7 +1,6 @@
 -- `restore --cluster`, `restore --cancel` and `recover --cluster` on real etcd. Partitions, and a kill at every step, are
 -- in the disaster test.
 -- SPDX-License-Identifier: MIT
-local archived = require "spec.integration.archived"
 local assert = require "luassert"
 local fs = require "core.fs"
 local history = require "spec.integration.history"
@@ -14,15 +13,6 @@ local function pids(w, names)
 	local list = {}
 	for name in names:gmatch "%S+" do list[name] = kept.child(w, name) end
 	return list
-end
-
--- The etcd of a killed supervisor shuts down gracefully, and meanwhile still votes.
-local function power_off(w, names)
-	for name, pid in pairs(pids(w, names)) do
-		w:kill(name)
-		kept.kill(pid, "KILL")
-		world.wait(function() return not (world.read(("/proc/%d/stat"):format(pid)) or ") Z"):find "%) [^Z]" end, 60, "etcd exits")
-	end
 end
 
 local function has_order(w, name)
@@ -42,7 +32,7 @@ describe("restore --cluster", function()
 		assert.same(before, pids(w, "a b c"))
 		assert.is_false(has_order(w, "b"))
 
-		power_off(w, "c")
+		history.kill(w, "c")
 		w:must_put("b", "k", "accident") -- after any election
 		local run = w:beside("b", "restore", { name, "--cluster", "--yes", "--timeout", "120" })
 		run:says("these nodes are not voters yet: c", 120)
@@ -61,7 +51,6 @@ describe("restore --cluster", function()
 	world.it("needs a majority and every supervisor, and works without quorum and without data", function(w)
 		history.configure(w)
 		local old = kept.founded(w, "a b c")
-		archived.await_base(w, "a") -- or the supervisor's first backup could hold the accident
 		local name = back_up(w, "a", "before")
 		w:must_put("a", "k", "accident")
 		command(w, "c", 0, "pause")
@@ -73,7 +62,7 @@ describe("restore --cluster", function()
 		assert.matches("nothing to cancel", command(w, "a", 0, "restore", "--cancel"))
 		assert.equal(old, w:converge "a b c")
 
-		power_off(w, "b c")
+		history.kill(w, "b c")
 		assert.matches("too few nodes respond.*%-%-aside", command(w, "a", 4, "restore", name, "--cluster", "--yes"))
 		for node in ("b c"):gmatch "%S+" do
 			w:wipe(node)
@@ -84,7 +73,7 @@ describe("restore --cluster", function()
 		command(w, "b", 0, "restore", name, "--cluster", "--yes")
 		w:must_get("a", "k", "before")
 
-		power_off(w, "a b c")
+		history.kill(w, "a b c")
 		for node in ("a b c"):gmatch "%S+" do
 			w:wipe(node)
 			kept.keep(w, node)
@@ -100,7 +89,7 @@ describe("recover --cluster", function()
 		history.configure(w)
 		local old = kept.founded(w, "a b c d")
 		w:must_put("a", "k", "kept")
-		power_off(w, "c d")
+		history.kill(w, "c d")
 		assert.matches("too few nodes respond.*recover", command(w, "a", 4, "recover", "--cluster", "--yes"))
 		w:list { "a", "b" }
 		command(w, "a", 0, "recover", "--cluster", "--yes")

@@ -60,12 +60,7 @@ local function edit(w, name, old, new)
 end
 
 local function power_cut(w, names)
-	for name in names:gmatch "%S+" do
-		local child = kept.child(w, name)
-		w:pause(name)
-		if child then kept.kill(child, "KILL") end
-		w:kill(name)
-	end
+	for name in names:gmatch "%S+" do w:kill(name) end
 	world.wait(function() return kept.running(w) == 0 end, 20, "no etcd runs")
 end
 
