@@ -1,10 +1,11 @@
 -- The catalog of `make chaos SCENARIO=mistakes` follows the policy's schema.
 -- SPDX-License-Identifier: MIT
-local catalog = require "tools.chaos.mistakes.catalog"
-local generator = require "tools.chaos.mistakes.generator"
-local policy = require "tools.chaos.mistakes.policy"
+local catalog = require "tools.chaos.scenarios.mistakes.catalog"
+local generator = require "tools.chaos.scenarios.mistakes.generator"
+local policy = require "tools.chaos.scenarios.mistakes.policy"
+local scenarios = require "tools.chaos.scenarios"
 local schema = require "config.schema"
-local sequence = require "tools.chaos.mistakes.sequence"
+local sequence = require "tools.chaos.scenarios.mistakes.sequence"
 
 describe("the mistakes scenario", function()
 	it("misspells every policy key, and has a wrong value for it", function()
@@ -23,10 +24,11 @@ describe("the mistakes scenario", function()
 
 	it("prints sequences that parse again and give a policy file", function()
 		for seed = 1, 20 do
-			local played = { setup = sequence.setup(seed), steps = generator.steps(seed, 10) }
-			assert.same(played, sequence.parse(sequence.format(played)))
-			for _, step in ipairs(played.steps) do
-				local tree = catalog.policy(played.setup, sequence.step(step))
+			local setup, steps = sequence.setup(seed), generator.steps(seed, 10)
+			local description, parsed = scenarios.split(scenarios.join(sequence.describe(setup), steps))
+			assert.same({ setup, steps }, { sequence.parse(description), parsed })
+			for _, step in ipairs(steps) do
+				local tree = catalog.policy(setup, sequence.step(step))
 				assert(load(policy.text(tree, { node = "/n", shared = "/s", addresses = { a = "1", b = "2", c = "3" } })))
 			end
 		end

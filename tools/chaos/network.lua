@@ -1,11 +1,14 @@
 -- The network of one seed: a network namespace per address, on a bridge inside the private namespace that
--- tools/chaos/run creates. A cut is a set of packet filters. The test itself is on the bridge, and is never cut off.
+-- runner.lua creates. A cut is a set of packet filters. The test itself is on the bridge, and is never cut off.
 -- Without namespaces the nodes use 127.x addresses, and a cut has no effect.
 -- SPDX-License-Identifier: MIT
+local lists = require "tools.chaos.lists"
 local proc = require "core.proc"
 local world = require "spec.integration.world"
 
 local network = {}
+
+local contains = lists.contains
 
 local SERVER_PORTS = "1-32767" -- clients use higher ones
 
@@ -18,6 +21,7 @@ local SERVER_PORTS = "1-32767" -- clients use higher ones
 ---@field inbound boolean?  with `one_way`, it is the other side that cannot connect
 ---@field ports integer[]?  only connections to these ports
 ---@field reject boolean?  connections are refused; by default packets are dropped
+---@field permanent boolean?  `heal` leaves it in place
 
 ---@class ChaosNetwork
 ---@field private boolean  there are namespaces
@@ -31,13 +35,6 @@ Network.__index = Network
 
 local function sh(format, ...)
 	return world.succeed("sh", "-ec", format:format(...))
-end
-
-local function contains(list, value)
-	for _, item in ipairs(list) do
-		if item == value then return true end
-	end
-	return false
 end
 
 local function blocks(cut, client, server)
@@ -138,9 +135,9 @@ function Network:mend(cut)
 	apply_all(self)
 end
 
----(waits) Removes every cut.
+---(waits) Removes every cut that is not permanent.
 function Network:heal()
-	self.cuts = {}
+	for cut in pairs(self.cuts) do self.cuts[cut] = cut.permanent or nil end
 	apply_all(self)
 end
 
@@ -156,16 +153,14 @@ function Network:reaches(client, server)
 end
 
 function Network:close()
-	if not self.private then return end
-	-- The kernel destroys a namespace in the background, and the next seed needs the names of its links.
-	sh("seq -f 'link del v%%g' %d | ip -batch -; ip link del br0; umount /etc/hosts", self.last)
 	for _, host in pairs(self.hosts) do
 		host.holder:kill "KILL"
 		host.holder:wait()
 	end
+	if self.private then sh "umount /etc/hosts" end
 end
 
----(waits) A process has one network at a time.
+---(waits) A process has one network.
 ---@param root string  a directory for its files
 ---@param range string  the first three bytes of the addresses if there are no namespaces
 ---@return ChaosNetwork

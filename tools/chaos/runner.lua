@@ -1,127 +1,211 @@
--- Runs the seeds of a scenario that consists of replayable steps, each in a process of its own, and shortens failures.
---
---	SEED, RUNS  the first seed and the number of seeds (the time, 10)
---	STEPS       steps per seed (by scenario)
---	JOBS        seeds at a time (1)
---	SHRINK      the most replays spent on shortening a failure (by scenario; 0 for a SEQUENCE); 0 turns it off
---	SEQUENCE    replays a printed sequence instead of seeds
---	BINARY      the etcd-bootstrap under test (the one in BUILD)
---	ETCD        the etcd binary (3.4 to 3.7, by seed)
---
+-- Runs the seeds that the settings ask for, each through play.lua in its own process and namespaces. Prints the
+-- results, and shortens failed sequences. tools/chaos/run starts it.
 -- SPDX-License-Identifier: MIT
-local cluster = require "spec.integration.cluster"
+local check = require "util.check"
 local fs = require "core.fs"
 local json = require "core.json"
+local lists = require "tools.chaos.lists"
 local proc = require "core.proc"
-local shrink = require "tools.chaos.disaster.shrink"
-local task = require "core.task"
+local scenarios = require "tools.chaos.scenarios"
+local settings = require "tools.chaos.settings"
+local shrink = require "tools.chaos.shrink"
+local task = require "util.task"
 local world = require "spec.integration.world"
 
-local runner = {}
+local LOGS = settings.BUILD .. "/chaos"
+local TMPFS_NEEDED = 4 << 30 -- bytes
+local FIRST_SEED, RUNS = settings.SEED or os.time(), settings.RUNS or settings.BREAK and 20 or 10
 
----@class ChaosScenario
----@field name string  tools/chaos/NAME/play.lua plays one seed or sequence, and ends with runner.report
----@field sequence {setup: function, parse: function, format: function}  as in disaster/sequence.lua
----@field steps integer  the default of STEPS
----@field shrink integer  the default of SHRINK
-
----@class ChaosResult
----@field sequence string  the steps that were played
----@field violation Violation?  of the kind "error" if the test itself failed
-
-local MEMORY_NEEDED = 4 << 30 -- bytes
-local LOGS = (os.getenv "BUILD" or "build") .. "/chaos"
-
-local function setting(name, default)
-	return math.tointeger(tonumber(os.getenv(name))) or default
+-- Returns the arguments that run a command in new namespaces, which end with this process; nil if that is not allowed.
+local function find_isolation()
+	local argv = { "setpriv", "--pdeathsig=KILL", "unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc" }
+	if proc.uid() ~= 0 then table.insert(argv, "--map-root-user") end
+	local probe = proc.run(lists.concat(argv, { "nft", "list", "ruleset" }))
+	return probe and probe.status == 0 and argv or nil
 end
 
--- On tmpfs, etcd's fsync calls cost nothing and do not depend on other load.
-local function scratch_directory()
-	return os.getenv "TMPDIR" or (fs.available "/dev/shm" or 0) > MEMORY_NEEDED and "/dev/shm" or nil
+local isolation = find_isolation()
+
+---@type table<Child, string>  the scratch directory of each seed that is running
+local running = {}
+
+local function remove_scratch(directory)
+	if not os.getenv "KEEP_WORLD" then proc.run { "rm", "-rf", directory } end
 end
 
-local function etcd_binary(setup)
-	return os.getenv "ETCD" or cluster.binary(setup.version)
-		or error(("etcd %s is not installed; run tools/go/build, or set ETCD"):format(setup.version), 0)
+local function make_scratch(scenario)
+	local in_memory = scenario.tmpfs and (fs.available "/dev/shm" or 0) > TMPFS_NEEDED
+	local parent = os.getenv "TMPDIR" or in_memory and "/dev/shm" or "/tmp"
+	return (world.succeed("mktemp", "-d", parent .. "/chaos.XXXXXX"):gsub("\n$", ""))
 end
 
+---@param name string
+---@param input {seed: integer?, sequence: string?, files: string?}  `files` receives the nodes' files after a failure
+---@param log string
 ---@return ChaosResult
-local function play(scenario, setup, env, log)
-	env.ETCD, env.TMPDIR, env.ETCD_BOOTSTRAP = etcd_binary(setup), scratch_directory(), os.getenv "BINARY"
-	local child = assert(proc.spawn { world.binary, "lua", ("tools/chaos/%s/play.lua"):format(scenario.name), env = env,
-		stdout = log .. ".json", stderr = log })
+local function play(name, input, log)
+	local scratch = make_scratch(scenarios.load(name))
+	local argv = lists.concat(isolation or {},
+		{ settings.BUILD .. "/etcd-bootstrap", "lua", "tools/chaos/play.lua", name, json.encode(input) })
+	argv.env = { TMPDIR = scratch, CHAOS_PRIVATE = isolation and "1" or false }
+	argv.stdout, argv.stderr = scratch .. "/result.json", log
+	fs.remove(log)
+	local child = assert(proc.spawn(argv))
+	running[child] = scratch
 	child:wait()
-	local result = json.decode(world.read(log .. ".json") or "")
-	fs.remove(log .. ".json")
-	return result or { sequence = env.SEQUENCE or "", violation = { kind = "error", message = world.read(log) } }
+	local result = json.decode(world.read(argv.stdout) or "")
+	remove_scratch(scratch)
+	running[child] = nil
+	return result or { sequence = input.sequence or "", notes = {}, counts = {},
+		violation = { kind = "error", message = "the harness crashed: " .. (world.read(log) or ""):sub(-2000) } }
 end
 
-local function shorten(scenario, result, log, budget)
-	local sequence = scenario.sequence
-	local failed = sequence.parse(result.sequence)
-	failed.steps = shrink.steps(failed.steps, function(steps)
-		local env = { SEQUENCE = sequence.format { setup = failed.setup, steps = steps } }
-		local replayed = play(scenario, failed.setup, env, log)
+local function shorten(name, result, log, budget)
+	local setup, failed = scenarios.split(result.sequence)
+	local shortest = shrink.steps(failed, function(steps)
+		local replayed = play(name, { sequence = scenarios.join(setup, steps) }, log)
 		local same = replayed.violation and replayed.violation.kind == result.violation.kind
-		return same and sequence.parse(replayed.sequence).steps or nil
+		return same and select(2, scenarios.split(replayed.sequence)) or nil
 	end, budget)
 	fs.remove(log)
-	return sequence.format(failed)
+	return scenarios.join(setup, shortest)
 end
 
-local function run(scenario, name, setup, env, budget)
-	local log, began = ("%s/%s-%s.log"):format(LOGS, scenario.name, name:match "%w+$"), task.now()
-	fs.remove(log)
-	local result = play(scenario, setup, env, log)
-	local violation = result.violation
-	print(("%s: %s, %.1f s; %s"):format(name, violation and "FAILED" or "passed", task.now() - began, result.sequence))
-	if not violation then return true end
-	print(("  invariant %s: %s\n  log: %s"):format(violation.kind, violation.message, log))
-	if budget > 0 and violation.kind ~= "error" then
-		print(("%s, shortened: make chaos SCENARIO=%s SEQUENCE=%q"):format(name, scenario.name,
-			shorten(scenario, result, log .. ".replay", budget)))
+local function replay_command(name, input)
+	local words = { "make chaos SCENARIO=" .. name,
+		input.seed and ("SEED=%d RUNS=1"):format(input.seed) or ("SEQUENCE=%q"):format(input.sequence) }
+	for _, setting in ipairs { "STEPS", "SIZE", "ETCD", "BINARY", "BREAK", "LOSE" } do
+		if settings[setting] then table.insert(words, ("%s=%s"):format(setting, settings[setting])) end
 	end
+	return table.concat(words, " ")
+end
+
+local function print_counts(counts)
+	for _, group in ipairs(check.sorted(counts)) do
+		local parts = {}
+		for i, key in ipairs(check.sorted(counts[group])) do parts[i] = ("%s %d"):format(key, counts[group][key]) end
+		print(("  %s: %s"):format(group, table.concat(parts, ", ")))
+	end
+end
+
+-- Plays a seed or a sequence, prints the result, and returns it.
+local function run(name, input, budget)
+	local label = input.seed and "seed " .. input.seed or "sequence"
+	local began, base = task.now(), ("%s/%s-%s"):format(LOGS, name, input.seed or "sequence-" .. proc.pid())
+	world.succeed("rm", "-rf", base)
+	local result = play(name, { seed = input.seed, sequence = input.sequence, files = base }, base .. ".log")
+	local violation = result.violation
+	print(("%s: %s, %.1f s; %s"):format(label, violation and "FAILED" or "passed", task.now() - began, result.sequence))
+	for _, note in ipairs(result.notes) do print("  " .. note) end
+	print_counts(result.counts)
+	if not violation then return result end
+	print(("  %s: %s"):format(violation.kind == "error" and "error" or "invariant " .. violation.kind, violation.message))
+	print(("  log: %s.log\n  files: %s\n  replay: %s"):format(base, base, replay_command(name, input)))
+	if budget > 0 and violation.kind ~= "error" and scenarios.load(name).parse then
+		local shortest = shorten(name, result, base .. ".replay", budget)
+		print(("%s, shortened: %s"):format(label, replay_command(name, { sequence = shortest })))
+	end
+	return result
+end
+
+local function add_counts(totals, counts)
+	for group, values in pairs(counts) do
+		totals[group] = totals[group] or {}
+		for key, value in pairs(values) do totals[group][key] = (totals[group][key] or 0) + value end
+	end
+end
+
+-- Returns whether every seed passed, and a summary line.
+local function run_seeds(name)
+	local seeds, failed, totals = {}, {}, {}
+	for i = 1, RUNS do seeds[i] = FIRST_SEED + i - 1 end
+	assert(task.map(seeds, function(seed)
+		local result = run(name, { seed = seed }, settings.SHRINK or scenarios.load(name).shrink or 0)
+		add_counts(totals, result.counts)
+		if result.violation then table.insert(failed, seed) end
+		return true
+	end, settings.JOBS or 1))
+	table.sort(failed)
+	local summary = ("%s: %d of %d seeds passed%s"):format(name, RUNS - #failed, RUNS,
+		failed[1] and "; failed: " .. table.concat(failed, " ") or "")
+	if RUNS > 1 then
+		print(summary)
+		print_counts(totals)
+	end
+	return not failed[1], summary
+end
+
+-- The seeds run in order, since the first loss ends the search.
+local function find_loss(name)
+	local losses = scenarios.load(name).losses or settings.reject("the scenario %s does not take BREAK", name)
+	for seed = FIRST_SEED, FIRST_SEED + RUNS - 1 do
+		local violation = run(name, { seed = seed }, 0).violation
+		if violation and losses[violation.kind] then
+			print(("without the rule %s, seed %d finds a loss"):format(settings.BREAK, seed))
+			return true
+		end
+	end
+	print(("without the rule %s, none of %d seeds finds a loss"):format(settings.BREAK, RUNS))
 	return false
 end
 
-local function run_seeds(scenario, first, runs)
-	local passed = 0
-	for seed = first, first + runs - 1 do
-		local env = { SEED = tostring(seed), STEPS = tostring(setting("STEPS", scenario.steps)) }
-		if run(scenario, "seed " .. seed, scenario.sequence.setup(seed), env, setting("SHRINK", scenario.shrink)) then
-			passed = passed + 1
-		end
+local function replay(name, sequence)
+	local parse = scenarios.load(name).parse or settings.reject("the scenario %s does not take SEQUENCE; use SEED", name)
+	local valid, message = pcall(parse, (scenarios.split(sequence)))
+	if not valid then settings.reject("invalid SEQUENCE: %s", message) end
+	return not run(name, { sequence = sequence }, settings.SHRINK or 0).violation
+end
+
+-- Returns why a scenario cannot run on this host, or nil.
+local function obstacle(name)
+	local reason = not isolation and scenarios.load(name).needs_namespaces
+	return reason and ("the scenario %s needs private namespaces, %s"):format(name, reason) or nil
+end
+
+local function soak()
+	for _, setting in ipairs { "SCENARIO", "KEEP", "SEQUENCE", "BREAK" } do
+		if settings[setting] then settings.reject("--soak runs seeds of every scenario; unset %s", setting) end
 	end
-	if runs > 1 then print(("%s: %d of %d seeds passed"):format(scenario.name, passed, runs)) end
-	return passed == runs
+	local all_passed, summaries = true, {}
+	for i, name in ipairs(scenarios.names()) do
+		print(("== %s: SEED=%d RUNS=%d"):format(name, FIRST_SEED, RUNS))
+		local passed, summary = false, obstacle(name)
+		if not summary then passed, summary = run_seeds(name) end
+		all_passed, summaries[i] = all_passed and passed, summary
+	end
+	print(("== soak %s: SEED=%d RUNS=%d"):format(all_passed and "passed" or "FAILED", FIRST_SEED, RUNS))
+	print(table.concat(summaries, "\n"))
+	return all_passed
 end
 
----(waits) Runs what the environment asks for, and returns whether all of it passed.
----@param scenario ChaosScenario
----@return boolean
-function runner.main(scenario)
-	io.stdout:setvbuf "line"
-	assert(fs.mkdir(LOGS))
-	local given = os.getenv "SEQUENCE"
-	if not given then return run_seeds(scenario, setting("SEED", os.time()), setting("RUNS", 10)) end
-	return run(scenario, "sequence", scenario.sequence.parse(given).setup, { SEQUENCE = given }, setting("SHRINK", 0))
+local function selected_scenario()
+	local name, names = settings.SCENARIO or "membership", scenarios.names()
+	if name == "membership" and settings.KEEP then
+		name = settings.KEEP == "1" and not (settings.SCENARIO or settings.BREAK) and "maintenance" or "supervised_membership"
+	end
+	if not lists.contains(names, name) then
+		settings.reject("unknown scenario %q; choose from: %s", name, table.concat(names, " "))
+	end
+	return name
 end
 
-local function as_violation(raised)
-	return type(raised) == "table" and raised or { kind = "error", message = debug.traceback(raised, 2) }
+local function main()
+	if arg[1] == "--soak" and not arg[2] then return soak() end
+	if arg[1] then settings.reject "the only argument is --soak; settings such as SCENARIO come from the environment" end
+	local name = selected_scenario()
+	if obstacle(name) then settings.reject("%s", obstacle(name)) end
+	if settings.SEQUENCE then return replay(name, settings.SEQUENCE) end
+	if settings.BREAK then return find_loss(name) end
+	return (run_seeds(name))
 end
 
----(waits) Calls `body`, which raises a Violation if it finds one, and closes the trial. Prints a ChaosResult as JSON on
----stdout, and the logs on stderr.
----@param trial {log: function, close: function}
----@param body function
----@param played fun(): string  the sequence so far
-function runner.report(trial, body, played)
-	local ok, violation = xpcall(body, as_violation)
-	trial:log("-- %s", ok and "passed" or violation.message)
-	io.stderr:write(trial:close(), "\n")
-	print(json.encode { sequence = played(), violation = violation })
+io.stdout:setvbuf "line"
+assert(fs.mkdir(LOGS))
+local passed, signal = task.race(main, function() return false, (task.signal()) end)
+for child, scratch in pairs(running) do
+	child:kill "KILL"
+	child:wait()
+	remove_scratch(scratch)
 end
-
-return runner
+if type(signal) == "string" then error(signal, 0) end
+os.exit(signal and 128 + signal or passed)

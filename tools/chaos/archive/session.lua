@@ -1,8 +1,7 @@
 -- A client of whichever member responds. It logs in when etcd asks for it, and remembers every token that it got.
 -- SPDX-License-Identifier: MIT
+local client = require "tools.chaos.client"
 local cluster = require "spec.integration.cluster"
-local http = require "core.http"
-local json = require "core.json"
 local world = require "spec.integration.world"
 
 local session = {}
@@ -20,29 +19,18 @@ local TIMEOUT = 3 -- seconds
 local Session = {}
 Session.__index = Session
 
-local function post(url, path, body, token)
-	local response, message = http.request { url = ("%s/v3/%s"):format(url, path), method = "POST", timeout = TIMEOUT,
-		body = json.encode(body), headers = { ["Content-Type"] = "application/json", Authorization = token }, proxy = false }
-	if not response then return nil, message end
-	return response.status == 200 and json.decode(response.body) or nil, response.body
-end
-
-local function needs_login(message)
-	return message:find "user name is empty" or message:find "invalid auth token" or message:find "auth store is old"
-end
-
 ---(waits) Calls the JSON gateway of a random member. Returns the response, or nil and the error.
 ---@param path string  below /v3/
 ---@param body table
 ---@return table?, string
 function Session:call(path, body)
 	local url = self.urls[math.random(#self.urls)]
-	local response, message = post(url, path, body, self.token)
-	if response or not needs_login(message) then return response, message end
+	local response, message = client.post({ url = url, token = self.token, timeout = TIMEOUT }, path, body)
+	if response or not client.needs_login(message) then return response, message end
 	local login = cluster.call(url, "/v3/auth/authenticate", { name = self.user, password = self.password })
 	self.token = login and login.token
 	table.insert(self.tokens, self.token)
-	return post(url, path, body, self.token)
+	return client.post({ url = url, token = self.token, timeout = TIMEOUT }, path, body)
 end
 
 ---(waits) Repeats a call until it succeeds.
