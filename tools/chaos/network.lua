@@ -8,8 +8,6 @@ local world = require "spec.integration.world"
 
 local network = {}
 
-local contains = lists.contains
-
 local SERVER_PORTS = "1-32767" -- clients use higher ones
 
 ---Blocks the connections between the addresses in its list part and others.
@@ -39,8 +37,8 @@ end
 
 local function blocks(cut, client, server)
 	local function crosses(inner, outer)
-		return contains(cut, inner) and not contains(cut, outer) and outer ~= cut.except
-			and (not cut.to or contains(cut.to, outer))
+		return lists.contains(cut, inner) and not lists.contains(cut, outer) and outer ~= cut.except
+			and (not cut.to or lists.contains(cut.to, outer))
 	end
 	if not cut.one_way then return crosses(client, server) or crosses(server, client) end
 	if cut.inbound then return crosses(server, client) end

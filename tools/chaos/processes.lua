@@ -1,5 +1,6 @@
 -- Lists and signals process trees, through /proc.
 -- SPDX-License-Identifier: MIT
+local fs = require "core.fs"
 local lists = require "tools.chaos.lists"
 local proc = require "core.proc"
 local task = require "core.task"
@@ -44,14 +45,16 @@ local function in_state(pid, states)
 	return stat == "" or stat:find("%) [" .. states .. "] ")
 end
 
----(waits) Kills the processes with one command, and waits for their exit.
+---(waits) Kills the processes with one command, and waits until all their threads have exited.
 ---@param pids integer[]
 function processes.kill(pids)
 	processes.signal("KILL", pids)
 	local stuck = task.now() + STUCK_AFTER
 	for _, pid in ipairs(pids) do
-		world.wait(function() return in_state(pid, task.now() < stuck and "ZX" or "DZX") end, 20,
-			("process %d has exited"):format(pid), 0.002)
+		world.wait(function()
+			if task.now() > stuck then return in_state(pid, "DZX") end
+			return in_state(pid, "ZX") and not (fs.list(("/proc/%d/task"):format(pid)) or {})[2]
+		end, 20, ("process %d has exited"):format(pid), 0.002)
 	end
 end
 

@@ -1,6 +1,7 @@
 -- A directory that every node mounts, for backups and the marker. It can fail or hang for each node separately.
 -- A node's mount is a symbolic link: to the directory, to a regular file, or to a FUSE file system that never responds.
 -- SPDX-License-Identifier: MIT
+local check = require "util.check"
 local fs = require "core.fs"
 local proc = require "core.proc"
 local world = require "spec.integration.world"
@@ -87,9 +88,7 @@ end
 
 ---(waits) Makes every mount work.
 function Share:heal()
-	local names = {}
-	for name in pairs(self.mounts) do table.insert(names, name) end
-	for _, name in ipairs(names) do self:set(name, "up") end
+	for _, name in ipairs(check.sorted(self.mounts)) do self:set(name, "up") end
 end
 
 ---@param root string
