@@ -185,8 +185,10 @@ bench-static: static ## run the benchmarks on the static binary, for which the s
 
 .PHONY: bench bench-static
 
-chaos: $(BIN) $(if $(BREAK),testbin) ## inject faults into a real cluster under write load: SEED=1 RUNS=10 SIZE=3 ETCD=PATH, KEEP=1 during maintenance, KEEP=membership under supervise; BREAK=RULE off; SCENARIO=NAME from tools/chaos/scenarios, or disaster or mistakes (see tools/chaos/runner.lua)
-	@BUILD=$(BUILD) SEED=$(SEED) RUNS=$(RUNS) SIZE=$(SIZE) ETCD=$(ETCD) BREAK=$(BREAK) LOSE=$(LOSE) KEEP=$(KEEP) SCENARIO=$(SCENARIO) \
-		STEPS=$(STEPS) JOBS=$(JOBS) SHRINK=$(SHRINK) SEQUENCE="$(SEQUENCE)" BINARY=$(abspath $(BINARY)) tools/chaos/run
+chaos: $(BIN) $(if $(BREAK),testbin) ## inject faults into real clusters: SCENARIO=NAME SEED=1 RUNS=10; see tools/chaos/run
+	@BUILD=$(BUILD) BINARY=$(abspath $(BINARY)) tools/chaos/run
 
-.PHONY: chaos
+soak: $(BIN) ## run fresh seeds of every chaos scenario and of the random specs; RUNS=10 JOBS=1
+	@BUILD=$(BUILD) BINARY=$(abspath $(BINARY)) tools/testing/soak
+
+.PHONY: chaos soak

@@ -127,11 +127,10 @@ return {
 	{
 		name = "chaos",
 		about = "fixed seeds and sequences of every chaos scenario",
-		needs = { deps = { "chaos" }, go = ETCD, make = { "testbin" } },
+		needs = { deps = { "chaos" }, go = ETCD },
 		sources = { "tools/chaos/", "src/gate/", "lua/reconcile/", "lua/supervisor/", "lua/operations/", "lua/history/",
 			"lua/backup/", "lua/restore/", "lua/launch/" },
-		specs = { "integration/restore/disaster", "integration/supervisor/mistakes", "integration/restore/point_in_time",
-			"integration/operations/maintenance_chaos", "integration/tools/" },
+		specs = { "integration/chaos/" },
 	},
 	{
 		name = "analysis",
