@@ -85,7 +85,7 @@ function resizing.observe(w, change)
 	written()
 	writes:stop()
 	assert(watcher:join())
-	assert.is_nil(writes:rivals())
+	world.invariant(assert.is_nil, writes:rivals())
 	for name in names:gmatch "%S+" do
 		world.invariant(assert.same, {}, world.wait(function() return writes:missing(w:client(name)) end, 20, name .. " serves reads"))
 	end

@@ -164,12 +164,19 @@ local function exited(pid)
 	return not stat or stat:find "%) [ZX] " and #(fs.list(("/proc/%s/task"):format(pid)) or {}) <= 1
 end
 
--- Kills the runs with all their descendants. An etcd that outlived its supervisor would shut down in good order, which
--- takes up to 7 s without its peers.
-local function power_off(runs)
+local function is_etcd(pid)
+	local name = read(("/proc/%s/comm"):format(pid)) or ""
+	return name == "etcd\n" or name:find "^etcd%-%d"
+end
+
+-- Kills the runs with their descendants, or with those that pass `only`. An etcd that outlived its supervisor would shut
+-- down in good order, which takes up to 7 s without its peers.
+local function power_off(runs, only)
 	local pids = {}
 	for _, run in ipairs(runs) do
-		if not run.done then add_descendants(pids, run.pid) end
+		for i, pid in ipairs(not run.done and add_descendants({}, run.pid) or {}) do
+			if i == 1 or not only or only(pid) then pids[#pids + 1] = pid end
+		end
 	end
 	if pids[1] then assert(proc.run { "sh", "-c", 'kill -KILL "$@"', "-", timeout = 60, table.unpack(pids) }) end
 	for _, pid in ipairs(pids) do
@@ -390,6 +397,13 @@ function World:kill(name)
 	power_off { self:machine(name).run }
 end
 
+--- Kills only the node's own process. The etcd of a supervisor gets SIGTERM, and may take a while to exit.
+function World:crash(name)
+	local run = self:machine(name).run
+	run:kill "KILL"
+	run:exit(20)
+end
+
 --- The disk is lost: data and everything that this machine remembered.
 function World:wipe(name)
 	local m = self:machine(name)
@@ -565,12 +579,14 @@ local function await_caught_up(w, name, index)
 	end, 30, name .. " has caught up")
 end
 
--- If a member started after the first election, the cluster version is 3.0 for up to 4 s.
-local function await_cluster_version(w, name)
-	world.wait(function()
-		local version = cluster.version(w:client(name), w.tls)
-		return version and version ~= "3.0.0", version
-	end, 30, name .. " knows the cluster version")
+--- Waits until a new cluster has its members' version. If one started after the first election, it is 3.0 for up to 4 s.
+function World:await_cluster_version(names)
+	for name in names:gmatch "%S+" do
+		world.wait(function()
+			local version = cluster.version(self:client(name), self.tls)
+			return version and version ~= "3.0.0", version
+		end, 30, name .. " knows the cluster version")
+	end
 end
 
 --- Waits until these nodes are a settled cluster: all are started voters, follow the chosen leader, know the cluster
@@ -582,7 +598,7 @@ function World:settle(names)
 		if name == os.getenv "LEADER" then leader = name end
 	end
 	self:lead(leader, names)
-	for name in names:gmatch "%S+" do await_cluster_version(self, name) end
+	self:await_cluster_version(names)
 	local index = tonumber(assert(cluster.status(self:client(leader), self.tls)).raftIndex)
 	for name in names:gmatch "%S+" do await_caught_up(self, name, index) end
 	return id, leader
@@ -633,7 +649,7 @@ end
 
 --- Stops what is left; an orphan, a process that no run of ours waits for, is an error.
 function World:close()
-	power_off(self.runs)
+	power_off(self.runs, is_etcd)
 	local orphans = await_orphans(self)
 	for _, pid in ipairs(orphans) do
 		proc.run { "kill", "-9", pid }

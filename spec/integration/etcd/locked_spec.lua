@@ -68,7 +68,7 @@ describe("locked", function()
 		for _ = 1, 5 do
 			w:kill "a"
 			w:boot "a"
-			assert.equal(id, w:converge("a", 30))
+			world.invariant(assert.equal, id, w:converge("a", 30))
 			w:must_get("a", "k", "v")
 		end
 	end)
@@ -90,7 +90,7 @@ describe("locked", function()
 		run = w:boot "a"
 		run:says "another process has locked "
 		lock:close()
-		assert.equal(id, w:converge "a")
+		world.invariant(assert.equal, id, w:converge "a")
 	end)
 
 	world.it("an etcd that hangs with the data open: run does not say that it runs; K7 once it answers again", function(w)

@@ -86,6 +86,11 @@ local function speak_v2(w)
 		seen.names, seen.ids = table.concat(names, " "), table.concat(ids, " ")
 		return seen
 	end
+	function w.settle(_, names) -- the v2 API cannot move the leadership
+		local id = w:converge(names)
+		w:await_cluster_version(names)
+		return id
+	end
 	function w.put(_, via, key, value)
 		return ask(via, "/v2/keys/" .. key, { method = "PUT", body = "value=" .. value }) ~= nil
 	end

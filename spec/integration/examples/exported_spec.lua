@@ -42,7 +42,7 @@ describe("exported scripts", function()
 		w:kill "c"
 		w:list { "a", "b", { "c", state = "dead" }, "d" }
 		local replacement = w:boot("d", { "--path", copies.dir, "--record", copies:path "recording" })
-		assert.equal(cluster, w:converge "a b d")
+		world.invariant(assert.equal, cluster, w:converge "a b d")
 		w:must_get("d", "key", "value")
 		for _, name in ipairs { "providers.static", "policies.steady", "policies.rules.eviction", "templates.env" } do
 			assert.matches("loaded the copy of " .. name, replacement:log(), 1, true)

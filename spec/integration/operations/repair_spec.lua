@@ -196,7 +196,7 @@ describe("repair", function()
 					if run.name == "c" and run:log():find(step, 1, true) then return true end
 				end
 			end, 30, step, 0.005)
-			w:kill "c"
+			w:crash "c"
 			supervise(w, "c", "repair = true")
 		end
 		await_repair(w, "c")

@@ -106,7 +106,7 @@ describe("an upgrade", function()
 		for i = 2, #VERSIONS do
 			reload(w, "a b c", i)
 			runs(w, "a b c", i)
-			assert.equal(id, w:converge "a b c")
+			world.invariant(assert.equal, id, w:converge "a b c")
 		end
 		writing.stop()
 		has_all(w, "a", writing.acknowledged)
@@ -230,7 +230,7 @@ describe("an upgrade", function()
 		for name in ("a b c"):gmatch "%S" do
 			w:stop(name)
 			w:boot(name)
-			assert.equal(id, w:converge "a b c")
+			world.invariant(assert.equal, id, w:converge "a b c")
 		end
 		world.wait(function()
 			return (cluster.status(w:client "a") or {}).storageVersion == "3.6.0"
@@ -246,7 +246,7 @@ describe("an upgrade", function()
 		w:stop "b"
 		exec "3.7"
 		w:boot "b"
-		assert.equal(id, w:converge "a b c")
+		world.invariant(assert.equal, id, w:converge "a b c")
 		assert.equal("3.7", version(w, "b"))
 	end)
 
@@ -287,14 +287,14 @@ describe("an upgrade", function()
 		-- The one that leads waits for the others first.
 		w.machines[w:leader "a b c" == "a" and "b" or "a"].run:says "as removed, so etcd 3.6 would shut down each marked member"
 		for name in ("a b c"):gmatch "%S" do assert.equal("3.5", version(w, name)) end
-		assert.equal(id, w:converge "a b c")
+		world.invariant(assert.equal, id, w:converge "a b c")
 		w:stop "a"
 		local code, run = w:ends("a", { "--timeout", "1", policy = { exec = ("{ %q }"):format(BINARY["3.6"]) } })
 		assert.equal(4, code)
 		assert.matches("marks [abc, ]+ as removed, [^\n]*Stay on etcd 3.5 and replace each one in turn", run:log())
 		want(w, 2, 0)
 		keep(w, "a")
-		assert.equal(id, w:converge "a b c")
+		world.invariant(assert.equal, id, w:converge "a b c")
 		for name in ("a b c"):gmatch "%S" do w:stop(name) end
 	end)
 
@@ -328,7 +328,7 @@ describe("an upgrade", function()
 			w:stop(name)
 			keep(w, name)
 			runs(w, name, 3)
-			assert.equal(id, w:converge "a b c")
+			world.invariant(assert.equal, id, w:converge "a b c")
 		end
 		writing.stop()
 		has_all(w, "a", writing.acknowledged)

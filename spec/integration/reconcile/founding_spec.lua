@@ -383,7 +383,7 @@ describe("founding", function()
 		waits(w, { "a", "b", desired = 1 }, "found 2 instances, but the desired size is 1")
 		w:list(overlap)
 		w:boot "a"
-		assert.equal(id, w:converge "a")
+		world.invariant(assert.equal, id, w:converge "a")
 		w:kill "a"
 		w:wipe "a"
 		w:list(overlap)

@@ -15,7 +15,7 @@ describe("keeping", function()
 				w:kill(name)
 			end
 			w:boot_all(order)
-			assert.equal(id, w:converge "a b c")
+			world.invariant(assert.equal, id, w:converge "a b c")
 			assert.same(before, w:members("b").ids)
 			w:must_get("c", "k", "v")
 		end)
@@ -47,7 +47,7 @@ describe("keeping", function()
 			w:stop "a"
 			world.write(w.root .. "/list.json", text)
 			w:boot "a"
-			assert.equal(id, w:converge "a")
+			world.invariant(assert.equal, id, w:converge "a")
 		end)
 	end
 
@@ -58,7 +58,7 @@ describe("keeping", function()
 		local id = w:founded "a"
 		w:stop "a"
 		w:boot("a", { wrap = wrap, policy = { discover = ("static { file = %q, self = \"a\" }"):format(shared .. "/list.json") } })
-		assert.equal(id, w:converge("a", 40))
+		world.invariant(assert.equal, id, w:converge("a", 40))
 	end)
 
 	world.it("K5 a text template that was lost or spoilt since never holds up intact data", function(w)
@@ -68,7 +68,7 @@ describe("keeping", function()
 			w:stop "a"
 			if text ~= "" then world.write(path, text) end
 			w:boot("a", { policy = { output = ("{ [%q] = %q }"):format(w.root .. "/a.out", path) } })
-			assert.equal(id, w:converge "a")
+			world.invariant(assert.equal, id, w:converge "a")
 		end
 	end)
 
@@ -101,7 +101,7 @@ describe("keeping", function()
 		assert(require "core.proc".run { "rm", "-r", dir })
 		world.write(dir, "in the way")
 		w:boot "a"
-		assert.equal(id, w:converge "a")
+		world.invariant(assert.equal, id, w:converge "a")
 	end)
 
 	world.it("K5 a pause file never holds up intact data", function(w)
@@ -109,7 +109,7 @@ describe("keeping", function()
 		w:stop "a"
 		world.write(w.machines.a.data .. ".state/pause", "")
 		w:boot "a"
-		assert.equal(id, w:converge "a")
+		world.invariant(assert.equal, id, w:converge "a")
 	end)
 
 	world.it("finish says that its etcd waits for a majority, and ends with 3 at its deadline", function(w)

@@ -163,7 +163,7 @@ describe("a marker", function()
 		w:boot("a", { verb = "supervise", wrap = hanging, policy = {
 			keep = ("{ interval = 0.5, lease = 2, listen = %q }"):format(w:address "a" .. ":2382"),
 		} })
-		assert.equal(id, w:converge "a")
+		world.invariant(assert.equal, id, w:converge "a")
 		w.machines.a.run:says "shared/marker.json is unresponsive; check the mount and its server"
 		world.wait(function() return (supervised.ready(w, "a")) end, 20, "a is ready")
 		w:stop "a"

@@ -60,7 +60,7 @@ describe("restore --cluster", function()
 		command(w, "c", 0, "resume")
 
 		assert.matches("nothing to cancel", command(w, "a", 0, "restore", "--cancel"))
-		assert.equal(old, w:converge "a b c")
+		world.invariant(assert.equal, old, w:converge "a b c")
 
 		history.kill(w, "b c")
 		assert.matches("too few nodes respond.*%-%-aside", command(w, "a", 4, "restore", name, "--cluster", "--yes"))

@@ -180,7 +180,7 @@ describe("restore --prefix", function()
 		assert.same(before, etcd.contents())
 
 		assert.matches("created 2 keys", restore(w, 0, name, "--prefix", "/app/", "--yes"))
-		assert.same({ "old", "new" }, { w:get("a", "/app/lost"), (w:get("a", "/app/kept")) })
+		world.invariant(assert.same, { "old", "new" }, { w:get("a", "/app/lost"), (w:get("a", "/app/kept")) })
 		assert.is_nil(w:get("a", "/apple"))
 		local output = restore(w, 1, ("%s/store/%s.db"):format(w.root, name), "--prefix", "/", "--yes")
 		assert.matches("/large/k+.*%-%-max%-request%-bytes.*created 2 keys.*1 too large", output)

@@ -121,7 +121,7 @@ describe("recover", function()
 		w:list { "a", "b", "c" }
 		w:boot_all "a b c"
 		command(w, "c", 0, "finish")
-		assert.equal(old, w:converge "a b c")
+		world.invariant(assert.equal, old, w:converge "a b c")
 		w:must_put("a", "k", "later")
 		history.kill(w, "a b c")
 		command(w, "a", 0, "recover", "--yes")

@@ -167,7 +167,7 @@ describe("a member of a replaced cluster", function()
 			assert.not_matches("info: starting ", w.machines[name].run:log())
 		end
 		for name in ("a b"):gmatch "%S" do command(w, name, 0, "recover", "--rejoin", "--yes") end
-		assert.equal(id, w:converge "a b d")
+		world.invariant(assert.equal, id, w:converge "a b d")
 		kept.stop_all(w, "a b d")
 	end)
 end)
@@ -234,7 +234,7 @@ describe("a restore beside a running cluster", function()
 		w:list { "a", "b" }
 		w:boot "b"
 		command(w, "b", 0, "finish")
-		assert.equal(id, w:converge "a b")
+		world.invariant(assert.equal, id, w:converge "a b")
 		history.kill(w, "a b")
 		assert.matches("common origin", command(w, "a", 1, "restore", "latest", "--aside"), 1, true)
 	end)

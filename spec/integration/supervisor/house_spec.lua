@@ -53,14 +53,14 @@ describe("the house", function()
 		local id = kept.founded(w, "a")
 		w:list { "a", "b", "c" }
 		for _, name in ipairs { "b", "c" } do kept.keep(w, name) end
-		assert.equal(id, w:converge "a b c")
+		world.invariant(assert.equal, id, w:converge "a b c")
 		w:must_put("a", "k", "v")
 		local ids = w:members("a").ids
 		for _, name in ipairs { "c", "a", "b" } do
-			w:kill(name)
+			w:crash(name)
 			kept.keep(w, name) -- at once: its etcd may still be ending
 		end
-		assert.equal(id, w:converge "a b c")
+		world.invariant(assert.equal, id, w:converge "a b c")
 		assert.equal(ids, w:members("b").ids)
 		w:must_get("b", "k", "v")
 		for _, name in ipairs { "a", "b", "c" } do
@@ -90,7 +90,7 @@ describe("the house", function()
 			local seen = w:members "a"
 			return seen and seen.names == "a b c" and seen.waiting == 0 and seen.by.b.id ~= before
 		end, 60, "b is a voter again, as another member")
-		assert.equal(id, w:converge "a b c")
+		world.invariant(assert.equal, id, w:converge "a b c")
 		assert.equal(1, #w:asides "b")
 
 		w:list { "a", "b", { "c", state = "leaving" }, desired = 3 }

@@ -215,7 +215,7 @@ describe("a wrong data directory", function()
 			kept.keep(w, name, nil, data_dir(w, name, "-typo")):says "starting etcd as it last ran, because"
 		end
 		assert(os.remove(hold))
-		assert.equal(id, w:converge "a b c")
+		world.invariant(assert.equal, id, w:converge "a b c")
 		w:must_get("b", "key", "after the backup")
 		await_metric(w, "a", "policy_valid", 0)
 		assert.matches("etcd.data_dir", kept.status(w, "a").supervise.policy_error, 1, true)

@@ -14,7 +14,7 @@ describe("supervise", function()
 		kept.kill(first, "KILL")
 		w.machines.a.run:says "etcd exited with signal 9"
 		world.wait(function() local now = kept.child(w, "a") return now and now ~= first end, 20, "another etcd runs")
-		assert.equal(id, w:converge "a")
+		world.invariant(assert.equal, id, w:converge "a")
 		world.wait(function() return kept.ready(w, "a") end, 20, "a is ready")
 		assert.equal(1, kept.status(w, "a").supervise.restarts)
 		kept.stop_all(w, "a")
@@ -30,7 +30,7 @@ describe("supervise", function()
 		local path = w.machines.a.dir .. "/policy.lua"
 		world.write(path, (world.read(path):gsub(', "%-%-no%-such%-flag"', "")))
 		w.machines.a.run:kill "HUP"
-		assert.equal(id, w:converge "a")
+		world.invariant(assert.equal, id, w:converge "a")
 		world.wait(function() return kept.ready(w, "a") end, 20, "a is ready")
 		kept.stop_all(w, "a")
 	end)
@@ -74,7 +74,7 @@ describe("supervise", function()
 		w:list { "a", "b", "c" }
 		w.machines.a.run:says "possible split brain: local etcd"
 		kept.keep(w, "b")
-		assert.equal(id, w:converge "a b")
+		world.invariant(assert.equal, id, w:converge "a b")
 		assert.equal(first, kept.child(w, "a"))
 		w:stop "c"
 		kept.stop_all(w, "a b")

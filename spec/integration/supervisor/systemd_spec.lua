@@ -201,7 +201,7 @@ describe("under systemd", function()
 		assert.is_true(reloads(enter))
 		assert.same({ 1, 1 }, { policy_valid(w), count(w.machines.a.run:log(), "policy reloaded") })
 		assert.equal(main, show(systemctl, "MainPID"))
-		assert.equal(id, w:converge "a")
+		world.invariant(assert.equal, id, w:converge "a")
 
 		assert.equal(0, systemctl("stop", "etcd").status)
 		assert.same({ "inactive", "success", "0", "" }, { show(systemctl, "ActiveState"), show(systemctl, "Result"),

@@ -159,7 +159,7 @@ describe("TLS", function()
 		for name in ("a b c"):gmatch "%S" do
 			w:stop(name)
 			w:boot(name)
-			assert.equal(id, w:converge "a b c")
+			world.invariant(assert.equal, id, w:converge "a b c")
 			w:must_put(name, name, "v")
 			assert.equal("https://" .. w:address(name) .. ":2480", w:members(name).by[name].peer)
 		end
