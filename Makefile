@@ -158,8 +158,8 @@ deps: ## install missing dependencies (tools/deps GROUP...)
 test: ## run the unit specs and the main integration specs on real etcd; GROUP=NAME runs another tier
 	@BUILD=$(BUILD) GROUP="$(GROUP)" tools/test
 
-test-all: ## run every tier, as before a release; a flaky test fails
-	@BUILD=$(BUILD) GROUP=all NO_FLAKY=1 tools/test
+test-all: ## run every tier, as before a release; a skipped or flaky test fails
+	@BUILD=$(BUILD) GROUP=all REQUIRE_REAL=1 NO_FLAKY=1 tools/test
 
 tiers: ## list the test tiers; SINCE=REVISION lists those that guard what has changed since
 	@$(LUA) tools/tiers.lua $(SINCE)
@@ -188,7 +188,7 @@ bench-static: static ## run the benchmarks on the static binary, for which the s
 chaos: $(BIN) $(if $(BREAK),testbin) ## inject faults into real clusters: SCENARIO=NAME SEED=1 RUNS=10; see tools/chaos/run
 	@BUILD=$(BUILD) BINARY=$(abspath $(BINARY)) tools/chaos/run
 
-soak: $(BIN) ## run fresh seeds of every chaos scenario and of the random specs; RUNS=10 JOBS=1
+soak: $(BIN) ## run fresh seeds of every chaos scenario and of CI's integration specs; RUNS=10 JOBS=1
 	@BUILD=$(BUILD) BINARY=$(abspath $(BINARY)) tools/testing/soak
 
 .PHONY: chaos soak

@@ -129,7 +129,7 @@ return {
 		about = "fixed seeds and sequences of every chaos scenario",
 		needs = { deps = { "chaos" }, go = ETCD },
 		sources = { "tools/chaos/", "src/gate/", "lua/reconcile/", "lua/supervisor/", "lua/operations/", "lua/history/",
-			"lua/backup/", "lua/restore/", "lua/launch/" },
+			"lua/backup/", "lua/restore/", "lua/launch/", "spec/integration/chaos/", "spec/integration/world.lua" },
 		specs = { "integration/chaos/" },
 	},
 	{
@@ -150,7 +150,7 @@ return {
 	{
 		name = "debian", host_network = true,
 		about = "the other Debian release, with clang's sanitizers, and the container image",
-		needs = { deps = { "image" }, go = ETCD },
+		needs = { deps = { "image" }, go = with_etcd("etcd-3.4", "metadata-mock", "readers") },
 		sources = { "src/", "Makefile", "Dockerfile", "tools/deps", "tools/debian", "tools/image" },
 		specs = { "integration/examples/image" },
 		commands = { { "the other Debian release", "tools/testing/other-debian" } },

@@ -45,7 +45,8 @@ end
 
 -- Runs the failed tests of a job again, and returns whether all of them passed.
 local function passes_again(job, result, o)
-	local again = { name = job.name .. " (rerun)", argv = { table.unpack(job.argv) }, env = job.env }
+	local again = { name = job.name .. " (rerun)", argv = { table.unpack(job.argv) }, env = job.env,
+		host_network = job.host_network }
 	for _, failure in ipairs(result.failures) do
 		table.insert(again.argv, "--filter=^" .. failure.name:gsub("%p", "%%%0") .. "$")
 	end

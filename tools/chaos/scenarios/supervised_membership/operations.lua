@@ -59,7 +59,9 @@ function operations.reach(trial, step)
 	for i, operation in ipairs(operations.ALL) do
 		for attempt = 1, ATTEMPTS do
 			if not is_missing(trial, operation) then break end
-			if trial.steps and #trial.played >= trial.steps then return end
+			if trial.steps and #trial.played >= trial.steps then
+				return trial:note "STEPS ended this seed before it had reached every operation"
+			end
 			step("provoke " .. operation.name, function()
 				provoke(trial, operation, attempt, trial.seed * #operations.ALL + i)
 			end)
