@@ -101,7 +101,7 @@ local queue, used = plan(chosen or usage(message), pattern)
 if not queue[1] then usage("no spec file matches " .. tostring(pattern)) end
 local failed_builds = setting "SETUP" ~= "0" and setup.run(used) or 0
 local directory, count = shell "mktemp -d -t etcd-bootstrap-test.XXXXXX":match "[^\n]+", 0
-local cores, isolate = tonumber(shell "nproc"), jobs.can_isolate()
+local cores, isolate = math.tointeger(tonumber(shell "nproc")) or 1, jobs.can_isolate()
 local totals = runner.run(queue, {
 	run = function(job)
 		count = count + 1
