@@ -29,8 +29,9 @@ local jobs = {}
 ---@field log string
 
 local TIME_LIMIT = 3600 -- seconds
-local NAMESPACES = { "unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc",
-	"sh", "-c", 'ip link set lo up && exec "$@"', "-" }
+-- unshare ignores the SIGTERM that a job gets when this process ends.
+local NAMESPACES = { "setpriv", "--pdeathsig=KILL", "unshare", "--net", "--pid", "--fork", "--kill-child",
+	"--mount-proc", "sh", "-c", 'ip link set lo up && exec "$@"', "-" }
 
 local function append(list, more)
 	return table.move(more, 1, #more, #list + 1, list)

@@ -102,7 +102,7 @@ if not queue[1] then usage("no spec file matches " .. tostring(pattern)) end
 local failed_builds = setting "SETUP" ~= "0" and setup.run(used) or 0
 local directory, count = shell "mktemp -d -t etcd-bootstrap-test.XXXXXX":match "[^\n]+", 0
 local cores, isolate = math.tointeger(tonumber(shell "nproc")) or 1, jobs.can_isolate()
-local totals = runner.run(queue, {
+local options = {
 	run = function(job)
 		count = count + 1
 		return jobs.run(job, { base = directory .. "/" .. count, isolate = isolate })
@@ -110,8 +110,12 @@ local totals = runner.run(queue, {
 	print = print,
 	computing = cores,
 	waiting = math.tointeger(tonumber(setting "JOBS")) or WAITING_PER_CORE * cores,
-})
+}
+local totals, signal = task.race(function() return runner.run(queue, options) end,
+	function() return false, (task.signal()) end)
 shell('rm -rf "$1"', directory)
+if type(signal) == "string" then error(signal, 0) end
+if not totals then os.exit(128 + signal) end
 totals.failed = totals.failed + failed_builds
 print(("%d jobs took %.0f s and %.0f s of CPU; %d tests were flaky"):format(#queue, task.now() - began, totals.cpu,
 	totals.flaky))
