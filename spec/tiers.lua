@@ -33,7 +33,7 @@ return {
 			make = { "testbin" } },
 		specs = {
 			"integration/etcd/installer", "integration/operations/rollout", "integration/reconcile/traced",
-			"integration/operations/repair", "integration/etcd/locked", "integration/report/alarms", "integration/restore/",
+			"integration/operations/repair", "integration/etcd/locked", "integration/restore/",
 			"integration/operations/", "integration/cloud/aws", "integration/examples/demo", "integration/examples/guides",
 			"integration/tls/", "integration/etcd/", "integration/backup/", "integration/reconcile/",
 			"integration/supervisor/", "integration/report/", "integration/launch/",
@@ -109,8 +109,9 @@ return {
 		about = "what differs between etcd 3.4 to 3.7, and upgrades from one to the next",
 		needs = { go = ETCD },
 		sources = { "src/etcd/", "lua/etcd/", "lua/launch/", "lua/operations/", "lua/supervisor/jobs/upgrade.lua",
-			"tools/go/etcd" },
-		specs = { "integration/etcd/versions", "integration/operations/upgrade" },
+			"lua/report/alarms.lua", "tools/go/etcd" },
+		specs = { "integration/etcd/versions", "integration/operations/upgrade", "integration/etcd/wal_tail",
+			"integration/report/alarms" },
 	},
 	{
 		name = "endurance",

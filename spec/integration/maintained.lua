@@ -10,6 +10,9 @@ local writer = require "tools.chaos.writer"
 
 local maintained = { NAMES = { "a", "b", "c" }, QUOTA = 8000000 }
 
+-- Seconds between the writes of each of the three clients. The benchmarks shorten it, to measure pauses.
+maintained.WRITE_INTERVAL = 0.15
+
 local VALUE = crypto.base64(("x"):rep(250000))
 
 ---Starts the cluster.
@@ -63,7 +66,7 @@ end
 ---@return number seconds  the longest write pause
 function maintained.while_writing(w, body, targets)
 	local clients = { w:client "a", w:client "b", w:client "c" }
-	local writing = writer.start(function() return targets or clients end, w.tls)
+	local writing = writer.start(function() return targets or clients end, w.tls, maintained.WRITE_INTERVAL)
 	local _ <close> = setmetatable({}, { __close = function() writing:stop() end })
 	await_writes(writing)
 	body()

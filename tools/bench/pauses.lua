@@ -8,6 +8,8 @@ local maintained = require "spec.integration.maintained"
 local resizing = require "spec.integration.resizing"
 local world = require "spec.integration.world"
 
+maintained.WRITE_INTERVAL = 0.05
+
 local pattern = ...
 
 local function defragment(w)
