@@ -108,7 +108,7 @@ local options = {
 		return jobs.run(job, { base = directory .. "/" .. count, isolate = isolate })
 	end,
 	print = print,
-	computing = cores,
+	computing = cores + 1, -- unit specs also wait now and then
 	waiting = math.tointeger(tonumber(setting "JOBS")) or WAITING_PER_CORE * cores,
 }
 local totals, signal = task.race(function() return runner.run(queue, options) end,

@@ -144,7 +144,7 @@ local KINDS = {
 }
 
 describe("the settings of etcd's configuration file", function()
-	local binaries = { "etcd-3.7", cluster.binary "3.4" or "etcd-3.4", "etcd-3.6", "etcd-3.5" }
+	local binaries = { "etcd-3.7", "etcd-3.4", "etcd-3.6", "etcd-3.5" }
 
 	it("are known to some etcd, in the type in which they are written", function()
 		for _, binary in ipairs(binaries) do
