@@ -107,11 +107,11 @@ return {
 	{
 		name = "versions",
 		about = "what differs between etcd 3.4 to 3.7, and upgrades from one to the next",
-		needs = { go = ETCD },
+		needs = { go = with_etcd "etcd-3.4" },
 		sources = { "src/etcd/", "lua/etcd/", "lua/launch/", "lua/operations/", "lua/supervisor/jobs/upgrade.lua",
 			"lua/report/alarms.lua", "tools/go/etcd" },
 		specs = { "integration/etcd/versions", "integration/operations/upgrade", "integration/etcd/wal_tail",
-			"integration/report/alarms" },
+			"integration/report/alarms", "integration/launch/config_keys" },
 	},
 	{
 		name = "endurance",

@@ -59,7 +59,6 @@ function archived.start(w, names, more)
 	local store = history.configure(w, "continuous = 0.3, " .. (more or ""))
 	kept.founded(w, names)
 	local coordinator = kept.keeper(w, names)
-	archived.await_base(w, coordinator)
 	-- The supervisor's own write would otherwise fall between those of a spec.
 	world.wait(function() return (w:get(coordinator, "/etcd-bootstrap/keeper") or ""):find '"size"' end, 20,
 		"the snapshot is published")

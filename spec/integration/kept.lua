@@ -47,9 +47,20 @@ function kept.ready(w, name)
 	return response and response.status == 200, response and response.body
 end
 
+-- Waits until every node knows the first backup and its size, which the coordinator publishes through etcd.
+local function await_first_backup(w, names)
+	for name in names:gmatch "%S+" do
+		world.wait(function()
+			local response = kept.get(w, name, "/metrics")
+			return response and response.body:find "\netcd_bootstrap_last_backup_bytes "
+		end, 30, name .. " knows the first backup")
+	end
+end
+
 -- Waits until supervised nodes have settled as in World:settle. Besides, all are ready, and the leader's node is the
--- coordinator. With `backs_up`, it has taken the first backup. Returns the cluster's ID and the leader's name.
+-- coordinator. With `backs_up`, the first backup is taken. Returns the cluster's ID and the leader's name.
 function kept.settle(w, names, backs_up)
+	if backs_up then await_first_backup(w, names) end -- before the leader moves, or two coordinators could take one each
 	local id, leader = w:settle(names)
 	for name in names:gmatch "%S+" do
 		world.wait(function() return kept.ready(w, name) end, 20, name .. " is ready")
@@ -58,12 +69,6 @@ function kept.settle(w, names, backs_up)
 		local coordinators = table.concat(kept.keepers(w, names), " ")
 		return coordinators == leader, "it is " .. coordinators
 	end, 30, leader .. " is the only coordinator")
-	if backs_up then
-		world.wait(function()
-			local status = kept.status(w, leader)
-			return status and status.supervise.last_backup ~= json.null
-		end, 30, "the first backup is taken")
-	end
 	return id, leader
 end
 

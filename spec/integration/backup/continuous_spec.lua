@@ -220,7 +220,7 @@ describe("with backup.continuous", function()
 		archived.start(w, "a b c")
 		archived.put(w, "a", "the archiver has started")
 		w:must_put("a", "k", "before the stop")
-		kept.stop_all(w, "a b c")
+		kept.stop_together(w, "a b c")
 		history.restore(w, "a b", "latest", "--aside")
 		for _, name in ipairs { "a", "b" } do kept.keep(w, name) end
 		w:must_get("a", "k", "before the stop")

@@ -25,7 +25,9 @@ end
 
 describe("scheduled backups", function()
 	world.it("continue while reloads come faster than keep.interval", function(w)
-		kept.founded(w, "a", policy(w, 1, "interval = 60"))
+		w:list { "a" }
+		kept.keep(w, "a", policy(w, 1, "interval = 60")) -- it would take several intervals to settle
+		world.wait(function() return kept.ready(w, "a") end, 20, "a is ready")
 		world.wait(function()
 			w.machines.a.run:kill "HUP"
 			return count(w) >= 3

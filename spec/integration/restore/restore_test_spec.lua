@@ -155,8 +155,11 @@ describe("backup.test_restore", function()
 		local function logged(text) -- by any node, because an election moves the coordinator
 			return select(2, (w.machines.a.run:log() .. w.machines.b.run:log() .. w.machines.c.run:log()):gsub(text, ""))
 		end
-		kept.founded(w, "a b c")
-		await_success(w, "a b c", 1)
+		w:list { "a", "b", "c" }
+		for name in ("a b c"):gmatch "%S" do kept.keep(w, name) end
+		w:converge "a b c"
+		await_success(w, "a b c", 1) -- before the leader moves, which would interrupt the test
+		kept.settle(w, "a b c")
 		local first = kept.keeper(w, "a b c")
 		local others = table.concat(kept.others("a b c", first), " ")
 		assert.matches("Last restore test: .*scratch etcd", kept.get(w, first, "/").body)

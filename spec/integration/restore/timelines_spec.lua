@@ -209,7 +209,7 @@ describe("a restore beside a running cluster", function()
 			end, 20, name .. " reports the fork")
 		end
 		w:must_get("a", "k", "later")
-		kept.stop_all(w, "a d")
+		kept.stop_together(w, "a d")
 
 		restore(w, "a", source, "--aside") -- naming a backup settles the fork
 		start(w, "a")
@@ -250,7 +250,7 @@ describe("a restore beside a running cluster", function()
 		assert.not_matches("register", command(w, "d", 0, "finish"))
 		assert.matches("--drill", command(w, "d", 1, "backup"), 1, true)
 		assert.is_true(json.decode(kept.get(w, "d", "/status").body).supervise.keeper)
-		kept.stop_all(w, "a d")
+		kept.stop_together(w, "a d")
 		assert.same(before, { fs.list(store), world.read(w.root .. "/marker.json") })
 		assert.not_matches("etcd%-bootstrap: warn", run:log())
 	end)
@@ -275,7 +275,7 @@ describe("a restore beside a running cluster", function()
 		assert.not_matches("registrar ran", command(w, "e", 0, "finish"))
 		local snapshot = w.root .. "/drill.db"
 		world.succeed("etcdctl", "--endpoints", w:client "e", "snapshot", "save", snapshot)
-		kept.stop_all(w, "d e")
+		kept.stop_together(w, "d e")
 		assert.not_matches("registrar ran", run:log())
 		assert.same(before, fs.list(store))
 

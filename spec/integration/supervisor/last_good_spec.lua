@@ -189,7 +189,7 @@ describe("an invalid policy", function()
 		assert.same({ "a b", {} }, { w:members "a".names, w:asides "c" })
 
 		w:list { "a", "b" }
-		kept.stop_all(w, "a b")
+		kept.stop_together(w, "a b")
 		run = w:beside("a", "recover", { "--yes" })
 		assert.equal(0, run:exit(60), run:log())
 		assert.equal(2, kept.keep(w, "a", TYPO):exit(20))
@@ -316,7 +316,7 @@ describe("an etcd package that skips a minor version", function()
 		kept.founded(w, "a b")
 		w:must_put("a", "key", "value")
 		install(w, V7)
-		kept.stop_all(w, "a b")
+		kept.stop_together(w, "a b")
 		kept.keep(w, "a")
 		kept.keep(w, "b")
 		w:converge "a b"
