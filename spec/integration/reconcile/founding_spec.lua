@@ -192,6 +192,13 @@ describe("founding", function()
 			local members = response and response.status == 200 and json.decode(response.body)
 			return type(members) == "table" and #members == 3
 		end, 30, "a has started as new, and its log names all three")
+		for _, path in ipairs { "wal/0000000000000000-0000000000000000.wal", "snap/db" } do -- etcd saves them a moment later
+			world.wait(function()
+				local file <close> = io.open(w:machine "a".data .. "/member/" .. path, "rb")
+				local head = file and file:read(1 << 20) or ""
+				return head:find(w:peer "a", 1, true) and head:find(w:peer "b", 1, true) and head:find(w:peer "c", 1, true)
+			end, 30, "all three members are in " .. path)
+		end
 		w:kill "b"
 		w:kill "c"
 	end
