@@ -270,6 +270,7 @@ function Fleet:pause(nodes, what)
 			for _, pid in ipairs(processes.tree(run.pid)) do
 				local role = role_of(node, pid)
 				if not what or what == role or what == "service" and run == node.service then
+					if pid == run.pid then run:kill "STOP" end -- starting `kill` would give it time to complete a change
 					node.paused = node.paused or {}
 					node.paused[pid], pids[#pids + 1] = role, pid
 				end

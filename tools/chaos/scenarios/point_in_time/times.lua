@@ -21,7 +21,7 @@ local times = {}
 
 local NODES, OPERATOR = "n1 n2 n3", "operator" -- the operator's clock is right, and its store is up
 local ACCURACY = 5 -- seconds of writes that may be missing: 3 s without a mark, and the time of a request
-local WRITE_PAUSE = 0.3 -- seconds
+local WRITE_PAUSE = 0.1 -- seconds
 local FAULT_LENGTH = ACCURACY + 3
 local BALLAST, BALLAST_COUNT = base64(("x"):rep(1 << 20)), 20 -- more than the archiver holds in memory
 local ETCD_SETTINGS = '{ ETCD_HEARTBEAT_INTERVAL = "50", ETCD_ELECTION_TIMEOUT = "500", ETCD_LOG_LEVEL = "error" }'
