@@ -92,6 +92,7 @@ end
 local function run(name, input, budget)
 	local label = input.seed and "seed " .. input.seed or "sequence"
 	local began, base = task.now(), ("%s/%s-%s"):format(LOGS, name, input.seed or "sequence-" .. proc.pid())
+	if settings.ETCD then base = base .. "-" .. settings.ETCD:match "[^/]*$" end
 	world.succeed("rm", "-rf", base)
 	local result = play(name, { seed = input.seed, sequence = input.sequence, files = base }, base .. ".log")
 	local violation = result.violation
