@@ -488,11 +488,17 @@ function World:health(name)
 	return cluster.healthy(self:client(name), self.tls)
 end
 
+-- A new etcd can serve for 4 s before it has a cluster version. Until then, a probe may take it for still bootstrapping.
+local function await_serving(w, name, holds, what)
+	world.wait(holds, 30, what)
+	world.wait(function() return cluster.version(w:client(name), w.tls) end, 30, name .. " has a cluster version")
+end
+
 --- Waits until etcd says there that it is healthy: for a moment it may have no leader.
 function World:must_work(name)
-	world.wait(function()
+	await_serving(self, name, function()
 		return self:health(name)
-	end, 30, name .. " is healthy")
+	end, name .. " is healthy")
 end
 
 --- Waits until one of these leads -> its name
@@ -517,17 +523,17 @@ end
 
 --- Writes as soon as the cluster takes it.
 function World:must_put(via, key, value)
-	world.wait(function()
+	await_serving(self, via, function()
 		return self:put(via, key, value)
-	end, 30, ("%s takes a write of %s"):format(via, key))
+	end, ("%s takes a write of %s"):format(via, key))
 end
 
 --- Waits until the key has that value. If etcd keeps responding with another one, a write is lost.
 function World:must_get(via, key, value)
-	world.wait(function()
+	await_serving(self, via, function()
 		local found, message = self:get(via, key)
 		return found == value, message or "#invariant violated: it is " .. tostring(found):sub(1, 200)
-	end, 30, ("%s reads %s as %s"):format(via, key, value))
+	end, ("%s reads %s as %s"):format(via, key, value))
 end
 
 local function agreed(w, names)
@@ -539,6 +545,7 @@ local function agreed(w, names)
 		end
 		id = id or seen.cluster_id
 		world.invariant(assert.equal, id, seen.cluster_id, "there are two clusters")
+		if not cluster.version(w:client(name), w.tls) then return nil, name .. " has no cluster version" end
 	end
 	return id
 end
