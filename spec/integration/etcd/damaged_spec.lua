@@ -31,7 +31,7 @@ end
 
 -- Every file that etcd has on a machine and what is in it.
 local function content(w, name)
-	return world.succeed("sh", "-c", "cd " .. w:machine(name).data .. "/member && find snap wal -type f | sort | xargs sha256sum")
+	return world.succeed("sh", "-c", "cd " .. w:machine(name).data .. "/member && find snap wal -type f | sort | xargs cksum")
 end
 
 -- The real etcd on a copy of the data, alone -> whether it serves clients or ends, what it said
