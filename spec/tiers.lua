@@ -62,7 +62,7 @@ return {
 	{
 		name = "aws",
 		about = "the rest of AWS on moto, with the CloudFormation, Terraform and cloud-init examples",
-		needs = { deps = { "deploy" }, go = with_etcd "metadata-mock", python = { "moto" }, conda = { "opentofu" } },
+		needs = { deps = { "deploy" }, go = { "etcdutl", "metadata-mock" }, python = { "moto" }, conda = { "opentofu" } },
 		sources = { "lua/cloud/aws/", "lua/providers/aws", "lua/registrars/aws/", "lua/registrars/route53.lua",
 			"lua/registrars/target_group.lua", "src/crypto/", "examples/" },
 		specs = {
@@ -75,7 +75,7 @@ return {
 	{
 		name = "providers",
 		about = "the other providers, on vcsim, Keystone, Consul, Nomad, BIND and fakes",
-		needs = { deps = { "dns", "openstack" }, go = { "vcsim", "metadata-mock" }, python = { "moto", "keystone" },
+		needs = { deps = { "dns" }, go = { "vcsim", "metadata-mock" }, python = { "moto", "keystone" },
 			conda = { "consul", "nomad" } },
 		sources = { "lua/providers/", "lua/cloud/", "lua/sdk/" },
 		specs = {
@@ -133,7 +133,7 @@ return {
 	{
 		name = "scripts",
 		about = "users' exported scripts, and the model of `simulate`, against real clusters",
-		needs = { go = { "etcdutl" } },
+		needs = { deps = { "core" }, go = { "metadata-mock", "readers" } },
 		sources = { "lua/policies/", "lua/sdk/", "lua/testing/", "lua/config/", "lua/templates/", "lua/reconcile/" },
 		specs = { "integration/reconcile/simulation", "integration/examples/exported" },
 	},
@@ -156,7 +156,7 @@ return {
 	{
 		name = "packages",
 		about = "the static binaries for x86-64 and arm64, and their packages",
-		needs = { deps = { "release", "dns" }, go = { "etcdutl" }, python = { "moto" }, make = { "dist" } },
+		needs = { deps = { "release", "dns" }, python = { "moto" }, make = { "dist" } },
 		sources = { "src/", "Makefile", "tools/static/", "tools/packaging/", "tools/embed.lua" },
 		specs = { "release/" },
 	},

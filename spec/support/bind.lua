@@ -29,7 +29,7 @@ local HEAD = "$TTL 1\n@ SOA ns hostmaster 1 3600 600 86400 1\n@ NS ns\nns A 127.
 function bind.missing()
 	for _, tool in ipairs { "named", "dig" } do
 		local asked = proc.run { tool, "-v", timeout = 20 }
-		if not asked or asked.status ~= 0 then return ("no %s (tools/deps test)"):format(tool) end
+		if not asked or asked.status ~= 0 then return ("no %s (tools/deps dns)"):format(tool) end
 	end
 end
 

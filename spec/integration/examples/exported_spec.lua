@@ -20,13 +20,16 @@ describe("exported scripts", function()
 		it("pass the specs in spec/" .. kind, function()
 			local files = assert(proc.run { "find", "spec/" .. kind, "-name", "*_spec.lua" }).stdout
 			assert.not_equal("", files)
+			local skipped
 			for file in files:gmatch "[^\n]+" do
 				local result = assert(proc.run {
 					scripts.binary, "lua", arg[0], "--ignore-lua", "--helper=spec/support/only_copies.lua", file,
 					env = { EXPORTED_SCRIPTS = copies.dir }, timeout = 600,
 				})
 				assert.equal(0, result.status, file .. "\n" .. result.stdout .. result.stderr)
+				if not result.stdout:find "/ 0 pending" then skipped = file end
 			end
+			if skipped then pending(skipped .. " skipped a test") end
 		end)
 	end
 
