@@ -10,7 +10,7 @@ local tiers = require "tools.testing.tiers"
 
 local BUILD = assert(os.getenv "BUILD", "run this through tools/test")
 local WAITING_PER_CORE = 4
-local OTHER_VERSIONS = { "3.5", "3.6", "3.7" }
+local OTHER_ETCDS = os.getenv "VERSIONS" == "all" and { "etcd-3.5", "etcd-3.6", "etcd-3.7" } or {}
 
 local function setting(name)
 	local value = os.getenv(name)
@@ -61,10 +61,10 @@ end
 local function add_spec_jobs(queue, tier, path)
 	local job = spec_job(path, path:find "^spec/oracle/" and "test" or ".")
 	queue[#queue + 1], job.host_network = job, tier.host_network
-	for _, version in ipairs(job.rerun and setting "VERSIONS" == "all" and OTHER_VERSIONS or {}) do
+	for _, etcd in ipairs(job.waits and OTHER_ETCDS or {}) do
 		local repeated = spec_job(path, ".")
-		repeated.name, repeated.env = job.name .. " on " .. version, { ETCD = "etcd-" .. version }
-		queue[#queue + 1] = repeated
+		repeated.name, repeated.env = job.name .. " on " .. etcd, { ETCD = etcd }
+		queue[#queue + 1], repeated.host_network = repeated, tier.host_network
 	end
 end
 
@@ -76,9 +76,9 @@ local function add_sanitized_jobs(queue, files)
 	end
 end
 
--- Returns the jobs of the chosen tiers, and those of the tiers that have any.
+-- Returns the jobs of the chosen tiers, and what must be set up for them.
 local function plan(chosen, pattern)
-	local files, queue, used, sanitized = spec_files(pattern), {}, {}, false
+	local files, queue, needs, sanitized = spec_files(pattern), {}, { { go = OTHER_ETCDS } }, false
 	for _, tier in ipairs(chosen) do sanitized = sanitized or tier.sanitizes end
 	for _, tier in ipairs(chosen) do
 		local before = #queue
@@ -89,17 +89,17 @@ local function plan(chosen, pattern)
 			if not (sanitized and is_core(path)) then add_spec_jobs(queue, tier, path) end
 		end
 		if tier.sanitizes then add_sanitized_jobs(queue, files) end
-		if #queue > before then used[#used + 1] = tier end
+		if #queue > before then needs[#needs + 1] = tier.needs end
 	end
-	return queue, used
+	return queue, needs
 end
 
 io.stdout:setvbuf "line"
 local began, pattern = task.now(), arg[1]
 local chosen, message = tiers.named(all_tiers, setting "GROUP" or pattern and "all" or "quick")
-local queue, used = plan(chosen or usage(message), pattern)
+local queue, needs = plan(chosen or usage(message), pattern)
 if not queue[1] then usage("no spec file matches " .. tostring(pattern)) end
-local failed_builds = setting "SETUP" ~= "0" and setup.run(used) or 0
+local failed_builds = setting "SETUP" ~= "0" and setup.run(needs) or 0
 local directory, count = shell "mktemp -d -t etcd-bootstrap-test.XXXXXX":match "[^\n]+", 0
 local cores, isolate = math.tointeger(tonumber(shell "nproc")) or 1, jobs.can_isolate()
 local options = {

@@ -15,10 +15,10 @@ local COMMANDS = {
 }
 
 -- Returns the words that the tiers list for one installer, each once.
-local function arguments(tiers, kind)
+local function arguments(needs, kind)
 	local words, seen = {}, {}
-	for _, tier in ipairs(tiers) do
-		for _, word in ipairs((tier.needs or {})[kind] or {}) do
+	for _, need in ipairs(needs) do
+		for _, word in ipairs(need[kind] or {}) do
 			if not seen[word] then words[#words + 1], seen[word] = word, true end
 		end
 	end
@@ -34,18 +34,18 @@ end
 
 ---(waits) Installs Debian's packages, and then everything else concurrently. Returns the number of failed builds. A
 ---server that cannot be installed is no failure here: the specs that need it are skipped.
----@param tiers TestTier[]
+---@param needs table<string, string[]>[]  as in TestTier
 ---@return integer
-function setup.run(tiers)
+function setup.run(needs)
 	local kinds, failed = {}, 0
 	for kind in pairs(COMMANDS) do
-		if kind ~= "deps" and arguments(tiers, kind) ~= "" then kinds[#kinds + 1] = kind end
+		if kind ~= "deps" and arguments(needs, kind) ~= "" then kinds[#kinds + 1] = kind end
 	end
-	if kinds[1] or arguments(tiers, "deps") ~= "" then run("deps", arguments(tiers, "deps")) end
+	if kinds[1] or arguments(needs, "deps") ~= "" then run("deps", arguments(needs, "deps")) end
 	task.map(kinds, function(kind)
-		if not run(kind, arguments(tiers, kind)) and kind == "make" then
+		if not run(kind, arguments(needs, kind)) and kind == "make" then
 			failed = 1
-			print("failed: make " .. arguments(tiers, kind))
+			print("failed: make " .. arguments(needs, kind))
 		end
 		return true
 	end)
