@@ -53,7 +53,7 @@ return {
 	{
 		name = "maintenance",
 		about = "rollouts, repair, defragmentation and certificate renewal under a continuous writer",
-		needs = { go = { "etcd-3.7" } },
+		needs = { go = { "etcdutl", "etcd-3.7" } },
 		sources = { "lua/operations/", "lua/supervisor/", "lua/launch/", "lua/tls/", "lua/etcd/", "lua/policies/",
 			"src/gate/", "spec/integration/maintained.lua" },
 		specs = { "integration/operations/rollout", "integration/operations/repair", "integration/operations/defrag",
