@@ -562,6 +562,23 @@ function World:converge(names, seconds)
 	end, seconds or 60, "one healthy cluster of " .. names)
 end
 
+--- Waits until nodes that join as voters at the same time are healthy. If one is added while another's etcd is about
+--- to start, that etcd exits because its member list is outdated. It is then restarted once, as by a service manager.
+function World:await_joiners(names)
+	local restarted = {}
+	world.wait(function()
+		local healthy = true
+		for name in names:gmatch "%S+" do
+			local run = self.machines[name].run
+			if run.done and not restarted[name] and run:log():find("member count is unequal", 1, true) then
+				restarted[name] = self:boot(name)
+			end
+			healthy = healthy and self:health(name)
+		end
+		return healthy
+	end, 90, names .. " have joined")
+end
+
 --- Moves the leadership to the chosen one of these members, and waits until all of them follow it.
 function World:lead(chosen, names)
 	world.wait(function()

@@ -349,6 +349,7 @@ describe("founding", function()
 			end
 			task.sleep(math.random() * 0.5)
 		end
+		w:await_joiners "d e"
 		local id = w:converge(all, 90)
 		over.now = true
 		local seen = watching:join()

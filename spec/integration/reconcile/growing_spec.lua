@@ -107,6 +107,36 @@ describe("growing", function()
 		assert.matches("both were added at the same time", w.machines.c.run:log() .. w.machines.d.run:log(), 1, true)
 	end)
 
+	world.it("a voter whose member list became outdated just before its start joins when it is restarted", function(w)
+		w.etcd.extra = "{ ETCD_STRICT_RECONFIG_CHECK = 'false' }"
+		w:founded "a b c"
+		w:list { "a", "b", "c", "d", "e" }
+		-- Boots a node, and waits until it has stopped at an event. Deleting the returned file lets it continue.
+		local function hold(name, condition)
+			local path = ("%s/%s.held"):format(w.root, name)
+			w:boot(name, { prelude = ("local path, held = %q, false\n"):format(path), policy = { on = ([[function(event)
+				if held or not (%s) then return end
+				held = fs.write(path, "")
+				while fs.stat(path) do task.sleep(0.01) end
+			end]]):format(condition) } })
+			world.wait(function() return fs.stat(path) end, 30, name .. " is held")
+			return path
+		end
+		local before_add = hold("e", 'event.kind == "plan" and event.action == "add"')
+		local before_start = hold("d", 'event.kind == "output"')
+		assert(fs.remove(before_add))
+		for name in ("a b c"):gmatch "%S" do
+			world.await_same(5, function() return #(w:members(name) or { all = {} }).all end)
+		end
+		local ids = w:members "a".ids
+		assert(fs.remove(before_start))
+		assert.equal(1, w.machines.d.run:exit())
+		assert.is_false(w:has_log "d")
+		w:await_joiners "d e"
+		w:converge "a b c d e"
+		assert.equal(ids, w:members "a".ids)
+	end)
+
 	-- Two of three stop in the middle of it: the leader may have written the change down, or never heard of it.
 	for i = 1, repeats do
 		world.it("J5 an addition whose request hangs is never taken for a no, repeat " .. i, function(w)
