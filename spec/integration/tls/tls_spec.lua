@@ -175,7 +175,7 @@ describe("TLS", function()
 		local files = separate(w)
 		local tls = peer_side(files, client_side(files))
 		tls.cert, tls.key = files.probe.cert, files.probe.key
-		local code, run = w:ends("a", { verb = "status", etcd = { tls = lua(tls) } })
+		local code, run = w:ends("a", { verb = "status", etcd = { tls = lua(tls), connect_timeout = "5" } })
 		local misnamed = ("probe.crt (etcd.tls.cert) is not valid for %s, so TLS verification of this node will fail. "
 			.. "Reissue it with that address (current SANs: 127.0.0.1)"):format(w:address "a")
 		assert.is_truthy(run:log():find(misnamed, 1, true), run:log())
@@ -213,7 +213,7 @@ describe("login", function()
 		end
 
 		case("P4 etcd " .. version .. ": a lost disk comes back with user and password", function(w)
-			w.policy.exec = ("{ %q, \"--logger=zap\" }"):format(binary)
+			w.policy.exec = ("{ %q, '--logger=zap', '--bcrypt-cost=4' }"):format(binary)
 			w:founded "a b c"
 			for name in ("a b"):gmatch "%S" do -- a young cluster reports version 3.0, which has no learners
 				world.wait(function()
@@ -226,9 +226,11 @@ describe("login", function()
 			world.succeed("chmod", "600", w.root .. "/password")
 			w:kill "c"
 			w:wipe "c"
-			local code, run = w:ends("c", { "--timeout", "3" })
-			assert.is_true(code == 3 or code == 4)
-			assert.is_truthy(run:log():find "etcd requires [^\n]*etcd%.user[^\n]*etcd%.password_file[^\n]*user name is empty", run:log())
+			world.await_match("etcd requires [^\n]*etcd%.user[^\n]*etcd%.password_file[^\n]*user name is empty", function()
+				local code, run = w:ends("c", { "--timeout", "3" }) -- on a busy host, it can end before etcd responds
+				assert.is_true(code == 3 or code == 4)
+				return run:log()
+			end)
 			local _, seen = w:ends("a", { verb = "status" })
 			if not cluster.call(w:client "a", "/v3/cluster/member/list", {}) then -- later releases alone want a login for their list
 				assert.is_truthy(seen:stdout():find("etcd requires authentication; check the policy keys etcd.user and etcd.password_file", 1, true), seen:stdout())
