@@ -34,6 +34,8 @@ return {
 		specs = {
 			"integration/etcd/installer", "integration/reconcile/traced", "integration/etcd/locked", "integration/restore/",
 			"integration/operations/", "integration/cloud/aws", "integration/examples/demo", "integration/examples/guides",
+			"integration/report/diagnosing", "integration/supervisor/last_good", "integration/reconcile/killed",
+			"integration/reconcile/growing", "integration/reconcile/nospace_eviction",
 			"integration/tls/", "integration/etcd/", "integration/backup/", "integration/reconcile/",
 			"integration/supervisor/", "integration/report/", "integration/launch/",
 			"oracle/", "cli/commands/simulate", "etcd/storage/installer", "gate/boundary", "history/restorable",
