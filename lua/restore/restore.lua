@@ -10,6 +10,7 @@ local minor = require "etcd.version".minor
 local proc = require "core.proc"
 local source = require "restore.source"
 local stored_alarms = require "restore.stored_alarms"
+local textfile = require "util.textfile"
 
 local restore = {}
 
@@ -106,7 +107,7 @@ function restore.build(staged, target)
 	local result, message, code = proc.run(command)
 	if not result then return nil, message, code end
 	if result.status ~= 0 then
-		local cause = result.stderr:match "([^\n]+)\n*$" or ("etcdutl failed without a message (%s %d)"):format(
+		local cause = textfile.last_line(result.stderr) or ("etcdutl failed without a message (%s %d)"):format(
 			result.status and "exit status" or "killed by signal", result.status or result.signal)
 		return nil, "cannot build the data directory from the snapshot: " .. cause, "spawn"
 	end

@@ -20,6 +20,7 @@ local proc = require "core.proc"
 local protobuf = require "etcd.protobuf"
 local tables = require "util.tables"
 local task = require "core.task"
+local textfile = require "util.textfile"
 
 local scratch_etcd = {}
 
@@ -78,7 +79,7 @@ local function etcdutl(action, path, ...)
 	local result, message, code = proc.run { timeout = ETCDUTL_TIMEOUT, kept = true, "etcdutl", ... }
 	if result and result.status == 0 then return result.stdout end
 	return nil, ("etcdutl %s failed on %s: %s"):format(action, path,
-		message or result and result.stderr:match "([^\n]+)\n*$" or "etcdutl printed no error message"), code or "spawn"
+		message or result and textfile.last_line(result.stderr) or "etcdutl printed no error message"), code or "spawn"
 end
 
 -- Before cluster version 3.6, checkpoints are stored only with a flag. Without it, a stored one would outlast the
@@ -132,7 +133,7 @@ end
 ---@param child Child  one that has exited
 local function exit_cause(child)
 	local result, output = child:wait(), child:tail()
-	local line = output:match "panic: [^\n]*" or output:match "fatal error: [^\n]*" or output:match "([^\n]+)\n*$"
+	local line = output:match "panic: [^\n]*" or output:match "fatal error: [^\n]*" or textfile.last_line(output)
 	local record = line and json.decode(line)
 	if type(record) == "table" and type(record.msg) == "string" then
 		line = type(record.error) == "string" and record.msg .. ": " .. record.error or record.msg

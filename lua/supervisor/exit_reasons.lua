@@ -3,6 +3,8 @@
 -- The words are those of etcd 3.4.23, 3.5.35, 3.6.16 and 3.7.3, seen in runs; where a version says it in another way,
 -- both stand here.  Most failures of a start are called "discovery failed", with the cause in the field `error`.
 -- SPDX-License-Identifier: MIT
+local textfile = require "util.textfile"
+
 local endings = {}
 
 -- The first row that fits: what it is called, the exit status (nil: any), what to do, and the words.
@@ -69,14 +71,14 @@ for name in pairs(ADVICE) do table.insert(endings.CLASSES, name) end
 
 -- The line with the words, as far as a person reads it.
 local function line_with(text, from)
-	local line = text:sub(1, from):match "[^\n]*$" .. text:sub(from + 1):match "^[^\n]*"
+	local line = ("\n" .. text:sub(1, from)):match "^.*\n(.*)" .. text:sub(from + 1):match "^[^\n]*"
 	local cause = line:match '"error":"(.-[^\\])"' or line:match '"msg":"(.-[^\\])"' or line
 	cause = cause:gsub("(error validating peerURLs) %b{}", "%1"):gsub("%s+", " ") -- the member dump hides the cause
 	return #cause > 300 and cause:sub(1, 300) .. "..." or cause
 end
 
 local function last_line(text)
-	local line = text:match "([^\n]+)\n*$"
+	local line = textfile.last_line(text)
 	return line and (". Its last log line was \"%s\""):format(line_with(line, 1)) or " and wrote no output"
 end
 

@@ -60,4 +60,11 @@ function textfile.read(path, limit)
 	return textfile.normalize(bytes, path)
 end
 
+---Returns the last line that is not empty, in time linear in the length of the text.
+---@param text string
+---@return string?
+function textfile.last_line(text)
+	return ("\n" .. text):match "^.*\n([^\n]+)"
+end
+
 return textfile

@@ -121,6 +121,12 @@ describe("endings", function()
 		end)
 	end
 
+	it("quotes the right line of a log that has a line of a megabyte before it", function()
+		local long = ("x"):rep(1 << 20) .. "\n"
+		assert.matches('line was "bye"$', endings.read({ status = 0 }, long .. "bye\n\n").why)
+		assert.matches("status 2: a panic: here$", endings.read({ status = 2 }, long .. "a panic: here\nbye\n").why)
+	end)
+
 	it("omits the member dump that precedes the cause", function()
 		local cause = "error validating peerURLs {Members:[" .. ("&{ID:1} "):rep(60) .. "]}: member count is unequal"
 		assert.matches("peerURLs: member count is unequal", endings.read({ status = 1 }, fatal(cause)).why, 1, true)
