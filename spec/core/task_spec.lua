@@ -2,6 +2,8 @@
 -- SPDX-License-Identifier: MIT
 local proc, task = require "core.proc", require "core.task"
 
+-- string.rep copies once per repetition, and AddressSanitizer checks each copy.
+local KIB = ("x"):rep(1024)
 local nothing = { tasks = 0, timers = 0, watches = 0, children = 0, transfers = 0 }
 
 local function on_close(f)
@@ -244,7 +246,7 @@ describe("core.task", function()
 		it("stops what gathers without an end by its memory, and nothing after it for that", function()
 			local function gather()
 				local list = {}
-				while true do list[#list + 1] = ("x"):rep(1 << 16) end
+				while true do list[#list + 1] = KIB:rep(64) end
 			end
 			assert.matches("%.lua:%d+: memory limit of 512 MB exceeded; check the Lua script", (select(2, task.guard(60, gather))))
 			assert.is_true((task.guard(60, function() for _ = 1, 30000 do end end)))
@@ -254,7 +256,7 @@ describe("core.task", function()
 		it("does not stop what leaves much behind and holds little", function()
 			collectgarbage "stop"
 			local ok, kept = task.guard(60, function()
-				for _ = 1, 12000 do local _ = ("x"):rep(1 << 16) end
+				for _ = 1, 12000 do local _ = KIB:rep(64) end
 				return "done"
 			end)
 			collectgarbage "restart"
