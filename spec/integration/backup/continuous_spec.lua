@@ -48,7 +48,11 @@ describe("with backup.continuous", function()
 		history.start(w, "d e f")
 		w:must_get("e", "k", "second")
 		w:must_get("f", "unarchived", "at the time of the crash")
-		for name in ("d e f"):gmatch "%S" do assert.equal(revision + 1000000000, history.revision(w, name)) end
+		-- The old coordinator's lease is restored too. Its expiry deletes a key, which takes one revision.
+		for name in ("d e f"):gmatch "%S" do
+			w:must_get(name, "/etcd-bootstrap/keeper", nil)
+			assert.equal(revision + 1000000000 + 1, history.revision(w, name))
+		end
 	end)
 
 	world.it("a delete is found, undone, and undone again at another point", function(w)
