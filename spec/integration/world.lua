@@ -59,18 +59,20 @@ end
 
 --- Waits for a condition: the first true value of `holds()` within `seconds` of a machine that does nothing else; a
 --- busy one gets several times as long.  What else it returned last tells why it did not hold.
+--- Without a `step` in seconds, it polls less often as it waits, since most polls are requests to etcd.
 function world.wait(holds, seconds, what, step)
 	seconds = BUSY * (seconds or 30)
-	local limit = task.now() + seconds
+	local began = task.now()
 	while true do
 		local value, why = holds()
 		if value then
 			return value
 		end
-		if task.now() > limit then
+		local waited = task.now() - began
+		if waited > seconds then
 			error(("after %g s still not: %s%s"):format(seconds, what, why and ": " .. tostring(why) or ""), 2)
 		end
-		task.sleep(step or 0.05)
+		task.sleep(step or math.min(0.05 + waited / 10, 0.25))
 	end
 end
 
@@ -623,8 +625,8 @@ function World:settle(names)
 	end
 	self:lead(leader, names)
 	self:await_cluster_version(names)
-	local index = tonumber(assert(cluster.status(self:client(leader), self.tls)).raftIndex)
-	for name in names:gmatch "%S+" do await_caught_up(self, name, index) end
+	local status = world.wait(function() return cluster.status(self:client(leader), self.tls) end, 30, leader .. " responds")
+	for name in names:gmatch "%S+" do await_caught_up(self, name, tonumber(status.raftIndex)) end
 	return id, leader
 end
 
