@@ -12,7 +12,7 @@ local history = {}
 -- Gives every policy a store, and shortens elections and probes. Returns the store's path.
 function history.configure(w, more)
 	for name in ("a b c d e f"):gmatch "%S" do
-		w:machine(name).env = { ETCD_ELECTION_TIMEOUT = "500", ETCD_HEARTBEAT_INTERVAL = "50" }
+		w:machine(name).env = { ETCD_ELECTION_TIMEOUT = "500", ETCD_HEARTBEAT_INTERVAL = "100" }
 	end
 	w.etcd.probe_timeout = "2"
 	w.policy.finish = "true"

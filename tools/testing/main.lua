@@ -53,6 +53,8 @@ local function spec_job(path, build)
 		name = path:match "^spec/(.*)_spec%.lua$",
 		argv = { ("%s/%s/etcd-bootstrap"):format(BUILD, build), "lua", "/usr/bin/busted", "--ignore-lua", "-o",
 			"spec/support/handler.lua", path },
+		-- Dozens of etcds share the cores, and the Go scheduler's idle threads would spin on all of them.
+		env = integration and { GOMAXPROCS = "1" } or {},
 		waits = integration,
 		rerun = integration and not path:find "^spec/integration/chaos/",
 	}
@@ -63,7 +65,7 @@ local function add_spec_jobs(queue, tier, path)
 	queue[#queue + 1], job.host_network = job, tier.host_network
 	for _, etcd in ipairs(job.waits and OTHER_ETCDS or {}) do
 		local repeated = spec_job(path, ".")
-		repeated.name, repeated.env = job.name .. " on " .. etcd, { ETCD = etcd }
+		repeated.name, repeated.env.ETCD = job.name .. " on " .. etcd, etcd
 		queue[#queue + 1], repeated.host_network = repeated, tier.host_network
 	end
 end

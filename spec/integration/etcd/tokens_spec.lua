@@ -35,8 +35,8 @@ local function simple(_, seconds)
 end
 
 local function exec(w, binary, flags)
-	local words = { ("%q"):format(binary), "\"--logger=zap\"" }
-	for i, flag in ipairs(flags) do words[i + 2] = ("%q"):format(flag) end
+	local words = { ("%q"):format(binary), "'--logger=zap'", "'--bcrypt-cost=4'" }
+	for _, flag in ipairs(flags) do words[#words + 1] = ("%q"):format(flag) end
 	w.policy.exec = "{ " .. table.concat(words, ", ") .. " }"
 end
 

@@ -44,7 +44,7 @@ end
 -- Shortens the waits for an election and for a client port that does not respond, and forces Raft snapshots.
 local function hurry(w)
 	for name in ("a b c d"):gmatch "%S" do
-		w:machine(name).env = { ETCD_ELECTION_TIMEOUT = "500", ETCD_HEARTBEAT_INTERVAL = "50", ETCD_SNAPSHOT_COUNT = "5" }
+		w:machine(name).env = { ETCD_ELECTION_TIMEOUT = "500", ETCD_HEARTBEAT_INTERVAL = "100", ETCD_SNAPSHOT_COUNT = "5" }
 	end
 	w.etcd.probe_timeout = "2"
 end
