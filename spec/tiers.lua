@@ -32,7 +32,7 @@ return {
 		needs = { deps = { "core" }, go = with_etcd("metadata-mock", "readers"), python = { "moto" }, conda = { "luals" },
 			make = { "testbin" } },
 		specs = {
-			"integration/etcd/installer", "integration/reconcile/traced", "integration/etcd/locked", "integration/restore/",
+			"integration/etcd/installer", "integration/reconcile/traced", "integration/restore/",
 			"integration/operations/", "integration/cloud/aws", "integration/examples/demo", "integration/examples/guides",
 			"integration/report/diagnosing", "integration/supervisor/last_good", "integration/reconcile/killed",
 			"integration/reconcile/growing", "integration/reconcile/nospace_eviction",
@@ -54,12 +54,12 @@ return {
 	},
 	{
 		name = "maintenance",
-		about = "rollouts, repair, defragmentation and certificate renewal under a continuous writer",
+		about = "rollouts, repair, defragmentation, resizing and certificate renewal under a continuous writer",
 		needs = { go = { "etcdutl", "etcd-3.7" } },
 		sources = { "lua/operations/", "lua/supervisor/", "lua/launch/", "lua/tls/", "lua/etcd/", "lua/policies/",
-			"src/gate/", "spec/integration/maintained.lua" },
+			"lua/reconcile/", "src/gate/", "spec/integration/maintained.lua", "spec/integration/resizing.lua" },
 		specs = { "integration/operations/rollout", "integration/operations/repair", "integration/operations/defrag",
-			"integration/tls/issued_certificates" },
+			"integration/operations/resize", "integration/tls/issued_certificates" },
 	},
 	{
 		name = "aws",
@@ -127,10 +127,10 @@ return {
 	},
 	{
 		name = "endurance",
-		about = "a supervisor over thousands of passes, and an idle cluster over several maintenance periods",
+		about = "a supervisor over thousands of passes, an idle cluster, and hundreds of starts under lock contention",
 		needs = { deps = { "metrics" }, go = ETCD },
-		sources = { "lua/supervisor/", "src/runtime/", "src/http/" },
-		specs = { "integration/supervisor/idle", "integration/supervisor/memory" },
+		sources = { "lua/supervisor/", "src/runtime/", "src/http/", "src/os/" },
+		specs = { "integration/supervisor/idle", "integration/supervisor/memory", "integration/etcd/lock_contention" },
 	},
 	{
 		name = "scripts",
