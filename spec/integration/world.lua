@@ -534,7 +534,7 @@ end
 function World:must_get(via, key, value)
 	await_serving(self, via, function()
 		local found, message = self:get(via, key)
-		return found == value, message or "#invariant violated: it is " .. tostring(found):sub(1, 200)
+		return found == value and not message, message or "#invariant violated: it is " .. tostring(found):sub(1, 200)
 	end, ("%s reads %s as %s"):format(via, key, value))
 end
 
