@@ -129,7 +129,7 @@ return {
 		name = "endurance",
 		about = "a supervisor over thousands of passes, an idle cluster, and hundreds of starts under lock contention",
 		needs = { deps = { "metrics" }, go = ETCD },
-		sources = { "lua/supervisor/", "src/runtime/", "src/http/", "src/os/" },
+		sources = { "lua/supervisor/", "lua/etcd/storage/", "src/runtime/", "src/http/", "src/os/" },
 		specs = { "integration/supervisor/idle", "integration/supervisor/memory", "integration/etcd/lock_contention" },
 	},
 	{
