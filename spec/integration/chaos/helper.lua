@@ -6,7 +6,7 @@ local proc = require "core.proc"
 local helper = {}
 
 local TIMEOUT = 900 -- seconds
-local NOT_INHERITED = { "KEEP", "SEED", "JOBS", "STEPS", "SIZE", "SEQUENCE", "BINARY", "BREAK", "LOSE" }
+local NOT_INHERITED = { "GOMAXPROCS", "KEEP", "SEED", "JOBS", "STEPS", "SIZE", "SEQUENCE", "BINARY", "BREAK", "LOSE" }
 
 ---(waits) Raises an error with the run's output if it fails.
 ---@param settings table<string, string|integer>  those of tools/chaos/run, with SEED or SEQUENCE
