@@ -155,7 +155,7 @@ $(BUILD):
 deps: ## install missing dependencies (tools/deps GROUP...)
 	@tools/deps all
 
-test: ## run the unit specs and the main integration specs on real etcd; GROUP=NAME runs another tier
+test: ## run most unit specs and a few integration specs on real etcd; GROUP=NAME runs another tier
 	@BUILD=$(BUILD) GROUP="$(GROUP)" tools/test
 
 test-all: ## run every tier, as before a release; a skipped or flaky test fails
