@@ -131,4 +131,16 @@ describe("the test runner", function()
 		end })
 		assert.same({ 20, 20, 2, 5 }, { totals.passed, totals.cpu, most[false], most[true] })
 	end)
+
+	it("starts the jobs of a group once those of the previous group have ended", function()
+		local queue, events = {}, ""
+		for group in ("aabbc"):gmatch "." do queue[#queue + 1] = { name = group, group = group, waits = #queue % 2 == 0 } end
+		runner.run(queue, { computing = 5, waiting = 5, print = function() end, run = function(job)
+			events = events .. "+" .. job.group
+			task.sleep(0)
+			events = events .. "-" .. job.group
+			return { passed = 1, skipped = 0, failures = {}, seconds = 0, cpu = 1, log = "" }
+		end })
+		assert.equal("+a+a-a-a+b+b-b-b+c-c", events)
+	end)
 end)

@@ -91,6 +91,8 @@ local function plan(chosen, pattern)
 			if not (sanitized and is_core(path)) then add_spec_jobs(queue, tier, path) end
 		end
 		if tier.sanitizes then add_sanitized_jobs(queue, files) end
+		-- A group can fill every core by itself. The tiers of CI are light enough to share them.
+		for i = before + 1, #queue do queue[i].group = not tier.ci and tier.name or nil end
 		if #queue > before then needs[#needs + 1] = tier.needs end
 	end
 	return queue, needs

@@ -22,8 +22,8 @@ local function describe(job, result)
 		result.passed, #result.failures, result.skipped)
 end
 
-local function run_all(jobs, o)
-	local results, computing, waiting = {}, {}, {}
+local function run_batch(jobs, results, o)
+	local computing, waiting = {}, {}
 	for _, job in ipairs(jobs) do table.insert(job.waits and waiting or computing, job) end
 	local function run(job)
 		results[job] = o.run(job)
@@ -33,6 +33,17 @@ local function run_all(jobs, o)
 	assert(task.all(
 		function() return task.map(waiting, run, o.waiting) end,
 		function() return task.map(computing, run, o.computing) end))
+end
+
+local function run_all(jobs, o)
+	local results, batch = {}, {}
+	for i, job in ipairs(jobs) do
+		batch[#batch + 1] = job
+		if i == #jobs or jobs[i + 1].group ~= job.group then
+			run_batch(batch, results, o)
+			batch = {}
+		end
+	end
 	return results
 end
 
