@@ -36,9 +36,12 @@ local function usable(urls)
 	end
 end
 
--- The addresses of a configuration's members, from every source that knows them.
+-- The addresses of a configuration's members, from every source that knows them. If no member responds, a restart
+-- repeats the list of the last start, which may be older than the remembered one.
 local function addresses(run, f, made)
-	local list, known = {}, run.state:recall "members"
+	local list, known, seen = {}, run.state:recall "members", tables.find(f.clusters, "id", made.cluster_id)
+	local repeated = f.data_dir.state == "member" and not (seen and seen.members[1])
+	if repeated and known and known.cluster_id == made.cluster_id then return known.addresses end
 	local sources = { { f.me }, f.inventory and f.inventory.instances or {}, known and known.addresses or {} }
 	for _, cluster in ipairs(f.clusters) do table.insert(sources, 1, cluster.members) end
 	for i, founder in ipairs(made.initial_cluster) do

@@ -15,6 +15,7 @@ local alive = require "facts.liveness"
 local facts = require "facts.clusters"
 local guessed_version = later "reconcile.observe.guessed_version"
 local journal = require "facts.journal"
+local known_members = later "reconcile.observe.known_members"
 local locator = require "launch.locator"
 local machines = require "reconcile.observe.discovery"
 local marker = later "reconcile.marker"
@@ -98,6 +99,7 @@ local function remember(run, f)
 	journal.note_pending(record, f.cluster, f.now)
 	memory.saw_quorum = f.cluster ~= nil
 	journal.note_seen(record, f)
+	if f.me.running then known_members.update(run, f) end
 	machines.look_for(run, alive.missing(f))
 	run.memory.probes = f.probes
 end
@@ -157,9 +159,14 @@ local function ask(run, f)
 	local marking, saw_quorum = ask_marker(run, f), state_of(run).saw_quorum
 	local founds = f.found == "rollcall" and not saw_quorum
 	local empty = f.data_dir.state == "empty" and (founds or saw_quorum)
-	if empty and founds then previous_cluster.recall(run, f) end
-	if empty then calling.prepare(run, f, saw_quorum) else calling.stop(run) end
-	probes.ask(run, f, probes.targets(run, f, not calling.answers(run)))
+	local function probe_all()
+		if empty and founds then previous_cluster.recall(run, f) end
+		if empty then calling.prepare(run, f, saw_quorum) else calling.stop(run) end
+		f.probes = {}
+		probes.ask(run, f, probes.targets(run, f, not calling.answers(run)))
+	end
+	probe_all()
+	if f.data_dir.state == "member" and known_members.search(run, f) then probe_all() end
 	if empty and founds then calling.call(run, f, probes.connection(run)) end
 	if not marking then return end
 	local seen, why = marking:join()

@@ -87,7 +87,7 @@ local function remembered(run, f)
 end
 
 -- Everyone whom this disk's founding names.  Of a cluster that was used since, they may be long gone, and an address
--- that nobody has takes its time to say nothing: the members that were remembered at the last start are newer.
+-- that nobody has takes its time to say nothing: the remembered members are newer.
 local function founders(run, f)
 	local data, known = f.data_dir, run.state:recall "members"
 	if data.state == "member" and not data.unused and known and known.cluster_id == data.cluster_id then return {} end

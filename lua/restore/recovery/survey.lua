@@ -2,10 +2,12 @@
 -- whether another node is recovering at the same time.
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
+local clusters = require "facts.clusters"
 local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
 local forks = require "history.forks"
 local json = require "core.json"
+local known_members = require "reconcile.observe.known_members"
 local log = require "core.log"
 local marker = require "reconcile.marker"
 local observe = require "reconcile.observe.observe"
@@ -14,6 +16,7 @@ local private = require "util.private"
 local quorum_log = require "history.quorum_log"
 local rollcall = require "reconcile.observe.rollcall"
 local survivors = require "restore.recovery.survivors"
+local tables = require "util.tables"
 local task = require "util.task"
 local timelines = require "history.timelines"
 
@@ -51,6 +54,23 @@ local function query(run, f, probe)
 		f.recovery.competitor = announced.recovering and (probe.name or probe.key) or f.recovery.competitor
 	end
 	return true
+end
+
+-- Drops the addresses that were probed only because a member once had them, unless an etcd responds there. A listed
+-- instance stays, since it may have joined without this node's knowledge.
+local function drop_former_members(run, f)
+	if not f.inventory then return end
+	local current = known_members.stored(run, f)
+	for _, probe in pairs(f.probes) do
+		for _, member in ipairs(probe.cluster_id == f.data_dir.cluster_id and probe.members or {}) do
+			table.move(member.peer_urls, 1, #member.peer_urls, #current + 1, current)
+		end
+	end
+	for key, probe in pairs(current[1] and f.probes or {}) do
+		local instance = clusters.instance(f.inventory, key)
+		local listed = instance and instance.state ~= "dead"
+		if not listed and not probe.cluster_id and not tables.contains(current, probe.peer_url) then f.probes[key] = nil end
+	end
 end
 
 -- Returns the successors after whose beginning this node's cluster has had quorum, including recoveries that this node
@@ -115,6 +135,7 @@ function survey.take(run, earlier)
 	local probes = {}
 	for _, probe in pairs(f.probes) do table.insert(probes, probe) end
 	task.map(probes, function(probe) return query(run, f, probe) end)
+	drop_former_members(run, f)
 	local own, wal = f.recovery.progress, datadir.extent(run.place) or {}
 	f.recovery.progress = { term = wal.term, last = wal.index, revision = own.revision,
 		committed = math.max(own.committed or 0, wal.committed or 0, f.data_dir.applied or 0) }

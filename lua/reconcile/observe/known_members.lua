@@ -1,0 +1,68 @@
+-- The members of this node's cluster, as last known. They are probed besides the listed instances, because the list
+-- may lack them, and only they can show that this node's member was removed.
+-- SPDX-License-Identifier: MIT
+local clusters = require "facts.clusters"
+local database = require "etcd.storage.database"
+local json = require "core.json"
+local net = require "core.net"
+local probes = require "reconcile.observe.probes"
+
+local known_members = {}
+
+local function remember(run, probe)
+	local addresses = {}
+	for _, member in ipairs(probe.members) do
+		addresses[#addresses + 1] = member.peer_urls[1] and { name = member.name ~= "" and member.name or nil,
+			peer_url = member.peer_urls[1], client_url = member.client_urls[1] }
+	end
+	run.state:remember("members", { cluster_id = probe.cluster_id, addresses = addresses })
+end
+
+local function lists_members(f, probe)
+	return probe.cluster_id == f.data_dir.cluster_id and probe.members and probe.members[1] ~= nil
+end
+
+---Remembers the local etcd's member list. Without quorum, that etcd may still be replaying older lists.
+---@param run Run
+---@param f Facts
+function known_members.update(run, f)
+	local own = clusters.probe_at(f, f.me.peer_urls[1])
+	if own and lists_members(f, own) and clusters.proves_quorum(own) then remember(run, own) end
+end
+
+---Returns the peer URLs of the members that the local database lists; none while etcd is using it.
+---@param run Run
+---@param f Facts
+---@return string[]
+function known_members.stored(run, f)
+	local urls = {}
+	if f.data_dir.state ~= "member" or f.data_dir.locked then return urls end
+	database.each(run.place.database, "members", function(_, value)
+		local member = json.decode(value)
+		for _, text in ipairs(type(member) == "table" and type(member.peerURLs) == "table" and member.peerURLs or {}) do
+			urls[#urls + 1] = (type(text) == "string" and net.url(text) or {}).url
+		end
+		return true
+	end)
+	return urls
+end
+
+---(waits) If no member has responded, looks for one that only the database lists, as after a join that no supervisor
+---saw. Other clusters are ignored there, because a restored database can still list the old members.
+---@param run Run
+---@param f Facts
+---@return boolean found  its member list is now remembered, and should be probed
+function known_members.search(run, f)
+	for _, probe in pairs(f.probes) do
+		if lists_members(f, probe) then return false end
+	end
+	for _, probe in pairs(probes.at(run, f, known_members.stored(run, f))) do
+		if lists_members(f, probe) then
+			remember(run, probe)
+			return true
+		end
+	end
+	return false
+end
+
+return known_members
