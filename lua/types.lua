@@ -93,6 +93,7 @@
 ---@field applied integer?     raft's applied index
 ---@field raft_index integer?  Raft commit index; also known without quorum
 ---@field revision integer?    of the keyspace
+---@field data_set integer?    set by facts/data_sets.lua if another etcd has this cluster ID, but separate data
 ---@field outvoted boolean?    a majority of the voters agrees, and holds other data than this member
 ---@field disputed boolean?    its data differs from another member's, and no majority settles that
 ---@field digest string?       HashKV with the revisions that it covers; only after comparison.hashes

@@ -2,6 +2,7 @@
 -- parsed address, and says what follows for a machine.  Pure.
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
+local data_sets = require "facts.data_sets"
 local net = require "core.net"
 local tables = require "util.tables"
 
@@ -153,16 +154,18 @@ local function by_kind(a, b)
 	return (a.member_id or "") < (b.member_id or "")
 end
 
--- Every cluster that was seen, those with quorum first, then by id -> Cluster[]
+-- Every cluster that was seen, those with quorum first, then by id -> Cluster[]. Two can have the same id.
 -- `me`: this machine, whose own answer never counts for "strong".
 function facts.clusters(probes, me)
 	local by_id, clusters = {}, {}
+	data_sets.number(probes)
 	local function group(probe)
-		local cluster = by_id[probe.cluster_id]
+		local key = ("%s %s"):format(probe.cluster_id, probe.data_set)
+		local cluster = by_id[key]
 		if not cluster then
 			cluster = { id = probe.cluster_id, quorum = false, witnesses = {}, lists = {}, endpoints = {}, members = {},
 				alarms = {} }
-			by_id[probe.cluster_id] = cluster
+			by_id[key] = cluster
 			table.insert(clusters, cluster)
 		end
 		return cluster
@@ -186,8 +189,8 @@ function facts.clusters(probes, me)
 					table.insert(cluster.endpoints, leads and 1 or #cluster.endpoints + 1, probe.client_url)
 				end
 			end
-			if probe.members and knows_more(probe, best[cluster.id]) then
-				best[cluster.id] = probe
+			if probe.members and knows_more(probe, best[cluster]) then
+				best[cluster] = probe
 				cluster.members = probe.members
 			end
 		end
@@ -198,7 +201,8 @@ function facts.clusters(probes, me)
 	end
 	table.sort(clusters, function(a, b)
 		if a.quorum ~= b.quorum then return a.quorum end
-		return a.id < b.id
+		if a.id ~= b.id then return a.id < b.id end
+		return a.witnesses[1] < b.witnesses[1]
 	end)
 	return clusters
 end
@@ -235,10 +239,32 @@ function facts.leaderless(f, cluster_id)
 	return false
 end
 
--- Two cluster ids, each with quorum.
+-- Two clusters, each with quorum.
 function facts.two_with_quorum(f)
 	local first, second = f.clusters[1], f.clusters[2]
 	return first ~= nil and first.quorum and second ~= nil and second.quorum
+end
+
+---Returns the cluster with this ID. Of several, that is the local etcd's, if it is clearly the original: it has peers,
+---or its member alone is registered at the peer URL at which it responds.
+---@param f Facts
+---@param id Id
+---@return Cluster?
+function facts.original(f, id)
+	local found, established = {}, {}
+	for _, cluster in ipairs(f.clusters) do found[#found + 1] = cluster.id == id and cluster or nil end
+	if not found[2] then return found[1] end
+	local own = (facts.probe_at(f, f.me.peer_urls[1]) or {}).key
+	for _, cluster in ipairs(found) do
+		local voters, registered = facts.voters(cluster), false
+		if voters[2] and tables.contains(cluster.witnesses, own) then return cluster end
+		for _, key in ipairs(cluster.witnesses) do
+			local url = f.probes[key].peer_url
+			registered = registered or host(url) ~= "localhost" and has_url(voters[1].peer_urls, url)
+		end
+		established[#established + 1] = (voters[2] or registered) and cluster or nil
+	end
+	return #established == 1 and tables.contains(established[1].witnesses, own) and established[1] or nil
 end
 
 ---Returns whether a probe proves quorum: etcd is healthy only after a quorum read, also if our login is rejected.

@@ -3,13 +3,13 @@
 -- a simulated world all derive their facts here.
 -- SPDX-License-Identifier: MIT
 local crypto = require "core.crypto"
+local data_sets = require "facts.data_sets"
 local etcd = require "core.etcd"
 local alive = require "facts.liveness"
 local facts = require "facts.clusters"
 local gate = require "core.gate"
 local journal = require "facts.journal"
 local rollcall = require "facts.rollcall"
-local tables = require "util.tables"
 local tokens = require "etcd.tokens"
 
 local conclude = {}
@@ -99,6 +99,10 @@ function conclude.facts(seen)
 	seen.me.running = running_here(seen)
 	seen.clusters = facts.clusters(seen.probes, seen.me)
 	seen.cluster = facts.one_quorum(seen.clusters)
+	if seen.cluster and data_sets.is_unrelated(seen, seen.cluster) then
+		data_sets.disregard(seen, seen.cluster)
+		seen.clusters, seen.cluster = facts.clusters(seen.probes, seen.me), nil
+	end
 	alive.match(seen.inventory, seen.cluster)
 	seen.successor = successor(seen)
 	return seen
@@ -110,8 +114,11 @@ end
 function conclude.own_cluster(f)
 	local id = f.data_dir.cluster_id or f.me.running and f.me.running.cluster_id
 	if not id or f.cluster and f.cluster.id == id then return end
-	local own = tables.find(f.clusters, "id", id)
+	local own = facts.original(f, id)
 	f.cluster = own and own.quorum and own or nil
+	for _, other in ipairs(own and f.clusters or {}) do
+		if other.id == id and other ~= own then data_sets.disregard(f, other) end
+	end
 	alive.match(f.inventory, f.cluster)
 end
 

@@ -22,9 +22,11 @@ members.REPLACE = "If a node is lost for good, replace it: terminate its instanc
 -- nothing about that member.
 local function index_probes(f, cluster)
 	local index = {}
+	local data_set = (f.probes[(cluster.witnesses or {})[1]] or {}).data_set
 	for _, probe in pairs(f.probes) do
 		local key = probe.member_id or probe.peer_url
-		if key and (probe.cluster_id or cluster.id) == cluster.id then index[key] = probe end
+		local ours = not probe.cluster_id or probe.cluster_id == cluster.id and probe.data_set == data_set
+		if key and ours then index[key] = probe end
 	end
 	return index
 end

@@ -126,6 +126,9 @@ local function of_quorum(s, state, add)
 	local lost = s.lost or state.cluster
 	if f.fork then
 		add("critical", "cluster", "split-brain", f.fork.text .. " (split brain)", f.fork.advice)
+	elseif clusters.two_with_quorum(f) and f.clusters[1].id == f.clusters[2].id then
+		local split = assert(plan.split_brain(f))
+		add("critical", "cluster", "split-brain", split.reason:match "^(.-)%. %u", split.advice)
 	elseif clusters.two_with_quorum(f) then
 		add("critical", "cluster", "split-brain", "split brain: two clusters have quorum",
 			"find out which one the clients use, stop the other one and keep its data")
@@ -258,6 +261,7 @@ local function of_plans(s, add, explained, blocked)
 		add("warning", "node", "not-ready", "this node is still a learner", "run etcd-bootstrap finish")
 	end
 	if s.lost and not (f.data_dir.state == "damaged" or f.data_dir.locked or f.me.running) then return end
+	if wanted.action == "fail" and f.me.running and clusters.two_with_quorum(f) then return end -- already listed
 	if refusal then
 		add("warning", "node", "refused", ("%s [%s]"):format(refusal.message, refusal.rule))
 		local previous = not f.rebootstrap and refusal.rule ~= "previous-cluster" and f.previous_cluster
@@ -314,7 +318,7 @@ function problems.of(s)
 	for i, note in ipairs(s.notes or {}) do list[i] = note end
 	local function listed(text)
 		for _, problem in ipairs(list) do
-			if problem.detail:find(text, 1, true) then return true end
+			if problems.line(problem):find(text, 1, true) then return true end
 		end
 	end
 	---@type AddProblem

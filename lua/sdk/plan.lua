@@ -37,6 +37,23 @@ local function replaces(f, cluster_id, old)
 	return tables.contains(f.ancestry and f.ancestry[cluster_id], old)
 end
 
+-- Returns the listed nodes at which a cluster responds, or else the peer URLs.
+local function nodes_of(f, cluster)
+	local ids = {}
+	for _, key in ipairs(cluster.witnesses) do ids[#ids + 1] = clusters.instance(f.inventory, key) and key or nil end
+	return table.concat(ids[1] and ids or cluster.witnesses, ", ")
+end
+
+local function separate_data(f, id)
+	local places = {}
+	for _, cluster in ipairs(f.clusters) do places[#places + 1] = cluster.id == id and nodes_of(f, cluster) or nil end
+	local advice = "Choose the data to keep. On the other nodes, stop etcd and move its `member` directory away, so that "
+		.. "they can join; their keys are not merged"
+	return plan.of("fail", ("split brain: %d separate clusters have the same ID, %s (on %s), as when etcd starts with its "
+		.. "default peer URL or on a copied disk. %s"):format(#places, etcd.hex(id), table.concat(places, "; on "), advice),
+		{ exit = 5, advice = advice })
+end
+
 ---Returns a `fail` plan with exit status 5 if two clusters have quorum, or if the marker names another cluster.
 ---A marker of a related cluster does not count: that may be a test restore, a recovery that was never completed, or the
 ---cluster that the working one replaced.
@@ -46,6 +63,7 @@ function plan.split_brain(f)
 	local stop_one = "find out which cluster the clients use, stop the other one and keep its data"
 	if clusters.two_with_quorum(f) then
 		local first, second = f.clusters[1], f.clusters[2]
+		if first.id == second.id then return separate_data(f, first.id) end
 		return plan.of("fail", ("split brain: two clusters have quorum, %s (on %s) and %s (on %s). Stop the cluster that the "
 			.. "clients do not use, and keep its data"):format(
 			etcd.hex(first.id), table.concat(first.witnesses, ", "), etcd.hex(second.id), table.concat(second.witnesses, ", ")),

@@ -42,6 +42,7 @@ local function unready(node)
 	if not turn then return "etcd-bootstrap has just started, and the first cluster check has not finished" end
 	if turn.final and turn.plan.action == "standby" and node.state == "boot" then return node.standby:problem() end
 	if not supervised.healthy(turn.facts) then return turn.plan.reason end
+	if clusters.two_with_quorum(turn.facts) and not turn.facts.cluster then return turn.plan.reason end
 	if clusters.divergence({ id = turn.facts.me.running.member_id }, turn.facts.probes) == "outvoted" then
 		return "the local data differs from the majority's; run `etcd-bootstrap repair` on this node"
 	end

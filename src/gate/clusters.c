@@ -71,14 +71,18 @@ void seen_clusters(struct view *v)
 {
 	static const struct members nobody;
 	const struct probe *best = NULL, **last = &v->witnesses;
+	bool separate = false;
 
 	for (size_t i = 0; i < v->nprobes; i++) {
 		const struct probe *p = &v->probes[i];
+		separate = separate || p->separate;
 		if (p->verdict != QUORUM || (v->nquorum && p->cluster == v->ids[0]) ||
 		    v->nquorum == 2)
 			continue;
 		v->ids[v->nquorum++] = p->cluster;
 	}
+	if (separate && v->nquorum == 1)
+		v->ids[v->nquorum++] = v->ids[0];
 	v->u = v->nquorum == 1 ? v->ids[0] : 0;
 	for (size_t i = 0; i < v->nprobes; i++) {
 		struct probe *p = &v->probes[i];

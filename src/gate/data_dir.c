@@ -96,7 +96,9 @@ static bool runs_on_data(const struct view *v, struct why *why)
 	if (url)
 		return rule_no(why,
 		    "etcd at %s is already running as member %" PRIx64 " of cluster %" PRIx64
-		    ", so one disk is a copy of the other; on the cloned node, move %s/member away",
+		    ", so a second one would be a split brain. Either one disk is a copy of the "
+		    "other, or both began with etcd's default peer URL. On the node whose data you "
+		    "do not want, stop etcd and move %s/member away",
 		    url, v->data.member, v->data.cluster, v->data.path);
 	if (v->me.running && v->me.member &&
 	    (v->me.cluster != v->data.cluster || v->me.member != v->data.member))

@@ -231,6 +231,7 @@ static struct probe *probes(struct reader *r, size_t *count)
 			.answer = answer(r, "answer") };
 		field_number(r, "sent", &list[*count - 1].sent);
 		field_number(r, "applied", &list[*count - 1].applied);
+		list[*count - 1].separate = field_number(r, "data_set", &(double){ 0 });
 		read_alarms(r, &list[*count - 1]);
 	}
 	lua_pop(r->L, 1);

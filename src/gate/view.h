@@ -74,6 +74,7 @@ struct probe {                       /* what answered at one address */
 	struct answer *answer;    /* to the roll call, NULL without one */
 
 	uint64_t leader;    /* as it knows it, or 0 */
+	bool separate;      /* another etcd has its cluster ID, but separate data */
 	bool outvoted;      /* a majority that agrees holds other data */
 	bool disputed;      /* its data differs from another member's, and no majority decides */
 	const char *digest; /* HashKV with the revisions that it covers, or NULL */
@@ -297,7 +298,7 @@ struct view {
 
 	/* what follows from the above, see clusters.c */
 	uint64_t u;                    /* the one cluster id with quorum, 0 where none or two */
-	size_t nquorum;                /* ids with quorum */
+	size_t nquorum;                /* clusters with quorum; two can have one id */
 	uint64_t ids[2];               /* the first two of them */
 	const struct probe *witnesses; /* the probes of u that have quorum and a member list */
 	size_t nwitnesses;             /* how many */

@@ -28,7 +28,10 @@ function data.running(f)
 	local same = dir.state == "member"
 		and (running.cluster_id == nil or running.cluster_id == dir.cluster_id)
 		and (running.member_id == nil or running.member_id == dir.member_id)
-	if same or dir.state == "hidden" then return plan.of("start", "etcd is already running on this node") end
+	if same or dir.state == "hidden" then
+		local split = facts.split_brain(f) and not f.fork and plan.split_brain(f) -- an adoption must not go on
+		return split or plan.of("start", "etcd is already running on this node")
+	end
 	if dir.state == "unknown" then
 		return plan.of("fail", "etcd is running on this node, but its data directory cannot be read: " .. dir.why)
 	end

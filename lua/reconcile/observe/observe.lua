@@ -191,7 +191,6 @@ end
 -- (waits) What follows from all that was seen, in this look and before.
 local function put_together(run, f)
 	probes.doubt(run, f)
-	probes.drop_twins(f)
 	succession.observe(run, f)
 	f.data_dir = look.disk(run) -- the provider may have taken its time
 	locator.guard(run, f)

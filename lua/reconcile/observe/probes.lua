@@ -253,26 +253,6 @@ function probes.at(run, f, urls)
 	return results
 end
 
-local function published_urls(probe)
-	local member = facts.find(probe.members or {}, probe.member_id)
-	return member and table.concat(member.client_urls, ",")
-end
-
----Disregards another etcd that responds as the local member, but has published other client URLs: one of the two runs
----on a copy of the other's disk, with a quorum of its own. Their IDs alone would make them one cluster.
----@param f Facts
-function probes.drop_twins(f)
-	local own = f.me.peer_urls[1] and facts.probe_at(f, f.me.peer_urls[1])
-	if not own or own.verdict ~= "quorum" or not own.members or own.members[2] then return end
-	for key, probe in pairs(f.probes) do
-		local same = probe.cluster_id == own.cluster_id and probe.member_id == own.member_id
-		if same and published_urls(probe) ~= published_urls(own) then
-			f.probes[key] = { key = probe.key, name = probe.name, peer_url = probe.peer_url, verdict = "unknown",
-				sent = probe.sent, at = probe.at, why = "another etcd with the local member's ID runs there, from a copied disk" }
-		end
-	end
-end
-
 ---Sets `f.twin` to where another etcd was last seen as this stopped node's member, in a cluster of several. That is
 ---remembered until etcd runs here, because losing sight of it does not show that it is gone.
 ---@param run Run

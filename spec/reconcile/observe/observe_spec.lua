@@ -65,7 +65,7 @@ describe("reconcile.observe.observe", function()
 		["reconcile.observe.known_members"] = { search = function() return false end, update = function() end },
 		["reconcile.observe.probes"] = {
 			connection = function() return {} end, doubt = function(_, f) f.doubted = true end,
-			place = function() note "place" end, drop_twins = function() end, recall_twin = function() end,
+			place = function() note "place" end, recall_twin = function() end,
 			targets = function(_, _, ask_myself) return ask_myself and "myself as well" or "the others" end,
 			ask = function(_, f, whom)
 				note("ask " .. whom)
