@@ -107,7 +107,7 @@ end
 -- Where the other members look for this machine's etcd in vain, as they do when all were restarted with another port at
 -- once -> what to add to a reason, what to do
 local function sought_elsewhere(f, probe)
-	local member = facts.find(probe.members or {}, f.data_dir.member_id)
+	local member = probe.members and facts.voters(probe)[2] and facts.find(probe.members, f.data_dir.member_id)
 	if not member or not facts.moved(member, f.me, f.inventory and f.inventory.resolved) then return "" end
 	return (". Its peers cannot connect, because its registered peer URL is %s, but it now uses %s"):format(
 		table.concat(member.peer_urls, ","), table.concat(f.me.peer_urls, ",")),

@@ -148,6 +148,16 @@ function name_takeover.copy(state, cluster_id)
 		:format(etcd.hex(cluster_id), original, state.dir)
 end
 
+---Returns whether this node is a copy, or has yet to learn from the store that it is none. A drill never asks.
+---@param run Run
+---@param f Facts
+---@return boolean
+function name_takeover.may_be_copy(run, f)
+	local id = f.data_dir.cluster_id
+	if name_takeover.copy(run.state, id) then return true end
+	return name_takeover.has_moved(run, f) and not origin.is_drill(run.state, id)
+end
+
 -- (waits) Returns whether another member of this cluster runs at a URL. It may have started since the facts were taken.
 local function is_peer(run, f, member, url)
 	local before = member ~= etcd.hex(f.data_dir.member_id) and clusters.probe_at(f, url)

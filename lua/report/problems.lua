@@ -1,7 +1,7 @@
 -- problems.lua - the one list of what is wrong, worst first, each with the next step. `status`, `diagnose`, the status
 -- page, /readyz and the log render it. Pure.
 --
--- Advice follows what was seen, and never names a command that changes the membership past the safety gate.
+-- Advice follows what was seen, and never names a command that adds or removes a member past the safety gate.
 -- SPDX-License-Identifier: MIT
 local alarms = require "report.alarms"
 local causes = require "report.causes"
@@ -10,6 +10,7 @@ local divergence = require "report.divergence"
 local health = require "report.health"
 local members = require "report.members"
 local plan = require "sdk.plan"
+local stale_urls = require "facts.stale_urls"
 local tables = require "util.tables"
 
 ---@class Problem
@@ -335,6 +336,9 @@ function problems.of(s)
 		local state = health.of(f)
 		of_quorum(s, state, add)
 		of_data(f, add)
+		for _, stale in ipairs(stale_urls.of(f)) do
+			add("warning", "cluster", "peer-url-stale", stale.detail, stale.advice)
+		end
 		if not (s.host or {}).foreign then causes.of_ports(f, add) end
 		if state.quorum then of_members(f, state, add) end
 		if not f.inventory and not status.own then -- a supervisor's job reports it once it persists

@@ -9,6 +9,7 @@ local liveness = require "facts.liveness"
 local members = lazy "etcd.members"
 local precondition = require "facts.precondition"
 local rollcall = require "facts.rollcall"
+local stale_urls = require "facts.stale_urls"
 
 ---@class sdk.facts
 local facts = {}
@@ -158,6 +159,10 @@ end
 function facts.address_changed(f, member)
 	return f.inventory ~= nil and clusters.moved(member, f.me, f.inventory.resolved)
 end
+
+---Returns the members of the cluster with quorum that respond at another peer URL than their registered one.
+---@type fun(f: Facts): StaleUrl[]
+facts.stale_urls = stale_urls.of
 
 ---Returns this run's last attempt at an action on a member.
 ---@param f Facts

@@ -3,6 +3,7 @@
 local task = require "core.task"
 local connections = require "reconcile.observe.connections"
 local drill = require "history.drill"
+local name_takeover = require "reconcile.name_takeover"
 local reconcile = require "reconcile.reconcile"
 local runs = require "reconcile.runs"
 local supervised = require "reconcile.supervised"
@@ -22,8 +23,10 @@ function maintenance.begin(node)
 		propose = function(f)
 			services.coordinator.withheld = node.jobs:call("withholds", f)
 			local coordinator = services.coordinator:acts(f)
-			return supervised.propose(services.policy, f,
-				{ coordinator = coordinator, terminating = node.jobs:call("must_leave", f), established = services.etcd.ready })
+			return supervised.propose(services.policy, f, {
+				coordinator = coordinator, terminating = node.jobs:call("must_leave", f), established = services.etcd.ready,
+				may_be_copy = function() return name_takeover.may_be_copy(services.run, f) end,
+			})
 		end,
 	})
 end

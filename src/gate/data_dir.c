@@ -318,6 +318,15 @@ static bool disk_obsolete(const struct view *v, const struct plan *p, struct why
 	return true;
 }
 
+/* Only the peer port reports the cluster version. */
+static bool serves_peers(const struct view *v)
+{
+	for (size_t i = 0; i < v->nprobes; i++)
+		if (v->probes[i].cluster_version && seen_holds(&v->me.urls, v->probes[i].url))
+			return true;
+	return false;
+}
+
 /* etcd before 3.5.31 and 3.6.12 turns a learner into a voter when its URL is updated. */
 static bool address_mine(const struct view *v, const struct plan *p, struct why *why)
 {
@@ -345,6 +354,9 @@ static bool address_mine(const struct view *v, const struct plan *p, struct why 
 		    p->member, m->urls.at[0]);
 	if (v->me.uncovered)
 		return rule_no(why, "cannot change the peer URL: %s", v->me.uncovered);
+	if (v->me.running && !serves_peers(v))
+		return rule_no(why, "cannot change the peer URL, because the running etcd does not "
+				    "listen at the new one; restart etcd on this node first");
 	return runs_on_data(v, why);
 }
 

@@ -10,6 +10,7 @@ local observe = require "reconcile.observe.observe"
 local reconcile = require "reconcile.reconcile"
 local replacement = require "reconcile.replacement"
 local runs = require "reconcile.runs"
+local stale_urls = require "facts.stale_urls"
 local succession = require "reconcile.succession"
 local tasks = require "util.task"
 local lazy = require "util.lazy"
@@ -54,7 +55,7 @@ local function confirm(run, f)
 end
 
 local function settle_name(run, f)
-	if not f.cluster or not (run.policy.marker or run.policy.register) then return end
+	if not f.cluster or not (run.policy.marker or run.policy.register or stale_urls.own_update(f)) then return end
 	tasks.within(math.max(1, observe.left(run)), function()
 		local history = catalog.within(STORE_TIMEOUT, run.policy.backup.to, { records = origin.records(run.state) })
 		if history then succession.review(run, f.cluster.id, history) end
@@ -62,6 +63,17 @@ local function settle_name(run, f)
 	end)
 	local copy = name_takeover.copy(run.state, f.cluster.id)
 	if copy then log.warn(copy) end
+end
+
+-- A refusal or a failure is only logged, as in `confirm`. Returns the newest facts.
+local function update_peer_url(run, f)
+	if not stale_urls.own_update(f) or name_takeover.may_be_copy(run, f) then return f end
+	local turn = reconcile.judge({ propose = function(now) return stale_urls.own_update(now) or finish.decide(now) end },
+		observe.look(run))
+	if not turn or turn.action ~= "update" then return f end
+	reconcile.tell(run, turn)
+	local updated = reconcile.step(run, turn) and observe.look(run)
+	return updated and updated.cluster and updated or f
 end
 
 -- Waits until the next node can be replaced, no operation is in progress and the members are registered.
@@ -93,6 +105,7 @@ return function(policy, options)
 	local f = await_gateway(run, turn.facts)
 	drill.share(run, f)
 	if policy.backup then settle_name(run, f) end
+	f = update_peer_url(run, f)
 	confirm(run, f)
 	registration.finish(run, f)
 	if policy.backup then first_backup.ensure(run, f) end

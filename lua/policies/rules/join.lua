@@ -200,6 +200,10 @@ local function wait_to_add(f, id, voters, extra)
 		return plan.wait(("every voter of cluster %s must be healthy before this node is added"):format(id),
 			{ waiting_for = unhealthy, advice = repair })
 	end
+	local stale = facts.stale_urls(f)
+	if stale[voters] then -- a new etcd exits unless it reaches a member at its registered URL
+		return plan.wait(("cannot join cluster %s: %s"):format(id, stale[1].detail), { advice = stale[1].advice })
+	end
 end
 
 ---Adds this node: as a learner if `finish` or `supervise` will promote it, or if a new voter would break quorum.

@@ -30,7 +30,7 @@ end)
 
 local PASS_TIMEOUT, DAY = 60, 86400 -- seconds
 local SETTLE = 10 -- seconds after which etcd has applied a requested change, or never will
-local CHANGES = { promote = "promotion", add = "addition" }
+local CHANGES = { promote = "promotion", add = "addition", update = "update" }
 
 ---Returns the member of an earlier coordinator's unfinished change, while that may still take effect.
 ---@private
