@@ -228,6 +228,7 @@
 ---@field previous_cluster {evidence: string, advice: string}?  why a cluster may have existed before, and what to do
 ---@field restore RestoreFacts?  with backup.restore = "auto", if the store has a backup and no cluster has quorum
 ---@field restore_command string?  set with previous_cluster: the command that restores a backup
+---@field partial_list PartialList?  only without data, if the instance list lacks a running voter of `cluster`
 ---@field rebootstrap boolean?  the policy or --override disables the rule previous-cluster
 ---@field desired integer?     the policy's size, else the inventory's
 ---@field promoter boolean     somebody is announced who promotes learners
@@ -893,6 +894,11 @@ function gate.unmatched(facts, member) end
 ---@param facts Facts
 ---@return string?
 function gate.restore_blocked(facts) end
+
+---Returns why the rule foreign-cluster would refuse to add this node, or nil.
+---@param facts Facts
+---@return string?
+function gate.foreign_cluster(facts) end
 
 ---@class core.net
 local net = {}

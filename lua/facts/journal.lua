@@ -55,6 +55,13 @@ function journal.note_seen(kept, f)
 	end
 end
 
+---Forgets a cluster that has turned out to be a neighbour's, or it would keep this node from bootstrapping its own.
+---@param kept Journal
+---@param cluster Cluster
+function journal.forget_foreign(kept, cluster)
+	if kept.seen == cluster.id then kept.seen, kept.dead_since, kept.pending_since = nil, {}, {} end
+end
+
 -- Forgets the bootstrap that the data directory shows this node never completed.  Call it before that proof is
 -- replaced, or the entry would count as a former membership.  Returns whether the journal changed.
 function journal.forget_unfinished(kept, data)

@@ -78,10 +78,11 @@ end
 ---@param f Facts
 ---@return Plan?
 function stale_urls.own_update(f)
-	local voters = f.cluster and clusters.voters(f.cluster) or {}
+	if not f.me.running or not f.cluster or not f.inventory then return nil end
+	local voters = clusters.voters(f.cluster)
 	local member, own = not voters[2] and voters[1], clusters.probe_at(f, f.me.peer_urls[1])
 	if not member or member.id ~= f.data_dir.member_id or not serves_peers(own) or f.me.uncovered then return nil end
-	if not f.inventory or not clusters.moved(member, f.me, f.inventory.resolved) then return nil end
+	if not clusters.moved(member, f.me, f.inventory.resolved) then return nil end
 	return { action = "update", member = member.id,
 		reason = ("this node's peer URL changed from %s to %s; updating member %s, the only voter"):format(
 			table.concat(member.peer_urls, ","), table.concat(f.me.peer_urls, ","), etcd.hex(member.id)) }

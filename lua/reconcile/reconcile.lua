@@ -82,11 +82,24 @@ local function without_certificate(plan, f)
 	return { action = "wait", reason = f.me.no_certificate }
 end
 
+-- A wait must not advise making room in a neighbour's cluster. Without a record, this node cannot tell whose it is.
+local function with_partial_list(plan, partial)
+	if partial.foreign and plan.action == "wait" then
+		return { action = "wait", reason = partial.foreign, warn = true, row = plan.row }
+	end
+	if partial.recorded or partial.unknown or plan.action ~= "add" then return plan end
+	plan = guarded.copy(plan)
+	plan.warn, plan.reason = true, ("%s. The cluster could be a neighbour's: it has no record of its etcd.token, and the "
+		.. "instance list lacks these running voters: %s"):format(plan.reason, table.concat(partial.unlisted, ", "))
+	return plan
+end
+
 -- Returns the turn for a proposed plan, or for the reason why the policy proposed none.
 local function review(judge, f, plan, why)
 	if not plan and f.data_dir.state ~= "member" then return nil, why, "usage" end
 	plan = plan or { action = "start", warn = true,
 		reason = why .. ". Starting etcd anyway because the data directory is intact" }
+	if f.partial_list then plan = with_partial_list(plan, f.partial_list) end
 	if f.me.no_certificate then plan = without_certificate(plan, f) end
 	if judge.unkept then plan = without_memory(plan, judge.unkept) end
 	if f.rebootstrap and f.previous_cluster and (plan.action == "claim" or plan.action == "new") then

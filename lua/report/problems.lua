@@ -262,7 +262,8 @@ local function of_plans(s, add, explained, blocked)
 		add("warning", "node", "not-ready", "this node is still a learner", "run etcd-bootstrap finish")
 	end
 	if s.lost and not (f.data_dir.state == "damaged" or f.data_dir.locked or f.me.running) then return end
-	if wanted.action == "fail" and f.me.running and clusters.two_with_quorum(f) then return end -- already listed
+	local split = wanted.action == "fail" and f.me.running and clusters.two_with_quorum(f)
+	if split or (f.partial_list or {}).foreign then return end -- already listed
 	if refusal then
 		add("warning", "node", "refused", ("%s [%s]"):format(refusal.message, refusal.rule))
 		local previous = not f.rebootstrap and refusal.rule ~= "previous-cluster" and f.previous_cluster
@@ -340,7 +341,11 @@ function problems.of(s)
 			add("warning", "cluster", "peer-url-stale", stale.detail, stale.advice)
 		end
 		if not (s.host or {}).foreign then causes.of_ports(f, add) end
-		if state.quorum then of_members(f, state, add) end
+		if f.partial_list and f.partial_list.foreign then
+			add("critical", "node", "foreign-cluster", f.partial_list.foreign:match "^(.*)%. (Remove .*)$")
+		elseif state.quorum then
+			of_members(f, state, add)
+		end
 		if not f.inventory and not status.own then -- a supervisor's job reports it once it persists
 			add("warning", "node", "discovery-failed", "discovery failed: " .. (f.inventory_why or "no instance list"),
 				"check the provider in the policy key `discover`")

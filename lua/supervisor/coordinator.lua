@@ -14,6 +14,7 @@ local origin = require "history.origin"
 local store_access = require "supervisor.store_access"
 local supervised = require "reconcile.supervised"
 local tasks = require "util.task"
+local token_record = require "etcd.token_record"
 
 ---@class Coordinator
 ---@field seat Seat  the lease, and the last backup that is published with it
@@ -25,6 +26,7 @@ local tasks = require "util.task"
 ---@field private leader Id?  the etcd leader when this node acquired the lease
 ---@field private free_since number?  when the lease was first seen to be free, on the monotonic clock
 ---@field private unhealthy_since number?  likewise, of the local member
+---@field private recorded string?  the lease ID and the digest of the last token record
 ---@field private store StoreAccess
 ---@field private suspected boolean?  a job has had trouble with the store since the last test
 local coordinator = {}
@@ -118,6 +120,16 @@ function coordinator:offer_to_replace(via)
 	if self.store:confirmed(seat.seconds) then election.offer(seat, via) end
 end
 
+---A failure is left for the next renewal of the lease.
+---@private
+function coordinator:record_token(f)
+	local digest, keep = token_record.digest(f.me), self.services.policy.keep
+	local record = digest and self.seat.id and self.seat.id .. digest
+	if not digest or not record or record == self.recorded or f.cluster.alarms[1] then return end
+	local via = gateway.via(self.services.run, f.cluster)
+	if token_record.write(self.seat, via, keep, f.cluster.id, digest) then self.recorded = record end
+end
+
 ---Acquires, renews or releases the lease. Returns nil and a message if a request fails.
 ---@private
 function coordinator:update_lease(f)
@@ -166,6 +178,7 @@ function coordinator:campaign()
 					facts.out_of_space(f.cluster) and "" or ", and cannot remove failed members meanwhile"))
 			end
 			self.failed, self.error = ok == nil, repeated
+			if ok then tasks.within(self.seat.seconds / 3, self.record_token, self, f) end
 		end
 		task.sleep(math.min(self.seat.seconds / 3, self.services.policy.keep.interval))
 	end

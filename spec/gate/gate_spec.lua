@@ -966,6 +966,12 @@ local cases = {
 	end, true },
 	{ "pending", "nobody", joining, add_learner, function() end },
 
+	{ "foreign-cluster", "another token alone", joining, add_learner, function(f) f.partial_list = { own = "1", recorded = "2" } end },
+	{ "foreign-cluster", "another token, and an unlisted voter", joining, add_learner, function(f)
+		f.partial_list = { own = "1", recorded = "2" }
+		table.remove(f.inventory.instances, 1)
+	end, true },
+
 	{ "recovery", "a minority", surviving, recover, function() end },
 	{ "recovery", "during an election", surviving, recover, function(f) f.electing = true end, true },
 	{ "recovery", "an unfinished bootstrap", surviving, recover, function(f) f.data_dir.unused = true end, true },
@@ -1079,8 +1085,8 @@ describe("gate", function()
 			names[i] = rule.name
 			if not rule.override then kept[#kept + 1] = rule.name end
 		end
-		assert.same({ "paused", "version", "one-at-a-time", "rivals", "incomplete-list", "desired-size", "leaving", "roll-call",
-			"claim", "recovery", "repair", "survivors", "marker", "amnesia", "data-dir", "superseded", "previous-cluster", "restore",
+		assert.same({ "paused", "version", "one-at-a-time", "rivals", "foreign-cluster", "incomplete-list", "desired-size",
+			"leaving", "roll-call", "claim", "recovery", "repair", "survivors", "marker", "amnesia", "data-dir", "superseded", "previous-cluster", "restore",
 			"not-proven-dead", "quorum-after", "pending", "resize", "one-repair", "repair-needed", "agreement" }, names)
 		assert.same({ "rivals", "recovery", "repair", "amnesia", "data-dir", "restore", "agreement" }, kept)
 		local f = founding()

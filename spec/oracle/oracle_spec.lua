@@ -1,6 +1,7 @@
 -- Runs the oracle: with all rules on nothing is lost in any world; with a rule off, the world that
 -- it protects is found and printed.  Needs the test build, whose rules can be switched off.
 -- SPDX-License-Identifier: MIT
+local adoption = require "spec.oracle.adoption"
 local gate = require "core.gate"
 local keepers = require "spec.oracle.keepers"
 local oracle = require "spec.oracle.search"
@@ -149,10 +150,22 @@ describe("oracle", function()
 		assert.is_true((repair.interleavings()))
 	end)
 
+	it("joins no neighbour and no second data set, registers no dead URL, and refuses nothing without evidence", function()
+		assert.same({}, adoption.search())
+	end)
+
+	for rule, harm in pairs(adoption.harms) do
+		it(("finds that %s without %s"):format(harm, rule), function()
+			gate.off(rule)
+			assert.same({ [harm] = true }, adoption.search())
+		end)
+	end
+
 	it("covers every rule, but for those that pure specs show", function()
 		local covered = { [succession.rule] = true }
 		for _, case in ipairs(oracle.protects) do covered[case[1]] = true end
 		for _, rule in ipairs(recovery.rules) do covered[rule] = true end
+		for rule in pairs(adoption.harms) do covered[rule] = true end
 		for rule in pairs(repair.harms) do covered[rule] = true end
 		for _, pair in ipairs(oracle.layers) do covered[pair[1]] = true end
 		for _, rule in ipairs(gate.rules()) do

@@ -71,6 +71,7 @@ static const struct rule {
 	{ "version", ADD | REMOVE | PROMOTE | START | REPAIR, true, rule_version },
 	{ "one-at-a-time", CHANGES, true, rule_one_at_a_time },
 	{ "rivals", CHANGES | CLAIM | NEW | REPAIR, false, rule_rivals },
+	{ "foreign-cluster", ADD, true, rule_foreign_cluster },
 	{ "incomplete-list", CLAIM | NEW | REMOVE, true, rule_incomplete_list },
 	{ "desired-size", CLAIM | NEW, true, rule_desired_size },
 	{ "leaving", CLAIM | NEW, true, rule_leaving },
@@ -366,6 +367,18 @@ static int gate_restore_blocked(lua_State *L)
 	return 1;
 }
 
+/* gate.foreign_cluster(facts) -> message | nil */
+static int gate_foreign_cluster(lua_State *L)
+{
+	struct view v = { 0 };
+	struct why why = { "" };
+
+	lua_settop(L, 1);
+	view_read(L, &v);
+	lua_pushstring(L, rule_foreign_cluster(&v, NULL, &why) ? NULL : why.text);
+	return 1;
+}
+
 /* gate.successor(facts) -> cluster ID | nil, whether it has had quorum, whether the local etcd may
  * still be electing a leader */
 static int gate_successor(lua_State *L)
@@ -503,7 +516,7 @@ int luaopen_core_gate(lua_State *L)
 		{ "restore_blocked", gate_restore_blocked }, { "rules", gate_rules },
 		{ "seconds", gate_seconds }, { "successor", gate_successor },
 		{ "forks", gate_forks }, { "liveness", gate_liveness },
-		{ "unmatched", gate_unmatched },
+		{ "unmatched", gate_unmatched }, { "foreign_cluster", gate_foreign_cluster },
 #ifdef GATE_TEST
 		{ "off", gate_off },
 #endif

@@ -57,6 +57,7 @@ bool rule_amnesia(const struct view *v, const struct plan *p, struct why *why);
 bool rule_data_dir(const struct view *v, const struct plan *p, struct why *why);
 bool rule_not_proven_dead(const struct view *v, const struct plan *p, struct why *why);
 bool rule_quorum_after(const struct view *v, const struct plan *p, struct why *why);
+bool rule_foreign_cluster(const struct view *v, const struct plan *p, struct why *why);
 bool rule_pending(const struct view *v, const struct plan *p, struct why *why);
 bool rule_resize(const struct view *v, const struct plan *p, struct why *why);
 bool rule_recovery(const struct view *v, const struct plan *p, struct why *why);

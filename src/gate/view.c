@@ -516,6 +516,12 @@ void view_read(lua_State *L, struct view *v)
 		v->marker.list = founders(&r, "list");
 		lua_pop(L, 1);
 	}
+	if (field_enter(&r, "partial_list")) {
+		v->token.own = field_text(&r, "own");
+		v->token.recorded = field_text(&r, "recorded");
+		v->token.unknown = field_text(&r, "unknown");
+		lua_pop(L, 1);
+	}
 	v->marker.configured = field_flag(&r, "marker_configured");
 	v->marker.unknown = field_text(&r, "marker_unknown");
 	read_roll_call(&r, v);

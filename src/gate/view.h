@@ -236,6 +236,11 @@ struct view {
 		const char *alive;      /* why the old cluster counts as alive, or NULL */
 		bool asking;            /* it may still answer through the store */
 	} restore;
+	struct {                      /* digests of etcd.token; each field may be NULL */
+		const char *own;      /* this node's */
+		const char *recorded; /* by the coordinator of the cluster with quorum */
+		const char *unknown;  /* why that could not be read */
+	} token;
 	const char *restore_command;  /* for messages, or NULL */
 	bool rebootstrap;             /* an empty cluster may replace a previous one */
 	uint64_t seen_cluster;        /* the last cluster known to have had quorum */

@@ -12,7 +12,7 @@ _etcd_bootstrap() {
 	restore,--yes,*) offers='--cluster --prefix --yes --cancel --to-time --to-revision --to-index --allow-mismatch --etcd --token --aside --owner --drill --min-revision --timeout --set --path --log-level --log-format --help' kind='' ;;
 	*,--timeout,*) offers='' kind='' ;;
 	*,--output,*) offers='' kind='file' ;;
-	*,--override,*) offers='paused version one-at-a-time incomplete-list desired-size leaving roll-call claim survivors marker superseded previous-cluster not-proven-dead quorum-after pending resize one-repair repair-needed' kind='' ;;
+	*,--override,*) offers='paused version one-at-a-time foreign-cluster incomplete-list desired-size leaving roll-call claim survivors marker superseded previous-cluster not-proven-dead quorum-after pending resize one-repair repair-needed' kind='' ;;
 	*,--record,*) offers='' kind='directory' ;;
 	*,--replay,*) offers='' kind='directory' ;;
 	*,--trace,*) offers='' kind='file' ;;

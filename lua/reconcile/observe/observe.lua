@@ -25,10 +25,12 @@ local names = require "reconcile.observe.hostnames"
 local observers = require "reconcile.observers"
 local private = require "util.private"
 local oddities = later "facts.peer_urls"
+local partial_list = later "reconcile.observe.partial_list"
 local previous_cluster = later "reconcile.observe.previous_cluster"
 local probes = require "reconcile.observe.probes"
 local renewal = later "tls.renewal"
 local restart = later "reconcile.observe.restart"
+local standby = require "util.standby"
 local succession = require "reconcile.succession"
 local told = require "etcd.overrides"
 
@@ -95,10 +97,14 @@ end
 local function remember(run, f)
 	local memory, record = state_of(run), run.state:journal()
 	follow_clock(memory, record)
-	journal.note_dead(record, f.cluster, f.inventory, task.time())
-	journal.note_pending(record, f.cluster, f.now)
+	if f.partial_list and f.partial_list.foreign then
+		journal.forget_foreign(record, f.cluster)
+	else
+		journal.note_dead(record, f.cluster, f.inventory, task.time())
+		journal.note_pending(record, f.cluster, f.now)
+		journal.note_seen(record, f)
+	end
 	memory.saw_quorum = f.cluster ~= nil
-	journal.note_seen(record, f)
 	if f.me.running then known_members.update(run, f) end
 	machines.look_for(run, alive.missing(f))
 	run.memory.probes = f.probes
@@ -188,6 +194,11 @@ local function conclude_with_disk(run, f)
 	conclude.facts(f)
 end
 
+local function would_join(run, f)
+	local state = f.data_dir.state
+	return (state == "empty" or state == "hidden") and not f.me.running and not standby.is(run.policy)
+end
+
 -- (waits) What follows from all that was seen, in this look and before.
 local function put_together(run, f)
 	probes.doubt(run, f)
@@ -199,6 +210,7 @@ local function put_together(run, f)
 	if run.thorough then comparison.revisions(run, f) end
 	succession.conclude(run, f)
 	probes.recall_twin(run, f)
+	if f.cluster and would_join(run, f) then partial_list.observe(run, f) end
 	tell_oddities(run, f)
 	remember(run, f)
 	f.electing = electing(run, f)

@@ -1,0 +1,48 @@
+-- Collects the facts for the safety rule foreign-cluster, if this node would join a cluster that it lists only in part.
+-- SPDX-License-Identifier: MIT
+local clusters = require "facts.clusters"
+local gate = require "core.gate"
+local lazy = require "util.lazy"
+local gateway = lazy "etcd.gateway"
+local token_record = lazy "etcd.token_record"
+
+local partial_list = {}
+
+---@class PartialList
+---@field unlisted string[]  the names of the running voters that the instance list lacks
+---@field own string?  the digest of this node's `etcd.token`
+---@field recorded string?  the digest that the cluster's coordinator has recorded
+---@field unknown string?  why that could not be read in this pass
+---@field foreign string?  the refusal of the safety gate, if the digests show that the cluster is a neighbour's
+
+local NO_RESPONSE = { timeout = true, unreachable = true, refused = true }
+
+-- Names prove nothing here, since two clusters from one template have the same ones.
+local function unlisted_voters(f)
+	local listed, names = {}, {}
+	for _, instance in ipairs(f.inventory and f.inventory.instances or {}) do
+		local id = (f.probes[instance.id] or {}).member_id
+		if id then listed[id] = true end
+	end
+	for _, member in ipairs(clusters.voters(f.cluster)) do
+		if not listed[member.id] and not clusters.silent(member, f.probes) then table.insert(names, member.name) end
+	end
+	table.sort(names)
+	return names
+end
+
+---(waits) Sets `f.partial_list`. A cluster that does not let this node read its record counts as having none.
+---@param run Run
+---@param f Facts  with a cluster
+function partial_list.observe(run, f)
+	local unlisted = unlisted_voters(f)
+	f.partial_list = nil
+	if not unlisted[1] then return end
+	local recorded, message, code = token_record.read(gateway.via(run, f.cluster), run.policy.keep, f.cluster.id)
+	local transient = NO_RESPONSE[code] or message and message:find "HTTP status 50[34]"
+	f.partial_list = { unlisted = unlisted, own = token_record.digest(f.me), recorded = recorded or nil,
+		unknown = transient and message or nil }
+	f.partial_list.foreign = recorded and not run.overrides["foreign-cluster"] and gate.foreign_cluster(f) or nil
+end
+
+return partial_list

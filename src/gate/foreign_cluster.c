@@ -1,0 +1,59 @@
+/* foreign_cluster.c - the rule foreign-cluster: a node takes no place in a neighbour's cluster.
+ *
+ * A partial list alone is no evidence, because a node may join through one seed node.  Neither is
+ * another token alone, because an adopted cluster can have any.
+ * SPDX-License-Identifier: MIT
+ */
+#include "gate/rules.h"
+
+#include <string.h>
+
+static bool responds_at_listed(const struct view *v, const struct member *m)
+{
+	for (size_t i = 0; i < v->nprobes; i++)
+		for (size_t j = 0; v->probes[i].member == m->id && j < v->inventory.n; j++)
+			if (!strcmp(v->probes[i].key, v->inventory.at[j].id))
+				return true;
+	return false;
+}
+
+static const struct member *unlisted_voter(const struct view *v)
+{
+	for (size_t i = 0; i < v->roster->n; i++) {
+		const struct member *m = &v->roster->at[i];
+
+		if (!m->learner && seen_answers(v, m) && !responds_at_listed(v, m))
+			return m;
+	}
+	return NULL;
+}
+
+/* With a partial list, incomplete-list lets a node remove no member but its own. */
+static bool replaces_itself(const struct view *v)
+{
+	for (size_t i = 0; i < v->nasked; i++)
+		if (v->asked_remove[i].cluster == v->u)
+			return true;
+	return seen_among(v->own_clusters, v->nown, v->u);
+}
+
+bool rule_foreign_cluster(const struct view *v, const struct plan *p, struct why *why)
+{
+	bool differs =
+	    v->token.own && v->token.recorded && strcmp(v->token.own, v->token.recorded) != 0;
+	const struct member *m = differs || v->token.unknown ? unlisted_voter(v) : NULL;
+
+	(void)p;
+	if (!m || replaces_itself(v))
+		return true;
+	if (!differs)
+		return rule_no(why,
+		    "cannot tell yet whether cluster %" PRIx64 " is a neighbour's: %s; retrying",
+		    v->u, v->token.unknown);
+	return rule_no(why,
+	    "cluster %" PRIx64 " is a neighbour's: it has another `etcd.token`, and discovery does "
+	    "not find its running voter %s (%s). Remove that cluster's nodes from the policy key "
+	    "`discover`. To join it instead, set its `etcd.token`, or pass `--override "
+	    "foreign-cluster`",
+	    v->u, seen_name(m), m->urls.n ? m->urls.at[0] : "no peer URL");
+}
