@@ -104,6 +104,7 @@
 ---@field compactions integer?  finished since etcd started
 ---@field passed_over integer? a database has applied up to this entry already, and this etcd's log, which was cut short, is not there yet: new writes are silently ignored
 ---@field alarms Alarm[]?     alarms of the cluster that this node knows of; nil without one, and where it does not tell
+---@field responder string?    with verdict "unknown": the name in a roll call response, which is not `name`
 ---@field answer Answer?       with verdict "waiting"
 ---@field sent number          clock of the first question
 ---@field at number            clock of the last answer

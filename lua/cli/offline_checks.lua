@@ -79,9 +79,22 @@ local function check_programs(found, policy, programs)
 	for _, name in ipairs(check.sorted(programs)) do add(found.warnings, programs[name], program.uninstalled(name)) end
 end
 
+-- Other nodes learn a name from the roll call, and only for an instance that is listed by address alone.
+local function check_own_name(found, policy, listing)
+	local name = policy.etcd.name
+	if type(name) ~= "string" or not listing.instances[2] then return end
+	for _, instance in ipairs(listing.instances) do
+		local agrees = instance.name == name or policy.found ~= "refused" and identity.is_unnamed(policy, instance)
+		if agrees and (listing.self or instance.id) == instance.id then return end
+	end
+	add(found.warnings, "etcd.name", ("%q is not this node's name in `discover`, so the nodes could not agree on a new "
+		.. "cluster; put that name into the list"):format(name))
+end
+
 local function check_instances(found, policy, listing)
 	local ok, message = identity.derive(policy, listing)
 	if not ok then return add(found.errors, nil, message) end
+	check_own_name(found, policy, listing)
 	for _, instance in ipairs(listing.instances) do
 		if instance.state ~= "dead" and not instance.why and not instance.peer_url then
 			add(found.warnings, nil, ("instance %s has no address of the kind that etcd.address selects, so it cannot "

@@ -111,6 +111,17 @@ function identity.derive(policy, inventory)
 	return true
 end
 
+---Returns whether neither the provider nor the policy gives another instance a name other than its address.
+---@param policy Policy
+---@param instance Instance
+---@return boolean
+function identity.is_unnamed(policy, instance)
+	for _, address in pairs(type(policy.etcd.name) ~= "function" and instance.addresses or {}) do
+		if address == (net.address(instance.name) or instance.name:lower()) then return true end
+	end
+	return false
+end
+
 -- Whether the address is one of this machine's own; 127/8 always is.
 ---@param address string?
 ---@return boolean

@@ -75,7 +75,7 @@ end
 local function blocked_ports(f, probe)
 	local peer, client = failure(probe, "peer"), failure(probe, "client")
 	local peer_port, client_port = port(probe.peer_url), port(probe.client_url)
-	if not peer_port or not client_port then return nil end
+	if not peer_port or not client_port or probe.responder then return nil end
 	if peer == client then
 		local searching = not f.clusters[1] and f.data_dir.state ~= "member" and f.found ~= "refused"
 		return peer and searching and { client_port, peer_port, how = peer } or nil

@@ -324,7 +324,7 @@ local bent = {
 	end, "waiting", "", { answer = { name = "a", data = "empty", ready = true, counts = { "b" }, cluster_id = CLUSTER } } },
 	{ "the roll call of another", function(p)
 		p.client, p.peer = { ["*"] = page("", 404) }, { ["/bootstrap"] = answer { name = "z" } }
-	end, "unknown", 'node "z" responded instead of "a"' },
+	end, "unknown", 'node "z" responded instead of "a"; its policy key etcd.name .* same address$', { responder = "z" } },
 	{ "a client certificate with a CommonName, and auth on", function(p)
 		p.client["/v3/cluster/member/list"] = page("CommonName of client sending a request against gateway will be ignored "
 			.. "and not used as expected\n", 400)

@@ -340,9 +340,13 @@ static void read_bootstrap(lua_State *L, struct line *l)
 		t->waiting = true;
 		etcd_hang_up(l, FINE);
 	} else {
+		lua_pushvalue(L, -1);
+		lua_setfield(L, -4, "responder");
+		t->misnamed = true;
 		etcd_give_up(l, "conflict",
-		    "node \"%s\" responded instead of \"%s\"; check whether two instances have the "
-		    "same address",
+		    "node \"%s\" responded instead of \"%s\"; its policy key etcd.name must be "
+		    "unique and match any name in the list, or else two instances have the same "
+		    "address",
 		    lua_tostring(L, -1), lua_isnil(L, -2) ? "" : lua_tostring(L, -2));
 	}
 	lua_pop(L, 4);

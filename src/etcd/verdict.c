@@ -94,7 +94,7 @@ static void push_why(lua_State *L, const struct target *t)
 		    "persists, "
 		    "check etcd's log on that node",
 		    t->peer_url, *t->client_url ? t->client_url : "(none)");
-	else if (!*client->why)
+	else if (!*client->why || t->misnamed)
 		lua_pushfstring(L, "peer port %s: %s", t->peer_url, peer->why);
 	else if (!*peer->why)
 		lua_pushfstring(L, "client port %s: %s", t->client_url, client->why);

@@ -26,6 +26,7 @@ local observers = require "reconcile.observers"
 local private = require "util.private"
 local oddities = later "facts.peer_urls"
 local partial_list = later "reconcile.observe.partial_list"
+local peer_names = require "reconcile.observe.peer_names"
 local previous_cluster = later "reconcile.observe.previous_cluster"
 local probes = require "reconcile.observe.probes"
 local renewal = later "tls.renewal"
@@ -156,6 +157,7 @@ local function identify(run, f, asking)
 		for _, text in ipairs(certificates.misnamed(run.policy.etcd, mine)) do log.warn(text) end
 	end
 	f.desired = run.policy.size
+	peer_names.apply(run, f)
 	f.founding = conclude.founding(f.inventory, f.me)
 end
 
@@ -172,6 +174,7 @@ local function ask(run, f)
 		probes.ask(run, f, probes.targets(run, f, not calling.answers(run)))
 	end
 	probe_all()
+	if peer_names.apply(run, f) then probe_all() end
 	if f.data_dir.state == "member" and known_members.search(run, f) then probe_all() end
 	if empty and founds then calling.call(run, f, probes.connection(run)) end
 	if not marking then return end

@@ -76,6 +76,10 @@ describe("check", function()
 		["etcd.password_file: .*typo"] = 'etcd = { user = "root", password_file = "typo" }',
 		["credentials_file: .*typo"] = s3 'credentials_file = "typo"',
 		["token_file: .*typo"] = 'discover = hetzner.labels { role = "etcd", token_file = "typo" }',
+		["etcd.name: .x. is not this node's name"] = 'etcd = { name = "x" }, '
+			.. 'discover = static { { name = "a", address = "10.0.0.1" }, { name = "b", address = "10.0.0.2" } }',
+		["etcd.name: .y. is not this node's name"] = 'etcd = { name = "y" }, discover = static { "10.0.0.1", "10.0.0.2" }, '
+			.. 'found = "refused", marker = file { path = "/m" }',
 		["instance 10.0.0.1 has no address of the kind that etcd.address selects"] = 'etcd = { address = "public_v4" }',
 	} do
 		it("warns: " .. expected, function()
