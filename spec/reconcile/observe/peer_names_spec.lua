@@ -35,6 +35,16 @@ describe("an instance that responds with its own name", function()
 		for _, name in ipairs { "a", "c", "x=y", "" } do assert.equal(build.address "b" .. " c", pass { b = name }) end
 	end)
 
+	it("has its member's name once it is listed as dead, unless another instance may have its address", function()
+		for _, case in ipairs { { "c", 0 }, { build.address "c", 15 }, { build.address "c", 0, build.url "c" } } do
+			local f = build.seen(build.voters "ab", "abcd", { c = "dead" }, { lag = case[2] })
+			local c, d = table.unpack(f.inventory.instances, 3)
+			c.name, c.etcd_name, d.peer_url = build.address "c", build.address "c", case[3] or d.peer_url
+			peer_names.apply(run, f)
+			assert.equal(case[1], c.etcd_name)
+		end
+	end)
+
 	it("is not taken for a node behind a firewall", function()
 		local f = build.facts("a", "abc")
 		f.probes["i-c"] = build.probe("c", "unknown", { responder = "infra3", client_connect_error = "refused" })
