@@ -57,7 +57,7 @@ describe("the documentation", function()
 	world.it("adopts a running cluster with its IDs and data, and rolls back", function(w)
 		local nodes <close>, names = production.boot(w, 3), "infra1 infra2 infra3"
 		local guide, policy = production.read(w, "docs/guides/migration.md")
-		assert.equal(9, #guide) -- spec/docs/aws_spec.lua checks the last five
+		assert.equal(16, #guide) -- migration_spec.lua runs the next seven, and spec/docs/aws_spec.lua checks the rest
 		local plan, backup, switch, roll_back = table.unpack(guide)
 		for _, node in ipairs(nodes) do
 			local unit = HAND_MADE_UNIT:gsub("%u%u+", { NAME = node.name, HOST = node.address, NET = w.net })
