@@ -94,6 +94,7 @@
 ---@field raft_index integer?  Raft commit index; also known without quorum
 ---@field revision integer?    of the keyspace
 ---@field data_set integer?    set by facts/data_sets.lua if another etcd has this cluster ID, but separate data
+---@field unrelated boolean?   it has the cluster ID of this node's data, but has never known its member
 ---@field outvoted boolean?    a majority of the voters agrees, and holds other data than this member
 ---@field disputed boolean?    its data differs from another member's, and no majority settles that
 ---@field digest string?       HashKV with the revisions that it covers; only after comparison.hashes
@@ -135,6 +136,7 @@
 ---@field member_id Id?
 ---@field unused boolean       the log holds nothing but the bootstrap entries of its founding list
 ---@field blank boolean?       the member joined a cluster, and has received nothing from it
+---@field standalone boolean?  etcd is stopped, and its only member has the default peer URL
 ---@field staged boolean?      the claim's backup is downloaded and ready to install
 ---@field used boolean?        the log holds more than that: known while etcd runs as well
 ---@field founders Founder[]?  those that the log's first entries name; of an unused log all of them

@@ -6,7 +6,15 @@ local tables = require "util.tables"
 
 local data_sets = {}
 
-local DEFAULT_PEER_URL, DEFAULT_CLUSTER_ID = "http://localhost:2380", "14841639068965178418"
+data_sets.ADVICE = "Choose the data to keep. On the other nodes, stop etcd and move its `member` directory away, "
+	.. "so that they can join; their keys are not merged"
+
+---Returns whether these are the peer URLs of a cluster that has never had a second node: only etcd's default.
+---@param peer_urls string[]
+---@return boolean
+function data_sets.is_standalone(peer_urls)
+	return peer_urls[1] == "http://localhost:2380" and not peer_urls[2]
+end
 
 -- Returns the client URLs of the member that responded to `probe`, according to the list of `witness`.
 local function published(witness, probe)
@@ -21,8 +29,11 @@ end
 -- One difference between two lists may be a change between the two probes, so each list must contradict the other.
 local function are_separate(one, other)
 	if one.member_id == other.member_id then
-		local sole = not one.members[2] or not other.members[2]
-		return sole and (is_listed(one) and is_listed(other) or published(one, one) ~= published(other, other))
+		if one.members[2] and other.members[2] then return false end
+		if published(one, one) ~= published(other, other) then return true end
+		local url = one.members[1].peer_urls[1] -- if that is one of the two, a node is merely listed twice
+		return is_listed(one) and is_listed(other) and (url ~= other.members[1].peer_urls[1]
+			or url ~= one.peer_url and url ~= other.peer_url)
 	end
 	local there, here = published(other, one), published(one, other)
 	return not there and here ~= published(other, other) or not here and there ~= published(one, one)
@@ -67,25 +78,22 @@ function data_sets.disregard(f, cluster)
 	end
 end
 
----Returns whether the only cluster with quorum is a single etcd that has the cluster ID of this node's data, but is not
----its cluster. Either it runs as the local etcd's member on another node, or it started with the defaults and cannot
----have removed this node's member, because it has never had a peer or has applied less than this node.
+---Returns whether the only cluster with quorum has the ID of this node's data, but is not its cluster. Either it has
+---never known this node's member, or it is a single etcd that runs as the local etcd's member on another node.
 ---@param f Facts
 ---@param cluster Cluster
 ---@return boolean
 function data_sets.is_unrelated(f, cluster)
-	local data, member = f.data_dir, not cluster.members[2] and cluster.members[1]
-	if not member or data.cluster_id ~= cluster.id then return false end
-	local elsewhere, behind = false, false
+	local data, sole = f.data_dir, not cluster.members[2] and cluster.members[1]
+	if data.cluster_id ~= cluster.id then return false end
+	local member = tables.find(cluster.members, "id", data.member_id)
+	local lacks_quorum = f.me.running and (f.probes[f.me.id] or {}).verdict ~= "quorum"
 	for _, key in ipairs(cluster.witnesses) do
 		local probe = f.probes[key]
-		if probe.verdict == "quorum" and probe.member_id == member.id then
-			elsewhere = elsewhere or is_listed(probe) and key ~= f.me.id
-			behind = behind or (probe.applied or math.huge) < (data.applied or 0)
-		end
+		local twin = probe.verdict == "quorum" and probe.member_id == data.member_id and is_listed(probe)
+		if member and sole and twin and lacks_quorum or not member and probe.unrelated then return true end
 	end
-	if data.member_id == member.id then return elsewhere and f.me.running ~= nil end
-	return member.peer_urls[1] == DEFAULT_PEER_URL or cluster.id == DEFAULT_CLUSTER_ID and behind
+	return not member and sole and data_sets.is_standalone(sole.peer_urls) or false
 end
 
 return data_sets

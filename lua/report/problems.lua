@@ -6,6 +6,7 @@
 local alarms = require "report.alarms"
 local causes = require "report.causes"
 local clusters = require "facts.clusters"
+local data_sets = require "facts.data_sets"
 local divergence = require "report.divergence"
 local health = require "report.health"
 local members = require "report.members"
@@ -124,7 +125,14 @@ local function of_quorum(s, state, add)
 				.. "failed: %s"):format(plan.hex(cluster.id), probe.why))
 		end
 	end
-	local lost = s.lost or state.cluster
+	local lost, separate = s.lost or state.cluster, {}
+	for key, probe in pairs(not clusters.two_with_quorum(f) and f.probes or {}) do
+		separate[#separate + 1] = probe.data_set and key or nil
+	end
+	if separate[1] then
+		add("critical", "cluster", "split-brain",
+			("split brain: etcd on %s has this node's cluster ID, but separate data"):format(names(separate)), data_sets.ADVICE)
+	end
 	if f.fork then
 		add("critical", "cluster", "split-brain", f.fork.text .. " (split brain)", f.fork.advice)
 	elseif clusters.two_with_quorum(f) and f.clusters[1].id == f.clusters[2].id then

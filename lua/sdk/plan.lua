@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
 local clusters = require "facts.clusters"
+local data_sets = require "facts.data_sets"
 local duration = require "util.duration"
 local etcd = require "core.etcd"
 local rule = require "util.rule"
@@ -47,8 +48,7 @@ end
 local function separate_data(f, id)
 	local places = {}
 	for _, cluster in ipairs(f.clusters) do places[#places + 1] = cluster.id == id and nodes_of(f, cluster) or nil end
-	local advice = "Choose the data to keep. On the other nodes, stop etcd and move its `member` directory away, so that "
-		.. "they can join; their keys are not merged"
+	local advice = data_sets.ADVICE
 	return plan.of("fail", ("split brain: %d separate clusters have the same ID, %s (on %s), as when etcd starts with its "
 		.. "default peer URL or on a copied disk. %s"):format(#places, etcd.hex(id), table.concat(places, "; on "), advice),
 		{ exit = 5, advice = advice })

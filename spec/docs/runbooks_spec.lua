@@ -13,6 +13,6 @@ describe("docs/runbooks/node-will-not-join.md", function()
 				count = count + 1
 			end
 		end
-		assert.equal(13, count)
+		assert.equal(16, count)
 	end)
 end)

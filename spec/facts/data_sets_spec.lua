@@ -26,7 +26,7 @@ end
 
 local function facts(me, probes, member)
 	local f = build.facts(me, "abcd")
-	f.data_dir = { state = "member", why = "", cluster_id = ID, member_id = build.id(member or "a"), applied = 50 }
+	f.data_dir = { state = "member", why = "", cluster_id = ID, member_id = build.id(member or "a") }
 	for _, probe in ipairs(probes) do f.probes[probe.key] = probe end
 	return conclude.facts(f)
 end
@@ -40,6 +40,7 @@ describe("etcds with one cluster ID", function()
 		["one has grown, and another is new"] = { 2, voter("a", "ab"), voter("b", "ab"), single "c" },
 		["the grown one's first member is down"] = { 2, voter("b", "abc"), voter("c", "abc"), single "d" },
 		["the grown one's first member is gone"] = { 2, voter("b", "bc"), voter("c", "bc"), single "a" },
+		["one node is listed at two addresses"] = { 1, single("a", build.url "a"), single("b", build.url "a", build.client "a") },
 		["one etcd responds at two URLs"] = { 1, single "a", unlisted(single "a", LOCALHOST) },
 		["a member was removed between two probes"] = { 1, voter("a", "a"), voter("b", "ab") },
 	} do
@@ -72,12 +73,12 @@ describe("etcds with one cluster ID", function()
 	end)
 
 	for name, case in pairs {
-		["has never had a peer"] = { "start", LOCALHOST, 99 },
-		["has applied less than this node"] = { "start", build.url "d", 10 },
-		["may have removed it"] = { "aside", build.url "d", 99 },
+		["has never had a peer"] = { "start", LOCALHOST },
+		["has never known it"] = { "start", build.url "d", true },
+		["may have removed it"] = { "aside", build.url "d" },
 	} do
 		it(("lead to `%s` if a single one lacks this node's member and %s"):format(case[1], name), function()
-			local f = facts("b", { build.with(single("d", case[2]), { applied = case[3] }) }, "b")
+			local f = facts("b", { build.with(single("d", case[2]), { unrelated = case[3] }) }, "b")
 			assert.equal(case[1], steady.decide(f).action)
 			for _, action in ipairs { "start", "aside" } do
 				assert.equal(action == case[1], gate.check(f, { action = action }) ~= nil, action)

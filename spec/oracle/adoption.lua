@@ -10,7 +10,7 @@ local adoption = {}
 ---What `search` finds if a rule is disabled. `rivals` is not among them, because other rules back it up.
 adoption.harms = {
 	["foreign-cluster"] = "a node joins its neighbour",
-	["data-dir"] = "a URL is registered at which nothing listens",
+	["data-dir"] = "a member gets the wrong URL or data",
 }
 
 local ADD = { action = "add", learner = true }
@@ -75,6 +75,21 @@ local function search_packaged(expect)
 	end
 end
 
+-- The cluster began as the packaged etcd of a, which is down. Node d has either a's disk, or its own package's data.
+local function search_replacements(expect)
+	for _, verdict in ipairs { "quorum", "no-quorum" } do
+		for _, standalone in ipairs { true, false } do
+			local f = build.facts("d", "bcd")
+			f.probes["i-b"] = build.etcd("b", verdict, build.members "abc")
+			f.data_dir = { state = "member", cluster_id = build.CLUSTER, member_id = build.id "a", standalone = standalone }
+			expect(gate.check(f, { action = "start" }), standalone and "data-dir")
+			if verdict == "quorum" then
+				expect(gate.check(f, { action = "update", member = build.id "a" }), standalone and "data-dir")
+			end
+		end
+	end
+end
+
 ---Returns the harms that the gate permits, and its needless refusals.
 ---@return table<string, true>
 function adoption.search()
@@ -85,6 +100,7 @@ function adoption.search()
 	end
 	search_neighbours(expect)
 	search_packaged(expect)
+	search_replacements(expect)
 	return found
 end
 

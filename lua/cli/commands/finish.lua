@@ -7,6 +7,7 @@ local exit = require "reconcile.exit"
 local finish = require "reconcile.finish"
 local log = require "core.log"
 local observe = require "reconcile.observe.observe"
+local plans = require "sdk.plan"
 local reconcile = require "reconcile.reconcile"
 local replacement = require "reconcile.replacement"
 local runs = require "reconcile.runs"
@@ -101,6 +102,7 @@ return function(policy, options)
 	local turn, why, code = reconcile.settle(run)
 	if not turn then return exit.failed(why, code) end
 	if not turn.final or turn.plan.action ~= "start" then return exit.give_up(run, turn) end
+	if clusters.two_with_quorum(turn.facts) then log.warn(plans.split_brain(turn.facts).reason) end
 	conclude.own_cluster(turn.facts)
 	local f = await_gateway(run, turn.facts)
 	drill.share(run, f)

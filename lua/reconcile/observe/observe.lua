@@ -10,6 +10,7 @@ local certificates = require "etcd.certificates"
 local later = require "util.lazy"
 local comparison = later "reconcile.observe.comparison"
 local conclude = later "facts.conclude"
+local data_sets = require "facts.data_sets"
 local datadir = require "etcd.storage.datadir"
 local alive = require "facts.liveness"
 local facts = require "facts.clusters"
@@ -29,6 +30,7 @@ local partial_list = later "reconcile.observe.partial_list"
 local peer_names = require "reconcile.observe.peer_names"
 local previous_cluster = later "reconcile.observe.previous_cluster"
 local probes = require "reconcile.observe.probes"
+local removal = later "reconcile.observe.removal"
 local renewal = later "tls.renewal"
 local restart = later "reconcile.observe.restart"
 local standby = require "util.standby"
@@ -205,6 +207,7 @@ end
 -- (waits) What follows from all that was seen, in this look and before.
 local function put_together(run, f)
 	probes.doubt(run, f)
+	if f.data_dir.state == "member" then removal.verify(run, f) end
 	succession.observe(run, f)
 	f.data_dir = look.disk(run) -- the provider may have taken its time
 	locator.guard(run, f)
@@ -285,6 +288,7 @@ local function gather(run)
 	if restarts then obtain_certificate(run, f) end -- the member list may name another host of this node
 	local guessed_from
 	f.me.etcd_version, guessed_from = version:join()
+	f.data_dir.standalone = restarts and data_sets.is_standalone(known_members.stored(run, f)) or nil
 	f.data_dir.unready = unready(run, f)
 	if guessed_from then guessed_version.relax(run, f, guessed_from) end
 	return f

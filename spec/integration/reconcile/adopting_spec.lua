@@ -88,11 +88,14 @@ describe("packaged etcds with the same IDs", function()
 		world.await_match("split brain", function() return select(2, kept.ready(w, "a")) end)
 		w:kill "b"
 		assert.matches("split brain", (command(w, "b", "plan")))
-		w:wipe "b"
+		assert(os.rename(w.machines.b.data, w:machine("d").data))
 		w.runs[1]:kill "TERM"
 		for _, name in ipairs { "b", "c" } do kept.keep(w, name) end
 		w:converge "a b c"
 		w:must_get("b", "k", "a")
+		w:stop "a"
+		w:list({ "b", "c", "d" }, "d")
+		world.await_match("but not its data", function() return (command(w, "d", "plan")) end)
 	end)
 end)
 
@@ -131,6 +134,18 @@ describe("a node that lists only itself", function()
 			assert.not_matches("recover", (command(w, "a", "diagnose")))
 		end)
 	end
+
+	world.it("does not make that member give up its data by bootstrapping again", function(w)
+		local id = w:founded "a"
+		w:list({ "a", "b" }, "b")
+		kept.keep(w, "b")
+		w:converge "a b"
+		for _, name in ipairs { "a", "b" } do w:kill(name) end
+		w:wipe "a"
+		assert.equal(id, w:founded "a")
+		world.invariant(assert.matches, "^start", (command(w, "b", "plan")))
+		assert.matches("separate data", problem(w, "b", "split-brain").detail)
+	end)
 end)
 
 describe("nodes that are listed by address and set their own etcd.name", function()
