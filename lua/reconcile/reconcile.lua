@@ -82,15 +82,16 @@ local function without_certificate(plan, f)
 	return { action = "wait", reason = f.me.no_certificate }
 end
 
--- A wait must not advise making room in a neighbour's cluster. Without a record, this node cannot tell whose it is.
+-- No room is made or advised in a cluster that this node may not join: a member there can have this node's name.
 local function with_partial_list(plan, partial)
-	if partial.foreign and plan.action == "wait" then
+	if partial.foreign and (plan.action == "wait" or plan.action == "remove") then
 		return { action = "wait", reason = partial.foreign, warn = true, row = plan.row }
 	end
-	if partial.recorded or partial.unknown or plan.action ~= "add" then return plan end
+	if partial.recorded and partial.own or partial.unknown or plan.action ~= "add" then return plan end
 	plan = guarded.copy(plan)
-	plan.warn, plan.reason = true, ("%s. The cluster could be a neighbour's: it has no record of its etcd.token, and the "
-		.. "instance list lacks these running voters: %s"):format(plan.reason, table.concat(partial.unlisted, ", "))
+	plan.warn, plan.reason = true, ("%s. The cluster could be a neighbour's: %s, and the instance list lacks these "
+		.. "running voters: %s"):format(plan.reason, partial.recorded and "it has an etcd.token that this node does not set"
+			or "it has no record of its etcd.token", table.concat(partial.unlisted, ", "))
 	return plan
 end
 

@@ -99,6 +99,12 @@ end
 explain.seen = {
 	paused = function(f) return f.paused and "the pause file exists" or "no pause file" end,
 	version = versions, ["one-at-a-time"] = clusters, rivals = clusters, ["incomplete-list"] = list,
+	["foreign-cluster"] = function(f)
+		local partial = f.partial_list
+		if not partial then return "every running voter is listed" end
+		return ("unlisted voters: %s; the cluster's etcd.token is %s"):format(table.concat(partial.unlisted, ", "),
+			not partial.recorded and "unknown" or partial.recorded == partial.own and "the same" or "another")
+	end,
 	["desired-size"] = function(f)
 		return ("%s; desired size %s"):format(states(f), f.desired or "unknown")
 	end,

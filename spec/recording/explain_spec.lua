@@ -66,6 +66,7 @@ rule paused for add: no pause file: passes
 rule version for add: local etcd 3.4.23, cluster version 3.4.0: passes
 rule one-at-a-time for add: cluster 7ce66c50e2840001 has quorum: passes
 rule rivals for add: cluster 7ce66c50e2840001 has quorum: passes
+rule foreign-cluster for add: every running voter is listed: passes
 rule quorum-after for add: 2 voters, 1 healthy: passes
 rule pending for add: the cluster has 1 member waiting to start or to be promoted: passes
 rule resize for add: the policy key keep.resize is off: passes]] },

@@ -28,9 +28,17 @@ static const struct member *unlisted_voter(const struct view *v)
 	return NULL;
 }
 
-/* With a partial list, incomplete-list lets a node remove no member but its own. */
+/* This node's member entry is still there, or it has asked to remove one: with a partial list,
+ * incomplete-list permits that only for its own. */
 static bool replaces_itself(const struct view *v)
 {
+	for (size_t i = 0; i < v->roster->n; i++) {
+		const struct member *m = &v->roster->at[i];
+		bool named = !*m->name || (v->me.name && !strcmp(m->name, v->me.name));
+
+		if (named && (seen_at_mine(v, m) || seen_named_here(v, m)))
+			return true;
+	}
 	for (size_t i = 0; i < v->nasked; i++)
 		if (v->asked_remove[i].cluster == v->u)
 			return true;
@@ -39,8 +47,9 @@ static bool replaces_itself(const struct view *v)
 
 bool rule_foreign_cluster(const struct view *v, const struct plan *p, struct why *why)
 {
-	bool differs =
-	    v->token.own && v->token.recorded && strcmp(v->token.own, v->token.recorded) != 0;
+	if (!v->token.own)
+		return true;
+	bool differs = v->token.recorded && strcmp(v->token.own, v->token.recorded) != 0;
 	const struct member *m = differs || v->token.unknown ? unlisted_voter(v) : NULL;
 
 	(void)p;

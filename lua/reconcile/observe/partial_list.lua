@@ -10,11 +10,12 @@ local partial_list = {}
 
 ---@class PartialList
 ---@field unlisted string[]  the names of the running voters that the instance list lacks
----@field own string?  the digest of this node's `etcd.token`
+---@field own string?  the digest of this node's `etcd.token`; nil if that is the default, and the record has another
 ---@field recorded string?  the digest that the cluster's coordinator has recorded
 ---@field unknown string?  why that could not be read in this pass
 ---@field foreign string?  the refusal of the safety gate, if the digests show that the cluster is a neighbour's
 
+local DEFAULT_TOKEN = "etcd-cluster" -- a node that joins through a seed has never needed a token
 local NO_RESPONSE = { timeout = true, unreachable = true, refused = true }
 
 -- Names prove nothing here, since two clusters from one template have the same ones.
@@ -40,8 +41,9 @@ function partial_list.observe(run, f)
 	if not unlisted[1] then return end
 	local recorded, message, code = token_record.read(gateway.via(run, f.cluster), run.policy.keep, f.cluster.id)
 	local transient = NO_RESPONSE[code] or message and message:find "HTTP status 50[34]"
-	f.partial_list = { unlisted = unlisted, own = token_record.digest(f.me), recorded = recorded or nil,
-		unknown = transient and message or nil }
+	local own = token_record.digest(f.me)
+	f.partial_list = { unlisted = unlisted, own = (f.me.token ~= DEFAULT_TOKEN or own == recorded) and own or nil,
+		recorded = recorded or nil, unknown = transient and message or nil }
 	f.partial_list.foreign = recorded and not run.overrides["foreign-cluster"] and gate.foreign_cluster(f) or nil
 end
 

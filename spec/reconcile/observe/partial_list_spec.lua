@@ -18,9 +18,10 @@ describe("a node whose list lacks a running voter", function()
 		return { sha256 = token_record.digest { token = token }, cluster_id = cluster_id or plan.hex(build.CLUSTER) }
 	end
 
-	local function judge(listed, desired)
+	local function judge(listed, desired, change)
 		local f = build.facts("d", listed)
 		f.probes, f.desired = build.voters("ac", "ac"), desired
+		if change then change(f) end
 		partial_list.observe({ policy = {}, overrides = {} }, conclude.facts(f))
 		return assert(reconcile.judge({ propose = steady.decide }, f))
 	end
@@ -45,6 +46,21 @@ describe("a node whose list lacks a running voter", function()
 	it("names a full neighbour instead of advising to make room there", function()
 		response = { record "other" }
 		assert.matches(plan.hex(build.CLUSTER) .. " is a neighbour's", judge("cd", 2).plan.reason)
+	end)
+
+	it("warns and joins if it sets no token", function()
+		response = { record "other" }
+		local turn = judge("cde", 3, function(f) f.me.token = "etcd-cluster" end)
+		assert.truthy(turn.permit and turn.plan.warn)
+	end)
+
+	it("replaces a stopped member with its name only if that also has its address", function()
+		response = { record "other" }
+		for node, action in pairs { d = "remove", b = "wait" } do
+			assert.equal(action, judge("cde", 3, function(f)
+				for _, probe in pairs(f.probes) do table.insert(probe.members, build.member(node, { name = "d" })) end
+			end).action)
+		end
 	end)
 
 	it("reads no record once its list is complete", function()
