@@ -52,8 +52,8 @@ local function remedy(f, member, instance, probe)
 	elseif voters == 2 then
 		return ("run `etcdctl member update %s --peer-urls=%s`"):format(etcd.hex(member.id), probe.peer_url)
 	end
-	return ("run `etcd-bootstrap finish` on %s, or let its supervisor update the URL. If that fails, run "
-		.. "`etcd-bootstrap diagnose` there"):format(instance.id)
+	return ("run `etcd-bootstrap finish` on %s, or let its supervisor update the URL. If the policy has a backup "
+		.. "store, that must be writable, because the node first asks there whether it is a copy"):format(instance.id)
 end
 
 ---Returns the stale peer URLs of the cluster with quorum.

@@ -52,6 +52,7 @@ local function duplicate(f, probe)
 	if not member or not facts.moved(member, f.me, f.inventory and f.inventory.resolved) then return end
 	local original = facts.probe_at(f, member.peer_urls[1])
 	if not original or original.member_id ~= id or original.verdict ~= "quorum" then return end
+	if original.client_url == probe.client_url and not original.cluster_version then return end -- that was this etcd
 	if identity.is_local(net.url(original.peer_url).host) then return end
 	return plan.of("fail", ("member %s is also running at %s, so this node's data is a copy of its disk; stop the service "
 		.. "on this node"):format(plan.hex(id), original.peer_url))

@@ -6,14 +6,24 @@ local database = require "etcd.storage.database"
 local json = require "core.json"
 local net = require "core.net"
 local probes = require "reconcile.observe.probes"
+local tables = require "util.tables"
 
 local known_members = {}
 
+-- A member that has moved publishes its new client URL before its peer URL is updated. A probe of both would mix two
+-- hosts, so the client URL that was known for the old host stays.
+local function client_url(member, before)
+	local peer, client = member.peer_urls[1], member.client_urls[1]
+	local known = (tables.find(before, "peer_url", peer) or {}).client_url
+	local function host(url) return (url and net.url(url) or {}).host end
+	return host(client) ~= host(peer) and host(known) == host(peer) and known or client
+end
+
 local function remember(run, probe)
-	local addresses = {}
+	local addresses, before = {}, (run.state:recall "members" or {}).addresses
 	for _, member in ipairs(probe.members) do
 		addresses[#addresses + 1] = member.peer_urls[1] and { name = member.name ~= "" and member.name or nil,
-			peer_url = member.peer_urls[1], client_url = member.client_urls[1] }
+			peer_url = member.peer_urls[1], client_url = client_url(member, before) }
 	end
 	run.state:remember("members", { cluster_id = probe.cluster_id, addresses = addresses })
 end

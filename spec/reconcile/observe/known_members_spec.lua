@@ -31,6 +31,15 @@ describe("the known members", function()
 		end
 	end)
 
+	it("keep the client URL of a member's old host until its peer URL is updated", function()
+		for _, step in ipairs { { "x", "x", "x" }, { "x", "a", "x" }, { "a", "a", "a" } } do
+			local member = build.member("a", { peer_urls = { build.url(step[1]) }, client_urls = { build.client(step[2]) } })
+			f.probes = { ["i-a"] = build.etcd("a", "quorum", { member }) }
+			known_members.update(run, f)
+			assert.equal(build.client(step[3]), run.state:recall("members").addresses[1].client_url)
+		end
+	end)
+
 	it("come from a member that only the database lists, unless it belongs to another cluster", function()
 		response = build.etcd("b", "no-quorum", build.members "bc", "7")
 		assert.same({ false, "" }, { known_members.search(run, f), remembered() })
