@@ -136,7 +136,7 @@
 ---@field member_id Id?
 ---@field unused boolean       the log holds nothing but the bootstrap entries of its founding list
 ---@field blank boolean?       the member joined a cluster, and has received nothing from it
----@field standalone boolean?  etcd is stopped, and its only member has the default peer URL
+---@field standalone string?   the member's peer URL, if etcd is stopped and the data lists no other member
 ---@field staged boolean?      the claim's backup is downloaded and ready to install
 ---@field used boolean?        the log holds more than that: known while etcd runs as well
 ---@field founders Founder[]?  those that the log's first entries name; of an unused log all of them

@@ -9,12 +9,7 @@ local data_sets = {}
 data_sets.ADVICE = "Choose the data to keep. On the other nodes, stop etcd and move its `member` directory away, "
 	.. "so that they can join; their keys are not merged"
 
----Returns whether these are the peer URLs of a cluster that has never had a second node: only etcd's default.
----@param peer_urls string[]
----@return boolean
-function data_sets.is_standalone(peer_urls)
-	return peer_urls[1] == "http://localhost:2380" and not peer_urls[2]
-end
+local DEFAULT_PEER_URL = "http://localhost:2380" -- no other node can have been a peer of such a member
 
 -- Returns the client URLs of the member that responded to `probe`, according to the list of `witness`.
 local function published(witness, probe)
@@ -93,7 +88,7 @@ function data_sets.is_unrelated(f, cluster)
 		local twin = probe.verdict == "quorum" and probe.member_id == data.member_id and is_listed(probe)
 		if member and sole and twin and lacks_quorum or not member and probe.unrelated then return true end
 	end
-	return not member and sole and data_sets.is_standalone(sole.peer_urls) or false
+	return not member and sole and sole.peer_urls[1] == DEFAULT_PEER_URL or false
 end
 
 return data_sets

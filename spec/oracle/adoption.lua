@@ -78,11 +78,12 @@ end
 -- The cluster began as the packaged etcd of a, which is down. Node d has either a's disk, or its own package's data.
 local function search_replacements(expect)
 	for _, verdict in ipairs { "quorum", "no-quorum" } do
-		for _, standalone in ipairs { true, false } do
+		for _, standalone in ipairs { false, "http://localhost:2380", build.url "d" } do
 			local f = build.facts("d", "bcd")
 			f.probes["i-b"] = build.etcd("b", verdict, build.members "abc")
-			f.data_dir = { state = "member", cluster_id = build.CLUSTER, member_id = build.id "a", standalone = standalone }
-			expect(gate.check(f, { action = "start" }), standalone and "data-dir")
+			f.data_dir = { state = "member", cluster_id = build.CLUSTER, member_id = build.id "a", standalone = standalone or nil }
+			local shrunk = standalone == build.url "d" and verdict == "no-quorum" -- b may not know of its removal
+			expect(gate.check(f, { action = "start" }), standalone and not shrunk and "data-dir")
 			if verdict == "quorum" then
 				expect(gate.check(f, { action = "update", member = build.id "a" }), standalone and "data-dir")
 			end

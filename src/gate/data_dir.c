@@ -89,6 +89,19 @@ static const char *twin(const struct view *v)
 	return NULL;
 }
 
+/* A probe of a cluster that has the ID of this single member's data, but several members.  One
+ * without quorum may merely have been removed, unless this member could never have had a peer. */
+static const struct probe *outgrown(const struct view *v)
+{
+	for (size_t i = 0; v->data.standalone && i < v->nprobes; i++) {
+		const struct probe *p = &v->probes[i];
+		if (p->cluster == v->data.cluster && p->list.n > 1 &&
+		    (p->verdict == QUORUM || !strcmp(v->data.standalone, "http://localhost:2380")))
+			return p;
+	}
+	return NULL;
+}
+
 static bool runs_on_data(const struct view *v, struct why *why)
 {
 	const char *url = twin(v);
@@ -100,13 +113,13 @@ static bool runs_on_data(const struct view *v, struct why *why)
 		    "other, or both began with etcd's default peer URL. On the node whose data you "
 		    "do not want, stop etcd and move %s/member away",
 		    url, v->data.member, v->data.cluster, v->data.path);
-	for (size_t i = 0; v->data.standalone && i < v->nprobes; i++)
-		if (v->probes[i].cluster == v->data.cluster && v->probes[i].list.n > 1)
-			return rule_no(why,
-			    "the data in %s is from a single etcd with etcd's default peer URL. It "
-			    "has the IDs of the cluster on %s, but not its data, so starting it "
-			    "would be a split brain. To join, move %s/member away",
-			    v->data.path, v->probes[i].key, v->data.path);
+	const struct probe *grown = outgrown(v);
+	if (grown)
+		return rule_no(why,
+		    "the data in %s is from a single etcd. It has the IDs of the larger cluster on "
+		    "%s, but not its data, so starting it would be a split brain. To join, move "
+		    "%s/member away",
+		    v->data.path, grown->key, v->data.path);
 	if (v->me.running && v->me.member &&
 	    (v->me.cluster != v->data.cluster || v->me.member != v->data.member))
 		return rule_no(why,

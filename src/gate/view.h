@@ -189,7 +189,7 @@ struct view {
 		uint64_t cluster, member; /* that the data is of */
 		bool unused;              /* the log holds its founding and nothing else */
 		bool blank;               /* the member joined, and has received nothing */
-		bool standalone;          /* its only member has etcd's default peer URL */
+		const char *standalone;   /* its peer URL if it lists no other member, or NULL */
 		bool interrupted;         /* etcd created its database and stopped before its WAL */
 		bool locked;              /* some process has the database open */
 		bool misconfigured;       /* damaged, but a wrong path or mount would explain it */

@@ -3,6 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local clusters = require "facts.clusters"
 local database = require "etcd.storage.database"
+local etcd = require "core.etcd"
 local json = require "core.json"
 local net = require "core.net"
 local probes = require "reconcile.observe.probes"
@@ -55,6 +56,15 @@ function known_members.stored(run, f)
 		return true
 	end)
 	return urls
+end
+
+---Returns the peer URL of this node's member if the local database lists no other member.
+---@param run Run
+---@param f Facts
+---@return string?
+function known_members.standalone(run, f)
+	local urls = not f.data_dir.unused and known_members.stored(run, f) or {}
+	return #urls == 1 and database.has_member(run.place.database, etcd.hex(f.data_dir.member_id)) and urls[1] or nil
 end
 
 ---(waits) If no member has responded, looks for one that only the database lists, as after a join that no supervisor

@@ -10,7 +10,6 @@ local certificates = require "etcd.certificates"
 local later = require "util.lazy"
 local comparison = later "reconcile.observe.comparison"
 local conclude = later "facts.conclude"
-local data_sets = require "facts.data_sets"
 local datadir = require "etcd.storage.datadir"
 local alive = require "facts.liveness"
 local facts = require "facts.clusters"
@@ -288,7 +287,7 @@ local function gather(run)
 	if restarts then obtain_certificate(run, f) end -- the member list may name another host of this node
 	local guessed_from
 	f.me.etcd_version, guessed_from = version:join()
-	f.data_dir.standalone = restarts and data_sets.is_standalone(known_members.stored(run, f)) or nil
+	f.data_dir.standalone = restarts and known_members.standalone(run, f) or nil
 	f.data_dir.unready = unready(run, f)
 	if guessed_from then guessed_version.relax(run, f, guessed_from) end
 	return f
