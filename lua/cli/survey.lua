@@ -58,6 +58,7 @@ return function(policy, options, mode)
 		dry = true, deadline = task.now() + REGISTRAR_TIMEOUT,
 	})
 	local status = f.cluster and exit.OK or f.clusters[2] and f.clusters[2].quorum and exit.SPLIT_BRAIN or exit.TIMEOUT
+	for _, probe in pairs(f.probes) do status = probe.data_set and exit.SPLIT_BRAIN or status end
 	if f.host and f.host.unreadable then status = exit.FAILED end
 	if not f.inventory and next(f.probes) == nil then
 		status = exit.failed(f.inventory_why

@@ -351,7 +351,7 @@ function problems.of(s)
 		if not (s.host or {}).foreign then causes.of_ports(f, add) end
 		if f.partial_list and f.partial_list.foreign then
 			add("critical", "node", "foreign-cluster", f.partial_list.foreign:match "^(.*)%. (Remove .*)$")
-		elseif state.quorum then
+		elseif state.quorum and state.cluster.id ~= (f.clusters[2] or {}).id then -- nothing can join such a split brain
 			of_members(f, state, add)
 		end
 		if not f.inventory and not status.own then -- a supervisor's job reports it once it persists

@@ -8,13 +8,14 @@
 
 #include <string.h>
 
-static bool responds_at_listed(const struct view *v, const struct member *m)
+/* Returns the ID of the listed instance at which a member responds, or NULL. */
+static const char *instance_of(const struct view *v, const struct member *m)
 {
 	for (size_t i = 0; i < v->nprobes; i++)
 		for (size_t j = 0; v->probes[i].member == m->id && j < v->inventory.n; j++)
 			if (!strcmp(v->probes[i].key, v->inventory.at[j].id))
-				return true;
-	return false;
+				return v->probes[i].key;
+	return NULL;
 }
 
 static const struct member *unlisted_voter(const struct view *v)
@@ -22,7 +23,7 @@ static const struct member *unlisted_voter(const struct view *v)
 	for (size_t i = 0; i < v->roster->n; i++) {
 		const struct member *m = &v->roster->at[i];
 
-		if (!m->learner && seen_answers(v, m) && !responds_at_listed(v, m))
+		if (!m->learner && seen_answers(v, m) && !instance_of(v, m))
 			return m;
 	}
 	return NULL;
@@ -59,10 +60,17 @@ bool rule_foreign_cluster(const struct view *v, const struct plan *p, struct why
 		return rule_no(why,
 		    "cannot tell yet whether cluster %" PRIx64 " is a neighbour's: %s; retrying",
 		    v->u, v->token.unknown);
-	return rule_no(why,
+	rule_no(why,
 	    "cluster %" PRIx64 " is a neighbour's: it has another `etcd.token`, and discovery does "
 	    "not find its running voter %s (%s). Remove that cluster's nodes from the policy key "
-	    "`discover`. To join it instead, set its `etcd.token`, or pass `--override "
-	    "foreign-cluster`",
+	    "`discover`:",
 	    v->u, seen_name(m), m->urls.n ? m->urls.at[0] : "no peer URL");
+	for (size_t i = 0; i < v->roster->n; i++) {
+		const char *id = instance_of(v, &v->roster->at[i]);
+		if (id)
+			rule_append(why, " %s", id);
+	}
+	rule_append(why,
+	    ". To join it instead, set its `etcd.token`, or pass `--override foreign-cluster`");
+	return false;
 }

@@ -38,7 +38,7 @@ local told = require "etcd.overrides"
 
 local look = {}
 
-local state_of = private() -- `clock_offset`, `leaderless_since` and `saw_quorum`
+local state_of = private() -- `clock_offset`, `foreign`, `leaderless_since` and `saw_quorum`
 
 local CLOCK_JUMP = 5 -- seconds between two looks by which the clock was set, and not slewed
 local HEAD_START = 0.25 -- seconds that the members get to say all that a restart needs, before the provider is asked
@@ -99,8 +99,9 @@ end
 local function remember(run, f)
 	local memory, record = state_of(run), run.state:journal()
 	follow_clock(memory, record)
-	if f.partial_list and f.partial_list.foreign then
-		journal.forget_foreign(record, f.cluster)
+	if f.cluster then memory.foreign = f.partial_list and f.partial_list.foreign and f.cluster.id end
+	if #f.clusters == 1 and f.clusters[1].id == memory.foreign then -- also after it has lost quorum
+		journal.forget_foreign(record, f.clusters[1])
 	else
 		journal.note_dead(record, f.cluster, f.inventory, task.time())
 		journal.note_pending(record, f.cluster, f.now)

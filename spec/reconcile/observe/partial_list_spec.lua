@@ -45,7 +45,7 @@ describe("a node whose list lacks a running voter", function()
 
 	it("names a full neighbour instead of advising to make room there", function()
 		response = { record "other" }
-		assert.matches(plan.hex(build.CLUSTER) .. " is a neighbour's", judge("cd", 2).plan.reason)
+		assert.matches(plan.hex(build.CLUSTER) .. " is a neighbour's.*`discover`: i%-c%. ", judge("cd", 2).plan.reason)
 	end)
 
 	it("warns and joins if it sets no token", function()
