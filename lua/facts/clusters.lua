@@ -245,26 +245,32 @@ function facts.two_with_quorum(f)
 	return first ~= nil and first.quorum and second ~= nil and second.quorum
 end
 
----Returns the cluster with this ID. Of several, that is the local etcd's, if it is clearly the original: it has peers,
----or its member alone is registered at the peer URL at which it responds.
+-- Ranks the clusters that share an ID: 0 if no listed instance runs it, 1 for a sole voter, 2 if that is registered at
+-- the peer URL at which it responds, and 3 for several voters.
+local function rank(f, cluster)
+	local voters, best = facts.voters(cluster), 0
+	if voters[2] then return 3 end
+	for _, key in ipairs(cluster.witnesses) do
+		local url = f.probes[key].peer_url
+		if key ~= url then best = math.max(best, voters[1] and has_url(voters[1].peer_urls, url) and 2 or 1) end
+	end
+	return best
+end
+
+---Returns the cluster with this ID. Of several, that is the local etcd's if it has peers or outranks the others, and
+---otherwise none. Whether it is a copy of an unlisted one is left to the query through the store.
 ---@param f Facts
 ---@param id Id
 ---@return Cluster?
 function facts.original(f, id)
-	local found, established = {}, {}
+	local found = {}
 	for _, cluster in ipairs(f.clusters) do found[#found + 1] = cluster.id == id and cluster or nil end
 	if not found[2] then return found[1] end
-	local own = (facts.probe_at(f, f.me.peer_urls[1]) or {}).key
+	local key, own, others = (facts.probe_at(f, f.me.peer_urls[1]) or {}).key, nil, 0
 	for _, cluster in ipairs(found) do
-		local voters, registered = facts.voters(cluster), false
-		if voters[2] and tables.contains(cluster.witnesses, own) then return cluster end
-		for _, key in ipairs(cluster.witnesses) do
-			local url = f.probes[key].peer_url
-			registered = registered or host(url) ~= "localhost" and has_url(voters[1].peer_urls, url)
-		end
-		established[#established + 1] = (voters[2] or registered) and cluster or nil
+		if tables.contains(cluster.witnesses, key) then own = cluster else others = math.max(others, rank(f, cluster)) end
 	end
-	return #established == 1 and tables.contains(established[1].witnesses, own) and established[1] or nil
+	return own and rank(f, own) > math.min(others, 2) and own or nil
 end
 
 ---Returns whether a probe proves quorum: etcd is healthy only after a quorum read, also if our login is rejected.

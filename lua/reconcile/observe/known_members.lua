@@ -67,12 +67,14 @@ function known_members.standalone(run, f)
 	return #urls == 1 and database.has_member(run.place.database, etcd.hex(f.data_dir.member_id)) and urls[1] or nil
 end
 
----(waits) If no member has responded, looks for one that only the database lists, as after a join that no supervisor
----saw. Other clusters are ignored there, because a restored database can still list the old members.
+---(waits) If none of the remembered members responds, looks in the database for one that has joined since, which no
+---supervisor saw. Other clusters are ignored there, because a restored database can still list the old members.
 ---@param run Run
 ---@param f Facts
 ---@return boolean found  its member list is now remembered, and should be probed
 function known_members.search(run, f)
+	local known = run.state:recall "members"
+	if not known or not known.addresses[1] then return false end
 	for _, probe in pairs(f.probes) do
 		if lists_members(f, probe) then return false end
 	end

@@ -156,12 +156,12 @@ end
 ---@private
 function fork:problem(f)
 	if f.fork then return f.fork.text, f.fork.advice end
+	local copy = name_takeover.copy(self.services.state_dir.store, f.data_dir.cluster_id)
+	if copy then return copy, "stop this node, or make a test cluster with `etcd-bootstrap restore --drill --aside`" end
 	if clusters.two_with_quorum(f) then
 		local split = assert(plan.split_brain(f))
 		return split.reason, split.advice
 	end
-	local copy = name_takeover.copy(self.services.state_dir.store, f.data_dir.cluster_id)
-	if copy then return copy, "stop this node, or make a test cluster with `etcd-bootstrap restore --drill --aside`" end
 	local stored = self:polls() and self.stored
 	if stored then return stored.text, stored.advice end
 end

@@ -11,7 +11,7 @@ describe("finish without etcd's gateway", function()
 		local now, backed_up = 0, nil
 		local function look()
 			local probe = { peer_url = URL, verdict = "unknown", healthy = true, code = code, why = "the gateway failed" }
-			return { me = { peer_urls = { URL } }, data_dir = {}, probes = { [URL] = probe },
+			return { me = { peer_urls = { URL } }, data_dir = {}, clusters = {}, probes = { [URL] = probe },
 				cluster = now >= seconds and { id = "255" } or nil }
 		end
 		policy = policy or { backup = {} }

@@ -41,8 +41,9 @@ describe("the known members", function()
 	end)
 
 	it("come from a member that only the database lists, unless it belongs to another cluster", function()
+		run.state:remember("members", { addresses = { { name = "a", peer_url = build.url "a" } } })
 		response = build.etcd("b", "no-quorum", build.members "bc", "7")
-		assert.same({ false, "" }, { known_members.search(run, f), remembered() })
+		assert.same({ false, "a" }, { known_members.search(run, f), remembered() })
 		response.cluster_id = build.CLUSTER
 		assert.same({ true, "bc" }, { known_members.search(run, f), remembered() })
 	end)
