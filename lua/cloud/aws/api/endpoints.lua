@@ -124,7 +124,7 @@ local function configured(service)
 		if url then return url, variable end
 	end
 	local profile, all
-	profile, all, code = profiles.current()
+	profile, all, code = profiles.recent()
 	if code == "usage" then return nil, all, code end
 	if not profile then return nil end -- as in settings.text
 	local section = all.services[profile.services]

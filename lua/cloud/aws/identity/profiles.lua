@@ -1,5 +1,5 @@
--- profiles.lua - the shared files of the AWS tools, ~/.aws/config and ~/.aws/credentials, read anew
--- each time: somebody may have replaced the keys in them.
+-- profiles.lua - the shared files of the AWS tools, ~/.aws/config and ~/.aws/credentials. Every lookup of
+-- credentials reads them, because the keys may have been replaced. Settings share a recent read.
 --
 -- They are read as the AWS CLI reads them (botocore, which uses Python's configparser), with these differences: a
 -- line that is wrong spoils its own section and not the file; a section or a key may come twice, and the last one
@@ -13,6 +13,7 @@ local getenv = require "util.getenv"
 local log = require "core.log"
 local proc = require "core.proc"
 local tables = require "util.tables"
+local task = require "core.task"
 local textfile = require "util.textfile"
 
 ---@alias AwsProfileSource {credentials_file: string?, profile: string?}
@@ -20,6 +21,7 @@ local textfile = require "util.textfile"
 local profiles = {}
 
 local LIMIT = 1 << 20 -- bytes of a file
+local SETTINGS_MAX_AGE = 5 -- seconds
 
 local SECRETS = { "aws_secret_access_key", "aws_session_token", "aws_security_token" }
 
@@ -28,6 +30,7 @@ local IDENTITY = tables.set [[aws_access_key_id aws_secret_access_key aws_sessio
 	credential_source credential_process web_identity_token_file]]
 
 local warned = {} -- files that could not be read, by their path
+local last_read ---@type {all: table, at: number, location: string}?
 
 local function unquote(text)
 	return text:match '^"(.*)"$' or text:match "^'(.*)'$" or text
@@ -195,14 +198,22 @@ local function merge(config, credentials)
 	return all
 end
 
+---Returns the variables that locate the shared files. The specs of a policy can change them within one process.
+---@return string
+local function location()
+	return ("%s\n%s\n%s"):format(getenv "HOME", getenv "AWS_CONFIG_FILE", (getenv "AWS_SHARED_CREDENTIALS_FILE"))
+end
+
 ---@return {profiles: table<string, table>, services: table<string, table>}|nil, string?, Code?
 function profiles.read()
+	last_read = nil
 	local config, why, code = sections_of(place("AWS_CONFIG_FILE", "config"))
 	if not config then return nil, why, code end
 	local credentials
 	credentials, why, code = sections_of(place("AWS_SHARED_CREDENTIALS_FILE", "credentials"))
 	if not credentials then return nil, why, code end
-	return merge(config, credentials)
+	last_read = { all = merge(config, credentials), at = task.now(), location = location() }
+	return last_read.all
 end
 
 -- Unlike the shared files, a file that the policy names must exist. It may have the section headers of either.
@@ -245,10 +256,12 @@ function profiles.name()
 	return "default"
 end
 
--- The profile that is meant, and all others.  One that was named must be there.
+---Picks the profile in use from the results of profiles.read. One that a variable names must exist.
+---@param all table?
+---@param why string?
+---@param code Code?
 ---@return table|nil profile, table|string|nil all, Code?
-function profiles.current()
-	local all, why, code = profiles.read()
+local function pick(all, why, code)
 	if not all then return nil, why, code end
 	local name, variable = profiles.name()
 	local profile = all.profiles[name]
@@ -259,6 +272,21 @@ function profiles.current()
 	end
 	if profile and profile[1] then return nil, profile[1], "parse" end
 	return profile or {}, all
+end
+
+---Reads the shared files, and returns the profile in use and all profiles.
+---@return table|nil profile, table|string|nil all, Code?
+function profiles.current()
+	return pick(profiles.read())
+end
+
+---Like profiles.current, but reuses a read of the last few seconds: each request looks up several settings.
+---@return table|nil profile, table|string|nil all, Code?
+function profiles.recent()
+	if last_read and task.now() - last_read.at < SETTINGS_MAX_AGE and last_read.location == location() then
+		return pick(last_read.all)
+	end
+	return profiles.current()
 end
 
 return profiles

@@ -42,7 +42,7 @@ end
 function settings.text(name)
 	local value = settings.variable(name)
 	if value then return one_line(value, name) end
-	local profile, why, code = profiles.current()
+	local profile, why, code = profiles.recent()
 	if not profile and name ~= "AWS_REGION" and code ~= "usage" then return nil end
 	if not profile then return nil, why, code end
 	value = profile[KEYS[name]]

@@ -4,6 +4,8 @@ local fake = require "spec.cloud.aws.fake"
 local log = require "core.log"
 local proc = require "core.proc"
 local scratch = require "spec.support.scratch"
+local task = require "core.task"
+local textfile = require "util.textfile"
 
 describe("cloud.aws.identity.profiles", function()
 	local here, profiles, settings, restore, env
@@ -127,6 +129,60 @@ describe("cloud.aws.identity.profiles", function()
 		assert.equal("p", (profiles.name()))
 		env.AWS_DEFAULT_PROFILE = "q"
 		assert.equal("q", (profiles.name()))
+	end)
+
+	describe("in a running process", function()
+		local real_now, real_read = task.now, textfile.read
+		local clock, reads
+		before_each(function()
+			clock, reads = 0, 0
+			task.now = function() return clock end
+			textfile.read = function(...)
+				reads = reads + 1
+				return real_read(...)
+			end
+		end)
+		after_each(function() task.now, textfile.read = real_now, real_read end)
+
+		it("reads each file once for the settings of several requests", function()
+			local endpoints = require "cloud.aws.api.endpoints"
+			for _ = 1, 3 do assert(endpoints.find("ec2", "eu-west-1")) end
+			assert.equal(2, reads)
+		end)
+
+		it("notices a changed setting after five seconds, however often it is used", function()
+			assert.is_nil(settings.text "AWS_REGION")
+			here:write(".aws/config", "[default]\nregion = eu-west-1\n")
+			clock = 4
+			assert.is_nil(settings.text "AWS_REGION")
+			clock = 5
+			assert.equal("eu-west-1", (settings.text "AWS_REGION"))
+		end)
+
+		it("reads another file at once if the environment names it", function()
+			assert.is_nil(settings.text "AWS_REGION")
+			here:write("other", "[default]\nregion = eu-west-1\n")
+			env.AWS_CONFIG_FILE = here:path "other"
+			assert.equal("eu-west-1", (settings.text "AWS_REGION"))
+		end)
+
+		it("notices replaced keys at once", function()
+			local chain = require "cloud.aws.identity.chain"
+			for _, fetch in ipairs { chain.profile, chain.selected } do
+				for _, id in ipairs { "OLD", "NEW" } do
+					settings.text "AWS_REGION"
+					here:write(".aws/credentials", "[default]\naws_secret_access_key = hush-hush\naws_access_key_id = " .. id)
+					assert.equal(id, fetch({}).access_key)
+				end
+			end
+		end)
+
+		it("does not remember a failed read", function()
+			here:write(".aws/config", "region = eu-west-1\n")
+			assert.equal("parse", select(3, settings.text "AWS_REGION"))
+			here:write(".aws/config", "[default]\nregion = eu-west-1\n")
+			assert.equal("eu-west-1", (settings.text "AWS_REGION"))
+		end)
 	end)
 
 	it("wants a profile to be there that somebody named", function()
