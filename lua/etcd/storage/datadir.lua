@@ -292,7 +292,7 @@ local function look(place, dir, last)
 	if not stat and code ~= "missing" then return "unknown", why end
 	local database = stat ~= nil
 	dir.locked = database and fs.locked(place.database) == true
-	dir.applied = applied(place)
+	dir.applied = not database and 0 or db.applied(place.database)
 	if names[1] then return look_at_log(place, dir, names, last) end
 	if is_log then
 		return "damaged", ("%s has .wal files, but none is named like a WAL segment (SEQUENCE-INDEX.wal)"):format(place.wal)

@@ -42,6 +42,7 @@ local state_of = private() -- `clock_offset`, `foreign`, `leaderless_since` and 
 
 local CLOCK_JUMP = 5 -- seconds between two looks by which the clock was set, and not slewed
 local HEAD_START = 0.25 -- seconds that the members get to say all that a restart needs, before the provider is asked
+local DISK_MAX_AGE = 0.1 -- seconds after which a joining node inspects its data directory again within a pass
 local ELECTIONS = 5 -- election timeouts that a cluster which has lost its leader gets to find another
 
 -- The roll call is not answered, and the provider not waited for, any more.  Connections end as well: libcurl's own
@@ -204,13 +205,24 @@ local function would_join(run, f)
 	return (state == "empty" or state == "hidden") and not f.me.running and not standby.is(run.policy)
 end
 
+---Returns whether the inspection at the start of this pass still serves for its decision. That holds only for an empty
+---node that is joining: existing data is compared with the probes, and a bootstrap cannot be undone.
+---@param run Run
+---@param data DataDir
+---@return boolean?
+local function disk_is_current(run, data)
+	return data.state == "empty" and state_of(run).saw_quorum and task.now() - data.read < DISK_MAX_AGE
+end
+
 -- (waits) What follows from all that was seen, in this look and before.
 local function put_together(run, f)
 	probes.doubt(run, f)
 	if f.data_dir.state == "member" then removal.verify(run, f) end
 	succession.observe(run, f)
-	f.data_dir = look.disk(run) -- the provider may have taken its time
-	locator.guard(run, f)
+	if not disk_is_current(run, f.data_dir) then
+		f.data_dir = look.disk(run)
+		locator.guard(run, f)
+	end
 	conclude_with_disk(run, f)
 	if locator.review(run, f) then conclude_with_disk(run, f) end
 	if run.thorough then comparison.revisions(run, f) end

@@ -8,6 +8,7 @@ require "util.task" -- with the real core.task
 
 describe("reconcile.observe.observe", function()
 	local did, clock, wall, disks, quick, list, seen, marker, warned, provider, left, likely, founded, by_id, version, guess
+	local inspections, probe_seconds
 
 	local function finished(...)
 		local results = table.pack(...)
@@ -28,7 +29,11 @@ describe("reconcile.observe.observe", function()
 		},
 		["etcd.storage.datadir"] = {
 			of = function() return {} end,
-			read = function() return table.remove(disks, 1) or { state = "empty", why = "", unused = false, locked = false } end,
+			read = function()
+				local data = table.remove(disks, 1) or { state = "empty", why = "", unused = false, locked = false }
+				inspections, data.read = inspections + 1, clock
+				return data
+			end,
 			unreadable = function(_, minor) return minor == 7 and 8 or nil end,
 			unfit = function(_, _, minor) return minor == 6 and "b is noted as removed" or nil end,
 		},
@@ -71,6 +76,7 @@ describe("reconcile.observe.observe", function()
 			targets = function(_, _, ask_myself) return ask_myself and "myself as well" or "the others" end,
 			ask = function(_, f, whom)
 				note("ask " .. whom)
+				clock = clock + probe_seconds
 				founded = f.founding ~= nil
 				for name, probe in pairs(seen) do f.probes[name] = probe end
 			end,
@@ -103,6 +109,7 @@ describe("reconcile.observe.observe", function()
 	before_each(function()
 		did, clock, wall, disks, quick, seen, marker, warned = {}, 100, 1e9, {}, false, {}, {}, {}
 		left, likely, founded, version, guess = 8, false, nil, "3.5.16", nil
+		inspections, probe_seconds = 0, 0
 		list, provider = build.inventory("a", "abc", nil, { same_since = 80 }), finished()
 		warn, log.warn = log.warn, function(text) warned[#warned + 1] = text end
 		run = begin()
@@ -131,6 +138,24 @@ describe("reconcile.observe.observe", function()
 		run = begin()
 		assert.is_false(look.look(run).promoter)
 	end)
+
+	for _, case in ipairs {
+		{ "once in a fast pass of a joining node", 1, quorum = true },
+		{ "again after slow probes", 2, quorum = true, seconds = 0.2 },
+		{ "again if it has data", 2, quorum = true, state = "member" },
+		{ "again if the node may bootstrap", 2 },
+	} do
+		it("inspects the data directory " .. case[1], function()
+			seen = { ["i-b"] = case.quorum and build.etcd("b", "quorum", build.members "bc") }
+			look.look(run)
+			assert.equal(2, inspections)
+			inspections, probe_seconds = 0, case.seconds or 0
+			local readings = { { state = case.state or "empty" }, { state = "damaged", why = "" } }
+			disks = { table.unpack(readings) }
+			assert.equal(readings[case[2]], look.look(run).data_dir)
+			assert.equal(case[2], inspections)
+		end)
+	end
 
 	it("waits for the provider for ten seconds at most where this machine is to act, and else as long as it may", function()
 		left = 30
