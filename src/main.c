@@ -18,6 +18,9 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#ifdef MIMALLOC
+#include <mimalloc.h>
+#endif
 
 #define FAILED 1
 #define REFUSED 111 /* the system refused something basic */
@@ -304,6 +307,9 @@ int main(int argc, char **argv)
 #ifdef __GLIBC__
 	/* With its adaptive threshold, glibc never releases the buffers of a backup. */
 	mallopt(M_MMAP_THRESHOLD, 1 << 18);
+#elif defined(MIMALLOC)
+	/* A delayed release waits for allocator activity, which an idle supervisor may not have. */
+	mi_option_set(mi_option_decommit_delay, 0);
 #endif
 	lua_State *L = open_standard() ? luaL_newstate() : NULL;
 	if (!L)

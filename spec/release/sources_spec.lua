@@ -161,6 +161,14 @@ describe("the static build", function()
 		assert_refuses "the mirror has no newer version"
 	end)
 
+	it("does not fall back to a version at or above a package's limit", function()
+		here:write("static/fetch", (assert(fs.read "tools/static/fetch"):gsub("%[mimalloc%]=%d+", "[demo-deb]=2")), "0755")
+		publish "2.0"
+		assert_refuses "the mirror has no newer version"
+		publish "1.1"
+		assert_builds "1.1"
+	end)
+
 	it("does not fall back from a pinned version with another checksum", function()
 		here:write("static/sources", (pins:gsub("%x+\n", ("0"):rep(64) .. "\n")))
 		assert_refuses "does not have the checksum 0000"

@@ -39,6 +39,11 @@ describe("the static binary", function()
 		end
 	end
 
+	it("links the release of mimalloc that sources.txt lists", function()
+		local version = assert(fs.read((STATIC:gsub("[^/]+$", "sources.txt")))):match "\nmimalloc ([%d.]+)"
+		assert.matches(('"mimalloc":"%s"'):format(version), release.run { STATIC, "version", "--json" }, 1, true)
+	end)
+
 	it("bootstraps a cluster and replaces two dead members", function()
 		assert_passes(listener.binary(), STATIC, "spec/integration/reconcile/evicting_spec.lua", "--filter=E1 two dead of five")
 	end)

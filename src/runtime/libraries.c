@@ -14,6 +14,9 @@
 #ifdef __GLIBC__
 #include <gnu/libc-version.h>
 #endif
+#ifdef MIMALLOC
+#include <mimalloc.h>
+#endif
 
 /* Prevents a copy relocation, which would fix the string's length at that of one release. */
 #pragma weak lua_ident
@@ -56,6 +59,11 @@ static int libraries_versions(lua_State *L)
 	put_string(L, "glibc", gnu_get_libc_version());
 #elif defined(MUSL_VERSION) /* from the static build: musl does not report its version */
 	put_string(L, "musl", MUSL_VERSION);
+#endif
+#ifdef MIMALLOC
+	int number = mi_version();
+	lua_pushfstring(L, "%d.%d.%d", number / 100, number / 10 % 10, number % 10);
+	lua_setfield(L, -2, "mimalloc");
 #endif
 	return 1;
 }
