@@ -1,12 +1,15 @@
--- compare.lua - the CPU time of two binaries, measured in alternating pairs on a real cluster with a static list.
+-- compare.lua - the CPU time of two binaries, measured in alternating pairs on a real cluster. Its nodes come from a
+-- list in a file, or from an Auto Scaling group in moto.
 --
 --	etcd-bootstrap lua tools/bench/compare.lua TURNS PAIRS BINARY OTHER
 --
 -- TURNS is the compiled turns.c. Prints a line for each case: its name, the median CPU time of each binary, and the
 -- median of the pairs' ratios.
 -- SPDX-License-Identifier: MIT
+local cloud = require "spec.integration.cloud"
 local json = require "core.json"
 local pki = require "spec.integration.pki"
+local secure = require "tools.bench.secure"
 local task = require "core.task"
 local world = require "spec.integration.world"
 
@@ -57,8 +60,7 @@ local function list_replacement(w, lost, new)
 	world.write(w:machine(new).list, json.encode { instances = instances })
 end
 
-local function measure(w, transport)
-	w.etcd.version = ("%q"):format(world.etcd_version()) -- or `etcd --version` is measured as well
+local function measure_list(w, transport)
 	if transport == "TLS" then use_tls(w) end
 	w:founded "a b c"
 	w:stop "c"
@@ -77,9 +79,41 @@ local function measure(w, transport)
 	end)
 end
 
-for _, transport in ipairs { "plain", "TLS" } do
+---@param w table  the test cluster
+local function measure_aws(w)
+	local aws = cloud.start()
+	local _ <close> = setmetatable({}, { __close = function() aws:stop() end })
+	aws:begin(w)
+	w.policy.decide = "steady { evict_after = 0, evict_gone_after = 0 }"
+	local ca, group = secure(w, aws), aws:group("etcd", { desired = 3 })
+	local function add_nodes(instances)
+		local names = aws:machines(instances, { group = "etcd" })
+		for name in names:gmatch "%S+" do w:machine(name).env.AWS_CA_BUNDLE = ca end
+		return names
+	end
+	local names, last = add_nodes(group), group[3]
+	w:boot_all(names)
+	w:settle(names)
+	w:stop(last.id)
+	task.sleep(6)
+	compare("restart, AWS", function() return run_node(w, last.id) end)
+	compare("replacement, AWS", function()
+		w:boot(last.id) -- a member that never started has no name to match with its terminated instance
+		w:converge(aws:machines { group[1], group[2], last })
+		w:kill(last.id)
+		w:kill("mock-" .. last.id)
+		last = assert(aws:terminate(last))
+		return run_node(w, add_nodes { last })
+	end)
+end
+
+local MEASURE = { plain = measure_list, TLS = measure_list, AWS = measure_aws }
+
+for case in (os.getenv "CASES" or "plain TLS AWS"):gmatch "%S+" do
 	local w = world.new()
-	local ok, why = pcall(measure, w, transport)
+	w.etcd.version = ("%q"):format(world.etcd_version()) -- or `etcd --version` is measured as well
+	local ok, why = pcall(MEASURE[case], w, case)
+	if not ok and w.runs[1] then io.stderr:write(w.runs[#w.runs]:log()) end
 	w:close()
 	assert(ok, why)
 end
