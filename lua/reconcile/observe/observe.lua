@@ -100,8 +100,8 @@ end
 local function remember(run, f)
 	local memory, record = state_of(run), run.state:journal()
 	follow_clock(memory, record)
-	if f.cluster then memory.foreign = f.partial_list and f.partial_list.foreign and f.cluster.id end
-	if #f.clusters == 1 and f.clusters[1].id == memory.foreign then -- also after it has lost quorum
+	if f.partial_list and f.partial_list.foreign then memory.foreign = f.cluster.id end
+	if #f.clusters == 1 and f.clusters[1].id == memory.foreign then -- also once its members have stopped
 		journal.forget_foreign(record, f.clusters[1])
 	else
 		journal.note_dead(record, f.cluster, f.inventory, task.time())

@@ -101,15 +101,18 @@ end)
 
 describe("a node whose list has one member of a neighbouring cluster", function()
 	world.it("joins only with that cluster's token, and can still bootstrap its own", function(w)
-		kept.founded(w, "a b")
+		local neighbour = kept.founded(w, "a b")
 		local other = { token = '"other"' }
 		w:list({ "d", "e", "b" }, "d")
 		assert.matches("^add", (command(w, "d", "plan")))
 		assert.matches("^add", (command(w, "d", "plan", { "--override", "foreign-cluster", etcd = other })))
 		assert.matches("etcd.token", problem(w, "d", "foreign-cluster", other).detail)
 		kept.keep(w, "d", nil, other):says "[foreign-cluster]"
+		assert.equal(2, #w:members("a").all)
+		w:kill "a"
+		w.machines.d.run:says "no quorum"
 		w:list({ "d" }, "d")
-		assert.not_equal(w:converge "a b", w:converge("d", 10))
+		assert.not_equal(neighbour, w:converge("d", 10))
 	end)
 end)
 
