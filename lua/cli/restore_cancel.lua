@@ -17,7 +17,7 @@ local origin = require "history.origin"
 local scope = require "restore.order.scope"
 local succession = require "reconcile.succession"
 local tables = require "util.tables"
-local takeover = require "supervisor.takeover"
+local takeover = require "operations.takeover"
 
 local STORE_TIMEOUT = 10 -- seconds
 

@@ -22,11 +22,11 @@ local observe = require "reconcile.observe.observe"
 local origin = require "history.origin"
 local ownership = require "restore.ownership"
 local points = require "history.points"
-local restore_source = require "cli.restore_source"
+local request = require "restore.request"
 local runs = require "reconcile.runs"
 local states = require "etcd.storage.state"
 local survivors = require "restore.recovery.survivors"
-local takeover = require "supervisor.takeover"
+local takeover = require "operations.takeover"
 local task = require "core.task"
 local terminal = require "util.terminal"
 
@@ -40,7 +40,7 @@ local function request_of(options)
 end
 
 local function wants_newest(options)
-	return options.backup == "latest" and not common.target(options)
+	return options.backup == "latest" and not request.target(options)
 end
 
 ---@return OrderScope?, string?, integer? status
@@ -137,7 +137,7 @@ end
 
 ---@return ManualRestore?, string?, integer? status
 local function stage(run, f, choice, options, highest)
-	local staged <close>, message, status = restore_source.stage(run, f, choice, options)
+	local staged <close>, message, status = request.stage(run, f, choice, options)
 	if not staged then return nil, message, status end
 	message = login_problem(run, staged.file)
 	if message then return nil, message, exit.REFUSED end
@@ -234,7 +234,7 @@ local function review(policy, options)
 	end
 	local found, message, refused = check(run, f, options)
 	if not found then return abort(options.yes and refused or exit.REFUSED, message) end
-	local choice, problem, status = restore_source.resolve(run, f, options)
+	local choice, problem, status = request.resolve(run, f, options)
 	if not choice then return abort(status, problem) end
 	local highest, name = reached(run, f, found)
 	report(found, choice, highest, name)

@@ -13,7 +13,7 @@ local log = require "core.log"
 local plan = require "sdk.plan"
 local replay = require "restore.replay"
 local restore = require "restore.restore"
-local restore_source = require "cli.restore_source"
+local request = require "restore.request"
 local states = require "etcd.storage.state"
 local stored_alarms = require "restore.stored_alarms"
 local task = require "core.task"
@@ -51,7 +51,7 @@ end
 
 ---@return StagedSnapshot?, string?, integer? status
 local function stage(run, f, options, dir)
-	local choice, message, status = restore_source.resolve(run, f, options)
+	local choice, message, status = request.resolve(run, f, options)
 	if not choice then return nil, message, status end
 	local staged
 	if choice.from then
@@ -97,7 +97,7 @@ local function conclude(counts, options, point)
 		log.warn(("%s has no keys that begin with %s. The prefix is literal: it has no wildcards, and a leading slash "
 			.. "counts. If the keys were already deleted then, choose an earlier point with `backup --changes` or `--list`")
 			:format(point, changes.printable(options.prefix)))
-	elseif counts.created == 0 and options.backup == "latest" and not common.target(options) then
+	elseif counts.created == 0 and options.backup == "latest" and not request.target(options) then
 		log.info "`latest` is the newest backed-up state, which may already include the delete; see `backup --changes`"
 	end
 	log.info(("%s: %s"):format(point, summary(counts, options)))

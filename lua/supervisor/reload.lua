@@ -6,7 +6,7 @@ local task = require "core.task"
 local clean = require "report.plan".clean
 local machine = require "supervisor.machine"
 local paths = require "util.paths"
-local takeover = require "supervisor.takeover"
+local takeover = require "operations.takeover"
 
 local reload = {}
 

@@ -4,7 +4,7 @@ local fs = require "core.fs"
 local log = require "core.log"
 local boot = require "reconcile.boot"
 local states = require "etcd.storage.state"
-local takeover = require "supervisor.takeover"
+local takeover = require "operations.takeover"
 
 ---@class StateDir
 ---@field store State  replaced when the directory is locked again

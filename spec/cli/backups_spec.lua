@@ -63,7 +63,7 @@ describe("restore", function()
 			},
 			["reconcile.marker"] = marker,
 			["etcd.storage.installer"] = installer,
-			["cli.restore_source"] = false,
+			["restore.request"] = false,
 			["restore.restore"] = builder,
 		})
 		local status

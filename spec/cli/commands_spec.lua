@@ -91,7 +91,7 @@ describe("commands", function()
 		end },
 		["cli.diagnose.report"] = { json = function() return "{}\n" end, text = function() return "found\n" end },
 	}
-	for _, name in ipairs { "reconcile.runs", "reconcile.boot", "cli.survey", "supervisor.takeover" } do fakes[name] = fresh(name, fakes) end
+	for _, name in ipairs { "reconcile.runs", "reconcile.boot", "cli.survey", "operations.takeover" } do fakes[name] = fresh(name, fakes) end
 	local runs = fakes["reconcile.runs"]
 	local observing = runs.observing
 	function runs.observing(...) -- every kind of run is made from this one

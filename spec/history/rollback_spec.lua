@@ -1,11 +1,10 @@
 -- SPDX-License-Identifier: MIT
 local archive_store = require "spec.support.archive_store"
 local catalog = require "history.catalog"
-local common = require "cli.backup_common"
 local etcdutl = require "restore.etcdutl"
 local points = require "history.points"
 local replay_etcd = require "restore.replay_etcd"
-local restore_source = require "cli.restore_source"
+local request = require "restore.request"
 local rollback = require "history.rollback"
 local scratch = require "spec.support.scratch"
 local selection = require "history.selection"
@@ -38,7 +37,7 @@ describe("`latest` after a restore whose cluster took no backup", function()
 	-- Returns "BASE" or "BASE to INDEX", or the refusal; and the log.
 	local function latest(held)
 		local run = { policy = { backup = { to = store } }, state = states.open(dir:path "state", { readonly = true }) }
-		local logged, backup, point = scratch.logged(common.select, run, store:history(), "latest", {}, held)
+		local logged, backup, point = scratch.logged(request.select, run, store:history(), "latest", {}, held)
 		if not backup then return point end
 		local target = point and " to " .. (point.target.index or "revision " .. point.target.revision)
 		return backup.revision .. (target or ""), table.concat(logged)
@@ -255,8 +254,8 @@ describe("`latest` after a restore whose cluster took no backup", function()
 			etcdutl.check = function() return true end
 			local run, f = { policy = { backup = { to = store } }, place = { path = dir:path "data" },
 				state = states.open(dir:path "state", { readonly = true }) }, { me = {}, data_dir = {} }
-			local choice = assert(restore_source.resolve(run, f, { backup = "latest" }))
-			local _, _, message = scratch.logged(restore_source.stage, run, f, choice, {})
+			local choice = assert(request.resolve(run, f, { backup = "latest" }))
+			local _, _, message = scratch.logged(request.stage, run, f, choice, {})
 			assert.matches(advice(("55, run `etcd-bootstrap restore %s --to-index 56"):format(first)), message, 1, true)
 		end)
 

@@ -1,6 +1,6 @@
 -- SPDX-License-Identifier: MIT
 local archive_store = require "spec.support.archive_store"
-local common = require "cli.backup_common"
+local request = require "restore.request"
 local scratch = require "spec.support.scratch"
 local selection = require "history.selection"
 local states = require "etcd.storage.state"
@@ -29,7 +29,7 @@ describe("in a fork", function()
 		finally(function() dir:remove() end)
 		local run = { policy = { backup = { to = store } }, state = states.open(dir:path "state", { readonly = true }) }
 		local function log_of(name)
-			return table.concat(scratch.logged(function() assert(common.select(run, store:history(), name, {})) end))
+			return table.concat(scratch.logged(function() assert(request.select(run, store:history(), name, {})) end))
 		end
 		assert.matches(("restore %s --to-index 150"):format(production), log_of(production), 1, true)
 		assert.equal("", log_of(practice))

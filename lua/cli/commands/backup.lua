@@ -21,6 +21,7 @@ local origin = require "history.origin"
 local replay_etcd = require "restore.replay_etcd"
 local restore_test = require "restore.restore_test"
 local runs = require "reconcile.runs"
+local request = require "restore.request"
 local selection = require "history.selection"
 local source = require "restore.source"
 local stall = require "backup.stall"
@@ -73,7 +74,7 @@ end
 local function verify(settings, wanted, state)
 	local found, from, sha256
 	local history, message = catalog.read(settings.to, { records = origin.records(state) })
-	if history then found, message = selection.find(settings.to, history, wanted, (common.node(state))) end
+	if history then found, message = selection.find(settings.to, history, wanted, (request.node(state))) end
 	if found then from, message = source.stored(settings, found) end
 	if from then sha256, message = source.read(from) end
 	if not from or not sha256 then return exit.failed(message) end
@@ -89,7 +90,7 @@ local function test_restore(policy, options, state)
 	local run <close> = runs.command(policy, options, { state = state })
 	local store, found, done = policy.backup.to, nil, nil
 	local history, message = catalog.read(store, { records = origin.records(state) })
-	if history then found, message = selection.find(store, history, options.verify, (common.node(state))) end
+	if history then found, message = selection.find(store, history, options.verify, (request.node(state))) end
 	if history and found then done, message = restore_test.run(run, history, found) end
 	if not found or not done then return exit.failed(message) end
 	io.stdout:write(found.name, ".db: ok: ", done, "\n")
@@ -100,7 +101,7 @@ local function list_changes(policy, options, state)
 	local settings, wanted = policy.backup, options.from or "latest"
 	local history, message = catalog.read(settings.to, { records = origin.records(state) })
 	if not history then return exit.failed(message) end
-	local found, refusal = selection.find(settings.to, history, wanted, common.node(state), { timeline = true })
+	local found, refusal = selection.find(settings.to, history, wanted, request.node(state), { timeline = true })
 	if not found then return exit.failed(refusal) end
 	local since = options.since and (options.since.time or task.time() - options.since.ago)
 	local filter = { prefix = options.prefix, since = since, own_prefix = policy.keep.prefix }
@@ -129,7 +130,7 @@ local function export_file(policy, options, state)
 	local run <close> = runs.command(policy, options, { state = state })
 	local found, point, revision
 	local history, message = catalog.read(policy.backup.to, { records = origin.records(state) })
-	if history then found, point = common.select(run, history, options.from or "latest", options) end
+	if history then found, point = request.select(run, history, options.from or "latest", options) end
 	local wanted = { path = options.export, allow_mismatch = options.allow_mismatch, etcd = options.etcd }
 	if found then revision, message = export.write(run, found, point, wanted) end
 	if not revision then
@@ -153,7 +154,7 @@ local function misuse(options)
 	if options.export == "-" then return "--export needs a file, and cannot write to standard output" end
 	if options.from and action ~= "changes" and action ~= "export" then return "--from needs --changes or --export" end
 	if options.test_restore and action ~= "verify" then return "--replay needs --verify" end
-	return (select(2, common.target(options)))
+	return (select(2, request.target(options)))
 end
 
 ---@param policy Policy

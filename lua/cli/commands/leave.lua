@@ -8,7 +8,7 @@ local plans = require "sdk.plan"
 local precondition = require "facts.precondition"
 local reconcile = require "reconcile.reconcile"
 local runs = require "reconcile.runs"
-local takeover = require "supervisor.takeover"
+local takeover = require "operations.takeover"
 
 local function log_departure(f)
 	local data = f.data_dir.state == "member" and (", but its data remains in " .. f.data_dir.path) or ""

@@ -20,7 +20,7 @@ local report = require "cli.recovery_report"
 local runs = require "reconcile.runs"
 local succession = require "reconcile.succession"
 local survey = require "restore.recovery.survey"
-local takeover = require "supervisor.takeover"
+local takeover = require "operations.takeover"
 
 local RUNNING = "etcd is running on this node; stop its service, then run this command again"
 

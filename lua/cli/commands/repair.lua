@@ -12,7 +12,7 @@ local ownership = require "restore.ownership"
 local repair = require "operations.repair"
 local runs = require "reconcile.runs"
 local states = require "etcd.storage.state"
-local takeover = require "supervisor.takeover"
+local takeover = require "operations.takeover"
 local tables = require "util.tables"
 local terminal = require "util.terminal"
 

@@ -4,7 +4,7 @@ local fs = require "core.fs"
 local log = require "core.log"
 local task = require "core.task"
 local exit = require "reconcile.exit"
-local takeover = require "supervisor.takeover"
+local takeover = require "operations.takeover"
 local terminal = require "util.terminal"
 
 local POLL_INTERVAL = 0.1 -- seconds

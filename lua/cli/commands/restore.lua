@@ -19,7 +19,7 @@ local preconditions = require "restore.preconditions"
 local restore_cancel = require "cli.restore_cancel"
 local restore_cluster = require "cli.restore_cluster"
 local restore_prefix = require "cli.restore_prefix"
-local restore_source = require "cli.restore_source"
+local request = require "restore.request"
 local selection = require "history.selection"
 local states = require "etcd.storage.state"
 local timelines = require "history.timelines"
@@ -53,9 +53,9 @@ local function misuse(policy, options)
 	if not policy.backup and options.backup == "latest" then return common.no_store(policy) end
 	if options.cancel or conflicting_option(options) then return conflicting_option(options) end
 	if not options.backup then return none_named(policy.backup and policy.backup.to) end
-	local target, conflict = common.target(options)
+	local target, conflict = request.target(options)
 	if conflict then return "restore: " .. conflict end
-	if target and restore_source.is_path(policy, options.backup) then
+	if target and request.is_path(policy, options.backup) then
 		return "restore: a snapshot file has no WAL archive; the --to-* options need `latest` or a backup's name"
 	end
 	if not options.owner then return nil end
@@ -99,7 +99,7 @@ end
 local function rebuild(run, f, choice, options)
 	local history = choice.history
 	local query <close> = not options.drill and name_takeover.begin(run) or nil
-	local staged <close>, message, status = restore_source.stage(run, f, choice, options)
+	local staged <close>, message, status = request.stage(run, f, choice, options)
 	if not staged then return abort(status, message) end
 	local plan, name = manual_restore.plan(run, f, history, staged, options), staged.source.name
 	local refusal = preconditions.new_cluster(f, assert(etcd.decimal(plan.record.cluster_id)))
@@ -133,7 +133,7 @@ return function(policy, options)
 	local abandon_old_directory = locator.waive(run, f)
 	problem = preconditions.node(f, options)
 	if problem then return abort(exit.REFUSED, problem) end
-	local choice, unresolved, status = restore_source.resolve(run, f, options)
+	local choice, unresolved, status = request.resolve(run, f, options)
 	if not choice then return abort(status, unresolved) end
 	common.show_progress(options)
 	status = rebuild(run, f, choice, options)

@@ -3,7 +3,7 @@
 local http = require "core.http"
 local json = require "core.json"
 local net = require "core.net"
-local takeover = require "supervisor.takeover"
+local takeover = require "operations.takeover"
 
 local supervisor = {}
 

@@ -9,7 +9,7 @@ local links = require "reconcile.observe.links"
 local maintenance = require "config.maintenance"
 local pending = require "launch.pending"
 local precondition = require "facts.precondition"
-local takeover = require "supervisor.takeover"
+local takeover = require "operations.takeover"
 
 ---@class RolloutJob : Job
 ---@field private tracker Tracker

@@ -1,4 +1,4 @@
--- suspended.lua - the state in which a command has taken the node over; see takeover.lua.
+-- suspended.lua - the state in which a command has taken the node over; see operations/takeover.lua.
 -- SPDX-License-Identifier: MIT
 local log = require "core.log"
 local task = require "core.task"
@@ -11,7 +11,7 @@ local restart = require "supervisor.states.restart"
 local runs = require "reconcile.runs"
 local stop = require "supervisor.states.stop"
 local tables = require "util.tables"
-local takeover = require "supervisor.takeover"
+local takeover = require "operations.takeover"
 
 local suspended = {}
 

@@ -3,7 +3,7 @@
 local fs = require "core.fs"
 local restart = require "cli.commands.restart"
 local scratch = require "spec.support.scratch"
-local takeover = require "supervisor.takeover"
+local takeover = require "operations.takeover"
 
 describe("the restart command", function()
 	it("gives up after --timeout and withdraws a request that is not accepted", function()

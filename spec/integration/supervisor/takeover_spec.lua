@@ -2,7 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
 local kept = require "spec.integration.kept"
-local takeover = require "supervisor.takeover"
+local takeover = require "operations.takeover"
 local world = require "spec.integration.world"
 
 local function leave(w, name, o)

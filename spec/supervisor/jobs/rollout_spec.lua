@@ -35,7 +35,7 @@ describe("the rollout job", function()
 				return pending.changes(node.running, node.wanted), node.wanted
 			end }, { __index = pending }),
 			["reconcile.observe.links"] = { dial = function() return node.unreachable or {}, node.tls_failure end },
-			["supervisor.takeover"] = { active = function() return true end,
+			["operations.takeover"] = { active = function() return true end,
 				reply = function(_, state) node.reply = state end },
 		}).new(services)
 	end)

@@ -2,20 +2,23 @@
 -- SPDX-License-Identifier: MIT
 local backups = require "history.backups"
 local catalog = require "history.catalog"
-local common = require "cli.backup_common"
 local decryption = require "restore.decryption"
 local etcd = require "core.etcd"
 local etcd_version = require "etcd.version"
 local exit = require "reconcile.exit"
 local fs = require "core.fs"
+local last = require "backup.last"
 local log = require "core.log"
+local moment = require "backup.archive.moment"
 local origin = require "history.origin"
+local points = require "history.points"
 local replay = require "restore.replay"
 local restore = require "restore.restore"
+local rollback = require "history.rollback"
 local selection = require "history.selection"
 local source = require "restore.source"
 
-local restore_source = {}
+local request = {}
 
 local STORE_TIMEOUT = 10 -- seconds, if a file is restored
 
@@ -30,10 +33,80 @@ local STORE_TIMEOUT = 10 -- seconds, if a file is restored
 ---@param policy Policy
 ---@param operand string
 ---@return boolean
-function restore_source.is_path(policy, operand)
+function request.is_path(policy, operand)
 	if operand == "latest" then return false end
 	if operand:find "/" or not policy.backup then return true end
 	return not backups.parse(operand) and fs.stat(operand) ~= nil
+end
+
+---Returns what the state directory knows, and an error if a file there has a newer format.
+---@param state State
+---@return NodeHistory, string?
+function request.node(state)
+	local clusters, known, message = {}, last.read(state)
+	for i, id in ipairs(state:journal().clusters) do clusters[i] = etcd.hex(id) end
+	return { clusters = clusters, last = known }, message
+end
+
+---Returns what the --to-* options ask for, if anything, or nil and a message if they contradict each other.
+---@param options cli.Options
+---@return PointTarget?, string?
+function request.target(options)
+	local target = { index = options.to_index, revision = options.to_revision, time = options.to_time }
+	local first = next(target)
+	if first and next(target, first) then return nil, "use only one of --to-index, --to-revision and --to-time" end
+	return first and target or nil
+end
+
+-- A node that still has the data of a rollback has lost nothing, so its operator is trying another point.
+---@return Stored?, any point_or_message, boolean? chosen
+local function latest_point(store, history, newest, held)
+	local recorded, message = rollback.find(store, history, newest)
+	local own = history.clusters[held]
+	if recorded ~= false and own and not own.backups[1] and rollback.is_manual(own.record) then
+		log.warn(("%s records a rollback, but this node still has restored data, so `latest` brings back what was discarded")
+			:format(store.what))
+	elseif recorded then
+		log.warn(("%s, so `latest` is that point. %s"):format(recorded.summary, recorded.undo))
+		return recorded.backup, recorded.point, true
+	elseif recorded == nil then
+		return nil, message
+	end
+	local point, refusal = points.latest(store, history, newest)
+	if point == nil then return nil, refusal end
+	return newest, point, false
+end
+
+---Resolves a name or `latest`. A name alone stands for the snapshot, and `latest` for the end of the WAL archive.
+---@param run Run
+---@param history History
+---@param wanted string
+---@param options cli.Options
+---@param held string?  the cluster of this node's data directory
+---@return Stored? backup, any point_or_message  a RestorePoint, or false for the backup as it is
+---@return boolean|Code|nil chosen_or_code  whether an operator chose it rather than the newest data
+function request.select(run, history, wanted, options, held)
+	local store, target, node, unreadable = run.policy.backup.to, request.target(options), request.node(run.state)
+	if unreadable and wanted == "latest" then return nil, unreadable end
+	local backup, message, code = selection.for_restore(store, history, wanted, node, { timeline = target })
+	if not backup then return nil, message, code end
+	if wanted == "latest" and not target then return latest_point(store, history, backup, held) end
+	local point = false ---@type RestorePoint|false|nil
+	if target then
+		point, message = points.find(store, history, backup, target)
+		if point and target.time then point, message = moment.resolve(store, point) end
+		if point and message then log.warn(message) end
+	else
+		local warning = points.omitted(history, backup)
+		if warning then log.warn(warning) end
+	end
+	if point == nil then return nil, message end
+	local parent = (history.clusters[backup.cluster_id].record or {}).parent
+	if target and target.index and wanted == "latest" and parent then
+		log.warn(("--to-index %d refers to the Raft log of cluster %s. For an index from before that cluster was "
+			.. "restored or recovered, name a backup of cluster %s"):format(target.index, backup.cluster_id, parent))
+	end
+	return backup, point, true
 end
 
 -- A file can be restored without the store, which is then only missed as a source of history.
@@ -51,11 +124,11 @@ end
 local function choose(run, f, history, options)
 	local choice, settings = { history = history }, run.policy.backup
 	local message, code
-	if restore_source.is_path(run.policy, options.backup) then
+	if request.is_path(run.policy, options.backup) then
 		choice.from, message, code = source.file(options.backup, settings)
 	else
 		local held = f.data_dir.cluster_id and etcd.hex(f.data_dir.cluster_id)
-		local backup, point, result = common.select(run, history, options.backup, options, held)
+		local backup, point, result = request.select(run, history, options.backup, options, held)
 		choice.backup, choice.point, choice.chosen = backup, backup and point or nil, result == true
 		if not backup then
 			message, code = point, result
@@ -72,8 +145,8 @@ end
 ---@param f Facts
 ---@param options cli.Options
 ---@return RestoreChoice?, string?, integer? status
-function restore_source.resolve(run, f, options)
-	local history, message = read_history(run, restore_source.is_path(run.policy, options.backup))
+function request.resolve(run, f, options)
+	local history, message = read_history(run, request.is_path(run.policy, options.backup))
 	if not history then return nil, message, exit.FAILED end
 	return choose(run, f, history, options)
 end
@@ -101,7 +174,7 @@ end
 ---@param choice RestoreChoice
 ---@param options cli.Options
 ---@return StagedSnapshot?, string?, integer? status
-function restore_source.stage(run, f, choice, options)
+function request.stage(run, f, choice, options)
 	local from, history = choice.from, choice.history
 	if not from then return replayed(run, f, choice, options) end
 	local staged, failure, cause = restore.stage(from, run.place.path, f.me.etcd_version)
@@ -118,7 +191,7 @@ function restore_source.stage(run, f, choice, options)
 	for _, backup in ipairs(history.backups) do backup.corrupt = backup.corrupt or backup.name == from.name end
 	local older, message, status = choose(run, f, history, options)
 	if not older then return nil, message, status end
-	return restore_source.stage(run, f, older, options)
+	return request.stage(run, f, older, options)
 end
 
-return restore_source
+return request
