@@ -1027,6 +1027,11 @@ function crypto.hex(s) end
 function crypto.base64(s) end
 ---@return string|nil, string?, Code?
 function crypto.unbase64(s) end
+--- Whether a password has this bcrypt hash. A cost above 15 is an error, because it would block for too long.
+---@param password string
+---@param hash string
+---@return boolean?, string?, Code?
+function crypto.bcrypt_matches(password, hash) end
 ---@param n integer bytes
 ---@return string
 function crypto.random(n) end

@@ -4,6 +4,21 @@ local crypto = require "core.crypto"
 local fs = require "core.fs"
 local listener = dofile "spec/core/listener.lua"
 
+describe("crypto.bcrypt_matches", function()
+	local HASH = "$2a$04$abcdefghijklmnopqrstuum174eFeoTj0DHmtuueFaS3Wde4P7wHG"
+
+	it("tells the right password from a wrong one", function()
+		assert.is_true(crypto.bcrypt_matches("pässword", HASH))
+		assert.is_false(crypto.bcrypt_matches("password", HASH))
+	end)
+
+	it("refuses another kind of hash, and a cost that would block for long", function()
+		for _, hash in ipairs { "", "$2", HASH:sub(2), "$2a$31" .. HASH:sub(7), "$2a$04$" .. ("!"):rep(53) } do
+			assert.equal("parse", select(3, crypto.bcrypt_matches("x", hash)), hash)
+		end
+	end)
+end)
+
 describe("digests", function()
 	local sha1 = {
 		[""] = "da39a3ee5e6b4b0d3255bfef95601890afd80709",

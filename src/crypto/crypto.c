@@ -9,6 +9,7 @@
 #include "crypto/crypto.h"
 #include "runtime/core.h"
 
+#include <crypt.h>
 #include <errno.h>
 #include <limits.h>
 #include <openssl/evp.h>
@@ -133,6 +134,21 @@ static int crypto_unbase64(lua_State *L)
 	return 1;
 }
 
+/* crypto.bcrypt_matches(password, hash) -> boolean | nil, message, code */
+static int crypto_bcrypt_matches(lua_State *L)
+{
+	const char *password = luaL_checkstring(L, 1), *hash = luaL_checkstring(L, 2);
+	/* "$2a$10$...": each step of the cost doubles the time, and 15 takes seconds. */
+	bool usable =
+	    strlen(hash) == 60 && !strncmp(hash, "$2", 2) && strncmp(hash + 4, "15", 2) <= 0;
+	const char *computed = usable ? crypt(password, hash) : NULL;
+
+	if (!computed || *computed == '*')
+		return fail(L, "parse", "not a bcrypt hash with a cost of at most 15");
+	lua_pushboolean(L, !strcmp(computed, hash));
+	return 1;
+}
+
 /* crypto.random(n) -> string */
 static int crypto_random(lua_State *L)
 {
@@ -227,6 +243,7 @@ int luaopen_core_crypto(lua_State *L)
 	};
 	static const luaL_Reg functions[] = {
 		{ "base64", crypto_base64 },
+		{ "bcrypt_matches", crypto_bcrypt_matches },
 		{ "certificate", crypto_certificate },
 		{ "digest", crypto_digest },
 		{ "hex", crypto_hex },
