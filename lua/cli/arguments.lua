@@ -15,6 +15,7 @@ local arguments = {}
 ---@field rejoin? boolean
 ---@field args table<string|integer, string>
 ---@field overrides table<string, boolean>
+---@field given {name: string, text: string?}[]  the options as they were typed, for advice
 ---@field allow_io? boolean  the policy's top level may write files, send requests and run programs
 ---@field signal? fun(name: string)  set by a command that handles signals itself
 ---@field observers? Observer[]
@@ -58,6 +59,7 @@ local function take_option(command, options, argv, i)
 		return nil, ("option %s takes no value; pass it without \"=\""):format(flag)
 	end
 	if value == nil then return nil, ("%s: %s"):format(flag, why) end
+	table.insert(options.given, { name = option.name, text = text })
 	if option.store then option.store(options, value) else options[option.name:gsub("%-", "_")] = value end
 	return i
 end
@@ -97,7 +99,7 @@ end
 ---@param argv string[]  starting with the command's name
 ---@return cli.Options?, string?
 function arguments.parse(command, argv)
-	local options, words = { path = {}, args = {}, overrides = {} }, {}
+	local options, words = { path = {}, args = {}, overrides = {}, given = {} }, {}
 	local i = 2
 	while argv[i] and argv[i] ~= "--" do
 		if argv[i]:find "^%-." then

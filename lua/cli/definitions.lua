@@ -168,7 +168,7 @@ definitions.commands = {
 			.. "option stops at an earlier point.",
 		policy = "load", moves_data = true,
 		options = "cluster prefix yes cancel to-time to-revision to-index allow-mismatch etcd token aside owner drill "
-			.. "min-revision timeout",
+			.. "min-revision timeout override",
 		operands = { { key = "backup", label = "NAME|latest|FILE", choices = list "latest" } },
 		example = "restore latest --cluster --to-time 2026-12-25T10:00:00Z",
 	},
@@ -283,6 +283,15 @@ definitions.options = {
 		store = values.into "overrides", anywhere = true,
 		help = "disable a safety rule; repeatable. This can lose data, so first read about the rule in "
 			.. "docs/reference/decision-rules.md" },
+	{ name = "override", command = "restore", value = "RULE", choices = list "cannot-join", explains_choices = true,
+		parse = function(name) -- no rule of the safety gate; those are accepted as by every command
+			if name == "cannot-join" then return name end
+			return values.rule(name)
+		end,
+		store = function(options, rule)
+			if rule == "cannot-join" then options.ignore_joins = true else options.overrides[rule.key] = true end
+		end,
+		help = "with `restore --cluster`, `cannot-join` goes ahead although a node could not join the new cluster" },
 	{ name = "json", anywhere = true, help = "print the report or list as one JSON object" },
 	{ name = "explain", help = "also print each check that led to the decision, and its result" },
 	{ name = "facts", help = "print the observed state of the nodes and the cluster as JSON, instead of the next action" },

@@ -1,6 +1,7 @@
 -- `restore --prefix`: copies missing keys from a backup into the running cluster. It does not lock the state directory
 -- or touch the data directory, so it works beside the supervisor.
 -- SPDX-License-Identifier: MIT
+local advice = require "restore.advice"
 local changes = require "backup.archive.changes"
 local clusters = require "facts.clusters"
 local common = require "cli.backup_common"
@@ -18,7 +19,6 @@ local states = require "etcd.storage.state"
 local stored_alarms = require "restore.stored_alarms"
 local task = require "core.task"
 local test_directory = require "restore.test_directory"
-local undo_delete = require "cli.undo_delete"
 
 local DEFAULT_TIMEOUT, PROGRESS_INTERVAL = 60, 5 -- seconds
 local INCOMPATIBLE = { "cluster", "cancel", "token", "aside", "owner", "drill", "min-revision" }
@@ -43,10 +43,9 @@ local function misuse(policy, options)
 end
 
 -- The advice in a refusal is written for a restore that replaces the node's data.
-local function adapt_advice(message, prefix)
+local function adapt_advice(message)
 	return (tostring(message):gsub("To restore it anyway, first move the state directory.*",
-		"To copy keys from it anyway, download it and pass the file"):gsub("(`etcd%-bootstrap restore [^`]+)`",
-		function(command) return ("%s --prefix %s`"):format(command, undo_delete.shell_word(prefix)) end))
+		"To copy keys from it anyway, download it and pass the file"))
 end
 
 ---@return StagedSnapshot?, string?, integer? status
@@ -60,7 +59,7 @@ local function stage(run, f, options, dir)
 		staged, message = replay.stage(run, choice.point,
 			{ dir = dir, allow_mismatch = options.allow_mismatch, etcd = options.etcd })
 	end
-	return staged, message, exit.FAILED
+	return staged, message and advice.complete(run.policy, options, message), exit.FAILED
 end
 
 ---@param counts KeyCounts
@@ -109,7 +108,7 @@ end
 ---@return integer status
 local function copy(run, f, options, dir)
 	local staged <close>, message, status = stage(run, f, options, dir)
-	if not staged then return abort(status, adapt_advice(message, options.prefix)) end
+	if not staged then return abort(status, adapt_advice(message)) end
 	if stored_alarms.corrupt(staged.file) then
 		log.warn "the snapshot contains a CORRUPT alarm: when it was saved, the members' data differed. Check the keys"
 	end

@@ -4,12 +4,19 @@ local policy_command = require "config.command"
 local quote = require "util.template.quote"
 local secrets = require "util.secrets"
 
+-- A byte that a terminal or the log would alter is left to printf.
+local function shell_word(text)
+	if text:find "^[%w_@%%+=:,./-]+$" then return text end
+	if utf8.len(text) and not text:find "%c" then return quote.sh(text) end
+	return ([["$(printf '%s')"]]):format(text:gsub("[^%w_./]", function(byte) return ("\\%03o"):format(byte:byte()) end))
+end
+
 ---@param policy Policy
 ---@param command string
 ---@param ... string  operands and options
 ---@return string
 return function(policy, command, ...)
 	local argv = secrets.words(policy_command(policy, "etcd-bootstrap", command, ...))
-	for i, word in ipairs(argv) do argv[i] = word:match "^[%w_@%%+=:,./-]+$" or quote.sh(word) end
+	for i, word in ipairs(argv) do argv[i] = shell_word(word) end
 	return table.concat(argv, " ")
 end

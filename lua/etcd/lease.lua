@@ -54,13 +54,22 @@ function lease.derived_id(text)
 	return tostring(string.unpack(">i8", crypto.sha256(text)) & math.maxinteger)
 end
 
+---Returns the TTL with which a lease was granted, or 0 if etcd does not have it. (waits)
+---@param via Via
+---@param id string
+---@return integer?, string?
+function lease.granted(via, id)
+	local response, message = gateway.call(via, "/lease/timetolive", { ID = id }, { repeatable = true })
+	return response and (math.tointeger(tonumber(response.grantedTTL)) or 0), message
+end
+
 ---Returns whether etcd has a lease. (waits)
 ---@param via Via
 ---@param id string
 ---@return boolean?, string?
 function lease.exists(via, id)
-	local response, message = gateway.call(via, "/lease/timetolive", { ID = id }, { repeatable = true })
-	return response and (tonumber(response.grantedTTL) or 0) > 0, message
+	local seconds, message = lease.granted(via, id)
+	return seconds and seconds > 0, message
 end
 
 ---Returns whether this node holds the key, judging by the local clock.

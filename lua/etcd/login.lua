@@ -58,7 +58,10 @@ function login.review(l, answers)
 	if not works then l.token = nil end
 end
 
-local function password(l)
+---Reads the password file.
+---@param l table
+---@return string?, string?, Code?
+function login.password(l)
 	local text, why, code = textfile.read(l.file, PASSWORD_MOST)
 	if not text then return nil, "etcd.password_file: " .. why, code end
 	text = text:gsub("[\r\n]+$", "")
@@ -142,7 +145,7 @@ function login.renew(l, endpoints, api)
 	if not l.user then
 		return nil, "etcd requires a login; set etcd.user and etcd.password_file in the policy", "auth"
 	end
-	local secret, why, code = password(l)
+	local secret, why, code = login.password(l)
 	if not secret then return nil, why, code end
 	if secret == l.refused and task.now() < l.again then return nil, l.why, "auth" end
 	warn_of_clear_text(l)

@@ -39,6 +39,7 @@ local orders = {}
 ---@class OrderResponse : Orders  What a node serves on its peer port while its etcd is stopped.
 ---@field issuing boolean?  the command that issued the order is serving it
 ---@field stopped StoppedMember?  the node has recorded the order, and has data of that cluster
+---@field obstacle integer?  why it could not join the successor; see join_check.lua
 ---@field empty boolean?  it has answered the roll call instead
 
 ---@class OrderNode  A member of the old cluster, or a listed instance.
@@ -50,6 +51,7 @@ local orders = {}
 ---@field mine boolean?
 ---@field state "running"|"stopped"|"empty"|"dead"|"unreachable"
 ---@field response OrderResponse?
+---@field obstacle integer?  that it has reported
 
 local KEPT = 32 -- cancelled orders, and replaced clusters
 local HIGHEST = 1 << 52
@@ -76,6 +78,7 @@ function orders.parse(document)
 		if not metadata.id(id) and #cancelled < KEPT then cancelled[#cancelled + 1] = id end
 	end
 	return { order = format.fields(document.order, ORDER), cancelled = cancelled,
+		obstacle = math.type(document.obstacle) == "integer" and document.obstacle or nil,
 		issuing = document.issuing == true or nil, stopped = format.fields(document.stopped, STOPPED) }
 end
 
@@ -132,6 +135,13 @@ end
 ---@return boolean
 function orders.within(position, limit)
 	return position.term < limit.term or position.term == limit.term and position.index <= limit.index
+end
+
+---Returns whether an order was issued while the old cluster had quorum.
+---@param order Order
+---@return boolean
+function orders.had_quorum(order)
+	return order.committed or (order.limits[order.cluster_id] or {}).index == HIGHEST
 end
 
 ---Returns whether a node has stopped for an order.

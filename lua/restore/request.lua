@@ -1,7 +1,9 @@
 -- Resolves the operand and the --to-* options of `restore`, and stages that snapshot.
 -- SPDX-License-Identifier: MIT
+local advice = require "restore.advice"
 local backups = require "history.backups"
 local catalog = require "history.catalog"
+local database = require "etcd.storage.database"
 local decryption = require "restore.decryption"
 local etcd = require "core.etcd"
 local etcd_version = require "etcd.version"
@@ -60,14 +62,16 @@ end
 
 -- A node that still has the data of a rollback has lost nothing, so its operator is trying another point.
 ---@return Stored?, any point_or_message, boolean? chosen
-local function latest_point(store, history, newest, held)
+local function latest_point(run, history, newest, options, held)
+	local store = run.policy.backup.to
 	local recorded, message = rollback.find(store, history, newest)
 	local own = history.clusters[held]
 	if recorded ~= false and own and not own.backups[1] and rollback.is_manual(own.record) then
 		log.warn(("%s records a rollback, but this node still has restored data, so `latest` brings back what was discarded")
 			:format(store.what))
 	elseif recorded then
-		log.warn(("%s, so `latest` is that point. %s"):format(recorded.summary, recorded.undo))
+		log.warn(("%s, so `latest` is that point. %s"):format(recorded.summary,
+			advice.complete(run.policy, options, recorded.undo)))
 		return recorded.backup, recorded.point, true
 	elseif recorded == nil then
 		return nil, message
@@ -90,15 +94,15 @@ function request.select(run, history, wanted, options, held)
 	if unreadable and wanted == "latest" then return nil, unreadable end
 	local backup, message, code = selection.for_restore(store, history, wanted, node, { timeline = target })
 	if not backup then return nil, message, code end
-	if wanted == "latest" and not target then return latest_point(store, history, backup, held) end
+	if wanted == "latest" and not target then return latest_point(run, history, backup, options, held) end
 	local point = false ---@type RestorePoint|false|nil
 	if target then
 		point, message = points.find(store, history, backup, target)
 		if point and target.time then point, message = moment.resolve(store, point) end
-		if point and message then log.warn(message) end
+		if point and message then log.warn(advice.complete(run.policy, options, message)) end
 	else
 		local warning = points.omitted(history, backup)
-		if warning then log.warn(warning) end
+		if warning then log.warn(advice.complete(run.policy, options, warning)) end
 	end
 	if point == nil then return nil, message end
 	local parent = (history.clusters[backup.cluster_id].record or {}).parent
@@ -137,7 +141,7 @@ local function choose(run, f, history, options)
 		end
 	end
 	if choice.from or choice.point then return choice end
-	return nil, message, code == "conflict" and exit.REFUSED or exit.FAILED
+	return nil, advice.complete(run.policy, options, message), code == "conflict" and exit.REFUSED or exit.FAILED
 end
 
 ---(waits) Returns what the command line asks for, without downloading it.
@@ -151,47 +155,64 @@ function request.resolve(run, f, options)
 	return choose(run, f, history, options)
 end
 
----@return StagedSnapshot?, string?, integer? status
-local function replayed(run, f, choice, options)
-	local own, needed = f.me.etcd_version, choice.point.bases[1].meta.archive.version
+---Returns the revision that is restored. For a file or an index, that is known only once it is staged.
+---@param choice RestoreChoice
+---@param staged StagedSnapshot?
+---@return integer?
+function request.revision(choice, staged)
+	if staged and staged.point then return staged.point.revision end
+	if choice.point then return (choice.point.tip or choice.point.target).revision end
+	return staged and database.revision(staged.file) or choice.backup and choice.backup.revision
+end
+
+---@return StagedSnapshot?, string?
+local function replayed(job, dir)
+	local choice, options = job.choice, job.options
+	local own, needed = job.facts.me.etcd_version, choice.point.bases[1].meta.archive.version
 	if options.etcd and own and not etcd_version.at_least(own, needed) then
-		return nil, ("the WAL archive is from etcd %s; upgrade this node from etcd %s"):format(needed, own), exit.FAILED
+		return nil, ("the WAL archive is from etcd %s; upgrade this node from etcd %s"):format(needed, own)
 	end
-	local staged, message, damaged = replay.stage(run, choice.point,
-		{ dir = run.place.path, allow_mismatch = options.allow_mismatch, etcd = options.etcd })
+	local staged, message, damaged = replay.stage(job.run, choice.point,
+		{ dir = dir, allow_mismatch = options.allow_mismatch, etcd = options.etcd })
 	if damaged and choice.point.tip then
 		message = selection.damaged(choice.history, choice.point.bases[1].name, message)
 	end
 	if staged then staged, message = restore.disarm(staged) end
-	if staged then staged.chosen = choice.chosen end
-	return staged, message, exit.FAILED
+	return staged, message
 end
 
----(waits) Downloads the choice into the data directory. The metadata of earlier releases does not show a CORRUPT alarm,
----so `latest` may have to try several backups.
----@param run Run
----@param f Facts
----@param choice RestoreChoice
----@param options cli.Options
----@return StagedSnapshot?, string?, integer? status
-function request.stage(run, f, choice, options)
-	local from, history = choice.from, choice.history
-	if not from then return replayed(run, f, choice, options) end
-	local staged, failure, cause = restore.stage(from, run.place.path, f.me.etcd_version)
-	if staged then staged.chosen = choice.chosen end
-	if cause == "parse" and from.metadata then failure = selection.damaged(history, from.name, failure) end
-	if cause == "decrypt" and from.metadata then
-		failure = decryption.explain(run.policy.backup, history, from.name, failure)
+---@return StagedSnapshot?, string?
+local function downloaded(job, dir)
+	local from, history = job.choice.from, job.choice.history
+	local staged, message, code = restore.stage(from, dir)
+	if code == "parse" and from.metadata then message = selection.damaged(history, from.name, message) end
+	if code == "decrypt" and from.metadata then
+		message = decryption.explain(job.run.policy.backup, history, from.name, message)
 	end
-	if not staged or not staged.corrupt or not from.metadata then return staged, failure, exit.FAILED end
-	if not options.drill then catalog.mark_corrupt(run.policy.backup.to, from.name) end
+	return staged, message
+end
+
+---(waits) Downloads `job.choice` into a directory. The metadata of earlier releases does not show a CORRUPT alarm, so
+---`latest` may have to choose again.
+---@param job Restore
+---@param dir string
+---@return StagedSnapshot?, string?, integer? status
+function request.stage(job, dir)
+	local run, choice, options = job.run, assert(job.choice), assert(job.options)
+	local from, staged, failure = choice.from, (choice.from and downloaded or replayed)(job, dir)
+	if not staged then return nil, advice.complete(run.policy, options, failure), exit.FAILED end
+	staged.chosen = choice.chosen
+	if not staged.corrupt or not from or not from.metadata then return staged end
+	local dry_run = options.cluster and not options.yes
+	if not options.drill and not dry_run then catalog.mark_corrupt(run.policy.backup.to, from.name) end
 	if options.backup ~= "latest" then return staged end
 	fs.remove(staged.file)
 	log.warn(("skipping backup %s, because it contains a CORRUPT alarm"):format(from.name))
-	for _, backup in ipairs(history.backups) do backup.corrupt = backup.corrupt or backup.name == from.name end
-	local older, message, status = choose(run, f, history, options)
-	if not older then return nil, message, status end
-	return request.stage(run, f, older, options)
+	for _, backup in ipairs(choice.history.backups) do backup.corrupt = backup.corrupt or backup.name == from.name end
+	local message, status
+	job.choice, message, status = choose(run, job.facts, choice.history, options)
+	if not job.choice then return nil, message, status end
+	return request.stage(job, dir)
 end
 
 return request

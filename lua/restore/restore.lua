@@ -2,7 +2,6 @@
 -- and token form one new cluster. The caller decides whether a restore is safe, and installs the data.
 -- SPDX-License-Identifier: MIT
 local commands = require "restore.restore_commands"
-local database = require "etcd.storage.database"
 local etcdutl = require "restore.etcdutl"
 local fs = require "core.fs"
 local log = require "core.log"
@@ -28,9 +27,12 @@ local TIMEOUT = 3600 -- seconds for etcdutl
 
 local Staged = { __close = function(self) fs.remove(self.file) end }
 
--- From 3.6 on, etcd does not start on data of a newer minor version.
+---(waits) Checks that etcd and etcdutl can read a snapshot. From 3.6 on, etcd does not start on data of a newer minor
+---version.
+---@param version string?  of the etcd that wrote it
+---@param installed string?  of this node's etcd
 ---@return true?, string?, Code?
-local function check_versions(version, installed)
+function restore.check_versions(version, installed)
 	local have, need = minor(installed), minor(version)
 	if have and need and have >= 6 and have < need then
 		return nil, ("the backup is from etcd %s, which this node's etcd %s cannot read; install etcd 3.%d. If "
@@ -72,20 +74,14 @@ function restore.disarm(staged)
 	return disarmed ~= nil and staged or nil, message, code
 end
 
----(waits) Downloads a snapshot that this node can restore, and removes its alarms.
+---(waits) Downloads a snapshot, and removes its alarms.
 ---@param from SnapshotSource
 ---@param data_dir string
----@param etcd_version string?  of this node's etcd
 ---@return StagedSnapshot?, string?, Code? code  "parse" if the snapshot is damaged
-function restore.stage(from, data_dir, etcd_version)
-	local ok, message, code = check_versions(from.metadata and from.metadata.version, etcd_version)
-	local staged
-	if ok then staged, message, code = restore.download(from, data_dir) end
+function restore.stage(from, data_dir)
+	local staged, message, code = restore.download(from, data_dir)
 	if not staged then return nil, message, code end
-	if not from.metadata then ok, message, code = check_versions(database.cluster_version(staged.file), etcd_version) end
-	if ok then return restore.disarm(staged) end
-	fs.remove(staged.file)
-	return nil, message, code
+	return restore.disarm(staged)
 end
 
 ---@class RestoreTarget

@@ -158,7 +158,8 @@ local function inspect(test, version)
 	end
 	local ok, staged
 	ok, message = test_directory.check_space(test.dir, math.max(from.size, live and live.size or 0))
-	if ok then staged, message = restore.stage(from, test.dir, version) end
+	if ok then ok, message = restore.check_versions(from.metadata.version, version) end
+	if ok then staged, message = restore.stage(from, test.dir) end
 	if not staged then return nil, message end
 	if staged.corrupt then return nil, "it contains a CORRUPT alarm" end
 	local size = assert(fs.stat(staged.file)).size

@@ -63,7 +63,7 @@ describe("restore", function()
 			},
 			["reconcile.marker"] = marker,
 			["etcd.storage.installer"] = installer,
-			["restore.request"] = false,
+			["restore.request"] = false, ["restore.checks"] = false,
 			["restore.restore"] = builder,
 		})
 		local status

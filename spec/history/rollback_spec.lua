@@ -255,7 +255,8 @@ describe("`latest` after a restore whose cluster took no backup", function()
 			local run, f = { policy = { backup = { to = store } }, place = { path = dir:path "data" },
 				state = states.open(dir:path "state", { readonly = true }) }, { me = {}, data_dir = {} }
 			local choice = assert(request.resolve(run, f, { backup = "latest" }))
-			local _, _, message = scratch.logged(request.stage, run, f, choice, {})
+			local _, _, message = scratch.logged(request.stage, { run = run, facts = f, choice = choice, options = {} },
+				run.place.path)
 			assert.matches(advice(("55, run `etcd-bootstrap restore %s --to-index 56"):format(first)), message, 1, true)
 		end)
 

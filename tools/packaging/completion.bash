@@ -7,12 +7,14 @@ _etcd_bootstrap() {
 	[ "$previous" != = ] || previous=${COMP_WORDS[COMP_CWORD - 2]}
 	[ "$current" != = ] || current=
 	case "$verb,$previous,$current" in
+	restore,--override,*) offers='--cluster --prefix --yes --cancel --to-time --to-revision --to-index --allow-mismatch --etcd --token --aside --owner --drill --min-revision --timeout --override --set --path --log-level --log-format --help' kind='' ;;
 	backup,--replay,*) offers='--list --verify --replay --changes --prefix --since --export --from --to-time --to-revision --to-index --allow-mismatch --etcd --json --timeout --set --path --log-level --log-format --help' kind='' ;;
-	restore,--prefix,*) offers='--cluster --prefix --yes --cancel --to-time --to-revision --to-index --allow-mismatch --etcd --token --aside --owner --drill --min-revision --timeout --set --path --log-level --log-format --help' kind='' ;;
-	restore,--yes,*) offers='--cluster --prefix --yes --cancel --to-time --to-revision --to-index --allow-mismatch --etcd --token --aside --owner --drill --min-revision --timeout --set --path --log-level --log-format --help' kind='' ;;
+	restore,--prefix,*) offers='--cluster --prefix --yes --cancel --to-time --to-revision --to-index --allow-mismatch --etcd --token --aside --owner --drill --min-revision --timeout --override --set --path --log-level --log-format --help' kind='' ;;
+	restore,--yes,*) offers='--cluster --prefix --yes --cancel --to-time --to-revision --to-index --allow-mismatch --etcd --token --aside --owner --drill --min-revision --timeout --override --set --path --log-level --log-format --help' kind='' ;;
 	*,--timeout,*) offers='' kind='' ;;
 	*,--output,*) offers='' kind='file' ;;
 	*,--override,*) offers='paused version one-at-a-time foreign-cluster incomplete-list desired-size leaving roll-call claim survivors marker superseded previous-cluster not-proven-dead quorum-after pending resize one-repair repair-needed' kind='' ;;
+	*,--override,*) offers='cannot-join' kind='' ;;
 	*,--record,*) offers='' kind='directory' ;;
 	*,--replay,*) offers='' kind='directory' ;;
 	*,--trace,*) offers='' kind='file' ;;
@@ -56,7 +58,7 @@ _etcd_bootstrap() {
 	restart,*,-*) offers='--timeout --set --path --log-level --log-format --help' kind='' ;;
 	reload,*,-*) offers='--timeout --help' kind='' ;;
 	backup,*,-*) offers='--list --verify --replay --changes --prefix --since --export --from --to-time --to-revision --to-index --allow-mismatch --etcd --json --timeout --set --path --log-level --log-format --help' kind='' ;;
-	restore,*,-*) offers='--cluster --prefix --yes --cancel --to-time --to-revision --to-index --allow-mismatch --etcd --token --aside --owner --drill --min-revision --timeout --set --path --log-level --log-format --help' kind='' ;;
+	restore,*,-*) offers='--cluster --prefix --yes --cancel --to-time --to-revision --to-index --allow-mismatch --etcd --token --aside --owner --drill --min-revision --timeout --override --set --path --log-level --log-format --help' kind='' ;;
 	restore,*) offers='latest' kind='file' ;;
 	recover,*,-*) offers='--cluster --yes --rejoin --timeout --override --set --path --log-level --log-format --help' kind='' ;;
 	repair,*,-*) offers='--yes --timeout --override --set --path --log-level --log-format --help' kind='' ;;

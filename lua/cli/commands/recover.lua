@@ -1,14 +1,14 @@
 -- The `recover` command: creates a new cluster from a survivor of quorum loss, or rejoins that cluster.
 -- SPDX-License-Identifier: MIT
+local checks = require "restore.checks"
+local cluster_report = require "cli.cluster_report"
 local clusters = require "facts.clusters"
-local cluster_command = require "cli.cluster_command"
 local command_line = require "config.command_line"
 local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
 local exit = require "reconcile.exit"
 local gate = require "core.gate"
 local installer = require "etcd.storage.installer"
-local issuer = require "restore.order.issuer"
 local log = require "core.log"
 local name_takeover = require "reconcile.name_takeover"
 local observe = require "reconcile.observe.observe"
@@ -16,8 +16,10 @@ local origin = require "history.origin"
 local ownership = require "restore.ownership"
 local plan = require "sdk.plan"
 local rebuild = require "restore.recovery.rebuild"
+local replacement = require "restore.order.replacement"
 local report = require "cli.recovery_report"
 local runs = require "reconcile.runs"
+local scope = require "restore.order.scope"
 local succession = require "reconcile.succession"
 local survey = require "restore.recovery.survey"
 local takeover = require "operations.takeover"
@@ -35,10 +37,10 @@ local function authorize(run, f, action)
 	abort(exit.REFUSED, ("%s%s [%s]"):format(message, rejoin and "; " .. plan.replaced(f).advice or "", rule))
 end
 
----@return OrderScope?, string?, integer? status
-local function check_nodes(run, f)
-	return cluster_command.check(run, f, ("make sure that they stay down, and run `%s`")
-		:format(command_line(run.policy, "recover", "--yes")))
+---@return Restore, string? refusal, integer? status
+local function check_nodes(run, f, options)
+	local job = { form = "recovery", run = run, facts = f, options = options, scope = scope.of(run, f) }
+	return job, checks.refusal(job, "observed")
 end
 
 -- Prints the findings and checks everything that can be checked while etcd runs.
@@ -60,9 +62,9 @@ local function review(run, f, options)
 	if not authorize(run, f, options.rejoin and "rejoin" or "recover") then return exit.REFUSED end
 	if options.rejoin then return nil end
 	if options.cluster then
-		local found, refusal, status = check_nodes(run, f)
-		if not found then return abort(options.yes and status or exit.REFUSED, refusal) end
-		io.stdout:write(cluster_command.nodes(found)):flush()
+		local job, refusal, status = check_nodes(run, f, options)
+		if refusal then return abort(status, refusal) end
+		cluster_report.nodes(assert(job.scope))
 	end
 	local binary, message = rebuild.tools(run)
 	return not binary and abort(options.yes and exit.FAILED or exit.REFUSED, message) or nil, binary
@@ -78,25 +80,6 @@ local function preview(policy, options)
 		and "recover was a dry run and nothing was changed; to proceed, stop etcd on this node and run this again with --yes"
 		or "recover was a dry run and nothing was changed; to proceed, run this again with --yes")
 	return exit.REFUSED
-end
-
--- Stops the other survivors. Only then is it certain how far each has come.
----@return true?, string?, OrderFailure?
-local function stop_cluster(node, run, f, record, server)
-	local found, refusal = check_nodes(run, f)
-	if not found then return nil, refusal, "refused" end
-	local order = issuer.new(run, f, found, "recover", record.cluster_id)
-	local stopped, message, failure = cluster_command.stop_cluster(run.policy, node, order, "recover", server)
-	if not stopped then return nil, message, failure end
-	local own = f.recovery.progress
-	for name, member in pairs(not run.overrides.survivors and stopped or {}) do
-		if member.committed > (member.term <= (own.term or 0) and own.last or own.committed) then
-			return order:cancel(("node %s is further ahead (commit index %d); run `%s` on that node to lose fewer writes")
-				:format(name, member.committed, command_line(run.policy, "recover", "--cluster", "--yes")), "refused")
-		end
-	end
-	cluster_command.cover(record, order.order, stopped)
-	return order:complete(stopped)
 end
 
 -- The gate is asked again after each slow step, because other members may have come back.
@@ -120,16 +103,14 @@ local function recover(node, run, first, binary, options)
 	f.recovery.ceiling, f.recovery.alive = staged.revision, alive
 	permit = authorize(run, f, "recover")
 	if not permit then return exit.REFUSED end
-	local failure
+	local status
 	local id, install_error = rebuild.install(run, f, permit, staged, query, options.cluster and function(record)
-		local ok, problem
-		ok, problem, failure = stop_cluster(node, run, f, record, announcement)
+		local job, ok, problem
+		job, problem, status = check_nodes(run, f, options)
+		if not problem then ok, problem, status = replacement.stop_cluster(job, node, record, announcement) end
 		return ok, problem
 	end or nil)
-	if not id then
-		local text, status = cluster_command.failure(run.policy, install_error, failure)
-		return abort(status, text)
-	end
+	if not id then return abort(status or exit.FAILED, install_error) end
 	if options.cluster then return exit.OK, id end
 	io.stdout:write(("\nRecovered revision %d as cluster %s. Nodes without data join by themselves.\n"
 		.. "On every other node that has old data, run:\n  %s\n"):format(staged.revision, etcd.hex(id),
@@ -173,7 +154,7 @@ local function act(policy, options)
 end
 
 local function await_quorum(policy, options, id)
-	local ok, timeout = cluster_command.poll(policy, options, function(f) return f.cluster and f.cluster.id == id end)
+	local ok, timeout = replacement.poll(policy, options, function(f) return f.cluster and f.cluster.id == id end)
 	if ok then
 		log.info(("cluster %s has quorum"):format(etcd.hex(id)))
 		return exit.OK
@@ -186,7 +167,8 @@ end
 -- Returns the cluster that an interrupted `recover --cluster` has started.
 local function started(policy, options)
 	local run <close> = runs.command(policy, options)
-	return cluster_command.started(run, observe.look(run), "recover")
+	local f = observe.look(run)
+	return replacement.started(run, f, options) and f.data_dir.cluster_id
 end
 
 ---@param policy Policy
@@ -197,5 +179,8 @@ return function(policy, options)
 	if not options.yes then return preview(policy, options) end
 	local status, starting = exit.OK, options.cluster and started(policy, options) or nil ---@type integer, Id?
 	if not starting then status, starting = act(policy, options) end
-	return starting and (options.cluster and cluster_command.await or await_quorum)(policy, options, starting) or status
+	if not starting then return status end
+	status = (options.cluster and replacement.await or await_quorum)(policy, options, starting)
+	if options.cluster and status == exit.OK then cluster_report.running(starting) end
+	return status
 end

@@ -2,6 +2,10 @@
 -- or a snapshot file, and never starts etcd.
 -- SPDX-License-Identifier: MIT
 local backups = require "history.backups"
+local cancellation = require "restore.order.cancellation"
+local checks = require "restore.checks"
+local cluster_report = require "cli.cluster_report"
+local cluster_restore = require "restore.order.cluster_restore"
 local common = require "cli.backup_common"
 local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
@@ -15,11 +19,9 @@ local name_takeover = require "reconcile.name_takeover"
 local origin = require "history.origin"
 local ownership = require "restore.ownership"
 local points = require "history.points"
-local preconditions = require "restore.preconditions"
-local restore_cancel = require "cli.restore_cancel"
-local restore_cluster = require "cli.restore_cluster"
-local restore_prefix = require "cli.restore_prefix"
+local replacement = require "restore.order.replacement"
 local request = require "restore.request"
+local restore_prefix = require "cli.restore_prefix"
 local selection = require "history.selection"
 local states = require "etcd.storage.state"
 local timelines = require "history.timelines"
@@ -96,14 +98,15 @@ local function report(run, f, options, staged, record)
 		or "start the service that runs etcd"))
 end
 
-local function rebuild(run, f, choice, options)
-	local history = choice.history
+local function rebuild(job)
+	local run, f, options, history = job.run, job.facts, job.options, job.choice.history
 	local query <close> = not options.drill and name_takeover.begin(run) or nil
-	local staged <close>, message, status = request.stage(run, f, choice, options)
+	local staged <close>, message, status = request.stage(job, run.place.path)
 	if not staged then return abort(status, message) end
 	local plan, name = manual_restore.plan(run, f, history, staged, options), staged.source.name
-	local refusal = preconditions.new_cluster(f, assert(etcd.decimal(plan.record.cluster_id)))
-	if refusal then return abort(exit.REFUSED, refusal) end
+	job.staged, job.cluster_id = staged, etcd.decimal(plan.record.cluster_id)
+	message, status = checks.refusal(job, "staged")
+	if message then return abort(status, message) end
 	local ok
 	ok, message = ownership.prepare(run.policy, options.owner)
 	if not ok then return abort(exit.FAILED, message) end
@@ -115,28 +118,60 @@ local function rebuild(run, f, choice, options)
 	return exit.OK
 end
 
+local function restore_node(policy, options)
+	ownership.mkdir(policy, policy.state_dir, options.owner) -- states.open reports a failure
+	local state <close>, state_error = states.open(policy.state_dir)
+	if not state then return exit.failed(state_error) end
+	local repaired, repair_error = installer.repair(datadir.of(policy))
+	if not repaired then return abort(exit.FAILED, repair_error) end
+	local run <close>, f = common.observe(policy, options, state)
+	local job, abandon_old_directory = { form = "node", run = run, facts = f, options = options }, locator.waive(run, f)
+	local message, status = checks.refusal(job, "observed")
+	if not message then job.choice, message, status = request.resolve(run, f, options) end
+	if job.choice then message, status = checks.refusal(job, "chosen") end
+	local keeps_data = f.data_dir.state ~= "empty" and not options.aside -- that is a refusal, whatever else fails
+	if message then return abort(keeps_data and exit.REFUSED or status, message) end
+	status = rebuild(job)
+	if status == exit.OK then abandon_old_directory() end
+	return status
+end
+
+local function await(policy, options, id)
+	local status = replacement.await(policy, options, id)
+	if status == exit.OK then cluster_report.running(id) end
+	return status
+end
+
+local function restore_cluster(policy, options)
+	local state = assert(states.open(policy.state_dir, { readonly = true }))
+	if state.denied then return abort(exit.FAILED, "run this command as root, or as the service's user") end
+	local run <close>, f = common.observe(policy, options, state)
+	local earlier = replacement.started(run, f, options)
+	if earlier then
+		log.info(("this restore has already started cluster %s, so it is not repeated"):format(earlier.cluster_id))
+		local status = options.yes and await(policy, options, f.data_dir.cluster_id) or exit.REFUSED
+		cluster_report.repeated(policy, options, earlier)
+		return status
+	end
+	local status, id = cluster_restore.run({ form = "cluster", run = run, facts = f, options = options },
+		cluster_report.restore)
+	return id and await(policy, options, id) or status
+end
+
+local function cancel(policy, options)
+	local status, cluster_id = cancellation.run(policy, options)
+	if cluster_id then io.stdout:write(("Cluster %s has quorum again.\n"):format(cluster_id)) end
+	return status
+end
+
 ---@param policy Policy
 ---@param options cli.Options
 ---@return integer status
 return function(policy, options)
 	local problem = misuse(policy, options)
 	if problem then return exit.usage(problem) end
-	if options.cancel then return restore_cancel(policy, options) end
+	if options.cancel then return cancel(policy, options) end
 	if options.prefix then return restore_prefix(policy, options) end
-	if options.cluster then return restore_cluster(policy, options) end
-	ownership.mkdir(policy, policy.state_dir, options.owner) -- states.open reports a failure
-	local state <close>, message = states.open(policy.state_dir)
-	if not state then return exit.failed(message) end
-	local repaired, repair_error = installer.repair(datadir.of(policy))
-	if not repaired then return abort(exit.FAILED, repair_error) end
-	local run <close>, f = common.observe(policy, options, state)
-	local abandon_old_directory = locator.waive(run, f)
-	problem = preconditions.node(f, options)
-	if problem then return abort(exit.REFUSED, problem) end
-	local choice, unresolved, status = request.resolve(run, f, options)
-	if not choice then return abort(status, unresolved) end
 	common.show_progress(options)
-	status = rebuild(run, f, choice, options)
-	if status == exit.OK then abandon_old_directory() end
-	return status
+	return (options.cluster and restore_cluster or restore_node)(policy, options)
 end

@@ -360,6 +360,26 @@ function installer.aside(place, now)
 	return old or nil, message, code
 end
 
+---Checks that the data could be moved aside, and that new data would fit beside it. Changes nothing.
+---@param place table
+---@param database_bytes integer
+---@param wal_bytes integer
+---@return true?, string?, Code?
+function installer.rehearse(place, database_bytes, wal_bytes)
+	local parts, needed, steps = parts_of(place, { time = "" }), {}, {}
+	for i, bytes in ipairs { database_bytes, wal_bytes } do
+		local part = parts[i] or parts[1]
+		local own, parent = fs.stat(part.path), fs.stat(split(part.path), { follow = true })
+		if own and parent and own.type == "directory" and own.device ~= parent.device then
+			return nil, ("%s is a mount point, so it cannot be moved aside"):format(part.path), "usage"
+		elseif parent then
+			needed[parent.device] = (needed[parent.device] or 0) + bytes
+			table.insert(steps, { fs.rehearse, part.aside, "", { room = needed[parent.device] } })
+		end
+	end
+	return perform(steps)
+end
+
 ---Moves only this WAL segment aside, in one rename, which needs no journal. Returns its new path.
 ---@param place table  of a stopped etcd
 ---@param name string

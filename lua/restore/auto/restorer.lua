@@ -4,6 +4,7 @@
 local backups = require "history.backups"
 local candidate = require "restore.auto.candidate"
 local catalog = require "history.catalog"
+local checks = require "restore.checks"
 local claims = require "etcd.storage.claims"
 local decryption = require "restore.decryption"
 local duration = require "util.duration"
@@ -54,16 +55,24 @@ local function reject_corrupt(run, name)
 end
 
 ---@return StagedSnapshot?, string?, Code?
-local function stage(run, f, point, from, dir)
-	if point then
-		local staged, message = replay.stage(run, point, { dir = dir })
+local function download(run, choice, dir)
+	if choice.point then
+		local staged, message = replay.stage(run, choice.point, { dir = dir })
 		if not staged then return nil, message end
 		return restore.disarm(staged)
 	end
-	local known = run.policy.exec or run.policy.etcd.version -- otherwise the version is a guess from PATH
-	local staged, message, code = restore.stage(from, dir, known and f.me.etcd_version or nil)
-	if staged and staged.corrupt then return reject_corrupt(run, from.name) end
+	local staged, message, code = restore.stage(choice.from, dir)
+	if staged and staged.corrupt then return reject_corrupt(run, choice.from.name) end
 	return staged, message, code
+end
+
+---@return StagedSnapshot?, string?, Code?
+local function stage(run, f, point, from, dir)
+	local job = { form = "automatic", run = run, facts = f, choice = point and { point = point } or { from = from } }
+	local message, code = checks.refusal(job, "chosen"), nil
+	if not message then job.staged, message, code = download(run, job.choice, dir) end
+	if job.staged then message = checks.refusal(job, "staged") end
+	return not message and job.staged or nil, message, code
 end
 
 local function build(run, f, allowed)

@@ -2,7 +2,8 @@
 --
 -- A command holds a lease whose ID derives from the cluster ID. Each supervisor that sees it responds with a lease of
 -- its own, and watches the key "order", which expires with the command's lease. Leases change no revision, so a dry run
--- may use them. The key "orders" outlasts the command, for nodes that return later.
+-- may use them. A lease has no value, so a node that could not join the successor says why in the TTL of its response.
+-- The key "orders" outlasts the command, for nodes that return later.
 -- SPDX-License-Identifier: MIT
 local certificates = require "etcd.certificates"
 local crypto = require "core.crypto"
@@ -19,6 +20,7 @@ local exchange = {}
 
 local ROUTE = "/order"
 local COMMAND_TTL, RESPONSE_TTL = 10, 5 -- seconds
+local OBSTACLE_TTL = 100 -- seconds, plus the obstacle's number; etcd raises no TTL this far
 local NO_RESPONSE = { timeout = true, unreachable = true, refused = true, dns = true, tls = true }
 
 -- The peer port --------------------------------------------------------------------------------
@@ -76,23 +78,35 @@ end
 ---@param run Run
 ---@param cluster Cluster
 ---@param member_id Id?
+---@param find_obstacle (fun(): integer?)?  called before a response is granted; see join_check.obstacle
 ---@return true?, string?
-function exchange.announce(run, cluster, member_id)
+function exchange.announce(run, cluster, member_id, find_obstacle)
 	local via, id = gateway.via(run, cluster), lease_id(cluster, member_id)
 	local seat = { id = id } --[[@as table]]
 	if lease.renew(seat, via) then return true end
-	local seconds = member_id and RESPONSE_TTL or COMMAND_TTL
+	local obstacle = find_obstacle and find_obstacle()
+	local seconds = obstacle and OBSTACLE_TTL + obstacle or member_id and RESPONSE_TTL or COMMAND_TTL
 	local granted, message = gateway.call(via, "/lease/grant", { ID = id, TTL = seconds })
 	return (granted or lease.exists(via, id)) and true or nil, message
 end
 
----(waits) Returns whether that lease exists.
+---(waits) Returns whether that lease exists, and the obstacle that it reports.
 ---@param run Run
 ---@param cluster Cluster
 ---@param member_id Id?
----@return boolean?
+---@return boolean, integer?
 function exchange.announced(run, cluster, member_id)
-	return (lease.exists(gateway.via(run, cluster), lease_id(cluster, member_id)))
+	local seconds = lease.granted(gateway.via(run, cluster), lease_id(cluster, member_id)) or 0
+	return seconds > 0, seconds > OBSTACLE_TTL and seconds - OBSTACLE_TTL or nil
+end
+
+---(waits) Revokes a supervisor's response, so that it responds anew.
+---@param run Run
+---@param cluster Cluster
+---@param member_id Id?
+function exchange.withdraw(run, cluster, member_id)
+	if not exchange.announced(run, cluster, member_id) then return end
+	gateway.call(gateway.via(run, cluster), "/lease/revoke", { ID = lease_id(cluster, member_id) })
 end
 
 ---(waits) Reads the key "order" or "orders". Also returns the revision at which it was written, or 0.

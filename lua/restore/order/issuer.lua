@@ -49,7 +49,7 @@ end
 ---Describes a new order, which takes the place of a pending one, and of this node's unfinished one. Makes no change.
 ---@param run Run
 ---@param f Facts
----@param found OrderScope  that scope.refusal has accepted
+---@param found OrderScope  that has passed the checks
 ---@param command "restore"|"recover"
 ---@param successor string
 ---@return Issuer

@@ -1,6 +1,7 @@
 -- Finds the cluster that an order would replace, its nodes, and whether enough of them can take part.
 -- SPDX-License-Identifier: MIT
 local clusters = require "facts.clusters"
+local command_line = require "config.command_line"
 local etcd = require "core.etcd"
 local exchange = require "restore.order.exchange"
 local forks = require "history.forks"
@@ -79,6 +80,7 @@ end
 function scope.update(node, response)
 	if response then
 		node.response, node.state = response, response.empty and "empty" or "stopped"
+		node.obstacle = response.obstacle or node.obstacle
 	elseif node.state == "empty" then
 		node.response, node.state = nil, "unreachable"
 	end
@@ -174,17 +176,24 @@ function scope.unable(names)
 		.. "etcd there"):format(table.concat(names, ", "))
 end
 
--- Returns the running members whose supervisor has not responded in time, or nil if etcd grants no lease.
-local function unresponsive(run, found)
-	local deadline, waiting = task.now() + scope.response_time(run), {}
+---(waits) Asks the supervisors of a cluster with quorum to take part, and sets each node's `obstacle`. Returns the
+---running members that have not responded in time, or nil if etcd grants no lease. Until the command has taken this
+---node over, it discards earlier responses, because the operator may just have repaired something.
+---@param run Run
+---@param found OrderScope
+---@return string[]?
+function scope.ask(run, found)
+	local cluster, deadline, waiting = assert(found.cluster), task.now() + scope.response_time(run), {}
 	for _, node in ipairs(found.nodes) do
 		local asked = node.state == "running" and node.member_id and not (node.mine and not run.state.readonly)
+		if asked and run.state.readonly then exchange.withdraw(run, cluster, node.member_id) end
 		waiting[#waiting + 1] = asked and node or nil
 	end
 	repeat
-		if not exchange.announce(run, found.cluster) and found.cluster.alarms[1] then return nil end
+		if not exchange.announce(run, cluster) and cluster.alarms[1] then return nil end
 		for i = #waiting, 1, -1 do
-			if exchange.announced(run, found.cluster, waiting[i].member_id) then table.remove(waiting, i) end
+			local responded, obstacle = exchange.announced(run, cluster, waiting[i].member_id)
+			if responded then table.remove(waiting, i).obstacle = obstacle end
 		end
 		if waiting[1] then task.sleep(POLL_INTERVAL) end
 	until not waiting[1] or task.now() > deadline
@@ -212,49 +221,57 @@ local function other_cluster(run, f, found)
 	end
 end
 
+local function cancel_command(policy)
+	return command_line(policy, "restore", "--cancel")
+end
+
 -- No probe shows a cluster that has stopped for an order, and it may have newer data than one that responds.
-local function stopped_cluster(f, found)
+local function stopped_cluster(run, f, found)
 	for _, node in ipairs(found.nodes) do
 		local order = node.voter and other_order(f, node, found.cluster_id)
 		if order then
-			return ("node %s is stopped for `%s --cluster`, and its cluster %s may have newer data. Run `restore --cancel` on "
+			return ("node %s is stopped for `%s --cluster`, and its cluster %s may have newer data. Run `%s` on "
 				.. "node %s, and then this command again. If that is refused, run this command on node %s instead")
-				:format(node.name, order.command, order.cluster_id, order.node, node.name)
+				:format(node.name, order.command, order.cluster_id, cancel_command(run.policy), order.node, node.name)
 		end
 	end
 end
 
-local function local_obstacle(f)
-	if f.paused then return f.pause_unknown or "this node is paused; run `etcd-bootstrap resume`" end
-	if f.data_dir.state == "unknown" then return "the data directory cannot be read: " .. f.data_dir.why end
-	if not f.inventory then return "discovery has failed: " .. tostring(f.inventory_why) end
-	if not f.me.name or not f.me.peer_urls[1] then return "the provider's instance list lacks this node" end
-	return f.me.no_certificate or not f.cluster and clusters.obstacle(f) or nil
-end
-
----(waits) Returns why no order may be issued, or nil. Changes nothing but leases.
----
----A node whose etcd is down shows no supervisor until it has stopped for an order. It is counted on only if the local
----etcd is down too, so that an attempt disturbs nothing.
+---(waits) Returns which earlier order or other cluster forbids an order, or nil.
 ---@param run Run
 ---@param f Facts
 ---@param found OrderScope
----@return string? message, boolean? too_few  too few nodes respond, so only the commands for single nodes work
-function scope.refusal(run, f, found)
-	local pending, message = found.pending, local_obstacle(f) or other_cluster(run, f, found) or stopped_cluster(f, found)
+---@return string?
+function scope.conflict(run, f, found)
+	local pending = found.pending
 	local stands = pending and scope.stands(found, f, pending)
 	if pending and stands then
-		return ("`%s --cluster` on node %s has not finished, and %s. Run that command again there, or `restore --cancel`")
-			:format(pending.command, pending.node, stands)
+		return ("`%s --cluster` on node %s has not finished, and %s. Run that command again there, or `%s`")
+			:format(pending.command, pending.node, stands, cancel_command(run.policy))
 	end
-	if message then return message end
+	return other_cluster(run, f, found) or stopped_cluster(run, f, found)
+end
+
+---Returns a message if too few nodes respond for an order. A node whose etcd is down shows no supervisor until it has
+---stopped for an order. It is counted on only if the local etcd is down too, so that an attempt disturbs nothing.
+---@param f Facts
+---@param found OrderScope
+---@return string?
+function scope.minority(f, found)
 	local enough, missing = orders.majority(found.nodes, function(node)
 		local probe = clusters.probe_at(f, node.peer_url)
 		return node.state ~= "unreachable" or not f.me.running and not f.cluster and probe and probe.verdict == "refused"
 	end)
-	if not enough then return scope.too_few(missing), true end
-	local names = found.cluster and unresponsive(run, found)
-	return names and names[1] and scope.unable(names) or nil
+	return not enough and scope.too_few(missing) or nil
+end
+
+---Adds the ways on to the message of a command whose order stands.
+---@param policy Policy
+---@param message string?
+---@return string
+function scope.unfinished(policy, message)
+	return ("%s. The order stands, and the old cluster may be down: run this command again to finish, or `%s` to return "
+		.. "to the old cluster"):format(message, cancel_command(policy))
 end
 
 ---Returns the message for voters that do not respond, and without which there is no majority.

@@ -3,6 +3,7 @@
 local exchange = require "restore.order.exchange"
 local follower = require "restore.order.follower"
 local job = require "supervisor.job"
+local join_check = require "restore.order.join_check"
 local order_file = require "history.order_file"
 local orders = require "history.orders"
 local task = require "util.task"
@@ -16,7 +17,7 @@ local order = job.class(function(_, jobs)
 	return { archive = jobs.archive, watcher = worker.new "order" }
 end)
 
-local WATCH_INTERVAL, RESPONSE_INTERVAL, DRAIN_TIMEOUT = 0.2, 1, 1 -- seconds
+local WATCH_INTERVAL, DRAIN_TIMEOUT = 0.2, 1 -- seconds
 
 -- The archive gets the last writes, so that the restore can be undone.
 ---@private
@@ -34,19 +35,16 @@ end
 
 ---@private
 function order:can_take_part(f)
-	return not f.paused and not self.services.state_dir.error and not self.services.run.overrides.superseded
+	return not f.paused and not self.services.run.overrides.superseded
 end
 
 ---@private
 function order:watch()
-	local run, due = self.services.run, 0
+	local run = self.services.run
 	local f, cluster = self:current()
 	while cluster and self:can_take_part(f) do
-		if task.now() >= due then
-			if not exchange.announced(run, cluster) then return end
-			exchange.announce(run, cluster, f.data_dir.member_id)
-			due = task.now() + RESPONSE_INTERVAL
-		end
+		if not exchange.announced(run, cluster) then return end
+		exchange.announce(run, cluster, f.data_dir.member_id, function() return join_check.obstacle(self.services) end)
 		local heard = exchange.read(run, cluster, "order")
 		if heard and follower.record(run, f, heard, true) then return self:stop_etcd() end
 		task.sleep(WATCH_INTERVAL)

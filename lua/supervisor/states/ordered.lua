@@ -5,6 +5,7 @@ local clusters = require "facts.clusters"
 local exchange = require "restore.order.exchange"
 local follower = require "restore.order.follower"
 local gate = require "core.gate"
+local join_check = require "restore.order.join_check"
 local log = require "core.log"
 local machine = require "supervisor.machine"
 local observe = require "reconcile.observe.observe"
@@ -21,9 +22,10 @@ local ordered = {}
 
 local PASS_TIMEOUT, RELAY_TIMEOUT = 60, 10 -- seconds
 
-local function respond(run, f, server)
+local function respond(run, f, server, obstacle)
 	local response = order_file.read(run.state) --[[@as OrderResponse]]
 	response.stopped = order_file.binding(run.state, f.data_dir) and stopped_member(run.place) or nil
+	response.obstacle = obstacle
 	local serving, message = exchange.serve(run, f, response, server)
 	if run.once("order port", message) then
 		log.warn(("%s. The other nodes cannot see that this one has stopped"):format(message))
@@ -61,7 +63,9 @@ function ordered.work(node)
 	local _ <close> = setmetatable({}, { __close = function()
 		if server then server:close() end
 	end })
-	if last and last.me.peer_urls[1] then server = respond(run, last) end -- the issuing node is waiting for this
+	local order = order_file.read(run.state).order -- one that Raft has committed was preceded by this report
+	local obstacle = order and not order.committed and not order.complete and join_check.obstacle(services) or nil
+	if last and last.me.peer_urls[1] then server = respond(run, last, nil, obstacle) end -- the issuing node is waiting
 	local held_at = task.now()
 	while true do
 		local began = task.now()
@@ -74,7 +78,7 @@ function ordered.work(node)
 		local held, relay = follower.learn(run, turn.facts)
 		held_at = held and task.now() or held_at
 		if not held and (not relay or task.now() > held_at + RELAY_TIMEOUT) then return "retry" end
-		if turn.facts.me.peer_urls[1] then server = respond(run, turn.facts, server) end
+		if turn.facts.me.peer_urls[1] then server = respond(run, turn.facts, server, obstacle) end
 		reconcile.pause(run)
 	end
 end

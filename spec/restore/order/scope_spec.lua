@@ -45,7 +45,7 @@ describe("an order", function()
 
 	before_each(function()
 		here, served, history = scratch.new(), {}, { clusters = {} }
-		run = { state = { dir = here.dir, recall = function() end } }
+		run = { policy = { path = "p.lua" }, state = { dir = here.dir, recall = function() end } }
 	end)
 
 	after_each(function() here:remove() end)
@@ -55,7 +55,7 @@ describe("an order", function()
 		f.ancestry = { [CURRENT] = { STALE } }
 		local found = scope.of(run, f)
 		assert.equal(CURRENT, found.cluster_id)
-		assert.is_nil(scope.refusal(run, f, found))
+		assert.is_nil(scope.conflict(run, f, found) or scope.minority(f, found))
 		local c = tables.find(found.nodes, "name", "c")
 		assert.same({ false, "stopped" }, { c.voter, c.state }, "c would be waited for")
 	end)
@@ -63,9 +63,9 @@ describe("an order", function()
 	it("is refused beside an older cluster that has served since, until an operator gives that up", function()
 		local f = facts(CURRENT, build.probe("b", "refused"), running("c", STALE))
 		f.ancestry, history.files = { [CURRENT] = { STALE } }, { "1-2.fork" }
-		assert.matches("clusters 2 and 1 are both running", (scope.refusal(run, f, scope.of(run, f))))
+		assert.matches("clusters 2 and 1 are both running", (scope.conflict(run, f, scope.of(run, f))))
 		table.insert(history.files, "1-2-0.ended")
-		assert.is_nil(scope.refusal(run, f, scope.of(run, f)))
+		assert.is_nil(scope.conflict(run, f, scope.of(run, f)))
 	end)
 
 	it("replaces a cluster that responds, unless this node's is known to be younger", function()
@@ -77,26 +77,26 @@ describe("an order", function()
 		local f = facts(CURRENT, stopped("b", order), running("c", STALE))
 		local found = scope.of(run, f)
 		assert.same({ CURRENT, order }, { found.cluster_id, found.pending })
-		assert.is_nil(scope.refusal(run, f, found))
+		assert.is_nil(scope.conflict(run, f, found) or scope.minority(f, found))
 	end)
 
 	it("is refused on a node with older data while its peers are stopped for its earlier order", function()
 		local order = interrupted()
 		local f = facts(STALE, stopped("b", order), stopped("c", order))
-		assert.matches("cluster 2 may have newer data.*%-%-cancel` on node a", (scope.refusal(run, f, scope.of(run, f))))
+		assert.matches("cluster 2 may have newer data.*%-%-cancel` on node a", (scope.conflict(run, f, scope.of(run, f))))
 	end)
 
 	it("is refused against an older cluster while a survivor of the current one is stopped for another order", function()
 		local order = { id = "e", cluster_id = CURRENT, successor = "3", command = "recover", node = "b", limits = {} }
 		local f = facts(STALE, stopped("b", order), running("c", STALE))
-		assert.matches("cluster 2 may have newer data.*%-%-cancel` on node b", (scope.refusal(run, f, scope.of(run, f))))
+		assert.matches("cluster 2 may have newer data.*%-%-cancel` on node b", (scope.conflict(run, f, scope.of(run, f))))
 	end)
 
 	it("does not wait for nodes that are still stopped for the order that created the cluster", function()
 		local order = { id = "e", cluster_id = STALE, successor = CURRENT, command = "restore", node = "a", limits = {} }
 		local f = facts(CURRENT, stopped("b", order), stopped("c", order))
 		local found = scope.of(run, f)
-		assert.is_nil(scope.refusal(run, f, found))
+		assert.is_nil(scope.conflict(run, f, found) or scope.minority(f, found))
 		assert.is_true((orders.majority(found.nodes, function(node) return node.mine end)))
 	end)
 
@@ -105,7 +105,7 @@ describe("an order", function()
 		f.recovery = { progress = {} }
 		local found = scope.of(run, f)
 		assert.equal(CURRENT, found.cluster_id)
-		assert.is_nil(scope.refusal(run, f, found))
+		assert.is_nil(scope.conflict(run, f, found) or scope.minority(f, found))
 	end)
 
 	it("cancels this node's unfinished order against another cluster, which no other node could", function()

@@ -2,22 +2,25 @@
 -- and start the old cluster again.
 -- SPDX-License-Identifier: MIT
 local catalog = require "history.catalog"
-local cluster_command = require "cli.cluster_command"
 local clusters = require "facts.clusters"
 local command_line = require "config.command_line"
-local common = require "cli.backup_common"
 local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
 local exit = require "reconcile.exit"
 local installer = require "etcd.storage.installer"
 local log = require "core.log"
+local observe = require "reconcile.observe.observe"
 local order_file = require "history.order_file"
 local orders = require "history.orders"
 local origin = require "history.origin"
+local replacement = require "restore.order.replacement"
+local runs = require "reconcile.runs"
 local scope = require "restore.order.scope"
 local succession = require "reconcile.succession"
 local tables = require "util.tables"
 local takeover = require "operations.takeover"
+
+local cancellation = {}
 
 local STORE_TIMEOUT = 10 -- seconds
 
@@ -59,7 +62,8 @@ local function cancel(policy, options)
 	local ok
 	if node then ok, message = installer.repair(datadir.of(policy)) end
 	if not node or not ok then return abort(code == "conflict" and exit.REFUSED or exit.FAILED, message) end
-	local run <close>, f = common.observe(policy, options, node.state)
+	local run <close> = runs.command(policy, options, { state = node.state })
+	local f = observe.after_election(run)
 	local found = scope.of(run, f)
 	local order = found.pending or found.known.order
 	local silent = not order and not f.cluster and tables.find(found.nodes, "state", "unreachable")
@@ -86,22 +90,19 @@ local function cancel(policy, options)
 	return exit.OK, node.supervised and order or nil
 end
 
-local function await_quorum(policy, options, order)
+---(waits) Carries out the command, and logs why it has failed.
+---@param policy Policy
+---@param options cli.Options
+---@return integer status, string? cluster_id  of the old cluster, if it was stopped with quorum and has that again
+function cancellation.run(policy, options)
+	local status, order = cancel(policy, options)
+	if not order or not orders.had_quorum(order) then return status end
 	local id = assert(etcd.decimal(order.cluster_id))
-	local ok, timeout = cluster_command.poll(policy, options, function(f) return clusters.works(f, id) end)
-	if ok then
-		io.stdout:write(("Cluster %s has quorum again.\n"):format(order.cluster_id))
-		return exit.OK
-	end
+	local ok, timeout = replacement.poll(policy, options, function(f) return clusters.works(f, id) end)
+	if ok then return exit.OK, order.cluster_id end
 	log.error(("the restore is cancelled, but cluster %s has no quorum after %g s; run `etcd-bootstrap diagnose`")
 		:format(order.cluster_id, timeout))
 	return exit.TIMEOUT
 end
 
----@param policy Policy
----@param options cli.Options
----@return integer status
-return function(policy, options)
-	local status, order = cancel(policy, options)
-	return order and order.committed and await_quorum(policy, options, order) or status
-end
+return cancellation

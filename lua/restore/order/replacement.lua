@@ -1,16 +1,16 @@
--- What `restore --cluster` and `recover --cluster` share: the checks and the report before the order, and the wait
--- after it.
+-- What `restore --cluster` and `recover --cluster` share: stopping the old cluster, and waiting for the new one.
 --
 -- STATE_DIR/replacing holds a command's order and arguments until it has succeeded. If the same command is
 -- run again meanwhile, it must not replace the cluster that it has already started.
 -- SPDX-License-Identifier: MIT
 local catalog = require "history.catalog"
+local checks = require "restore.checks"
 local clusters = require "facts.clusters"
-local command_line = require "config.command_line"
 local etcd = require "core.etcd"
 local exchange = require "restore.order.exchange"
 local exit = require "reconcile.exit"
 local fs = require "core.fs"
+local issuer = require "restore.order.issuer"
 local log = require "core.log"
 local observe = require "reconcile.observe.observe"
 local order_file = require "history.order_file"
@@ -18,93 +18,51 @@ local origin = require "history.origin"
 local runs = require "reconcile.runs"
 local scope = require "restore.order.scope"
 local tables = require "util.tables"
-local takeover = require "operations.takeover"
 local task = require "core.task"
-local terminal = require "util.terminal"
 local timelines = require "history.timelines"
 
-local cluster_command = {}
+local replacement = {}
 
 local FILE = "/replacing"
 local POLL_INTERVAL, STORE_TIMEOUT, START_TIME, RESUMABLE = 0.5, 10, 60, 86400 -- seconds
 local STATUS = { refused = exit.REFUSED, timeout = exit.TIMEOUT, failed = exit.FAILED }
-local FATES = {
-	running = "stops, and joins the new cluster", stopped = "joins the new cluster", empty = "has no data, and joins",
-	unreachable = "does not respond; it joins when it returns",
-}
 
----(waits) Returns the old cluster and its nodes, or nil and why no order may be issued.
----@param run Run
----@param f Facts
----@param fallback string  the advice if too few nodes respond
----@return OrderScope?, string?
----@return integer? status  if that is no mere refusal, because an earlier order of this node stands
-function cluster_command.check(run, f, fallback)
-	if not takeover.offered(run.policy.state_dir) then
-		return nil, ("this node cannot take part, because no supervisor (etcd-bootstrap supervise) is running on it. "
-			.. "Start its service, or %s"):format(fallback)
-	end
-	local found = scope.of(run, f)
-	local message, too_few = scope.refusal(run, f, found)
-	if too_few and found.pending and found.pending.id == found.issued then
-		return nil, cluster_command.failure(run.policy, message, "timeout")
-	end
-	if message then return nil, too_few and ("%s. If they are lost, %s"):format(message, fallback) or message end
-	return found
+-- Returns the arguments that make a command the same as an earlier one. Releases share this text through the file.
+local function request_of(options)
+	return options.backup and ("restore %s nil nil %s %s %s"):format(options.backup, options.to_index, options.to_revision,
+		options.to_time) or "recover"
 end
 
----Returns the lines that say what happens to each node.
----@param found OrderScope
----@return string
-function cluster_command.nodes(found)
-	local rows = {}
-	for _, node in ipairs(found.nodes) do
-		local fate = node.mine and "starts the new cluster" or FATES[node.state]
-		rows[#rows + 1] = fate and { "  " .. node.name, fate } or nil
-	end
-	table.sort(rows, function(a, b) return a[1] < b[1] end)
-	return ("These nodes are rebuilt. Each moves its old data aside; nothing is deleted.\n%s\n")
-		:format(table.concat(terminal.columns(rows), "\n"))
-end
-
----Returns the cluster that an interrupted run of the same command has started today, unless that has failed since.
+---Returns the record of the cluster that an interrupted run of the same command has started today, unless that has
+---failed since, or began too low for --min-revision.
 ---@param run Run
 ---@param f Facts
----@param request string
----@return Id?
-function cluster_command.started(run, f, request)
+---@param options cli.Options
+---@return TimelineRecord?
+function replacement.started(run, f, options)
 	local known, issued = order_file.read(run.state)
 	local order, id = known.order, f.data_dir.cluster_id
 	if not order or not id or order.id ~= issued or order.successor ~= etcd.hex(id) then return nil end
-	local age = f.now - ((origin.of(run.state, id) or {}).began or 0)
+	local record = origin.of(run.state, id)
+	if not record or record.first_revision <= (options.min_revision or 0) then return nil end
+	local age = f.now - (record.began or 0)
 	local alive = age < START_TIME or age < RESUMABLE and (clusters.works(f, id) or not f.data_dir.used)
-	return alive and fs.read(run.policy.state_dir .. FILE) == order.id .. " " .. request and id or nil
+	return alive and fs.read(run.policy.state_dir .. FILE) == order.id .. " " .. request_of(options) and record or nil
 end
 
 ---Returns the order of another node that has overtaken an interrupted run of the same command, and forgets that run.
 ---Its operator may only want to keep waiting.
 ---@param run Run
----@param request string
+---@param options cli.Options
 ---@return Order?
-function cluster_command.overtaken(run, request)
+function replacement.overtaken(run, options)
 	local path, known, issued = run.policy.state_dir .. FILE, order_file.read(run.state)
 	local id, noted = (fs.read(path) or ""):match "^(%x+) (.*)$"
 	local order = known.order
-	if noted ~= request or id ~= issued or tables.contains(known.cancelled, id) then return nil end
+	if noted ~= request_of(options) or id ~= issued or tables.contains(known.cancelled, id) then return nil end
 	if not order or order.id == id or not order.complete then return nil end
 	fs.remove(path)
 	return order
-end
-
----Returns the message and the exit status of an order that has failed.
----@param policy Policy
----@param message string?
----@param failure OrderFailure?
----@return string, integer
-function cluster_command.failure(policy, message, failure)
-	if failure ~= "timeout" then return tostring(message), STATUS[failure or "failed"] end
-	return ("%s. The order stands, and the old cluster may be down: run this command again to finish, or `%s` to return "
-		.. "to the old cluster"):format(message, command_line(policy, "restore", "--cancel")), exit.TIMEOUT
 end
 
 ---@return table<string, StoppedMember>?, string?, OrderFailure?
@@ -116,35 +74,40 @@ local function issue(node, order, server)
 	return order:await_stop(server)
 end
 
----(waits) Issues an order, stops the local etcd, and returns the members that have stopped once they are enough.
----@param policy Policy
----@param node Takeover
----@param order Issuer
----@param request string  the command's arguments
----@param server Server?  if the command has the peer port already
----@return table<string, StoppedMember>?, string?, OrderFailure?
-function cluster_command.stop_cluster(policy, node, order, request, server)
-	fs.write(policy.state_dir .. FILE, order.order.id .. " " .. request, { mode = "0600", inherit = true })
-	local returned
-	local _ <close> = setmetatable({}, { __close = function()
-		if not returned then log.error((cluster_command.failure(policy, "interrupted", "timeout"))) end
-	end })
-	local stopped, message, failure = issue(node, order, server)
-	returned = true
-	return stopped, message, failure
-end
-
----Completes a timeline record with what the stopped members report. The old cluster may have taken backups and archived
----writes since the store was read, but none beyond their logs.
----@param record TimelineRecord
----@param order Order
----@param stopped table<string, StoppedMember>
-function cluster_command.cover(record, order, stopped)
+-- The old cluster may have taken backups and archived writes since the store was read, but none beyond the logs of the
+-- stopped members.
+local function cover(record, order, stopped)
 	record.began = math.floor(task.time())
 	if not next(stopped) then return end
 	local revision = (record.replaces[order.cluster_id] or {}).revision or 0
 	for _, member in pairs(stopped) do revision = math.max(revision, member.ceiling) end
 	record.replaces[order.cluster_id] = { revision = revision }
+end
+
+---(waits) Issues an order, and completes it and the successor's record once enough members have stopped.
+---@param job Restore  that has passed its checks
+---@param node Takeover
+---@param record TimelineRecord
+---@param server Server?  if the command has the peer port already
+---@return true?, string?, integer? status
+function replacement.stop_cluster(job, node, record, server)
+	local policy, command = job.run.policy, job.form == "recovery" and "recover" or "restore"
+	local order = issuer.new(job.run, job.facts, assert(job.scope), command, record.cluster_id)
+	fs.write(policy.state_dir .. FILE, order.order.id .. " " .. request_of(job.options), { mode = "0600", inherit = true })
+	local returned
+	local _ <close> = setmetatable({}, { __close = function()
+		if not returned then log.error(scope.unfinished(policy, "interrupted")) end
+	end })
+	local stopped, message, failure = issue(node, order, server)
+	local refusal = stopped and checks.refusal(job, "stopped")
+	if refusal then stopped, message, failure = order:cancel(refusal, "refused") end
+	returned = true
+	if failure == "timeout" then message = scope.unfinished(policy, message) end
+	if not stopped then return nil, message, STATUS[failure] end
+	cover(record, order.order, stopped)
+	local ok, write_error = order:complete(stopped)
+	if ok then return true end
+	return nil, scope.unfinished(policy, write_error), exit.FAILED
 end
 
 -- Returns the listed nodes that are not healthy voters yet, unless the cluster has its desired size without them.
@@ -188,7 +151,7 @@ end
 ---@param holds fun(f: Facts, run: Run): any
 ---@param pass_timeout number?  seconds for each pass; by default, what is left of the command's timeout
 ---@return true?, number? timeout  the seconds that have passed in vain
-function cluster_command.poll(policy, options, holds, pass_timeout)
+function replacement.poll(policy, options, holds, pass_timeout)
 	local run <close> = runs.command(policy, { timeout = options.timeout })
 	local deadline = run.deadline
 	repeat
@@ -204,9 +167,9 @@ end
 ---@param options cli.Options
 ---@param id Id
 ---@return integer status
-function cluster_command.await(policy, options, id)
+function replacement.await(policy, options, id)
 	local last
-	local ok, timeout = cluster_command.poll(policy, options, function(f, run)
+	local ok, timeout = replacement.poll(policy, options, function(f, run)
 		local reason = outstanding(run, f, id)
 		if reason and reason ~= last then log.info(("waiting for cluster %s: %s"):format(etcd.hex(id), reason)) end
 		last = reason
@@ -214,7 +177,6 @@ function cluster_command.await(policy, options, id)
 	end, STORE_TIMEOUT)
 	if ok then
 		fs.remove(policy.state_dir .. FILE)
-		io.stdout:write(("Cluster %s is running, and every node is a voter.\n"):format(etcd.hex(id)))
 		return exit.OK
 	end
 	log.error(("cluster %s has replaced the old one, but after %g s %s. The supervisors go on; run `etcd-bootstrap "
@@ -223,4 +185,4 @@ function cluster_command.await(policy, options, id)
 	return exit.TIMEOUT
 end
 
-return cluster_command
+return replacement

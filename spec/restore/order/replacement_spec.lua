@@ -1,8 +1,8 @@
 -- What a repeated `restore --cluster` makes of the run that was interrupted.
 -- SPDX-License-Identifier: MIT
 local build = require "spec.support.build"
-local cluster_command = require "cli.cluster_command"
 local json = require "core.json"
+local replacement = require "restore.order.replacement"
 local scratch = require "spec.support.scratch"
 
 describe("after an interrupted restore,", function()
@@ -19,31 +19,36 @@ describe("after an interrupted restore,", function()
 		f.data_dir = { state = "member", cluster_id = "11", used = true }
 		f.probes["i-a"] = build.probe("a", "quorum", { cluster_id = "11" })
 		here:write("timelines.json", json.encode { timelines = {
-			{ cluster_id = "b", kind = "restore", first_revision = 1, began = f.now - 600 } } })
-		here:write("replacing", "1 restore x")
+			{ cluster_id = "b", kind = "restore", first_revision = 50, began = f.now - 600 } } })
+		here:write("replacing", "1 restore x nil nil nil nil nil")
 		record("1", "a")
 	end)
 
 	after_each(function() here:remove() end)
 
 	it("the same command waits for the cluster that it has started, and another one does not", function()
-		assert.equal("11", cluster_command.started(run, f, "restore x"))
-		assert.is_nil(cluster_command.started(run, f, "restore y"))
-		assert.is_nil(cluster_command.overtaken(run, "restore x"))
+		assert.equal("b", replacement.started(run, f, { backup = "x" }).cluster_id)
+		assert.is_nil(replacement.started(run, f, { backup = "y" }))
+		assert.is_nil(replacement.overtaken(run, { backup = "x" }))
+	end)
+
+	it("it restores again if --min-revision rules that cluster out", function()
+		assert.truthy(replacement.started(run, f, { backup = "x", min_revision = 49 }))
+		assert.is_nil(replacement.started(run, f, { backup = "x", min_revision = 50 }))
 	end)
 
 	it("it restores again after a day, or if that cluster has lost quorum", function()
-		assert.is_nil(cluster_command.started(run, build.with({ now = f.now + 86400 }, { data_dir = f.data_dir, probes = f.probes }),
-			"restore x"))
+		assert.is_nil(replacement.started(run, build.with({ now = f.now + 86400 }, { data_dir = f.data_dir, probes = f.probes }),
+			{ backup = "x" }))
 		f.probes = {}
-		assert.is_nil(cluster_command.started(run, f, "restore x"))
+		assert.is_nil(replacement.started(run, f, { backup = "x" }))
 	end)
 
 	it("it is refused once if another node has replaced the cluster since, unless its own order was cancelled", function()
 		record("2", "b", { "1" })
-		assert.is_nil(cluster_command.overtaken(run, "restore x"))
+		assert.is_nil(replacement.overtaken(run, { backup = "x" }))
 		record("2", "b")
-		assert.equal("b", cluster_command.overtaken(run, "restore x").node)
-		assert.is_nil(cluster_command.overtaken(run, "restore x"))
+		assert.equal("b", replacement.overtaken(run, { backup = "x" }).node)
+		assert.is_nil(replacement.overtaken(run, { backup = "x" }))
 	end)
 end)

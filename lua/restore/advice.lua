@@ -1,0 +1,73 @@
+-- The commands that `restore` and `recover` advise. Each is the operator's own command with the least change, so it
+-- keeps the policy, the point and the form that they chose. Pure.
+-- SPDX-License-Identifier: MIT
+local backups = require "history.backups"
+local command_line = require "config.command_line"
+local tables = require "util.tables"
+
+local advice = {}
+
+local FROM_POLICY = "path set " -- command_line repeats these
+local POINT = "to-index to-revision to-time"
+
+---Returns the operator's command, changed.
+---@param policy Policy
+---@param options cli.Options
+---@param change {operand: string?, without: string?, with: string[]?}  `without` names options; `with` is appended
+---@return string
+function advice.command(policy, options, change)
+	local words, added = { change.operand or options.backup }, change.with or {}
+	local dropped = tables.set(FROM_POLICY .. (change.without or ""))
+	for _, option in ipairs(options.given or {}) do
+		if not dropped[option.name] then
+			table.insert(words, "--" .. option.name)
+			words[#words + 1] = option.text
+		end
+	end
+	table.move(added, 1, #added, #words + 1, words)
+	return command_line(policy, options.backup and "restore" or "recover", table.unpack(words))
+end
+
+---Returns the operator's command for another backup or point.
+---@param policy Policy
+---@param options cli.Options
+---@param arguments string  the operand, and options such as --to-index
+---@return string
+function advice.point(policy, options, arguments)
+	local operand, rest = arguments:match "^(.-) (%-%-.*)$"
+	local with, without = {}, POINT
+	for word in (rest or ""):gmatch "%S+" do
+		with[#with + 1], without = word, without .. " " .. (word:match "^%-%-(.*)" or "")
+	end
+	return advice.command(policy, options, { operand = operand or arguments, without = without, with = with })
+end
+
+---Completes each `etcd-bootstrap restore ARGUMENTS` in a message of a layer that knows only the point.
+---@param policy Policy
+---@param options cli.Options
+---@param message string?
+---@return string
+function advice.complete(policy, options, message)
+	return (tostring(message):gsub("`etcd%-bootstrap restore ([^`]+)`", function(arguments)
+		return options.backup and ("`%s`"):format(advice.point(policy, options, arguments))
+	end))
+end
+
+---Returns the command that creates a lost cluster again.
+---@param policy Policy
+---@param record TimelineRecord  of a cluster that has no backup
+---@return string
+function advice.again(policy, record)
+	if record.kind == "recovery" then return command_line(policy, "recover", "--cluster", "--yes") end
+	local target, source = record.target or {}, record.source
+	if not source or not backups.parse(source .. ".db") then
+		source = "/path/to/" .. (source or "snapshot.db")
+	elseif not target.revision then
+		source = "latest"
+	elseif target.index then
+		return command_line(policy, "restore", source, "--to-index", tostring(target.index), "--cluster", "--yes")
+	end
+	return command_line(policy, "restore", source, "--cluster", "--yes")
+end
+
+return advice

@@ -1,0 +1,298 @@
+-- Every check of a restore, and at the end of the file, the checks that each form makes. A check returns a refusal, or
+-- logs a warning; it changes nothing but leases. The safety gate judges an automatic restore and a recovery besides.
+-- SPDX-License-Identifier: MIT
+local advice = require "restore.advice"
+local clusters = require "facts.clusters"
+local command_line = require "config.command_line"
+local database = require "etcd.storage.database"
+local etcd = require "core.etcd"
+local exit = require "reconcile.exit"
+local join_check = require "restore.order.join_check"
+local log = require "core.log"
+local minor = require "etcd.version".minor
+local old_data = require "restore.old_data"
+local orders = require "history.orders"
+local origin = require "history.origin"
+local points = require "history.points"
+local request = require "restore.request"
+local restore = require "restore.restore"
+local scope = require "restore.order.scope"
+local stored_login = require "restore.stored_login"
+local takeover = require "operations.takeover"
+
+local checks = {}
+
+---@class Restore  One restore, or a `recover --cluster`. The optional fields are set as it proceeds.
+---@field form "node"|"cluster"|"automatic"|"recovery"
+---@field run Run
+---@field facts Facts
+---@field options cli.Options?  nil if it is automatic
+---@field scope OrderScope?  with --cluster
+---@field choice RestoreChoice?
+---@field staged StagedSnapshot?
+---@field cluster_id Id?  of the new cluster
+---@field warned table<string, true>?
+
+local function warn(job, message)
+	job.warned = job.warned or {}
+	if not job.warned[message] then log.warn(message) end
+	job.warned[message] = true
+end
+
+local function command(job, change)
+	return advice.command(job.run.policy, job.options, change)
+end
+
+local function wants_newest(job)
+	return job.options.backup == "latest" and not request.target(job.options)
+end
+
+-- This node ------------------------------------------------------------------------------------
+
+local function instead_of_node(job)
+	if job.options.drill then return "practise a restore on spare nodes, with etcd stopped" end
+	return ("to restore a supervised cluster from this node, run `%s`. Otherwise stop etcd on every node first")
+		:format(command(job, { without = "aside token owner", with = { "--cluster" } }))
+end
+
+local function etcd_stopped(job, f)
+	return (f.me.running or f.data_dir.locked) and "etcd is running on this node; " .. instead_of_node(job)
+end
+
+local function no_quorum(job, f)
+	if not f.cluster then return nil end
+	local data, join = f.data_dir, "start the service"
+	if f.successor and f.successor.id == f.cluster.id then
+		join = ("run `%s`"):format(f.successor.command)
+	elseif data.cluster_id and data.cluster_id ~= f.cluster.id then
+		join = ("move %s/member (another cluster's data) away and start the service"):format(data.path)
+	end
+	return ("cluster %s has quorum; %s. To join that cluster instead, %s"):format(etcd.hex(f.cluster.id),
+		instead_of_node(job), join)
+end
+
+local function not_paused(_, f)
+	return f.paused and (f.pause_unknown or "this node is paused; run `etcd-bootstrap resume`")
+end
+
+local function node_usable(_, f)
+	return f.me.no_certificate or f.data_dir.state == "unknown" and "the data directory cannot be read: " .. f.data_dir.why
+end
+
+local function members_known(_, f)
+	return not f.founding and "the new cluster's members are unknown: " .. (f.inventory_why or (f.inventory or {}).why
+		or "the provider's instance list is incomplete or lacks this node; run etcd-bootstrap status to see the list")
+end
+
+local function no_other_cluster(job, f)
+	for _, probe in pairs(f.probes) do
+		if clusters.is_etcd(probe) and probe.cluster_id and probe.cluster_id ~= job.cluster_id then
+			return ("a member of cluster %s is running at %s; stop that etcd first to avoid a split brain")
+				:format(etcd.hex(probe.cluster_id), probe.peer_url)
+		end
+	end
+end
+
+-- A replay finds its own etcd, and a file shows its version only once it is staged.
+local function versions_fit(job, f)
+	local policy, from = job.run.policy, job.staged and job.staged.source or job.choice.from
+	if not from or job.staged and job.staged.point then return nil end
+	local version = from.metadata and from.metadata.version or job.staged and database.cluster_version(job.staged.file)
+	local guessed = job.form == "automatic" and not policy.exec and not policy.etcd.version -- from PATH
+	return select(2, restore.check_versions(version, not guessed and f.me.etcd_version or nil)), exit.FAILED
+end
+
+-- The order ------------------------------------------------------------------------------------
+
+local function drill_on_spare_nodes(job, f)
+	if not job.options.drill then return nil end
+	local id = job.scope.cluster_id and etcd.decimal(job.scope.cluster_id) or f.journal.clusters[#f.journal.clusters]
+	if takeover.offered(job.run.policy.state_dir) and (not id or origin.is_drill(job.run.state, id)) then return nil end
+	return "--cluster cannot be combined with --drill here: the cluster would be replaced by one that takes no backups. "
+		.. "Practise on spare nodes, or leave out --drill and --yes for a dry run", exit.USAGE
+end
+
+local function one_old_cluster(job, f)
+	if not f.inventory then return "discovery has failed: " .. tostring(f.inventory_why) end
+	if not f.me.name or not f.me.peer_urls[1] then return "the provider's instance list lacks this node" end
+	return not f.cluster and clusters.obstacle(f) or scope.conflict(job.run, f, job.scope)
+end
+
+-- Nodes that do not respond were not compared with `latest`, so each is left to advise --aside for its own data.
+local function instead_of_order(job, compared)
+	if job.form == "recovery" then
+		return ("make sure that the other nodes stay down, and run `%s`")
+			:format(command(job, { without = "cluster yes", with = { "--yes" } }))
+	end
+	local aside = compared or not wants_newest(job)
+	return ("stop the service on every node, and run `%s` on each. That has no dry run, and every later write is lost")
+		:format(command(job, { without = "cluster yes aside override", with = { aside and "--aside" or nil } }))
+end
+
+local function order_possible(job, f)
+	local policy, found = job.run.policy, job.scope
+	if not takeover.offered(policy.state_dir) then
+		return "this node cannot take part, because no supervisor (etcd-bootstrap supervise) is running on it. Start its "
+			.. "service, or " .. instead_of_order(job, false)
+	end
+	local message = scope.minority(f, found)
+	if message and found.pending and found.pending.id == found.issued then
+		return scope.unfinished(policy, message), job.options.yes and exit.TIMEOUT or nil
+	end
+	return message and ("%s. If they are lost, %s"):format(message, instead_of_order(job, true))
+end
+
+local function supervisors_respond(job)
+	local names = job.scope.cluster and scope.ask(job.run, job.scope)
+	return names and names[1] and scope.unable(names)
+end
+
+-- Newer writes ---------------------------------------------------------------------------------
+
+local function point_named(job, f)
+	local pending = job.scope.pending
+	local stopped_by_us = pending and orders.had_quorum(pending) and job.scope.issued == pending.id
+	if not wants_newest(job) or not f.cluster and not stopped_by_us then return nil end
+	return ("cluster %s %s quorum, so `latest` would only lose its newest writes. Add --to-time, --to-revision or "
+		.. "--to-index, or name a backup"):format(job.scope.cluster_id, f.cluster and "has" or "was stopped with")
+end
+
+-- Returns the node that has clients' writes beyond what is restored, and the revision of what is restored.
+---@return OldData?, integer?
+local function newer_node(job, f)
+	local revision, backup, id = request.revision(job.choice, job.staged), job.choice.backup, f.data_dir.cluster_id
+	if job.scope then
+		id = job.scope.cluster_id and etcd.decimal(job.scope.cluster_id)
+	elseif not id then
+		id = backup and etcd.decimal(backup.cluster_id)
+	end
+	if not id or not revision then return nil end
+	local node = old_data.furthest(job.run, f, id, job.scope and job.scope.nodes)
+	local newer = node and node.revision > revision and node.revision > old_data.equivalent(job.run, f, id, revision)
+	return newer and node or nil, revision
+end
+
+local function no_newer_writes(job, f)
+	local policy, choice = job.run.policy, job.choice
+	if not choice.backup or choice.chosen or job.form == "node" and job.options.aside then return nil end
+	local node, revision = newer_node(job, f)
+	if not node then return nil end
+	local message = ("node %s has newer data than `latest` (revision %d, against %d)"):format(node.name, node.revision,
+		revision)
+	local named = points.arguments(choice.backup, choice.point and { index = choice.point.tip.last })
+	if job.scope and (job.scope.pending or not order_possible(job, f)) then
+		return ("%s. To keep those writes, run `%s` there. To give them up, name the backup: `%s`"):format(message,
+			command_line(policy, "recover", "--cluster", "--yes"), advice.point(policy, job.options, named))
+	end
+	return ("%s. If most members still have their data, start them: that loses nothing. Otherwise make sure that they "
+		.. "stay down, and run `%s` on node %s. To give up the newer writes instead, pass %s in place of latest")
+		:format(message, command_line(policy, "recover", "--yes"), node.name, named)
+end
+
+-- Only once the other survivors have stopped is it certain how far each has come.
+local function no_survivor_ahead(job, f)
+	local own = f.recovery.progress
+	for _, node in ipairs(not job.run.overrides.survivors and job.scope.nodes or {}) do
+		local order, member = (node.response or {}).order, (node.response or {}).stopped
+		local comparable = member and order and order.cluster_id == job.scope.cluster_id
+		if comparable and member.committed > (member.term <= (own.term or 0) and own.last or own.committed) then
+			return ("node %s is further ahead (commit index %d); run `%s` on that node to lose fewer writes")
+				:format(node.name, member.committed, command(job, {}))
+		end
+	end
+end
+
+local function aside_allowed(job, f)
+	return f.data_dir.state ~= "empty" and not job.options.aside
+		and ("%s holds data. If the cluster cannot be started again, or is to be rolled back, run `%s`. That moves the data "
+		.. "to member.aside-TIME, and every later write is lost"):format(f.data_dir.path,
+		command(job, { with = { "--aside" } }))
+end
+
+local function warn_of_newer_writes(job, f)
+	local node, revision = newer_node(job, f)
+	if not node or f.data_dir.state ~= "member" then return end
+	warn(job, ("--aside sets aside newer writes: node %s is at revision %d, but the restored data ends at revision %d. "
+		.. "The new cluster lacks those %d revisions, which stay in %s/member.aside-TIME"):format(node.name, node.revision,
+		revision, node.revision - revision, f.data_dir.path))
+end
+
+-- Joining afterwards ---------------------------------------------------------------------------
+
+-- Only a cluster with quorum has something to lose. In an emergency, no single node may veto the restore.
+local function cannot_join(job, message)
+	if not job.facts.cluster or not job.options or job.options.ignore_joins then return warn(job, message) end
+	return ("%s. To go ahead although the new cluster will lack voters until that is fixed, run `%s` [cannot-join]")
+		:format(message, command(job, { with = { "--override", "cannot-join" } }))
+end
+
+local function login_works(job)
+	local problem = stored_login.problem(job.run.policy.etcd, job.staged.file)
+	return problem and cannot_join(job, "no node could log in or join after this restore: " .. problem)
+end
+
+-- The successor gets the version of this node's etcd, and refuses older members.
+local function older_etcd(f, node)
+	local version, own = (clusters.probe_at(f, node.peer_url) or {}).version, minor(f.me.etcd_version)
+	return not node.mine and own and (minor(version) or own) < own
+		and ("it runs etcd %s, and the new cluster would start here with etcd %s"):format(version, f.me.etcd_version)
+end
+
+local function nodes_can_join(job, f)
+	local reasons = {}
+	for _, node in ipairs(job.scope.nodes) do
+		local reason = node.obstacle and join_check.describe(node.obstacle) or older_etcd(f, node)
+			or node.mine and f.cluster and not job.staged and join_check.disk(job.run.place, 2)
+		if reason and node.listed then
+			table.insert(reasons, ("node %s could not %s the new cluster: %s"):format(node.name,
+				node.mine and "start" or "join", reason))
+		end
+	end
+	table.sort(reasons)
+	return reasons[1] and cannot_join(job, table.concat(reasons, "; "))
+end
+
+-- The forms ------------------------------------------------------------------------------------
+
+---@alias RestoreStep
+---| "observed"  the facts are known
+---| "chosen"  so is the backup or point
+---| "staged"  the snapshot is downloaded and replayed; a dry run ends after this
+---| "stopped"  the old cluster has stopped for the order, and its nodes have reported once more
+
+local FORMS = {
+	node = { -- the way out when all else refuses, so it must gain no refusal
+		observed = { etcd_stopped, no_quorum, node_usable, members_known },
+		chosen = { no_newer_writes, aside_allowed, versions_fit },
+		staged = { versions_fit, no_other_cluster, login_works, warn_of_newer_writes },
+	},
+	cluster = {
+		observed = { drill_on_spare_nodes, point_named, not_paused, node_usable, one_old_cluster },
+		chosen = { no_newer_writes, order_possible, versions_fit, supervisors_respond, nodes_can_join },
+		staged = { versions_fit, no_newer_writes, login_works },
+		stopped = { no_newer_writes, nodes_can_join },
+	},
+	automatic = {
+		chosen = { versions_fit },
+		staged = { login_works },
+	},
+	recovery = {
+		observed = { not_paused, node_usable, one_old_cluster, order_possible, no_survivor_ahead, nodes_can_join },
+		stopped = { no_survivor_ahead, nodes_can_join },
+	},
+}
+
+---(waits) Makes the checks of these steps. Returns the first refusal and its exit status, or nil.
+---@param job Restore
+---@param ... RestoreStep
+---@return string?, integer?
+function checks.refusal(job, ...)
+	for _, step in ipairs { ... } do
+		for _, check in ipairs(FORMS[job.form][step] or {}) do
+			local message, status = check(job, job.facts)
+			if message then return message, status or exit.REFUSED end
+		end
+	end
+end
+
+return checks

@@ -1,0 +1,87 @@
+-- Finds out on a supervised node, before it stops for an order, whether it could join the successor.
+-- SPDX-License-Identifier: MIT
+local actions = require "reconcile.apply.actions"
+local certificates = require "etcd.certificates"
+local clusters = require "facts.clusters"
+local database = require "etcd.storage.database"
+local fs = require "core.fs"
+local installer = require "etcd.storage.installer"
+local log = require "core.log"
+local minor = require "etcd.version".minor
+local observe = require "reconcile.observe.observe"
+local runs = require "reconcile.runs"
+local states = require "etcd.storage.state"
+
+local join_check = {}
+
+local TIMEOUT = 10 -- seconds for discovery and probes
+local WAL_SEGMENTS = 2 * 64000000 -- bytes that a new member preallocates
+
+---Returns why a node's disks could not take a new member beside the old one.
+---@param place table
+---@param copies integer  of the database
+---@return string?
+function join_check.disk(place, copies)
+	return (select(2, installer.rehearse(place, copies * (database.size(place.database) or 0), WAL_SEGMENTS)))
+end
+
+local function state_directory(run)
+	return (select(2, fs.rehearse(run.policy.state_dir .. "/journal.json", "{}\n", { mode = "0600" })))
+end
+
+local function certificate(run, f)
+	for _, finding in ipairs(certificates.check(run.policy.etcd, f.now)) do
+		if finding.level == "error" then return finding.text end
+	end
+end
+
+local function installed_version(run, f)
+	local installed, wanted = minor(f.me.etcd_version), minor(f.cluster and f.cluster.version)
+	local settled = wanted and wanted > 0 and not run.overrides.version -- a young cluster reports 3.0
+	return settled and installed and (installed < wanted or installed > wanted + 1)
+		and ("etcd %s is installed, but the cluster runs version 3.%d"):format(f.me.etcd_version, wanted)
+end
+
+-- A node reports the position in this list, so new entries go at the end.
+---@type {[1]: string, [2]: fun(run: Run, f: Facts): string|false|nil}[]
+local OBSTACLES = {
+	{ "its policy is invalid", function(run) return run.policy.last_good and "it runs on its last good launch" end },
+	{ "its data disk has too little free space, or is not writable",
+		function(run) return join_check.disk(run.place, 1) end },
+	{ "its state directory is full or not writable", state_directory },
+	{ "its TLS certificate is unusable", certificate },
+	{ "it cannot discover the cluster's size",
+		function(_, f) return not f.desired and (f.inventory_why or "set the policy key size") end },
+	{ "it cannot log in to etcd", function(_, f) return not f.cluster and clusters.obstacle(f) end },
+	{ "its installed etcd has an unsuitable version", installed_version },
+	{ "etcd would not start there as a new member",
+		function(run, f) return (select(2, actions.add.rehearse(run, f))) end },
+}
+
+---(waits) Returns the number of the first obstacle, or nil if there is none, and logs its details. It observes anew,
+---because the supervisor's facts describe the running etcd's launch, and its login may predate the password file.
+---@param services Services
+---@return integer?
+function join_check.obstacle(services)
+	local policy, current = services.policy, services.run or {}
+	local run <close> = runs.observing(policy, assert(states.open(policy.state_dir, { readonly = true })),
+		{ timeout = TIMEOUT, overrides = current.overrides, words = current.words })
+	local f = observe.look(run)
+	run.supervisor = { falls_back = function(...) return services.fallback:can_replace(...) end } --[[@as table]]
+	for number, obstacle in ipairs(OBSTACLES) do
+		local detail = obstacle[2](run, f)
+		if detail then
+			log.warn(("this node could not join a restored cluster, because %s: %s"):format(obstacle[1], detail))
+			return number
+		end
+	end
+end
+
+---Returns the reason that a node has reported.
+---@param number integer
+---@return string
+function join_check.describe(number)
+	return (OBSTACLES[number] or { "it reports an obstacle" })[1] .. " (see its log)"
+end
+
+return join_check
