@@ -23,7 +23,7 @@ local orders = {}
 ---@field command "restore"|"recover"
 ---@field node string  the name of the node that issued it
 ---@field peer_url string  of that node
----@field committed boolean?  it was issued while the old cluster had quorum
+---@field committed boolean?  the old cluster has committed it through Raft, or has stopped for it with quorum
 ---@field complete boolean?  enough voters have stopped, so the successor may have started
 ---@field limits table<string, LogPosition>  the longest log that may be moved aside, of each cluster that it replaces
 
@@ -38,6 +38,7 @@ local orders = {}
 
 ---@class OrderResponse : Orders  What a node serves on its peer port while its etcd is stopped.
 ---@field issuing boolean?  the command that issued the order is serving it
+---@field provisional boolean?  the order counts as committed for this response alone; see orders.offer
 ---@field stopped StoppedMember?  the node has recorded the order, and has data of that cluster
 ---@field obstacle integer?  why it could not join the successor; see join_check.lua
 ---@field empty boolean?  it has answered the roll call instead
@@ -56,7 +57,7 @@ local orders = {}
 local KEPT = 32 -- cancelled orders, and replaced clusters
 local HIGHEST = 1 << 52
 
----The limit of a committed order: its operator saw the cluster at work, and gave up all of its later writes.
+---The limit of an order that was issued with quorum: its operator has given up all later writes.
 orders.UNLIMITED = { term = HIGHEST, index = HIGHEST }
 
 local count = { check.whole(0, 1 << 61), needed = true }
@@ -79,7 +80,8 @@ function orders.parse(document)
 	end
 	return { order = format.fields(document.order, ORDER), cancelled = cancelled,
 		obstacle = math.type(document.obstacle) == "integer" and document.obstacle or nil,
-		issuing = document.issuing == true or nil, stopped = format.fields(document.stopped, STOPPED) }
+		issuing = document.issuing == true or nil, provisional = document.provisional == true or nil,
+		stopped = format.fields(document.stopped, STOPPED) }
 end
 
 ---Returns the order that keeps a cluster stopped, if one is known.
@@ -125,8 +127,22 @@ end
 function orders.merge(known, heard, cluster_id, has_quorum)
 	local merged = orders.cancel(known, heard.cancelled)
 	local offered = orders.binding({ order = heard.order, cancelled = merged.cancelled }, cluster_id)
-	if offered and accepts(orders.binding(merged, cluster_id), heard, offered, has_quorum) then merged.order = offered end
+	if offered and accepts(orders.binding(merged, cluster_id), heard, offered, has_quorum) then
+		merged.order = tables.copy(offered)
+		if heard.provisional then merged.order.committed = nil end
+	end
 	return merged
+end
+
+---Returns what the running command serves. An alarm keeps an order out of Raft although the cluster has quorum. Its
+---members then stop for the command itself, but record the order as uncommitted, so it stops nobody afterwards.
+---@param known Orders
+---@return OrderResponse
+function orders.offer(known)
+	local order = tables.copy(known.order)
+	local provisional = not order.committed and orders.had_quorum(order) or nil
+	order.committed = order.committed or provisional
+	return { order = order, cancelled = known.cancelled, issuing = true, provisional = provisional }
 end
 
 ---Returns whether one log is at most as up to date as another, in Raft's sense.

@@ -81,7 +81,7 @@ end)
 -- whether a successor started.
 local function play(rules, seed)
 	math.randomseed(seed)
-	local nodes, commands, count, started = {}, {}, 0, false
+	local nodes, commands, count, started, in_raft, harm = {}, {}, 0, false, {}, nil
 	for i = 1, seed % 2 == 0 and 3 or 5 do nodes[i] = { name = tostring(i), data = OLD, known = NOTHING } end
 	local function runs(node) return node.data == OLD and not rules.binding(node.known, OLD) end
 	local function has_quorum()
@@ -102,11 +102,15 @@ local function play(rules, seed)
 		count = count + 1
 		local known = rules.cancel(node.known, { pending and pending.id })
 		known.order = order(("%x"):format(count), { node = node.name, committed = has_quorum() and math.random(2) == 1 })
-		node.known, commands[node] = known, {}
+		known.order.limits[OLD] = has_quorum() and seed % 3 > 0 and rules.UNLIMITED or nil -- an alarm, unless it is committed
+		node.known, commands[node], in_raft[known.order.id] = known, {}, known.order.committed
 	end
 	function events.hear(node, other)
-		local heard = { order = other.known.order, cancelled = other.known.cancelled, issuing = commands[other] ~= nil }
+		local heard, serving = commands[other] and rules.offer(other.known) or other.known, runs(node) and has_quorum()
 		if not commands[node] then node.known = rules.merge(node.known, heard, node.data, has_quorum()) end
+		if serving and not runs(node) and not commands[other] and not in_raft[node.known.order.id] then
+			harm = "a serving member stopped for an order that has neither a command nor a commit"
+		end
 	end
 	function events.complete(node)
 		local seen, own = commands[node], node.known.order
@@ -136,6 +140,7 @@ local function play(rules, seed)
 		events[event](node, math.random(2) == 1 and nodes[math.random(2)] or other)
 		local successors = 0
 		for _, one in ipairs(nodes) do successors = successors + (one.data and one.data ~= OLD and 1 or 0) end
+		if harm then return harm end
 		if successors > 1 then return "two successors" end
 		if successors == 1 and has_quorum() then return "the old cluster beside its successor" end
 	end
@@ -153,7 +158,7 @@ local function search(replaced)
 end
 
 describe("random sequences of orders", function()
-	it("never leave two clusters serving", function()
+	it("never leave two clusters serving, and never stop one for an abandoned order", function()
 		local harm, completed = search {}
 		assert.is_nil(harm)
 		assert.is_true(completed > 200, completed)
@@ -165,6 +170,9 @@ describe("random sequences of orders", function()
 		end },
 		["silence counts as a stop"] = { majority = function(nodes, counts)
 			return orders.majority(nodes, function(node) return counts(node) or node.state == "unreachable" end)
+		end },
+		["an order that an alarm kept out of Raft is passed on as committed"] = { offer = function(known)
+			return { order = orders.offer(known).order, cancelled = known.cancelled, issuing = true }
 		end },
 		["any node may cancel"] = { may_start = function() end },
 	} do

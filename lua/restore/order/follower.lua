@@ -87,6 +87,16 @@ local function read_cluster(run, f, responses)
 	return true
 end
 
+-- A supervisor works only while no command runs on its node. So an order of this node that is neither committed nor
+-- complete was abandoned, and must not keep a member out of a serving cluster.
+local function cancel_abandoned(run, f)
+	local order = order_file.binding(run.state, f.data_dir)
+	local abandoned = order and not order.committed and not order.complete
+	if order and abandoned and order.id == select(2, order_file.read(run.state)) and has_quorum(run, f) then
+		follower.record(run, f, { cancelled = { order.id } }, true)
+	end
+end
+
 ---(waits) Learns of orders from stopped peers and from the clusters that the facts show. Makes no request if they show
 ---neither. Returns whether an order keeps this node's data stopped, and whether a peer waits to hear of a cancellation.
 ---@param run Run
@@ -94,6 +104,7 @@ end
 ---@return boolean ordered, boolean relay
 function follower.learn(run, f)
 	if run.overrides.superseded then return false, false end
+	cancel_abandoned(run, f)
 	local own = order_file.cluster(run.state, f.data_dir)
 	local concerned = own or order_file.read(run.state).cancelled[1]
 	local responses, relay = concerned and fetch_all(run, f) or {}, false

@@ -102,6 +102,7 @@ function issuer:commit(cluster)
 		end
 	end
 	self.binding = self.binding or ok
+	self.order.committed = self.binding
 	local saved, message = self:save()
 	if not saved then return nil, message, "failed" end
 	return true
@@ -161,8 +162,7 @@ end
 ---@return string?, OrderFailure?
 function issuer:await_stop(server)
 	local run, order = self.run, self.order
-	local response = { order = order, cancelled = self.known.cancelled, issuing = true }
-	local serving, message = exchange.serve(run, self.facts, response, server)
+	local serving, message = exchange.serve(run, self.facts, orders.offer(self.known), server)
 	if not serving then return nil, message, "timeout" end
 	local _ <close> = setmetatable({}, { __close = function()
 		if not server then serving:close() end
@@ -198,6 +198,7 @@ function issuer:complete(stopped)
 	for _, member in pairs(stopped) do
 		if not orders.within(member, limit) then limit = { term = member.term, index = member.index } end
 	end
+	order.committed = orders.had_quorum(order) or nil
 	order.complete, order.limits[order.cluster_id] = true, limit
 	return self:save()
 end

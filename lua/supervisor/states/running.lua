@@ -27,7 +27,7 @@ local function loop(node, sleep)
 		if node.services.state_dir:check() then return "retry" end
 		node.endpoints:publish(node)
 		local misplaced = turn and turn.plan.action == "fail"
-		if turn and (turn.facts.order or misplaced and follower.must_stop(node.services.run, turn.facts)) then
+		if turn and (turn.facts.order or misplaced) and follower.must_stop(node.services.run, turn.facts) then
 			return "order"
 		end
 		if turn and misplaced then return "misplaced", turn.plan.reason end
