@@ -14,7 +14,9 @@ local textfile = require "util.textfile"
 
 local order_file = {}
 
-local FILE = "/order.json"
+local FILE, BALLAST = "/order.json", "/order.ballast"
+local BALLAST_BYTES = 32 << 10 -- an order is rewritten when it completes, so this holds several
+local PRIVATE = { mode = "0600", inherit = true }
 
 local is_news = once.new()
 
@@ -55,9 +57,18 @@ function order_file.write(state, known, issued)
 	local ok, message = format.check((decode(state)), path)
 	if not ok then return nil, message end
 	issued = issued or select(2, order_file.read(state))
-	local document = { order = known.order, cancelled = known.cancelled, issued = issued }
-	ok, message = fs.write(path, json.encode(document) .. "\n", { mode = "0600", inherit = true })
+	local text = json.encode { order = known.order, cancelled = known.cancelled, issued = issued } .. "\n"
+	if fs.write(path, text, PRIVATE) then return true end
+	fs.remove(state.dir .. BALLAST)
+	ok, message = fs.write(path, text, PRIVATE)
 	return ok, message
+end
+
+---Sets space aside for the file. A node stops only for an order that it has recorded, so a full disk would block one.
+---@param state State
+function order_file.reserve(state)
+	local path = state.dir .. BALLAST
+	if not state.readonly and not fs.stat(path) then fs.write(path, ("\n"):rep(BALLAST_BYTES), PRIVATE) end
 end
 
 ---Returns the hexadecimal ID of the cluster whose data a node may have. Damaged data is that of its last launch.

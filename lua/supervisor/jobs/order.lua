@@ -58,6 +58,7 @@ function order:step(f)
 	if follower.must_stop(run, f) then return self:stop_etcd() end
 	if cluster and self.shared ~= cluster.id and exchange.share(run, cluster, (order_file.read(run.state))) then
 		self.shared = cluster.id
+		order_file.reserve(run.state)
 	end
 end
 
