@@ -1,14 +1,20 @@
--- `restore --cancel`: voids an order whose successor has not started, or is proven dead. The supervisors pass that on,
--- and start the old cluster again.
+-- `restore --cancel`: voids an order whose successor has never started. The supervisors pass that on, and start the old
+-- cluster again.
+--
+-- Invariant: revisions only rise. A successor whose timeline is recorded may have served, so only the node that would
+-- have started it can prove that it has not.
 -- SPDX-License-Identifier: MIT
+local advice = require "restore.advice"
 local catalog = require "history.catalog"
 local clusters = require "facts.clusters"
 local command_line = require "config.command_line"
 local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
 local exit = require "reconcile.exit"
+local forks = require "history.forks"
 local installer = require "etcd.storage.installer"
 local log = require "core.log"
+local marker = require "reconcile.marker"
 local observe = require "reconcile.observe.observe"
 local order_file = require "history.order_file"
 local orders = require "history.orders"
@@ -17,40 +23,67 @@ local replacement = require "restore.order.replacement"
 local runs = require "reconcile.runs"
 local scope = require "restore.order.scope"
 local succession = require "reconcile.succession"
+local survivors = require "restore.recovery.survivors"
 local tables = require "util.tables"
 local takeover = require "operations.takeover"
+local timelines = require "history.timelines"
 
 local cancellation = {}
 
-local STORE_TIMEOUT = 10 -- seconds
+local MARKER_TIMEOUT = 10 -- seconds
 
 local abort = exit.aborter "cannot cancel: "
 
--- Returns why the store forbids a return to the old cluster.
-local function refusal_by_store(run, order, never_started)
-	if not run.policy.backup then return nil end
-	local history, message = catalog.within(STORE_TIMEOUT, run.policy.backup.to)
-	if not history then
-		return not never_started and ("cluster %s may have taken backups: %s"):format(order.successor, message) or nil
+-- Returns the successors that this node has prepared, and provably never started. An order may have replaced others.
+local function never_started(run, f, found, order)
+	local ids = { [order.successor] = found.issued == order.id or nil }
+	for _, record in ipairs(origin.records(run.state)) do
+		if record.member and (record.replaces or {})[order.cluster_id] then ids[record.cluster_id] = true end
 	end
-	local cluster = history.clusters[order.successor]
-	return cluster and cluster.backups[1]
-		and ("cluster %s has served, and the store has its backups. To continue from those, run `%s`")
-		:format(order.successor, command_line(run.policy, "restore", "latest", "--cluster", "--yes"))
+	for _, id in ipairs(f.journal.clusters) do ids[etcd.hex(id)] = nil end
+	return ids
 end
 
--- An order, or one that it replaced, may have recorded its successor in the store and the marker already.
-local function give_up_successors(run, f, order)
-	local successors, old = { [order.successor] = true }, assert(etcd.decimal(order.cluster_id))
-	for _, record in ipairs(origin.records(run.state)) do
-		local started = tables.contains(f.journal.clusters, etcd.decimal(record.cluster_id))
-		if record.member and (record.replaces or {})[order.cluster_id] and not started then
-			successors[record.cluster_id] = true
-		end
+-- Returns the timelines that this node, the store and the marker record, and why some may be missing.
+---@return History, string?
+local function recorded(run)
+	local history, problem = survivors.history(run)
+	local stored = run.policy.marker and marker.look(run.policy.marker, MARKER_TIMEOUT).marker
+	return catalog.extend(history, stored and timelines.of_marker(stored) or nil), problem
+end
+
+-- An order's successor begins with one member. One that the old cluster has outlived is history.
+local function may_have_served(history, order, unstarted)
+	if history.clusters[order.successor] and not unstarted[order.successor] then return order.successor end
+	local outlived = forks.records(history, order.cluster_id).forks
+	for _, id in ipairs(succession.successors(history, assert(etcd.decimal(order.cluster_id)))) do
+		local ordered = #((history.clusters[id].record or {}).backup_by or {}) == 1
+		if ordered and not unstarted[id] and not outlived[id] and not forks.is_ended(history, id) then return id end
 	end
-	local history = run.policy.backup and catalog.within(STORE_TIMEOUT, run.policy.backup.to)
-	for id in pairs(successors) do
-		local cluster = history and history.clusters[id]
+end
+
+-- Returns why the old cluster must not start again.
+local function refusal(run, order, unstarted)
+	local history, problem = recorded(run)
+	local cluster = history.clusters[may_have_served(history, order, unstarted)]
+	if not cluster then
+		return problem and not unstarted[order.successor]
+			and ("cluster %s may have served: %s"):format(order.successor, problem)
+	elseif cluster.backups[1] then
+		return ("cluster %s has served, and the store has its backups. To continue from those, run `%s`")
+			:format(cluster.id, command_line(run.policy, "restore", "latest", "--cluster", "--yes"))
+	end
+	return ("cluster %s is recorded and may have served, so the old cluster would repeat revisions. It has no backup, and "
+		.. "any write to it is lost. To create it again, run `%s`"):format(cluster.id,
+		advice.again(run.policy, cluster.record))
+end
+
+-- These may be recorded in the store and the marker already.
+local function give_up_successors(run, f, order, unstarted)
+	local history, old = survivors.history(run), assert(etcd.decimal(order.cluster_id))
+	succession.withdraw(run, f, order.successor)
+	for id in pairs(unstarted) do
+		local cluster = history.clusters[id]
 		succession.withdraw(run, f, id)
 		if cluster and not cluster.backups[1] then succession.give_up(run, assert(etcd.decimal(id)), old) end
 	end
@@ -76,14 +109,16 @@ local function cancel(policy, options)
 	end
 	local stands = scope.stands(found, f, order)
 	if stands then
-		return abort(exit.REFUSED, ("%s. Only node %s can cancel its `%s --cluster`, and only until the new cluster starts; "
-			.. "any node can once that one is terminated"):format(stands, order.node, order.command))
+		return abort(exit.REFUSED, ("%s. Only node %s can cancel its `%s --cluster`, and only until the new cluster starts. "
+			.. "If that node is lost, have the provider report it as terminated, and run this again")
+			:format(stands, order.node, order.command))
 	end
-	local refusal = refusal_by_store(run, order, found.issued == order.id)
-	if refusal then return abort(exit.REFUSED, refusal) end
+	local unstarted = never_started(run, f, found, order)
+	local obstacle = refusal(run, order, unstarted)
+	if obstacle then return abort(exit.REFUSED, obstacle) end
 	ok, message = order_file.write(run.state, orders.cancel(found.known, { order.id }))
 	if not ok then return abort(exit.FAILED, message) end
-	give_up_successors(run, f, order)
+	give_up_successors(run, f, order, unstarted)
 	installer.discard(run.place)
 	log.info(("cancelled the replacement of cluster %s; %s"):format(order.cluster_id,
 		node.supervised and "the supervisors start it again" or "now start the service on this node"))
