@@ -27,6 +27,13 @@ function history.command(w, name, status, verb, ...)
 	return run:stdout() .. run:log()
 end
 
+-- Runs the first command with a policy that a message prints, as `history.command` does.
+function history.follow(w, name, status, message)
+	local words, verb, rest = {}, message:match "`etcd%-bootstrap (%l+) %S+%.lua([^`]*)`"
+	for word in assert(rest, message):gmatch "%S+" do words[#words + 1] = word end
+	return history.command(w, name, status, verb, table.unpack(words))
+end
+
 -- Writes the key "k" and takes a backup. Returns its name.
 function history.back_up(w, name, value)
 	if value then w:must_put(name, "k", value) end

@@ -39,13 +39,61 @@ describe("restore --cluster", function()
 		run:kill "KILL"
 		w:must_get("a", "k", "before")
 		w:must_put("a", "k", "after")
-		assert.matches("not voters yet: c", command(w, "b", 3, "restore", name, "--cluster", "--yes", "--timeout", "1"))
+		assert.matches("Nothing was restored.*not voters yet: c",
+			command(w, "b", 3, "restore", name, "--cluster", "--yes", "--timeout", "1"))
 		command(w, "a", 4, "restore", "--cancel")
 		kept.keep(w, "c")
-		command(w, "b", 0, "restore", name, "--cluster", "--yes")
+		local repeated = command(w, "b", 0, "restore", name, "--cluster", "--yes")
+		assert.matches("Nothing was restored", repeated)
 		assert.not_equal(old, w:converge "a b c")
 		w:must_get("c", "k", "after")
 		for node in ("a b c"):gmatch "%S+" do assert.equal(1, #w:asides(node)) end
+		history.follow(w, "b", 0, repeated)
+		w:must_get("c", "k", "before")
+	end)
+
+	world.it("stops no serving cluster for an order that NOSPACE kept out of Raft, once its command has gone", function(w)
+		history.configure(w)
+		local old = kept.founded(w, "a b c")
+		local name = back_up(w, "a", "before")
+		w:lead("b", "a b c")
+		history.alarm(w, "a", "ACTIVATE", "NOSPACE")
+		local function signal_supervisors(signal)
+			for node in ("b c"):gmatch "%S+" do kept.kill(w.machines[node].run.pid, signal) end
+		end
+		local before = pids(w, "b c")
+		signal_supervisors "STOP"
+		local run = w:beside("a", "restore", { name, "--cluster", "--yes" })
+		w.machines.a.run:says("stopping etcd because an operator", 60)
+		run:kill "KILL"
+		history.kill(w, "a")
+		signal_supervisors "CONT"
+		assert.matches("nothing to cancel", command(w, "b", 0, "restore", "--cancel"))
+		kept.keep(w, "a"):says("was cancelled", 20)
+		w:must_get("a", "k", "before")
+		assert.same(before, pids(w, "b c"))
+
+		command(w, "a", 0, "restore", name, "--cluster", "--yes")
+		assert.not_equal(old, w:converge "a b c")
+	end)
+
+	world.it("cannot be cancelled once a lost node has recorded the successor, and advises the restore", function(w)
+		history.configure(w)
+		local hold = w.root .. "/hold"
+		w.policy.exec = ([[{ "sh", "-c", 'test -e "$0" && exec sleep 600; exec "$1"', %q, %q }]]):format(hold, world.etcd)
+		kept.founded(w, "a b c")
+		local name = back_up(w, "a", "before")
+		w:must_put("a", "k", "accident")
+		world.write(hold, "")
+		local run = w:beside("a", "restore", { name, "--cluster", "--yes" })
+		run:says("it has no quorum yet", 60)
+		run:kill "KILL"
+		history.kill(w, "a")
+		w:list { { "a", state = "dead" }, "b", "c", desired = 2 }
+		assert(fs.remove(hold))
+		history.follow(w, "b", 0, command(w, "b", 4, "restore", "--cancel"))
+		w:must_get("c", "k", "before")
+		assert.is_true(history.revision(w, "c") > 2000000000)
 	end)
 
 	world.it("needs a majority and every supervisor, and works without quorum and without data", function(w)
