@@ -11,6 +11,7 @@ local job = {}
 ---@field report fun(self, f: Facts?): JobReport  must not wait
 ---@field reload? fun(self, previous: Policy)  the policy was replaced
 ---@field stop? fun(self)  etcd is stopping or down, or a command has taken the node over
+---@field drain? fun(self)  (waits, for a limited time) the supervisor has stopped etcd, whose data is still in place
 ---@field launch? fun(self, command: EtcdCommand, turn: Turn): EtcdCommand?  may replace the command that starts etcd
 ---@field exited? fun(self, exit: EtcdExit): boolean?  true: the job has a remedy, so no operator is needed
 ---@field intercept? fun(self, turn: Turn): (fun(): boolean?)?  may return a function that makes the pass's change
@@ -21,7 +22,6 @@ local job = {}
 ---@field must_leave? fun(self, f: Facts): boolean  whether the local member must leave the cluster now
 ---@field delays_removal? fun(self, f: Facts, member: Id?): boolean  whether a member's removal must wait
 ---@field change? fun(self, turn: Turn, may_remove: fun(): boolean): boolean?  makes a change that nobody intercepts
----@field drain? fun(self)  (waits) the supervisor is about to shut etcd down
 
 ---@class Job.Stopped  Optional methods for a node that is booting, or waiting for an operator. They may wait.
 ---@field prepare? fun(self, f: Facts): Preparation?  follows each pass before etcd starts

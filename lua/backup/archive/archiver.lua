@@ -52,7 +52,6 @@ archiver.POLL = 1 -- seconds
 local READ_SIZE, CHUNK_SIZE, BACKLOG_SIZE = 1 << 20, 4 << 20, 8 << 20 -- bytes
 local LATE = 3000 -- milliseconds without a mark after which the time of a write counts as unknown
 local UNREAD_MARKS = 20000 -- not yet in the store, after which no more are made without reading the WAL
-local LAST_MARK_TIMEOUT = 1 -- seconds
 local KEY_LENGTH = 24 -- random hexadecimal digits
 local REPEATABLE = { repeatable = true }
 local OTHER_HISTORY = "the cluster's Raft log does not continue the archive"
@@ -139,6 +138,11 @@ end
 ---@private
 function archiver:exposes_passwords()
 	return self.version == "3.4" and not self.settings.encrypt
+end
+
+---@private
+function archiver:needs_encryption()
+	return self:exposes_passwords() and database.auth_enabled(self.place.database)
 end
 
 ---@private
@@ -326,9 +330,7 @@ end
 function archiver:advance(via)
 	local began = milliseconds()
 	local ok, message, code = true, nil, nil ---@type any, string?, Code?
-	if self:exposes_passwords() and database.auth_enabled(self.place.database) then
-		return nil, NEEDS_ENCRYPTION, "usage"
-	end
+	if self:needs_encryption() then return nil, NEEDS_ENCRYPTION, "usage" end
 	if not self.checked then ok, message, code = self:check_length(via) end
 	if ok then ok, message, code = self:collect() end
 	if ok and self.size >= BACKLOG_SIZE then self:mark_unread(via) end
@@ -359,18 +361,44 @@ function archiver:poll(via, options)
 	return flushed, flush_error, flush_code
 end
 
----(waits) Stores all that the member has committed. If the others are stopping too, the last mark has no revision.
----@param via Via
----@return true?, string?, Code?
-function archiver:finish(via)
-	local code = select(3, task.within(LAST_MARK_TIMEOUT, self.advance, self, via))
-	local readable = code ~= "conflict" and code ~= "usage" and self.checked and self:collect()
-	local newest = self.entries[#self.entries]
-	if readable and newest and newest.index > (self.marks[#self.marks] or self.stored).index then
-		self:add_late_mark(newest)
+---A killed etcd may not have written its last commit index, but it applies only committed entries.
+---@private
+function archiver:collect_applied(applied)
+	local held = self.tail.held
+	for _, entry in ipairs(held) do
+		if entry.index > applied or held[#held].index < applied then break end
+		local ok, message, code = self:add(entry)
+		if not ok then return nil, message, code end
 	end
-	if self.upload then self:flush() end
-	return self:flush()
+	return true
+end
+
+---Marks the entries of a stopped member. Its database takes the place of a marker's response.
+---@private
+function archiver:mark_stopped(state)
+	local newest, exact = self.entries[#self.entries], nil
+	if state.revision and state.revision >= self.stored.revision and self.last.index >= state.applied then
+		for _, entry in ipairs(self.entries) do exact = entry.index <= state.applied and entry or exact end
+	end
+	if exact then self:add_mark(exact, { time = state.time, revision = state.revision }) end
+	if newest ~= exact then self:add_mark(newest, { time = state.time }) end
+end
+
+---(waits) Stores all that a stopped member has committed. Call it instead of `poll`; it sends no request to etcd.
+---@param state {applied: integer, revision: integer?, time: integer}  the index and the revision of the member's
+---database, and when it stopped, as Unix time in milliseconds
+---@return true?, string?, Code?
+function archiver:drain(state)
+	if self:needs_encryption() then return nil, NEEDS_ENCRYPTION, "usage" end
+	repeat
+		local ok, message, code = self:collect()
+		if ok and not self.tail.more then ok, message, code = self:collect_applied(state.applied) end
+		if not ok or not self.unmarked then return ok, message, code end
+		self:mark_stopped(state)
+		ok, message, code = self:flush()
+		if not ok then return nil, message, code end
+	until not self.tail.more
+	return true
 end
 
 return archiver

@@ -1,16 +1,21 @@
 -- archive.lua - backup.continuous: the coordinator archives its member's WAL, and keeps the archive in order.
+-- Every node adds what the archive lacks after it has stopped its etcd.
 -- SPDX-License-Identifier: MIT
 local archiver = require "backup.archive.archiver"
 local backoff = require "util.backoff"
 local catalog = require "history.catalog"
+local clusters = require "facts.clusters"
+local drain = require "backup.archive.drain"
 local etcd = require "core.etcd"
 local full_store = require "backup.full_store"
 local gateway = require "etcd.gateway"
 local job = require "supervisor.job"
 local log = require "core.log"
 local model = require "history.archive"
+local order_file = require "history.order_file"
 local origin = require "history.origin"
 local replay = require "restore.replay"
+local stored_alarms = require "restore.stored_alarms"
 local supervised = require "reconcile.supervised"
 local tables = require "util.tables"
 local task = require "util.task"
@@ -24,7 +29,7 @@ local worker = require "supervisor.worker"
 ---@field private cache table  see CatalogOptions
 ---@field private facts Facts?  nil while etcd is down
 ---@field private wake Event?  ends the archiver's pause
----@field private drained Event?  the supervisor waits for this before it stops etcd
+---@field private seen {facts: Facts, place: table}?  by the last pass since etcd was launched
 ---@field private outdated {cluster_id: string, series: integer}?  this series and earlier ones cannot be continued
 ---@field private requests integer  for a new series, since one was last continued
 ---@field private next_request number?  on the monotonic clock, like the following times
@@ -146,20 +151,16 @@ end
 
 ---@private
 function archive:follow(active, f)
-	local _ <close> = setmetatable({}, { __close = function()
-		self.active = nil
-		if self.drained then self.drained:set() end
-	end })
+	local _ <close> = setmetatable({}, { __close = function() self.active = nil end })
 	self.active = active
 	local tally, refused = { counted = 0, next_check = 0 }, false
 	while true do
 		f = self.facts and self.facts.cluster and self.facts or f
 		local copy, unknown = self.services.coordinator:recheck_copy(f) -- a full store lets a copy open the series
 		local must_ask = refused and unknown -- new room goes to the query first
-		if copy or must_ask and (self.drained or not self:continues(active)) then return end
+		if copy or must_ask and not self:continues(active) then return end
 		if not self:continues(active) then break end
 		local began, via = task.now(), gateway.via(self.services.run, self.facts.cluster)
-		if self.drained then return self:note("archiving", (select(2, active:finish(via)))) end
 		if not refused then self:keep_reserve(active, via, tally) end
 		local hold = must_ask or refused and self.backup:running() -- or chunks would take the room that the snapshot makes
 		local ok, message, code = active:poll(via, { hold = hold })
@@ -176,7 +177,7 @@ function archive:follow(active, f)
 		end
 		if active.uploads > 0 then self.requests, self.next_request = 0, nil end
 		self.wake = task.event()
-		local pause = self.drained and 0 or began + math.min(archiver.POLL, active.settings.continuous) - task.now()
+		local pause = began + math.min(archiver.POLL, active.settings.continuous) - task.now()
 		if not ok or hold or not active:behind() then task.within(math.max(0, pause), self.wake.wait, self.wake) end
 	end
 	active:flush()
@@ -258,7 +259,7 @@ function archive:lag(f)
 end
 
 function archive:step(f)
-	self.facts = f
+	self.facts, self.seen = f, { facts = f, place = self.services.run.place }
 	local settings = self.services.policy.backup
 	if settings and settings.continuous then self.archiving:start(self.serve, self) end
 	if not settings or not self:coordinates() then
@@ -274,13 +275,42 @@ function archive:step(f)
 	end
 end
 
----(waits) Stores the newest writes before a shutdown, since no other coordinator may follow.
+function archive:launch()
+	self.seen = nil
+end
+
+---@private
+function archive:may_drain(f)
+	local services, id = self.services, f.data_dir.cluster_id
+	local may_be_copy = services.coordinator.withheld or services.coordinator.unsettled
+	return id and not services.etcd.child and services.policy.keep.house and not may_be_copy
+		and not replay.unreliable(f.me.etcd_version) and not origin.is_drill(services.state_dir.store, id)
+end
+
+---@private
+function archive:store_rest(settings, f, place)
+	local services, active = self.services, self.active
+	local member = {
+		cluster_id = f.data_dir.cluster_id, place = place, prefix = services.policy.keep.prefix, stopped_at = task.time(),
+		ordered = order_file.binding(services.state_dir.store, f.data_dir) ~= nil,
+		suspect = (clusters.divergence({ id = f.data_dir.member_id }, f.probes) or stored_alarms.corrupt(place.database))
+			~= nil,
+	}
+	self.archiving:cancel() -- it may be waiting for a member that has stopped too
+	if active and active:flush() then active:flush() end -- an interrupted upload, and then the marks that followed it
+	local history, message = self:read(settings)
+	if not history then return nil, message end
+	return drain.run(settings, history, member)
+end
+
+---(waits) Stores the last writes of the etcd that the supervisor has stopped, or logs why it could not in time.
 function archive:drain()
-	if not self.active then return end
-	self.drained = task.event()
-	if self.wake then self.wake:set() end
-	if select(3, task.within(DRAIN_TIMEOUT, self.drained.wait, self.drained)) == "timeout" then
-		log.warn(("the newest writes could not be archived within %d s; they are only in etcd's data"):format(DRAIN_TIMEOUT))
+	local settings, seen = self.services.policy.backup, self.seen
+	if not settings or not settings.continuous or not seen or not self:may_drain(seen.facts) then return end
+	local ok, message = task.within(DRAIN_TIMEOUT, self.store_rest, self, settings, seen.facts, seen.place)
+	if not ok then
+		log.warn(("cannot complete the WAL archive in %s after stopping etcd: %s. The newest writes may be only in etcd's "
+			.. "data"):format(settings.to.what, message))
 	end
 end
 

@@ -36,7 +36,7 @@ local function exit(node)
 	machine.exit(node, node.killed and EXIT_KILLED or 0)
 end
 
----Handles SIGTERM and SIGINT: archives the last writes, releases the coordinator lease, stops etcd and exits.
+---Handles SIGTERM and SIGINT: releases the coordinator lease, stops etcd and exits.
 ---@param node Supervisor
 ---@param signal string
 function stop.shut_down(node, signal)
@@ -44,7 +44,6 @@ function stop.shut_down(node, signal)
 	node.endpoints.systemd:stopping()
 	node.worker:cancel() -- or it would acquire the lease again
 	node.services.fallback:preserve()
-	node.jobs:call "drain"
 	node.services.coordinator:resign()
 	node.exiting = true
 	local text = ("received SIG%s; stopping etcd"):format(signal)
@@ -70,9 +69,11 @@ function stop.kill(node, seconds)
 	node.services.etcd.child:kill "KILL"
 end
 
+---Every deliberate stop of etcd ends here. The jobs get its last writes before anything can replace its data.
 ---@param node Supervisor
 function stop.on_exit(node)
 	node.services.etcd.child = nil
+	node.jobs:call "drain"
 	node.after_stop(node)
 end
 

@@ -86,18 +86,43 @@ describe("the archiver", function()
 		assert.same({ {}, 1 }, { member.calls, #store:series().files })
 	end)
 
-	it("stores everything when it finishes, with or without quorum", function()
+	for name, case in pairs {
+		["what it has applied beyond the WAL's commit index"] = { applied = 3, revision = 4, tip = { 3, 4 } },
+		["no uncommitted entry"] = { applied = 2, revision = 3, tip = { 2, 3 } },
+		["what it has committed and not applied"] = { applied = 1, revision = 2, tip = { 2, 2 } },
+		["no revision of a database that is ahead of the WAL"] = { applied = 9, revision = 10, tip = { 2, 1 } },
+		["its writes, even if its revision is unknown"] = { applied = 3, tip = { 3, 1 } },
+	} do
+		it("drains from a stopped member " .. name, function()
+			for _ = 1, 3 do put "key" end
+			for _ = 1, 2 do assert(open():drain { applied = case.applied, revision = case.revision, time = 0 }) end
+			local series = store:series()
+			assert.same({ case.tip, 1, {} }, { { series.tip.last, series.tip.revision }, #series.files, member.calls })
+		end)
+	end
+
+	it("drains a backlog of several chunks", function()
+		for _ = 1, 10 do put(("x"):rep(1 << 20)) end
+		assert(open():drain { applied = 10, revision = 11, time = 0 })
+		assert.same({ 10, 2, 11 }, { #archived() >> 20, #store:series().files, store:series().tip.revision })
+	end)
+
+	it("holds each write once, with true revisions, however drains overlap with the coordinator's chunks", function()
+		local coordinator, revisions = open(), {}
 		settings.continuous = 3600
-		local active = open()
-		put "first"
-		assert(active:finish())
-		assert.equal(2, store:series().tip.revision)
-		put "second"
-		put "uncommitted"
-		member.down = true
-		assert(active:finish() and active:finish())
-		assert.matches("first.*second$", (archived()))
-		assert.equal(2, #store:series().files)
+		math.randomseed(1)
+		for i = 1, 60 do
+			put(("<%d>"):format(i))
+			if math.random(2) == 1 then assert(coordinator:poll()) end
+			for index = #revisions + 1, member.index do revisions[index] = member.revision end
+			if math.random(3) == 1 or i == 60 then
+				assert(open():drain { applied = member.index, revision = member.revision, time = 0 })
+			end
+			if math.random(4) == 1 then assert(coordinator:flush()) end
+		end
+		local requests, marks = archived()
+		assert.equal(60, select(2, requests:gsub("<%d+>", "")))
+		for _, mark in ipairs(marks) do assert.equal(revisions[mark.index], mark.revision) end
 	end)
 
 	it("stores no login and no read", function()
@@ -268,6 +293,7 @@ describe("the archiver", function()
 			log, member.index = wal_log.create(other:path "."), 0
 			for _ = 1, writes do put "other" end
 			assert.equal("conflict", select(3, open():poll()))
+			open():drain { applied = writes, time = 0 }
 			assert.equal(1, #store:series().files)
 		end)
 	end
@@ -289,6 +315,7 @@ describe("the archiver", function()
 			member.auth = true
 			put "key"
 			assert.matches("backup.encrypt", select(2, open():poll()))
+			assert.matches("backup.encrypt", select(2, open():drain { applied = 1, time = 0 }))
 			assert.is_nil(store:series().tip)
 		end)
 

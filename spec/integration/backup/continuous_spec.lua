@@ -8,6 +8,7 @@ local cluster = require "spec.integration.cluster"
 local crypto = require "core.crypto"
 local database = require "etcd.storage.database"
 local fs = require "core.fs"
+local gateway = require "etcd.gateway"
 local history = require "spec.integration.history"
 local json = require "core.json"
 local kept = require "spec.integration.kept"
@@ -232,6 +233,22 @@ describe("with backup.continuous", function()
 		archived.put(w, "a", "without c")
 		history.kill(w, "a b")
 		world.wait(function() return kept.running(w) == 0 end, 10, "every etcd has exited")
+	end)
+
+	world.it("a rollback on the coordinator archives every write that was acknowledged during it", function(w)
+		archived.start(w, "a b c")
+		local good, node = archived.put(w, "a", "good"), kept.keeper(w, "a b c")
+		local url, put = w:client(kept.others("a b c", node)[1]), { key = crypto.base64 "k" }
+		local old, last = cluster.status(url).header.cluster_id, nil
+		local rollback = w:beside(node, "restore", { "latest", "--to-revision", tostring(good), "--cluster", "--yes" })
+		world.wait(function()
+			local response = gateway.call({ endpoints = { url }, api = "/v3" }, "/kv/put", put)
+			if not response or response.header.cluster_id ~= old then return true end
+			last = response.header.revision
+		end, 120, "the old cluster stops", 0.005)
+		assert.equal(0, rollback:exit(180), rollback:log())
+		w:must_get("a", "k", "good")
+		assert.equal(tonumber(last), exported(w, node, "--to-revision", last))
 	end)
 
 	world.it("recover refuses a survivor that has less than the archive", function(w)

@@ -3,6 +3,7 @@ local fragmented = require "spec.support.fragmented"
 local fresh = require "spec.support.fresh"
 local scratch = require "spec.support.scratch"
 local supervisor = require "spec.support.supervisor"
+local task = require "util.task"
 
 describe("the job that archives the WAL", function()
 	it("reports a lag while an upload hangs, exactly none when it is idle, and nothing if the member is cut off", function()
@@ -64,6 +65,19 @@ describe("the job that archives the WAL", function()
 			assert.equal(case.writes, writes)
 		end)
 	end
+
+	it("gives up draining into a store that hangs, and does not try on a possible copy", function()
+		local store = { what = "/backups", list = function() task.event():wait() end }
+		local services, f = supervisor.services { backup = { to = store } }, fragmented "b"
+		local hurried = setmetatable({ within = function(_, ...) return task.within(0.001, ...) end }, { __index = task })
+		local job = fresh("supervisor.jobs.archive", { ["util.task"] = hurried }).new(services, {})
+		services.run.place.database, f.data_dir.cluster_id = "/nonexistent", "255"
+		job:step(f)
+		services.policy.backup.continuous, services.etcd.child = 1, nil
+		assert.matches("cannot complete the WAL archive.*timed out", scratch.logged(job.drain, job)[1])
+		services.coordinator.withheld = true
+		assert.same({}, (scratch.logged(job.drain, job)))
+	end)
 
 	it("logs a lasting failure every five minutes, even if its message has a random part", function()
 		local now

@@ -20,6 +20,7 @@ local FAULTS = {
 	{ "the coordinator is replaced", function(source) source:replace(source:coordinator()) end },
 	{ "the coordinator crashes", function(source) source:crash(source:coordinator()) end },
 	{ "the leader is replaced", function(source) source:replace(source:leader()) end },
+	{ "all services restart", function(source) source:restart() end },
 }
 
 -- Returns the fields of the policy key `backup`, and the command that decrypts.

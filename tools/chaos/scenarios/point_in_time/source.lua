@@ -177,6 +177,17 @@ function Source:crash(name)
 	self:await_members()
 end
 
+---(waits) Stops the services, the coordinator's first, and checks that the archive has the writes that followed that.
+function Source:restart()
+	local coordinator = self:coordinator()
+	self.fleet:stop(coordinator)
+	local revision = self:write "stopped"
+	self.fleet:stop(table.concat(kept.others(table.concat(self.names, " "), coordinator), " "))
+	archived.await(self.world, nil, revision)
+	for _, name in ipairs(self.names) do source.supervise(self.fleet, name, {}) end
+	self:await_members()
+end
+
 ---(waits) Replaces a node with a new one.
 function Source:replace(old)
 	self.created = self.created + 1
