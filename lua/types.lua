@@ -341,6 +341,7 @@
 ---@field tls Tls?
 ---@field login table?         etcd/login.lua's
 ---@field data_dir string?     of this node, which a backup records
+---@field wal string?          this node's WAL directory, which a backup may compare with the archive
 ---@field probes table<string, Probe>?  of the last pass
 ---@field routine boolean?      its writes recur in an idle cluster, so etcd/quiet.lua treats them as reads
 

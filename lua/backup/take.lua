@@ -5,6 +5,7 @@
 local archive = require "history.archive"
 local backups = require "history.backups"
 local catalog = require "history.catalog"
+local continuity = require "backup.archive.continuity"
 local encoding = require "backup.encoding"
 local etcd = require "core.etcd"
 local format_size = require "report.members".size
@@ -38,6 +39,7 @@ local STORE_ERRORS = { io = true, http = true, denied = true, throttled = true }
 ---@field settings BackupSettings
 ---@field cluster Cluster
 ---@field data_dir string?  of this node, and usually of every member
+---@field wal string?  this node's WAL directory, if the WAL is archived
 ---@field history History?  from before the snapshot; nil if the store could not be read completely
 ---@field obstacle string?  why nothing may be pruned
 ---@field disputed boolean?  no member is known to have the right data
@@ -165,7 +167,8 @@ local function take_from(job, member)
 	local after
 	after, message, code = member_status(via) -- an alarm that was raised meanwhile may be in the snapshot
 	if code ~= "gate" then
-		meta.life, obstacle = life.current(via, job.cluster.id)
+		meta.life, obstacle = continuity.life(settings.to, via, job.cluster.id, job.wal)
+		if meta.life == life.UNMARKED then meta.life, obstacle = life.grant(via, job.cluster.id) end
 		meta.archive = job.history and meta.life and after and archive_position(job, meta, status, after) or nil
 		local history, new = add_history(job, meta)
 		ok, message, code = note_full(job, metadata.put(settings.to, name .. ".json", meta))
@@ -240,6 +243,7 @@ function backup.take(settings, via, cluster, options)
 	local job = { settings = settings, cluster = cluster, outdated = options.outdated, extra = options.extra }
 	local name, result, code = nil, nil, "gate" ---@type string?, any, Code?
 	job.data_dir = via.data_dir and utf8.len(via.data_dir) and paths.absolute(via.data_dir) or nil
+	job.wal = settings.continuous and via.wal or nil
 	for _, alarm in ipairs(cluster.alarms or {}) do result = alarm.alarm == "CORRUPT" and CORRUPT or result end
 	if options.record and options.record.drill then result = DRILL end
 	if not result then

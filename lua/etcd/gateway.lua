@@ -23,6 +23,7 @@ function gateway.via(run, cluster)
 	return {
 		endpoints = cluster.endpoints, api = cluster.api, tls = certificates.for_clients(run.policy.etcd.tls),
 		login = run.memory.login, probes = run.memory.probes, data_dir = run.policy.etcd.data_dir or nil,
+		wal = run.place and run.place.wal,
 	}
 end
 

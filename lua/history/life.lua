@@ -3,6 +3,7 @@
 --
 -- So the first backup of a life grants a lease with the cluster's ID and a random TTL of over a century, and each
 -- backup records that TTL as its `life`. Unlike a key, a lease changes neither the keyspace nor the revision.
+-- backup/archive/continuity.lua grants the lease again if a client has revoked it.
 -- SPDX-License-Identifier: MIT
 local crypto = require "core.crypto"
 local database = require "etcd.storage.database"
@@ -13,29 +14,32 @@ local protobuf = require "etcd.protobuf"
 local life = {}
 
 local MIN_TTL = 4000000000 -- seconds; with 31 random bits added, still below etcd's maximum of 9e9
-local UNMARKED = "unmarked" -- the cluster has no lease yet and cannot grant one, as under a NOSPACE alarm
+life.UNMARKED = "unmarked" -- the cluster has no such lease; under a NOSPACE alarm it cannot grant one
 
 local function lease_id(cluster_id)
 	return tonumber(etcd.hex(cluster_id), 16) & math.maxinteger
 end
 
-local function granted_ttl(via, id)
-	local response, message = gateway.call(via, "/lease/timetolive", { ID = id })
-	if not response then return nil, message end
-	return (tonumber(response.grantedTTL) or 0) > 0 and tostring(response.grantedTTL) or UNMARKED
-end
-
----(waits) Returns the identifier of the cluster's current life.
+---(waits) Returns the life that the cluster's lease records, or life.UNMARKED.
 ---@param via Via
 ---@param cluster_id Id
 ---@return string? life, string? message
-function life.current(via, cluster_id)
-	local id = tostring(lease_id(cluster_id))
-	local ttl, message = granted_ttl(via, id)
-	if ttl ~= UNMARKED then return ttl, message end
-	-- If another node is faster this fails, and both read the same TTL.
-	gateway.call(via, "/lease/grant", { ID = id, TTL = tostring(MIN_TTL + (string.unpack("I4", crypto.random(4)) >> 1)) })
-	return granted_ttl(via, id)
+function life.read(via, cluster_id)
+	local response, message = gateway.call(via, "/lease/timetolive", { ID = tostring(lease_id(cluster_id)) })
+	if not response then return nil, message end
+	return (tonumber(response.grantedTTL) or 0) > 0 and tostring(response.grantedTTL) or life.UNMARKED
+end
+
+---(waits) Grants the lease, and returns the cluster's life. If another node is faster, that is the one that it chose.
+---@param via Via
+---@param cluster_id Id
+---@param known string?  the life to continue; the default is a new one
+---@return string? life, string? message
+function life.grant(via, cluster_id, known)
+	local ttl = known or tostring(MIN_TTL + (string.unpack("I4", crypto.random(4)) >> 1))
+	gateway.call(via, "/lease/grant", { ID = tostring(lease_id(cluster_id)), TTL = ttl })
+	local granted, message = life.read(via, cluster_id)
+	return granted == life.UNMARKED and known or granted, message
 end
 
 ---Returns the life that the database of a stopped member records.
@@ -48,7 +52,7 @@ function life.stored(path, cluster_id)
 		if key == wanted then ttl = (protobuf.decode(value) or {})[2] end
 		return true
 	end)
-	return tostring(ttl or UNMARKED)
+	return tostring(ttl or life.UNMARKED)
 end
 
 return life

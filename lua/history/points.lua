@@ -276,6 +276,17 @@ local function replaced_ranges(history, cluster_id)
 	return list
 end
 
+-- Returns the refusal for a point that is listed in a related timeline, such as an earlier life of the cluster.
+local function in_other_timeline(history, backup, target)
+	local kind, value = next(target)
+	local range = order.last_of(ranges.list(history), function(other)
+		return ancestry.related(history, other.cluster_id, backup.cluster_id) and is_listed(other, kind, value)
+	end)
+	return range and ("%s is in timeline %s, which backup %s is not known to continue. To restore it from there, repeat "
+		.. "the command with the backup name %s"):format(describe(target), range.timeline, backup.name,
+		range.bases[#range.bases].name)
+end
+
 ---Finds an earlier point in a backup's timeline. A time or a revision from before that timeline is looked for in its
 ---ancestors, so that a restore can be repeated with another target, and then in the other timelines that it has
 ---replaced. Indexes start anew in each timeline.
@@ -301,6 +312,8 @@ function points.find(store, history, backup, target)
 	if before and not expired and is_in_hole(before, target) then -- the replay names the missing file
 		return point_in(before, target, newer)
 	end
+	local elsewhere = not target.index and in_other_timeline(history, backup, target)
+	if elsewhere then return nil, elsewhere end
 	local sentences = { ("the WAL archive in %s does not reach %s"):format(store.what, describe(target)) }
 	if expired or not before then
 		sentences[1] = ("%s is earlier than the WAL archive in %s%s"):format(describe(target), store.what,

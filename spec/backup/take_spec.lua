@@ -35,7 +35,9 @@ describe("a backup", function()
 			end },
 			["util.task"] = setmetatable({ time = function() return now end, sleep = function(seconds) pause(seconds) end }, { __index = require "util.task" }),
 		}
-		for _, name in ipairs { "history.life", "backup.member_choice", "history.catalog" } do fakes[name] = fresh(name, fakes) end
+		for _, name in ipairs { "history.life", "backup.member_choice", "history.catalog", "backup.archive.continuity" } do
+			fakes[name] = fresh(name, fakes)
+		end
 		backup = fresh("backup.take", fakes)
 		f = { cluster = { id = "255", members = build.members "ab" } }
 	end)

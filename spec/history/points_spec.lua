@@ -34,6 +34,18 @@ describe("a point in the WAL archive", function()
 			kind = "restore", first_revision = 1000000120, began = START + at, replaces = { ff = { revision = 150 } } } })
 	end
 
+	it("that is listed for another life of the cluster is refused with the backup that leads to it", function()
+		local name = store:snapshot(0)
+		store:chunks(1, 100)
+		store:snapshot(100, { life = "2", series = 2 })
+		store:chunks(101, 150, { series = 2 })
+		for _, target in ipairs { { revision = 50 }, { time = START + 50 } } do
+			assert.matches("with the backup name " .. name, choose(target), 1, true)
+			local history = store:history()
+			assert.truthy((points.find(store, history, history.backups[1], target)))
+		end
+	end)
+
 	describe("for latest", function()
 		it("is the end of the archive, replayed on the newest snapshot", function()
 			two_snapshots()

@@ -5,6 +5,7 @@ local archiver = require "backup.archive.archiver"
 local backoff = require "util.backoff"
 local catalog = require "history.catalog"
 local clusters = require "facts.clusters"
+local continuity = require "backup.archive.continuity"
 local drain = require "backup.archive.drain"
 local etcd = require "core.etcd"
 local full_store = require "backup.full_store"
@@ -192,6 +193,12 @@ function archive:resume(settings, f)
 	if not series then
 		self.next_open = history and math.min(self.next_request, task.now() + UPKEEP_LIMIT) or self.next_open
 		return self:note("archiving", message)
+	end
+	-- Revoking all leases also causes an election, so this repairs the life before most backups could miss it.
+	local via = gateway.via(self.services.run, f.cluster)
+	local life = continuity.life(settings.to, via, f.cluster.id, via.wal)
+	if life and not series.tip and life ~= series.bases[1].meta.life then -- no chunk would reveal another history
+		return self:request_series(settings, series.cluster_id, series.number, "the last may be of an earlier cluster")
 	end
 	local active <close>, problem, code = archiver.open(settings, series, self.services.run.place,
 		self.services.policy.keep.prefix)

@@ -21,6 +21,13 @@ local function delete(w, name, key)
 	assert(cluster.change(w:client(name), "/v3/kv/deleterange", { key = crypto.base64(key) }))
 end
 
+local function revoke_leases(w, name)
+	local via = { endpoints = { w:client(name) }, api = "/v3" }
+	for _, lease in ipairs(assert(gateway.call(via, "/lease/leases", {})).leases) do
+		gateway.call(via, "/lease/revoke", { ID = lease.ID })
+	end
+end
+
 -- Exports a point, and returns the revision of the file.
 local function exported(w, name, ...)
 	local path = w.root .. "/export.db"
@@ -96,6 +103,19 @@ describe("with backup.continuous", function()
 		w:must_get("a", "k", "late")
 		assert.is_nil((w:get("a", "other")))
 		assert.is_true(history.revision(w, "a") > first_attempt)
+	end)
+
+	world.it("the archive keeps its timeline when all leases are revoked", function(w)
+		archived.start(w, "a", "keep = 1")
+		local before = archived.put(w, "a", "before")
+		archived.put(w, "a", "overwritten")
+		revoke_leases(w, "a")
+		history.back_up(w, "a")
+		local after = archived.put(w, "a", "after")
+		for _, revision in ipairs { before, after } do
+			assert.equal(revision, exported(w, "a", "--to-revision", tostring(revision)))
+		end
+		assert.equal(1, #archived.ranges(w, "a"))
 	end)
 
 	world.it("a rollback still counts if its cluster is lost before its first backup", function(w)

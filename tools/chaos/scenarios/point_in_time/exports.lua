@@ -21,6 +21,7 @@ local FAULTS = {
 	{ "the coordinator crashes", function(source) source:crash(source:coordinator()) end },
 	{ "the leader is replaced", function(source) source:replace(source:leader()) end },
 	{ "all services restart", function(source) source:restart() end },
+	{ "all leases are revoked", function(source) source:revoke_leases() end },
 }
 
 -- Returns the fields of the policy key `backup`, and the command that decrypts.

@@ -188,6 +188,15 @@ function Source:restart()
 	self:await_members()
 end
 
+---(waits) Revokes every lease, including that of the cluster's life, and takes a backup on any node.
+function Source:revoke_leases()
+	archived.await(self.world, nil, self:write "revoked")
+	for _, lease in ipairs(self.root:must("lease/leases", {}).leases) do
+		self.root:must("lease/revoke", { ID = lease.ID }, "not found")
+	end
+	source.back_up(self.world, self.names[math.random(#self.names)])
+end
+
 ---(waits) Replaces a node with a new one.
 function Source:replace(old)
 	self.created = self.created + 1
