@@ -35,7 +35,6 @@ local NAMES = {
 ---@field status table?  what /status shows of it
 
 ---@class Jobs  A job is also the field of its name, for the jobs that follow it. No state uses those.
----@field archive ArchiveJob
 ---@field backup BackupJob
 ---@field hook Hook
 ---@field private services Services

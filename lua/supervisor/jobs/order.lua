@@ -10,21 +10,13 @@ local task = require "util.task"
 local worker = require "supervisor.worker"
 
 ---@class OrderJob : Job
----@field private archive ArchiveJob
 ---@field private watcher Worker  follows a command more closely than the passes do
 ---@field private shared Id?  the cluster that has been told what this node knows
-local order = job.class(function(_, jobs)
-	return { archive = jobs.archive, watcher = worker.new "order" }
+local order = job.class(function()
+	return { watcher = worker.new "order" }
 end)
 
-local WATCH_INTERVAL, DRAIN_TIMEOUT = 0.2, 1 -- seconds
-
--- The archive gets the last writes, so that the restore can be undone.
----@private
-function order:stop_etcd()
-	task.within(DRAIN_TIMEOUT, self.archive.drain, self.archive)
-	self.services.etcd:stop_for_order()
-end
+local WATCH_INTERVAL = 0.2 -- seconds
 
 -- Returns the latest facts, and this node's cluster if it has quorum in them.
 ---@private
@@ -46,7 +38,7 @@ function order:watch()
 		if not exchange.announced(run, cluster) then return end
 		exchange.announce(run, cluster, f.data_dir.member_id, function() return join_check.obstacle(self.services) end)
 		local heard = exchange.read(run, cluster, "order")
-		if heard and follower.record(run, f, heard, true) then return self:stop_etcd() end
+		if heard and follower.record(run, f, heard, true) then return self.services.etcd:stop_for_order() end
 		task.sleep(WATCH_INTERVAL)
 		f, cluster = self:current()
 	end
@@ -55,7 +47,7 @@ end
 function order:step(f)
 	local run, _, cluster = self.services.run, self:current()
 	if cluster then self.watcher:start(self.watch, self) end
-	if follower.must_stop(run, f) then return self:stop_etcd() end
+	if follower.must_stop(run, f) then return self.services.etcd:stop_for_order() end
 	if cluster and self.shared ~= cluster.id and exchange.share(run, cluster, (order_file.read(run.state))) then
 		self.shared = cluster.id
 		order_file.reserve(run.state)
