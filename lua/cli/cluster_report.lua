@@ -19,6 +19,7 @@ function cluster_report.nodes(found)
 	local rows = {}
 	for _, node in ipairs(found.nodes) do
 		local fate = node.mine and "starts the new cluster" or node.obstacle and "stops, and cannot join yet"
+			or found.cluster and not node.member_id and node.state == "unreachable" and "is no member, and does not respond"
 			or FATES[node.state]
 		rows[#rows + 1] = fate and { "  " .. node.name, fate } or nil
 	end

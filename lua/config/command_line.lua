@@ -1,4 +1,5 @@
--- Formats an etcd-bootstrap command for the same policy that an operator can paste into a shell. Secrets are masked.
+-- Formats an etcd-bootstrap command for the same policy that an operator can paste into a shell. Secrets among the
+-- policy's arguments are masked.
 -- SPDX-License-Identifier: MIT
 local policy_command = require "config.command"
 local quote = require "util.template.quote"
@@ -17,6 +18,8 @@ end
 ---@return string
 return function(policy, command, ...)
 	local argv = secrets.words(policy_command(policy, "etcd-bootstrap", command, ...))
+	local own = { ... } -- masking would change a key prefix or a --token
+	table.move(own, 1, #own, 4, argv)
 	for i, word in ipairs(argv) do argv[i] = shell_word(word) end
 	return table.concat(argv, " ")
 end

@@ -16,8 +16,8 @@ end
 
 describe("advice", function()
 	it("keeps every option that it does not change, as it was typed", function()
-		local options = typed("my file", "--to-time=2026-12-25T10:00:00+01:00", "--cluster", "--etcd", "/opt/etcd", "--yes")
-		assert.equal(printed "'my file' --to-time 2026-12-25T10:00:00+01:00 --etcd /opt/etcd --aside",
+		local options = typed("my file", "--to-time=2026-12-25T10:00:00+01:00", "--cluster", "--token", "t", "--yes")
+		assert.equal(printed "'my file' --to-time 2026-12-25T10:00:00+01:00 --token t --aside",
 			advice.command(POLICY, options, { without = "cluster yes", with = { "--aside" } }))
 	end)
 

@@ -52,6 +52,7 @@ local function build(job, furthest)
 end
 
 -- Preparing the data may have taken hours.
+---@return string?, integer? status
 local function check_again(job)
 	local run, before = job.run, job.scope
 	run.deadline = task.now() + run.timeout
