@@ -8,6 +8,7 @@ local SEQUENCES = {
 	"run auto 3.6; alarm b CORRUPT; backup c; restore latest; restore latest; stop a c; store down; recover b",
 	"supervise manual orders 3.4; order b 1 crash stopped; start b; cancel b; order a 1 abort accepted; rerun a",
 	"supervise manual name 3.5; cut c reject store; recover c; heal",
+	"supervise manual 3.6; stop b c; follow a latest",
 }
 
 describe("a sequence of faults and operator commands", function()

@@ -1,15 +1,28 @@
 -- The runbooks' procedures for `restore` and `recover`. Each records what was available to the cluster that it creates.
 -- SPDX-License-Identifier: MIT
+local advice = require "tools.chaos.scenarios.disaster.advice"
 local client = require "tools.chaos.client"
 local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
 local fleet = require "tools.chaos.fleet"
+local history = require "tools.chaos.scenarios.disaster.history"
 local invariants = require "tools.chaos.scenarios.disaster.invariants"
+local inventory = require "tools.chaos.scenarios.disaster.inventory"
+local lists = require "tools.chaos.lists"
 local serving = require "tools.chaos.scenarios.disaster.serving"
 local task = require "core.task"
 local world = require "spec.integration.world"
 
 local commands = {}
+
+---Returns the arguments with an option and its value at the end, unless they have that option already.
+---@param arguments string[]
+---@param option string
+---@param value string?
+---@return string[]
+function commands.with(arguments, option, value)
+	return lists.contains(arguments, option) and arguments or lists.concat(arguments, { option, value })
+end
 
 local function cluster_on_disk(node)
 	local id = datadir.read(datadir.at(node.data)).cluster_id
@@ -48,7 +61,7 @@ end
 local function run_recover(trial, node, ...)
 	local stopped = (trial.setup.command == "run" or fleet.is_paused(node)) and fleet.running(node)
 	if stopped then trial:stop { node } end
-	local arguments, status, output = { "recover", "--yes", ... }, nil, nil
+	local arguments, status, output = commands.with({ "recover", ... }, "--yes"), nil, nil
 	node.commanded = true
 	trial:inject({ node }, function()
 		local _
@@ -101,19 +114,43 @@ function commands.rejoin(trial, node)
 	return status == 0, output
 end
 
-local function run_restore(trial, node, wanted, ...)
-	local operand, option, value = wanted:match "^(%S+) (%S+) (%S+)$"
-	if not operand then return trial:command(node, "restore", wanted, "--aside", ...) end
-	return trial:command(node, "restore", operand, option, value, "--aside", ...)
+local function run_restore(trial, node, wanted, options)
+	local arguments = { "restore" }
+	for word in wanted:gmatch "%S+" do table.insert(arguments, word) end
+	return trial:command(node, table.unpack(lists.concat(arguments, options)))
 end
 
-local function restore_node(trial, node, wanted, ...)
+-- Returns what a restore would set aside on each intact node. An adviser answers only for the nodes that it can query.
+---@return table<DisasterNode, DisasterAside>
+local function data_at_stake(trial, nodes, adviser)
+	local visible, data = adviser and commands.survivors(trial, adviser) or {}, {}
+	for _, node in ipairs(nodes) do
+		local timeline, writes = trial.history.timelines[node.holds], inventory.writes_on_disk(node.data .. "/member")
+		if timeline and writes and not (timeline.corrupt or node.diverged or node.blank) then
+			data[node] = { node = node.name, timeline = timeline, writes = writes,
+				advised = node == adviser or visible[node.name] ~= nil }
+		end
+	end
+	return data
+end
+
+-- Data of an older timeline, or that a rollback has discarded, was given up before.
+local function note_aside(trial, origin, aside, output)
+	if not aside or not aside.advised and advice.warns_of_newer(output) then return end
+	local current = aside.timeline == origin.parent and not invariants.repeats_rollback(trial.origins, origin.parent)
+	if current or history.descends(aside.timeline, origin.parent) and not aside.timeline.abandoned then
+		origin.asides = origin.asides or {}
+		table.insert(origin.asides, aside.advised and 1 or #origin.asides + 1, aside) -- the first one is reported
+	end
+end
+
+local function restore_node(trial, node, wanted, options, aside)
 	local origin = commands.origin(trial, node, wanted == "latest" and "restore latest" or "restore NAME")
-	local status, _, output = run_restore(trial, node, wanted, ...)
+	local status, _, output = run_restore(trial, node, wanted, options)
 	if output:find "move the state directory away" and status ~= 0 then
 		world.succeed("rm", "-rf", node.data .. ".state")
 		node.superseded = {}
-		status, _, output = run_restore(trial, node, wanted, ...)
+		status, _, output = run_restore(trial, node, wanted, options)
 	end
 	if status ~= 0 and wanted == "latest" and not origin.blind then
 		trial:report(invariants.latest_is_decided(trial.history, trial.store.by_name, output))
@@ -123,44 +160,50 @@ local function restore_node(trial, node, wanted, ...)
 	if status ~= 0 then return nil, output end
 	local result, id = output:match "([^\n]*)\n*$", assert(cluster_on_disk(node))
 	local name = assert(result:match "%x+%-%d+%-%d+T%w+", result)
-	origin.parent, origin.drill = trial.history.timelines[name:match "^%x+"], ... == "--drill"
+	origin.parent, origin.drill = trial.history.timelines[name:match "^%x+"], lists.contains(options, "--drill")
 	if wanted ~= "latest" or invariants.repeats_rollback(trial.origins, origin.parent) then origin.backups = {} end
 	serving.note_rivals(trial, node, origin)
+	note_aside(trial, trial.origins[id] or origin, aside, output)
 	trial.origins[id], node.holds, node.diverged = trial.origins[id] or origin, id, nil
 	return name .. (result:match " %-%-to%-index %d+" or ""), output
 end
 
 -- Returns how many nodes were restored. If `latest` is refused on a later node, it gets the first one's backup by name.
 -- So does every later node while a running cluster adds to the store, as the command advises.
-local function restore_all(trial, nodes, wanted, ...)
+local function restore_all(trial, nodes, wanted, options, asides)
 	local growing = (trial.setup.archive or trial.setup.schedule) and trial.fleet:select(fleet.running)[1]
 	local chosen, name, output
 	for i, node in ipairs(nodes) do
-		name, output = restore_node(trial, node, growing and chosen or wanted, ...)
-		if not name and chosen and wanted == "latest" then name, output = restore_node(trial, node, chosen, ...) end
+		name, output = restore_node(trial, node, growing and chosen or wanted, options, asides[node])
+		if not name and chosen and wanted == "latest" and lists.contains(options, "--aside") then
+			name, output = restore_node(trial, node, chosen, options, asides[node])
+		end
 		if not name then return i - 1, output end
 		chosen = name
 	end
 	return #nodes, output
 end
 
----(waits) Stops the nodes, restores a backup on each, and starts them. Returns whether all were restored, and the last
----output.
+---(waits) Stops the nodes, restores a backup on each, and starts them. Returns whether all were restored, the last
+---output, and the node that refused.
 ---@param trial DisasterTrial
 ---@param wanted string  "latest" or a backup's name, which a --to-* option and its value may follow
----@param nodes DisasterNode[]?  by default the listed ones
----@param ... string  further arguments
----@return boolean, string
-function commands.restore(trial, wanted, nodes, ...)
-	nodes = nodes or trial:listed()
+---@param how? {nodes: DisasterNode[]?, options: string[]?, adviser: DisasterNode|false|nil}  by default the listed
+---nodes and --aside; `adviser` has printed the command, although the operator had named no point
+---@return boolean, string, DisasterNode?
+function commands.restore(trial, wanted, how)
+	how = how or {}
+	local nodes, options = how.nodes or trial:listed(), how.options or { "--aside" }
 	local running = trial.fleet:select(fleet.running)
+	local asides = (wanted == "latest" or how.adviser) and data_at_stake(trial, nodes, how.adviser) or {}
 	trial:stop(nodes)
-	local restored, output = restore_all(trial, nodes, wanted, ...)
+	local restored, output = restore_all(trial, nodes, wanted, options, asides)
 	if restored < #nodes and output:find("pass a new --token", 1, true) then -- only earlier releases ask for that
-		restored, output = restore_all(trial, nodes, wanted, "--token", ("again-%d"):format(trial.history.next), ...)
+		options = commands.with(options, "--token", ("again-%d"):format(trial.history.next))
+		restored, output = restore_all(trial, nodes, wanted, options, asides)
 	end
 	trial:start(restored > 0 and nodes or running)
-	return restored == #nodes, output
+	return restored == #nodes, output, nodes[restored + 1]
 end
 
 return commands

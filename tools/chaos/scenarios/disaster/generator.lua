@@ -15,6 +15,7 @@ local filter, pick = lists.filter, lists.pick
 
 local FAULTS = { "rollback", "join", "diverge", "alarm", "auth", "clock", "store" }
 local FAULTS_PER_SEED = 2
+local FOLLOW_STEPS = 3 -- what `follow` counts for, since it runs several commands
 
 -- Returns up to `count` of the items, in their order.
 local function sample(list, count)
@@ -76,6 +77,7 @@ local function disk_choices(trial, s)
 		{ "restore", restore, argument = (s.misleading or math.random(2) == 1) and "latest" or pick(earlier) },
 		{ "recover", (quorum or s.previous == "recover") and 0.1 or 8,
 			prefer = s.joiner and math.random(2) == 1 and function(node) return node.blank end or nil },
+		{ "follow", not quorum and s.survivor and 4 or 0, argument = "latest", prefer = matters },
 		{ "rejoin", s.stale_waiting and 3 or 0.1, prefer = s.stale },
 	}
 end
@@ -177,6 +179,7 @@ local function order_choices(trial, s)
 		{ "order", 12 * due, argument = faulty, prefer = fit },
 		{ "order", 3 * due, argument = plain, prefer = fit, count = 2 },
 		{ "order", open and 2 or 0, argument = plain, prefer = bystander },
+		{ "follow", (open or not s.current) and 4 or 0, argument = open and "cancel" or "latest", prefer = fit },
 		{ "rerun", 8 },
 		{ "cancel", open and 6 or 0.2, prefer = issuer },
 		{ "cancel", open and 3 or 0, prefer = bystander },
@@ -220,6 +223,21 @@ local function instantiate(trial, choice)
 	return table.concat(words, " ")
 end
 
+-- Returns the first steps of a seed about orders: an emergency that the weights seldom produce. A lone survivor is
+-- sure to have newer writes than the store only if there is no archive.
+local function opening(trial, seed)
+	local names = lists.shuffled(fleet.names(trial:listed()), trial.size)
+	local node, rest = names[1], table.concat(names, " ", 2)
+	if not trial.setup.archive then return { "stop " .. rest, ("follow %s latest"):format(node) } end
+	local openings = {
+		{ ("stop %s %s"):format(node, rest), ("follow %s %s"):format(node, pick { "earlier", "earlier", "2" }) },
+		{ ("alarm %s NOSPACE"):format(node), ("order %s 1 crash ordered"):format(node), "start " .. node },
+		{ ("order %s 1 crash %s"):format(node, pick { "installed", "serving" }), pick { "wipe ", "replace " } .. node,
+			("follow %s cancel"):format(names[2]) },
+	}
+	return openings[seed % #openings + 1]
+end
+
 ---Returns an iterator over `length` steps. Each depends on the seed and on the state that the trial is in by then.
 ---@param trial DisasterTrial
 ---@param seed integer
@@ -231,14 +249,15 @@ function generator.steps(trial, seed, length)
 	for _, name in ipairs(sample(FAULTS, #FAULTS - FAULTS_PER_SEED)) do disabled[name] = true end
 	if sequence.theme(seed) == "orders" then disabled.auth = math.random(2) == 1 end
 	disabled.replace = math.random(2) == 1
+	local first = sequence.theme(seed) == "orders" and opening(trial, seed) or {}
 	return function()
-		count = count + 1
+		count = count + (previous:find "^follow" and FOLLOW_STEPS or 1)
 		if count > length then return nil end
 		math.randomseed(seed, count) -- a difference in timing must not shift the choices of all later steps
 		local enabled = filter(choices(trial, situation(trial, previous), sequence.theme(seed)), function(choice)
 			return not disabled[choice[1]]
 		end)
-		repeat previous = instantiate(trial, lists.weighted(enabled, 2)) until previous
+		repeat previous = first[count] or instantiate(trial, lists.weighted(enabled, 2)) until previous
 		disabled.wait = disabled.wait or previous == "wait"
 		return previous
 	end

@@ -1,5 +1,5 @@
 -- The invariants, as functions that return a violation or nil. Pure. operator.lua checks most of the fifth, and
--- serving.lua most of the last two.
+-- serving.lua most of the sixth and seventh.
 --
 -- 1. No silent rollback: no command ends with older data than a good backup, the WAL archive or a reachable survivor
 --    holds, unless the operator named the backup or the point.
@@ -10,6 +10,8 @@
 -- 5. There is a way out: when the faults stop, doing what `diagnose` says ends in one healthy cluster.
 -- 6. A serving cluster never stops, and never loses its name, marker or backups, because of another cluster.
 -- 7. Silence is not consent: nothing is restored automatically or taken over from a cluster that could have responded.
+-- 12. A printed command, run as printed, loses nothing that the message did not state. `--aside` excuses the loss of
+--    newer writes only if it was the operator's own choice, and has warned of them.
 -- SPDX-License-Identifier: MIT
 local invariants = {}
 
@@ -19,6 +21,7 @@ local invariants = {}
 ---@field parent DisasterTimeline?
 ---@field backups DisasterBackup[]  that the data must not be older than
 ---@field survivors table<string, Writes>  likewise, by node name
+---@field asides DisasterAside[]?  likewise
 ---@field blind boolean?  the store was down
 ---@field created number  when the command or the automatic restore began
 ---@field saved boolean?  the store has had a backup of the cluster
@@ -27,6 +30,13 @@ local invariants = {}
 ---@field order DisasterOrder?  the command with --cluster that created it
 ---@field replaces DisasterTimeline?  that the order stopped
 ---@field heard table<string, true>?  the IDs of the serving clusters that its node could hear from meanwhile
+
+---The data that `restore --aside` has replaced on one node.
+---@class DisasterAside
+---@field node string
+---@field timeline DisasterTimeline
+---@field writes Writes
+---@field advised boolean  by a node that could see this data
 
 ---@class DisasterTakeover
 ---@field entry DisasterEntry
@@ -68,6 +78,13 @@ function invariants.no_rollback(past, timeline, origin)
 				or backup.revision and "older than the archive" or "older than a backup"
 			return violation(("1 (%s: %s)"):format(cause, how), "cluster %s lacks %d acknowledged writes that %s holds",
 				timeline.id, #lost, backup.name)
+		end
+	end
+	for _, aside in ipairs(origin.asides or {}) do
+		local lost = past:lost(data, aside.writes, parent)
+		if lost[1] then
+			return violation(aside.advised and "12 (--aside advised over newer writes)" or "1 (--aside without a warning)",
+				"cluster %s lacks %d acknowledged writes that node %s has set aside", timeline.id, #lost, aside.node)
 		end
 	end
 	for name, writes in pairs(origin.survivors) do

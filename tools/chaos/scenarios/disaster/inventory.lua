@@ -1,8 +1,11 @@
 -- What the test knows about each node, and the instance lists that the nodes get.
 -- SPDX-License-Identifier: MIT
+local client = require "tools.chaos.client"
 local fleet = require "tools.chaos.fleet"
 
 local inventory = {}
+
+local DATABASE_HEAD = 2 << 20 -- bytes that hold every page in use
 
 ---@class DisasterNode: ChaosNode
 ---@field listed boolean  false once it was replaced; its own instance list then stays as it was
@@ -66,6 +69,14 @@ function inventory.fill(trial)
 	end
 	inventory.publish(trial)
 	return added
+end
+
+---Returns the writes in the database of a member directory, or nil if it has none.
+---@param directory string
+---@return Writes?
+function inventory.writes_on_disk(directory)
+	local file <close> = io.open(directory .. "/snap/db", "rb")
+	return file and client.writes_in(file:read(DATABASE_HEAD) or "")
 end
 
 return inventory

@@ -1,10 +1,12 @@
 -- The fifth invariant: a mechanical operator ends the faults, then follows `diagnose --json` until there is one
--- healthy cluster, which has the name. Of a refusal it uses only the rule's name and the command that it quotes.
+-- healthy cluster, which has the name. It runs what a refusal prints, and overrides a rule as a last resort.
 -- SPDX-License-Identifier: MIT
+local advice = require "tools.chaos.scenarios.disaster.advice"
 local client = require "tools.chaos.client"
 local commands = require "tools.chaos.scenarios.disaster.commands"
 local faults = require "tools.chaos.scenarios.disaster.faults"
 local fleet = require "tools.chaos.fleet"
+local follow = require "tools.chaos.scenarios.disaster.follow"
 local history = require "tools.chaos.scenarios.disaster.history"
 local invariants = require "tools.chaos.scenarios.disaster.invariants"
 local lists = require "tools.chaos.lists"
@@ -62,43 +64,22 @@ local function automatic_restore_is_due(trial)
 		and not next(trial.history.excused) and not survivors[1]
 end
 
-local function await_automatic_restore(trial, advice)
+local function await_automatic_restore(trial, line)
 	if trial:await(function() return trial.history.count > 1 end, AUTO_RESTORE_TIMEOUT) then return true end
-	error(invariants.violation("5 (automatic restore blocked)", "no node has data, but none restores: %s", advice), 0)
+	error(invariants.violation("5 (automatic restore blocked)", "no node has data, but none restores: %s", line), 0)
 end
 
--- Returns the backup that a message names in a restore command, with its --to-index.
-local function recommended(message)
-	local name, rest = message:match "etcd%-bootstrap restore [^%s`]-%s?(%x+%-%d+%-%w+)([^`|\n]*)"
-	return name and name .. (rest:match " %-%-to%-index %d+" or "")
+-- Runs a command, first with --cluster if the operator prefers that.
+local function run(trial, node, line, adviser)
+	local as_order = trial.setup.orders and fleet.running(node) and not orders.open(trial)
+	if as_order and follow.run(trial, node, line:gsub(" %-%-aside", "") .. " --cluster") then return true end
+	return follow.run(trial, node, line, adviser)
 end
 
-local function newest_of_production(trial)
-	local good = trial.store:good()
-	for _, backup in ipairs(good) do
-		local origin = trial.origins[backup.cluster]
-		if not origin or not origin.staging then return backup end
-	end
-	return good[1]
-end
-
--- Returns whether the operator tried the command with --cluster, and it was not refused.
-local function order(trial, node, wanted)
-	return trial.setup.orders and fleet.running(node) and not orders.open(trial) and orders.issue(trial, node, wanted) ~= 4
-		and trial:serving()[1] ~= nil
-end
-
--- Runs the restore that a message recommends. If `latest` is refused, it takes the last point of the archive that the
--- refusal offers, or else production's newest good backup.
-local function restore(trial, message)
-	if automatic_restore_is_due(trial) then return await_automatic_restore(trial, message) end
-	local wanted = recommended(message) or "latest"
-	if order(trial, trial:listed()[1], wanted) then return true end
-	local ok, refusal = commands.restore(trial, wanted)
-	if ok or wanted ~= "latest" or not refusal:find "%x+%-%d+%-%d+T" then return ok end
-	local offered = recommended(refusal)
-	if offered and offered:find " " and commands.restore(trial, offered) then return true end
-	return (commands.restore(trial, newest_of_production(trial).name))
+local function restore(trial, node, line)
+	if automatic_restore_is_due(trial) then return await_automatic_restore(trial, line) end
+	if advice.parse(line) then return run(trial, node, line, node) end
+	return run(trial, node, "etcd-bootstrap restore latest --aside")
 end
 
 local function further_ahead(a, b)
@@ -131,7 +112,7 @@ end
 
 local function cancel_order(trial, d)
 	local held = ordered.has_order(d.node) and ordered.held(d.node)
-	return held and not trial.cancelled[held.successor] and orders.cancel(trial, d.node)
+	return held and not trial.cancelled[held.successor] and follow.run(trial, d.node, "etcd-bootstrap restore --cancel")
 end
 
 local function rejoin(trial, d)
@@ -194,7 +175,7 @@ local function finish(trial, d)
 end
 
 local function restore_as_advised(trial, d)
-	return d.report.restore_command and not trial:serving()[1] and restore(trial, d.report.restore_command)
+	return d.report.restore_command and not trial:serving()[1] and restore(trial, d.node, d.report.restore_command)
 end
 
 local function recover(trial, d, all)
@@ -206,10 +187,8 @@ local function recover(trial, d, all)
 	end
 	table.sort(survivors, further_ahead)
 	for _, survivor in ipairs(advised and survivors or {}) do
-		if order(trial, survivor.node, "recover") then return true end
-		local ok, refusal = commands.recover(trial, survivor.node)
+		local ok, refusal = run(trial, survivor.node, "etcd-bootstrap recover")
 		if ok then return true end
-		if refusal:find "etcd%-bootstrap restore" then return restore(trial, refusal) end
 		survivor.refusal = refusal
 	end
 	-- Under `run` each attempt has restarted a survivor, so another one at once could prevent quorum for ever.
@@ -221,7 +200,7 @@ local function restore_lost_cluster(trial, d, all)
 		local data = other.report.data_dir
 		if data.state == "member" and not data.unused and not other.report.successor then return false end
 	end
-	return d == all[1] and not d.report.successor and not trial:serving()[1] and restore(trial, "")
+	return d == all[1] and not d.report.successor and not trial:serving()[1] and restore(trial, d.node, "")
 end
 
 -- Earlier releases report no `fork`. The operator then gives up the cluster with fewer writes.

@@ -1,19 +1,17 @@
 -- Follows the orders that `--cluster` issues, and checks what they promise: the old cluster takes no write once its
 -- successor serves, it has one successor, a cancelled order has none, and no node deletes or gives up unseen data.
 -- SPDX-License-Identifier: MIT
-local client = require "tools.chaos.client"
 local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
 local fleet = require "tools.chaos.fleet"
 local fs = require "core.fs"
 local invariants = require "tools.chaos.scenarios.disaster.invariants"
+local inventory = require "tools.chaos.scenarios.disaster.inventory"
 local json = require "core.json"
 local task = require "core.task"
 local world = require "spec.integration.world"
 
 local ordered = {}
-
-local DATABASE_HEAD = 2 << 20 -- bytes that hold every page in use
 
 ---One operator's command, including its reruns.
 ---@class DisasterOrder
@@ -140,12 +138,34 @@ function ordered.cancelled(trial, held, own)
 	end
 end
 
+---Notes an order that Raft cannot have committed and whose node has crashed, if the others serve and do not have it.
+---@param trial DisasterTrial
+---@param order DisasterOrder
+function ordered.note_orphan(trial, order)
+	local held = order.is_held(order.node) and ordered.held(order.node)
+	if not held or trial.fleet:select(order.is_held)[2] or #trial:serving() < trial.size - 1 then return end
+	trial.orphan = { node = order.node, successor = held.successor, since = task.now() }
+	trial:count("orders", "orphaned")
+end
+
+-- After another fault the cluster may have lacked quorum, and then it may obey.
+local function check_orphan(trial, node, held)
+	local orphan, old = trial.orphan, trial.history.timelines[held.old]
+	if not orphan or orphan.successor ~= held.successor or node == orphan.node or orphan.node.commanded then return end
+	if old and (old.disturbed_at or 0) < orphan.since then
+		trial:report(invariants.violation("6 (uncommitted order obeyed)",
+			"node %s of the serving cluster %s obeys an order whose command died on node %s", node.name, old.id,
+			orphan.node.name))
+	end
+end
+
 ---Notes the order that a node has recorded. Call it often: a node that joins may remove the record.
 ---@param trial DisasterTrial
 ---@param node DisasterNode
 function ordered.observe(trial, node)
 	local held = ordered.held(node)
 	if not held then return end
+	check_orphan(trial, node, held)
 	trial.orders[node], trial.orders[held.successor] = held.successor, held.old
 end
 
@@ -193,9 +213,9 @@ end
 local function writes_aside(trial, node)
 	local writes, found = {}, false
 	for _, aside in ipairs(trial.world:asides(node.name)) do
-		local file <close> = not node.asides[aside] and io.open(("%s/%s/snap/db"):format(node.data, aside), "rb") or nil
-		for number in pairs(file and client.writes_in(file:read(DATABASE_HEAD)) or {}) do writes[number] = true end
-		found = found or file ~= nil
+		local held = not node.asides[aside] and inventory.writes_on_disk(node.data .. "/" .. aside) or nil
+		for number in pairs(held or {}) do writes[number] = true end
+		found = found or held ~= nil
 	end
 	return found and writes
 end

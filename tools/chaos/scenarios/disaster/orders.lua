@@ -35,6 +35,10 @@ local function is_calm(trial)
 	end)
 end
 
+local function awaits_rejoin(node)
+	return node.superseded[node.holds] and not node.cluster and not ordered.has_order(node)
+end
+
 -- Each takes the command, and returns whether it has come that far.
 local STAGES = {
 	staged = function(_, order) return fs.stat(order.node.data .. "/member.staged") end,
@@ -101,9 +105,9 @@ end
 -- Runs the command once. Returns its exit status and output.
 local function attempt(trial, order, fault, stage)
 	local node = order.node
-	local timeout = (fault == "cut" or fault == "peer" or not is_calm(trial)) and SHORT_TIMEOUT or TIMEOUT
-	local arguments = { table.unpack(order.arguments) }
-	table.move({ "--cluster", "--timeout", tostring(timeout), "--yes" }, 1, 4, #arguments + 1, arguments)
+	local missing = fault == "cut" or fault == "peer" or not is_calm(trial) or any(trial:listed(), awaits_rejoin)
+	local timeout = missing and SHORT_TIMEOUT or TIMEOUT
+	local arguments = commands.with(commands.with(order.arguments, "--timeout", tostring(timeout)), "--yes")
 	node.order, node.commanded, order.open = order, true, true
 	local run = trial.fleet:spawn(node, table.unpack(arguments))
 	local striking = fault and task.spawn(strike, trial, order, run, fault, stage)
@@ -119,22 +123,22 @@ local function attempt(trial, order, fault, stage)
 end
 
 local function arguments_for(trial, node, wanted)
-	if wanted == "recover" then return { "recover" } end
+	if wanted == "recover" then return { "recover", "--cluster" } end
 	local name, file = wanted:match "^file (.*)", node.data .. ".snapshot"
 	if name then world.succeed("cp", ("%s/%s.db"):format(trial.store.directory, name), file) end
 	local arguments = { "restore" }
 	for word in (name and file or wanted):gmatch "%S+" do table.insert(arguments, word) end
-	return arguments
+	return commands.with(arguments, "--cluster")
 end
 
-local function new_order(trial, node, wanted)
+local function new_order(trial, node, wanted, arguments)
 	local recovers, source = wanted == "recover", wanted:match "(%x+)%-%d+%-%w+"
 	local origin = commands.origin(trial, node, recovers and "recover" or wanted == "latest" and "restore latest"
 		or "restore NAME")
 	if origin.cause == "restore NAME" then origin.backups = {} end
 	origin.parent = trial.history.timelines[recovers and node.holds or source]
 	origin.survivors = recovers and commands.survivors(trial, node) or {}
-	return ordered.new(trial, node, arguments_for(trial, node, wanted), origin)
+	return ordered.new(trial, node, arguments or arguments_for(trial, node, wanted), origin)
 end
 
 local function check_outcome(trial, order, before, status, output)
@@ -152,11 +156,13 @@ end
 ---@param trial DisasterTrial
 ---@param node DisasterNode
 ---@param wanted string  "recover", "file NAME", or as for commands.restore
----@param fault string?  one of FAULTS, or "rival" if another operator is at work
----@param stage string?  one of STAGES, at which the fault strikes
+---@param how {fault: string?, stage: string?, arguments: string[]?}  one of FAULTS strikes at one of STAGES; the fault
+---"rival" means that another operator is at work. `arguments` are those of a printed command
 ---@return integer, string
-function orders.issue(trial, node, wanted, fault, stage)
-	local previous, order = node.order, new_order(trial, node, wanted)
+function orders.issue(trial, node, wanted, how)
+	local fault, stage = how.fault, how.stage
+	local previous, order = node.order, new_order(trial, node, wanted, how.arguments)
+	local cannot_commit = fault == "crash" and node.serving and is_calm(trial) and (client.alarms(node) or {})[1]
 	local before = { healthy = not fault and node.steady and not orders.open(trial) and is_calm(trial) and trial:healthy(),
 		steady = node.steady, at = task.now(), current = order.origin.parent ~= nil and not order.origin.parent.corrupt }
 	local status, output = attempt(trial, order, stage and fault, stage)
@@ -164,6 +170,10 @@ function orders.issue(trial, node, wanted, fault, stage)
 		status, output = attempt(trial, order)
 	end
 	check_outcome(trial, order, before, status, output)
+	if cannot_commit and not fleet.running(node) then
+		trial:settle()
+		ordered.note_orphan(trial, order)
+	end
 	if not order.begun then
 		node.order = previous
 		ordered.refused(trial, order, { alone = not fault and not orders.open(trial) })
@@ -192,26 +202,36 @@ local function can_resume(trial, timeline)
 		and not timeline.rolled_back and not timeline.corrupt and not orders.open(trial)
 end
 
----(waits) Runs `restore --cancel`. Returns whether it succeeded.
+---(waits) Runs `restore --cancel`. Returns whether it succeeded, and its output.
 ---@param trial DisasterTrial
 ---@param node DisasterNode
----@return boolean
+---@return boolean, string
 function orders.cancel(trial, node)
 	local held, own = ordered.held(node), node.order
 	for _, other in ipairs(held and {} or others(trial, node)) do
 		held = held or ordered.has_order(other) and trial.fleet:reaches(node, other) and ordered.held(other) or nil
 	end
+	-- Only the node that built the successor can know that it never served.
+	local unused = held and ordered.last_record(node) == held.successor and not trial.history.timelines[held.successor]
+	local recorded = held and not unused and trial.fleet:has_store(node) and trial.store:first_revision(held.successor)
 	local status, _, output = trial:command(node, "restore", "--cancel", "--timeout", tostring(SHORT_TIMEOUT))
 	check_status(trial, status, output)
-	if status ~= DONE and status ~= TIMED_OUT then return false end
+	if status ~= DONE and status ~= TIMED_OUT then
+		if held and recorded then trial.uncancelled = { successor = held.successor, revision = recorded } end
+		return false, output
+	end
 	held = not output:find "nothing to cancel" and held or nil
+	if held and recorded then
+		trial:report(invariants.violation("2 (order cancelled after its timeline was recorded)",
+			"the old cluster may start again, although the store records %s at revision %d", held.successor, recorded))
+	end
 	ordered.cancelled(trial, held, own)
 	local old, since = trial.history.timelines[held and held.old], task.now()
 	local function resumed() return not can_resume(trial, old) or (old.served_at or 0) > since or old.alarmed end
 	if old and not trial:await(resumed, RESUME_TIMEOUT) then
 		trial:report(invariants.violation("5 (cancelled order: cluster stays down)", "cluster %s does not serve", old.id))
 	end
-	return true
+	return true, output
 end
 
 return orders

@@ -25,15 +25,15 @@ end
 local create = {}
 
 function create.restore(trial, node)
-	commands.restore(trial, "latest", { node })
+	commands.restore(trial, "latest", { nodes = { node } })
 end
 
 function create.named(trial, node)
-	commands.restore(trial, trial.store:good()[1].name, { node })
+	commands.restore(trial, trial.store:good()[1].name, { nodes = { node } })
 end
 
 function create.drill(trial, node)
-	commands.restore(trial, "latest", { node }, "--drill")
+	commands.restore(trial, "latest", { nodes = { node }, options = { "--aside", "--drill" } })
 end
 
 function create.auto(trial, node)

@@ -5,6 +5,7 @@ local client = require "tools.chaos.client"
 local commands = require "tools.chaos.scenarios.disaster.commands"
 local faults = require "tools.chaos.scenarios.disaster.faults"
 local fleet = require "tools.chaos.fleet"
+local follow = require "tools.chaos.scenarios.disaster.follow"
 local fs = require "core.fs"
 local inventory = require "tools.chaos.scenarios.disaster.inventory"
 local orders = require "tools.chaos.scenarios.disaster.orders"
@@ -193,7 +194,9 @@ steps.restore = { run = function(trial, _, which)
 end }
 
 -- `restore-on NODE...`: `restore latest` on only these nodes, whatever the others are doing.
-steps["restore-on"] = { requires = listed, run = function(trial, nodes) commands.restore(trial, "latest", nodes) end }
+steps["restore-on"] = { requires = listed, run = function(trial, nodes)
+	commands.restore(trial, "latest", { nodes = nodes })
+end }
 
 -- `recover NODE [marker]`: with `marker`, that rule is overridden.
 steps.recover = { requires = has_data, run = function(trial, nodes, rule)
@@ -213,8 +216,8 @@ end
 steps.order = { requires = is_supervised, run = function(trial, nodes, which, fault, stage)
 	local wanted = point(trial, which)
 	if not wanted then return end
-	if not nodes[2] then return orders.issue(trial, nodes[1], wanted, fault, stage) end
-	assert(task.map(nodes, function(node) return (orders.issue(trial, node, wanted, "rival")) end))
+	if not nodes[2] then return orders.issue(trial, nodes[1], wanted, { fault = fault, stage = stage }) end
+	assert(task.map(nodes, function(node) return (orders.issue(trial, node, wanted, { fault = "rival" })) end))
 end }
 
 -- `rerun NODE`: the node's last command with --cluster, after starting its service.
@@ -229,5 +232,16 @@ steps.rerun = {
 
 -- `cancel NODE`
 steps.cancel = { requires = is_supervised, run = function(trial, nodes) orders.cancel(trial, nodes[1]) end }
+
+-- `follow NODE cancel|latest|earlier|N`: `restore --cancel` or `restore --cluster`, even if the service is stopped, and
+-- then whatever the refusals print.
+steps.follow = {
+	requires = function(node) return node.listed and not fleet.is_paused(node) end,
+	run = function(trial, nodes, which)
+		if which == "cancel" then return follow.run(trial, nodes[1], "etcd-bootstrap restore --cancel") end
+		local wanted = point(trial, which)
+		return wanted and follow.run(trial, nodes[1], ("etcd-bootstrap restore %s --cluster"):format(wanted))
+	end,
+}
 
 return steps

@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local client = require "tools.chaos.client"
 local fs = require "core.fs"
+local json = require "core.json"
 local task = require "core.task"
 local world = require "spec.integration.world"
 
@@ -66,6 +67,17 @@ end
 function Store:holdings()
 	local list = self:good()
 	return table.move(self.chunks, 1, #self.chunks, #list + 1, list)
+end
+
+---Returns the first revision of a cluster, if the store has its timeline record.
+---@param cluster string
+---@return integer?
+function Store:first_revision(cluster)
+	for _, file in ipairs(assert(fs.list(self.directory))) do
+		local named = file:match "^(%x+)%-.*%.timeline$" == cluster
+		local record = named and json.decode(world.read(self.directory .. "/" .. file) or "")
+		if record then return record.first_revision end
+	end
 end
 
 ---@param directory string

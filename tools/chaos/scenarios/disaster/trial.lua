@@ -28,6 +28,8 @@ local QUIET, SETTLE_TIMEOUT = 1.5, 12 -- seconds
 ---@field recovering {node: DisasterNode, origin: DisasterOrigin}?  the `recover` that is running
 ---@field orders table<DisasterNode|string, string>  each node's last ordered successor, and what each of those replaces
 ---@field cancelled table<string, true>  the successors of cancelled orders
+---@field orphan {node: DisasterNode, successor: string, since: number}?  see ordered.note_orphan
+---@field uncancelled {successor: string, revision: integer}?  the recorded timeline that a `--cancel` was refused for
 ---@field writers table<DisasterNode, Task>
 ---@field skipped Writes?  what a diverged member lacks, while a majority contradicts it
 ---@field auth boolean?  authentication was enabled

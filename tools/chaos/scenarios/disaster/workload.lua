@@ -59,7 +59,11 @@ local function resume_watch(node, revision)
 end
 
 local function check_revisions(trial, node, timeline, origin)
-	local earlier = invariants.highest_known(trial.history, timeline, origin)
+	local earlier, recorded = invariants.highest_known(trial.history, timeline, origin), trial.uncancelled
+	if recorded and recorded.successor ~= timeline.id and not origin.blind
+		and recorded.revision > (earlier and earlier.watched or 0) then
+		earlier = { id = recorded.successor, watched = recorded.revision } --[[@as table]]
+	end
 	local outcome = earlier and resume_watch(node, earlier.watched)
 	if not outcome or outcome == "compacted" then return end
 	trial:report(invariants.violation("2 (revision fell)",
