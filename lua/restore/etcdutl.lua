@@ -1,6 +1,8 @@
--- Checks that the etcdutl on PATH can restore a snapshot.
+-- Finds an etcdutl that can restore a snapshot: the one on PATH, or else the packaged one. For the executable
+-- PREFIX/bin/etcd-bootstrap, that is PREFIX/libexec/etcd-bootstrap/etcdutl.
 -- SPDX-License-Identifier: MIT
 local commands = require "restore.restore_commands"
+local fs = require "core.fs"
 local log = require "core.log"
 local proc = require "core.proc"
 
@@ -8,18 +10,53 @@ local etcdutl = {}
 
 local TIMEOUT = 20 -- seconds
 
----(waits)
+---(waits) Returns the version of an etcdutl, or nil if it does not run.
+---@param program string
+---@return string?
+local function version_of(program)
+	local result = proc.run { program, "version", timeout = TIMEOUT }
+	return result and result.status == 0 and result.stdout:match "etcdutl version: (%d+%.%d+%.%d+)" or nil
+end
+
+---(waits) Returns the path of the packaged etcdutl, or the reason why it is unsuitable.
+---@param version string?
+---@return string?, string?
+local function packaged(version)
+	-- Resolving /proc/self/exe instead would fail once an upgrade has replaced the running executable.
+	local _, share = proc.version()
+	local libexec = share:gsub("share/etcd%-bootstrap$", "libexec")
+	local path = libexec .. "/etcd-bootstrap/etcdutl"
+	local directory, executable = fs.stat(libexec), fs.stat("/proc/self/exe", { follow = true })
+	if not directory or not fs.stat(path) then return nil, path .. " is missing" end
+	-- If the executable was copied to /tmp/x, any user can create /tmp/libexec.
+	if directory.uid ~= 0 and directory.uid ~= (executable and executable.uid) then
+		return nil, libexec .. " belongs to neither root nor the owner of etcd-bootstrap"
+	end
+	local installed = version_of(path)
+	if installed and commands.fits(installed, version) then return path end
+	return nil, path .. (installed and " is version " .. installed or " does not run")
+end
+
+---(waits) Returns the program to run: "etcdutl" if the one on PATH is suitable, or else the path of the packaged one.
+---@param version string?  of the etcd that wrote the snapshot
+---@return string?, string?, Code?
+function etcdutl.find(version)
+	local on_path = version_of "etcdutl"
+	if on_path and commands.fits(on_path, version) then return "etcdutl" end
+	local path, reason = packaged(version)
+	if path then return path end
+	local found = on_path and "PATH has etcdutl " .. on_path or "there is no working etcdutl on PATH"
+	return nil, ("restoring a backup requires %s, but %s, and %s; install a current etcd-bootstrap package, or copy "
+		.. "etcdutl from an etcd release archive to /usr/local/bin")
+		:format(commands.tool(version), found, reason), "missing"
+end
+
+---(waits) Checks that this node has a suitable etcdutl.
 ---@param version string?  of the etcd that wrote the snapshot
 ---@return true?, string?, Code?
 function etcdutl.check(version)
-	local result = proc.run { "etcdutl", "version", timeout = TIMEOUT }
-	local installed = result and result.stdout:match "etcdutl version: (%d+%.%d+%.%d+)"
-	if installed and commands.fits(installed, version) then return true end
-	local found = installed and "PATH has etcdutl " .. installed
-		or result and "`etcdutl version` fails to print a version" or "there is no working etcdutl on PATH"
-	return nil, ("restoring a backup requires %s, but %s; install the required etcdutl from an etcd "
-		.. "release archive"):format(
-		commands.tool(version), found), "missing"
+	local program, message, code = etcdutl.find(version)
+	return program and true, message, code
 end
 
 ---(waits) Logs a warning if the policy takes backups that this node could not restore.

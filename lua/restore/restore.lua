@@ -2,6 +2,7 @@
 -- and token form one new cluster. The caller decides whether a restore is safe, and installs the data.
 -- SPDX-License-Identifier: MIT
 local commands = require "restore.restore_commands"
+local database = require "etcd.storage.database"
 local etcdutl = require "restore.etcdutl"
 local fs = require "core.fs"
 local log = require "core.log"
@@ -98,7 +99,9 @@ end
 ---@return true?, string?, Code?
 function restore.build(staged, target)
 	local unchanged = staged.sha256 and not staged.disarmed and not staged.point
-	local command = commands.etcdutl(staged.file, target, { checksum = unchanged })
+	local program, find_error, find_code = etcdutl.find(database.cluster_version(staged.file))
+	if not program then return nil, find_error, find_code end
+	local command = commands.etcdutl(staged.file, target, { checksum = unchanged, program = program })
 	command.timeout, command.kept = TIMEOUT, true
 	local result, message, code = proc.run(command)
 	if not result then return nil, message, code end

@@ -48,13 +48,13 @@ end
 ---Returns the argument list that builds a member's data from a snapshot file.
 ---@param file string
 ---@param target RestoreTarget
----@param options {checksum: any}  checksum: the file ends in its SHA-256, unlike a copy of a database
+---@param options {checksum: any, program: string?}  checksum: the file ends in its SHA-256, unlike a copy of a database
 ---@return table  for proc.run
 function restore.etcdutl(file, target, options)
 	local own, bump = tables.find(target.members, "name", target.name), target.bump or BUMP
 	assert(own, "internal error: restore.etcdutl: this node is not a member of the new cluster")
 	local argv = {
-		"etcdutl", "snapshot", "restore", file, "--name=" .. own.name,
+		options.program or "etcdutl", "snapshot", "restore", file, "--name=" .. own.name,
 		"--initial-cluster=" .. initial_cluster.format(target.members), "--initial-cluster-token=" .. target.token,
 		"--initial-advertise-peer-urls=" .. table.concat(own.peer_urls, ","), "--data-dir=" .. target.data_dir,
 	}
@@ -79,7 +79,7 @@ end
 -- What is to be run on the machine of one founder.  A restore that failed leaves its directory behind, which the next
 -- one would refuse.
 -- o: {lost = id of the cluster that the snapshot is of, founders, etcd = the policy's, best = anything: the snapshot
--- ends in its digest, wal_dir}
+-- ends in its digest, wal_dir, etcdutl = the result of etcdutl.find}
 ---@param o table
 ---@param founder Founder
 ---@param token string
@@ -91,7 +91,7 @@ function restore.on_machine(o, founder, token, file)
 	local made, made_wal = dir .. "/member" .. suffix, wal and wal .. suffix
 	local line = command_line(restore.etcdutl(file,
 		{ data_dir = made, wal_dir = made_wal, members = o.founders, name = founder.name, token = token },
-		{ checksum = o.best }))
+		{ checksum = o.best, program = o.etcdutl }))
 	local list = { "mkdir -p -m 700 " .. word(dir), "rm -rf " .. words(made, made_wal), line }
 	-- A log of its own place is the first to go and the last to come.  Cut short anywhere, this leaves no log beside the
 	-- database of another cluster: etcd would start on both, and serve the old data.  `mv -T` overwrites nothing that
@@ -127,7 +127,7 @@ function restore.fits(have, version)
 end
 
 -- o: {lost = id, best = who is asked for the snapshot, nil: nobody can be, founders = the new members,
--- etcd = the policy's, token = the configured one, version = etcd's}
+-- etcd = the policy's, token = the configured one, version = etcd's, etcdutl = the result of etcdutl.find}
 -- The token makes of the same addresses another cluster than the one that was lost, so that no old disk
 -- can come back; whoever works it out again for this loss gets the same.
 ---@return Restoration

@@ -11,6 +11,7 @@ local database = require "etcd.storage.database"
 local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
 local etcd_version = require "etcd.version"
+local etcdutl = require "restore.etcdutl"
 local fs = require "core.fs"
 local garbage = require "util.garbage"
 local http = require "core.http"
@@ -75,8 +76,10 @@ end
 
 ---@param action string  for the error message
 ---@return string? stdout, string?, Code?
-local function etcdutl(action, path, ...)
-	local result, message, code = proc.run { timeout = ETCDUTL_TIMEOUT, kept = true, "etcdutl", ... }
+local function run_etcdutl(action, path, ...)
+	local program, find_error, find_code = etcdutl.find(database.cluster_version(path))
+	if not program then return nil, find_error, find_code end
+	local result, message, code = proc.run { timeout = ETCDUTL_TIMEOUT, kept = true, program, ... }
 	if result and result.status == 0 then return result.stdout end
 	return nil, ("etcdutl %s failed on %s: %s"):format(action, path,
 		message or result and textfile.last_line(result.stderr) or "etcdutl printed no error message"), code or "spawn"
@@ -283,11 +286,11 @@ end
 function ScratchEtcd:defragment()
 	local place = datadir.at(self.dir)
 	installer.remove_tree(place.wal)
-	local output, message, code = etcdutl("defrag", place.database, "defrag", "--data-dir=" .. self.dir)
+	local output, message, code = run_etcdutl("defrag", place.database, "defrag", "--data-dir=" .. self.dir)
 	return output and true, message, code
 end
 
----(waits) Starts etcd on a copy of a database. The etcdutl on PATH makes the copy. `dir` also needs room for the
+---(waits) Starts etcd on a copy of a database. etcdutl makes the copy. `dir` also needs room for the
 ---requests of 30 s, which is how often etcd purges its WAL.
 ---@param source string  a snapshot or a database; it is only read, and its checksum is not verified
 ---@param dir string  to work in; it must not exist, and the caller removes it, also after a failure
@@ -299,7 +302,7 @@ function scratch_etcd.start(source, dir, binary, environment)
 	---@type any, string?, Code?
 	local ok, message, code = fs.mkdir(dir, { mode = "0700" })
 	if not ok then return nil, message, code end
-	ok, message, code = etcdutl("snapshot restore", source, "snapshot", "restore", source, "--skip-hash-check",
+	ok, message, code = run_etcdutl("snapshot restore", source, "snapshot", "restore", source, "--skip-hash-check",
 		"--data-dir=" .. dir, "--name=" .. NAME, "--initial-cluster=" .. CLUSTER, "--initial-cluster-token=" .. NAME,
 		"--initial-advertise-peer-urls=unix://" .. PEER)
 	if not ok then return nil, message, code end
@@ -326,7 +329,7 @@ end
 ---@param path string
 ---@return integer?, string?, Code?
 function scratch_etcd.verify(path)
-	local output, message, code = etcdutl("snapshot status", path, "snapshot", "status", path, "--write-out=json")
+	local output, message, code = run_etcdutl("snapshot status", path, "snapshot", "status", path, "--write-out=json")
 	if not output then return nil, message, code end
 	return math.max(1, math.tointeger(tonumber(output:match '"revision":%s*(%d+)')) or 0)
 end

@@ -34,8 +34,8 @@ describe("restore", function()
 	local function closed(t) return setmetatable(t, { __close = function() end }) end
 
 	local function restore(backup, more)
-		local fakes = { ["core.proc"] = { run = function(command)
-			if command[2] == "version" then return tool and { stdout = "etcdutl version: " .. tool } end
+		local fakes = { ["core.proc"] = { version = require "core.proc".version, run = function(command)
+			if command[2] == "version" then return tool and { status = 0, stdout = "etcdutl version: " .. tool } end
 			ran = table.concat(command, " ")
 			return failed or { status = 0, stderr = "" }
 		end } }

@@ -1,6 +1,6 @@
 #!/bin/bash
 # systemd.sh DIR PROGRAM... - a systemd as process 1 of its own namespaces, until TERM.  It sees this machine's files, but
-# /etc, /run, /var/lib and /usr/local/bin are below DIR, the last with these programs.  Its units are those in DIR/units.
+# /etc, /run, /var/lib and /usr/local are below DIR, with these programs in its bin.  Its units are those in DIR/units.
 # DIR/pid names it when it is there.  Exit 125: there are no rights here, or no cgroups.
 # SPDX-License-Identifier: MIT
 set -eu
@@ -19,7 +19,7 @@ inside() {
 	mount -t cgroup2 cgroup2 /sys/fs/cgroup
 	mount --bind /proc/sys /proc/sys
 	mount -o remount,bind,ro /proc/sys
-	for place in etc run var/lib usr/local/bin; do mount --bind "$dir/$place" "/$place"; done
+	for place in etc run var/lib usr/local; do mount --bind "$dir/$place" "/$place"; done
 	export container=other SYSTEMD_UNIT_PATH="$dir/units" SYSTEMD_GENERATOR_PATH="$dir/none"
 	exec /lib/systemd/systemd --system --unit=basic.target --show-status=no --log-target=console </dev/null
 }

@@ -2,6 +2,7 @@
 -- after a loss of quorum who is left, how far each has come, and how the cluster is made anew.
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
+local etcdutl = require "restore.etcdutl"
 local installer = require "etcd.storage.installer"
 local causes = require "report.causes"
 local check = require "util.check"
@@ -48,9 +49,10 @@ local function remedy(run, f, lost, ranking)
 	if not list[1] then return nil end
 	local best = ranking[1] and ranking[1].revision and ranking[1] or nil
 	if run.policy.etcd.user then best = nil end -- a login stands in the log, so without quorum nobody is let in
+	local version = f.me.etcd_version or overview.version(f, lost)
 	return restore.commands {
 		lost = lost.id, best = best, founders = list, etcd = run.policy.etcd, token = f.me.token or "etcd-cluster",
-		version = f.me.etcd_version or overview.version(f, lost), wal_dir = run.place.wal_dir,
+		version = version, wal_dir = run.place.wal_dir, etcdutl = etcdutl.find(version),
 	}
 end
 

@@ -145,15 +145,15 @@ describe("under systemd", function()
 		w:stop "a"
 	end)
 
-	world.it("the packaged unit's sandbox allows a replay into a scratch etcd", function(w)
+	world.it("the packaged unit's sandbox allows a replay into a scratch etcd, with the packaged etcdutl", function(w)
 		local systemctl = machine(w)
 		local dir = w:machine "a".dir
 		w:founded "b"
 		w:must_put("b", "k", "v")
 		w:stop "b"
 		world.succeed("install", "-m", "0644", w:machine "b".data .. "/member/snap/db", dir .. "/etc/source.db")
-		world.succeed("sh", "-c", 'cp "$(command -v "$0")" "$1/etcd" && cp "$(command -v etcdutl)" "$1"', world.etcd,
-			dir .. "/usr/local/bin")
+		world.succeed("sh", "-c", 'cp "$(command -v "$0")" "$1" && install -D "$(command -v etcdutl)" "$2"', world.etcd,
+			dir .. "/usr/local/bin/etcd", dir .. "/usr/local/libexec/etcd-bootstrap/etcdutl")
 		world.write(dir .. "/etc/replay.lua", [[
 			local dir = "/var/lib/etcd/" .. ("long"):rep(50)
 			local scratch <close> = assert(require "restore.scratch_etcd".start("/etc/source.db", dir, "/usr/local/bin/etcd"))
