@@ -75,7 +75,7 @@ STATIC = $(BUILD)/static$(addprefix -,$(filter-out x86_64,$(ARCH)))
 static: ## build build/static/etcd-bootstrap, which runs on any Linux; ARCH=aarch64 for build/static-aarch64
 	+@tools/static/build $(ARCH) $(STATIC)
 
-deb: ## package the static binary for Debian and Ubuntu, in build/dist; likewise rpm and tar
+deb: ## package the static binary and etcdutl for Debian and Ubuntu, in build/dist; likewise rpm and tar
 deb rpm tar: static
 	@VERSION=$(BUILT_VERSION) tools/packaging/package $(STATIC) $(ARCH) $(BUILD)/dist $@
 

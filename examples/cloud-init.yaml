@@ -1,5 +1,5 @@
 #cloud-config
-# User data for each node of a three-node cluster on a Debian- or RPM-based image that has etcd and etcdutl in PATH.
+# User data for each node of a three-node cluster on a Debian- or RPM-based image that has etcd in PATH.
 # Publish the package that `make dist` builds, then set its URL and checksum (from SHA256SUMS) and the addresses below.
 # Traffic is not encrypted; docs/guides/production.md adds TLS and backups.
 

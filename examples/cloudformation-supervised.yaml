@@ -1,5 +1,5 @@
 # Three supervised etcd nodes in an Auto Scaling group, with hourly backups in S3. Lifecycle hooks make stack updates
-# and instance refreshes replace one member at a time. The AMI needs etcd, etcdutl, etcd-bootstrap, cfn-signal and
+# and instance refreshes replace one member at a time. The AMI needs etcd, etcd-bootstrap, cfn-signal and
 # the user etcd.
 AWSTemplateFormatVersion: "2010-09-09"
 Description: Three-node etcd cluster with a supervisor and backups

@@ -158,8 +158,9 @@ return {
 	{
 		name = "packages",
 		about = "the static binaries for x86-64 and arm64, and their packages",
-		needs = { deps = { "release", "dns" }, python = { "moto" }, make = { "dist" } },
-		sources = { "src/", "Makefile", "tools/static/", "tools/packaging/", "tools/embed.lua" },
+		needs = { deps = { "release", "dns" }, go = ETCD, python = { "moto" }, make = { "dist" } },
+		sources = { "src/", "Makefile", "tools/static/", "tools/packaging/", "tools/embed.lua", "tools/go/build",
+			"tools/go/etcdutl/", "lua/restore/etcdutl.lua" },
 		specs = { "release/" },
 	},
 	{

@@ -5,7 +5,7 @@ variable "name" {
 }
 
 variable "ami" {
-  description = "Image with etcd, etcdutl and the etcd-bootstrap package, unless install_commands installs them."
+  description = "Image with etcd and the etcd-bootstrap package, unless install_commands installs them."
   type        = string
 }
 

@@ -5,9 +5,7 @@ local listener = dofile "spec/core/listener.lua"
 local release = require "spec.release.release"
 
 local run = release.run
-local DEBIAN_ARCH = { x86_64 = "amd64", aarch64 = "arm64" }
-local DEB = ("%s/etcd-bootstrap_%s_%s.deb"):format(release.dist, release.version, DEBIAN_ARCH[release.host_arch])
-local RPM = ("%s/etcd-bootstrap-%s-1.%s.rpm"):format(release.dist, release.version, release.host_arch)
+local DEB, RPM = release.deb(release.host_arch), release.rpm(release.host_arch)
 
 describe("make dist", function()
 	local root
@@ -18,7 +16,7 @@ describe("make dist", function()
 	local function furnish(...)
 		release.require_root()
 		run { "sh", "-ec", [[
-			cd "$0" && mkdir -p dev etc var/lib/dpkg && touch dev/null var/lib/dpkg/status
+			cd "$0" && chmod 755 . && mkdir -p dev etc var/lib/dpkg && touch dev/null var/lib/dpkg/status
 			echo root:x:0:0::/:/bin/sh >etc/passwd && echo root:x:0: >etc/group
 			for program; do cp -L --parents "$program" $(ldd "$program" | grep -o '/[^ ]*') .; done
 		]], root, "/bin/sh", ... }
@@ -31,6 +29,7 @@ describe("make dist", function()
 			fs.read(root .. "/usr/lib/systemd/system/etcd-bootstrap.service"), 1, true)
 		assert.equal(("etcd-bootstrap %s\n"):format(release.version), run { "chroot", root, "/usr/bin/etcd-bootstrap", "version" })
 		assert.equal("", run { "find", root, "-name", "*.wants" })
+		run { "chroot", "--userspec=etcd", root, "/usr/libexec/etcd-bootstrap/etcdutl", "version" }
 		for _, path in ipairs {
 			"man/man1/etcd-bootstrap.1.gz", "etcd-bootstrap/types.lua", "bash-completion/completions/etcd-bootstrap",
 			"doc/etcd-bootstrap/docs/guides/install.md", "doc/etcd-bootstrap/examples/etcd.service",
@@ -61,6 +60,26 @@ describe("make dist", function()
 				assert.matches("\n" .. name .. " ", assert(fs.read(doc .. "sources.txt")), 1, true)
 			end
 		end)
+
+		for _, format in ipairs { "deb", "rpm", "tarball" } do
+			it(("puts a private etcdutl and its licences into the %s for %s"):format(format, arch), function()
+				local prefix = release.extract(format, arch, root)
+				assert.same({ "etcd-bootstrap" }, fs.list(prefix .. "/bin"))
+				local program = assert(fs.read(prefix .. "/libexec/etcd-bootstrap/etcdutl", 64 << 20))
+				assert.equal(elf_machine, (string.unpack("<I2", program, 19)))
+				local licenses = assert(fs.read(prefix .. "/share/doc/etcd-bootstrap/licenses/etcdutl.txt"))
+				local sources = assert(fs.read(prefix .. "/share/doc/etcd-bootstrap/sources.txt"))
+				local linked = {}
+				for name, version in program:gmatch "\n%l+\t(%S+)\t(v%S+)\th1:" do -- Go's build information
+					linked[name] = true
+					assert.truthy(licenses:find("==> " .. name .. "/LICENSE", 1, true), name)
+					assert.matches(("\n%s %s "):format(name, version), sources, 1, true)
+				end
+				assert.is_true(linked["go.etcd.io/etcd/etcdutl/v3"])
+				assert.truthy(licenses:find("==> google.golang.org/grpc/NOTICE", 1, true))
+				assert.is_true(linked["golang.org/x/sys"]) -- its licence also stands for that of the Go runtime
+			end)
+		end
 	end
 
 	it("builds a deb that passes lintian and pulls in no etcd", function()

@@ -9,12 +9,14 @@ description: |
   bootstrap, join and supervise etcd clusters
   etcd-bootstrap discovers a node's peers, bootstraps or joins an etcd cluster,
   runs etcd and replaces the members of terminated instances, as a Lua policy
-  directs. etcd itself is installed separately.
+  directs. It includes a private etcdutl for restores. etcd itself is
+  installed separately.
 # No relation to etcd-server, which starts an etcd of its own.
 recommends: [ca-certificates]
 contents:
   - { src: usr/bin/etcd-bootstrap, dst: /usr/bin/etcd-bootstrap }
   - { src: usr/lib/, dst: /usr/lib }
+  - { src: usr/libexec/etcd-bootstrap, dst: /usr/libexec/etcd-bootstrap, type: tree }
   - { src: usr/share/bash-completion/, dst: /usr/share/bash-completion }
   - { src: usr/share/man/, dst: /usr/share/man }
   - { src: usr/share/zsh/, dst: /usr/share/zsh, packager: rpm }
