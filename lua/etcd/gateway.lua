@@ -69,7 +69,7 @@ end
 ---@param via Via
 ---@param path string
 ---@param body table|fun(): table  a function is called for each attempt
----@param options {repeatable: boolean}?  repeatable: the request changes no data
+---@param options {repeatable: boolean}?  repeatable: sending the request twice does no harm
 ---@return table|nil answer, string?, Code?
 function gateway.call(via, path, body, options)
 	local keep = REPEATABLE[path] or options and options.repeatable

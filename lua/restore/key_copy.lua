@@ -1,7 +1,8 @@
--- Creates keys in a running cluster, in batches.
+-- Creates keys in a running cluster.
 --
--- Invariant: every write is a transaction that etcd applies only if none of its keys exists. So no key is ever changed
--- or deleted, and any request can be repeated. No key below keep.prefix is written.
+-- Invariant: every write is a transaction with one put, which etcd applies only if the key does not exist. So no key is
+-- ever changed or deleted, any request can be repeated, and each key has its own revision. Kubernetes needs that,
+-- because its watches resume after the revision of the last object seen. No key below keep.prefix is written.
 -- SPDX-License-Identifier: MIT
 local backend = require "etcd.backend"
 local backoff = require "util.backoff"
@@ -11,10 +12,12 @@ local gateway = require "etcd.gateway"
 local json = require "core.json"
 local tables = require "util.tables"
 local task = require "core.task"
+local tasks = require "util.task"
 
 local key_copy = {}
 
-local BATCH_KEYS, BATCH_BYTES = 128, 512 << 10 -- within etcd's default limits; halved while a cluster refuses them
+local BATCH_KEYS, BATCH_BYTES = 128, 512 << 10 -- held in memory at a time
+local IN_FLIGHT = 16 -- requests; the HTTP client keeps this many connections
 local CACHED_LEASES = 4096
 local RETRY = { base = 0.2, cap = 2 }
 local USABLE_QUOTA = 0.95 -- the rest is left to the clients
@@ -25,7 +28,7 @@ local WRITERS = 8 -- that may share the free space between two readings, such as
 
 -- The refusals that repeating a request would not change, by a part of etcd's message.
 local REFUSALS = {
-	["too many operations"] = "count", ["request is too large"] = "size", ["larger than max"] = "size",
+	["request is too large"] = "size", ["larger than max"] = "size",
 	["lease not found"] = "lease", ["database space exceeded"] = "nospace", ["corrupt cluster"] = "corrupt",
 	["permission denied"] = "auth",
 }
@@ -40,21 +43,25 @@ local REFUSALS = {
 ---@field own_prefix string  keep.prefix
 ---@field timeout number  seconds for which a failing request is repeated
 ---@field dry_run boolean?
----@field missing fun(keys: LiveKey[])?  is called before each attempt to create keys, also in a dry run
+---@field missing fun(keys: LiveKey[])?  is called before these keys are created, also in a dry run
 ---@field too_large fun(key: string)?
 
 ---@alias KeyCopyFailure "timeout"|"quota"|"nospace"|"corrupt"|"auth"|"io"
 
 ---(waits) Repeats a request on one member after another, until it succeeds or is refused.
 ---@return table?, string?, string? refusal
-local function call(self, path, body, options)
+local function call(self, path, body)
 	return backoff.retry(task.now() + self.options.timeout, function(count)
-		local response, message, code = gateway.call(self.via, path, body, options)
+		local endpoints = self.via.endpoints
+		local response, message, code = gateway.call(self.via, path, body, { repeatable = true })
 		if response or code == "auth" then return nil, response, message, code end
 		for text, refusal in pairs(REFUSALS) do
 			if tostring(message):find(text, 1, true) then return nil, nil, message, refusal end
 		end
-		table.insert(self.via.endpoints, table.remove(self.via.endpoints, 1))
+		if self.via.endpoints == endpoints then -- requests that fail together skip only one member
+			self.via.endpoints = table.move(endpoints, 2, #endpoints, 1, {})
+			table.insert(self.via.endpoints, endpoints[1])
+		end
 		return backoff.delay(count, RETRY), nil, message, "timeout"
 	end)
 end
@@ -70,22 +77,29 @@ end
 ---@return boolean?, string?, string?
 local function is_alive(self, lease)
 	if self.leases[lease] ~= nil then return self.leases[lease] end
-	local response, message, code = call(self, "/lease/timetolive", { ID = tostring(lease) }, { repeatable = true })
+	local response, message, code = call(self, "/lease/timetolive", { ID = tostring(lease) })
 	if not response and code ~= "lease" then return nil, message, code end
 	if self.cached >= CACHED_LEASES then self.leases, self.cached = {}, 0 end
 	self.leases[lease], self.cached = response ~= nil and tonumber(response.TTL or 0) >= 0, self.cached + 1
 	return self.leases[lease]
 end
 
+-- Returns etcd's RangeResponse. If the key is too large to look up, `create` reports it.
+---@return table?, string?, string?
+local function look_up(self, entry)
+	local range = { key = base64(entry.key), count_only = true }
+	local response, message, code = call(self, "/kv/range", range)
+	return response or code == "size" and {} or nil, message, code
+end
+
 -- Returns the keys that can be created, and counts the others.
 ---@return LiveKey[]?, string?, string?
 local function find_missing(self, batch)
-	local reads, missing = json.list {}, {}
-	for i, entry in ipairs(batch) do reads[i] = { request_range = { key = base64(entry.key), count_only = true } } end
-	local response, message, code = call(self, "/kv/txn", { success = reads }, { repeatable = true })
-	if not response then return nil, message, code end
+	local missing = {}
+	local responses, message, code = tasks.map(batch, function(entry) return look_up(self, entry) end, IN_FLIGHT)
+	if not responses then return nil, message, code end
 	for i, entry in ipairs(batch) do
-		local exists = tonumber(response.responses[i].response_range.count or 0) > 0
+		local exists = tonumber(responses[i].count or 0) > 0
 		local alive = true ---@type boolean?
 		if entry.lease and not exists then alive, message, code = is_alive(self, entry.lease) end
 		if alive == nil then return nil, message, code end
@@ -115,52 +129,47 @@ local function reserve(self, batch)
 	return true
 end
 
--- Returns false if one of the keys exists; nothing is written then.
----@return boolean?, string?, string?
-local function create(self, batch)
-	local ok, message, code = reserve(self, batch)
-	if not ok then return nil, message, code end
-	local absent, puts = json.list {}, json.list {}
-	for i, entry in ipairs(batch) do
-		local key = base64(entry.key)
-		absent[i] = { key = key, target = "CREATE", result = "EQUAL", create_revision = 0 }
-		puts[i] = { request_put = { key = key, value = base64(entry.value), lease = entry.lease and tostring(entry.lease) } }
+-- Returns the field of KeyCounts that the key belongs to.
+---@return string?, string?, string?
+local function create(self, entry)
+	local key, lease = base64(entry.key), entry.lease and tostring(entry.lease)
+	local response, message, code = call(self, "/kv/txn", {
+		compare = json.list { { key = key, target = "CREATE", result = "EQUAL", create_revision = 0 } },
+		success = json.list { { request_put = { key = key, value = base64(entry.value), lease = lease } } },
+	})
+	if response then return response.succeeded and "created" or "existing" end
+	if code == "lease" then
+		self.leases[entry.lease] = false
+		return "expired"
+	elseif code == "size" then
+		if self.options.too_large then self.options.too_large(entry.key) end
+		return "too_large"
 	end
-	local response
-	response, message, code = call(self, "/kv/txn", { compare = absent, success = puts })
-	return response and response.succeeded == true, message, code
+	return nil, message, code
+end
+
+-- After a failure, the requests in flight still finish, so that their keys are counted.
+---@return true?, string?, string?
+local function create_all(self, batch)
+	local ok, failure, cause = reserve(self, batch)
+	assert(tasks.map(batch, function(entry)
+		if not ok then return false end
+		local outcome, message, code = create(self, entry)
+		if outcome then count(self, outcome, 1) else ok, failure, cause = nil, message, code end
+		return true
+	end, IN_FLIGHT))
+	return ok, failure, cause
 end
 
 ---@return true?, string?, string?
 local function copy(self, batch)
 	local missing, message, code = find_missing(self, batch)
-	if missing and not missing[1] then return true end
-	if missing then
-		if self.options.missing then self.options.missing(missing) end
-		local created = self.options.dry_run
-		if not created then created, message, code = create(self, missing) end
-		if created then count(self, "created", #missing) return true end
-		if created == false then return copy(self, missing) end
-		batch = missing
-	end
-	if code == "lease" and not batch[2] then
-		self.leases[batch[1].lease] = false
-		count(self, "expired", 1)
-		return true
-	elseif code == "size" and not batch[2] then
-		if self.options.too_large then self.options.too_large(batch[1].key) end
-		count(self, "too_large", 1)
-		return true
-	elseif not batch[2] or code ~= "count" and code ~= "size" and code ~= "lease" then
-		return nil, message, code
-	end
-	local half = #batch // 2
-	if code == "count" then self.batch_keys = math.min(self.batch_keys, half) end
-	if code == "size" then self.batch_bytes = math.max(self.batch_bytes // 2, BATCH_BYTES // 64) end
-	local ok
-	ok, message, code = copy(self, table.move(batch, 1, half, 1, {}))
-	if not ok then return nil, message, code end
-	return copy(self, table.move(batch, half + 1, #batch, 1, {}))
+	if not missing then return nil, message, code end
+	if not missing[1] then return true end
+	if self.options.missing then self.options.missing(missing) end
+	if not self.options.dry_run then return create_all(self, missing) end
+	count(self, "created", #missing)
+	return true
 end
 
 ---@return true?, string?, string?
@@ -169,7 +178,7 @@ local function copy_all(self, next_key)
 	repeat
 		local entry, message = next_key()
 		if entry == nil then return nil, message, "io" end
-		if batch[1] and (not entry or #batch >= self.batch_keys or bytes + size_of(entry) > self.batch_bytes) then
+		if batch[1] and (not entry or #batch >= BATCH_KEYS or bytes + size_of(entry) > BATCH_BYTES) then
 			local ok, failure, code = copy(self, batch)
 			if not ok then return nil, failure, code end
 			batch, bytes = {}, 0
@@ -190,9 +199,8 @@ end
 function key_copy.run(via, next_key, options)
 	local self = {
 		via = tables.copy(via), options = options, counts = { created = 0, existing = 0, expired = 0, too_large = 0 },
-		batch_keys = BATCH_KEYS, batch_bytes = BATCH_BYTES, leases = {}, cached = 0, allowance = 0,
+		leases = {}, cached = 0, allowance = 0,
 	}
-	self.via.endpoints = tables.copy(via.endpoints)
 	local ok, message, code = copy_all(self, next_key)
 	if ok then return self.counts end
 	return nil, message, code --[[@as KeyCopyFailure]], self.counts

@@ -118,7 +118,10 @@ local function check_history(w, etcd)
 	for key, pair in pairs(expected) do
 		if not pair.lease or alive[pair.lease] then assert.same(pair, found[key], "an existing key changed") end
 	end
+	local revisions = {}
 	for key, pair in pairs(found) do
+		assert.is_nil(revisions[pair.mod_revision], "two keys share a revision")
+		revisions[pair.mod_revision] = key
 		if not expected[key] or expected[key].lease and not alive[expected[key].lease] then
 			assert.is_true(is_wanted(key) and saved[key] ~= nil, ("%q was created"):format(key))
 			assert.same({ saved[key].value, saved[key].lease, "1" }, { pair.value, pair.lease, pair.version })
