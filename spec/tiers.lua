@@ -98,8 +98,10 @@ return {
 		about = "the Kubernetes provider, and a control plane through a restore, on kube-apiserver",
 		needs = { deps = { "dns" }, go = { "etcdutl", "etcd-3.5", "etcd-3.6", "etcdctl-3.6" }, conda = { "kubernetes" } },
 		sources = { "lua/providers/kubernetes.lua", "examples/kubernetes", "examples/static-pod.lua", "lua/restore/",
-			"docs/guides/" },
-		specs = { "integration/examples/control_plane", "integration/cloud/kubernetes" },
+			"docs/guides/", "docs/runbooks/accidental-delete.md", "lua/cli/restore_prefix.lua", "lua/cli/undo_delete.lua",
+			"lua/backup/archive/deletion_mark.lua", "lua/etcd/kubernetes_objects.lua" },
+		specs = { "integration/examples/control_plane", "integration/examples/kubernetes_undo",
+			"integration/cloud/kubernetes" },
 	},
 	{
 		name = "systemd",

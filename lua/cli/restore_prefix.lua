@@ -9,6 +9,7 @@ local database = require "etcd.storage.database"
 local exit = require "reconcile.exit"
 local gateway = require "etcd.gateway"
 local key_copy = require "restore.key_copy"
+local kubernetes_objects = require "etcd.kubernetes_objects"
 local live_keys = require "etcd.storage.live_keys"
 local log = require "core.log"
 local plan = require "sdk.plan"
@@ -70,8 +71,43 @@ local function summary(counts, options)
 		counts.too_large > 0 and (", %d too large"):format(counts.too_large) or "")
 end
 
+---@class KubernetesFindings
+---@field seen boolean?  a key is under /registry/
+---@field marked integer  objects that the copy does not save from deletion
+---@field opaque integer  missing objects that cannot be checked
+
+---@param findings KubernetesFindings
+---@param saved LiveKey
+---@param current string?  the value in the cluster
+local function check_object(findings, saved, current)
+	if not kubernetes_objects.is_key(saved.key) then return end
+	if not findings.seen then log.warn(kubernetes_objects.WARNING) end
+	findings.seen = true
+	local object = kubernetes_objects.decode(current or saved.value)
+	if object.opaque and not current then findings.opaque = findings.opaque + 1 end
+	if not object.marked then return end
+	local was_marked = kubernetes_objects.decode(saved.value).marked
+	log.warn(changes.printable(saved.key) .. (was_marked and " was already marked for deletion at this point"
+		or " still exists, but has been marked for deletion since this point"))
+	-- An unrelated object that is stuck in deletion must not fail every copy.
+	if not (current and was_marked) then findings.marked = findings.marked + 1 end
+end
+
+---@param findings KubernetesFindings
+local function report_objects(findings)
+	if findings.opaque > 0 then
+		log.warn(("cannot check %d of the Kubernetes objects for a deletion mark, because of encryption at rest. After "
+			.. "the copy, check with kubectl that none has a deletionTimestamp"):format(findings.opaque))
+	end
+	if findings.marked > 0 then
+		log.error(("Kubernetes will delete the marked objects named above (%d) despite the copy. If you need them, let "
+			.. "it finish that, and then restore a point before the mark; `backup --changes --prefix KEY` finds it")
+			:format(findings.marked))
+	end
+end
+
 ---@return KeyCopyOptions
-local function copy_options(policy, options)
+local function copy_options(policy, options, findings)
 	local due = task.now() + PROGRESS_INTERVAL
 	local function list(keys)
 		for _, entry in ipairs(keys) do io.stdout:write(changes.printable(entry.key), "\n") end
@@ -83,7 +119,12 @@ local function copy_options(policy, options)
 	end
 	return {
 		own_prefix = policy.keep.prefix, timeout = options.timeout ~= 0 and options.timeout or DEFAULT_TIMEOUT,
-		dry_run = not options.yes, missing = options.yes and report_progress or list,
+		dry_run = not options.yes,
+		missing = function(keys)
+			for _, entry in ipairs(keys) do check_object(findings, entry) end
+			if options.yes then report_progress(keys) else list(keys) end
+		end,
+		existing_object = function(saved, current) check_object(findings, saved, current) end,
 		too_large = function(key)
 			log.error(("cannot create %s: with the condition that it does not exist, the request exceeds etcd's "
 				.. "--max-request-bytes. Raise that limit, and run this command again"):format(changes.printable(key)))
@@ -91,7 +132,7 @@ local function copy_options(policy, options)
 	}
 end
 
-local function conclude(counts, options, point)
+local function conclude(counts, findings, options, point)
 	if counts.created + counts.existing + counts.expired + counts.too_large == 0 then
 		log.warn(("%s has no keys that begin with %s. The prefix is literal: it has no wildcards, and a leading slash "
 			.. "counts. If the keys were already deleted then, choose an earlier point with `backup --changes` or `--list`")
@@ -100,7 +141,7 @@ local function conclude(counts, options, point)
 		log.info "`latest` is the newest backed-up state, which may already include the delete; see `backup --changes`"
 	end
 	log.info(("%s: %s"):format(point, summary(counts, options)))
-	if options.yes then return counts.too_large > 0 and exit.FAILED or exit.OK end
+	if options.yes then return counts.too_large + findings.marked > 0 and exit.FAILED or exit.OK end
 	log.info(counts.created > 0 and "nothing was changed; add --yes to create the keys" or "nothing was changed")
 	return exit.REFUSED
 end
@@ -114,11 +155,14 @@ local function copy(run, f, options, dir)
 	end
 	local keys <close>, unreadable = live_keys.open(staged.file, options.prefix, dir)
 	if not keys then return abort(exit.FAILED, unreadable) end
+	local findings = { marked = 0, opaque = 0 }
 	local counts, failure, cause, partial = key_copy.run(gateway.via(run, f.cluster), keys.next,
-		copy_options(run.policy, options))
+		copy_options(run.policy, options, findings))
 	io.stdout:flush()
+	report_objects(findings)
 	if counts then
-		return conclude(counts, options, ("%s at revision %s"):format(staged.source.name, database.revision(staged.file)))
+		return conclude(counts, findings, options,
+			("%s at revision %s"):format(staged.source.name, database.revision(staged.file)))
 	end
 	log.info("so far: " .. summary(assert(partial), options))
 	return abort(cause == "timeout" and exit.TIMEOUT or exit.FAILED,

@@ -1,7 +1,7 @@
 -- Classifies and describes the request in a Raft entry: an etcdserverpb.InternalRaftRequest of etcd 3.4 to 3.7.
 --
 -- Invariant: a request that can change the database has a kind, and a login has none. A description never contains a
--- value, a password or a password hash.
+-- password or a password hash, and contains values only on request.
 -- SPDX-License-Identifier: MIT
 local protobuf = require "etcd.protobuf"
 
@@ -15,10 +15,13 @@ local raft_requests = {}
 ---@field key string?  of a put or a delete
 ---@field range_end string?  of a delete; "\0" means all keys from `key` on
 ---@field conditional boolean?  a comparison in a transaction decides whether it happens
+---@field value string?  of a put, with the option `values`
+---@field updates boolean?  likewise: its transaction first compares a revision at which a key was modified
 ---@field detail string?
 
 local ALARM, HEADER, FIRST_MEMBERSHIP_REQUEST = 10, 100, 1300 -- fields of InternalRaftRequest
 local ALARM_ACTIONS, ALARM_TYPES = { "alarm-activate", "alarm-disarm" }, { "NOSPACE", "CORRUPT" }
+local MOD_REVISION = 6 -- field of Compare
 local MAX_DEPTH = 32 -- of nested transactions
 
 local function text(value) return type(value) == "string" and value or "" end
@@ -29,8 +32,13 @@ local function hex(value) return ("%016x"):format(integer(value)) end
 
 -- Each of these functions appends the changes of one request message to a list.
 
-local function put(changes, message, conditional)
-	table.insert(changes, { operation = "put", key = text(decode(message)[1]), conditional = conditional })
+local function put(changes, message, conditional, compare)
+	local fields = decode(message)
+	local change = { operation = "put", key = text(fields[1]), conditional = conditional }
+	if changes.with_values then
+		change.value, change.updates = text(fields[2]), integer(decode(compare)[MOD_REVISION]) ~= 0
+	end
+	table.insert(changes, change)
 end
 
 local function delete(changes, message, conditional)
@@ -44,12 +52,12 @@ local function txn(changes, message, conditional, depth)
 	if depth > MAX_DEPTH then
 		return table.insert(changes, { operation = "txn", conditional = conditional, detail = "nested too deeply to list" })
 	end
-	local compares = protobuf.repeated(message, 1)[1] ~= nil
-	conditional = conditional or compares or nil
-	for branch = 2, compares and 3 or 2 do -- without a comparison, the failure branch never runs
+	local compare = protobuf.repeated(message, 1)[1]
+	conditional = conditional or compare ~= nil or nil
+	for branch = 2, compare and 3 or 2 do -- without a comparison, the failure branch never runs
 		for _, operation in ipairs(protobuf.repeated(message, branch)) do
 			local fields = decode(operation)
-			if fields[2] then put(changes, fields[2], conditional) end
+			if fields[2] then put(changes, fields[2], conditional, compare) end
 			if fields[3] then delete(changes, fields[3], conditional) end
 			if fields[4] then txn(changes, text(fields[4]), conditional, depth + 1) end
 		end
@@ -140,16 +148,18 @@ end
 ---Returns the authenticated user, and the changes that a request asks for. etcd may have rejected them.
 ---A request without a kind has no changes.
 ---@param data string?  of a WalEntry
+---@param options {values: boolean?}?
 ---@return {user: string?, changes: RequestChange[]}
-function raft_requests.describe(data)
+function raft_requests.describe(data, options)
 	local request, field = classify(data or "")
 	if request == DROPPED then return { changes = {} } end
-	local fields, changes = decode(data), {}
+	local fields, changes = decode(data), { with_values = options and options.values }
 	if request == UNKNOWN then
 		changes[1] = { operation = "unknown", detail = ("request field %d"):format(field) }
 	else
 		request.list(changes, text(fields[field]))
 	end
+	changes.with_values = nil
 	return { user = non_empty(decode(fields[HEADER])[2]), changes = changes }
 end
 

@@ -6,15 +6,18 @@
 -- SPDX-License-Identifier: MIT
 local backend = require "etcd.backend"
 local backoff = require "util.backoff"
-local base64 = require "core.crypto".base64
+local crypto = require "core.crypto"
 local format_size = require "report.members".size
 local gateway = require "etcd.gateway"
 local json = require "core.json"
+local kubernetes_objects = require "etcd.kubernetes_objects"
 local tables = require "util.tables"
 local task = require "core.task"
 local tasks = require "util.task"
 
 local key_copy = {}
+
+local base64 = crypto.base64
 
 local BATCH_KEYS, BATCH_BYTES = 128, 512 << 10 -- held in memory at a time
 local IN_FLIGHT = 16 -- requests; the HTTP client keeps this many connections
@@ -44,6 +47,7 @@ local REFUSALS = {
 ---@field timeout number  seconds for which a failing request is repeated
 ---@field dry_run boolean?
 ---@field missing fun(keys: LiveKey[])?  is called before these keys are created, also in a dry run
+---@field existing_object fun(saved: LiveKey, current: string)?  gets the value of each Kubernetes key that exists
 ---@field too_large fun(key: string)?
 
 ---@alias KeyCopyFailure "timeout"|"quota"|"nospace"|"corrupt"|"auth"|"io"
@@ -87,7 +91,7 @@ end
 -- Returns etcd's RangeResponse. If the key is too large to look up, `create` reports it.
 ---@return table?, string?, string?
 local function look_up(self, entry)
-	local range = { key = base64(entry.key), count_only = true }
+	local range = { key = base64(entry.key), count_only = not kubernetes_objects.is_key(entry.key) }
 	local response, message, code = call(self, "/kv/range", range)
 	return response or code == "size" and {} or nil, message, code
 end
@@ -100,6 +104,9 @@ local function find_missing(self, batch)
 	if not responses then return nil, message, code end
 	for i, entry in ipairs(batch) do
 		local exists = tonumber(responses[i].count or 0) > 0
+		if responses[i].kvs and self.options.existing_object then
+			self.options.existing_object(entry, crypto.unbase64(responses[i].kvs[1].value or "") or "")
+		end
 		local alive = true ---@type boolean?
 		if entry.lease and not exists then alive, message, code = is_alive(self, entry.lease) end
 		if alive == nil then return nil, message, code end

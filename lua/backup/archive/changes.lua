@@ -41,6 +41,7 @@ changes.HEADING = ROW:format("TIME", "INDEX", "USER", "OPERATION", "KEY")
 ---@field prefix string?
 ---@field since number?  Unix time
 ---@field own_prefix string  keep.prefix
+---@field values boolean?  include the values of puts, which are never printed
 
 local function starts(text, prefix)
 	return text:sub(1, #prefix) == prefix
@@ -70,7 +71,8 @@ local function visit_batch(self, series, batch)
 		end
 		self.misdated = misdated
 		if self.since and time >= self.since and not misdated then self.since = nil end
-		local request = (misdated or not self.since) and raft_requests.describe(entry.data) or { changes = {} }
+		local request = (misdated or not self.since) and raft_requests.describe(entry.data, self.filter)
+			or { changes = {} }
 		for _, change in ipairs(request.changes) do
 			---@cast change ArchivedChange
 			change.time, change.index, change.user = time, entry.index, request.user

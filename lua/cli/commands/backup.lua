@@ -106,7 +106,7 @@ local function list_changes(policy, options, state)
 	local since = options.since and (options.since.time or task.time() - options.since.ago)
 	local filter = { prefix = options.prefix, since = since, own_prefix = policy.keep.prefix }
 	local separator, notes = "", json.list {} --[[@as table]]
-	local undo = undo_delete.new(policy, history, options.prefix)
+	local undo = undo_delete.new(policy, history, found, filter)
 	io.stdout:write(options.json and '{"changes":[' or changes.HEADING .. "\n")
 	local problems = changes.each(settings, history, found, filter, function(change)
 		io.stdout:write(options.json and separator .. changes.json(change) or changes.text(change) .. "\n")
@@ -117,11 +117,13 @@ local function list_changes(policy, options, state)
 		io.stdout:flush() -- the note refers to the rows above it
 		if not options.json then log.info(text) end
 	end)
-	local advice, command = undo:advice()
+	local advice, command, warnings = undo:advice()
+	table.move(warnings, 1, #warnings, #notes + 1, notes)
 	local field = command and ',"undo":' .. json.encode(command) or ""
 	io.stdout:write(options.json and ('],"notes":%s%s}\n'):format(json.encode(notes), field) or "")
 	io.stdout:flush()
 	for _, problem in ipairs(problems) do log.error(problem) end
+	for _, warning in ipairs(options.json and {} or warnings) do log.warn(warning) end
 	if advice and not options.json then log.info(command and advice .. ": " .. command or advice) end
 	return problems[1] and exit.FAILED or exit.OK
 end

@@ -2,33 +2,19 @@
 -- The spec stands in for the scheduler and the kubelet, so no pod runs.
 -- SPDX-License-Identifier: MIT
 local isolated = require "spec.integration.isolated"
-local json = require "core.json"
+local kube = require "spec.integration.kube"
 local kubernetes = require "providers.kubernetes"
 local served = require "spec.providers.served"
 local world = require "spec.integration.world"
 
-local URL, ADMIN, MERGE = "https://127.0.0.1:6443", "admin-token", "application/merge-patch+json"
+local URL, MERGE = kube.URL, "application/merge-patch+json"
 local CORE, SETS = "/api/v1/namespaces/db/", "/apis/apps/v1/namespaces/db/statefulsets"
 
 -- Starts the control plane.  Returns an administrator's client and the CA certificate.
 local function start(w)
-	local key, ca = w.root .. "/sa.key", w.root .. "/certs/apiserver.crt"
-	world.succeed("openssl", "genrsa", "-out", key, "2048")
-	world.write(w.root .. "/tokens.csv", ADMIN .. ",admin,1,system:masters\n")
 	w:process("storage", { isolated.cache .. "/bin/etcd-3.5", "--data-dir", w.root .. "/etcd", "--unsafe-no-fsync" })
-	w:process("apiserver", { "kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--cert-dir=" .. w.root .. "/certs",
-		"--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none",
-		"--service-cluster-ip-range=10.96.0.0/24", "--token-auth-file=" .. w.root .. "/tokens.csv", "--authorization-mode=RBAC",
-		"--service-account-key-file=" .. key, "--service-account-signing-key-file=" .. key, "--service-account-issuer=" .. URL })
-	local api = isolated.client(URL, { Authorization = "Bearer " .. ADMIN }, { ca = ca })
-	world.wait(function() return api("GET", "/readyz") end, 40, "the API server is ready", 0.3)
-	world.write(w.root .. "/kubeconfig", assert(json.encode {
-		apiVersion = "v1", kind = "Config", ["current-context"] = "test", users = { { name = "test", user = { token = ADMIN } } },
-		clusters = { { name = "test", cluster = { server = URL, ["certificate-authority"] = ca } } },
-		contexts = { { name = "test", context = { cluster = "test", user = "test" } } },
-	}))
-	w:process("controllers", { "kube-controller-manager", "--kubeconfig", w.root .. "/kubeconfig", "--leader-elect=false",
-		"--secure-port=0", "--controllers=statefulset,endpointslice,serviceaccount" })
+	local api, ca = kube.start_api_server(w, "http://127.0.0.1:2379")
+	kube.start_controllers(w, "statefulset,endpointslice,serviceaccount")
 	assert(api("POST", "/api/v1/namespaces", { metadata = { name = "db" } }))
 	assert(api("POST", "/api/v1/nodes", { metadata = { name = "node", labels = { ["topology.kubernetes.io/zone"] = "a" } } }))
 	return api, ca
