@@ -1,4 +1,4 @@
--- Measures `restore --prefix` from a snapshot into a cluster of three, after a delete of keys of 1 KB.
+-- Measures `restore --prefix` from a snapshot into a cluster of three on etcd 3.6, after a delete of keys of 1 KB.
 -- Usage: etcd-bootstrap lua tools/bench/prefix.lua TURNS COUNT...
 -- SPDX-License-Identifier: MIT
 local cluster = require "spec.integration.cluster"
@@ -16,6 +16,7 @@ local turns = ...
 local function measure(w, count)
 	local function call(path, body) return assert(cluster.call(w:client "a", "/v3/kv/" .. path, body, nil, 120)) end
 	w.policy.backup = ("{ to = directory { path = %q } }"):format(w.root .. "/store")
+	w.policy.exec = ("{ %q }"):format(assert(cluster.binary "3.6"))
 	w:founded "a b c"
 	for first = 1, count, BATCH do
 		local puts = json.list {}
@@ -33,7 +34,7 @@ local function measure(w, count)
 	local seconds, cpu, memory = task.now() - began, run:stdout():match "(%S+) (%S+)"
 	local restored = call("range", { key = RANGE.key, range_end = RANGE.range_end, count_only = true }).count
 	assert(tonumber(restored) == count, ("%s keys were restored"):format(restored))
-	print(("copying back %d keys of 1 KB, s\t%.1f\t%s"):format(count, seconds, count == 100000 and "< 60" or ""))
+	print(("copying back %d keys of 1 KB, s\t%.1f"):format(count, seconds))
 	print(("copying back %d keys: own CPU time, s\t%.1f"):format(count, cpu / 1000))
 	print(("copying back %d keys: peak memory, MB\t%s\tthe same for all"):format(count, memory))
 end
