@@ -5,7 +5,6 @@ local command_line = require "config.command_line"
 local deletion_mark = require "backup.archive.deletion_mark"
 local kubernetes_objects = require "etcd.kubernetes_objects"
 local points = require "history.points"
-local quote = require "util.template.quote"
 local tables = require "util.tables"
 
 local undo_delete = {}
@@ -43,15 +42,6 @@ end
 local function passable(prefix)
 	prefix = prefix:match "^[^\0]*"
 	return prefix:match "^.*[^\n]" or ""
-end
-
----Returns a POSIX shell word that consists of printable ASCII.
----@param text string
----@return string
-function undo_delete.shell_word(text)
-	if text:find "^[%w_@%%+=:,./-]+$" then return text end
-	if not text:find "[^ -~]" then return assert(quote.sh(text)) end
-	return ([["$(printf '%s')"]]):format(text:gsub("[^%w_./]", function(byte) return ("\\%03o"):format(byte:byte()) end))
 end
 
 ---Takes each listed change, in order.
@@ -127,12 +117,9 @@ local function advise(self, change, prefixes)
 			.. "To see what a rollback of the whole cluster would lose, run"):format(what),
 			command_line(self.policy, "restore", base.name, "--to-index", index, "--cluster")
 	end
-	-- The key goes in afterwards, because command_line would mask one that looks like a password.
-	local template = command_line(self.policy, "restore", base.name, "--to-index", index, "--prefix", "KEY", "--yes")
 	local commands = {}
 	for i, prefix in ipairs(prefixes) do
-		local option = (" --prefix %s "):format(undo_delete.shell_word(prefix))
-		commands[i] = template:gsub(" %-%-prefix KEY ", function() return option end, 1)
+		commands[i] = command_line(self.policy, "restore", base.name, "--to-index", index, "--prefix", prefix, "--yes")
 	end
 	local first = kubernetes_objects.is_key(prefixes[1]) and "stop kube-controller-manager; then, " or ""
 	return ("%sto undo %s, run"):format(first, what), table.concat(commands, " && ")
