@@ -29,7 +29,7 @@ function cluster_report.nodes(found)
 end
 
 local function describe(choice, revision)
-	local point, backup = choice.point, choice.backup
+	local point, backup = choice.point, (choice.point or choice).backup
 	if not backup then return "the snapshot " .. choice.from.name end
 	if not point then return ("backup %s, at revision %d (%s)"):format(backup.name, revision, points.time(backup.at)) end
 	local index, time = point.target.index, point.time or point.tip and point.tip.at
@@ -48,7 +48,7 @@ function cluster_report.restore(job, furthest)
 		old = ("Cluster %s %s, and is at revision %d%s."):format(found.cluster_id,
 			found.cluster and "has quorum" or "has no quorum", furthest.revision,
 			found.cluster and "" or " on node " .. furthest.name)
-		if revision and choice.backup.cluster_id == found.cluster_id then
+		if revision and (choice.point or choice).backup.cluster_id == found.cluster_id then
 			lost = (" (%d revisions so far)"):format(math.max(0, furthest.revision - revision))
 		end
 	end

@@ -118,32 +118,36 @@ local function one_old_cluster(job, f)
 	return not f.cluster and clusters.obstacle(f) or scope.conflict(job.run, f, job.scope)
 end
 
--- Nodes that do not respond were not compared with `latest`, so each is left to advise --aside for its own data.
-local function instead_of_order(job, compared)
+-- A node whose etcd is down was not compared with `latest`, so each is left to advise --aside for its own data.
+local function instead_of_order(job)
 	if job.form == "recovery" then
 		return ("make sure that the other nodes stay down, and run `%s`")
 			:format(command(job, { without = "cluster yes", with = { "--yes" } }))
 	end
-	local aside = compared or not wants_newest(job)
-	return ("stop the service on every node, and run `%s` on each. That has no dry run, and every later write is lost")
-		:format(command(job, { without = "cluster yes aside override", with = { aside and "--aside" or nil } }))
+	local named = not wants_newest(job)
+	return ("stop the service on every node, and run `%s` on each. That has no dry run%s"):format(
+		command(job, { without = "cluster yes aside override", with = { named and "--aside" or nil } }),
+		named and ", and every later write is lost" or "; begin with the nodes that have data, which compare it first")
 end
 
 local function order_possible(job, f)
 	local policy, found = job.run.policy, job.scope
 	if not takeover.offered(policy.state_dir) then
 		return "this node cannot take part, because no supervisor (etcd-bootstrap supervise) is running on it. Start its "
-			.. "service, or " .. instead_of_order(job, false)
+			.. "service, or " .. instead_of_order(job)
 	end
 	local message = scope.minority(f, found)
 	if message and found.pending and found.pending.id == found.issued then
 		return scope.unfinished(policy, message), job.options.yes and exit.TIMEOUT or nil
 	end
-	return message and ("%s. If they are lost, %s"):format(message, instead_of_order(job, true))
+	return message and ("%s. If they are lost, %s"):format(message, instead_of_order(job))
 end
 
 local function supervisors_respond(job)
 	local names = job.scope.cluster and scope.ask(job.run, job.scope)
+	if names == nil and job.scope.cluster then
+		warn(job, "because of etcd's alarm, the other nodes can report whether they could join only once they have stopped")
+	end
 	return names and names[1] and scope.unable(names)
 end
 
@@ -166,10 +170,15 @@ local function newer_node(job, f)
 	elseif not id then
 		id = backup and etcd.decimal(backup.cluster_id)
 	end
-	if not id or not revision then return nil end
+	if not id or not revision then return nil, revision end
 	local node = old_data.furthest(job.run, f, id, job.scope and job.scope.nodes)
 	local newer = node and node.revision > revision and node.revision > old_data.equivalent(job.run, f, id, revision)
 	return newer and node or nil, revision
+end
+
+-- Returns the arguments that name what `latest` stands for.
+local function by_name(choice)
+	return points.arguments(choice.backup, choice.point and { index = choice.point.tip.last })
 end
 
 local function no_newer_writes(job, f)
@@ -179,7 +188,7 @@ local function no_newer_writes(job, f)
 	if not node then return nil end
 	local message = ("node %s has newer data than `latest` (revision %d, against %d)"):format(node.name, node.revision,
 		revision)
-	local named = points.arguments(choice.backup, choice.point and { index = choice.point.tip.last })
+	local named = by_name(choice)
 	if job.scope and (job.scope.pending or not order_possible(job, f)) then
 		return ("%s. To keep those writes, run `%s` there. To give them up, name the backup: `%s`"):format(message,
 			command_line(policy, "recover", "--cluster", "--yes"), advice.point(policy, job.options, named))
@@ -202,19 +211,33 @@ local function no_survivor_ahead(job, f)
 	end
 end
 
+-- Describes the newer writes in this node's data. Damaged data may only lack its WAL volume.
+local function newer_writes(job, f)
+	local data, node, revision = f.data_dir, newer_node(job, f)
+	local own = data.state == "damaged" and database.revision(job.run.place.database)
+		or data.state == "member" and node and node.revision
+	return own and revision and own > revision
+		and ("the old data is at revision %d, but the restored data ends at revision %d"):format(own, revision)
+end
+
 local function aside_allowed(job, f)
-	return f.data_dir.state ~= "empty" and not job.options.aside
-		and ("%s holds data. If the cluster cannot be started again, or is to be rolled back, run `%s`. That moves the data "
-		.. "to member.aside-TIME, and every later write is lost"):format(f.data_dir.path,
-		command(job, { with = { "--aside" } }))
+	local data = f.data_dir
+	if data.state == "empty" or job.options.aside then return nil end
+	local newer = newer_writes(job, f)
+	if newer and job.choice.backup and not job.choice.chosen then
+		return ("%s holds data with newer writes: %s. It cannot be used as it is: %s. To give up those writes, pass %s in "
+			.. "place of latest"):format(data.path, newer, data.why, by_name(job.choice))
+	end
+	return ("%s holds data%s. If the cluster cannot be started again, or is to be rolled back, run `%s`. That moves the "
+		.. "data to member.aside-TIME, and every later write is lost"):format(data.path,
+		newer and " with newer writes: " .. newer or "", command(job, { with = { "--aside" } }))
 end
 
 local function warn_of_newer_writes(job, f)
-	local node, revision = newer_node(job, f)
-	if not node or f.data_dir.state ~= "member" then return end
-	warn(job, ("--aside sets aside newer writes: node %s is at revision %d, but the restored data ends at revision %d. "
-		.. "The new cluster lacks those %d revisions, which stay in %s/member.aside-TIME"):format(node.name, node.revision,
-		revision, node.revision - revision, f.data_dir.path))
+	local newer = newer_writes(job, f)
+	if not newer then return end
+	warn(job, ("--aside sets aside newer writes: %s. The new cluster lacks them; they stay in %s/member.aside-TIME")
+		:format(newer, f.data_dir.path))
 end
 
 -- Joining afterwards ---------------------------------------------------------------------------

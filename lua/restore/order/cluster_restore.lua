@@ -114,6 +114,8 @@ local function stage(job, furthest)
 	if code == "conflict" then lock_error = "another `restore --cluster` is already running on this node" end
 	if not lock then return abort(exit.FAILED, lock_error) end
 	installer.remove_tree(dir)
+	if fs.stat(dir) then return abort(exit.FAILED, ("an earlier run has left %s; delete it as root"):format(dir)) end
+	fs.mkdir(run.place.path, { mode = "0700", inherit = true }) -- the download reports a failure
 	local _ <close> = setmetatable({}, { __close = function() installer.remove_tree(dir) end })
 	local query <close> = options.yes and not options.drill and name_takeover.begin(run) or nil
 	local message, status

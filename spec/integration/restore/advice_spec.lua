@@ -27,6 +27,8 @@ describe("a refused restore", function()
 			assert.matches("has newer data.*`etcd%-bootstrap recover %S+ %-%-yes`", text)
 			assert.not_matches("--aside", text, 1, true)
 		end
+		w:wipe "c"
+		assert.not_matches("--aside", command(w, "c", 4, "restore", "latest", "--cluster"), 1, true)
 		follow(w, "a", 0, refusal)
 		w:must_get("a", "k", "new")
 
@@ -42,9 +44,15 @@ describe("a refused restore", function()
 		archived.put(w, "a", "accident")
 		command(w, "a", 2, "restore", "latest", "--to-revision", revision, "--cluster", "--yes", "--drill")
 		kept.stop_all(w, "a")
-		follow(w, "a", 0, command(w, "a", 4, "restore", "latest", "--to-revision", revision, "--cluster"))
+		local refusal = command(w, "a", 4, "restore", "latest", "--to-revision", revision, "--cluster")
+		world.succeed("rm", "-r", w:machine "a".data .. "/member/wal") -- the database alone shows the newer writes
+		assert.matches("sets aside newer writes", follow(w, "a", 0, refusal))
+		local name = history.listed(w, "a")[1]
 		kept.keep(w, "a")
 		w:must_get("a", "k", "before")
+		history.back_up(w, "a")
+		assert.matches("Restoring backup " .. name,
+			command(w, "a", 4, "restore", "latest", "--to-revision", revision, "--cluster"), 1, true)
 	end)
 
 	world.it("names a password that has changed since the point, even in a dry run", function(w)
