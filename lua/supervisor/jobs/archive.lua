@@ -53,6 +53,7 @@ end)
 local RETRY = 5 -- seconds
 local UPKEEP_INTERVALS, UPKEEP_LIMIT = 6, 60 -- times backup.continuous; seconds
 local DRAIN_TIMEOUT = 5 -- seconds
+local QUORUM_TIMEOUT = 1 -- seconds, of those for a drain
 local LOG_EVERY = 300 -- seconds, while a failure lasts
 local OVERDUE = 300 -- seconds behind
 local SIZE_CHECKS = 8 -- of the database, while as many bytes are archived
@@ -294,6 +295,13 @@ function archive:may_drain(f)
 		and not replay.unreliable(f.me.etcd_version) and not origin.is_drill(services.state_dir.store, id)
 end
 
+-- Returns whether the other members still have quorum.
+local function others_serve(run, f)
+	return f.cluster and task.within(QUORUM_TIMEOUT, gateway.call, gateway.via(run, f.cluster), "/kv/range",
+		{ key = "AA==", count_only = true })
+end
+
+---A drain gives every write the time of the stop, so a serving cluster is left to its coordinator.
 ---@private
 function archive:store_rest(settings, f, place)
 	local services, active = self.services, self.active
@@ -303,6 +311,7 @@ function archive:store_rest(settings, f, place)
 		suspect = (clusters.divergence({ id = f.data_dir.member_id }, f.probes) or stored_alarms.corrupt(place.database))
 			~= nil,
 	}
+	if not active and not member.ordered and others_serve(services.run, f) then return true end
 	self.archiving:cancel() -- it may be waiting for a member that has stopped too
 	if active and active:flush() then active:flush() end -- an interrupted upload, and then the marks that followed it
 	local history, message = self:read(settings)
