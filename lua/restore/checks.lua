@@ -51,8 +51,8 @@ end
 
 local function instead_of_node(job)
 	if job.options.drill then return "practise a restore on spare nodes, with etcd stopped" end
-	return ("to restore a supervised cluster from this node, run `%s`. Otherwise stop etcd on every node first")
-		:format(command(job, { without = "aside token owner", with = { "--cluster" } }))
+	return ("to restore a supervised cluster from this node, run `%s` while its service runs. Otherwise stop etcd on "
+		.. "every node first"):format(command(job, { without = "aside token owner", with = { "--cluster" } }))
 end
 
 local function etcd_stopped(job, f)
@@ -236,8 +236,8 @@ end
 local function warn_of_newer_writes(job, f)
 	local newer = newer_writes(job, f)
 	if not newer then return end
-	warn(job, ("--aside sets aside newer writes: %s. The new cluster lacks them; they stay in %s/member.aside-TIME")
-		:format(newer, f.data_dir.path))
+	warn(job, ("--aside sets aside newer writes: %s. The new cluster lacks them; only the old data keeps them")
+		:format(newer))
 end
 
 -- Joining afterwards ---------------------------------------------------------------------------
@@ -262,10 +262,10 @@ local function older_etcd(f, node)
 end
 
 local function nodes_can_join(job, f)
-	local reasons = {}
+	local place, reasons = job.run.place, {}
 	for _, node in ipairs(job.scope.nodes) do
 		local reason = node.obstacle and join_check.describe(node.obstacle) or older_etcd(f, node)
-			or node.mine and f.cluster and not job.staged and join_check.disk(job.run.place, 2)
+			or node.mine and f.cluster and not job.staged and join_check.disk(place, 2 * (database.size(place.database) or 0))
 		if reason and node.listed then
 			table.insert(reasons, ("node %s could not %s the new cluster: %s"):format(node.name,
 				node.mine and "start" or "join", reason))

@@ -59,7 +59,7 @@ local function same_directory(one, other)
 end
 
 -- Whether a volume is mounted at this very path, by whatever links it is named.
-local function mounted(path)
+function claims.is_mount_point(path)
 	local dir, name = path:match "^(.*/)" or "./", path:match "[^/]*$"
 	for at in pairs(mounts.at(fs.read("/proc/self/mountinfo", 16 << 20) or "")) do
 		if at:match "[^/]*$" == name and same_directory(at:match "^(.*/)", dir) then return true end
@@ -74,7 +74,7 @@ function claims.unusable(place)
 		return ("%s cannot be the WAL directory, because etcd would delete everything in it at its first "
 			.. "start; set ETCD_WAL_DIR to a dedicated directory"):format(place.wal)
 	end
-	if not mounted(place.wal) then return nil end
+	if not claims.is_mount_point(place.wal) then return nil end
 	return ("%s is a mount point, which etcd cannot use as its WAL directory; use a subdirectory such as %s/wal")
 		:format(place.wal, place.wal)
 end

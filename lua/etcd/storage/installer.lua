@@ -369,12 +369,14 @@ function installer.rehearse(place, database_bytes, wal_bytes)
 	local parts, needed, steps = parts_of(place, { time = "" }), {}, {}
 	for i, bytes in ipairs { database_bytes, wal_bytes } do
 		local part = parts[i] or parts[1]
-		local own, parent = fs.stat(part.path), fs.stat(split(part.path), { follow = true })
-		if own and parent and own.type == "directory" and own.device ~= parent.device then
-			return nil, ("%s is a mount point, so it cannot be moved aside"):format(part.path), "usage"
-		elseif parent then
+		local parent = fs.stat(split(part.path), { follow = true })
+		if parent then
 			needed[parent.device] = (needed[parent.device] or 0) + bytes
-			table.insert(steps, { fs.rehearse, part.aside, "", { room = needed[parent.device] } })
+			local dir = split(part.path)
+			if (fs.available(dir) or math.huge) < needed[parent.device] then -- a trial could fill the disk under etcd
+				return nil, ("%s needs %d MB of free space"):format(dir, needed[parent.device] // 1000000 + 1), "io"
+			end
+			table.insert(steps, { fs.rehearse, part.aside, "" })
 		end
 	end
 	return perform(steps)

@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local actions = require "reconcile.apply.actions"
 local certificates = require "etcd.certificates"
+local claims = require "etcd.storage.claims"
 local clusters = require "facts.clusters"
 local database = require "etcd.storage.database"
 local fs = require "core.fs"
@@ -15,14 +16,18 @@ local states = require "etcd.storage.state"
 local join_check = {}
 
 local TIMEOUT = 10 -- seconds for discovery and probes
+local SERVES_CLIENTS = { quorum = true, learner = true, ["no-quorum"] = true }
 local WAL_SEGMENTS = 2 * 64000000 -- bytes that a new member preallocates
 
 ---Returns why a node's disks could not take a new member beside the old one.
 ---@param place table
----@param copies integer  of the database
+---@param bytes integer?  of its database
 ---@return string?
-function join_check.disk(place, copies)
-	return (select(2, installer.rehearse(place, copies * (database.size(place.database) or 0), WAL_SEGMENTS)))
+function join_check.disk(place, bytes)
+	for _, path in pairs { place.path .. "/member", place.wal_dir } do
+		if claims.is_mount_point(path) then return path .. " is a mount point, so it cannot be moved aside" end
+	end
+	return (select(2, installer.rehearse(place, bytes or 0, WAL_SEGMENTS)))
 end
 
 local function state_directory(run)
@@ -42,20 +47,40 @@ local function installed_version(run, f)
 		and ("etcd %s is installed, but the cluster runs version 3.%d"):format(f.me.etcd_version, wanted)
 end
 
+local function desired_size(_, f)
+	if not f.desired then return f.inventory_why or "the size is unknown; set the policy key size" end
+	local staying = 0
+	for _, member in ipairs(f.cluster and f.inventory and clusters.voters(f.cluster) or {}) do
+		local instance = member.instance and clusters.instance(f.inventory, member.instance)
+		local stays = clusters.answered(member, f.probes, "quorum") and (not instance or clusters.counts_in(instance))
+		staying = staying + (stays and 1 or 0)
+	end
+	return staying > f.desired and ("the cluster has %d voters, but the desired size is %d"):format(staying, f.desired)
+end
+
+-- A member needs only the others' peer ports, but a node that joins needs their client ports too.
+local function client_ports(_, f)
+	if not f.cluster then return clusters.obstacle(f) end
+	for _, probe in pairs(f.probes) do
+		if probe.cluster_id == f.cluster.id and not SERVES_CLIENTS[probe.verdict] then
+			return ("%s responds only on its peer port: %s"):format(probe.name or probe.key, probe.why or probe.verdict)
+		end
+	end
+end
+
 -- A node reports the position in this list, so new entries go at the end.
 ---@type {[1]: string, [2]: fun(run: Run, f: Facts): string|false|nil}[]
 local OBSTACLES = {
 	{ "its policy is invalid", function(run) return run.policy.last_good and "it runs on its last good launch" end },
 	{ "its data disk has too little free space, or is not writable",
-		function(run) return join_check.disk(run.place, 1) end },
+		function(run) return join_check.disk(run.place, (database.size(run.place.database))) end },
 	{ "its state directory is full or not writable", state_directory },
 	{ "its TLS certificate is unusable", certificate },
-	{ "it cannot discover the cluster's size",
-		function(_, f) return not f.desired and (f.inventory_why or "set the policy key size") end },
-	{ "it cannot log in to etcd", function(_, f) return not f.cluster and clusters.obstacle(f) end },
-	{ "its installed etcd has an unsuitable version", installed_version },
+	{ "its discovery fails, or gives too small a size", desired_size },
+	{ "it cannot reach or log in to a member's client port", client_ports },
 	{ "etcd would not start there as a new member",
 		function(run, f) return (select(2, actions.add.rehearse(run, f))) end },
+	{ "its installed etcd has an unsuitable version", installed_version },
 }
 
 ---(waits) Returns the number of the first obstacle, or nil if there is none, and logs its details. It observes anew,

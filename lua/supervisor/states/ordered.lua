@@ -2,6 +2,7 @@
 -- or the successor has quorum. It then moves its data aside, and joins like an empty node.
 -- SPDX-License-Identifier: MIT
 local clusters = require "facts.clusters"
+local datadir = require "etcd.storage.datadir"
 local exchange = require "restore.order.exchange"
 local follower = require "restore.order.follower"
 local gate = require "core.gate"
@@ -33,6 +34,15 @@ local function respond(run, f, server, obstacle)
 	return serving
 end
 
+-- Members join one at a time, so a learner that cannot store the database would keep the other nodes out.
+local function lacks_room(policy, f)
+	local bytes = 0
+	for _, probe in pairs(f.probes) do
+		if probe.cluster_id == f.order.successor then bytes = math.max(bytes, probe.db_size or 0) end
+	end
+	return join_check.disk(datadir.of(policy), bytes)
+end
+
 local function propose(node, f)
 	if not f.order then return plan.wait "telling the other nodes that the restore was cancelled" end
 	if not clusters.works(f, f.order.successor) then return plan.replaced(f) end
@@ -43,7 +53,10 @@ local function propose(node, f)
 	local rejoin = plan.of("rejoin", ("moving the old data aside to join cluster %s, as ordered by node %s")
 		:format(plan.hex(f.order.successor), f.order.node), { ordered = true })
 	local _, message = gate.check(f, rejoin, node.options.overrides)
-	return message and plan.wait(message, { warn = true, advice = message }) or rejoin
+	if message then return plan.wait(message, { warn = true, advice = message }) end
+	message = lacks_room(node.services.policy, f)
+	return message and plan.wait("cannot join the new cluster: " .. message,
+		{ warn = true, advice = "free space on the data disk, or repair it" }) or rejoin
 end
 
 local function move_aside(node, run, turn)

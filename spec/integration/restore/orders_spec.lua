@@ -30,6 +30,12 @@ describe("restore --cluster", function()
 		local preview = command(w, "b", 4, "restore", name, "--cluster")
 		assert.matches("Every write after that point is lost.*is at revision.*c +stops, and joins", preview)
 		assert.same(before, pids(w, "a b c"))
+		w:list({ "b", "c" }, "c")
+		w:stop "c"
+		kept.keep(w, "c")
+		world.wait(function() return kept.ready(w, "c") end, 30, "c is ready")
+		assert.matches("node c could not join.*too small a size", command(w, "b", 4, "restore", name, "--cluster", "--yes"))
+		w:list({ "a", "b", "c" }, "c")
 		assert.is_false(has_order(w, "b"))
 
 		history.kill(w, "c")
