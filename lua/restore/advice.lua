@@ -13,10 +13,11 @@ local POINT = "to-index to-revision to-time"
 ---Returns the operator's command, changed.
 ---@param policy Policy
 ---@param options cli.Options
----@param change {operand: string?, without: string?, with: string[]?}  `without` names options; `with` is appended
+---@param change {operand: string?, point: string[]?, without: string?, with: string[]?}  `point` follows the operand,
+---`without` names options, and `with` is appended
 ---@return string
 function advice.command(policy, options, change)
-	local words, added = { change.operand or options.backup }, change.with or {}
+	local words, added = { change.operand or options.backup, table.unpack(change.point or {}) }, change.with or {}
 	local dropped = tables.set(FROM_POLICY .. (change.without or ""))
 	for _, option in ipairs(options.given or {}) do
 		if not dropped[option.name] then
@@ -35,11 +36,11 @@ end
 ---@return string
 function advice.point(policy, options, arguments)
 	local operand, rest = arguments:match "^(.-) (%-%-.*)$"
-	local with, without = {}, POINT
+	local point, without = {}, POINT
 	for word in (rest or ""):gmatch "%S+" do
-		with[#with + 1], without = word, without .. " " .. (word:match "^%-%-(.*)" or "")
+		point[#point + 1], without = word, without .. " " .. (word:match "^%-%-(.*)" or "")
 	end
-	return advice.command(policy, options, { operand = operand or arguments, without = without, with = with })
+	return advice.command(policy, options, { operand = operand or arguments, without = without, point = point })
 end
 
 ---Completes each `etcd-bootstrap restore ARGUMENTS` in a message of a layer that knows only the point.

@@ -23,7 +23,7 @@ describe("advice", function()
 
 	it("replaces the point and keeps the form when a message offers another point", function()
 		local options = typed("latest", "--to-revision", "9", "--etcd", "old", "--cluster")
-		assert.equal(("run `%s` or `%s`"):format(printed "x --cluster --to-index 7 --etcd new", printed "y --etcd old --cluster"),
+		assert.equal(("run `%s` or `%s`"):format(printed "x --to-index 7 --etcd new --cluster", printed "y --etcd old --cluster"),
 			advice.complete(POLICY, options, "run `etcd-bootstrap restore x --to-index 7 --etcd new` or `etcd-bootstrap restore y`"))
 	end)
 

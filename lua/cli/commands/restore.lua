@@ -24,6 +24,7 @@ local request = require "restore.request"
 local restore_prefix = require "cli.restore_prefix"
 local selection = require "history.selection"
 local states = require "etcd.storage.state"
+local takeover = require "operations.takeover"
 local timelines = require "history.timelines"
 
 local EXCLUDED = { cancel = "prefix to-time to-revision to-index token aside owner drill", cluster = "token owner" }
@@ -69,7 +70,7 @@ local function install(run, f, staged, plan)
 	local ok, message = manual_restore.stage(run, f, staged, plan)
 	if ok then ok, message = origin.begin(run, plan.record) end
 	if ok then ok, message = installer.install(run.place, assert(etcd.decimal(plan.record.cluster_id)), f.now) end
-	if not ok then installer.discard(run.place) end
+	if not ok then installer.discard(run.place) elseif message then log.info("the old data is kept in " .. message) end
 	return ok, message
 end
 
@@ -121,6 +122,9 @@ end
 local function restore_node(policy, options)
 	ownership.mkdir(policy, policy.state_dir, options.owner) -- states.open reports a failure
 	local state <close>, state_error = states.open(policy.state_dir)
+	if not state and takeover.offered(policy.state_dir) then
+		state_error = ("%s. That is the supervisor: add --cluster, or stop the service on every node"):format(state_error)
+	end
 	if not state then return exit.failed(state_error) end
 	local repaired, repair_error = installer.repair(datadir.of(policy))
 	if not repaired then return abort(exit.FAILED, repair_error) end

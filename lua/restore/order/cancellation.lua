@@ -73,9 +73,10 @@ local function refusal(run, order, unstarted)
 		return ("cluster %s has served, and the store has its backups. To continue from those, run `%s`")
 			:format(cluster.id, command_line(run.policy, "restore", "latest", "--cluster", "--yes"))
 	end
+	local again = advice.again(run.policy, cluster.record)
 	return ("cluster %s is recorded and may have served, so the old cluster would repeat revisions. It has no backup, and "
-		.. "any write to it is lost. To create it again, run `%s`"):format(cluster.id,
-		advice.again(run.policy, cluster.record))
+		.. "any write to it is lost. To create it again, run `%s`%s"):format(cluster.id, again,
+		again:find "/path/to/" and ", with the path of a copy of that file on this node" or "")
 end
 
 -- These may be recorded in the store and the marker already.
@@ -108,7 +109,10 @@ local function cancel(policy, options)
 		return exit.OK
 	end
 	local stands = scope.stands(found, f, order)
-	if stands then
+	if stands and clusters.works(f, assert(etcd.decimal(order.successor))) then
+		return abort(exit.REFUSED, ("%s. To undo that, restore the last point of cluster %s that `%s` shows"):format(stands,
+			order.cluster_id, command_line(policy, "backup", "--list")))
+	elseif stands then
 		return abort(exit.REFUSED, ("%s. Only node %s can cancel its `%s --cluster`, and only until the new cluster starts. "
 			.. "If that node is lost, have the provider report it as terminated, and run this again")
 			:format(stands, order.node, order.command))

@@ -180,7 +180,7 @@ function replacement.await(policy, options, id)
 		return exit.OK
 	end
 	log.error(("cluster %s has replaced the old one, but after %g s %s. The supervisors go on; run `etcd-bootstrap "
-		.. "diagnose` on each node that is missing, or this command again to keep waiting")
+		.. "diagnose` on each node that is missing, or this command again on this node to keep waiting")
 		:format(etcd.hex(id), timeout, last))
 	return exit.TIMEOUT
 end

@@ -18,7 +18,7 @@ end
 local function offered(w, name)
 	local output, path = history.command(w, "a", 1, "restore", name, "--aside"), w.root .. "/export.db"
 	assert.matches("To lose no write, give the policy key backup.decrypt", output)
-	local base, index = output:match "Without it.*`etcd%-bootstrap restore (%S+) %-%-to%-index (%d+)`"
+	local base, index = output:match "Without it.*`etcd%-bootstrap restore %S+ (%S+) %-%-to%-index (%d+)"
 	if not base then return nil end
 	assert(fs.remove(path))
 	history.command(w, "a", 0, "backup", "--export", path, "--from", base, "--to-index", index)

@@ -62,7 +62,7 @@ describe("after a disaster during an upgrade", function()
 		w:kill "b"
 		local commands = {}
 		for text in command(w, "b", 1, "restore", "latest"):gmatch "`etcd%-bootstrap ([^`]*)`" do table.insert(commands, text) end
-		assert.same({ "restore latest --etcd /path/to/etcd-3.5" }, commands)
+		assert.same({ ("restore %s/policy.lua latest --etcd /path/to/etcd-3.5"):format(w:machine "b".dir) }, commands)
 		assert.matches("is etcd 3%.6", command(w, "b", 1, "restore", "latest", "--etcd", binary "3.6"))
 		history.restore(w, "b", "latest", "--etcd", binary "3.5")
 		history.start(w, "b")
@@ -136,7 +136,7 @@ describe("a replay", function()
 		use(w, wrapper(w.root .. "/etcd", ('[ "$1" = --version ] && echo "etcd Version: 3.5.999" && exit\n'
 			.. "sed -i s/victim/victom/g member/snap/db"), real))
 		local output = command(w, "a", 1, "restore", "latest", "--aside")
-		assert.matches(("3.5.999.*etcd %s.*restore latest %%-%%-etcd"):format(version), output)
+		assert.matches(("3.5.999.*etcd %s.*restore %%S+ latest %%-%%-etcd"):format(version), output)
 		assert.no_matches("allow%-mismatch", output)
 		assert.no_matches("`[^`]*%-%-to%-index", output:match "%-%-etcd [^`]*`(.*)")
 		w.policy.upgrade = ("{ from = %q }"):format(real)

@@ -219,7 +219,7 @@ describe("restore --prefix", function()
 		local undo = history.command(w, "a", 0, "backup", "--changes"):match ", run: (etcd%-bootstrap [ -~]+)\n$"
 		assert.equal(undo, json.decode(history.command(w, "a", 0, "backup", "--changes", "--json"):match "^[^\n]+").undo)
 		assert.matches("has no keys.*backup %-%-changes", restore(w, 4, "latest", "--prefix", prefix))
-		assert.matches("`etcd%-bootstrap restore [^`]+ %-%-prefix /k`",
+		assert.matches("`etcd%-bootstrap restore [^`]+ %-%-prefix /k %-%-yes`",
 			restore(w, 1, "latest", "--prefix", "/k", "--to-revision", "999999", "--yes"))
 		local run = w:process("operator", { "sh", "-c", '"$0"' .. undo:match " .*", world.binary })
 		assert.equal(0, run:exit(), run:log())
