@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local advice = require "restore.advice"
 local etcd = require "core.etcd"
+local join_check = require "restore.order.join_check"
 local points = require "history.points"
 local request = require "restore.request"
 local terminal = require "util.terminal"
@@ -14,11 +15,12 @@ local FATES = {
 }
 
 ---Prints what happens to each node.
----@param found OrderScope
-function cluster_report.nodes(found)
-	local rows = {}
+---@param job Restore
+function cluster_report.nodes(job)
+	local found, rows = assert(job.scope), {}
 	for _, node in ipairs(found.nodes) do
-		local fate = node.mine and "starts the new cluster" or node.obstacle and "stops, and cannot join yet"
+		local fate = node.mine and "starts the new cluster" or FATES[node.state] and not node.listed and "is not listed"
+			or node.obstacle and join_check.describe(node.obstacle, job.facts) and "stops, and cannot join yet"
 			or found.cluster and not node.member_id and node.state == "unreachable" and "is no member, and does not respond"
 			or FATES[node.state]
 		rows[#rows + 1] = fate and { "  " .. node.name, fate } or nil
@@ -54,7 +56,7 @@ function cluster_report.restore(job, furthest)
 	end
 	io.stdout:write(("Restoring %s.\nEvery write after that point is lost%s. Users, passwords and leases return to it too."
 		.. "\n%s\n"):format(terminal.escape(describe(choice, revision)), lost, terminal.escape(old)))
-	cluster_report.nodes(found)
+	cluster_report.nodes(job)
 end
 
 ---@param id Id  of a cluster that all nodes have joined

@@ -27,6 +27,7 @@ local ABANDONED_AFTER = 86400 -- seconds for which a cluster goes on alone until
 ---@field tip ArchiveFile?  if the target is the end of the series
 ---@field range ArchiveRange?  if it is an earlier point
 ---@field time number?  that the target stands for
+---@field late_until number?  the writes around that time were archived late, and all have this one
 ---@field by_date boolean?  the snapshot precedes that time, even if it is past the target
 
 ---@param time number

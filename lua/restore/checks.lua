@@ -22,6 +22,8 @@ local takeover = require "operations.takeover"
 
 local checks = {}
 
+local UPLOAD_TIME = 5 -- seconds
+
 ---@class Restore  One restore, or a `recover --cluster`. The optional fields are set as it proceeds.
 ---@field form "node"|"cluster"|"automatic"|"recovery"
 ---@field run Run
@@ -161,6 +163,14 @@ local function point_named(job, f)
 		.. "--to-index, or name a backup"):format(job.scope.cluster_id, f.cluster and "has" or "was stopped with")
 end
 
+-- A member that stopped while it was cut off has archived writes whose exact times the coordinator has yet to upload.
+local function time_settled(job, f)
+	local late, interval = (job.choice.point or {}).late_until, (job.run.policy.backup or {}).continuous
+	if not f.cluster or not late or not interval or math.abs(f.now - late) >= interval + UPLOAD_TIME then return nil end
+	return ("the exact times of the newest writes may not be in the archive yet; run this command again in %d s")
+		:format(math.ceil(late + interval + UPLOAD_TIME - f.now))
+end
+
 -- Returns the node that has clients' writes beyond what is restored, and the revision of what is restored.
 ---@return OldData?, integer?
 local function newer_node(job, f)
@@ -264,11 +274,10 @@ end
 local function nodes_can_join(job, f)
 	local place, reasons = job.run.place, {}
 	for _, node in ipairs(job.scope.nodes) do
-		local reason = node.obstacle and join_check.describe(node.obstacle) or older_etcd(f, node)
+		local reason = node.obstacle and join_check.describe(node.obstacle, f) or older_etcd(f, node)
 			or node.mine and f.cluster and not job.staged and join_check.disk(place, 2 * (database.size(place.database) or 0))
 		if reason and node.listed then
-			table.insert(reasons, ("node %s could not %s the new cluster: %s"):format(node.name,
-				node.mine and "start" or "join", reason))
+			table.insert(reasons, ("node %s could not join the new cluster: %s"):format(node.name, reason))
 		end
 	end
 	table.sort(reasons)
@@ -291,7 +300,7 @@ local FORMS = {
 	},
 	cluster = {
 		observed = { drill_on_spare_nodes, point_named, not_paused, node_usable, one_old_cluster },
-		chosen = { no_newer_writes, order_possible, versions_fit, supervisors_respond, nodes_can_join },
+		chosen = { time_settled, no_newer_writes, order_possible, versions_fit, supervisors_respond, nodes_can_join },
 		staged = { versions_fit, no_newer_writes, login_works },
 		stopped = { no_newer_writes, nodes_can_join },
 	},

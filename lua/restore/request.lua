@@ -141,6 +141,10 @@ local function choose(run, f, history, options)
 		end
 	end
 	if choice.from or choice.point then return choice end
+	if f.cluster and (settings or {}).continuous and tostring(message):find "does not reach" then
+		message = ("%s. A recent point may only be waiting for the next upload, within %g s"):format(message,
+			settings.continuous)
+	end
 	return nil, advice.complete(run.policy, options, message), code == "conflict" and exit.REFUSED or exit.FAILED
 end
 

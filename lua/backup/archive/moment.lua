@@ -122,8 +122,7 @@ local function warning(point, around, time)
 			.. "choose among them, %s"):format(point.target.index, CHOOSE)
 	end
 	local base = point.by_date and range.misdated and point.backup or contradicting_base(range, around, time)
-	local late = after and after.since and after.since < time * 1000
-	if late then
+	if point.late_until then
 		return ("the writes between %s and %s were archived late and have no exact time, so all of them are left out; to "
 			.. "choose among them, %s"):format(points.time(after.since / 1000), points.time(after.time / 1000), CHOOSE)
 	end
@@ -156,6 +155,8 @@ function moment.resolve(store, point)
 	end
 	local resolved = { backup = base, series = point.series, bases = bases, target = { index = index }, range = range,
 		time = time, by_date = by_date }
+	local after = around.after
+	resolved.late_until = after and after.since and after.since < time * 1000 and after.time / 1000 or nil
 	return resolved, warning(resolved, around, time)
 end
 

@@ -64,7 +64,7 @@ local function review(run, f, options)
 	if options.cluster then
 		local job, refusal, status = check_nodes(run, f, options)
 		if refusal then return abort(status, refusal) end
-		cluster_report.nodes(assert(job.scope))
+		cluster_report.nodes(job)
 	end
 	local binary, message = rebuild.tools(run)
 	return not binary and abort(options.yes and exit.FAILED or exit.REFUSED, message) or nil, binary

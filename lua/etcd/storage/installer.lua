@@ -367,8 +367,8 @@ end
 ---@return true?, string?, Code?
 function installer.rehearse(place, database_bytes, wal_bytes)
 	local parts, needed, steps = parts_of(place, { time = "" }), {}, {}
-	for i, bytes in ipairs { database_bytes, wal_bytes } do
-		local part = parts[i] or parts[1]
+	for i, bytes in ipairs(parts[2] and { database_bytes, wal_bytes } or { database_bytes + wal_bytes }) do
+		local part = parts[i]
 		local parent = fs.stat(split(part.path), { follow = true })
 		if parent then
 			needed[parent.device] = (needed[parent.device] or 0) + bytes

@@ -79,6 +79,12 @@ local function refusal(run, order, unstarted)
 		again:find "/path/to/" and ", with the path of a copy of that file on this node" or "")
 end
 
+local function how_to_undo(policy, order)
+	if not (policy.backup or {}).continuous then return "The old cluster's data is in member.aside-* on each node" end
+	return ("To undo that, restore the last point of cluster %s that `%s` shows"):format(order.cluster_id,
+		command_line(policy, "backup", "--list"))
+end
+
 -- These may be recorded in the store and the marker already.
 local function give_up_successors(run, f, order, unstarted)
 	local history, old = survivors.history(run), assert(etcd.decimal(order.cluster_id))
@@ -109,9 +115,9 @@ local function cancel(policy, options)
 		return exit.OK
 	end
 	local stands = scope.stands(found, f, order)
-	if stands and clusters.works(f, assert(etcd.decimal(order.successor))) then
-		return abort(exit.REFUSED, ("%s. To undo that, restore the last point of cluster %s that `%s` shows"):format(stands,
-			order.cluster_id, command_line(policy, "backup", "--list")))
+	local successor = etcd.decimal(order.successor)
+	if f.data_dir.cluster_id == successor or tables.find(f.clusters, "id", successor) then
+		return abort(exit.REFUSED, ("%s. %s"):format(stands, how_to_undo(policy, order)))
 	elseif stands then
 		return abort(exit.REFUSED, ("%s. Only node %s can cancel its `%s --cluster`, and only until the new cluster starts. "
 			.. "If that node is lost, have the provider report it as terminated, and run this again")

@@ -47,8 +47,12 @@ local function installed_version(run, f)
 		and ("etcd %s is installed, but the cluster runs version 3.%d"):format(f.me.etcd_version, wanted)
 end
 
-local function desired_size(_, f)
-	if not f.desired then return f.inventory_why or "the size is unknown; set the policy key size" end
+local function discovery(_, f)
+	return not f.desired and (f.inventory_why or "set the policy key size")
+end
+
+local function surplus(_, f)
+	if not f.desired then return nil end
 	local staying = 0
 	for _, member in ipairs(f.cluster and f.inventory and clusters.voters(f.cluster) or {}) do
 		local instance = member.instance and clusters.instance(f.inventory, member.instance)
@@ -72,15 +76,16 @@ end
 ---@type {[1]: string, [2]: fun(run: Run, f: Facts): string|false|nil}[]
 local OBSTACLES = {
 	{ "its policy is invalid", function(run) return run.policy.last_good and "it runs on its last good launch" end },
-	{ "its data disk has too little free space, or is not writable",
+	{ "its data disk has too little free space, or the old data cannot be moved aside",
 		function(run) return join_check.disk(run.place, (database.size(run.place.database))) end },
 	{ "its state directory is full or not writable", state_directory },
 	{ "its TLS certificate is unusable", certificate },
-	{ "its discovery fails, or gives too small a size", desired_size },
+	{ "it cannot discover the cluster's size", discovery },
 	{ "it cannot reach or log in to a member's client port", client_ports },
 	{ "etcd would not start there as a new member",
 		function(run, f) return (select(2, actions.add.rehearse(run, f))) end },
 	{ "its installed etcd has an unsuitable version", installed_version },
+	{ "its policy or instance list gives too small a size", surplus },
 }
 
 ---(waits) Returns the number of the first obstacle, or nil if there is none, and logs its details. It observes anew,
@@ -102,11 +107,14 @@ function join_check.obstacle(services)
 	end
 end
 
----Returns the reason that a node has reported.
+---Returns the reason that a node has reported, or nil if the issuing node shows that the cluster is meant to shrink.
 ---@param number integer
----@return string
-function join_check.describe(number)
-	return (OBSTACLES[number] or { "it reports an obstacle" })[1] .. " (see its log)"
+---@param f Facts  of the issuing node, which may see the same member fail
+---@return string?
+function join_check.describe(number, f)
+	local reason, check = table.unpack(OBSTACLES[number] or { "it reports an obstacle" })
+	if check == surplus and surplus(nil, f) then return nil end
+	return ("%s (%s)"):format(reason, check == client_ports and client_ports(nil, f) or "see its log")
 end
 
 return join_check
