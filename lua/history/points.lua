@@ -100,7 +100,8 @@ end
 function points.omitted(history, backup)
 	local reach = reach_of(history, backup)
 	return reach and reach.revision > backup.revision and ("a backup's name stands for the snapshot alone, without the "
-		.. "later writes in the WAL archive. %s"):format(points.fallback(backup, reach)) or nil
+		.. "later writes in the WAL archive. To include those up to revision %d, add --to-index %d")
+		:format(reach.revision, reach.index) or nil
 end
 
 local function last_point(series)

@@ -102,7 +102,7 @@ function request.select(run, history, wanted, options, held)
 		if point and message then log.warn(advice.complete(run.policy, options, message)) end
 	else
 		local warning = points.omitted(history, backup)
-		if warning then log.warn(advice.complete(run.policy, options, warning)) end
+		if warning then log.warn(warning) end
 	end
 	if point == nil then return nil, message end
 	local parent = (history.clusters[backup.cluster_id].record or {}).parent

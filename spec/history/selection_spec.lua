@@ -31,7 +31,7 @@ describe("in a fork", function()
 		local function log_of(name)
 			return table.concat(scratch.logged(function() assert(request.select(run, store:history(), name, {})) end))
 		end
-		assert.matches(("restore %s --to-index 150"):format(production), log_of(production), 1, true)
+		assert.matches("add --to-index 150", log_of(production), 1, true)
 		assert.equal("", log_of(practice))
 	end)
 end)

@@ -48,8 +48,8 @@ end
 ---@return History, string?
 local function recorded(run)
 	local history, problem = survivors.history(run)
-	local stored = run.policy.marker and marker.look(run.policy.marker, MARKER_TIMEOUT).marker
-	return catalog.extend(history, stored and timelines.of_marker(stored) or nil), problem
+	local seen = run.policy.marker and marker.look(run.policy.marker, MARKER_TIMEOUT) or {}
+	return catalog.extend(history, seen.marker and timelines.of_marker(seen.marker)), problem or seen.marker_unknown
 end
 
 -- An order's successor begins with one member. One that the old cluster has outlived is history.

@@ -12,6 +12,7 @@ local minor = require "etcd.version".minor
 local observe = require "reconcile.observe.observe"
 local runs = require "reconcile.runs"
 local states = require "etcd.storage.state"
+local task = require "core.task"
 
 local join_check = {}
 
@@ -97,6 +98,10 @@ function join_check.obstacle(services)
 	local run <close> = runs.observing(policy, assert(states.open(policy.state_dir, { readonly = true })),
 		{ timeout = TIMEOUT, overrides = current.overrides, words = current.words })
 	local f = observe.look(run)
+	if f.cluster and client_ports(run, f) then -- a busy member may miss one probe
+		run.deadline = task.now() + TIMEOUT
+		f = observe.look(run)
+	end
 	run.supervisor = { falls_back = function(...) return services.fallback:can_replace(...) end } --[[@as table]]
 	for number, obstacle in ipairs(OBSTACLES) do
 		local detail = obstacle[2](run, f)

@@ -100,7 +100,7 @@ describe("a backup", function()
 			assert.is_nil(fs.stat(w.machines.b.data .. "/restoring.db"))
 		end
 		w:list { "a", "b" }
-		refused(4, "has quorum; add --cluster to restore", name, "--token", "t")
+		refused(4, "has quorum; to restore a supervised cluster", name, "--token", "t")
 		w:stop "a"
 		refused(1, "has no backup named \"ffff\"", "ffff", "--token", "t")
 
