@@ -9,6 +9,7 @@ local etcd = require "core.etcd"
 local exit = require "reconcile.exit"
 local gate = require "core.gate"
 local installer = require "etcd.storage.installer"
+local join_check = require "restore.order.join_check"
 local log = require "core.log"
 local name_takeover = require "reconcile.name_takeover"
 local observe = require "reconcile.observe.observe"
@@ -60,7 +61,8 @@ local function review(run, f, options)
 	end
 	f.recovery.preliminary = true
 	if not authorize(run, f, options.rejoin and "rejoin" or "recover") then return exit.REFUSED end
-	if options.rejoin then return nil end
+	local no_room = options.rejoin and f.order and join_check.room(run.place, f)
+	if options.rejoin then return no_room and abort(exit.REFUSED, no_room) or nil end
 	if options.cluster then
 		local job, refusal, status = check_nodes(run, f, options)
 		if refusal then return abort(status, refusal) end

@@ -31,6 +31,20 @@ function join_check.disk(place, bytes)
 	return (select(2, installer.rehearse(place, bytes or 0, WAL_SEGMENTS)))
 end
 
+---Returns why a node that has stopped for an order must not join yet. Members join one at a time, so a learner that
+---cannot store the successor's database would keep the other nodes out.
+---@param place table
+---@param f Facts  with an order
+---@return string?
+function join_check.room(place, f)
+	local bytes = 0
+	for _, probe in pairs(f.probes) do
+		if probe.cluster_id == f.order.successor then bytes = math.max(bytes, probe.db_size or 0) end
+	end
+	local message = join_check.disk(place, bytes)
+	return message and ("cannot join the new cluster: %s; fix that first"):format(message)
+end
+
 local function state_directory(run)
 	return (select(2, fs.rehearse(run.policy.state_dir .. "/journal.json", "{}\n", { mode = "0600" })))
 end

@@ -34,15 +34,6 @@ local function respond(run, f, server, obstacle)
 	return serving
 end
 
--- Members join one at a time, so a learner that cannot store the database would keep the other nodes out.
-local function lacks_room(policy, f)
-	local bytes = 0
-	for _, probe in pairs(f.probes) do
-		if probe.cluster_id == f.order.successor then bytes = math.max(bytes, probe.db_size or 0) end
-	end
-	return join_check.disk(datadir.of(policy), bytes)
-end
-
 local function propose(node, f)
 	if not f.order then return plan.wait "telling the other nodes that the restore was cancelled" end
 	if not clusters.works(f, f.order.successor) then return plan.replaced(f) end
@@ -54,9 +45,8 @@ local function propose(node, f)
 		:format(plan.hex(f.order.successor), f.order.node), { ordered = true })
 	local _, message = gate.check(f, rejoin, node.options.overrides)
 	if message then return plan.wait(message, { warn = true, advice = message }) end
-	message = lacks_room(node.services.policy, f)
-	return message and plan.wait("cannot join the new cluster: " .. message,
-		{ warn = true, advice = "free space on the data disk, or repair it" }) or rejoin
+	message = join_check.room(datadir.of(node.services.policy), f)
+	return message and plan.wait(message, { warn = true, advice = message }) or rejoin
 end
 
 local function move_aside(node, run, turn)
