@@ -24,7 +24,9 @@ DEFINES  =
 OWN_CFLAGS  = -std=c11 -D_GNU_SOURCE -DVERSION='"$(BUILT_VERSION)"' $(DEFINES) $(WARNINGS) $(HARDEN) \
               -fPIE -MMD -MP -Isrc $(PKG_CFLAGS)
 OWN_LDFLAGS = -pie -Wl,-z,relro -Wl,-z,now -Wl,--as-needed
-LDLIBS      = $(CJSON_LIBS) $(shell pkg-config --libs $(PKGS)) -lcrypt -lm
+# AddressSanitizer defines crypt() itself, so --as-needed would drop the library that it calls.
+CRYPT_LIBS  = -Wl,--push-state,--no-as-needed -lcrypt -Wl,--pop-state
+LDLIBS      = $(CJSON_LIBS) $(shell pkg-config --libs $(PKGS)) $(CRYPT_LIBS) -lm
 
 # Dependency files name objects by path, so BUILD must always be spelled the same way.
 override BUILD := $(patsubst $(CURDIR)/%,%,$(abspath $(BUILD)))
