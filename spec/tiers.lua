@@ -23,7 +23,8 @@ return {
 			"integration/backup/schedule", "integration/etcd/protocol",
 			"integration/fixtures", "docs/", "config/", "core/", "cli/", "backup/", "cloud/", "etcd/", "facts/", "gate/",
 			"history/", "launch/", "operations/", "policies/", "providers/", "reconcile/", "recording/", "registrars/",
-			"report/", "restore/", "sdk/", "stores/", "supervisor/", "templates/", "testing/", "tls/", "tools/", "util/",
+			"report/", "restore/", "sdk/", "standing/", "stores/", "supervisor/", "templates/", "testing/", "tls/", "tools/",
+			"util/",
 		},
 	},
 	{
@@ -146,7 +147,8 @@ return {
 		about = "fixed seeds and sequences of every chaos scenario",
 		needs = { deps = { "chaos" }, go = ETCD },
 		sources = { "tools/chaos/", "src/gate/", "lua/reconcile/", "lua/supervisor/", "lua/operations/", "lua/history/",
-			"lua/backup/", "lua/restore/", "lua/launch/", "spec/integration/chaos/", "spec/integration/world.lua" },
+			"lua/standing/", "lua/backup/", "lua/restore/", "lua/launch/", "spec/integration/chaos/",
+			"spec/integration/world.lua" },
 		specs = { "integration/chaos/" },
 	},
 	{

@@ -16,7 +16,8 @@ end
 -- A package may require itself and packages of a lower layer.
 local LAYERS = {
 	util = 1, etcd = 2, facts = 3, cloud = 3, sdk = 4, config = 5, history = 6, launch = 6, tls = 6, report = 7,
-	reconcile = 8, operations = 9, backup = 9, recording = 9, restore = 10, supervisor = 11, testing = 11, cli = 12,
+	standing = 7, reconcile = 8, operations = 9, backup = 9, recording = 9, restore = 10, supervisor = 11, testing = 11,
+	cli = 12,
 }
 local EDITABLE = set_of "policies providers registrars stores templates"
 local ANNOTATIONS = set_of "lua/globals.lua lua/types.lua"

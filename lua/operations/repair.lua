@@ -24,7 +24,7 @@ local maintenance = require "config.maintenance"
 local observe = require "reconcile.observe.observe"
 local plan = require "sdk.plan"
 local reprobe = require "reconcile.observe.reprobe"
-local succession = require "reconcile.succession"
+local succession = require "standing.succession"
 local wal = require "etcd.storage.wal"
 
 local repair = {}

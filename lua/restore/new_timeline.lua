@@ -5,7 +5,7 @@ local backups = require "history.backups"
 local database = require "etcd.storage.database"
 local etcd = require "core.etcd"
 local last = require "backup.last"
-local succession = require "reconcile.succession"
+local succession = require "standing.succession"
 local timelines = require "history.timelines"
 
 local new_timeline = {}

@@ -2,7 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local database = require "etcd.storage.database"
 local etcd = require "core.etcd"
-local origin = require "history.origin"
+local origin = require "standing.origin"
 local raft_requests = require "etcd.raft_requests"
 local replay = require "restore.recovery.replay"
 local survivors = require "restore.recovery.survivors"

@@ -2,8 +2,8 @@
 -- SPDX-License-Identifier: MIT
 local task = require "core.task"
 local connections = require "reconcile.observe.connections"
-local drill = require "history.drill"
-local name_takeover = require "reconcile.name_takeover"
+local drill = require "standing.drill"
+local name_takeover = require "standing.name_takeover"
 local reconcile = require "reconcile.reconcile"
 local runs = require "reconcile.runs"
 local supervised = require "reconcile.supervised"

@@ -4,7 +4,7 @@ local build = require "spec.support.build"
 local crypto = require "core.crypto"
 local fresh = require "spec.support.fresh"
 local once = require "util.once"
-local origin = require "history.origin"
+local origin = require "standing.origin"
 local scratch = require "spec.support.scratch"
 require "cli.commands.backup" -- so that the modules below these never keep a fake
 require "cli.commands.restore"
@@ -49,7 +49,7 @@ describe("restore", function()
 		local builder = fresh("restore.restore", fakes)
 		local command = fresh("cli.commands.restore", {
 			["restore.manual_restore"] = false,
-			["reconcile.name_takeover"] = { begin = function() end, decide = function() return {} end },
+			["standing.name_takeover"] = { begin = function() end, decide = function() return {} end },
 			["cli.backup_common"] = fresh("cli.backup_common", {
 				["reconcile.runs"] = { command = function(_, _, purpose)
 					assert.is_nil(purpose.quick)
@@ -61,7 +61,7 @@ describe("restore", function()
 				open = function() return closed(run.state) end,
 				owner_of = function() end,
 			},
-			["reconcile.marker"] = marker,
+			["standing.marker"] = marker,
 			["etcd.storage.installer"] = installer,
 			["restore.request"] = false, ["restore.checks"] = false,
 			["restore.restore"] = builder,

@@ -3,10 +3,10 @@
 local catalog = require "history.catalog"
 local fs = require "core.fs"
 local once = require "util.once"
-local origin = require "history.origin"
+local origin = require "standing.origin"
 local scratch = require "spec.support.scratch"
 local stored = require "spec.support.stored"
-local succession = require "reconcile.succession"
+local succession = require "standing.succession"
 
 local RECORD = '{"cluster_id":"ff",\n"kind":"restore","parent":"10","first_revision":1000000009,"unknown":1}\n'
 local DAMAGED = { "", "{", "[]", "7", "null", "\0\0\0", '{"timelines":[7,{"cluster_id":"x"}],"cluster_id":"ff","by":7}' }

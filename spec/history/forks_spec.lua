@@ -3,7 +3,7 @@
 local backups = require "history.backups"
 local build = require "spec.support.build"
 local etcd = require "core.etcd"
-local fork_state = require "history.fork_state"
+local fork_state = require "standing.fork_state"
 local forks = require "history.forks"
 local fresh = require "spec.support.fresh"
 local fs = require "core.fs"
@@ -90,7 +90,7 @@ end)
 
 describe("a node's records", function()
 	local place, dir, clock
-	local quorum_log = fresh("history.quorum_log", { ["core.task"] = { now = function() return clock end } })
+	local quorum_log = fresh("standing.quorum_log", { ["core.task"] = { now = function() return clock end } })
 	before_each(function()
 		place = scratch.new()
 		dir = place.dir
@@ -152,11 +152,11 @@ describe("a node's records", function()
 	it("let only a cluster that had the name take it back", function()
 		local run, f = boot(), { cluster = { id = "11" }, probes = {} }
 		run.state.recall, run.policy.backup = function() end, {}
-		local name_takeover = fresh("reconcile.name_takeover", { ["reconcile.observe.probes"] = {
+		local name_takeover = fresh("standing.name_takeover", { ["standing.probing"] = {
 			at = function() return {} end } })
 		fork_state.add(run, "11", { kept = { c = true } })
 		for spared, expected in pairs { [false] = { "10", "12" }, [{ "a" }] = {} } do
-			assert(require "history.origin".save(run.state, restored { decided = true, spared = spared or nil }))
+			assert(require "standing.origin".save(run.state, restored { decided = true, spared = spared or nil }))
 			assert.same(expected, (name_takeover.inherited(run, f)))
 		end
 	end)

@@ -53,8 +53,8 @@ local fakes = {
 		aside = function() return note("aside", "/data/member.aside-1") end,
 		aside_segment = function() return note("aside segment", "/data/member/wal/0.wal.aside-1") end,
 	},
-	["reconcile.marker"] = {
-		failure = require("reconcile.marker").failure,
+	["standing.marker"] = {
+		failure = require("standing.marker").failure,
 		confirm = function() return note("confirm", true) end,
 		reserve = function() return note("reserve", "77") end,
 	},

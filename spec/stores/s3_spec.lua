@@ -119,7 +119,7 @@ describe("stores.s3", function()
 	it("that was written by other means is not replaced on such a store, and not lost", function()
 		local store = object {}
 		local its = kept_in(store)
-		store.put { body = require "reconcile.marker".text(marker "x") }
+		store.put { body = require "standing.marker".text(marker "x") }
 		assert.equal("usage", select(3, its.write(marker "a", store.tag)))
 		assert.same(marker "x", (its.read()))
 	end)

@@ -37,7 +37,7 @@ describe("the coordinator lease", function()
 					return true
 				end }
 			end },
-			["history.origin"] = { of = function() end, is_drill = function() return etcd.drill end },
+			["standing.origin"] = { of = function() end, is_drill = function() return etcd.drill end },
 			["etcd.gateway"] = { via = function() return {} end },
 			["core.task"] = setmetatable({ now = function() return now end, sleep = error }, { __index = task }),
 		}).new(services)

@@ -84,7 +84,7 @@ end)
 describe("the marker job", function()
 	it("reports a failure until the marker is confirmed, and confirms it again only after a reload", function()
 		local writes, allowed = 0, false
-		local job = fresh("supervisor.jobs.marker", { ["reconcile.marker"] = { confirm = function()
+		local job = fresh("supervisor.jobs.marker", { ["standing.marker"] = { confirm = function()
 			writes = writes + (allowed and 1 or 0)
 			return allowed, "access denied"
 		end } }).new((supervisor.services { marker = {} }))

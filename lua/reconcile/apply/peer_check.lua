@@ -10,7 +10,7 @@ local fs = require "core.fs"
 local net = require "core.net"
 local certificates = require "etcd.certificates"
 local overrides = require "etcd.overrides"
-local probes = require "reconcile.observe.probes"
+local probing = require "standing.probing"
 
 local peer_check = {}
 
@@ -45,7 +45,7 @@ function peer_check.rejection(run, f)
 	end
 	table.sort(suspects, function(a, b) return a.key < b.key end)
 	if not suspects[1] then return nil end
-	local options = probes.connection(run, suspects)
+	local options = probing.connection(run, suspects)
 	options.learn = false
 	for i, response in ipairs(etcd.lists(options)) do
 		if response.code == "http" then -- the connection was closed after the handshake

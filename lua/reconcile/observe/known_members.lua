@@ -6,7 +6,7 @@ local database = require "etcd.storage.database"
 local etcd = require "core.etcd"
 local json = require "core.json"
 local net = require "core.net"
-local probes = require "reconcile.observe.probes"
+local probing = require "standing.probing"
 local tables = require "util.tables"
 
 local known_members = {}
@@ -78,7 +78,7 @@ function known_members.search(run, f)
 	for _, probe in pairs(f.probes) do
 		if lists_members(f, probe) then return false end
 	end
-	for _, probe in pairs(probes.at(run, f, known_members.stored(run, f))) do
+	for _, probe in pairs(probing.at(run, f, known_members.stored(run, f))) do
 		if lists_members(f, probe) then
 			remember(run, probe)
 			return true

@@ -13,8 +13,8 @@ local net = require "core.net"
 local private = require "util.private"
 local tables = require "util.tables"
 local task = require "util.task"
-local origin = lazy "history.origin"
-local store_query = lazy "history.store_query"
+local origin = lazy "standing.origin"
+local store_query = lazy "standing.store_query"
 
 local moved_disk = {}
 

@@ -18,7 +18,7 @@ local journal = require "facts.journal"
 local known_members = later "reconcile.observe.known_members"
 local locator = require "launch.locator"
 local machines = require "reconcile.observe.discovery"
-local marker = later "reconcile.marker"
+local marker = later "standing.marker"
 local me = require "reconcile.observe.local_node"
 local moved_disk = later "reconcile.observe.moved_disk"
 local names = require "reconcile.observe.hostnames"
@@ -29,11 +29,12 @@ local partial_list = later "reconcile.observe.partial_list"
 local peer_names = require "reconcile.observe.peer_names"
 local previous_cluster = later "reconcile.observe.previous_cluster"
 local probes = require "reconcile.observe.probes"
+local probing = require "standing.probing"
 local removal = later "reconcile.observe.removal"
 local renewal = later "tls.renewal"
 local restart = later "reconcile.observe.restart"
 local standby = require "util.standby"
-local succession = require "reconcile.succession"
+local succession = require "standing.succession"
 local told = require "etcd.overrides"
 
 local look = {}
@@ -179,7 +180,7 @@ local function ask(run, f)
 	probe_all()
 	if peer_names.apply(run, f) then probe_all() end
 	if f.data_dir.state == "member" and known_members.search(run, f) then probe_all() end
-	if empty and founds then calling.call(run, f, probes.connection(run)) end
+	if empty and founds then calling.call(run, f, probing.connection(run)) end
 	if not marking then return end
 	local seen, why = marking:join()
 	seen = seen or { marker_unknown = why }
@@ -269,7 +270,7 @@ local function observe_backups(run, f)
 	previous_cluster.observe(run, f, machines.patience(run))
 	if f.cluster or not f.founding or f.founding.cluster_id == before then return calling.update(run, f) end
 	calling.prepare(run, f)
-	calling.call(run, f, probes.connection(run))
+	calling.call(run, f, probing.connection(run))
 end
 
 local function gather(run)

@@ -2,14 +2,13 @@
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
 local net = require "core.net"
+local probing = require "standing.probing"
 local task = require "core.task"
-local certificates = require "etcd.certificates"
 local facts = require "facts.clusters"
 local identity = require "facts.identity"
 local private = require "util.private"
 local later = require "util.lazy"
 local login = later "etcd.login"
-local told = require "etcd.overrides"
 
 local probes = {}
 
@@ -18,23 +17,6 @@ local silent_of = private() -- by peer URL
 local KNOWN_SILENT = 10 -- seconds during which those who did not answer in time get less of it
 local MOMENT = 5 -- seconds for which an etcd need not say again what a change of the members does not alter
 local DOUBT = 1 -- seconds within which etcd applies what it is about to apply
-
--- The port at which clients have HTTP to themselves, also where etcd was told so by other means than the policy's key.
-local function http_port(policy)
-	local urls = not policy.etcd.http_port and told.setting(policy, "listen-client-http-urls")
-	return policy.etcd.http_port or urls and math.tointeger(tonumber(urls:match ":(%d+)")) or nil
-end
-
--- How etcd is asked, as etcd.probe, etcd.lists and etcd.ask take it; targets may follow later.
-function probes.connection(run, targets)
-	local o, least = run.policy.etcd, targets and targets.min_timeout or 0
-	return {
-		targets = targets, tls = certificates.for_clients(o.tls), peer_tls = certificates.for_peers(o.tls),
-		connect_timeout = math.max(o.connect_timeout, least), timeout = math.max(o.probe_timeout, least),
-		http_port = http_port(run.policy), learn = true,
-		except = targets and targets.except, authorization = run.memory.login.token,
-	}
-end
 
 -- Who did not answer in time a moment ago, by peer URL: they get less of it now, so that one machine that is gone does
 -- not hold up every look, and after a while their full time once more.
@@ -139,7 +121,7 @@ local function ask_logged_in(run, targets, answers)
 		if not foreign[target.key] then table.insert(own, target) end
 	end
 	own.except, own.min_timeout = except, targets.min_timeout
-	local again = etcd.probe(probes.connection(run, own))
+	local again = etcd.probe(probing.connection(run, own))
 	for i, probe in ipairs(answers) do
 		if foreign[probe.key] then table.insert(again, math.min(i, #again + 1), probe) end
 	end
@@ -148,7 +130,7 @@ end
 
 -- (waits) Probe, and once more with a login where some etcd wants one -> Probe[]
 local function ask(run, targets)
-	local session, options = run.memory.login, probes.connection(run, targets)
+	local session, options = run.memory.login, probing.connection(run, targets)
 	if session.withheld then options.authorization = nil end
 	local answers, wanting = etcd.probe(options), {}
 	for _, one in ipairs(answers) do
@@ -218,7 +200,7 @@ local function without_farewells(run, answers)
 		end
 	end
 	if not ended[1] then return answers end
-	local o = probes.connection(run, ended)
+	local o = probing.connection(run, ended)
 	o.learn = false
 	for _, probe in ipairs(etcd.probe(o)) do
 		if probe.verdict == "refused" then answers[at[probe.key]] = probe end
@@ -233,24 +215,6 @@ function probes.ask(run, f, targets)
 		f.probes[probe.key] = probe
 	end
 	probes.place(f)
-end
-
----(waits) Returns what responds at the peer URLs of another cluster, by URL. The addresses may belong to other hosts by
----now, so no login is sent and no member list is followed.
----@param run Run
----@param f Facts  whose probes are reused
----@param urls string[]
----@return table<string, Probe>
-function probes.at(run, f, urls)
-	local targets, results = {}, {}
-	for _, url in ipairs(urls) do
-		results[url] = facts.probe_at(f, url)
-		if not results[url] and net.url(url) then table.insert(targets, { key = url, peer_url = url }) end
-	end
-	local options = probes.connection(run, targets)
-	options.learn, options.authorization = false, nil
-	for _, probe in ipairs(targets[1] and etcd.probe(options) or {}) do results[probe.key] = probe end
-	return results
 end
 
 ---Sets `f.twin` to where another etcd was last seen as this stopped node's member, in a cluster of several. That is
@@ -296,7 +260,7 @@ function probes.doubt(run, f)
 	for i, probe in ipairs(suspects) do
 		targets[i] = { key = probe.key, peer_url = probe.peer_url, client_url = probe.client_url }
 	end
-	local o, applied = probes.connection(run, targets), f.data_dir.applied
+	local o, applied = probing.connection(run, targets), f.data_dir.applied
 	o.learn = false
 	for _, again in ipairs(behind(f, etcd.probe(o))) do
 		for _, probe in ipairs(suspects) do

@@ -11,6 +11,7 @@ local machines = require "reconcile.observe.discovery"
 local me = require "reconcile.observe.local_node"
 local names = require "reconcile.observe.hostnames"
 local probes = require "reconcile.observe.probes"
+local probing = require "standing.probing"
 
 local restart = {}
 
@@ -101,7 +102,7 @@ function restart.look(run, f, asking, version)
 	local data = f.data_dir
 	f.me = eligible(run, data) and same_me(run, data, asking) or nil
 	if not f.me then return false end
-	local o = probes.connection(run, probes.targets(run, f, true))
+	local o = probing.connection(run, probes.targets(run, f, true))
 	o.timeout = o.connect_timeout
 	local answers = etcd.lists(o)
 	if not all_list_me(run, answers, data, f.me) or not same_me(run, data, asking) then return false end

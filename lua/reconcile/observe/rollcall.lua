@@ -105,7 +105,7 @@ function calling.prepare(run, f, joins)
 	if rollcall.withdraws(rc, claim) then rc.withdrawn = rc.withdrawn or task.now() end
 end
 
--- (waits) Ask all who wait the same question that they may ask me; o: how etcd is asked, see probes.connection.
+-- (waits) Ask all who wait the same question that they may ask me; o: how etcd is asked, see probing.connection.
 function calling.call(run, f, o)
 	local waiting, asking = {}, {}
 	for _, probe in pairs(f.probes) do

@@ -11,7 +11,7 @@ local last = require "backup.last"
 local log = require "core.log"
 local points = require "history.points"
 local private = require "util.private"
-local probes = require "reconcile.observe.probes"
+local probing = require "standing.probing"
 local rollback = require "history.rollback"
 local selection = require "history.selection"
 local tables = require "util.tables"
@@ -228,7 +228,7 @@ function candidate.observe(run, f, list)
 		found.claim_listed = found.claim_listed or backup.whole and backup.name == claimed.name and not shortened or nil
 	end
 	add_timeline(found, f, choice.history, stored)
-	found.probes = probes.at(run, f, found.peer_urls)
+	found.probes = probing.at(run, f, found.peer_urls)
 	return found
 end
 

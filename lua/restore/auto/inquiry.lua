@@ -5,7 +5,7 @@ local backoff = require "util.backoff"
 local etcd = require "core.etcd"
 local log = require "core.log"
 local private = require "util.private"
-local store_query = require "history.store_query"
+local store_query = require "standing.store_query"
 local tables = require "util.tables"
 local task = require "core.task"
 

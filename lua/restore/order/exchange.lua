@@ -12,7 +12,7 @@ local gateway = require "etcd.gateway"
 local http = require "core.http"
 local json = require "core.json"
 local lease = require "etcd.lease"
-local orders = require "history.orders"
+local orders = require "standing.orders"
 local rollcall = require "reconcile.observe.rollcall"
 local tables = require "util.tables"
 

@@ -5,11 +5,11 @@ local etcd = require "core.etcd"
 local exchange = require "restore.order.exchange"
 local json = require "core.json"
 local log = require "core.log"
-local order_file = require "history.order_file"
-local orders = require "history.orders"
+local order_file = require "standing.order_file"
+local orders = require "standing.orders"
 local private = require "util.private"
-local probes = require "reconcile.observe.probes"
-local succession = require "reconcile.succession"
+local probing = require "standing.probing"
+local succession = require "standing.succession"
 local tables = require "util.tables"
 local task = require "util.task"
 
@@ -51,7 +51,7 @@ end
 local function has_quorum(run, f)
 	local id, url = f.data_dir.cluster_id, f.me.peer_urls[1]
 	if id and clusters.works(f, id) then return true end
-	local probe = f.me.running and probes.at(run, { probes = {} } --[[@as table]], { url })[url]
+	local probe = f.me.running and probing.at(run, { probes = {} } --[[@as table]], { url })[url]
 	return probe and clusters.proves_quorum(probe) or false
 end
 

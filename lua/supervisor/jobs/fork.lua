@@ -8,13 +8,13 @@ local etcd = require "core.etcd"
 local forks = require "history.forks"
 local job = require "supervisor.job"
 local log = require "core.log"
-local name_takeover = require "reconcile.name_takeover"
-local origin = require "history.origin"
+local name_takeover = require "standing.name_takeover"
+local origin = require "standing.origin"
 local plan = require "sdk.plan"
-local probes = require "reconcile.observe.probes"
+local probing = require "standing.probing"
 local selection = require "history.selection"
-local store_query = require "history.store_query"
-local succession = require "reconcile.succession"
+local store_query = require "standing.store_query"
+local succession = require "standing.succession"
 local task = require "util.task"
 local timelines = require "history.timelines"
 local worker = require "supervisor.worker"
@@ -105,7 +105,7 @@ function fork:poll(f)
 	if not list then return self.services.coordinator:suspect_store() end
 	local function has_quorum() -- the facts may be older than a loss of quorum
 		local url = f.me.peer_urls[1]
-		local probe = probes.at(run, { probes = {} } --[[@as table]], { url })[url]
+		local probe = probing.at(run, { probes = {} } --[[@as table]], { url })[url]
 		return probe ~= nil and probe.cluster_id == f.cluster.id and clusters.proves_quorum(probe)
 	end
 	if self:polls() and not name_takeover.has_moved(run, f) then

@@ -1,11 +1,11 @@
 -- marker.lua - on the coordinator, records in the bootstrap marker that the cluster has had quorum.
 -- SPDX-License-Identifier: MIT
-local fork_state = require "history.fork_state"
+local fork_state = require "standing.fork_state"
 local job = require "supervisor.job"
 local log = require "core.log"
-local markers = require "reconcile.marker"
-local name_takeover = require "reconcile.name_takeover"
-local origin = require "history.origin"
+local markers = require "standing.marker"
+local name_takeover = require "standing.name_takeover"
+local origin = require "standing.origin"
 local task = require "core.task"
 
 ---@class MarkerJob : Job

@@ -4,7 +4,7 @@ local task = require "core.task"
 local backups = require "history.backups"
 local first_backup = require "restore.auto.first_backup"
 local job = require "supervisor.job"
-local origin = require "history.origin"
+local origin = require "standing.origin"
 
 ---@class RestoreJob : Job
 ---@field private due number?  when to check again, on the monotonic clock

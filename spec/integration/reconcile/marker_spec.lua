@@ -7,7 +7,7 @@ local busted = require "busted"
 local etcd = require "core.etcd"
 local fs = require "core.fs"
 local json = require "core.json"
-local marker = require "reconcile.marker"
+local marker = require "standing.marker"
 local supervised = require "spec.integration.kept"
 local world = require "spec.integration.world"
 

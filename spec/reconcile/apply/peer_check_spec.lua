@@ -37,7 +37,7 @@ local function check(o)
 		["core.net"] = { url = net.url, address = net.address,
 			resolve = function(host) return host == "b.example" and { "127.0.7.2" } or nil end,
 			source = function(address) return address ~= "127.0.7.99" and SOURCE or nil end },
-		["reconcile.observe.probes"] = { connection = function(_, targets) return { targets = targets, learn = true } end },
+		["standing.probing"] = { connection = function(_, targets) return { targets = targets, learn = true } end },
 	})
 	local policy = { exec = o.exec, etcd = { extra = o.extra or {}, tls = build.with({ peer_cert = "uncovered" }, o.tls) } }
 	local f = { cluster = { id = build.CLUSTER }, probes = o.probes or { voter "c", voter "b" } }

@@ -10,7 +10,7 @@ describe("the known members", function()
 		["etcd.storage.database"] = { each = function(_, _, visit)
 			for _, value in ipairs(stored) do assert(visit("id", value)) end
 		end },
-		["reconcile.observe.probes"] = { at = function(_, _, urls) return { [urls[1]] = response } end },
+		["standing.probing"] = { at = function(_, _, urls) return { [urls[1]] = response } end },
 	})
 
 	local function remembered()

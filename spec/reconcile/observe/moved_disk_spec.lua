@@ -16,10 +16,10 @@ describe("a member's disk at a new address", function()
 		local coordinator = { me = { running = { cluster_id = serving, member_id = "1" }, peer_urls = { build.url "a" } } }
 		if serving then assert(store_query.answer(store, store.list(), coordinator, {}, function() return true end)) end
 	end }, { __index = tasks })
-	store_query = fresh("history.store_query", { ["util.task"] = time })
-	local moved_disk = fresh("reconcile.observe.moved_disk", { ["history.store_query"] = store_query,
+	store_query = fresh("standing.store_query", { ["util.task"] = time })
+	local moved_disk = fresh("reconcile.observe.moved_disk", { ["standing.store_query"] = store_query,
 		["reconcile.observe.hostnames"] = { resolve = function() return resolved end },
-		["history.origin"] = { is_drill = function() return drill end } })
+		["standing.origin"] = { is_drill = function() return drill end } })
 
 	local function remember(name, members, cluster_id)
 		local addresses = {}

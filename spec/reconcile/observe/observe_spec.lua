@@ -37,7 +37,7 @@ describe("reconcile.observe.observe", function()
 			unreadable = function(_, minor) return minor == 7 and 8 or nil end,
 			unfit = function(_, _, minor) return minor == 6 and "b is noted as removed" or nil end,
 		},
-		["reconcile.marker"] = { look = function(_, patience)
+		["standing.marker"] = { look = function(_, patience)
 			note("marker " .. patience)
 			return marker
 		end },
@@ -70,8 +70,9 @@ describe("reconcile.observe.observe", function()
 		["reconcile.observe.known_members"] = { search = function() return false end, update = function() end,
 			standalone = function() end },
 		["reconcile.observe.removal"] = { verify = function() end },
+		["standing.probing"] = { connection = function() return {} end },
 		["reconcile.observe.probes"] = {
-			connection = function() return {} end, doubt = function(_, f) f.doubted = true end,
+			doubt = function(_, f) f.doubted = true end,
 			place = function() note "place" end, recall_twin = function() end,
 			targets = function(_, _, ask_myself) return ask_myself and "myself as well" or "the others" end,
 			ask = function(_, f, whom)
@@ -258,7 +259,7 @@ describe("reconcile.observe.observe", function()
 		assert.same({ "7", "x", true }, { f.marker.cluster_id, f.marker_tag, f.marker_configured })
 		assert.truthy(table.concat(did, ","):find("marker 8", 1, true))
 		marker = nil
-		fakes["reconcile.marker"].look = function() return nil, "it failed" end
+		fakes["standing.marker"].look = function() return nil, "it failed" end
 		assert.equal("it failed", look.look(run).marker_unknown)
 		did, disks = {}, { { state = "member", cluster_id = "1", member_id = "2" }, { state = "member", cluster_id = "1", member_id = "2" } }
 		assert.is_nil(look.look(run).marker_unknown)

@@ -3,6 +3,7 @@
 local build = require "spec.support.build"
 local fresh = require "spec.support.fresh"
 local etcd = require "core.etcd"
+local probing = require "standing.probing"
 local task = require "core.task"
 
 describe("probes", function()
@@ -48,8 +49,8 @@ describe("probes", function()
 		assert.same({ "i-b", build.url "e", build.url "f" }, keys(probes.targets(run, f, false)))
 		assert.equal(build.client "b", probes.targets(run, f, false)[1].client_url)
 		assert.same({ "i-a", "i-b", build.url "e", build.url "f" }, keys(probes.targets(run, f, true)))
-		assert.same({ { build.url "a" }, nil }, { probes.connection(run, probes.targets(run, f, false)).except,
-			probes.connection(run, probes.targets(run, f, true)).except })
+		assert.same({ { build.url "a" }, nil }, { probing.connection(run, probes.targets(run, f, false)).except,
+			probing.connection(run, probes.targets(run, f, true)).except })
 		f.inventory, f.data_dir = nil, { founders = build.founders "ag" }
 		assert.same({ "i-a", build.url "b", build.url "e", build.url "g" }, keys(probes.targets(run, f, true)))
 	end)
@@ -227,11 +228,11 @@ describe("probes", function()
 	it("are asked as the policy's etcd says", function()
 		run.policy.etcd.http_port, run.policy.etcd.tls.ca = 2381, "/ca"
 		run.memory.login.token = "token"
-		local o = probes.connection(run, "targets")
+		local o = probing.connection(run, "targets")
 		assert.same({ "targets", 2, 5, 2381, true, "token" }, { o.targets, o.connect_timeout, o.timeout, o.http_port, o.learn, o.authorization })
 		assert.same({ "/ca" }, { o.tls.ca })
 		run.policy.etcd.http_port, run.policy.etcd.extra = nil, { ETCD_LISTEN_CLIENT_HTTP_URLS = "http://0.0.0.0:2382" }
-		assert.equal(2382, probes.connection(run).http_port)
+		assert.equal(2382, probing.connection(run).http_port)
 	end)
 
 	local function mine(applied, verdict)

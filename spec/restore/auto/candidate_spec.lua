@@ -6,7 +6,7 @@ local fresh = require "spec.support.fresh"
 local json = require "core.json"
 local stream = require "util.stream"
 
-local candidate = fresh("restore.auto.candidate", { ["reconcile.observe.probes"] = { at = function() return {} end } })
+local candidate = fresh("restore.auto.candidate", { ["standing.probing"] = { at = function() return {} end } })
 
 -- Each entry is a cluster ID and fields of its metadata, oldest first; `lacks` names a missing file.
 local function choose(entries, known)

@@ -9,8 +9,8 @@ local survey = fresh("restore.recovery.survey", {
 	["reconcile.observe.observe"] = { after_election = function()
 		return { probes = {}, data_dir = { state = "member", cluster_id = "7" } }
 	end },
-	["history.origin"] = { is_drill = nothing, records = function() return {} end },
-	["history.quorum_log"] = { recall = nothing },
+	["standing.origin"] = { is_drill = nothing, records = function() return {} end },
+	["standing.quorum_log"] = { recall = nothing },
 	["etcd.storage.datadir"] = { extent = nothing },
 	["restore.recovery.survivors"] = { backup = nothing, ceiling = nothing, is_corrupt = nothing,
 		history = function() return catalog.of_records {} end },

@@ -103,7 +103,7 @@ describe("a survivor of a restored cluster", function()
 		store:snapshot(5, { cluster = "bb", revision = 1000000121, at = 200, timeline = { cluster_id = "bb", parent = "ff",
 			kind = "restore", first_revision = 1000000120, began = archive_store.START + 200, replaces = { ff = { revision = 150 } } } })
 		local function forked()
-			local module = fresh("restore.recovery.survivors", { ["history.origin"] = { records = function() return {} end } })
+			local module = fresh("restore.recovery.survivors", { ["standing.origin"] = { records = function() return {} end } })
 			return (select(2, module.backup({ policy = { path = "/p.lua", backup = { to = store } } }, "187")))
 		end
 		assert.is_nil(forked())

@@ -13,7 +13,7 @@ describe("the job that archives the WAL", function()
 				now = now + 1
 				return now
 			end },
-			["history.origin"] = { is_drill = function() return false end },
+			["standing.origin"] = { is_drill = function() return false end },
 		}).new({ policy = { backup = { continuous = 1, to = {} } }, state_dir = {}, coordinator = { acts = function() return true end } }, {})
 		job.facts, job.active = fragmented "b", {}
 		assert.equal(0, job:report().metrics[1][4])

@@ -3,7 +3,7 @@
 local backups = require "history.backups"
 local fresh = require "spec.support.fresh"
 local json = require "core.json"
-local name_takeover = require "reconcile.name_takeover"
+local name_takeover = require "standing.name_takeover"
 local scratch = require "spec.support.scratch"
 local stored = require "spec.support.stored"
 local supervisor = require "spec.support.supervisor"

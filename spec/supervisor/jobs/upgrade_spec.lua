@@ -41,8 +41,8 @@ describe("an upgrade", function()
 			["etcd.gateway"] = { via = function() return {} end,
 				request = function(_, url) return { status = url == node.serves_v2 and 200 or 404 } end },
 			["launch.pending"] = { of = function() return {}, { env = {} } end },
-			["history.origin"] = { of = function() return node.origin end },
-			["reconcile.name_takeover"] = { copy = function() return node.copy end },
+			["standing.origin"] = { of = function() return node.origin end },
+			["standing.name_takeover"] = { copy = function() return node.copy end },
 			["backup.take"] = { take = function(_, _, _, options)
 				assert.equal(node.origin, options and options.record)
 				if node.during_backup then node.during_backup() end

@@ -8,7 +8,7 @@ local gateway = require "etcd.gateway"
 local lazy = require "util.lazy"
 local lease = lazy "etcd.lease"
 local log = require "core.log"
-local origin = lazy "history.origin"
+local origin = lazy "standing.origin"
 local private = require "util.private"
 
 local drill = {}

@@ -7,14 +7,14 @@
 local check = require "util.check"
 local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
-local fork_state = require "history.fork_state"
+local fork_state = require "standing.fork_state"
 local lazy = require "util.lazy"
 local log = require "core.log"
-local origin = require "history.origin"
-local probes = require "reconcile.observe.probes"
+local origin = require "standing.origin"
+local probing = require "standing.probing"
 local tables = require "util.tables"
 local task = require "core.task"
-local store_query = lazy "history.store_query"
+local store_query = lazy "standing.store_query"
 
 local name_takeover = {}
 
@@ -30,7 +30,7 @@ end
 -- known URLs at which a TLS handshake fails, which may hide any of them.
 local function reachable(run, f, record)
 	local alive, hidden = {}, nil
-	for _, responses in ipairs { f.probes, probes.at(run, f, record.previous_urls or {}) } do
+	for _, responses in ipairs { f.probes, probing.at(run, f, record.previous_urls or {}) } do
 		for _, probe in pairs(responses) do
 			local id = probe.cluster_id and etcd.hex(probe.cluster_id)
 			if id and record.replaces[id] and clusters.proves_quorum(probe) then alive[id] = probe.peer_url end
@@ -163,7 +163,7 @@ local function is_peer(run, f, member, url)
 	local before = member ~= etcd.hex(f.data_dir.member_id) and clusters.probe_at(f, url)
 	if not before then return false end
 	if clusters.proves_quorum(before) then return true end
-	local now = probes.at(run, { probes = {} } --[[@as table]], { url })[url]
+	local now = probing.at(run, { probes = {} } --[[@as table]], { url })[url]
 	return now ~= nil and now.cluster_id == f.cluster.id
 end
 

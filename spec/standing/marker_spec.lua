@@ -3,7 +3,7 @@
 local fs = require "core.fs"
 local proc = require "core.proc"
 local file = require "stores.file"
-local marker = require "reconcile.marker"
+local marker = require "standing.marker"
 local scratch = require "spec.support.scratch"
 local task = require "core.task"
 

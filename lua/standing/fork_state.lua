@@ -2,7 +2,7 @@
 -- only grow, so no later silence, reboot or election undoes a decision.
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
-local cluster_file = require "history.cluster_file"
+local cluster_file = require "standing.cluster_file"
 local json = require "core.json"
 
 local fork_state = {}

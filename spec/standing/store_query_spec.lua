@@ -9,8 +9,8 @@ local tasks = require "util.task"
 local clock = 0
 local time = setmetatable({ now = function() return clock end, sleep = function(seconds) clock = clock + seconds end },
 	{ __index = tasks })
-local store_query = fresh("history.store_query", { ["util.task"] = time })
-local inquiry = fresh("restore.auto.inquiry", { ["core.task"] = time, ["history.store_query"] = store_query })
+local store_query = fresh("standing.store_query", { ["util.task"] = time })
+local inquiry = fresh("restore.auto.inquiry", { ["core.task"] = time, ["standing.store_query"] = store_query })
 
 local PRODUCTION = { me = { running = { cluster_id = "10", member_id = "11" }, peer_urls = { "http://10.0.0.1:2380" } } }
 

@@ -2,7 +2,7 @@
 -- successor from one that returns with old data, also after a reboot.
 -- SPDX-License-Identifier: MIT
 local clusters = require "facts.clusters"
-local cluster_file = require "history.cluster_file"
+local cluster_file = require "standing.cluster_file"
 local private = require "util.private"
 local task = require "core.task"
 

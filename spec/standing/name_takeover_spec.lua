@@ -18,11 +18,11 @@ describe("a moved member that gets an answer through the store", function()
 				return true
 			end,
 		}, { __close = function() end })
-		local name_takeover = fresh("reconcile.name_takeover", {
-			["history.fork_state"] = { read = function() return known end, add = function(_, _, more) known = more end },
-			["history.origin"] = { is_drill = function() return false end },
-			["history.store_query"] = { new = function() return query end },
-			["reconcile.observe.probes"] = { at = function(_, f, urls)
+		local name_takeover = fresh("standing.name_takeover", {
+			["standing.fork_state"] = { read = function() return known end, add = function(_, _, more) known = more end },
+			["standing.origin"] = { is_drill = function() return false end },
+			["standing.store_query"] = { new = function() return query end },
+			["standing.probing"] = { at = function(_, f, urls)
 				assert.same({}, f.probes)
 				return { [urls[1]] = probe_now }
 			end },

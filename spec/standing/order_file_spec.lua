@@ -1,6 +1,6 @@
 -- STATE_DIR/order.json.
 -- SPDX-License-Identifier: MIT
-local order_file = require "history.order_file"
+local order_file = require "standing.order_file"
 local scratch = require "spec.support.scratch"
 
 describe("order.json", function()

@@ -1,7 +1,7 @@
 -- The rules for orders, and random sequences of commands, messages and lost disks played against them.
 -- SPDX-License-Identifier: MIT
 local json = require "core.json"
-local orders = require "history.orders"
+local orders = require "standing.orders"
 local tables = require "util.tables"
 
 local OLD = "a0"
