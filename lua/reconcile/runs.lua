@@ -18,6 +18,9 @@ local renewal = lazy "tls.renewal"
 
 local runs = {}
 
+runs.PASS_TIMEOUT = 60 -- seconds that a supervisor's pass has to observe the cluster and change the membership
+runs.LONG_PASS_TIMEOUT = 300 -- seconds for a pass while booting; any pass beside a running etcd is cancelled after it
+
 ---@class Run : Judge, Run.Command, Run.Booting, Run.Maintaining  The fields of another kind of run are nil.
 ---@field policy Policy
 ---@field state State
@@ -40,7 +43,7 @@ local runs = {}
 ---@field login table  see etcd/login.lua
 
 ---@class RunSettings
----@field timeout number  seconds
+---@field timeout number?  seconds; default: runs.PASS_TIMEOUT
 ---@field propose (fun(f: Facts): Plan?, string?)?  default: the policy
 ---@field overrides table<string, boolean>?
 ---@field observers Observer[]?
@@ -53,9 +56,10 @@ local runs = {}
 ---@return Run
 function runs.observing(policy, state, settings)
 	local session = policy.etcd.user and login.new(policy.etcd, certificates.for_clients(policy.etcd.tls)) or {}
+	local timeout = settings.timeout or runs.PASS_TIMEOUT
 	return setmetatable({
 		policy = policy, state = state, place = datadir.of(policy), once = once.new(), thorough = true,
-		timeout = settings.timeout, deadline = task.now() + settings.timeout, words = settings.words,
+		timeout = timeout, deadline = task.now() + timeout, words = settings.words,
 		overrides = settings.overrides or {}, observers = settings.observers,
 		propose = settings.propose or function(f) return policies.decide(policy, f) end,
 		connections = http.hold(), memory = { turn = 0, history = {}, login = session },

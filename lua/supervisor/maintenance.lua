@@ -10,15 +10,13 @@ local supervised = require "reconcile.supervised"
 
 local maintenance = {}
 
-local PASS_TIMEOUT = 60 -- seconds
-
 ---Creates the run of these passes.
 ---@param node Supervisor
 ---@return Run
 function maintenance.begin(node)
 	local services = node.services
 	return runs.maintaining(services.policy, services.state_dir.store, services.etcd.command, {
-		timeout = PASS_TIMEOUT, overrides = node.options.overrides,
+		overrides = node.options.overrides,
 		observers = services.history:observers(node.options.observers),
 		propose = function(f)
 			services.coordinator.withheld = node.jobs:call("withholds", f)
@@ -42,7 +40,7 @@ end
 ---@return Turn, boolean? changed  whether the next pass should start at once
 function maintenance.pass(node)
 	local run, began = node.services.run, task.now()
-	run.deadline = began + PASS_TIMEOUT
+	run.deadline = began + run.timeout
 	connections.refresh(run)
 	local turn = assert(reconcile.take(run))
 	node.services.history:pass(turn, began)

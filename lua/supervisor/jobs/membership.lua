@@ -14,6 +14,7 @@ local job = require "supervisor.job"
 local member_status = require "report.members"
 local plan = require "sdk.plan"
 local reconcile = require "reconcile.reconcile"
+local runs = require "reconcile.runs"
 local steps = require "reconcile.apply.history"
 
 ---@class MembershipJob : Job
@@ -28,7 +29,7 @@ local membership = job.class(function()
 	return { discovery_failures = 0 }
 end)
 
-local PASS_TIMEOUT, DAY = 60, 86400 -- seconds
+local DAY = 86400 -- seconds
 local SETTLE = 10 -- seconds after which etcd has applied a requested change, or never will
 local CHANGES = { promote = "promotion", add = "addition", update = "update" }
 
@@ -87,7 +88,7 @@ function membership:intend(turn, may_remove)
 	if not recorded then
 		return nil, message or "this node no longer coordinates cluster maintenance; the node that takes over will retry"
 	end
-	run.deadline = task.now() + PASS_TIMEOUT
+	run.deadline = task.now() + runs.PASS_TIMEOUT
 	local again = reconcile.take(run)
 	local same = again and again.permit and again.plan.action == wanted.action and again.plan.member == wanted.member
 	local stands_in = again and self.nospace and self.services.coordinator:stands_in(again.facts)

@@ -25,12 +25,12 @@ local repair = job.class(function(services)
 	return { tracker = services.operations:track("repair", "repair the local member"), retry_at = 0 }
 end)
 
-local PASS_TIMEOUT, START_TIMEOUT, RETRY_AFTER_ABORT = 60, 10, 30 -- seconds
+local START_TIMEOUT, RETRY_AFTER_ABORT = 10, 30 -- seconds
 local IDLE_FACTOR = 10 -- a refused review may have hashed every member's keyspace; it is repeated this much later
 
 local function thorough_run(services)
 	return runs.observing(services.policy, services.state_dir.store,
-		{ timeout = PASS_TIMEOUT, overrides = services.run.overrides, words = services.run.words })
+		{ overrides = services.run.overrides, words = services.run.words })
 end
 
 ---Returns the operation if the repair may begin and the lock is free.

@@ -4,6 +4,7 @@ local task = require "core.task"
 local disruption = require "operations.disruption"
 local job = require "supervisor.job"
 local reconcile = require "reconcile.reconcile"
+local runs = require "reconcile.runs"
 local steps = require "reconcile.apply.history"
 local supervised = require "reconcile.supervised"
 
@@ -12,8 +13,6 @@ local supervised = require "reconcile.supervised"
 local resize = job.class(function(services)
 	return { tracker = services.operations:track("resize", "resize the cluster") }
 end)
-
-local PASS_TIMEOUT = 60 -- seconds
 
 ---Intercepts a pass that would retire this node's member or add it as an extra one, and updates the report otherwise.
 ---Filling a vacancy takes no lock, so that other maintenance never delays a repair.
@@ -40,7 +39,7 @@ function resize:apply(turn)
 	local obstacle = own and disruption.step_down(run, turn.facts, own.member_id, "before leaving the cluster")
 	if obstacle then return self.tracker:wait(obstacle) end
 	if retiring then self.services.coordinator:resign() end
-	run.deadline = task.now() + PASS_TIMEOUT
+	run.deadline = task.now() + runs.PASS_TIMEOUT
 	local again = reconcile.take(run)
 	if not again or not again.permit or again.action ~= turn.action or not operation.lock:held() then return nil end
 	if not reconcile.step(run, again) then

@@ -15,11 +15,11 @@ local plan = require "sdk.plan"
 local policies = require "config.load"
 local reconcile = require "reconcile.reconcile"
 local rollcall = require "reconcile.observe.rollcall"
+local runs = require "reconcile.runs"
 local startup = require "reconcile.boot"
 
 local boot = {}
 
-local PASS_TIMEOUT = 300 -- seconds
 local ABSENCE_GRACE = 60 -- seconds; long, because nothing restarts a supervisor that exited with status 0
 
 local function start_etcd(node, argv, env)
@@ -145,7 +145,7 @@ function boot.work(node)
 	services.run = run
 	while true do
 		local began = task.now()
-		run.deadline = began + PASS_TIMEOUT
+		run.deadline = began + runs.LONG_PASS_TIMEOUT
 		local turn, message, code = reconcile.next(run)
 		if code == "usage" and services.policy.plaintext then return "plaintext", message end
 		if not turn then return "failed", message end
@@ -168,7 +168,7 @@ end
 function boot.on_failed(node, message)
 	local run = assert(node.services.run)
 	intervention.request(node, message, function()
-		run.deadline = task.now() + PASS_TIMEOUT
+		run.deadline = task.now() + runs.LONG_PASS_TIMEOUT
 		local turn = reconcile.next(run)
 		return turn and turn.plan.action ~= "fail"
 	end)

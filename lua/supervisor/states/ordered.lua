@@ -21,7 +21,7 @@ local task = require "core.task"
 
 local ordered = {}
 
-local PASS_TIMEOUT, RELAY_TIMEOUT = 60, 10 -- seconds
+local RELAY_TIMEOUT = 10 -- seconds
 
 local function respond(run, f, server, obstacle)
 	local response = order_file.read(run.state) --[[@as OrderResponse]]
@@ -60,8 +60,8 @@ end
 ---@return string event
 function ordered.work(node)
 	local services = node.services
-	local run <close> = runs.observing(services.policy, services.state_dir.store, { timeout = PASS_TIMEOUT,
-		overrides = node.options.overrides, propose = function(f) return propose(node, f) end })
+	local run <close> = runs.observing(services.policy, services.state_dir.store,
+		{ overrides = node.options.overrides, propose = function(f) return propose(node, f) end })
 	local server, last = nil, services.history.facts
 	local _ <close> = setmetatable({}, { __close = function()
 		if server then server:close() end
@@ -72,7 +72,7 @@ function ordered.work(node)
 	local held_at = task.now()
 	while true do
 		local began = task.now()
-		run.deadline = began + PASS_TIMEOUT
+		run.deadline = began + run.timeout
 		local turn = assert(reconcile.take(run))
 		services.history:pass(turn, began)
 		reconcile.tell(run, turn)
@@ -98,11 +98,10 @@ end
 ---@return string event
 function ordered.await(node)
 	local services = node.services
-	local run <close> = runs.observing(services.policy, services.state_dir.store,
-		{ timeout = PASS_TIMEOUT, overrides = node.options.overrides })
+	local run <close> = runs.observing(services.policy, services.state_dir.store, { overrides = node.options.overrides })
 	repeat
 		task.sleep(math.max(services.policy.keep.interval, services.policy.interval))
-		run.deadline = task.now() + PASS_TIMEOUT
+		run.deadline = task.now() + run.timeout
 	until order_file.cluster(run.state, observe.disk(run)) and follower.must_stop(run, observe.look(run))
 	return "order"
 end

@@ -8,18 +8,17 @@ local machine = require "supervisor.machine"
 local maintenance = require "supervisor.maintenance"
 local reconcile = require "reconcile.reconcile"
 local restart = require "supervisor.states.restart"
+local runs = require "reconcile.runs"
 local stop = require "supervisor.states.stop"
 local supervised = require "reconcile.supervised"
 local tasks = require "util.task"
 
 local running = {}
 
-local PASS_TIMEOUT = 300 -- seconds
-
 -- Runs passes until one yields an event. A failed pass is logged and never stops etcd.
 local function loop(node, sleep)
 	while true do
-		local turn, result = tasks.within(PASS_TIMEOUT, maintenance.pass, node)
+		local turn, result = tasks.within(runs.LONG_PASS_TIMEOUT, maintenance.pass, node)
 		if node.once("round", not turn and result or nil) then
 			log.error(("the periodic cluster check failed: %s. etcd keeps running, and the check will be repeated. "
 				.. "If it keeps failing, run `etcd-bootstrap diagnose`"):format(result))
