@@ -41,27 +41,25 @@ local function reachable(run, f, record)
 end
 
 local function announce(query)
-	if query.complete or query.error then return end
+	local result, failure = query:result()
+	if result == "silent" or failure then return end
 	log.info(("asking through the backup store whether the old cluster is still running (at most %d s)")
 		:format(store_query.TIMEOUT))
 end
 
 -- Adds the replaced clusters that answer through the store to `alive`. Returns whether the others had their time.
 local function ask_store(run, query, record, alive, ordered)
-	local function counts(answer)
-		return answer.cluster_id ~= ordered and record.replaces[answer.cluster_id]
-			and (answer.member or record.kind == "restore")
+	local options = { files = record.kind == "restore" } -- after a loss of quorum, a survivor may still finish a file
+	local result, message = query:await(record.parent ~= ordered and record.parent or nil, options)
+	for id in pairs(record.replaces) do
+		if id ~= ordered and query:result(id, options) == "alive" then alive[id] = alive[id] or true end
 	end
-	local conclusive = query:await(function(answer) return counts(answer) and answer.cluster_id == record.parent end)
-	for _, answer in ipairs(query.answers) do
-		if counts(answer) then alive[answer.cluster_id] = alive[answer.cluster_id] or true end
-	end
-	if run.once("takeover", not conclusive and query.error or nil) then
+	if run.once("takeover", result == "unknown" and message or nil) then
 		log.warn(("cannot ask whether the old cluster is still running, because %s. DNS records and targets are taken over "
 			.. "once `supervise` or `finish` can ask. To take them now, set the registrar's option `adopt = true`")
-			:format(query.error))
+			:format(message))
 	end
-	return conclusive
+	return result ~= "unknown"
 end
 
 ---Begins to ask through the store, if a restore or recovery has something to take over. Its other work need not wait.
@@ -78,13 +76,8 @@ end
 ---@param cluster_id string
 ---@return boolean
 function name_takeover.await(query, cluster_id)
-	local alive = false
 	announce(query)
-	query:await(function(answer)
-		alive = answer.cluster_id == cluster_id and answer.member ~= nil
-		return alive
-	end)
-	return alive
+	return query:await(cluster_id) == "alive"
 end
 
 ---(waits) Decides the takeover of a new timeline, and completes its record.
@@ -172,14 +165,15 @@ local function settle_copy(run, f)
 	if not name_takeover.has_moved(run, f) then return fork_state.add(run, id, { peer_url = f.me.peer_urls[1] }) end
 	local query <close>, original = store_query.new(run.policy.backup.to), nil
 	local own = { [f.me.peer_urls[1]] = true } -- every poll repeats the answers, and a peer may stop again
-	local conclusive = query:await(function(answer)
-		local url = answer.member and answer.cluster_id == etcd.hex(id) and query:peer_url(answer)
-		if not url then return nil end
+	local result = query:await(etcd.hex(id), { accept = function(answer)
+		local url, message = query:peer_url(answer)
+		if not url then return nil, message end
 		own[url] = own[url] or is_peer(run, f, answer.member, url)
 		original = not own[url] and url or nil
-		return original
-	end)
-	if conclusive then fork_state.add(run, id, { original = original, peer_url = not original and f.me.peer_urls[1] }) end
+		return original ~= nil
+	end })
+	if result == "unknown" then return end
+	fork_state.add(run, id, { original = original, peer_url = not original and f.me.peer_urls[1] })
 end
 
 -- Later ------------------------------------------------------------------------------------------

@@ -16,11 +16,16 @@ local task = require "util.task"
 ---@field member string?  nil if a new backup or archive file shows that the cluster is alive
 ---@field file string
 
+---@class QueryOptions  What shows that a cluster is alive. By default, only a coordinator's answer does.
+---@field files boolean?  a new backup or archive file of the cluster does too
+---@field accept (fun(answer: StoreAnswer): boolean?, string?)?  selects answers; returns a message if it cannot tell
+
+---@alias QueryResult "alive"|"silent"|"unknown"
+
 ---@class StoreQuery
----@field answers StoreAnswer[]
----@field complete boolean?  the time for answers has passed; a later poll may still find one
----@field error string?  why the last poll failed
----@field unwritable boolean?  the store has refused the query for all that time, so only new files could answer
+---@field private answers StoreAnswer[]
+---@field private complete boolean?  the time for answers has passed; a later poll may still find one
+---@field private error string?  why the last poll failed
 ---@field private store BackupStore
 ---@field private nonce string
 ---@field private before table<string, true>?  the files that are no sign of life
@@ -81,32 +86,53 @@ function store_query:poll()
 		self.written = ok
 	end
 	self.complete = began >= (self.since or math.huge) + store_query.TIMEOUT
-	self.unwritable = self.complete and not self.written
 end
 
----(waits) Polls until the time for answers has passed, `enough` accepts one, or the store fails. A store that has
----timed out in an earlier call is not asked again.
----@param enough fun(answer: StoreAnswer): any
----@return boolean  whether the answers are conclusive
-function store_query:await(enough)
-	if self.abandoned then return false end
-	while true do
-		self:poll()
-		for _, answer in ipairs(self.answers) do
-			if enough(answer) then return true end
+---Returns what the polls so far show of a cluster:
+---- "alive", and how it has shown that;
+---- "silent", if it has had the whole time to answer;
+---- "unknown" while that time lasts or the store fails. A failure adds its message, and the code "denied" if the store
+---  has refused the query for the whole time.
+---@param cluster_id string?  hexadecimal; without one, the result is that of any cluster that has not answered
+---@param options QueryOptions?
+---@return QueryResult, string? message, Code?
+function store_query:result(cluster_id, options)
+	options = options or {}
+	local failure = self.error
+	for _, answer in ipairs(self.answers) do
+		local counts, message = answer.cluster_id == cluster_id and (answer.member or options.files), nil
+		if counts and options.accept then counts, message = options.accept(answer) end
+		if counts then
+			return "alive", answer.member and "answered through the backup store" or "keeps writing to the backup store"
 		end
-		self.abandoned = self.timed_out
-		if self.error or self.complete then return not self.error end
+		failure = failure or message
+	end
+	if self.complete and not failure then return "silent" end
+	return "unknown", failure, self.complete and not self.written and "denied" or nil
+end
+
+---(waits) Polls until the cluster is alive or silent, or the store fails, and returns that result. A store that has
+---timed out in an earlier call is not asked again.
+---@param cluster_id string?
+---@param options QueryOptions?
+---@return QueryResult, string? message
+function store_query:await(cluster_id, options)
+	while true do
+		if not self.abandoned then self:poll() end
+		local result, message = self:result(cluster_id, options)
+		self.abandoned = result ~= "alive" and self.timed_out
+		if result == "alive" or self.error or self.complete then return result, message end
 		task.sleep(math.max(0, math.min(1, self.since + store_query.TIMEOUT - task.now())))
 	end
 end
 
 ---(waits) Returns the peer URL of the node that gave an answer.
 ---@param answer StoreAnswer
----@return string?
+---@return string?, string?
 function store_query:peer_url(answer)
-	local document = task.within(REQUEST_TIMEOUT, metadata.fetch, self.store, answer.file)
-	return type(document) == "table" and type(document.peer_url) == "string" and document.peer_url or nil
+	local document, message = task.within(REQUEST_TIMEOUT, metadata.fetch, self.store, answer.file)
+	if type(document) == "table" and type(document.peer_url) == "string" then return document.peer_url end
+	return nil, ("an answer in the backup store %s cannot be read: %s"):format(self.store.what, message or "it is damaged")
 end
 
 ---(waits) Removes the query and its answers. What stays is removed by a coordinator.

@@ -10,12 +10,11 @@ describe("a moved member that gets an answer through the store", function()
 		local known = { peer_url = build.url "z" }
 		local query = setmetatable({
 			peer_url = function() return build.url(answering) end,
-			await = function(_, enough)
+			await = function(_, _, options)
 				local answer = { cluster_id = etcd.hex(build.CLUSTER), member = etcd.hex(build.id(answering)) }
-				if enough(answer) then return true end
+				if options.accept(answer) then return "alive" end
 				probe_now = build.probe(answering, "refused") -- it has stopped by the next poll
-				enough(answer)
-				return true
+				return options.accept(answer) and "alive" or "silent"
 			end,
 		}, { __close = function() end })
 		local name_takeover = fresh("standing.name_takeover", {

@@ -46,7 +46,7 @@ describe("a coordinator", function()
 		answer(store, false)
 		assert.equal(1, store.writes)
 		for _ = 1, 2 do answer(store, true) end
-		assert.is_true(query:await(function(one) return one.cluster_id == "a" end))
+		assert.equal("alive", (query:await "a"))
 		assert.same({ 2, "http://10.0.0.1:2380" }, { store.writes, query:peer_url(query.answers[1]) })
 		query:withdraw()
 		assert.same({}, store.files)
@@ -57,7 +57,7 @@ describe("a coordinator", function()
 		store_query.new(store):poll()
 		for _ = 1, 2 do answer(store, true, memory) end
 		local later = store_query.new(store)
-		assert.is_true(later:await(function() return true end))
+		assert.equal("silent", (later:await "a"))
 		assert.same({}, later.answers)
 		later:withdraw()
 		clock = clock + 3600
@@ -74,9 +74,28 @@ describe("a query", function()
 			return nil, "unresponsive", "timeout"
 		end
 		local query = store_query.new(store)
-		for _ = 1, 2 do assert.is_false(query:await(function() return true end)) end
+		for _ = 1, 2 do assert.equal("unknown", (query:await "a")) end
 		assert.equal(1, listings)
-		assert.matches("unresponsive", query.error)
+		assert.matches("unresponsive", (select(2, query:result "a")))
+	end)
+
+	it("reports a cluster that has not answered as unknown for 20 s, and as silent afterwards", function()
+		local query, results = store_query.new(new_store()), {}
+		for i, seconds in ipairs { 0, 19, 1 } do
+			clock = clock + seconds
+			query:poll()
+			results[i] = query:result "a"
+		end
+		assert.same({ "unknown", "unknown", "silent" }, results)
+	end)
+
+	it("reports a cluster as unknown, and not as silent, when the caller cannot judge its answer", function()
+		local store = new_store()
+		local query = store_query.new(store)
+		query:poll()
+		answer(store, true)
+		assert.equal("silent", (query:await("a", { accept = function() return false end })))
+		assert.same({ "unknown", "unreadable" }, { query:await("a", { accept = function() return nil, "unreadable" end }) })
 	end)
 end)
 

@@ -44,12 +44,8 @@ local function cut_off(run, f)
 end
 
 local function has_quorum(store, cluster_id)
-	local query <close>, answered = store_query.new(store), false
-	query:await(function(answer)
-		answered = answer.member ~= nil and answer.cluster_id == cluster_id
-		return answered
-	end)
-	return answered
+	local query <close> = store_query.new(store)
+	return query:await(cluster_id) == "alive"
 end
 
 ---(waits) Asks through the store, once per run, and remembers an answer until etcd starts here. It keeps probing

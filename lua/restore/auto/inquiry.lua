@@ -6,7 +6,6 @@ local etcd = require "core.etcd"
 local log = require "core.log"
 local private = require "util.private"
 local store_query = require "standing.store_query"
-local tables = require "util.tables"
 local task = require "core.task"
 
 local inquiry = {}
@@ -20,28 +19,27 @@ local LAST_PASS = 10 -- seconds that a run gets after the time for answers
 local ALIVE = "the backed-up cluster %s is still running: it %s, although this node cannot reach it. Repair the "
 	.. "network. In a test environment, use another `backup.to`, or `etcd-bootstrap restore --drill`"
 
-local function relevant_answer(query, found)
-	for _, answer in ipairs(query.answers) do
-		local id = etcd.decimal(answer.cluster_id)
-		if id == found.backup.cluster_id or tables.contains(found.ancestors, id) then return answer end
-	end
+-- Returns whether the time for answers is over. A store that takes no query could still have shown new files.
+local function is_over(result, _, code)
+	return result == "silent" or code == "denied"
 end
 
-local function note_answer(run, state, answer)
+local function note_answer(run, state, refusal)
 	state.query:withdraw()
 	state.answers, state.query, state.confirming = (state.answers or 0) + 1, nil, true
 	state.due = task.now() + backoff.delay(state.answers, RETRY)
-	run.state:remember(MEMORY_KEY, ALIVE:format(answer.cluster_id,
-		answer.member and "answered through the backup store" or "keeps writing to the backup store"))
+	run.state:remember(MEMORY_KEY, refusal)
 end
 
 local function ask(run, found, state)
 	state.query, state.due = state.query or store_query.new(run.policy.backup.to), task.now() + POLL_INTERVAL
 	local query = state.query
 	query:poll()
-	local answer = relevant_answer(query, found)
-	if answer then return note_answer(run, state, answer) end
-	if not query.complete then return end
+	for _, id in ipairs { found.backup.cluster_id, table.unpack(found.ancestors or {}) } do
+		local result, how = query:result(etcd.hex(id), { files = true })
+		if result == "alive" then return note_answer(run, state, ALIVE:format(etcd.hex(id), how)) end
+	end
+	if not is_over(query:result()) then return end
 	if state.confirming then -- a cluster that has answered before may only have missed one query
 		query:withdraw()
 		state.query, state.confirming = nil, nil
@@ -61,8 +59,10 @@ end
 local function verdict(run, query)
 	local alive = run.state:recall(MEMORY_KEY)
 	if type(alive) == "string" then return false, alive end
-	if query and query.unwritable and run.policy.marker then return false, query.error end
-	return query ~= nil and query.complete and (not query.error or query.unwritable) or false
+	if not query then return false end
+	local result, failure, code = query:result()
+	if code == "denied" and run.policy.marker then return false, failure end
+	return is_over(result, failure, code)
 end
 
 ---(waits) Sets `found.asking` and `found.alive`. `plan` and `diagnose` write no query, and report the service's last
@@ -101,7 +101,8 @@ function inquiry.await(run, found)
 			return true
 		end
 		if refusal then return nil end
-		if query and query.error and task.now() > began + store_query.TIMEOUT then return nil, query.error end
+		local failure = query and select(2, query:result())
+		if failure and task.now() > began + store_query.TIMEOUT then return nil, failure end
 		task.sleep(POLL_INTERVAL)
 	end
 end
@@ -115,7 +116,7 @@ function inquiry.finish(run)
 	if not query then return nil end
 	query:withdraw()
 	state.query = nil
-	return query.complete and not query.error or nil
+	return query:result() == "silent" or nil
 end
 
 return inquiry
