@@ -20,7 +20,6 @@ local locator = require "launch.locator"
 local machines = require "reconcile.observe.discovery"
 local marker = later "standing.marker"
 local me = require "reconcile.observe.local_node"
-local moved_disk = later "reconcile.observe.moved_disk"
 local names = require "reconcile.observe.hostnames"
 local observers = require "reconcile.observers"
 local private = require "util.private"
@@ -36,6 +35,7 @@ local restart = later "reconcile.observe.restart"
 local standby = require "util.standby"
 local succession = require "standing.succession"
 local told = require "etcd.overrides"
+local twin = later "standing.twin"
 
 local look = {}
 
@@ -228,7 +228,7 @@ local function put_together(run, f)
 	if locator.review(run, f) then conclude_with_disk(run, f) end
 	if run.thorough then comparison.revisions(run, f) end
 	succession.conclude(run, f)
-	probes.recall_twin(run, f)
+	f.twin = twin.last_seen(run, f)
 	if f.cluster and would_join(run, f) then partial_list.observe(run, f) end
 	tell_oddities(run, f)
 	remember(run, f)
@@ -311,9 +311,7 @@ end
 local function gather_with_store(run)
 	local f = gather(run)
 	if f.data_dir.state ~= "member" or f.quick or f.cluster then return f end
-	f = moved_disk.ask(run, f, look.left(run) / 2, gather)
-	moved_disk.recall(run, f)
-	return f
+	return twin.check_moved_disk(run, f, { timeout = look.left(run) / 2, observe = gather, resolve = names.resolve })
 end
 
 -- (waits) One look -> Facts

@@ -217,21 +217,6 @@ function probes.ask(run, f, targets)
 	probes.place(f)
 end
 
----Sets `f.twin` to where another etcd was last seen as this stopped node's member, in a cluster of several. That is
----remembered until etcd runs here, because losing sight of it does not show that it is gone.
----@param run Run
----@param f Facts
-function probes.recall_twin(run, f)
-	local data, known = f.data_dir, run.state:recall "twin"
-	for _, probe in pairs(data.state == "member" and not f.me.running and f.probes or {}) do
-		local same = probe.cluster_id == data.cluster_id and probe.member_id == data.member_id
-		if same and (probe.members or {})[2] then known = { member_id = data.member_id, peer_url = probe.peer_url } end
-	end
-	if type(known) ~= "table" or known.member_id ~= data.member_id or data.locked then known = nil end
-	run.state:remember("twin", known)
-	f.twin = known and known.peer_url
-end
-
 -- The etcds of this data's cluster that say they work, and have applied less than this disk has -> Probe[]
 -- A follower may be behind for a while, and only this machine's own counts then.  The leader is never behind: where it
 -- is, the whole cluster has lost entries.

@@ -73,7 +73,7 @@ describe("reconcile.observe.observe", function()
 		["standing.probing"] = { connection = function() return {} end },
 		["reconcile.observe.probes"] = {
 			doubt = function(_, f) f.doubted = true end,
-			place = function() note "place" end, recall_twin = function() end,
+			place = function() note "place" end,
 			targets = function(_, _, ask_myself) return ask_myself and "myself as well" or "the others" end,
 			ask = function(_, f, whom)
 				note("ask " .. whom)
@@ -102,7 +102,7 @@ describe("reconcile.observe.observe", function()
 	local function begin(more, supervisor)
 		journal = build.journal()
 		local state = { dir = "/nonexistent", journal = function() return journal end, last = function() end, paused = function() return false end,
-			recall = function() end }
+			recall = function() end, remember = function() end }
 		local begun = runs.observing(build.with(build.with({}, POLICY), more), state, { timeout = 20 })
 		return build.with(begun, { acts = true, thorough = false, supervisor = supervisor })
 	end

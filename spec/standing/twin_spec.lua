@@ -1,4 +1,4 @@
--- A member's disk that boots at another address, on a store in memory and a fake clock.
+-- The two signs that a stopped node's disk is a copy, on a store in memory and a fake clock.
 -- SPDX-License-Identifier: MIT
 local archive_store = require "spec.support.archive_store"
 local build = require "spec.support.build"
@@ -17,8 +17,7 @@ describe("a member's disk at a new address", function()
 		if serving then assert(store_query.answer(store, store.list(), coordinator, {}, function() return true end)) end
 	end }, { __index = tasks })
 	store_query = fresh("standing.store_query", { ["util.task"] = time })
-	local moved_disk = fresh("reconcile.observe.moved_disk", { ["standing.store_query"] = store_query,
-		["reconcile.observe.hostnames"] = { resolve = function() return resolved end },
+	local twin = fresh("standing.twin", { ["standing.store_query"] = store_query,
 		["standing.origin"] = { is_drill = function() return drill end } })
 
 	local function remember(name, members, cluster_id)
@@ -52,13 +51,14 @@ describe("a member's disk at a new address", function()
 	local function pass(timeout)
 		f.twin = nil
 		local asked = false
-		scratch.logged(moved_disk.ask, run, f, timeout or 100, function()
+		local function observe()
 			asked = true
 			if probing then probing() end
 			return f
-		end)
+		end
+		scratch.logged(twin.check_moved_disk, run, f,
+			{ timeout = timeout or 100, observe = observe, resolve = function() return resolved end })
 		require "util.cleanup".wait()
-		moved_disk.recall(run, f)
 		return { data.intact(f).action, asked }
 	end
 
@@ -145,4 +145,34 @@ describe("a member's disk at a new address", function()
 			assert.same({ "start", false }, pass())
 		end)
 	end
+end)
+
+describe("a stopped node that has seen another etcd as its member", function()
+	local twin = require "standing.twin"
+	local run
+
+	-- Returns the action for intact data. `members` is the original's list, if that responds.
+	local function pass(members, locked)
+		local f = build.facts("d", "d")
+		f.data_dir = { state = "member", path = "/d", cluster_id = build.CLUSTER, member_id = build.id "a", locked = locked }
+		f.probes.a = members and build.probe("a", "quorum",
+			{ cluster_id = build.CLUSTER, member_id = build.id "a", members = build.members(members) })
+		f.twin = twin.last_seen(run, f)
+		return data.intact(f).action
+	end
+
+	before_each(function() run = { state = states.open("/nonexistent", { readonly = true }) } end)
+
+	it("does not start when it is cut off, until its etcd has run again", function()
+		assert.equal("start", pass())
+		pass "abc"
+		assert.equal("wait", pass())
+		pass(nil, true)
+		assert.equal("start", pass())
+	end)
+
+	it("starts in a cluster of one, where no other member could ever respond", function()
+		pass "a"
+		assert.equal("start", pass())
+	end)
 end)
