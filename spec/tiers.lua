@@ -39,7 +39,7 @@ return {
 			"integration/reconcile/growing", "integration/reconcile/nospace_eviction",
 			"integration/tls/", "integration/etcd/", "integration/backup/", "integration/reconcile/",
 			"integration/supervisor/", "integration/report/", "integration/launch/",
-			"oracle/", "cli/commands/simulate", "etcd/storage/installer", "gate/boundary", "history/restorable",
+			"oracle/", "cli/commands/simulate", "etcd/storage/installer", "gate/boundary", "history/points/restorable",
 			"cli/editor", "etcd/storage/database", "templates/readers", "providers/notices", "providers/dns",
 			"registrars/rfc2136", "cloud/dns/manual", "cloud/dns/update", "cloud/aws/identity/files",
 			"cloud/rest/clouds_yaml", "config/load", "config/sandbox", "cli/commands/test", "cli/commands/cert",

@@ -1,11 +1,11 @@
 -- Predicts how far back a policy lets a restore go, by applying its retention to a sample history. Pure.
 -- SPDX-License-Identifier: MIT
-local archive = require "history.archive"
+local archive = require "history.points.archive"
 local backups = require "history.backups"
-local ranges = require "history.ranges"
+local ranges = require "history.points.ranges"
 local retention = require "backup.retention"
 local tables = require "util.tables"
-local timelines = require "history.timelines"
+local timeline_records = require "history.timelines.timeline_records"
 
 local coverage = {}
 
@@ -22,7 +22,7 @@ local function sample_snapshot(number, time)
 end
 
 local function sample_history(stored, files, now)
-	local history = timelines.build(stored, {}, now)
+	local history = timeline_records.build(stored, {}, now)
 	history.files = files
 	return history
 end

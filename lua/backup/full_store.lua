@@ -4,14 +4,14 @@
 -- one that the next would displace. So only what precedes the newest snapshot can give way, and extra snapshots see to
 -- it that this is enough for the next one.
 -- SPDX-License-Identifier: MIT
+local backup_order = require "history.timelines.backup_order"
+local choice = require "history.timelines.choice"
 local log = require "core.log"
-local order = require "history.order"
 local private = require "util.private"
 local retention = require "backup.retention"
 local stream = require "util.stream"
 local tables = require "util.tables"
 local task = require "util.task"
-local timelines = require "history.timelines"
 
 local full_store = {}
 
@@ -28,7 +28,7 @@ local function last_intact(store, history, last)
 	for i = #list, 1, -1 do
 		local backup = list[i]
 		reached = reached or backup == last
-		if reached and order.is_good(backup) then
+		if reached and backup_order.is_good(backup) then
 			local stored <close> = stream.from(store.get(backup.name .. ".db")):add "sha256"
 			local ok, message = stored:drain()
 			if not ok then
@@ -47,7 +47,7 @@ end
 local function plan_for_first(settings, history, cluster_id, count)
 	local cluster = history.clusters[cluster_id]
 	local record = cluster and cluster.record or {}
-	local newest = record.parent and not cluster.spared[record.parent] and timelines.last_good(history, record.parent)
+	local newest = record.parent and not cluster.spared[record.parent] and choice.last_good(history, record.parent)
 	if not newest then return nil end
 	return { backups = {}, files = retention.plan(history, newest, settings, { shorten = count }).files }
 end
@@ -58,7 +58,7 @@ end
 local function without_origin(store, history, cluster_id, files)
 	local record, unneeded = history.clusters[cluster_id].record or {}, {}
 	if not record.parent then return files end
-	local recovered = record.kind == "recovery" and timelines.last_good(history, record.parent)
+	local recovered = record.kind == "recovery" and choice.last_good(history, record.parent)
 	local source = recovered or tables.find(history.backups, "name", record.source)
 	local base = source and last_intact(store, history, source)
 	if base == false then base = source end
@@ -103,7 +103,7 @@ end
 ---@param count integer  see window.plan
 ---@return boolean
 function full_store.shorten(settings, history, cluster_id, count)
-	local newest, state = timelines.last_good(history, cluster_id), state_of(settings.to)
+	local newest, state = choice.last_good(history, cluster_id), state_of(settings.to)
 	local plan = newest and retention.plan(history, newest, settings, { shorten = count })
 		or plan_for_first(settings, history, cluster_id, count)
 	if not plan or not plan.files[1] then return false end
@@ -126,7 +126,7 @@ end
 ---@param cluster_id string
 ---@return boolean
 function full_store.has_surplus(settings, history, cluster_id)
-	local newest = timelines.last_good(history, cluster_id)
+	local newest = choice.last_good(history, cluster_id)
 	local function freed(count) return #retention.plan(history, assert(newest), settings, { shorten = count }).files end
 	return newest ~= nil and freed(#history.backups + 1) > freed(1)
 end

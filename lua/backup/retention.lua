@@ -2,8 +2,8 @@
 --
 -- Invariant: the last good backup of each timeline stays, and so does every backup of another cluster ID.
 -- SPDX-License-Identifier: MIT
+local choice = require "history.timelines.choice"
 local log = require "core.log"
-local timelines = require "history.timelines"
 local upkeep = require "backup.archive.upkeep"
 local window = require "backup.archive.window"
 
@@ -38,7 +38,7 @@ local function covered(history, current, keep)
 		list[#list + 1] = backup ~= current and backup or nil
 	end
 	table.insert(list, current)
-	for _, name in ipairs(timelines.ends(history, current)) do kept[name] = true end
+	for _, name in ipairs(choice.ends(history, current)) do kept[name] = true end
 	if type(keep) == "table" then
 		for tier, count in pairs(keep) do keep_newest(kept, list, count, PERIODS[tier]) end
 	else

@@ -2,9 +2,11 @@
 --
 -- Invariant: no backup is completed, and none is deleted, while the cluster's data is in doubt.
 -- SPDX-License-Identifier: MIT
-local archive = require "history.archive"
+local archive = require "history.points.archive"
+local backup_order = require "history.timelines.backup_order"
 local backups = require "history.backups"
 local catalog = require "history.catalog"
+local choice = require "history.timelines.choice"
 local continuity = require "backup.archive.continuity"
 local encoding = require "backup.encoding"
 local etcd = require "core.etcd"
@@ -12,18 +14,18 @@ local format_size = require "report.members".size
 local full_store = require "backup.full_store"
 local gateway = require "etcd.gateway"
 local json = require "core.json"
-local life = require "history.life"
+local life = require "backup.life"
 local log = require "core.log"
 local member_choice = require "backup.member_choice"
 local metadata = require "history.metadata"
 local paths = require "util.paths"
 local progress = require "backup.progress"
 local retention = require "backup.retention"
-local selection = require "history.selection"
+local selection = require "history.points.selection"
 local snapshot = require "etcd.snapshot"
+local successor = require "history.timelines.successor"
 local tables = require "util.tables"
 local task = require "util.task"
-local timelines = require "history.timelines"
 
 local backup = {}
 
@@ -132,12 +134,12 @@ local function add_history(job, meta)
 		meta.restored_from = source and source.name or record.parent
 	end
 	if not history or not meta.life then return nil end
-	meta.sequence = timelines.next_sequence(history, meta.cluster_id)
+	meta.sequence = backup_order.next_sequence(history, meta.cluster_id)
 	meta.extra = job.extra and is_early(history, meta, job.settings.every) or nil
 	local new = assert(backups.parse(backups.name(meta) .. ".db"))
 	new.db, new.json, new.whole, new.meta = true, true, true, meta
 	history = catalog.extend(history, nil, new)
-	meta.protected, meta.forks = json.list(timelines.ends(history, new)), timelines.forks(history, new)
+	meta.protected, meta.forks = json.list(choice.ends(history, new)), choice.forks(history, new)
 	return history, new
 end
 
@@ -148,7 +150,7 @@ local function prune(job, history, new, obstacle)
 			obstacle))
 	end
 	retention.apply(store, retention.plan(history, new, job.settings))
-	local heads = timelines.heads(history, new.cluster_id, new.cluster_id)
+	local heads = choice.heads(history, new.cluster_id, new.cluster_id)
 	if heads[2] then log.warn(backup.fork_warning(store, heads)) end
 end
 
@@ -187,7 +189,7 @@ local function read_history(job, options)
 	local history, message = catalog.read(job.settings.to, { records = { options.record }, cache = options.cache })
 	job.obstacle = message or history and history.unreadable
 	job.history = not job.obstacle and history or nil
-	job.record = history and timelines.record(history, etcd.hex(job.cluster.id)) or options.record
+	job.record = history and successor.record(history, etcd.hex(job.cluster.id)) or options.record
 end
 
 ---@return string? name, any metadata_or_message, Code? code
@@ -216,7 +218,7 @@ local function make_room(job, options, attempts)
 	read_history(job, options)
 	local settings, history, id = job.settings, job.history, etcd.hex(job.cluster.id)
 	if not history or job.disputed then return false end
-	local newest = attempts == 1 and timelines.last_good(history, id)
+	local newest = attempts == 1 and choice.last_good(history, id)
 	local extra = job.extra and is_early(history, { cluster_id = id, taken = task.time() }, settings.every)
 	if newest and full_store.prune(settings, history, newest, job.full and not extra) then return true end
 	return job.full and full_store.shorten(settings, history, id, attempts)

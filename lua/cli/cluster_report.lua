@@ -3,7 +3,7 @@
 local advice = require "restore.advice"
 local etcd = require "core.etcd"
 local join_check = require "restore.order.join_check"
-local points = require "history.points"
+local points = require "history.points.points"
 local request = require "restore.request"
 local terminal = require "util.terminal"
 

@@ -4,7 +4,7 @@ local changes = require "backup.archive.changes"
 local command_line = require "config.command_line"
 local deletion_mark = require "backup.archive.deletion_mark"
 local kubernetes_objects = require "etcd.kubernetes_objects"
-local points = require "history.points"
+local points = require "history.points.points"
 local tables = require "util.tables"
 
 local undo_delete = {}

@@ -38,7 +38,7 @@ function backups.parse(file)
 	return { name = name, cluster_id = cluster_id, revision = revision, at = at, whole = false }, kind
 end
 
----Orders backups by date, and by revision within one second. For their real order, see history/timelines.lua.
+---Orders backups by date, and by revision within one second. For their real order, see timelines/backup_order.lua.
 ---@param a {at: number, name: string}
 ---@param b {at: number, name: string}
 ---@return boolean

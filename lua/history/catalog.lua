@@ -8,7 +8,7 @@ local guarded = require "util.guarded"
 local metadata = require "history.metadata"
 local net = require "core.net"
 local task = require "util.task"
-local timelines = require "history.timelines"
+local timeline_records = require "history.timelines.timeline_records"
 
 local catalog = {}
 
@@ -83,7 +83,7 @@ function catalog.read(store, options)
 		records[#records + 1] = named and (cached(file, read_record, file, named) or named)
 	end
 	if options.cache then options.cache[store] = read end
-	local history = timelines.build(stored, records, task.time())
+	local history = timeline_records.build(stored, records, task.time())
 	history.unreadable, history.files = unreadable, list.others
 	return history
 end
@@ -103,7 +103,7 @@ end
 ---@param records TimelineRecord[]
 ---@return History
 function catalog.of_records(records)
-	return timelines.build({}, records, task.time())
+	return timeline_records.build({}, records, task.time())
 end
 
 ---Returns the history with one more record, or one more backup. The old history is no longer valid.
@@ -113,7 +113,7 @@ end
 ---@return History
 function catalog.extend(history, record, backup)
 	history.records[#history.records + 1], history.stored[#history.stored + 1] = record, backup
-	local extended = timelines.build(history.stored, history.records, task.time())
+	local extended = timeline_records.build(history.stored, history.records, task.time())
 	extended.unreadable, extended.files = history.unreadable, history.files
 	return extended
 end

@@ -13,14 +13,14 @@ local LIMIT = 1 << 20 -- bytes
 ---@class BackupMetadata: Backup
 ---@field compress "zstd"?
 ---@field encrypted boolean?
----@field life string?  tells apart clusters that were bootstrapped with the same ID; see history/life.lua
+---@field life string?  tells apart clusters that were bootstrapped with the same ID; see backup/life.lua
 ---@field sequence integer?  one more than that of the cluster's previous backup
 ---@field public protected string[]?  the last backup of each earlier timeline with this cluster ID
 ---@field timeline TimelineRecord?  if the cluster was restored or recovered
 ---@field archive ArchivePosition?  if the cluster has a WAL archive
 ---@field extra boolean?  it was taken early for the WAL archive, and does not count for `backup.keep`
 ---@field restored_from string?  the same for earlier releases: a backup name or a cluster ID
----@field forks table<string, {revision: integer, taken: integer?, since: integer}>?  see timelines.forks
+---@field forks table<string, {revision: integer, taken: integer?, since: integer}>?  see choice.forks
 
 local count = check.whole(0, 1 << 61)
 

@@ -1,10 +1,10 @@
 -- What a restore can offer if `backup.decrypt` is missing or fails, as after a change of key. Such an error has the
 -- code "decrypt". A command that hangs gives "timeout" instead, since more trials would take too long.
 -- SPDX-License-Identifier: MIT
-local archive = require "history.archive"
-local order = require "history.order"
-local points = require "history.points"
-local ranges = require "history.ranges"
+local archive = require "history.points.archive"
+local backup_order = require "history.timelines.backup_order"
+local points = require "history.points.points"
+local ranges = require "history.points.ranges"
 local reader = require "backup.archive.reader"
 local source = require "restore.source"
 local tables = require "util.tables"
@@ -52,7 +52,7 @@ local function predecessors(history, backup)
 	for _, last in ipairs(ranges.lineage(history, backup)) do
 		for _, other in ipairs(history.clusters[last.cluster_id].backups) do
 			if other == backup then break end
-			if order.is_good(other) then table.insert(list, 1, other) end
+			if backup_order.is_good(other) then table.insert(list, 1, other) end
 		end
 	end
 	return list

@@ -15,9 +15,10 @@ local marker = require "standing.marker"
 local new_timeline = require "restore.new_timeline"
 local origin = require "standing.origin"
 local restore = require "restore.restore"
-local rollback = require "history.rollback"
+local rollback = require "history.points.rollback"
+local successor = require "history.timelines.successor"
 local tables = require "util.tables"
-local timelines = require "history.timelines"
+local timeline_records = require "history.timelines.timeline_records"
 local tokens = require "etcd.tokens"
 
 local manual_restore = {}
@@ -80,7 +81,7 @@ end
 
 -- Without a store, only a running etcd shows which revision step the other nodes chose.
 local function add_running(history, f, wanted)
-	local least, running = timelines.steps(history, { revision = wanted.revision }), {}
+	local least, running = successor.steps(history, { revision = wanted.revision }), {}
 	for _, probe in pairs(f.probes) do running[probe.cluster_id and etcd.hex(probe.cluster_id) or ""] = true end
 	for steps = least, least + SEARCHED_STEPS do
 		local id = wanted.identify(steps)
@@ -100,7 +101,7 @@ local function without_drills(history, reached)
 		records[i] = tables.copy(record)
 		if record.drill then records[i].first_revision, records[i].replaces, reached[record.cluster_id] = 0, nil, nil end
 	end
-	return timelines.build(history.stored, records, history.now)
+	return timeline_records.build(history.stored, records, history.now)
 end
 
 ---(waits) Returns the cluster that this snapshot becomes.
@@ -113,7 +114,7 @@ end
 function manual_restore.plan(run, f, history, snapshot, options)
 	local known = next(history.clusters)
 	local stored = run.policy.marker and marker.look(run.policy.marker).marker
-	local marked = stored and timelines.of_marker(stored)
+	local marked = stored and timeline_records.of_marker(stored)
 	if marked and not history.clusters[marked.cluster_id] then history = catalog.extend(history, marked) end
 	local members, meta, taken = options.members or f.founding.list, snapshot.source.metadata, {}
 	for _, id in pairs { f.journal.seen, f.data_dir.cluster_id, table.unpack(f.journal.clusters) } do
@@ -135,7 +136,7 @@ function manual_restore.plan(run, f, history, snapshot, options)
 			:format(wanted.revision))
 	end
 	local counted = options.drill and without_drills(history, wanted.reached) or history
-	local steps = timelines.steps(add_running(counted, f, wanted), wanted)
+	local steps = successor.steps(add_running(counted, f, wanted), wanted)
 	local token = token_of(snapshot, f, options, steps)
 	local bump, first_revision = new_timeline.bump(snapshot.file, wanted.revision, steps, { exact = snapshot.point })
 	local record = new_timeline.record(history, f, {

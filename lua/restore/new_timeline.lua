@@ -1,12 +1,13 @@
 -- What a manual restore, an automatic restore and a recovery share: the revision at which the new timeline starts, and
 -- its record.
 -- SPDX-License-Identifier: MIT
+local ancestry = require "history.timelines.ancestry"
 local backups = require "history.backups"
 local database = require "etcd.storage.database"
 local etcd = require "core.etcd"
 local last = require "backup.last"
 local succession = require "standing.succession"
-local timelines = require "history.timelines"
+local successor = require "history.timelines.successor"
 
 local new_timeline = {}
 
@@ -21,8 +22,8 @@ local new_timeline = {}
 function new_timeline.bump(file, revision, steps, options)
 	local _, last_key = database.revision(file)
 	last_key = last_key or revision
-	local gap, bump = math.max(0, revision - last_key), steps * timelines.STEP
-	if steps > 1 or gap > timelines.STEP // 4 or options and options.exact then bump = bump + gap end
+	local gap, bump = math.max(0, revision - last_key), steps * ancestry.STEP
+	if steps > 1 or gap > ancestry.STEP // 4 or options and options.exact then bump = bump + gap end
 	return bump, last_key + bump
 end
 
@@ -38,8 +39,8 @@ function new_timeline.reached(run, f)
 	if not stored then return reached end
 	local id = data.cluster_id and etcd.hex(data.cluster_id) or "damaged"
 	reached[id] = math.max(reached[id] or 0, stored)
-	local successor = succession.recorded(run.state, data.cluster_id)
-	if successor then reached[etcd.hex(successor)] = stored + timelines.STEP end
+	local successor_id = succession.recorded(run.state, data.cluster_id)
+	if successor_id then reached[etcd.hex(successor_id)] = stored + ancestry.STEP end
 	return reached
 end
 
@@ -81,7 +82,7 @@ function new_timeline.record(history, f, new)
 	end
 	for _, id in pairs { f.journal.clusters[#f.journal.clusters], f.data_dir.cluster_id } do left[etcd.hex(id)] = 0 end
 	if new.parent then left[new.parent] = new.revision end
-	return timelines.succeed(history, {
+	return successor.succeed(history, {
 		cluster_id = cluster_id, member = member, kind = new.kind, parent = new.parent, source = new.source,
 		first_revision = new.first_revision, steps = new.steps, began = f.now, peer_urls = urls, drill = new.drill,
 		backup_by = new.backup_at_once and ids or nil,

@@ -1,12 +1,12 @@
 -- Finds out how far the reachable nodes have come in the cluster that a restore replaces.
 -- SPDX-License-Identifier: MIT
+local ancestry = require "history.timelines.ancestry"
 local database = require "etcd.storage.database"
 local etcd = require "core.etcd"
 local origin = require "standing.origin"
 local raft_requests = require "etcd.raft_requests"
 local replay = require "restore.recovery.replay"
 local survivors = require "restore.recovery.survivors"
-local timelines = require "history.timelines"
 
 local old_data = {}
 
@@ -69,7 +69,7 @@ end
 ---@return integer
 function old_data.equivalent(run, f, cluster_id, revision)
 	local record = origin.of(run.state, cluster_id)
-	if record and record.steps and record.first_revision - record.steps * timelines.STEP <= revision then
+	if record and record.steps and record.first_revision - record.steps * ancestry.STEP <= revision then
 		revision = math.max(revision, record.first_revision)
 	end
 	if not holds(f, cluster_id) or survivors.is_corrupt(run, f) then return revision end

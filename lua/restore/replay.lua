@@ -3,7 +3,7 @@
 -- Invariant: the result has applied every entry up to that point, with the minor version of etcd that wrote them, and
 -- has passed through the revisions that the cluster had. Otherwise it fails, and names the last point that was right.
 -- SPDX-License-Identifier: MIT
-local archive = require "history.archive"
+local archive = require "history.points.archive"
 local database = require "etcd.storage.database"
 local decryption = require "restore.decryption"
 local etcd_version = require "etcd.version"
@@ -12,7 +12,7 @@ local fs = require "core.fs"
 local installer = require "etcd.storage.installer"
 local log = require "core.log"
 local playback = require "restore.playback"
-local points = require "history.points"
+local points = require "history.points.points"
 local reader = require "backup.archive.reader"
 local replay_etcd = require "restore.replay_etcd"
 local restore = require "restore.restore"

@@ -3,7 +3,7 @@
 -- Another minor version applies some entries differently and reports no error, so only one that a member ran is used.
 -- Patch releases can differ too; the revisions in the archive show that.
 -- SPDX-License-Identifier: MIT
-local archive = require "history.archive"
+local archive = require "history.points.archive"
 local etcd_version = require "etcd.version"
 local fs = require "core.fs"
 local proc = require "core.proc"

@@ -4,15 +4,16 @@
 -- Invariant: it only reads the store, and writes only to its own directory. A difference is excused only if entries
 -- that the archive does not hold can explain it, and then the result does not claim a comparison.
 -- SPDX-License-Identifier: MIT
-local archive = require "history.archive"
+local archive = require "history.points.archive"
 local catalog = require "history.catalog"
+local choice = require "history.timelines.choice"
 local contents = require "etcd.storage.contents"
 local database = require "etcd.storage.database"
 local etcd_version = require "etcd.version"
 local fs = require "core.fs"
 local log = require "core.log"
 local origin = require "standing.origin"
-local points = require "history.points"
+local points = require "history.points.points"
 local reader = require "backup.archive.reader"
 local replay = require "restore.replay"
 local restore = require "restore.restore"
@@ -20,7 +21,6 @@ local scratch_etcd = require "restore.scratch_etcd"
 local source = require "restore.source"
 local task = require "core.task"
 local test_directory = require "restore.test_directory"
-local timelines = require "history.timelines"
 
 local restore_test = {}
 
@@ -178,7 +178,7 @@ end
 ---@param test RestoreTest
 ---@return integer|false|nil, string?
 local function read_later_entries(test)
-	local newest = timelines.last_good(test.history, test.backup.cluster_id)
+	local newest = choice.last_good(test.history, test.backup.cluster_id)
 	if not newest or newest.name ~= test.backup.name then return false end
 	local point, message = points.latest(test.settings.to, test.history, newest)
 	if not point then return point, message end

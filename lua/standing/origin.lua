@@ -9,10 +9,11 @@ local json = require "core.json"
 local log = require "core.log"
 local metadata = require "history.metadata"
 local private = require "util.private"
+local successor = require "history.timelines.successor"
 local tables = require "util.tables"
 local task = require "util.task"
 local textfile = require "util.textfile"
-local timelines = require "history.timelines"
+local timeline_records = require "history.timelines.timeline_records"
 
 local origin = {}
 
@@ -37,7 +38,7 @@ end
 local function legacy_record(state)
 	local old = state:recall "restored"
 	if type(old) ~= "table" or type(old.from) ~= "string" or not tostring(old.cluster_id):find "^%d+$" then return nil end
-	local record = timelines.derive(etcd.hex(old.cluster_id), old.from, math.tointeger(old.at))
+	local record = timeline_records.derive(etcd.hex(old.cluster_id), old.from, math.tointeger(old.at))
 	if record and type(old.members) == "table" then
 		record.backup_by = {}
 		for i, id in ipairs(old.members) do record.backup_by[i] = etcd.hex(id) end
@@ -127,7 +128,7 @@ function origin.find(run, cluster_id, options)
 	local last = memory.origin_lookup
 	if not last or last.id ~= id or not last.record and task.now() >= last.expires then
 		local history = catalog.within(LOOKUP_TIMEOUT, run.policy.backup.to, { records = { record } })
-		last = { id = id, record = history and timelines.record(history, id), expires = task.now() + LOOKUP_INTERVAL }
+		last = { id = id, record = history and successor.record(history, id), expires = task.now() + LOOKUP_INTERVAL }
 		memory.origin_lookup = last
 	end
 	if last.record and not last.record.derived and options and options.save then origin.save(run.state, last.record) end

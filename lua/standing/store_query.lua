@@ -3,7 +3,7 @@
 -- The node writes NONCE.query. The coordinator of each cluster with quorum polls the store, and writes
 -- NONCE-CLUSTER-MEMBER.answer. No clocks are compared, and nothing is written while nobody asks.
 -- SPDX-License-Identifier: MIT
-local archive = require "history.archive"
+local archive = require "history.points.archive"
 local backups = require "history.backups"
 local cleanup = require "util.cleanup"
 local crypto = require "core.crypto"

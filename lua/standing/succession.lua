@@ -10,16 +10,17 @@ local log = require "core.log"
 local private = require "util.private"
 local task = require "util.task"
 local cluster_file = require "standing.cluster_file"
+local ancestry = lazy "history.timelines.ancestry"
 local catalog = lazy "history.catalog"
 local command_line = lazy "config.command_line"
 local fork_state = lazy "standing.fork_state"
-local forks = lazy "history.forks"
+local forks = lazy "history.timelines.forks"
 local marker = lazy "standing.marker"
 local metadata = lazy "history.metadata"
 local order_file = require "standing.order_file"
 local origin = lazy "standing.origin"
 local quorum_log = lazy "standing.quorum_log"
-local timelines = lazy "history.timelines"
+local timeline_records = lazy "history.timelines.timeline_records"
 
 local succession = {}
 
@@ -48,7 +49,7 @@ end
 -- Returns the cluster that replaced all the others.
 local function youngest(history, ids)
 	for _, id in ipairs(ids) do
-		local replaced, count = timelines.replaced(history, id), 0
+		local replaced, count = ancestry.replaced(history, id), 0
 		for _, other in ipairs(ids) do count = count + (replaced[other] and 1 or 0) end
 		if count == #ids - 1 then return id end
 	end
@@ -65,7 +66,7 @@ local function read_history(run, records)
 		log.warn(("cannot tell whether one of the responding clusters has replaced another: %s"):format(message))
 	end
 	local seen = marking and marking:join()
-	local marked = seen and seen.marker and timelines.of_marker(seen.marker)
+	local marked = seen and seen.marker and timeline_records.of_marker(seen.marker)
 	return catalog.extend(history or catalog.of_records(records), marked)
 end
 
@@ -138,7 +139,7 @@ function succession.observe(run, f)
 	f.ancestry, f.began = {}, {}
 	for _, id in ipairs(ids) do
 		local cluster_id = assert(etcd.decimal(id))
-		f.ancestry[cluster_id] = decimal_ids(timelines.replaced(history, id))
+		f.ancestry[cluster_id] = decimal_ids(ancestry.replaced(history, id))
 		local began = own and forks.began(history, id, etcd.hex(own))
 		f.began[cluster_id] = began ~= math.huge and began or nil
 	end
@@ -211,7 +212,7 @@ end
 function succession.successors(history, cluster_id)
 	local list = {}
 	for _, id in ipairs(check.sorted(history.clusters)) do
-		list[#list + 1] = timelines.replaced(history, id)[etcd.hex(cluster_id)] and id or nil
+		list[#list + 1] = ancestry.replaced(history, id)[etcd.hex(cluster_id)] and id or nil
 	end
 	return list
 end

@@ -32,7 +32,7 @@ local token_record = require "etcd.token_record"
 local coordinator = {}
 coordinator.__index = coordinator
 
-local STEP = require "history.timelines".STEP
+local STEP = require "history.timelines.ancestry".STEP
 local tables = require "util.tables"
 local RESIGN_TIMEOUT = 2 -- seconds
 

@@ -5,7 +5,7 @@ local check = require "util.check"
 local date = require "util.date"
 local retention = require "backup.retention"
 local schema = require "config.schema"
-local timelines = require "history.timelines"
+local timeline_records = require "history.timelines.timeline_records"
 
 describe("tiered retention", function()
 	local function backup(at, whole)
@@ -14,7 +14,7 @@ describe("tiered retention", function()
 	end
 
 	local function expired(list, keep)
-		return retention.plan(timelines.build(list, {}, list[#list].at), list[#list], { keep = keep, every = 1800, window = 86400 }).backups
+		return retention.plan(timeline_records.build(list, {}, list[#list].at), list[#list], { keep = keep, every = 1800, window = 86400 }).backups
 	end
 
 	-- Takes a backup every 30 minutes and prunes after each. Returns the set of those left.

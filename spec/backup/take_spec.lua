@@ -5,7 +5,7 @@ local build = require "spec.support.build"
 local crypto = require "core.crypto"
 local fresh = require "spec.support.fresh"
 local json = require "core.json"
-local points = require "history.points"
+local points = require "history.points.points"
 local scratch = require "spec.support.scratch"
 local stored = require "spec.support.stored"
 local stream = require "util.stream"
@@ -35,7 +35,7 @@ describe("a backup", function()
 			end },
 			["util.task"] = setmetatable({ time = function() return now end, sleep = function(seconds) pause(seconds) end }, { __index = require "util.task" }),
 		}
-		for _, name in ipairs { "history.life", "backup.member_choice", "history.catalog", "backup.archive.continuity" } do
+		for _, name in ipairs { "backup.life", "backup.member_choice", "history.catalog", "backup.archive.continuity" } do
 			fakes[name] = fresh(name, fakes)
 		end
 		backup = fresh("backup.take", fakes)

@@ -1,5 +1,5 @@
 -- SPDX-License-Identifier: MIT
-local archive = require "history.archive"
+local archive = require "history.points.archive"
 local archive_store = require "spec.support.archive_store"
 local changes = require "backup.archive.changes"
 local chunk = require "backup.archive.chunk"

@@ -1,6 +1,6 @@
 -- What the specs of continuous backup share: a cluster with a WAL archive, and the files in its store.
 -- SPDX-License-Identifier: MIT
-local archive = require "history.archive"
+local archive = require "history.points.archive"
 local assert = require "luassert"
 local fs = require "core.fs"
 local history = require "spec.integration.history"

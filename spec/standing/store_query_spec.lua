@@ -1,6 +1,6 @@
 -- Asking through the store, and what an automatic restore makes of the answers, on a store in memory and a fake clock.
 -- SPDX-License-Identifier: MIT
-local archive = require "history.archive"
+local archive = require "history.points.archive"
 local check = require "util.check"
 local fresh = require "spec.support.fresh"
 local stream = require "util.stream"

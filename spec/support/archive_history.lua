@@ -1,13 +1,14 @@
 -- A seeded random history of a cluster with continuous backup. It fills a store in memory as the supervisor would, and
 -- remembers the true time of every write.
 -- SPDX-License-Identifier: MIT
-local archive = require "history.archive"
+local ancestry = require "history.timelines.ancestry"
+local archive = require "history.points.archive"
 local archive_store = require "spec.support.archive_store"
 local backups = require "history.backups"
 local catalog = require "history.catalog"
 local chunk = require "backup.archive.chunk"
 local json = require "core.json"
-local timelines = require "history.timelines"
+local timeline_records = require "history.timelines.timeline_records"
 local upkeep = require "backup.archive.upkeep"
 
 local archive_history = {}
@@ -34,7 +35,7 @@ end
 
 function archive_history:history(now)
 	local list = assert(catalog.read(self.store, { cache = self.cache }))
-	local history = timelines.build(list.stored, list.records, now or self.time)
+	local history = timeline_records.build(list.stored, list.records, now or self.time)
 	history.files = list.files
 	return history
 end
@@ -127,7 +128,7 @@ function archive_history:succeed(kind, source)
 	local old, replaces = self.cluster, {}
 	for id, point in pairs(old.record and old.record.replaces or {}) do replaces[id] = point end
 	replaces[old.id] = { revision = old.revision, life = "1", sequence = old.sequence }
-	local first = old.revision + timelines.STEP
+	local first = old.revision + ancestry.STEP
 	self:begin_cluster(first, { kind = kind, parent = old.id, source = source, first_revision = first, replaces = replaces,
 		began = self.time + self.skew })
 end

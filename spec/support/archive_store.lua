@@ -1,7 +1,7 @@
 -- A store in memory with snapshots and a WAL archive. Entry N is a put that gives revision N, and one is committed each
 -- second, so an index, a revision and a time (after START) are the same number.
 -- SPDX-License-Identifier: MIT
-local archive = require "history.archive"
+local archive = require "history.points.archive"
 local backups = require "history.backups"
 local catalog = require "history.catalog"
 local check = require "util.check"

@@ -2,7 +2,7 @@
 -- and goal.
 -- Usage: etcd-bootstrap lua tools/bench/archive.lua ROUNDS SECONDS ENTRIES...
 -- SPDX-License-Identifier: MIT
-local archive = require "history.archive"
+local archive = require "history.points.archive"
 local archived = require "spec.integration.archived"
 local chunk = require "backup.archive.chunk"
 local crypto = require "core.crypto"

@@ -7,7 +7,7 @@
 -- that does not exist. That changes nothing, but it has a place in the WAL, and its response has the exact revision.
 -- While the store keeps it from reading, it does so every second, so that the backlog has true times too.
 -- SPDX-License-Identifier: MIT
-local archive = require "history.archive"
+local archive = require "history.points.archive"
 local backups = require "history.backups"
 local chunk = require "backup.archive.chunk"
 local crypto = require "core.crypto"

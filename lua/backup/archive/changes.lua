@@ -1,13 +1,13 @@
 -- The output of `backup --changes`: the requests in the WAL archive, without their values.
 -- SPDX-License-Identifier: MIT
-local archive = require "history.archive"
+local archive = require "history.points.archive"
 local archiver = require "backup.archive.archiver"
-local clock = require "history.clock"
+local clock = require "history.points.clock"
 local crypto = require "core.crypto"
 local json = require "core.json"
-local points = require "history.points"
+local points = require "history.points.points"
 local raft_requests = require "etcd.raft_requests"
-local ranges = require "history.ranges"
+local ranges = require "history.points.ranges"
 local reader = require "backup.archive.reader"
 local tables = require "util.tables"
 

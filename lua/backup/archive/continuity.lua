@@ -1,17 +1,17 @@
 -- Tells a cluster whose leases were revoked from one that was bootstrapped again. Neither has the lease of
--- history/life.lua, but only the first has the archive's last entry, with its unique request ID, in its Raft log.
+-- backup/life.lua, but only the first has the archive's last entry, with its unique request ID, in its Raft log.
 --
 -- Invariant: a cluster gets an earlier life back only if its log continues the archive of that life.
 -- SPDX-License-Identifier: MIT
-local archive = require "history.archive"
+local archive = require "history.points.archive"
+local backup_order = require "history.timelines.backup_order"
 local catalog = require "history.catalog"
 local chunk = require "backup.archive.chunk"
 local crypto = require "core.crypto"
 local etcd = require "core.etcd"
 local gateway = require "etcd.gateway"
-local life = require "history.life"
+local life = require "backup.life"
 local log = require "core.log"
-local order = require "history.order"
 local protobuf = require "etcd.protobuf"
 local reader = require "backup.archive.reader"
 local task = require "util.task"
@@ -24,7 +24,7 @@ local POLLS, POLL_INTERVAL = 100, 0.05 -- for the local member to receive an ent
 local MEMBER_ID = 2 -- field of AlarmRequest
 
 local function contains(entries, bytes)
-	return order.last_of(entries, function(entry) return entry.data and entry.data:find(bytes, 1, true) end) ~= nil
+	return backup_order.last_of(entries, function(entry) return entry.data and entry.data:find(bytes, 1, true) end) ~= nil
 end
 
 -- Returns whether the running cluster's log has the last entry of a chunk. The WAL could be left over from an earlier
@@ -54,7 +54,7 @@ end
 local function archived_life(store, via, cluster_id, wal)
 	local history, message = catalog.read(store)
 	if not history or history.unreadable then return nil, message or history and history.unreadable end
-	local series = order.last_of(archive.series(history, etcd.hex(cluster_id)),
+	local series = backup_order.last_of(archive.series(history, etcd.hex(cluster_id)),
 		function(candidate) return candidate.tip and candidate.bases[1] end)
 	local known = series and series.bases[1].meta.life
 	if not known or known == life.UNMARKED then return false end

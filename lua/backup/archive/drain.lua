@@ -3,12 +3,12 @@
 --
 -- Invariant: it only continues a series of this member's own history, and never makes a replaced cluster look alive.
 -- SPDX-License-Identifier: MIT
-local archive = require "history.archive"
+local archive = require "history.points.archive"
 local archiver = require "backup.archive.archiver"
 local database = require "etcd.storage.database"
 local etcd = require "core.etcd"
-local forks = require "history.forks"
-local life = require "history.life"
+local forks = require "history.timelines.forks"
+local life = require "backup.life"
 
 local drain = {}
 

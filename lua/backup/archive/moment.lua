@@ -3,9 +3,9 @@
 -- Invariant: no write whose mark is later than the time is restored, unless that mark is disproved. If the
 -- result may differ from the cluster's state at that time by more than a few seconds, it comes with a warning.
 -- SPDX-License-Identifier: MIT
-local clock = require "history.clock"
-local points = require "history.points"
-local ranges = require "history.ranges"
+local clock = require "history.points.clock"
+local points = require "history.points.points"
+local ranges = require "history.points.ranges"
 local reader = require "backup.archive.reader"
 
 local moment = {}

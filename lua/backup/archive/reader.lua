@@ -2,7 +2,7 @@
 --
 -- Invariant: it returns every archived entry after the starting index exactly once, or fails by naming a file.
 -- SPDX-License-Identifier: MIT
-local archive = require "history.archive"
+local archive = require "history.points.archive"
 local backups = require "history.backups"
 local chunk = require "backup.archive.chunk"
 

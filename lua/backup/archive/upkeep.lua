@@ -2,7 +2,7 @@
 --
 -- Invariant: a chunk is deleted only if a pack that was read back holds its entries.
 -- SPDX-License-Identifier: MIT
-local archive = require "history.archive"
+local archive = require "history.points.archive"
 local backups = require "history.backups"
 local log = require "core.log"
 local reader = require "backup.archive.reader"

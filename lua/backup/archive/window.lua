@@ -6,11 +6,12 @@
 -- The window is measured along the snapshots, not by this node's clock, and a gap between two of them counts as one
 -- `backup.every` at most. So neither a long stop nor a clock that jumps expires more than that.
 -- SPDX-License-Identifier: MIT
-local archive = require "history.archive"
+local ancestry = require "history.timelines.ancestry"
+local archive = require "history.points.archive"
+local backup_order = require "history.timelines.backup_order"
 local check = require "util.check"
-local order = require "history.order"
-local ranges = require "history.ranges"
-local timelines = require "history.timelines"
+local choice = require "history.timelines.choice"
+local ranges = require "history.points.ranges"
 
 local window = {}
 
@@ -46,11 +47,11 @@ end
 
 ---@return Window
 local function describe(history, cluster_id, settings, kept)
-	local forked = timelines.heads(history, cluster_id, cluster_id)[2]
-	local ids, snapshots, position = not forked and timelines.replaced(history, cluster_id) or {}, {}, {}
+	local forked = choice.heads(history, cluster_id, cluster_id)[2]
+	local ids, snapshots, position = not forked and ancestry.replaced(history, cluster_id) or {}, {}, {}
 	ids[cluster_id] = true
 	for _, backup in ipairs(history.backups) do
-		if ids[backup.cluster_id] and order.is_good(backup) then
+		if ids[backup.cluster_id] and backup_order.is_good(backup) then
 			table.insert(snapshots, backup)
 			position[backup] = #snapshots
 		end

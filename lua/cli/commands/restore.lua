@@ -1,6 +1,7 @@
 -- The `restore` command. Without --cluster, --cancel or --prefix, it rebuilds this node's data directory from a backup
 -- or a snapshot file, and never starts etcd.
 -- SPDX-License-Identifier: MIT
+local ancestry = require "history.timelines.ancestry"
 local backups = require "history.backups"
 local cancellation = require "restore.order.cancellation"
 local checks = require "restore.checks"
@@ -18,14 +19,13 @@ local manual_restore = require "restore.manual_restore"
 local name_takeover = require "standing.name_takeover"
 local origin = require "standing.origin"
 local ownership = require "restore.ownership"
-local points = require "history.points"
+local points = require "history.points.points"
 local replacement = require "restore.order.replacement"
 local request = require "restore.request"
 local restore_prefix = require "cli.restore_prefix"
-local selection = require "history.selection"
+local selection = require "history.points.selection"
 local states = require "etcd.storage.state"
 local takeover = require "operations.takeover"
-local timelines = require "history.timelines"
 
 local EXCLUDED = { cancel = "prefix to-time to-revision to-index token aside owner drill", cluster = "token owner" }
 
@@ -84,7 +84,7 @@ local function report(run, f, options, staged, record)
 	if count > 1 and record.steps > 1 then
 		log.info(("the new cluster starts at revision %d, above that of an earlier restore or recovery. If another node "
 			.. "prints a different cluster ID, repeat the restore there with --aside --min-revision %d")
-			:format(record.first_revision, record.first_revision - timelines.STEP))
+			:format(record.first_revision, record.first_revision - ancestry.STEP))
 	end
 	if point then
 		log.info(("replayed the WAL archive up to revision %d (index %d%s)"):format(point.revision, point.index,

@@ -1,22 +1,24 @@
 -- Collects the facts for an automatic restore: which backup it would use, and whether that backup's members still run.
 -- The nodes must agree, so the selection depends on the store alone. What only this node knows can just block it.
 -- SPDX-License-Identifier: MIT
+local ancestry = require "history.timelines.ancestry"
 local backoff = require "util.backoff"
 local catalog = require "history.catalog"
 local check = require "util.check"
+local choice = require "history.timelines.choice"
 local conclude = require "facts.conclude"
 local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
 local last = require "backup.last"
 local log = require "core.log"
-local points = require "history.points"
+local points = require "history.points.points"
 local private = require "util.private"
 local probing = require "standing.probing"
-local rollback = require "history.rollback"
-local selection = require "history.selection"
+local rollback = require "history.points.rollback"
+local selection = require "history.points.selection"
+local successor = require "history.timelines.successor"
 local tables = require "util.tables"
 local task = require "util.task"
-local timelines = require "history.timelines"
 
 ---@class RestoreBackup
 ---@field name string
@@ -27,7 +29,7 @@ local timelines = require "history.timelines"
 
 ---@class RestoreFacts
 ---@field backup RestoreBackup?  nil if none can be selected
----@field steps integer?  see timelines.steps
+---@field steps integer?  see successor.steps
 ---@field ancestors Id[]?  the other clusters that the restore replaces
 ---@field peer_urls string[]?  of the backup's members, and of its successors that have no backup
 ---@field probes table<string, Probe>?  of those URLs; not in `Facts.probes`, or this node would join that cluster
@@ -54,12 +56,12 @@ local function unproven_sibling(history, backup)
 	while cluster and not line[cluster.id] do
 		local record = cluster.record
 		line[cluster.id] = true
-		local proven = record and not record.derived and timelines.replaced(history, cluster.id)
+		local proven = record and not record.derived and ancestry.replaced(history, cluster.id)
 		for id in pairs(proven or {}) do line[id] = true end
 		cluster = record and history.clusters[record.parent]
 	end
-	for _, id in ipairs(check.sorted(timelines.replaced(history, backup.cluster_id))) do
-		local other = not line[id] and timelines.last_good(history, id)
+	for _, id in ipairs(check.sorted(ancestry.replaced(history, backup.cluster_id))) do
+		local other = not line[id] and choice.last_good(history, id)
 		if other then return other end
 	end
 end
@@ -159,17 +161,17 @@ local function add_timeline(found, f, history, stored)
 		local founding = assert(conclude.founding(f.inventory, f.me, { backup = found.backup, steps = steps }))
 		return etcd.hex(founding.cluster_id)
 	end
-	found.steps = timelines.steps(history, {
+	found.steps = successor.steps(history, {
 		revision = found.backup.revision, identify = f.founding and identify,
 		joinable = function(cluster) return may_join(f, cluster) end,
 	})
 	local own, urls = f.founding and identify(found.steps), {}
 	for _, url in ipairs(stored.peer_urls) do urls[url] = true end
 	for _, id in ipairs(check.sorted(history.clusters)) do
-		if id ~= own and id ~= stored.cluster_id and timelines.related(history, id, stored.cluster_id) then
+		if id ~= own and id ~= stored.cluster_id and ancestry.related(history, id, stored.cluster_id) then
 			table.insert(found.ancestors, (etcd.decimal(id)))
-			local unsaved = not history.clusters[id].backups[1] and timelines.replaced(history, id)[stored.cluster_id]
-			for _, url in ipairs(unsaved and timelines.peer_urls(history, id) or {}) do urls[url] = true end
+			local unsaved = not history.clusters[id].backups[1] and ancestry.replaced(history, id)[stored.cluster_id]
+			for _, url in ipairs(unsaved and successor.peer_urls(history, id) or {}) do urls[url] = true end
 		end
 	end
 	found.peer_urls = check.sorted(urls)
@@ -201,24 +203,24 @@ end
 ---@param list StoreListing
 ---@return RestoreFacts
 function candidate.observe(run, f, list)
-	local choice, message, archive_failed = select_cached(run, list)
-	if not choice then return { problem = message, archive_failed = archive_failed } end
-	local stored, claim = choice.backup, f.data_dir.claim
+	local selected, message, archive_failed = select_cached(run, list)
+	if not selected then return { problem = message, archive_failed = archive_failed } end
+	local stored, claim = selected.backup, f.data_dir.claim
 	local misplaced = data_left_behind(run, f, stored.meta)
 	if misplaced then return { problem = misplaced } end
 	local found = { ancestors = {}, problem = download_failure(run, stored.name), backup = {
 		name = stored.name, sha256 = stored.meta.sha256, cluster_id = etcd.decimal(stored.cluster_id),
 		revision = stored.revision, taken = stored.at,
 	} }
-	if choice.point then
-		local tip = choice.point.tip
-		local ends = tip and { index = tip.last, revision = tip.revision, time = tip.at } or choice.rollback.target
+	if selected.point then
+		local tip = selected.point.tip
+		local ends = tip and { index = tip.last, revision = tip.revision, time = tip.at } or selected.rollback.target
 		found.archive_failed = found.problem and true
-		found.backup.sha256 = points.identity(choice.point, ends.index, ends.revision)
+		found.backup.sha256 = points.identity(selected.point, ends.index, ends.revision)
 		found.backup.revision = math.max(stored.revision, ends.revision)
 		found.backup.taken = math.max(stored.at, ends.time or 0)
 	end
-	local recorded = choice.rollback
+	local recorded = selected.rollback
 	local warning = recorded and ("%s, so an automatic restore goes back to that point. %s"):format(recorded.summary,
 		recorded.undo)
 	if warning and run.acts and run.once("rollback", warning) then log.warn(warning) end
@@ -227,7 +229,7 @@ function candidate.observe(run, f, list)
 	for _, backup in ipairs(list) do
 		found.claim_listed = found.claim_listed or backup.whole and backup.name == claimed.name and not shortened or nil
 	end
-	add_timeline(found, f, choice.history, stored)
+	add_timeline(found, f, selected.history, stored)
 	found.probes = probing.at(run, f, found.peer_urls)
 	return found
 end

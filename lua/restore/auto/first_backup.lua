@@ -4,6 +4,7 @@
 local backup = require "backup.take"
 local backups = require "history.backups"
 local catalog = require "history.catalog"
+local choice = require "history.timelines.choice"
 local etcd = require "core.etcd"
 local gateway = require "etcd.gateway"
 local last = require "backup.last"
@@ -13,7 +14,6 @@ local policy_command = require "config.command"
 local private = require "util.private"
 local proc = require "core.proc"
 local task = require "util.task"
-local timelines = require "history.timelines"
 
 local first_backup = {}
 
@@ -49,7 +49,7 @@ local function find_or_take(run, f, record)
 	local settings = run.policy.backup
 	local history, message = catalog.read(settings.to)
 	if not history then return nil, message end
-	local found = timelines.last_good(history, record.cluster_id)
+	local found = choice.last_good(history, record.cluster_id)
 	local meta = found and found.meta.restored_from and found.meta
 	if meta or not is_responsible(f, record) then return meta or false end
 	local name, result = backup.take(settings, gateway.via(run, f.cluster), f.cluster, { record = record })

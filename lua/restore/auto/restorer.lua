@@ -1,6 +1,7 @@
 -- Carries out an automatic restore. extension.lua adds it to the reconcile loop.
 -- Everything slow or likely to fail happens before the claim, so a node that reports ready has only a rename left.
 -- SPDX-License-Identifier: MIT
+local ancestry = require "history.timelines.ancestry"
 local backups = require "history.backups"
 local candidate = require "restore.auto.candidate"
 local catalog = require "history.catalog"
@@ -18,17 +19,16 @@ local new_timeline = require "restore.new_timeline"
 local observe = require "reconcile.observe.observe"
 local observers = require "reconcile.observers"
 local origin = require "standing.origin"
-local points = require "history.points"
+local points = require "history.points.points"
 local private = require "util.private"
 local replay = require "restore.replay"
 local restore = require "restore.restore"
 local roll_call_server = require "reconcile.observe.rollcall"
-local rollback = require "history.rollback"
+local rollback = require "history.points.rollback"
 local rollcall = require "facts.rollcall"
-local selection = require "history.selection"
+local selection = require "history.points.selection"
 local source = require "restore.source"
 local task = require "util.task"
-local timelines = require "history.timelines"
 local tokens = require "etcd.tokens"
 
 local restorer = {}
@@ -176,7 +176,7 @@ local function record_of(run, f, allowed)
 	return new_timeline.record(candidate.last_history(run) or catalog.of_records {}, f, {
 		kind = "restore", members = allowed.members, token = allowed.token, parent = etcd.hex(backup.cluster_id),
 		source = backup.name, revision = backup.revision, steps = steps, backup_at_once = true,
-		first_revision = staged[allowed.cluster_id] or backup.revision + steps * timelines.STEP,
+		first_revision = staged[allowed.cluster_id] or backup.revision + steps * ancestry.STEP,
 	})
 end
 

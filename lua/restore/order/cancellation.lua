@@ -11,7 +11,7 @@ local command_line = require "config.command_line"
 local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
 local exit = require "reconcile.exit"
-local forks = require "history.forks"
+local forks = require "history.timelines.forks"
 local installer = require "etcd.storage.installer"
 local log = require "core.log"
 local marker = require "standing.marker"
@@ -26,7 +26,7 @@ local succession = require "standing.succession"
 local survivors = require "restore.recovery.survivors"
 local tables = require "util.tables"
 local takeover = require "operations.takeover"
-local timelines = require "history.timelines"
+local timeline_records = require "history.timelines.timeline_records"
 
 local cancellation = {}
 
@@ -49,7 +49,7 @@ end
 local function recorded(run)
 	local history, problem = survivors.history(run)
 	local seen = run.policy.marker and marker.look(run.policy.marker, MARKER_TIMEOUT) or {}
-	return catalog.extend(history, seen.marker and timelines.of_marker(seen.marker)), problem or seen.marker_unknown
+	return catalog.extend(history, seen.marker and timeline_records.of_marker(seen.marker)), problem or seen.marker_unknown
 end
 
 -- An order's successor begins with one member. One that the old cluster has outlived is history.

@@ -5,6 +5,7 @@
 -- SPDX-License-Identifier: MIT
 local catalog = require "history.catalog"
 local checks = require "restore.checks"
+local choice = require "history.timelines.choice"
 local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
 local exchange = require "restore.order.exchange"
@@ -19,7 +20,6 @@ local runs = require "reconcile.runs"
 local scope = require "restore.order.scope"
 local tables = require "util.tables"
 local task = require "core.task"
-local timelines = require "history.timelines"
 
 local replacement = {}
 
@@ -129,7 +129,7 @@ local function missing_backup(run, id)
 	local settings = not origin.is_drill(run.state, id) and run.policy.backup
 	if not settings then return nil end
 	local history, message = catalog.within(STORE_TIMEOUT, settings.to)
-	if history and timelines.last_good(history, etcd.hex(id)) then return nil end
+	if history and choice.last_good(history, etcd.hex(id)) then return nil end
 	return "its first backup is not in the store yet" .. (message and ": " .. message or "")
 end
 

@@ -1,5 +1,6 @@
 -- Turns the data of a stopped survivor into a new cluster of one member, or moves it aside to rejoin such a cluster.
 -- SPDX-License-Identifier: MIT
+local ancestry = require "history.timelines.ancestry"
 local database = require "etcd.storage.database"
 local etcd = require "core.etcd"
 local etcd_version = require "etcd.version"
@@ -15,8 +16,9 @@ local replay = require "restore.recovery.replay"
 local restore = require "restore.restore"
 local scratch_etcd = require "restore.scratch_etcd"
 local stored_alarms = require "restore.stored_alarms"
+local successor = require "history.timelines.successor"
 local survivors = require "restore.recovery.survivors"
-local timelines = require "history.timelines"
+local timeline_records = require "history.timelines.timeline_records"
 
 local rebuild = {}
 
@@ -87,9 +89,9 @@ end
 local function steps_for(run, f, revision)
 	local reached = new_timeline.reached(run, f)
 	if f.marker and f.marker.cluster_id ~= f.data_dir.cluster_id then
-		reached.marker = math.max(timelines.of_marker(f.marker).first_revision, revision + timelines.STEP)
+		reached.marker = math.max(timeline_records.of_marker(f.marker).first_revision, revision + ancestry.STEP)
 	end
-	return timelines.steps(survivors.history(run), { revision = revision, reached = reached })
+	return successor.steps(survivors.history(run), { revision = revision, reached = reached })
 end
 
 ---@class Replayed

@@ -1,11 +1,12 @@
 -- Collects what the safety gate needs to judge a recovery: each survivor's progress, the best backup, the marker, and
 -- whether another node is recovering at the same time.
 -- SPDX-License-Identifier: MIT
+local ancestry = require "history.timelines.ancestry"
 local check = require "util.check"
 local clusters = require "facts.clusters"
 local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
-local forks = require "history.forks"
+local forks = require "history.timelines.forks"
 local json = require "core.json"
 local known_members = require "reconcile.observe.known_members"
 local log = require "core.log"
@@ -18,7 +19,6 @@ local rollcall = require "reconcile.observe.rollcall"
 local survivors = require "restore.recovery.survivors"
 local tables = require "util.tables"
 local task = require "util.task"
-local timelines = require "history.timelines"
 
 local survey = {}
 
@@ -111,7 +111,7 @@ local function add_history(run, f)
 	f.recovery.ceiling, f.recovery.corrupt = survivors.ceiling(run.place), survivors.is_corrupt(run, f)
 	f.ancestry = f.ancestry or {}
 	f.ancestry[own] = {}
-	for id in pairs(timelines.replaced(history, etcd.hex(own))) do table.insert(f.ancestry[own], (etcd.decimal(id))) end
+	for id in pairs(ancestry.replaced(history, etcd.hex(own))) do table.insert(f.ancestry[own], (etcd.decimal(id))) end
 end
 
 -- A recovery takes several surveys, whose timeouts must not add up.

@@ -2,10 +2,11 @@
 -- An etcd that ran on says so on its client port; one that was started since is silent there until
 -- it has quorum, and then only its own machine can tell, from the log.
 -- SPDX-License-Identifier: MIT
+local choice = require "history.timelines.choice"
 local http = require "core.http"
 local json = require "core.json"
 local certificates = require "etcd.certificates"
-local archive = require "history.archive"
+local archive = require "history.points.archive"
 local catalog = require "history.catalog"
 local command_line = require "config.command_line"
 local database = require "etcd.storage.database"
@@ -13,14 +14,13 @@ local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
 local facts = require "facts.clusters"
 local origin = require "standing.origin"
-local points = require "history.points"
+local points = require "history.points.points"
 local private = require "util.private"
 local protobuf = require "etcd.protobuf"
 local raft_requests = require "etcd.raft_requests"
 local replay = require "restore.recovery.replay"
 local stored_alarms = require "restore.stored_alarms"
 local tasks = require "util.task"
-local timelines = require "history.timelines"
 
 local survivors = {}
 
@@ -183,10 +183,10 @@ end
 ---@return RivalBackup?, string? forked  the newest backup of the other side of a fork
 function survivors.backup(run, cluster_id)
 	local history, id = survivors.history(run), etcd.hex(cluster_id)
-	local backup, needed, forked = timelines.best_backup(history, id)
+	local backup, needed, forked = choice.best_backup(history, id)
 	local fork = forked and forked.name or points.fork(history, id)
 	if not backup then return nil, fork end
-	local latest = timelines.latest(history, { id })
+	local latest = choice.latest(history, { id })
 	-- Unlike a name, `latest` skips a backup that turns out to contain a CORRUPT alarm.
 	local operand = latest.backup == backup and not latest.doubt and not history.unreadable and "latest" or backup.name
 	local rival, arguments = { name = backup.name, revision = backup.revision, needed = needed }, { operand }

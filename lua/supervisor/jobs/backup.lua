@@ -1,8 +1,10 @@
 -- backup.lua - takes scheduled backups and the one before a member removal, and tracks the cluster's newest backup.
 -- SPDX-License-Identifier: MIT
+local ancestry = require "history.timelines.ancestry"
+local choice = require "history.timelines.choice"
 local etcd = require "core.etcd"
 local log = require "core.log"
-local archive = require "history.archive"
+local archive = require "history.points.archive"
 local backoff = require "util.backoff"
 local backups = require "backup.take"
 local catalog = require "history.catalog"
@@ -15,7 +17,6 @@ local origin = require "standing.origin"
 local replay_etcd = require "restore.replay_etcd"
 local tables = require "util.tables"
 local task = require "util.task"
-local timelines = require "history.timelines"
 local worker = require "supervisor.worker"
 
 ---@class BackupJob : Job
@@ -138,7 +139,7 @@ end
 ---@private
 function backup:warn_of_other_cluster(f, history)
 	local id, other = etcd.hex(f.cluster.id), history.backups[#history.backups]
-	if not other or timelines.related(history, id, other.cluster_id) then return end
+	if not other or ancestry.related(history, id, other.cluster_id) then return end
 	for _, former in ipairs(self.services.state_dir.store:journal().clusters) do
 		if etcd.hex(former) == other.cluster_id then return end
 	end
@@ -161,9 +162,9 @@ function backup:find_newest(f)
 	if self.once("store", message) then log.warn(tostring(message)) end
 	if not history then return nil end
 	self.searched = true
-	local heads = timelines.heads(history, id, id)
+	local heads = choice.heads(history, id, id)
 	self.fork = heads[2] and backups.fork_warning(store, heads) -- the job `fork` logs it
-	local newest, dated = timelines.last_good(history, id), timelines.last_good(history, id, task.time() + CLOCK_SKEW)
+	local newest, dated = choice.last_good(history, id), choice.last_good(history, id, task.time() + CLOCK_SKEW)
 	self.misdated = newest and not dated
 	if dated then election.learn(self.seat, { taken = dated.at, name = dated.name }) end
 	return newest, history

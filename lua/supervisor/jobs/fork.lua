@@ -3,20 +3,20 @@
 -- SPDX-License-Identifier: MIT
 local backups = require "history.backups"
 local catalog = require "history.catalog"
+local choice = require "history.timelines.choice"
 local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
-local forks = require "history.forks"
+local forks = require "history.timelines.forks"
 local job = require "supervisor.job"
 local log = require "core.log"
 local name_takeover = require "standing.name_takeover"
 local origin = require "standing.origin"
 local plan = require "sdk.plan"
 local probing = require "standing.probing"
-local selection = require "history.selection"
+local selection = require "history.points.selection"
 local store_query = require "standing.store_query"
 local succession = require "standing.succession"
 local task = require "util.task"
-local timelines = require "history.timelines"
 local worker = require "supervisor.worker"
 
 ---@class ForkJob : Job
@@ -64,7 +64,7 @@ function fork:withholds(f)
 end
 
 local function stored_fork(store, history, id)
-	local heads = timelines.heads(history, id, id)
+	local heads = choice.heads(history, id, id)
 	if not heads[2] then return nil end
 	local sides = {}
 	for _, head in ipairs(heads) do

@@ -4,6 +4,7 @@
 -- recorded before it starts, and continues if its node stops being the coordinator.
 -- SPDX-License-Identifier: MIT
 local catalog = require "history.catalog"
+local choice = require "history.timelines.choice"
 local crypto = require "core.crypto"
 local etcd = require "core.etcd"
 local gateway = require "etcd.gateway"
@@ -12,11 +13,10 @@ local json = require "core.json"
 local lease = require "etcd.lease"
 local log = require "core.log"
 local origin = require "standing.origin"
-local selection = require "history.selection"
+local selection = require "history.points.selection"
 local task = require "util.task"
 local test_directory = require "restore.test_directory"
 local tester = require "restore.restore_test"
-local timelines = require "history.timelines"
 local worker = require "supervisor.worker"
 
 ---@class RestoreTestRecord  The value of the key. Times are Unix times.
@@ -71,7 +71,7 @@ local function test_latest(run, cluster_id)
 		local backup
 		if history then backup, message = selection.latest(store, history, { clusters = { cluster_id } }) end
 		if not history or not backup then return false, "`restore latest` would fail: " .. message end
-		local newest = timelines.last_good(history, cluster_id) or backup
+		local newest = choice.last_good(history, cluster_id) or backup
 		if newest.name == failed then break end
 		local done, code
 		done, problem, code = tester.run(run, history, backup)

@@ -38,7 +38,7 @@ describe("a cluster without the lease of its life", function()
 				end
 				return { grantedTTL = granted }
 			end }, ["util.task"] = setmetatable({ sleep = function() end }, { __index = task }) }
-			fakes["history.life"] = fresh("history.life", fakes)
+			fakes["backup.life"] = fresh("backup.life", fakes)
 			if case.unreadable then store.list = function() return nil, "no response", "timeout" end end
 			local _, life = scratch.logged(fresh("backup.archive.continuity", fakes).life, store, {}, "255", log.dir)
 			assert.same({ case.life, case.granted }, { life, granted })

@@ -28,7 +28,7 @@ describe("draining a stopped member", function()
 					replaces = { ff = { revision = case.replaced_at } } } })
 			end
 			local drain = fresh("backup.archive.drain", {
-				["history.life"] = { stored = function() return case.life or "1" end },
+				["backup.life"] = { stored = function() return case.life or "1" end },
 				["etcd.storage.database"] = { applied = function() return 1 end, revision = function() return 2 end,
 					cluster_version = function() return case.version or "3.6.0" end },
 			})

@@ -1,7 +1,7 @@
 -- SPDX-License-Identifier: MIT
 local archive_store = require "spec.support.archive_store"
 local moment = require "backup.archive.moment"
-local points = require "history.points"
+local points = require "history.points.points"
 
 local START, DAY = archive_store.START, 86400
 

@@ -1,11 +1,11 @@
 -- What `backup.window` retains. restorable_spec.lua has the random histories.
 -- SPDX-License-Identifier: MIT
-local archive = require "history.archive"
+local archive = require "history.points.archive"
 local archive_store = require "spec.support.archive_store"
+local choice = require "history.timelines.choice"
 local full_store = require "backup.full_store"
 local retention = require "backup.retention"
 local scratch = require "spec.support.scratch"
-local timelines = require "history.timelines"
 
 local DAY, MIB = 86400, 1 << 20
 
@@ -28,7 +28,7 @@ describe("retention with a WAL archive", function()
 
 	local function prune(cluster)
 		local history = store:history()
-		scratch.logged(retention.apply, store, retention.plan(history, timelines.last_good(history, cluster or "ff"), settings))
+		scratch.logged(retention.apply, store, retention.plan(history, choice.last_good(history, cluster or "ff"), settings))
 		return left()
 	end
 

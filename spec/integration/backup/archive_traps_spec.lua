@@ -1,6 +1,6 @@
 -- Behaviour of etcd that would make the WAL archive incomplete, or its replay wrong.
 -- SPDX-License-Identifier: MIT
-local archive = require "history.archive"
+local archive = require "history.points.archive"
 local archived = require "spec.integration.archived"
 local archiver = require "backup.archive.archiver"
 local assert = require "luassert"

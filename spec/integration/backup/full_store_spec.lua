@@ -1,6 +1,6 @@
 -- Continuous backup in a store with a quota.
 -- SPDX-License-Identifier: MIT
-local archive = require "history.archive"
+local archive = require "history.points.archive"
 local archived = require "spec.integration.archived"
 local assert = require "luassert"
 local backups = require "history.backups"

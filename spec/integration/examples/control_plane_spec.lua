@@ -1,7 +1,7 @@
 -- Runs docs/guides/control-plane.md with the real kubeadm, kube-apiserver, BIND and systemd.
 -- There is no kubelet: systemd runs the commands of the manifests that kubeadm writes.
 -- SPDX-License-Identifier: MIT
-local archive = require "history.archive"
+local archive = require "history.points.archive"
 local assert = require "luassert"
 local bind = require "spec.support.bind"
 local crypto = require "core.crypto"

@@ -1,5 +1,5 @@
 -- SPDX-License-Identifier: MIT
-local clock = require "history.clock"
+local clock = require "history.points.clock"
 
 describe("the times of the archive, after 100 and at 1000,", function()
 	for name, case in pairs {

@@ -4,8 +4,8 @@
 -- Invariant: the store has a good snapshot and every later entry for each point of a range, and a range claims no time
 -- that the order of its entries contradicts.
 -- SPDX-License-Identifier: MIT
-local archive = require "history.archive"
-local clock = require "history.clock"
+local archive = require "history.points.archive"
+local clock = require "history.points.clock"
 
 local ranges = {}
 

@@ -1,9 +1,9 @@
 -- The next timeline: its first revision, and the record of what it replaces. Pure.
 -- SPDX-License-Identifier: MIT
-local ancestry = require "history.ancestry"
-local archive = require "history.archive"
+local ancestry = require "history.timelines.ancestry"
+local archive = require "history.points.archive"
+local backup_order = require "history.timelines.backup_order"
 local check = require "util.check"
-local order = require "history.order"
 local tables = require "util.tables"
 
 local successor = {}
@@ -59,7 +59,7 @@ end
 ---@return string[]
 function successor.peer_urls(history, cluster_id)
 	local cluster = history.clusters[cluster_id]
-	local backup = cluster and order.last_of(cluster.backups, function(entry) return entry.peer_urls end)
+	local backup = cluster and backup_order.last_of(cluster.backups, function(entry) return entry.peer_urls end)
 	if backup then return backup.peer_urls end
 	return cluster and cluster.record and cluster.record.peer_urls or {}
 end
@@ -68,7 +68,7 @@ end
 local function previous_urls(history, replaces, except)
 	local urls = {}
 	for id in pairs(replaces) do
-		local newest = history.clusters[id] and order.newest_of(history.clusters[id])
+		local newest = history.clusters[id] and backup_order.newest_of(history.clusters[id])
 		local over = newest and ancestry.is_covered(history, newest, except)
 		for _, url in ipairs(not over and successor.peer_urls(history, id) or {}) do urls[url] = true end
 	end
@@ -95,7 +95,7 @@ function successor.succeed(history, record, own)
 		point.revision = math.max(point.revision, archive.revision(history, id))
 		if newest then
 			point.revision = math.max(point.revision, newest.revision)
-			point.life, point.sequence = order.metadata_of(newest).life, order.metadata_of(newest).sequence
+			point.life, point.sequence = backup_order.metadata_of(newest).life, backup_order.metadata_of(newest).sequence
 		end
 	end
 	record.replaces, record.previous_urls = replaces, previous_urls(history, replaces, record.cluster_id)
@@ -110,7 +110,7 @@ function successor.record(history, cluster_id)
 	local cluster = history.clusters[cluster_id]
 	local known = cluster and cluster.record
 	if not known then
-		return cluster and order.last_of(cluster.backups, order.is_good) and not history.unreadable
+		return cluster and backup_order.last_of(cluster.backups, backup_order.is_good) and not history.unreadable
 			and { cluster_id = cluster_id, kind = "bootstrap", first_revision = 1 } or nil
 	end
 	local record = tables.copy(known)

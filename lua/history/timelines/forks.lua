@@ -5,9 +5,9 @@
 --	OLD-NEW.kept         OLD had quorum when NEW began, and keeps its name and marker
 --	ONE-OTHER-N.ended    an operator gave up ONE for OTHER, when its newest backup had the sequence number N
 -- SPDX-License-Identifier: MIT
-local ancestry = require "history.ancestry"
+local ancestry = require "history.timelines.ancestry"
+local backup_order = require "history.timelines.backup_order"
 local check = require "util.check"
-local order = require "history.order"
 local tables = require "util.tables"
 
 local forks = {}
@@ -51,7 +51,7 @@ end
 ---@param other string
 ---@return string
 function forks.ended_name(history, cluster_id, other)
-	return ("%s-%s-%d.ended"):format(cluster_id, other, order.next_sequence(history, cluster_id) - 1)
+	return ("%s-%s-%d.ended"):format(cluster_id, other, backup_order.next_sequence(history, cluster_id) - 1)
 end
 
 ---Returns whether an operator gave up a cluster, and it has taken no backup since.
@@ -60,7 +60,9 @@ end
 ---@return boolean
 function forks.is_ended(history, cluster_id)
 	for _, record in ipairs(ended(history)) do
-		if record.one == cluster_id and order.next_sequence(history, cluster_id) <= record.sequence + 1 then return true end
+		if record.one == cluster_id and backup_order.next_sequence(history, cluster_id) <= record.sequence + 1 then
+			return true
+		end
 	end
 	return false
 end
@@ -83,7 +85,7 @@ end
 
 -- A backup proves quorum. The date keeps out one that the successor merely could not see.
 local function backed_up_since(history, cluster, successor)
-	local newest, began = order.newest_of(cluster), forks.began(history, successor.id, cluster.id)
+	local newest, began = backup_order.newest_of(cluster), forks.began(history, successor.id, cluster.id)
 	return newest and began and newest.at > began and newest.at <= history.now and not ancestry.covers(successor, newest)
 end
 

@@ -1,9 +1,9 @@
 -- SPDX-License-Identifier: MIT
-local archive = require "history.archive"
+local archive = require "history.points.archive"
 local archive_store = require "spec.support.archive_store"
+local choice = require "history.timelines.choice"
 local json = require "core.json"
-local points = require "history.points"
-local timelines = require "history.timelines"
+local points = require "history.points.points"
 
 local START = archive_store.START
 
@@ -14,7 +14,7 @@ describe("a point in the WAL archive", function()
 	-- Returns "SERIES from BASES [to INDEX]", "snapshot", or the refusal.
 	local function choose(target)
 		local history = store:history()
-		local backup = timelines.latest(history, {}).backup
+		local backup = choice.latest(history, {}).backup
 		local point, message = (target and points.find or points.latest)(store, history, backup, target)
 		if not point then return message or "snapshot" end
 		local bases = {}
@@ -87,9 +87,9 @@ describe("a point in the WAL archive", function()
 		it("is in doubt while the archive of an earlier life has more than the new one", function()
 			two_snapshots()
 			store:snapshot(7, { series = 2, revision = 110, at = 200, life = "2" })
-			assert.equal("fell", timelines.latest(store:history(), {}).doubt)
+			assert.equal("fell", choice.latest(store:history(), {}).doubt)
 			store:chunk(8, 60, { series = 2, revision = 160, at = 210 })
-			assert.is_nil(timelines.latest(store:history(), {}).doubt)
+			assert.is_nil(choice.latest(store:history(), {}).doubt)
 			assert.equal("ff/2 from 7 to 60", choose())
 		end)
 
@@ -150,10 +150,10 @@ describe("a point in the WAL archive", function()
 			store:snapshot(5, { cluster = "bb", revision = 1000000150, at = 200, timeline = { cluster_id = "bb", parent = "ff",
 				kind = "restore", first_revision = 1000000150, replaces = { ff = { revision = 150 } } } })
 			store:chunk(6, 10, { cluster = "bb", revision = 1000000155, at = 210 })
-			local best, needed = timelines.best_backup(store:history(), "ff")
+			local best, needed = choice.best_backup(store:history(), "ff")
 			assert.same({ "bb", math.maxinteger }, { best.cluster_id, needed })
 			store:snapshot(160, { at = 300 })
-			assert.equal("fork", timelines.latest(store:history(), {}).doubt)
+			assert.equal("fork", choice.latest(store:history(), {}).doubt)
 		end)
 
 		it("is found again by its identity after a later chunk has arrived", function()

@@ -2,7 +2,7 @@
 local archive_store = require "spec.support.archive_store"
 local request = require "restore.request"
 local scratch = require "spec.support.scratch"
-local selection = require "history.selection"
+local selection = require "history.points.selection"
 local states = require "etcd.storage.state"
 
 describe("in a fork", function()

@@ -3,15 +3,15 @@
 -- Invariant: `latest` does not bring back writes that an operator has discarded, and discards none that the operator
 -- did not know of.
 -- SPDX-License-Identifier: MIT
-local ancestry = require "history.ancestry"
-local archive = require "history.archive"
+local ancestry = require "history.timelines.ancestry"
+local archive = require "history.points.archive"
+local backup_order = require "history.timelines.backup_order"
 local backups = require "history.backups"
 local check = require "util.check"
-local clock = require "history.clock"
+local clock = require "history.points.clock"
 local database = require "etcd.storage.database"
-local forks = require "history.forks"
-local order = require "history.order"
-local points = require "history.points"
+local forks = require "history.timelines.forks"
+local points = require "history.points.points"
 local tables = require "util.tables"
 
 local rollback = {}
@@ -62,7 +62,7 @@ end
 -- unknown cluster record no predecessor, so only the time tells.
 local function follows(history, cluster, newest)
 	local function is_related(backup) return ancestry.related(history, cluster.id, backup.cluster_id) end
-	if order.last_of(history.backups, is_related) then
+	if backup_order.last_of(history.backups, is_related) then
 		return ancestry.covers(cluster, newest)
 			and archive.revision(history, newest.cluster_id) <= cluster.replaces[newest.cluster_id].revision
 	end
@@ -79,7 +79,7 @@ local function last_restore(history, newest, lost)
 	for _, cluster in ipairs(ancestry.sorted_clusters(history)) do
 		local record = cluster.record
 		local counts = record and rollback.is_manual(record) and not record.drill
-			and (cluster.id == lost or not order.newest_of(cluster))
+			and (cluster.id == lost or not backup_order.newest_of(cluster))
 			and (is_complete(cluster) or not target_of(record).revision) and follows(history, cluster, newest)
 			and not forks.is_ended(history, cluster.id)
 		if record and counts and (not last or record.first_revision > last.first_revision) then last = record end
@@ -114,7 +114,9 @@ local function from_backup(store, history, record, backup)
 		point, message = points.find(store, history, backup, index and { index = index } or { revision = revision })
 	end
 	if point then return point.backup, point end
-	if not index and order.is_good(backup) and (not message or may_end_at(backup, revision)) then return backup, false end
+	if not index and backup_order.is_good(backup) and (not message or may_end_at(backup, revision)) then
+		return backup, false
+	end
 	return nil, message or ("backup %s is missing or damaged"):format(backup.name)
 end
 
@@ -124,7 +126,8 @@ local function from_parent(store, history, record)
 	local list, revision = (history.clusters[record.parent] or {}).backups or {}, target_of(record).revision
 	local last, same = list[#list], tables.find(list, "revision", revision)
 	if not last or archive.timeline(history, list[1]) ~= archive.timeline(history, last) then return nil end
-	local exact = same and order.is_good(same) and ((same.meta.archive or {}).revision_limit or revision) == revision
+	local exact = same and backup_order.is_good(same)
+		and ((same.meta.archive or {}).revision_limit or revision) == revision
 	if exact then return same, false end
 	local point = points.find(store, history, last, { revision = revision })
 	return point and point.backup.cluster_id == record.parent and point.backup or nil, point
@@ -182,7 +185,7 @@ function rollback.advice(history, base, position, unusable)
 	local record = last_restore(history, base, unusable and unusable.cluster_id)
 	local target = record and record.target or {}
 	local source = target.revision and discards_writes(history, record, base) and source_of(history, record)
-	if not source or source == unusable or not order.is_good(source) then return nil end
+	if not source or source == unusable or not backup_order.is_good(source) then return nil end
 	return ("To keep the rollback to revision %d, run `etcd-bootstrap restore %s`. %s"):format(target.revision,
 		points.arguments(source, target.index and { index = target.index }), UNDO:format(points.arguments(base, position)))
 end

@@ -1,10 +1,61 @@
--- Which cluster replaced which, according to the timeline records. Pure.
+-- Which cluster replaced which, according to the timeline records. Pure. See docs/reference/formats.md.
+--
+-- A bootstrap, a restore and a recovery each begin a timeline. The last two always get a new cluster ID, so ancestry is
+-- a relation between cluster IDs, which are hexadecimal here. One ID has several timelines only if it was bootstrapped
+-- again or all its disks were rolled back.
 -- SPDX-License-Identifier: MIT
+local backup_order = require "history.timelines.backup_order"
 local backups = require "history.backups"
 local check = require "util.check"
-local order = require "history.order"
 
 local ancestry = {}
+
+---@class TimelinePoint  How far a replaced cluster was known to have come.
+---@field revision integer
+---@field life string?
+---@field sequence integer?  of its newest backup
+
+---@class TimelineRecord
+---@field cluster_id string
+---@field kind "bootstrap"|"restore"|"recovery"
+---@field parent string?  the cluster whose data it started with
+---@field source string?  the backup, file or node that held this data
+---@field first_revision integer
+---@field began integer?  Unix time
+---@field replaces table<string, TimelinePoint>?  ancestors, and their other descendants
+---@field steps integer?  of a restore
+---@field member string?  the member ID that one node restored; each node stores a record of its own
+---@field peer_urls string[]?  of the initial members
+---@field previous_urls string[]?  peer URLs at which the replaced clusters last ran
+---@field drill boolean?
+---@field target RestoreTargetRecord?  if an operator restored it
+---@field automatic boolean?  an automatic restore created it
+---@field decided boolean?  the takeover of the name is decided; see name_takeover.lua
+---@field spared string[]?  the replaced clusters that were found alive, and keep their names
+---@field derived boolean?  reconstructed from a marker, or from what an earlier release stored
+---@field backup_by string[]?  the initial members, if one of them must take a backup at once
+---@field unpublished boolean?  the store does not have this node's record yet
+
+---@class ClusterHistory
+---@field id string
+---@field backups Stored[]  those with a metadata file, oldest first
+---@field record TimelineRecord?
+---@field replaces table<string, TimelinePoint>
+---@field members table<string, true>  the members that were restored
+---@field decided boolean?  as in any of its records
+---@field spared table<string, true>  likewise
+---@field first_revision integer  the highest that a record gives
+---@field start integer?  its revision before the first write, if that is known exactly
+---@field family string  the same for all clusters that are related
+
+---@class History
+---@field clusters table<string, ClusterHistory>
+---@field backups Stored[]  oldest first
+---@field now number
+---@field stored Stored[]  the arguments of timeline_records.build
+---@field records TimelineRecord[]
+---@field unreadable string?  why some file could not be read; set by catalog.read
+---@field files string[]?  the store's other files, such as those of the WAL archive; likewise
 
 ---A new timeline starts a whole number of steps above its source, so that nodes agree despite small differences.
 ancestry.STEP = 1000000000
@@ -62,15 +113,15 @@ end
 function ancestry.sort(history)
 	local position = {}
 	for _, cluster in pairs(history.clusters) do
-		cluster.backups = order.in_order(cluster.backups, history.now)
-		order.name_timelines(cluster)
+		cluster.backups = backup_order.in_order(cluster.backups, history.now)
+		backup_order.name_timelines(cluster)
 		for i, backup in ipairs(cluster.backups) do
 			position[backup], history.backups[#history.backups + 1] = i, backup
 		end
 	end
 	table.sort(history.backups, backups.older)
 	local function family_of(backup) return history.clusters[backup.cluster_id].family end
-	order.sort_groups(history.backups, family_of, function(a, b)
+	backup_order.sort_groups(history.backups, family_of, function(a, b)
 		local first, second = history.clusters[a.cluster_id], history.clusters[b.cluster_id]
 		if first == second then return position[a] < position[b] end
 		local difference = #check.sorted(first.replaces) - #check.sorted(second.replaces)
@@ -120,7 +171,7 @@ end
 
 -- Returns whether a cluster began in the knowledge of this backup.
 function ancestry.covers(cluster, backup)
-	local point, meta = cluster.replaces[backup.cluster_id], order.metadata_of(backup)
+	local point, meta = cluster.replaces[backup.cluster_id], backup_order.metadata_of(backup)
 	if not point or backup.revision > point.revision then return false end
 	if meta.life and point.life and meta.life ~= point.life then return false end
 	return (meta.sequence or 0) <= (point.sequence or math.huge)
@@ -129,7 +180,7 @@ end
 -- Returns whether such a cluster has a backup of its own, not counting the one with the ID `except`.
 function ancestry.is_covered(history, backup, except)
 	for _, cluster in pairs(history.clusters) do
-		if cluster.id ~= except and ancestry.covers(cluster, backup) and order.newest_of(cluster) then return true end
+		if cluster.id ~= except and ancestry.covers(cluster, backup) and backup_order.newest_of(cluster) then return true end
 	end
 	return false
 end

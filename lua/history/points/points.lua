@@ -2,12 +2,12 @@
 --
 -- Invariant: `latest` never stands for less than the archive holds. If it cannot have that, an operator has to choose.
 -- SPDX-License-Identifier: MIT
-local ancestry = require "history.ancestry"
-local archive = require "history.archive"
+local ancestry = require "history.timelines.ancestry"
+local archive = require "history.points.archive"
+local backup_order = require "history.timelines.backup_order"
 local crypto = require "core.crypto"
-local forks = require "history.forks"
-local order = require "history.order"
-local ranges = require "history.ranges"
+local forks = require "history.timelines.forks"
+local ranges = require "history.points.ranges"
 local tables = require "util.tables"
 
 local points = {}
@@ -281,7 +281,7 @@ end
 -- Returns the refusal for a point that is listed in a related timeline, such as an earlier life of the cluster.
 local function in_other_timeline(history, backup, target)
 	local kind, value = next(target)
-	local range = order.last_of(ranges.list(history), function(other)
+	local range = backup_order.last_of(ranges.list(history), function(other)
 		return ancestry.related(history, other.cluster_id, backup.cluster_id) and is_listed(other, kind, value)
 	end)
 	return range and ("%s is in timeline %s, which backup %s is not known to continue. To restore it from there, repeat "
@@ -336,7 +336,7 @@ function points.newest(history, backup, unusable)
 	for i = #lineage, 1, -1 do
 		local timeline, best, position = archive.timeline(history, lineage[i]), nil, nil
 		for _, base in ipairs(history.clusters[lineage[i].cluster_id].backups) do
-			if base ~= unusable and order.is_good(base) and archive.timeline(history, base) == timeline then
+			if base ~= unusable and backup_order.is_good(base) and archive.timeline(history, base) == timeline then
 				local reach = reach_of(history, base)
 				local revision = math.max(base.revision, reach and reach.revision or 0)
 				if not best or revision >= math.max(best.revision, position and position.revision or 0) then

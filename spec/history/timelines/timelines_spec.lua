@@ -1,9 +1,12 @@
 -- The pure model of a cluster's history: order, ancestry, forks and the next revision.
 -- SPDX-License-Identifier: MIT
+local ancestry = require "history.timelines.ancestry"
 local backups = require "history.backups"
-local timelines = require "history.timelines"
+local choice = require "history.timelines.choice"
+local successor = require "history.timelines.successor"
+local timeline_records = require "history.timelines.timeline_records"
 
-local STEP, HOUR = timelines.STEP, 3600
+local STEP, HOUR = ancestry.STEP, 3600
 local NOW, FUTURE = 1000 * HOUR, 2000
 
 -- Returns a backup of a cluster at a revision, dated at an hour. `meta` may also have `corrupt` and `damaged`.
@@ -23,7 +26,7 @@ local function restored(id, parent, revision, more)
 end
 
 local function history(stored, records)
-	return timelines.build(stored, records or {}, NOW)
+	return timeline_records.build(stored, records or {}, NOW)
 end
 
 -- "a9" is cluster a at revision 9, and "b+5" is cluster b at 5 more than a multiple of the step.
@@ -73,7 +76,7 @@ describe("the timelines of one cluster ID", function()
 		it(what, function()
 			local built, names, ends = history(case[3]), {}, {}
 			for i, one in ipairs(built.backups) do names[i] = one.timeline end
-			for i, name in ipairs(timelines.ends(built, built.backups[#built.backups])) do ends[i] = backups.parse(name .. ".db") end
+			for i, name in ipairs(choice.ends(built, built.backups[#built.backups])) do ends[i] = backups.parse(name .. ".db") end
 			assert.same({ case[1], case[2] }, { table.concat(names, " "), labels(ends) })
 		end)
 	end
@@ -126,7 +129,7 @@ describe("the latest backup", function()
 			{ "fork: a9 b+20", { backup("a", 5, 1), backup("b", STEP + 20, 2, from(5)), backup("a", 9, 3) } },
 	} do
 		it(what, function()
-			local latest = timelines.latest(history(case[2], case[3]), case[4] or {})
+			local latest = choice.latest(history(case[2], case[3]), case[4] or {})
 			assert.equal(case[1], latest.doubt and latest.doubt .. ": " .. labels(latest.others) or labels { latest.backup })
 		end)
 	end
@@ -142,7 +145,7 @@ describe("a new backup in a fork", function()
 			local before = backup("b", STEP + 20, 3, { forks = { a = { revision = case.seen, taken = case.taken * HOUR, since = 3 * HOUR } } })
 			local new = backup("b", STEP + 21, 5)
 			assert.same({ a = { revision = 12, taken = 2 * HOUR, since = case.since * HOUR } },
-				timelines.forks(history({ backup("a", 12, 2), before, new }, { B }), new))
+				choice.forks(history({ backup("a", 12, 2), before, new }, { B }), new))
 		end)
 	end
 end)
@@ -164,7 +167,7 @@ describe("a survivor", function()
 			{ "a", "a12", 12, { backup("a", 12, 2), backup("b", STEP + 20, 3) }, { B }, forked = "b+20" },
 	} do
 		it(what, function()
-			local best, needed, forked = timelines.best_backup(history(case[4], case[5]), case[1])
+			local best, needed, forked = choice.best_backup(history(case[4], case[5]), case[1])
 			assert.same({ case[2], case[3], case.forked or "" }, { labels { best }, needed, labels { forked } })
 		end)
 	end
@@ -194,7 +197,7 @@ describe("the next timeline", function()
 	} do
 		it(what, function()
 			case[2].revision = 9
-			assert.equal(case[1], timelines.steps(history(case[3], case[4]), case[2]))
+			assert.equal(case[1], successor.steps(history(case[3], case[4]), case[2]))
 		end)
 	end
 
@@ -205,17 +208,17 @@ describe("the next timeline", function()
 			for _ = 1, 8 do
 				local before, source = history(stored, records), stored[math.random(#stored)]
 				local function name(steps) return ("%x%04x"):format(source.revision, steps) end
-				local steps = timelines.steps(before, { revision = source.revision, identify = name, joinable = no })
+				local steps = successor.steps(before, { revision = source.revision, identify = name, joinable = no })
 				local record = { cluster_id = name(steps), kind = "restore", parent = source.cluster_id, steps = steps,
 					first_revision = source.revision + steps * STEP }
 				assert.is_true(record.first_revision > revision and not used[record.cluster_id], seed)
-				table.insert(records, timelines.succeed(before, record, { [source.cluster_id] = source.revision }))
-				assert.is_true(timelines.replaced(history(stored, records), record.cluster_id)[id], seed)
+				table.insert(records, successor.succeed(before, record, { [source.cluster_id] = source.revision }))
+				assert.is_true(ancestry.replaced(history(stored, records), record.cluster_id)[id], seed)
 				id, revision, used[record.cluster_id] = record.cluster_id, record.first_revision, true
 				for sequence = 1, math.random(0, 2) do
 					revision = revision + math.random(STEP)
 					table.insert(stored, backup(id, revision, math.random(FUTURE), numbered(sequence)))
-					local latest = timelines.latest(history(stored, records), {})
+					local latest = choice.latest(history(stored, records), {})
 					assert.same({ stored[#stored].name }, { latest.backup.name, latest.doubt }, seed)
 				end
 				revision = revision + math.random(STEP // 2) - 1 -- writes that no backup has

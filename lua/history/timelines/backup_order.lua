@@ -2,31 +2,31 @@
 -- SPDX-License-Identifier: MIT
 local backups = require "history.backups"
 
-local order = {}
+local backup_order = {}
 
 local MAX_LAG = 60 -- seconds by which the member behind a backup without `sequence` may have trailed the others
 
-function order.metadata_of(backup)
+function backup_order.metadata_of(backup)
 	return backup.meta or {}
 end
 
-function order.is_good(backup)
+function backup_order.is_good(backup)
 	return backup.whole and backup.meta ~= nil and not backup.corrupt
 end
 
-function order.last_of(list, wanted)
+function backup_order.last_of(list, wanted)
 	for i = #list, 1, -1 do
 		if wanted(list[i]) then return list[i] end
 	end
 end
 
 -- A damaged backup counts, because an operator has to accept the loss of what it held.
-function order.newest_of(cluster)
-	return order.last_of(cluster.backups, function(backup) return not backup.corrupt end)
+function backup_order.newest_of(cluster)
+	return backup_order.last_of(cluster.backups, function(backup) return not backup.corrupt end)
 end
 
 -- Sorts the entries of each group among the positions that they have. Entries without a group stay.
-function order.sort_groups(list, group_of, before)
+function backup_order.sort_groups(list, group_of, before)
 	local groups = {}
 	for position, entry in ipairs(list) do
 		local key = group_of(entry)
@@ -43,8 +43,9 @@ function order.sort_groups(list, group_of, before)
 end
 
 local function insert_by_revision(list, backup)
+	local life = backup_order.metadata_of(backup).life
 	for i, other in ipairs(list) do
-		if order.metadata_of(other).life == order.metadata_of(backup).life and other.revision >= backup.revision then
+		if backup_order.metadata_of(other).life == life and other.revision >= backup.revision then
 			return table.insert(list, i, backup)
 		end
 	end
@@ -52,7 +53,7 @@ local function insert_by_revision(list, backup)
 end
 
 -- Dates order only what nothing else does: different lives, and backups without `sequence`.
-function order.in_order(list, now)
+function backup_order.in_order(list, now)
 	local ordered = {}
 	table.sort(list, backups.older)
 	for _, backup in ipairs(list) do
@@ -60,7 +61,8 @@ function order.in_order(list, now)
 	end
 	local position = {}
 	for i, backup in ipairs(ordered) do position[backup] = i end
-	order.sort_groups(ordered, function(backup) return order.metadata_of(backup).sequence and (backup.meta.life or "") end,
+	backup_order.sort_groups(ordered,
+		function(backup) return backup_order.metadata_of(backup).sequence and (backup.meta.life or "") end,
 		function(a, b)
 			if a.meta.sequence ~= b.meta.sequence then return a.meta.sequence < b.meta.sequence end
 			if a.revision ~= b.revision then return a.revision < b.revision end
@@ -70,8 +72,8 @@ function order.in_order(list, now)
 end
 
 -- Returns whether a fall of the revision between two backups may only mean that they came from different members.
-function order.is_lag(earlier, backup)
-	local first, second = order.metadata_of(earlier), order.metadata_of(backup)
+function backup_order.is_lag(earlier, backup)
+	local first, second = backup_order.metadata_of(earlier), backup_order.metadata_of(backup)
 	return earlier.cluster_id == backup.cluster_id and first.life == second.life
 		and not (first.sequence and second.sequence) and backup.at - earlier.at <= MAX_LAG
 end
@@ -79,19 +81,19 @@ end
 -- Backups that record no life belong to the one that surrounds them, or else to one of their own.
 local function lives_of(list)
 	local lives, following, previous = {}, {}, 0
-	for i = #list, 1, -1 do following[i] = order.metadata_of(list[i]).life or following[i + 1] end
+	for i = #list, 1, -1 do following[i] = backup_order.metadata_of(list[i]).life or following[i + 1] end
 	for i, backup in ipairs(list) do
-		previous = order.metadata_of(backup).life and i or previous
-		lives[i] = lives[previous] == following[i] and following[i] or order.metadata_of(backup).life or previous
+		previous = backup_order.metadata_of(backup).life and i or previous
+		lives[i] = lives[previous] == following[i] and following[i] or backup_order.metadata_of(backup).life or previous
 	end
 	return lives
 end
 
 -- A timeline ends where the life changes or the revision falls. Pruning can hide a fall, so backups also list the ends.
-function order.name_timelines(cluster)
+function backup_order.name_timelines(cluster)
 	local lives, ends, previous, count = lives_of(cluster.backups), {}, {}, 0
 	for _, backup in ipairs(cluster.backups) do
-		for _, name in ipairs(order.metadata_of(backup).protected or {}) do ends[name] = true end
+		for _, name in ipairs(backup_order.metadata_of(backup).protected or {}) do ends[name] = true end
 	end
 	for i, backup in ipairs(cluster.backups) do
 		local before = previous[lives[i]]
@@ -109,12 +111,12 @@ end
 ---@param history History
 ---@param cluster_id string
 ---@return integer
-function order.next_sequence(history, cluster_id)
+function backup_order.next_sequence(history, cluster_id)
 	local highest = 0
 	for _, backup in ipairs(history.clusters[cluster_id] and history.clusters[cluster_id].backups or {}) do
-		highest = math.max(highest, order.metadata_of(backup).sequence or 0)
+		highest = math.max(highest, backup_order.metadata_of(backup).sequence or 0)
 	end
 	return highest + 1
 end
 
-return order
+return backup_order

@@ -1,7 +1,7 @@
 -- SPDX-License-Identifier: MIT
 local archive_store = require "spec.support.archive_store"
 local listing = require "backup.listing"
-local ranges = require "history.ranges"
+local ranges = require "history.points.ranges"
 
 local START, DAY = archive_store.START, 86400
 

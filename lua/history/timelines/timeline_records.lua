@@ -1,20 +1,20 @@
 -- Reads timeline records into a history. What earlier releases stored, and what a marker reveals, is converted here, so
 -- that the rest of the model sees one kind of record. Pure.
 -- SPDX-License-Identifier: MIT
-local ancestry = require "history.ancestry"
+local ancestry = require "history.timelines.ancestry"
+local backup_order = require "history.timelines.backup_order"
 local backups = require "history.backups"
 local etcd = require "core.etcd"
-local order = require "history.order"
 local tokens = require "etcd.tokens"
 
-local records = {}
+local timeline_records = {}
 
 ---Returns the record for an origin as earlier releases stored it.
 ---@param cluster_id string
 ---@param from string  `restored_from`: a backup name, or the ID of the recovered cluster
 ---@param began integer?
 ---@return TimelineRecord?
-function records.derive(cluster_id, from, began)
+function timeline_records.derive(cluster_id, from, began)
 	local backup, parent = backups.parse(from .. ".db"), from:match "^%x+"
 	local revision = backup and backup.revision or 0
 	return parent and parent ~= cluster_id and {
@@ -27,9 +27,9 @@ end
 ---Returns what a marker reveals of its cluster. Only its founder is known to have been restored.
 ---@param marker Marker
 ---@return TimelineRecord
-function records.of_marker(marker)
+function timeline_records.of_marker(marker)
 	local id, steps, parent, name = etcd.hex(marker.cluster_id), tokens.steps(marker.token), tokens.parent(marker.token)
-	local record = parent and records.derive(id, name or parent, marker.time)
+	local record = parent and timeline_records.derive(id, name or parent, marker.time)
 		or { cluster_id = id, kind = "bootstrap", first_revision = 0, derived = true }
 	if steps > 1 or tokens.of_file(marker.token) then
 		record.first_revision = math.max(record.first_revision, ancestry.STEP) + (steps - 1) * ancestry.STEP
@@ -70,12 +70,13 @@ end
 ---@param known TimelineRecord[]  besides those in the backups' metadata
 ---@param now number  Unix time
 ---@return History
-function records.build(stored, known, now)
+function timeline_records.build(stored, known, now)
 	local all = {}
 	for i, record in ipairs(known) do all[i] = record end
 	for _, backup in ipairs(stored) do
-		local meta = order.metadata_of(backup)
-		all[#all + 1] = meta.timeline or meta.restored_from and records.derive(backup.cluster_id, meta.restored_from) or nil
+		local meta = backup_order.metadata_of(backup)
+		all[#all + 1] = meta.timeline
+			or meta.restored_from and timeline_records.derive(backup.cluster_id, meta.restored_from) or nil
 	end
 	local history = ancestry.link(stored, all, now)
 	history.stored, history.records = stored, known
@@ -92,4 +93,4 @@ function records.build(stored, known, now)
 	return history
 end
 
-return records
+return timeline_records

@@ -1,10 +1,10 @@
 -- Which data in a history is newest: the heads, `latest`, and what retention must keep. Pure.
 -- SPDX-License-Identifier: MIT
-local ancestry = require "history.ancestry"
-local archive = require "history.archive"
+local ancestry = require "history.timelines.ancestry"
+local archive = require "history.points.archive"
+local backup_order = require "history.timelines.backup_order"
 local check = require "util.check"
-local forks = require "history.forks"
-local order = require "history.order"
+local forks = require "history.timelines.forks"
 
 local choice = {}
 
@@ -22,7 +22,7 @@ end
 
 -- Both dates come from one cluster's clock, and one in the future proves nothing.
 local function outlasts(history, backup, other)
-	local seen = (order.metadata_of(backup).forks or {})[other.cluster_id]
+	local seen = (backup_order.metadata_of(backup).forks or {})[other.cluster_id]
 	return is_unchanged(seen, other) and backup.at - seen.since >= ABANDONED_AFTER and backup.at <= history.now
 end
 
@@ -37,7 +37,7 @@ end
 local function tips(history, cluster_id)
 	local list = {}
 	for _, cluster in ipairs(ancestry.sorted_clusters(history)) do
-		list[#list + 1] = ancestry.related(history, cluster.id, cluster_id) and order.newest_of(cluster) or nil
+		list[#list + 1] = ancestry.related(history, cluster.id, cluster_id) and backup_order.newest_of(cluster) or nil
 	end
 	list = prefer(list, function(backup) return not ancestry.is_covered(history, backup) end)
 	list = prefer(list, function(backup) return not forks.is_ended(history, backup.cluster_id) end)
@@ -54,7 +54,7 @@ function choice.heads(history, cluster_id, own)
 	local list = tips(history, cluster_id)
 	return prefer(list, function(backup)
 		return backup.cluster_id == own
-			or not order.last_of(list, function(other) return outlasts(history, other, backup) end)
+			or not backup_order.last_of(list, function(other) return outlasts(history, other, backup) end)
 	end)
 end
 
@@ -63,7 +63,7 @@ end
 ---@param backup Stored
 ---@return table<string, {revision: integer, taken: integer?, since: integer}>?
 function choice.forks(history, backup)
-	local before = order.last_of(history.clusters[backup.cluster_id].backups,
+	local before = backup_order.last_of(history.clusters[backup.cluster_id].backups,
 		function(other) return other ~= backup and other.meta ~= nil end)
 	local inherited, sides = before and before.meta.forks or {}, {}
 	for _, other in ipairs(tips(history, backup.cluster_id)) do
@@ -100,11 +100,12 @@ local function check_predecessors(history, head)
 	for _, name in ipairs(check.sorted(ends)) do
 		local backup = ends[name]
 		local fell = backup.revision > head.revision or reached(history, backup) > reached(history, head)
-		if fell and not order.is_lag(backup, head) then
+		if fell and not backup_order.is_lag(backup, head) then
 			return { backup = head, doubt = "fell", others = { backup } }
 		end
 		if backup.revision > best.revision then best = backup end
-		if backup.cluster_id == head.cluster_id and order.metadata_of(backup).life ~= order.metadata_of(head).life then
+		if backup.cluster_id == head.cluster_id
+			and backup_order.metadata_of(backup).life ~= backup_order.metadata_of(head).life then
 			table.insert(lives, backup)
 		end
 	end
@@ -128,7 +129,7 @@ end
 ---@return Latest
 function choice.latest(history, own)
 	local families = newest_per_family(history)
-	local home = order.last_of(own, function(id) return tips(history, id)[1] end)
+	local home = backup_order.last_of(own, function(id) return tips(history, id)[1] end)
 	if not home and (own[1] or #families ~= 1) then
 		return { backup = families[#families], doubt = own[1] and "foreign" or "unrelated", others = families }
 	end
@@ -144,8 +145,8 @@ end
 ---@param date number?  ignore those that are dated later
 ---@return Stored?
 function choice.last_good(history, cluster_id, date)
-	return history.clusters[cluster_id] and order.last_of(history.clusters[cluster_id].backups, function(backup)
-		return order.is_good(backup) and backup.at <= (date or math.huge)
+	return history.clusters[cluster_id] and backup_order.last_of(history.clusters[cluster_id].backups, function(backup)
+		return backup_order.is_good(backup) and backup.at <= (date or math.huge)
 	end)
 end
 
@@ -153,11 +154,11 @@ end
 -- second result is a fuller backup of another life, which may have been given up on purpose.
 local function fullest_of(cluster)
 	local function usable(backup) return backup.whole and not backup.corrupt and (backup.meta or backup.opaque) end
-	local newest = order.last_of(cluster.backups, usable)
+	local newest = backup_order.last_of(cluster.backups, usable)
 	local best, earlier = newest, nil
 	for _, backup in ipairs(cluster.backups) do
 		if usable(backup) and backup.revision > newest.revision then
-			local life, current = order.metadata_of(backup).life, order.metadata_of(newest).life
+			local life, current = backup_order.metadata_of(backup).life, backup_order.metadata_of(newest).life
 			if life and current and life ~= current then
 				earlier = backup
 			elseif backup.revision > best.revision then
@@ -179,7 +180,7 @@ function choice.best_backup(history, cluster_id)
 	if not cluster then return nil end
 	local heads, best, forked = choice.heads(history, cluster_id, cluster_id), fullest_of(cluster)
 	local needed = best and best.revision or 0
-	local continues = order.last_of(heads, function(head) return head.cluster_id == cluster_id end)
+	local continues = backup_order.last_of(heads, function(head) return head.cluster_id == cluster_id end)
 	for _, head in ipairs(heads) do
 		local other = history.clusters[head.cluster_id]
 		local backup = other ~= cluster and not ancestry.covers(cluster, head) and fullest_of(other)

@@ -1,11 +1,11 @@
 -- Invariant: every point in `backup.window` can be restored, every listed point is true, and the store stays bounded.
 -- SEED=N repeats one history, and SEEDS=N runs more.
 -- SPDX-License-Identifier: MIT
-local archive = require "history.archive"
+local archive = require "history.points.archive"
 local archive_history = require "spec.support.archive_history"
 local moment = require "backup.archive.moment"
-local points = require "history.points"
-local ranges = require "history.ranges"
+local points = require "history.points.points"
+local ranges = require "history.points.ranges"
 local retention = require "backup.retention"
 local tables = require "util.tables"
 

@@ -2,12 +2,12 @@
 local archive_store = require "spec.support.archive_store"
 local catalog = require "history.catalog"
 local etcdutl = require "restore.etcdutl"
-local points = require "history.points"
+local points = require "history.points.points"
 local replay_etcd = require "restore.replay_etcd"
 local request = require "restore.request"
-local rollback = require "history.rollback"
+local rollback = require "history.points.rollback"
 local scratch = require "spec.support.scratch"
-local selection = require "history.selection"
+local selection = require "history.points.selection"
 local states = require "etcd.storage.state"
 
 describe("`latest` after a restore whose cluster took no backup", function()

@@ -1,13 +1,13 @@
 -- Resolves a backup name or `latest`. If `latest` could lose data, an operator has to name the backup.
 -- SPDX-License-Identifier: MIT
-local ancestry = require "history.ancestry"
-local archive = require "history.archive"
+local ancestry = require "history.timelines.ancestry"
+local archive = require "history.points.archive"
 local backups = require "history.backups"
+local choice = require "history.timelines.choice"
 local log = require "core.log"
-local points = require "history.points"
-local rollback = require "history.rollback"
+local points = require "history.points.points"
+local rollback = require "history.points.rollback"
 local tables = require "util.tables"
-local timelines = require "history.timelines"
 
 local selection = {}
 
@@ -44,7 +44,7 @@ end
 
 ---Describes a fork.
 ---@param store BackupStore
----@param heads Stored[]  of timelines.heads
+---@param heads Stored[]  of choice.heads
 ---@return string
 function selection.fork(store, heads)
 	return ("%d clusters with a common origin have each written their own backups to %s (newest of each: %s)")
@@ -85,7 +85,7 @@ end
 
 -- The other side of a fork may be a practice restore, which says nothing about this node's cluster.
 local function best_candidate(store, history, node)
-	local latest = timelines.latest(history, node.clusters)
+	local latest = choice.latest(history, node.clusters)
 	if latest.doubt ~= "fork" then return latest.backup end
 	local backup = assert(tables.find(latest.others, "cluster_id", node.clusters[#node.clusters]) or latest.backup)
 	log.warn(("%s; using %s"):format(selection.fork(store, latest.others), backup.name))
@@ -94,7 +94,7 @@ end
 
 local function incomplete(store, history, backup)
 	local message = ("backup %s is incomplete: its .db or .json file is missing from %s"):format(backup.name, store.what)
-	local known, base, position = backup.json and backup or timelines.last_good(history, backup.cluster_id), nil, nil
+	local known, base, position = backup.json and backup or choice.last_good(history, backup.cluster_id), nil, nil
 	if known then base, position = points.newest(history, known) end
 	local instead = advice(history, base, position, backup)
 	if instead then return ("%s. %s"):format(message, instead) end
@@ -149,11 +149,11 @@ local DOUBTS = {
 local function lacks(history, backup, known)
 	local named = known.name and backups.parse(known.name .. ".db")
 	if tables.find(history.backups, "name", known.name) then return false end
-	if timelines.replaced(history, backup.cluster_id)[known.cluster_id] then return false end
+	if ancestry.replaced(history, backup.cluster_id)[known.cluster_id] then return false end
 	if named and named.cluster_id == backup.cluster_id and named.revision ~= backup.revision then
 		return named.revision > backup.revision
 	end
-	if timelines.replaced(history, known.cluster_id)[backup.cluster_id] then return true end
+	if ancestry.replaced(history, known.cluster_id)[backup.cluster_id] then return true end
 	return known.taken > backup.at and known.taken <= history.now
 end
 
@@ -186,7 +186,7 @@ end
 ---@return Stored?, string?, Code? code  "conflict" if this node knows of a newer backup than the store has
 function selection.latest(store, history, node, options)
 	if history.unreadable then return nil, history.unreadable, "io" end
-	local latest, known = timelines.latest(history, node.clusters), node.last
+	local latest, known = choice.latest(history, node.clusters), node.last
 	local backup = latest.backup
 	if not backup and history.backups[1] then
 		return nil, ("every backup in %s contains a CORRUPT alarm; to restore one anyway, pass its name to "
@@ -205,7 +205,7 @@ function selection.latest(store, history, node, options)
 	end
 	warn_of_lost_backups(store, history, backup)
 	local final = history.backups[#history.backups]
-	if not timelines.related(history, final.cluster_id, backup.cluster_id) then
+	if not ancestry.related(history, final.cluster_id, backup.cluster_id) then
 		log.warn(("ignoring the later backup %s, because its cluster is not known to be related to this node's")
 			:format(final.name))
 	end
@@ -228,7 +228,7 @@ function selection.for_restore(store, history, wanted, node, options)
 	local backup, message, code = selection.find(store, history, wanted, node, options)
 	if not backup or not node.clusters[1] then return backup, message, code end
 	for _, id in ipairs(node.clusters) do
-		if timelines.related(history, id, backup.cluster_id) then return backup end
+		if ancestry.related(history, id, backup.cluster_id) then return backup end
 	end
 	return nil, foreign(backup), "usage"
 end

@@ -1,17 +1,19 @@
 -- The records of forks, the comparison of their sides, and what a node remembers of its cluster's quorum.
 -- SPDX-License-Identifier: MIT
+local ancestry = require "history.timelines.ancestry"
 local backups = require "history.backups"
 local build = require "spec.support.build"
+local choice = require "history.timelines.choice"
 local etcd = require "core.etcd"
 local fork_state = require "standing.fork_state"
-local forks = require "history.forks"
+local forks = require "history.timelines.forks"
 local fresh = require "spec.support.fresh"
 local fs = require "core.fs"
 local once = require "util.once"
 local scratch = require "spec.support.scratch"
-local timelines = require "history.timelines"
+local timeline_records = require "history.timelines.timeline_records"
 
-local STEP, NOW = timelines.STEP, 100000
+local STEP, NOW = ancestry.STEP, 100000
 
 local function backup(id, revision, at, sequence)
 	return { name = backups.name { cluster_id = id, revision = revision, taken = at }, cluster_id = id, revision = revision,
@@ -24,7 +26,7 @@ local function restored(more)
 end
 
 local function history(stored, record, files)
-	local built = timelines.build(stored, { record }, NOW)
+	local built = timeline_records.build(stored, { record }, NOW)
 	built.files = files
 	return built
 end
@@ -57,13 +59,13 @@ describe("the store's evidence of a fork", function()
 
 	it("ends when one side is given up, until that side takes another backup", function()
 		local stored = { first, backup("a", 20, 6000, 2), backup("b", STEP + 12, 6000, 1) }
-		assert.equal(2, #timelines.heads(history(stored, restored()), "a"))
+		assert.equal(2, #choice.heads(history(stored, restored()), "a"))
 		local files = { forks.ended_name(history(stored, restored()), "b", "a") }
 		local ended = history(stored, restored(), files)
-		assert.equal(20, timelines.latest(ended, {}).backup.revision)
+		assert.equal(20, choice.latest(ended, {}).backup.revision)
 		assert.same({ { b = true }, { a = true } }, { forks.records(ended, "a").inherited, forks.records(ended, "b").yielded })
 		table.insert(stored, backup("b", STEP + 13, 7000, 2))
-		assert.equal("fork", timelines.latest(history(stored, restored(), files), {}).doubt)
+		assert.equal("fork", choice.latest(history(stored, restored(), files), {}).doubt)
 	end)
 end)
 

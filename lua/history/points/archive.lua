@@ -4,9 +4,9 @@
 -- it, and later snapshots join it; these are its bases. Whatever breaks the run begins the next series, so a hole
 -- inside a series always means that a file was lost. See docs/reference/formats.md.
 -- SPDX-License-Identifier: MIT
+local backup_order = require "history.timelines.backup_order"
 local check = require "util.check"
 local date = require "util.date"
-local order = require "history.order"
 local private = require "util.private"
 
 local archive = {}
@@ -119,10 +119,10 @@ local function build(history, cluster_id)
 	end
 	for number, files in pairs(archive.files(history.files or {}, cluster_id)) do series_of(number, files) end
 	for _, backup in ipairs(history.clusters[cluster_id] and history.clusters[cluster_id].backups or {}) do
-		local position = order.metadata_of(backup).archive
+		local position = backup_order.metadata_of(backup).archive
 		local series = position and series_of(position.series, {})
 		if series then series.timeline = backup.timeline end
-		if series and order.is_good(backup) then table.insert(series.bases, backup) end
+		if series and backup_order.is_good(backup) then table.insert(series.bases, backup) end
 	end
 	for i, number in ipairs(check.sorted(by_number)) do list[i] = by_number[number] end
 	return list
@@ -231,14 +231,14 @@ end
 function archive.timeline(history, backup)
 	local known = backup
 	for _, other in ipairs(history.clusters[backup.cluster_id].backups) do
-		known = order.metadata_of(other).life and other or known
+		known = backup_order.metadata_of(other).life and other or known
 		if other == backup then break end
 	end
 	return known.timeline
 end
 
 local function is_beyond(series, backup, timeline)
-	local tip, position = series.tip, order.metadata_of(backup).archive
+	local tip, position = series.tip, backup_order.metadata_of(backup).archive
 	if not tip or (series.timeline or tip.at >= backup.at and timeline) ~= timeline then return false end
 	if position and position.series == series.number then return tip.last > position.index end
 	return tip.revision > backup.revision
