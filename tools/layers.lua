@@ -29,6 +29,9 @@ local GLOBALS = set_of [[assert error getmetatable ipairs math next os pairs pca
 
 local STANDARD = set_of "coroutine debug io math os string table utf8"
 
+-- Other packages learn what they may do from the standing, and write only through its guard.
+local STANDING_ONLY = { "guard.bypass", "origin.is_drill", "standing.current().kind" }
+
 local violations = 0
 
 local function report(path, format, ...)
@@ -82,6 +85,9 @@ local function check_script(module)
 end
 
 local function check_engine(module, own)
+	for _, name in ipairs(own ~= "standing" and STANDING_ONLY or {}) do
+		if module.code:find(name, 1, true) then report(module.path, "uses %s, which is private to standing", name) end
+	end
 	for _, name in ipairs(module.requires) do
 		local other = package_of(name)
 		if EDITABLE[other] then

@@ -34,7 +34,6 @@ local ROOM_ATTEMPTS = 20
 local CORRUPT = "the cluster has a CORRUPT alarm, so its data may be wrong and the existing backups must stay; run "
 	.. "etcd-bootstrap diagnose"
 local DISPUTED = "the members have different revisions, and no majority shows which is right"
-local DRILL = "this cluster comes from `etcd-bootstrap restore --drill`, and writes nothing to the store"
 local STORE_ERRORS = { io = true, http = true, denied = true, throttled = true } -- a full store may cause any of these
 
 ---@class BackupAttempt
@@ -195,8 +194,6 @@ end
 ---@return string? name, any metadata_or_message, Code? code
 local function attempt(job, via, options)
 	read_history(job, options) -- first, so that every backup in it is older than the revisions read next
-	local veto = options.veto and options.veto()
-	if veto then return nil, veto, "gate" end
 	local name
 	local members, result, code = member_choice.list(via, job.cluster)
 	job.disputed, job.full = not members or members[1].disputed, false
@@ -237,8 +234,7 @@ end
 ---@param settings BackupSettings
 ---@param via Via
 ---@param cluster Cluster
----@param options {record: TimelineRecord?, cache: table?, outdated: integer?, extra: boolean?, veto: function?}?
----see BackupAttempt. veto: called before each attempt; returns why nothing may be written, or nil
+---@param options {record: TimelineRecord?, cache: table?, outdated: integer?, extra: boolean?}?  see BackupAttempt
 ---@return string? name, any metadata_or_message, Code? code
 function backup.take(settings, via, cluster, options)
 	options = options or {}
@@ -247,9 +243,8 @@ function backup.take(settings, via, cluster, options)
 	job.data_dir = via.data_dir and utf8.len(via.data_dir) and paths.absolute(via.data_dir) or nil
 	job.wal = settings.continuous and via.wal or nil
 	for _, alarm in ipairs(cluster.alarms or {}) do result = alarm.alarm == "CORRUPT" and CORRUPT or result end
-	if options.record and options.record.drill then result = DRILL end
 	if not result then
-		options = { record = options.record, cache = options.cache or {}, veto = options.veto }
+		options = { record = options.record, cache = options.cache or {} }
 		name, result, code = attempt(job, via, options)
 		for attempts = 1, ROOM_ATTEMPTS do
 			if name or not STORE_ERRORS[code] or not make_room(job, options, attempts) then break end

@@ -5,6 +5,7 @@ local definitions = require "cli.definitions"
 local fs = require "core.fs"
 local guarded = require "util.guarded"
 local lazy = require "util.lazy"
+local guard = lazy "standing.guard"
 local handover = lazy "reconcile.handover"
 local log = require "core.log"
 local modules = require "config.modules"
@@ -52,6 +53,7 @@ end
 function policy_file.load(options, mode)
 	local policy, why = policies.load(options.policy, options)
 	if not policy then return nil, why end
+	if policy.backup then guard.protect(policy.backup) end
 	local script_error = load_overrides()
 	if script_error and (mode == "strict" or mode == "reload") then return nil, script_error end
 	if script_error then log.error(script_error) end

@@ -11,7 +11,8 @@ local facts = require "facts.clusters"
 local look = require "reconcile.observe.observe"
 local name_takeover = require "standing.name_takeover"
 local observers = require "reconcile.observers"
-local origin = require "standing.origin"
+local guard = require "standing.guard"
+local standing = require "standing.standing"
 local fork_state = require "standing.fork_state"
 local private = require "util.private"
 local replacing = require "reconcile.replacement"
@@ -32,9 +33,6 @@ local GRACE = 0.5 -- seconds that one who keeps to the deadline has to say why
 local COMPARED = 600 -- seconds after which the keeper compares anew
 local FORKED = 5 -- seconds likewise, while the name may be taken by the other side of a fork
 local LOOKS = 3 -- at most, for changes alone: two who never agree must not go on
-
-local MAY_BE_COPY = "endpoint registration skipped: this node's address has changed, and the backup store has not "
-	.. "shown yet that it is no copy of a running member"
 
 local WORTH_ANOTHER_TRY = {
 	timeout = true, refused = true, unreachable = true, dns = true, throttled = true, http = true, parse = true,
@@ -141,12 +139,12 @@ end
 ---@param o {deadline: number, dry: boolean?, before_start: boolean?, replaces: Id[]?}
 ---@return Registered[]  in their order
 function register.all(policy, f, o)
-	local want, why, code = register.want(policy, f, o.before_start)
+	local want, why = (o.dry and register.want or guard.write(register.want))(policy, f, o.before_start)
 	if not want and not o.dry then
 		why = ("endpoint registration skipped: %s. DNS and load balancers stay unchanged"):format(why)
 	end
 	return tasks.map(policy.register or {}, function(registrar, i)
-		if not want then return told(i, nil, why, code) end
+		if not want then return told(i, nil, why, "quorum") end
 		local asked = guarded.copy(want)
 		asked.dry, asked.deadline, asked.replaces = o.dry == true, o.deadline, guarded.copy(o.replaces or {})
 		local seconds = math.max(0, o.deadline - task.now())
@@ -163,17 +161,15 @@ function register.all(policy, f, o)
 	end)
 end
 
----(waits) Like register.all, but takes over the entries of replaced clusters, and registers nothing for a drill
----or a copy.
+---(waits) Like register.all, but takes over the entries of replaced clusters, and registers nothing if the node is
+---read-only.
 ---@param run Run
 ---@param f Facts
 ---@param o {deadline: number, dry: boolean?, before_start: boolean?, replaces: Id[]?}
 ---@return Registered[]
 function register.cluster(run, f, o)
-	if not run.policy.register or f.cluster and origin.is_drill(run.state, f.cluster.id) then return {} end
+	if not run.policy.register or standing.current().read_only then return {} end
 	if run.replay then return run.replay.registered end
-	if f.cluster and name_takeover.copy(run.state, f.cluster.id) then return {} end
-	if not o.dry and name_takeover.has_moved(run, f) then return { told(1, nil, MAY_BE_COPY, "quorum") } end
 	local began = task.now()
 	local replaces, final = name_takeover.inherited(run, f, { once = true })
 	o.replaces, o.deadline = replaces, o.deadline + task.now() - began

@@ -36,8 +36,8 @@ end
 ---Sets `f.supervised` and `f.keeps`, and leaves no other cluster than the local member's in `f.cluster`.
 ---@param policy Policy
 ---@param f Facts
----@param role {coordinator: boolean?, terminating: boolean?, established: boolean?, may_be_copy: (fun(): boolean)?}
----terminating: a termination notice is due; established: this etcd process has had quorum
+---@param role {coordinator: boolean?, terminating: boolean?, established: boolean?, unverified: boolean?}
+---terminating: a termination notice is due; established: this etcd process has had quorum; unverified: see Standing
 ---@return Plan
 function supervised.propose(policy, f, role)
 	f.supervised = true
@@ -50,7 +50,7 @@ function supervised.propose(policy, f, role)
 	local split = plan.split_brain(f)
 	if split then return plan.wait(split.reason, { warn = true }) end
 	local update = stale_urls.own_update(f)
-	if update and not (role.may_be_copy and role.may_be_copy()) then return update end
+	if update and not role.unverified then return update end
 	local allowed = f.keeps and BY_COORDINATOR or supervised.resize_state(f) == "leaving" and BY_LEAVING_NODE
 	if not allowed then return own end
 	local wanted, message = policies.decide(policy, f)

@@ -5,6 +5,7 @@ local advice = require "restore.advice"
 local clusters = require "facts.clusters"
 local command_line = require "config.command_line"
 local database = require "etcd.storage.database"
+local drill = require "standing.drill"
 local etcd = require "core.etcd"
 local exit = require "reconcile.exit"
 local join_check = require "restore.order.join_check"
@@ -12,7 +13,6 @@ local log = require "core.log"
 local minor = require "etcd.version".minor
 local old_data = require "restore.old_data"
 local orders = require "standing.orders"
-local origin = require "standing.origin"
 local points = require "history.points.points"
 local request = require "restore.request"
 local restore = require "restore.restore"
@@ -109,7 +109,7 @@ end
 local function drill_on_spare_nodes(job, f)
 	if not job.options.drill then return nil end
 	local id = job.scope.cluster_id and etcd.decimal(job.scope.cluster_id) or f.journal.clusters[#f.journal.clusters]
-	if takeover.offered(job.run.policy.state_dir) and (not id or origin.is_drill(job.run.state, id)) then return nil end
+	if takeover.offered(job.run.policy.state_dir) and drill.may_replace(job.run.state, id) then return nil end
 	return "--cluster cannot be combined with --drill here: the cluster would be replaced by one that takes no backups. "
 		.. "Practise on spare nodes, or leave out --drill and --yes for a dry run", exit.USAGE
 end

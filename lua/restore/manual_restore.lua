@@ -142,7 +142,7 @@ function manual_restore.plan(run, f, history, snapshot, options)
 	local record = new_timeline.record(history, f, {
 		kind = "restore", members = members, token = token, parent = parent_of(snapshot, f, history),
 		source = source_name(snapshot), revision = wanted.revision, first_revision = first_revision, steps = steps,
-		drill = options.drill, backup_at_once = options.backup_at_once and run.policy.backup and not options.drill,
+		backup_at_once = options.backup_at_once and run.policy.backup ~= nil,
 	})
 	record.target = rollback.target(snapshot)
 	return { token = token, bump = bump, record = record, members = members, revision = wanted.revision }

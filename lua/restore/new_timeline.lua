@@ -4,6 +4,7 @@
 local ancestry = require "history.timelines.ancestry"
 local backups = require "history.backups"
 local database = require "etcd.storage.database"
+local drill = require "standing.drill"
 local etcd = require "core.etcd"
 local last = require "backup.last"
 local succession = require "standing.succession"
@@ -66,7 +67,6 @@ end
 ---@field revision integer  of the source
 ---@field first_revision integer
 ---@field steps integer?
----@field drill boolean?
 ---@field backup_at_once boolean?
 
 ---Returns this node's record of a new timeline.
@@ -82,9 +82,9 @@ function new_timeline.record(history, f, new)
 	end
 	for _, id in pairs { f.journal.clusters[#f.journal.clusters], f.data_dir.cluster_id } do left[etcd.hex(id)] = 0 end
 	if new.parent then left[new.parent] = new.revision end
-	return successor.succeed(history, {
+	return successor.succeed(history, drill.label {
 		cluster_id = cluster_id, member = member, kind = new.kind, parent = new.parent, source = new.source,
-		first_revision = new.first_revision, steps = new.steps, began = f.now, peer_urls = urls, drill = new.drill,
+		first_revision = new.first_revision, steps = new.steps, began = f.now, peer_urls = urls,
 		backup_by = new.backup_at_once and ids or nil,
 	}, left)
 end

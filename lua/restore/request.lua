@@ -208,7 +208,7 @@ function request.stage(job, dir)
 	staged.chosen = choice.chosen
 	if not staged.corrupt or not from or not from.metadata then return staged end
 	local dry_run = options.cluster and not options.yes
-	if not options.drill and not dry_run then catalog.mark_corrupt(run.policy.backup.to, from.name) end
+	if not dry_run then catalog.mark_corrupt(run.policy.backup.to, from.name) end
 	if options.backup ~= "latest" then return staged end
 	fs.remove(staged.file)
 	log.warn(("skipping backup %s, because it contains a CORRUPT alarm"):format(from.name))

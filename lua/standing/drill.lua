@@ -1,4 +1,4 @@
--- Tells a node that joins a cluster from `restore --drill` that it is a drill.
+-- Marks a cluster from `restore --drill` as a drill, in its timeline record and for the nodes that join it later.
 --
 -- The nodes that know grant a lease that never expires. Unlike a key, it changes no revision. Its ID derives from the
 -- cluster ID, so it means nothing in a cluster that is restored from a snapshot of the drill.
@@ -10,6 +10,7 @@ local lease = lazy "etcd.lease"
 local log = require "core.log"
 local origin = lazy "standing.origin"
 local private = require "util.private"
+local standing = require "standing.standing"
 
 local drill = {}
 
@@ -39,8 +40,25 @@ function drill.share(run, f)
 	if memory.shared == role then return end
 	local record, ok, message = origin.of(run.state, cluster.id), true, nil ---@type TimelineRecord?, any, string?
 	if not record or record.drill then ok, message = exchange(run, cluster, record) end
+	if not record and origin.is_drill(run.state, cluster.id) then standing.update(run, f) end
 	memory.shared = ok and role or nil
 	if not ok then log.debug(("cannot tell or learn whether the cluster is a drill: %s"):format(message)) end
+end
+
+---Marks the record of a new timeline if this command creates a drill, and returns it.
+---@param record TimelineRecord
+---@return TimelineRecord
+function drill.label(record)
+	if standing.current().kind == "drill" then record.drill, record.backup_by = true, nil end
+	return record
+end
+
+---Returns whether a drill may replace a node's cluster: only if it has none, or that is a drill too.
+---@param state State
+---@param cluster_id Id?
+---@return boolean
+function drill.may_replace(state, cluster_id)
+	return not cluster_id or origin.is_drill(state, cluster_id)
 end
 
 return drill

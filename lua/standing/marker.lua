@@ -7,6 +7,7 @@ local format = require "etcd.marker_format"
 local check = require "util.check"
 local tables = require "util.tables"
 local tasks = require "util.task"
+local guard = require "standing.guard"
 local guarded = require "util.guarded"
 
 local marker = { text = format.text, parse = format.parse }
@@ -38,8 +39,8 @@ end
 
 -- (waits) Replaces the version with this tag, or creates the marker if the tag is nil. Returns the new tag.
 function marker.write(store, m, tag)
-	local new, why, code = tasks.within(PATIENCE + OVER, guarded.call, "marker", store.write, guarded.copy(m), tag,
-		until_when(PATIENCE))
+	local new, why, code = tasks.within(PATIENCE + OVER, guard.write(guarded.call), "marker", store.write,
+		guarded.copy(m), tag, until_when(PATIENCE))
 	if new == nil then
 		return nil, why or "the policy's marker.write function returned nothing; it must return the new version tag, or nil "
 			.. "and an error message", code or "usage"

@@ -12,8 +12,11 @@ local lazy = require "util.lazy"
 local log = require "core.log"
 local origin = require "standing.origin"
 local probing = require "standing.probing"
+local standing = require "standing.standing"
 local tables = require "util.tables"
 local task = require "core.task"
+local copy_check = lazy "standing.copy_check"
+local marker = lazy "standing.marker"
 local store_query = lazy "standing.store_query"
 
 local name_takeover = {}
@@ -66,9 +69,10 @@ end
 ---@param run Run
 ---@return StoreQuery?  to be closed
 function name_takeover.begin(run)
-	local query = run.policy.backup and has_name(run.policy) and store_query.new(run.policy.backup.to)
-	if query then query:poll() end
-	return query or nil
+	if not run.policy.backup or not has_name(run.policy) or standing.current().read_only then return nil end
+	local query = store_query.new(run.policy.backup.to)
+	query:poll()
+	return query
 end
 
 ---(waits) Returns whether a cluster answers a query. A new file is no answer, since a survivor may have finished it.
@@ -87,8 +91,10 @@ end
 ---@param query StoreQuery?
 ---@param history History  another node of the same restore may have decided already
 ---@param ordered string?  a cluster that an order stops, and that is therefore not spared
----@return table<string, string|true>  the clusters that are spared, with the peer URL at which each was found
+---@return table<string, string|true>?  the spared clusters, each with the peer URL at which it was found; nil for a
+---drill, which takes nothing over
 function name_takeover.decide(run, f, record, query, history, ordered)
+	if record.drill then return nil end
 	local alive, hidden = reachable(run, f, record)
 	local others = tables.copy(record.replaces)
 	if ordered then alive[ordered], others[ordered] = nil, nil end
@@ -115,67 +121,6 @@ function name_takeover.decide(run, f, record, query, history, ordered)
 	return alive
 end
 
--- Copies -----------------------------------------------------------------------------------------
-
----Returns whether this node's member may be a copy of one that runs elsewhere, because its address has changed.
----@param run Run
----@param f Facts
----@return boolean
-function name_takeover.has_moved(run, f)
-	local member = run.policy.backup and f.cluster and clusters.find(f.cluster.members, f.data_dir.member_id)
-	if not member or f.cluster.id ~= f.data_dir.cluster_id or not f.me.peer_urls[1] then return false end
-	local known = fork_state.read(run.state, f.cluster.id).peer_url
-	if known then return known ~= f.me.peer_urls[1] end
-	return clusters.moved(member, f.me, f.inventory and f.inventory.resolved)
-end
-
----Returns why this node must leave the store, the marker and the registrars to the original of its cluster, or nil.
----@param state State
----@param cluster_id Id?
----@return string?
-function name_takeover.copy(state, cluster_id)
-	local original = fork_state.read(state, cluster_id).original
-	if not cluster_id or not original then return nil end
-	return ("this node is a copy of cluster %s, which runs at %s, so it takes no backups and registers "
-		.. "nothing. If the original is permanently gone, delete %s/forks.json")
-		:format(etcd.hex(cluster_id), original, state.dir)
-end
-
----Returns whether this node is a copy, or has yet to learn from the store that it is none. A drill never asks.
----@param run Run
----@param f Facts
----@return boolean
-function name_takeover.may_be_copy(run, f)
-	local id = f.data_dir.cluster_id
-	if name_takeover.copy(run.state, id) then return true end
-	return name_takeover.has_moved(run, f) and not origin.is_drill(run.state, id)
-end
-
--- (waits) Returns whether another member of this cluster runs at a URL. It may have started since the facts were taken.
-local function is_peer(run, f, member, url)
-	local before = member ~= etcd.hex(f.data_dir.member_id) and clusters.probe_at(f, url)
-	if not before then return false end
-	if clusters.proves_quorum(before) then return true end
-	local now = probing.at(run, { probes = {} } --[[@as table]], { url })[url]
-	return now ~= nil and now.cluster_id == f.cluster.id
-end
-
-local function settle_copy(run, f)
-	local id = f.cluster.id
-	if not name_takeover.has_moved(run, f) then return fork_state.add(run, id, { peer_url = f.me.peer_urls[1] }) end
-	local query <close>, original = store_query.new(run.policy.backup.to), nil
-	local own = { [f.me.peer_urls[1]] = true } -- every poll repeats the answers, and a peer may stop again
-	local result = query:await(etcd.hex(id), { accept = function(answer)
-		local url, message = query:peer_url(answer)
-		if not url then return nil, message end
-		own[url] = own[url] or is_peer(run, f, answer.member, url)
-		original = not own[url] and url or nil
-		return original ~= nil
-	end })
-	if result == "unknown" then return end
-	fork_state.add(run, id, { original = original, peer_url = not original and f.me.peer_urls[1] })
-end
-
 -- Later ------------------------------------------------------------------------------------------
 
 -- The revision 0 alone marks a cluster behind a failed TLS handshake, or one that an earlier release found running.
@@ -197,8 +142,8 @@ end
 function name_takeover.settle(run, f)
 	local id = f.data_dir.cluster_id
 	if not id or not run.policy.backup or not f.cluster or f.cluster.id ~= id then return end
-	if origin.is_drill(run.state, id) or name_takeover.copy(run.state, id) then return end
-	settle_copy(run, f)
+	if copy_check.settle(run, f).refusal then return end
+	fork_state.add(run, id, { peer_url = f.me.peer_urls[1] })
 	local record, alive = has_name(run.policy) and origin.find(run, id), {}
 	if not record or not next(record.replaces or {}) then return end
 	if is_decided(run, record, fork_state.read(run.state, id)) then return end
@@ -235,6 +180,20 @@ function name_takeover.inherited(run, f, options)
 	for other in pairs(known.yielded) do taken[other] = known.inherited[other] end
 	for i, other in ipairs(check.sorted(taken)) do ids[i] = etcd.decimal(other) end
 	return ids, final
+end
+
+---(waits) Records in the marker that the working cluster has had quorum. Logs a failure, and returns its message.
+---@param run Run
+---@param f Facts
+---@return string?
+function name_takeover.confirm_marker(run, f)
+	if not run.policy.marker or not f.cluster or standing.current().read_only then return nil end
+	local _, message = marker.confirm(run.policy.marker, f.cluster.id, f, (name_takeover.inherited(run, f)))
+	if run.once("marker confirmation", message) then
+		log.warn(("%s. etcd keeps running, but the guard against a second bootstrap (policy key `marker`) "
+			.. "was not updated"):format(message))
+	end
+	return message
 end
 
 return name_takeover

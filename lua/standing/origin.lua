@@ -95,12 +95,12 @@ end
 function origin.publish(run, record)
 	local store = record.unpublished and run.policy.backup and run.policy.backup.to
 	if not store then return end
-	local ok, message = task.within(PUBLISH_TIMEOUT, catalog.publish, store, record)
+	local ok, message, code = task.within(PUBLISH_TIMEOUT, catalog.publish, store, record)
 	if ok then
 		record.unpublished = nil
 		origin.save(run.state, record) -- if this fails, the record is only published again
 	end
-	if run.once("timeline record", not ok and message or nil) then
+	if run.once("timeline record", not ok and code ~= "gate" and message or nil) then
 		log.warn(("cannot record cluster %s in the backup store %s: %s. Old members cannot tell yet that it replaces their "
 			.. "cluster; `supervise` and `finish` will retry"):format(record.cluster_id, store.what, message))
 	end

@@ -8,6 +8,7 @@ local backups = require "history.backups"
 local cleanup = require "util.cleanup"
 local crypto = require "core.crypto"
 local etcd = require "core.etcd"
+local guard = require "standing.guard"
 local metadata = require "history.metadata"
 local task = require "util.task"
 
@@ -53,7 +54,8 @@ end
 ---@param store BackupStore
 ---@return StoreQuery
 function store_query.new(store)
-	return setmetatable({ store = store, nonce = crypto.hex(crypto.random(16)), answers = {} }, store_query)
+	local nonce = crypto.hex(crypto.random(16))
+	return setmetatable({ store = guard.bypass(store), nonce = nonce, answers = {} }, store_query)
 end
 
 -- Earlier releases, and nodes without a supervisor, do not answer. Their new files speak for them.

@@ -8,6 +8,7 @@ local gate = require "core.gate"
 local lazy = require "util.lazy"
 local log = require "core.log"
 local private = require "util.private"
+local standing = require "standing.standing"
 local task = require "util.task"
 local cluster_file = require "standing.cluster_file"
 local ancestry = lazy "history.timelines.ancestry"
@@ -15,6 +16,7 @@ local catalog = lazy "history.catalog"
 local command_line = lazy "config.command_line"
 local fork_state = lazy "standing.fork_state"
 local forks = lazy "history.timelines.forks"
+local guard = lazy "standing.guard"
 local marker = lazy "standing.marker"
 local metadata = lazy "history.metadata"
 local order_file = require "standing.order_file"
@@ -200,7 +202,7 @@ function succession.conclude(run, f)
 end
 
 local function publish(store, name)
-	local ok, message, code = task.within(TIMEOUT, metadata.put, store, name, {})
+	local ok, message, code = task.within(TIMEOUT, metadata.put, guard.bypass(store), name, {})
 	if ok or code == "conflict" then return true end
 	log.warn(("cannot record a fork in the backup store %s: %s"):format(store.what, message))
 end
@@ -223,7 +225,7 @@ end
 ---@param history History
 ---@return boolean
 function succession.review(run, cluster_id, history)
-	if origin.is_drill(run.state, cluster_id) or fork_state.read(run.state, cluster_id).original then return true end
+	if standing.current().read_only then return true end
 	local records = record_forks(run, cluster_id, history, succession.successors(history, cluster_id))
 	for _, name in ipairs(forks.unpublished(history, etcd.hex(cluster_id), records)) do
 		if not publish(run.policy.backup.to, name) then return false end

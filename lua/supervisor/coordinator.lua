@@ -9,8 +9,8 @@ local facts = require "facts.clusters"
 local gateway = require "etcd.gateway"
 local election = require "etcd.election"
 local liveness = require "facts.liveness"
-local name_takeover = require "standing.name_takeover"
 local origin = require "standing.origin"
+local standing = require "standing.standing"
 local store_access = require "supervisor.store_access"
 local supervised = require "reconcile.supervised"
 local tasks = require "util.task"
@@ -20,8 +20,6 @@ local token_record = require "etcd.token_record"
 ---@field seat Seat  the lease, and the last backup that is published with it
 ---@field failed boolean?  the last request about the lease failed
 ---@field error string?  why, if the one before it failed too; a single failure may be a leader election
----@field withheld boolean?  the last pass found that this node is, or may be, a copy of a member's disk
----@field unsettled boolean?  the store could not tell whether it is one
 ---@field private services Services
 ---@field private leader Id?  the etcd leader when this node acquired the lease
 ---@field private free_since number?  when the lease was first seen to be free, on the monotonic clock
@@ -88,7 +86,7 @@ end
 ---@private
 function coordinator:find_replacement(via, cluster)
 	local seat, backup = self.seat, self.services.policy.backup
-	local testable = backup and cluster.members[2] and not origin.is_drill(self.services.state_dir.store, cluster.id)
+	local testable = backup and cluster.members[2] and not standing.current().read_only
 	local due = self.suspected or self.store.failure
 	if backup and testable and due and self.store:refresh(backup.to, seat.seconds) then
 		self.suspected = false
@@ -190,7 +188,7 @@ end
 ---@return number?
 function coordinator:stand_in_delay(f)
 	if not self.failed or not self.services.policy.keep.house or not f.cluster or not f.me.running then return nil end
-	if self.withheld then return nil end
+	if standing.current().withheld then return nil end
 	if tables.find(f.cluster.alarms, "alarm", "CORRUPT") then return nil end -- corrupt backups would displace good ones
 	if f.cluster.leader == f.me.running.member_id then return 0 end
 	return self:may_acquire(false) and 2 * self.seat.seconds or nil
@@ -206,22 +204,11 @@ function coordinator:stands_in(f)
 	return self.services.policy.keep.house and self.failed == true and not self.seat.holder
 end
 
----Returns whether this node does the coordinator's work. A copy holds the lease of its own etcd, but shares the store,
----the marker and the registrars with the original.
+---Returns whether this node does the coordinator's work.
 ---@param f Facts
 ---@return boolean
 function coordinator:acts(f)
-	return not self.withheld and (self:held() or self:stands_in(f))
-end
-
----(waits) Returns why this node must not write to the store, or nil. A node that could not ask whether it is a copy
----acts meanwhile, so it asks again first: a store that takes a backup takes the query too.
----@param f Facts
----@return string?, boolean? unknown  the store has still not shown that this node is no copy
-function coordinator:recheck_copy(f)
-	if not self.unsettled then return nil end
-	name_takeover.settle(self.services.run, f)
-	return name_takeover.copy(self.services.state_dir.store, f.cluster.id), name_takeover.has_moved(self.services.run, f)
+	return not standing.current().withheld and (self:held() or self:stands_in(f))
 end
 
 ---Releases the lease, so that the next coordinator need not wait for it to expire.

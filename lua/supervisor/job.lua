@@ -18,7 +18,6 @@ local job = {}
 ---@field restart_requested? fun(self, failure: string?)  by `etcd-bootstrap restart`; `failure` is that of its reload
 
 ---@class Job.Running  Optional methods for a running etcd.
----@field withholds? fun(self, f: Facts): boolean  whether this node must not act as the coordinator
 ---@field must_leave? fun(self, f: Facts): boolean  whether the local member must leave the cluster now
 ---@field delays_removal? fun(self, f: Facts, member: Id?): boolean  whether a member's removal must wait
 ---@field change? fun(self, turn: Turn, may_remove: fun(): boolean): boolean?  makes a change that nobody intercepts

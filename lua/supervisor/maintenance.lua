@@ -1,9 +1,9 @@
 -- maintenance.lua - one reconcile pass beside a running etcd: observe, decide, change the membership, step the jobs.
 -- SPDX-License-Identifier: MIT
+local standing = require "standing.standing"
 local task = require "core.task"
 local connections = require "reconcile.observe.connections"
 local drill = require "standing.drill"
-local name_takeover = require "standing.name_takeover"
 local reconcile = require "reconcile.reconcile"
 local runs = require "reconcile.runs"
 local supervised = require "reconcile.supervised"
@@ -19,11 +19,9 @@ function maintenance.begin(node)
 		overrides = node.options.overrides,
 		observers = services.history:observers(node.options.observers),
 		propose = function(f)
-			services.coordinator.withheld = node.jobs:call("withholds", f)
-			local coordinator = services.coordinator:acts(f)
 			return supervised.propose(services.policy, f, {
-				coordinator = coordinator, terminating = node.jobs:call("must_leave", f), established = services.etcd.ready,
-				may_be_copy = function() return name_takeover.may_be_copy(services.run, f) end,
+				coordinator = services.coordinator:acts(f), terminating = node.jobs:call("must_leave", f),
+				established = services.etcd.ready, unverified = standing.current().unverified,
 			})
 		end,
 	})

@@ -1,9 +1,11 @@
 -- The backups of a kept cluster: of whom they are taken, when, and which of them stay.
 -- SPDX-License-Identifier: MIT
 local archive_store = require "spec.support.archive_store"
+local as_standing = require "spec.support.as_standing"
 local build = require "spec.support.build"
 local crypto = require "core.crypto"
 local fresh = require "spec.support.fresh"
+local guard = require "standing.guard"
 local json = require "core.json"
 local points = require "history.points.points"
 local scratch = require "spec.support.scratch"
@@ -224,16 +226,16 @@ describe("a backup", function()
 		assert.same({ "ff 3", "ff 4" }, names())
 	end)
 
-	it("is not written once the room that it has made shows that it must not be", function()
+	it("deletes nothing from a full store while this node may be a copy", function()
 		for name, text in pairs(stored.place { "ff 3 1", "ff 4 2" }.files) do to.files[name] = text end
-		local put = to.put
-		to.put = function(...)
-			if to.files[stored.name "ff 3 1" .. ".db"] then return nil, "No space left on device", "io" end
-			return put(...)
-		end
-		local _, message = quietly("take", { to = to, every = 3600, window = 86400, keep = 2 }, via, f.cluster,
-			{ veto = function() return not names()[2] and "this node is a copy" or nil end })
-		assert.same({ "backup to /backups failed: this node is a copy", { "ff 4" } }, { message, names() })
+		to.put = function() return nil, "No space left on device", "io" end
+		local settings = { to = to, every = 3600, window = 86400, keep = 2 }
+		guard.protect(settings)
+		finally(function() as_standing() end)
+		as_standing { moved = true, check = { failure = "No space left on device" } }
+		local _, message = quietly("take", settings, via, f.cluster)
+		assert.matches("address has changed", message)
+		assert.same({ "ff 3", "ff 4" }, names())
 	end)
 
 	it("makes room if a full store has closed the snapshot's stream", function()

@@ -243,7 +243,7 @@ describe("backup", function()
 		local common = fresh("cli.backup_common", {
 			["reconcile.runs"] = { command = function(_, _, purpose)
 				how = { purpose.state, not purpose.quick }
-				return setmetatable({ policy = { etcd = { tls = {} } }, memory = {} }, { __close = function() end })
+				return setmetatable({ policy = { etcd = { tls = {} } }, memory = {}, state = {} }, { __close = function() end })
 			end },
 			["reconcile.observe.observe"] = { after_election = function()
 				return { cluster = cluster, clusters = clusters or { cluster }, electing = not cluster, data_dir = {}, me = {} }

@@ -61,9 +61,8 @@ describe("commands", function()
 			doubt = function() end,
 		},
 		["etcd.storage.claims"] = { move_claim = function() return note("move claim", true) end },
-		["standing.marker"] = { confirm = function(_, id) return note("confirm " .. id, true) end },
 		["standing.drill"] = { share = function() end },
-		["standing.origin"] = { is_drill = function() return says.drill end, find = function() end },
+		["standing.origin"] = { find = function() end },
 		["etcd.certificates"] = { tell = function() return says.broken == true end },
 		["launch.config"] = { make = function(_, action) return note("make " .. action, { env = {}, pairs = {}, role = "member" }) end },
 		["reconcile.handover"] = {
@@ -79,7 +78,12 @@ describe("commands", function()
 			remind = function() end, finish = function() note "register" end, now = function() end,
 			once = function() return {}, says.unregistered end,
 		},
-		["standing.name_takeover"] = { copy = function() end, inherited = function() return {} end },
+		["standing.name_takeover"] = fresh("standing.name_takeover", {
+			["standing.marker"] = { confirm = function(_, id) return note("confirm " .. id, true) end },
+			["standing.fork_state"] = { read = function() return { kept = {}, inherited = {}, yielded = {} } end },
+			["standing.origin"] = { find = function() end },
+			["standing.standing"] = { current = function() return { read_only = says.drill } end },
+		}),
 		["reconcile.replacement"] = { decide = function() return { action = says.unready and "wait" or "start", reason = says.unready } end },
 		["operations.operation_lock"] = { in_progress = function() return says.under_way end },
 		["cli.diagnose.supervisor"] = { read = function() end }, ["report.log"] = { causes = function() end },
@@ -98,7 +102,7 @@ describe("commands", function()
 		says.run = setmetatable(observing(...), { __close = function() note "close run" end })
 		says.run.deadline = 120
 		local obstacles = says.memory or {}
-		says.run.once = function() return false end
+		says.run.once = function(key, text) return key == "marker confirmation" and text ~= nil end
 		if obstacles.held then steps.hold_up(says.run, obstacles.held.action, obstacles.held.text) end
 		if obstacles.refused then steps.refused(says.run, obstacles.refused) end
 		return says.run

@@ -43,7 +43,7 @@ describe("a stale peer URL", function()
 	end)
 
 	it("is updated by a supervisor only for a sole voter that listens at the new one and is no possible copy", function()
-		local function action(f, copy) return supervised.propose({}, f, { may_be_copy = function() return copy end }).action end
+		local function action(f, copy) return supervised.propose({}, f, { unverified = copy }).action end
 		assert.equal("update", action(facts("a", "a", OLD)))
 		assert.equal("start", action(facts("a", "a", OLD), true))
 		assert.equal("start", action(facts("a", "ab", OLD)))

@@ -1,5 +1,6 @@
 -- The election of the coordinator.
 -- SPDX-License-Identifier: MIT
+local as_standing = require "spec.support.as_standing"
 local build = require "spec.support.build"
 local fresh = require "spec.support.fresh"
 local scratch = require "spec.support.scratch"
@@ -7,6 +8,7 @@ local supervisor = require "spec.support.supervisor"
 local task = require "core.task"
 
 describe("the coordinator lease", function()
+	after_each(function() as_standing() end)
 	local coordinator, services, f, etcd, now
 
 	before_each(function()
@@ -37,7 +39,7 @@ describe("the coordinator lease", function()
 					return true
 				end }
 			end },
-			["standing.origin"] = { of = function() end, is_drill = function() return etcd.drill end },
+			["standing.origin"] = { of = function() end },
 			["etcd.gateway"] = { via = function() return {} end },
 			["core.task"] = setmetatable({ now = function() return now end, sleep = error }, { __index = task }),
 		}).new(services)
@@ -118,7 +120,8 @@ describe("the coordinator lease", function()
 	end)
 
 	it("causes no test write to the store in a drill", function()
-		services.policy.backup, etcd.drill = { to = {} }, true
+		services.policy.backup = { to = {} }
+		as_standing { drill = true }
 		elect()
 		coordinator:suspect_store()
 		assert.same({ "a" }, { (elect()), etcd.store_tests })
@@ -156,9 +159,9 @@ describe("the coordinator lease", function()
 		etcd.error = "no space"
 		elect()
 		assert.equal(0, coordinator:stand_in_delay(f))
-		coordinator.withheld = true -- a copy of a member's disk
+		as_standing { moved = true }
 		assert.is_nil(coordinator:stand_in_delay(f))
-		coordinator.withheld = nil
+		as_standing()
 		f.cluster.leader = build.id "c"
 		assert.is_nil(coordinator:stand_in_delay(f))
 		now = 61

@@ -84,10 +84,13 @@ end)
 describe("the marker job", function()
 	it("reports a failure until the marker is confirmed, and confirms it again only after a reload", function()
 		local writes, allowed = 0, false
-		local job = fresh("supervisor.jobs.marker", { ["standing.marker"] = { confirm = function()
+		local name_takeover = fresh("standing.name_takeover", { ["standing.marker"] = { confirm = function()
 			writes = writes + (allowed and 1 or 0)
-			return allowed, "access denied"
-		end } }).new((supervisor.services { marker = {} }))
+			return allowed, not allowed and "access denied" or nil
+		end } })
+		local services = supervisor.services { marker = {} }
+		services.run.once = require "util.once".new()
+		local job = fresh("supervisor.jobs.marker", { ["standing.name_takeover"] = name_takeover }).new(services)
 		local function step() return scratch.logged(job.step, job, { keeps = true, cluster = { id = "7" } }) end
 		assert.matches("^warn: access denied%. .*second bootstrap .* was not updated$", step()[1])
 		assert.same({ {}, "access denied" }, { step(), job:report().error })

@@ -6,6 +6,7 @@ local catalog = require "history.catalog"
 local changes = require "backup.archive.changes"
 local common = require "cli.backup_common"
 local conclude = require "facts.conclude"
+local copy_check = require "standing.copy_check"
 local plan = require "sdk.plan"
 local etcdutl = require "restore.etcdutl"
 local exit = require "reconcile.exit"
@@ -16,7 +17,6 @@ local json = require "core.json"
 local last = require "backup.last"
 local listing = require "backup.listing"
 local log = require "core.log"
-local name_takeover = require "standing.name_takeover"
 local origin = require "standing.origin"
 local replay_etcd = require "restore.replay_etcd"
 local restore_test = require "restore.restore_test"
@@ -25,6 +25,7 @@ local request = require "restore.request"
 local selection = require "history.points.selection"
 local source = require "restore.source"
 local stall = require "backup.stall"
+local standing = require "standing.standing"
 local states = require "etcd.storage.state"
 local tables = require "util.tables"
 local task = require "core.task"
@@ -40,10 +41,7 @@ local NEEDS = {
 local function take(policy, options, state)
 	local run <close>, f = common.observe(policy, options, state)
 	if facts.two_with_quorum(f) then conclude.own_cluster(f) end
-	local copy = f.cluster and name_takeover.copy(state, f.cluster.id)
-	if copy then
-		return exit.failed("cannot take a backup: " .. copy)
-	elseif not f.cluster and facts.two_with_quorum(f) then
+	if not f.cluster and facts.two_with_quorum(f) then
 		log.error("cannot take a backup: " .. plan.split_brain(f).reason)
 		return exit.SPLIT_BRAIN
 	elseif not f.cluster then
@@ -51,6 +49,10 @@ local function take(policy, options, state)
 		log.error("cannot take a backup: " .. plan.no_cluster(f))
 		return facts.obstacle(f) and exit.FAILED or exit.TIMEOUT
 	end
+	standing.for_backup(run, f)
+	run.records = true -- so that the next backup need not ask again
+	local refusal = copy_check.settle(run, f).refusal
+	if refusal then return exit.failed("cannot take a backup: " .. refusal) end
 	local settings, given = tables.copy(policy.backup), options.timeout ~= 0 and options.timeout
 	settings.to = stall.limit(settings.to, given or math.max(policy.timeout or 0, MIN_STORE_TIMEOUT))
 	local name, result = backup.take(settings, gateway.via(run, f.cluster), f.cluster,

@@ -12,6 +12,7 @@ local reconcile = require "reconcile.reconcile"
 local replacement = require "reconcile.replacement"
 local runs = require "reconcile.runs"
 local stale_urls = require "facts.stale_urls"
+local standing = require "standing.standing"
 local succession = require "standing.succession"
 local tasks = require "util.task"
 local lazy = require "util.lazy"
@@ -19,7 +20,6 @@ local catalog = lazy "history.catalog"
 local drill = lazy "standing.drill"
 local first_backup = lazy "restore.auto.first_backup"
 local links = lazy "reconcile.observe.links"
-local marker = lazy "standing.marker"
 local name_takeover = lazy "standing.name_takeover"
 local origin = lazy "standing.origin"
 local registration = lazy "reconcile.registration"
@@ -44,17 +44,6 @@ local function await_gateway(run, f)
 	return f
 end
 
--- A failure is only a warning: a service manager would stop a healthy etcd if `finish` failed.
-local function confirm(run, f)
-	if not run.policy.marker or not f.cluster or origin.is_drill(run.state, f.cluster.id) then return end
-	if name_takeover.copy(run.state, f.cluster.id) then return end
-	local ok, why = marker.confirm(run.policy.marker, f.cluster.id, f, (name_takeover.inherited(run, f)))
-	if not ok then
-		log.warn(("%s. etcd keeps running, but the guard against a second bootstrap (policy key `marker`) "
-			.. "was not updated"):format(why))
-	end
-end
-
 local function settle_name(run, f)
 	if not f.cluster or not (run.policy.marker or run.policy.register or stale_urls.own_update(f)) then return end
 	tasks.within(math.max(1, observe.left(run)), function()
@@ -62,13 +51,13 @@ local function settle_name(run, f)
 		if history then succession.review(run, f.cluster.id, history) end
 		name_takeover.settle(run, f)
 	end)
-	local copy = name_takeover.copy(run.state, f.cluster.id)
-	if copy then log.warn(copy) end
+	local current = standing.current()
+	if current.unverified then log.warn(current.refusal) end
 end
 
--- A refusal or a failure is only logged, as in `confirm`. Returns the newest facts.
+-- A refusal or a failure is only logged. Returns the newest facts.
 local function update_peer_url(run, f)
-	if not stale_urls.own_update(f) or name_takeover.may_be_copy(run, f) then return f end
+	if not stale_urls.own_update(f) or standing.current().unverified then return f end
 	local turn = reconcile.judge({ propose = function(now) return stale_urls.own_update(now) or finish.decide(now) end },
 		observe.look(run))
 	if not turn or turn.action ~= "update" then return f end
@@ -108,7 +97,7 @@ return function(policy, options)
 	drill.share(run, f)
 	if policy.backup then settle_name(run, f) end
 	f = update_peer_url(run, f)
-	confirm(run, f)
+	name_takeover.confirm_marker(run, f) -- only warns: a service manager would stop a healthy etcd if `finish` failed
 	registration.finish(run, f)
 	if policy.backup then first_backup.ensure(run, f) end
 	return options.gate and wait_for_others(run) or exit.OK

@@ -21,6 +21,7 @@ local replacement = require "restore.order.replacement"
 local report = require "cli.recovery_report"
 local runs = require "reconcile.runs"
 local scope = require "restore.order.scope"
+local standing = require "standing.standing"
 local succession = require "standing.succession"
 local survey = require "restore.recovery.survey"
 local takeover = require "operations.takeover"
@@ -87,7 +88,7 @@ end
 -- The gate is asked again after each slow step, because other members may have come back.
 local function recover(node, run, first, binary, options)
 	local own = etcd.hex(first.data_dir.cluster_id)
-	local query <close> = not origin.is_drill(run.state, first.data_dir.cluster_id) and name_takeover.begin(run) or nil
+	local query <close> = name_takeover.begin(run)
 	local announcement <close>, message = survey.announce(run, first)
 	if not announcement then return abort(exit.FAILED, message) end
 	local before = survey.take(run, first.recovery.progress)
@@ -178,6 +179,7 @@ end
 ---@return integer status
 return function(policy, options)
 	if options.cluster and options.rejoin then return exit.usage "recover: --cluster and --rejoin cannot be combined" end
+	standing.for_new_cluster {}
 	if not options.yes then return preview(policy, options) end
 	local status, starting = exit.OK, options.cluster and started(policy, options) or nil ---@type integer, Id?
 	if not starting then status, starting = act(policy, options) end

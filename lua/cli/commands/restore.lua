@@ -24,6 +24,7 @@ local replacement = require "restore.order.replacement"
 local request = require "restore.request"
 local restore_prefix = require "cli.restore_prefix"
 local selection = require "history.points.selection"
+local standing = require "standing.standing"
 local states = require "etcd.storage.state"
 local takeover = require "operations.takeover"
 
@@ -101,7 +102,7 @@ end
 
 local function rebuild(job)
 	local run, f, options, history = job.run, job.facts, job.options, job.choice.history
-	local query <close> = not options.drill and name_takeover.begin(run) or nil
+	local query <close> = name_takeover.begin(run)
 	local staged <close>, message, status = request.stage(job, run.place.path)
 	if not staged then return abort(status, message) end
 	local plan, name = manual_restore.plan(run, f, history, staged, options), staged.source.name
@@ -111,7 +112,7 @@ local function rebuild(job)
 	local ok
 	ok, message = ownership.prepare(run.policy, options.owner)
 	if not ok then return abort(exit.FAILED, message) end
-	local alive = not options.drill and name_takeover.decide(run, f, plan.record, query, history)
+	local alive = name_takeover.decide(run, f, plan.record, query, history)
 	ok, message = install(run, f, staged, plan)
 	if not ok then return abort(exit.FAILED, ("%s: %s"):format(name, message)) end
 	if alive then manual_restore.take_marker(run, f, plan, alive) end
@@ -177,5 +178,6 @@ return function(policy, options)
 	if options.cancel then return cancel(policy, options) end
 	if options.prefix then return restore_prefix(policy, options) end
 	common.show_progress(options)
+	standing.for_new_cluster { drill = options.drill == true }
 	return (options.cluster and restore_cluster or restore_node)(policy, options)
 end

@@ -33,6 +33,7 @@ local removal = later "reconcile.observe.removal"
 local renewal = later "tls.renewal"
 local restart = later "reconcile.observe.restart"
 local standby = require "util.standby"
+local standing = require "standing.standing"
 local succession = require "standing.succession"
 local told = require "etcd.overrides"
 local twin = later "standing.twin"
@@ -321,6 +322,7 @@ function look.look(run)
 	local since = task.now()
 	observers.notify(run.observers, "probing", run)
 	local f = run.replay and run.replay.facts or gather_with_store(run)
+	if not run.replay and not run.hypothetical then standing.update(run, f) end
 	observers.notify(run.observers, "probed", f, since)
 	return f
 end

@@ -69,8 +69,7 @@ local function replace(job, node, query, furthest)
 	local run, plan, failure = job.run, build(job, furthest)
 	if not plan then return abort(exit.FAILED, failure) end
 	local record, id = plan.record, assert(etcd.decimal(plan.record.cluster_id))
-	local alive = not record.drill
-		and name_takeover.decide(run, job.facts, record, query, job.choice.history, job.scope.cluster_id)
+	local alive = name_takeover.decide(run, job.facts, record, query, job.choice.history, job.scope.cluster_id)
 	local ok, message, status = nil, check_again(job)
 	if not message then ok, message, status = replacement.stop_cluster(job, node, record) end
 	if not ok then return abort(status, message) end
@@ -117,7 +116,7 @@ local function stage(job, furthest)
 	if fs.stat(dir) then return abort(exit.FAILED, ("an earlier run has left %s; delete it as root"):format(dir)) end
 	fs.mkdir(run.place.path, { mode = "0700", inherit = true }) -- the download reports a failure
 	local _ <close> = setmetatable({}, { __close = function() installer.remove_tree(dir) end })
-	local query <close> = options.yes and not options.drill and name_takeover.begin(run) or nil
+	local query <close> = options.yes and name_takeover.begin(run) or nil
 	local message, status
 	job.staged, message, status = request.stage(job, dir)
 	if job.staged then message, status = checks.refusal(job, "staged") end

@@ -18,6 +18,7 @@ local order_file = require "standing.order_file"
 local origin = require "standing.origin"
 local runs = require "reconcile.runs"
 local scope = require "restore.order.scope"
+local standing = require "standing.standing"
 local tables = require "util.tables"
 local task = require "core.task"
 
@@ -126,7 +127,7 @@ local function missing_nodes(f)
 end
 
 local function missing_backup(run, id)
-	local settings = not origin.is_drill(run.state, id) and run.policy.backup
+	local settings = not standing.current().read_only and run.policy.backup
 	if not settings then return nil end
 	local history, message = catalog.within(STORE_TIMEOUT, settings.to)
 	if history and choice.last_good(history, etcd.hex(id)) then return nil end

@@ -151,12 +151,12 @@ local function take_marker(run, f, allowed)
 	return true
 end
 
-local function record_of(run, f, allowed, staged)
-	local settings, drill = run.policy.backup, origin.is_drill(run.state, f.data_dir.cluster_id) or nil
+local function record_of(run, f, allowed, staged, ordered)
+	local settings = run.policy.backup
 	return new_timeline.record(survivors.history(run), f, {
 		kind = "recovery", members = members(f), token = allowed.token, parent = etcd.hex(f.data_dir.cluster_id),
-		source = f.me.name, revision = staged.revision, first_revision = staged.first_revision, drill = drill,
-		backup_at_once = settings and settings.restore == "auto" and not drill,
+		source = f.me.name, revision = staged.revision, first_revision = staged.first_revision,
+		backup_at_once = settings and (ordered or settings.restore == "auto"),
 	})
 end
 
@@ -176,14 +176,10 @@ function rebuild.install(run, f, permit, staged, query, stop_cluster)
 		return nil, "this node's address changed during the recovery, so the old data was left in place; run "
 			.. "etcd-bootstrap recover --yes again"
 	end
-	local record = record_of(run, f, allowed, staged)
-	local alive = not record.drill
-		and name_takeover.decide(run, f, record, query, survivors.history(run), stop_cluster and record.parent)
+	local record = record_of(run, f, allowed, staged, stop_cluster ~= nil)
+	local alive = name_takeover.decide(run, f, record, query, survivors.history(run), stop_cluster and record.parent)
 	local ok, message = true, nil ---@type true?, string?
-	if stop_cluster then
-		record.backup_by = run.policy.backup and not record.drill and { record.member } or nil
-		ok, message = stop_cluster(record)
-	end
+	if stop_cluster then ok, message = stop_cluster(record) end
 	if ok then ok, message = origin.begin(run, record) end
 	local marked = etcd.hex(f.marker and f.marker.cluster_id or assert(f.data_dir.cluster_id))
 	if ok and alive and not alive[marked] then ok, message = take_marker(run, f, allowed) end

@@ -16,6 +16,7 @@ local origin = require "standing.origin"
 local private = require "util.private"
 local quorum_log = require "standing.quorum_log"
 local rollcall = require "reconcile.observe.rollcall"
+local standing = require "standing.standing"
 local survivors = require "restore.recovery.survivors"
 local tables = require "util.tables"
 local task = require "util.task"
@@ -115,8 +116,8 @@ local function add_history(run, f)
 end
 
 -- A recovery takes several surveys, whose timeouts must not add up.
-local function read_marker(run, f)
-	if not run.policy.marker or origin.is_drill(run.state, f.data_dir.cluster_id) then return {} end
+local function read_marker(run)
+	if not run.policy.marker or standing.current().read_only then return {} end
 	if state_of(run).timed_out then return state_of(run).timed_out end
 	local stored, code = marker.look(run.policy.marker)
 	state_of(run).timed_out = code == "timeout" and stored or nil
@@ -139,7 +140,7 @@ function survey.take(run, earlier)
 	local own, wal = f.recovery.progress, datadir.extent(run.place) or {}
 	f.recovery.progress = { term = wal.term, last = wal.index, revision = own.revision,
 		committed = math.max(own.committed or 0, wal.committed or 0, f.data_dir.applied or 0) }
-	local stored = read_marker(run, f)
+	local stored = read_marker(run)
 	f.marker, f.marker_tag, f.marker_unknown = stored.marker, stored.marker_tag, stored.marker_unknown
 	add_history(run, f)
 	return f

@@ -16,6 +16,7 @@ local model = require "history.points.archive"
 local order_file = require "standing.order_file"
 local origin = require "standing.origin"
 local replay = require "restore.replay"
+local standing = require "standing.standing"
 local stored_alarms = require "restore.stored_alarms"
 local supervised = require "reconcile.supervised"
 local tables = require "util.tables"
@@ -61,8 +62,7 @@ local SIZE_CHECKS = 8 -- of the database, while as many bytes are archived
 ---@private
 function archive:wanted()
 	local services, f = self.services, self.facts
-	return (services.policy.backup or {}).continuous and f and f.cluster
-		and not origin.is_drill(services.state_dir.store, f.cluster.id)
+	return (services.policy.backup or {}).continuous and f and f.cluster and not standing.current().read_only
 end
 
 ---@private
@@ -152,19 +152,14 @@ function archive:keep_reserve(active, via, tally)
 end
 
 ---@private
-function archive:follow(active, f)
+function archive:follow(active)
 	local _ <close> = setmetatable({}, { __close = function() self.active = nil end })
 	self.active = active
 	local tally, refused = { counted = 0, next_check = 0 }, false
-	while true do
-		f = self.facts and self.facts.cluster and self.facts or f
-		local copy, unknown = self.services.coordinator:recheck_copy(f) -- a full store lets a copy open the series
-		local must_ask = refused and unknown -- new room goes to the query first
-		if copy or must_ask and not self:continues(active) then return end
-		if not self:continues(active) then break end
+	while self:continues(active) do
 		local began, via = task.now(), gateway.via(self.services.run, self.facts.cluster)
 		if not refused then self:keep_reserve(active, via, tally) end
-		local hold = must_ask or refused and self.backup:running() -- or chunks would take the room that the snapshot makes
+		local hold = refused and self.backup:running() -- or chunks would take the room that the snapshot makes
 		local ok, message, code = active:poll(via, { hold = hold })
 		if ok and not active:behind() then self.behind_since = active.waiting_since end
 		self.behind_since = self.behind_since or not ok and began or nil
@@ -189,7 +184,6 @@ end
 function archive:resume(settings, f)
 	self.next_open = task.now() + RETRY
 	local history, message = self:read(settings)
-	if history and self.services.coordinator:recheck_copy(f) then return end
 	local series = history and self:choose(settings, history, f.cluster)
 	if not series then
 		self.next_open = history and math.min(self.next_request, task.now() + UPKEEP_LIMIT) or self.next_open
@@ -206,7 +200,7 @@ function archive:resume(settings, f)
 	if code == "conflict" then return self:request_series(settings, series.cluster_id, series.number, problem) end
 	if not active then return self:note("archiving", problem) end
 	self.next_open = nil
-	self:follow(active, f)
+	self:follow(active)
 end
 
 ---Does not wait for a pass to notice the lease or a snapshot, since writes are unprotected meanwhile.
@@ -290,9 +284,8 @@ end
 ---@private
 function archive:may_drain(f)
 	local services, id = self.services, f.data_dir.cluster_id
-	local may_be_copy = services.coordinator.withheld or services.coordinator.unsettled
-	return id and not services.etcd.child and services.policy.keep.house and not may_be_copy
-		and not replay.unreliable(f.me.etcd_version) and not origin.is_drill(services.state_dir.store, id)
+	return id and not services.etcd.child and services.policy.keep.house and not standing.current().refusal
+		and not replay.unreliable(f.me.etcd_version)
 end
 
 -- Returns whether the other members still have quorum.

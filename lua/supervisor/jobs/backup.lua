@@ -15,6 +15,7 @@ local job = require "supervisor.job"
 local last_backup = require "backup.last"
 local origin = require "standing.origin"
 local replay_etcd = require "restore.replay_etcd"
+local standing = require "standing.standing"
 local tables = require "util.tables"
 local task = require "util.task"
 local worker = require "supervisor.worker"
@@ -124,8 +125,7 @@ function backup:take(f)
 	local services, versions = self.services, self.versions
 	local name, result = backups.take(services.policy.backup, gateway.via(services.run, f.cluster), f.cluster,
 		{ record = origin.of(services.state_dir.store, f.cluster.id), cache = self.cache,
-			outdated = self:outdated_series(f), extra = self.requested,
-			veto = function() return services.coordinator:recheck_copy(f) end })
+			outdated = self:outdated_series(f), extra = self.requested })
 	self.listed = nil
 	if not name then return self:fail(tostring(result)) end
 	self.failures, self.saved_versions = { total = self.failures.total, consecutive = 0 }, versions
@@ -229,8 +229,7 @@ end
 
 ---@private
 function backup:wanted(f)
-	local services = self.services
-	return services.policy.backup and f.cluster and not origin.is_drill(services.state_dir.store, f.cluster.id)
+	return self.services.policy.backup and f.cluster and not standing.current().read_only
 end
 
 function backup:step(f)

@@ -14,6 +14,7 @@ local origin = require "standing.origin"
 local plan = require "sdk.plan"
 local probing = require "standing.probing"
 local selection = require "history.points.selection"
+local standing = require "standing.standing"
 local store_query = require "standing.store_query"
 local succession = require "standing.succession"
 local task = require "util.task"
@@ -40,11 +41,10 @@ local RETRY = 10 -- seconds
 ---@private
 function fork:member_facts()
 	local services = self.services
-	local f, state = services.history.facts, services.state_dir.store
+	local f = services.history.facts
 	local running = f and f.cluster and f.me.running
 	if not f or not running or not running.member_id or running.cluster_id ~= f.cluster.id then return nil end
-	local passive = origin.is_drill(state, f.cluster.id) or name_takeover.copy(state, f.cluster.id)
-	return services.policy.backup and not passive and f or nil
+	return services.policy.backup and not standing.current().read_only and f or nil
 end
 
 -- Every node polls while none holds the lease, as under NOSPACE, or while its holder has lost the store.
@@ -52,15 +52,6 @@ end
 function fork:polls()
 	local coordinator = self.services.coordinator
 	return coordinator:held() or not coordinator.seat.holder or coordinator.seat.wants_offer == true
-end
-
----Returns whether this node must not act as the coordinator, because it is or may be a copy.
----@param f Facts
----@return boolean
-function fork:withholds(f)
-	local services = self.services
-	if name_takeover.copy(services.state_dir.store, f.data_dir.cluster_id) then return true end
-	return not services.coordinator.unsettled and name_takeover.has_moved(services.run, f)
 end
 
 local function stored_fork(store, history, id)
@@ -108,7 +99,7 @@ function fork:poll(f)
 		local probe = probing.at(run, { probes = {} } --[[@as table]], { url })[url]
 		return probe ~= nil and probe.cluster_id == f.cluster.id and clusters.proves_quorum(probe)
 	end
-	if self:polls() and not name_takeover.has_moved(run, f) then
+	if self:polls() and not standing.current().refusal then
 		self.error = select(2, store_query.answer(store, list.others, f, self.expiry, has_quorum))
 		if self.error then self.services.coordinator:suspect_store() end
 	end
@@ -135,11 +126,10 @@ function fork:step(f)
 	if self.once("fork", subject) then log.warn(tostring(text)) end
 	if not self:member_facts() then return end
 	self.poller:start(self.watch_store, self)
-	local run = self.services.run
-	local asks = self:polls() or not name_takeover.has_moved(run, f) and not self.settle_at
+	local asks = self:polls() or not standing.current().refusal and not self.settle_at
 	if not asks or task.now() < (self.settle_at or 0) then return end
-	name_takeover.settle(run, f)
-	self.settle_at, self.services.coordinator.unsettled = task.now() + RETRY, name_takeover.has_moved(run, f)
+	name_takeover.settle(self.services.run, f)
+	self.settle_at = task.now() + RETRY
 end
 
 function fork:stop()
@@ -155,9 +145,8 @@ end
 ---Returns what is wrong, and what to do.
 ---@private
 function fork:problem(f)
-	if f.fork then return f.fork.text, f.fork.advice end
-	local copy = name_takeover.copy(self.services.state_dir.store, f.data_dir.cluster_id)
-	if copy then return copy, "stop this node, or make a test cluster with `etcd-bootstrap restore --drill --aside`" end
+	local problem = standing.current().problem
+	if problem and problem.forked then return problem.text, problem.advice end
 	if clusters.two_with_quorum(f) then
 		local split = assert(plan.split_brain(f))
 		return split.reason, split.advice
@@ -169,11 +158,13 @@ end
 function fork:report(f)
 	local text, advice
 	if f then text, advice = self:problem(f) end
-	local unanswered = not text and self:polls() and self.error
+	local minor = self:polls() and (standing.current().problem or self.error and {
+		text = "cannot tell a restoring node that this cluster is alive: " .. self.error,
+		advice = "make the backup store writable for this node",
+	}) or {}
 	return {
-		condition = (text or unanswered) and "failed" or "ok", critical = text ~= nil,
-		error = text or unanswered and "cannot tell a restoring node that this cluster is alive: " .. unanswered or nil,
-		advice = advice or unanswered and "make the backup store writable for this node" or nil,
+		condition = (text or minor.text) and "failed" or "ok", critical = text ~= nil, error = text or minor.text,
+		advice = advice or minor.advice,
 		metrics = { { "timeline_forked", "gauge",
 			"1 if another cluster with the same origin has quorum, or writes backups to the store.", f and (text and 1 or 0) } },
 	}

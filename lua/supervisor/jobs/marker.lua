@@ -2,10 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local fork_state = require "standing.fork_state"
 local job = require "supervisor.job"
-local log = require "core.log"
-local markers = require "standing.marker"
 local name_takeover = require "standing.name_takeover"
-local origin = require "standing.origin"
 local task = require "core.task"
 
 ---@class MarkerJob : Job
@@ -17,21 +14,13 @@ local marker = job.class()
 local WATCH = 600 -- seconds
 
 function marker:step(f)
-	local store, id, previous = self.services.policy.marker, f.keeps and f.cluster and f.cluster.id, self.error
-	local state = self.services.state_dir.store
-	local rights = store and id and id .. fork_state.fingerprint(state, id)
+	local id = self.services.policy.marker and f.keeps and f.cluster and f.cluster.id
+	local rights = id and id .. fork_state.fingerprint(self.services.state_dir.store, id)
 	if rights and self.confirmed and self.confirmed ~= rights then self.watch_until = task.now() + WATCH end
 	local contested = f.fork or task.now() < (self.watch_until or 0)
-	if not store or not rights or self.confirmed == rights and not contested or origin.is_drill(state, id) then
-		self.error = nil
-		return
-	end
-	local ok, message = markers.confirm(store, id, f, (name_takeover.inherited(self.services.run, f)))
-	self.confirmed, self.error = ok and rights or nil, not ok and message or nil
-	if self.error and self.error ~= previous then
-		log.warn(("%s. etcd keeps running, but the guard against a second bootstrap (policy key `marker`) "
-			.. "was not updated"):format(message))
-	end
+	local due = rights and (self.confirmed ~= rights or contested)
+	self.error = due and name_takeover.confirm_marker(self.services.run, f) or nil
+	if due then self.confirmed = not self.error and rights or nil end
 end
 
 function marker:reload()

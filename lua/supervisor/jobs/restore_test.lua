@@ -14,6 +14,7 @@ local lease = require "etcd.lease"
 local log = require "core.log"
 local origin = require "standing.origin"
 local selection = require "history.points.selection"
+local standing = require "standing.standing"
 local task = require "util.task"
 local test_directory = require "restore.test_directory"
 local tester = require "restore.restore_test"
@@ -123,7 +124,7 @@ function restore_test:step(f)
 	local services = self.services
 	test_directory.sweep(services.policy.state_dir)
 	local interval = services.policy.backup and services.policy.backup.test_restore
-	if not interval or not f.cluster or origin.is_drill(services.state_dir.store, f.cluster.id) then return end
+	if not interval or not f.cluster or standing.current().read_only then return end
 	local ok, message = self:advance(f, interval)
 	self.error = not ok and message or nil
 	if self.once("key", self.error) then log.warn("cannot schedule the restore test through etcd: " .. message) end

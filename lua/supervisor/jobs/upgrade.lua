@@ -4,18 +4,19 @@
 -- but crashes on is checked first, without the lock: skipped versions, unfit patch releases, the v2 API, and WAL
 -- entries that the newer etcd cannot read. It reads none that precede a Raft snapshot, so the older one may take one.
 -- SPDX-License-Identifier: MIT
+local copy_check = require "standing.copy_check"
 local log = require "core.log"
 local backup = require "backup.take"
 local datadir = require "etcd.storage.datadir"
 local etcd_version = require "etcd.version"
 local gateway = require "etcd.gateway"
 local job = require "supervisor.job"
-local name_takeover = require "standing.name_takeover"
 local origin = require "standing.origin"
 local pending = require "launch.pending"
 local plans = require "sdk.plan"
 local precondition = require "facts.precondition"
 local program = require "launch.program"
+local standing = require "standing.standing"
 local store_access = require "supervisor.store_access"
 local told = require "etcd.overrides"
 
@@ -163,12 +164,10 @@ function upgrade:restart(f)
 			commit = function() self.snapshot = "wanted" end,
 		})
 	end
-	local record = origin.of(services.state_dir.store, f.cluster.id)
-	-- A drill and a copy of a member's disk must write nothing to the store.
-	local passive = record and record.drill or name_takeover.copy(services.state_dir.store, f.cluster.id)
-	if not passive and services.coordinator.withheld and not f.cluster.members[2] then
-		return self.tracker:wait("this node's address has changed, and the backup store has not shown yet that it is no "
-			.. "copy of a running member")
+	local refusal, passive = standing.current().refusal, standing.current().read_only
+	if refusal and not passive then
+		self.tracker:wait(refusal)
+		return copy_check.settle(services.run, f) -- otherwise only the coordinator asks
 	end
 	local check = self.backup_failed and store_access.test or store_access.list
 	local unusable = not passive and select(2, check(services.policy.backup.to)) -- not under the lock
@@ -178,7 +177,7 @@ function upgrade:restart(f)
 		prepare = function()
 			if passive then return self:obstacle(services.history.facts) end
 			local name, message = backup.take(services.policy.backup, gateway.via(services.run, f.cluster), f.cluster,
-				{ record = record, veto = function() return services.coordinator:recheck_copy(f) end })
+				{ record = origin.of(services.state_dir.store, f.cluster.id) })
 			self.backup_failed = not name
 			return not name and tostring(message) or self:obstacle(services.history.facts)
 		end,

@@ -190,6 +190,8 @@ describe("a second environment with the same store and name", function()
 		kept.keeper(w, "a")
 		assert.matches("is a copy of cluster", command(w, "d", 0, "finish"), 1, true)
 		assert.matches("is a copy of cluster", command(w, "d", 1, "backup"), 1, true)
+		assert(os.remove(w:machine "d".data .. ".state/forks.json")) -- so that `backup` has to ask by itself
+		assert.matches("is a copy of cluster", command(w, "d", 1, "backup"), 1, true)
 		assert.same({ true, false }, { name.points_at "a", name.points_at "d" })
 		kept.stop_all(w, "a")
 	end)

@@ -28,7 +28,7 @@ describe("a node whose peer is still stopped for a cancelled order", function()
 	end
 
 	local function new_run()
-		return setmetatable({ state = { dir = here.dir }, overrides = {} }, { __close = function() end })
+		return setmetatable({ state = { dir = here.dir }, overrides = {}, timeout = 60 }, { __close = function() end })
 	end
 
 	local function relays_beside(...)

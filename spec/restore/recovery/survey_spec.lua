@@ -9,7 +9,7 @@ local survey = fresh("restore.recovery.survey", {
 	["reconcile.observe.observe"] = { after_election = function()
 		return { probes = {}, data_dir = { state = "member", cluster_id = "7" } }
 	end },
-	["standing.origin"] = { is_drill = nothing, records = function() return {} end },
+	["standing.origin"] = { records = function() return {} end },
 	["standing.quorum_log"] = { recall = nothing },
 	["etcd.storage.datadir"] = { extent = nothing },
 	["restore.recovery.survivors"] = { backup = nothing, ceiling = nothing, is_corrupt = nothing,

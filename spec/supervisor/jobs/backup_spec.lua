@@ -3,7 +3,6 @@
 local backups = require "history.backups"
 local fresh = require "spec.support.fresh"
 local json = require "core.json"
-local name_takeover = require "standing.name_takeover"
 local scratch = require "spec.support.scratch"
 local stored = require "spec.support.stored"
 local supervisor = require "spec.support.supervisor"
@@ -30,9 +29,7 @@ describe("the backup job", function()
 				etcd.published, seat.published = last, last
 				return true
 			end },
-			["backup.take"] = { fork_warning = require "backup.take".fork_warning, take = function(_, _, _, given)
-				local veto = given.veto and given.veto()
-				if veto then return nil, veto end
+			["backup.take"] = { fork_warning = require "backup.take".fork_warning, take = function()
 				if etcd.blocked then etcd.blocked:wait() end
 				if etcd.error then return nil, etcd.error end
 				taken = taken + 1
@@ -65,17 +62,6 @@ describe("the backup job", function()
 		now = 1010
 		step()
 		assert.equal(2, taken)
-	end)
-
-	it("first asks again if the store could not tell whether this node is a copy, and only an answer stops it", function()
-		local settle, copy, answer, known = name_takeover.settle, name_takeover.copy, nil, nil
-		finally(function() name_takeover.settle, name_takeover.copy = settle, copy end)
-		name_takeover.settle, name_takeover.copy = function() known = answer end, function() return known end
-		services.coordinator.unsettled, f.data_dir = true, {}
-		step()
-		answer, now = "this node is a copy", 1010
-		assert.matches(answer, step())
-		assert.equal(1, taken)
 	end)
 
 	it("reports the last backup that it remembers before it has seen quorum, and none only after reading the store", function()

@@ -1,5 +1,6 @@
 -- When a machine's etcd is replaced by the next minor version, what holds that back, and which of the two is started.
 -- SPDX-License-Identifier: MIT
+local as_standing = require "spec.support.as_standing"
 local bolt = require "spec.support.bolt"
 local disowns = require "etcd.storage.database".disowns
 local build = require "spec.support.build"
@@ -9,6 +10,7 @@ local scratch = require "spec.support.scratch"
 local supervisor = require "spec.support.supervisor"
 
 describe("an upgrade", function()
+	after_each(function() as_standing() end)
 	local job, services, lock, f, node
 
 	-- Node b of a cluster on etcd 3.5, whose policy has 3.6. `node` models its WAL and its backups.
@@ -42,7 +44,7 @@ describe("an upgrade", function()
 				request = function(_, url) return { status = url == node.serves_v2 and 200 or 404 } end },
 			["launch.pending"] = { of = function() return {}, { env = {} } end },
 			["standing.origin"] = { of = function() return node.origin end },
-			["standing.name_takeover"] = { copy = function() return node.copy end },
+			["standing.copy_check"] = { settle = function() as_standing(node.after_query) end },
 			["backup.take"] = { take = function(_, _, _, options)
 				assert.equal(node.origin, options and options.record)
 				if node.during_backup then node.during_backup() end
@@ -76,20 +78,23 @@ describe("an upgrade", function()
 	end)
 
 	it("of a drill neither writes to the store nor needs it", function()
-		node.origin, node.store_error = { kind = "restore", drill = true }, "denied"
+		as_standing { drill = true }
+		node.store_error = "denied"
 		assert.same({ true, 0 }, { step(), node.backups })
 	end)
 
 	it("of a cluster of one waits while the node may be a copy, and takes no backup if it is one", function()
-		f.cluster.members, services.coordinator.withheld = build.members "b", true
+		f.cluster.members, node.after_query = build.members "b", { cluster_id = "7", original = build.url "a" }
+		as_standing { moved = true }
 		assert.same({ false, 0 }, { step(), node.backups })
 		assert.matches("address has changed", job:report().detail, 1, true)
-		node.copy, node.store_error = "this node is a copy", "denied"
+		node.store_error = "denied"
 		assert.same({ true, 0 }, { step(), node.backups })
 	end)
 
-	it("goes ahead on a member whose address has changed, since only the coordinator asks through the store", function()
-		services.coordinator.withheld = true
+	it("goes ahead on a member whose address has changed, once the store has shown that it is no copy", function()
+		as_standing { moved = true }
+		assert.same({ false, 0 }, { step(), node.backups })
 		assert.same({ true, 1 }, { step(), node.backups })
 	end)
 

@@ -17,9 +17,9 @@ describe("a moved member that gets an answer through the store", function()
 				return options.accept(answer) and "alive" or "silent"
 			end,
 		}, { __close = function() end })
-		local name_takeover = fresh("standing.name_takeover", {
+		local copy_check = fresh("standing.copy_check", {
 			["standing.fork_state"] = { read = function() return known end, add = function(_, _, more) known = more end },
-			["standing.origin"] = { is_drill = function() return false end },
+			["standing.standing"] = { current = function() return { kind = "possible copy" } end, update = function() end },
 			["standing.store_query"] = { new = function() return query end },
 			["standing.probing"] = { at = function(_, f, urls)
 				assert.same({}, f.probes)
@@ -28,7 +28,7 @@ describe("a moved member that gets an answer through the store", function()
 		})
 		local f = build.seen(build.with(build.voters "ac", { ["i-b"] = build.probe("b", "refused") }))
 		f.data_dir = { state = "member", cluster_id = build.CLUSTER, member_id = build.id "a" }
-		name_takeover.settle({ policy = { backup = {} }, state = {} }, f)
+		copy_check.settle({ policy = { backup = {} }, once = function() end }, f)
 		return known.original
 	end
 

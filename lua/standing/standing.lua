@@ -1,0 +1,119 @@
+-- The standing: what this node's data is, and what the node may therefore do. Every pass derives it anew.
+-- A process acts for one node, so it has one standing.
+-- SPDX-License-Identifier: MIT
+local clusters = require "facts.clusters"
+local etcd = require "core.etcd"
+local lazy = require "util.lazy"
+local fork_state = lazy "standing.fork_state"
+local origin = lazy "standing.origin"
+
+local standing = {}
+
+---@class Standing
+---@field kind "own"|"forked"|"superseded"|"drill"|"copy"|"possible copy"  other packages use the fields below instead
+---@field refusal string?  why the node must not write to the backup store, the marker or the registrars
+---@field read_only boolean?  the refusal is final, so work that would write is skipped, and is not missed
+---@field unverified boolean?  another etcd may run as this member, so the node does not update the member's peer URL
+---@field withheld boolean?  the node does not act as the coordinator, even if it holds the lease
+---@field problem {text: string, advice: string, forked: boolean?}?  forked: two clusters share one origin
+
+---@class CopyCheck  The last result of copy_check.lua. It is kept in memory too, since the state directory may be full.
+---@field failure string?  why it has not shown that the member is the original
+---@field peer_url string?  at which it has shown that
+
+---@class StandingEvidence
+---@field cluster_id Id?  of the data
+---@field state_dir string?
+---@field drill boolean?  the cluster comes from `restore --drill`
+---@field original string|false|nil  the peer URL at which the original of this copy has answered
+---@field moved boolean?  the member's address has changed since it was last known not to be a copy
+---@field check CopyCheck?
+---@field superseded boolean?
+---@field fork {text: string, advice: string}?
+
+local DRILL = "this cluster comes from `etcd-bootstrap restore --drill`, and writes nothing to the store"
+local COPY = "this node is a copy of cluster %s, which runs at %s, so it takes no backups and registers nothing. If "
+	.. "the original is permanently gone, delete %s/forks.json"
+local COPY_ADVICE = "stop this node, or make a test cluster with `etcd-bootstrap restore --drill --aside`"
+local MOVED = "this node's address has changed, and the backup store has not shown yet that it is no copy of a running "
+	.. "member"
+local MOVED_ADVICE = "make the backup store writable for this node, or free space there if it is full. Until then, the "
+	.. "node takes no backups and registers nothing"
+
+---Returns the standing that follows from the evidence. Pure. Forked and superseded data may write, because its last
+---writes belong in the store; the safety gate decides whether it may start.
+---@param evidence StandingEvidence
+---@return Standing
+function standing.derive(evidence)
+	local fork = evidence.fork and { text = evidence.fork.text, advice = evidence.fork.advice, forked = true }
+	if evidence.drill then return { kind = "drill", refusal = DRILL, read_only = true, problem = fork } end
+	if evidence.original then
+		local text = COPY:format(etcd.hex(evidence.cluster_id), evidence.original, evidence.state_dir)
+		return { kind = "copy", refusal = text, read_only = true, unverified = true, withheld = true,
+			problem = fork or { text = text, advice = COPY_ADVICE, forked = true } }
+	end
+	if evidence.moved then -- if it cannot ask, it maintains its cluster: an outage of the store must not stop that
+		local failure = evidence.check and evidence.check.failure
+		local text = failure and ("%s (%s)"):format(MOVED, failure)
+		return { kind = "possible copy", refusal = text or MOVED, unverified = true, withheld = not text,
+			problem = fork or text and { text = text, advice = MOVED_ADVICE } }
+	end
+	return { kind = evidence.superseded and "superseded" or fork and "forked" or "own", problem = fork }
+end
+
+local current = standing.derive {}
+local last = {} ---@type StandingEvidence
+local declared = {} ---@type StandingEvidence  by a command that writes on behalf of other data than the disk's
+
+-- Without a recorded peer URL, the member list shows a move. If no member responds, the last result stands.
+local function has_moved(f, recorded_url, before)
+	local data, url = f.data_dir, f.me.peer_urls[1]
+	if f.twin and not f.me.running then return true end
+	if recorded_url and url then return recorded_url ~= url end
+	local cluster = url and (clusters.original(f, data.cluster_id) or f.cluster)
+	local member = cluster and cluster.id == data.cluster_id and clusters.find(cluster.members, data.member_id)
+	if not member then return before end
+	return clusters.moved(member, f.me, f.inventory and f.inventory.resolved)
+end
+
+---Derives the standing from the facts of a pass and the records in the state directory, and makes it the current one.
+---@param run Run
+---@param f Facts
+---@param check CopyCheck?  if one has just ended
+---@return Standing
+function standing.update(run, f, check)
+	local own = f.data_dir.cluster_id or f.me.running and f.me.running.cluster_id
+	local id = declared.cluster_id or own or f.cluster and f.cluster.id
+	local known, before = id and fork_state.read(run.state, id) or {}, last.cluster_id == id and last or {}
+	check = check or before.check or {}
+	last = {
+		cluster_id = id, state_dir = run.state.dir, drill = id and origin.is_drill(run.state, id), original = known.original,
+		moved = run.policy.backup and own and id == own and has_moved(f, check.peer_url or known.peer_url, before.moved),
+		check = check, superseded = f.successor ~= nil, fork = f.fork,
+	}
+	for key, value in pairs(declared) do last[key] = value end
+	current = standing.derive(last)
+	return current
+end
+
+---@return Standing
+function standing.current()
+	return current
+end
+
+---Declares, before its first pass, that this command creates a new cluster, which is no copy whatever the disk holds.
+---@param options {drill: boolean?}  by default, the new cluster is a drill if the old one is
+function standing.for_new_cluster(options)
+	declared = { drill = options.drill, original = false, moved = false }
+end
+
+---Declares that this command backs up `f.cluster`. Unless the local etcd runs, the disk has no part in that backup.
+---@param run Run
+---@param f Facts
+function standing.for_backup(run, f)
+	declared = { cluster_id = f.cluster.id }
+	if not f.me.running then declared.moved = false end
+	standing.update(run, f)
+end
+
+return standing
