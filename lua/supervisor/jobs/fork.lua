@@ -26,6 +26,7 @@ local worker = require "supervisor.worker"
 ---@field private expiry table<string, number>  see store_query.answer
 ---@field private reviewed {key: string, due: number}?  the listing from which `stored` was derived
 ---@field private stored {text: string, advice: string}?  the fork that the store's backups show
+---@field private visible string?  the forks that the last pass saw
 ---@field private settle_at number?  on the monotonic clock
 ---@field private error string?  why a query could not be answered
 local fork = job.class(function()
@@ -103,20 +104,20 @@ function fork:poll(f)
 		self.error = select(2, store_query.answer(store, list.others, f, self.expiry, has_quorum))
 		if self.error then self.services.coordinator:suspect_store() end
 	end
-	self:review(f, store, list, has_quorum)
+	if self:member_facts() then self:review(f, store, list, has_quorum) end
 end
 
+-- Continues after a pass without quorum, because quorum may return long before the next pass.
 ---@private
-function fork:watch_store()
-	local due, known = 0, nil
-	for f in function() return self:member_facts() end do
-		local began, visible = task.now(), table.concat(f.forks or {}, " ")
-		if self:polls() or began >= due or visible ~= known then
-			self:poll(f)
-			due, known = began + REVIEW_INTERVAL, visible
+function fork:watch_store(f)
+	local due = 0
+	while not standing.current().read_only do
+		local began = task.now()
+		if self:polls() or began >= due then
+			self:poll(self:member_facts() or f)
+			due = began + REVIEW_INTERVAL
 		end
-		local interval = math.min(store_query.POLL_INTERVAL, math.max(1, self.services.policy.keep.interval))
-		task.sleep(math.max(interval / 5, began + interval - task.now()))
+		task.sleep(math.max(1, began + store_query.POLL_INTERVAL - task.now()))
 	end
 end
 
@@ -125,7 +126,10 @@ function fork:step(f)
 	local subject = text and text:gsub("%-%d+%-%w+Z", ""):gsub("%f[%w]%d+%f[%W]", "") -- without backups and counts
 	if self.once("fork", subject) then log.warn(tostring(text)) end
 	if not self:member_facts() then return end
-	self.poller:start(self.watch_store, self)
+	local visible = table.concat(f.forks or {}, " ")
+	if visible ~= self.visible then self.poller:cancel() end -- a new fork is recorded in the store at once
+	self.visible = visible
+	self.poller:start(self.watch_store, self, f)
 	local asks = self:polls() or not standing.current().refusal and not self.settle_at
 	if not asks or task.now() < (self.settle_at or 0) then return end
 	name_takeover.settle(self.services.run, f)
