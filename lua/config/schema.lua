@@ -11,6 +11,7 @@ local tls_issue = require "config.tls_issue"
 ---@field default any  as the validator would return it
 ---@field needed? boolean
 ---@field type? string  the annotation in lua/types.lua, if tools/policy-types.lua cannot derive it
+---@field saved? boolean  it keeps its value under an invalid policy; the default in `keep`, unless it is `secret`
 ---@field flag? schema.Flag
 
 ---An option that overrides a key, and is named after it: `--keep-stop-timeout` for `keep.stop_timeout`.
@@ -53,8 +54,9 @@ local ISSUE = {
 local TLS = {
 	ca = check.text, cert = check.text, key = check.text, client_auth = check.boolean,
 	peer_ca = check.text, peer_cert = check.text, peer_key = check.text,
-	peer_client_auth = check.boolean, probe_cert = check.text, probe_key = check.text,
-	auto = check.boolean, peer_auto = check.boolean, verify = { check.boolean, default = true }, issue = check.table,
+	peer_client_auth = check.boolean, auto = check.boolean, peer_auto = check.boolean, issue = check.table,
+	probe_cert = { check.text, saved = true }, probe_key = { check.text, saved = true },
+	verify = { check.boolean, default = true, saved = true },
 }
 
 local ETCD = {
@@ -64,8 +66,9 @@ local ETCD = {
 	peer_scheme = { check.one_of("http", "https"), default = "http" },
 	client_port = { check.port, default = 2379 }, peer_port = { check.port, default = 2380 }, http_port = check.port,
 	address = { check.address, default = "private_v4" }, listen = check.listen, tls = check.table,
-	connect_timeout = { check.seconds, default = 2 }, probe_timeout = { check.seconds, default = 5 },
-	extra = { check.extra, type = "table<string, string>" }, user = check.text, password_file = check.text,
+	connect_timeout = { check.seconds, default = 2, saved = true }, user = { check.text, saved = true },
+	probe_timeout = { check.seconds, default = 5, saved = true }, password_file = { check.text, saved = true },
+	extra = { check.extra, type = "table<string, string>" },
 	image = { check.text, type = "string?  of a container that runs etcd" },
 }
 
@@ -138,17 +141,18 @@ local function seconds_or_false(value)
 end
 
 local KEEP = {
-	interval = { check.seconds, default = 10 }, house = { check.boolean, default = true },
+	interval = { check.seconds, default = 10 }, house = { check.boolean, default = true, saved = false },
 	lease = { check.whole_seconds(2, 3600), default = 30, type = "integer  seconds" },
-	defrag = switch(DEFRAG, "{ min_free = 0.5, min_size = 100000000 }"), rollout = switch(ROLLOUT, '{ timeout = "2m" }'),
-	restart_hung = { seconds_or_false, type = "number|false|nil  seconds" },
+	defrag = { switch(DEFRAG, "{ min_free = 0.5, min_size = 100000000 }"), saved = false },
+	rollout = { switch(ROLLOUT, '{ timeout = "2m" }'), saved = false },
+	restart_hung = { seconds_or_false, saved = false, type = "number|false|nil  seconds" },
 	prefix = { check.text, default = "/etcd-bootstrap/" },
 	listen = { public, default = { address = "127.0.0.1", port = 2382 }, type = "{address: string, port: integer}|false" },
 	stop_timeout = { check.seconds, default = 90 },
 	restart = { backoff, default = { 1, 60 }, type = "number[]  the initial and maximum backoff" },
 	person = { check.one_of("wait", "exit"), default = "wait" },
-	resize = check.boolean, repair = check.boolean,
-	verify = { seconds_or_false, type = "number?  seconds between comparisons of hashes" },
+	resize = { check.boolean, saved = false }, repair = { check.boolean, saved = false },
+	verify = { seconds_or_false, saved = false, type = "number?  seconds between comparisons of hashes" },
 }
 
 local RETENTION = "a number of backups (1 or more) or a table such as { hourly = 24, daily = 7, weekly = 4 }"

@@ -9,6 +9,7 @@ local job = {}
 ---@field protected once fun(key: string, text: any): boolean  its own; see util/once.lua
 ---@field step? fun(self, f: Facts)  follows each pass beside a running etcd, in a task that a new state cancels
 ---@field report fun(self, f: Facts?): JobReport  must not wait
+---@field needs_policy? fun(policy: Policy, f: Facts): any  if true, the job is suspended once that policy is invalid
 ---@field reload? fun(self, previous: Policy)  the policy was replaced
 ---@field stop? fun(self)  etcd is stopping or down, or a command has taken the node over
 ---@field drain? fun(self)  (waits, for a limited time) the supervisor has stopped etcd, whose data is still in place

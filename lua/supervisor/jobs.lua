@@ -54,6 +54,19 @@ function jobs.new(services)
 	return setmetatable(self, jobs)
 end
 
+---Returns the names of the jobs that a policy enables, and that cannot run without it.
+---@param policy Policy
+---@param f Facts
+---@return table<string, true>
+function jobs.needing(policy, f)
+	local names = {}
+	for _, name in ipairs(NAMES) do
+		local needs_policy = require("supervisor.jobs." .. name).needs_policy
+		names[name] = needs_policy and needs_policy(policy, f) and true or nil
+	end
+	return names
+end
+
 ---Returns whether a job needs a policy that the node does not have, because it runs on its last good launch.
 ---@private
 function jobs:suspended(name)

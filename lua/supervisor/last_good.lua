@@ -10,6 +10,7 @@ local net = require "core.net"
 local clusters = require "facts.clusters"
 local datadir = require "etcd.storage.datadir"
 local inventory = require "sdk.inventory"
+local jobs = require "supervisor.jobs"
 local journal = require "facts.journal"
 local launched = require "launch.launched"
 local locator = require "launch.locator"
@@ -19,9 +20,10 @@ local paths = require "util.paths"
 local pending = require "launch.pending"
 local plan = require "sdk.plan"
 local policies = require "config.load"
+local redaction = require "launch.redaction"
 local runs = require "reconcile.runs"
+local schema = require "config.schema"
 local states = require "etcd.storage.state"
-local termination = require "supervisor.jobs.termination"
 
 ---@class LastGood  the key "last_good" of the state directory. It has no secret, and nothing that a script made.
 ---@field launch Launch
@@ -40,23 +42,22 @@ local last_good = {}
 
 local LOOK_TIMEOUT = 20 -- seconds
 
-local function pick(from, keys)
-	local picked = {}
-	for key in keys:gmatch "%S+" do picked[key] = from[key] end
-	return picked
+local function is_storable(name, value)
+	for key, entry in pairs(type(value) == "table" and value or {}) do
+		if not is_storable(type(key) == "string" and key or name, entry) then return false end
+	end
+	return type(value) ~= "function" and not redaction.launch { argv = {}, env = { [name] = value } }.secret
 end
 
-local function jobs_of(policy, f)
-	local keep, backup, jobs = policy.keep, policy.backup or {}, {}
-	for name, configured in pairs {
-		membership = true, resize = keep.resize, termination = termination.configured(policy, f), hung = keep.restart_hung,
-		upgrade = policy.upgrade, rollout = keep.rollout, defrag = keep.defrag, renewal = policy.etcd.tls.issue,
-		backup = backup.to, archive = backup.continuous, restore_test = backup.test_restore, marker = policy.marker,
-		registration = policy.register, verify = keep.verify, repair = keep.repair,
-	} do
-		jobs[name] = configured and true or nil
+-- Returns those values of a table of the policy that the schema declares as `saved`.
+local function saved(values, path)
+	local settings = {}
+	for name, entry in pairs(schema.tables[path]) do
+		local key = type(entry) == "table" and entry or {}
+		local by_default = path == "keep" and key.saved == nil and not key.secret
+		if key.saved or by_default and is_storable(name, values[name]) then settings[name] = values[name] end
 	end
-	return jobs
+	return settings
 end
 
 local function instances_of(f, before)
@@ -102,11 +103,9 @@ function last_good.describe(policy, f, launch, specs, store)
 	return {
 		launch = launch, cluster_id = f.data_dir.cluster_id, member_id = f.data_dir.member_id,
 		version = (clusters.probe_at(f, f.me.peer_urls[1]) or {}).version, cluster_version = f.cluster and f.cluster.version,
-		self = own, instances = instances, desired = f.desired, outputs = outputs, jobs = jobs_of(policy, f),
+		self = own, instances = instances, desired = f.desired, outputs = outputs, jobs = jobs.needing(policy, f),
 		settings = {
-			etcd = pick(policy.etcd, "connect_timeout probe_timeout user password_file"),
-			tls = pick(policy.etcd.tls, "probe_cert probe_key verify"),
-			keep = pick(policy.keep, "interval lease prefix listen stop_timeout restart person"),
+			etcd = saved(policy.etcd, "etcd"), tls = saved(policy.etcd.tls, "etcd.tls"), keep = saved(policy.keep, "keep"),
 		},
 	}
 end
@@ -164,7 +163,7 @@ local function policy_of(record, path, state_dir)
 	})), record.launch)
 	for name, target in pairs { etcd = policy.etcd, tls = policy.etcd.tls, keep = policy.keep } do
 		for key, value in pairs(record.settings[name]) do
-			assert(fits(value, target[key]))
+			assert(fits(value, target[key]) or not schema.tables[name][key][1](value)) -- its validator may allow 0 or false
 			target[key] = value
 		end
 	end

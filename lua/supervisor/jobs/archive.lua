@@ -50,6 +50,7 @@ local archive = job.class(function(_, jobs)
 		verified = {},
 	}
 end)
+function archive.needs_policy(policy) return policy.backup and policy.backup.continuous end
 
 local RETRY = 5 -- seconds
 local UPKEEP_INTERVALS, UPKEEP_LIMIT = 6, 60 -- times backup.continuous; seconds

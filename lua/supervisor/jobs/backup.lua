@@ -47,6 +47,7 @@ local backup = job.class(function(services)
 		cache = setmetatable({}, { __mode = "k" }), versions = {}, saved_versions = {},
 	}
 end)
+function backup.needs_policy(policy) return policy.backup end
 
 local RETRY = { base = 5, cap = 300, jitter = 0.5 } -- seconds after a failure
 local CLOCK_SKEW = 300 -- seconds tolerated between nodes

@@ -17,6 +17,7 @@ local defrag = job.class(function(services)
 		disarm = operations:track "disarm",
 	}
 end)
+function defrag.needs_policy(policy) return policy.keep.defrag end
 
 ---@private
 function defrag:defragment(f, plan)

@@ -16,6 +16,7 @@ local supervised = require "reconcile.supervised"
 local hung = job.class(function(services)
 	return { tracker = services.operations:track("restart", "restart etcd") }
 end)
+function hung.needs_policy(policy) return policy.keep.restart_hung end
 
 local STALE_AFTER = 900 -- seconds without a write after which a temporary file is a leftover
 local LAST_PROBE = { min_timeout = 2 } -- seconds; timeouts in the wrong unit must not make a healthy etcd look hung

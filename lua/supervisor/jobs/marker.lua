@@ -10,6 +10,7 @@ local task = require "core.task"
 ---@field private watch_until number?  the other side of a fork may still take the marker; on the monotonic clock
 ---@field private error string?
 local marker = job.class()
+function marker.needs_policy(policy) return policy.marker end
 
 local WATCH = 600 -- seconds
 

@@ -28,6 +28,7 @@ local steps = require "reconcile.apply.history"
 local membership = job.class(function()
 	return { discovery_failures = 0 }
 end)
+function membership.needs_policy() return true end
 
 local DAY = 86400 -- seconds
 local SETTLE = 10 -- seconds after which etcd has applied a requested change, or never will

@@ -12,6 +12,7 @@ local tables = require "util.tables"
 local registration = job.class(function()
 	return { results = {} }
 end)
+function registration.needs_policy(policy) return policy.register end
 
 -- Besides the coordinator, an extra voter that the provider has not put in service runs the registrars, because a
 -- coordinator without keep.resize would never complete its launch hook.

@@ -16,6 +16,7 @@ local CHECKS_PER_LIFETIME, DAY = 60, 86400
 local renewal = job.class(function(services)
 	return { tracker = services.operations:track("certificate", "renew the certificate"), warning_due = task.now() + DAY }
 end)
+function renewal.needs_policy(policy) return policy.etcd.tls.issue end
 
 ---Records the result of an attempt, including one made before etcd's start.
 ---@param result RenewalReport

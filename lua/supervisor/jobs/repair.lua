@@ -24,6 +24,7 @@ local supervised = require "reconcile.supervised"
 local repair = job.class(function(services)
 	return { tracker = services.operations:track("repair", "repair the local member"), retry_at = 0 }
 end)
+function repair.needs_policy(policy) return policy.keep.repair end
 
 local START_TIMEOUT, RETRY_AFTER_ABORT = 10, 30 -- seconds
 local IDLE_FACTOR = 10 -- a refused review may have hashed every member's keyspace; it is repeated this much later

@@ -13,6 +13,7 @@ local supervised = require "reconcile.supervised"
 local resize = job.class(function(services)
 	return { tracker = services.operations:track("resize", "resize the cluster") }
 end)
+function resize.needs_policy(policy) return policy.keep.resize end
 
 ---Intercepts a pass that would retire this node's member or add it as an extra one, and updates the report otherwise.
 ---Filling a vacancy takes no lock, so that other maintenance never delays a repair.

@@ -35,6 +35,7 @@ local worker = require "supervisor.worker"
 local restore_test = job.class(function()
 	return { testing = worker.new "restore test" }
 end)
+function restore_test.needs_policy(policy) return policy.backup and policy.backup.test_restore end
 
 local KEY = "restore-test" -- below keep.prefix
 local RETRY = 3600 -- seconds after a test that failed or was interrupted

@@ -25,6 +25,7 @@ local takeover = require "operations.takeover"
 local rollout = job.class(function(services)
 	return { tracker = services.operations:track("rollout", "restart etcd") }
 end)
+function rollout.needs_policy(policy) return policy.keep.rollout end
 
 local GRACE = 3 -- seconds
 local REMEDY_AFTER = 10 -- seconds for which the member must be unhealthy; an election takes less

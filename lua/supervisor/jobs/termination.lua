@@ -32,11 +32,7 @@ local SOURCES = {
 	gcp = function() return clouds.google() end,
 }
 
----Returns whether a node gets termination notices.
----@param policy Policy
----@param f Facts
----@return boolean
-function termination.configured(policy, f)
+function termination.needs_policy(policy, f)
 	if policy.notice ~= nil then return policy.notice ~= false end
 	return SOURCES[f.inventory and f.inventory.source:match "^%a+"] ~= nil
 end

@@ -28,6 +28,7 @@ local told = require "etcd.overrides"
 local upgrade = job.class(function(services)
 	return { tracker = services.operations:track("upgrade", "upgrade etcd") }
 end)
+function upgrade.needs_policy(policy) return policy.upgrade end
 
 local minor = etcd_version.minor
 -- The oldest release from which etcd's upgrade guides allow an upgrade, by the newer minor version.

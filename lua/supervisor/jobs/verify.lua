@@ -26,6 +26,7 @@ local verify_keys = require "etcd.verify_keys"
 local verify = job.class(function(services)
 	return { tracker = services.operations:track("verify", "compare the members' hashes"), covered = {} }
 end)
+function verify.needs_policy(policy) return policy.keep.verify end
 
 local RECHECK_INTERVAL = 300 -- seconds
 
