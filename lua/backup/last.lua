@@ -2,10 +2,9 @@
 -- runs without the state lock, uses a file of its own.
 -- SPDX-License-Identifier: MIT
 local backups = require "history.backups"
-local format = require "util.format"
 local fs = require "core.fs"
-local json = require "core.json"
 local log = require "core.log"
+local state_file = require "util.state_file"
 local task = require "core.task"
 
 local last = {}
@@ -27,12 +26,6 @@ local function valid(record)
 	}
 end
 
-local function read_file(path)
-	local record = json.decode(fs.read(path) or "")
-	local ok, message = format.check(record, path)
-	return ok and valid(record), message
-end
-
 -- Within one cluster the revision decides. A date in the future never does.
 local function is_newer(record, other)
 	local first, second = backups.parse((record.name or "") .. ".db"), backups.parse((other.name or "") .. ".db")
@@ -47,9 +40,10 @@ end
 ---@param state table  an open state directory
 ---@return KnownBackup?, string?
 function last.read(state)
-	local manual, message = read_file(state.dir .. FILE)
-	local scheduled = valid(state:recall "last_backup")
-	return manual and (not scheduled or is_newer(manual, scheduled)) and manual or scheduled, message
+	local document, message, problem = state_file.read(state.dir .. FILE)
+	local manual, scheduled = valid(document), valid(state:recall "last_backup")
+	local newest = manual and (not scheduled or is_newer(manual, scheduled)) and manual or scheduled
+	return newest, problem == "unsupported" and message or nil
 end
 
 ---Records a manual backup, unless this node has no state directory.
@@ -57,12 +51,10 @@ end
 ---@param name string
 ---@param meta Backup
 function last.write(state_dir, name, meta)
-	local _, message = read_file(state_dir .. FILE)
-	if not message and fs.stat(state_dir) then
-		local text = json.encode { name = name, cluster_id = meta.cluster_id, taken = meta.taken, size = meta.size }
-		message = select(2, fs.write(state_dir .. FILE, text .. "\n", { mode = "0600", inherit = true }))
-	end
-	if message then
+	if not fs.stat(state_dir) then return end
+	local record = { name = name, cluster_id = meta.cluster_id, taken = meta.taken, size = meta.size }
+	local ok, message = state_file.write(state_dir .. FILE, record)
+	if not ok then
 		log.warn(("backup %s is saved and usable, but not recorded in the state directory: %s"):format(name, message))
 	end
 end

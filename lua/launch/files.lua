@@ -4,11 +4,10 @@
 -- writes all the new ones, and does the reloads that are owed; where that cannot be done the old ones come back.
 -- SPDX-License-Identifier: MIT
 local crypto = require "core.crypto"
-local format = require "util.format"
 local fs = require "core.fs"
-local json = require "core.json"
 local log = require "core.log"
 local proc = require "core.proc"
+local state_file = require "util.state_file"
 local states = require "etcd.storage.state"
 
 local files = {}
@@ -96,8 +95,7 @@ end
 -- cannot be written the outputs are written all the same, since etcd may wait for them.
 local function note(journal, list)
 	if not journal or not list[1] or not list[2] and not list[1].reload then return end
-	local fine, why = fs.write(journal, json.encode(with_texts(list, crypto.base64)) .. "\n",
-		{ mode = "0600", inherit = true })
+	local fine, why = state_file.write(journal, with_texts(list, crypto.base64))
 	if not fine then
 		log.warn(("cannot save a copy of the output files for rollback, so a crash now could leave only some "
 			.. "files updated: %s"):format(why))
@@ -114,13 +112,6 @@ local function is_replacement(one)
 	return true
 end
 
--- Returns the decoded journal, or nil and a message if its format is newer.
-local function decode(journal)
-	local list = json.decode(fs.read(journal) or "")
-	local supported, why = format.check(list, journal)
-	return supported and list, why
-end
-
 -- What another user has written there is not followed: it names files to write and programs to run.
 local function read(journal)
 	local stat = fs.stat(journal)
@@ -130,9 +121,9 @@ local function read(journal)
 			.. "etcd-bootstrap as that user"):format(journal, stat.uid))
 		return nil
 	end
-	local list, why = decode(journal)
-	if why then log.warn(why) end
-	if type(list) ~= "table" then return nil end
+	local list, why, problem = state_file.read(journal)
+	if problem == "unsupported" then log.warn(why) end
+	if not list then return nil end
 	for _, one in ipairs(list) do
 		if not is_replacement(one) then
 			log.warn(("ignoring the damaged file %s, left by an interrupted run; the output files will be "
@@ -154,7 +145,7 @@ function files.replace(list, journal, last)
 		one.old, why, code = state_of(one.path)
 		if not one.old then return nil, why, code end
 	end
-	if journal and select(2, decode(journal)) then journal = nil end -- leave a newer journal untouched
+	if journal and not state_file.replaceable(journal) then journal = nil end -- leave a newer journal untouched
 	note(journal, list)
 	local fine, why, code = renew(list)
 	if fine then fine, why, code = last() end

@@ -15,13 +15,13 @@ local net = require "core.net"
 local proc = require "core.proc"
 local check = require "util.check"
 local datadir = require "etcd.storage.datadir"
-local format = require "util.format"
 local getenv = require "util.getenv"
 local lazy = require "util.lazy"
 local once = require "util.once"
 local overrides = require "etcd.overrides"
 local paths = require "util.paths"
 local private = require "util.private"
+local state_file = require "util.state_file"
 local redaction = lazy "launch.redaction"
 local secrets = lazy "util.secrets"
 
@@ -68,7 +68,7 @@ local function places(path)
 end
 
 local function is_complete(entry)
-	if type(entry) ~= "table" or type(entry.variables) ~= "table" then return false end
+	if type(entry.variables) ~= "table" then return false end
 	for _, key in ipairs(REQUIRED) do
 		if check.text(entry[key]) then return false end
 	end
@@ -78,11 +78,10 @@ end
 local function read(file, shared)
 	local stat = fs.stat(file)
 	if not stat or stat.type ~= "file" or shared and stat.uid ~= 0 and stat.uid ~= proc.uid() then return nil end
-	local text = fs.read(file, 1 << 20)
-	local entry = text and json.decode(text)
-	if not text or not format.check(entry, file) then return nil end
-	if not is_complete(entry) then
-		if is_news(file, text) then
+	local entry, _, problem = state_file.read(file)
+	if problem and problem ~= "damaged" then return nil end
+	if not entry or not is_complete(entry) then
+		if is_news(file, (fs.read(file))) then
 			log.warn(("ignoring the damaged file %s, which records where a node keeps its data"):format(file))
 		end
 		return nil

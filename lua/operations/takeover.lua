@@ -12,7 +12,7 @@ local fs = require "core.fs"
 local json = require "core.json"
 local log = require "core.log"
 local task = require "core.task"
-local format = require "util.format"
+local state_file = require "util.state_file"
 local states = require "etcd.storage.state"
 
 local takeover = {}
@@ -187,15 +187,12 @@ end
 ---@param dir string
 ---@return TakeoverRequest?, string? message
 function takeover.pending(dir)
-	local text = fs.read(dir .. REQUEST)
-	if not text then return nil end
+	local decoded, message, problem = state_file.read(dir .. REQUEST)
+	if problem and problem ~= "damaged" and problem ~= "unsupported" then return nil end
 	if not takeover.active(dir) then return takeover.acknowledge(dir) end
-	local decoded = json.decode(text)
-	local ok, message = format.check(decoded, dir .. REQUEST)
-	if ok and type(decoded) == "table" and ACTIONS[decoded.action] and type(decoded.command) == "string" then
-		return decoded
-	end
-	return nil, message or ("ignoring an invalid request from `etcd-bootstrap leave` or `recover` in %s; run the "
+	if problem == "unsupported" then return nil, message end
+	if decoded and ACTIONS[decoded.action] and type(decoded.command) == "string" then return decoded end
+	return nil, ("ignoring an invalid request from `etcd-bootstrap leave` or `recover` in %s; run the "
 		.. "command with the same etcd-bootstrap version as this service"):format(dir .. REQUEST)
 end
 

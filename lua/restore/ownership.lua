@@ -7,6 +7,7 @@ local states = require "etcd.storage.state"
 
 local ownership = {}
 
+-- Only these change their owner, because `state_dir` may also hold files that must stay root's, such as a CA key.
 local STATE_FILES = { "lock", "journal.json", "memory.json", "last-backup.json", "node.crt", "node.key",
 	"timelines.json", "superseded.json", "forks.json", "quorum.json", "order.json" }
 

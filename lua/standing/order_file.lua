@@ -2,15 +2,13 @@
 -- SPDX-License-Identifier: MIT
 local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
-local format = require "util.format"
 local fs = require "core.fs"
-local json = require "core.json"
 local lazy = require "util.lazy"
 local command_line = lazy "config.command_line"
 local orders = lazy "standing.orders"
 local log = require "core.log"
 local once = require "util.once"
-local textfile = require "util.textfile"
+local state_file = require "util.state_file"
 
 local order_file = {}
 
@@ -28,40 +26,34 @@ local is_news = once.new()
 ---@field log LogPosition?  this node's, unless its data is damaged
 ---@field cancel string  the command that cancels it
 
-local function decode(state)
-	local text = textfile.read(state.dir .. FILE)
-	return json.decode(text or ""), text
-end
-
 ---Returns what this node knows, and the ID of the last order that it issued itself.
 ---@param state State
 ---@return Orders, string?
 function order_file.read(state)
-	local document, text = decode(state)
+	local document, _, problem = state_file.read(state.dir .. FILE)
 	local known = orders.parse(document)
-	if text and not known.order and (type(document) ~= "table" or document.order) and is_news(state.dir, text) then
+	local ignored = problem == "damaged" or problem == "unsupported" or document and document.order and not known.order
+	if ignored and is_news(state.dir, (fs.read(state.dir .. FILE))) then
 		log.warn(("ignoring the damaged or newer state file %s. This node may not know that its cluster was stopped for a "
 			.. "restore"):format(state.dir .. FILE))
 	end
-	return { order = known.order, cancelled = known.cancelled }, type(document) == "table" and document.issued or nil
+	return { order = known.order, cancelled = known.cancelled }, document and document.issued or nil
 end
 
 ---Replaces the file durably.
 ---@param state State
 ---@param known Orders
 ---@param issued string?  the ID of an order that this node issues
----@return true?, string?
+---@return true?, string?, Code?
 function order_file.write(state, known, issued)
 	local path = state.dir .. FILE
 	if state.readonly then return nil, ("the state directory %s is not writable"):format(state.dir) end
-	local ok, message = format.check((decode(state)), path)
-	if not ok then return nil, message end
 	issued = issued or select(2, order_file.read(state))
-	local text = json.encode { order = known.order, cancelled = known.cancelled, issued = issued } .. "\n"
-	if fs.write(path, text, PRIVATE) then return true end
+	local document = { order = known.order, cancelled = known.cancelled, issued = issued }
+	local ok, message, code = state_file.write(path, document)
+	if ok or code == "parse" then return ok, message end -- free space does not help against a newer format
 	fs.remove(state.dir .. BALLAST)
-	ok, message = fs.write(path, text, PRIVATE)
-	return ok, message
+	return state_file.write(path, document)
 end
 
 ---Sets space aside for the file. A node stops only for an order that it has recorded, so a full disk would block one.

@@ -3,16 +3,13 @@
 -- SPDX-License-Identifier: MIT
 local catalog = require "history.catalog"
 local etcd = require "core.etcd"
-local format = require "util.format"
-local fs = require "core.fs"
-local json = require "core.json"
 local log = require "core.log"
 local metadata = require "history.metadata"
 local private = require "util.private"
+local state_file = require "util.state_file"
 local successor = require "history.timelines.successor"
 local tables = require "util.tables"
 local task = require "util.task"
-local textfile = require "util.textfile"
 local timeline_records = require "history.timelines.timeline_records"
 
 local origin = {}
@@ -24,14 +21,13 @@ local KEPT = 16 -- records; each one names all the clusters that it replaced
 local LOOKUP_TIMEOUT, PUBLISH_TIMEOUT = 5, 15 -- seconds
 local LOOKUP_INTERVAL = 60 -- seconds until the store is asked again
 
----@return TimelineRecord[], string?
+---@return TimelineRecord[]
 local function read(state)
-	local document = json.decode(textfile.read(state.dir .. FILE) or "")
-	local ok, message = format.check(document, state.dir .. FILE)
-	local list = ok and type(document) == "table" and type(document.timelines) == "table" and document.timelines or {}
+	local document = state_file.read(state.dir .. FILE)
+	local list = document and type(document.timelines) == "table" and document.timelines or {}
 	local records = {}
 	for _, entry in ipairs(list) do records[#records + 1] = metadata.record(entry) end
-	return records, message
+	return records
 end
 
 -- Earlier releases remembered one restore, in memory.json.
@@ -75,18 +71,14 @@ end
 ---Saves a record durably, in place of any other of that cluster.
 ---@param state State
 ---@param record TimelineRecord
----@return true?, string?
+---@return true?, string?, Code?
 function origin.save(state, record)
-	local records, message = read(state)
-	if message then return nil, message end
-	local kept = {}
+	local records, kept = read(state), {}
 	for i = math.max(1, #records - KEPT + 2), #records do
 		if records[i].cluster_id ~= record.cluster_id then table.insert(kept, records[i]) end
 	end
 	table.insert(kept, record)
-	local ok, failure = fs.write(state.dir .. FILE, json.encode { timelines = kept } .. "\n",
-		{ mode = "0600", inherit = true })
-	return ok, failure
+	return state_file.write(state.dir .. FILE, { timelines = kept })
 end
 
 ---(waits) Writes a record to the backup store, unless that was done. A failure is logged, and left for the next call.

@@ -1,11 +1,10 @@
 -- claims.lua - writes the claim into the log's place (see datadir.lua).
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
-local format = require "util.format"
 local fs = require "core.fs"
-local json = require "core.json"
 local datadir = require "etcd.storage.datadir"
 local mounts = require "etcd.storage.mounts"
+local state_file = require "util.state_file"
 local states = require "etcd.storage.state"
 
 local claims = {}
@@ -20,13 +19,8 @@ local function remove_guard(place)
 	return stat and stat.type == "directory" and os.remove(place.earlier)
 end
 
--- A claim in a newer format is never replaced or removed -> true | nil, message, code
-local function replaceable(path)
-	return format.check(json.decode(fs.read(path, 1 << 20) or ""), path)
-end
-
 local function remove(path)
-	local ok, why, code = replaceable(path)
+	local ok, why, code = state_file.replaceable(path)
 	if not ok then return nil, why, code end
 	return fs.remove(path)
 end
@@ -34,7 +28,7 @@ end
 -- Write a claim into the log's directory, durable before it returns -> true | nil, message, code
 local function promise(place, claim)
 	local backup = claim.backup
-	local text = json.encode {
+	local document = {
 		kind = backup and "restore" or claim.kind,
 		backup = backup and { name = backup.name, sha256 = backup.sha256, revision = backup.revision, taken = backup.taken },
 		cluster_id = etcd.hex(claim.cluster_id),
@@ -42,13 +36,13 @@ local function promise(place, claim)
 		token = claim.token,
 		list = claim.list,
 	}
-	local ok, why, code = replaceable(place.claim)
+	local ok, why, code = state_file.replaceable(place.claim)
 	if ok then ok, why, code = fs.mkdir(place.path, { mode = "0700", inherit = true }) end
 	if not ok then return nil, why, code end
 	local whose = states.owner_of(place.path)
 	ok, why, code = fs.mkdir(place.claim:match "^(.*)/", { mode = "0700", inherit = true, owner = whose })
 	if ok and backup then ok, why, code = fs.mkdir(place.earlier, { mode = "0700", owner = whose }) end
-	if ok then ok, why, code = fs.write(place.claim, text .. "\n", { mode = "0600", owner = whose }) end
+	if ok then ok, why, code = state_file.write(place.claim, document, whose) end
 	if ok and not backup then remove_guard(place) end
 	return ok, why, code
 end

@@ -9,10 +9,9 @@
 -- SPDX-License-Identifier: MIT
 local crypto = require "core.crypto"
 local etcd = require "core.etcd"
-local format = require "util.format"
 local fs = require "core.fs"
-local json = require "core.json"
 local proc = require "core.proc"
+local state_file = require "util.state_file"
 
 local installer = {}
 
@@ -187,12 +186,10 @@ end
 
 ---@return SwapRecord?, string?, Code?
 local function read_journal(path)
-	local text, message, code = fs.read(path)
-	if not text then return nil, message, code end
-	local record = json.decode(text)
-	local supported, unsupported = format.check(record, path)
-	if not supported then return nil, unsupported, "parse" end
-	local valid = type(record) == "table" and matches(record.time, "^%w+$")
+	local record, message, problem = state_file.read(path)
+	if problem == "unsupported" then return nil, message, "parse" end
+	if problem and problem ~= "damaged" then return nil, message, problem --[[@as Code]] end
+	local valid = record and matches(record.time, "^%w+$")
 		and (record.cluster_id == nil or matches(record.cluster_id, "^%x+$"))
 	if valid then return record end
 	return nil, ("%s is damaged. If the member directory or the WAL directory is missing, rename its newest "
@@ -250,11 +247,11 @@ end
 
 -- Earlier releases installed an automatic restore without a journal: first the database, then a separate WAL.
 local function complete_unjournalled(place)
-	local claim = place.wal_dir and json.decode(fs.read(place.claim, 1 << 20) or "")
-	if type(claim) ~= "table" or claim.kind ~= "restore" or not matches(claim.cluster_id, "^%x+$") then return true end
+	local claim = place.wal_dir and state_file.read(place.claim)
+	if not claim or claim.kind ~= "restore" or not matches(claim.cluster_id, "^%x+$") then return true end
 	local data, wal = staged_paths(place, claim.cluster_id)
 	local moved = exists(data) and not exists(data .. "/member") and exists(place.database)
-	if not (moved and wal and exists(wal .. FIRST_SEGMENT) and format.check(claim, place.claim)) then return true end
+	if not (moved and wal and exists(wal .. FIRST_SEGMENT)) then return true end
 	local ok, message, code = fs.rename(wal .. FIRST_SEGMENT, place.wal .. FIRST_SEGMENT)
 	if not ok then return nil, message, code end
 	fs.rmdir(place.earlier)
@@ -321,7 +318,7 @@ local function move(place, now, cluster_id)
 	end
 	if not ok then return nil, message, code end
 	fs.sweep(place.path .. JOURNAL)
-	ok, message, code = fs.write(place.path .. JOURNAL, json.encode(record), { mode = "0600", inherit = true })
+	ok, message, code = state_file.write(place.path .. JOURNAL, record)
 	if ok then ok, message, code = rename_all(parts) end
 	local concluded, problem, problem_code = conclude(place, parts, ok)
 	if not concluded then

@@ -7,12 +7,12 @@
 --
 -- Memory is a help, never a proof: what is damaged is warned of and counts as forgotten.
 -- SPDX-License-Identifier: MIT
-local format = require "util.format"
 local fs = require "core.fs"
 local json = require "core.json"
 local log = require "core.log"
 local proc = require "core.proc"
 local guarded = require "util.guarded"
+local state_file = require "util.state_file"
 
 local state = {}
 
@@ -97,52 +97,37 @@ local function set_aside(path)
 	end
 end
 
-local function text_of(value)
-	return json.encode(value) .. "\n"
-end
-
--- The value of a file, and the text that is on the disk already.  A file that is missing or damaged gives an empty
--- value.
+-- Returns what `shape` makes of a file, or of an empty table if the file is missing or unusable.
 local function load(self, name, shape)
 	local path = self.dir .. "/" .. name
-	local text, why, code = fs.read(path)
-	if not text then
-		if code == "denied" and self.readonly then
-			self.denied = self.denied or why
-		elseif code ~= "missing" then
-			log.warn("continuing without an unreadable state file: " .. why)
-		end
-		return shape {}, text_of(shape {})
-	end
-	local t = json.decode(text)
-	local supported, unsupported = format.check(t, path)
-	if not supported then
-		self.unsupported = unsupported
-		return shape {}
-	end
-	local value = type(t) == "table" and shape(t)
-	if value then return value, text end
-	if self.readonly then
+	local document, message, problem = state_file.read(path)
+	local value = document and shape(document)
+	if value or problem == "missing" then return value or shape {} end
+	if problem == "unsupported" then
+		self.unsupported = message
+	elseif problem == "denied" and self.readonly then
+		self.denied = self.denied or message
+	elseif problem and problem ~= "damaged" then
+		log.warn("continuing without an unreadable state file: " .. message)
+	elseif self.readonly then
 		log.warn(("the state file %s is damaged; etcd-bootstrap continues without its contents, and etcd's data is not "
 			.. "affected"):format(path))
 	else
 		set_aside(path)
 	end
-	return shape {}, text_of(shape {})
+	return shape {}
 end
 
 -- Writes a value where it differs from the file.  A state that is read only keeps it for this run.
 local function store(self, name, value)
 	if self.readonly then return true end
-	local held, text = pcall(text_of, value)
+	local held, text = pcall(json.encode, value)
 	if not held then
 		return nil, ("internal error: State:save cannot encode %s/%s as JSON: %s")
 			:format(self.dir, name, text), "io"
 	end
 	if self.texts[name] == text then return true end
-	local fine, why, code = fs.write(self.dir .. "/" .. name, text, {
-		mode = "0600", inherit = true,
-	})
+	local fine, why, code = state_file.write(self.dir .. "/" .. name, value)
 	if not fine then return nil, why, code end
 	self.texts[name] = text
 	return true
@@ -234,14 +219,14 @@ end
 ---@return State|nil, string?, Code?
 function state.open(dir, o)
 	o = o or {}
-	local self = setmetatable({ dir = dir, readonly = o.readonly, texts = {} }, State)
+	local self = setmetatable({ dir = dir, readonly = o.readonly }, State)
 	if not o.readonly then
 		local why, code
 		self.lock, why, code = claim_dir(dir)
 		if not self.lock then return nil, why, code end
 	end
-	self.record, self.texts["journal.json"] = load(self, "journal.json", journal_of)
-	self.memory, self.texts["memory.json"] = load(self, "memory.json", memory_of)
+	self.record, self.memory = load(self, "journal.json", journal_of), load(self, "memory.json", memory_of)
+	self.texts = { ["journal.json"] = json.encode(self.record), ["memory.json"] = json.encode(self.memory) }
 	if self.unsupported and self.lock then -- saving would overwrite the newer file
 		self.lock:close()
 		return nil, self.unsupported, "parse"

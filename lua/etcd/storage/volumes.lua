@@ -1,10 +1,10 @@
 -- Tells an empty data directory from one whose volume is not mounted. A volume is expected if /etc/fstab lists it, or
 -- if it held the data at the last start, which STATE_DIR/volumes.json (`place.volumes`) records.
 -- SPDX-License-Identifier: MIT
-local format = require "util.format"
 local fs = require "core.fs"
 local json = require "core.json"
 local mounts = require "etcd.storage.mounts"
+local state_file = require "util.state_file"
 
 local volumes = {}
 
@@ -14,7 +14,7 @@ end
 
 ---Records the volumes that hold the data and WAL directories now.
 ---@param place table
----@return true?, string?
+---@return true?, string?, Code?
 function volumes.record(place)
 	local mountinfo, points = read_mountinfo(), {}
 	if not mountinfo then return true end
@@ -22,24 +22,22 @@ function volumes.record(place)
 		local resolved = fs.realpath(path)
 		points[path] = resolved and mounts.holding(mountinfo, resolved)
 	end
-	local before = fs.read(place.volumes)
-	local ok, message = format.check(json.decode(before or ""), place.volumes)
-	if not ok then return nil, message end
+	local before, message, problem = state_file.read(place.volumes)
+	if problem == "unsupported" then return nil, message end
 	local encoded, text = pcall(json.encode, { mounts = points })
 	if not encoded then return nil, text end
-	if not next(points) then
-		if before then ok, message = fs.remove(place.volumes) end
-	elseif text ~= before then
-		ok, message = fs.write(place.volumes, text, { mode = "0600", inherit = true })
+	if next(points) then
+		if before and text == json.encode(before) then return true end
+		return state_file.write(place.volumes, { mounts = points })
 	end
-	return ok, message
+	if before or problem == "damaged" then return fs.remove(place.volumes) end
+	return true
 end
 
 local function missing_since_start(place, mountinfo)
-	local record = place.volumes and json.decode(fs.read(place.volumes) or "")
-	local supported, unsupported = format.check(record, place.volumes)
-	if not supported then return unsupported end
-	local points = type(record) == "table" and type(record.mounts) == "table" and record.mounts or {}
+	local record, message, problem = state_file.read(place.volumes)
+	if problem == "unsupported" then return message end
+	local points = record and type(record.mounts) == "table" and record.mounts or {}
 	for _, path in ipairs { place.path, place.wal } do
 		local point = points[path]
 		if type(point) == "string" and mounts.holding(mountinfo, point) ~= point then
@@ -58,7 +56,7 @@ function volumes.missing(place)
 	if not mountinfo then return nil end
 	local listed = mounts.missing(expected, mountinfo)
 	if listed then return ("%s is in /etc/fstab and is not mounted, but may hold etcd's data; mount it"):format(listed) end
-	return missing_since_start(place, mountinfo)
+	return place.volumes and missing_since_start(place, mountinfo)
 end
 
 return volumes
