@@ -2,9 +2,9 @@
 -- SPDX-License-Identifier: MIT
 local backups = require "history.backups"
 local catalog = require "history.catalog"
-local choice = require "history.timelines.choice"
 local duration = require "util.duration"
 local format_size = require "report.members".size
+local forks = require "history.timelines.forks"
 local json = require "core.json"
 local log = require "core.log"
 local moment = require "backup.archive.moment"
@@ -65,7 +65,7 @@ function listing.entries(store)
 			timeline = backup.timeline, parent = cluster.record and cluster.record.parent or json.null,
 			corrupt = backup.corrupt == true,
 		}
-		local heads = not families[cluster.family] and choice.heads(history, cluster.id) or {}
+		local heads = not families[cluster.family] and forks.heads(history, cluster.id) or {}
 		if heads[2] then log.warn(selection.fork(store, heads)) end
 		families[cluster.family] = true
 	end

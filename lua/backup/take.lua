@@ -11,6 +11,7 @@ local continuity = require "backup.archive.continuity"
 local encoding = require "backup.encoding"
 local etcd = require "core.etcd"
 local format_size = require "report.members".size
+local forks = require "history.timelines.forks"
 local full_store = require "backup.full_store"
 local gateway = require "etcd.gateway"
 local json = require "core.json"
@@ -138,7 +139,7 @@ local function add_history(job, meta)
 	local new = assert(backups.parse(backups.name(meta) .. ".db"))
 	new.db, new.json, new.whole, new.meta = true, true, true, meta
 	history = catalog.extend(history, nil, new)
-	meta.protected, meta.forks = json.list(choice.ends(history, new)), choice.forks(history, new)
+	meta.protected, meta.forks = json.list(choice.ends(history, new)), forks.idle_sides(history, new)
 	return history, new
 end
 
@@ -149,7 +150,7 @@ local function prune(job, history, new, obstacle)
 			obstacle))
 	end
 	retention.apply(store, retention.plan(history, new, job.settings))
-	local heads = choice.heads(history, new.cluster_id, new.cluster_id)
+	local heads = forks.heads(history, new.cluster_id, new.cluster_id)
 	if heads[2] then log.warn(backup.fork_warning(store, heads)) end
 end
 

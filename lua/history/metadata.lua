@@ -20,7 +20,7 @@ local LIMIT = 1 << 20 -- bytes
 ---@field archive ArchivePosition?  if the cluster has a WAL archive
 ---@field extra boolean?  it was taken early for the WAL archive, and does not count for `backup.keep`
 ---@field restored_from string?  the same for earlier releases: a backup name or a cluster ID
----@field forks table<string, {revision: integer, taken: integer?, since: integer}>?  see choice.forks
+---@field forks table<string, {revision: integer, taken: integer?, since: integer}>?  see forks.idle_sides
 
 local count = check.whole(0, 1 << 61)
 

@@ -10,7 +10,7 @@ local ancestry = require "history.timelines.ancestry"
 local archive = require "history.points.archive"
 local backup_order = require "history.timelines.backup_order"
 local check = require "util.check"
-local choice = require "history.timelines.choice"
+local forks = require "history.timelines.forks"
 local ranges = require "history.points.ranges"
 
 local window = {}
@@ -47,7 +47,7 @@ end
 
 ---@return Window
 local function describe(history, cluster_id, settings, kept)
-	local forked = choice.heads(history, cluster_id, cluster_id)[2]
+	local forked = forks.heads(history, cluster_id, cluster_id)[2]
 	local ids, snapshots, position = not forked and ancestry.replaced(history, cluster_id) or {}, {}, {}
 	ids[cluster_id] = true
 	for _, backup in ipairs(history.backups) do

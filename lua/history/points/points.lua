@@ -12,8 +12,6 @@ local tables = require "util.tables"
 
 local points = {}
 
-local ABANDONED_AFTER = 86400 -- seconds for which a cluster goes on alone until the other side of a fork is out of use
-
 ---@class PointTarget  Has exactly one field.
 ---@field index integer?
 ---@field revision integer?
@@ -115,18 +113,6 @@ local function ending_with(backup, series, file)
 	return { backup = backup, series = series, bases = bases, target = { index = file.last }, tip = file }
 end
 
--- Returns the series of a replaced cluster that went on after its successor began. Its snapshots may not show that yet.
-local function forked(history, cluster, began, newest_at)
-	began = cluster.record and cluster.record.began or began
-	for id, point in pairs(cluster.replaces) do
-		local series = archive.current(history, id)
-		local tip = series and series.bases[1] and not forks.is_ended(history, id) and series.tip
-		if tip and tip.revision > point.revision and tip.at > began and tip.at > newest_at - ABANDONED_AFTER then
-			return series
-		end
-	end
-end
-
 ---Returns the arguments of `restore` for the other side of a fork that only the archive shows.
 ---@param history History
 ---@param cluster_id string
@@ -135,7 +121,7 @@ function points.fork(history, cluster_id)
 	local cluster, own = history.clusters[cluster_id], archive.current(history, cluster_id)
 	if not cluster then return nil end
 	local at = (cluster.backups[#cluster.backups] or { at = 0 }).at
-	local other = forked(history, cluster, at, math.max(at, own and own.tip and own.tip.at or 0))
+	local other = forks.in_archive(history, cluster, at, math.max(at, own and own.tip and own.tip.at or 0))
 	return other and ("%s --to-index %d"):format(other.bases[#other.bases].name, other.tip.last)
 end
 
@@ -152,9 +138,9 @@ end
 ---@param backup Stored  what `latest` stands for
 ---@return RestorePoint|false|nil, string?
 function points.latest(store, history, backup)
-	local series = archive.beyond(history, backup)
+	local cluster, series = history.clusters[backup.cluster_id], archive.beyond(history, backup)
 	local own = series and series.bases[1] and last_point(series) or points.fallback(backup)
-	local other = forked(history, history.clusters[backup.cluster_id], backup.at, series and series.tip.at or backup.at)
+	local other = forks.in_archive(history, cluster, backup.at, series and series.tip.at or backup.at)
 	if other then
 		return nil, ("cluster %s was restored from cluster %s, but both have gone on writing to %s, so \"latest\" is "
 			.. "ambiguous. For the first: %s. For the second: %s"):format(backup.cluster_id, other.cluster_id, store.what,

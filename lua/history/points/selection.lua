@@ -44,7 +44,7 @@ end
 
 ---Describes a fork.
 ---@param store BackupStore
----@param heads Stored[]  of choice.heads
+---@param heads Stored[]  of forks.heads
 ---@return string
 function selection.fork(store, heads)
 	return ("%d clusters with a common origin have each written their own backups to %s (newest of each: %s)")

@@ -169,10 +169,13 @@ function ancestry.replaced(history, cluster_id)
 	return found
 end
 
--- Returns whether a cluster began in the knowledge of this backup.
-function ancestry.covers(cluster, backup)
-	local point, meta = cluster.replaces[backup.cluster_id], backup_order.metadata_of(backup)
-	if not point or backup.revision > point.revision then return false end
+---Returns whether a cluster knew of all the data in a file when it replaced the cluster that wrote the file.
+---@param cluster ClusterHistory
+---@param file Stored|ArchiveFile
+---@return boolean
+function ancestry.covers(cluster, file)
+	local point, meta = cluster.replaces[file.cluster_id], backup_order.metadata_of(file)
+	if not point or file.revision > point.revision then return false end
 	if meta.life and point.life and meta.life ~= point.life then return false end
 	return (meta.sequence or 0) <= (point.sequence or math.huge)
 end

@@ -1,4 +1,4 @@
--- Which data in a history is newest: the heads, `latest`, and what retention must keep. Pure.
+-- Chooses backups: what `latest` stands for, the alternative to a recovery, and those that retention keeps. Pure.
 -- SPDX-License-Identifier: MIT
 local ancestry = require "history.timelines.ancestry"
 local archive = require "history.points.archive"
@@ -7,75 +7,6 @@ local check = require "util.check"
 local forks = require "history.timelines.forks"
 
 local choice = {}
-
-local ABANDONED_AFTER = 86400 -- seconds for which one side of a fork goes on alone until the other is out of use
-
-local function has_writes(history, backup)
-	return backup.revision ~= history.clusters[backup.cluster_id].start
-		or archive.revision(history, backup.cluster_id) > backup.revision
-end
-
--- A cluster without writes is still in use while it takes backups.
-local function is_unchanged(seen, other)
-	return seen ~= nil and seen.revision == other.revision and (seen.taken or other.at) == other.at
-end
-
--- Both dates come from one cluster's clock, and one in the future proves nothing.
-local function outlasts(history, backup, other)
-	local seen = (backup_order.metadata_of(backup).forks or {})[other.cluster_id]
-	return is_unchanged(seen, other) and backup.at - seen.since >= ABANDONED_AFTER and backup.at <= history.now
-end
-
--- Returns the entries that pass, or all if none does.
-local function prefer(list, wanted)
-	local kept = {}
-	for _, entry in ipairs(list) do kept[#kept + 1] = wanted(entry) and entry or nil end
-	return kept[1] and kept or list
-end
-
--- Returns the newest backup of each related cluster whose data no successor has taken over.
-local function tips(history, cluster_id)
-	local list = {}
-	for _, cluster in ipairs(ancestry.sorted_clusters(history)) do
-		list[#list + 1] = ancestry.related(history, cluster.id, cluster_id) and backup_order.newest_of(cluster) or nil
-	end
-	list = prefer(list, function(backup) return not ancestry.is_covered(history, backup) end)
-	list = prefer(list, function(backup) return not forks.is_ended(history, backup.cluster_id) end)
-	table.sort(list, function(a, b) return a.revision < b.revision or a.revision == b.revision and a.name < b.name end)
-	return prefer(list, function(backup) return has_writes(history, backup) end)
-end
-
----Returns the newest backup of each timeline in use among a cluster's relatives. More than one is a fork.
----@param history History
----@param cluster_id string
----@param own string?  a cluster that is known to be in use
----@return Stored[]
-function choice.heads(history, cluster_id, own)
-	local list = tips(history, cluster_id)
-	return prefer(list, function(backup)
-		return backup.cluster_id == own
-			or not backup_order.last_of(list, function(other) return outlasts(history, other, backup) end)
-	end)
-end
-
----Returns the field `forks` for a new backup: since when each other side of a fork has not advanced.
----@param history History  including the new backup
----@param backup Stored
----@return table<string, {revision: integer, taken: integer?, since: integer}>?
-function choice.forks(history, backup)
-	local before = backup_order.last_of(history.clusters[backup.cluster_id].backups,
-		function(other) return other ~= backup and other.meta ~= nil end)
-	local inherited, sides = before and before.meta.forks or {}, {}
-	for _, other in ipairs(tips(history, backup.cluster_id)) do
-		local seen = inherited[other.cluster_id]
-		local unchanged = is_unchanged(seen, other) and seen.since <= backup.at
-		if other.cluster_id ~= backup.cluster_id then
-			sides[other.cluster_id] = unchanged and seen
-				or { revision = other.revision, taken = math.floor(other.at), since = math.floor(backup.at) }
-		end
-	end
-	return next(sides) and sides or nil
-end
 
 ---@class Latest
 ---@field backup Stored?  nil if no backup qualifies
@@ -129,13 +60,13 @@ end
 ---@return Latest
 function choice.latest(history, own)
 	local families = newest_per_family(history)
-	local home = backup_order.last_of(own, function(id) return tips(history, id)[1] end)
+	local home = backup_order.last_of(own, function(id) return forks.heads(history, id)[1] end)
 	if not home and (own[1] or #families ~= 1) then
 		return { backup = families[#families], doubt = own[1] and "foreign" or "unrelated", others = families }
 	end
-	local heads = choice.heads(history, home or families[1].cluster_id, home)
+	local heads = forks.heads(history, home or families[1].cluster_id, home)
 	local head = heads[#heads]
-	if heads[2] and has_writes(history, head) then return { backup = head, doubt = "fork", others = heads } end
+	if heads[2] and forks.has_writes(history, head) then return { backup = head, doubt = "fork", others = heads } end
 	return check_predecessors(history, head)
 end
 
@@ -178,7 +109,7 @@ end
 function choice.best_backup(history, cluster_id)
 	local cluster = history.clusters[cluster_id]
 	if not cluster then return nil end
-	local heads, best, forked = choice.heads(history, cluster_id, cluster_id), fullest_of(cluster)
+	local heads, best, forked = forks.heads(history, cluster_id, cluster_id), fullest_of(cluster)
 	local needed = best and best.revision or 0
 	local continues = backup_order.last_of(heads, function(head) return head.cluster_id == cluster_id end)
 	for _, head in ipairs(heads) do
@@ -188,7 +119,7 @@ function choice.best_backup(history, cluster_id)
 		if backup and (continues or not point) then
 			forked = backup
 		elseif backup then
-			local revision = has_writes(history, backup) and math.maxinteger or point.revision
+			local revision = forks.has_writes(history, backup) and math.maxinteger or point.revision
 			if revision > needed then best, needed = backup, revision end
 		end
 	end

@@ -1,4 +1,8 @@
--- Forks: what the store's records say of them, and what each side has that the other lacks. Pure.
+-- Detects forks, and compares their sides. Pure.
+--
+-- A replaced cluster has forked if it stored a file that its successor does not cover (ancestry.covers). Any such
+-- backup makes `latest` ambiguous. An archive file, or a backup as proof of quorum, must also be dated after the
+-- successor began.
 --
 -- The records are empty files whose names say all. Earlier releases ignore them.
 --	OLD-NEW.fork         OLD had quorum after its successor NEW began
@@ -6,6 +10,7 @@
 --	ONE-OTHER-N.ended    an operator gave up ONE for OTHER, when its newest backup had the sequence number N
 -- SPDX-License-Identifier: MIT
 local ancestry = require "history.timelines.ancestry"
+local archive = require "history.points.archive"
 local backup_order = require "history.timelines.backup_order"
 local check = require "util.check"
 local tables = require "util.tables"
@@ -34,16 +39,9 @@ local forks = {}
 ---@field advice string
 
 local CLOCK_SKEW = 60 -- seconds
-local ID = "([0-9a-f]+)"
-
-local function ended(history)
-	local list = {}
-	for _, name in ipairs(history.files or {}) do
-		local one, other, sequence = name:match("^" .. ID .. "%-" .. ID .. "%-(%d+)%.ended$")
-		list[#list + 1] = one and { one = one, other = other, sequence = tonumber(sequence) }
-	end
-	return list
-end
+local ABANDONED_AFTER = 86400 -- seconds for which one side of a fork goes on alone until the other is out of use
+local FORK_RECORD = "^([0-9a-f]+)%-([0-9a-f]+)%.(%l+)$"
+local ENDED_RECORD = "^([0-9a-f]+)%-([0-9a-f]+)%-(%d+)%.ended$"
 
 ---Returns the name of the record that a cluster was given up for another.
 ---@param history History
@@ -59,10 +57,9 @@ end
 ---@param cluster_id string
 ---@return boolean
 function forks.is_ended(history, cluster_id)
-	for _, record in ipairs(ended(history)) do
-		if record.one == cluster_id and backup_order.next_sequence(history, cluster_id) <= record.sequence + 1 then
-			return true
-		end
+	for _, name in ipairs(history.files or {}) do
+		local ended, _, sequence = name:match(ENDED_RECORD)
+		if ended == cluster_id and backup_order.next_sequence(history, ended) <= tonumber(sequence) + 1 then return true end
 	end
 	return false
 end
@@ -83,10 +80,121 @@ function forks.began(history, successor_id, cluster_id)
 	return record.began
 end
 
--- A backup proves quorum. The date keeps out one that the successor merely could not see.
+---Returns whether a backup's cluster has taken writes since it began, in that backup or in its WAL archive.
+---@param history History
+---@param backup Stored
+---@return boolean
+function forks.has_writes(history, backup)
+	return backup.revision ~= history.clusters[backup.cluster_id].start
+		or archive.revision(history, backup.cluster_id) > backup.revision
+end
+
+-- A cluster without writes is still in use while it takes backups.
+local function is_unchanged(seen, other)
+	return seen ~= nil and seen.revision == other.revision and (seen.taken or other.at) == other.at
+end
+
+-- Both dates come from one cluster's clock, and one in the future proves nothing.
+local function outlasts(history, backup, other)
+	local seen = (backup_order.metadata_of(backup).forks or {})[other.cluster_id]
+	return is_unchanged(seen, other) and backup.at - seen.since >= ABANDONED_AFTER and backup.at <= history.now
+end
+
+-- Returns the entries that pass, or all if none does.
+local function prefer(list, wanted)
+	local kept = {}
+	for _, entry in ipairs(list) do kept[#kept + 1] = wanted(entry) and entry or nil end
+	return kept[1] and kept or list
+end
+
+-- Returns the newest backup of each related cluster whose data no successor has taken over.
+local function tips(history, cluster_id)
+	local list = {}
+	for _, cluster in ipairs(ancestry.sorted_clusters(history)) do
+		list[#list + 1] = ancestry.related(history, cluster.id, cluster_id) and backup_order.newest_of(cluster) or nil
+	end
+	list = prefer(list, function(backup) return not ancestry.is_covered(history, backup) end)
+	list = prefer(list, function(backup) return not forks.is_ended(history, backup.cluster_id) end)
+	table.sort(list, function(a, b) return a.revision < b.revision or a.revision == b.revision and a.name < b.name end)
+	return prefer(list, function(backup) return forks.has_writes(history, backup) end)
+end
+
+---Returns the newest backup of each timeline in use among a cluster's relatives. More than one is a fork.
+---@param history History
+---@param cluster_id string
+---@param own string?  a cluster that is known to be in use
+---@return Stored[]
+function forks.heads(history, cluster_id, own)
+	local list = tips(history, cluster_id)
+	return prefer(list, function(backup)
+		return backup.cluster_id == own
+			or not backup_order.last_of(list, function(other) return outlasts(history, other, backup) end)
+	end)
+end
+
+---Returns the field `forks` for a new backup: since when each other side of a fork has not advanced.
+---@param history History  including the new backup
+---@param backup Stored
+---@return table<string, {revision: integer, taken: integer?, since: integer}>?
+function forks.idle_sides(history, backup)
+	local before = backup_order.last_of(history.clusters[backup.cluster_id].backups,
+		function(other) return other ~= backup and other.meta ~= nil end)
+	local inherited, sides = before and before.meta.forks or {}, {}
+	for _, other in ipairs(tips(history, backup.cluster_id)) do
+		local seen = inherited[other.cluster_id]
+		local unchanged = is_unchanged(seen, other) and seen.since <= backup.at
+		if other.cluster_id ~= backup.cluster_id then
+			sides[other.cluster_id] = unchanged and seen
+				or { revision = other.revision, taken = math.floor(other.at), since = math.floor(backup.at) }
+		end
+	end
+	return next(sides) and sides or nil
+end
+
+---Earlier releases recorded only the parent, so nothing but dates says that a restore replaced another one of
+---that parent. Returns the newest backup of such another cluster.
+---@param history History
+---@param backup Stored
+---@return Stored?
+function forks.unproven_sibling(history, backup)
+	local cluster, line = history.clusters[backup.cluster_id], {}
+	while cluster and not line[cluster.id] do
+		local record = cluster.record
+		line[cluster.id] = true
+		local proven = record and not record.derived and ancestry.replaced(history, cluster.id)
+		for id in pairs(proven or {}) do line[id] = true end
+		cluster = record and history.clusters[record.parent]
+	end
+	for _, id in ipairs(check.sorted(ancestry.replaced(history, backup.cluster_id))) do
+		local other = not line[id] and backup_order.last_of(history.clusters[id].backups, backup_order.is_good)
+		if other then return other end
+	end
+end
+
+-- Returns whether a backup or an archive file shows that its cluster went on after a successor began. The date excludes
+-- an earlier file that the successor merely could not see.
+local function shows_fork(file, successor, began)
+	return file and began and file.at > began and not ancestry.covers(successor, file)
+end
+
+---Returns the series of a replaced cluster that went on after its successor began. Its snapshots may not show that yet.
+---@param history History
+---@param successor ClusterHistory
+---@param backup_at number  the date of the successor's newest backup; used if no record says when it began
+---@param newest_at number  the date of its newest data
+---@return Series?
+function forks.in_archive(history, successor, backup_at, newest_at)
+	local since = math.max(successor.record and successor.record.began or backup_at, newest_at - ABANDONED_AFTER)
+	for id in pairs(successor.replaces) do
+		local series = not forks.is_ended(history, id) and archive.current(history, id)
+		if series and series.bases[1] and shows_fork(series.tip, successor, since) then return series end
+	end
+end
+
+-- A backup proves that its cluster had quorum at its date, unless that date is in the future.
 local function backed_up_since(history, cluster, successor)
-	local newest, began = backup_order.newest_of(cluster), forks.began(history, successor.id, cluster.id)
-	return newest and began and newest.at > began and newest.at <= history.now and not ancestry.covers(successor, newest)
+	local newest = backup_order.newest_of(cluster)
+	return shows_fork(newest, successor, forks.began(history, successor.id, cluster.id)) and newest.at <= history.now
 end
 
 ---Returns what the history knows of a cluster's forks.
@@ -97,19 +205,18 @@ function forks.records(history, cluster_id)
 	local found = { forks = {}, kept = {}, spared = {}, inherited = {}, yielded = {} }
 	local own = history.clusters[cluster_id]
 	for _, name in ipairs(history.files or {}) do
-		local old, new, kind = name:match("^" .. ID .. "%-" .. ID .. "%.(%l+)$")
+		local old, new, kind = name:match(FORK_RECORD)
 		if old == cluster_id and kind == "fork" then found.forks[new] = true end
 		if old == cluster_id and kind == "kept" then found.forks[new], found.kept[new] = true, true end
 		if new == cluster_id and kind == "kept" then found.spared[old] = true end
+		local ended, heir = name:match(ENDED_RECORD)
+		if heir == cluster_id and forks.is_ended(history, ended) then found.inherited[ended] = true end
+		if ended == cluster_id then found.yielded[heir] = true end
 	end
 	for id, other in pairs(own and history.clusters or {}) do
 		if other.spared[cluster_id] then found.forks[id], found.kept[id] = true, true end
 		if other.replaces[cluster_id] and backed_up_since(history, own, other) then found.forks[id] = true end
 		found.spared[id] = found.spared[id] or own.spared[id]
-	end
-	for _, record in ipairs(ended(history)) do
-		if record.other == cluster_id and forks.is_ended(history, record.one) then found.inherited[record.one] = true end
-		if record.one == cluster_id then found.yielded[record.other] = true end
 	end
 	return found
 end

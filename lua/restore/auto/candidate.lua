@@ -5,10 +5,10 @@ local ancestry = require "history.timelines.ancestry"
 local backoff = require "util.backoff"
 local catalog = require "history.catalog"
 local check = require "util.check"
-local choice = require "history.timelines.choice"
 local conclude = require "facts.conclude"
 local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
+local forks = require "history.timelines.forks"
 local last = require "backup.last"
 local log = require "core.log"
 local points = require "history.points.points"
@@ -49,23 +49,6 @@ local RETRY = { base = 2, cap = 300, jitter = 0.5 } -- seconds between downloads
 local READ_TIMEOUT = 30 -- seconds
 local SHA256 = "^" .. ("%x"):rep(64) .. "$"
 
--- Earlier releases recorded only the parent, so nothing but dates says that a restore replaced another one of
--- that parent. Returns the newest backup of such another cluster.
-local function unproven_sibling(history, backup)
-	local cluster, line = history.clusters[backup.cluster_id], {}
-	while cluster and not line[cluster.id] do
-		local record = cluster.record
-		line[cluster.id] = true
-		local proven = record and not record.derived and ancestry.replaced(history, cluster.id)
-		for id in pairs(proven or {}) do line[id] = true end
-		cluster = record and history.clusters[record.parent]
-	end
-	for _, id in ipairs(check.sorted(ancestry.replaced(history, backup.cluster_id))) do
-		local other = not line[id] and choice.last_good(history, id)
-		if other then return other end
-	end
-end
-
 ---Selects the newest backup, unless the choice needs an operator.
 ---@param store BackupStore
 ---@param history History
@@ -73,7 +56,7 @@ end
 ---@return Stored?, string?
 function candidate.select(store, history, known)
 	local backup, message = selection.latest(store, history, { clusters = {}, last = known })
-	local sibling = backup and unproven_sibling(history, backup)
+	local sibling = backup and forks.unproven_sibling(history, backup)
 	if sibling then
 		return nil, ("%s. Choose one, and pass its name to `etcd-bootstrap restore`")
 			:format(selection.fork(store, { sibling, backup }))

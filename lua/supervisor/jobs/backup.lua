@@ -3,6 +3,7 @@
 local ancestry = require "history.timelines.ancestry"
 local choice = require "history.timelines.choice"
 local etcd = require "core.etcd"
+local forks = require "history.timelines.forks"
 local log = require "core.log"
 local archive = require "history.points.archive"
 local backoff = require "util.backoff"
@@ -163,7 +164,7 @@ function backup:find_newest(f)
 	if self.once("store", message) then log.warn(tostring(message)) end
 	if not history then return nil end
 	self.searched = true
-	local heads = choice.heads(history, id, id)
+	local heads = forks.heads(history, id, id)
 	self.fork = heads[2] and backups.fork_warning(store, heads) -- the job `fork` logs it
 	local newest, dated = choice.last_good(history, id), choice.last_good(history, id, task.time() + CLOCK_SKEW)
 	self.misdated = newest and not dated

@@ -3,7 +3,6 @@
 -- SPDX-License-Identifier: MIT
 local backups = require "history.backups"
 local catalog = require "history.catalog"
-local choice = require "history.timelines.choice"
 local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
 local forks = require "history.timelines.forks"
@@ -56,7 +55,7 @@ function fork:polls()
 end
 
 local function stored_fork(store, history, id)
-	local heads = choice.heads(history, id, id)
+	local heads = forks.heads(history, id, id)
 	if not heads[2] then return nil end
 	local sides = {}
 	for _, head in ipairs(heads) do

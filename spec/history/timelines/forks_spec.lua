@@ -59,7 +59,7 @@ describe("the store's evidence of a fork", function()
 
 	it("ends when one side is given up, until that side takes another backup", function()
 		local stored = { first, backup("a", 20, 6000, 2), backup("b", STEP + 12, 6000, 1) }
-		assert.equal(2, #choice.heads(history(stored, restored()), "a"))
+		assert.equal(2, #forks.heads(history(stored, restored()), "a"))
 		local files = { forks.ended_name(history(stored, restored()), "b", "a") }
 		local ended = history(stored, restored(), files)
 		assert.equal(20, choice.latest(ended, {}).backup.revision)

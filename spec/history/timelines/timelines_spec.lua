@@ -3,6 +3,7 @@
 local ancestry = require "history.timelines.ancestry"
 local backups = require "history.backups"
 local choice = require "history.timelines.choice"
+local forks = require "history.timelines.forks"
 local successor = require "history.timelines.successor"
 local timeline_records = require "history.timelines.timeline_records"
 
@@ -145,7 +146,7 @@ describe("a new backup in a fork", function()
 			local before = backup("b", STEP + 20, 3, { forks = { a = { revision = case.seen, taken = case.taken * HOUR, since = 3 * HOUR } } })
 			local new = backup("b", STEP + 21, 5)
 			assert.same({ a = { revision = 12, taken = 2 * HOUR, since = case.since * HOUR } },
-				choice.forks(history({ backup("a", 12, 2), before, new }, { B }), new))
+				forks.idle_sides(history({ backup("a", 12, 2), before, new }, { B }), new))
 		end)
 	end
 end)
