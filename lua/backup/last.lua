@@ -1,7 +1,7 @@
 -- The newest backup that this node knows of. The supervisor records it in the node's state; the `backup` command, which
 -- runs without the state lock, uses a file of its own.
 -- SPDX-License-Identifier: MIT
-local backups = require "history.backups"
+local backup_order = require "history.timelines.backup_order"
 local fs = require "core.fs"
 local log = require "core.log"
 local state_file = require "util.state_file"
@@ -26,14 +26,10 @@ local function valid(record)
 	}
 end
 
--- Within one cluster the revision decides. A date in the future never does.
-local function is_newer(record, other)
-	local first, second = backups.parse((record.name or "") .. ".db"), backups.parse((other.name or "") .. ".db")
-	if first and second and first.cluster_id == second.cluster_id and first.revision ~= second.revision then
-		return first.revision > second.revision
-	end
-	if math.max(record.taken, other.taken) > task.time() then return record.taken <= other.taken end
-	return record.taken >= other.taken
+local function newer_of(scheduled, manual)
+	local newer = backup_order.is_newer(scheduled, manual, task.time())
+	if newer == nil then newer = scheduled.taken < manual.taken end -- the later date is in the future, so it is wrong
+	return newer and scheduled or manual
 end
 
 ---Returns the newer of the two records. The second result reports a file in a newer format.
@@ -42,7 +38,7 @@ end
 function last.read(state)
 	local document, message, problem = state_file.read(state.dir .. FILE)
 	local manual, scheduled = valid(document), valid(state:recall "last_backup")
-	local newest = manual and (not scheduled or is_newer(manual, scheduled)) and manual or scheduled
+	local newest = manual and scheduled and newer_of(scheduled, manual) or manual or scheduled
 	return newest, problem == "unsupported" and message or nil
 end
 

@@ -247,14 +247,14 @@ end
 ---Returns the series that holds the newest writes after a backup, or nil if the backup has everything.
 ---@param history History
 ---@param backup Stored
----@return Series?
+---@return Series? series, integer revision  the highest in the backup and that series
 function archive.beyond(history, backup)
 	local timeline, best = archive.timeline(history, backup), nil
 	for _, series in ipairs(archive.series(history, backup.cluster_id)) do
 		local beyond = is_beyond(series, backup, timeline)
 		if beyond and (not best or series.tip.revision >= best.tip.revision) then best = series end
 	end
-	return best
+	return best, math.max(backup.revision, best and best.tip.revision or 0)
 end
 
 return archive

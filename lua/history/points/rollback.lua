@@ -94,10 +94,8 @@ local function revision_of(history, record)
 end
 
 local function discards_writes(history, record, newest)
-	local series = archive.beyond(history, newest)
-	if not record.target or is_file(record) then
-		return revision_of(history, record) < math.max(newest.revision, series and series.tip.revision or 0)
-	end
+	local series, reached = archive.beyond(history, newest)
+	if not record.target or is_file(record) then return revision_of(history, record) < reached end
 	return record.source ~= newest.name or series ~= nil and (record.target.index or 0) < series.tip.last
 end
 

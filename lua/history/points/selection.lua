@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local ancestry = require "history.timelines.ancestry"
 local archive = require "history.points.archive"
+local backup_order = require "history.timelines.backup_order"
 local backups = require "history.backups"
 local choice = require "history.timelines.choice"
 local log = require "core.log"
@@ -147,14 +148,10 @@ local DOUBTS = {
 
 -- Returns whether the store has lost a backup that this node knows of, and has none as good.
 local function lacks(history, backup, known)
-	local named = known.name and backups.parse(known.name .. ".db")
 	if tables.find(history.backups, "name", known.name) then return false end
 	if ancestry.replaced(history, backup.cluster_id)[known.cluster_id] then return false end
-	if named and named.cluster_id == backup.cluster_id and named.revision ~= backup.revision then
-		return named.revision > backup.revision
-	end
 	if ancestry.replaced(history, known.cluster_id)[backup.cluster_id] then return true end
-	return known.taken > backup.at and known.taken <= history.now
+	return backup_order.is_newer(known, { name = backup.name, taken = backup.at }, history.now)
 end
 
 local function lacking(store, history, backup, known)

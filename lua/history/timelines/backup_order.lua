@@ -25,6 +25,20 @@ function backup_order.newest_of(cluster)
 	return backup_order.last_of(cluster.backups, function(backup) return not backup.corrupt end)
 end
 
+---Returns whether a backup is newer than another, if their metadata is not available. Within one cluster the revision
+---decides, and otherwise the date. Returns nil if that would rely on a date in the future.
+---@param backup {name: string?, taken: number}
+---@param other {name: string?, taken: number}
+---@param now number
+---@return boolean?
+function backup_order.is_newer(backup, other, now)
+	local first, second = backups.parse((backup.name or "") .. ".db"), backups.parse((other.name or "") .. ".db")
+	if first and second and first.cluster_id == second.cluster_id and first.revision ~= second.revision then
+		return first.revision > second.revision
+	end
+	if math.max(backup.taken, other.taken) <= now then return backup.taken > other.taken end
+end
+
 -- Sorts the entries of each group among the positions that they have. Entries without a group stay.
 function backup_order.sort_groups(list, group_of, before)
 	local groups = {}

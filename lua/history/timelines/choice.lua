@@ -13,11 +13,6 @@ local choice = {}
 ---@field doubt "unrelated"|"foreign"|"fork"|"fell"|nil  why an operator has to choose
 ---@field others Stored[]  the alternatives; without a doubt, the last backups of earlier lives
 
-local function reached(history, backup)
-	local series = archive.beyond(history, backup)
-	return math.max(backup.revision, series and series.tip.revision or 0)
-end
-
 -- A bootstrap or a rollback may have put less data in the place of more, so their backups are compared by revision.
 local function check_predecessors(history, head)
 	local cluster, ends, lives = history.clusters[head.cluster_id], {}, {}
@@ -28,10 +23,11 @@ local function check_predecessors(history, head)
 		if precedes and backup.timeline ~= head.timeline and not backup.corrupt then ends[backup.timeline] = backup end
 	end
 	local best = head
+	local _, head_reached = archive.beyond(history, head)
 	for _, name in ipairs(check.sorted(ends)) do
 		local backup = ends[name]
-		local fell = backup.revision > head.revision or reached(history, backup) > reached(history, head)
-		if fell and not backup_order.is_lag(backup, head) then
+		local _, reached = archive.beyond(history, backup)
+		if (backup.revision > head.revision or reached > head_reached) and not backup_order.is_lag(backup, head) then
 			return { backup = head, doubt = "fell", others = { backup } }
 		end
 		if backup.revision > best.revision then best = backup end

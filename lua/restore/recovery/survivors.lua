@@ -190,9 +190,9 @@ function survivors.backup(run, cluster_id)
 	-- Unlike a name, `latest` skips a backup that turns out to contain a CORRUPT alarm.
 	local operand = latest.backup == backup and not latest.doubt and not history.unreadable and "latest" or backup.name
 	local rival, arguments = { name = backup.name, revision = backup.revision, needed = needed }, { operand }
-	local series = archive.beyond(history, backup)
-	if series and series.tip.revision > backup.revision then
-		rival.name, rival.revision = backup.name .. " with its WAL archive", series.tip.revision
+	local series, reached = archive.beyond(history, backup)
+	if series and reached > backup.revision then
+		rival.name, rival.revision = backup.name .. " with its WAL archive", reached
 		rival.needed = backup.cluster_id == id and math.max(needed, rival.revision) or math.maxinteger
 		if operand ~= "latest" then arguments = { operand, "--to-index", tostring(series.tip.last) } end
 	end
