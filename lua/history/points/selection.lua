@@ -52,9 +52,12 @@ function selection.fork(store, heads)
 		:format(#heads, store.what, selection.summary(heads))
 end
 
--- Returns advice for a result of points.newest, or nil if that is a snapshot alone and undoes no rollback.
-local function advice(history, base, position, unusable)
-	return base and (rollback.advice(history, base, position, unusable) or position and points.fallback(base, position))
+-- Returns advice to restore the newest point that is left in a backup's timeline, and that point's snapshot. There is
+-- no advice if the point is the snapshot alone and undoes no rollback.
+local function advice(history, backup, unusable)
+	local base, position = points.newest(history, backup, unusable)
+	if not base then return nil end
+	return rollback.advice(history, base, position, unusable) or position and points.fallback(base, position), base
 end
 
 ---Adds to the error of a damaged backup the newest point that an operator could restore instead.
@@ -64,13 +67,12 @@ end
 ---@return string
 function selection.damaged(history, name, message)
 	local damaged, fallback = tables.find(history.backups, "name", name), nil
-	local base, position
-	if damaged then base, position = points.newest(history, damaged, damaged) end
-	local instead = advice(history, base, position, damaged)
+	local instead, base
+	if damaged then instead, base = advice(history, damaged, damaged) end
 	if instead then return ("%s. %s"):format(message, instead) end
 	for _, backup in ipairs(history.backups) do
 		if backup.name == name then break end
-		fallback = backup.whole and backup.meta and not backup.corrupt and backup.name or fallback
+		fallback = backup_order.is_good(backup) and backup.name or fallback
 	end
 	if not fallback and not base then
 		return ("%s; no older backup exists; run `etcd-bootstrap restore` with a snapshot file"):format(message)
@@ -95,9 +97,8 @@ end
 
 local function incomplete(store, history, backup)
 	local message = ("backup %s is incomplete: its .db or .json file is missing from %s"):format(backup.name, store.what)
-	local known, base, position = backup.json and backup or choice.last_good(history, backup.cluster_id), nil, nil
-	if known then base, position = points.newest(history, known) end
-	local instead = advice(history, base, position, backup)
+	local known = backup.json and backup or choice.last_good(history, backup.cluster_id)
+	local instead = known and advice(history, known, backup)
 	if instead then return ("%s. %s"):format(message, instead) end
 	return message .. "; choose another from `etcd-bootstrap backup --list`"
 end
@@ -112,12 +113,9 @@ end
 function selection.find(store, history, wanted, node, options)
 	local name, complete = wanted:gsub("%.%l+$", ""), backups.complete(history.backups)
 	local latest = name == "latest" and (best_candidate(store, history, node) or complete[#complete])
-	for _, backup in ipairs(history.stored) do
-		if backup.name == name or backup == latest then
-			if backup.whole or backup.json and options and options.timeline then return backup end
-			return nil, incomplete(store, history, backup), "parse"
-		end
-	end
+	local backup = latest or tables.find(history.stored, "name", name)
+	if backup and (backup.whole or backup.json and options and options.timeline) then return backup end
+	if backup then return nil, incomplete(store, history, backup), "parse" end
 	if not complete[1] then return none(store) end
 	return nil, ("%s has no backup named \"%s\"; the newest are %s")
 		:format(store.what, wanted, selection.summary(complete)), "missing"
@@ -157,8 +155,7 @@ end
 local function lacking(store, history, backup, known)
 	local message = ("%s lacks the newest backup that this node knows of (%s). Copy it back if you can"):format(store.what,
 		known.name or os.date("!taken at %Y%m%dT%H%M%SZ", known.taken))
-	local base, position = points.newest(history, backup)
-	local instead = advice(history, base, position)
+	local instead, base = advice(history, backup)
 	if instead then return ("%s. %s"):format(message, instead) end
 	return ("%s. Otherwise, restore %s by name, which loses the newer writes"):format(message, (base or backup).name)
 end
