@@ -51,29 +51,22 @@ function ranges.runs(series)
 	return runs
 end
 
--- Returns the last backup of the timeline that a cluster was restored or recovered from. A parent that was lost
--- before its first backup is skipped.
-local function parent_of(history, cluster_id, seen)
-	local record = not seen[cluster_id] and (history.clusters[cluster_id] or {}).record
-	if not record or not record.parent then return nil end
-	seen[cluster_id] = true
-	local timeline, last
-	for _, backup in ipairs((history.clusters[record.parent] or {}).backups or {}) do
-		if backup.name == record.source then timeline = backup.timeline end
-		if backup.timeline == (timeline or backup.timeline) then last = backup end
-	end
-	return last or parent_of(history, record.parent, seen)
-end
-
----Returns one backup of each timeline that leads to a backup, oldest first, and that backup last.
+---Returns the last backup of each timeline that leads to a backup, oldest first, and that backup last. An ancestor that
+---was lost before its first backup is skipped.
 ---@param history History
 ---@param backup Stored
 ---@return Stored[]
 function ranges.lineage(history, backup)
-	local list, seen, current = {}, {}, backup ---@type Stored[], table, Stored?
-	while current and not seen[current.cluster_id] do
-		table.insert(list, 1, current)
-		current = parent_of(history, current.cluster_id, seen)
+	local list, seen = { backup }, { [backup.cluster_id] = true }
+	local record = history.clusters[backup.cluster_id].record
+	while record and history.clusters[record.parent] and not seen[record.parent] do
+		local parent, timeline, last = history.clusters[record.parent], nil, nil
+		for _, other in ipairs(parent.backups) do
+			if other.name == record.source then timeline = other.timeline end
+			if other.timeline == (timeline or other.timeline) then last = other end
+		end
+		if last then table.insert(list, 1, last) end
+		seen[parent.id], record = true, parent.record
 	end
 	return list
 end

@@ -5,7 +5,6 @@
 -- again or all its disks were rolled back.
 -- SPDX-License-Identifier: MIT
 local backup_order = require "history.timelines.backup_order"
-local backups = require "history.backups"
 local check = require "util.check"
 
 local ancestry = {}
@@ -45,7 +44,6 @@ local ancestry = {}
 ---@field decided boolean?  as in any of its records
 ---@field spared table<string, true>  likewise
 ---@field first_revision integer  the highest that a record gives
----@field start integer?  its revision before the first write, if that is known exactly
 ---@field family string  the same for all clusters that are related
 
 ---@class History
@@ -66,39 +64,9 @@ function ancestry.sorted_clusters(history)
 	return list
 end
 
-local function cluster_of(history, id)
-	history.clusters[id] = history.clusters[id]
-		or { id = id, backups = {}, replaces = {}, members = {}, spared = {}, family = id, first_revision = 0 }
-	return history.clusters[id]
-end
-
 function ancestry.raise(points, id, revision, life, sequence)
 	if not points[id] or points[id].revision < revision then
 		points[id] = { revision = revision, life = life, sequence = sequence }
-	end
-end
-
-local function add_record(history, record)
-	local cluster = cluster_of(history, record.cluster_id)
-	cluster.first_revision = math.max(cluster.first_revision, record.first_revision)
-	if record.member then cluster.members[record.member] = true end
-	cluster.decided = cluster.decided or record.decided
-	for _, id in ipairs(record.spared or {}) do cluster.spared[id] = true end
-	for id, point in pairs(record.replaces or {}) do
-		if id ~= cluster.id then
-			ancestry.raise(cluster.replaces, cluster_of(history, id).id, point.revision, point.life, point.sequence)
-		end
-	end
-end
-
-local function group_families(history)
-	for _, cluster in ipairs(ancestry.sorted_clusters(history)) do
-		for id in pairs(cluster.replaces) do
-			local merged = history.clusters[id].family
-			for _, other in pairs(merged ~= cluster.family and history.clusters or {}) do
-				if other.family == merged then other.family = cluster.family end
-			end
-		end
 	end
 end
 
@@ -106,43 +74,6 @@ function ancestry.first_date(cluster)
 	local date = cluster.record and cluster.record.began or math.huge
 	for _, backup in ipairs(cluster.backups) do date = math.min(date, backup.at) end
 	return date
-end
-
----Orders the backups, and sets the field `timeline` of each.
----@param history History
-function ancestry.sort(history)
-	local position = {}
-	for _, cluster in pairs(history.clusters) do
-		cluster.backups = backup_order.in_order(cluster.backups, history.now)
-		backup_order.name_timelines(cluster)
-		for i, backup in ipairs(cluster.backups) do
-			position[backup], history.backups[#history.backups + 1] = i, backup
-		end
-	end
-	table.sort(history.backups, backups.older)
-	local function family_of(backup) return history.clusters[backup.cluster_id].family end
-	backup_order.sort_groups(history.backups, family_of, function(a, b)
-		local first, second = history.clusters[a.cluster_id], history.clusters[b.cluster_id]
-		if first == second then return position[a] < position[b] end
-		local difference = #check.sorted(first.replaces) - #check.sorted(second.replaces)
-		return difference < 0 or difference == 0 and first.id < second.id
-	end)
-end
-
----Returns a history with the clusters that the records and backups name, and what each of them replaced.
----@param stored Stored[]
----@param records TimelineRecord[]
----@param now number  Unix time
----@return History
-function ancestry.link(stored, records, now)
-	local history = { clusters = {}, backups = {}, now = now }
-	for _, record in ipairs(records) do add_record(history, record) end
-	for _, backup in ipairs(stored) do
-		local cluster = cluster_of(history, backup.cluster_id)
-		if backup.json then table.insert(cluster.backups, backup) end
-	end
-	group_families(history)
-	return history
 end
 
 ---Returns whether two clusters are the same, or connected by restores and recoveries.

@@ -85,7 +85,8 @@ end
 ---@param backup Stored
 ---@return boolean
 function forks.has_writes(history, backup)
-	return backup.revision ~= history.clusters[backup.cluster_id].start
+	local record = history.clusters[backup.cluster_id].record
+	return not record or record.derived or backup.revision ~= record.first_revision
 		or archive.revision(history, backup.cluster_id) > backup.revision
 end
 

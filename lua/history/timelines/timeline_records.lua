@@ -4,6 +4,7 @@
 local ancestry = require "history.timelines.ancestry"
 local backup_order = require "history.timelines.backup_order"
 local backups = require "history.backups"
+local check = require "util.check"
 local etcd = require "core.etcd"
 local tokens = require "etcd.tokens"
 
@@ -65,31 +66,76 @@ local function is_better(record, known)
 	return record.first_revision > known.first_revision
 end
 
+local function cluster_of(history, id)
+	history.clusters[id] = history.clusters[id]
+		or { id = id, backups = {}, replaces = {}, members = {}, spared = {}, family = id, first_revision = 0 }
+	return history.clusters[id]
+end
+
+local function add_record(history, record)
+	local cluster = cluster_of(history, record.cluster_id)
+	if is_better(record, cluster.record) then cluster.record = record end
+	cluster.first_revision = math.max(cluster.first_revision, record.first_revision)
+	if record.member then cluster.members[record.member] = true end
+	cluster.decided = cluster.decided or record.decided
+	for _, id in ipairs(record.spared or {}) do cluster.spared[id] = true end
+	for id, point in pairs(record.replaces or {}) do
+		if id ~= cluster.id then
+			ancestry.raise(cluster.replaces, cluster_of(history, id).id, point.revision, point.life, point.sequence)
+		end
+	end
+end
+
+local function group_families(history)
+	for _, cluster in ipairs(ancestry.sorted_clusters(history)) do
+		for id in pairs(cluster.replaces) do
+			local merged = history.clusters[id].family
+			for _, other in pairs(merged ~= cluster.family and history.clusters or {}) do
+				if other.family == merged then other.family = cluster.family end
+			end
+		end
+	end
+end
+
+-- Orders the backups, and sets the field `timeline` of each.
+local function sort_backups(history)
+	local position = {}
+	for _, cluster in pairs(history.clusters) do
+		cluster.backups = backup_order.in_order(cluster.backups, history.now)
+		backup_order.name_timelines(cluster)
+		for i, backup in ipairs(cluster.backups) do
+			position[backup], history.backups[#history.backups + 1] = i, backup
+		end
+	end
+	table.sort(history.backups, backups.older)
+	local function family_of(backup) return history.clusters[backup.cluster_id].family end
+	backup_order.sort_groups(history.backups, family_of, function(a, b)
+		local first, second = history.clusters[a.cluster_id], history.clusters[b.cluster_id]
+		if first == second then return position[a] < position[b] end
+		local difference = #check.sorted(first.replaces) - #check.sorted(second.replaces)
+		return difference < 0 or difference == 0 and first.id < second.id
+	end)
+end
+
 ---Builds the history, and sets the field `timeline` of each backup.
 ---@param stored Stored[]  with `meta` if that could be read
 ---@param known TimelineRecord[]  besides those in the backups' metadata
 ---@param now number  Unix time
 ---@return History
 function timeline_records.build(stored, known, now)
-	local all = {}
-	for i, record in ipairs(known) do all[i] = record end
+	local history = { clusters = {}, backups = {}, now = now, stored = stored, records = known }
+	for _, record in ipairs(known) do add_record(history, record) end
 	for _, backup in ipairs(stored) do
-		local meta = backup_order.metadata_of(backup)
-		all[#all + 1] = meta.timeline
-			or meta.restored_from and timeline_records.derive(backup.cluster_id, meta.restored_from) or nil
+		local cluster, meta = cluster_of(history, backup.cluster_id), backup_order.metadata_of(backup)
+		local record = meta.timeline or meta.restored_from and timeline_records.derive(cluster.id, meta.restored_from)
+		if record then add_record(history, record) end
+		if backup.json then table.insert(cluster.backups, backup) end
 	end
-	local history = ancestry.link(stored, all, now)
-	history.stored, history.records = stored, known
-	for _, record in ipairs(all) do
-		local cluster = history.clusters[record.cluster_id]
-		if is_better(record, cluster.record) then
-			cluster.record, cluster.start = record, not record.derived and record.first_revision or nil
-		end
-	end
+	group_families(history)
 	for _, cluster in ipairs(ancestry.sorted_clusters(history)) do
 		if cluster.record and cluster.record.derived and cluster.record.parent then complete_derived(history, cluster) end
 	end
-	ancestry.sort(history)
+	sort_backups(history)
 	return history
 end
 
