@@ -10,6 +10,7 @@ local facts = require "facts.clusters"
 local gate = require "core.gate"
 local journal = require "facts.journal"
 local rollcall = require "facts.rollcall"
+local tables = require "util.tables"
 local tokens = require "etcd.tokens"
 
 local conclude = {}
@@ -78,6 +79,16 @@ local function successor(f)
 		command = "etcd-bootstrap recover POLICY --rejoin --yes" }
 end
 
+---Returns a shallow copy of incomplete facts with `cluster` and `me.running`, which tell a pass what else to gather.
+---@param f Facts
+---@return Facts
+function conclude.preview(f)
+	local copy, cluster = tables.copy(f), facts.one_quorum(facts.clusters(f.probes, f.me))
+	copy.me = setmetatable({ running = running_here(f) or false }, { __index = f.me })
+	copy.cluster = cluster and not data_sets.is_unrelated(copy, cluster) and cluster or nil
+	return copy
+end
+
 -- Fills in the values of facts that were not given.
 local function complete(seen)
 	seen.clock, seen.turn = seen.clock or seen.now, seen.turn or 1
@@ -106,6 +117,15 @@ function conclude.facts(seen)
 	alive.match(seen.inventory, seen.cluster)
 	seen.successor = successor(seen)
 	return seen
+end
+
+---Concludes a quick pass, whose probes hold only member lists.
+---@param f Facts
+---@param seen {me: Me, probes: table<string, Probe>}
+function conclude.restart(f, seen)
+	f.me, f.probes, f.clusters, f.quick = seen.me, seen.probes, facts.clusters(seen.probes, seen.me), true
+	local own = facts.probe_at(f, f.me.peer_urls[1])
+	if own then f.me.running = { cluster_id = own.cluster_id, member_id = f.data_dir.member_id } end
 end
 
 ---Makes `f.cluster` the cluster of this node's data, or nil if that has no quorum. Backups, registration and

@@ -277,18 +277,25 @@ local function own_misplaced(policy, data, peer_url)
 	end
 end
 
----Makes `f.data_dir` unknown if this node's data is elsewhere, as for a volume that is not mounted. The safety gate
----then permits no start, bootstrap or restore, and the roll call gets no answer.
----@param run Run
----@param f Facts
-function locator.guard(run, f)
-	local state, url = state_of(run), f.me.peer_urls[1]
-	local data = state.found and state.stand_in == f.data_dir and state.found.instead or f.data_dir
-	local fresh_start = f.rebootstrap and data.state == "empty"
-	state.found = url and not run.configured and not fresh_start and own_misplaced(run.policy, data, url) or nil
+local function guarded(run, data)
+	local state = state_of(run)
 	state.stand_in = state.found and not state.may_join and { state = "unknown", path = data.path, read = data.read,
 		why = locator.explain(run.place, state.found), unused = false, locked = false } or nil
-	f.data_dir = state.stand_in or data
+	return state.stand_in or data
+end
+
+---Returns `data`, or an unknown directory if this node's data is elsewhere, as for a volume that is not mounted. The
+---safety gate then permits no start, bootstrap or restore, and the roll call gets no answer.
+---@param run Run
+---@param f Facts
+---@param data DataDir
+---@return DataDir
+function locator.guard(run, f, data)
+	local state, url = state_of(run), f.me.peer_urls[1]
+	if data == state.stand_in then data = state.found.instead end
+	local fresh_start = f.rebootstrap and data.state == "empty"
+	state.found = url and not run.configured and not fresh_start and own_misplaced(run.policy, data, url) or nil
+	return guarded(run, data)
 end
 
 -- An outdated copy of the member must never start: it has forgotten votes and writes.
@@ -299,20 +306,20 @@ local function may_join(found, cluster)
 end
 
 ---Lifts the guard for as long as a cluster has quorum without this node, which can then join from the policy's
----directory. Returns true if that has changed `f.data_dir`.
+---directory. Returns the data directory that this pass decides on.
 ---@param run Run
----@param f Facts
----@return boolean
-function locator.review(run, f)
-	local state, before = state_of(run), f.data_dir
-	state.may_join = state.found and may_join(state.found, f.cluster)
-	if not state.found then return false end
+---@param data DataDir  as `guard` returned it
+---@param cluster Cluster?
+---@return DataDir
+function locator.review(run, data, cluster)
+	local state = state_of(run)
+	state.may_join = state.found and may_join(state.found, cluster)
+	if not state.found then return data end
 	if state.may_join and run.acts and run.once("relocation", true) then
 		log.warn(("%s, but the policy key etcd.data_dir is now %s. The cluster has quorum, so this node joins without "
 			.. "that data"):format(last_ran(state.found), run.place.path))
 	end
-	if state.may_join == (state.stand_in ~= nil) then locator.guard(run, f) end
-	return f.data_dir ~= before
+	return guarded(run, state.found.instead)
 end
 
 ---Returns what keeps the node from starting after the last pass.

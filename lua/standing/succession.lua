@@ -117,18 +117,18 @@ function succession.withdraw(run, f, successor)
 	if own then fork_state.add(run, own, { inherited = { [successor] = true } }) end
 end
 
----Sets `f.order` and `f.superseded_by` from the state directory. `--override superseded` discards those records.
+---Returns the recorded order and successor that keep this data stopped. `--override superseded` discards them.
 ---@param run Run
----@param f Facts
-function succession.recall(run, f)
-	local overridden = run.overrides.superseded
-	if overridden and run.acts and f.data_dir.cluster_id then
+---@param data DataDir
+---@return OrderFacts?, Id?
+function succession.recall(run, data)
+	if not run.overrides.superseded then
+		local order = not run.reissues and order_file.facts(run, data) or nil
+		return order, order and order.successor or succession.recorded(run.state, data.cluster_id)
+	elseif run.acts and data.cluster_id then
 		cluster_file.remove(run.state, FILE)
-		if order_file.binding(run.state, f.data_dir) then order_file.write(run.state, { cancelled = {} }) end
+		if order_file.binding(run.state, data) then order_file.write(run.state, { cancelled = {} }) end
 	end
-	f.order = not overridden and not run.reissues and order_file.facts(run, f.data_dir) or nil
-	f.superseded_by = f.order and f.order.successor
-		or not overridden and succession.recorded(run.state, f.data_dir.cluster_id) or nil
 end
 
 ---(waits) Sets `f.ancestry`, and the evidence of a fork, if more than one cluster is visible or recorded.
@@ -181,20 +181,21 @@ local function conclude_fork(run, f, history)
 		cluster_file.remove(run.state, FILE)
 	end
 	if not relative or f.successor or not forked then return end
-	f.fork = forks.compare(side(f, history, own), side(f, history, relative),
+	return forks.compare(side(f, history, own), side(f, history, relative),
 		command_line(run.policy, "recover", "--rejoin", "--yes"))
 end
 
 ---Records what follows from complete facts: that this node's cluster has quorum, has forked or was replaced. The last
----keeps it down while its successor is unreachable. Sets `f.fork`.
+---keeps it down while its successor is unreachable. Returns the fork, if there is one.
 ---@param run Run
 ---@param f Facts
-function succession.conclude(run, f)
+---@return Fork?
+function succession.record(run, f)
 	local own, successor = f.data_dir.cluster_id, f.successor
 	if f.data_dir.state ~= "member" or not own then return end
 	quorum_log.note(run, f)
-	if f.forks then conclude_fork(run, f, state_of(run).lookup.history) end
-	if not successor then return end
+	local fork = f.forks and conclude_fork(run, f, state_of(run).lookup.history)
+	if not successor then return fork end
 	successor.command = command_line(run.policy, "recover", "--rejoin", "--yes")
 	if successor.lasting and successor.id ~= f.superseded_by then
 		cluster_file.write(run, FILE, own, { by = etcd.hex(successor.id) })

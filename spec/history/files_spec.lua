@@ -57,14 +57,14 @@ describe("in the state directory,", function()
 		local TEXT = '{"cluster_id":"ff",\n"by":"10"}\n'
 
 		local function recall(text, cluster_id, run)
-			local f = { data_dir = { cluster_id = cluster_id or "255" } }
+			local data = { cluster_id = cluster_id or "255" }
 			if text then here:write("superseded.json", text) end
-			succession.recall({ state = state, overrides = run and run.overrides or {}, acts = run and run.acts }, f)
-			return f.superseded_by
+			run = { state = state, overrides = run and run.overrides or {}, acts = run and run.acts }
+			return (select(2, succession.recall(run, data)))
 		end
 
 		local function remember(successor)
-			scratch.logged(succession.conclude, { state = state, overrides = {}, once = once.new(), policy = { path = "p.lua" } },
+			scratch.logged(succession.record, { state = state, overrides = {}, once = once.new(), policy = { path = "p.lua" } },
 				{ data_dir = { state = "member", cluster_id = "255" }, probes = {}, successor = successor })
 		end
 

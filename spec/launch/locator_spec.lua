@@ -81,8 +81,7 @@ describe("the locator", function()
 		local function pass(data, f)
 			run.policy.etcd.data_dir = data ~= HIDDEN and here:path "new"
 			run.place, f.data_dir, f.me = datadir.of(run.policy), data, { peer_urls = { "http://a:2380" } }
-			guard.guard(run, f)
-			guard.review(run, f)
+			f.data_dir = guard.review(run, guard.guard(run, f, data), f.cluster)
 			return f
 		end
 

@@ -118,6 +118,7 @@ local function judge(run, f, differences)
 	return verdicts
 end
 
+-- Returns whether a member is or was outvoted, which changes the endpoints of its cluster.
 local function mark(run, f)
 	local differences = recorded_hashes(run)
 	for pair in pairs(state_of(run).differences) do differences[pair] = true end
@@ -127,7 +128,7 @@ local function mark(run, f)
 		changed = changed or probe.outvoted or verdict == "outvoted"
 		probe.outvoted, probe.disputed = verdict == "outvoted" or nil, verdict == "disputed" or nil
 	end
-	if changed then conclude.facts(f) end
+	return changed
 end
 
 -- Revisions ---------------------------------------------------------------------------------------
@@ -169,7 +170,7 @@ end
 
 ---(waits) Compares the revisions, and marks the probes by the result and by the last comparison of hashes.
 ---@param run Run
----@param f Facts
+---@param f Facts  from `conclude.preview`, because the conclusion depends on the marks
 function comparison.revisions(run, f)
 	if not f.cluster then return end
 	compare_revisions(run, f, state_of(run).differences)
@@ -283,7 +284,7 @@ function comparison.hashes(run, f)
 	end
 	run.state:remember(STATE_KEY, of_members(differences, f.cluster))
 	note_witnesses(run, f, digests)
-	mark(run, f)
+	if mark(run, f) then conclude.facts(f) end
 	return not missed and not unconfirmed, digests
 end
 

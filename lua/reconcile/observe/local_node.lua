@@ -60,22 +60,23 @@ local function mistaken(run, mine, known)
 end
 
 -- Who this machine is; an earlier list still says so while the provider is silent.
-local function configured(run, f)
-	local inventory = f.inventory or discovery.last(run)
+local function configured(run, inventory, data)
+	inventory = inventory or discovery.last(run)
 	local mine, why
 	if inventory then mine, why = identity.me(run.configured or run.policy, inventory) end
-	local known = me.remembered(run, f.data_dir)
-	local wrong = mine and f.data_dir.state == "member" and mistaken(run, mine, known)
+	local known = me.remembered(run, data)
+	local wrong = mine and data.state == "member" and mistaken(run, mine, known)
 	if wrong then return known, wrong end
-	return mine or known or unremembered(run, f.data_dir), why
+	return mine or known or unremembered(run, data), why
 end
 
 ---Returns this node's identity. Beside a supervised etcd, that is the one which etcd was started with.
 ---@param run Run
----@param f Facts
+---@param inventory Inventory?
+---@param data DataDir
 ---@return Me, string?  what is wrong with what the provider says
-function me.of(run, f)
-	local mine, problem = configured(run, f)
+function me.of(run, inventory, data)
+	local mine, problem = configured(run, inventory, data)
 	if not run.configured then return mine, problem end
 	run.configured_me = mine
 	return launched.me(mine, run.launch), problem

@@ -1,6 +1,5 @@
--- observe.lua - one look at the world: disk, provider, etcd and roll call, put together as facts.
--- Looking changes nothing but this machine's own answer to the roll call and its issued certificate;
--- what failed is inside the facts as unknown, with its reason.
+-- One pass of observation. It gathers what the disk, the provider, etcd and the roll call show, concludes once, and
+-- records what later passes need. Whatever fails becomes unknown in the facts, with its reason.
 -- SPDX-License-Identifier: MIT
 local task = require "core.task"
 local log = require "core.log"
@@ -67,17 +66,7 @@ function look.left(run)
 	return run.deadline - task.now()
 end
 
--- The marker --------------------------------------------------------------------------------------
-
--- Only a machine without data asks for the marker, as a task of its own: shared storage that hangs
--- must not hold up one that has data.
-local function ask_marker(run, f)
-	local state, store = f.data_dir.state, run.policy.marker
-	if not store or state ~= "empty" and state ~= "hidden" then return nil end
-	return task.spawn(marker.look, store, machines.patience(run))
-end
-
--- What is remembered from look to look ------------------------------------------------------------
+-- Recording ---------------------------------------------------------------------------------------
 
 -- Times in the journal move with the wall clock when somebody sets it, so that a grace stays as long.
 local function follow_clock(memory, record)
@@ -99,7 +88,7 @@ local function electing(run, f)
 	return task.now() - memory.leaderless_since < ELECTIONS * timeout / 1000
 end
 
-local function remember(run, f)
+local function update_journal(run, f)
 	local memory, record = state_of(run), run.state:journal()
 	follow_clock(memory, record)
 	if f.partial_list and f.partial_list.foreign then memory.foreign = f.cluster.id end
@@ -110,10 +99,6 @@ local function remember(run, f)
 		journal.note_pending(record, f.cluster, f.now)
 		journal.note_seen(record, f)
 	end
-	memory.saw_quorum = f.cluster ~= nil
-	if f.me.running then known_members.update(run, f) end
-	machines.look_for(run, alive.missing(f))
-	run.memory.probes = f.probes
 end
 
 local function tell_oddities(run, f)
@@ -124,7 +109,25 @@ local function tell_oddities(run, f)
 	end
 end
 
--- Looking -----------------------------------------------------------------------------------------
+-- Records the conclusion, and adds the facts that span several passes. No step here reads what another one writes.
+local function record(run, f)
+	f.fork = succession.record(run, f)
+	f.twin = twin.last_seen(run, f)
+	f.electing = electing(run, f)
+	f.refused_since = calling.refused_since(run, f)
+	update_journal(run, f)
+	tell_oddities(run, f)
+	if f.me.running then known_members.update(run, f) end
+	if f.cluster and f.data_dir.state == "empty" then calling.prepare(run, f, true) end
+	machines.look_for(run, alive.missing(f))
+	run.memory.probes, state_of(run).saw_quorum = f.probes, f.cluster ~= nil
+end
+
+-- Gathering ---------------------------------------------------------------------------------------
+
+local function has_no_data(data)
+	return data.state == "empty" or data.state == "hidden"
+end
 
 local function begin_facts(run)
 	local policy, memory = run.policy, run.memory
@@ -146,30 +149,41 @@ local function obtain_certificate(run, f)
 	if run.policy.etcd.tls.issue and run.issues and renewal.prepare(run, f) then calling.stop(run) end
 end
 
--- (waits) Who the machines are, and which of them this one is.
-local function identify(run, f, asking)
-	local left = machines.patience(run)
-	local member = f.data_dir.state == "member"
-	local patience = (member or run.acts) and math.min(machines.PATIENCE, member and left / 2 or left) or left
-	f.inventory, f.inventory_why = machines.await(run, asking, patience)
-	local mine, problem = me.of(run, f)
-	f.me = mine
-	locator.guard(run, f)
-	if problem then f.inventory, f.inventory_why = nil, problem end
+-- Returns the task that queries the provider, and a value that cancels it when closed. A node that has yet to join
+-- leaves it running, so that its next pass gets the list of a slow provider.
+local function ask_provider(run, f, delay)
+	local asking = machines.ask(run, delay)
+	return asking, setmetatable({}, { __close = function()
+		if not run.acts or f.data_dir.state == "member" then machines.stop(run, asking) end
+	end })
+end
+
+-- (waits) Returns this node's identity, and the instance list or why there is none.
+local function identify(run, data, asking)
+	local left, member = machines.patience(run), data.state == "member"
+	local timeout = (member or run.acts) and math.min(machines.PATIENCE, member and left / 2 or left) or left
+	local inventory, why = machines.await(run, asking, timeout)
+	local mine, problem = me.of(run, inventory, data)
+	return mine, not problem and inventory or nil, problem or why
+end
+
+-- (waits) Prepares this node to send requests and to answer the roll call as `f.me`.
+local function assume_identity(run, f)
+	f.data_dir = locator.guard(run, f, f.data_dir)
 	names.lead_home(run, f)
 	obtain_certificate(run, f)
-	if mine.peer_urls[1] and run.once("certificates", true) then
-		for _, text in ipairs(certificates.misnamed(run.policy.etcd, mine)) do log.warn(text) end
+	if f.me.peer_urls[1] and run.once("certificates", true) then
+		for _, text in ipairs(certificates.misnamed(run.policy.etcd, f.me)) do log.warn(text) end
 	end
-	f.desired = run.policy.size
 	peer_names.apply(run, f)
-	f.founding = conclude.founding(f.inventory, f.me)
 end
 
 -- (waits) Ask every address, and call the roll where nothing but empty disks may be there.  A machine that waits to
 -- join answers it too, so that nobody takes it for a member that is gone.
 local function ask(run, f)
-	local marking, saw_quorum = ask_marker(run, f), state_of(run).saw_quorum
+	local store = has_no_data(f.data_dir) and run.policy.marker -- a store that hangs must not delay a node with data
+	local marking = store and task.spawn(marker.look, store, machines.patience(run))
+	local saw_quorum = state_of(run).saw_quorum
 	local founds = f.found == "rollcall" and not saw_quorum
 	local empty = f.data_dir.state == "empty" and (founds or saw_quorum)
 	local function probe_all()
@@ -188,66 +202,48 @@ local function ask(run, f)
 	f.marker, f.marker_tag, f.marker_unknown = seen.marker, seen.marker_tag, seen.marker_unknown
 end
 
--- (waits) Which machine is where, the names in peer URLs resolved.
-local function locate(run, f)
+-- (waits) Reads the data directory again, since etcd may have started or a volume been mounted while the pass waited,
+-- and then what depends on it. Only an empty node that is joining may reuse a recent reading: existing data is compared
+-- with the probes, and a bootstrap cannot be undone.
+local function inspect_node(run, f)
+	local current = f.data_dir.state == "empty" and state_of(run).saw_quorum
+		and task.now() - f.data_dir.read < DISK_MAX_AGE
+	if not current then f.data_dir = locator.guard(run, f, look.disk(run)) end
+	f.data_dir = locator.review(run, f.data_dir, conclude.preview(f).cluster)
+	f.order, f.superseded_by = succession.recall(run, f.data_dir)
 	local resolved = names.resolve(run, names.of(f))
 	if f.inventory then f.inventory.resolved = resolved end
 	f.me.addresses = names.mine(f.me, facts.myself(f.inventory), resolved)
 	f.me.uncovered = f.data_dir.state == "member" and certificates.uncovered(run.policy.etcd, f.me) or nil
 end
 
-local function conclude_with_disk(run, f)
-	succession.recall(run, f)
-	locate(run, f)
-	conclude.facts(f)
-end
-
-local function would_join(run, f)
-	local state = f.data_dir.state
-	return (state == "empty" or state == "hidden") and not f.me.running and not standby.is(run.policy)
-end
-
----Returns whether the inspection at the start of this pass still serves for its decision. That holds only for an empty
----node that is joining: existing data is compared with the probes, and a bootstrap cannot be undone.
----@param run Run
----@param data DataDir
----@return boolean?
-local function disk_is_current(run, data)
-	return data.state == "empty" and state_of(run).saw_quorum and task.now() - data.read < DISK_MAX_AGE
-end
-
--- (waits) What follows from all that was seen, in this look and before.
-local function put_together(run, f)
-	probes.doubt(run, f)
-	if f.data_dir.state == "member" then removal.verify(run, f) end
+-- (waits) Adds to `f` all that the conclusion rests on. `asking` is the task that queries the provider.
+local function gather(run, f, asking)
+	f.desired = run.policy.size
+	f.me, f.inventory, f.inventory_why = identify(run, f.data_dir, asking)
+	assume_identity(run, f)
+	ask(run, f)
+	probes.doubt(run, f.probes, f.data_dir) -- needs the reading from before the probes: a later one may be ahead of them
+	if f.data_dir.state == "member" then removal.verify(run, f.probes, f.data_dir) end
 	succession.observe(run, f)
-	if not disk_is_current(run, f.data_dir) then
-		f.data_dir = look.disk(run)
-		locator.guard(run, f)
+	inspect_node(run, f)
+	local preview = conclude.preview(f)
+	machines.look_for(run, alive.missing(preview))
+	if f.inventory and machines.unasked(run) then
+		-- The provider may know an unlisted member by its ID. While it is asked, this node must not offer to bootstrap.
+		if preview.cluster and f.data_dir.state == "empty" then calling.prepare(run, f, true) end
+		local lookup, _ <close> = ask_provider(run, f)
+		local mine, inventory = identify(run, f.data_dir, lookup)
+		f.me, f.inventory = mine, inventory or f.inventory
+		assume_identity(run, f)
+		probes.place(f)
+		inspect_node(run, f)
+		preview = conclude.preview(f)
 	end
-	conclude_with_disk(run, f)
-	if locator.review(run, f) then conclude_with_disk(run, f) end
-	if run.thorough then comparison.revisions(run, f) end
-	succession.conclude(run, f)
-	f.twin = twin.last_seen(run, f)
-	if f.cluster and would_join(run, f) then partial_list.observe(run, f) end
-	tell_oddities(run, f)
-	remember(run, f)
-	f.electing = electing(run, f)
-	if f.cluster and f.data_dir.state == "empty" then calling.prepare(run, f, true) end
-	f.refused_since = calling.refused_since(run, f)
-	f.clock = task.now()
+	if run.thorough then comparison.revisions(run, preview) end
 end
 
--- (waits) A member whose machine is in no list may be known to the provider by its id alone.  What etcd answered stays
--- as it is; where the provider fails now, its first list stays as well, and a later look asks again.
-local function ask_by_id(run, f, asking)
-	local listed = f.inventory
-	identify(run, f, asking)
-	if not f.inventory then f.inventory, f.inventory_why = listed, nil end
-	probes.place(f)
-	put_together(run, f)
-end
+-- The pass ----------------------------------------------------------------------------------------
 
 -- (waits) Why the next minor version of etcd, which would start here, must not start on this data yet, though the
 -- cluster works -> message | nil.  With `upgrade` supervise starts the older one, and looks for this before its turn.
@@ -274,31 +270,28 @@ local function observe_backups(run, f)
 	calling.call(run, f, probing.connection(run))
 end
 
-local function gather(run)
+-- (waits) The requests after the conclusion go to the cluster that it found, or to the store if there is none.
+local function full_pass(run, f, asking)
+	gather(run, f, asking)
+	conclude.facts(f)
+	local empty = has_no_data(f.data_dir)
+	if empty and f.cluster and not f.me.running and not standby.is(run.policy) then partial_list.observe(run, f) end
+	record(run, f)
+	f.clock = task.now()
+	if empty then observe_backups(run, f) end -- last, because a cluster that was just recorded counts as a previous one
+end
+
+-- (waits) Returns the facts of a quick pass if that suffices for a restart, and otherwise those of a full pass.
+local function pass(run)
 	local f = begin_facts(run)
 	if not run.memory.probes then machines.look_for(run, alive.missing(f)) end
-	succession.recall(run, f)
+	f.order, f.superseded_by = succession.recall(run, f.data_dir)
 	local restarts = f.data_dir.state == "member" and not f.superseded_by
 		and not next(locator.misplaced(run.policy, f.data_dir))
-	local likely = restarts and restart.likely(run, f)
-	local asking, version = machines.ask(run, likely and HEAD_START or nil), etcd_version.ask(run)
-	-- A machine that has yet to join goes on waiting for a slow provider in its next turn.
-	local _ <close> = setmetatable({}, { __close = function()
-		if not run.acts or f.data_dir.state == "member" then machines.stop(run, asking) end
-	end })
-	if not restarts or not restart.look(run, f, asking, version) then
-		f.probes, f.clusters = {}, {}
-		identify(run, f, asking)
-		ask(run, f)
-		put_together(run, f)
-		if f.inventory and machines.unasked(run) then
-			asking = machines.ask(run)
-			ask_by_id(run, f, asking)
-		end
-		if f.data_dir.state == "empty" or f.data_dir.state == "hidden" then
-			observe_backups(run, f)
-		end
-	end
+	local asking, _ <close> = ask_provider(run, f, restarts and restart.likely(run, f) and HEAD_START or nil)
+	local version = etcd_version.ask(run)
+	local quick = restarts and restart.look(run, f, asking, version)
+	if quick then conclude.restart(f, quick) else full_pass(run, f, asking) end
 	if restarts then obtain_certificate(run, f) end -- the member list may name another host of this node
 	local guessed_from
 	f.me.etcd_version, guessed_from = version:join()
@@ -309,10 +302,10 @@ local function gather(run)
 end
 
 -- (waits) Intact data leaves half of its time for the pass that follows a query through the store.
-local function gather_with_store(run)
-	local f = gather(run)
+local function pass_with_store(run)
+	local f = pass(run)
 	if f.data_dir.state ~= "member" or f.quick or f.cluster then return f end
-	return twin.check_moved_disk(run, f, { timeout = look.left(run) / 2, observe = gather, resolve = names.resolve })
+	return twin.check_moved_disk(run, f, { timeout = look.left(run) / 2, observe = pass, resolve = names.resolve })
 end
 
 -- (waits) One look -> Facts
@@ -321,7 +314,7 @@ end
 function look.look(run)
 	local since = task.now()
 	observers.notify(run.observers, "probing", run)
-	local f = run.replay and run.replay.facts or gather_with_store(run)
+	local f = run.replay and run.replay.facts or pass_with_store(run)
 	if not run.replay and not run.hypothetical then standing.update(run, f) end
 	observers.notify(run.observers, "probed", f, since)
 	return f

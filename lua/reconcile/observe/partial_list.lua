@@ -37,7 +37,6 @@ end
 ---@param f Facts  with a cluster
 function partial_list.observe(run, f)
 	local unlisted = unlisted_voters(f)
-	f.partial_list = nil
 	if not unlisted[1] then return end
 	local recorded, message, code = token_record.read(gateway.via(run, f.cluster), run.policy.keep, f.cluster.id)
 	local transient = NO_RESPONSE[code] or message and message:find "HTTP status 50[34]"

@@ -220,8 +220,8 @@ end
 -- The etcds of this data's cluster that say they work, and have applied less than this disk has -> Probe[]
 -- A follower may be behind for a while, and only this machine's own counts then.  The leader is never behind: where it
 -- is, the whole cluster has lost entries.
-local function behind(f, list)
-	local data, mine, all, led = f.data_dir, {}, {}, false
+local function behind(data, list)
+	local mine, all, led = {}, {}, false
 	for _, probe in pairs(list) do
 		local less = (probe.applied or math.huge) < (data.applied or 0)
 		if less and probe.verdict == "quorum" and probe.cluster_id == data.cluster_id then
@@ -237,21 +237,21 @@ end
 -- database, its entries are counted anew: etcd commits what is written, and passes it over as applied already, so that
 -- every write hangs (seen with etcd 3.4 and 3.5).  This machine's database was read before etcd was asked, so it is
 -- ahead only in that case, or while many entries are being applied: then etcd has caught up a moment later.
-function probes.doubt(run, f)
-	local suspects = behind(f, f.probes)
+function probes.doubt(run, responses, data)
+	local suspects = behind(data, responses)
 	if not suspects[1] then return end
 	task.sleep(DOUBT)
 	local targets = {}
 	for i, probe in ipairs(suspects) do
 		targets[i] = { key = probe.key, peer_url = probe.peer_url, client_url = probe.client_url }
 	end
-	local o, applied = probing.connection(run, targets), f.data_dir.applied
+	local o, applied = probing.connection(run, targets), data.applied
 	o.learn = false
-	for _, again in ipairs(behind(f, etcd.probe(o))) do
+	for _, again in ipairs(behind(data, etcd.probe(o))) do
 		for _, probe in ipairs(suspects) do
 			if probe.key == again.key then
 				probe.verdict, probe.passed_over = "no-quorum", applied
-				local own = probe.member_id == f.data_dir.member_id
+				local own = probe.member_id == data.member_id
 				-- Where the log is stays out of it: the same words each time are said once.
 				probe.why = (own
 					and "the local WAL ends before entry %d, which the database has already applied, so new writes are "

@@ -22,10 +22,11 @@ end
 ---(waits) Sets `unrelated` on the probes of the etcds that have never known this node's member, unless another one
 ---confirms its removal.
 ---@param run Run
----@param f Facts
-function removal.verify(run, f)
-	local data, unaware = f.data_dir, {}
-	for _, probe in pairs(not data.unused and not data.blank and f.probes or {}) do
+---@param probes table<string, Probe>
+---@param data DataDir
+function removal.verify(run, probes, data)
+	local unaware = {}
+	for _, probe in pairs(not data.unused and not data.blank and probes or {}) do
 		local witness = probe.verdict == "quorum" and probe.cluster_id == data.cluster_id and probe.cluster_version
 		local response = witness and not clusters.find(probe.members, data.member_id)
 			and request_stream(run, probe, data.member_id)

@@ -20,6 +20,6 @@ return function(run, f, options)
 	end
 	probes.ask(run, fresh, targets)
 	fresh.now, fresh.clock, fresh.paused, fresh.pause_unknown = math.floor(task.time()), task.now(), run.state:paused()
-	comparison.revisions(run, conclude.facts(fresh))
-	return fresh
+	comparison.revisions(run, conclude.preview(fresh))
+	return conclude.facts(fresh)
 end

@@ -91,31 +91,26 @@ function restart.likely(run, f)
 	return mine and mine.on_interface and mine.trails or false
 end
 
--- (waits) Completes the facts where that is enough -> whether it was; asking, version: tasks that ask the provider
--- and the binary.
+---(waits) Returns this node's identity and the members' lists, if they suffice for a restart. `asking` and `version`
+---are the tasks that query the provider and the etcd binary.
 ---@param run Run
 ---@param f Facts
 ---@param asking Task
 ---@param version Task
----@return boolean
+---@return {me: Me, probes: table<string, Probe>}?
 function restart.look(run, f, asking, version)
-	local data = f.data_dir
-	f.me = eligible(run, data) and same_me(run, data, asking) or nil
-	if not f.me then return false end
-	local o = probing.connection(run, probes.targets(run, f, true))
+	local data, lists = f.data_dir, {}
+	local mine = eligible(run, data) and same_me(run, data, asking)
+	if not mine then return nil end
+	local o = probing.connection(run, probes.targets(run, { me = mine, data_dir = data }, true))
 	o.timeout = o.connect_timeout
 	local answers = etcd.lists(o)
-	if not all_list_me(run, answers, data, f.me) or not same_me(run, data, asking) then return false end
-	if another_etcd(run, data, version:join()) then return false end
+	if not all_list_me(run, answers, data, mine) or not same_me(run, data, asking) then return nil end
+	if another_etcd(run, data, version:join()) then return nil end
 	for _, got in ipairs(answers) do
-		if got.members then f.probes[got.key] = probe_of(f, got) end
-		if got.members and got.peer_url == f.me.peer_urls[1] then
-			f.me.running = { cluster_id = got.cluster_id, member_id = data.member_id }
-		end
+		if got.members then lists[got.key] = probe_of(f, got) end
 	end
-	f.clusters = facts.clusters(f.probes, f.me)
-	f.quick = true
-	return true
+	return { me = mine, probes = lists }
 end
 
 return restart

@@ -47,8 +47,8 @@ describe("comparison", function()
 		for name in (names or "abc"):gmatch "." do
 			build.with(f.probes["i-" .. name], { revision = members[name].revision, applied = members[name].applied, api = "/v3" })
 		end
-		comparison.revisions(run, conclude.facts(f))
-		return f
+		comparison.revisions(run, conclude.preview(f))
+		return conclude.facts(f)
 	end
 
 	local function health(f)

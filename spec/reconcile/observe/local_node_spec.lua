@@ -52,22 +52,22 @@ describe("me.of", function()
 
 	it("is what the provider says, and while that is silent what it said before", function()
 		local list = build.inventory("b", "abc")
-		assert.equal("b", me.of(a_run(known()), { inventory = list, data_dir = disk "member" }).name)
-		assert.equal("b", me.of(a_run(known(), list), { data_dir = disk "member" }).name)
-		assert.equal("a", me.of(a_run(known()), { data_dir = disk "member" }).name)
+		assert.equal("b", me.of(a_run(known()), list, disk "member").name)
+		assert.equal("b", me.of(a_run(known(), list), nil, disk "member").name)
+		assert.equal("a", me.of(a_run(known()), nil, disk "member").name)
 	end)
 
 	it("has the name that the policy gives, where nobody else knows it", function()
 		local run = a_run(nil)
-		assert.equal("id-65", me.of(run, { data_dir = disk "member" }).name)
+		assert.equal("id-65", me.of(run, nil, disk "member").name)
 		run.policy = { etcd = build.with({ name = "set" }, POLICY.etcd) }
-		assert.equal("set", me.of(run, { data_dir = disk "member" }).name)
+		assert.equal("set", me.of(run, nil, disk "member").name)
 	end)
 
 	it("says what is wrong with what the provider says, and is somebody all the same", function()
 		local list = build.inventory("b", "abc")
 		list.instances[2].name = "b,c"
-		local mine, why = me.of(a_run(known()), { inventory = list, data_dir = disk "member" })
+		local mine, why = me.of(a_run(known()), list, disk "member")
 		assert.equal("a", mine.name)
 		assert.truthy(why:find("b,c", 1, true))
 	end)
@@ -75,10 +75,10 @@ describe("me.of", function()
 	it("is not whom the provider names, where etcd could not listen and could before", function()
 		local list, data = build.inventory("b", "abc"), disk "member"
 		list.instances[2].addresses.private_v4 = "192.0.2.77"
-		local mine, why = me.of(a_run(known()), { inventory = list, data_dir = data })
+		local mine, why = me.of(a_run(known()), list, data)
 		assert.equal("a", mine.name)
 		assert.matches("identifies this node as i%-b at 192%.0%.2%.77, which is not a local address", why)
-		local function believed(run, on) assert.equal("b", (me.of(run, { inventory = list, data_dir = on or data }).name)) end
+		local function believed(run, on) assert.equal("b", (me.of(run, list, on or data).name)) end
 		believed(a_run(known { on_interface = false }))
 		believed(a_run(known { address = "192.0.2.8" }))
 		believed(a_run(known()), disk "empty")
@@ -90,23 +90,23 @@ describe("me.of", function()
 	it("is what the log's founding list tells, where nothing is remembered", function()
 		local founders = build.founders "abc"
 		for i, founder in ipairs(founders) do founder.id = tostring(100 + i) end
-		local mine = me.of(a_run(), { data_dir = disk("member", { founders = founders, member_id = "102" }) })
+		local mine = me.of(a_run(), nil, disk("member", { founders = founders, member_id = "102" }))
 		assert.same({ "b", build.address "b", { build.url "b" } }, { mine.name, mine.address, mine.peer_urls })
 		assert.same({ ("http://%s:2379"):format(build.address "b") }, mine.client_urls)
 		founders[2].name = "b=c"
-		assert.equal("id-66", me.of(a_run(), { data_dir = disk("member", { founders = founders, member_id = "102" }) }).name)
+		assert.equal("id-66", me.of(a_run(), nil, disk("member", { founders = founders, member_id = "102" })).name)
 	end)
 
 	it("has the first address that others could reach, where the log tells none", function()
-		local mine = me.of(a_run(), { data_dir = disk("member", { member_id = "255" }) })
+		local mine = me.of(a_run(), nil, disk("member", { member_id = "255" }))
 		assert.same({ "id-ff", "192.0.2.9" }, { mine.name, mine.address })
 		assert.same({ { "http://192.0.2.9:2380" }, { "http://192.0.2.9:2379" } }, { mine.peer_urls, mine.client_urls })
 		net.interfaces = function() return nil end
-		assert.same({}, me.of(a_run(), { data_dir = disk "member" }).peer_urls)
+		assert.same({}, me.of(a_run(), nil, disk "member").peer_urls)
 	end)
 
 	it("is nobody with an empty disk that knows nothing", function()
-		local mine = me.of(a_run(), { data_dir = disk "empty" })
+		local mine = me.of(a_run(), nil, disk "empty")
 		assert.same({ nil, {} }, { mine.name, mine.peer_urls })
 		assert.is_nil(mine.address)
 	end)

@@ -1,6 +1,7 @@
 -- One look: who is asked in which order, and what is remembered from look to look.
 -- SPDX-License-Identifier: MIT
 local build = require "spec.support.build"
+local conclude = require "facts.conclude"
 local fresh = require "spec.support.fresh"
 local log = require "core.log"
 local task = require "core.task"
@@ -8,7 +9,7 @@ require "util.task" -- with the real core.task
 
 describe("reconcile.observe.observe", function()
 	local did, clock, wall, disks, quick, list, seen, marker, warned, provider, left, likely, founded, by_id, version, guess
-	local inspections, probe_seconds
+	local inspections, probe_seconds, doubted, conclusions, recorded, lifted
 
 	local function finished(...)
 		local results = table.pack(...)
@@ -16,7 +17,19 @@ describe("reconcile.observe.observe", function()
 	end
 	local function note(what) did[#did + 1] = what end
 
+	local function counted(name)
+		return function(...)
+			table.insert(conclusions, name)
+			return conclude[name](...)
+		end
+	end
+
 	local fakes = {
+		["facts.conclude"] = setmetatable({ facts = counted "facts", restart = counted "restart" }, { __index = conclude }),
+		["launch.locator"] = { misplaced = function() return {} end, guard = function(_, _, data) return data end,
+			review = function(_, data, cluster) return cluster and lifted or data end },
+		["standing.twin"] = { last_seen = function() recorded = recorded + 1 end,
+			check_moved_disk = function(_, f) return f end },
 		["core.task"] = setmetatable({
 			now = function() return clock end, time = function() return clock + wall end,
 			spawn = function(f, ...) return finished(f(...)) end,
@@ -61,9 +74,8 @@ describe("reconcile.observe.observe", function()
 				return again
 			end,
 		},
-		["reconcile.observe.restart"] = { likely = function() return likely end, look = function(_, f)
-			f.me = { peer_urls = {} }
-			return quick
+		["reconcile.observe.restart"] = { likely = function() return likely end, look = function()
+			return quick and { me = { peer_urls = {} }, probes = {} }
 		end },
 		["reconcile.observe.hostnames"] = { new = function() return {} end, lead_home = function() end, resolve = function() return {} end, of = function() return {} end,
 			mine = function() return { "127.0.7.1" } end, stop = function() note "stop resolving" end, reachable = function() return true end },
@@ -72,7 +84,7 @@ describe("reconcile.observe.observe", function()
 		["reconcile.observe.removal"] = { verify = function() end },
 		["standing.probing"] = { connection = function() return {} end },
 		["reconcile.observe.probes"] = {
-			doubt = function(_, f) f.doubted = true end,
+			doubt = function(_, _, data) doubted = data end,
 			place = function() note "place" end,
 			targets = function(_, _, ask_myself) return ask_myself and "myself as well" or "the others" end,
 			ask = function(_, f, whom)
@@ -91,6 +103,7 @@ describe("reconcile.observe.observe", function()
 			end,
 		},
 	}
+	fakes["reconcile.observe.comparison"] = fresh("reconcile.observe.comparison", fakes)
 	local look = fresh("reconcile.observe.observe", fakes)
 	local runs = fresh("reconcile.runs", { ["reconcile.observe.observe"] = look, ["core.task"] = fakes["core.task"],
 		["etcd.storage.datadir"] = fakes["etcd.storage.datadir"] })
@@ -111,6 +124,7 @@ describe("reconcile.observe.observe", function()
 		did, clock, wall, disks, quick, seen, marker, warned = {}, 100, 1e9, {}, false, {}, {}, {}
 		left, likely, founded, version, guess = 8, false, nil, "3.5.16", nil
 		inspections, probe_seconds = 0, 0
+		doubted, conclusions, recorded, lifted = nil, {}, 0, nil
 		list, provider = build.inventory("a", "abc", nil, { same_since = 80 }), finished()
 		warn, log.warn = log.warn, function(text) warned[#warned + 1] = text end
 		run = begin()
@@ -130,7 +144,7 @@ describe("reconcile.observe.observe", function()
 	it("tells who judges what it is to be judged by", function()
 		run = begin { finish = true, size = 5 }
 		local f = look.look(run)
-		assert.is_true(founded and f.doubted and f.promoter)
+		assert.is_true(founded and doubted and f.promoter)
 		assert.same({ 5, 1, false, { "127.0.7.1" } }, { f.desired, f.turn, f.paused, f.me.addresses })
 		assert.is_true(rawequal(journal, f.journal) and rawequal(run.memory.history, f.history))
 		assert.equal(101, f.clock) -- when all was seen
@@ -157,6 +171,58 @@ describe("reconcile.observe.observe", function()
 			assert.equal(case[2], inspections)
 		end)
 	end
+
+	describe("concludes once", function()
+		local function member() return { state = "member", cluster_id = build.CLUSTER, member_id = build.id "a" } end
+
+		local function full_pass()
+			local f = look.look(run)
+			assert.same({ { "facts" }, 1 }, { conclusions, recorded })
+			return f
+		end
+
+		it("if the member lists suffice for a restart", function()
+			quick, disks = true, { member() }
+			assert.is_true(look.look(run).quick)
+			assert.same({ { "restart" }, 0 }, { conclusions, recorded })
+		end)
+
+		it("if a restart falls back to a full pass", function()
+			disks, seen = { member(), member() }, build.voters("bc", "abc")
+			assert.equal(build.CLUSTER, full_pass().cluster.id)
+		end)
+
+		it("if an empty node finds no cluster", function() assert.is_nil(full_pass().cluster) end)
+
+		it("if it looks up an unlisted member by ID, and uses the disk as it is after that wait", function()
+			seen, by_id = build.voters("b", "bcx"), build.inventory("a", "abcx", { x = "dead" }, { same_since = 80 })
+			disks = { { state = "empty" }, { state = "empty" }, { state = "damaged", why = "" } }
+			local f = full_pass()
+			assert.same({ "i-x", "damaged" }, { f.cluster.members[3].instance, f.data_dir.state })
+		end)
+
+		it("if quorum lets a node join although its old data is in another directory", function()
+			seen, lifted = build.voters("bc", "abc"), { state = "empty" }
+			disks = { { state = "unknown" }, { state = "unknown" } }
+			assert.equal(lifted, full_pass().data_dir)
+		end)
+
+		it("if a member's data differs from the majority's, and omits that member's endpoint", function()
+			local pair = require "facts.consistency".pair
+			local differences = { [pair(build.id "b", build.id "d")] = true, [pair(build.id "c", build.id "d")] = true }
+			run, seen = build.with(begin { keep = { verify = 60 } }, { thorough = true }), build.voters("bcd", "bcd")
+			list = build.inventory("a", "abcd")
+			function run.state.recall(_, key) return key == "hash_differences" and differences or nil end
+			assert.same({ build.client "b", build.client "c" }, full_pass().cluster.endpoints)
+		end)
+	end)
+
+	it("looks for lost WAL entries with the data directory as it was before the probes", function()
+		local before, after = { state = "damaged", applied = 5 }, { state = "damaged", applied = 9 }
+		disks = { before, after }
+		assert.equal(after, look.look(run).data_dir)
+		assert.equal(before, doubted)
+	end)
 
 	it("waits for the provider for ten seconds at most where this machine is to act, and else as long as it may", function()
 		left = 30

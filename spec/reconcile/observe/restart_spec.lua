@@ -1,6 +1,7 @@
 -- When one read of etcd is enough for a machine with intact data, and when everybody has to be asked.
 -- SPDX-License-Identifier: MIT
 local build = require "spec.support.build"
+local conclude = require "facts.conclude"
 local fresh = require "spec.support.fresh"
 local etcd = require "core.etcd"
 local task = require "core.task"
@@ -51,7 +52,9 @@ describe("restart.look", function()
 	before_each(prepare)
 
 	local function look()
-		return restart.look(run, f, nil, task.spawn(function() return version end))
+		local seen = restart.look(run, f, nil, task.spawn(function() return version end))
+		if seen then conclude.restart(f, seen) end
+		return seen ~= nil
 	end
 
 	it("is enough where every list is of this data's cluster and has this member at its address", function()
