@@ -49,20 +49,15 @@ end
 -- TLS that refuses us.  Any other program's is not.
 local MAY_BE_ETCD = { quorum = true, tls = true }
 
--- What runs on this machine, by one answer from its own ports.  An answer that is not etcd's usual one still counts
--- as etcd where some process has the database open; the lock alone proves nothing.
-local function running(f, probe)
-	local answers = probe.cluster_id or probe.login or MAY_BE_ETCD[probe.code]
-	if not facts.is_etcd(probe) and not probe.healthy and not (f.data_dir.locked and answers) then return nil end
-	return { cluster_id = probe.cluster_id, member_id = probe.member_id }
-end
-
--- What answers on this machine's own ports -> Running | nil
+-- Returns the etcd that responds on this node's own ports. An unusual response counts as etcd's if some process has the
+-- database open; the lock alone proves nothing.
 local function running_here(f)
 	for _, url in ipairs(f.me.peer_urls) do
 		for _, probe in pairs(f.probes) do
-			local found = probe.peer_url == url and running(f, probe)
-			if found then return found end
+			local unusual = f.data_dir.locked and (probe.cluster_id or probe.login or MAY_BE_ETCD[probe.code])
+			if probe.peer_url == url and (facts.is_etcd(probe) or probe.healthy or unusual) then
+				return { cluster_id = probe.cluster_id, member_id = probe.member_id }
+			end
 		end
 	end
 end

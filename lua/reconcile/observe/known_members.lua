@@ -29,16 +29,19 @@ local function remember(run, probe)
 	run.state:remember("members", { cluster_id = probe.cluster_id, addresses = addresses })
 end
 
-local function lists_members(f, probe)
-	return probe.cluster_id == f.data_dir.cluster_id and probe.members and probe.members[1] ~= nil
+-- Returns one of these probes that has the member list of this node's cluster.
+local function first_list(f, probes)
+	for _, probe in pairs(probes) do
+		if probe.cluster_id == f.data_dir.cluster_id and probe.members and probe.members[1] then return probe end
+	end
 end
 
 ---Remembers the local etcd's member list. Without quorum, that etcd may still be replaying older lists.
 ---@param run Run
 ---@param f Facts
 function known_members.update(run, f)
-	local own = clusters.probe_at(f, f.me.peer_urls[1])
-	if own and lists_members(f, own) and clusters.proves_quorum(own) then remember(run, own) end
+	local own = first_list(f, { clusters.probe_at(f, f.me.peer_urls[1]) })
+	if own and clusters.proves_quorum(own) then remember(run, own) end
 end
 
 ---Returns the peer URLs of the members that the local database lists; none while etcd is using it.
@@ -75,16 +78,9 @@ end
 function known_members.search(run, f)
 	local known = run.state:recall "members"
 	if not known or not known.addresses[1] then return false end
-	for _, probe in pairs(f.probes) do
-		if lists_members(f, probe) then return false end
-	end
-	for _, probe in pairs(probing.at(run, f, known_members.stored(run, f))) do
-		if lists_members(f, probe) then
-			remember(run, probe)
-			return true
-		end
-	end
-	return false
+	local found = not first_list(f, f.probes) and first_list(f, probing.at(run, f, known_members.stored(run, f))) or nil
+	if found then remember(run, found) end
+	return found ~= nil
 end
 
 return known_members

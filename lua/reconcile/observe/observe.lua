@@ -31,6 +31,7 @@ local probing = require "standing.probing"
 local removal = later "reconcile.observe.removal"
 local renewal = later "tls.renewal"
 local restart = later "reconcile.observe.restart"
+local rollcall = require "facts.rollcall"
 local standby = require "util.standby"
 local standing = require "standing.standing"
 local succession = require "standing.succession"
@@ -39,7 +40,7 @@ local twin = later "standing.twin"
 
 local look = {}
 
-local state_of = private() -- `clock_offset`, `foreign`, `leaderless_since` and `saw_quorum`
+local state_of = private() -- `clock_offset`, `foreign`, `leaderless_since`, `saw_quorum` and `refused_*`
 
 local CLOCK_JUMP = 5 -- seconds between two looks by which the clock was set, and not slewed
 local HEAD_START = 0.25 -- seconds that the members get to say all that a restart needs, before the provider is asked
@@ -114,7 +115,7 @@ local function record(run, f)
 	f.fork = succession.record(run, f)
 	f.twin = twin.last_seen(run, f)
 	f.electing = electing(run, f)
-	f.refused_since = calling.refused_since(run, f)
+	f.refused_since = rollcall.refused_since(state_of(run), f, task.now())
 	update_journal(run, f)
 	tell_oddities(run, f)
 	if f.me.running then known_members.update(run, f) end

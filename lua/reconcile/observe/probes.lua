@@ -7,6 +7,7 @@ local task = require "core.task"
 local facts = require "facts.clusters"
 local identity = require "facts.identity"
 local private = require "util.private"
+local tables = require "util.tables"
 local later = require "util.lazy"
 local login = later "etcd.login"
 
@@ -40,22 +41,16 @@ local function note_silence(run, probe)
 	end
 end
 
--- What this etcd said in the look before a step of this run, if it had quorum then -> Probe | nil
-local function said_before(run, peer_url)
-	local memory = run.memory
-	if not memory.stepped or run.thorough or memory.insufficient or not memory.probes then return nil end
-	local probe = facts.probe_at(memory, peer_url)
-	return probe and probe.verdict == "quorum" and task.now() - probe.at < MOMENT and probe or nil
-end
-
 -- An etcd that had quorum before the step is asked again for its health, and then for its list.  Where the step has
 -- added this machine, it is asked for its list alone: that is read after a health that was true, as `quorum` wants it,
 -- and what follows is this machine's start, which is no change of the members.
 local function ask_again(run, target)
-	local before = said_before(run, target.peer_url)
-	if not before then return target end
+	local memory = run.memory
+	if not memory.stepped or run.thorough or memory.insufficient or not memory.probes then return target end
+	local before = facts.probe_at(memory, target.peer_url)
+	if not before or before.verdict ~= "quorum" or task.now() - before.at >= MOMENT then return target end
 	target.before, target.brief, target.client_url = before, true, before.client_url
-	target.healthy = run.memory.stepped:find "^add" ~= nil
+	target.healthy = memory.stepped:find "^add" ~= nil
 	return target
 end
 
@@ -186,6 +181,16 @@ function probes.place(f)
 	end
 end
 
+-- (waits) Repeats these probes without following their member lists.
+local function repeat_probes(run, list)
+	local options = probing.connection(run, {})
+	options.learn = false
+	for i, probe in ipairs(list) do
+		options.targets[i] = { key = probe.key, name = probe.name, peer_url = probe.peer_url, client_url = probe.client_url }
+	end
+	return etcd.probe(options)
+end
+
 -- (waits) The answers, where one is of a process that has ended meanwhile: the connection broke off, which looks like a
 -- port of another kind.  Who was understood in the look before is asked once more, and refuses connections by now.  An
 -- etcd that runs there instead is for the next look: it may be newer than what the others have said of its member.
@@ -194,15 +199,9 @@ local function without_farewells(run, answers)
 	for i, probe in ipairs(answers) do
 		local broke = probe.verdict == "unknown" and (probe.code == "http" or probe.code == "tls")
 		local before = broke and run.memory.probes and facts.probe_at(run.memory, probe.peer_url)
-		if before and before.verdict ~= "unknown" then
-			at[probe.key] = i
-			table.insert(ended, { key = probe.key, name = probe.name, peer_url = probe.peer_url, client_url = probe.client_url })
-		end
+		if before and before.verdict ~= "unknown" then ended[#ended + 1], at[probe.key] = probe, i end
 	end
-	if not ended[1] then return answers end
-	local o = probing.connection(run, ended)
-	o.learn = false
-	for _, probe in ipairs(etcd.probe(o)) do
+	for _, probe in ipairs(ended[1] and repeat_probes(run, ended) or {}) do
 		if probe.verdict == "refused" then answers[at[probe.key]] = probe end
 	end
 	return answers
@@ -241,25 +240,13 @@ function probes.doubt(run, responses, data)
 	local suspects = behind(data, responses)
 	if not suspects[1] then return end
 	task.sleep(DOUBT)
-	local targets = {}
-	for i, probe in ipairs(suspects) do
-		targets[i] = { key = probe.key, peer_url = probe.peer_url, client_url = probe.client_url }
-	end
-	local o, applied = probing.connection(run, targets), data.applied
-	o.learn = false
-	for _, again in ipairs(behind(data, etcd.probe(o))) do
-		for _, probe in ipairs(suspects) do
-			if probe.key == again.key then
-				probe.verdict, probe.passed_over = "no-quorum", applied
-				local own = probe.member_id == data.member_id
-				-- Where the log is stays out of it: the same words each time are said once.
-				probe.why = (own
-					and "the local WAL ends before entry %d, which the database has already applied, so new writes are "
-						.. "silently ignored"
-					or "that member's WAL ends before entry %d, which the local database has already applied, so new writes are "
-						.. "silently ignored"):format(applied)
-			end
-		end
+	for _, again in ipairs(behind(data, repeat_probes(run, suspects))) do
+		local probe = tables.find(suspects, "key", again.key)
+		local own = probe.member_id == data.member_id
+		probe.verdict, probe.passed_over = "no-quorum", data.applied
+		-- Where the log is stays out of it: the same words each time are said once.
+		probe.why = ("%s WAL ends before entry %d, which the %s has already applied, so new writes are silently ignored")
+			:format(own and "the local" or "that member's", data.applied, own and "database" or "local database")
 	end
 end
 

@@ -16,7 +16,7 @@ local calling = {}
 
 calling.PATIENCE = 1 -- seconds that a question may be under way
 
--- `server` responds, or `taken` says why it cannot; rollcall.refused_since adds fields of its own.
+-- `server` responds, or `taken` says why it cannot.
 local state_of = private(function() return { record = rollcall.new() } end)
 
 ---Returns what this run has heard and said.
@@ -124,11 +124,6 @@ function calling.call(run, f, o)
 		if heard.answer then rollcall.store(state_of(run).record, heard.answer, heard.sent, f.me) end
 	end
 	calling.update(run, f)
-end
-
--- Since when everybody else refuses connections, or has begun this very founding, for found = "refused"; clock
-function calling.refused_since(run, f)
-	return rollcall.refused_since(state_of(run), f, task.now())
 end
 
 return calling

@@ -97,7 +97,10 @@ describe("reconcile.observe.observe", function()
 		["reconcile.observe.rollcall"] = {
 			record = function() return {} end, answers = function() return false end, update = function() end,
 			stop = function() note "answer nobody" end, prepare = function(_, _, joins) note(joins and "answer as one who joins" or "answer") end,
-			call = function() note "call" end, refused_since = function()
+			call = function() note "call" end,
+		},
+		["facts.rollcall"] = {
+			refused_since = function()
 				clock = clock + 1
 				return 42
 			end,

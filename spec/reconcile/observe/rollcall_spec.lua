@@ -146,10 +146,11 @@ describe("the roll call", function()
 	end)
 
 	it("knows since when all others refuse, for one list", function()
+		local known = {}
 		local function since(verdicts, more)
 			local f = build.with(founding(), more)
 			for name, verdict in pairs(verdicts) do f.probes[name] = build.probe(name, verdict) end
-			return calling.refused_since(run, f)
+			return require "facts.rollcall".refused_since(known, f, clock)
 		end
 		assert.is_nil(since { b = "refused" })
 		assert.equal(100, since { b = "refused", c = "refused" })
