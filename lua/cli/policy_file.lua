@@ -6,12 +6,11 @@ local fs = require "core.fs"
 local guarded = require "util.guarded"
 local lazy = require "util.lazy"
 local guard = lazy "standing.guard"
-local handover = lazy "reconcile.handover"
+local sample_output = lazy "launch.sample_output"
 local log = require "core.log"
 local modules = require "config.modules"
 local policies = require "config.load"
 local sandbox = require "config.sandbox"
-local template = require "config.template"
 
 local policy_file = {}
 
@@ -24,13 +23,6 @@ function policy_file.default()
 	if select(3, fs.stat(definitions.DEFAULT_POLICY)) ~= "missing" then return definitions.DEFAULT_POLICY end
 	return nil, ("no policy file (the Lua configuration) at %s; pass its path as an argument or in "
 		.. "ETCD_BOOTSTRAP_POLICY, or generate one with `etcd-bootstrap init PROVIDER`"):format(definitions.DEFAULT_POLICY)
-end
-
-local function has_text_template(policy)
-	for _, output in ipairs(policy.output) do
-		if template.unfillable(output.template, {}) then return true end
-	end
-	return false
 end
 
 -- Loads the overrides that would otherwise be read only when they are needed, perhaps during an outage.
@@ -57,7 +49,7 @@ function policy_file.load(options, mode)
 	local script_error = load_overrides()
 	if script_error and (mode == "strict" or mode == "reload") then return nil, script_error end
 	if script_error then log.error(script_error) end
-	local broken = has_text_template(policy) and handover.unfillable(policy)
+	local broken = sample_output.unfillable(policy)
 	if broken then
 		broken = options.policy .. ": " .. broken
 		if mode == "strict" or datadir.read(datadir.of(policy)).state ~= "member" then return nil, broken end

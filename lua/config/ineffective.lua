@@ -19,8 +19,6 @@ local TLS_EXTRA = { "ETCD_CIPHER_SUITES", "ETCD_TLS_MIN_VERSION", "ETCD_TLS_MAX_
 -- The variables of etcd 3.4 to 3.7 that its configuration file lacks.
 local FLAGS_ONLY = [[CLIENT_CRL_FILE CONFIG_FILE FORCE_NEW_CLUSTER PEER_CRL_FILE PROXY_DIAL_TIMEOUT PROXY_FAILURE_WAIT
 	PROXY_READ_TIMEOUT PROXY_REFRESH_INTERVAL PROXY_WRITE_TIMEOUT RAFT_READ_TIMEOUT RAFT_WRITE_TIMEOUT]]
-local KEEPS_RELATIVE_PATHS = { env = true, shell = true, flags = true, yaml = true, docker = true }
-local IGNORES_IMAGE = { json = true, systemd = true, ["systemd-unit"] = true, upstart = true }
 
 local function first_set(settings, keys, prefix)
 	for _, key in ipairs(keys) do
@@ -81,10 +79,8 @@ local function check_variable_names(extra, warn)
 end
 
 local function check_outputs(policy, warn)
-	local seen, uses_image = {}, type(policy.exec) == "function"
-	local relative = not policy.exec and policy.etcd.data_dir and not policy.etcd.data_dir:find "^/"
+	local seen = {}
 	for _, output in ipairs(policy.output) do
-		uses_image = uses_image or not (KEEPS_RELATIVE_PATHS[output.template] or IGNORES_IMAGE[output.template])
 		if output.path == "-" then
 			local key = first_set(output, { "reload", "mode", "owner" })
 			if key then warn('output["-"].%s has no effect on standard output; remove it, or write to a file', key) end
@@ -92,18 +88,11 @@ local function check_outputs(policy, warn)
 			local file = policy.output[2] and not output.path:find "\0" and paths.identity(output.path) or output.path
 			if seen[file] then warn("outputs %s and %s are the same file; remove one of them", seen[file], output.path) end
 			seen[file] = output.path
-			if relative and KEEPS_RELATIVE_PATHS[output.template] then
-				warn("etcd.data_dir is a relative path in the output %s, so etcd and etcd-bootstrap may use different "
-					.. "directories; make the path absolute", output.path)
-			end
 		end
-	end
-	if policy.etcd.image and not uses_image then
-		warn "etcd.image has no effect without a static-pod output; remove it, or add an output with that template"
 	end
 end
 
----Returns all warnings about a policy, and separately those that forbid a bootstrap.
+---Returns the warnings about a policy, and separately those that forbid a bootstrap.
 ---@param policy Policy
 ---@param given table  the policy's `etcd` table without defaults
 ---@return string[] warnings, string? plaintext

@@ -10,7 +10,7 @@ local tables = require "util.tables"
 local told = require "etcd.overrides"
 local variables = require "launch.variables"
 
-local config = { unlistable = initial_cluster.unlistable, unsplit = variables.unsplit, variables = variables.sample }
+local config = { unlistable = initial_cluster.unlistable, unsplit = variables.unsplit }
 
 local function find_cluster(facts, id)
 	local one = facts.cluster

@@ -73,17 +73,6 @@ function output.misplaced(texts)
 	end
 end
 
--- Why a text of these outputs can never be filled: it uses a name that is none of these values.
----@param values fun(): table<string, string>
----@param specs table[]  policy.output
----@return string?
-function output.unfillable(values, specs)
-	for _, spec in ipairs(specs) do
-		local why = template.unfillable(spec.template, values)
-		if why then return ("output %s: %s"):format(spec.path, why) end
-	end
-end
-
 -- (waits) Whether all of this could be written, without a change of any file.
 ---@param config Config
 ---@param specs table[]  policy.output

@@ -17,6 +17,7 @@ local config = require "launch.config"
 local guarded = require "util.guarded"
 local holes = require "util.holes"
 local paths = later "util.paths"
+local sample_output = later "launch.sample_output"
 local trial = later "launch.trial"
 
 local program = {}
@@ -28,9 +29,6 @@ local function is_etcd(argv)
 	return argv[1]:match("[^/]*$"):find "etcd" and argv[2] ~= "gateway" and argv[2] ~= "grpc-proxy"
 end
 
--- The shipped templates whose text etcd does not understand as its configuration file.
-local NO_CONFIG_FILE = tables.set "docker env flags json shell static-pod systemd systemd-unit upstart"
-
 -- Why etcd would not do what is decided here when it reads this configuration file alone; nil where it would.
 local function misread(policy, argv, file)
 	local found
@@ -40,9 +38,9 @@ local function misread(policy, argv, file)
 	if not found then
 		return ("etcd would read only its config file %s, which etcd-bootstrap does not write; add that path to the policy "
 			.. "key `output` with the yaml template"):format(file)
-	elseif NO_CONFIG_FILE[found.template] then
-		return ("etcd's --config-file %s must be YAML, but the policy writes it with the %s template; use the yaml template "
-			.. "for that output"):format(file, found.template)
+	elseif not sample_output.may_be_config_file(policy, found) then
+		return ("etcd's --config-file %s must have etcd's settings in YAML, but the policy writes it with the %s template; "
+			.. "use the yaml template"):format(file, type(found.template) == "string" and found.template or "inline")
 	end
 	for i = 2, #argv do
 		local flag = argv[i]:match "^%-%-?([%w-]+)"
@@ -233,7 +231,7 @@ function program.unfit(policy, made)
 	if type(argv) == "function" and made then argv, why = program.words(policy, made) end
 	if why or type(argv) ~= "table" then return why end
 	if made then return program.try(policy, argv, made.env) end
-	return program.unusable(argv) or program.disagrees(policy, argv, config.variables(policy))
+	return program.unusable(argv) or program.disagrees(policy, argv, config.made_up(policy, "founder").env)
 end
 
 ---(waits) Returns why etcd would not start with this command, as far as that shows without its data.

@@ -91,17 +91,6 @@ function variables.fill(made, policy, facts, token)
 	return made
 end
 
--- The variables that this policy sets for any member; their values are made up.
----@param policy Policy
----@return table<string, string>
-function variables.sample(policy)
-	local urls = { "http://127.0.0.1:1" }
-	local me = { name = "a", address = "127.0.0.1", peer_urls = urls, client_urls = urls }
-	local made = { state = "new", pairs = {}, env = {}, initial_cluster = { me } }
-	local facts = { me = me } ---@type table
-	return variables.fill(made, policy, facts, "token").env
-end
-
 -- The variables for a proxy.  Up to 3.5 etcd itself is one when ETCD_PROXY is set.  From 3.6 on there is only `etcd
 -- gateway`, which reads no variables: ETCD_GATEWAY_ENDPOINTS is our own name, for scripts.
 ---@param made Config

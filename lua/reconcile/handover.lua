@@ -16,7 +16,6 @@ local program = later "launch.program"
 local redaction = later "launch.redaction"
 local succession = require "standing.succession"
 local tables = require "util.tables"
-local template = require "config.template"
 
 local handover = {}
 
@@ -244,19 +243,6 @@ function handover.try(policy)
 	local why = told(policy, config.made_up(policy, "founder")).exec_why
 	if why then return nil, "cannot build the etcd command line for a sample initial member: " .. why end
 	return true
-end
-
--- Why a text template of this policy can never be filled, nil where each can.
----@param policy Policy
----@return string?
-function handover.unfillable(policy)
-	return output.unfillable(function()
-		local values = template.values(config.made_up(policy, "founder"))
-		for name, value in pairs(template.values(config.made_up(policy, "standby"))) do
-			values[name] = values[name] or value
-		end
-		return values
-	end, policy.output)
 end
 
 -- Writes the outputs and remembers the configuration -> Config | nil, message, code

@@ -11,6 +11,7 @@ local policies = require "config.load"
 local states = require "etcd.storage.state"
 local task = require "core.task"
 local lazy = require "util.lazy"
+local sample_output = require "launch.sample_output"
 local launched = lazy "launch.launched"
 local login = lazy "etcd.login"
 local program = lazy "launch.program"
@@ -73,7 +74,7 @@ end
 ---@return string?
 function runs.warn(run)
 	local policy = run.configured or run.policy
-	for _, warning in ipairs(policy.warnings or {}) do log.warn(warning) end
+	for _, warning in ipairs(sample_output.warnings(policy)) do log.warn(warning) end
 	for rule in pairs(run.overrides) do
 		log.warn(("safety rule %s is overridden (--override) and will not protect the cluster during this run"):format(rule))
 	end

@@ -413,11 +413,11 @@ describe("config.make", function()
 		local p, f = policy { extra = { ETCD_X = "1" }, tls = { cert = "/c", key = "/k" } }, facts_of(policy(), machines())
 		local made = assert(config.make(permit(FOUNDING), "new", f, p))
 		local known, there = {}, {}
-		for key in pairs(config.variables(p)) do known[key] = true end
+		for key in pairs(config.made_up(p, "founder").env) do known[key] = true end
 		for key in pairs(made.env) do there[key] = true end
 		assert.same(there, known)
 		p.etcd.data_dir = false
-		assert.is_nil(config.variables(p).ETCD_DATA_DIR)
+		assert.is_nil(config.made_up(p, "founder").env.ETCD_DATA_DIR)
 	end)
 
 	it("rehearses a founding as it will be", function()

@@ -22,7 +22,7 @@ describe("program", function()
 
 	local function why(argv, set)
 		inherited = set or {}
-		return program.disagrees(POLICY, argv, config.variables(POLICY))
+		return program.disagrees(POLICY, argv, config.made_up(POLICY, "founder").env)
 	end
 
 	local twice = {

@@ -29,7 +29,7 @@ describe("handover", function()
 				return note("write", true, { ["/f"] = "text" })
 			end,
 			render = function() return note("render", true) end, rehearse = function() return note("try outputs", true) end,
-			misplaced = function() return says.misplaced end, unfillable = function(values) return values() end,
+			misplaced = function() return says.misplaced end,
 			resume = function(_, journal, outdated) did[#did + 1] = ("resume %s %s"):format(journal, outdated()) end,
 		},
 		["launch.program"] = {
@@ -311,12 +311,6 @@ describe("handover", function()
 			run.no_exec = true
 			assert.is_nil(preview(turn "new", MADE))
 		end)
-	end)
-
-	it("knows the names that a template may use on any machine", function()
-		MADE.endpoints = { "http://a:1" }
-		local names = handover.unfillable(run.policy)
-		assert.same({ "member", "1" }, { names.role, names.P })
 	end)
 
 	it("is tried for a policy by itself", function()

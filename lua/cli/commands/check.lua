@@ -11,6 +11,7 @@ local log = require "core.log"
 local offline_checks = require "cli.offline_checks"
 local program = require "launch.program"
 local replay_etcd = require "restore.replay_etcd"
+local sample_output = require "launch.sample_output"
 local states = require "etcd.storage.state"
 
 -- The cluster's version comes from this node's data, if it has any.
@@ -33,7 +34,7 @@ end
 ---@param options cli.Options
 ---@return integer status
 return function(policy, options)
-	for _, warning in ipairs(policy.warnings) do log.warn(warning) end
+	for _, warning in ipairs(sample_output.warnings(policy)) do log.warn(warning) end
 	local ok, why = handover.try(policy)
 	if not ok then return exit.usage(options.policy .. ": " .. why) end
 	local found = offline_checks.run(policy)

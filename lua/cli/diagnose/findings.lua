@@ -15,6 +15,7 @@ local marker = require "standing.marker"
 local overview = require "report.status"
 local problems = require "report.problems"
 local restore = require "restore.restore_commands"
+local sample_output = require "launch.sample_output"
 local survivors = require "restore.recovery.survivors"
 local tables = require "util.tables"
 
@@ -101,7 +102,7 @@ local function notes(run, f)
 	end
 	note("critical", "peer-stopped", not run.replay and stopped_peer(run, f))
 	note("notice", "wal-doubtful", datadir.doubt(run.place))
-	for _, warning in ipairs(run.policy.warnings or {}) do note("notice", "policy-warning", warning) end
+	for _, warning in ipairs(sample_output.warnings(run.policy)) do note("notice", "policy-warning", warning) end
 	return list
 end
 
