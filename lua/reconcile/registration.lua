@@ -319,10 +319,9 @@ function register.keep(run, f)
 	local memory, healthy = state_of(run), names(want.members)
 	local before, known = memory.healthy, memory.registered
 	memory.healthy = healthy
-	local rights = fork_state.fingerprint(run.state, f.cluster.id)
+	local rights, contested = fork_state.rights(run.state, f)
 	local same = known and known.healthy == healthy and known.rights == rights
 	if before ~= healthy or same and task.now() < known.again then return nil end
-	memory.forked_until = known and known.rights ~= rights and task.now() + COMPARED or memory.forked_until
 	local results = register.cluster(run, f, { deadline = task.now() + PATIENCE })
 	local changed, settled = unsettled(results), all_ok(results)
 	for _, r in ipairs(results) do
@@ -332,7 +331,6 @@ function register.keep(run, f)
 	end
 	local never = restless(results, known and known.results)
 	if run.once("restless", never) then log.warn(never) end
-	local contested = f.fork or task.now() < (memory.forked_until or 0)
 	local pause = contested and FORKED or settled and not changed and COMPARED or PATIENCE
 	memory.registered = { healthy = healthy, rights = rights, results = results, again = task.now() + pause }
 	return results

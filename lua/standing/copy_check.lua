@@ -4,7 +4,6 @@
 local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
 local fork_state = require "standing.fork_state"
-local log = require "core.log"
 local probing = require "standing.probing"
 local standing = require "standing.standing"
 local store_query = require "standing.store_query"
@@ -26,13 +25,10 @@ end
 ---@return Standing
 function copy_check.settle(run, f)
 	if standing.current().kind ~= "possible copy" then return standing.current() end
-	if run.once("copy check", true) then
-		log.info(("this node's address has changed; asking through the backup store whether its cluster also runs elsewhere "
-			.. "(at most %d s)"):format(store_query.TIMEOUT))
-	end
+	local question = run.once("copy check", true) and "whether this node, whose address has changed, is a copy" or nil
 	local query <close>, original = store_query.new(run.policy.backup.to), nil
 	local own = { [f.me.peer_urls[1]] = true } -- every poll repeats the answers, and a peer may stop again
-	local result, detail = query:await(etcd.hex(f.cluster.id), { accept = function(answer)
+	local result, detail = query:await(etcd.hex(f.cluster.id), { question = question, accept = function(answer)
 		local url, message = query:peer_url(answer)
 		if not url then return nil, message end
 		own[url] = own[url] or is_peer(run, f, answer.member, url)

@@ -4,6 +4,8 @@
 local check = require "util.check"
 local cluster_file = require "standing.cluster_file"
 local json = require "core.json"
+local private = require "util.private"
+local task = require "core.task"
 
 local fork_state = {}
 
@@ -13,7 +15,10 @@ local fork_state = {}
 ---@field peer_url string?  at which this member is known not to be a copy
 ---@field original string?  the peer URL at which the cluster answered, if this node is a copy
 
+local last_rights = private() -- by State
+
 local FILE = "forks.json"
+local CONTESTED = 600 -- seconds after a change of the rights
 local SETS = { "forks", "kept", "spared", "inherited", "yielded" }
 local VALUES = { decided = "boolean", registered = "boolean", peer_url = "string", original = "string" }
 
@@ -51,14 +56,18 @@ function fork_state.add(run, cluster_id, more)
 	return known
 end
 
----Returns a string that changes whenever the cluster may have a right to more names.
+---Returns a string that changes whenever the working cluster may have a right to more names, and whether the other
+---side of a fork may still take its name and marker.
 ---@param state State
----@param cluster_id Id
----@return string
-function fork_state.fingerprint(state, cluster_id)
-	local known = fork_state.read(state, cluster_id)
-	return ("%s %s %s"):format(known.decided, table.concat(check.sorted(known.kept), ","),
+---@param f Facts
+---@return string, boolean contested
+function fork_state.rights(state, f)
+	local known, last = fork_state.read(state, f.cluster.id), last_rights(state)
+	local rights = ("%s %s %s %s"):format(f.cluster.id, known.decided, table.concat(check.sorted(known.kept), ","),
 		table.concat(check.sorted(known.inherited), ","))
+	if last.rights and last.rights ~= rights then last.contested_until = task.now() + CONTESTED end
+	last.rights = rights
+	return rights, f.fork ~= nil or task.now() < (last.contested_until or 0)
 end
 
 ---@param state State

@@ -81,19 +81,23 @@ function marker.reserve(permit, store, f)
 	return allowed.cluster_id
 end
 
+-- (waits) Reads the marker and writes what `change` makes of it, again if another node was faster. `change` gets false
+-- if there is no marker, and returns the new one, true if the old one stays, or nil and a message.
+local function update(store, change)
+	for try = 1, TRIES do
+		local old, tag = read(store, PATIENCE)
+		if old == nil then return nil, tag end
+		local new, refusal = change(old)
+		if type(new) ~= "table" then return new, refusal end
+		local written, why, code = marker.write(store, new, tag)
+		if code ~= "conflict" or try == TRIES then return written and true, why end
+	end
+end
+
 -- (waits) Makes the marker name the cluster that was restored, whichever it named before -> true | nil, message
 ---@param m Marker
 function marker.replace(store, m)
-	local why, code
-	for _ = 1, TRIES do
-		local old, tag = read(store, PATIENCE)
-		if old == nil then return nil, tag end
-		if old and old.cluster_id == m.cluster_id then return true end
-		tag, why, code = marker.write(store, m, tag)
-		if tag then return true end
-		if code ~= "conflict" then break end
-	end
-	return nil, why
+	return update(store, function(old) return old and old.cluster_id == m.cluster_id or m end)
 end
 
 -- The marker of a cluster that works -> Marker | nil where not enough is known
@@ -113,10 +117,7 @@ end
 --- one, or was restored by hand
 ---@param replaces Id[]?  with `f`: clusters whose marker it takes
 function marker.confirm(store, cluster_id, f, replaces)
-	local why, code
-	for _ = 1, TRIES do
-		local m, tag = read(store, PATIENCE)
-		if m == nil then return nil, tag end
+	return update(store, function(m)
 		if not m or tables.contains(replaces, m.cluster_id) then m = f and of_cluster(f) end
 		if not m then
 			return nil, "the marker does not exist yet and cannot be created until all members have started. Then run "
@@ -129,11 +130,8 @@ function marker.confirm(store, cluster_id, f, replaces)
 		end
 		if m.confirmed then return true end
 		m.confirmed = true
-		tag, why, code = marker.write(store, m, tag)
-		if tag then return true end
-		if code ~= "conflict" then break end
-	end
-	return nil, why
+		return m
+	end)
 end
 
 return marker

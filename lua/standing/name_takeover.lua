@@ -21,6 +21,7 @@ local store_query = lazy "standing.store_query"
 
 local name_takeover = {}
 
+local QUESTION = "whether the old cluster is still running"
 local SPARED = "the old cluster %s may still be running%s, so the new one never takes over its marker, DNS records or "
 	.. "targets, unless you set `adopt = true`. For a test, use `restore --drill`, or both clusters "
 	.. "write to one backup store"
@@ -43,16 +44,9 @@ local function reachable(run, f, record)
 	return alive, hidden
 end
 
-local function announce(query)
-	local result, failure = query:result()
-	if result == "silent" or failure then return end
-	log.info(("asking through the backup store whether the old cluster is still running (at most %d s)")
-		:format(store_query.TIMEOUT))
-end
-
 -- Adds the replaced clusters that answer through the store to `alive`. Returns whether the others had their time.
 local function ask_store(run, query, record, alive, ordered)
-	local options = { files = record.kind == "restore" } -- after a loss of quorum, a survivor may still finish a file
+	local options = { files = record.kind == "restore", question = run.once("takeover query", true) and QUESTION or nil }
 	local result, message = query:await(record.parent ~= ordered and record.parent or nil, options)
 	for id in pairs(record.replaces) do
 		if id ~= ordered and query:result(id, options) == "alive" then alive[id] = alive[id] or true end
@@ -80,8 +74,7 @@ end
 ---@param cluster_id string
 ---@return boolean
 function name_takeover.await(query, cluster_id)
-	announce(query)
-	return query:await(cluster_id) == "alive"
+	return query:await(cluster_id, { question = QUESTION }) == "alive"
 end
 
 ---(waits) Decides the takeover of a new timeline, and completes its record.
@@ -106,10 +99,7 @@ function name_takeover.decide(run, f, record, query, history, ordered)
 	for id in pairs(begun and begun.spared or {}) do alive[id] = alive[id] or true end
 	record.decided = alive[record.parent] or not next(others) or not run.policy.backup
 		or record.kind == "restore" and begun and begun.decided
-	if query and not record.decided then
-		announce(query)
-		record.decided = ask_store(run, query, record, alive, ordered)
-	end
+	if query and not record.decided then record.decided = ask_store(run, query, record, alive, ordered) end
 	record.began = math.floor(task.time()) -- an ancestor that lost quorum while it was asked must not take the name back
 	record.decided, record.spared = record.decided and true or nil, next(alive) and check.sorted(alive) or nil
 	-- That is no proof of quorum, so such a cluster keeps its name, but its nodes stay down if they see this one.

@@ -1,16 +1,17 @@
 -- The timeline records that this node keeps in STATE_DIR/timelines.json: where each of its clusters came from.
 -- The file is apart from memory.json because `finish`, which holds no lock, writes it too.
 -- SPDX-License-Identifier: MIT
-local catalog = require "history.catalog"
 local etcd = require "core.etcd"
+local lazy = require "util.lazy"
 local log = require "core.log"
-local metadata = require "history.metadata"
 local private = require "util.private"
 local state_file = require "util.state_file"
-local successor = require "history.timelines.successor"
 local tables = require "util.tables"
 local task = require "util.task"
-local timeline_records = require "history.timelines.timeline_records"
+local catalog = lazy "history.catalog"
+local metadata = lazy "history.metadata"
+local successor = lazy "history.timelines.successor"
+local timeline_records = lazy "history.timelines.timeline_records"
 
 local origin = {}
 

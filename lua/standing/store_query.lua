@@ -9,6 +9,7 @@ local cleanup = require "util.cleanup"
 local crypto = require "core.crypto"
 local etcd = require "core.etcd"
 local guard = require "standing.guard"
+local log = require "core.log"
 local metadata = require "history.metadata"
 local task = require "util.task"
 
@@ -17,8 +18,9 @@ local task = require "util.task"
 ---@field member string?  nil if a new backup or archive file shows that the cluster is alive
 ---@field file string
 
----@class QueryOptions  What shows that a cluster is alive. By default, only a coordinator's answer does.
----@field files boolean?  a new backup or archive file of the cluster does too
+---@class QueryOptions
+---@field question string?  is logged if `await` has to wait: "whether the old cluster is still running"
+---@field files boolean?  a new backup or archive file of the cluster counts like a coordinator's answer
 ---@field accept (fun(answer: StoreAnswer): boolean?, string?)?  selects answers; returns a message if it cannot tell
 
 ---@alias QueryResult "alive"|"silent"|"unknown"
@@ -119,6 +121,9 @@ end
 ---@param options QueryOptions?
 ---@return QueryResult, string? message
 function store_query:await(cluster_id, options)
+	if options and options.question and not self.complete and not self.error then
+		log.info(("asking through the backup store %s (at most %d s)"):format(options.question, store_query.TIMEOUT))
+	end
 	while true do
 		if not self.abandoned then self:poll() end
 		local result, message = self:result(cluster_id, options)

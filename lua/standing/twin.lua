@@ -65,11 +65,6 @@ local function cut_off(run, f, resolve)
 	return members, last.peer_urls[1]
 end
 
-local function has_quorum(store, cluster_id)
-	local query <close> = store_query.new(store)
-	return query:await(cluster_id) == "alive"
-end
-
 -- (waits) Asks through the store, once per run, and remembers an answer until etcd starts here. It keeps probing
 -- meanwhile, since a member that starts may need this one for quorum. Returns the newest facts.
 local function ask_through_store(run, f, options)
@@ -79,10 +74,11 @@ local function ask_through_store(run, f, options)
 	if state_of(run).waited or origin.is_drill(run.state, members.cluster_id) then return f end
 	state_of(run).waited = true
 	local id, ended, answered = etcd.hex(members.cluster_id), false, false
-	log.info(("this node's address has changed, and no member responds; asking through the backup store whether cluster "
-		.. "%s is running (at most %d s)"):format(id, store_query.TIMEOUT))
+	local question = "whether cluster %s is running, since this node's address has changed and no member responds"
+	local asking <close> = store_query.new(backup.to)
 	local query = task.spawn(function()
-		answered = task.within(math.min(options.timeout, store_query.TIMEOUT), has_quorum, backup.to, id)
+		answered = task.within(math.min(options.timeout, store_query.TIMEOUT), asking.await, asking, id,
+			{ question = question:format(id) }) == "alive"
 		ended = true
 	end)
 	local _ <close> = setmetatable({}, { __close = function() query:cancel() end })
