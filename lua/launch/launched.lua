@@ -70,4 +70,12 @@ function launched.me(me, launch)
 	return copy
 end
 
+---Returns whether a data directory holds the recorded member.
+---@param record LastGood
+---@param data DataDir
+---@return boolean
+function launched.matches(record, data)
+	return data.state == "member" and data.cluster_id == record.cluster_id and data.member_id == record.member_id
+end
+
 return launched

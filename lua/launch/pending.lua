@@ -1,9 +1,10 @@
--- pending.lua - records what etcd was started with, and finds what a restart would change.
+-- pending.lua - describes what etcd is started with, and finds what a restart would change.
 -- SPDX-License-Identifier: MIT
 local crypto = require "core.crypto"
 local fs = require "core.fs"
 local check = require "util.check"
 local etcd_version = require "etcd.version"
+local launches = require "launch.launches"
 local output = require "launch.output"
 local overrides = require "etcd.overrides"
 local paths = require "util.paths"
@@ -69,21 +70,6 @@ function pending.describe(command, before)
 		argv = argv, env = env, programs = programs(argv, before and before.programs), ca = ca,
 		file = path and { path = path, text = fs.read(path) or "" },
 	}
-end
-
----Returns the launch in a state file, unless it is damaged.
----@param value any
----@return Launch?
-function pending.valid(value)
-	if type(value) ~= "table" or check.argv(value.argv) then return nil end
-	return type(value.env) == "table" and type(value.programs) == "table" and type(value.ca) == "table" and value or nil
-end
-
----Remembers what etcd is started with, without its secrets, unless JSON cannot hold it.
----@param state State
----@param launch Launch?
-function pending.remember(state, launch)
-	state:remember("launch", launch and utf8.len(table.concat(launch.argv, " ")) and redaction.launch(launch) or nil)
 end
 
 local function configured_me(run, running)
@@ -169,7 +155,7 @@ end
 ---@param f Facts
 ---@return LaunchChanges?, Launch? wanted, string? message  why the policy gives no command
 function pending.of(run, f)
-	local running = (f.me.running or f.data_dir.locked) and pending.valid(run.state:recall "launch")
+	local running = (f.me.running or f.data_dir.locked) and launches.read(run.state).running
 	if not running then return nil end
 	local wanted, message = pending.wanted(run, f, running)
 	return wanted and pending.changes(running, wanted), wanted, message

@@ -13,6 +13,7 @@ local clean = require "report.plan".clean
 local clusters = require "facts.clusters"
 local disruption = require "operations.disruption"
 local gateway = require "etcd.gateway"
+local launches = require "launch.launches"
 local links = require "reconcile.observe.links"
 local maintenance = require "config.maintenance"
 local pending = require "launch.pending"
@@ -115,7 +116,7 @@ end
 ---@return string?
 function rolling:try(launch)
 	local services, last = self.services, self.trial
-	local running = pending.valid(services.state_dir.store:recall "launch")
+	local running = launches.read(services.state_dir.store).running
 	local refusal = running and quota_change.refusal(running, launch, self.db_size)
 	if refusal then return refusal end
 	local valid = last and last.policy == services.policy and task.now() < last.expires

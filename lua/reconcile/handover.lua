@@ -4,10 +4,12 @@ local etcd = require "core.etcd"
 local log = require "core.log"
 local later = require "util.lazy"
 local config = later "launch.config"
+local chooser = later "launch.chooser"
 local claims = later "etcd.storage.claims"
 local datadir = require "etcd.storage.datadir"
 local net = require "core.net"
 local identity = require "facts.identity"
+local launches = later "launch.launches"
 local locator = require "launch.locator"
 local origin = later "standing.origin"
 local output = require "launch.output"
@@ -71,19 +73,17 @@ local function remember(run, f, made, outputs)
 	lasting.exec, lasting.exec_why = nil, nil -- `become` remembers the words, where JSON can hold them
 	run.state:remember("config", lasting)
 	run.state:remember("outputs", outputs)
-	if not me.running and (run.no_exec or not run.policy.exec) then run.state:remember("launch", nil) end
+	if not me.running and (run.no_exec or not run.policy.exec) then launches.update(run.state, { running = false }) end
 	return run.state:save()
 end
 
--- Remembers etcd's command line, unless it has a secret or JSON cannot hold it, and starts it -> as of program.become
+-- Records etcd's command line and starts it -> as of program.become
 local function become(run, argv, made)
-	local secret = redaction.launch { argv = argv, env = {} }.secret
-	if utf8.len(table.concat(argv, " ")) then run.state:remember("exec", not secret and argv or nil) end
+	launches.update(run.state, { exec = argv })
 	if not run.supervisor then
-		run.state:remember("last_good", nil) -- no supervisor sees how this start ends
 		local launch = pending.describe { argv = argv, env = made.env }
 		launch.config = run.state:recall "config"
-		pending.remember(run.state, launch)
+		launches.update(run.state, { running = launch, last_good = false }) -- no supervisor sees how this start ends
 	end
 	local ok, why = run.state:save()
 	if not ok then
@@ -92,19 +92,17 @@ local function become(run, argv, made)
 	return program.become(argv, made.env, run.supervisor and run.supervisor.start)
 end
 
--- Starts etcd on intact data although the policy's exec fails: with the words of the last start, or, where none are
--- known, as the `etcd` on PATH if it would run as the user who owns the data -> as of program.become
-local function exec_otherwise(run, made, why)
-	local last = run.state:recall "exec"
-	if run.supervisor and program.unusable(last) then last = run.supervisor.previous() or last end
-	local ours = not last and program.may_own(run.policy.etcd.data_dir)
-	local argv = last or ours and { "etcd" } or nil
-	if not argv or program.unusable(argv) then return nil, why end
-	local text = last
-		and "%s. Starting etcd anyway with its previous command line, because the data directory is intact"
-		or "%s. Starting etcd anyway from PATH, because the data directory is intact"
-	log.error(text:format(why))
-	return program.become(argv, made.env, run.supervisor and run.supervisor.start)
+-- Starts what the chooser offers in place of a command that cannot be executed. Returns what program.become does.
+local function exec_otherwise(run, f, made, why)
+	local record = launches.read(run.state)
+	local choice = chooser.choose(record, f, { previous = run.supervisor and run.supervisor.previous(), exec_failed = {
+		last_usable = record.exec ~= nil and not program.unusable(record.exec),
+		owns_data = f.data_dir.state == "member" and program.may_own(run.policy.etcd.data_dir),
+	} })
+	if not choice.argv or program.unusable(choice.argv) then return nil, why end
+	log.error(("%s. Starting etcd anyway %s, because the data directory is intact")
+		:format(why, choice.kind == "PATH" and "from PATH" or "with its previous command line"))
+	return program.become(choice.argv, made.env, run.supervisor and run.supervisor.start)
 end
 
 -- Starts what the policy's exec names.  With intact data etcd is started even if exec looks wrong to us, because the
@@ -113,15 +111,14 @@ local function exec(run, f, made)
 	local intact = f.data_dir.state == "member"
 	local argv, why = program.words(run.policy, made)
 	if argv and intact then why = program.unusable(argv) end
-	if why and intact then return exec_otherwise(run, made, why) end
-	if why then return nil, why end
+	if why then return exec_otherwise(run, f, made, why) end
 	local wrong = program.disagrees(run.policy, argv, made.env)
 	if wrong and not intact then return nil, wrong end
 	if wrong then log.error(wrong) end
 	local started
 	started, why = become(run, argv, made)
-	if started or not intact then return started, why end
-	return exec_otherwise(run, made, why)
+	if started then return started, why end
+	return exec_otherwise(run, f, made, why)
 end
 
 -- Adds to a configuration what templates need to write a service: the words of exec, and the image -> the same

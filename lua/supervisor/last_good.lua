@@ -1,5 +1,5 @@
 -- last_good.lua - the launch with which etcd was last healthy, and the policy that repeats it if the real one cannot be
--- used. fallback.lua keeps the record.
+-- used. launch/launches.lua stores it.
 --
 -- Invariant: that policy starts only the recorded member, on its data, through the safety gate, and changes neither
 -- data nor membership.
@@ -13,11 +13,11 @@ local inventory = require "sdk.inventory"
 local jobs = require "supervisor.jobs"
 local journal = require "facts.journal"
 local launched = require "launch.launched"
+local launches = require "launch.launches"
 local locator = require "launch.locator"
 local modules = require "config.modules"
 local observe = require "reconcile.observe.observe"
 local paths = require "util.paths"
-local pending = require "launch.pending"
 local plan = require "sdk.plan"
 local policies = require "config.load"
 local redaction = require "launch.redaction"
@@ -74,18 +74,6 @@ local function instances_of(f, before)
 	return listed, own
 end
 
----Returns the record of a state directory, unless it is damaged.
----@param store State
----@return LastGood?
-function last_good.read(store)
-	local record = store:recall "last_good"
-	if type(record) ~= "table" or not pending.valid(record.launch) then return nil end
-	for _, key in ipairs { "instances", "settings", "outputs", "jobs" } do
-		if type(record[key]) ~= "table" then return nil end
-	end
-	return record
-end
-
 ---Returns the record of a healthy etcd.
 ---@param policy Policy
 ---@param f Facts
@@ -94,7 +82,7 @@ end
 ---@param store State
 ---@return LastGood
 function last_good.describe(policy, f, launch, specs, store)
-	local before, texts, outputs = last_good.read(store), store:recall "outputs" or {}, {}
+	local before, texts, outputs = launches.read(store).last_good, store:recall "outputs" or {}, {}
 	local instances, own = instances_of(f, before)
 	for _, spec in ipairs(specs) do
 		local text = launch.file and launch.file.path == spec.path and launch.file.text or texts[spec.path]
@@ -108,14 +96,6 @@ function last_good.describe(policy, f, launch, specs, store)
 			etcd = saved(policy.etcd, "etcd"), tls = saved(policy.etcd.tls, "etcd.tls"), keep = saved(policy.keep, "keep"),
 		},
 	}
-end
-
----Returns whether a data directory holds the recorded member.
----@param record LastGood
----@param data DataDir
----@return boolean
-function last_good.matches(record, data)
-	return data.state == "member" and data.cluster_id == record.cluster_id and data.member_id == record.member_id
 end
 
 -- Without the backup store and the marker, a cluster that has replaced this one looks like any other.
@@ -177,11 +157,11 @@ end
 ---@return Policy?, string?
 function last_good.policy(path, entry)
 	local store = entry and states.open(entry.state_dir, { readonly = true })
-	local record = store and last_good.read(store)
+	local record = store and launches.read(store).last_good
 	if not entry or not store or not record then return nil end
 	local built, policy = pcall(policy_of, record, path, entry.state_dir)
 	if not built then return nil, ("the record in %s is damaged"):format(entry.state_dir) end
-	if not last_good.matches(record, datadir.read(datadir.of(policy))) then
+	if not launched.matches(record, datadir.read(datadir.of(policy))) then
 		return nil, ("%s no longer holds the intact data of that member"):format(entry.data_dir)
 	elseif journal.asked_remove(store:journal(), record.cluster_id, record.member_id) then
 		return nil, "this node has asked for the removal of that member"
@@ -198,7 +178,7 @@ end
 function last_good.obsolete(record, f)
 	if not record then return nil end
 	local data, cluster = f.data_dir, f.cluster
-	if data.state == "empty" or data.state == "member" and not last_good.matches(record, data) then
+	if data.state == "empty" or data.state == "member" and not launched.matches(record, data) then
 		return ("%s no longer holds the data of member %s"):format(data.path, etcd.hex(record.member_id))
 	end
 	local confirmed = cluster and cluster.id == record.cluster_id and cluster.strong

@@ -20,7 +20,7 @@ describe("the fallback", function()
 
 	-- Returns the flag and the text of the program that etcd is started with.
 	local function start(wanted)
-		local _, chosen = scratch.logged(way.choose, way, wanted, f)
+		local _, chosen = scratch.logged(way.prepare, way, wanted, f)
 		services.etcd.command = chosen
 		way:started(chosen)
 		return chosen.argv[2], fs.read(chosen.argv[1])

@@ -5,6 +5,7 @@ local task = require "core.task"
 local clusters = require "facts.clusters"
 local etcd_version = require "etcd.version"
 local job = require "supervisor.job"
+local launches = require "launch.launches"
 local links = require "reconcile.observe.links"
 local maintenance = require "config.maintenance"
 local pending = require "launch.pending"
@@ -120,7 +121,7 @@ function rollout:due(f, version, changes, wanted)
 	if older then
 		local argv = table.move(wanted.argv, 2, #wanted.argv, 2, { policy.upgrade.from })
 		wanted = pending.describe { argv = argv, env = wanted.env }
-		changes = pending.changes(self.services.state_dir.store:recall "launch", wanted)
+		changes = pending.changes(assert(launches.read(self.services.state_dir.store).running), wanted)
 	end
 	if not self.manual and not (policy.keep.rollout and changes.list[1]) then return nil end
 	if not self.manual and older and fallback:rejection(wanted) then return nil end

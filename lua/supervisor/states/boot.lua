@@ -25,7 +25,7 @@ local ABSENCE_GRACE = 60 -- seconds; long, because nothing restarts a supervisor
 local function start_etcd(node, argv, env)
 	local services = node.services
 	local turn = assert(services.history.turn)
-	local command = services.fallback:choose(node.jobs:launch({ argv = argv, env = env }, turn), turn.facts)
+	local command = services.fallback:prepare(node.jobs:launch({ argv = argv, env = env }, turn), turn.facts)
 	local ok, message = services.etcd:start(command, services.policy.etcd.data_dir)
 	if ok then
 		services.fallback:started(services.etcd.command)
