@@ -25,7 +25,7 @@ end
 ---(waits) Begins a run, and probes.
 ---@param policy Policy
 ---@param options cli.Options
----@param state State
+---@param state State?  by default, the state directory is opened read-only
 ---@return Run, Facts
 function common.observe(policy, options, state)
 	local run = runs.command(policy, options, { state = state })

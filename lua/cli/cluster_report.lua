@@ -2,8 +2,10 @@
 -- SPDX-License-Identifier: MIT
 local advice = require "restore.advice"
 local etcd = require "core.etcd"
+local exit = require "reconcile.exit"
 local join_check = require "restore.order.join_check"
 local points = require "history.points.points"
+local replacement = require "restore.order.replacement"
 local request = require "restore.request"
 local terminal = require "util.terminal"
 
@@ -59,9 +61,16 @@ function cluster_report.restore(job, furthest)
 	cluster_report.nodes(job)
 end
 
----@param id Id  of a cluster that all nodes have joined
-function cluster_report.running(id)
+---(waits) Waits for the new cluster, prints that it is running if it is, and returns the exit status.
+---@param policy Policy
+---@param options cli.Options
+---@param id Id
+---@return integer
+function cluster_report.await(policy, options, id)
+	local status = replacement.await(policy, options, id)
+	if status ~= exit.OK then return status end
 	io.stdout:write(("Cluster %s is running, and every node is a voter.\n"):format(etcd.hex(id)))
+	return exit.OK
 end
 
 ---Prints the result of a repeated restore. In the advice, --min-revision rules out the cluster that it has started, and

@@ -16,7 +16,6 @@ local plan = require "sdk.plan"
 local replay = require "restore.replay"
 local restore = require "restore.restore"
 local request = require "restore.request"
-local states = require "etcd.storage.state"
 local stored_alarms = require "restore.stored_alarms"
 local task = require "core.task"
 local test_directory = require "restore.test_directory"
@@ -175,7 +174,7 @@ end
 return function(policy, options)
 	local problem = misuse(policy, options)
 	if problem then return exit.usage("restore: " .. problem) end
-	local run <close>, f = common.observe(policy, options, assert(states.open(policy.state_dir, { readonly = true })))
+	local run <close>, f = common.observe(policy, options)
 	if clusters.two_with_quorum(f) then return abort(exit.SPLIT_BRAIN, plan.split_brain(f).reason) end
 	if not f.cluster and clusters.obstacle(f) then return abort(exit.FAILED, plan.no_cluster(f)) end
 	if not f.cluster then

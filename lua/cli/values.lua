@@ -129,13 +129,12 @@ end
 ---@param name string
 ---@return cli.Entry?, string?
 function values.rule(name)
-	for _, rule in ipairs(gate.rules()) do
-		if rule.name == name and rule.override then return { key = name, value = true } end
-		if rule.name == name then
-			return nil, ("safety rule %s cannot be overridden; run etcd-bootstrap diagnose to see what to fix"):format(name)
-		end
+	local rule = tables.find(gate.rules(), "name", name)
+	if not rule then
+		return nil, ("unknown safety rule %s%s"):format(name, nearest.hint(name, values.overridable_rules()))
 	end
-	return nil, ("unknown safety rule %s%s"):format(name, nearest.hint(name, values.overridable_rules()))
+	if rule.override then return { key = name, value = true } end
+	return nil, ("safety rule %s cannot be overridden; run etcd-bootstrap diagnose to see what to fix"):format(name)
 end
 
 ---@param text string

@@ -73,11 +73,9 @@ local function list(store, options)
 	return exit.OK
 end
 
-local function verify(settings, wanted, state)
-	local found, from, sha256
-	local history, message = catalog.read(settings.to, { records = origin.records(state) })
-	if history then found, message = selection.find(settings.to, history, wanted, (request.node(state))) end
-	if found then from, message = source.stored(settings, found) end
+local function verify(settings, found)
+	local from, message = source.stored(settings, found)
+	local sha256
 	if from then sha256, message = source.read(from) end
 	if not from or not sha256 then return exit.failed(message) end
 	if from.encrypted and not from.decrypt then
@@ -88,29 +86,20 @@ local function verify(settings, wanted, state)
 	return exit.OK
 end
 
-local function test_restore(policy, options, state)
-	local run <close> = runs.command(policy, options, { state = state })
-	local store, found, done = policy.backup.to, nil, nil
-	local history, message = catalog.read(store, { records = origin.records(state) })
-	if history then found, message = selection.find(store, history, options.verify, (request.node(state))) end
-	if history and found then done, message = restore_test.run(run, history, found) end
-	if not found or not done then return exit.failed(message) end
+local function test_restore(run, history, found)
+	local done, message = restore_test.run(run, history, found)
+	if not done then return exit.failed(message) end
 	io.stdout:write(found.name, ".db: ok: ", done, "\n")
 	return exit.OK
 end
 
-local function list_changes(policy, options, state)
-	local settings, wanted = policy.backup, options.from or "latest"
-	local history, message = catalog.read(settings.to, { records = origin.records(state) })
-	if not history then return exit.failed(message) end
-	local found, refusal = selection.find(settings.to, history, wanted, request.node(state), { timeline = true })
-	if not found then return exit.failed(refusal) end
+local function list_changes(policy, options, history, found)
 	local since = options.since and (options.since.time or task.time() - options.since.ago)
 	local filter = { prefix = options.prefix, since = since, own_prefix = policy.keep.prefix }
 	local separator, notes = "", json.list {} --[[@as table]]
 	local undo = undo_delete.new(policy, history, found, filter)
 	io.stdout:write(options.json and '{"changes":[' or changes.HEADING .. "\n")
-	local problems = changes.each(settings, history, found, filter, function(change)
+	local problems = changes.each(policy.backup, history, found, filter, function(change)
 		io.stdout:write(options.json and separator .. changes.json(change) or changes.text(change) .. "\n")
 		separator = ","
 		undo:add(change)
@@ -128,6 +117,19 @@ local function list_changes(policy, options, state)
 	for _, warning in ipairs(options.json and {} or warnings) do log.warn(warning) end
 	if advice and not options.json then log.info(command and advice .. ": " .. command or advice) end
 	return problems[1] and exit.FAILED or exit.OK
+end
+
+-- Finds the backup that --verify or --changes is about, and carries out that action.
+local function inspect(policy, options, state)
+	local run <close> = options.test_restore and runs.command(policy, options, { state = state })
+	local store, wanted = policy.backup.to, options.verify or options.from or "latest"
+	local history, message = catalog.read(store, { records = origin.records(state) })
+	if not history then return exit.failed(message) end
+	local found, refusal = selection.find(store, history, wanted, request.node(state), { timeline = options.changes })
+	if not found then return exit.failed(refusal) end
+	if options.changes then return list_changes(policy, options, history, found) end
+	if options.test_restore then return test_restore(run, history, found) end
+	return verify(policy.backup, found)
 end
 
 local function export_file(policy, options, state)
@@ -171,9 +173,7 @@ return function(policy, options)
 	if options.list then return list(policy.backup.to, options) end
 	local state = states.open(policy.state_dir, { readonly = true })
 	common.show_progress(options)
-	if options.test_restore then return test_restore(policy, options, state) end
-	if options.verify then return verify(policy.backup, options.verify, state) end
-	if options.changes then return list_changes(policy, options, state) end
+	if options.verify or options.changes then return inspect(policy, options, state) end
 	if options.export then return export_file(policy, options, state) end
 	return take(policy, options, state)
 end

@@ -79,9 +79,8 @@ local function preview(policy, options)
 	local status = review(run, f, options)
 	if status then return status end
 	local stop_first = f.data_dir.locked and not takeover.offered(policy.state_dir)
-	log.warn(stop_first
-		and "recover was a dry run and nothing was changed; to proceed, stop etcd on this node and run this again with --yes"
-		or "recover was a dry run and nothing was changed; to proceed, run this again with --yes")
+	log.warn(("recover was a dry run and nothing was changed; to proceed, %srun this again with --yes")
+		:format(stop_first and "stop etcd on this node and " or ""))
 	return exit.REFUSED
 end
 
@@ -184,7 +183,5 @@ return function(policy, options)
 	local status, starting = exit.OK, options.cluster and started(policy, options) or nil ---@type integer, Id?
 	if not starting then status, starting = act(policy, options) end
 	if not starting then return status end
-	status = (options.cluster and replacement.await or await_quorum)(policy, options, starting)
-	if options.cluster and status == exit.OK then cluster_report.running(starting) end
-	return status
+	return (options.cluster and cluster_report.await or await_quorum)(policy, options, starting)
 end

@@ -141,12 +141,6 @@ local function restore_node(policy, options)
 	return status
 end
 
-local function await(policy, options, id)
-	local status = replacement.await(policy, options, id)
-	if status == exit.OK then cluster_report.running(id) end
-	return status
-end
-
 local function restore_cluster(policy, options)
 	local state = assert(states.open(policy.state_dir, { readonly = true }))
 	if state.denied then return abort(exit.FAILED, "run this command as root, or as the service's user") end
@@ -154,13 +148,13 @@ local function restore_cluster(policy, options)
 	local earlier = replacement.started(run, f, options)
 	if earlier then
 		log.info(("this restore has already started cluster %s, so it is not repeated"):format(earlier.cluster_id))
-		local status = options.yes and await(policy, options, f.data_dir.cluster_id) or exit.REFUSED
+		local status = options.yes and cluster_report.await(policy, options, f.data_dir.cluster_id) or exit.REFUSED
 		cluster_report.repeated(policy, options, earlier)
 		return status
 	end
 	local status, id = cluster_restore.run({ form = "cluster", run = run, facts = f, options = options },
 		cluster_report.restore)
-	return id and await(policy, options, id) or status
+	return id and cluster_report.await(policy, options, id) or status
 end
 
 local function cancel(policy, options)
