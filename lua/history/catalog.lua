@@ -129,14 +129,12 @@ function catalog.publish(store, record)
 	return nil, message, code
 end
 
----(waits) Marks a backup that contains a CORRUPT alarm, so that no node selects it again.
+---(waits) Marks a backup that contains a CORRUPT alarm, so that no node selects it again. A failure is ignored: the
+---next node that downloads the backup finds the alarm too.
 ---@param store BackupStore
 ---@param name string
----@return true?, string?, Code?
 function catalog.mark_corrupt(store, name)
-	local ok, message, code = metadata.put(store, name .. ".corrupt", { alarm = "CORRUPT" })
-	if ok or code == "conflict" then return true end
-	return nil, message, code
+	metadata.put(store, name .. ".corrupt", { alarm = "CORRUPT" })
 end
 
 return catalog

@@ -1,7 +1,7 @@
 -- Finds an etcdutl that can restore a snapshot: the one on PATH, or else the packaged one. For the executable
 -- PREFIX/bin/etcd-bootstrap, that is PREFIX/libexec/etcd-bootstrap/etcdutl.
 -- SPDX-License-Identifier: MIT
-local commands = require "restore.restore_commands"
+local etcd_version = require "etcd.version"
 local fs = require "core.fs"
 local log = require "core.log"
 local proc = require "core.proc"
@@ -9,6 +9,12 @@ local proc = require "core.proc"
 local etcdutl = {}
 
 local TIMEOUT = 20 -- seconds
+
+-- Returns the oldest etcdutl that can restore a snapshot of this etcd. One older than that etcd does not know its
+-- format, and one before 3.6 leaves the old members in the database; see restore_commands.lua.
+local function minimum_for(version)
+	return etcd_version.at_least(version, "3.6") and ("%d.%d"):format(etcd_version.parse(version)) or "3.6"
+end
 
 ---(waits) Returns the version of an etcdutl, or nil if it does not run.
 ---@param program string
@@ -33,7 +39,7 @@ local function packaged(version)
 		return nil, libexec .. " belongs to neither root nor the owner of etcd-bootstrap"
 	end
 	local installed = version_of(path)
-	if installed and commands.fits(installed, version) then return path end
+	if installed and etcd_version.at_least(installed, minimum_for(version)) then return path end
 	return nil, path .. (installed and " is version " .. installed or " does not run")
 end
 
@@ -42,21 +48,13 @@ end
 ---@return string?, string?, Code?
 function etcdutl.find(version)
 	local on_path = version_of "etcdutl"
-	if on_path and commands.fits(on_path, version) then return "etcdutl" end
+	if on_path and etcd_version.at_least(on_path, minimum_for(version)) then return "etcdutl" end
 	local path, reason = packaged(version)
 	if path then return path end
 	local found = on_path and "PATH has etcdutl " .. on_path or "there is no working etcdutl on PATH"
-	return nil, ("restoring a backup requires %s, but %s, and %s; install a current etcd-bootstrap package, or copy "
-		.. "etcdutl from an etcd release archive to /usr/local/bin")
-		:format(commands.tool(version), found, reason), "missing"
-end
-
----(waits) Checks that this node has a suitable etcdutl.
----@param version string?  of the etcd that wrote the snapshot
----@return true?, string?, Code?
-function etcdutl.check(version)
-	local program, message, code = etcdutl.find(version)
-	return program and true, message, code
+	return nil, ("restoring a backup requires etcdutl %s or later, but %s, and %s; install a current etcd-bootstrap "
+		.. "package, or copy etcdutl from an etcd release archive to /usr/local/bin")
+		:format(minimum_for(version), found, reason), "missing"
 end
 
 ---(waits) Logs a warning if the policy takes backups that this node could not restore.
@@ -64,7 +62,7 @@ end
 ---@param version string?  of etcd; the default is the policy's `etcd.version`
 function etcdutl.warn(policy, version)
 	if not policy.backup then return end
-	local _, message = etcdutl.check(version or policy.etcd.version)
+	local _, message = etcdutl.find(version or policy.etcd.version)
 	if message then log.warn(message) end
 end
 

@@ -153,16 +153,15 @@ end
 ---@param f Facts
 ---@param snapshot StagedSnapshot
 ---@param plan ManualRestore
----@return true?, string?
+---@return true?, string?, Code?
 function manual_restore.stage(run, f, snapshot, plan)
 	local cluster_id = assert(etcd.decimal(plan.record.cluster_id))
-	local ok, message = installer.stage(run.place, cluster_id, function(data_dir, wal_dir)
+	return installer.stage(run.place, cluster_id, function(data_dir, wal_dir)
 		return restore.build(snapshot, {
 			data_dir = data_dir, wal_dir = wal_dir, members = plan.members, name = f.me.name, token = plan.token,
 			bump = plan.bump,
 		})
 	end)
-	return ok, message
 end
 
 ---(waits) Makes the marker name the restored cluster, unless it belongs to one that is alive. A failure is logged.

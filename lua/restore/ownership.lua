@@ -41,7 +41,7 @@ end
 ---The restored files then get the owner of the data directory.
 ---@param policy Policy
 ---@param owner string?
----@return true?, string?
+---@return true?, string?, Code?
 function ownership.prepare(policy, owner)
 	if owner then
 		local ok, message = chown(policy, owner)
@@ -49,8 +49,7 @@ function ownership.prepare(policy, owner)
 	end
 	local wal_parent = (datadir.of(policy).wal_dir or ""):match "^(.+)/[^/]+$"
 	if not wal_parent then return true end
-	local ok, message = ownership.mkdir(policy, wal_parent)
-	return ok, message
+	return ownership.mkdir(policy, wal_parent)
 end
 
 return ownership

@@ -275,7 +275,7 @@ function replay.stage(run, point, options)
 			point.backup.revision)
 	end
 	local ok, staged, damaged
-	ok, message = etcdutl.check(point.backup.meta.version)
+	ok, message = etcdutl.find(point.backup.meta.version)
 	if ok then staged, message, damaged = with_best_etcd(run.policy, point, options, binaries) end
 	if not staged then return nil, message, damaged end
 	staged.sha256 = points.identity(point, staged.point.index, staged.point.revision)

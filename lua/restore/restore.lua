@@ -32,7 +32,7 @@ local Staged = { __close = function(self) fs.remove(self.file) end }
 ---version.
 ---@param version string?  of the etcd that wrote it
 ---@param installed string?  of this node's etcd
----@return true?, string?, Code?
+---@return string? etcdutl, string?, Code?
 function restore.check_versions(version, installed)
 	local have, need = minor(installed), minor(version)
 	if have and need and have >= 6 and have < need then
@@ -40,7 +40,7 @@ function restore.check_versions(version, installed)
 			.. "another etcd than the one on PATH will run, set the policy key `etcd.version`")
 			:format(version, installed, need), "usage"
 	end
-	return etcdutl.check(version)
+	return etcdutl.find(version)
 end
 
 ---(waits) Downloads and verifies a snapshot, and leaves it as it is. Existing data is not touched.
@@ -66,7 +66,7 @@ function restore.download(from, data_dir)
 end
 
 ---Removes the alarms from a staged snapshot, and returns it. After a failure the file is deleted.
----@param staged StagedSnapshot
+---@param staged StagedSnapshot|{file: string}  a snapshot, or a copy of a database
 ---@return StagedSnapshot?, string?, Code?
 function restore.disarm(staged)
 	staged.corrupt = stored_alarms.corrupt(staged.file) ~= nil
@@ -94,7 +94,7 @@ end
 ---@field bump integer?  added to the snapshot's revision; the default is 1000000000
 
 ---(waits) Runs etcdutl. The target's directories must not exist yet; installer.stage provides them.
----@param staged StagedSnapshot|{file: string, disarmed: boolean, corrupt: boolean}  a snapshot, or a copy of a database
+---@param staged StagedSnapshot  from restore.stage or restore.disarm
 ---@param target RestoreTarget
 ---@return true?, string?, Code?
 function restore.build(staged, target)

@@ -85,7 +85,7 @@ end
 ---@param token string
 ---@param file string  the snapshot
 ---@return string[]
-function restore.on_machine(o, founder, token, file)
+local function on_machine(o, founder, token, file)
 	local set, dir = o.etcd, o.etcd.data_dir or "DATA_DIR"
 	local wal, suffix = o.wal_dir or set.extra.ETCD_WAL_DIR, ".restoring-" .. etcd.hex(o.lost)
 	local made, made_wal = dir .. "/member" .. suffix, wal and wal .. suffix
@@ -105,25 +105,6 @@ function restore.on_machine(o, founder, token, file)
 	local give = "test $(id -u) != 0 || chown -R --reference=%s %s"
 	table.insert(list, give:format(word(dir), words(dir .. "/member", wal)))
 	return list
-end
-
--- The oldest etcdutl that will do: an older one than the etcd that the snapshot is of does not know its format.
-local function minimum_tool(version)
-	return etcd_version.at_least(version, "3.6") and ("%d.%d"):format(etcd_version.parse(version)) or "3.6"
-end
-
----@param version string?  of the snapshot's etcd
----@return string
-function restore.tool(version)
-	return ("etcdutl %s or later"):format(minimum_tool(version))
-end
-
--- Whether an etcdutl of this version may restore a snapshot of an etcd of that one.
----@param have string
----@param version string?
----@return boolean
-function restore.fits(have, version)
-	return etcd_version.at_least(have, minimum_tool(version)) == true
 end
 
 -- o: {lost = id, best = who is asked for the snapshot, nil: nobody can be, founders = the new members,
@@ -146,7 +127,7 @@ function restore.commands(o)
 		table.insert(made.snapshot, "cp " .. words((set.data_dir or "DATA_DIR") .. "/member/snap/db", file))
 	end
 	for i, founder in ipairs(o.founders) do
-		made.machines[i] = { name = founder.name, commands = restore.on_machine(o, founder, made.token, file) }
+		made.machines[i] = { name = founder.name, commands = on_machine(o, founder, made.token, file) }
 	end
 	return made
 end

@@ -29,8 +29,10 @@ describe("etcdutl.find", function()
 	end
 
 	it("prefers a suitable one on PATH", function()
-		here:write("path/etcdutl", reporting "3.6.0", "0755")
-		assert.equal("etcdutl", find "3.6.5")
+		for _, case in ipairs { { "3.6.0", "3.6.5" }, { "3.6.1", "3.4.23" }, { "3.7.0", "3.6.4" }, { "3.6.0", nil } } do
+			here:write("path/etcdutl", reporting(case[1]), "0755")
+			assert.equal("etcdutl", find(case[2]))
+		end
 	end)
 
 	for _, case in ipairs {
@@ -62,5 +64,15 @@ describe("etcdutl.find", function()
 		assert.matches("requires etcdutl 3.8 or later, .*/etcdutl is version 3.7.3; install ", find "3.8.0")
 		assert(os.remove(here:path(PACKAGED)))
 		assert.matches("no working etcdutl on PATH, and .*/etcdutl is missing; install .*package", find "3.6.0")
+	end)
+
+	it("requires etcdutl 3.6, or the minor version of the snapshot's etcd if that is newer", function()
+		assert(os.remove(here:path(PACKAGED)))
+		for version, minimum in pairs {
+			["3.3.27"] = "3.6", ["3.4.23"] = "3.6", ["3.5.9"] = "3.6", ["3.6.0"] = "3.6",
+			["3.7.3"] = "3.7", ["3.10.1"] = "3.10", ["4.0.0"] = "4.0",
+		} do
+			assert.matches(("requires etcdutl %s or later"):format(minimum), find(version), 1, true)
+		end
 	end)
 end)

@@ -40,24 +40,16 @@ describe("restore", function()
 	end)
 
 	local tools = {
-		{ "3.3.27", "ETCDCTL_API=3 etcdctl ", "3.6" }, { "3.4.23", "etcdctl ", "3.6" }, { "3.5.9", "etcdctl ", "3.6" },
-		{ "3.6.0", "etcdctl ", "3.6" }, { "3.7.3", "etcdctl ", "3.7" }, { "3.10.1", "etcdctl ", "3.10" }, { "4.0.0", "etcdctl ", "4.0" },
+		{ "3.3.27", "ETCDCTL_API=3 etcdctl " }, { "3.4.23", "etcdctl " }, { "3.5.9", "etcdctl " },
+		{ "3.6.0", "etcdctl " }, { "3.7.3", "etcdctl " }, { "3.10.1", "etcdctl " }, { "4.0.0", "etcdctl " },
 	}
 	for _, case in ipairs(tools) do
 		it("restores by a tool that takes the lost members out of the data, for etcd " .. case[1], function()
 			local r = commands { version = case[1] }
 			assert.equal(case[2] .. "--endpoints", r.snapshot[1]:sub(1, #case[2] + 11))
 			assert.equal("etcdutl snapshot restore ", r.machines[1].commands[3]:sub(1, 25))
-			assert.equal(("etcdutl %s or later"):format(case[3]), restore.tool(case[1]))
 		end)
 	end
-
-	it("takes no tool that is older than the snapshot, or than 3.6", function()
-		for _, case in ipairs { { "3.6.1", "3.4.23", true }, { "3.5.9", "3.4.23", false }, { "3.6.0", "3.7.1", false }, { "3.7.0", "3.6.4", true },
-			{ "3.6.0", nil, true } } do
-			assert.equal(case[3], restore.fits(case[1], case[2]), table.concat(case, " ", 1, 1))
-		end
-	end)
 
 	it("copies the database where no client port answers, and has its missing digest forgiven", function()
 		local r = commands { nobody = true }

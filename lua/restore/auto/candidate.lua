@@ -209,9 +209,8 @@ function candidate.observe(run, f, list)
 	if warning and run.acts and run.once("rollback", warning) then log.warn(warning) end
 	local claimed = claim and claim.backup or {}
 	local shortened = claimed.name == stored.name and claimed.revision > found.backup.revision
-	for _, backup in ipairs(list) do
-		found.claim_listed = found.claim_listed or backup.whole and backup.name == claimed.name and not shortened or nil
-	end
+	local listed = tables.find(list, "name", claimed.name)
+	found.claim_listed = listed and listed.whole and not shortened or nil
 	add_timeline(found, f, selected.history, stored)
 	found.probes = probing.at(run, f, found.peer_urls)
 	return found

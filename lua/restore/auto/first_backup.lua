@@ -5,6 +5,7 @@ local backup = require "backup.take"
 local backups = require "history.backups"
 local catalog = require "history.catalog"
 local choice = require "history.timelines.choice"
+local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
 local gateway = require "etcd.gateway"
 local last = require "backup.last"
@@ -37,9 +38,7 @@ local function is_responsible(f, record)
 	for _, member in ipairs(record.backup_by) do
 		local id = etcd.decimal(member)
 		if id == f.data_dir.member_id then break end
-		for _, probe in pairs(f.probes) do
-			if probe.member_id == id and probe.verdict == "quorum" then return false end
-		end
+		if clusters.answered({ id = id }, f.probes, "quorum") then return false end
 	end
 	return true
 end

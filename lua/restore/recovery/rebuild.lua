@@ -15,7 +15,6 @@ local origin = require "standing.origin"
 local replay = require "restore.recovery.replay"
 local restore = require "restore.restore"
 local scratch_etcd = require "restore.scratch_etcd"
-local stored_alarms = require "restore.stored_alarms"
 local successor = require "history.timelines.successor"
 local survivors = require "restore.recovery.survivors"
 local timeline_records = require "history.timelines.timeline_records"
@@ -33,7 +32,7 @@ function rebuild.tools(run)
 		return nil, ("replaying the WAL requires %s, but this node has %s; install %s in PATH, or where the policy key "
 			.. "`exec` points"):format(wanted, version and "etcd " .. version or "no working etcd", wanted)
 	end
-	local ok, message = etcdutl.check(version)
+	local ok, message = etcdutl.find(version)
 	return ok and path, message
 end
 
@@ -119,11 +118,10 @@ function rebuild.stage(run, f, permit, binary)
 		local revision = math.max(result, database.revision(file) or 0)
 		if (own.last or 0) <= own.committed then own.revision = math.max(own.revision or 0, revision) end
 		local bump, first_revision = new_timeline.bump(file, revision, steps_for(run, f, revision))
-		local corrupt = stored_alarms.corrupt(file) ~= nil
-		local disarmed, alarm_error = stored_alarms.disarm(file)
-		if disarmed == nil then return nil, alarm_error end
+		local copy, alarm_error = restore.disarm { file = file }
+		if not copy then return nil, alarm_error end
 		done = { revision = revision, first_revision = first_revision }
-		return restore.build({ file = file, disarmed = disarmed, corrupt = corrupt }, {
+		return restore.build(copy, {
 			data_dir = data_dir, wal_dir = wal_dir, members = members(f), name = f.me.name, token = allowed.token, bump = bump,
 		})
 	end)

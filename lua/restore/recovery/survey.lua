@@ -151,10 +151,9 @@ end
 ---@param run Run
 ---@param f Facts
 ---@return any server  to be closed
----@return string?
+---@return string?, Code?
 function survey.announce(run, f)
-	local server, message = rollcall.listen(run, f, { [ROUTE] = json.encode { recovering = true } })
-	return server, message
+	return rollcall.listen(run, f, { [ROUTE] = json.encode { recovering = true } })
 end
 
 return survey

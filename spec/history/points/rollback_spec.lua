@@ -248,10 +248,10 @@ describe("`latest` after a restore whose cluster took no backup", function()
 			local id = restore(first, { revision = 55, index = 56 })
 			back_up(id)
 			store:chunk(6, 15, { cluster = id, revision = 3000000010, at = 210 })
-			local find, check = replay_etcd.find, etcdutl.check
-			finally(function() replay_etcd.find, etcdutl.check = find, check end)
+			local find_etcd, find_etcdutl = replay_etcd.find, etcdutl.find
+			finally(function() replay_etcd.find, etcdutl.find = find_etcd, find_etcdutl end)
 			replay_etcd.find = function() return { { version = "3.6.0", path = "etcd" } } end
-			etcdutl.check = function() return true end
+			etcdutl.find = function() return "etcdutl" end
 			local run, f = { policy = { backup = { to = store } }, place = { path = dir:path "data" },
 				state = states.open(dir:path "state", { readonly = true }) }, { me = {}, data_dir = {} }
 			local choice = assert(request.resolve(run, f, { backup = "latest" }))
