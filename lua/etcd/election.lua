@@ -2,7 +2,6 @@
 -- "change" records the membership change that a coordinator is about to make, and outlives its lease. A node that
 -- could replace a coordinator that has lost the backup store holds the leased key "keeper-offer".
 -- SPDX-License-Identifier: MIT
-local crypto = require "core.crypto"
 local task = require "core.task"
 local gateway = require "etcd.gateway"
 local lease = require "etcd.lease"
@@ -17,7 +16,7 @@ local CLOCK_SKEW = 300 -- seconds tolerated between nodes
 function election.new(keep)
 	local seat = lease.new(keep, "keeper") --[[@as Seat]]
 	seat.offer = lease.new(keep, "keeper-offer")
-	seat.intent = crypto.base64(keep.prefix .. "change")
+	seat.intent = lease.key(keep, "change")
 	return seat
 end
 

@@ -39,12 +39,20 @@ local function extend(seat, requested, seconds)
 	seat.till = requested + seconds * (1 - MARGIN)
 end
 
+---Returns the key `name` below keep.prefix, in base64.
+---@param keep {prefix: string}
+---@param name string
+---@return string
+function lease.key(keep, name)
+	return crypto.base64(keep.prefix .. name)
+end
+
 ---Describes the key `name` below keep.prefix. Makes no request.
 ---@param keep {lease: integer, prefix: string}
 ---@param name string
 ---@return Lease
 function lease.new(keep, name)
-	return { name = "", seconds = keep.lease, key = crypto.base64(keep.prefix .. name) }
+	return { name = "", seconds = keep.lease, key = lease.key(keep, name) }
 end
 
 ---Returns a lease ID that every node derives from the same string.

@@ -83,11 +83,6 @@ function members.can_learn(cluster)
 	return etcd_version.at_least(cluster.version or "3.4", api.learners)
 end
 
--- What is asked of etcd: leave and retire are removals that the gate judges by other rules.
-local function asked_as(action)
-	return (action == "leave" or action == "retire") and "remove" or action
-end
-
 -- What a refusal of this action means -> "done" | "exists" | "passes" | "here" | nil
 function members.meaning(action, text)
 	for _, entry in ipairs(members.differs.answers) do
@@ -135,7 +130,7 @@ end
 -- refused the connection or sees too few of the others, the next one is asked.
 function members.change(permit, action, via)
 	local allowed = permit:take(action)
-	action = asked_as(action)
+	if action == "leave" or action == "retire" then action = "remove" end -- only the gate judges them by other rules
 	local request = members.differs.apis[via.api].change[action]
 	local method, path, body
 	if request then method, path, body = request(allowed) end

@@ -15,7 +15,7 @@ local lease = require "etcd.lease"
 local rollout_keys = {}
 
 local function key_of(keep, member)
-	return crypto.base64(keep.prefix .. "rollout/" .. etcd.hex(member))
+	return lease.key(keep, "rollout/" .. etcd.hex(member))
 end
 
 ---(waits) Returns a member's status, or false if it has none.

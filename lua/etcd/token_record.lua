@@ -7,10 +7,6 @@ local lease = require "etcd.lease"
 
 local token_record = {}
 
-local function key_of(keep)
-	return lease.new(keep, "token").key
-end
-
 ---Returns the digest of this node's token, or nil if that is unknown.
 ---@param me Me
 ---@return string?
@@ -24,7 +20,7 @@ end
 ---@param cluster_id Id
 ---@return string|false|nil, string?, Code?
 function token_record.read(via, keep, cluster_id)
-	local value, message, code = lease.read(via, key_of(keep))
+	local value, message, code = lease.read(via, lease.key(keep, "token"))
 	if value == nil then return nil, message, code end
 	return value and value.cluster_id == etcd.hex(cluster_id) and type(value.sha256) == "string"
 		and value.sha256:match "^%x+$" or false
@@ -41,7 +37,7 @@ function token_record.write(seat, via, keep, cluster_id, digest)
 	local recorded = token_record.read(via, keep, cluster_id)
 	if recorded == nil then return nil end
 	return recorded == digest
-		or (lease.write(seat, via, key_of(keep), { cluster_id = etcd.hex(cluster_id), sha256 = digest }))
+		or (lease.write(seat, via, lease.key(keep, "token"), { cluster_id = etcd.hex(cluster_id), sha256 = digest }))
 end
 
 return token_record

@@ -18,10 +18,6 @@ local lease = require "etcd.lease"
 
 local verify_keys = {}
 
-local function result_key(keep)
-	return crypto.base64(keep.prefix .. "verified")
-end
-
 local function keep_alive(seat, via)
 	while seat.id do
 		task.sleep(seat.seconds / 3)
@@ -55,7 +51,7 @@ end
 ---@param keep {prefix: string}
 ---@return Agreement?
 function verify_keys.read(via, keep)
-	local value = lease.read(via, result_key(keep))
+	local value = lease.read(via, lease.key(keep, "verified"))
 	local valid = value and math.type(value.at_ms) and math.type(value.revision) and type(value.digests) == "table"
 	return valid and value or nil
 end
@@ -65,7 +61,7 @@ end
 ---@param keep {prefix: string}
 ---@param agreement Agreement
 function verify_keys.write(via, keep, agreement)
-	gateway.call(via, "/kv/put", { key = result_key(keep), value = crypto.base64(json.encode(agreement)) })
+	gateway.call(via, "/kv/put", { key = lease.key(keep, "verified"), value = crypto.base64(json.encode(agreement)) })
 end
 
 return verify_keys

@@ -160,15 +160,10 @@ end
 
 -- Listening -------------------------------------------------------------------------------------
 
-local function family(address)
-	local _, kind = net.address(address)
-	return kind
-end
-
 -- The address to listen at: etcd does not accept host names there.
 local function own(facts)
 	local address = facts.me.address
-	return type(family(address)) == "number" and address or facts.me.own or "0.0.0.0"
+	return net.address(address) and address or facts.me.own or "0.0.0.0"
 end
 
 local function is_loopback(host)
@@ -181,7 +176,8 @@ function identity.listen(policy, facts)
 	local wanted = set.listen
 	local host = here
 	if wanted == "any" then
-		host = family(here) == 6 and "::" or "0.0.0.0"
+		local _, family = net.address(here)
+		host = family == 6 and "::" or "0.0.0.0"
 	elseif type(wanted) == "string" then
 		host = wanted
 	end

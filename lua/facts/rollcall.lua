@@ -70,11 +70,10 @@ end
 
 -- What GET /bootstrap answers -> Answer.  `asking` is a set of names with a question on its way.
 function rollcall.answer(rc, me, claim, asking)
-	local counted = {}
+	local counted = tables.copy(rc.running)
 	for name, entry in pairs(rc.heard) do
 		if holds_ready(rc, entry) then counted[name] = true end
 	end
-	for name in pairs(rc.running) do counted[name] = true end
 	for name in pairs(asking) do counted[name] = true end
 	local promised = claim and claim.kind == "founding" and claim.cluster_id or nil
 	return {

@@ -247,7 +247,7 @@ end
 ---@param cluster Cluster
 ---@return string?
 function operation_lock.in_progress(run, cluster)
-	local holder, message = lease.read(gateway.via(run, cluster), lease.new(run.policy.keep, KEY).key)
+	local holder, message = lease.read(gateway.via(run, cluster), lease.key(run.policy.keep, KEY))
 	if holder == nil then return "cannot check whether another node is doing maintenance: " .. message end
 	return holder and tables.find(cluster.members, "name", holder.name) and describe(holder) or nil
 end

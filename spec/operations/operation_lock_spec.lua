@@ -31,6 +31,7 @@ describe("the operation lock", function()
 			},
 			["etcd.lease"] = {
 				new = function(_, key) return { key = key } end, held = function(seat) return seat.id ~= nil end,
+				key = function(_, name) return name end,
 				read = function(via, key)
 					assert.equal("upgrade", key)
 					if etcd.hung == via.endpoints[1] then return nil, "timed out" end

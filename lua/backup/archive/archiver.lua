@@ -15,6 +15,7 @@ local database = require "etcd.storage.database"
 local gateway = require "etcd.gateway"
 local raft_requests = require "etcd.raft_requests"
 local reader = require "backup.archive.reader"
+local stream = require "util.stream"
 local task = require "util.task"
 local wal_tail = require "etcd.storage.wal_tail"
 
@@ -293,9 +294,8 @@ function archiver:flush()
 	if not upload then upload, message, code = self:encode(self.marks[#self.marks]) end
 	if not upload then return nil, message, code end
 	self.upload = upload
-	local parts = { upload.bytes }
 	local ok, full
-	ok, message, code, full = backups.classify(store.put(upload.file.name, function() return table.remove(parts) end))
+	ok, message, code, full = backups.classify(store.put(upload.file.name, stream.of(upload.bytes)))
 	if code == "conflict" then ok, message, code = reader.verify(store, upload.file) end
 	if not ok then
 		return nil, ("cannot write to %s: %s"):format(store.what, message), code == "parse" and "conflict" or full or "io"

@@ -50,7 +50,7 @@ function mounts.expected(fstab, ...)
 	local found = {}
 	for dir in pairs(paths_of(fstab, 2)) do
 		for _, path in ipairs { ... } do
-			if dir ~= "/" and (path .. "/"):sub(1, #dir + 1) == dir .. "/" then table.insert(found, dir) end
+			if dir ~= "/" and below(dir, path) then table.insert(found, dir) end
 		end
 	end
 	return found

@@ -59,11 +59,8 @@ local function transfer(f, leaver, via)
 	end
 	if not heir then return end
 	local ok, why = members.transfer(via, leaver.client_url, heir.member_id)
-	if ok then log.info(("transferred leadership to member %s"):format(etcd.hex(heir.member_id))) end
-	if not ok then
-		return ("cannot transfer leadership to member %s: %s"):format(
-			etcd.hex(heir.member_id), why)
-	end
+	if not ok then return ("cannot transfer leadership to member %s: %s"):format(etcd.hex(heir.member_id), why) end
+	log.info(("transferred leadership to member %s"):format(etcd.hex(heir.member_id)))
 end
 
 -- A removal that timed out may be applied later, so it is on the disk before it is asked for: this machine never

@@ -101,12 +101,10 @@ function names.stop(run)
 	end
 end
 
-local function reachable(address)
+function names.reachable(address)
 	return not (net.inside(address, "127.0.0.0/8") or net.inside(address, "169.254.0.0/16")
 		or address == "::1" or net.inside(address, "fe80::/10"))
 end
-names.reachable = reachable
-
 -- (waits) Sees to it that this machine finds its own etcd by a name that stands for its loopback interface, as Debian
 -- has it in /etc/hosts: etcd listens at the address that the others know.
 ---@param run Run
@@ -115,7 +113,7 @@ function names.lead_home(run, f)
 	local host = f.me.address
 	if not f.me.peer_urls[1] or net.address(host) then return end
 	for _, address in ipairs(names.resolve(run, { [host] = true })[host] or {}) do
-		if reachable(address) then return end
+		if names.reachable(address) then return end
 	end
 	local peers, clients = identity.listen(run.policy, f)
 	for mine, heard in pairs { [f.me.peer_urls[1]] = peers[1], [f.me.client_urls[1]] = clients[1] } do
@@ -139,15 +137,15 @@ function names.mine(me, instance, resolved)
 		for _, address in ipairs(resolved[list[i]] or {}) do table.insert(list, address) end
 	end
 	for _, address in ipairs(net.interfaces() or {}) do
-		if reachable(address) then table.insert(list, address) end
+		if names.reachable(address) then table.insert(list, address) end
 	end
 	local on_loopback = false
 	for _, address in ipairs(list) do
-		on_loopback = on_loopback or net.address(address) and not reachable(address)
+		on_loopback = on_loopback or net.address(address) and not names.reachable(address)
 	end
 	for host, addresses in pairs(not on_loopback and resolved or {}) do
 		for _, address in ipairs(host:find "localhost" and {} or addresses) do
-			if not reachable(address) then table.insert(list, host) end
+			if not names.reachable(address) then table.insert(list, host) end
 		end
 	end
 	return list

@@ -96,10 +96,10 @@ end
 ---Each request costs a snapshot, which displaces an older one, so they become rarer while they do not help.
 ---@private
 function archive:request_series(settings, cluster_id, number, reason)
-	if reason and not self:is_outdated(cluster_id, number) then
-		log.warn(("the WAL archive needs a new snapshot: %s"):format(reason))
+	if not self:is_outdated(cluster_id, number) then
+		if reason then log.warn(("the WAL archive needs a new snapshot: %s"):format(reason)) end
+		self.outdated = { cluster_id = cluster_id, series = number }
 	end
-	if not self:is_outdated(cluster_id, number) then self.outdated = { cluster_id = cluster_id, series = number } end
 	if task.now() < (self.next_request or 0) then return end
 	self.requests = self.requests + 1
 	self.next_request = task.now() + backoff.delay(self.requests, { base = RETRY, cap = settings.every, jitter = 0 })
@@ -245,8 +245,7 @@ function archive:tidy(active, cluster)
 	if series.number > active.series then self.outdated = { cluster_id = id, series = series.number - 1 } end
 	local ok, message, code = upkeep.delete_packed(store, series, self.verified)
 	if ok and not self.full then message, code = select(2, upkeep.pack(store, series)) end
-	local full = self.full or code == "full"
-	if full then self:make_room(settings, history, series, cluster) end
+	if self.full or code == "full" then self:make_room(settings, history, series, cluster) end
 	if code == "parse" then return self:request_series(settings, id, series.number, message) end
 	self:note("upkeep", code ~= "missing" and message or nil) -- a backup may have expired the file meanwhile
 end

@@ -5,6 +5,7 @@ local task = require "core.task"
 local certificates = require "etcd.certificates"
 local job = require "supervisor.job"
 local lazy = require "util.lazy"
+local tables = require "util.tables"
 local tls_renewal = lazy "tls.renewal"
 
 local CHECKS_PER_LIFETIME, DAY = 60, 86400
@@ -36,8 +37,7 @@ function renewal:warn_of_expiry()
 end
 
 local function current_facts(services)
-	local f = {}
-	for key, value in pairs(services.history.facts) do f[key] = value end
+	local f = tables.copy(services.history.facts)
 	f.now, f.paused, f.pause_unknown = math.floor(task.time()), services.state_dir.store:paused()
 	return f
 end

@@ -100,7 +100,7 @@ end
 ---@return any, string?
 function restore_test:advance(f, interval)
 	local services, id = self.services, etcd.hex(f.cluster.id)
-	local via, key = gateway.via(services.run, f.cluster), crypto.base64(services.policy.keep.prefix .. KEY)
+	local via, key = gateway.via(services.run, f.cluster), lease.key(services.policy.keep, KEY)
 	local unsaved, seat = self.unsaved, services.coordinator.seat
 	if unsaved then
 		local ok, message = gateway.call(via, "/kv/put", { key = key, value = crypto.base64(json.encode(unsaved)) })

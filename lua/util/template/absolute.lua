@@ -47,8 +47,7 @@ return function(config)
 		return absolute or path
 	end
 	local copy = tables.copy(config)
-	copy.pairs, copy.env, copy.exec = {}, {}, config.exec and resolve_command(config.exec, resolve)
-	for key, value in pairs(config.env) do copy.env[key] = value end
+	copy.pairs, copy.env, copy.exec = {}, tables.copy(config.env), config.exec and resolve_command(config.exec, resolve)
 	for i, pair in ipairs(config.pairs) do
 		local flag = pair[1]:gsub("^ETCD_", ""):gsub("_", "-"):lower()
 		copy.env[pair[1]] = resolve_setting(flag, pair[2], resolve)

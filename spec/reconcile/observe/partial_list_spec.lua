@@ -10,7 +10,7 @@ local steady = require "policies.steady"
 describe("a node whose list lacks a running voter", function()
 	local response
 	local token_record = fresh("etcd.token_record",
-		{ ["etcd.lease"] = { new = function() return {} end, read = function() return table.unpack(response, 1, 3) end } })
+		{ ["etcd.lease"] = { key = function() end, read = function() return table.unpack(response, 1, 3) end } })
 	local partial_list = fresh("reconcile.observe.partial_list",
 		{ ["etcd.token_record"] = token_record, ["etcd.gateway"] = { via = function() end } })
 
