@@ -34,10 +34,9 @@ local function span(history)
 end
 
 local function without(list, expired)
-	local gone, left = {}, {}
+	local gone = {}
 	for _, item in ipairs(expired) do gone[item.name] = true end
-	for _, item in ipairs(list) do left[#left + 1] = not gone[item.name or item] and item or nil end
-	return left
+	return tables.filter(list, function(item) return not gone[item.name or item] end)
 end
 
 ---Returns the least and the most seconds that the WAL archive covers, once it has filled its window.

@@ -56,7 +56,7 @@ end
 -- the files that this point does not need.
 ---@return ArchiveFile[]
 local function without_origin(store, history, cluster_id, files)
-	local record, unneeded = history.clusters[cluster_id].record or {}, {}
+	local record = history.clusters[cluster_id].record or {}
 	if not record.parent then return files end
 	local recovered = record.kind == "recovery" and choice.last_good(history, record.parent)
 	local source = recovered or tables.find(history.backups, "name", record.source)
@@ -64,12 +64,10 @@ local function without_origin(store, history, cluster_id, files)
 	if base == false then base = source end
 	if recovered and base == recovered then return files end
 	local position = base and base.meta and base.meta.archive or { series = 0 }
-	for _, file in ipairs(files) do
-		local precedes = file.cluster_id ~= record.parent or file.series < position.series
+	return tables.filter(files, function(file)
+		return file.cluster_id ~= record.parent or file.series < position.series
 			or file.series == position.series and file.last <= position.index
-		if precedes then table.insert(unneeded, file) end
-	end
-	return unneeded
+	end)
 end
 
 -- Returns a plan that relies on the newest backup, or one that deletes that backup if it is damaged, or nil if that is

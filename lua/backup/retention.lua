@@ -4,6 +4,7 @@
 -- SPDX-License-Identifier: MIT
 local choice = require "history.timelines.choice"
 local log = require "core.log"
+local tables = require "util.tables"
 local upkeep = require "backup.archive.upkeep"
 local window = require "backup.archive.window"
 
@@ -33,10 +34,8 @@ end
 
 -- Returns the names of the backups that `backup.keep` covers, and of those that always stay.
 local function covered(history, current, keep)
-	local list, kept = {}, { [current.name] = true }
-	for _, backup in ipairs(history.clusters[current.cluster_id].backups) do
-		list[#list + 1] = backup ~= current and backup or nil
-	end
+	local kept = { [current.name] = true }
+	local list = tables.filter(history.clusters[current.cluster_id].backups, function(backup) return backup ~= current end)
 	table.insert(list, current)
 	for _, name in ipairs(choice.ends(history, current)) do kept[name] = true end
 	if type(keep) == "table" then

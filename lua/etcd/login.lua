@@ -8,6 +8,7 @@ local crypto = require "core.crypto"
 local http = require "core.http"
 local json = require "core.json"
 local log = require "core.log"
+local tables = require "util.tables"
 local task = require "core.task"
 local textfile = require "util.textfile"
 
@@ -27,10 +28,7 @@ end
 
 -- Whether an error's text asks for one.
 function login.wanted(text)
-	for _, words in ipairs(WANTED) do
-		if text:find(words, 1, true) then return true end
-	end
-	return false
+	return tables.any(WANTED, function(words) return text:find(words, 1, true) end)
 end
 
 ---Returns whether a probe was answered by another cluster than the one that issued the token.

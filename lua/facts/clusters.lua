@@ -27,17 +27,11 @@ local function host(url)
 end
 
 local function has_url(urls, url)
-	for _, candidate in ipairs(urls) do
-		if net.same(candidate, url) then return true end
-	end
-	return false
+	return tables.any(urls, function(candidate) return net.same(candidate, url) end)
 end
 
 local function overlap(addresses, others)
-	for _, address in ipairs(addresses or {}) do
-		if tables.contains(others, address) then return true end
-	end
-	return false
+	return tables.any(addresses or {}, function(address) return tables.contains(others, address) end)
 end
 
 -- Whether two hosts are the same machine; `resolved` has the addresses of host names.
@@ -136,10 +130,7 @@ end
 ---@param id Id?
 ---@return boolean
 function facts.has_alarm(cluster, kind, id)
-	for _, alarm in ipairs(cluster.alarms) do
-		if alarm.alarm == kind and alarm.member_id == id then return true end
-	end
-	return false
+	return tables.any(cluster.alarms, function(alarm) return alarm.alarm == kind and alarm.member_id == id end)
 end
 
 -- Every witness tells of the same alarms; each is noted once.
@@ -263,8 +254,7 @@ end
 ---@param id Id
 ---@return Cluster?
 function facts.original(f, id)
-	local found = {}
-	for _, cluster in ipairs(f.clusters) do found[#found + 1] = cluster.id == id and cluster or nil end
+	local found = tables.filter(f.clusters, function(cluster) return cluster.id == id end)
 	if not found[2] then return found[1] end
 	local key, own, others = (facts.probe_at(f, f.me.peer_urls[1]) or {}).key, nil, 0
 	for _, cluster in ipairs(found) do
@@ -285,10 +275,7 @@ end
 ---@param cluster_id Id
 ---@return boolean
 function facts.works(f, cluster_id)
-	for _, probe in pairs(f.probes) do
-		if probe.cluster_id == cluster_id and facts.proves_quorum(probe) then return true end
-	end
-	return false
+	return tables.any(f.probes, function(probe) return probe.cluster_id == cluster_id and facts.proves_quorum(probe) end)
 end
 
 -- An etcd of this cluster that may work although this cannot be seen from here -> its probe: it says that it is
@@ -335,19 +322,13 @@ function facts.out_of_space(cluster)
 end
 
 function facts.voters(cluster)
-	local list = {}
-	for _, member in ipairs(cluster.members) do
-		if not member.learner then table.insert(list, member) end
-	end
-	return list
+	return tables.filter(cluster.members, function(member) return not member.learner end)
 end
 
 -- Whether any of the lists that the members gave contains the member.
 function facts.listed(cluster, id)
-	for _, members in ipairs(cluster.lists) do
-		if facts.find(members, id) then return true end
-	end
-	return facts.find(cluster.members, id) ~= nil
+	return tables.any(cluster.lists, function(members) return facts.find(members, id) end)
+		or facts.find(cluster.members, id) ~= nil
 end
 
 -- Members -------------------------------------------------------------------------------------
@@ -361,10 +342,7 @@ end
 
 -- Whether a member has one of this node's peer URLs.
 function facts.has_my_url(member, me)
-	for _, url in ipairs(me.peer_urls or {}) do
-		if has_url(member.peer_urls, url) then return true end
-	end
-	return false
+	return tables.any(me.peer_urls or {}, function(url) return has_url(member.peer_urls, url) end)
 end
 
 function facts.at_my_address(member, me)
@@ -399,10 +377,8 @@ end
 
 -- Whether a host name in the member's peer URLs resolves to this machine, and to no other that is listed.
 function facts.named_here(member, f)
-	local resolved, mine = f.inventory.resolved or {}, false
-	for _, url in ipairs(member.peer_urls) do
-		mine = mine or overlap(resolved[host(url) or ""], f.me.addresses)
-	end
+	local resolved = f.inventory.resolved or {}
+	local mine = tables.any(member.peer_urls, function(url) return overlap(resolved[host(url) or ""], f.me.addresses) end)
 	for _, instance in ipairs(mine and f.inventory.instances or {}) do
 		local other = instance.id ~= f.inventory.self and instance.state ~= "dead"
 		if other and facts.at_address(instance, member, resolved) then return false end
@@ -416,10 +392,7 @@ end
 
 -- Whether no etcd answers as this member.  Another process at its address does not count.
 function facts.silent(member, probes)
-	for _, probe in pairs(probes) do
-		if probe.member_id == member.id and facts.is_etcd(probe) then return false end
-	end
-	return true
+	return not tables.any(probes, function(probe) return probe.member_id == member.id and facts.is_etcd(probe) end)
 end
 
 -- The probe in which this member itself answered, where its verdict is the given one.

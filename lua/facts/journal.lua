@@ -74,10 +74,9 @@ function journal.forget_unfinished(kept, data)
 end
 
 function journal.asked_remove(kept, cluster_id, member_id)
-	for _, asked in ipairs(kept.asked_remove) do
-		if asked.cluster_id == cluster_id and asked.member_id == member_id then return true end
-	end
-	return false
+	return tables.any(kept.asked_remove, function(asked)
+		return asked.cluster_id == cluster_id and asked.member_id == member_id
+	end)
 end
 
 return journal

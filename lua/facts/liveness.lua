@@ -3,6 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local facts = require "facts.clusters"
 local gate = require "core.gate"
+local tables = require "util.tables"
 
 local alive = {}
 
@@ -42,10 +43,7 @@ end
 
 -- Whether the member's machine, or one at its address, is listed and not dead.
 function alive.may_live(member, inventory)
-	for _, instance in ipairs((alive.instances_of(member, inventory))) do
-		if instance.state ~= "dead" then return true end
-	end
-	return false
+	return tables.any(alive.instances_of(member, inventory), function(instance) return instance.state ~= "dead" end)
 end
 
 -- Whether it proves that a machine is gone when no machine of this name is listed.
@@ -82,11 +80,8 @@ function alive.missing(f)
 	local list = {}
 	local function add(members)
 		for _, member in ipairs(members) do
-			local found = false
-			for _, instance in ipairs(f.inventory and alive.own_instances(member, f.inventory) or {}) do
-				found = found or facts.counts_in(instance)
-			end
-			if not found then table.insert(list, member) end
+			local instances = f.inventory and alive.own_instances(member, f.inventory) or {}
+			if not tables.any(instances, facts.counts_in) then table.insert(list, member) end
 		end
 	end
 	if f.cluster then add(f.cluster.members) return list end

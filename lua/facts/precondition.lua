@@ -6,6 +6,7 @@
 -- SPDX-License-Identifier: MIT
 local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
+local tables = require "util.tables"
 
 local precondition = {}
 
@@ -30,10 +31,7 @@ end
 ---@param id Id?
 ---@return boolean
 function precondition.leads(f, id)
-	for _, probe in pairs(id and f.probes or {}) do
-		if probe.verdict == "quorum" and probe.leader == id then return true end
-	end
-	return false
+	return tables.any(id and f.probes or {}, function(probe) return probe.verdict == "quorum" and probe.leader == id end)
 end
 
 -- Both must report it: after a partition, one side can go on reporting a working connection as down.
@@ -83,10 +81,7 @@ end
 
 -- A member that rejects our certificate, or has no gateway, may have quorum although no probe shows it.
 local function may_hide_quorum(f)
-	for _, probe in pairs(f.probes) do
-		if probe.healthy or clusters.is_rejected(probe) then return true end
-	end
-	return false
+	return tables.any(f.probes, function(probe) return probe.healthy or clusters.is_rejected(probe) end)
 end
 
 local function all_disconnected(f, id)

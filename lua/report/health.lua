@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local clusters = require "facts.clusters"
 local members = require "report.members"
+local tables = require "util.tables"
 
 ---@class ClusterHealth
 ---@field cluster Cluster?  the one with quorum, or else the first that responds
@@ -19,14 +20,6 @@ local function is_healthy(f, status)
 		and clusters.answered(status.member, f.probes, "quorum") ~= nil
 end
 
--- A member that calls itself healthy has quorum, even if it refuses our other requests.
-local function claims_health(f, member)
-	for _, probe in pairs(f.probes) do
-		if probe.healthy and probe.member_id == member.id then return true end
-	end
-	return false
-end
-
 ---@param f Facts
 ---@return ClusterHealth
 function health.of(f)
@@ -34,7 +27,8 @@ function health.of(f)
 	local result = { cluster = cluster, quorum = cluster ~= nil and cluster.quorum, voters = 0, healthy = 0, down = {} }
 	for _, status in ipairs(cluster and members.of(f, cluster) or {}) do
 		if not status.member.learner then
-			local claims = claims_health(f, status.member)
+			-- A member that calls itself healthy has quorum, even if it refuses our other requests.
+			local claims = tables.any(f.probes, function(probe) return probe.healthy and probe.member_id == status.member.id end)
 			result.voters, result.quorum = result.voters + 1, result.quorum or claims
 			if claims or is_healthy(f, status) then
 				result.healthy = result.healthy + 1

@@ -327,9 +327,7 @@ function problems.of(s)
 	local list, status = {}, s.supervisor and s.supervisor.running and s.supervisor or { jobs = {} }
 	for i, note in ipairs(s.notes or {}) do list[i] = note end
 	local function listed(text)
-		for _, problem in ipairs(list) do
-			if problems.line(problem):find(text, 1, true) then return true end
-		end
+		return tables.any(list, function(problem) return problems.line(problem):find(text, 1, true) end)
 	end
 	---@type AddProblem
 	local function add(severity, subject, cause, detail, advice)

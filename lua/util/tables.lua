@@ -24,6 +24,30 @@ function tables.find(list, key, value)
 	end
 end
 
+---Returns whether `test` holds for any value of a list or a map.
+---@param values table
+---@param test fun(value: any): any
+---@return boolean
+function tables.any(values, test)
+	for _, value in pairs(values) do
+		if test(value) then return true end
+	end
+	return false
+end
+
+---Returns a new list of the entries for which `test` holds, in their order.
+---@generic T
+---@param list T[]
+---@param test fun(entry: T): any
+---@return T[]
+function tables.filter(list, test)
+	local kept = {}
+	for _, entry in ipairs(list) do
+		if test(entry) then kept[#kept + 1] = entry end
+	end
+	return kept
+end
+
 ---Returns a shallow copy without a metatable; an empty table for nil.
 ---@param original table?
 ---@return table

@@ -16,6 +16,7 @@ local gateway = require "etcd.gateway"
 local raft_requests = require "etcd.raft_requests"
 local reader = require "backup.archive.reader"
 local stream = require "util.stream"
+local tables = require "util.tables"
 local task = require "util.task"
 local wal_tail = require "etcd.storage.wal_tail"
 
@@ -130,10 +131,8 @@ end
 ---A request that libcurl sent twice has two entries, and the response is that of the second.
 ---@private
 function archiver:holds_marker(key)
-	for _, entry in ipairs(self.tail.held) do
-		if entry.data and entry.data:find(self.prefix .. key, 1, true) then return true end
-	end
-	return false
+	local marker = self.prefix .. key
+	return tables.any(self.tail.held, function(entry) return entry.data and entry.data:find(marker, 1, true) end)
 end
 
 ---@private

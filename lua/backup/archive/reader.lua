@@ -5,6 +5,7 @@
 local archive = require "history.points.archive"
 local backups = require "history.backups"
 local chunk = require "backup.archive.chunk"
+local tables = require "util.tables"
 
 ---@class ArchiveReader
 ---@field index integer  everything up to here has been returned
@@ -107,17 +108,13 @@ function reader:replace_file(code)
 	self.failed[self.file.name] = true
 	local list = code == "missing" and backups.list(self.settings.to)
 	local files = list and archive.files(list.others, self.series.cluster_id)[self.series.number] or self.files
-	self.files, self.chain = {}, {}
-	for _, file in ipairs(files) do self.files[#self.files + 1] = not self.failed[file.name] and file or nil end
+	self.files = tables.filter(files, function(file) return not self.failed[file.name] end)
+	self.chain = {}
 	return (self:open())
 end
 
 local function within(entries, first, last)
-	local list = {}
-	for _, entry in ipairs(entries) do
-		if entry.index >= first and entry.index <= last then list[#list + 1] = entry end
-	end
-	return list
+	return tables.filter(entries, function(entry) return entry.index >= first and entry.index <= last end)
 end
 
 -- Two coordinators may have archived the same entries.

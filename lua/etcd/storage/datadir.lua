@@ -17,6 +17,7 @@ local installer = later "etcd.storage.installer"
 local volumes = later "etcd.storage.volumes"
 local wal = later "etcd.storage.wal"
 local format = later "util.format"
+local tables = require "util.tables"
 
 local datadir = {}
 
@@ -130,9 +131,7 @@ function datadir.segments(place)
 	local names, why, code = fs.list(place.wal)
 	if not names and code ~= "missing" then return nil, why end
 	if not names then return {}, false end
-	local is_log = false
-	for _, name in ipairs(names) do is_log = is_log or wal.is_log(name) end
-	return wal.segments(names), is_log
+	return wal.segments(names), tables.any(names, wal.is_log)
 end
 
 -- The last entry that the database knows of -> its index, 0 where there is no database | nil: not known
@@ -180,9 +179,7 @@ local function promised(log, last)
 		list = last and last.initial_cluster, token = last and last.env.ETCD_INITIAL_CLUSTER_TOKEN }
 	if not well_formed(claim) then return nil end
 	local cluster_id, member_ids = etcd.identify(claim.list, claim.token)
-	for _, id in ipairs(cluster_id == log.cluster_id and member_ids or {}) do
-		if id == log.member_id then return claim, member_ids end
-	end
+	if cluster_id == log.cluster_id and tables.contains(member_ids, log.member_id) then return claim, member_ids end
 end
 
 -- The list that this log's cluster was founded with, and that names its member -> Founder[] | nil
@@ -218,10 +215,7 @@ end
 -- Returns whether this is the WAL of a member that has received neither an entry nor a snapshot.
 local function received_nothing(place, dir, names)
 	if names[2] or dir.applied ~= 0 or not wal.has_no_entries(place.wal, names) then return false end
-	for _, name in ipairs(fs.list(place.snap) or {}) do
-		if name:find "%.snap" then return false end
-	end
-	return true
+	return not tables.any(fs.list(place.snap) or {}, function(name) return name:find "%.snap" end)
 end
 
 local function look_at_log(place, dir, names, last)

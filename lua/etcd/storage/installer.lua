@@ -12,6 +12,7 @@ local etcd = require "core.etcd"
 local fs = require "core.fs"
 local proc = require "core.proc"
 local state_file = require "util.state_file"
+local tables = require "util.tables"
 
 local installer = {}
 
@@ -396,11 +397,8 @@ end
 ---@param place table
 ---@return integer
 function installer.asides(place)
-	local count = 0
-	for _, name in ipairs(place.path and fs.list(place.path) or {}) do
-		if name:find "^member%.aside%-" then count = count + 1 end
-	end
-	return count
+	local names = place.path and fs.list(place.path) or {}
+	return #tables.filter(names, function(name) return name:find "^member%.aside%-" end)
 end
 
 return installer

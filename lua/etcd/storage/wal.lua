@@ -7,6 +7,7 @@ local etcd = require "core.etcd"
 local fs = require "core.fs"
 local json = require "core.json"
 local protobuf = require "etcd.protobuf"
+local tables = require "util.tables"
 
 local wal = {}
 
@@ -94,11 +95,7 @@ end
 
 -- The segments among the names of a directory, in the order in which etcd reads them; it ignores all others.
 function wal.segments(names)
-	local list = {}
-	for _, name in ipairs(names) do
-		if numbers(name) then table.insert(list, name) end
-	end
-	return list
+	return tables.filter(names, numbers)
 end
 
 ---Returns a segment's sequence number.

@@ -5,6 +5,7 @@
 -- SPDX-License-Identifier: MIT
 local core = require "core.wal"
 local fs = require "core.fs"
+local tables = require "util.tables"
 local wal = require "etcd.storage.wal"
 
 local wal_tail = {}
@@ -180,10 +181,7 @@ function WalTail:read(limit)
 	local committed = {}
 	self.more = false
 	local io_error = not self.failure and advance(self, limit, committed) or nil
-	self.held = {}
-	for _, entry in ipairs(self.log) do
-		if entry.index > self.last then table.insert(self.held, entry) end
-	end
+	self.held = tables.filter(self.log, function(entry) return entry.index > self.last end)
 	if not io_error and not self.failure then return committed end
 	self.more = committed[1] ~= nil
 	if self.more then return committed end

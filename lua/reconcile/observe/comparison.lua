@@ -296,9 +296,7 @@ end
 ---@return boolean accepted  it covers every voter that responds, and this node knows of no difference
 function comparison.accept(run, f, digests)
 	if comparison.hashes_differ(run, f.cluster) then return false end
-	for _, probe in ipairs(voter_probes(f)) do
-		if not digests[probe.member_id] then return false end
-	end
+	if tables.any(voter_probes(f), function(probe) return not digests[probe.member_id] end) then return false end
 	note_witnesses(run, f, digests)
 	return true
 end

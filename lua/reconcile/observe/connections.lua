@@ -9,6 +9,7 @@ local fs = require "core.fs"
 local http = require "core.http"
 local pem_bundle = require "util.pem_bundle"
 local private = require "util.private"
+local tables = require "util.tables"
 local task = require "core.task"
 
 local connections = {}
@@ -46,17 +47,11 @@ local function expiries(tls)
 end
 
 local function expired_since(times, since)
-	for _, at in ipairs(times) do
-		if since <= at + 1 and at < task.time() then return true end
-	end
-	return false
+	return tables.any(times, function(at) return since <= at + 1 and at < task.time() end)
 end
 
-local function all_healthy(probes)
-	for _, probe in pairs(probes or {}) do
-		if probe.verdict ~= "quorum" and probe.verdict ~= "waiting" then return false end
-	end
-	return true
+local function is_unhealthy(probe)
+	return probe.verdict ~= "quorum" and probe.verdict ~= "waiting"
 end
 
 ---Call before each pass. The connections stay open until the run is stopped.
@@ -66,7 +61,7 @@ function connections.refresh(run)
 	local last, files = state_of(run), fingerprint(tls)
 	run.connections = run.connections or http.hold()
 	if last.files == files and task.now() < last.clock + MAX_AGE and not expired_since(last.expiries, last.time)
-		and all_healthy(run.memory.probes) then
+		and not tables.any(run.memory.probes or {}, is_unhealthy) then
 		return
 	end
 	http.disconnect()

@@ -6,6 +6,7 @@ local net = require "core.net"
 local task = require "core.task"
 local identity = require "facts.identity"
 local private = require "util.private"
+local tables = require "util.tables"
 local tasks = require "util.task"
 
 local names = {}
@@ -112,9 +113,7 @@ end
 function names.lead_home(run, f)
 	local host = f.me.address
 	if not f.me.peer_urls[1] or net.address(host) then return end
-	for _, address in ipairs(names.resolve(run, { [host] = true })[host] or {}) do
-		if names.reachable(address) then return end
-	end
+	if tables.any(names.resolve(run, { [host] = true })[host] or {}, names.reachable) then return end
 	local peers, clients = identity.listen(run.policy, f)
 	for mine, heard in pairs { [f.me.peer_urls[1]] = peers[1], [f.me.client_urls[1]] = clients[1] } do
 		local at = net.url(heard).host
@@ -139,10 +138,7 @@ function names.mine(me, instance, resolved)
 	for _, address in ipairs(net.interfaces() or {}) do
 		if names.reachable(address) then table.insert(list, address) end
 	end
-	local on_loopback = false
-	for _, address in ipairs(list) do
-		on_loopback = on_loopback or net.address(address) and not names.reachable(address)
-	end
+	local on_loopback = tables.any(list, function(host) return net.address(host) and not names.reachable(host) end)
 	for host, addresses in pairs(not on_loopback and resolved or {}) do
 		for _, address in ipairs(host:find "localhost" and {} or addresses) do
 			if not names.reachable(address) then table.insert(list, host) end

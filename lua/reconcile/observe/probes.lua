@@ -105,16 +105,14 @@ end
 
 -- (waits) Probes again with a new token. Members of other clusters do not get it, and keep their answers -> Probe[]
 local function ask_logged_in(run, targets, answers)
-	local own, except, foreign = {}, { table.unpack(targets.except or {}) }, {}
+	local except, foreign = { table.unpack(targets.except or {}) }, {}
 	for _, probe in ipairs(answers) do
 		if login.is_foreign(run.memory.login, probe) then
 			foreign[probe.key] = true
 			table.insert(except, probe.peer_url)
 		end
 	end
-	for _, target in ipairs(targets) do
-		if not foreign[target.key] then table.insert(own, target) end
-	end
+	local own = tables.filter(targets, function(target) return not foreign[target.key] end)
 	own.except, own.min_timeout = except, targets.min_timeout
 	local again = etcd.probe(probing.connection(run, own))
 	for i, probe in ipairs(answers) do
