@@ -15,7 +15,7 @@ local standing = {}
 ---@field read_only boolean?  the refusal is final, so work that would write is skipped, and is not missed
 ---@field unverified boolean?  another etcd may run as this member, so the node does not update the member's peer URL
 ---@field withheld boolean?  the node does not act as the coordinator, even if it holds the lease
----@field problem {text: string, advice: string, forked: boolean?}?  forked: two clusters share one origin
+---@field advice string?  the next step, if the refusal is a problem that needs an operator
 
 ---@class CopyCheck  The last result of copy_check.lua. It is kept in memory too, since the state directory may be full.
 ---@field failure string?  why it has not shown that the member is the original
@@ -29,7 +29,7 @@ local standing = {}
 ---@field moved boolean?  the member's address has changed since it was last known not to be a copy
 ---@field check CopyCheck?
 ---@field superseded boolean?
----@field fork {text: string, advice: string}?
+---@field forked boolean?
 
 local DRILL = "this cluster comes from `etcd-bootstrap restore --drill`, and writes nothing to the store"
 local COPY = "this node is a copy of cluster %s, which runs at %s, so it takes no backups and registers nothing. If "
@@ -45,20 +45,17 @@ local MOVED_ADVICE = "make the backup store writable for this node, or free spac
 ---@param evidence StandingEvidence
 ---@return Standing
 function standing.derive(evidence)
-	local fork = evidence.fork and { text = evidence.fork.text, advice = evidence.fork.advice, forked = true }
-	if evidence.drill then return { kind = "drill", refusal = DRILL, read_only = true, problem = fork } end
+	if evidence.drill then return { kind = "drill", refusal = DRILL, read_only = true } end
 	if evidence.original then
 		local text = COPY:format(etcd.hex(evidence.cluster_id), evidence.original, evidence.state_dir)
-		return { kind = "copy", refusal = text, read_only = true, unverified = true, withheld = true,
-			problem = fork or { text = text, advice = COPY_ADVICE, forked = true } }
+		return { kind = "copy", refusal = text, read_only = true, unverified = true, withheld = true, advice = COPY_ADVICE }
 	end
 	if evidence.moved then -- if it cannot ask, it maintains its cluster: an outage of the store must not stop that
 		local failure = evidence.check and evidence.check.failure
-		local text = failure and ("%s (%s)"):format(MOVED, failure)
-		return { kind = "possible copy", refusal = text or MOVED, unverified = true, withheld = not text,
-			problem = fork or text and { text = text, advice = MOVED_ADVICE } }
+		return { kind = "possible copy", refusal = failure and ("%s (%s)"):format(MOVED, failure) or MOVED,
+			unverified = true, withheld = not failure, advice = failure and MOVED_ADVICE }
 	end
-	return { kind = evidence.superseded and "superseded" or fork and "forked" or "own", problem = fork }
+	return { kind = evidence.superseded and "superseded" or evidence.forked and "forked" or "own" }
 end
 
 local current = standing.derive {}
@@ -89,7 +86,7 @@ function standing.update(run, f, check)
 	last = {
 		cluster_id = id, state_dir = run.state.dir, drill = id and origin.is_drill(run.state, id), original = known.original,
 		moved = run.policy.backup and own and id == own and has_moved(f, check.peer_url or known.peer_url, before.moved),
-		check = check, superseded = f.successor ~= nil, fork = f.fork,
+		check = check, superseded = f.successor ~= nil, forked = f.fork ~= nil,
 	}
 	for key, value in pairs(declared) do last[key] = value end
 	current = standing.derive(last)

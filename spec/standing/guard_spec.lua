@@ -116,11 +116,11 @@ describe("the guard", function()
 
 	it("reports why a possible copy cannot ask, and lets it coordinate its own cluster meanwhile", function()
 		local node = new_node(dir, { at = "d" })
-		assert.same({ true }, { node.pass().withheld, node.pass().problem })
+		assert.same({ true }, { node.pass().withheld, node.pass().advice })
 		node.store.fault = "full"
 		node.ask()
 		assert.is_false(node.pass().withheld)
-		assert.matches("address has changed.*No space left", node.pass().problem.text)
+		assert.matches("address has changed.*No space left", node.pass().refusal)
 	end)
 
 	it("lets a copy write again once the original is gone and an operator has deleted forks.json", function()

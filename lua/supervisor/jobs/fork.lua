@@ -145,11 +145,12 @@ function fork:reload()
 	self.stored, self.error = nil, nil
 end
 
----Returns what is wrong, and what to do.
+---Returns a description of the second cluster, if there is one, and what to do.
 ---@private
 function fork:problem(f)
-	local problem = standing.current().problem
-	if problem and problem.forked then return problem.text, problem.advice end
+	if f.fork then return f.fork.text, f.fork.advice end
+	local own = standing.current()
+	if own.advice and own.read_only then return own.refusal, own.advice end
 	if clusters.two_with_quorum(f) then
 		local split = assert(plan.split_brain(f))
 		return split.reason, split.advice
@@ -161,15 +162,18 @@ end
 function fork:report(f)
 	local text, advice
 	if f then text, advice = self:problem(f) end
-	local minor = self:polls() and (standing.current().problem or self.error and {
-		text = "cannot tell a restoring node that this cluster is alive: " .. self.error,
-		advice = "make the backup store writable for this node",
-	}) or {}
+	local forked, own = text ~= nil, standing.current()
+	if not forked and self:polls() and own.advice then
+		text, advice = own.refusal, own.advice
+	elseif not forked and self:polls() and self.error then
+		text = "cannot tell a restoring node that this cluster is alive: " .. self.error
+		advice = "make the backup store writable for this node"
+	end
 	return {
-		condition = (text or minor.text) and "failed" or "ok", critical = text ~= nil, error = text or minor.text,
-		advice = advice or minor.advice,
+		condition = text and "failed" or "ok", critical = forked, error = text, advice = advice,
 		metrics = { { "timeline_forked", "gauge",
-			"1 if another cluster with the same origin has quorum, or writes backups to the store.", f and (text and 1 or 0) } },
+			"1 if another cluster with the same origin has quorum, or writes backups to the store.",
+			f and (forked and 1 or 0) } },
 	}
 end
 
