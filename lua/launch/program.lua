@@ -5,6 +5,7 @@ local fs = require "core.fs"
 local log = require "core.log"
 local net = require "core.net"
 local proc = require "core.proc"
+local shipped = require "config.shipped"
 local tables = require "util.tables"
 local task = require "core.task"
 local etcd_version = require "etcd.version"
@@ -29,6 +30,11 @@ local function is_etcd(argv)
 	return argv[1]:match("[^/]*$"):find "etcd" and argv[2] ~= "gateway" and argv[2] ~= "grpc-proxy"
 end
 
+-- A wrapper such as run-etcd.sh may read a format of its own, which only a custom template writes.
+local function may_have_own_format(argv, output)
+	return not argv[1]:find "%f[^/\0]etcd[-v%d.]*$" and not shipped.names["templates." .. tostring(output.template)]
+end
+
 -- Why etcd would not do what is decided here when it reads this configuration file alone; nil where it would.
 local function misread(policy, argv, file)
 	local found
@@ -38,7 +44,7 @@ local function misread(policy, argv, file)
 	if not found then
 		return ("etcd would read only its config file %s, which etcd-bootstrap does not write; add that path to the policy "
 			.. "key `output` with the yaml template"):format(file)
-	elseif not sample_output.may_be_config_file(policy, found) then
+	elseif not may_have_own_format(argv, found) and not sample_output.may_be_config_file(policy, found) then
 		return ("etcd's --config-file %s must have etcd's settings in YAML, but the policy writes it with the %s template; "
 			.. "use the yaml template"):format(file, type(found.template) == "string" and found.template or "inline")
 	end

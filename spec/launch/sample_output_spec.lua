@@ -38,6 +38,12 @@ describe("check", function()
 		end)
 	end
 
+	it("accepts any custom template for the --config-file of a wrapper, which may have a format of its own", function()
+		here:write("run-etcd.sh", "#!/bin/sh\n", "0755")
+		local wrapper = 'exec = { "./run-etcd.sh", "--config-file=out" }'
+		assert.matches("p.lua: ok", check(0, 'template.lines { "ETCD_DATA_DIR" }', ABSOLUTE, wrapper))
+	end)
+
 	it("rejects a Pod manifest for --config-file, although it is YAML", function()
 		assert.matches("with the static%-pod template", check(2, '"static-pod"', ABSOLUTE .. IMAGE, CONFIG_FILE))
 	end)
