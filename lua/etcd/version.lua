@@ -3,6 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local fs = require "core.fs"
 local log = require "core.log"
+local paths = require "util.paths"
 local proc = require "core.proc"
 local task = require "core.task"
 local private = require "util.private"
@@ -53,11 +54,6 @@ function etcd_version.path(name)
 		local stat = fs.stat(dir .. "/" .. name, { follow = true })
 		if stat and stat.type == "file" and stat.mode & EXECUTABLE ~= 0 then return dir .. "/" .. name end
 	end
-end
-
-local function print_of(path)
-	local stat = fs.stat(path, { follow = true })
-	return stat and ("%s %d %d %.6f"):format(path, stat.size, stat.inode, stat.mtime)
 end
 
 ---Returns the variables of the policy without which etcd does not run at all, not even to print its version.
@@ -113,7 +109,7 @@ function etcd_version.find(run)
 	local unsure
 	for _, name in ipairs(candidates(run)) do
 		local path = etcd_version.path(name)
-		local print = path and print_of(path)
+		local print = paths.fingerprint(path)
 		local known = run.state:recall "etcd"
 		if print and known and known.print == print then return known.version, path, unsure end
 		local version = print and ask(path, etcd_version.environment(run.policy))
@@ -134,7 +130,7 @@ function etcd_version.ask(run)
 		local memory, prints = state_of(run), {}
 		for i, name in ipairs(candidates(run)) do
 			local path = etcd_version.path(name)
-			prints[i] = path and print_of(path) or ""
+			prints[i] = paths.fingerprint(path) or ""
 		end
 		local installed = table.concat(prints, "\n")
 		if memory.installed ~= installed then

@@ -15,7 +15,7 @@ local function is_peer(run, f, member, url)
 	local before = member ~= etcd.hex(f.data_dir.member_id) and clusters.probe_at(f, url)
 	if not before then return false end
 	if clusters.proves_quorum(before) then return true end
-	local now = probing.at(run, { probes = {} } --[[@as table]], { url })[url]
+	local now = probing.at(run, nil, { url })[url]
 	return now ~= nil and now.cluster_id == f.cluster.id
 end
 

@@ -46,6 +46,7 @@ end
 
 -- Adds the replaced clusters that answer through the store to `alive`. Returns whether the others had their time.
 local function ask_store(run, query, record, alive, ordered)
+	-- A recovery takes no new file for an answer, since a survivor may have finished it.
 	local options = { files = record.kind == "restore", question = run.once("takeover query", true) and QUESTION or nil }
 	local result, message = query:await(record.parent ~= ordered and record.parent or nil, options)
 	for id in pairs(record.replaces) do
@@ -67,14 +68,6 @@ function name_takeover.begin(run)
 	local query = store_query.new(run.policy.backup.to)
 	query:poll()
 	return query
-end
-
----(waits) Returns whether a cluster answers a query. A new file is no answer, since a survivor may have finished it.
----@param query StoreQuery
----@param cluster_id string
----@return boolean
-function name_takeover.await(query, cluster_id)
-	return query:await(cluster_id, { question = QUESTION }) == "alive"
 end
 
 ---(waits) Decides the takeover of a new timeline, and completes its record.

@@ -28,13 +28,13 @@ end
 ---(waits) Returns what responds at the peer URLs of another cluster, by URL. The addresses may belong to other hosts by
 ---now, so no login is sent and no member list is followed.
 ---@param run Run
----@param f Facts  whose probes are reused
+---@param f Facts?  whose probes are reused
 ---@param urls string[]
 ---@return table<string, Probe>
 function probing.at(run, f, urls)
 	local targets, results = {}, {}
 	for _, url in ipairs(urls) do
-		results[url] = facts.probe_at(f, url)
+		results[url] = f and facts.probe_at(f, url)
 		if not results[url] and net.url(url) then table.insert(targets, { key = url, peer_url = url }) end
 	end
 	local options = probing.connection(run, targets)

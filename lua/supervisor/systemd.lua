@@ -6,6 +6,7 @@
 local fs = require "core.fs"
 local json = require "core.json"
 local log = require "core.log"
+local paths = require "util.paths"
 local proc = require "core.proc"
 local task = require "core.task"
 local once = require "util.once"
@@ -18,7 +19,7 @@ local once = require "util.once"
 ---@field private once fun(key: string, text: any): boolean
 ---@field private unsent table<string, string>  the last notification of each kind, until systemd has taken it
 ---@field private started boolean?  the unit has been declared ready, so systemd delivers reloads
----@field private policy {path: string, loaded: string, seen: string}?  the watched file, and its fingerprints
+---@field private policy {path: string, loaded: string?, seen: string?}?  the watched file, and its fingerprints
 ---@field private reload ReloadResult?  the reload in progress
 local systemd = {}
 systemd.__index = systemd
@@ -51,11 +52,6 @@ local function write_result(result)
 	if not ok then log.warn("systemctl reload cannot report whether the policy was accepted: " .. message) end
 end
 
-local function fingerprint(path)
-	local stat = fs.stat(path, { follow = true })
-	return stat and ("%d %d %.6f"):format(stat.inode, stat.size, stat.mtime) or "missing"
-end
-
 ---@return Systemd
 function systemd.new()
 	return setmetatable({ once = once.new(), unsent = {} }, systemd)
@@ -79,7 +75,7 @@ end
 function systemd:ready()
 	if self.started then return end
 	self.started = true
-	if self.policy then self.policy.seen = fingerprint(self.policy.path) end
+	if self.policy then self.policy.seen = paths.fingerprint(self.policy.path) end
 	write_result { began = 0 }
 	self:notify("state", "READY=1")
 end
@@ -119,7 +115,7 @@ end
 function systemd:policy_edited()
 	local policy = assert(self.policy)
 	local previous = policy.seen
-	if not self.started then policy.seen = fingerprint(policy.path) end
+	if not self.started then policy.seen = paths.fingerprint(policy.path) end
 	if policy.seen ~= previous or policy.seen == policy.loaded then return false end
 	policy.loaded = policy.seen
 	return true
@@ -133,7 +129,7 @@ end
 ---@param reload fun()
 function systemd:attend(policy_path, reload)
 	if not os.getenv "NOTIFY_SOCKET" then return end
-	local period, fed, loaded = watchdog_period(), -math.huge, fingerprint(policy_path)
+	local period, fed, loaded = watchdog_period(), -math.huge, paths.fingerprint(policy_path)
 	self.policy = { path = policy_path, loaded = loaded, seen = loaded }
 	while true do
 		for kind, text in pairs(self.unsent) do self:notify(kind, text) end

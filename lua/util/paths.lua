@@ -30,6 +30,14 @@ function paths.identity(path)
 	return paths.identity(parent == "" and "/" or parent) .. ((name == "." or name == "") and "" or "/" .. name)
 end
 
+---Returns a string that changes when a file is modified or replaced, or nil if it does not exist.
+---@param path string?
+---@return string?
+function paths.fingerprint(path)
+	local stat = path and fs.stat(path, { follow = true })
+	return stat and ("%s %d %d %.6f"):format(path, stat.size, stat.inode, stat.mtime) or nil
+end
+
 ---Returns a path without symbolic links, "." and "..". The part that does not exist yet is taken as written.
 ---@param path string  absolute
 ---@return string  without a trailing slash, so "" for the root

@@ -22,7 +22,7 @@ describe("a moved member that gets an answer through the store", function()
 			["standing.standing"] = { current = function() return { kind = "possible copy" } end, update = function() end },
 			["standing.store_query"] = { new = function() return query end },
 			["standing.probing"] = { at = function(_, f, urls)
-				assert.same({}, f.probes)
+				assert.is_nil(f)
 				return { [urls[1]] = probe_now }
 			end },
 		})

@@ -96,7 +96,7 @@ local function recover(node, run, first, binary, options)
 	if not permit then return exit.REFUSED end
 	local staged, stage_error = rebuild.stage(run, before, permit, binary)
 	if not staged then return abort(exit.FAILED, stage_error) end
-	local alive = query and name_takeover.await(query, own)
+	local alive = query and query:await(own, { question = "whether the old cluster is still running" }) == "alive"
 	local f = survey.take(run, before.recovery.progress)
 	if f.data_dir.locked or f.recovery.progress.last ~= before.recovery.progress.last then
 		return abort(exit.REFUSED, "etcd was started on this node during the recovery; stop its service and retry; "

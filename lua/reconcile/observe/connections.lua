@@ -7,6 +7,7 @@
 local crypto = require "core.crypto"
 local fs = require "core.fs"
 local http = require "core.http"
+local paths = require "util.paths"
 local pem_bundle = require "util.pem_bundle"
 local private = require "util.private"
 local tables = require "util.tables"
@@ -21,16 +22,9 @@ local CERTIFICATES = { "cert", "peer_cert", "probe_cert", "ca", "peer_ca" }
 local KEYS = { "key", "peer_key", "probe_key" }
 
 local function fingerprint(tls)
-	local parts, seen = {}, {}
+	local parts = {}
 	for _, names in ipairs { CERTIFICATES, KEYS } do
-		for _, name in ipairs(names) do
-			local path = tls[name]
-			local stat = path and not seen[path] and fs.stat(path, { follow = true })
-			if stat then
-				seen[path] = true
-				table.insert(parts, ("%s %d %d %.6f"):format(name, stat.inode, stat.size, stat.mtime))
-			end
-		end
+		for _, name in ipairs(names) do parts[#parts + 1] = paths.fingerprint(tls[name]) end
 	end
 	return table.concat(parts, "\n")
 end

@@ -51,7 +51,7 @@ end
 local function has_quorum(run, f)
 	local id, url = f.data_dir.cluster_id, f.me.peer_urls[1]
 	if id and clusters.works(f, id) then return true end
-	local probe = f.me.running and probing.at(run, { probes = {} } --[[@as table]], { url })[url]
+	local probe = f.me.running and probing.at(run, nil, { url })[url]
 	return probe and clusters.proves_quorum(probe) or false
 end
 

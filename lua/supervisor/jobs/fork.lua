@@ -96,7 +96,7 @@ function fork:poll(f)
 	if not list then return self.services.coordinator:suspect_store() end
 	local function has_quorum() -- the facts may be older than a loss of quorum
 		local url = f.me.peer_urls[1]
-		local probe = probing.at(run, { probes = {} } --[[@as table]], { url })[url]
+		local probe = probing.at(run, nil, { url })[url]
 		return probe ~= nil and probe.cluster_id == f.cluster.id and clusters.proves_quorum(probe)
 	end
 	if self:polls() and not standing.current().refusal then

@@ -18,6 +18,7 @@ local precondition = require "facts.precondition"
 local program = require "launch.program"
 local standing = require "standing.standing"
 local store_access = require "supervisor.store_access"
+local tables = require "util.tables"
 local told = require "etcd.overrides"
 
 ---@class UpgradeJob : Job
@@ -41,8 +42,7 @@ end
 
 -- What has etcd take a snapshot as soon as it has started.  etcd refuses a setting that is given in both ways.
 local function with_snapshot(argv, env)
-	local without = {}
-	for name, value in pairs(env) do without[name] = value end
+	local without = tables.copy(env)
 	without.ETCD_SNAPSHOT_COUNT = false
 	table.insert(argv, "--snapshot-count=1")
 	return argv, without
