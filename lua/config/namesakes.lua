@@ -3,6 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local shipped = require "config.shipped"
 local source = require "util.source"
+local tables = require "util.tables"
 
 local namesakes = {}
 
@@ -28,10 +29,7 @@ end
 ---@param name string
 ---@return boolean
 function namesakes.required(name)
-	for _, text in pairs(source.texts) do
-		if text:find("[\"']" .. name:gsub("%p", "%%%0") .. "[\"']") then return true end
-	end
-	return false
+	return tables.any(source.texts, function(text) return text:find("[\"']" .. name:gsub("%p", "%%%0") .. "[\"']") end)
 end
 
 ---Returns whether Lua source can define a store. A function may also return settings, and only a call would tell.

@@ -2,6 +2,7 @@
 -- NAME.corrupt marks one that turned out to contain a CORRUPT alarm.
 -- SPDX-License-Identifier: MIT
 local date = require "util.date"
+local tables = require "util.tables"
 
 local backups = {}
 
@@ -79,11 +80,7 @@ end
 ---@param list Stored[]
 ---@return Stored[]
 function backups.complete(list)
-	local complete = {}
-	for _, backup in ipairs(list) do
-		if backup.whole then complete[#complete + 1] = backup end
-	end
-	return complete
+	return tables.filter(list, function(backup) return backup.whole end)
 end
 
 return backups

@@ -3,6 +3,7 @@
 local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
 local guarded = require "util.guarded"
+local tables = require "util.tables"
 local template = require "config.template"
 
 local initial_cluster = {}
@@ -36,11 +37,7 @@ end
 -- The peer URLs as the member advertises them, because etcd compares a newcomer's list with its own.  URLs that no
 -- output can hold are left out.
 local function advertised(member)
-	local urls = {}
-	for _, url in ipairs(member.advertised or member.peer_urls) do
-		if initial_cluster.writable(url) then urls[#urls + 1] = url end
-	end
-	return urls
+	return tables.filter(member.advertised or member.peer_urls, initial_cluster.writable)
 end
 
 -- The members as etcd wants them listed, each with a name of its own.  etcd checks this machine's name alone, so

@@ -208,10 +208,8 @@ end
 
 -- Whether etcd would find its data without ETCD_DATA_DIR: tried with another directory, it would start all the same.
 local function names_data(argv, env)
-	for _, word in ipairs(argv) do
-		if word:find "^%-%-?data%-dir" then return true end
-	end
-	return program.config_file(argv, env) ~= nil
+	return tables.any(argv, function(word) return word:find "^%-%-?data%-dir" end)
+		or program.config_file(argv, env) ~= nil
 end
 
 -- Why nobody could ask this etcd how it is: without TLS it answers those alone who name a host of its list.

@@ -97,10 +97,7 @@ end
 ---@param argv string[]
 ---@return boolean
 function redaction.masked(argv)
-	for _, word in ipairs(argv) do
-		if word:find(MASK) then return true end
-	end
-	return false
+	return tables.any(argv, function(word) return word:find(MASK) end)
 end
 
 ---Returns a saved launch with its secrets taken from the current one; nil if that lacks one of them.

@@ -3,6 +3,7 @@
 local lazy = require "util.lazy"
 local config = lazy "launch.config"
 local config_keys = lazy "etcd.config_keys"
+local tables = require "util.tables"
 local template = require "config.template"
 
 local sample_output = {}
@@ -23,10 +24,7 @@ function sample_output.may_be_config_file(policy, output)
 	local text, keys = render(policy, output, policy.etcd.image), {}
 	if not text then return true end
 	for key in text:gmatch "%f[%w.-]([%w.-]+)[\"']?%s*:" do keys[key] = key ~= "name" end
-	for _, setting in pairs(config_keys) do
-		if keys[setting.key] then return true end
-	end
-	return false
+	return tables.any(config_keys, function(setting) return keys[setting.key] end)
 end
 
 ---Returns policy.warnings and the warnings that depend on a template. Loading a policy does not render templates.

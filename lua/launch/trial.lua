@@ -86,9 +86,7 @@ local ALOUD <const> = {
 }
 
 local function has_flag(argv, name)
-	for _, word in ipairs(argv) do
-		if word:match "^%-%-?([%w-]+)" == name then return true end
-	end
+	return tables.any(argv, function(word) return word:match "^%-%-?([%w-]+)" == name end)
 end
 
 -- The same words and variables, with those settings changed that are given -> argv, env | nil: none is

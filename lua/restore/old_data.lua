@@ -7,6 +7,7 @@ local origin = require "standing.origin"
 local raft_requests = require "etcd.raft_requests"
 local replay = require "restore.recovery.replay"
 local survivors = require "restore.recovery.survivors"
+local tables = require "util.tables"
 
 local old_data = {}
 
@@ -15,10 +16,7 @@ local old_data = {}
 ---@field revision integer
 
 local function changes_keys(request)
-	for _, change in ipairs(raft_requests.describe(request).changes) do
-		if change.key then return true end
-	end
-	return false
+	return tables.any(raft_requests.describe(request).changes, function(change) return change.key end)
 end
 
 -- etcd acknowledges a write before its database has it, so after a crash the last ones are only in the WAL.

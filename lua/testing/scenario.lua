@@ -4,6 +4,7 @@ local check = require "util.check"
 local clusters = require "facts.clusters"
 local etcd = require "testing.model.etcd"
 local simulated = require "testing.cluster"
+local tables = require "util.tables"
 
 ---@class scenario.Event  A method of testing.Cluster, followed by its arguments.
 ---@field [1] string
@@ -68,11 +69,7 @@ local function initial_names(setup)
 end
 
 local function living(world)
-	local nodes = {}
-	for _, node in ipairs(world.nodes) do
-		if not node.terminated then table.insert(nodes, node) end
-	end
-	return nodes
+	return tables.filter(world.nodes, function(node) return not node.terminated end)
 end
 
 -- Returns whether a majority of the voters have their data, not counting one node.

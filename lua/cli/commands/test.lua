@@ -7,6 +7,7 @@ local help = require "cli.help"
 local log = require "core.log"
 local modules = require "config.modules"
 local sandbox = require "config.sandbox"
+local tables = require "util.tables"
 local testing = require "testing.kit"
 
 local function complain(message)
@@ -18,10 +19,7 @@ end
 local function specs_here()
 	local dir = fs.stat("spec", { follow = true })
 	if dir and dir.type == "directory" then return { "spec" } end
-	local list = {}
-	for _, name in ipairs(fs.list "." or {}) do
-		if name:find "_spec%.lua$" then list[#list + 1] = name end
-	end
+	local list = tables.filter(fs.list "." or {}, function(name) return name:find "_spec%.lua$" end)
 	if not list[1] then
 		complain "no specs found: expected spec/ or *_spec.lua in the current directory; pass the test files as arguments"
 	end

@@ -3,6 +3,7 @@
 local dns = require "core.dns"
 local message = require "cloud.dns.message"
 local net = require "core.net"
+local tables = require "util.tables"
 local tasks = require "util.task"
 
 local lookup = {}
@@ -81,10 +82,7 @@ function lookup.records(name, kind, o, what)
 end
 
 local function is_private(address)
-	for _, network in ipairs(PRIVATE) do
-		if net.inside(address, network) then return true end
-	end
-	return false
+	return tables.any(PRIVATE, function(network) return net.inside(address, network) end)
 end
 
 -- The values in an order that every machine finds: private addresses first.

@@ -213,10 +213,8 @@ local function conflict(fmt, ...)
 end
 
 local function is_own(want, cluster)
-	for _, id in ipairs(want.replaces or {}) do
-		if etcd.hex(id) == cluster then return true end
-	end
-	return cluster == etcd.hex(want.cluster_id)
+	return tables.any(want.replaces or {}, function(id) return etcd.hex(id) == cluster end)
+		or cluster == etcd.hex(want.cluster_id)
 end
 
 -- The owner of the records of this name -> owner | {keeps = {}}: nobody owns them | nil, message, code

@@ -6,6 +6,7 @@ local date = require "util.date"
 local member_name = require "util.member_name"
 local net = require "core.net"
 local path = require "cloud.rest.path"
+local tables = require "util.tables"
 
 local roster = {}
 
@@ -58,10 +59,7 @@ end
 
 local function has_address(one, address)
 	local canonical = net.address(address) or address
-	for _, its in pairs(one.addresses) do
-		if its == address or net.address(its) == canonical then return true end
-	end
-	return false
+	return tables.any(one.addresses, function(its) return its == address or net.address(its) == canonical end)
 end
 
 local function is(one, who)
@@ -82,10 +80,7 @@ local function is_member(one, member)
 end
 
 local function wanted(one, seen)
-	for _, member in ipairs(seen.missing) do
-		if is_member(one, member) then return true end
-	end
-	return is(one, seen.self)
+	return tables.any(seen.missing, function(member) return is_member(one, member) end) or is(one, seen.self)
 end
 
 -- The list ----------------------------------------------------------------------------------------

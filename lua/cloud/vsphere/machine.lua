@@ -2,6 +2,7 @@
 -- it.  Pure.
 -- SPDX-License-Identifier: MIT
 local net = require "core.net"
+local tables = require "util.tables"
 
 local machine = {}
 
@@ -18,10 +19,7 @@ local DOCKER = "172.17.0.0/16" -- unless told otherwise
 local USABLE = { preferred = true, deprecated = true, unknown = true } -- not: a duplicate, one that is being tried ...
 
 local function inside(address, networks)
-	for _, network in ipairs(networks) do
-		if net.inside(address, network) then return true end
-	end
-	return false
+	return tables.any(networks, function(network) return net.inside(address, network) end)
 end
 
 -- A bridge within the machine, such as docker's, is no device of vSphere's.

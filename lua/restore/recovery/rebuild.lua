@@ -17,6 +17,7 @@ local restore = require "restore.restore"
 local scratch_etcd = require "restore.scratch_etcd"
 local successor = require "history.timelines.successor"
 local survivors = require "restore.recovery.survivors"
+local tables = require "util.tables"
 local timeline_records = require "history.timelines.timeline_records"
 
 local rebuild = {}
@@ -74,10 +75,7 @@ end
 local function needs_committed_revision(f)
 	local own = f.recovery.progress
 	if own.revision or (own.last or 0) <= own.committed then return false end
-	for _, probe in pairs(f.probes) do
-		if probe.progress and not probe.progress.committed then return true end
-	end
-	return false
+	return tables.any(f.probes, function(probe) return probe.progress and not probe.progress.committed end)
 end
 
 local function members(f)
