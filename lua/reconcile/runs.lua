@@ -32,7 +32,6 @@ runs.LONG_PASS_TIMEOUT = 300 -- seconds for a pass while booting; any pass besid
 ---@field overrides table<string, boolean>
 ---@field thorough boolean  every pass probes all nodes and compares the members, even if less would decide
 ---@field words (fun(policy: Policy): string[]?)?  predicts the result of an `exec` that is a function
----@field hypothetical boolean?  its policy may not describe the running etcd, so its passes leave the standing alone
 ---@field connections Hold?  keeps them open until observe.stop
 ---@field memory Memory
 
@@ -49,7 +48,6 @@ runs.LONG_PASS_TIMEOUT = 300 -- seconds for a pass while booting; any pass besid
 ---@field propose (fun(f: Facts): Plan?, string?)?  default: the policy
 ---@field overrides table<string, boolean>?
 ---@field observers Observer[]?
----@field hypothetical boolean?
 ---@field words (fun(policy: Policy): string[]?)?
 
 ---Creates a run that observes the cluster, and neither starts etcd nor obtains a certificate.
@@ -63,7 +61,7 @@ function runs.observing(policy, state, settings)
 	return setmetatable({
 		policy = policy, state = state, place = datadir.of(policy), once = once.new(), thorough = true,
 		timeout = timeout, deadline = task.now() + timeout, words = settings.words,
-		overrides = settings.overrides or {}, observers = settings.observers, hypothetical = settings.hypothetical,
+		overrides = settings.overrides or {}, observers = settings.observers,
 		propose = settings.propose or function(f) return policies.decide(policy, f) end,
 		connections = http.hold(), memory = { turn = 0, history = {}, login = session },
 	}, { __close = observe.stop })

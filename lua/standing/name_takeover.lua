@@ -126,7 +126,7 @@ function name_takeover.settle(run, f)
 	local id = f.data_dir.cluster_id
 	if not id or not run.policy.backup or not f.cluster or f.cluster.id ~= id then return end
 	if copy_check.settle(run, f).refusal then return end
-	fork_state.add(run, id, { peer_url = f.me.peer_urls[1] })
+	fork_state.add(run, id, { peer_url = standing.current().peer_url })
 	local record, alive = has_name(run.policy) and origin.find(run, id), {}
 	if not record or not next(record.replaces or {}) then return end
 	if is_decided(run, record, fork_state.read(run.state, id)) then return end

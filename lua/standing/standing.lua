@@ -4,8 +4,12 @@
 local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
 local lazy = require "util.lazy"
+local tables = require "util.tables"
 local fork_state = lazy "standing.fork_state"
+local launched = lazy "launch.launched"
+local launches = lazy "launch.launches"
 local origin = lazy "standing.origin"
+local states = lazy "etcd.storage.state"
 
 local standing = {}
 
@@ -16,10 +20,13 @@ local standing = {}
 ---@field unverified boolean?  another etcd may run as this member, so the node does not update the member's peer URL
 ---@field withheld boolean?  the node does not act as the coordinator, even if it holds the lease
 ---@field advice string?  the next step, if the refusal is a problem that needs an operator
+---@field problem string?  the refusal with its cause, which may differ at each retry
+---@field peer_url string?  of the local etcd
 
 ---@class CopyCheck  The last result of copy_check.lua. It is kept in memory too, since the state directory may be full.
----@field failure string?  why it has not shown that the member is the original
----@field peer_url string?  at which it has shown that
+---@field failure string?  why it could not decide
+---@field peer_url string?  at which this member is known to be the original
+---@field original string?  as in the evidence, if that could not be saved
 
 ---@class StandingEvidence
 ---@field cluster_id Id?  of the data
@@ -37,8 +44,7 @@ local COPY = "this node is a copy of cluster %s, which runs at %s, so it takes n
 local COPY_ADVICE = "stop this node, or make a test cluster with `etcd-bootstrap restore --drill --aside`"
 local MOVED = "this node's address has changed, and the backup store has not shown yet that it is no copy of a running "
 	.. "member"
-local MOVED_ADVICE = "make the backup store writable for this node, or free space there if it is full. Until then, the "
-	.. "node takes no backups and registers nothing"
+local MOVED_ADVICE = "fix that; the node keeps asking, and takes no backups and registers nothing meanwhile"
 
 ---Returns the standing that follows from the evidence. Pure. Forked and superseded data may write, because its last
 ---writes belong in the store; the safety gate decides whether it may start.
@@ -52,8 +58,8 @@ function standing.derive(evidence)
 	end
 	if evidence.moved then -- if it cannot ask, it maintains its cluster: an outage of the store must not stop that
 		local failure = evidence.check and evidence.check.failure
-		return { kind = "possible copy", refusal = failure and ("%s (%s)"):format(MOVED, failure) or MOVED,
-			unverified = true, withheld = not failure, advice = failure and MOVED_ADVICE }
+		return { kind = "possible copy", refusal = MOVED, unverified = true, withheld = not failure,
+			problem = failure and ("%s: %s"):format(MOVED, failure), advice = failure and MOVED_ADVICE }
 	end
 	return { kind = evidence.superseded and "superseded" or evidence.forked and "forked" or "own" }
 end
@@ -62,15 +68,25 @@ local current = standing.derive {}
 local last = {} ---@type StandingEvidence
 local declared = {} ---@type StandingEvidence  by a command that writes on behalf of other data than the disk's
 
+-- Returns this node's identity with the URLs of its running etcd, which an edited policy does not describe. The state
+-- is read again, because a command may have begun before that launch. A launch at another host is the original's.
+local function running_as(run, f)
+	if run.launch or not (f.me.running or f.data_dir.locked) then return f.me end
+	local state = states.open(run.state.dir, { readonly = true })
+	local launch = state and launches.read(state).running
+	local me = launch and launched.me(f.me, launch) or f.me
+	return (me.address == f.me.address or tables.contains(f.me.addresses, me.address)) and me or f.me
+end
+
 -- Without a recorded peer URL, the member list shows a move. If no member responds, the last result stands.
-local function has_moved(f, recorded_url, before)
-	local data, url = f.data_dir, f.me.peer_urls[1]
+local function has_moved(f, me, recorded_url, before)
+	local data, url = f.data_dir, me.peer_urls[1]
 	if f.twin and not f.me.running then return true end
 	if recorded_url and url then return recorded_url ~= url end
 	local cluster = url and (clusters.original(f, data.cluster_id) or f.cluster)
 	local member = cluster and cluster.id == data.cluster_id and clusters.find(cluster.members, data.member_id)
 	if not member then return before end
-	return clusters.moved(member, f.me, f.inventory and f.inventory.resolved)
+	return clusters.moved(member, me, f.inventory and f.inventory.resolved)
 end
 
 ---Derives the standing from the facts of a pass and the records in the state directory, and makes it the current one.
@@ -82,14 +98,17 @@ function standing.update(run, f, check)
 	local own = f.data_dir.cluster_id or f.me.running and f.me.running.cluster_id
 	local id = declared.cluster_id or own or f.cluster and f.cluster.id
 	local known, before = id and fork_state.read(run.state, id) or {}, last.cluster_id == id and last or {}
+	local me = run.policy.backup and own and id == own and running_as(run, f) -- without a store, a node cannot ask
 	check = check or before.check or {}
 	last = {
-		cluster_id = id, state_dir = run.state.dir, drill = id and origin.is_drill(run.state, id), original = known.original,
-		moved = run.policy.backup and own and id == own and has_moved(f, check.peer_url or known.peer_url, before.moved),
-		check = check, superseded = f.successor ~= nil, forked = f.fork ~= nil,
+		cluster_id = id, state_dir = run.state.dir, drill = id and origin.is_drill(run.state, id),
+		original = known.original or check.original, check = check,
+		moved = me and has_moved(f, me, check.peer_url or known.peer_url, before.moved),
+		superseded = f.successor ~= nil, forked = f.fork ~= nil,
 	}
 	for key, value in pairs(declared) do last[key] = value end
 	current = standing.derive(last)
+	current.peer_url = me and me.peer_urls[1] or nil
 	return current
 end
 

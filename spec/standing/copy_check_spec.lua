@@ -14,12 +14,13 @@ describe("a moved member that gets an answer through the store", function()
 				local answer = { cluster_id = etcd.hex(build.CLUSTER), member = etcd.hex(build.id(answering)) }
 				if options.accept(answer) then return "alive" end
 				probe_now = build.probe(answering, "refused") -- it has stopped by the next poll
-				return options.accept(answer) and "alive" or "silent"
+				local counts, failure = options.accept(answer)
+				return counts and "alive" or failure and "unknown" or "silent"
 			end,
 		}, { __close = function() end })
 		local copy_check = fresh("standing.copy_check", {
 			["standing.fork_state"] = { read = function() return known end, add = function(_, _, more) known = more end },
-			["standing.standing"] = { current = function() return { kind = "possible copy" } end, update = function() end },
+			["standing.standing"] = { current = function() return { kind = "possible copy", peer_url = build.url "a" } end, update = function() end },
 			["standing.store_query"] = { new = function() return query end },
 			["standing.probing"] = { at = function(_, f, urls)
 				assert.is_nil(f)
@@ -29,15 +30,15 @@ describe("a moved member that gets an answer through the store", function()
 		local f = build.seen(build.with(build.voters "ac", { ["i-b"] = build.probe("b", "refused") }))
 		f.data_dir = { state = "member", cluster_id = build.CLUSTER, member_id = build.id "a" }
 		copy_check.settle({ policy = { backup = {} }, once = function() end }, f)
-		return known.original
+		return known.original, known.peer_url
 	end
 
 	it("is no copy if the answer is from a member of its own cluster that has started meanwhile", function()
-		assert.is_nil(original("b", build.etcd("b", "quorum", build.members "abc")))
+		assert.same({ nil, build.url "a" }, { original("b", build.etcd("b", "quorum", build.members "abc")) })
 	end)
 
-	it("is a copy if it cannot reach the member that answers", function()
-		assert.equal(build.url "b", original("b", build.probe("b", "unknown")))
+	it("records nothing if the answer is from a member of its own cluster that it cannot reach", function()
+		assert.same({ nil, build.url "z" }, { original("b", build.probe("b", "unknown")) })
 	end)
 
 	it("is a copy if the answer is from an address that neither its cluster nor its provider lists", function()

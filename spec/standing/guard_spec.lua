@@ -5,9 +5,11 @@ local check = require "util.check"
 local etcd = require "core.etcd"
 local fork_state = require "standing.fork_state"
 local fresh = require "spec.support.fresh"
+local launches = require "launch.launches"
 local metadata = require "history.metadata"
 local origin = require "standing.origin"
 local scratch = require "spec.support.scratch"
+local states = require "etcd.storage.state"
 local stream = require "util.stream"
 local tasks = require "util.task"
 
@@ -60,7 +62,8 @@ local function new_node(dir, options)
 	function node.facts(probes)
 		local f = build.seen(probes or build.voters "abc")
 		f.data_dir = { state = "member", cluster_id = build.CLUSTER, member_id = build.id "a" }
-		f.me = { peer_urls = { build.url(options.at) }, addresses = {}, running = not probes and ORIGINAL.me.running or nil }
+		f.me = { peer_urls = { build.url(options.at) }, address = build.url(options.at):match "//(.*):", addresses = {},
+			running = not probes and ORIGINAL.me.running or nil }
 		return f
 	end
 	function node.pass(probes) return node.standing.update(node.run, node.facts(probes)) end
@@ -120,7 +123,7 @@ describe("the guard", function()
 		node.store.fault = "full"
 		node.ask()
 		assert.is_false(node.pass().withheld)
-		assert.matches("address has changed.*No space left", node.pass().refusal)
+		assert.matches("address has changed.*No space left", node.pass().problem)
 	end)
 
 	it("lets a copy write again once the original is gone and an operator has deleted forks.json", function()
@@ -134,6 +137,29 @@ describe("the guard", function()
 		assert.equal("possible copy", node.pass().kind)
 		node.ask()
 		assert.same(EVERYTHING, node.writes())
+	end)
+
+	it("keeps refusing a copy whose original has stopped, even if the state directory could not record the answer", function()
+		local options = { at = "d", original = true }
+		local node = new_node(dir, options)
+		node.run.state.readonly = true
+		node.pass()
+		node.ask()
+		options.original = false
+		assert.same({ "copy", "copy" }, { node.pass().kind, node.ask().kind })
+	end)
+
+	it("takes a peer port that the running etcd does not use yet for no move, unless the launch was on another host", function()
+		local state <close> = assert(states.open(dir.dir))
+		launches.update(state, { running = { argv = { "etcd" }, programs = {}, ca = {},
+			env = { ETCD_INITIAL_ADVERTISE_PEER_URLS = build.url "a", ETCD_ADVERTISE_CLIENT_URLS = build.url "a" } } })
+		assert(state:save())
+		for at, kind in pairs { a = "own", d = "possible copy" } do
+			local node = new_node(dir, { at = at })
+			local f = node.facts()
+			f.me.peer_urls = { (build.url(at):gsub("%d+$", "9999")) }
+			assert.equal(kind, node.standing.update(node.run, f).kind)
+		end
 	end)
 
 	it("lets a recovery on a copy write its records", function()

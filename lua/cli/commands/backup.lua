@@ -51,8 +51,8 @@ local function take(policy, options, state)
 	end
 	standing.for_backup(run, f)
 	run.records = true -- so that the next backup need not ask again
-	local refusal = copy_check.settle(run, f).refusal
-	if refusal then return exit.failed("cannot take a backup: " .. refusal) end
+	local own = copy_check.settle(run, f)
+	if own.refusal then return exit.failed("cannot take a backup: " .. (own.problem or own.refusal)) end
 	local settings, given = tables.copy(policy.backup), options.timeout ~= 0 and options.timeout
 	settings.to = stall.limit(settings.to, given or math.max(policy.timeout or 0, MIN_STORE_TIMEOUT))
 	local name, result = backup.take(settings, gateway.via(run, f.cluster), f.cluster,

@@ -52,7 +52,7 @@ local function settle_name(run, f)
 		name_takeover.settle(run, f)
 	end)
 	local current = standing.current()
-	if current.unverified then log.warn(current.refusal) end
+	if current.unverified then log.warn(current.problem or current.refusal) end
 end
 
 -- A refusal or a failure is only logged. Returns the newest facts.

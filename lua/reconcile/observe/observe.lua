@@ -316,7 +316,7 @@ function look.look(run)
 	local since = task.now()
 	observers.notify(run.observers, "probing", run)
 	local f = run.replay and run.replay.facts or pass_with_store(run)
-	if not run.replay and not run.hypothetical then standing.update(run, f) end
+	if not run.replay then standing.update(run, f) end
 	observers.notify(run.observers, "probed", f, since)
 	return f
 end

@@ -110,7 +110,7 @@ local OBSTACLES = {
 function join_check.obstacle(services)
 	local policy, current = services.policy, services.run or {}
 	local run <close> = runs.observing(policy, assert(states.open(policy.state_dir, { readonly = true })),
-		{ timeout = TIMEOUT, overrides = current.overrides, words = current.words, hypothetical = true })
+		{ timeout = TIMEOUT, overrides = current.overrides, words = current.words })
 	local f = observe.look(run)
 	if f.cluster and client_ports(run, f) then -- a busy member may miss one probe
 		run.deadline = task.now() + TIMEOUT

@@ -284,7 +284,7 @@ end
 ---@private
 function archive:may_drain(f)
 	local services, id = self.services, f.data_dir.cluster_id
-	return id and not services.etcd.child and services.policy.keep.house and not standing.current().refusal
+	return id and not services.etcd.child and services.policy.keep.house and not standing.current().read_only
 		and not replay.unreliable(f.me.etcd_version)
 end
 

@@ -129,7 +129,7 @@ function fork:step(f)
 	if visible ~= self.visible then self.poller:cancel() end -- a new fork is recorded in the store at once
 	self.visible = visible
 	self.poller:start(self.watch_store, self, f)
-	local asks = self:polls() or not standing.current().refusal and not self.settle_at
+	local asks = self:polls() or standing.current().unverified or not self.settle_at
 	if not asks or task.now() < (self.settle_at or 0) then return end
 	name_takeover.settle(self.services.run, f)
 	self.settle_at = task.now() + RETRY
@@ -163,8 +163,8 @@ function fork:report(f)
 	local text, advice
 	if f then text, advice = self:problem(f) end
 	local forked, own = text ~= nil, standing.current()
-	if not forked and self:polls() and own.advice then
-		text, advice = own.refusal, own.advice
+	if not forked and own.problem then
+		text, advice = own.problem, own.advice
 	elseif not forked and self:polls() and self.error then
 		text = "cannot tell a restoring node that this cluster is alive: " .. self.error
 		advice = "make the backup store writable for this node"

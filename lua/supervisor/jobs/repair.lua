@@ -31,7 +31,7 @@ local IDLE_FACTOR = 10 -- a refused review may have hashed every member's keyspa
 
 local function thorough_run(services)
 	return runs.observing(services.policy, services.state_dir.store,
-		{ overrides = services.run.overrides, words = services.run.words, hypothetical = true })
+		{ overrides = services.run.overrides, words = services.run.words })
 end
 
 ---Returns the operation if the repair may begin and the lock is free.

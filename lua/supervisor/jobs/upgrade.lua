@@ -4,7 +4,6 @@
 -- but crashes on is checked first, without the lock: skipped versions, unfit patch releases, the v2 API, and WAL
 -- entries that the newer etcd cannot read. It reads none that precede a Raft snapshot, so the older one may take one.
 -- SPDX-License-Identifier: MIT
-local copy_check = require "standing.copy_check"
 local log = require "core.log"
 local backup = require "backup.take"
 local datadir = require "etcd.storage.datadir"
@@ -166,10 +165,7 @@ function upgrade:restart(f)
 		})
 	end
 	local refusal, passive = standing.current().refusal, standing.current().read_only
-	if refusal and not passive then
-		self.tracker:wait(refusal)
-		return copy_check.settle(services.run, f) -- otherwise only the coordinator asks
-	end
+	if refusal and not passive then return self.tracker:wait(refusal) end
 	local check = self.backup_failed and store_access.test or store_access.list
 	local unusable = not passive and select(2, check(services.policy.backup.to)) -- not under the lock
 	if unusable then return self.tracker:wait("an upgrade requires a backup, but cannot use " .. unusable, "warn") end

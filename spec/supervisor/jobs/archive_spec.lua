@@ -48,7 +48,7 @@ describe("the job that archives the WAL", function()
 		assert.equal(3, writes)
 	end)
 
-	it("gives up draining into a store that hangs, and does not try on a possible copy", function()
+	it("gives up draining into a store that hangs, and does not try on a copy", function()
 		local store = { what = "/backups", list = function() task.event():wait() end }
 		local services, f = supervisor.services { backup = { to = store } }, fragmented "b"
 		local hurried = setmetatable({ within = function(_, ...) return task.within(0.001, ...) end }, { __index = task })
@@ -57,7 +57,7 @@ describe("the job that archives the WAL", function()
 		job:step(f)
 		services.policy.backup.continuous, services.etcd.child = 1, nil
 		assert.matches("cannot complete the WAL archive.*timed out", scratch.logged(job.drain, job)[1])
-		as_standing { moved = true }
+		as_standing { cluster_id = "255", original = "http://10.0.0.1:2380" }
 		assert.same({}, (scratch.logged(job.drain, job)))
 	end)
 

@@ -41,3 +41,16 @@ describe("the fork job on the coordinator", function()
 		assert.matches("No space left", report.error)
 	end)
 end)
+
+describe("the fork job on another node than the coordinator", function()
+	it("asks whether this node is a copy, so that a moved member can archive its last writes", function()
+		finally(function() as_standing() end)
+		as_standing { moved = true }
+		local services, f, asked = supervisor.services { backup = { to = {} } }, fragmented "b", false
+		local job = fresh("supervisor.jobs.fork", { ["standing.name_takeover"] = { settle = function() asked = true end } }).new(services)
+		services.history.facts, f.me.running.cluster_id, services.coordinator.seat.holder = f, f.cluster.id, "a"
+		job:step(f)
+		job:stop()
+		assert.is_true(asked)
+	end)
+end)

@@ -44,7 +44,6 @@ describe("an upgrade", function()
 				request = function(_, url) return { status = url == node.serves_v2 and 200 or 404 } end },
 			["launch.pending"] = { of = function() return {}, { env = {} } end },
 			["standing.origin"] = { of = function() return node.origin end },
-			["standing.copy_check"] = { settle = function() as_standing(node.after_query) end },
 			["backup.take"] = { take = function(_, _, _, options)
 				assert.equal(node.origin, options and options.record)
 				if node.during_backup then node.during_backup() end
@@ -84,10 +83,11 @@ describe("an upgrade", function()
 	end)
 
 	it("of a cluster of one waits while the node may be a copy, and takes no backup if it is one", function()
-		f.cluster.members, node.after_query = build.members "b", { cluster_id = "7", original = build.url "a" }
+		f.cluster.members = build.members "b"
 		as_standing { moved = true }
 		assert.same({ false, 0 }, { step(), node.backups })
 		assert.matches("address has changed", job:report().detail, 1, true)
+		as_standing { cluster_id = "7", original = build.url "a" }
 		node.store_error = "denied"
 		assert.same({ true, 0 }, { step(), node.backups })
 	end)
@@ -95,6 +95,7 @@ describe("an upgrade", function()
 	it("goes ahead on a member whose address has changed, once the store has shown that it is no copy", function()
 		as_standing { moved = true }
 		assert.same({ false, 0 }, { step(), node.backups })
+		as_standing()
 		assert.same({ true, 1 }, { step(), node.backups })
 	end)
 
