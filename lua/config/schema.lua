@@ -11,7 +11,7 @@ local tls_issue = require "config.tls_issue"
 ---@field default any  as the validator would return it
 ---@field needed? boolean
 ---@field type? string  the annotation in lua/types.lua, if tools/policy-types.lua cannot derive it
----@field saved? boolean  it keeps its value under an invalid policy; the default in `keep`, unless it is `secret`
+---@field saved? boolean  the key keeps its value while the policy is invalid; default: true for non-secret `keep` keys
 ---@field flag? schema.Flag
 
 ---An option that overrides a key, and is named after it: `--keep-stop-timeout` for `keep.stop_timeout`.

@@ -77,7 +77,7 @@ local function remember(run, f, made, outputs)
 	return run.state:save()
 end
 
--- Records etcd's command line and starts it -> as of program.become
+-- Records etcd's command line and starts etcd. Returns the results of program.become.
 local function become(run, argv, made)
 	launches.update(run.state, { exec = argv })
 	if not run.supervisor then

@@ -20,7 +20,8 @@ local function is_peer(run, f, member, url)
 	return now.cluster_id == f.cluster.id
 end
 
----(waits) Asks if this node is a possible copy, and returns its standing. If the store fails, it remains one.
+---(waits) If this node is a possible copy, queries through the store whether the original is running. Returns the
+---node's standing, which remains "possible copy" if the store fails.
 ---@param run Run
 ---@param f Facts  in which its cluster has quorum
 ---@return Standing

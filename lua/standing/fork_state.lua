@@ -56,8 +56,8 @@ function fork_state.add(run, cluster_id, more)
 	return known
 end
 
----Returns a string that changes whenever the working cluster may have a right to more names, and whether the other
----side of a fork may still take its name and marker.
+---Returns a fingerprint of the records that decide which DNS names and marker `f.cluster` may take over. The second
+---result is true while another cluster may overwrite them: during a fork, and for CONTESTED seconds after a change.
 ---@param state State
 ---@param f Facts
 ---@return string, boolean contested

@@ -21,7 +21,7 @@ function guard.write(write)
 	end
 end
 
----Guards the backup store of a newly loaded policy, so that no code gets it otherwise. The marker and the registrars
+---Guards the backup store of a newly loaded policy, so that all code gets it guarded. The marker and the registrars
 ---each have a single writer, which calls guard.write: marker.write and registration.all.
 ---@param settings BackupSettings
 function guard.protect(settings)

@@ -81,7 +81,7 @@ function marker.reserve(permit, store, f)
 	return allowed.cluster_id
 end
 
--- (waits) Reads the marker and writes what `change` makes of it, again if another node was faster. `change` gets false
+-- (waits) Replaces the marker with `change(marker)`, and retries after a write conflict. `change` gets false
 -- if there is no marker, and returns the new one, true if the old one stays, or nil and a message.
 local function update(store, change)
 	for try = 1, TRIES do

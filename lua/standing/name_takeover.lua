@@ -46,7 +46,7 @@ end
 
 -- Adds the replaced clusters that answer through the store to `alive`. Returns whether the others had their time.
 local function ask_store(run, query, record, alive, ordered)
-	-- A recovery takes no new file for an answer, since a survivor may have finished it.
+	-- In a recovery, a new file does not show that the old cluster is alive: a survivor may have finished an upload.
 	local options = { files = record.kind == "restore", question = run.once("takeover query", true) and QUESTION or nil }
 	local result, message = query:await(record.parent ~= ordered and record.parent or nil, options)
 	for id in pairs(record.replaces) do

@@ -16,7 +16,7 @@ local standing = {}
 ---@class Standing
 ---@field kind "own"|"forked"|"superseded"|"drill"|"copy"|"possible copy"  other packages use the fields below instead
 ---@field refusal string?  why the node must not write to the backup store, the marker or the registrars
----@field read_only boolean?  the refusal is final, so work that would write is skipped, and is not missed
+---@field read_only boolean?  the refusal is final (a drill or a confirmed copy), so callers skip work that would write
 ---@field unverified boolean?  another etcd may run as this member, so the node does not update the member's peer URL
 ---@field withheld boolean?  the node does not act as the coordinator, even if it holds the lease
 ---@field advice string?  the next step, if the refusal is a problem that needs an operator
@@ -42,8 +42,8 @@ local DRILL = "this cluster comes from `etcd-bootstrap restore --drill`, and wri
 local COPY = "this node is a copy of cluster %s, which runs at %s, so it takes no backups and registers nothing. If "
 	.. "the original is permanently gone, delete %s/forks.json"
 local COPY_ADVICE = "stop this node, or make a test cluster with `etcd-bootstrap restore --drill --aside`"
-local MOVED = "this node's address has changed, and the backup store has not shown yet that it is no copy of a running "
-	.. "member"
+local MOVED = "this node's address has changed, and the node has not yet confirmed through the backup store that its "
+	.. "disk was moved and not copied from a running member"
 local MOVED_ADVICE = "fix that; the node keeps asking, and takes no backups and registers nothing meanwhile"
 
 ---Returns the standing that follows from the evidence. Pure. Forked and superseded data may write, because its last
@@ -56,7 +56,7 @@ function standing.derive(evidence)
 		local text = COPY:format(etcd.hex(evidence.cluster_id), evidence.original, evidence.state_dir)
 		return { kind = "copy", refusal = text, read_only = true, unverified = true, withheld = true, advice = COPY_ADVICE }
 	end
-	if evidence.moved then -- if it cannot ask, it maintains its cluster: an outage of the store must not stop that
+	if evidence.moved then -- after a failed query the node may coordinate, so a store outage does not stop maintenance
 		local failure = evidence.check and evidence.check.failure
 		return { kind = "possible copy", refusal = MOVED, unverified = true, withheld = not failure,
 			problem = failure and ("%s: %s"):format(MOVED, failure), advice = failure and MOVED_ADVICE }
@@ -123,7 +123,8 @@ function standing.for_new_cluster(options)
 	declared = { drill = options.drill, original = false, moved = false }
 end
 
----Declares that this command backs up `f.cluster`. Unless the local etcd runs, the disk has no part in that backup.
+---Declares that this command backs up `f.cluster`. If the local etcd is stopped, the snapshot comes from another
+---member, so a change of this node's address does not block the backup.
 ---@param run Run
 ---@param f Facts
 function standing.for_backup(run, f)

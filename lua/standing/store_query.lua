@@ -97,7 +97,7 @@ end
 ---- "silent", if it has had the whole time to answer;
 ---- "unknown" while that time lasts or the store fails. A failure adds its message, and the code "denied" if the store
 ---  has refused the query for the whole time.
----@param cluster_id string?  hexadecimal; without one, the result is that of any cluster that has not answered
+---@param cluster_id string?  hexadecimal; if nil, all answers are ignored, so the result is "silent" or "unknown"
 ---@param options QueryOptions?
 ---@return QueryResult, string? message, Code?
 function store_query:result(cluster_id, options)

@@ -4,7 +4,7 @@
 --
 -- There are two signs. Another etcd has responded as this member (`last_seen`). Or the disk boots at a new address and
 -- reaches no member, while its cluster has quorum without it (`check_moved_disk`). Such a disk may merely have moved,
--- so it starts whenever its etcd might connect to a member, and if there is no answer through the store.
+-- so etcd still starts if it might be able to reach a member, or if the cluster does not answer through the store.
 -- SPDX-License-Identifier: MIT
 local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
@@ -96,8 +96,9 @@ local function ask_through_store(run, f, options)
 	return f
 end
 
----(waits) Returns the newest facts, in which `twin` is the member's last peer URL while the disk is held back. After
----any wait it clears `electing`: the member that has ended the wait may need this one to elect a leader.
+---(waits) Returns the newest facts. If the disk may be a copy and etcd must not start, `twin` is the member's last peer
+---URL. If this check has delayed the start, it clears `electing`, so that the node does not also wait for an election
+---that may need its vote.
 ---@param run Run
 ---@param f Facts
 ---@param options MovedDiskOptions

@@ -31,7 +31,7 @@ describe("check", function()
 				assert.matches(expected.config_file and "p.lua: ok" or "use the yaml template", text)
 			end)
 
-		it(("warns that %s ignores etcd.image, and of a relative data_dir if etcd would get it"):format(template), function()
+		it(("with the template %s, warns about an unused etcd.image, and about a relative data_dir passed to etcd"):format(template), function()
 			local text = check(0, template, RELATIVE .. IMAGE)
 			assert.matches("etcd.image has no effect", text)
 			assert.equal(expected.relative or false, text:find "is a relative path" ~= nil)

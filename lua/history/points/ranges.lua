@@ -51,7 +51,7 @@ function ranges.runs(series)
 	return runs
 end
 
----Returns the last backup of each timeline that leads to a backup, oldest first, and that backup last. An ancestor that
+---Returns the last backup of each ancestor timeline of `backup`, oldest first, followed by `backup`. An ancestor that
 ---was lost before its first backup is skipped.
 ---@param history History
 ---@param backup Stored

@@ -52,8 +52,8 @@ function selection.fork(store, heads)
 		:format(#heads, store.what, selection.summary(heads))
 end
 
--- Returns advice to restore the newest point that is left in a backup's timeline, and that point's snapshot. There is
--- no advice if the point is the snapshot alone and undoes no rollback.
+-- Returns advice to restore the newest point that is left in a backup's timeline, and that point's snapshot. The advice
+-- is nil if restoring that point would neither replay the WAL archive nor undo an operator's rollback.
 local function advice(history, backup, unusable)
 	local base, position = points.newest(history, backup, unusable)
 	if not base then return nil end

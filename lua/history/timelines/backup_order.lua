@@ -25,8 +25,8 @@ function backup_order.newest_of(cluster)
 	return backup_order.last_of(cluster.backups, function(backup) return not backup.corrupt end)
 end
 
----Returns whether a backup is newer than another, if their metadata is not available. Within one cluster the revision
----decides, and otherwise the date. Returns nil if that would rely on a date in the future.
+---Returns whether `backup` is newer than `other`, using only names and dates. Compares revisions if they differ within
+---one cluster, and otherwise dates. Returns nil if it has to compare dates and one is in the future.
 ---@param backup {name: string?, taken: number}
 ---@param other {name: string?, taken: number}
 ---@param now number

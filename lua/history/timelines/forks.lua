@@ -1,8 +1,8 @@
 -- Detects forks, and compares their sides. Pure.
 --
--- A replaced cluster has forked if it stored a file that its successor does not cover (ancestry.covers). Any such
--- backup makes `latest` ambiguous. An archive file, or a backup as proof of quorum, must also be dated after the
--- successor began.
+-- A replaced cluster has forked if it stored a file that its successor does not cover (ancestry.covers). Such a
+-- backup makes `latest` ambiguous whatever its date, but proves that the cluster still had quorum only if it is dated
+-- after the successor began. An archive file shows a fork only if it has such a date.
 --
 -- The records are empty files whose names say all. Earlier releases ignore them.
 --	OLD-NEW.fork         OLD had quorum after its successor NEW began

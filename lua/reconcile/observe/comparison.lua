@@ -170,7 +170,7 @@ end
 
 ---(waits) Compares the revisions, and marks the probes by the result and by the last comparison of hashes.
 ---@param run Run
----@param f Facts  from `conclude.preview`, because the conclusion depends on the marks
+---@param f Facts  from `conclude.preview`; `conclude.facts` must run afterwards, because it reads `probe.outvoted`
 function comparison.revisions(run, f)
 	if not f.cluster then return end
 	compare_revisions(run, f, state_of(run).differences)

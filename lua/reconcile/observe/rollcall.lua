@@ -16,7 +16,7 @@ local calling = {}
 
 calling.PATIENCE = 1 -- seconds that a question may be under way
 
--- `server` responds, or `taken` says why it cannot.
+-- `server` is the roll call's HTTP server. If its port is in use, `taken` has the error message instead.
 local state_of = private(function() return { record = rollcall.new() } end)
 
 ---Returns what this run has heard and said.
@@ -105,7 +105,8 @@ function calling.prepare(run, f, joins)
 	if rollcall.withdraws(rc, claim) then rc.withdrawn = rc.withdrawn or task.now() end
 end
 
--- (waits) Ask all who wait the same question that they may ask me; o: how etcd is asked, see probing.connection.
+-- (waits) Sends the roll call request to every other waiting node, and records the responses. `o` has the connection
+-- options from probing.connection.
 function calling.call(run, f, o)
 	local waiting, asking = {}, {}
 	for _, probe in pairs(f.probes) do

@@ -19,7 +19,8 @@ local LAST_PASS = 10 -- seconds that a run gets after the time for answers
 local ALIVE = "the backed-up cluster %s is still running: it %s, although this node cannot reach it. Repair the "
 	.. "network. In a test environment, use another `backup.to`, or `etcd-bootstrap restore --drill`"
 
--- Returns whether the time for answers is over. A store that takes no query could still have shown new files.
+-- Returns whether the wait for an answer has ended. It also ends if the store has rejected the query for the whole
+-- timeout, because a running cluster could still have been detected by its new backup or archive files.
 local function is_over(result, _, code)
 	return result == "silent" or code == "denied"
 end

@@ -160,7 +160,7 @@ function archive:follow(active)
 	while self:continues(active) do
 		local began, via = task.now(), gateway.via(self.services.run, self.facts.cluster)
 		if not refused then self:keep_reserve(active, via, tally) end
-		local hold = refused and self.backup:running() -- or chunks would take the room that the snapshot makes
+		local hold = refused and self.backup:running() -- leave the space freed in a full store for the snapshot
 		local ok, message, code = active:poll(via, { hold = hold })
 		if ok and not active:behind() then self.behind_since = active.waiting_since end
 		self.behind_since = self.behind_since or not ok and began or nil

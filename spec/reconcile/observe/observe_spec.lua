@@ -175,7 +175,7 @@ describe("reconcile.observe.observe", function()
 		end)
 	end
 
-	describe("concludes once", function()
+	describe("derives the facts only once per pass", function()
 		local function member() return { state = "member", cluster_id = build.CLUSTER, member_id = build.id "a" } end
 
 		local function full_pass()
