@@ -155,10 +155,8 @@ static void set_searchers(lua_State *L, bool stock)
 {
 	lua_getglobal(L, "package");
 	if (!stock) {
-		lua_pushliteral(L, "");
-		lua_setfield(L, -2, "path");
-		lua_pushliteral(L, "");
-		lua_setfield(L, -2, "cpath");
+		put_string(L, "path", "");
+		put_string(L, "cpath", "");
 	}
 	lua_getfield(L, -1, "searchers");
 	for (lua_Integer i = 4; i > 1 && !stock; i--) {

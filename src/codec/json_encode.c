@@ -115,15 +115,13 @@ static void write_object(struct writer *w, size_t n)
 	struct key *keys = lua_newuserdatauv(w->L, n * sizeof *keys, 0);
 	size_t filled = 0;
 
-	lua_pushnil(w->L);
-	while (lua_next(w->L, -3)) {
+	for (lua_pushnil(w->L); lua_next(w->L, -3); lua_pop(w->L, 1)) {
 		if (lua_type(w->L, -2) != LUA_TSTRING)
 			luaL_error(w->L,
 			    "json.encode: cannot encode a %s key; JSON object keys must be strings",
 			    luaL_typename(w->L, -2));
 		keys[filled].s = lua_tolstring(w->L, -2, &keys[filled].n);
 		filled++;
-		lua_pop(w->L, 1);
 	}
 	qsort(keys, n, sizeof *keys, compare_keys);
 	put(w, "{", 1);

@@ -120,17 +120,6 @@ static bool get_flag(lua_State *L, const char *key, bool *value)
 	return ok;
 }
 
-/* Pop a key and note it in the table `seen`; false when it was there. */
-static bool note(lua_State *L, int seen)
-{
-	lua_pushvalue(L, -1);
-	bool fresh = lua_rawget(L, seen) == LUA_TNIL;
-	lua_pop(L, 1);
-	lua_pushboolean(L, 1);
-	lua_rawset(L, seen);
-	return fresh;
-}
-
 /* Push two lists out of field key of the entry on top: the URLs that can be used, in canonical
  * form, and all of them as they are advertised.  etcd takes some where nobody can be asked, such as
  * port 0 or a socket's path: those are in the second list alone.  *odd: the two are not the same.
@@ -196,9 +185,11 @@ static bool push_member(lua_State *L, const struct form *form, int seen, char *w
 
 	if (!lua_istable(L, entry) || !get_id(L, form->id, form->base, id) || !*id)
 		return bad(why, n, "a member has no valid `%s` field", form->id);
-	lua_pushstring(L, id);
-	if (!note(L, seen))
+	if (lua_getfield(L, seen, id) != LUA_TNIL)
 		return bad(why, n, "duplicate member ID %llx", strtoull(id, NULL, 10));
+	lua_pop(L, 1);
+	lua_pushboolean(L, true);
+	lua_setfield(L, seen, id);
 	if (!get_text(L, "name", name, sizeof name) || !get_flag(L, "isLearner", &learner))
 		return bad(why, n, "a member's `name` or `isLearner` field has the wrong type");
 	lua_createtable(L, 0, 8);
@@ -221,7 +212,7 @@ static bool read_header(lua_State *L, struct etcd_status *who)
 	bool ok = lua_istable(L, -1) && get_id(L, "cluster_id", 10, who->cluster_id) &&
 		  get_id(L, "member_id", 10, who->member_id);
 	lua_pop(L, 1);
-	return ok;
+	return ok && *who->cluster_id && *who->member_id;
 }
 
 /* An etcd that was killed right after it made its log comes back knowing nobody (seen with 3.4). */
@@ -243,8 +234,7 @@ bool etcd_read_members(lua_State *L, enum etcd_form form, const char *body, size
 		return true;
 	lua_newtable(L); /* ids seen */
 	bool ok = decode(L, body, length, why, n);
-	if (ok && form == ETCD_GATEWAY &&
-	    !(read_header(L, who) && *who->cluster_id && *who->member_id))
+	if (ok && form == ETCD_GATEWAY && !read_header(L, who))
 		ok = bad(why, n, "no cluster ID or member ID");
 	if (ok && forms[form].wrapped) {
 		lua_getfield(L, -1, "members");
@@ -264,22 +254,16 @@ bool etcd_read_members(lua_State *L, enum etcd_form form, const char *body, size
 bool etcd_read_health(
     lua_State *L, const char *body, size_t length, bool *healthy, char *why, size_t n)
 {
-	int top = lua_gettop(L);
-	bool ok = decode(L, body, length, why, n);
-
-	if (ok) {
-		int type = lua_getfield(L, -1, "health");
-		const char *text = type == LUA_TSTRING ? lua_tostring(L, -1) : "";
-		*healthy =
-		    strcmp(text, "true") == 0 || (type == LUA_TBOOLEAN && lua_toboolean(L, -1));
-		if (!*healthy && strcmp(text, "false") != 0 && type != LUA_TBOOLEAN)
-			ok = bad(why, n, "the `health` field is missing or invalid");
-		lua_pop(L, 1);
-		if (ok)
-			get_text(L, "reason", why, n);
-	}
-	lua_settop(L, top);
-	return ok;
+	if (!decode(L, body, length, why, n))
+		return false;
+	int type = lua_getfield(L, -1, "health");
+	const char *text = type == LUA_TSTRING ? lua_tostring(L, -1) : "";
+	*healthy = strcmp(text, "true") == 0 || (type == LUA_TBOOLEAN && lua_toboolean(L, -1));
+	bool ok = *healthy || strcmp(text, "false") == 0 || type == LUA_TBOOLEAN;
+	lua_pop(L, 1);
+	get_text(L, "reason", why, n);
+	lua_pop(L, 1);
+	return ok || bad(why, n, "the `health` field is missing or invalid");
 }
 
 /* Append the alarm out of one of the errors of a status, as every version writes it but for the
@@ -345,7 +329,7 @@ bool etcd_read_status(
 	bool ok = decode(L, body, length, why, n);
 
 	status->applied = -1;
-	if (ok && !(read_header(L, status) && *status->cluster_id && *status->member_id &&
+	if (ok && !(read_header(L, status) &&
 		      get_text(L, "version", status->version, sizeof status->version) &&
 		      get_id(L, "leader", 10, status->leader) &&
 		      get_flag(L, "isLearner", &status->learner) &&
@@ -370,26 +354,22 @@ bool etcd_read_status(
 bool etcd_read_version(lua_State *L, const char *body, size_t length, char server[32],
     char cluster[32], char *why, size_t n)
 {
-	int top = lua_gettop(L);
-	bool ok = decode(L, body, length, why, n);
-
-	if (ok && !(get_text(L, "etcdserver", server, 32) &&
-		      get_text(L, "etcdcluster", cluster, 32) && *server && *cluster))
-		ok = bad(why, n, "the etcdserver or etcdcluster version is missing");
-	lua_settop(L, top);
-	return ok;
+	if (!decode(L, body, length, why, n))
+		return false;
+	bool ok = get_text(L, "etcdserver", server, 32) &&
+		  get_text(L, "etcdcluster", cluster, 32) && *server && *cluster;
+	lua_pop(L, 1);
+	return ok || bad(why, n, "the etcdserver or etcdcluster version is missing");
 }
 
 bool etcd_read_self(
     lua_State *L, const char *body, size_t length, char id[ETCD_ID], char *why, size_t n)
 {
-	int top = lua_gettop(L);
-	bool ok = decode(L, body, length, why, n);
-
-	if (ok && !(get_id(L, "id", 16, id) && *id))
-		ok = bad(why, n, "the member ID is missing from etcd's v2 statistics");
-	lua_settop(L, top);
-	return ok;
+	if (!decode(L, body, length, why, n))
+		return false;
+	bool ok = get_id(L, "id", 16, id) && *id;
+	lua_pop(L, 1);
+	return ok || bad(why, n, "the member ID is missing from etcd's v2 statistics");
 }
 
 /* Move the hex id in field key of `from` to the answer on top; null stays away, absent is bad. */
@@ -399,17 +379,12 @@ static bool move_id(lua_State *L, int from, const char *key)
 	size_t n;
 
 	int type = lua_getfield(L, from, key);
-	if (type == LUA_TSTRING) {
-		const char *text = lua_tolstring(L, -1, &n);
-		if (n <= 16 && etcd_id(text, n, 16, id)) {
-			lua_pushstring(L, id);
-			lua_setfield(L, -3, key);
-		} else {
-			type = LUA_TNIL;
-		}
-	}
+	const char *text = type == LUA_TSTRING ? lua_tolstring(L, -1, &n) : NULL;
+	bool valid = text && n <= 16 && etcd_id(text, n, 16, id);
 	lua_pop(L, 1);
-	return type == LUA_TSTRING || type == LUA_TLIGHTUSERDATA;
+	if (valid)
+		put_string(L, key, id);
+	return valid || type == LUA_TLIGHTUSERDATA;
 }
 
 static bool is_list_of_names(lua_State *L, int i)

@@ -85,9 +85,8 @@ void etcd_add(lua_State *L, struct probing *p, bool learnt)
 	if (!*t->peer_url)
 		luaL_error(L, "internal error: etcd_add was called without `peer_url`; please "
 			      "report this bug");
-	lua_pushvalue(L, -1);
 	lua_pushboolean(L, 1);
-	lua_rawset(L, ASKED);
+	lua_setfield(L, ASKED, t->peer_url);
 	lua_setfield(L, -2, "peer_url");
 	if (learnt)
 		put_boolean(L, "learnt", true);
@@ -103,16 +102,14 @@ void etcd_learn(lua_State *L, struct probing *p)
 		int member = list + 1;
 		lua_getfield(L, member, "peer_urls");
 		for (lua_Integer u = 1; lua_rawgeti(L, -1, u) == LUA_TSTRING; u++) {
-			lua_pushvalue(L, -1);
-			bool asked = lua_rawget(L, ASKED) != LUA_TNIL;
+			const char *url = lua_tostring(L, -1);
+			bool asked = lua_getfield(L, ASKED, url) != LUA_TNIL;
 			lua_pop(L, 1);
 			if (!asked && p->learnt < LEARN_MAX) {
 				p->learnt++;
 				lua_createtable(L, 0, 4);
-				lua_pushvalue(L, -2);
-				lua_setfield(L, -2, "key");
-				lua_pushvalue(L, -2);
-				lua_setfield(L, -2, "peer_url");
+				put_string(L, "key", url);
+				put_string(L, "peer_url", url);
 				if (lua_getfield(L, member, "name") == LUA_TSTRING &&
 				    lua_rawlen(L, -1) > 0)
 					lua_setfield(L, -2, "name");

@@ -110,23 +110,20 @@ static void push_why(lua_State *L, const struct target *t)
 
 static void set(lua_State *L, const char *key, const char *value)
 {
-	if (!value || !*value)
-		return;
-	put_string(L, key, value);
+	if (value && *value)
+		put_string(L, key, value);
 }
 
 static void set_positive(lua_State *L, const char *key, lua_Integer value)
 {
-	if (value <= 0)
-		return;
-	put_integer(L, key, value);
+	if (value > 0)
+		put_integer(L, key, value);
 }
 
 static void set_flag(lua_State *L, const char *key, bool value)
 {
-	if (!value)
-		return;
-	put_boolean(L, key, true);
+	if (value)
+		put_boolean(L, key, true);
 }
 
 /* The code of the port that tells most: one that answers something else than etcd tells more than
@@ -169,10 +166,8 @@ static void report_probe(lua_State *L, struct target *t)
 	set(L, "cluster_id",
 	    (client || !*t->peer_cluster) ? t->status.cluster_id : t->peer_cluster);
 	set(L, "member_id", *t->status.member_id ? t->status.member_id : t->peer_member);
-	if (lua_rawgeti(L, client ? CLIENT_LISTS : PEER_LISTS, t->index) == LUA_TTABLE)
-		lua_setfield(L, -2, "members");
-	else
-		lua_pop(L, 1);
+	lua_rawgeti(L, client ? CLIENT_LISTS : PEER_LISTS, t->index); /* nil without a list */
+	lua_setfield(L, -2, "members");
 	set(L, "leader", t->status.leader);
 	set(L, "version", *t->status.version ? t->status.version : t->version);
 	set(L, "cluster_version", t->decided ? t->cluster_version : NULL);

@@ -163,9 +163,8 @@ static enum verdict repair(lua_State *L, struct segment *g, uint64_t *offset)
 
 static void set_number(lua_State *L, const char *key, uint64_t value, bool known)
 {
-	if (!known)
-		return;
-	put_integer(L, key, (lua_Integer)value);
+	if (known)
+		put_integer(L, key, (lua_Integer)value);
 }
 
 static void push_found(

@@ -195,16 +195,6 @@ bool seen_silent(const struct view *v, const struct member *m)
 	return asked && !seen_answers(v, m);
 }
 
-bool seen_known(const struct view *v, const struct member *m)
-{
-	if (*m->name && (seen_named(v, m->name) || v->proposing || !seen_answers(v, m)))
-		return seen_named(v, m->name);
-	for (size_t i = 0; i < v->inventory.n; i++)
-		if (seen_lives_at(v, &v->inventory.at[i], &m->urls))
-			return true;
-	return false;
-}
-
 size_t seen_known_voters(const struct view *v)
 {
 	size_t n = 0;

@@ -98,7 +98,7 @@ static const struct rule {
 #define RULES (sizeof rules / sizeof *rules)
 
 #ifdef GATE_TEST
-static const struct rule *switched_off[RULES];
+static bool switched_off[RULES];
 #endif
 
 static const struct rule *rule_named(const char *name)
@@ -116,9 +116,8 @@ static bool skipped(
     const struct view *v, const struct plan *p, const struct rule *r, const bool *waived)
 {
 #ifdef GATE_TEST
-	for (size_t i = 0; i < RULES; i++)
-		if (switched_off[i] == r)
-			return true;
+	if (switched_off[r - rules])
+		return true;
 #endif
 	return waived[r - rules] && !(r->holds == rule_roll_call && v->found_refused) &&
 	       !(r->holds == rule_marker && p->reserve);
@@ -191,10 +190,7 @@ static void push_id(lua_State *L, uint64_t id)
 	char s[24];
 
 	snprintf(s, sizeof s, "%" PRIu64, id);
-	if (id)
-		lua_pushstring(L, s);
-	else
-		lua_pushnil(L);
+	lua_pushstring(L, id ? s : NULL);
 }
 
 /* Push a deep copy of the value at index: what was allowed must not change afterwards. */
@@ -309,14 +305,13 @@ static int permit_take(lua_State *L)
 /* gate.check(facts, plan, overrides) -> permit | nil, message, rule */
 static int gate_check(lua_State *L)
 {
-	struct view v = { 0 };
 	struct why why = { "" };
 	bool waived[RULES] = { false };
 
 	lua_settop(L, 3);
 	struct plan p = read_plan(L, 2);
 	read_overrides(L, 3, waived);
-	view_read(L, &v);
+	struct view v = view_read(L);
 	v.changed_at = changes.at;
 	v.roll_call_waived = waived[rule_named("roll-call") - rules];
 	for (size_t i = 0; i < RULES; i++) {
@@ -339,11 +334,9 @@ static int gate_check(lua_State *L)
 /* gate.previous_cluster(facts) -> {evidence, advice} | nil */
 static int gate_previous_cluster(lua_State *L)
 {
-	struct view v = { 0 };
+	const struct view v = view_read(L);
 	struct why evidence, advice = { "" };
 
-	lua_settop(L, 1);
-	view_read(L, &v);
 	if (!rule_evidence(&v, &evidence)) {
 		lua_pushnil(L);
 		return 1;
@@ -358,11 +351,9 @@ static int gate_previous_cluster(lua_State *L)
 /* gate.restore_blocked(facts) -> message | nil */
 static int gate_restore_blocked(lua_State *L)
 {
-	struct view v = { 0 };
+	const struct view v = view_read(L);
 	struct why why = { "" };
 
-	lua_settop(L, 1);
-	view_read(L, &v);
 	lua_pushstring(L, rule_restorable(&v, &why) ? NULL : why.text);
 	return 1;
 }
@@ -370,11 +361,9 @@ static int gate_restore_blocked(lua_State *L)
 /* gate.foreign_cluster(facts) -> message | nil */
 static int gate_foreign_cluster(lua_State *L)
 {
-	struct view v = { 0 };
+	const struct view v = view_read(L);
 	struct why why = { "" };
 
-	lua_settop(L, 1);
-	view_read(L, &v);
 	lua_pushstring(L, rule_foreign_cluster(&v, NULL, &why) ? NULL : why.text);
 	return 1;
 }
@@ -383,10 +372,8 @@ static int gate_foreign_cluster(lua_State *L)
  * still be electing a leader */
 static int gate_successor(lua_State *L)
 {
-	struct view v = { 0 };
+	const struct view v = view_read(L);
 
-	lua_settop(L, 1);
-	view_read(L, &v);
 	uint64_t superseder = seen_superseder(&v);
 	push_id(L, superseder ? superseder : seen_recovered(&v));
 	lua_pushboolean(L, superseder && !seen_electing(&v));
@@ -397,10 +384,8 @@ static int gate_successor(lua_State *L)
 /* gate.forks(facts) -> the successors that are forks, a related cluster that has quorum | nil */
 static int gate_forks(lua_State *L)
 {
-	struct view v = { 0 };
+	const struct view v = view_read(L);
 
-	lua_settop(L, 1);
-	view_read(L, &v);
 	lua_newtable(L);
 	for (size_t i = 0; i <= v.nprobes; i++) {
 		uint64_t successor = seen_fork_at(&v, i);
@@ -499,10 +484,10 @@ static int gate_seconds(lua_State *L)
 static int gate_off(lua_State *L)
 {
 	memset(switched_off, 0, sizeof switched_off);
-	for (int i = 1; i <= lua_gettop(L) && i <= (int)RULES && !lua_isnil(L, i); i++) {
+	for (int i = 1; i <= lua_gettop(L) && !lua_isnil(L, i); i++) {
 		const struct rule *r = rule_named(luaL_checkstring(L, i));
 		luaL_argcheck(L, r, i, "no such rule");
-		switched_off[i - 1] = r;
+		switched_off[r - rules] = true;
 	}
 	return 0;
 }

@@ -57,10 +57,16 @@ static bool is_listed(const struct view *v, const char *name, const struct texts
 	return *name && seen_named(v, name);
 }
 
+bool seen_known(const struct view *v, const struct member *m)
+{
+	if (is_listed(v, m->name, &m->urls))
+		return true;
+	return !v->proposing && seen_answers(v, m) && is_listed(v, "", &m->urls);
+}
+
 const char *seen_alive(const struct view *v, const char *name, const struct texts *urls)
 {
 	const struct inventory *in = &v->inventory;
-	bool listed = false, placed = false;
 
 	if (!in->given)
 		return in->why;
@@ -69,15 +75,13 @@ const char *seen_alive(const struct view *v, const char *name, const struct text
 		bool named = *name && a->name && !strcmp(a->name, name);
 		if (named && a->state != DEAD)
 			return "the provider does not report its instance as terminated";
-		listed = listed || named;
-		placed = placed || seen_lives_at(v, a, urls);
 	}
-	if (listed)
+	if (*name && seen_named(v, name))
 		return NULL;
 	for (size_t i = 0; i < in->n; i++)
 		if (in->at[i].state != DEAD && seen_lives_at(v, &in->at[i], urls))
 			return "the provider still lists an instance at its address";
-	if (!*name && placed && seen_settled(v))
+	if (!*name && is_listed(v, name, urls) && seen_settled(v))
 		return NULL;
 	if (!seen_exhaustive(v, name))
 		return "its instance is not listed, but the provider's list may be stale or "

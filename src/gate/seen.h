@@ -23,8 +23,6 @@ bool seen_silent(const struct view *v, const struct member *m);
 const struct probe *seen_probe(const struct view *v, const struct member *m, enum verdict verdict);
 /* Whether the member itself answered so. */
 bool seen_as(const struct view *v, const struct member *m, enum verdict verdict);
-/* Whether the provider's list has its machine, in any state. */
-bool seen_known(const struct view *v, const struct member *m);
 /* How many of u's voters the provider's list knows, in any state. */
 size_t seen_known_voters(const struct view *v);
 /* Whether the member is this machine's: by address, name or claim. */
@@ -116,6 +114,8 @@ struct who {                           /* a member or a founder, whose machine i
 	const struct founders *others; /* of its founding; members: NULL, since all of u count */
 };
 
+/* Whether the provider's list has the member's machine, in any state. */
+bool seen_known(const struct view *v, const struct member *m);
 /* NULL when complete, else what is missing. */
 const char *seen_incomplete(const struct view *v);
 /* Returns whether the list would prove a machine of this name gone by not having it. */

@@ -492,56 +492,58 @@ static struct reader begin(lua_State *L, bool lenient)
 	return (struct reader){ L, lua_gettop(L) - 1, lenient };
 }
 
-void view_read(lua_State *L, struct view *v)
+struct view view_read(lua_State *L)
 {
 	struct reader r = begin(L, false);
+	struct view v = { 0 };
 
-	if (!field_number(&r, "now", &v->now) || !field_number(&r, "clock", &v->clock))
+	if (!field_number(&r, "now", &v.now) || !field_number(&r, "clock", &v.clock))
 		luaL_error(L, "internal error: core.gate got invalid facts: the fields now and "
 			      "clock must be numbers");
-	read_me(&r, v);
-	read_inventory(&r, v);
-	v->probes = probes(&r, &v->nprobes);
-	read_data(&r, v);
-	if ((v->founding.given = field_enter(&r, "founding"))) {
-		v->founding.cluster = field_id(&r, "cluster_id");
-		v->founding.member = field_id(&r, "member_id");
-		v->founding.token = field_string(&r, "token");
-		v->founding.list = founders(&r, "list");
+	read_me(&r, &v);
+	read_inventory(&r, &v);
+	v.probes = probes(&r, &v.nprobes);
+	read_data(&r, &v);
+	if ((v.founding.given = field_enter(&r, "founding"))) {
+		v.founding.cluster = field_id(&r, "cluster_id");
+		v.founding.member = field_id(&r, "member_id");
+		v.founding.token = field_string(&r, "token");
+		v.founding.list = founders(&r, "list");
 		lua_pop(L, 1);
 	}
-	if ((v->marker.given = field_enter(&r, "marker"))) {
-		v->marker.cluster = field_id(&r, "cluster_id");
-		v->marker.confirmed = field_flag(&r, "confirmed");
-		v->marker.token = field_string(&r, "token");
-		v->marker.list = founders(&r, "list");
+	if ((v.marker.given = field_enter(&r, "marker"))) {
+		v.marker.cluster = field_id(&r, "cluster_id");
+		v.marker.confirmed = field_flag(&r, "confirmed");
+		v.marker.token = field_string(&r, "token");
+		v.marker.list = founders(&r, "list");
 		lua_pop(L, 1);
 	}
 	if (field_enter(&r, "partial_list")) {
-		v->token.own = field_text(&r, "own");
-		v->token.recorded = field_text(&r, "recorded");
-		v->token.unknown = field_text(&r, "unknown");
+		v.token.own = field_text(&r, "own");
+		v.token.recorded = field_text(&r, "recorded");
+		v.token.unknown = field_text(&r, "unknown");
 		lua_pop(L, 1);
 	}
-	v->marker.configured = field_flag(&r, "marker_configured");
-	v->marker.unknown = field_text(&r, "marker_unknown");
-	read_roll_call(&r, v);
-	read_journal(&r, v);
-	read_history(&r, v);
-	read_backups(&r, v);
-	read_restore(&r, v);
-	read_recovery(&r, v);
-	read_repair(&r, v);
-	read_succession(&r, v);
-	v->restore_command = field_text(&r, "restore_command");
-	v->rebootstrap = field_flag(&r, "rebootstrap");
-	v->found_refused = !strcmp(field_string(&r, "found"), "refused");
-	v->refused = field_number(&r, "refused_since", &v->refused_since);
-	v->has_desired = field_number(&r, "desired", &v->desired);
-	v->resize = field_flag(&r, "resize");
-	v->paused = field_flag(&r, "paused");
+	v.marker.configured = field_flag(&r, "marker_configured");
+	v.marker.unknown = field_text(&r, "marker_unknown");
+	read_roll_call(&r, &v);
+	read_journal(&r, &v);
+	read_history(&r, &v);
+	read_backups(&r, &v);
+	read_restore(&r, &v);
+	read_recovery(&r, &v);
+	read_repair(&r, &v);
+	read_succession(&r, &v);
+	v.restore_command = field_text(&r, "restore_command");
+	v.rebootstrap = field_flag(&r, "rebootstrap");
+	v.found_refused = !strcmp(field_string(&r, "found"), "refused");
+	v.refused = field_number(&r, "refused_since", &v.refused_since);
+	v.has_desired = field_number(&r, "desired", &v.desired);
+	v.resize = field_flag(&r, "resize");
+	v.paused = field_flag(&r, "paused");
 	lua_pop(L, 1);
-	seen_clusters(v);
+	seen_clusters(&v);
+	return v;
 }
 
 struct member view_read_query(lua_State *L, struct view *v, struct members *roster)

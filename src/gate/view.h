@@ -320,7 +320,7 @@ struct view {
 
 /* view.c: read the facts at index 1 of an otherwise disposable stack; raises on a caller's
  * bug.  What the view borrows is kept by the facts and by a table that this pushes. */
-void view_read(lua_State *L, struct view *v);
+struct view view_read(lua_State *L);
 
 /* Likewise reads what a policy's question needs, and returns the member at index 2.  It is lenient,
  * because a user's spec may leave out fields and invent IDs.  The view borrows `roster`. */

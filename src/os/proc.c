@@ -72,8 +72,7 @@ static void close_capture(struct capture *c)
 	if (c->fd < 0)
 		return;
 	loop_watch(&c->watch, c->fd, 0);
-	close(c->fd);
-	c->fd = -1;
+	close_fd(&c->fd);
 }
 
 /* Read what is there; false when there is no more for now. */
@@ -110,8 +109,7 @@ static void free_child(struct child *c)
 	timers_unset(&c->timer);
 	close_capture(&c->out);
 	close_capture(&c->err);
-	if (c->memory.fd >= 0)
-		close(c->memory.fd);
+	close_fd(&c->memory.fd);
 	free(c->out.bytes);
 	free(c->err.bytes);
 	free(c);
@@ -294,8 +292,7 @@ static int start(lua_State *L, const char *streams[3], bool group, struct child 
 	if (!error)
 		error = proc_launch(&p, &c->pid);
 	for (int i = 0; i < 3; i++)
-		if (p.fd[i] >= 0)
-			close(p.fd[i]);
+		close_fd(&p.fd[i]);
 	if (error)
 		return error;
 	if (group)

@@ -112,9 +112,8 @@ static void read_signals(struct watch *w, uint32_t events)
 		signals[CHLD].came = 0;
 		process.reap();
 	}
-	for (int i = HUP; i <= TERM; i++)
-		if (signals[i].came)
-			loop_done(&process.signal);
+	if (process_signal_pending())
+		loop_done(&process.signal);
 }
 
 void process_on_child(void (*reap)(void))
