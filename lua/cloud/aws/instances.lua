@@ -3,6 +3,7 @@
 local date = require "util.date"
 local pages = require "util.pagination"
 local request = require "cloud.aws.api.request"
+local tables = require "util.tables"
 
 local instances = {}
 
@@ -84,10 +85,8 @@ end
 
 local function first_v6(interface)
 	local all = items(interface.ipv6AddressesSet)
-	for _, address in ipairs(all) do
-		if address.isPrimaryIpv6 == "true" then return some(address.ipv6Address) end
-	end
-	return all[1] and some(all[1].ipv6Address)
+	local address = tables.find(all, "isPrimaryIpv6", "true") or all[1]
+	return address and some(address.ipv6Address)
 end
 
 -- Between regions that reach each other by public addresses alone, the same private address may be that of two

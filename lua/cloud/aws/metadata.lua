@@ -116,11 +116,6 @@ local fetch = task.shared(function()
 	return access, why, code
 end)
 
--- Forget a token that no longer works.
-local function forget(held)
-	if access == held then access = nil end
-end
-
 -- An answer -> text | nil, message, code
 local function conclude(response)
 	local status = response.status
@@ -146,7 +141,7 @@ local function get(path)
 		})
 		if not response then return nil, why, code end
 		if response.status ~= 401 then return conclude(response) end
-		forget(held)
+		if access == held then access = nil end -- forget the token that no longer works
 		if held.first then break end
 	end
 	return nil, held.lost and "IMDSv2 is required, but the token request timed out; " .. HOPS

@@ -5,10 +5,10 @@ local check = require "util.check"
 local crypto = require "core.crypto"
 local farewell = require "util.cleanup"
 local pagination = require "util.pagination"
-local query = require "cloud.aws.api.query"
 local request = require "cloud.aws.api.request"
 local stream = require "util.stream"
 local task = require "core.task"
+local url = require "cloud.rest.url"
 local xml = require "core.xml"
 
 local s3 = {}
@@ -46,7 +46,7 @@ end
 local function ask(o, more)
 	local id = bucket_id(o)
 	same_bucket(o, more)
-	more.service, more.path, more.deadline = "s3", "/" .. query.path(o.key), o.deadline
+	more.service, more.path, more.deadline = "s3", "/" .. url.encode(o.key, "/"), o.deadline
 	more.region = regions[id] or o.region
 	if more.method == "PUT" then -- a bucket with Object Lock requires a checksum
 		local md5 = crypto.md5_digest() -- none if OpenSSL allows only FIPS algorithms
@@ -89,7 +89,7 @@ function s3.get(o)
 		permission = "s3:GetObject or s3:ListBucket",
 	})
 	if body == nil then return nil, response, code ~= "missing" and code or "http" end
-	local what = ("s3 GetObject %s/%s"):format(o.bucket, query.path(o.key))
+	local what = ("s3 GetObject %s/%s"):format(o.bucket, url.encode(o.key, "/"))
 	if not body then return nil, refusal(what, response), response.error.code == "NoSuchKey" and "missing" or "http" end
 	if not response.headers.etag then return nil, NO_TAG:format(what), "parse" end
 	return body, response.headers.etag
@@ -111,7 +111,7 @@ local function put(o)
 	if type(response) ~= "table" then
 		return nil, response, code, failed and (failed.status == 501 and "NotImplemented" or (failed.error or {}).code)
 	end
-	local what, refused = ("s3 PutObject %s/%s"):format(o.bucket, query.path(o.key)), response.error
+	local what, refused = ("s3 PutObject %s/%s"):format(o.bucket, url.encode(o.key, "/")), response.error
 	local etag = response.headers.etag
 	if not refused then return etag, not etag and NO_TAG:format(what) or nil, not etag and "parse" or nil end
 	etag = response.attempts > 1 and ours(o)

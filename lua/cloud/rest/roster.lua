@@ -128,20 +128,17 @@ local function add(o, list, items, seen, selected)
 	return true
 end
 
-local function names_of(list)
-	local names = {}
-	for _, one in ipairs(list.instances) do names[one.name] = true end
-	return names
+-- Returns the name of the first instance that must be in the list, but is not.
+local function first_unlisted(o, list, seen)
+	for _, name in ipairs(o.expected and o.expected(seen.also, seen.here) or {}) do
+		if not tables.find(list.instances, "name", name) then return name end
+	end
 end
 
 -- What shows that some are missing, nil when nothing does.
 local function doubt_of(o, list, seen)
-	local names = names_of(list)
-	for _, name in ipairs(o.expected and o.expected(seen.also, seen.here) or {}) do
-		if not names[name] then
-			return ("instance %s is in the instance group but the API does not list it yet"):format(name)
-		end
-	end
+	local name = first_unlisted(o, list, seen)
+	if name then return ("instance %s is in the instance group but the API does not list it yet"):format(name) end
 	for _, one in ipairs(list.instances) do
 		local runs = one.state == "booting" or one.state == "live"
 		if runs and next(one.addresses) == nil then return ("instance %s has no address yet"):format(one.name) end
@@ -179,10 +176,8 @@ end
 function roster.lacks(o, items, seen)
 	local list = { instances = {}, by_id = {} }
 	if not add(o, list, items, seen, true) then return false end
-	local names, mine = names_of(list), seen.self == nil
-	for _, one in ipairs(list.instances) do mine = mine or is(one, seen.self) end
-	for _, name in ipairs(o.expected and o.expected(seen.also, seen.here) or {}) do mine = mine and names[name] end
-	return not mine
+	local mine = seen.self == nil or tables.any(list.instances, function(one) return is(one, seen.self) end)
+	return first_unlisted(o, list, seen) ~= nil or not mine
 end
 
 -- What inventory {} takes | nil, what is wrong.

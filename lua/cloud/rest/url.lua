@@ -4,11 +4,10 @@ local check = require "util.check"
 
 local url = {}
 
-local function encoded(text, keep)
+-- Percent-encodes everything but letters, digits, - . _ ~ and the characters of `keep`, as AWS signatures require.
+function url.encode(text, keep)
 	return (text:gsub("[^%w%-._~" .. (keep or "") .. "]", function(byte) return ("%%%02X"):format(byte:byte()) end))
 end
-
-url.encode = encoded
 
 local function filled(text, here, encode)
 	return (text:gsub("{([%w_]+)}", function(word)
@@ -17,7 +16,7 @@ local function filled(text, here, encode)
 			error(("cannot build the request URL from %s: undefined placeholder {%s}; return a value for it from the "
 				.. "provider's `here` function, or pass one to `rest.url`"):format(text, word), 0)
 		end
-		return encode and encoded(tostring(value), "/") or tostring(value)
+		return encode and url.encode(tostring(value), "/") or tostring(value)
 	end))
 end
 
@@ -40,7 +39,7 @@ function url.query(parts, here)
 			all[key] = text ~= "" and text or nil
 		end
 	end
-	for i, key in ipairs(check.sorted(all)) do pairs_[i] = encoded(key) .. "=" .. encoded(all[key]) end
+	for i, key in ipairs(check.sorted(all)) do pairs_[i] = url.encode(key) .. "=" .. url.encode(all[key]) end
 	return pairs_[1] and "?" .. table.concat(pairs_, "&") or ""
 end
 

@@ -5,6 +5,7 @@ local check = require "util.check"
 local endpoints = require "cloud.aws.api.endpoints"
 local query = require "cloud.aws.api.query"
 local regions = require "cloud.aws.api.regions"
+local tables = require "util.tables"
 local xml = require "core.xml"
 
 local arguments = {}
@@ -63,9 +64,7 @@ local function expect(value)
 end
 
 local function service(value)
-	if type(value) ~= "string" or not endpoints.knows(value) then
-		return "one of " .. table.concat(endpoints.services(), ", ")
-	end
+	if not tables.contains(endpoints.services, value) then return "one of " .. table.concat(endpoints.services, ", ") end
 end
 
 local EACH = {

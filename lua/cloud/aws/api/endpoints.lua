@@ -26,15 +26,14 @@ local PARTITIONS = {
 		global = "us-isof-south-1" },
 }
 
--- variable and key: what the service is called in AWS_ENDPOINT_URL_... and in a profile's services.
+-- What each service is called in a profile's services and, in upper case, in AWS_ENDPOINT_URL_...
 local SERVICES = {
-	ec2 = { variable = "EC2", key = "ec2" },
-	autoscaling = { variable = "AUTO_SCALING", key = "auto_scaling" },
-	elasticloadbalancing = { variable = "ELASTIC_LOAD_BALANCING_V2", key = "elastic_load_balancing_v2" },
-	sts = { variable = "STS", key = "sts" },
-	route53 = { variable = "ROUTE_53", key = "route_53", global = true },
-	s3 = { variable = "S3", key = "s3" },
+	ec2 = "ec2", autoscaling = "auto_scaling", elasticloadbalancing = "elastic_load_balancing_v2", sts = "sts",
+	route53 = "route_53", s3 = "s3",
 }
+
+-- The sorted names of the supported services.
+endpoints.services = check.sorted(SERVICES)
 
 -- Pure ----------------------------------------------------------------------------------------
 
@@ -75,7 +74,7 @@ end
 ---@return {url: string, service: string, signing_region: string, custom: boolean}|nil, string?, Code?
 function endpoints.resolve(o)
 	local partition = endpoints.partition(o.region)
-	local global = SERVICES[o.service].global
+	local global = o.service == "route53"
 	local found = { service = o.service, signing_region = global and partition.global or o.region, custom = o.url ~= nil }
 	if not o.url then
 		if o.service == "s3" and o.fips and partition.name == "aws-cn" then
@@ -118,8 +117,8 @@ local function configured(service)
 	local ignore, why, code = settings.flag "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"
 	if code then return nil, why, code end
 	if ignore then return nil end
-	local names = SERVICES[service]
-	for _, variable in ipairs { "AWS_ENDPOINT_URL_" .. names.variable, "AWS_ENDPOINT_URL" } do
+	local key = SERVICES[service]
+	for _, variable in ipairs { "AWS_ENDPOINT_URL_" .. key:upper(), "AWS_ENDPOINT_URL" } do
 		local url = settings.variable(variable)
 		if url then return url, variable end
 	end
@@ -133,9 +132,9 @@ local function configured(service)
 			.. "or remove the profile's key `services`")
 			:format((profiles.name()), tostring(profile.services):match "^[^\r\n]*"), "usage"
 	end
-	local own = section and section[names.key]
+	local own = section and section[key]
 	local url = type(own) == "table" and own.endpoint_url
-	if url then return url, ("endpoint_url of %s in [services %s]"):format(names.key, profile.services) end
+	if url then return url, ("endpoint_url of %s in [services %s]"):format(key, profile.services) end
 	return settings.text "AWS_ENDPOINT_URL"
 end
 
@@ -155,18 +154,6 @@ function endpoints.find(service, region, url)
 	o.url, o.where, code = configured(service)
 	if code then return nil, o.where, code end
 	return endpoints.resolve(o)
-end
-
----@param service string
----@return boolean
-function endpoints.knows(service)
-	return SERVICES[service] ~= nil
-end
-
--- The services that can be asked.
----@return string[]
-function endpoints.services()
-	return check.sorted(SERVICES)
 end
 
 return endpoints

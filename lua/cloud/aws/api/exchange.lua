@@ -16,6 +16,7 @@ local regions = require "cloud.aws.api.regions"
 local later = require "util.lazy"
 local remote = later "util.remote_errors"
 local settings = require "cloud.aws.identity.settings"
+local tables = require "util.tables"
 local task = require "util.task"
 local xml = require "core.xml"
 
@@ -150,10 +151,8 @@ local function conclude(call, response, keys)
 			:format(response.body:find "^<%?xml" and malformed or ('got "%s"'):format(remote.excerpt(response.body)))
 		return { cause = cause, code = "parse", retry = "transient", response = response }
 	end
-	for _, expected in ipairs(call.o.expect or {}) do -- of theirs, and not of somebody in between
-		local theirs = found or call.method == "HEAD"
-		if status == expected and theirs then return { decoded = false, response = response } end
-	end
+	local theirs = found or call.method == "HEAD" -- the response is from AWS, and not from a proxy
+	if theirs and tables.contains(call.o.expect, status) then return { decoded = false, response = response } end
 	local verdict = errors.judge(status, found)
 	if mend(call, response, found, verdict, keys) then return { mended = true } end
 	verdict.response = response

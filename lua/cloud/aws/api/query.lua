@@ -1,6 +1,8 @@
 -- query.lua - writes requests as text: the form of a query protocol, with its lists and structures flattened, and the
 -- path and query of a REST request.
 -- SPDX-License-Identifier: MIT
+local url = require "cloud.rest.url"
+
 local query = {}
 
 -- How each service writes element n of a list, and the version of its API that is spoken.
@@ -10,20 +12,6 @@ local PROTOCOLS = {
 	elasticloadbalancing = { version = "2015-12-01", element = "%s.member.%d" },
 	sts = { version = "2011-06-15", element = "%s.member.%d" },
 }
-
--- Percent-encoded: everything but letters, digits and - . _ ~, as a signature wants it.
----@param text string
----@return string
-function query.encode(text)
-	return (text:gsub("[^%w%-._~]", function(byte) return ("%%%02X"):format(byte:byte()) end))
-end
-
--- Percent-encodes a path but for its slashes.
----@param text string
----@return string
-function query.path(text)
-	return (text:gsub("[^/]+", query.encode))
-end
 
 local function text_of(name, value)
 	local kind = math.type(value) or type(value)
@@ -49,7 +37,7 @@ end
 -- name=value&..., sorted by name.
 local function join(pairs_)
 	local words = {}
-	for i, pair in ipairs(pairs_) do words[i] = query.encode(pair[1]) .. "=" .. query.encode(pair[2]) end
+	for i, pair in ipairs(pairs_) do words[i] = url.encode(pair[1]) .. "=" .. url.encode(pair[2]) end
 	table.sort(words)
 	return table.concat(words, "&")
 end

@@ -5,6 +5,7 @@ local keys = require "cloud.aws.identity.keys"
 local log = require "core.log"
 local net = require "core.net"
 local settings = require "cloud.aws.identity.settings"
+local tables = require "util.tables"
 local textfile = require "util.textfile"
 
 local container = {}
@@ -28,9 +29,7 @@ function container.allowed(url)
 	local parsed = authority and net.url(authority)
 	if not parsed then return bad("AWS_CONTAINER_CREDENTIALS_FULL_URI is not an http or https URL", "usage") end
 	if parsed.scheme == "https" or parsed.host == "localhost" then return true end
-	for _, network in ipairs(ALLOWED) do
-		if net.inside(parsed.host, network) then return true end
-	end
+	if tables.any(ALLOWED, function(network) return net.inside(parsed.host, network) end) then return true end
 	return bad(("AWS_CONTAINER_CREDENTIALS_FULL_URI must use https, because %s is not a loopback, ECS or EKS address")
 		:format(parsed.host), "usage")
 end

@@ -8,22 +8,6 @@ local profiles = require "cloud.aws.identity.profiles"
 
 local settings = {}
 
--- The key of a profile that stands for a variable.
-local KEYS = {
-	AWS_CA_BUNDLE = "ca_bundle",
-	AWS_EC2_INSTANCE_PROFILE_NAME = "ec2_instance_profile_name",
-	AWS_EC2_METADATA_SERVICE_ENDPOINT = "ec2_metadata_service_endpoint",
-	AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE = "ec2_metadata_service_endpoint_mode",
-	AWS_EC2_METADATA_V1_DISABLED = "ec2_metadata_v1_disabled",
-	AWS_ENDPOINT_URL = "endpoint_url",
-	AWS_IGNORE_CONFIGURED_ENDPOINT_URLS = "ignore_configured_endpoint_urls",
-	AWS_METADATA_SERVICE_NUM_ATTEMPTS = "metadata_service_num_attempts",
-	AWS_METADATA_SERVICE_TIMEOUT = "metadata_service_timeout",
-	AWS_REGION = "region",
-	AWS_USE_DUALSTACK_ENDPOINT = "use_dualstack_endpoint",
-	AWS_USE_FIPS_ENDPOINT = "use_fips_endpoint",
-}
-
 -- A variable of the environment alone.
 settings.variable = getenv
 
@@ -37,7 +21,7 @@ end
 -- A setting, and where it was found -> text, where | nil: not set | nil, message, code
 -- Where the shared files cannot be read, these settings count as not set, except the region: another region would be
 -- used in its place.  Whoever needs keys from the files gets the error.
----@param name string  of the variable
+---@param name string  of the variable, such as AWS_CA_BUNDLE; its key in a profile is then ca_bundle
 ---@return string|nil, string?, Code?
 function settings.text(name)
 	local value = settings.variable(name)
@@ -45,8 +29,9 @@ function settings.text(name)
 	local profile, why, code = profiles.recent()
 	if not profile and name ~= "AWS_REGION" and code ~= "usage" then return nil end
 	if not profile then return nil, why, code end
-	value = profile[KEYS[name]]
-	local where = ("%s in AWS profile %q"):format(KEYS[name], (profiles.name()))
+	local key = name:lower():match "^aws_(.*)"
+	value = profile[key]
+	local where = ("%s in AWS profile %q"):format(key, (profiles.name()))
 	if type(value) == "table" then
 		return nil, ("%s: expected a value on the same line as the key, got an indented block"):format(where), "usage"
 	end

@@ -110,9 +110,7 @@ describe("cloud.aws.api.endpoints", function()
 	end)
 
 	it("knows its services by name", function()
-		assert.same({ "autoscaling", "ec2", "elasticloadbalancing", "route53", "s3", "sts" }, endpoints.services())
-		assert.is_true(endpoints.knows "ec2")
-		assert.is_false(endpoints.knows "ec3")
+		assert.same({ "autoscaling", "ec2", "elasticloadbalancing", "route53", "s3", "sts" }, endpoints.services)
 	end)
 
 	describe("the region", function()

@@ -1,6 +1,7 @@
 -- aws.query: requests as text.
 -- SPDX-License-Identifier: MIT
 local query = require "cloud.aws.api.query"
+local url = require "cloud.rest.url"
 
 describe("cloud.aws.api.query", function()
 	it("numbers lists as EC2 does, and as the others do", function()
@@ -25,8 +26,8 @@ describe("cloud.aws.api.query", function()
 	end)
 
 	it("encodes every byte that a signature would", function()
-		assert.equal("a%20b%2Bc%2F%C3%A9%00-._~", query.encode "a b+c/é\0-._~")
-		assert.equal("a/b%20c//%3F%23%25", query.path "a/b c//?#%")
+		assert.equal("a%20b%2Bc%2F%C3%A9%00-._~", url.encode "a b+c/é\0-._~")
+		assert.equal("a/b%20c//%3F%23%25", url.encode("a/b c//?#%", "/"))
 		assert.equal("?a%20b=&list-type=2&prefix=a%2Fb", query.string { prefix = "a/b", ["a b"] = true, ["list-type"] = 2 })
 		assert.equal("", query.string {})
 		assert.equal("", query.string(nil))
