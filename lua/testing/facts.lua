@@ -14,6 +14,7 @@ local gate = require "core.gate"
 local identity = require "facts.identity"
 local inventory = require "sdk.inventory"
 local journal = require "facts.journal"
+local model = require "testing.model.etcd"
 local policies = require "config.load"
 local rollcall = require "facts.rollcall"
 local schema = require "config.schema"
@@ -21,7 +22,6 @@ local guarded = require "util.guarded"
 
 local build = {}
 
-local VERSION, CLUSTER_VERSION = "3.4.23", "3.4.0"
 local NOW = 1796119200 -- 2026-12-01 10:00 UTC, so that a test says the same on every day
 local APPLIED = 10 -- entries that every etcd has applied
 local LONG = 3600 -- seconds for which a machine is dead, or a learner has not started, where the test does not say
@@ -148,11 +148,6 @@ end
 
 -- Members -----------------------------------------------------------------------------------------
 
--- Numbers without leading zeros, as texts.
-local function by_id(a, b)
-	return #a.id < #b.id or #a.id == #b.id and a.id < b.id
-end
-
 -- The cluster of these members, with the ids that it has where they founded it -> {id, members, by_url} | nil
 local function cluster_of(w, policy, places)
 	if not w.members[1] then return nil end
@@ -177,7 +172,7 @@ local function cluster_of(w, policy, places)
 		}
 		cluster.members[i], cluster.by_url[founder.peer_urls[1]] = member, member
 	end
-	table.sort(cluster.members, by_id)
+	table.sort(cluster.members, model.by_id)
 	return cluster
 end
 
@@ -215,10 +210,10 @@ end
 -- What an etcd tells besides.
 local function told(probe, cluster, member)
 	local verdict = probe.verdict
-	probe.cluster_id, probe.members, probe.version = cluster.id, guarded.copy(cluster.members), VERSION
+	probe.cluster_id, probe.members, probe.version = cluster.id, guarded.copy(cluster.members), model.VERSION
 	probe.member_id = member and member.id
 	if verdict == "founding" then return end
-	probe.cluster_version = CLUSTER_VERSION
+	probe.cluster_version = model.CLUSTER_VERSION
 	if verdict == "no-quorum" then
 		probe.serving = true
 		probe.why = ("client port %s: etcd is not healthy"):format(probe.client_url)
@@ -366,7 +361,7 @@ function build.facts(words)
 	for _, instance in ipairs(list.instances) do places[instance.name] = instance end
 	local cluster, me = cluster_of(w, policy, places), assert(identity.me(policy, list))
 	if cluster then cluster.works = works(w, list, cluster) end
-	me.addresses, me.etcd_version = { me.address }, VERSION
+	me.addresses, me.etcd_version = { me.address }, model.VERSION
 	for _, address in pairs(places[w.me].addresses) do table.insert(me.addresses, address) end
 	local f = {}
 	for name in pairs(AS_GIVEN) do f[name] = w[name] end

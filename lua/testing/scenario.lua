@@ -140,10 +140,8 @@ local function applies(world, event)
 		return not world.named[subject] and (not event[3] or event[3].address == free_address(world))
 	end
 	if method == "heal" or method == "provider" or method == "resize" then return true end
-	for _, name in ipairs(type(subject) == "table" and subject or { subject }) do
-		if not world.named[name] or world.named[name].terminated then return false end
-	end
-	return true
+	local function is_gone(name) return not world.named[name] or world.named[name].terminated end
+	return not tables.any(type(subject) == "table" and subject or { subject }, is_gone)
 end
 
 local function begin(setup, now, lag)

@@ -4,6 +4,7 @@
 local clusters = require "facts.clusters"
 local history = require "testing.model.history"
 local ids = require "core.etcd"
+local tables = require "util.tables"
 
 ---@class model.EtcdCluster
 ---@field id Id
@@ -22,22 +23,20 @@ local ids = require "core.etcd"
 ---@field joined boolean?  it was added to an existing cluster
 ---@field used boolean?  it has been part of a quorum
 
-local etcd = { VERSION = "3.4.23" }
+local etcd = { VERSION = "3.4.23", CLUSTER_VERSION = "3.4.0" }
 
-local CLUSTER_VERSION = "3.4.0"
 local HEALTHY_FOR = 5 -- seconds that all voters must have been connected before etcd accepts a new member
 
-local function by_id(a, b)
+---Orders members as etcd lists them. An ID is a decimal string without leading zeros.
+function etcd.by_id(a, b)
 	return #a.id < #b.id or #a.id == #b.id and a.id < b.id
 end
 
 -- Replaces a member's entry, or removes it if `member` is nil.
 local function put(cluster, id, member)
-	local members = { member }
-	for _, other in ipairs(cluster.members) do
-		if other.id ~= id then table.insert(members, other) end
-	end
-	table.sort(members, by_id)
+	local members = tables.filter(cluster.members, function(other) return other.id ~= id end)
+	members[#members + 1] = member
+	table.sort(members, etcd.by_id)
 	cluster.members, cluster.index = members, cluster.index + 1
 end
 
@@ -98,10 +97,7 @@ end
 
 local function elect(world, cluster)
 	local voters, previous = quorum(world, cluster), cluster.leader
-	cluster.leader = voters[1]
-	for _, node in ipairs(voters) do
-		if node == previous then cluster.leader = node end
-	end
+	cluster.leader = tables.contains(voters, previous) and previous or voters[1]
 	cluster.healthy_since = #voters == #clusters.voters(cluster) and (cluster.healthy_since or world.now) or nil
 	if cluster.leader == previous then return end
 	history.add(world, { kind = "etcd", reason = cluster.leader
@@ -189,7 +185,7 @@ function etcd.probe(node)
 	local probe = {
 		verdict = wal.used and "no-quorum" or "founding", why = wal.used and not member and "etcd is not healthy" or "",
 		cluster_id = cluster.id, member_id = wal.member_id, members = wal.members, version = etcd.VERSION,
-		cluster_version = wal.used and CLUSTER_VERSION or nil,
+		cluster_version = wal.used and etcd.CLUSTER_VERSION or nil,
 	}
 	if member then
 		probe.verdict, probe.api = member.learner and "learner" or "quorum", "/v3"
