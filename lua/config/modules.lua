@@ -21,6 +21,7 @@ local sealed = require "util.sealed"
 local shipped = require "config.shipped"
 local source = require "util.source"
 local stdlib = require "config.stdlib"
+local tables = require "util.tables"
 local task = require "core.task"
 local textfile = require "util.textfile"
 
@@ -56,7 +57,7 @@ end
 -- Forgets the modules that were loaded, and sets the directories to search.
 ---@param o {path: string[]?, policy: string?}  --path options; the policy file
 function modules.setup(o)
-	local dirs = table.move(o.path or {}, 1, #(o.path or {}), 1, {})
+	local dirs = tables.copy(o.path)
 	for dir in (os.getenv "ETCD_BOOTSTRAP_PATH" or ""):gmatch "[^:]+" do
 		dirs[#dirs + 1] = dir
 	end
@@ -279,7 +280,9 @@ local no_function, no_marker = instead_of(next), instead_of {
 }
 
 -- Returns a module as the user's files get it: libraries and built-in scripts are read-only.
-local function reach(name, written)
+---@param name string  a current name, such as "stores.s3"
+---@param written string?  the name as it was passed to `require`; nil for a global of the policy
+function modules.for_user(name, written)
 	local library, path = libraries.get(name), modules.find(name)
 	if library and path and path ~= modules.policy then
 		-- A user's os.lua or core/log.lua is their own module.
@@ -297,14 +300,7 @@ end
 -- The `require` of the user's files.
 function modules.reach(name)
 	if type(name) ~= "string" then error("require: expected a module name, got " .. type(name), 2) end
-	return reach(legacy.current_name(name), name)
-end
-
----Returns the library or script that a global of the policy stands for.
----@param name string  such as "stores.s3"
----@return any
-function modules.global(name)
-	return reach(name, nil)
+	return modules.for_user(legacy.current_name(name), name)
 end
 
 -- From now on Lua's own `require` finds the libraries as well, for specs and at the prompt.
@@ -362,11 +358,9 @@ end
 -- Returns the overrides of nested scripts, such as decision rules, which are loaded only when first needed.
 ---@return string[] names
 function modules.nested_overrides()
-	local names = {}
-	for _, name in ipairs(check.sorted(user_scripts())) do
-		if shipped.names[name] and not shipped.kind(name) then names[#names + 1] = name end
-	end
-	return names
+	return tables.filter(check.sorted(user_scripts()), function(name)
+		return shipped.names[name] and not shipped.kind(name)
+	end)
 end
 
 return modules

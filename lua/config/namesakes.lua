@@ -36,10 +36,8 @@ end
 ---@param text string
 ---@return boolean
 function namesakes.defines_store(text)
-	for _, word in ipairs { "put", "write", "constructor" } do
-		if text:find("%f[%w_]" .. word .. "%f[^%w_]") then return true end
-	end
-	return false
+	local function has_word(word) return text:find("%f[%w_]" .. word .. "%f[^%w_]") end
+	return tables.any({ "put", "write", "constructor" }, has_word)
 end
 
 ---Returns whether a file is the user's own module, and a warning if nothing seems to use it.

@@ -53,7 +53,7 @@ function sandbox.find(name)
 			found = full
 		end
 	end
-	return found and modules.global(found) or nil
+	return found and modules.for_user(found) or nil
 end
 
 local function resolve(globals, name)

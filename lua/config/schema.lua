@@ -3,6 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
 local net = require "core.net"
+local tables = require "util.tables"
 local tls_issue = require "config.tls_issue"
 
 ---A key. A validator alone stands for `{ validator }`.
@@ -163,9 +164,7 @@ local function retention(value)
 	if type(value) ~= "table" then return total(value) end
 	local tiers, faults = check.fields(value, TIERS)
 	if faults then return check.entry(value, faults[1]) end
-	for _, count in pairs(tiers) do
-		if count > 0 then return nil, tiers end
-	end
+	if tables.any(tiers, function(count) return count > 0 end) then return nil, tiers end
 	return "a count above 0 for `hourly`, `daily` or `weekly`", nil, "a table that keeps no backup"
 end
 

@@ -38,9 +38,8 @@ end
 -- This machine with the name and the address that a start needs; the name may come from the member list.
 local function known_me(facts, members, my_id)
 	local me = guarded.copy(facts.me)
-	for _, member in ipairs(members) do
-		if member.id == my_id and not me.name and initial_cluster.writable(member.name) then me.name = member.name end
-	end
+	local member = not me.name and clusters.find(members, my_id)
+	if member and initial_cluster.writable(member.name) then me.name = member.name end
 	if not me.name or not me.address then
 		local what = me.name and "address" or "name"
 		return nil, ("cannot determine the %s of this node; check the policy key etcd.%s, and that `etcd-bootstrap status` "
@@ -89,10 +88,8 @@ function config.rehearsal(facts, policy)
 			members = founding.list, token = founding.token, cluster_id = founding.cluster_id, member_id = founding.member_id,
 		}, facts, policy)
 	end
-	local members, mine = {}, nil
-	for i, member in ipairs(cluster and cluster.members or {}) do
-		members[i], mine = member, mine or clusters.has_my_url(member, me)
-	end
+	local members = tables.copy(cluster and cluster.members)
+	local mine = tables.any(members, function(member) return clusters.has_my_url(member, me) end)
 	if not mine then table.insert(members, { id = "1", name = "", peer_urls = me.peer_urls, client_urls = {} }) end
 	return new({
 		state = "existing", members = initial_cluster.of_members(members, me), known = members,
@@ -148,9 +145,7 @@ local function late_founding(allowed, facts)
 	local cluster = find_cluster(facts, claim.cluster_id)
 	if not cluster or allowed.member_id ~= claim.member_id then return nil end
 	local _, ids = etcd.identify(claim.list, claim.token)
-	for _, id in ipairs(ids) do
-		if not clusters.find(cluster.members, id) then return nil end
-	end
+	if tables.any(ids, function(id) return not clusters.find(cluster.members, id) end) then return nil end
 	return #ids == #cluster.members and {
 		members = claim.list, known = cluster.members, token = claim.token, cluster_id = claim.cluster_id,
 		member_id = claim.member_id,

@@ -18,18 +18,15 @@ local function advertised(launch)
 	return first_url(launch, "ETCD_ADVERTISE_CLIENT_URLS"), first_url(launch, "ETCD_INITIAL_ADVERTISE_PEER_URLS")
 end
 
-local function all_exist(tls, keys)
-	for _, key in ipairs(keys) do
-		if not tls[key] or not fs.stat(tls[key], { follow = true }) then return false end
-	end
-	return true
+local function any_missing(tls, keys)
+	return tables.any(keys, function(key) return not tls[key] or not fs.stat(tls[key], { follow = true }) end)
 end
 
 -- The policy's TLS files stay if they exist: probes may need corrected ones, and a new CA is tried before it is used.
 local function tls_of(configured, ran)
 	local tls = tables.copy(configured)
 	for _, keys in ipairs(configured.issue and CA_FILES or TLS_FILES) do
-		if all_exist(ran, keys) and not all_exist(configured, keys) then
+		if not any_missing(ran, keys) and any_missing(configured, keys) then
 			for _, key in ipairs(keys) do tls[key] = ran[key] end
 		end
 	end

@@ -22,6 +22,7 @@ local overrides = require "etcd.overrides"
 local paths = require "util.paths"
 local private = require "util.private"
 local state_file = require "util.state_file"
+local tables = require "util.tables"
 local redaction = lazy "launch.redaction"
 local secrets = lazy "util.secrets"
 
@@ -69,9 +70,7 @@ end
 
 local function is_complete(entry)
 	if type(entry.variables) ~= "table" then return false end
-	for _, key in ipairs(REQUIRED) do
-		if check.text(entry[key]) then return false end
-	end
+	if tables.any(REQUIRED, function(key) return check.text(entry[key]) end) then return false end
 	return entry.wal_dir == nil or not check.text(entry.wal_dir)
 end
 

@@ -67,11 +67,7 @@ end
 
 -- The variables in our environment with which etcd would refuse our initial cluster, or run as a proxy.
 local function contradicting()
-	local names = {}
-	for _, name in ipairs(check.sorted(check.contradicts)) do
-		if check.conflicts(name, os.getenv(name)) then names[#names + 1] = name end
-	end
-	return names
+	return tables.filter(check.sorted(check.contradicts), function(name) return check.conflicts(name, os.getenv(name)) end)
 end
 
 -- A warning for the case that somebody else starts etcd, perhaps with the same environment; nil where none is needed.
@@ -284,11 +280,9 @@ local function warn_of_unheeded(argv, env)
 end
 
 local function warn_of_overridden(env)
-	local names = {}
-	for _, name in ipairs(check.sorted(env)) do
-		local inherited = os.getenv(name)
-		if inherited and inherited ~= env[name] then names[#names + 1] = name end
-	end
+	local names = tables.filter(check.sorted(env), function(name)
+		return os.getenv(name) and os.getenv(name) ~= env[name]
+	end)
 	if names[1] then
 		log.warn(("ignoring %s in the environment, because etcd-bootstrap's own values take precedence; configure etcd "
 			.. "in the policy instead"):format(table.concat(names, ", ")))

@@ -83,9 +83,7 @@ end
 ---@param found string[]
 ---@return boolean
 function redaction.exposes(text, found)
-	for _, value in ipairs(found) do
-		if text:find(value, 1, true) then return true end
-	end
+	if tables.any(found, function(value) return text:find(value, 1, true) end) then return true end
 	for name, value in text:gmatch "([%w_-]+)[\"']?%s*[=:]%s*[\"']?([^%s\"']*)" do
 		local address = value:find "^https?://" or value:find "^%d+%f[%W]" -- of a host that is called "session", say
 		if not address and is_secret(name, value) then return true end

@@ -4,6 +4,7 @@
 local facts = require "facts.clusters"
 local gate = require "core.gate"
 local plans = require "sdk.plan"
+local tables = require "util.tables"
 local terminal = require "util.terminal"
 
 local explain = {}
@@ -88,10 +89,7 @@ local function whose(f, plan)
 end
 
 local function unstarted(f)
-	local n = 0
-	for _, one in ipairs(f.cluster and f.cluster.members or {}) do
-		if one.learner or not one.started then n = n + 1 end
-	end
+	local n = #tables.filter(f.cluster and f.cluster.members or {}, function(m) return m.learner or not m.started end)
 	return ("the cluster has %s waiting to start or to be promoted"):format(plans.count(n, "member"))
 end
 

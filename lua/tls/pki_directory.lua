@@ -46,18 +46,16 @@ local function present(paths)
 	return found
 end
 
-local function check_absent(order, paths, found)
+local function refuse_existing(order, paths, found)
 	if found.cert and found.key then
 		return refuse("%s and %s already exist; %s", paths.cert, paths.key, order.role == "ca"
 			and "use this CA, or choose another directory" or "pass --renew to reissue the certificate")
 	elseif found.cert then
 		return refuse("%s already exists, but %s is missing; restore the key, or move the certificate away",
 			paths.cert, paths.key)
-	elseif found.key then
-		return refuse("%s already exists, but %s is missing; %s, or move the key away", paths.key, paths.cert,
-			order.role == "ca" and "restore the certificate" or "pass --renew to issue a certificate for this key")
 	end
-	return true
+	return refuse("%s already exists, but %s is missing; %s, or move the key away", paths.key, paths.cert,
+		order.role == "ca" and "restore the certificate" or "pass --renew to issue a certificate for this key")
 end
 
 -- Returns the key to renew with, and the names of the certificate that will be replaced.
@@ -180,8 +178,7 @@ function pki_directory.issue(order)
 	local found, message, code = present(paths)
 	if not found then return nil, message, code end
 	if order.renew then return renew(order, paths, found) end
-	local absent, conflict, conflict_code = check_absent(order, paths, found)
-	if not absent then return nil, conflict, conflict_code end
+	if found.cert or found.key then return refuse_existing(order, paths, found) end
 	return create(order, paths)
 end
 

@@ -44,8 +44,7 @@ local function propose(node, f)
 	local rejoin = plan.of("rejoin", ("moving the old data aside to join cluster %s, as ordered by node %s")
 		:format(plan.hex(f.order.successor), f.order.node), { ordered = true })
 	local _, message = gate.check(f, rejoin, node.options.overrides)
-	if message then return plan.wait(message, { warn = true, advice = message }) end
-	message = join_check.room(datadir.of(node.services.policy), f)
+	message = message or join_check.room(datadir.of(node.services.policy), f)
 	return message and plan.wait(message, { warn = true, advice = message }) or rejoin
 end
 
