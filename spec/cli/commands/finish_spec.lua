@@ -24,7 +24,8 @@ describe("finish without etcd's gateway", function()
 			["util.task"] = { now = function() return now end },
 			["util.lazy"] = function()
 				local function nothing() end
-				return { share = nothing, finish = nothing, ensure = function(_, f) backed_up = f.cluster and f.cluster.id end }
+				return { share = nothing, finish = nothing, confirm_marker = nothing,
+					ensure = function(_, f) backed_up = f.cluster and f.cluster.id end }
 			end,
 		})
 		local lines = scratch.logged(function() assert.equal(0, command(policy, {})) end)
