@@ -30,6 +30,7 @@ describe("tools/layers.lua", function()
 		{ "util", 'require "util.x"', "cycle: util.x -> util.x" },
 		{ "util", 'later "util.y"', "util.y, which does not exist" },
 		{ "cli", 'require "providers.cloud"', "editable script providers.cloud" },
+		{ "cli", "guard.bypass(store)", "guard.bypass, which is private to standing" },
 		{ "attic", "1", "attic has no layer" },
 		{ "policies", 'require "core.gate"', "core.gate, which is not in the public API" },
 		{ "policies/rules", 'require "util.a"', "util.a, which is not in the public API" },
