@@ -72,7 +72,8 @@ static void close_capture(struct capture *c)
 	if (c->fd < 0)
 		return;
 	loop_watch(&c->watch, c->fd, 0);
-	close_fd(&c->fd);
+	close(c->fd);
+	c->fd = -1;
 }
 
 /* Read what is there; false when there is no more for now. */
@@ -109,7 +110,8 @@ static void free_child(struct child *c)
 	timers_unset(&c->timer);
 	close_capture(&c->out);
 	close_capture(&c->err);
-	close_fd(&c->memory.fd);
+	if (c->memory.fd >= 0)
+		close(c->memory.fd);
 	free(c->out.bytes);
 	free(c->err.bytes);
 	free(c);
@@ -292,7 +294,8 @@ static int start(lua_State *L, const char *streams[3], bool group, struct child 
 	if (!error)
 		error = proc_launch(&p, &c->pid);
 	for (int i = 0; i < 3; i++)
-		close_fd(&p.fd[i]);
+		if (p.fd[i] >= 0)
+			close(p.fd[i]);
 	if (error)
 		return error;
 	if (group)
