@@ -354,7 +354,7 @@ end
 
 -- Whether a host is this machine.  A name that cannot be resolved counts as this machine, since nothing else is known
 -- of it.
-local function is_here(host_, me, resolved)
+function facts.is_here(host_, me, resolved)
 	local there = resolved and resolved[host_]
 	if tables.contains(me.addresses, host_) then return true end
 	if not there then return not net.address(host_) end
@@ -369,7 +369,7 @@ function facts.moved(member, me, resolved)
 		for _, mine in ipairs(its and me.peer_urls or {}) do
 			local own = net.url(mine)
 			local alike = own.scheme == its.scheme and own.port == its.port
-			if alike and is_here(its.host, me, resolved) then return false end
+			if alike and facts.is_here(its.host, me, resolved) then return false end
 		end
 	end
 	return true

@@ -4,20 +4,32 @@
 local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
 local fork_state = require "standing.fork_state"
+local launches = require "launch.launches"
 local probing = require "standing.probing"
 local standing = require "standing.standing"
 local store_query = require "standing.store_query"
 
 local copy_check = {}
 
--- (waits) Returns whether another member of this cluster runs at a URL. It may have started since the facts were taken.
--- Returns nil if the cluster lists that member, but this node cannot reach it.
-local function is_peer(run, f, member, url)
-	local before = member ~= etcd.hex(f.data_dir.member_id) and clusters.probe_at(f, url)
-	if not before then return false end
-	local now = clusters.proves_quorum(before) and before or probing.at(run, nil, { url })[url] or {}
-	if not now.cluster_id and clusters.find(f.cluster.members, etcd.decimal(member)) then return nil end
-	return now.cluster_id == f.cluster.id
+local function probe(run, url)
+	return probing.at(run, nil, { url })[url] or {}
+end
+
+-- (waits) Returns whether the member that has answered from a URL belongs to this node's own cluster, or nil if that
+-- cannot be told. It may have started or joined since the facts were taken, or be the local etcd under an earlier URL.
+local function is_own(run, f, member_id, url)
+	if member_id == f.data_dir.member_id then
+		local launch = launches.read(run.state).running
+		if launch and launch.env.ETCD_INITIAL_ADVERTISE_PEER_URLS == url then return nil end
+		return false
+	end
+	if not clusters.find(f.cluster.members, member_id) then
+		local members = probe(run, standing.current().peer_url).members
+		return members and clusters.find(members, member_id) ~= nil
+	end
+	local before = clusters.probe_at(f, url)
+	local now = before and (clusters.proves_quorum(before) and before or probe(run, url))
+	return now and now.cluster_id == f.cluster.id or nil
 end
 
 ---(waits) If this node is a possible copy, queries through the store whether the original is running. Returns the
@@ -34,8 +46,8 @@ function copy_check.settle(run, f)
 	local result, detail = query:await(etcd.hex(f.cluster.id), { question = question, accept = function(answer)
 		local url, message = query:peer_url(answer)
 		if not url then return nil, message end
-		own[url] = own[url] or is_peer(run, f, answer.member, url)
-		if own[url] == nil then return nil, ("the member at %s has answered, but is unreachable"):format(url) end
+		own[url] = own[url] or is_own(run, f, etcd.decimal(answer.member), url)
+		if own[url] == nil then return nil, ("an etcd at %s has answered, but cannot be identified"):format(url) end
 		original = not own[url] and url or nil
 		return original ~= nil
 	end })

@@ -4,7 +4,6 @@
 local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
 local lazy = require "util.lazy"
-local tables = require "util.tables"
 local fork_state = lazy "standing.fork_state"
 local launched = lazy "launch.launched"
 local launches = lazy "launch.launches"
@@ -75,7 +74,8 @@ local function running_as(run, f)
 	local state = states.open(run.state.dir, { readonly = true })
 	local launch = state and launches.read(state).running
 	local me = launch and launched.me(f.me, launch) or f.me
-	return (me.address == f.me.address or tables.contains(f.me.addresses, me.address)) and me or f.me
+	local here = me.address == f.me.address or clusters.is_here(me.address, f.me, f.inventory and f.inventory.resolved)
+	return here and me or f.me
 end
 
 -- Without a recorded peer URL, the member list shows a move. If no member responds, the last result stands.
