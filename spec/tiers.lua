@@ -147,7 +147,7 @@ return {
 		about = "fixed seeds and sequences of every chaos scenario",
 		needs = { deps = { "chaos" }, go = ETCD },
 		sources = { "tools/chaos/", "src/gate/", "lua/reconcile/", "lua/supervisor/", "lua/operations/", "lua/history/",
-			"lua/standing/", "lua/backup/", "lua/restore/", "lua/launch/", "spec/integration/chaos/",
+			"lua/standing/", "lua/backup/", "lua/restore/", "lua/launch/", "lua/report/", "spec/integration/chaos/",
 			"spec/integration/world.lua" },
 		specs = { "integration/chaos/" },
 	},

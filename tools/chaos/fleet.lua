@@ -36,6 +36,7 @@ local KEEP = "{ interval = 0.5, lease = 3, listen = false, stop_timeout = 20, re
 ---@field orphans integer[]  the children of a supervisor that was killed
 ---@field originals table<string, string>  the content of each damaged file
 ---@field clock_file string?
+---@field signals integer?  how often it was reloaded, or a part of it was killed
 
 ---The faults of one node. Scenarios set the last five, which only they can inject.
 ---@class ChaosFaults
@@ -47,6 +48,8 @@ local KEEP = "{ interval = 0.5, lease = 3, listen = false, stop_timeout = 20, re
 ---@field damaged boolean?  its data was damaged since the last wipe
 ---@field rolled_back boolean?  its disk was replaced with an earlier image
 ---@field damaged_file string?
+---@field certificate "expiring"|"expired"|"foreign"|nil  see certificates.lua
+---@field unreadable boolean?  it cannot read its key
 ---@field alarm string?  raised for its member; a supervisor may have cleared it since
 ---@field diverged boolean?  its database lacks writes that it reports as applied
 ---@field mistake string?  in its policy or its etcd package
@@ -54,7 +57,7 @@ local KEEP = "{ interval = 0.5, lease = 3, listen = false, stop_timeout = 20, re
 ---@field partial boolean?  its instance list is incomplete
 ---@field ending boolean?  the provider has announced its termination
 local FAULTS = { "off", "paused", "clock", "disk_limit", "unmounted", "damaged", "rolled_back", "damaged_file", "alarm",
-	"diverged", "mistake", "stale", "partial", "ending" }
+	"certificate", "unreadable", "diverged", "mistake", "stale", "partial", "ending" }
 
 ---@alias ChaosNodes string|ChaosNode|ChaosNode[]  names are separated by spaces
 ---@alias ChaosCall fun(path: string, body: table): table?  (waits) calls etcd's JSON gateway, below /v3/
@@ -196,7 +199,10 @@ end
 ---Sends SIGHUP to the services that are running.
 ---@param nodes ChaosNodes
 function Fleet:reload(nodes)
-	for _, node in ipairs(lists.filter(self:list(nodes), fleet.running)) do node.service:kill "HUP" end
+	for _, node in ipairs(lists.filter(self:list(nodes), fleet.running)) do
+		node.signals = (node.signals or 0) + 1
+		node.service:kill "HUP"
+	end
 end
 
 ---(waits) Stops the services with SIGTERM, all at once.
@@ -244,6 +250,7 @@ end
 function fleet.crash(node, part)
 	local run = node[part == "finish" and "finish" or "service"]
 	if not run or run.done then return false end
+	node.signals = (node.signals or 0) + 1
 	local children = { table.unpack(processes.tree(run.pid), 2) }
 	if part == "children" then
 		processes.kill(children)
@@ -392,6 +399,15 @@ function Fleet:limit_disk(name, size)
 	assert(fs.mkdir(node.data))
 	world.succeed("mount", "-t", "tmpfs", "-o", "mode=700," .. option, "tmpfs", node.data)
 	table.insert(self.mounts, node.data)
+end
+
+---(waits) Shrinks the file system that `limit_disk` gave a node to the space in use, until the next `limit_disk`.
+---@param node ChaosNode
+function Fleet:fill_disk(node)
+	world.wait(function() -- this fails if etcd has just taken more
+		local used = world.succeed("df", "-k", "--output=used", node.data):match "%d+"
+		return pcall(self.limit_disk, self, node.name, used .. "k")
+	end, 10, "the disk is full")
 end
 
 ---Takes the volume of a stopped node's WAL away until `remount`.

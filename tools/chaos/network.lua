@@ -150,6 +150,21 @@ function Network:reaches(client, server)
 	return true
 end
 
+---Returns what happens to connections from one address to another, for those of the ports that are blocked.
+---@param client string
+---@param server string
+---@param ports integer[]
+---@return table<integer, "drop"|"reject">
+function Network:blocked(client, server, ports)
+	local verdicts = {}
+	for cut in pairs(self.private and self.cuts or {}) do
+		for _, port in ipairs(blocks(cut, client, server) and (cut.ports or ports) or {}) do
+			verdicts[port] = cut.reject and "reject" or verdicts[port] or "drop"
+		end
+	end
+	return verdicts
+end
+
 function Network:close()
 	for _, host in pairs(self.hosts) do
 		host.holder:kill "KILL"

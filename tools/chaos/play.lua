@@ -4,6 +4,7 @@
 local cluster = require "spec.integration.cluster"
 local fleet = require "tools.chaos.fleet"
 local json = require "core.json"
+local oracle = require "tools.chaos.oracle.oracle"
 local scenarios = require "tools.chaos.scenarios"
 local settings = require "tools.chaos.settings"
 local trials = require "tools.chaos.trial"
@@ -30,6 +31,7 @@ local function play_step(scenario, trial, text, data)
 	end
 	trial:log("-- settled; faults in force: %s", trial.fleet:describe_faults())
 	trial:check()
+	trial.oracle:check()
 end
 
 local function play(scenario, trial, given)
@@ -52,8 +54,10 @@ local function main(scenario, input)
 	world.etcd = etcd_binary(setup.version)
 	local trial = trials.new(fleet.new(setup.command or "supervise"), setup, seed, scenario.methods)
 	trial.steps = settings.STEPS or scenario.steps
+	trial.oracle = oracle.start(trial)
 	trial:attempt(play, scenario, trial, not seed and given or nil)
 	trial:close()
+	trial:report(trial.oracle:violation())
 	trial:log("-- %s", trial.violation and trial.violation.message or "passed")
 	io.stderr:write(trial.world:tails(), "\n")
 	local orphans = trial.fleet:close(trial.violation and input.files)

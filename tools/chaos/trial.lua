@@ -21,6 +21,7 @@ local trial = {}
 ---@field notes string[]  lines that are printed with the result
 ---@field counts table<string, table<string, integer>>  printed with the result, and summed over the seeds
 ---@field inspect fun(self: ChaosTrial)?  a scenario's continuous checks, which `check` calls
+---@field oracle ChaosOracle
 ---@field writer table?
 ---@field began number
 ---@field private cleanups function[]

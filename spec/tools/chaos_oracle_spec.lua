@@ -1,0 +1,107 @@
+-- How the chaos harness judges the nodes' reports against the truth.
+-- SPDX-License-Identifier: MIT
+local judge = require "tools.chaos.oracle.judge"
+
+local STOPPED = { faults = { off = true }, service = false, own_etcd = false, listens = false, serves = false,
+	cluster = false, voters = {} }
+local REFUSED = { faults = { certificate = "foreign" }, serves = false }
+local PEER_PORT_BLOCKED = { a = { blocked = { a = {}, b = {}, c = { [2380] = "drop" } } }, cuts = 1 }
+
+-- Returns a healthy cluster of a, b and c, with the given fields of each node replaced.
+local function truth_with(changes)
+	local nodes = {}
+	for i, name in ipairs { "a", "b", "c" } do
+		local node = { name = name, address = "10.0.0." .. i, faults = {}, blocked = { a = {}, b = {}, c = {} },
+			service = true, own_etcd = true, listens = true, serves = true, cluster = "1", voters = { "a", "b", "c" },
+			learners = {} }
+		for key, value in pairs(changes[name] or {}) do node[key] = value end
+		nodes[i], nodes[name] = node, node
+	end
+	return { nodes = nodes, cuts = changes.cuts or 0, backups = true }
+end
+
+-- Each problem is a list of its cause, detail and advice.
+local function view_of(node, ...)
+	local problems = {}
+	for i, row in ipairs { ... } do
+		problems[i] = { severity = "warning", cause = row[1], detail = row[2] or "", advice = row[3] }
+	end
+	return { node = node, source = "/status", problems = problems }
+end
+
+local function column(findings, field)
+	local values = {}
+	for i, finding in ipairs(findings) do values[i] = finding[field] end
+	return values
+end
+
+local function missed(changes, ...)
+	local keys = {}
+	for _, threat in ipairs(judge.threats(truth_with(changes))) do
+		for _, finding in ipairs(judge.missed(threat, { ... })) do table.insert(keys, finding.key) end
+	end
+	return keys
+end
+
+describe("the chaos oracle", function()
+	for _, case in ipairs {
+		{ "a stopped member", { c = STOPPED }, { "member-down", "a voter is down: c is unreachable" } },
+		{ "the firewall as the second guess", { c = STOPPED },
+			{ "port-closed", "c refuses connections", "start the service; if it runs, check the firewall" } },
+		{ "a port that is blocked", PEER_PORT_BLOCKED, { "port-filtered", "port 2380 of c", "open the firewall" } },
+	} do
+		it("accepts " .. case[1], function()
+			assert.same({}, judge.view(truth_with(case[2]), view_of("a", case[3])))
+		end)
+	end
+
+	for _, case in ipairs {
+		{ "an unknown code", { c = STOPPED }, { "bad-luck" } },
+		{ "the wrong node", { c = STOPPED }, { "member-down", "a is unreachable, c is unreachable" } },
+		{ "the wrong port", PEER_PORT_BLOCKED, { "port-filtered", "port 2379 of 10.0.0.3" } },
+		{ "a filter in place of a stopped service", { c = STOPPED }, { "port-filtered", "port 2380 of c" } },
+		{ "the firewall as the first guess", { c = STOPPED }, { "port-closed", "c", "open the firewall, or start it" } },
+		{ "lost quorum while a quorum serves", { a = REFUSED }, { "no-quorum" } },
+		{ "`recover` while a quorum serves", { a = REFUSED }, { "not-ready", "", "run `etcd-bootstrap recover`" } },
+		{ "our own etcd as another process", { a = REFUSED }, { "not-ready", "another process holds the lock" } },
+		{ '"nothing blocks" beside a blocking fault', { a = REFUSED }, { "not-ready", "nothing blocks this node" } },
+		{ "the size of the other side of a fork", { c = { cluster = "2", voters = { "c" } } },
+			{ "too-few-voters", "the cluster has only 1 of 3 desired voters" } },
+	} do
+		it("counts " .. case[1] .. " as a false cause", function()
+			assert.same({ judge.FALSE }, column(judge.view(truth_with(case[2]), view_of("a", case[3])), "kind"))
+		end)
+	end
+
+	it("counts any problem on a healthy cluster as noise", function()
+		assert.same({ judge.NOISE }, column(judge.view(truth_with {}, view_of("a", { "job-waiting" })), "kind"))
+	end)
+
+	it("allows one problem for each fault", function()
+		local view = view_of("a", { "member-down", "c" }, { "job-failed" })
+		assert.same({ judge.NOISE }, column(judge.view(truth_with { c = STOPPED }, view), "kind"))
+		assert.same({}, judge.view(truth_with { c = STOPPED, a = { faults = { store = "down" } } }, view))
+	end)
+
+	it("counts a repeated warning as noise, even if its countdown differs", function()
+		local logged, log = {}, "etcd-bootstrap: info: waiting\netcd-bootstrap: warning: c is down for %d s\n"
+		assert.same({}, judge.log("a", log:format(5), logged))
+		assert.same({ "c is down for N s" }, column(judge.log("a", log:format(10), logged), "key"))
+	end)
+
+	it("misses a stopped voter unless some node reports it", function()
+		assert.same({ "voter c is down" }, missed({ c = STOPPED }, view_of "a", view_of("b", { "job-failed" })))
+		assert.same({}, missed({ c = STOPPED }, view_of "a", view_of("b", { "member-down" })))
+	end)
+
+	it("expects a local fault only from the node that has it", function()
+		assert.same({ "disk-full on a" }, missed({ a = { disk_full = true } }, view_of "a", view_of("b", { "disk-full" })))
+		assert.same({}, missed({ a = { disk_full = true } }, view_of "b"))
+	end)
+
+	it("expects a failing store to be reported once no member can use it", function()
+		local down = { faults = { store = "down" } }
+		assert.same({}, missed({ a = down }, view_of "a"))
+		assert.same({ "the store fails" }, missed({ a = down, b = down, c = down }, view_of "a"))
+	end)
+end)

@@ -1,0 +1,164 @@
+-- Compares what the nodes report with the truth, and returns the false causes, the missed faults and the noise. Pure.
+-- SPDX-License-Identifier: MIT
+local causes = require "tools.chaos.oracle.causes"
+local evidence = require "tools.chaos.oracle.evidence"
+local lists = require "tools.chaos.lists"
+
+local judge = {}
+
+judge.FALSE, judge.MISSED, judge.NOISE = "false causes", "missed faults", "noise"
+
+---@class Finding
+---@field kind string  one of the three above
+---@field key string  the same for every node and view that makes this error
+---@field text string
+
+---@class Threat  A fault that threatens quorum, data or backups.
+---@field what string
+---@field witness string?  the only node that can know of it
+---@field shown_by fun(problem: Problem, view: ChaosView): any
+
+local function is_warning(problem)
+	return problem.severity ~= "notice"
+end
+
+local function finding(kind, reason, view, problems)
+	local codes, lines = {}, { ("%s on %s: %s"):format(view.source, view.node, reason) }
+	for i, problem in ipairs(problems) do
+		codes[i] = problem.cause
+		lines[i + 1] = ("%s [%s] %s%s"):format(problem.severity, problem.cause, problem.detail,
+			problem.advice and " => " .. problem.advice or "")
+	end
+	return { kind = kind, key = reason .. ": " .. table.concat(codes, " "), text = table.concat(lines, "\n      ") }
+end
+
+---Returns each problem of a view as noise, for a cluster that must report nothing.
+---@param view ChaosView
+---@param situation string  such as "on a healthy cluster"
+---@return Finding[]
+function judge.quiet(view, situation)
+	local found = {}
+	for i, problem in ipairs(view.problems) do
+		found[i] = finding(judge.NOISE, "a problem " .. situation, view, { problem })
+	end
+	return found
+end
+
+---Returns the false causes and the noise in one view.
+---@param truth Truth
+---@param view ChaosView
+---@return Finding[]
+function judge.view(truth, view)
+	local me, faults, found = truth.nodes[view.node], evidence.faults(truth), {}
+	if not faults[1] then return judge.quiet(view, "on a healthy cluster") end
+	for _, problem in ipairs(view.problems) do
+		local reason = causes.refute(truth, me, problem)
+		if reason then table.insert(found, finding(judge.FALSE, reason, view, { problem })) end
+	end
+	local reason = view.recover and causes.refute_recover(truth, me)
+	if reason then table.insert(found, finding(judge.FALSE, reason, view, {})) end
+	if view.failure and me.serves then
+		table.insert(found, { kind = judge.MISSED, key = "no report",
+			text = ("%s on %s: no report, although etcd serves: %s"):format(view.source, view.node, view.failure) })
+	end
+	local warnings = lists.filter(view.problems, is_warning)
+	if #warnings > #faults then
+		reason = ("more problems than faults (%s)"):format(table.concat(faults, ", "))
+		table.insert(found, finding(judge.NOISE, reason, view, warnings))
+	end
+	return found
+end
+
+local function with_cause(...)
+	local codes = { ... }
+	return function(problem) return lists.contains(codes, problem.cause) end
+end
+
+local shows_outage = with_cause("member-down", "no-quorum", "port-closed", "port-filtered", "probe-failed",
+	"split-brain")
+
+local function add_local_threats(threats, node)
+	local faults = node.faults
+	for cause, present in pairs {
+		["certificate-expiring"] = faults.certificate == "expiring",
+		["certificate-invalid"] = faults.certificate and faults.certificate ~= "expiring",
+		["permission-denied"] = faults.unreadable,
+		["disk-full"] = node.disk_full,
+		["policy-invalid"] = faults.mistake == "invalid policy",
+		["member-unlisted"] = faults.partial and node.serves and node.listed
+			and not lists.all(node.voters, function(name) return node.listed[name] end),
+		["alarm"] = faults.alarm and node.serves and node.unhealthy,
+	} do
+		threats[#threats + 1] = present
+			and { what = ("%s on %s"):format(cause, node.name), witness = node.name, shown_by = with_cause(cause) } or nil
+	end
+end
+
+local function add_voter_threat(threats, serving, node)
+	local peers = lists.filter(serving, function(peer) return lists.contains(peer.voters, node.name) end)
+	local blocked = lists.any(peers, function(peer) return next(peer.blocked[node.name]) end)
+	if not peers[1] or node.serves and not blocked then return end
+	table.insert(threats, { what = ("voter %s is %s"):format(node.name, blocked and "cut off" or "down"),
+		shown_by = function(problem, view) return shows_outage(problem) or view.node == node.name end })
+end
+
+---Returns the faults that some node must report if they last.
+---@param truth Truth
+---@return Threat[]
+function judge.threats(truth)
+	local threats, serving = {}, lists.filter(truth.nodes, function(node) return node.serves end)
+	local managed = lists.filter(serving, function(node) return node.service end)
+	for _, node in ipairs(truth.nodes) do
+		add_local_threats(threats, node)
+		add_voter_threat(threats, managed, node)
+	end
+	if not serving[1] then table.insert(threats, { what = "no member serves", shown_by = is_warning }) end
+	-- Backups continue as long as one member can use the store.
+	if truth.backups and managed[1] and lists.all(managed, function(node) return node.faults.store end) then
+		table.insert(threats, { what = "the store fails", shown_by = with_cause("job-failed", "job-waiting") })
+	end
+	return threats
+end
+
+---Returns a finding for each kind of view in which no node reports the threat, although one could.
+---@param threat Threat
+---@param views ChaosView[]
+---@return Finding[]
+function judge.missed(threat, views)
+	local found = {}
+	for _, source in ipairs { "/status", "status", "diagnose" } do
+		local able, shown, others = false, false, {}
+		for _, view in ipairs(views) do
+			if view.source == source and view.node == (threat.witness or view.node) then
+				local warnings = lists.filter(view.problems, is_warning)
+				able, others = true, lists.concat(others, view.problems)
+				shown = shown or lists.any(warnings, function(problem) return threat.shown_by(problem, view) end)
+			end
+		end
+		if able and not shown then
+			local where = { source = source, node = threat.witness or "every node" }
+			table.insert(found, finding(judge.MISSED, "not reported: " .. threat.what, where, others))
+			found[#found].key = threat.what
+		end
+	end
+	return found
+end
+
+---Returns the warnings in a part of a log that were logged before, apart from their durations.
+---@param node string
+---@param log string
+---@param logged table<string, true>  the warnings since the faults last changed; the new ones are added
+---@return Finding[]
+function judge.log(node, log, logged)
+	local found = {}
+	for level, line in log:gmatch "etcd%-bootstrap: (%l+): ([^\n]*)" do
+		local key = line:gsub("[%d.]+ m?s%f[%W]", "N s")
+		if logged[key] then
+			table.insert(found, { kind = judge.NOISE, key = key, text = ("%s logged again: %s"):format(node, line) })
+		end
+		logged[key] = (level:find "^warn" or level == "error") and true or nil
+	end
+	return found
+end
+
+return judge

@@ -1,0 +1,135 @@
+-- Checks in every scenario that what the nodes report is true. It collects the findings of judge.lua over a whole seed,
+-- and fails the seed at its end.
+-- SPDX-License-Identifier: MIT
+local fleet = require "tools.chaos.fleet"
+local judge = require "tools.chaos.oracle.judge"
+local lists = require "tools.chaos.lists"
+local task = require "core.task"
+local truths = require "tools.chaos.oracle.truth"
+local views = require "tools.chaos.oracle.views"
+
+local oracle = {}
+
+local LAG = 25 -- seconds that a report may take to follow the truth; a supervisor holds some problems back for 15
+local INTERVAL = 0.25 -- seconds
+local COUNTS = "reports"
+
+---@class ChaosOracle
+---@field thorough ChaosNode[]  `status` and `diagnose` run on these too. With any, every fault counts as lasting
+---@field private trial ChaosTrial
+---@field private findings Finding[]  also by key
+---@field private threatened table<string, number>  since when each threat has been observed
+local Oracle = {}
+Oracle.__index = Oracle
+
+---Counts a finding, unless the seed already has one with its key.
+---@param finding Finding
+function Oracle:record(finding)
+	local trial = self.trial
+	if self.findings[finding.key] then return end
+	self.findings[#self.findings + 1], self.findings[finding.key] = finding, finding
+	trial:count(COUNTS, finding.kind)
+	trial:note("%s at step %d (%s); faults: %s\n    %s", finding.kind, #trial.played,
+		trial.played[#trial.played] or "start", trial.fleet:describe_faults(), finding.text)
+end
+
+-- Returns the new mismatches at this moment, and the truth.
+local function sample(self)
+	local reading = task.spawn(views.read, self.trial.fleet, self.thorough)
+	local truth, found, threatened = truths.observe(self.trial.fleet), {}, {}
+	local reported = assert(reading:join())
+	for _, view in ipairs(reported) do found = lists.concat(found, judge.view(truth, view)) end
+	for _, threat in ipairs(judge.threats(truth)) do
+		threatened[threat.what] = self.threatened[threat.what] or task.now()
+		if self.thorough[1] or task.now() - threatened[threat.what] > LAG then
+			found = lists.concat(found, judge.missed(threat, reported))
+		end
+	end
+	self.threatened = threatened
+	return lists.filter(found, function(finding) return not self.findings[finding.key] end), truth
+end
+
+---(waits) Returns as soon as the reports agree with the truth. Otherwise it records the mismatches that persist.
+function Oracle:check()
+	local began, since = task.now(), {}
+	self.trial:await(function()
+		local found, truth = sample(self)
+		local pending, overdue = {}, task.now() - began > 3 * LAG -- one mismatch keeps replacing another
+		for _, finding in ipairs(found) do
+			if not since[finding.key] and not pending[finding.key] then self.trial:log("mismatch: %s", finding.text) end
+			pending[finding.key] = since[finding.key] or task.now()
+			if overdue or task.now() - pending[finding.key] > LAG then
+				self.trial:log("observed: %s", truths.describe(truth))
+				self:record(finding)
+			end
+		end
+		since = pending
+		return overdue or not found[1]
+	end, math.huge, self.thorough[1] and 1 or INTERVAL)
+	self.trial:log("-- reports checked in %.2f s", task.now() - began)
+end
+
+---(waits) Calls a function, and records every problem that a supervisor reports meanwhile.
+---@param situation string  such as "during a rollout"
+---@param body fun()
+function Oracle:expect_quiet(situation, body)
+	local sampler = self.trial:background(function()
+		while true do
+			for _, node in ipairs(self.trial.fleet:select(fleet.running)) do
+				local view = views.page(node)
+				for _, finding in ipairs(view and judge.quiet(view, situation) or {}) do self:record(finding) end
+			end
+			task.sleep(INTERVAL)
+		end
+	end)
+	body()
+	sampler:cancel()
+end
+
+-- Returns a string that changes whenever the scenario gives a node reason to warn again.
+local function circumstances(trial)
+	local parts = { #trial.played, #trial.world.runs, trial.fleet:describe_faults() }
+	for _, node in ipairs(trial.fleet.nodes) do table.insert(parts, node.signals or 0) end
+	return table.concat(parts, " ")
+end
+
+local function read_new_lines(run, offsets)
+	local file <close> = assert(io.open(run.err, "rb"))
+	local offset = assert(file:seek("set", offsets[run] or 0))
+	local text = file:read("a"):match "^.*\n" or ""
+	offsets[run] = offset + #text
+	return text
+end
+
+local function watch_logs(self)
+	local offsets, logged, before = {}, {}, nil
+	while true do
+		local now = circumstances(self.trial)
+		for _, node in ipairs(self.trial.fleet:select(fleet.running)) do
+			local text = read_new_lines(node.service, offsets)
+			if now ~= before then logged[node], text = {}, "" end -- these lines may be from before the change
+			for _, finding in ipairs(judge.log(node.name, text, logged[node] or {})) do self:record(finding) end
+		end
+		before = now
+		task.sleep(INTERVAL)
+	end
+end
+
+---Returns a violation if there is any finding.
+---@return Violation?
+function Oracle:violation()
+	local first = self.findings[1]
+	return first and { kind = ("12 (%s)"):format(first.kind), message = "the reports listed above differ from the truth" }
+end
+
+---Creates the oracle of a trial, which watches the services' logs from now on.
+---@param trial ChaosTrial
+---@return ChaosOracle
+function oracle.start(trial)
+	local self = setmetatable({ trial = trial, thorough = {}, findings = {}, threatened = {} }, Oracle)
+	for _, kind in ipairs { judge.FALSE, judge.MISSED, judge.NOISE } do trial:count(COUNTS, kind, 0) end
+	trial:background(watch_logs, self)
+	return self
+end
+
+return oracle

@@ -1,0 +1,142 @@
+-- Collects what is really the case: the injected faults, the processes, and etcd's own responses. It never consults
+-- etcd-bootstrap, and it neither writes nor logs in, so that it leaves the cluster as the scenario made it.
+-- SPDX-License-Identifier: MIT
+local client = require "tools.chaos.client"
+local crypto = require "core.crypto"
+local etcd = require "core.etcd"
+local fleet = require "tools.chaos.fleet"
+local fs = require "core.fs"
+local http = require "core.http"
+local json = require "core.json"
+local task = require "util.task"
+local world = require "spec.integration.world"
+
+local truth = {}
+
+local TIMEOUT = 1 -- seconds
+local EXPIRES_SOON = 30 * 86400 -- seconds
+local FULL = 1 << 20 -- bytes that are left
+
+---@class NodeTruth
+---@field name string
+---@field address string
+---@field faults table<string, any>  see Fleet:faults
+---@field blocked table<string, table<integer, "drop"|"reject">>  its connections, by the other node's name and the port
+---@field service boolean?  its `run` or `supervise` is running
+---@field own_etcd boolean?  that service has an etcd process
+---@field listens boolean?  its client port does not refuse connections
+---@field serves boolean?  its etcd serves linearizable reads
+---@field unhealthy boolean?  its etcd responds that it is not healthy
+---@field cluster string?  the ID of its etcd's cluster
+---@field voters string[]  the nodes in its etcd's member list; a peer URL stands for a member that is at no node
+---@field learners string[]
+---@field expiring boolean?  its certificate or CA expires within 30 days
+---@field disk_full boolean?
+---@field pause_file boolean?
+---@field desired integer?  the size of the cluster by its instance list, if that is a file
+---@field listed table<string, true>?  the names in that list
+
+---@class Truth
+---@field nodes NodeTruth[]  also by name
+---@field cuts integer  how many are in force
+---@field backups boolean?  supervisors take backups
+
+local function endpoint(node, tls, port)
+	return { url = ("%s://%s:%d"):format(tls and "https" or "http", node.address, port), timeout = TIMEOUT,
+		tls = tls and { cert = tls.cert, key = tls.key, verify = false } }
+end
+
+local function get(at, path)
+	return http.request { url = at.url .. path, tls = at.tls, timeout = TIMEOUT, proxy = false }
+end
+
+-- The peer port needs no login, but it may refuse the harness's certificate.
+local function member_list(node, tls)
+	local response = get(endpoint(node, tls, 2380), "/members")
+	if response and response.status == 200 then
+		return json.decode(response.body), response.headers["x-etcd-cluster-id"]
+	end
+	local list = client.post(endpoint(node, tls, 2379), "cluster/member/list", {})
+	return list and list.members, list and etcd.hex(list.header.cluster_id)
+end
+
+local function name_at(nodes, url)
+	local host = url:match "//([^:]*)"
+	for _, node in ipairs(nodes) do
+		if host == node.address or host == node.name .. ".test" then return node.name end
+	end
+	return url
+end
+
+-- etcd confirms its quorum before it checks the login and the alarms.
+local function serves_read(at)
+	local response, message = client.post(at, "kv/range", { key = "AA==" })
+	return response ~= nil or client.needs_login(message) or message:find "corrupt cluster" ~= nil
+end
+
+local function probe(seen, nodes, node, tls)
+	local at = endpoint(node, tls, 2379)
+	local read = task.spawn(serves_read, at)
+	local health, _, code = get(at, "/health")
+	local members, id = member_list(node, tls)
+	seen.listens, seen.cluster = code ~= "refused", id
+	seen.unhealthy = health and health.body:find '"false"' ~= nil
+	seen.serves = read:join() == true or health and health.body:find '"true"' ~= nil
+	for _, member in ipairs(members or {}) do
+		table.insert(member.isLearner and seen.learners or seen.voters, name_at(nodes, member.peerURLs[1]))
+	end
+end
+
+local function expires_soon(path)
+	local certificate = crypto.certificate(world.read(path) or "")
+	return certificate ~= nil and certificate.not_after - os.time() < EXPIRES_SOON
+end
+
+local function read_list(seen, node)
+	local list = json.decode(world.read(node.list) or "")
+	if not list then return end
+	local live = 0
+	seen.listed = {}
+	for _, instance in ipairs(list.instances) do
+		seen.listed[instance.name], live = true, live + (instance.state == "dead" and 0 or 1)
+	end
+	seen.desired = list.desired or live
+end
+
+local function observe_node(all, node)
+	local tls = node.tls or all.world.tls
+	local seen = { name = node.name, address = node.address, faults = all:faults(node), blocked = {}, voters = {},
+		learners = {}, service = fleet.running(node), own_etcd = fleet.etcd(node) ~= nil, listens = true,
+		expiring = node.certificate == "expiring" or tls and (expires_soon(tls.ca) or expires_soon(tls.cert)),
+		disk_full = (fs.available(node.data) or FULL) < FULL, pause_file = fs.stat(node.data .. ".state/pause") ~= nil }
+	for _, other in ipairs(all.nodes) do
+		seen.blocked[other.name] = all.network:blocked(node.address, other.address, { 2379, 2380 })
+	end
+	read_list(seen, node)
+	if not fleet.is_paused(node, "etcd") then probe(seen, all.nodes, node, tls) end
+	return seen
+end
+
+---(waits) Returns the truth about every node.
+---@param all ChaosFleet
+---@return Truth
+function truth.observe(all)
+	local nodes, cuts = assert(task.map(all.nodes, function(node) return observe_node(all, node) end)), 0
+	for _, node in ipairs(nodes) do nodes[node.name] = node end
+	for _ in pairs(all.network.cuts) do cuts = cuts + 1 end
+	return { nodes = nodes, cuts = cuts, backups = all.command == "supervise" and all.world.policy.backup ~= nil }
+end
+
+---Returns the state of each etcd, for the log.
+---@param observed Truth
+---@return string
+function truth.describe(observed)
+	local parts = {}
+	for i, node in ipairs(observed.nodes) do
+		parts[i] = ("%s %s%s"):format(node.name, node.serves and "serves" or node.listens and "listens" or "is down",
+			node.cluster and (" in %s (%s)"):format(node.cluster, table.concat(node.voters, " ")) or "")
+	end
+	return table.concat(parts, ", ")
+end
+
+return truth
