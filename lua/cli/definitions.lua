@@ -82,7 +82,7 @@ definitions.commands = {
 	{
 		name = "status", summary = "show members, instances, and DNS or load balancer entries",
 		description = "Lists each member's role, health, version, database size, alarms and Raft lag (entries "
-			.. "behind the leader). Exits with status 0 if one cluster has quorum, 3 if none has, "
+			.. "behind the leader). Exits with status 0 if this node's cluster has quorum, 3 if not, "
 			.. "5 on split brain, and 1 if it cannot discover any node or read etcd's credentials.",
 		policy = "load", options = "json timeout record replay trace",
 		example = "status --json",
@@ -96,8 +96,8 @@ definitions.commands = {
 	},
 	{
 		name = "diagnose", summary = "explain what is wrong and how to recover",
-		description = "Changes nothing. Prints the recovery commands if quorum or data is lost. Exits with status 0 if one "
-			.. "cluster has quorum, 3 if none has, 5 on split brain, and 1 if it cannot discover any node or read etcd's "
+		description = "Changes nothing. Prints the recovery commands if quorum or data is lost. Exits with status 0 if this "
+			.. "node's cluster has quorum, 3 if not, 5 on split brain, and 1 if it cannot discover any node or read etcd's "
 			.. "credentials.",
 		policy = "load", options = "json timeout override record replay trace",
 		example = "diagnose --record /tmp/incident",

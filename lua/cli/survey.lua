@@ -22,7 +22,7 @@ local REGISTRAR_TIMEOUT = 5 -- seconds
 
 -- Every failed probe would name the unreadable files again.
 local function blame_credentials(f, unreadable)
-	if not unreadable or f.clusters[1] and f.clusters[1].quorum or not clusters.obstacle(f) then return nil end
+	if not unreadable or (clusters.own(f) or {}).quorum or not clusters.obstacle(f) then return nil end
 	for _, probe in pairs(f.probes) do
 		if clusters.is_rejected(probe) then probe.why = "this user cannot read the credentials for etcd" end
 	end
@@ -54,10 +54,12 @@ return function(policy, options, mode)
 	if not options.replayed then inspect_host(run, f, unreadable) end
 	if f.cluster then f.cluster.origin = origin.find(run, f.cluster.id) end
 	f.pending_restart = (pending.of(run, f) or {}).list
-	local registered = registration.cluster(run, f, {
+	local foreign = f.cluster and f.cluster ~= clusters.own(f) -- this node would never register its members
+	local registered = foreign and {} or registration.cluster(run, f, {
 		dry = true, deadline = task.now() + REGISTRAR_TIMEOUT,
 	})
-	local status = f.cluster and exit.OK or f.clusters[2] and f.clusters[2].quorum and exit.SPLIT_BRAIN or exit.TIMEOUT
+	local status = f.cluster and not foreign and exit.OK or clusters.two_with_quorum(f) and exit.SPLIT_BRAIN
+		or exit.TIMEOUT
 	for _, probe in pairs(f.probes) do status = probe.data_set and exit.SPLIT_BRAIN or status end
 	if f.host and f.host.unreadable then status = exit.FAILED end
 	if not f.inventory and next(f.probes) == nil then

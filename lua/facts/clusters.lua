@@ -263,6 +263,33 @@ function facts.original(f, id)
 	return own and rank(f, own) > math.min(others, 2) and own or nil
 end
 
+-- Returns the entries that pass a test, or all of them if none does.
+local function prefer(list, test)
+	local passed = tables.filter(list, test)
+	return passed[1] and passed or list
+end
+
+---Returns this node's own cluster, with or without quorum: that of its data, or the one that has replaced it. Without
+---data, it is the one that the node would join. Returns nil if that cluster does not respond, or if several fit alike.
+---This describes the node, and permits no write; for that, see `original`.
+---@param f Facts
+---@return Cluster?
+function facts.own(f)
+	if not f.clusters[1] then return nil end
+	local data, neighbour = f.data_dir, f.partial_list and f.partial_list.foreign and f.cluster
+	local id = f.successor and not f.successor.pending and f.successor.id
+		or (data.blank or not data.unused) and data.cluster_id or f.me.running and f.me.running.cluster_id
+	local here = facts.probe_at(f, (f.me.peer_urls or {})[1]) or {}
+	local found = tables.filter(f.clusters, function(one) return one ~= neighbour and (not id or one.id == id) end)
+	-- Among clusters with one ID, only a probe with quorum is known to be grouped with the right one.
+	found = prefer(found, function(one) return here.verdict == "quorum" and tables.contains(one.witnesses, here.key) end)
+	found = prefer(found, function(one) return one.quorum end)
+	found = prefer(found, function(one)
+		return tables.any(one.members or {}, function(member) return facts.has_my_url(member, f.me) end)
+	end)
+	return not found[2] and found[1] or nil
+end
+
 ---Returns whether a probe proves quorum: etcd is healthy only after a quorum read, also if our login is rejected.
 ---@param probe Probe
 ---@return boolean

@@ -220,7 +220,7 @@ function rolling:restart(f, request, cost)
 	if request.commit then request.commit() end
 	log.info("restarting etcd: " .. request.detail)
 	self.active = { request = request, operation = operation, child = services.etcd.child, began = task.now(),
-		cluster = f.cluster or f.clusters[1], writable = announced or not before.cluster }
+		cluster = f.cluster or clusters.own(f), writable = announced or not before.cluster }
 	operation.lock:relax()
 	services.etcd:restart()
 end

@@ -56,7 +56,7 @@ end
 ---@param f Facts
 ---@return boolean
 function causes.hide_quorum(f)
-	local blocked = 0
+	local blocked, own = 0, clusters.own(f)
 	for _, probe in pairs(f.probes) do
 		if probe.cluster_id and probe.verdict ~= "founding" and failure(probe, "client") then
 			blocked = blocked + 1
@@ -64,7 +64,7 @@ function causes.hide_quorum(f)
 			return false
 		end
 	end
-	return f.clusters[1] ~= nil and blocked >= clusters.majority(#clusters.voters(f.clusters[1]))
+	return own ~= nil and blocked >= clusters.majority(#clusters.voters(own))
 end
 
 local function port(url)

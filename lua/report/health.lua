@@ -5,7 +5,7 @@ local members = require "report.members"
 local tables = require "util.tables"
 
 ---@class ClusterHealth
----@field cluster Cluster?  the one with quorum, or else the first that responds
+---@field cluster Cluster?  this node's own
 ---@field quorum boolean
 ---@field voters integer
 ---@field healthy integer  voters
@@ -23,12 +23,14 @@ end
 ---@param f Facts
 ---@return ClusterHealth
 function health.of(f)
-	local cluster = f.cluster or f.clusters[1]
+	local cluster = clusters.own(f)
 	local result = { cluster = cluster, quorum = cluster ~= nil and cluster.quorum, voters = 0, healthy = 0, down = {} }
 	for _, status in ipairs(cluster and members.of(f, cluster) or {}) do
 		if not status.member.learner then
 			-- A member that calls itself healthy has quorum, even if it refuses our other requests.
-			local claims = tables.any(f.probes, function(probe) return probe.healthy and probe.member_id == status.member.id end)
+			local claims = tables.any(f.probes, function(probe)
+				return probe.healthy and probe.member_id == status.member.id and probe.cluster_id == result.cluster.id
+			end)
 			result.voters, result.quorum = result.voters + 1, result.quorum or claims
 			if claims or is_healthy(f, status) then
 				result.healthy = result.healthy + 1

@@ -1,8 +1,8 @@
 -- metrics.lua - the supervisor's report in Prometheus's text format 0.0.4. Pure.
 -- SPDX-License-Identifier: MIT
+local clusters = require "facts.clusters"
 local gate = require "core.gate"
 local health = require "report.health"
-local voters_of = require "facts.clusters".voters
 
 ---@class Metric
 ---@field [1] string  the name, after `etcd_bootstrap_`
@@ -41,10 +41,10 @@ local function per_operation(r, value)
 	return values
 end
 
-local function members(f)
-	if not (f and f.cluster) then return end
-	local voters = #voters_of(f.cluster)
-	return by("kind", {}, { voter = voters, learner = #f.cluster.members - voters })
+local function members(cluster)
+	if not (cluster and cluster.quorum) then return end
+	local voters = #clusters.voters(cluster)
+	return by("kind", {}, { voter = voters, learner = #cluster.members - voters })
 end
 
 local function instances(f)
@@ -54,13 +54,11 @@ local function instances(f)
 	return by("state", MACHINES, counts)
 end
 
--- Includes clusters without quorum, whose members still report their alarms.
-local function alarms(f)
-	local clusters, active = f and f.clusters or {}, {}
-	if not clusters[1] then return end
-	for _, cluster in ipairs(clusters) do
-		for _, alarm in ipairs(cluster.alarms) do active[alarm.alarm] = 1 end
-	end
+-- Members report their alarms without quorum too.
+local function alarms(cluster)
+	if not cluster then return end
+	local active = {}
+	for _, alarm in ipairs(cluster.alarms) do active[alarm.alarm] = 1 end
 	return by("type", { "NOSPACE", "CORRUPT" }, active)
 end
 
@@ -69,14 +67,14 @@ end
 ---@return Metric[]
 function metrics.of(r)
 	local f, counts = r.history.facts, r.history.counts
-	local cluster = f and not r.stale and health.of(f)
+	local cluster, own = f and not r.stale and health.of(f), f and clusters.own(f)
 	local list = {
 		{ "info", "gauge", "The etcd-bootstrap version.", { { 1, version = r.version } } },
 		{ "state", "gauge", "1 for the current state of etcd-bootstrap supervise, 0 for the others.",
 			by("state", STATES, { [r.state] = 1 }) },
 		{ "standby_ready", "gauge", "1 on a standby that is ready. It stays in the state boot.",
 			r.state == "boot" and not r.unready and r.history.turn.plan.action == "standby" and 1 or 0 },
-		{ "quorum", "gauge", "1 if this node sees an etcd cluster with quorum.",
+		{ "quorum", "gauge", "1 if this node sees its etcd cluster with quorum.",
 			f and health.expected(f) and (cluster and cluster.quorum and 1 or 0) },
 		{ "healthy_voters", "gauge", "Voters that respond to this node and have quorum.", cluster and cluster.healthy },
 		{ "desired_voters", "gauge", "The desired size of the cluster.", f and f.desired },
@@ -93,9 +91,9 @@ function metrics.of(r)
 			by("operation", {}, per_operation(r, function(tracker) return tracker.waiting and 1 or 0 end)) },
 		{ "refusals_total", "counter", "Actions, such as membership changes, that a safety rule refused, by rule.",
 			by("rule", RULES, counts.refusals) },
-		{ "members", "gauge", "etcd cluster members, by kind: voter or learner.", members(f) },
+		{ "members", "gauge", "etcd cluster members, by kind: voter or learner.", members(own) },
 		{ "instances", "gauge", "Instances listed by the discovery provider, by state.", instances(f) },
-		{ "alarm", "gauge", "Whether an etcd alarm of this type is active on any member.", alarms(f) },
+		{ "alarm", "gauge", "Whether an etcd alarm of this type is active on any member.", alarms(own) },
 		{ "paused", "gauge", "1 while this node is paused (etcd-bootstrap pause) and makes no membership changes.",
 			f and f.paused and 1 or 0 },
 		{ "policy_valid", "gauge", "0 while the policy file is not in force, because it was rejected at a start or reload.",

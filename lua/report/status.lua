@@ -49,6 +49,16 @@ function overview.version(f, cluster)
 	return oldest or cluster.version
 end
 
+---Returns the note that follows the heading of any cluster but this node's own.
+---@param f Facts
+---@param cluster Cluster
+---@return string
+function overview.ownership(f, cluster)
+	local own, same_id = facts.own(f), cluster.id == f.data_dir.cluster_id
+	if cluster == own or same_id and not own then return "" end
+	return f.successor and same_id and " (replaced)" or " (not this node's)"
+end
+
 local function member_row(status)
 	local member = status.member
 	return {
@@ -231,7 +241,7 @@ function overview.text(f, registered, paint, found)
 	end
 	add ""
 	for _, cluster in ipairs(f.clusters) do
-		add(cluster_line(f, cluster, paint))
+		add(cluster_line(f, cluster, paint) .. overview.ownership(f, cluster))
 		for _, line in ipairs(terminal.columns(member_table(f, cluster), paint)) do add("  " .. line) end
 		if cluster.origin then add("  " .. one_line(origin_line(cluster.origin))) end
 	end

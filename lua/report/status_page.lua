@@ -3,6 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local etcd = require "core.etcd"
 local xml = require "core.xml"
+local clusters = require "facts.clusters"
 local member_status = require "report.members"
 local overview = require "report.status"
 local describe_probe = require "sdk.plan".describe
@@ -114,7 +115,7 @@ end
 -- Also for a cluster without quorum, which is when the page is needed most.
 local function cluster_section(f, cluster)
 	local statuses = member_status.of(f, cluster)
-	return ("<h2>Cluster %s</h2><p class=%s>Version %s, %s</p>"):format(hex(cluster.id),
+	return ("<h2>Cluster %s%s</h2><p class=%s>Version %s, %s</p>"):format(hex(cluster.id), overview.ownership(f, cluster),
 		cluster.quorum and "dim" or "bad", text(overview.version(f, cluster) or "unknown"),
 		cluster.quorum and "has quorum" or "no quorum seen from this node") .. drawing(statuses) .. members(statuses)
 end
@@ -184,8 +185,8 @@ local function lead(list, worst)
 end
 
 local function client_urls(f)
-	local urls = {}
-	for _, member in ipairs(f and f.clusters[1] and f.clusters[1].members or {}) do
+	local urls, own = {}, f and clusters.own(f)
+	for _, member in ipairs(own and own.members or {}) do
 		urls[#urls + 1] = not member.learner and #urls < ROWS and member.client_urls[1] or nil
 	end
 	return urls[1] and ("<p class=dim>Client URLs: <code>%s</code></p>"):format(text(table.concat(urls, ","))) or ""
@@ -219,7 +220,11 @@ function page.html(r)
 			r.state == "run" and worst and (worst == "bad" and "outage" or "needs attention") or LABEL[r.state], STYLE),
 		("<h1>%s</h1>"):format(name), lead(r.problems, worst), summary(r),
 	}
-	for _, cluster in ipairs(f and f.clusters or {}) do parts[#parts + 1] = cluster_section(f, cluster) end
+	local own = f and clusters.own(f)
+	parts[#parts + 1] = own and cluster_section(f, own)
+	for _, cluster in ipairs(f and f.clusters or {}) do
+		if cluster ~= own then table.insert(parts, cluster_section(f, cluster)) end
+	end
 	if f then parts[#parts + 1] = "<h2>Instances</h2>" .. machines(f) end
 	parts[#parts + 1] = maintenance(r) .. registrations(r) .. events(r.history.events)
 	return table.concat(parts, "\n") .. "\n"

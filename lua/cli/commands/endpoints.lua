@@ -80,27 +80,33 @@ local function list_instances(policy)
 	return ok and listed, problem
 end
 
--- (waits) Returns the voters' URLs as a set, which is empty if no member responds; nil on split brain.
+-- (waits) Returns the voters' URLs as a set, which is empty if no member responds; nil on split brain. The second
+-- result has the IDs of the instances that run another cluster than this node's.
 local function voter_urls(policy, options)
 	local run <close> = runs.command(policy, options)
 	local f, urls = observe.look(run), {}
 	if clusters.two_with_quorum(f) then return nil end
-	for _, member in ipairs(f.clusters[1] and clusters.voters(f.clusters[1]) or {}) do
+	local own, foreign = clusters.own(f), {}
+	for _, member in ipairs(own and clusters.voters(own) or {}) do
 		for _, url in ipairs(member.client_urls) do urls[url] = true end
 	end
-	return urls
+	for key, probe in pairs(f.probes) do
+		foreign[key] = probe.data_set or probe.cluster_id and probe.cluster_id ~= (own or {}).id
+	end
+	return urls, foreign
 end
 
 -- (waits) Returns the URLs of the voters, or else of the instances; or nil and the exit status.
 local function discover_urls(policy, options)
 	local listed, message = list_instances(policy)
-	local urls = listed and not listed.self and {} or voter_urls(policy, options)
-	if not urls then
+	local urls, foreign = {}, {} ---@type table?, table?
+	if not listed or listed.self then urls, foreign = voter_urls(policy, options) end
+	if not urls or not foreign then
 		log.error "two clusters have quorum (split brain), so there is no safe list of URLs; run etcd-bootstrap diagnose"
 		return nil, exit.SPLIT_BRAIN
 	end
 	for _, instance in ipairs(not next(urls) and listed and listed.instances or {}) do
-		if instance.client_url and instance.state ~= "dead" and instance.state ~= "leaving" then
+		if instance.client_url and instance.state ~= "dead" and instance.state ~= "leaving" and not foreign[instance.id] then
 			urls[instance.client_url] = true
 		end
 	end

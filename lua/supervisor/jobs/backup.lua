@@ -3,7 +3,6 @@
 local ancestry = require "history.timelines.ancestry"
 local choice = require "history.timelines.choice"
 local etcd = require "core.etcd"
-local forks = require "history.timelines.forks"
 local log = require "core.log"
 local archive = require "history.points.archive"
 local backoff = require "util.backoff"
@@ -36,7 +35,6 @@ local worker = require "supervisor.worker"
 ---@field private versions table<Id, string>  of the members' etcd, as last seen
 ---@field private saved_versions table<Id, string>  the same when this job began its last backup
 ---@field private store_error string?
----@field private fork string?  the warning, on a node that reads the store
 ---@field private misdated boolean?  every backup of the cluster is dated in the future
 ---@field private outdated {cluster_id: string, series: integer}?  the WAL archive needs a later series than this
 ---@field private requested boolean?  a backup is due whatever the age of the last
@@ -164,8 +162,6 @@ function backup:find_newest(f)
 	if self.once("store", message) then log.warn(tostring(message)) end
 	if not history then return nil end
 	self.searched = true
-	local heads = forks.heads(history, id, id)
-	self.fork = heads[2] and backups.fork_warning(store, heads) -- the job `fork` logs it
 	local newest, dated = choice.last_good(history, id), choice.last_good(history, id, task.time() + CLOCK_SKEW)
 	self.misdated = newest and not dated
 	if dated then election.learn(self.seat, { taken = dated.at, name = dated.name }) end
@@ -222,7 +218,7 @@ function backup:track(f)
 	local record = origin.find(services.run, f.cluster.id, { save = true })
 	if record then origin.publish(services.run, record) end
 	local fresh = self.listed and task.now() - self.listed < LIST_EVERY * services.policy.keep.interval
-	if informed then self.fork, self.store_error = nil, nil elseif not fresh then self:find_newest(f) end
+	if informed then self.store_error = nil elseif not fresh then self:find_newest(f) end
 	local last = seat.backup
 	if not last then return end
 	store:remember("last_backup", { cluster_id = cluster_id, taken = last.taken, name = last.name, size = last.size })
@@ -284,7 +280,6 @@ function backup:problem()
 	local taken = self.seat.backup and self.seat.backup.taken or 0
 	local message = failure.at and failure.at > taken and failure.message or self.scheduled.error or self.store_error
 	if message then return message, "fix that, then check with `etcd-bootstrap backup`" end
-	if self.fork then return self.fork, "list both sides with `etcd-bootstrap backup --list`" end
 	local age = self.watched_since and task.time() - math.max(taken, self.watched_since) or 0
 	if age <= 2 * every + RETRY.cap then return nil end
 	return "scheduled backups are overdue", ("run `etcd-bootstrap diagnose` on the coordinator (%s), which takes them")

@@ -69,7 +69,7 @@ end
 ---handshake. A remedy needs only a majority, and no check of the network if an operator asks, or etcd has never worked.
 ---@private
 function rollout:peer_obstacle(f, changes, terms)
-	local services, cluster = self.services, f.cluster or f.clusters[1]
+	local services, cluster = self.services, f.cluster or clusters.own(f)
 	local needs_majority = terms.remedy and not terms.manual and not terms.never_healthy
 	if not cluster or not changes.ca and not needs_majority then return nil end
 	local unreachable, failure = links.dial(services.run, cluster.members, services.rolling:member(f))

@@ -107,6 +107,8 @@ describe("a node whose list has one member of a neighbouring cluster", function(
 		assert.matches("^add", (command(w, "d", "plan")))
 		assert.matches("^add", (command(w, "d", "plan", { "--override", "foreign-cluster", etcd = other })))
 		assert.matches("etcd.token", problem(w, "d", "foreign-cluster", other).detail)
+		assert.equal(3, select(2, command(w, "d", "status", { etcd = other })))
+		assert.equal(w:client "d" .. "," .. w:client "e", command(w, "d", "endpoints", { etcd = other }):match "^[^\n]*")
 		kept.keep(w, "d", nil, other):says "[foreign-cluster]"
 		assert.equal(2, #w:members("a").all)
 		w:kill "a"

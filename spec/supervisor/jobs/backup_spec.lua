@@ -29,7 +29,7 @@ describe("the backup job", function()
 				etcd.published, seat.published = last, last
 				return true
 			end },
-			["backup.take"] = { fork_warning = require "backup.take".fork_warning, take = function()
+			["backup.take"] = { take = function()
 				if etcd.blocked then etcd.blocked:wait() end
 				if etcd.error then return nil, etcd.error end
 				taken = taken + 1
@@ -166,7 +166,7 @@ describe("the backup job", function()
 		assert.no_matches("not from the running cluster", step())
 	end)
 
-	it("fails while the store shows a fork, and goes on taking backups", function()
+	it("goes on taking backups while the store shows a fork, which the job `fork` reports", function()
 		local files, record = options.to.files, { kind = "restore", cluster_id = "ee", parent = "ff", began = os.time() - 5000,
 			first_revision = 1000000010, replaces = { ff = { revision = 5 } } }
 		add(5, os.time() - 6000)
@@ -175,11 +175,7 @@ describe("the backup job", function()
 		local name = backups.name(meta)
 		files[name .. ".db"], files[name .. ".json"] = "", json.encode(meta)
 		step()
-		assert.same({ 1, "failed" }, { taken, job:report().condition })
-		assert.matches("`restore latest` are refused", job:report().error, 1, true)
-		files[name .. ".db"], files[name .. ".json"], now = nil, nil, 100
-		step()
-		assert.equal("ok", job:report().condition)
+		assert.same({ 1, "ok" }, { taken, job:report().condition })
 	end)
 
 	it("finishes a backup across a reload, unless the store changes", function()
