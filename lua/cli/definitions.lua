@@ -12,6 +12,7 @@ local values = require "cli.values"
 ---@field summary string
 ---@field description string
 ---@field policy? "load"|"strict"|"path"  takes POLICY; "strict" tolerates no broken template, "path" does not load it
+---@field reports? boolean  it also runs with an invalid policy, if the node has a last good launch
 ---@field moves_data? boolean  it needs etcd.data_dir
 ---@field operands? cli.Operand[]  positional arguments after POLICY
 ---@field options? string  space-separated names, besides the common options
@@ -84,7 +85,7 @@ definitions.commands = {
 		description = "Lists each member's role, health, version, database size, alarms and Raft lag (entries "
 			.. "behind the leader). Exits with status 0 if this node's cluster has quorum, 3 if not, "
 			.. "5 on split brain, and 1 if it cannot discover any node or read etcd's credentials.",
-		policy = "load", options = "json timeout record replay trace",
+		policy = "load", reports = true, options = "json timeout record replay trace",
 		example = "status --json",
 	},
 	{
@@ -99,7 +100,7 @@ definitions.commands = {
 		description = "Changes nothing. Prints the recovery commands if quorum or data is lost. Exits with status 0 if this "
 			.. "node's cluster has quorum, 3 if not, 5 on split brain, and 1 if it cannot discover any node or read etcd's "
 			.. "credentials.",
-		policy = "load", options = "json timeout override record replay trace",
+		policy = "load", reports = true, options = "json timeout override record replay trace",
 		example = "diagnose --record /tmp/incident",
 	},
 	{

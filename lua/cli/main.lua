@@ -7,6 +7,8 @@ local exit = require "reconcile.exit"
 local lazy = require "util.lazy"
 local help = lazy "cli.help"
 local instrument = lazy "cli.instrument"
+local last_good = lazy "supervisor.last_good"
+local locator = lazy "launch.locator"
 local log = require "core.log"
 local observers = require "reconcile.observers"
 local policy_file = require "cli.policy_file"
@@ -17,12 +19,21 @@ local cli = {}
 
 local EPIPE = 32 -- the reader of stdout, such as `head`, has exited
 
+-- Logs the error of an invalid policy. A command that only reports still runs, with the last good launch's settings.
+local function reject_policy(command, options, why)
+	local status = exit.usage(why)
+	local policy = command.reports and not options.replay
+		and last_good.policy(options.policy, locator.find(options.policy, options.args))
+	if policy then require("cli.commands." .. command.name)(policy, options, why) end
+	return status
+end
+
 local function execute(command, options)
 	local policy, why
 	if command.policy and command.policy ~= "path" then
 		options.allow_io = command.policy == "load" and command.name ~= "plan" and not options.replay
 		policy, why = policy_file.load(options, command.policy)
-		if not policy and command.name ~= "supervise" then return exit.usage(why) end
+		if not policy and command.name ~= "supervise" then return reject_policy(command, options, why) end
 	end
 	if policy and command.moves_data and not policy.etcd.data_dir then
 		return exit.usage(("%s: %s needs etcd.data_dir, which is false; set it to the path of etcd's data directory")

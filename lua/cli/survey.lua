@@ -19,6 +19,7 @@ local REGISTRAR_TIMEOUT = 5 -- seconds
 ---@class SurveyFacts : Facts  A recording keeps these fields too.
 ---@field host Host?
 ---@field supervisor SupervisorStatus?
+---@field policy_error string?  the policy file is invalid, so its store, marker and registrars are unknown
 
 -- Every failed probe would name the unreadable files again.
 local function blame_credentials(f, unreadable)
@@ -44,16 +45,18 @@ end
 
 ---@param policy Policy
 ---@param options cli.Options
----@param mode? {await_election: boolean}  probe again while a leader election may be in progress
+---@param mode {await_election: boolean?, policy_error: string?}  the first probes again during a possible election
 ---@return Run, SurveyFacts, table[] registrations, integer status
 return function(policy, options, mode)
 	local unreadable = not options.replayed and host.unreadable_credentials(policy.etcd) or nil
 	local run = runs.command(policy, options, { extension = auto_restore, reports_tls = unreadable ~= nil })
-	local f = mode and mode.await_election and observe.after_election(run) or observe.look(run)
+	local f = mode.await_election and observe.after_election(run) or observe.look(run)
 	---@cast f SurveyFacts
+	f.policy_error = mode.policy_error
+	if f.policy_error then f.marker_unknown = "the policy is invalid" end
 	if not options.replayed then inspect_host(run, f, unreadable) end
 	if f.cluster then f.cluster.origin = origin.find(run, f.cluster.id) end
-	f.pending_restart = (pending.of(run, f) or {}).list
+	f.pending_restart = (not f.policy_error and pending.of(run, f) or {}).list
 	local foreign = f.cluster and f.cluster ~= clusters.own(f) -- this node would never register its members
 	local registered = foreign and {} or registration.cluster(run, f, {
 		dry = true, deadline = task.now() + REGISTRAR_TIMEOUT,

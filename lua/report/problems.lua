@@ -219,8 +219,12 @@ local function of_pause(s, add)
 		("run `%s`, or remove %s"):format(RESUME, s.host and s.host.pause or "the file `pause` in the state directory"))
 end
 
-local function of_supervisor(status, add)
-	if status.policy_error then
+local function of_supervisor(status, f, add)
+	if f.policy_error and f.policy_error ~= status.policy_error then
+		add("warning", "node", "policy-invalid",
+			"the policy is invalid, so this report uses the settings with which etcd last ran: " .. f.policy_error,
+			"correct the policy")
+	elseif status.policy_error then
 		add("warning", "node", "policy-invalid",
 			(status.last_good and "the policy is invalid, so etcd runs as it last did, without maintenance: "
 				or "the policy was rejected, and the previous one stays in force: ") .. status.policy_error,
@@ -336,7 +340,7 @@ function problems.of(s)
 		table.insert(list, { severity = severity, subject = subject, cause = cause, detail = detail, advice = advice })
 	end
 	causes.of_host(s.host or {}, s.facts, add)
-	of_supervisor(status, add)
+	of_supervisor(status, s.facts or {}, add)
 	local known = not (s.host or {}).unreadable and s.facts
 	local f = not s.stale and known
 	if f then

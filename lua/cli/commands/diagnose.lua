@@ -9,10 +9,12 @@ local terminal = require "util.terminal"
 
 ---@param policy Policy
 ---@param options cli.Options
+---@param policy_error string?  why `policy` is only that of the last good launch
 ---@return integer status
-return function(policy, options)
-	local run, f, registered, status = survey(policy, options, { await_election = true })
-	local turn, why = reconcile.judge(run, f)
+return function(policy, options, policy_error)
+	local run, f, registered, status = survey(policy, options, { await_election = true, policy_error = policy_error })
+	local turn, why = nil, policy_error
+	if not policy_error then turn, why = reconcile.judge(run, f) end
 	turn = turn or { facts = f, plan = { action = "fail", reason = why }, action = "fail" }
 	local found = findings.examine(run, turn, registered)
 	if options.replayed then found = options.replayed.findings(found) end

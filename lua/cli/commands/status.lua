@@ -8,9 +8,10 @@ local terminal = require "util.terminal"
 
 ---@param policy Policy
 ---@param options cli.Options
+---@param policy_error string?  why `policy` is only that of the last good launch
 ---@return integer status
-return function(policy, options)
-	local _, f, registered, status = survey(policy, options)
+return function(policy, options, policy_error)
+	local _, f, registered, status = survey(policy, options, { policy_error = policy_error })
 	local found = problems.of { facts = f, host = f.host, supervisor = f.supervisor }
 	io.stdout:write(options.json and json.encode(overview.object(f, registered, found)) .. "\n"
 		or overview.text(f, registered, terminal.painter(), found))

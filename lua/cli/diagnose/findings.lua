@@ -71,6 +71,7 @@ end
 local function recommend(run, f, d)
 	local backup = survivors.backup(run, d.lost.id)
 	d.backup, d.store_problem = backup, select(2, survivors.history(run))
+	if f.policy_error then d.store_problem = "the backup store cannot be read until the policy is corrected" end
 	if not needs_restore(run, f, d, backup) then
 		d.recover = command_line(run.policy, "recover")
 	else
@@ -130,7 +131,7 @@ function diagnose.examine(run, turn, registered)
 	local d = { turn = turn, facts = f, registered = registered }
 	local hidden = next(f.probes) and facts.obstacle(f) or causes.hide_quorum(f) -- neither is evidence of lost quorum
 	d.lost = not f.electing and not f.successor and not f.order and not hidden and survivors.lost(f) or nil
-	d.after = f.me.running and finish.decide(f, { established = f.data_dir.used }) or nil
+	d.after = f.me.running and not f.policy_error and finish.decide(f, { established = f.data_dir.used }) or nil
 	d.supervisor = f.supervisor
 	d.damaged = not f.me.running and problems.blocker(d.supervisor) and (d.supervisor.last_exit or {}).class == "data"
 	if d.lost then

@@ -51,8 +51,8 @@ local function told_claim(claim)
 end
 
 local function told_marker(f)
-	if not f.marker_configured then return "the optional bootstrap marker is not configured" end
 	if f.marker_unknown then return "unknown: " .. f.marker_unknown end
+	if not f.marker_configured then return "the optional bootstrap marker is not configured" end
 	local m = f.marker
 	if not m then return "the bootstrap marker does not exist yet" end
 	local text = m.confirmed and "the bootstrap marker records cluster %s, which has had quorum (written by %s)"
@@ -152,7 +152,7 @@ local function tell_disk(say, d)
 end
 
 local function tell_plan(lines, d)
-	local custom = d.turn.plan.row and "" or " (chosen by the policy's decide function)"
+	local custom = (d.turn.plan.row or d.facts.policy_error) and "" or " (chosen by the policy's decide function)"
 	table.insert(lines, ("what `etcd-bootstrap run` would do now%s:"):format(custom))
 	for _, text in ipairs(report.telling(d.turn)) do table.insert(lines, "  " .. text) end
 	if not d.after then return end

@@ -27,7 +27,7 @@ local worker = require "supervisor.worker"
 ---@field private cache table  see CatalogOptions
 ---@field private due number?  when to check the schedule again, on the monotonic clock
 ---@field private listed number?  when the store was last read
----@field private searched boolean?  it has been read at least once
+---@field private empty boolean?  it then had no good backup of this cluster
 ---@field private removal_of Id?  the member before whose removal a backup was begun
 ---@field private failures {total: integer, consecutive: integer, message: string?, at: number?}
 ---@field private etcdutl_checked string?  for this etcd version
@@ -157,13 +157,12 @@ function backup:find_newest(f)
 	local _ <close> = self.services.coordinator:watch_store()
 	local history, message = catalog.read(store,
 		{ records = origin.records(self.services.state_dir.store), cache = self.cache })
-	self.store_error = message
+	self.store_error, self.empty = message, nil
 	if message then self.services.coordinator:suspect_store() end
 	if self.once("store", message) then log.warn(tostring(message)) end
 	if not history then return nil end
-	self.searched = true
 	local newest, dated = choice.last_good(history, id), choice.last_good(history, id, task.time() + CLOCK_SKEW)
-	self.misdated = newest and not dated
+	self.misdated, self.empty = newest and not dated, not newest and not history.unreadable
 	if dated then election.learn(self.seat, { taken = dated.at, name = dated.name }) end
 	return newest, history
 end
@@ -218,7 +217,7 @@ function backup:track(f)
 	local record = origin.find(services.run, f.cluster.id, { save = true })
 	if record then origin.publish(services.run, record) end
 	local fresh = self.listed and task.now() - self.listed < LIST_EVERY * services.policy.keep.interval
-	if informed then self.store_error = nil elseif not fresh then self:find_newest(f) end
+	if informed then self.store_error, self.empty = nil, nil elseif not fresh then self:find_newest(f) end
 	local last = seat.backup
 	if not last then return end
 	store:remember("last_backup", { cluster_id = cluster_id, taken = last.taken, name = last.name, size = last.size })
@@ -264,7 +263,7 @@ end
 function backup:stop()
 	self.scheduled:cancel()
 	self.removal:cancel()
-	self.due, self.removal_of = nil, nil
+	self.due, self.removal_of, self.empty = nil, nil, nil
 end
 
 function backup:reload(previous)
@@ -286,12 +285,12 @@ function backup:problem()
 		:format(self.seat.holder or "none is known")
 end
 
----Without quorum no step runs, so the newest backup is known only from the state directory.
+---Without quorum or a valid policy no step runs, so the newest backup is known only from the state directory.
 ---@private
 function backup:last_known(f)
-	if self.seat.backup or not self.services.policy.backup or not f or not f.data_dir.cluster_id then
-		return self.seat.backup
-	end
+	local policy = self.services.policy
+	local has_store = policy.backup or policy.last_good and policy.last_good.jobs.backup
+	if self.seat.backup or not has_store or not f or not f.data_dir.cluster_id then return self.seat.backup end
 	local known = last_backup.read(self.services.state_dir.store)
 	if not known or known.taken > task.time() + CLOCK_SKEW then return nil end -- it would hide that backups have stopped
 	return known.cluster_id == etcd.hex(f.data_dir.cluster_id) and known or nil
@@ -299,9 +298,10 @@ end
 
 ---@private
 function backup:summary(f, last)
-	local listed = f and f.backups or {}
+	local policy, listed = self.services.policy, f and f.backups or {}
 	local taken = last and last.taken or listed.newest and listed.newest.at
-	local none = not self.services.policy.backup or listed.count == 0 or self.searched and not self.store_error
+	local none = not policy.backup and not policy.last_good or listed.count == 0 and not listed.unknown
+		or self.empty and f and f.cluster
 	return "Last backup: " .. (taken and os.date("!%Y-%m-%d %H:%M:%S UTC", taken) or none and "none" or "unknown")
 end
 

@@ -4,6 +4,7 @@ local assert = require "luassert"
 local cluster = require "spec.integration.cluster"
 local datadir = require "etcd.storage.datadir"
 local fs = require "core.fs"
+local json = require "core.json"
 local kept = require "spec.integration.kept"
 local proc = require "core.proc"
 local world = require "spec.integration.world"
@@ -95,6 +96,19 @@ local function files_with(dir, text)
 	return assert(proc.run { "grep", "-rlF", "--exclude=etcd.env", text, dir, timeout = 20 }).stdout
 end
 
+-- Checks that `status` and `diagnose` report the typo once, and whether the cluster has quorum.
+local function assert_surveyed(w, quorum)
+	for _, verb in ipairs { "status", "diagnose" } do
+		local run = w:process(verb, { world.binary, verb, w.machines.a.dir .. "/policy.lua", "--json" })
+		assert.equal(2, run:exit(30))
+		assert.matches("inteval", run:log())
+		local report = assert(json.decode(run:stdout()))
+		assert.same({ quorum, "policy-invalid" }, { (report.clusters[1] or {}).quorum, report.problems[1].cause })
+		assert.equal(1, select(2, json.encode(report.problems):gsub("inteval", "")))
+		assert.not_matches("nothing blocks", run:stdout())
+	end
+end
+
 describe("an invalid policy", function()
 	world.it("is reported after a reload, and intact data starts as it last ran until it is corrected", function(w)
 		with_store(w)
@@ -107,7 +121,10 @@ describe("an invalid policy", function()
 		assert.matches("<h2[^>]*>[^<]*inteval", kept.get(w, "a", "/").body:match "<h2.-</h2>")
 		assert.equal("", failed_jobs(w, "a"))
 
+		local taken = assert(metric(w, "a", "last_backup_timestamp_seconds"))
+		await_passes(w, "a", 2) -- a pass saves that time
 		power_cut(w, "a")
+		assert_surveyed(w, nil)
 		kept.keep(w, "a", TYPO)
 		await_ready(w, "a")
 		w:must_get("a", "key", "value")
@@ -115,6 +132,10 @@ describe("an invalid policy", function()
 		await_state(w, "a", { 0, 0, "membership backup" })
 		assert.matches("inteval", kept.get(w, "a", "/").body:match "<h2.-</h2>")
 		assert.matches("inteval", kept.status(w, "a").supervise.policy_error)
+		assert.matches("Last backup: %d", kept.get(w, "a", "/").body)
+		assert.same({ taken, taken },
+			{ kept.status(w, "a").supervise.last_backup, metric(w, "a", "last_backup_timestamp_seconds") })
+		assert_surveyed(w, true)
 
 		local child = kept.child(w, "a")
 		edit(w, "a", "\tinteval = 2,\n", "")

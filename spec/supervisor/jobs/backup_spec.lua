@@ -75,6 +75,15 @@ describe("the backup job", function()
 		etcd.error = "no snapshot"
 		step()
 		assert.equal("Last backup: none", job:report(f).summary)
+		job:reload { backup = { to = { what = "another store" } } }
+		assert.equal("Last backup: unknown", job:report(f).summary)
+	end)
+
+	it("reports the remembered backup, or an unknown one, while the policy is invalid", function()
+		f.data_dir, services.policy.backup, services.policy.last_good = { cluster_id = "255" }, nil, { jobs = { backup = true } }
+		assert.equal("Last backup: unknown", job:report(f).summary)
+		services.state_dir.store:remember("last_backup", { cluster_id = "ff", taken = 1700000000 })
+		assert.equal("Last backup: 2023-11-14 22:13:20 UTC", job:report(f).summary)
 	end)
 
 	it("does not report a remembered backup that is dated in the future, which would silence the alert", function()
@@ -84,6 +93,7 @@ describe("the backup job", function()
 		etcd.error = "no snapshot"
 		step()
 		assert.equal(0, job:report(f).metrics[1][4])
+		assert.equal("Last backup: unknown", job:report(f).summary)
 	end)
 
 	it("takes one when a member's etcd version changes, if the WAL is archived", function()
