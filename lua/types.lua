@@ -243,6 +243,7 @@
 ---@field paused boolean       a file `pause` in state_dir, or it is not known
 ---@field pause_unknown string?  why it is not known
 ---@field pending_restart string[]?  for `status`: what a restart of the local etcd would change
+---@field maintenance string?  for reports, if a voter is down: the operation that holds the cluster-wide lock
 ---@field resize boolean?      keep.resize is set
 ---@field supervised boolean?  the pass is a supervisor's, beside its running etcd
 ---@field keeps boolean?       etcd runs here, and this machine does the housekeeping (supervise): the policy may remove dead members and promote learners

@@ -4,6 +4,7 @@ local clusters = require "facts.clusters"
 local exit = require "reconcile.exit"
 local host = require "report.host"
 local observe = require "reconcile.observe.observe"
+local operation_lock = require "operations.operation_lock"
 local origin = require "standing.origin"
 local pending = require "launch.pending"
 local registration = require "reconcile.registration"
@@ -35,6 +36,8 @@ local function inspect_host(run, f, unreadable)
 	f.supervisor = supervisor.read(run)
 	f.host = { pause = policy.state_dir .. "/pause", unreadable = blame_credentials(f, unreadable) }
 	if f.host.unreadable then return end
+	operation_lock.observe(run, f)
+	f.host.full = host.full_disk(policy)
 	f.host.foreign = not standby.is(policy) and host.foreign_address(policy, f) or nil
 	if f.supervisor and f.supervisor.running then
 		f.host.denied = f.supervisor.denied

@@ -422,6 +422,23 @@ function facts.silent(member, probes)
 	return not tables.any(probes, function(probe) return probe.member_id == member.id and facts.is_etcd(probe) end)
 end
 
+---Returns the names of the running voters that the instance list lacks. They are matched by their responses, since two
+---clusters from one template have the same names.
+---@param f Facts  with a cluster
+---@return string[]
+function facts.unlisted_voters(f)
+	local listed, names = {}, {}
+	for _, instance in ipairs(f.inventory and f.inventory.instances or {}) do
+		local id = (f.probes[instance.id] or {}).member_id
+		if id then listed[id] = true end
+	end
+	for _, member in ipairs(facts.voters(f.cluster)) do
+		if not listed[member.id] and not facts.silent(member, f.probes) then table.insert(names, member.name) end
+	end
+	table.sort(names)
+	return names
+end
+
 -- The probe in which this member itself answered, where its verdict is the given one.
 function facts.answered(member, probes, verdict)
 	for _, probe in pairs(probes) do

@@ -252,4 +252,14 @@ function operation_lock.in_progress(run, cluster)
 	return holder and tables.find(cluster.members, "name", holder.name) and describe(holder) or nil
 end
 
+---(waits) Sets `f.maintenance`, which tells a planned restart from a failure. A healthy cluster is not asked.
+---@param run Run
+---@param f Facts
+function operation_lock.observe(run, f)
+	local down = f.cluster and tables.any(clusters.voters(f.cluster), function(member)
+		return not clusters.answered(member, f.probes, "quorum")
+	end)
+	f.maintenance = down and tasks.within(REQUEST_TIMEOUT, operation_lock.in_progress, run, f.cluster) or nil
+end
+
 return operation_lock

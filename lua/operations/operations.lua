@@ -20,6 +20,7 @@ operations.__index = operations
 ---@field done integer
 ---@field failed integer
 ---@field waiting string?  why an operation that is due cannot start
+---@field package queued string?  the last reason that was no fault
 ---@field package verb string?
 ---@field package failure {message: string, at: number}?  nil after a success
 ---@field package owner Operations
@@ -57,6 +58,13 @@ end
 function Tracker:wait(reason, level)
 	if reason and reason ~= self.waiting then log[level or "info"](("waiting to %s: %s"):format(self.verb, reason)) end
 	self.waiting = reason
+end
+
+---Like `wait`, for an operation that only waits for its turn, which is not a problem.
+---@param reason string?
+function Tracker:queue(reason)
+	self.queued = reason
+	self:wait(reason)
 end
 
 ---Logs and counts a result. Operations that need no lock call this directly. A repeated failure is only counted.
@@ -115,8 +123,8 @@ end
 ---@param request LockRequest?
 ---@return Operation?
 function Tracker:begin(f, detail, request)
-	local lock, reason = acquire(self.owner, f, self.kind, request or {})
-	self:wait(reason)
+	local lock, reason, code = acquire(self.owner, f, self.kind, request or {})
+	if code == "conflict" then self:queue(reason) else self:wait(reason) end
 	if not lock then return nil end
 	self.owner.current = start(self, lock, detail)
 	return self.owner.current
@@ -145,6 +153,7 @@ function Tracker:report(advice, lasting)
 	return {
 		condition = current and "running" or failed and "failed" or self.waiting and "waiting" or "ok",
 		detail = current and current.detail or self.waiting, since = current and current.since,
+		queued = self.waiting and self.waiting == self.queued or nil,
 		error = failure and failure.message or lasting, advice = failed and not current and advice or nil,
 	}
 end

@@ -165,7 +165,8 @@ function turns.tell(run, turn)
 	end
 	local plan, refusal = turn.plan, turn.refusal
 	local text = report.telling(turn)
-	if not run.once("plan", table.concat(text, "\n")) then return end
+	local timeless = table.concat(text, "\n"):gsub("%f[%w]%d[%d.dhm]* ?[hms]+%f[%W]", "") -- a duration is no news
+	if not run.once("plan", timeless) then return end
 	local level = (plan.action == "fail" or plan.warn or refusal) and "warn" or "info"
 	for _, line in ipairs(text) do log[level](line) end
 	steps.event(run, refusal and "refusal" or "plan", plan, refusal and { rule = refusal.rule, message = refusal.message })

@@ -3,6 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local facts = require "facts.clusters"
 local plans = require "sdk.plan"
+local tables = require "util.tables"
 
 local alarms = {}
 
@@ -25,21 +26,30 @@ local function about(cluster, alarm)
 	return ("removed member %s"):format(plans.hex(alarm.member_id))
 end
 
--- "alarm CORRUPT of e3 (7772e1): its data differs ..."
+---Describes an alarm, together with the others of its kind: "alarm CORRUPT on e3 (7772e1): ..."
 ---@param cluster Cluster
 ---@param alarm Alarm
 ---@return string
 function alarms.line(cluster, alarm)
-	return ("alarm %s on %s: %s"):format(alarm.alarm, about(cluster, alarm),
+	local names = {}
+	for _, one in ipairs(cluster.alarms) do names[#names + 1] = one.alarm == alarm.alarm and about(cluster, one) or nil end
+	return ("alarm %s on %s: %s"):format(alarm.alarm, table.concat(names, ", "),
 		MEANS[alarm.alarm] or "etcd-bootstrap does not know this alarm; see the etcd documentation")
 end
 
+---Returns the first alarm of each kind.
+---@param cluster Cluster
+---@return Alarm[]
+function alarms.kinds(cluster)
+	return tables.filter(cluster.alarms, function(one) return tables.find(cluster.alarms, "alarm", one.alarm) == one end)
+end
+
 ---@param clusters Cluster[]
----@return string[] one sentence for each alarm
+---@return string[] one sentence for each kind of alarm
 function alarms.told(clusters)
 	local list = {}
 	for _, cluster in ipairs(clusters) do
-		for _, alarm in ipairs(cluster.alarms) do
+		for _, alarm in ipairs(alarms.kinds(cluster)) do
 			table.insert(list, ("cluster %s has %s; run etcd-bootstrap diagnose"):format(plans.hex(cluster.id),
 				alarms.line(cluster, alarm)))
 		end

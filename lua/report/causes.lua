@@ -1,13 +1,25 @@
--- causes.lua - the problems outside etcd that no plan explains: permissions, addresses and firewalls. Pure.
+-- causes.lua - the problems outside etcd that no plan explains: permissions, disks, addresses and ports. Pure.
 -- SPDX-License-Identifier: MIT
 local net = require "core.net"
 local check = require "util.check"
 local clusters = require "facts.clusters"
+local tables = require "util.tables"
 
 local causes = {}
 
 ---The codes of these problems.
-causes.CODES = { ["permission-denied"] = true, ["address-not-local"] = true, ["port-filtered"] = true }
+causes.CODES = tables.set "permission-denied disk-full address-not-local port-filtered port-closed"
+
+local MAX_NAMES = 5
+local BOOT_TIME = 120 -- seconds after its launch in which an instance may have no network yet
+
+---Sorts a list of names, and joins the first few.
+---@param list string[]
+---@return string
+function causes.names(list)
+	table.sort(list)
+	return table.concat(list, ", ", 1, math.min(#list, MAX_NAMES)) .. (#list > MAX_NAMES and ", and others" or "")
+end
 
 ---@param denial Denial
 local function describe_denial(denial)
@@ -36,6 +48,11 @@ function causes.of_host(host, f, add)
 	end
 	for _, denial in ipairs(host.denied or {}) do
 		add(f and f.me.running and "warning" or "critical", denial.path, "permission-denied", describe_denial(denial))
+	end
+	if host.full then
+		add(f and f.me.running and "warning" or "critical", host.full, "disk-full",
+			("the disk of %s is full: there is no space left for etcd's next WAL file, which takes 64 MB"):format(host.full),
+			"enlarge that volume, or free space on it. Do not delete anything in `member`")
 	end
 	if host.foreign then
 		add("critical", "node", "address-not-local",
@@ -72,6 +89,7 @@ local function port(url)
 end
 
 -- A node at which both ports fail alike may simply be down. Only a node that has yet to find a cluster reports that.
+-- One refused port counts only if etcd responds on the other, since a waiting supervisor opens only the peer port.
 local function blocked_ports(f, probe)
 	local peer, client = failure(probe, "peer"), failure(probe, "client")
 	local peer_port, client_port = port(probe.peer_url), port(probe.client_url)
@@ -80,37 +98,54 @@ local function blocked_ports(f, probe)
 		local searching = not f.clusters[1] and f.data_dir.state ~= "member" and f.found ~= "refused"
 		return peer and searching and { client_port, peer_port, how = peer } or nil
 	end
-	if peer == "dropped" or not client then return { peer_port, how = peer } end
-	return { client_port, peer and peer_port, how = client }
+	local how = (peer == "dropped" or client == "dropped") and "dropped" or "refused"
+	if how == "refused" and (not probe.cluster_id or f.maintenance) then return nil end
+	return { peer == how and peer_port or client_port, how = how }
 end
 
----Adds the ports that a firewall may be blocking, as one problem for the nodes that fail alike.
+local FIREWALL = "open TCP ports %d and %d between the nodes in the firewall or the security group"
+
+-- By how the connections fail, and then by the number of ports. The likelier cause comes first.
+local PORT_ADVICE = {
+	refused = {
+		"etcd responds on its other port. Unless it is just stopping, or listens on another address, " .. FIREWALL,
+		"start the service on each node where it is not running. If it is running, check that it uses TCP ports %d and %d "
+			.. "(the policy keys etcd.client_port and etcd.peer_port), and that no firewall rejects them",
+	},
+	dropped = { FIREWALL, "unless the node is down, " .. FIREWALL },
+}
+
+local function add_ports(f, group, add)
+	local ports = group.ports
+	local refused, hidden = ports.how == "refused", causes.hide_quorum(f)
+	local detail = ("connections to port%s %s of %s %s%s"):format(ports[2] and "s" or "", table.concat(ports, " and "),
+		causes.names(group), refused and "are refused" or "do not get through",
+		hidden and ", so this node cannot tell whether the cluster has quorum" or "")
+	local problem = add(hidden and "critical" or "warning", "cluster", refused and ports[2] and "port-closed"
+		or "port-filtered", detail, PORT_ADVICE[ports.how][#ports]:format(table.unpack(group.both)))
+	problem.expected = refused or not group.booted
+end
+
+---Adds the ports to which this node cannot connect, as one problem for the nodes that fail alike.
 ---@param f Facts
 ---@param add AddProblem
+---@return table<string, true>  the peer URLs of those nodes
 function causes.of_ports(f, add)
-	local groups = {}
+	local groups, blocked = {}, {}
 	for _, key in ipairs(check.sorted(f.probes)) do
 		local probe, instance = f.probes[key], clusters.instance(f.inventory, key)
-		local rejects = probe.cluster_id and probe.verdict == "unknown" -- only that counts for this node's own etcd
-		local ports = instance and instance.state ~= "dead" and (key ~= f.inventory.self or rejects)
-			and blocked_ports(f, probe)
+		local other = instance and instance.state ~= "dead" and key ~= f.inventory.self
+		local rejects = probe.cluster_id and (probe.verdict == "unknown" or causes.hide_quorum(f))
+		local ports = (other or rejects) and blocked_ports(f, probe)
 		if ports then
 			local id = ("%s %s"):format(ports.how, table.concat(ports, " "))
-			groups[id] = groups[id] or { ports = ports, both = { port(probe.client_url), port(probe.peer_url) } }
-			table.insert(groups[id], key)
+			local group = groups[id] or { ports = ports, both = { port(probe.client_url), port(probe.peer_url) } }
+			group.booted = group.booted or not instance or instance.state ~= "booting" and f.now > instance.launched + BOOT_TIME
+			group[#group + 1], groups[id], blocked[probe.peer_url] = key, group, true
 		end
 	end
-	for _, id in ipairs(check.sorted(groups)) do
-		local group = groups[id]
-		local ports, nodes = group.ports, table.concat(group, ", ", 1, math.min(#group, 5))
-		local detail = ("connections to port%s %s of %s%s %s"):format(ports[2] and "s" or "", table.concat(ports, " and "),
-			nodes, group[6] and " and others" or "", ports.how == "refused" and "are refused" or "do not get through")
-		local condition = ports.how == "refused" and "if the service is running there, "
-			or ports[2] and "unless the node is down, " or ""
-		add("warning", "cluster", "port-filtered", detail,
-			("%sopen TCP ports %d and %d between the nodes in the firewall or the security group")
-				:format(condition, table.unpack(group.both)))
-	end
+	for _, id in ipairs(check.sorted(groups)) do add_ports(f, groups[id], add) end
+	return blocked
 end
 
 return causes

@@ -17,6 +17,7 @@ local task = require "util.task"
 ---@field pause string?  the path of the pause file
 ---@field foreign string?  the address to listen on, if this node does not have it
 ---@field denied Denial[]?
+---@field full string?  the data or WAL directory, if its disk is full
 ---@field root_only string[]?  the paths that only root can use, if the service's user is not known
 ---@field unreadable string?  the credentials that this command cannot read, if that hides the cluster from it
 
@@ -37,6 +38,7 @@ local READ, WRITE, SEARCH = 4, 2, 1
 local DATA_PATHS = { "/member", "/member/wal", "/member/snap", "/member/snap/db" }
 local ALWAYS_LOCAL = tables.set "0.0.0.0 :: ::1"
 local ANY_USER = -1 -- owns nothing
+local WAL_FILE_SIZE = 64e6 -- bytes; etcd exits if it cannot allocate the next one
 local MOUNT_TIMEOUT = 2 -- seconds
 
 local function user_name(uid)
@@ -148,6 +150,16 @@ function host.predict(policy)
 	local root_only = {}
 	for i, one in ipairs(uid == 0 and local_denials(policy, ANY_USER) or {}) do root_only[i] = one.wanted end
 	return list, root_only[1] and root_only
+end
+
+---Returns the data or WAL directory if its disk is full.
+---@param policy Policy
+---@return string?
+function host.full_disk(policy)
+	local place = datadir.of(policy)
+	for _, path in ipairs { place.path or nil, place.wal_dir } do
+		if (fs.available(path) or math.huge) < WAL_FILE_SIZE then return path end
+	end
 end
 
 ---Returns the address on which etcd is to listen for its peers, if no network interface has it.

@@ -2,34 +2,45 @@
 -- SPDX-License-Identifier: MIT
 local core_log = require "core.log"
 local causes = require "report.causes"
+local grace = require "report.grace"
 local host = require "report.host"
 local problems = require "report.problems"
+local tables = require "util.tables"
+local task = require "core.task"
 
 local log = {}
 
-local logged = {} ---@type table<string, true>
+local OF_MEMBERS = tables.set "member-down member-unlisted"
 
----Logs each such problem when it appears. Closed ports are normal while the nodes start, so they are no warning.
+local seen = {} ---@type table<string, true>
+local hold_back = grace.new()
+
+---Logs each such problem when it appears.
 ---@param list Problem[]
-function log.problems(list)
-	local current = {}
+---@param partial boolean?  the list may lack problems that still exist
+function log.problems(list, partial)
+	local current = partial and seen or {}
 	for _, problem in ipairs(list) do
-		local line = causes.CODES[problem.cause] and problems.line(problem)
-		if line and not logged[line] then core_log[problem.cause == "port-filtered" and "info" or "warn"](line) end
-		if line then current[line] = true end
+		if causes.CODES[problem.cause] or OF_MEMBERS[problem.cause] then
+			local key = problem.detail:gsub(" %b()", "") -- a probe's error may differ in each pass
+			if not seen[key] then core_log.warn(problems.line(problem)) end
+			current[key] = true
+		end
 	end
-	logged = current
+	seen = current
 end
 
 ---Logs what is behind a wait or an error of a process that has no supervisor's report.
 ---@param policy Policy
 ---@param f Facts?
 ---@param errors table  of messages; the first is the main one
-function log.causes(policy, f, errors)
-	log.problems(problems.of {
+---@param options {retrying: boolean}?  if it is, an expected problem is logged only once it has lasted
+function log.causes(policy, f, errors, options)
+	local list = tables.filter(problems.of {
 		facts = f,
 		host = { foreign = host.foreign_address(policy, f, errors[1]), denied = host.explain(policy, errors) },
-	})
+	}, function(problem) return causes.CODES[problem.cause] end)
+	log.problems(options and options.retrying and hold_back(list, f, task.now()) or list)
 end
 
 return log

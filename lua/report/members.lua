@@ -6,6 +6,7 @@ local members = {}
 
 ---@class MemberStatus
 ---@field member Member
+---@field probe Probe  empty if the member was not probed
 ---@field role "leader"|"follower"|"learner"
 ---@field health "healthy"|"unhealthy"|"unreachable"|"unstarted"|"unknown"
 ---@field version? string
@@ -74,7 +75,7 @@ function members.of(f, cluster)
 		list[i] = {
 			member = member, role = member.learner and "learner" or member.id == cluster.leader and "leader" or "follower",
 			health = health_of(member, probe, alarms), version = probe.version, db_size = probe.db_size,
-			raft_lag = position and math.max(0, newest - position), alarms = alarms,
+			raft_lag = position and math.max(0, newest - position), alarms = alarms, probe = probe,
 			divergence = probe.outvoted and "outvoted" or probe.disputed and "disputed" or nil,
 		}
 	end

@@ -1,17 +1,13 @@
 -- problems.lua - the one list of what is wrong, worst first, each with the next step. `status`, `diagnose`, the status
 -- page, /readyz and the log render it. Pure.
 --
+-- One fault is one problem: an effect is left out if its cause is listed.
 -- Advice follows what was seen, and never names a command that adds or removes a member past the safety gate.
 -- SPDX-License-Identifier: MIT
-local alarms = require "report.alarms"
 local causes = require "report.causes"
+local cluster_problems = require "report.cluster_problems"
 local clusters = require "facts.clusters"
-local data_sets = require "facts.data_sets"
-local divergence = require "report.divergence"
-local health = require "report.health"
-local members = require "report.members"
 local plan = require "sdk.plan"
-local stale_urls = require "facts.stale_urls"
 local tables = require "util.tables"
 
 ---@class Problem
@@ -20,6 +16,8 @@ local tables = require "util.tables"
 ---@field cause string  a code, such as "port-filtered"
 ---@field detail string
 ---@field advice string?
+---@field expected boolean?  it also occurs while all is going well, so it counts only if it lasts; see report/grace.lua
+---@field only_here boolean?  of member-down: no other member is down
 
 ---@class Situation  What is known. Each view leaves out what it lacks.
 ---@field facts Facts?
@@ -41,165 +39,38 @@ local tables = require "util.tables"
 ---@field policy_error string?
 ---@field last_good boolean?  etcd runs as it last did
 ---@field state_dir_error string?
----@field last_exit {class: string, reason: string, at: integer}?
+---@field last_exit {class: string, reason: string, at: integer, recovered: boolean?}?
+---@field quiet boolean?  it has just responded, with an empty list of problems
 ---@field jobs JobReport[]
 ---@field denied Denial[]?
 
----@alias AddProblem fun(severity: string, subject: string, cause: string, detail: string, advice: string?)
+---@alias AddProblem fun(severity: string, subject: string, cause: string, detail: string, advice: string?): Problem
 
 local problems = {}
 
-local MAX_NAMES = 5
 local RESUME = "etcd-bootstrap resume" -- whatever waits for the pause names this command
+
+-- Causes that explain why the local member is down.
+local LOCAL_CAUSES = tables.set "etcd-down permission-denied disk-full address-not-local certificate-invalid"
+-- Causes that explain why this node cannot use the cluster.
+local OUTAGES = tables.set "no-quorum probe-failed certificate-invalid etcd-down not-ready"
+-- Causes that explain why this node waits for the others.
+local PEER_CAUSES = tables.set "no-quorum probe-failed port-closed port-filtered"
+local WRONG_CLUSTER = tables.set "split-brain foreign-cluster"
+
+local function has_cause(list, codes)
+	return tables.any(list, function(problem) return codes[problem.cause] end)
+end
+
+-- Returns whether a listed problem quotes this text, or the reverse.
+local function is_listed(list, text)
+	return tables.any(list, function(problem)
+		return problems.line(problem):find(text, 1, true) or problem.detail ~= "" and text:find(problem.detail, 1, true)
+	end)
+end
 
 local function contains(text, part)
 	return text ~= nil and text:lower():find(part:lower(), 1, true) ~= nil
-end
-
-local function names(list)
-	table.sort(list)
-	return table.concat(list, ", ", 1, math.min(#list, MAX_NAMES)) .. (#list > MAX_NAMES and ", and others" or "")
-end
-
--- The cluster ------------------------------------------------------------------------------------
-
-local function discards_writes(f)
-	return (clusters.probe_at(f, f.me.peer_urls and f.me.peer_urls[1]) or {}).passed_over
-end
-
--- Returns the other voters that do not respond, those whose node is up without data, and how many do respond.
-local function missing_voters(f, voters)
-	local silent, empty, reached = {}, {}, 0
-	for _, member in ipairs(voters) do
-		local mine = clusters.at_my_address(member, f.me)
-		local waits = (clusters.probe_at(f, member.peer_urls[1]) or {}).verdict == "waiting"
-		if not clusters.silent(member, f.probes) then
-			reached = reached + 1
-		elseif waits or mine and f.data_dir.state == "empty" then
-			table.insert(empty, plan.who(member))
-		elseif not mine then
-			table.insert(silent, plan.who(member))
-		end
-	end
-	return silent, empty, reached
-end
-
-local function quorum_advice(s, cluster, count, empty)
-	local f = s.facts
-	local alone = s.damaged and not cluster.members[2] and (f.desired or 1) == 1
-	local explained = s.after and s.after.action == "wait" and s.after.advice
-	if alone or explained or f.successor or f.order or discards_writes(f) then return nil end
-	local more = s.lost and "" or ". If the data is lost, run `etcd-bootstrap diagnose`, which shows how to recover"
-	if empty > 0 and count - empty < clusters.majority(count) then
-		return "Too few members have their data to regain quorum. If their volumes are only unmounted, mount them" .. more
-	elseif f.electing then
-		return "retry in a few seconds: the cluster may be electing a leader"
-			.. (s.turn and "" or ". If this persists, start etcd on the stopped members, or run `etcd-bootstrap diagnose`")
-	elseif count == 1 then
-		return "Start etcd on that node; no restore is needed while the node still has its data" .. more
-	end
-	return "Start etcd on the stopped members; no restore is needed while a majority still has its data. If they are "
-		.. "running, check the network and the firewall between the nodes" .. more
-end
-
--- Returns the detail and the advice.
-local function describe_quorum(s, cluster)
-	local voters = clusters.voters(cluster)
-	local count, silent, empty, reached = #voters, missing_voters(s.facts, voters)
-	local needed = count == 0 and "a majority of its voters" or count == 1 and "its only voter"
-		or ("%d of its %d voters"):format(clusters.majority(count), count)
-	return ("no quorum: %scluster %s needs %s for quorum%s%s"):format(
-		count > 0 and ("this node reaches %d of %s, and "):format(reached, plan.count(count, "voter")) or "",
-		plan.hex(cluster.id), needed, silent[1] and "; unreachable: " .. names(silent) or "",
-		empty[1] and "; without data: " .. names(empty) or ""), quorum_advice(s, cluster, count, #empty)
-end
-
--- A rejected probe or a blocked client port is no evidence of lost quorum.
-local function of_quorum(s, state, add)
-	local f, unseen = s.facts, nil
-	for _, cluster in ipairs(f.clusters) do
-		local probe = not cluster.quorum and clusters.unseen(f, cluster.id)
-		if probe then
-			unseen = true
-			add("warning", "cluster", "probe-failed", ("cluster %s may have quorum, but this node cannot verify it. The probe "
-				.. "failed: %s"):format(plan.hex(cluster.id), probe.why))
-		end
-	end
-	local lost, separate = s.lost or state.cluster, {}
-	for key, probe in pairs(not clusters.two_with_quorum(f) and f.probes or {}) do
-		separate[#separate + 1] = probe.data_set and key or nil
-	end
-	if separate[1] then
-		add("critical", "cluster", "split-brain",
-			("split brain: etcd on %s has this node's cluster ID, but separate data"):format(names(separate)), data_sets.ADVICE)
-	end
-	if f.fork then
-		add("critical", "cluster", "split-brain", f.fork.text .. " (split brain)", f.fork.advice)
-	elseif clusters.two_with_quorum(f) and f.clusters[1].id == f.clusters[2].id then
-		local split = assert(plan.split_brain(f))
-		add("critical", "cluster", "split-brain", split.reason:match "^(.-)%. %u", split.advice)
-	elseif clusters.two_with_quorum(f) then
-		add("critical", "cluster", "split-brain", "split brain: two clusters have quorum",
-			"find out which one the clients use, stop the other one and keep its data")
-	elseif not s.lost and (state.quorum or unseen) then
-		return
-	elseif next(f.probes) and clusters.obstacle(f) then
-		add("critical", "cluster", "probe-failed", plan.no_cluster(f))
-	elseif causes.hide_quorum(f) then
-		add("critical", "cluster", "probe-failed", "cannot tell whether the cluster has quorum: etcd responds on its peer "
-			.. "port, but this node cannot connect to its client port")
-	elseif lost then
-		add("critical", "cluster", "no-quorum", describe_quorum(s, lost))
-	end
-end
-
-local function of_data(f, add)
-	if discards_writes(f) then
-		add("critical", "node", "writes-discarded", "stop client writes: etcd reports healthy but discards them",
-			not f.cluster and "stop etcd on every node and run etcd-bootstrap recover"
-				or ("run etcd-bootstrap diagnose on the other nodes too. If only this node discards writes, stop its etcd and "
-					.. "move %s/member away so that it rejoins. If several do, stop etcd on every node and run etcd-bootstrap "
-					.. "recover on this one"):format(f.data_dir.path or "DATA_DIR"))
-	end
-	for _, cluster in ipairs(f.clusters) do
-		for i, alarm in ipairs(cluster.alarms) do
-			local last = alarm.alarm ~= (cluster.alarms[i + 1] or {}).alarm -- they are sorted by kind
-			add("critical", "cluster", "alarm", alarms.line(cluster, alarm), last and alarms.remedy(cluster, alarm) or nil)
-		end
-	end
-	for _, line in ipairs(divergence.lines(f)) do add("warning", "cluster", "data-diverged", line) end
-end
-
-local function where_to_start(f)
-	local idle = {}
-	for _, instance in ipairs(f.inventory and f.inventory.instances or {}) do
-		if clusters.counts_in(instance) and not instance.member then table.insert(idle, instance.id) end
-	end
-	return idle[1] and "start the service on " .. names(idle) or "start a new node"
-end
-
-local function of_members(f, state, add)
-	local down, others = {}, {}
-	for i, status in ipairs(state.down) do
-		local member = status.member
-		down[i] = ("%s is %s"):format(member.name ~= "" and member.name or plan.hex(member.id), status.health)
-		others[#others + 1] = not clusters.at_my_address(member, f.me) and not status.alarms[1] and not status.divergence
-			and plan.who(member) or nil
-	end
-	local margin = state.healthy > clusters.majority(state.voters) and "" or ". One more failure loses quorum"
-	if down[1] then
-		local advice = others[2] and "find out why voters %s are unhealthy: run `etcd-bootstrap diagnose` on their nodes. %s"
-			or "find out why voter %s is unhealthy: run `etcd-bootstrap diagnose` on its node. %s"
-		add("warning", "cluster", "member-down", ("only %d of %d voters %s healthy: %s%s"):format(state.healthy, state.voters,
-			state.healthy == 1 and "is" or "are", names(down), margin),
-			others[1] and advice:format(names(others), members.REPLACE))
-	elseif state.voters < (f.desired or 0) then
-		add("warning", "cluster", "too-few-voters",
-			("the cluster has only %d of %d desired voters%s"):format(state.voters, f.desired, margin),
-			where_to_start(f) .. ". If a node is running but does not join, run `etcd-bootstrap diagnose` on it")
-	end
-	local learner, advice = members.stuck_learner(f)
-	if learner then add("warning", "cluster", "learner-stuck", learner, advice) end
 end
 
 -- This node --------------------------------------------------------------------------------------
@@ -213,13 +84,24 @@ local function of_pause(s, add)
 	for _, job in ipairs(s.supervisor and s.supervisor.jobs or {}) do
 		if contains(job.detail, RESUME) and job.name ~= waiting[1] then table.insert(waiting, job.name) end
 	end
-	local detail = waiting[1] and "paused: this node makes no changes, and these jobs wait for it: " .. names(waiting)
+	local detail = waiting[1]
+		and "paused: this node makes no changes, and these jobs wait for it: " .. causes.names(waiting)
 		or "paused: this node makes no membership changes, and does not renew certificates, repair data or upgrade"
 	add(waiting[1] and "warning" or "notice", "node", "paused", detail,
 		("run `%s`, or remove %s"):format(RESUME, s.host and s.host.pause or "the file `pause` in the state directory"))
 end
 
-local function of_supervisor(status, f, add)
+-- Returns whether the text is an error that a full disk or a denied path explains.
+local function is_file_error(s, text)
+	local host = s.host or {}
+	return host.full and contains(text, "no space left") or tables.any(host.denied or {}, function(denial)
+		return contains(text, denial.directory or denial.path)
+			and contains(text, denial.read_only and "read-only" or "permission denied")
+	end)
+end
+
+local function of_supervisor(s, status, add)
+	local f = s.facts or {}
 	if f.policy_error and f.policy_error ~= status.policy_error then
 		add("warning", "node", "policy-invalid",
 			"the policy is invalid, so this report uses the settings with which etcd last ran: " .. f.policy_error,
@@ -231,22 +113,36 @@ local function of_supervisor(status, f, add)
 			status.last_good and "correct the policy; this node then takes it up by itself"
 				or "correct the policy, and reload the service")
 	end
-	if status.state_dir_error then
+	if status.state_dir_error and not is_file_error(s, status.state_dir_error) then
 		add("warning", "node", "state-dir-unusable", "the state directory is unusable, so this node cannot remove members: "
 			.. status.state_dir_error, "make it writable for the service's user")
 	end
 end
 
-local function of_jobs(jobs, add, listed)
+-- The jobs that copy etcd's data to the store fail together, whichever of the two is down.
+local function of_failed_jobs(s, jobs, add, list)
+	local store_explained = has_cause(list, OUTAGES)
 	for _, job in ipairs(jobs) do
-		local failed, paused = job.condition == "failed", contains(job.detail, RESUME)
-		if failed and not job.suspended and not listed(job.error) then
-			add(job.critical and "critical" or "warning", job.name, "job-failed",
-				job.critical and job.error or ("job %s: failed: %s"):format(job.name, job.error),
-				paused and ("run `%s`"):format(RESUME) or job.advice)
-		elseif job.condition == "waiting" and job.detail and not paused and not listed(job.detail) then
-			add(job.advice and "warning" or "notice", job.name, "job-waiting",
+		if job.condition == "failed" and not job.suspended then
+			if not (is_listed(list, job.error) or is_file_error(s, job.error) or job.store and store_explained) then
+				add(job.critical and "critical" or "warning", job.name, "job-failed",
+					job.critical and job.error or ("job %s: failed: %s"):format(job.name, job.error),
+					contains(job.detail, RESUME) and ("run `%s`"):format(RESUME) or job.advice)
+			end
+			store_explained = store_explained or job.store
+		end
+	end
+end
+
+-- Maintenance waits for a healthy cluster, which is no further problem unless the job has advice of its own.
+local function of_waiting_jobs(jobs, add, list)
+	local unhealthy = tables.find(list, "subject", "cluster") or has_cause(list, OUTAGES)
+	for _, job in ipairs(jobs) do
+		local waits = job.condition == "waiting" and job.detail and not job.queued and not contains(job.detail, RESUME)
+		if waits and (job.advice or not unhealthy) and not is_listed(list, job.detail) then
+			local problem = add(job.advice and "warning" or "notice", job.name, "job-waiting",
 				job.advice and job.detail or ("job %s: waiting: %s"):format(job.name, job.detail), job.advice)
+			problem.expected = not job.advice
 		end
 	end
 end
@@ -260,16 +156,38 @@ function problems.blocker(status)
 		return (status.running and "the supervisor is waiting for an operator: %s"
 			or "fix this, then start the service: %s"):format(status.person)
 	end
-	local retrying = status.running and status.last_exit and status.state ~= "run" and status.state ~= "stop"
-	return retrying and "the supervisor is restarting etcd: " .. status.last_exit.reason or nil
+	local exit = status.running and status.state ~= "run" and status.state ~= "stop" and status.last_exit
+	return exit and not exit.recovered and "the supervisor is restarting etcd: " .. exit.reason or nil
 end
 
--- What `run` and `finish` would do, for `diagnose`. `explained`: another problem has the right advice.
-local function of_plans(s, add, explained, blocked)
+-- Nothing shows whether another unit has tried to start etcd, so the advice covers both cases.
+local function start_advice(s)
+	local root_only = (s.host or {}).root_only
+	return "start the service (etcd-bootstrap run or supervise). If it has been started, read its log and etcd's to see "
+		.. "why etcd is not running" .. (root_only and (". Only root can write to %s: if the service runs as "
+		.. "another user, as the packaged unit does, make that user the owner"):format(table.concat(root_only, ", ")) or "")
+end
+
+-- Returns whether the listed problems explain a wait. A plan with its own advice has its own cause, unless it only
+-- waits for other nodes.
+local function explains_wait(s, list, wanted)
+	if is_listed(list, wanted.advice or wanted.reason) or is_file_error(s, wanted.reason) then return true end
+	if tables.find(list, "cause", "address-not-local") or tables.find(list, "cause", "certificate-invalid") then
+		return wanted.action == "wait"
+	end
+	local own_cause = wanted.warn or wanted.advice and (not wanted.waiting_for or s.facts.previous_cluster)
+	return wanted.action == "wait" and not own_cause and has_cause(list, PEER_CAUSES)
+end
+
+-- What `run` and `finish` would do, for `diagnose`.
+local function of_plans(s, add, list)
 	local f, wanted, refusal, after = s.facts, s.turn.plan, s.turn.refusal, s.after or {}
 	local supervised = s.supervisor and (s.supervisor.running or problems.blocker(s.supervisor))
+	local function not_ready(step)
+		if not explains_wait(s, list, step) then add("warning", "node", "not-ready", step.reason, step.advice) end
+	end
 	if after.action == "fail" or after.action == "wait" and after.advice and not f.fork then
-		add("warning", "node", "not-ready", after.reason, after.advice)
+		not_ready(after)
 	elseif after.action == "promote" and not supervised then
 		add("warning", "node", "not-ready", "this node is still a learner", "run etcd-bootstrap finish")
 	end
@@ -283,33 +201,50 @@ local function of_plans(s, add, explained, blocked)
 			add("warning", "node", "refused", "a cluster may have existed before: " .. previous.evidence, previous.advice)
 		end
 	elseif wanted.action == "wait" or wanted.action == "fail" or wanted.advice and not f.fork then
-		add("warning", "node", "not-ready", wanted.reason, not explained and wanted.advice or nil)
-	elseif not (wanted.action == "start" and f.me.running or wanted.action == "standby" or supervised) then
-		local root_only = (s.host or {}).root_only
-		local proviso = root_only and (". Only root can write to %s: if the service runs as another user, as the packaged "
-			.. "unit does, make that user the owner"):format(table.concat(root_only, ", "))
-		add("notice", "node", "not-started", "etcd has not been started on this node",
-			"start the service (etcd-bootstrap run or supervise)" .. (blocked and "" or proviso or ": nothing blocks this node"))
+		not_ready(wanted)
+	elseif not (f.me.running or wanted.action == "standby" or supervised or tables.find(list, "only_here", true)) then
+		add("notice", "node", "not-started", "etcd is not running on this node", start_advice(s))
 	end
 end
 
+-- The supervisor's own view of why its etcd is not a voter with quorum.
+local function of_unready(s, add, list)
+	local status, f, turn = s.supervisor, s.facts, s.turn or { plan = {} }
+	local booting = status.state == "boot" and not (turn.final or (f or {}).supervised)
+	local exited = not booting and (s.stale or not (f and f.me.running)) and problems.blocker(status)
+	local detail = status.person or exited or status.unready
+	local planned = detail == turn.plan.reason
+	if is_file_error(s, detail) or planned and not status.person and explains_wait(s, list, turn.plan) then return end
+	if not status.person and has_cause(list, WRONG_CLUSTER) then return end
+	if planned and turn.refusal then detail = ("%s [%s]"):format(turn.refusal.message, turn.refusal.rule) end
+	local advice = not status.person and not exited
+		and (planned and turn.plan.advice or "if this persists, run `etcd-bootstrap diagnose` on this node")
+	local problem = add(status.person and "critical" or "warning", "node", "not-ready", detail, advice or nil)
+	problem.expected = not (status.person or exited or turn.plan.warn or status.state == "pause")
+end
+
 local function of_node(s, add, list)
-	local status, explained, blocked = s.supervisor or {}, false, false
-	local blocker = s.facts and not s.facts.me.running and problems.blocker(s.supervisor)
-	for _, problem in ipairs(list) do
-		explained = explained or problem.cause == "address-not-local"
-		blocked = blocked or problem.severity == "critical" or problem.cause == "paused"
-			or problem.cause == "state-unknown"
+	local status, f = s.supervisor or {}, s.facts
+	if status.own then return status.unready and of_unready(s, add, list) end
+	local blocker = f and not f.me.running and problems.blocker(s.supervisor)
+	if blocker and not is_file_error(s, blocker) then add("critical", "node", "etcd-down", blocker) end
+	if (s.host or {}).unreadable then return end
+	if s.turn then return of_plans(s, add, list) end
+	local replaced = f and not blocker and plan.replaced(f)
+	if replaced then add("critical", "node", "not-ready", replaced.reason, replaced.advice) end
+end
+
+-- Replaces the failure of the local member with its cause, or else says how to find that.
+local function explain_local_member(s, list)
+	local down, unready = tables.find(list, "only_here", true), tables.find(list, "cause", "not-ready")
+	if not down then return list end
+	if unready and (s.supervisor or {}).state == "run" then unready.expected = unready.expected and down.expected end
+	if unready or has_cause(list, LOCAL_CAUSES) then
+		return tables.filter(list, function(problem) return problem ~= down end)
 	end
-	if status.unready then -- the supervisor's own view
-		local advice = s.turn and s.turn.plan.advice
-			or not blocked and "if this persists, run `etcd-bootstrap diagnose` on this node"
-		return add(status.person and "critical" or "warning", "node", "not-ready", status.unready,
-			not status.person and not explained and advice or nil)
-	elseif blocker then
-		add("critical", "node", "etcd-down", blocker)
-	end
-	if s.turn and not status.own and not (s.host or {}).unreadable then of_plans(s, add, explained, blocked) end
+	local started = s.facts.me.running or s.facts.data_dir.locked or (s.supervisor or {}).running
+	down.advice = started and "read the service's log on this node for etcd's errors" or start_advice(s)
+	return list
 end
 
 -- The list ---------------------------------------------------------------------------------------
@@ -330,41 +265,27 @@ end
 function problems.of(s)
 	local list, status = {}, s.supervisor and s.supervisor.running and s.supervisor or { jobs = {} }
 	for i, note in ipairs(s.notes or {}) do list[i] = note end
-	local function listed(text)
-		return tables.any(list, function(problem) return problems.line(problem):find(text, 1, true) end)
-	end
 	---@type AddProblem
 	local function add(severity, subject, cause, detail, advice)
-		if cause == "not-ready" and not status.unready and not advice and listed(detail) then return end
 		if advice and (contains(detail, advice) or advice == (list[#list] or {}).advice) then advice = nil end
 		table.insert(list, { severity = severity, subject = subject, cause = cause, detail = detail, advice = advice })
+		return list[#list]
 	end
 	causes.of_host(s.host or {}, s.facts, add)
-	of_supervisor(status, s.facts or {}, add)
-	local known = not (s.host or {}).unreadable and s.facts
-	local f = not s.stale and known
-	if f then
-		local state = health.of(f)
-		of_quorum(s, state, add)
-		of_data(f, add)
-		for _, stale in ipairs(stale_urls.of(f)) do
-			add("warning", "cluster", "peer-url-stale", stale.detail, stale.advice)
-		end
-		if not (s.host or {}).foreign then causes.of_ports(f, add) end
-		if f.partial_list and f.partial_list.foreign then
-			add("critical", "node", "foreign-cluster", f.partial_list.foreign:match "^(.*)%. (Remove .*)$")
-		elseif state.quorum and state.cluster.id ~= (f.clusters[2] or {}).id then -- nothing can join such a split brain
-			of_members(f, state, add)
-		end
+	of_supervisor(s, status, add)
+	local f = not (s.host or {}).unreadable and s.facts
+	if f and not s.stale and not f.quick then
+		cluster_problems.add(s, add)
 		if not f.inventory and not status.own then -- a supervisor's job reports it once it persists
 			add("warning", "node", "discovery-failed", "discovery failed: " .. (f.inventory_why or "no instance list"),
 				"check the provider in the policy key `discover`")
 		end
 	end
-	if known then of_pause(s, add) end
+	if f then of_pause(s, add) end
 	of_node(s, add, list)
-	of_jobs(status.jobs, add, listed)
-	return by_severity(list)
+	of_failed_jobs(s, status.jobs, add, list)
+	of_waiting_jobs(status.jobs, add, list)
+	return by_severity(explain_local_member(s, list))
 end
 
 ---Returns a problem and its advice as one line.

@@ -2,6 +2,7 @@
 --
 -- The pages are rendered after each pass and at each change of state, so a request never queries etcd or a provider.
 -- SPDX-License-Identifier: MIT
+local grace = require "report.grace"
 local json = require "core.json"
 local log = require "core.log"
 local serve = require "core.serve"
@@ -19,6 +20,7 @@ local tables = require "util.tables"
 
 ---@class Endpoints
 ---@field private once fun(key: string, text: any): boolean
+---@field private grace Grace
 ---@field systemd Systemd
 ---@field private server Server?
 ---@field private address string?  where it listens
@@ -31,7 +33,7 @@ local NO_FACTS = { clusters = {}, probes = {}, me = {} }
 
 ---@return Endpoints
 function endpoints.new()
-	return setmetatable({ once = once.new(), systemd = systemd.new() }, endpoints)
+	return setmetatable({ once = once.new(), grace = grace.new(), systemd = systemd.new() }, endpoints)
 end
 
 -- A unit that waits for etcd's start must not wait for its promotion.
@@ -48,7 +50,7 @@ end
 local function unready(r)
 	if not r.unready then return nil end
 	local parts = { r.unready, r.obstacle }
-	for _, problem in ipairs(r.problems) do
+	for _, problem in ipairs(r.found) do
 		if causes.CODES[problem.cause] then table.insert(parts, problems.line(problem)) end
 	end
 	return (clean(table.concat(parts, "; ")):gsub("%c+", " "))
@@ -78,7 +80,7 @@ function endpoints:render(r, store)
 			{ state = r.state, person = object.person, last_exit = object.last_exit, jobs = object.jobs,
 				denied = object.denied })
 	end
-	problem_log.problems(r.problems)
+	problem_log.problems(r.problems, r.state ~= "run")
 	local reason = unready(r)
 	local rejected = r.policy_error and "; policy rejected: " .. clean(r.policy_error):gsub("%c+", " ") or ""
 	self.systemd:status((r.coordinator.held and "run, coordinator" or r.state) .. (reason and ": " .. reason or "")
@@ -100,7 +102,7 @@ end
 ---Publishes the current report. An error in doing so is logged, and never affects etcd.
 ---@param node Supervisor
 function endpoints:publish(node)
-	local ok, message = pcall(function() self:render(report.of(node), node.services.state_dir.store) end)
+	local ok, message = pcall(function() self:render(report.of(node, self.grace), node.services.state_dir.store) end)
 	if self.once("render", not ok and message or nil) then
 		log.error(("internal error: cannot publish the supervisor's status: %s. /readyz, /metrics and /status may be stale, "
 			.. "but etcd is not affected. Report this as a bug"):format(tostring(message)))

@@ -18,6 +18,7 @@ local exit_reasons = require "supervisor.exit_reasons"
 ---@field why string
 ---@field cause string?  the same without the advice, for a recognised exit
 ---@field at integer?  Unix time
+---@field recovered boolean?  etcd has had quorum since
 
 ---@class EtcdProcess
 ---@field child Child?  nil while etcd is down

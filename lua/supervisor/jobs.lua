@@ -25,7 +25,9 @@ local NAMES = {
 ---@field name string?  added by Jobs:reports
 ---@field condition "ok"|"running"|"waiting"|"failed"
 ---@field critical boolean?  the failure leads the status page
+---@field store boolean?  the failure is in using the backup store; only the first of these is a problem of its own
 ---@field detail string?  what is running, or why it is waiting
+---@field queued boolean?  it only waits for its turn
 ---@field suspended boolean?  added by Jobs:reports
 ---@field since number?  Unix time when it began running
 ---@field error string?  the last failure, unless there has been a success since

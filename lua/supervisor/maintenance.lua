@@ -1,5 +1,6 @@
 -- maintenance.lua - one reconcile pass beside a running etcd: observe, decide, change the membership, step the jobs.
 -- SPDX-License-Identifier: MIT
+local operation_lock = require "operations.operation_lock"
 local standing = require "standing.standing"
 local task = require "core.task"
 local connections = require "reconcile.observe.connections"
@@ -47,6 +48,7 @@ function maintenance.pass(node)
 	drill.share(run, turn.facts)
 	local changed = apply(node.jobs, turn)
 	node.jobs:step(turn.facts)
+	operation_lock.observe(run, turn.facts)
 	return turn, changed
 end
 

@@ -11,6 +11,7 @@ local problems = require "report.problems"
 local steps = require "reconcile.apply.history"
 local supervised = require "reconcile.supervised"
 local tables = require "util.tables"
+local task = require "core.task"
 
 ---@class SupervisorReport
 ---@field version string
@@ -31,6 +32,8 @@ local tables = require "util.tables"
 ---@field jobs JobReport[]
 ---@field stale boolean  in this state no further pass updates the facts
 ---@field denied Denial[]
+---@field full_disk string?
+---@field found Problem[]  including those that are still in their grace period
 ---@field problems Problem[]
 
 local report = {}
@@ -59,6 +62,14 @@ local function denials(r)
 	return host.explain(r.policy, errors)
 end
 
+local function clean(text)
+	return text and plan_report.clean(text) or nil
+end
+
+local function exit_object(exit)
+	return exit and { class = exit.class, reason = clean(exit.why), at = exit.at, recovered = exit.recovered }
+end
+
 ---Returns the problems that a report shows.
 ---@param r SupervisorReport
 ---@return Problem[]
@@ -67,16 +78,18 @@ function report.problems(r)
 	local joins = r.unready and not (turn and turn.plan.action == "standby")
 	return problems.of {
 		facts = f, stale = r.stale, turn = turn,
-		host = { pause = r.policy.state_dir .. "/pause", denied = r.denied,
+		host = { pause = r.policy.state_dir .. "/pause", denied = r.denied, full = r.full_disk,
 			foreign = joins and host.foreign_address(r.policy, f, r.person) or nil },
 		supervisor = { running = true, own = true, state = r.state, unready = r.unready, person = r.person, jobs = r.jobs,
-			policy_error = r.policy_error, last_good = r.policy.last_good ~= nil, state_dir_error = r.state_dir_error },
+			policy_error = r.policy_error, last_good = r.policy.last_good ~= nil, state_dir_error = r.state_dir_error,
+			last_exit = exit_object(r.last_exit) },
 	}
 end
 
 ---@param node Supervisor
+---@param hold_back Grace?
 ---@return SupervisorReport
-function report.of(node)
+function report.of(node, hold_back)
 	local services, reason = node.services, unready(node)
 	local turn, coordinator = services.history.turn, services.coordinator
 	local r = {
@@ -89,25 +102,23 @@ function report.of(node)
 		coordinator = { held = coordinator:held(), holder = coordinator.seat.holder }, history = services.history,
 		operations = services.operations.trackers, jobs = node.jobs:reports(services.history.facts),
 	}
-	r.denied = denials(r)
-	r.problems = report.problems(r)
+	r.denied, r.full_disk = denials(r), host.full_disk(r.policy)
+	r.found = report.problems(r)
+	r.problems = hold_back and hold_back(r.found, r.history.facts, task.now()) or r.found
 	return r
-end
-
-local function clean(text)
-	return text and plan_report.clean(text) or nil
 end
 
 ---Returns the object `supervise` of /status, without secrets.
 ---@param r SupervisorReport
 ---@return table
 function report.object(r)
-	local restarts, jobs, exit = 0, json.list {}, r.last_exit
+	local restarts, jobs = 0, json.list {}
 	local backup = assert(tables.find(r.jobs, "name", "backup")).status
 	for _, count in pairs(r.exits) do restarts = restarts + count end
 	for i, job in ipairs(r.jobs) do
 		jobs[i] = { name = job.name, condition = job.condition, detail = clean(job.detail), error = clean(job.error),
-			advice = clean(job.advice), critical = job.critical or nil, suspended = job.suspended }
+			advice = clean(job.advice), critical = job.critical or nil, suspended = job.suspended, store = job.store or nil,
+			queued = job.queued }
 	end
 	return {
 		state = r.state, since = math.floor(r.since), restarts = restarts, keeper = r.coordinator.held,
@@ -115,7 +126,7 @@ function report.object(r)
 		state_dir = clean(r.policy.state_dir), state_dir_error = clean(r.state_dir_error), jobs = jobs,
 		policy_error = clean(r.policy_error), last_good = r.policy.last_good and true,
 		denied = r.denied[1] and json.list { table.unpack(r.denied) },
-		last_exit = exit and { class = exit.class, reason = clean(exit.why), at = exit.at },
+		last_exit = exit_object(r.last_exit),
 	}
 end
 

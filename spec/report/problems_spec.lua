@@ -38,12 +38,12 @@ end
 local START <const> = { action = "start", reason = "" }
 
 local cases = {
-	{ "etcd could be started", facts(), { plan = START }, "start the service (etcd-bootstrap run or supervise): nothing blocks this node" },
+	{ "etcd could be started", facts(), { plan = START }, "start the service (etcd-bootstrap run or supervise). If it has been started, read its log" },
 	{ "two of five voters are down", seen("abcde", { d = "no-quorum", e = "refused" }), { plan = START, after = START },
 		"find out why voters d (68), e (69) are unhealthy: run `etcd-bootstrap diagnose` on their nodes" },
 	{ "my etcd runs in one of two clusters with quorum", facts { me = { running = {} },
-		clusters = { { id = "1", quorum = true, alarms = {}, members = {} },
-		{ id = "2", quorum = true, alarms = {} } } }, { plan = START, after = { action = "start" } }, "split brain: two clusters have quorum; find out" },
+		clusters = { { id = "1", witnesses = { "a" }, quorum = true, alarms = {}, members = {} },
+		{ id = "2", witnesses = { "b" }, quorum = true, alarms = {} } } }, { plan = START, after = { action = "start" } }, "split brain: two clusters have quorum, 1 (on a) and 2 (on b); find out" },
 	{ "etcd could be started, and had better not", facts(), { plan = { action = "start", reason = "", advice = "look twice" } }, "look twice" },
 	{ "a pause", facts { paused = true }, { plan = START, rule = "paused", host = { pause = "/s/pause" } }, "remove /s/pause" },
 	{ "another rule refuses before previous-cluster", facts { previous_cluster = { evidence = "a backup", advice = "restore it" } },
@@ -125,10 +125,6 @@ describe("the list of problems", function()
 		assert.same({}, list_of(seen("abc", {}), { plan = START, after = START }))
 	end)
 
-	it("does not say that nothing blocks a paused node", function()
-		assert.not_matches("nothing blocks", text_of(facts { paused = true }, { plan = START }))
-	end)
-
 	it("does not advise starting members that lost each other by their addresses", function()
 		local text = text_of(facts { me = { running = {} } }, { plan = START, lost = { id = "255", members = { member "3" } },
 			after = { action = "wait", reason = "they moved", advice = "put them back" } })
@@ -158,14 +154,14 @@ describe("the list of problems", function()
 	} do
 		it("names the ports if a firewall " .. name .. " at first boot", function()
 			local text = first_boot(case[1])
-			assert.matches("^connections to " .. case[2]:gsub("%-", "%%-") .. "; [^\n]*open TCP ports 2379 and 2380 .* firewall", text)
-			assert.equal(case[1].verdict == "refused", text:find "check that etcd%-bootstrap is running" ~= nil)
+			assert.matches("^connections to " .. case[2]:gsub("%-", "%%-") .. "; [^\n]*TCP ports 2379 and 2380 .* firewall[^\n]*$", text)
+			assert.equal(case[1].verdict == "refused", text:find "; start the service" ~= nil)
 		end)
 	end
 
 	it("names a client port that is blocked in a running cluster, but blames no firewall for a stopped member", function()
 		for code, result in pairs { refused = "are refused", timeout = "do not get through" } do
-			local f = seen("abc", { b = failed(nil, code) })
+			local f = seen("abc", { b = build.with(failed(nil, code), { cluster_id = build.CLUSTER }) })
 			assert.matches("connections to port 2379 of i-b " .. result, text_of(f, {}), 1, true)
 		end
 		assert.same({ "warning member-down" }, causes_of(seen("abc", { b = "refused" }), {}))
@@ -175,10 +171,10 @@ describe("the list of problems", function()
 		assert.not_matches("firewall", first_boot(failed("io", "io")))
 	end)
 
-	it("names a blocked client port before its effect, also on this node", function()
+	it("names a blocked client port instead of its effect, also on this node", function()
 		for name in ("ab"):gmatch "." do
 			local probe = build.probe(name, "unknown", { cluster_id = build.CLUSTER, client_connect_error = "refused" })
-			assert.same({ "warning port-filtered", "warning member-down" }, causes_of(seen("abc", { [name] = probe }), {}))
+			assert.same({ "warning port-filtered" }, causes_of(seen("abc", { [name] = probe }), {}))
 		end
 	end)
 
@@ -189,7 +185,7 @@ describe("the list of problems", function()
 				probes[name] = build.probe(name, verdict, { cluster_id = build.CLUSTER, members = build.members "abc",
 					client_connect_error = code })
 			end
-			assert.same({ "critical probe-failed", "warning port-filtered" }, causes_of(seen("abc", probes), {}))
+			assert.same({ "critical port-filtered" }, causes_of(seen("abc", probes), {}))
 			for _, change in ipairs { { a = "no-quorum", b = probes.b, c = probes.c }, { a = "refused", b = "refused", c = probes.c } } do
 				assert.same({ "critical no-quorum", "warning port-filtered" }, causes_of(seen("abc", change), {}))
 			end
@@ -205,9 +201,11 @@ describe("the list of problems", function()
 		assert.matches("; unreachable: c (67); without data: b (66). Start etcd on the stopped members", text, 1, true)
 	end)
 
-	it("gives `status`, which never outlasts an election, more advice than to retry", function()
-		local f = seen("abc", { a = "no-quorum", b = "refused", c = "refused" }, { electing = true })
-		assert.matches("retry in a few seconds.*If this persists, .*etcd%-bootstrap diagnose", text_of(f, {}))
+	it("suggests an election only if a majority runs, and starting etcd only if a node refuses connections", function()
+		local function advice(b, c) return list_of(seen("abc", { a = "no-quorum", b = b, c = c }, { electing = true }), {})[1].advice end
+		assert.matches("^retry in a few seconds.*If this persists", advice("no-quorum", "refused"))
+		assert.matches("^Start etcd on the stopped members", advice("refused", "refused"))
+		assert.matches("^Check that the unreachable nodes", advice(failed("timeout", "timeout"), build.probe("c", "unknown")))
 	end)
 
 	it("names the listed nodes on which to start the service, as after a recovery", function()
@@ -217,10 +215,9 @@ describe("the list of problems", function()
 			text_of(build.with(conclude.facts(f), { desired = 3 }), {}))
 	end)
 
-	it("does not say that nothing blocks a node whose directories only root can use", function()
+	it("names the directories that only root can use", function()
 		local text = text_of(facts(), { plan = START, host = { root_only = { "/data", "/state" } } })
 		assert.matches("Only root can write to /data, /state", text, 1, true)
-		assert.not_matches("nothing blocks", text)
 	end)
 
 	it("names etcd.listen behind NAT, and does not blame the other nodes", function()
@@ -234,7 +231,6 @@ describe("the list of problems", function()
 		local denial = { path = "/state/lock", wanted = "/state/lock", directory = "/state", user = "etcd", owner = "root", mode = "0600" }
 		local text = text_of(facts(), { plan = START, host = { denied = { denial } } })
 		assert.matches("^permission denied for user etcd at /state/lock, which belongs to root and has mode 0600; run `chown %-R etcd /state`", text)
-		assert.not_matches("nothing blocks", text)
 		denial.directory, denial.assumed = nil, "caller"
 		assert.matches("if the service runs as etcd, give user etcd access to /state/lock; otherwise run this command as root",
 			text_of(facts(), { host = { denied = { denial } } }), 1, true)
@@ -255,5 +251,69 @@ describe("the list of problems", function()
 		assert.matches("wait for it: renewal", text_of(f, situation))
 		job.condition, job.error, job.advice = "failed", "the certificate has expired", "check the issuer"
 		assert.matches("has expired; run `etcd%-bootstrap resume`$", text_of(f, situation))
+	end)
+
+	local function own(more) return build.with({ running = true, own = true, state = "run", jobs = {} }, more) end
+
+	local function store_job(name) return { name = name, condition = "failed", error = name .. " timed out", store = true } end
+
+	it("blames no firewall for a node that has stopped etcd for an order or a rollout", function()
+		assert.same({ "warning member-down" }, causes_of(seen("abc", { b = failed(nil, "refused") }), {}))
+		local stopping = build.with(failed(nil, "refused"), { cluster_id = build.CLUSTER })
+		assert.same({ "warning member-down" }, causes_of(seen("abc", { b = stopping }, { maintenance = "b restarts" }), {}))
+	end)
+
+	it("advises starting etcd if it is stopped on every node", function()
+		assert.matches("^no quorum: [^.]*%. Start etcd", text_of(seen("abc", { a = "refused", b = "refused", c = "refused" }), {}))
+	end)
+
+	it("reports a stopped local member once, and says where to look if its etcd keeps exiting", function()
+		local f = seen("abc", { a = "refused" })
+		assert.same({ "warning member-down" }, causes_of(f, { plan = START }))
+		assert.matches("start the service .* read its log", text_of(f, {}))
+	end)
+
+	it("reports a running voter that the instance list lacks", function()
+		local f = build.facts("a", "ab")
+		for name in ("abc"):gmatch "." do f.probes["i-" .. name] = build.etcd(name, "quorum", build.members "abc") end
+		assert.matches("^this node's instance list lacks 1 running voter of cluster %x+: c;", text_of(conclude.facts(f), {}))
+	end)
+
+	it("lists lost quorum without its effects on this node and its jobs", function()
+		local jobs = { store_job "backup", { name = "defrag", condition = "waiting", detail = "no leader" } }
+		assert.same({ "critical no-quorum" }, causes_of(seen("abc", { a = "no-quorum", b = "refused", c = "refused" }),
+			{ plan = { action = "wait", reason = "lost it" }, supervisor = own { unready = "lost it", jobs = jobs } }))
+	end)
+
+	it("lists a failing store once, beside an unrelated failure", function()
+		local jobs = { store_job "backup", store_job "archive", { name = "marker", condition = "failed", error = "denied" } }
+		assert.equal("job backup: failed: backup timed out\njob marker: failed: denied", text_of(seen("abc", {}), { supervisor = own { jobs = jobs } }))
+	end)
+
+	it("lists a full disk instead of the errors that it causes", function()
+		local supervisor = { running = true, state = "pause", jobs = {}, state_dir_error = "No space left on device",
+			last_exit = { reason = "etcd exited: no space left on device" } }
+		assert.same({ "critical disk-full" }, causes_of(seen("abc", { a = "refused" }), { host = { full = "/data" }, supervisor = supervisor }))
+	end)
+
+	it("reports an exit of etcd during each restart, but not once etcd has recovered from it", function()
+		local f, exit = seen("abc", { a = "refused" }), { reason = "etcd panicked" }
+		local situation = { plan = WAIT, supervisor = own { state = "start", unready = "not responding yet", last_exit = exit } }
+		assert.equal("the supervisor is restarting etcd: etcd panicked", text_of(f, situation))
+		assert.falsy(list_of(f, situation)[1].expected)
+		exit.recovered = true
+		assert.matches("^not responding yet;[^\n]*$", text_of(f, situation))
+		assert.truthy(list_of(f, situation)[1].expected)
+	end)
+
+	it("expects one member to be down during maintenance, and none otherwise", function()
+		local function expected(verdicts, maintenance) return list_of(seen("abcde", verdicts, { maintenance = maintenance }), {})[1].expected end
+		assert.truthy(expected({ e = "refused" }, "e restarts"))
+		assert.falsy(expected({ e = "refused" }, nil))
+		assert.falsy(expected({ d = "refused", e = "refused" }, "e restarts"))
+	end)
+
+	it("concludes nothing about quorum from the quick pass of a restart", function()
+		assert.same({}, list_of(seen("abc", { a = "refused", b = "no-quorum", c = "refused" }, { quick = true }), {}))
 	end)
 end)

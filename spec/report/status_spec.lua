@@ -156,8 +156,7 @@ cluster f000000000000000: quorum, 2 members, leader ff, version 3.4.23
 		local f = facts(setmetatable({ clusters = { cluster } }, { __index = SEEN }))
 		local text = overview.text(f, nil, nil, problems.of { facts = f })
 		for _, line in ipairs {
-			"alarm CORRUPT on a (ff): the member's data differs from the other members', so etcd rejects writes\n",
-			"alarm CORRUPT on an unspecified member: the member's data differs from the other members', so etcd rejects writes\n  next step: compare",
+			"alarm CORRUPT on a (ff), an unspecified member: the member's data differs from the other members', so etcd rejects writes\n  next step: compare",
 			"alarm NOSPACE on removed member 7: the member's database exceeded the space quota, so etcd accepts only reads and deletes\n  next step: compact",
 			"alarm NEW on an unspecified member: etcd-bootstrap does not know this alarm; see the etcd documentation\n  next step: find",
 		} do

@@ -44,7 +44,8 @@ local function explain_waits(run)
 		if not turn or turn.final and turn.action ~= "fail" then return end
 		if not (turn.refusal or turn.action == "wait" or turn.action == "fail" or steps.obstacle(run)) then return end
 		problem_log.causes(run.policy, turn.facts,
-			{ turn.plan.reason, refusal = turn.refusal and turn.refusal.message, step = steps.obstacle(run) })
+			{ turn.plan.reason, refusal = turn.refusal and turn.refusal.message, step = steps.obstacle(run) },
+			{ retrying = turn.action ~= "fail" and observe.left(run) > 0 })
 	end })
 end
 

@@ -1,9 +1,11 @@
 -- status.lua - the `status` command: prints members, instances and registrations.
 -- SPDX-License-Identifier: MIT
+local causes = require "report.causes"
 local json = require "core.json"
 local overview = require "report.status"
 local problems = require "report.problems"
 local survey = require "cli.survey"
+local tables = require "util.tables"
 local terminal = require "util.terminal"
 
 ---@param policy Policy
@@ -13,6 +15,11 @@ local terminal = require "util.terminal"
 return function(policy, options, policy_error)
 	local _, f, registered, status = survey(policy, options, { policy_error = policy_error })
 	local found = problems.of { facts = f, host = f.host, supervisor = f.supervisor }
+	if f.supervisor and f.supervisor.quiet then -- only the supervisor knows how long a problem has lasted
+		found = tables.filter(found, function(problem)
+			return not problem.expected or not options.json and causes.CODES[problem.cause]
+		end)
+	end
 	io.stdout:write(options.json and json.encode(overview.object(f, registered, found)) .. "\n"
 		or overview.text(f, registered, terminal.painter(), found))
 	return status

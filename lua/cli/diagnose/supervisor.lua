@@ -23,11 +23,12 @@ local function validate(object, running)
 	local S = "string"
 	local B = "boolean"
 	local status = pick(object, { state = S, person = S, policy_error = S, last_good = B, state_dir_error = S,
-		last_exit = "table", jobs = "table", denied = "table" })
+		last_exit = "table", jobs = "table", denied = "table", quiet = B })
 	if not status.state then return nil end
-	local exit, jobs = pick(status.last_exit, { class = S, reason = S, at = "number" }), json.list {}
+	local exit, jobs = pick(status.last_exit, { class = S, reason = S, at = "number", recovered = B }), json.list {}
 	for _, entry in ipairs(status.jobs or {}) do
-		local job = pick(entry, { name = S, condition = S, detail = S, error = S, advice = S, critical = B, suspended = B })
+		local job = pick(entry, { name = S, condition = S, detail = S, error = S, advice = S, critical = B, suspended = B,
+			store = B, queued = B })
 		jobs[#jobs + 1] = running and job.name and job.condition and (job.error or job.condition ~= "failed") and job or nil
 	end
 	local denied = json.list {} --[[@as table]]
@@ -45,8 +46,10 @@ local function query(policy)
 	local listen = policy.keep.listen
 	local response = listen and http.request { timeout = TIMEOUT, proxy = false,
 		url = net.join("http", LOOPBACK[listen.address] or listen.address, listen.port) .. "/status" }
-	local object = pick(response and json.decode(response.body), { supervise = "table" }).supervise
-	return object and object.state_dir == policy.state_dir and object or nil
+	local body = pick(response and json.decode(response.body), { supervise = "table", problems = "table" })
+	if not body.supervise or body.supervise.state_dir ~= policy.state_dir then return nil end
+	body.supervise.quiet = body.problems and not body.problems[1] or nil
+	return body.supervise
 end
 
 ---(waits) Returns the report from keep.listen, which works with a full disk too, or else from the state directory.

@@ -18,25 +18,11 @@ local partial_list = {}
 local DEFAULT_TOKEN = "etcd-cluster" -- a node that joins through a seed has never needed a token
 local NO_RESPONSE = { timeout = true, unreachable = true, refused = true }
 
--- Names prove nothing here, since two clusters from one template have the same ones.
-local function unlisted_voters(f)
-	local listed, names = {}, {}
-	for _, instance in ipairs(f.inventory and f.inventory.instances or {}) do
-		local id = (f.probes[instance.id] or {}).member_id
-		if id then listed[id] = true end
-	end
-	for _, member in ipairs(clusters.voters(f.cluster)) do
-		if not listed[member.id] and not clusters.silent(member, f.probes) then table.insert(names, member.name) end
-	end
-	table.sort(names)
-	return names
-end
-
 ---(waits) Sets `f.partial_list`. A cluster that does not let this node read its record counts as having none.
 ---@param run Run
 ---@param f Facts  with a cluster
 function partial_list.observe(run, f)
-	local unlisted = unlisted_voters(f)
+	local unlisted = clusters.unlisted_voters(f)
 	if not unlisted[1] then return end
 	local recorded, message, code = token_record.read(gateway.via(run, f.cluster), run.policy.keep, f.cluster.id)
 	local transient = NO_RESPONSE[code] or message and message:find "HTTP status 50[34]"

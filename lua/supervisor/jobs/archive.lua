@@ -356,7 +356,7 @@ function archive:report(f)
 	return {
 		condition = message and "failed" or waiting and "waiting" or "ok", error = message,
 		detail = waiting and "waiting for the snapshot that begins the WAL archive" or nil,
-		advice = advice,
+		advice = advice, store = message ~= nil,
 		metrics = {
 			{ "archive_lag_seconds", "gauge", "Age of the oldest write that is not in the WAL archive; coordinator only.", lag },
 			{ "archive_interval_seconds", "gauge", "The policy key backup.continuous.",

@@ -310,7 +310,7 @@ function backup:report(f)
 	local message, advice
 	if options then message, advice = self:problem() end
 	return {
-		condition = message and "failed" or "ok", error = message, advice = advice, status = last,
+		condition = message and "failed" or "ok", error = message, advice = advice, status = last, store = message ~= nil,
 		summary = self:summary(f, last),
 		metrics = {
 			{ "last_backup_timestamp_seconds", "gauge", "Unix time of the cluster's last backup.",

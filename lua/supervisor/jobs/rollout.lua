@@ -96,7 +96,8 @@ function rollout:restart(f, changes, wanted, remedy)
 		grace = 2 * services.policy.keep.interval + GRACE,
 	})
 	if not plan or plan.action ~= "restart" then
-		return self.tracker:wait(message or plan and plan.reason, message and "warn" or "info")
+		if message then return self.tracker:wait(message, "warn") end
+		return self.tracker:queue(plan and plan.reason)
 	end
 	self.attempt = { launch = wanted, manual = manual }
 	services.rolling:restart(f, {

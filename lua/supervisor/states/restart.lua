@@ -17,7 +17,8 @@ function restart.later(node, message)
 	local base, cap = table.unpack(node.services.policy.keep.restart)
 	node.failures = node.failures + 1
 	local seconds = backoff.delay(node.failures, { base = base, cap = cap, jitter = 0.5 })
-	log.warn(("%s. Retrying in %.1f s"):format(message, seconds))
+	local level = node.once("failure", message) and "warn" or "info"
+	log[level](("%s. Retrying in %.1f s"):format(message, seconds))
 	node.services.history:event(message)
 	machine.enter(node, "pause", seconds)
 end

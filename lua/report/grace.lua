@@ -1,0 +1,42 @@
+-- Holds back the expected problems, which every bootstrap, rollout and replacement passes through, until they have
+-- lasted for a grace period in which the cluster made no progress. Pure.
+-- SPDX-License-Identifier: MIT
+local tables = require "util.tables"
+
+local grace = {}
+
+grace.PERIOD = 15 -- seconds
+
+---@alias Grace fun(list: Problem[], f: Facts?, now: number): Problem[]  returns the problems to report
+
+-- Returns a string that changes with each step of a membership change, and with each maintenance operation.
+local function progress(f)
+	local steps = { f.maintenance }
+	for _, member in ipairs(f.cluster.members) do
+		table.insert(steps, ("%s %s %s"):format(member.id, member.started, member.learner))
+	end
+	table.sort(steps)
+	return table.concat(steps, "\n")
+end
+
+---Returns a filter for successive lists of problems. They share one timer, because a lasting fault may show as a
+---different problem in each pass. A problem that has been reported stays so until it is gone.
+---@return Grace
+function grace.new()
+	local since, last_step, reported = nil, nil, {}
+	return function(list, f, now)
+		local step = f and f.cluster and progress(f) or last_step
+		local overdue, before, holding = step == last_step and since and now >= since + grace.PERIOD, reported, false
+		reported = {}
+		local shown = tables.filter(list, function(problem)
+			local key = problem.subject .. " " .. problem.cause
+			reported[key] = not problem.expected or overdue or before[key]
+			holding = holding or problem.expected
+			return reported[key]
+		end)
+		since, last_step = holding and (step == last_step and since or now) or nil, step
+		return shown
+	end
+end
+
+return grace

@@ -1,0 +1,41 @@
+-- The grace period for the problems that a bootstrap, a rollout or a replacement passes through.
+-- SPDX-License-Identifier: MIT
+local grace = require "report.grace"
+
+local DOWN = { subject = "cluster", cause = "member-down", expected = true }
+local UNREADY = { subject = "node", cause = "not-ready", expected = true }
+local ALARM = { subject = "cluster", cause = "alarm" }
+
+local function during(operation)
+	return { cluster = { members = {} }, maintenance = operation }
+end
+
+describe("the grace period", function()
+	it("delays only an expected problem", function()
+		local filter = grace.new()
+		assert.same({ ALARM }, filter({ ALARM, DOWN }, nil, 0))
+		assert.same({}, filter({ DOWN }, nil, grace.PERIOD - 1))
+		assert.same({ DOWN }, filter({ DOWN }, nil, grace.PERIOD))
+	end)
+
+	it("ends for a fault that shows as a different problem in each pass", function()
+		local filter = grace.new()
+		for now = 0, grace.PERIOD - 1 do assert.same({}, filter({ now % 2 == 0 and DOWN or UNREADY }, nil, now)) end
+		assert.same({ UNREADY }, filter({ UNREADY }, nil, grace.PERIOD))
+	end)
+
+	it("begins again after a pass without problems, and with each operation", function()
+		local filter = grace.new()
+		filter({ DOWN }, during "a", 0)
+		filter({}, during "a", 1)
+		assert.same({}, filter({ DOWN }, during "a", 100))
+		assert.same({}, filter({ DOWN }, during "b", 200))
+		assert.same({ DOWN }, filter({ DOWN }, during "b", 300))
+	end)
+
+	it("never hides a problem that has been reported", function()
+		local filter = grace.new()
+		filter({ { subject = "cluster", cause = "member-down" } }, during(nil), 0)
+		assert.same({ DOWN }, filter({ DOWN }, during "a", 1))
+	end)
+end)
