@@ -38,7 +38,7 @@ end
 local function missed(changes, ...)
 	local keys = {}
 	for _, threat in ipairs(judge.threats(truth_with(changes))) do
-		for _, finding in ipairs(judge.missed(threat, { ... })) do table.insert(keys, finding.key) end
+		keys[#keys + 1] = (judge.missed(threat, { ... }) or {}).key
 	end
 	return keys
 end
@@ -84,7 +84,7 @@ describe("the chaos oracle", function()
 	end)
 
 	it("counts a repeated warning as noise, even if its countdown differs", function()
-		local logged, log = {}, "etcd-bootstrap: info: waiting\netcd-bootstrap: warning: c is down for %d s\n"
+		local logged, log = {}, "etcd-bootstrap: info: waiting\netcd-bootstrap: warn: c is down for %d s\n"
 		assert.same({}, judge.log("a", log:format(5), logged))
 		assert.same({ "c is down for N s" }, column(judge.log("a", log:format(10), logged), "key"))
 	end)

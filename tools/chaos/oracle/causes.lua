@@ -31,7 +31,6 @@ local PRESENT = {
 	["discovery-failed"] = function(_, me) return me.faults.mistake or me.faults.partial end,
 	["disk-full"] = function(_, me) return me.disk_full end,
 	["etcd-down"] = function(_, me) return not me.serves end,
-	["foreign-cluster"] = function(truth) return evidence.clusters(truth) > 1 end,
 	["learner-stuck"] = on_some_node(function(node) return node.learners[1] end),
 	["not-ready"] = function(truth, me) return evidence.impaired(me, me) or evidence.clusters(truth) > 1 end,
 	["not-started"] = function(_, me) return not me.own_etcd end,
@@ -51,6 +50,10 @@ local PRESENT = {
 PRESENT["split-brain"] = function(truth)
 	return evidence.clusters(truth) > 1
 		or lists.any(truth.nodes, function(node) return node.faults.paused end) -- its cluster is unknown
+end
+
+PRESENT["foreign-cluster"] = function(truth, me)
+	return lists.any(truth.nodes, function(node) return node.cluster and node.cluster ~= me.cluster end)
 end
 
 PRESENT["probe-failed"] = function(truth, me)

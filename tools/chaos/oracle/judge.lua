@@ -29,7 +29,8 @@ local function finding(kind, reason, view, problems)
 		lines[i + 1] = ("%s [%s] %s%s"):format(problem.severity, problem.cause, problem.detail,
 			problem.advice and " => " .. problem.advice or "")
 	end
-	return { kind = kind, key = reason .. ": " .. table.concat(codes, " "), text = table.concat(lines, "\n      ") }
+	local key = ("%s: %s"):format(reason:gsub(" %b()", ""), table.concat(codes, " "))
+	return { kind = kind, key = key, text = table.concat(lines, "\n      ") }
 end
 
 ---Returns each problem of a view as noise, for a cluster that must report nothing.
@@ -120,28 +121,23 @@ function judge.threats(truth)
 	return threats
 end
 
----Returns a finding for each kind of view in which no node reports the threat, although one could.
+---Returns a finding if no view shows the threat, although one could.
 ---@param threat Threat
 ---@param views ChaosView[]
----@return Finding[]
+---@return Finding?
 function judge.missed(threat, views)
-	local found = {}
-	for _, source in ipairs { "/status", "status", "diagnose" } do
-		local able, shown, others = false, false, {}
-		for _, view in ipairs(views) do
-			if view.source == source and view.node == (threat.witness or view.node) then
-				local warnings = lists.filter(view.problems, is_warning)
-				able, others = true, lists.concat(others, view.problems)
-				shown = shown or lists.any(warnings, function(problem) return threat.shown_by(problem, view) end)
-			end
-		end
-		if able and not shown then
-			local where = { source = source, node = threat.witness or "every node" }
-			table.insert(found, finding(judge.MISSED, "not reported: " .. threat.what, where, others))
-			found[#found].key = threat.what
+	local able, others = lists.filter(views, function(view) return view.node == (threat.witness or view.node) end), {}
+	if not able[1] then return nil end
+	for _, view in ipairs(able) do
+		for _, problem in ipairs(view.problems) do
+			if is_warning(problem) and threat.shown_by(problem, view) then return nil end
+			table.insert(others, problem)
 		end
 	end
-	return found
+	local where = { source = able[1].source, node = threat.witness or "every node" }
+	local missed = finding(judge.MISSED, "not reported: " .. threat.what, where, others)
+	missed.key = threat.what
+	return missed
 end
 
 ---Returns the warnings in a part of a log that were logged before, apart from their durations.
@@ -152,11 +148,12 @@ end
 function judge.log(node, log, logged)
 	local found = {}
 	for level, line in log:gmatch "etcd%-bootstrap: (%l+): ([^\n]*)" do
-		local key = line:gsub("[%d.]+ m?s%f[%W]", "N s")
-		if logged[key] then
+		local key = line:gsub("%f[%w][%d.]+ ?m?[sm]%f[%W]", "N s")
+		local warns = level == "warn" or level == "error"
+		if warns and logged[key] then
 			table.insert(found, { kind = judge.NOISE, key = key, text = ("%s logged again: %s"):format(node, line) })
 		end
-		logged[key] = (level:find "^warn" or level == "error") and true or nil
+		logged[key] = warns or nil
 	end
 	return found
 end

@@ -12,6 +12,8 @@ local oracle = {}
 
 local LAG = 25 -- seconds that a report may take to follow the truth; a supervisor holds some problems back for 15
 local INTERVAL = 0.25 -- seconds
+-- An etcd without quorum costs a whole timeout, but a slow etcd that passes for faulty could excuse a false report.
+local SHORT_TIMEOUT, LONG_TIMEOUT = 0.5, 2 -- seconds
 local COUNTS = "reports"
 
 ---@class ChaosOracle
@@ -34,26 +36,25 @@ function Oracle:record(finding)
 end
 
 -- Returns the new mismatches at this moment, and the truth.
-local function sample(self)
-	local reading = task.spawn(views.read, self.trial.fleet, self.thorough)
-	local truth, found, threatened = truths.observe(self.trial.fleet), {}, {}
+local function sample(self, read, timeout)
+	local reading = task.spawn(read, self.trial.fleet)
+	local truth, found, threatened = truths.observe(self.trial.fleet, timeout), {}, {}
 	local reported = assert(reading:join())
 	for _, view in ipairs(reported) do found = lists.concat(found, judge.view(truth, view)) end
 	for _, threat in ipairs(judge.threats(truth)) do
 		threatened[threat.what] = self.threatened[threat.what] or task.now()
 		if self.thorough[1] or task.now() - threatened[threat.what] > LAG then
-			found = lists.concat(found, judge.missed(threat, reported))
+			found[#found + 1] = judge.missed(threat, reported)
 		end
 	end
 	self.threatened = threatened
 	return lists.filter(found, function(finding) return not self.findings[finding.key] end), truth
 end
 
----(waits) Returns as soon as the reports agree with the truth. Otherwise it records the mismatches that persist.
-function Oracle:check()
-	local began, since = task.now(), {}
+local function compare(self, read)
+	local began, since, timeout = task.now(), {}, self.thorough[1] and LONG_TIMEOUT or SHORT_TIMEOUT
 	self.trial:await(function()
-		local found, truth = sample(self)
+		local found, truth = sample(self, read, timeout)
 		local pending, overdue = {}, task.now() - began > 3 * LAG -- one mismatch keeps replacing another
 		for _, finding in ipairs(found) do
 			if not since[finding.key] and not pending[finding.key] then self.trial:log("mismatch: %s", finding.text) end
@@ -63,9 +64,18 @@ function Oracle:check()
 				self:record(finding)
 			end
 		end
-		since = pending
+		since, timeout = pending, LONG_TIMEOUT
 		return overdue or not found[1]
-	end, math.huge, self.thorough[1] and 1 or INTERVAL)
+	end, math.huge, 2 * INTERVAL)
+end
+
+---(waits) Returns as soon as the reports agree with the truth. Otherwise it records the mismatches that persist.
+function Oracle:check()
+	local began = task.now()
+	compare(self, views.of_services)
+	for _, command in ipairs(self.thorough[1] and { "status", "diagnose" } or {}) do
+		compare(self, function(all) return views.of_command(all, self.thorough, command) end)
+	end
 	self.trial:log("-- reports checked in %.2f s", task.now() - began)
 end
 

@@ -13,7 +13,6 @@ local world = require "spec.integration.world"
 
 local truth = {}
 
-local TIMEOUT = 1 -- seconds
 local EXPIRES_SOON = 30 * 86400 -- seconds
 local FULL = 1 << 20 -- bytes that are left
 
@@ -41,22 +40,22 @@ local FULL = 1 << 20 -- bytes that are left
 ---@field cuts integer  how many are in force
 ---@field backups boolean?  supervisors take backups
 
-local function endpoint(node, tls, port)
-	return { url = ("%s://%s:%d"):format(tls and "https" or "http", node.address, port), timeout = TIMEOUT,
+local function endpoint(node, tls, port, timeout)
+	return { url = ("%s://%s:%d"):format(tls and "https" or "http", node.address, port), timeout = timeout,
 		tls = tls and { cert = tls.cert, key = tls.key, verify = false } }
 end
 
 local function get(at, path)
-	return http.request { url = at.url .. path, tls = at.tls, timeout = TIMEOUT, proxy = false }
+	return http.request { url = at.url .. path, tls = at.tls, timeout = at.timeout, proxy = false }
 end
 
 -- The peer port needs no login, but it may refuse the harness's certificate.
-local function member_list(node, tls)
-	local response = get(endpoint(node, tls, 2380), "/members")
+local function member_list(peer, at)
+	local response = get(peer, "/members")
 	if response and response.status == 200 then
 		return json.decode(response.body), response.headers["x-etcd-cluster-id"]
 	end
-	local list = client.post(endpoint(node, tls, 2379), "cluster/member/list", {})
+	local list = client.post(at, "cluster/member/list", {})
 	return list and list.members, list and etcd.hex(list.header.cluster_id)
 end
 
@@ -74,11 +73,10 @@ local function serves_read(at)
 	return response ~= nil or client.needs_login(message) or message:find "corrupt cluster" ~= nil
 end
 
-local function probe(seen, nodes, node, tls)
-	local at = endpoint(node, tls, 2379)
+local function probe(seen, nodes, peer, at)
 	local read = task.spawn(serves_read, at)
 	local health, _, code = get(at, "/health")
-	local members, id = member_list(node, tls)
+	local members, id = member_list(peer, at)
 	seen.listens, seen.cluster = code ~= "refused", id
 	seen.unhealthy = health and health.body:find '"false"' ~= nil
 	seen.serves = read:join() == true or health and health.body:find '"true"' ~= nil
@@ -103,7 +101,7 @@ local function read_list(seen, node)
 	seen.desired = list.desired or live
 end
 
-local function observe_node(all, node)
+local function observe_node(all, node, timeout)
 	local tls = node.tls or all.world.tls
 	local seen = { name = node.name, address = node.address, faults = all:faults(node), blocked = {}, voters = {},
 		learners = {}, service = fleet.running(node), own_etcd = fleet.etcd(node) ~= nil, listens = true,
@@ -113,15 +111,18 @@ local function observe_node(all, node)
 		seen.blocked[other.name] = all.network:blocked(node.address, other.address, { 2379, 2380 })
 	end
 	read_list(seen, node)
-	if not fleet.is_paused(node, "etcd") then probe(seen, all.nodes, node, tls) end
+	if not fleet.is_paused(node, "etcd") then
+		probe(seen, all.nodes, endpoint(node, tls, 2380, timeout), endpoint(node, tls, 2379, timeout))
+	end
 	return seen
 end
 
 ---(waits) Returns the truth about every node.
 ---@param all ChaosFleet
+---@param timeout number  seconds for each response of etcd
 ---@return Truth
-function truth.observe(all)
-	local nodes, cuts = assert(task.map(all.nodes, function(node) return observe_node(all, node) end)), 0
+function truth.observe(all, timeout)
+	local nodes, cuts = assert(task.map(all.nodes, function(node) return observe_node(all, node, timeout) end)), 0
 	for _, node in ipairs(nodes) do nodes[node.name] = node end
 	for _ in pairs(all.network.cuts) do cuts = cuts + 1 end
 	return { nodes = nodes, cuts = cuts, backups = all.command == "supervise" and all.world.policy.backup ~= nil }

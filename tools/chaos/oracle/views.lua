@@ -46,25 +46,23 @@ local function run_command(all, node, command)
 		or { node = node.name, source = command, problems = {}, failure = result and result.stderr or message }
 end
 
----(waits) Returns one view of each node whose service can respond, and both commands' views of the nodes in `thorough`.
+---(waits) Returns a view of each node whose service can respond: /status, or else `status`.
 ---@param all ChaosFleet
----@param thorough ChaosNode[]
 ---@return ChaosView[]
-function views.read(all, thorough)
-	local list, readers = {}, {}
-	for _, node in ipairs(all.nodes) do
-		local commands = lists.contains(thorough, node) and { "status", "diagnose" } or {}
-		if fleet.running(node) and not fleet.is_paused(node, all.command == "supervise" and "supervisor" or nil) then
-			table.insert(readers, function()
-				return views.page(node) or not commands[1] and run_command(all, node, "status")
-			end)
-		end
-		for _, command in ipairs(commands) do table.insert(readers, function() return run_command(all, node, command) end) end
-	end
-	for _, result in ipairs(assert(task.map(readers, function(read) return { read() } end))) do
-		list[#list + 1] = result[1] or nil
-	end
-	return list
+function views.of_services(all)
+	local nodes = all:select(function(node)
+		return fleet.running(node) and not fleet.is_paused(node, all.command == "supervise" and "supervisor" or nil)
+	end)
+	return (assert(task.map(nodes, function(node) return views.page(node) or run_command(all, node, "status") end)))
+end
+
+---(waits) Runs a command on each of the nodes, and returns their views.
+---@param all ChaosFleet
+---@param nodes ChaosNode[]
+---@param command "status"|"diagnose"
+---@return ChaosView[]
+function views.of_command(all, nodes, command)
+	return (assert(task.map(nodes, function(node) return run_command(all, node, command) end)))
 end
 
 return views

@@ -9,6 +9,7 @@ local world = require "spec.integration.world"
 local KEEP = '{ interval = 1, lease = 4, listen = "%s:%d", stop_timeout = 20, restart = { 0.2, 1 }, rollout = true }'
 local BACKUP = "{ to = directory { path = %q }, every = 4, keep = 3 }"
 local EXTRA = '{ ETCD_LOG_LEVEL = "error", ETCD_MAX_TXN_OPS = fs.read %q }'
+local ENV = { GOMAXPROCS = "1", GOGC = "400" } -- idle members then take less CPU time
 local STAGGER = 1.5 -- seconds between the first starts of the nodes
 
 ---@class ProblemsTrial: ChaosTrial
@@ -33,14 +34,22 @@ function trial:set_list(node, live, dead)
 	self.world:list(entries, node.name)
 end
 
+-- Linux may share out the CPU by session: without one each, all our processes together would get as much as one etcd.
+local function prepare(self, node)
+	node.options, node.env, node.off = certificates.provide(self.fleet, node), ENV, true
+	node.options.wrap = lists.concat({ "setsid" }, node.options.wrap)
+	self.fleet:limit_disk(node.name, nil)
+	self:set_list(node, self.members)
+	assert(self.fleet:spawn(node, "check"):exit() == 0, "the policy is invalid") -- also writes the policy file
+end
+
 ---(waits) Makes these nodes the expected members, and prepares those that are new.
 ---@param members ChaosNode[]
 ---@param dead ChaosNode?  the member that they replace
 function trial:set_members(members, dead)
 	self.members, self.oracle.thorough = members, members
 	for _, node in ipairs(members) do
-		node.options = node.options or certificates.provide(self.fleet, node)
-		self.fleet:limit_disk(node.name, nil)
+		if not node.options then prepare(self, node) end
 	end
 	for _, node in ipairs(members) do self:set_list(node, members, dead) end
 end
@@ -57,7 +66,7 @@ function trial:await_health()
 	await_pages(self, "/readyz", ".")
 end
 
----(waits) Starts three nodes one after the other, and waits until each knows of a backup.
+---(waits) Checks the reports while nothing runs. Then it starts the nodes one by one, and waits for the first backup.
 function trial:bootstrap()
 	local w = self.world
 	self.undo, self.setting = {}, w.root .. "/setting"
@@ -67,6 +76,7 @@ function trial:bootstrap()
 	function w.policy.keep(node) return KEEP:format(node.address, fleet.STATUS_PORT) end
 	function w.policy.backup(node) return BACKUP:format(self.fleet.share:path(node.name) .. "/backups") end
 	self:set_members(self.fleet:list "a b c")
+	self.oracle:check()
 	self.oracle:expect_quiet("during a bootstrap", function()
 		for _, node in ipairs(self.members) do
 			self.fleet:start(node)
