@@ -42,7 +42,7 @@ local FULL = 1 << 20 -- bytes that are left
 
 local function endpoint(node, tls, port, timeout)
 	return { url = ("%s://%s:%d"):format(tls and "https" or "http", node.address, port), timeout = timeout,
-		tls = tls and { cert = tls.cert, key = tls.key, verify = false } }
+		tls = tls and { ca = tls.ca, cert = tls.cert, key = tls.key, verify = false } }
 end
 
 local function get(at, path)

@@ -10,6 +10,8 @@ local world = require "spec.integration.world"
 local views = {}
 
 local TIMEOUT = 20 -- seconds
+-- Linux may share out the CPU by session, and a command that is starved would see healthy members time out.
+local OWN_SESSION = { "setsid", "--wait", "setpriv", "--pdeathsig=KILL" }
 
 ---@class ChaosView
 ---@field node string
@@ -39,7 +41,7 @@ end
 local function run_command(all, node, command)
 	local line = node.command_line and node.command_line(command, "--json")
 		or lists.concat((node.options or {}).wrap or {}, { world.binary, command, node.dir .. "/policy.lua", "--json" })
-	local argv = lists.concat(all.network:wrap(node.address), line)
+	local argv = lists.concat(OWN_SESSION, lists.concat(all.network:wrap(node.address), line))
 	argv.env, argv.timeout = line.env or (node.options or {}).env or node.env, TIMEOUT
 	local result, message = proc.run(argv)
 	return parse(node, command, result and result.stdout)

@@ -16,7 +16,8 @@ local files = {}
 
 -- A wrong path may be relative or a default, so a node's directory is also its working directory and its /var/lib.
 -- Linux may share out the CPU by session: without one each, all supervisors together would get as much as one etcd.
-local ISOLATED = { "setsid", "unshare", "-m", "sh", "-c", 'mount --bind "$0" /var/lib && cd "$0" && exec "$@"' }
+local ISOLATED = { "setsid", "--wait", "unshare", "-m", "sh", "-c",
+	'mount --bind "$0" /var/lib && cd "$0" && exec "$@"' }
 
 local function write_policy(trial, node, tree)
 	local addresses = {}

@@ -37,7 +37,7 @@ end
 -- Linux may share out the CPU by session: without one each, all our processes together would get as much as one etcd.
 local function prepare(self, node)
 	node.options, node.env, node.off = certificates.provide(self.fleet, node), ENV, true
-	node.options.wrap = lists.concat({ "setsid" }, node.options.wrap)
+	node.options.wrap = lists.concat({ "setsid", "--wait" }, node.options.wrap)
 	self.fleet:limit_disk(node.name, nil)
 	self:set_list(node, self.members)
 	assert(self.fleet:spawn(node, "check"):exit() == 0, "the policy is invalid") -- also writes the policy file
