@@ -1,4 +1,7 @@
 -- hung.lua - keep.restart_hung: detects a local etcd that has stopped responding.
+--
+-- A timeout justifies killing etcd only if this process ran WAKEUPS times while the request was waiting. On a starved
+-- node, the timeout grows until that is so. Load therefore delays the restart of a hung etcd, but cannot prevent it.
 -- SPDX-License-Identifier: MIT
 local fs = require "core.fs"
 local task = require "core.task"
@@ -13,14 +16,16 @@ local supervised = require "reconcile.supervised"
 ---@field private tracker Tracker
 ---@field private cluster_id Id?  set once the current etcd process has been healthy
 ---@field private since number?  when it became unresponsive, on the monotonic clock
+---@field private timeout number?  seconds for the next final probe, if the last one was too short for the load
 local hung = job.class(function(services)
 	return { tracker = services.operations:track("restart", "restart etcd") }
 end)
 function hung.needs_policy(policy) return policy.keep.restart_hung end
 
 local STALE_AFTER = 900 -- seconds without a write after which a temporary file is a leftover
-local LAST_PROBE = { min_timeout = 2 } -- seconds; timeouts in the wrong unit must not make a healthy etcd look hung
-local TICK, MIN_STALL = 0.1, 0.5 -- seconds
+local MIN_TIMEOUT = 2 -- seconds; timeouts in the wrong unit must not make a healthy etcd look hung
+local TICK, WAKEUPS = 0.1, 10 -- seconds between wake-ups, and how many a request must outlast
+local MAX_GROWTH = 4 -- of the timeout per probe, so that a single long stall does not cause an equally long probe
 
 -- The files that etcd keeps in member/snap during these activities, whoever requested them.
 local TEMPORARY_FILES = {
@@ -64,7 +69,7 @@ end
 ---@private
 function hung:restart_reason(f)
 	if not is_unresponsive(f) then
-		self.since = nil
+		self.since, self.timeout = nil, nil
 		return self.tracker:wait(nil)
 	end
 	local services = self.services
@@ -77,17 +82,22 @@ function hung:restart_reason(f)
 	self.tracker:wait(message or plan and plan.reason, "warn")
 end
 
----(waits) Probes again. The second result is true if this process was stalled for most of that time, as on a host that
----is swapping. Its probes then time out however healthy etcd is.
----@return Facts, boolean
-local function last_probe(run, f)
-	local began, awake = task.now(), 0
+---(waits) Probes again. Also returns the longest time that WAKEUPS consecutive wake-ups of this process took meanwhile.
+---A shorter timeout can expire however healthy etcd is, as on a host that is swapping.
+---@return Facts, number
+local function last_probe(run, f, timeout)
+	local times, longest = { task.now() }, 0
+	local function record_wakeup()
+		times[#times + 1] = task.now()
+		longest = math.max(longest, times[#times] - times[math.max(1, #times - WAKEUPS)])
+	end
 	local ticker = task.spawn(function()
-		while task.sleep(TICK) do awake = awake + TICK end
+		while task.sleep(TICK) do record_wakeup() end
 	end)
 	local _ <close> = setmetatable({}, { __close = function() ticker:cancel() end })
-	local fresh = reprobe(run, f, LAST_PROBE)
-	return fresh, task.now() - began - awake > math.max(awake, MIN_STALL)
+	local fresh = reprobe(run, f, { min_timeout = timeout })
+	record_wakeup()
+	return fresh, longest
 end
 
 local function finish_restart(operation, healthy)
@@ -114,9 +124,11 @@ function hung:step(f)
 	if not operation then return end
 	local confirmed
 	local _ <close> = setmetatable({}, { __close = function() return confirmed or operation:cancel() end })
-	local fresh, stalled = last_probe(services.run, f)
+	local timeout = self.timeout or MIN_TIMEOUT
+	local fresh, needed = last_probe(services.run, f, timeout)
 	if not self:restart_reason(fresh) or not operation.lock:held() then return end
-	if stalled then
+	if needed >= timeout then
+		self.timeout = math.min(2 * needed, MAX_GROWTH * timeout)
 		return self.tracker:wait("this node is overloaded, so a timeout does not show that etcd is hung; check its CPU "
 			.. "load and free memory", "warn")
 	end
@@ -126,7 +138,7 @@ function hung:step(f)
 end
 
 function hung:launch()
-	self.cluster_id, self.since = nil, nil
+	self.cluster_id, self.since, self.timeout = nil, nil, nil
 end
 
 function hung:report()
