@@ -129,14 +129,11 @@ end
 ---@param reload fun()
 function systemd:attend(policy_path, reload)
 	if not os.getenv "NOTIFY_SOCKET" then return end
-	local period, fed, loaded = watchdog_period(), -math.huge, paths.fingerprint(policy_path)
+	local period, loaded = watchdog_period(), paths.fingerprint(policy_path)
 	self.policy = { path = policy_path, loaded = loaded, seen = loaded }
 	while true do
 		for kind, text in pairs(self.unsent) do self:notify(kind, text) end
-		if period and task.now() - fed >= period - TICK then
-			fed = task.now()
-			self:notify("watchdog", "WATCHDOG=1")
-		end
+		if period then self:notify("watchdog", "WATCHDOG=1") end -- on every tick, since its expiry kills etcd too
 		task.sleep(math.min(TICK, period or TICK))
 		if self:policy_edited() then
 			log.info(policy_path .. " has changed while the service was starting; reloading it")

@@ -107,12 +107,12 @@ describe("supervisor.systemd", function()
 		assert.equal(0, reloads)
 	end)
 
-	it("feeds only this process's watchdog, at least twice per timeout", function()
+	it("feeds only this process's watchdog, every second", function()
 		environment.WATCHDOG_USEC, environment.WATCHDOG_PID = "60000000", "2"
 		attend()(60)
 		assert.same({}, sent)
 		environment.WATCHDOG_PID = "1"
 		attend()(60)
-		assert.same({ "WATCHDOG=1", "WATCHDOG=1", "WATCHDOG=1" }, sent)
+		assert.equal(("WATCHDOG=1"):rep(61), table.concat(sent))
 	end)
 end)
