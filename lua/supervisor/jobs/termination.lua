@@ -115,7 +115,7 @@ function termination:update(notice)
 	if not notice then return end
 	local same = previous and previous.returns == notice.returns and previous or {} -- a parked instance may be terminated
 	notice.since = notice.at and notice.at - task.time() < AHEAD and (same.since or task.now()) or nil
-	notice.finished, notice.handed = same.finished, same.handed
+	notice.finished, notice.handed = same.finished, same.why == notice.why and same.handed or nil
 end
 
 -- Lets a restart begin early if the cluster can do without this member.

@@ -77,6 +77,19 @@ describe("a notice", function()
 		end
 	end)
 
+	it("hands over leadership again for a different notice", function()
+		local handovers = 0
+		job = fresh("supervisor.jobs.termination", { ["operations.disruption"] = { hand_over = function()
+			handovers = handovers + 1
+			return true
+		end } }).new(services)
+		for _, why in ipairs { "rebalance", "rebalance", "Spot stop", "Spot stop" } do
+			told = { why = why }
+			scratch.logged(job.step, job, facts("a", "abc"))
+		end
+		assert.equal(2, handovers)
+	end)
+
 	it("starts the next pass at once after the handover, and when the member can leave, but not again", function()
 		told.at = os.time() + 30
 		job = fresh("supervisor.jobs.termination", { ["operations.disruption"] = { hand_over = function() return true end } }).new(services)
