@@ -125,7 +125,13 @@ local function upload_object(o, upload)
 		})
 		if object and last then return verified_generation(upload.name, object, md5) end
 		if object then break end
-		if not failure or failure.status ~= 308 then return nil, message, code end
+		if not failure then return nil, message, code end
+		if failure.status == 410 and offset == 0 and stalls + 1 < MAX_STALLS then -- contending uploads can end a session
+			session, problem, kind = start_session(o, upload)
+			if not session then return nil, problem, kind end
+		elseif failure.status ~= 308 then
+			return nil, message, code
+		end
 		-- Status 308 reports how much the server has stored, which can be less than was sent.
 		local stored = (tonumber((failure.headers.range or ""):match "^bytes=0%-(%d+)$") or -1) + 1
 		if stored < offset or stored > offset + size then break end

@@ -161,6 +161,16 @@ served.describe("azure_blob", function(s)
 		assert.same({}, assert(blobs.list()))
 	end)
 
+	it("does not log in again after every denied request", function()
+		local blobs, logins = store { AZURE_CLIENT_SECRET = SECRET }, 0
+		s.server:say(NO_IDENTITY, { path = "/tenant/", answers = { token "own-token" } }, { answers = { DENIED } })
+		for _ = 1, 5 do assert.is_nil((blobs.list())) end
+		for _, request in ipairs(s.server:asked()) do
+			if (request.body or ""):find "client_secret" then logins = logins + 1 end
+		end
+		assert.equal(2, logins)
+	end)
+
 	it("names what is wrong with the configuration, and sends no credentials", function()
 		s.server:say(NO_IDENTITY)
 		for _, case in ipairs {

@@ -80,6 +80,17 @@ served.describe("object stores", function(s)
 		assert.same({ "bc", "bytes 1-2/3", "md5=" .. MD5_ABC }, { last.body, last.headers["content-range"], last.headers["x-goog-hash"] })
 	end)
 
+	it("gcs starts a new session if the server has dropped one, but not for ever", function()
+		local gone = { status = 410 }
+		respond(SESSION, gone, SESSION, { body = '{"generation":"1"}' })
+		assert(google { prefix = "" }.put("a", stream.of "abc"))
+		assert.equal("abc", s.server:asked()[4].body)
+		respond(SESSION, gone, { status = 412 })
+		assert.equal("conflict", select(3, google { prefix = "" }.put("a", stream.of "abc")))
+		respond(SESSION, gone, SESSION, gone, SESSION, gone, SESSION)
+		assert.matches("410", (select(2, google { prefix = "" }.put("a", stream.of "abc"))))
+	end)
+
 	it("gcs fails on a wrong checksum or a stalled upload", function()
 		respond(SESSION, { body = '{"generation":"1","md5Hash":"other"}' })
 		assert.matches("checksum mismatch", (select(2, google { prefix = "" }.put("a", stream.of "abc"))))

@@ -9,6 +9,7 @@ local task = require "task"
 
 local API_VERSION = "2021-08-06"
 local RESOURCE = "https://storage.azure.com/"
+local RELOGIN_INTERVAL = 60 -- seconds; Entra ID throttles clients that log in repeatedly
 local LOGIN_TIMEOUT = 60 -- seconds, for a request without a deadline
 local FALLBACK_TIMEOUT = 5 -- seconds for the instance metadata service, which only Azure has
 local MIN_LOGIN_TIME = 0.1 -- seconds; a timeout may fire just before its deadline
@@ -130,7 +131,9 @@ local function send_as(o, request, login, identity)
 	local token, message, code = identity.token(nil, request.deadline or task.now() + LOGIN_TIMEOUT)
 	if not token then return true, { nil, "azure_blob: " .. message, code == "missing" and "http" or code } end
 	local results = { send(o, request, login, identity) }
-	if results[3] == "denied" then identity.token = nil end -- a new token may carry new permissions
+	if results[3] == "denied" and task.now() >= (identity.keep_until or 0) then -- a new token may carry new permissions
+		identity.token, identity.keep_until = nil, task.now() + RELOGIN_INTERVAL
+	end
 	return results[3] == "denied" or results[3] == "auth", results
 end
 
