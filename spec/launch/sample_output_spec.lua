@@ -1,5 +1,6 @@
 -- `check` judges a template by the text that it renders, whether it is built in, an edited copy or the user's own.
 -- SPDX-License-Identifier: MIT
+local proc = require "core.proc"
 local scratch = require "spec.support.scratch"
 local workdir = require "spec.support.workdir"
 
@@ -37,6 +38,34 @@ describe("check", function()
 			assert.equal(expected.relative or false, text:find "is a relative path" ~= nil)
 		end)
 	end
+
+	it("warns of etcd settings that void the safety guarantees, however they are set", function()
+		local function warns(extra, exec)
+			local text = check(0, '"env"', ("%s, extra = { %s }"):format(ABSOLUTE, extra), exec and "exec = " .. exec)
+			return text:find "safety guarantees" ~= nil
+		end
+		for value in ("0 f F false False FALSE"):gmatch "%S+" do
+			assert.is_true(warns(("ETCD_STRICT_RECONFIG_CHECK = %q"):format(value)), value)
+		end
+		assert.is_true(warns 'ETCD_UNSAFE_NO_FSYNC = "T"')
+		assert.is_false(warns 'ETCD_UNSAFE_NO_FSYNC = "0", ETCD_STRICT_RECONFIG_CHECK = "1"')
+		for exec, expected in pairs {
+			['{ "etcd", "--strict-reconfig-check", "-strict-reconfig-check=0" }'] = true,
+			['{ "etcd", "--strict-reconfig-check=false", "--strict-reconfig-check" }'] = false,
+			['{ "etcd", "--unsafe-no-fsync", "--logger=zap" }'] = true,
+			['{ "env", "ETCD_STRICT_RECONFIG_CHECK=false", "etcd" }'] = true,
+			['{ "sh", "-c", "exec etcd --strict-reconfig-check=\'false\'" }'] = true,
+			['function() return { "etcd", "--strict-reconfig-check=F" } end'] = true,
+		} do
+			assert.equal(expected, warns("", exec), exec)
+		end
+		assert.matches("safety guarantees", check(0, 'template.text "strict-reconfig-check: false"', ABSOLUTE))
+		assert.no_matches("safety guarantees", check(0, 'template.text "# unsafe-no-fsync: true"', ABSOLUTE))
+		assert.is_false(warns 'ETCD_STRICT_RECONFIG_CHECK = ""')
+		local inherited = assert(proc.run { os.getenv "ETCD_BOOTSTRAP" or "build/etcd-bootstrap", "check",
+			here:path "p.lua", env = { ETCD_STRICT_RECONFIG_CHECK = "false" }, timeout = 60 })
+		assert.matches("the environment .*safety guarantees", inherited.stderr)
+	end)
 
 	it("accepts any custom template for the --config-file of a wrapper, which may have a format of its own", function()
 		here:write("run-etcd.sh", "#!/bin/sh\n", "0755")

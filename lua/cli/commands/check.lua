@@ -13,6 +13,7 @@ local program = require "launch.program"
 local replay_etcd = require "restore.replay_etcd"
 local sample_output = require "launch.sample_output"
 local states = require "etcd.storage.state"
+local unsafe_settings = require "launch.unsafe_settings"
 
 -- The cluster's version comes from this node's data, if it has any.
 local function check_replay(policy)
@@ -37,6 +38,7 @@ return function(policy, options)
 	for _, warning in ipairs(sample_output.warnings(policy)) do log.warn(warning) end
 	local ok, why = handover.try(policy)
 	if not ok then return exit.usage(options.policy .. ": " .. why) end
+	for _, warning in ipairs(unsafe_settings.warnings(policy)) do log.warn(warning) end
 	local found = offline_checks.run(policy)
 	for _, warning in ipairs(found.warnings) do log.warn(warning) end
 	for _, message in ipairs(found.errors) do log.error(options.policy .. ": " .. message) end
