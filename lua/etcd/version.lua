@@ -5,6 +5,7 @@ local fs = require "core.fs"
 local log = require "core.log"
 local paths = require "util.paths"
 local proc = require "core.proc"
+local tables = require "util.tables"
 local task = require "core.task"
 local private = require "util.private"
 
@@ -92,22 +93,24 @@ function etcd_version.installed()
 end
 
 -- The programs to ask, the likeliest first: that of exec, an etcd behind it as in `nice /opt/etcd-3.6/etcd`, and the
--- one on PATH.
+-- one on PATH. The second result is a program that the policy starts, but that is not installed.
 local function candidates(run)
-	local words, names = run.policy.exec, {}
+	local words, names, missing = run.policy.exec, {}, nil
 	if type(words) == "function" then words = run.words and run.words(run.policy) end
 	for i, word in ipairs(words or {}) do
 		if i == 1 or word:find "^/.*etcd[^/]*$" then names[#names + 1] = word end
+		local is_program = i == 1 or word:find "^/.*/etcd[-v%d.]*$" and not words[i - 1]:find "^%-%-?%a[%a-]*$"
+		if is_program and not etcd_version.path(word) then missing = word end
 	end
 	names[#names + 1] = "etcd"
-	return names
+	return names, missing
 end
 
 -- (waits) Returns the version and the path of the etcd that would be started, and whether a likelier program has
 -- not responded.
 function etcd_version.find(run)
 	local unsure
-	for _, name in ipairs(candidates(run)) do
+	for _, name in ipairs((candidates(run))) do
 		local path = etcd_version.path(name)
 		local print = paths.fingerprint(path)
 		local known = run.state:recall "etcd"
@@ -122,25 +125,42 @@ function etcd_version.find(run)
 	return nil, nil, unsure
 end
 
+-- Returns whether launch/chooser.lua may start intact data with this etcd if the policy's program is missing.
+local function is_fallback(run, path)
+	local last = run.state:recall "exec"
+	return type(last) ~= "table" or tables.any(last, function(word) return etcd_version.path(tostring(word)) == path end)
+end
+
 -- Finds out, in the background -> Task whose result is the version, or nothing when it is not known.
 -- If the policy does not say which etcd is started, the second result is the path of the one on PATH.
-function etcd_version.ask(run)
+---@param run Run
+---@param data {state: string}?  the data directory, if etcd may be started on it
+function etcd_version.ask(run, data)
 	return task.spawn(function()
 		if run.policy.etcd.version then return run.policy.etcd.version end
 		local memory, prints = state_of(run), {}
-		for i, name in ipairs(candidates(run)) do
+		local names, missing = candidates(run)
+		for i, name in ipairs(names) do
 			local path = etcd_version.path(name)
 			prints[i] = paths.fingerprint(path) or ""
 		end
-		local installed = table.concat(prints, "\n")
+		local installed = table.concat(prints, "\n") .. (missing and missing .. tostring(data and data.state) or "")
 		if memory.installed ~= installed then
-			local version, _, unsure = etcd_version.find(run)
+			local version, path, unsure = etcd_version.find(run)
+			local unrelated = version and missing and path ~= etcd_version.path(names[1])
+			if unrelated and not (data and data.state == "member" and is_fallback(run, path)) then
+				version = nil
+			elseif unrelated and run.once("fallback version", version) then
+				log.warn(("%s was not found, so the version checks apply to %s (etcd %s), which may be started instead")
+					:format(missing, path, version))
+			end
 			memory.version, memory.rounds = version, unsure and (memory.rounds or 0) + 1 or 0
 			memory.installed = (not unsure or memory.rounds >= ROUNDS) and installed or nil
 		end
 		if not memory.version and run.once("version", true) then
-			log.warn("`etcd --version` gave no version, so the installed etcd is not checked against the cluster's "
+			log.warn(("`etcd --version` gave no version%s, so the installed etcd is not checked against the cluster's "
 				.. "version; set the policy key `etcd.version` to enable that check")
+				:format(missing and (" (%s was not found)"):format(missing) or ""))
 		end
 		return memory.version, memory.version and not run.policy.exec and etcd_version.path "etcd" or nil
 	end)

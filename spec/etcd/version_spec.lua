@@ -99,6 +99,23 @@ describe("version.ask", function()
 		for _ = 1, 2 do assert.same({ "3.5.16", here:path "etcd" }, { version.ask(run):join() }) end
 	end)
 
+	it("does not report the version of the etcd on PATH for a missing binary", function()
+		local path, other = version.path, program("other", "etcd Version: 3.4.23")
+		version.path = function(name) return name == "etcd" and other or path(name) end
+		finally(function() version.path = path end)
+		assert.is_nil(ask())
+		for last, expected in pairs { [false] = "3.4.23", etcd = "3.4.23", [here:path "etcd"] = false } do
+			next_run()
+			run.state:remember("exec", last and { last } or nil) -- intact data may fall back to the etcd on PATH
+			assert.equal(expected, version.ask(run, { state = "member" }):join() or false)
+		end
+		run.policy.exec = { "nice", here:path "etcd" }
+		assert.is_nil(ask())
+		assert.same({ "3.4.23", other }, { version.find(run) }) -- a recovery may still use it
+		run.policy.exec = { "nice", "etcd", "--data-dir", here:path "etcd" }
+		assert.equal("3.4.23", ask())
+	end)
+
 	it("takes the policy's word, and asks nobody", function()
 		run.policy.etcd.version = "3.4.0"
 		assert.equal("3.4.0", ask())

@@ -290,7 +290,7 @@ local function pass(run)
 	local restarts = f.data_dir.state == "member" and not f.superseded_by
 		and not next(locator.misplaced(run.policy, f.data_dir))
 	local asking, _ <close> = ask_provider(run, f, restarts and restart.likely(run, f) and HEAD_START or nil)
-	local version = etcd_version.ask(run)
+	local version = etcd_version.ask(run, f.data_dir)
 	local quick = restarts and restart.look(run, f, asking, version)
 	if quick then conclude.restart(f, quick) else full_pass(run, f, asking) end
 	if restarts then obtain_certificate(run, f) end -- the member list may name another host of this node

@@ -47,7 +47,7 @@ end
 
 -- Another minor version needs the checks and the backup of an upgrade, unless it is the one that the cluster still has.
 local function version_failure(run, f, running)
-	local version = run.policy.etcd.version or etcd_version.find(run)
+	local version = etcd_version.ask(run):join()
 	local minor = etcd_version.minor(version)
 	if not running or minor == etcd_version.minor(running) then return nil end
 	local downgrading = (clusters.probe_at(f, f.me.peer_urls[1]) or {}).downgrading -- its data may not be converted yet
