@@ -9,7 +9,8 @@ local ownership = {}
 
 -- Only these change their owner, because `state_dir` may also hold files that must stay root's, such as a CA key.
 local STATE_FILES = { "lock", "journal.json", "memory.json", "last-backup.json", "node.crt", "node.key",
-	"timelines.json", "superseded.json", "forks.json", "quorum.json", "order.json" }
+	"timelines.json", "superseded.json", "forks.json", "quorum.json", "order.json", "volumes.json", "outputs.json",
+	"supervisor.lock", "takeover.lock", "restore-cluster.lock" }
 
 local function chown(policy, owner)
 	-- "USER:" selects the user's login group. -h: links inside the state directory are not followed.

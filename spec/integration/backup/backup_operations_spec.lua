@@ -155,6 +155,9 @@ describe("backups", function()
 		w:wipe "a"
 		command(w, 1, "restore", { "misspelt" }) -- leaves a state directory of root's
 		assert.matches("no-such-user", (select(2, command(w, 2, "restore", { "latest", "--owner", "no-such-user" }))), 1, true)
+		for _, name in ipairs { "volumes.json", "supervisor.lock", "takeover.lock" } do
+			world.write(data .. ".state/" .. name, "{}")
+		end
 		command(w, 0, "restore", { "latest", "--owner", owner })
 		assert_owned(data, data .. ".state")
 	end)
