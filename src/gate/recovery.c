@@ -156,6 +156,23 @@ static size_t voters_with_data(const struct view *v, const struct members *list)
 	return count;
 }
 
+/* Names the other nodes that may have data, but have not said how much. */
+static void append_not_compared(const struct view *v, struct why *why)
+{
+	size_t count = 0;
+
+	for (size_t i = 0; i < v->nprobes; i++) {
+		const struct probe *p = &v->probes[i];
+
+		if ((p->verdict == UNKNOWN || p->verdict == REFUSED) && !p->cluster &&
+		    !seen_holds(&v->me.urls, p->url))
+			rule_append(why, "%s%s", count++ ? ", " : "Not compared: ", p->key);
+	}
+	if (count)
+		rule_append(why, ". They may have newer data than the backup, so first start those "
+				 "that still have their data. ");
+}
+
 /* Before the replay, `ceiling` is an upper bound; afterwards it is the revision itself. */
 static bool better_than_backup(const struct view *v, struct why *why)
 {
@@ -165,18 +182,23 @@ static bool better_than_backup(const struct view *v, struct why *why)
 		    "`etcd-bootstrap recover` on another survivor, or restore a backup. To use "
 		    "this "
 		    "data anyway, pass `--override survivors`");
-	if (v->recovery.backup && v->recovery.ceiling < v->recovery.needed)
-		return rule_no(why,
-		    "backup %s has newer data than this node. To keep those writes, stop the "
+	if (v->recovery.backup && v->recovery.ceiling < v->recovery.needed) {
+		rule_no(why, "backup %s has newer data than this node. ", v->recovery.backup);
+		append_not_compared(v, why);
+		rule_append(why,
+		    "A restore loses every write after the backup. To restore it, stop the "
 		    "service on all nodes, then run `%s` on each; under `supervise`, run it once "
-		    "with `--cluster --yes` instead. To recover without them, pass `--override "
-		    "survivors`",
-		    v->recovery.backup, v->recovery.restore_command);
+		    "with `--cluster --yes` instead. To recover without the backup's newer writes, "
+		    "pass `--override survivors`",
+		    v->recovery.restore_command);
+		return false;
+	}
 	if (v->recovery.forked)
 		return rule_no(why,
 		    "the backup store holds a fork: backup %s has writes that this node's timeline "
 		    "lacks. If the clients used this node's data last, pass `--override "
-		    "survivors`. Otherwise restore that backup by name",
+		    "survivors`. Otherwise restore that backup by name. Either way, the other "
+		    "side's writes are lost",
 		    v->recovery.forked);
 	return true;
 }

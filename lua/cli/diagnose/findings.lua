@@ -68,6 +68,30 @@ local function needs_restore(run, f, d, backup)
 	return true
 end
 
+-- Returns the other nodes that may have data, but have not reported its revision.
+local function not_compared(f, d)
+	local names = {}
+	for _, key in ipairs(check.sorted(f.probes)) do
+		local probe = f.probes[key]
+		local survivor = tables.find(d.survivors, "name", probe.name or key)
+		local unknown = survivor and not survivor.revision or not survivor and not facts.is_etcd(probe)
+			and probe.verdict ~= "waiting"
+		if unknown and probe.peer_url ~= f.me.peer_urls[1] then names[#names + 1] = probe.name or key end
+	end
+	if not f.inventory then names[#names + 1] = "any node that the failed discovery would have listed" end
+	return names
+end
+
+-- Returns what the recommended command may lose.
+local function risk(f, d)
+	local text = d.recover and "A recovery loses every write that the chosen node has not received."
+		or ("A restore loses every write after %s, and with --aside it has no dry run.")
+			:format(d.backup and "backup " .. tostring(d.backup.name) or "the snapshot")
+	local names = not_compared(f, d)
+	return not names[1] and text or ("%s Not compared: %s. They may have newer data, so first run `etcd-bootstrap "
+		.. "diagnose` on each that still exists."):format(text, table.concat(names, ", "))
+end
+
 local function recommend(run, f, d)
 	local backup = survivors.backup(run, d.lost.id)
 	d.backup, d.store_problem = backup, select(2, survivors.history(run))
@@ -78,6 +102,7 @@ local function recommend(run, f, d)
 		d.restore_command = backup and backup.command
 			or command_line(run.policy, "restore", "/path/to/snapshot.db", "--aside")
 	end
+	d.risk = risk(f, d)
 	if not (d.supervisor or {}).running then return end
 	d.cluster_command = d.recover and command_line(run.policy, "recover", "--cluster")
 		or backup and backup.cluster_command or command_line(run.policy, "restore", "/path/to/snapshot.db", "--cluster")
@@ -107,10 +132,20 @@ local function notes(run, f)
 	return list
 end
 
+-- Returns whether this node's data would start, and no node shows any sign of a running service.
+local function is_stopped_everywhere(f, d)
+	return d.lost and d.turn.action == "start" and not d.damaged and not f.data_dir.locked
+		and not (d.supervisor or {}).running
+		and not tables.any(f.probes, function(probe) return probe.verdict ~= "refused" end)
+end
+
 -- The lines under "what to do", of which there is at least one.
 local function advice(f, d)
 	local lines = {}
 	for i, problem in ipairs(d.problems) do lines[i] = problems.line(problem) end
+	if is_stopped_everywhere(f, d) then
+		table.insert(lines, 1, "start the service on every node: this node still has its data, and starting loses nothing")
+	end
 	if d.problems[1] and d.problems[1].severity ~= "notice" or tables.find(d.problems, "cause", "not-started") then
 		return lines
 	end

@@ -174,6 +174,7 @@ function diagnosis.text(d)
 		for _, one in ipairs(d.survivors) do table.insert(lines, "  " .. printable(told_survivor(one))) end
 		if not d.survivors[1] then table.insert(lines, "  none") end
 		if d.store_problem then table.insert(lines, "a backup may be newer: " .. printable(d.store_problem)) end
+		if d.risk then table.insert(lines, "\n" .. printable(d.risk)) end
 		if d.restore_command then recommend_restore(lines, d) else recommend_recovery(lines, d) end
 	end
 	return table.concat(lines, "\n") .. "\n"
@@ -247,6 +248,7 @@ function diagnosis.json(d)
 	o.lost, o.survivors, o.restore = hex_or_null(d.lost and d.lost.id), survivor_objects(d), restore_object(d.restore)
 	o.recover, o.restore_command = or_null(d.recover), d.restore_command
 	o.cluster_command, o.supervise = d.cluster_command, d.supervisor
+	o.command_risk = d.risk and report.clean(d.risk)
 	return json.encode(o) .. "\n"
 end
 

@@ -146,7 +146,8 @@ function backup:warn_of_other_cluster(f, history)
 	if not self.once("other cluster", other.name) then return end
 	log.warn(("the backups in %s come from a different cluster, not from the running cluster %s. If data is missing, "
 		.. "stop etcd and move the state directory away on all nodes. Then run `etcd-bootstrap restore --aside` "
-		.. "with backup %s"):format(self.services.policy.backup.to.what, id, other.name))
+		.. "with backup %s. That loses every write to the running cluster")
+		:format(self.services.policy.backup.to.what, id, other.name))
 end
 
 ---Reads the store. Returns this cluster's newest good backup and the history.

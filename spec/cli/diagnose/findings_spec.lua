@@ -25,7 +25,7 @@ describe("diagnose", function()
 			may_serve = function(probe) return probe.code == "http" end,
 			fetch = function() return { order = { command = "restore", node = "a" } } end,
 		} })
-		return module.examine(run, { facts = f, plan = { action = action or "wait", reason = "it waits" } }, {})
+		return module.examine(run, { facts = f, action = action, plan = { action = action or "wait", reason = "it waits" } }, {})
 	end
 
 	it("begins its advice with the order for which a peer has stopped", function()
@@ -63,6 +63,25 @@ describe("diagnose", function()
 		local d = examined({ { name = "c", mine = true } }, { needed = 1, command = "restore it" })
 		assert.same({ nil, "restore it" }, { d.recover, d.restore_command })
 		assert.no_matches("no restore is needed while the node", table.concat(d.advice, "\n"))
+	end)
+
+	it("begins with starting the service if it is stopped everywhere, even if a backup is newer", function()
+		f.probes = { ["i-a"] = build.probe("a", "refused"), ["i-b"] = build.probe("b", "refused") }
+		local function first(action) return examined({ { name = "c", mine = true } }, { needed = 99 }, action).advice[1] end
+		assert.matches("^start the service on every node", first "start")
+		assert.no_matches("starting loses nothing", first "fail")
+		f.probes["i-b"] = build.probe("b", "no-quorum")
+		assert.no_matches("starting loses nothing", first "start")
+	end)
+
+	it("states what its command loses, and which nodes were not compared", function()
+		f.probes = { ["i-a"] = build.probe("a", "no-quorum", { name = "a" }), ["i-b"] = build.probe("b", "refused", { name = "b" }) }
+		local survivors = { { name = "a", revision = 7, client_url = build.client "a" } }
+		assert.matches("loses every write after backup B.*Not compared: b%.",
+			examined(survivors, { name = "B", needed = 8, command = "restore it" }).risk)
+		assert.matches("recovery loses .*Not compared: a, b%.", examined({ { name = "a" } }).risk)
+		survivors[2] = { name = "b", revision = 6 }
+		assert.no_matches("Not compared", examined(survivors).risk)
 	end)
 
 	it("adds the command for the whole cluster only beside a supervisor", function()

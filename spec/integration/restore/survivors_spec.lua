@@ -30,9 +30,11 @@ describe("recover", function()
 			local refusal = command(w, "c", 4, "recover", table.unpack(flags))
 			assert.matches("backup " .. name .. " has newer data", refusal, 1, true)
 			assert.matches("[survivors]", refusal, 1, true)
+			assert.matches("Not compared: [^.]*a[^.]*%. They may .*loses every write after the backup", refusal)
 		end
 		local found = diagnosis(w, "c")
 		assert.equal(json.null, found.recover)
+		assert.matches("loses every write after backup.*Not compared: a, b%.", found.command_risk)
 
 		assert(fs.rename(store, store .. ".away"))
 		assert(fs.write(store, ""))
