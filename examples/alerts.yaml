@@ -101,6 +101,19 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "the certificate of {{ $labels.instance }} is due for renewal, but the issuer fails or the node is paused"
+      - alert: EtcdCertificateExpiring
+        expr: etcd_bootstrap_certificate_problem == 1 and etcd_bootstrap_certificate_expiry_timestamp_seconds - time() >= 3 * 86400
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "a certificate of {{ $labels.instance }} expires within 30 days; etcd-bootstrap status there names the file"
+      - alert: EtcdCertificateCritical
+        expr: etcd_bootstrap_certificate_expiry_timestamp_seconds - time() < 3 * 86400 unless etcd_bootstrap_certificate_problem == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "a certificate of {{ $labels.instance }} is unusable or expires within 3 days"
+          description: "Run etcd-bootstrap status on that node. See docs/runbooks/expired-certificates.md."
       - alert: EtcdBackupOld
         expr: time() - max by (job) (etcd_bootstrap_last_backup_timestamp_seconds) > 3 * 3600
         for: 10m

@@ -67,6 +67,11 @@
 ---@field ready boolean
 ---@field counts string[]
 
+---@class TlsFailure
+---@field kind "untrusted"|"invalid"|"refused"|"failed"|"closed"  the server's certificate is from an unknown CA, or is
+---otherwise invalid; it refused ours; either side cannot use its files; it closed the connection after the handshake
+---@field why string
+
 ---@class Probe                what one address answered; made by core.etcd alone
 ---@field progress RaftProgress?  only during `recover`
 ---@field key string           the target's key; a learnt target's is its peer URL
@@ -78,6 +83,8 @@
 ---@field code Code?           of an "unknown": what kind of failure, the gravest of both ports (tls, auth, http, parse before timeout)
 ---@field peer_connect_error Code?  with verdict "unknown" or "no-quorum": why no TCP connection to that port was made
 ---@field client_connect_error Code?
+---@field peer_tls TlsFailure?  with any verdict, since one port can fail while the other responds
+---@field client_tls TlsFailure?
 ---@field login boolean?      etcd is up and wants a login, or a newer one
 ---@field serving boolean?    with verdict "no-quorum": the client port responds
 ---@field stalled boolean?    with verdict "unknown": the peer port failed, and the client port accepts but never responds

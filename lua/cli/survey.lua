@@ -12,6 +12,9 @@ local runs = require "reconcile.runs"
 local standby = require "util.standby"
 local supervisor = require "cli.diagnose.supervisor"
 local task = require "core.task"
+local tables = require "util.tables"
+local tls = require "report.tls"
+local tls_files = require "report.tls_files"
 local lazy = require "util.lazy"
 local auto_restore = lazy "restore.auto.extension"
 
@@ -39,10 +42,14 @@ local function inspect_host(run, f, unreadable)
 	operation_lock.observe(run, f)
 	f.host.full = host.full_disk(policy)
 	f.host.foreign = not standby.is(policy) and host.foreign_address(policy, f) or nil
+	f.host.tls = tls_files.inspect(policy, run.state, f, task.time())
 	if f.supervisor and f.supervisor.running then
 		f.host.denied = f.supervisor.denied
 	elseif not f.me.running then
 		f.host.denied, f.host.root_only = host.predict(policy)
+	end
+	if not (f.supervisor or {}).running and tables.any(f.probes, tls.failure) then
+		f.host.denied = host.with_tls(f.host.denied, policy, f.host.tls, "command")
 	end
 end
 
@@ -52,7 +59,8 @@ end
 ---@return Run, SurveyFacts, table[] registrations, integer status
 return function(policy, options, mode)
 	local unreadable = not options.replayed and host.unreadable_credentials(policy.etcd) or nil
-	local run = runs.command(policy, options, { extension = auto_restore, reports_tls = unreadable ~= nil })
+	local run = runs.command(policy, options,
+		{ extension = auto_restore, reports_tls = unreadable ~= nil, reports_expiry = true })
 	local f = mode.await_election and observe.after_election(run) or observe.look(run)
 	---@cast f SurveyFacts
 	f.policy_error = mode.policy_error

@@ -13,7 +13,9 @@ local pem_bundle = lazy "util.pem_bundle"
 local certificates = {}
 
 local DAY = 86400
-local SOON = 30 * DAY
+
+---An expiry is reported this many seconds ahead.
+certificates.SOON = 30 * DAY
 
 local function day(time)
 	return os.date("!%Y-%m-%d", time)
@@ -50,7 +52,7 @@ local function judge(one, now, name, path)
 	elseif one.not_before > now then
 		return "error", ("%s: the certificate in %s (%s) is not valid before %s: check the system clock")
 			:format(name, path, one.subject, day(one.not_before))
-	elseif one.not_after - now < SOON then
+	elseif one.not_after - now < certificates.SOON then
 		local days = (one.not_after - now) // DAY
 		return "warn", ("%s: the certificate in %s (%s) expires on %s, in %d day%s: renew it")
 			:format(name, path, one.subject, day(one.not_after), days, days == 1 and "" or "s")
@@ -83,7 +85,7 @@ local function look_at(found, set, key, now)
 	end
 	local one = decisive(list, key:find "%f[%a]ca%f[%A]" ~= nil)
 	local level, text = judge(one, now, name, path)
-	if level then table.insert(found, { level = level, text = text }) end
+	if level then table.insert(found, { level = level, text = text, dated = true }) end
 	return pem
 end
 
@@ -112,7 +114,7 @@ end
 -- What is wrong with the files that the policy names.  broken: it cannot be used at all.  code: `path` is unreadable.
 ---@param set PolicyEtcd
 ---@param now number  Unix time
----@return {level: "warn"|"error", text: string, broken: boolean?, path: string?, code: Code?}[]
+---@return {level: "warn"|"error", text: string, broken: boolean?, dated: boolean?, path: string?, code: Code?}[]
 function certificates.check(set, now)
 	local found = {}
 	local issue = set.tls.issue -- its certificate is checked by tls.renewal
@@ -189,12 +191,12 @@ end
 -- Logs what is wrong, unless it is to be quiet -> why a file cannot be used at all, nil where each can
 ---@param set PolicyEtcd
 ---@param now number  Unix time
----@param quiet boolean?
+---@param quiet boolean|"dates"|nil  "dates": only about validity periods, which the caller lists as problems
 ---@return string?
 function certificates.tell(set, now, quiet)
 	local broken
 	for _, one in ipairs(certificates.check(set, now)) do
-		if not quiet then log[one.level](one.text) end
+		if not quiet or quiet == "dates" and not one.dated then log[one.level](one.text) end
 		broken = broken or one.broken and one.text or nil
 	end
 	return broken

@@ -39,4 +39,12 @@ function told.on(policy, name)
 	return not (told.setting(policy, name) or "false"):lower():find "^[0f]"
 end
 
+---Returns whether etcd connects to peers from its advertised address, so that our connections prove nothing about its.
+---@param policy Policy
+---@return boolean
+function told.binds_source(policy)
+	return told.on(policy, "experimental-set-member-localaddr")
+		or (told.setting(policy, "feature-gates") or ""):find "SetMemberLocalAddr=[tT1]" ~= nil
+end
+
 return told

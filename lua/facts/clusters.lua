@@ -324,6 +324,15 @@ function facts.is_rejected(probe)
 	return probe.verdict == "unknown" and (probe.login or REJECTIONS[probe.code]) or false
 end
 
+-- Such a majority may have quorum without the members that do respond.
+local function majority_rejects(f, members)
+	local voters = facts.voters { members = members or {} }
+	return #tables.filter(voters, function(member)
+		local probe = facts.probe_at(f, member.peer_urls[1])
+		return probe and (facts.is_rejected(probe) or probe.verdict == "unknown" and probe.client_tls)
+	end) >= facts.majority(#voters)
+end
+
 ---Returns what keeps this node from seeing whether a cluster has quorum, or nil if nothing but the cluster itself does.
 ---@param f Facts
 ---@return string?
@@ -331,7 +340,8 @@ function facts.obstacle(f)
 	if next(f.probes or {}) == nil then return f.inventory_why and "discovery failed: " .. f.inventory_why end
 	local first
 	for _, probe in pairs(f.probes) do
-		if probe.verdict == "no-quorum" and not facts.unseen(f, probe.cluster_id) then return nil end
+		local leaderless = probe.verdict == "no-quorum" and not facts.unseen(f, probe.cluster_id)
+		if leaderless and not majority_rejects(f, probe.members) then return nil end
 		local hides = facts.is_rejected(probe) or probe.verdict == "unknown" and probe.healthy
 		if hides and (not first or probe.peer_url < first.peer_url) then first = probe end
 	end

@@ -137,6 +137,7 @@ local function lack_of_quorum(f, probe, established)
 	local needed = facts.majority(#voters)
 	local lost = probe.serving or tables.find(voters, "started", true) and #voters - #unreachable < needed
 	if not established and (founding(f, probe) or not lost) then return "has no quorum yet" end
+	if facts.obstacle(f) then return "cannot be reached from this node: " .. facts.obstacle(f) end
 	table.sort(unreachable)
 	return ("has lost quorum: %d of its %s must run%s"):format(needed, plan.count(#voters, "voter"),
 		unreachable[1] and "; unreachable: " .. table.concat(unreachable, ", ") or "")

@@ -78,7 +78,7 @@ function runs.warn(run)
 	end
 	if run.replay or run.reports_tls then return nil end
 	if policy.etcd.tls.issue and not run.issues then renewal.warn_if_unusable(run) end
-	return certificates.tell(policy.etcd, task.time())
+	return certificates.tell(policy.etcd, task.time(), (run.supervisor or run.reports_expiry) and "dates")
 end
 
 local function expected_words(policy)
@@ -105,6 +105,7 @@ end
 ---@field records boolean?  it may record that its cluster was replaced, although it holds no lock
 ---@field reissues boolean?  it may replace an order, so the facts show none
 ---@field reports_tls boolean?  it reports unusable TLS files itself
+---@field reports_expiry boolean?  it reports the expiry of certificates itself
 ---@field extension Extension?
 
 ---Creates the observing run of a command.
@@ -119,6 +120,7 @@ function runs.command(policy, options, purpose)
 	local run = from_options(policy, options, state, purpose.propose)
 	run.issues, run.thorough, run.reports_tls = not state.readonly, not purpose.quick, purpose.reports_tls
 	run.extension, run.records, run.reissues = purpose.extension, purpose.records, purpose.reissues
+	run.reports_expiry = purpose.reports_expiry
 	return run, runs.warn(run)
 end
 

@@ -8,7 +8,8 @@ local tables = require "util.tables"
 local causes = {}
 
 ---The codes of these problems.
-causes.CODES = tables.set "permission-denied disk-full address-not-local port-filtered port-closed"
+causes.CODES = tables.set("permission-denied disk-full address-not-local port-filtered port-closed "
+	.. "certificate-expiring certificate-invalid")
 
 local MAX_NAMES = 5
 local BOOT_TIME = 120 -- seconds after its launch in which an instance may have no network yet

@@ -11,6 +11,7 @@ local members = require "report.members"
 local plan = require "sdk.plan"
 local stale_urls = require "facts.stale_urls"
 local tables = require "util.tables"
+local tls = require "report.tls"
 
 local cluster_problems = {}
 
@@ -172,12 +173,12 @@ local function has_failed(f, status)
 	return member.started and not clusters.is_etcd(status.probe) and not replaced
 end
 
--- Adds the voters that are down, unless each has a listed cause: its peer URL is in `blocked`, or it has quorum and so
--- is unhealthy because of an alarm or its data.
+-- Adds the voters that are down, unless each has a listed cause: its peer URL is in `blocked`, a handshake fails, or
+-- it has quorum and so is unhealthy because of an alarm or its data.
 local function of_voters(s, state, blocked, add)
 	local f = s.facts
 	local unexplained = tables.filter(state.down, function(status)
-		return not blocked[status.probe.peer_url] and status.probe.verdict ~= "quorum"
+		return not blocked[status.probe.peer_url] and status.probe.verdict ~= "quorum" and not tls.failure(status.probe)
 	end)
 	if not unexplained[1] then return end
 	local others = tables.filter(unexplained, function(status)
@@ -229,7 +230,7 @@ function cluster_problems.add(s, add)
 	local f = assert(s.facts)
 	local state = health.of(f)
 	local split = of_split(f, add)
-	if not split then of_quorum(s, state, add) end
+	if not split and not tls.hides_quorum(f) then of_quorum(s, state, add) end
 	of_data(f, add)
 	for _, stale in ipairs(stale_urls.of(f)) do add("warning", "cluster", "peer-url-stale", stale.detail, stale.advice) end
 	local blocked = not (s.host or {}).foreign and causes.of_ports(f, add) or {}

@@ -18,6 +18,7 @@ local task = require "util.task"
 ---@field foreign string?  the address to listen on, if this node does not have it
 ---@field denied Denial[]?
 ---@field full string?  the data or WAL directory, if its disk is full
+---@field tls TlsFiles?
 ---@field root_only string[]?  the paths that only root can use, if the service's user is not known
 ---@field unreadable string?  the credentials that this command cannot read, if that hides the cluster from it
 
@@ -160,6 +161,29 @@ function host.full_disk(policy)
 	for _, path in ipairs { place.path or nil, place.wal_dir } do
 		if (fs.available(path) or math.huge) < WAL_FILE_SIZE then return path end
 	end
+end
+
+---Returns `denied` and the TLS files that the service may not read. Root can tell that only from their modes.
+---@param denied Denial[]?
+---@param policy Policy
+---@param files TlsFiles
+---@param process "service"|"command"  the one that has inspected the files
+---@return Denial[]
+function host.with_tls(denied, policy, files, process)
+	local list, uid, assumed = { table.unpack(denied or {}) }, proc.uid(), nil
+	if process == "command" then uid, assumed = service_user(policy) end
+	for _, wanted in ipairs(assumed == "owner" and files.paths or files.denied) do
+		local path, stat = wanted, fs.stat(wanted, { follow = true })
+		while not stat and assumed ~= "owner" and path:find "./" do -- a directory above it is closed
+			path = path:match "^(.+)/"
+			stat = fs.stat(path, { follow = true })
+		end
+		if stat and not (assumed == "owner" and permits(stat, uid, READ)) and not tables.find(list, "path", path) then
+			table.insert(list, { path = path, wanted = wanted, user = user_name(uid), owner = user_name(stat.uid),
+				mode = ("%04o"):format(stat.mode), assumed = assumed })
+		end
+	end
+	return list
 end
 
 ---Returns the address on which etcd is to listen for its peers, if no network interface has it.

@@ -21,7 +21,7 @@ local hold_back = grace.new()
 function log.problems(list, partial)
 	local current = partial and seen or {}
 	for _, problem in ipairs(list) do
-		if causes.CODES[problem.cause] or OF_MEMBERS[problem.cause] then
+		if causes.CODES[problem.cause] or OF_MEMBERS[problem.cause] or problem.handshake then
 			local key = problem.detail:gsub(" %b()", "") -- a probe's error may differ in each pass
 			if not seen[key] then core_log.warn(problems.line(problem)) end
 			current[key] = true

@@ -9,6 +9,7 @@ local cluster_problems = require "report.cluster_problems"
 local clusters = require "facts.clusters"
 local plan = require "sdk.plan"
 local tables = require "util.tables"
+local tls = require "report.tls"
 
 ---@class Problem
 ---@field severity "critical"|"warning"|"notice"  critical: clients are affected, or only an operator can help
@@ -17,6 +18,7 @@ local tables = require "util.tables"
 ---@field detail string
 ---@field advice string?
 ---@field expected boolean?  it also occurs while all is going well, so it counts only if it lasts; see report/grace.lua
+---@field handshake boolean?  of probe-failed: a certificate is the cause
 ---@field only_here boolean?  of member-down: no other member is down
 
 ---@class Situation  What is known. Each view leaves out what it lacks.
@@ -121,7 +123,7 @@ end
 
 -- The jobs that copy etcd's data to the store fail together, whichever of the two is down.
 local function of_failed_jobs(s, jobs, add, list)
-	local store_explained = has_cause(list, OUTAGES)
+	local store_explained = has_cause(list, OUTAGES) or tls.denied(s.host or {})
 	for _, job in ipairs(jobs) do
 		if job.condition == "failed" and not job.suspended then
 			if not (is_listed(list, job.error) or is_file_error(s, job.error) or job.store and store_explained) then
@@ -172,7 +174,8 @@ end
 -- waits for other nodes.
 local function explains_wait(s, list, wanted)
 	if is_listed(list, wanted.advice or wanted.reason) or is_file_error(s, wanted.reason) then return true end
-	if tables.find(list, "cause", "address-not-local") or tables.find(list, "cause", "certificate-invalid") then
+	if tables.find(list, "cause", "address-not-local") or tables.find(list, "cause", "certificate-invalid")
+		or tls.denied(s.host or {}) then
 		return wanted.action == "wait"
 	end
 	local own_cause = wanted.warn or wanted.advice and (not wanted.waiting_for or s.facts.previous_cluster)
@@ -274,6 +277,7 @@ function problems.of(s)
 	causes.of_host(s.host or {}, s.facts, add)
 	of_supervisor(s, status, add)
 	local f = not (s.host or {}).unreadable and s.facts
+	tls.problems(s.host or {}, not s.stale and f or nil, add, tables.find(status.jobs, "name", "renewal"))
 	if f and not s.stale and not f.quick then
 		cluster_problems.add(s, add)
 		if not f.inventory and not status.own then -- a supervisor's job reports it once it persists

@@ -32,6 +32,7 @@ local task = require "core.task"
 ---@field jobs JobReport[]
 ---@field stale boolean  in this state no further pass updates the facts
 ---@field denied Denial[]
+---@field tls TlsFiles
 ---@field full_disk string?
 ---@field found Problem[]  including those that are still in their grace period
 ---@field problems Problem[]
@@ -59,7 +60,7 @@ local function denials(r)
 	local errors = { unready = r.unready, obstacle = r.obstacle, state_dir = r.state_dir_error,
 		backups = f and f.backups and f.backups.unknown }
 	for i, job in ipairs(r.jobs) do errors[i] = job.condition == "failed" and job.error or nil end
-	return host.explain(r.policy, errors)
+	return host.with_tls(host.explain(r.policy, errors), r.policy, r.tls, "service")
 end
 
 local function clean(text)
@@ -78,7 +79,7 @@ function report.problems(r)
 	local joins = r.unready and not (turn and turn.plan.action == "standby")
 	return problems.of {
 		facts = f, stale = r.stale, turn = turn,
-		host = { pause = r.policy.state_dir .. "/pause", denied = r.denied, full = r.full_disk,
+		host = { pause = r.policy.state_dir .. "/pause", denied = r.denied, full = r.full_disk, tls = r.tls,
 			foreign = joins and host.foreign_address(r.policy, f, r.person) or nil },
 		supervisor = { running = true, own = true, state = r.state, unready = r.unready, person = r.person, jobs = r.jobs,
 			policy_error = r.policy_error, last_good = r.policy.last_good ~= nil, state_dir_error = r.state_dir_error,
@@ -102,6 +103,7 @@ function report.of(node, hold_back)
 		coordinator = { held = coordinator:held(), holder = coordinator.seat.holder }, history = services.history,
 		operations = services.operations.trackers, jobs = node.jobs:reports(services.history.facts),
 	}
+	r.tls = assert(tables.find(r.jobs, "name", "renewal")).status
 	r.denied, r.full_disk = denials(r), host.full_disk(r.policy)
 	r.found = report.problems(r)
 	r.problems = hold_back and hold_back(r.found, r.history.facts, task.now()) or r.found

@@ -51,6 +51,7 @@ describe("commands", function()
 		["reconcile.observe.observe"] = look, ["reconcile.reconcile"] = turns,
 		["config.load"] = policies, ["core.http"] = { hold = function() end },
 		["reconcile.apply.history"] = { event = function(_, kind) note("event " .. kind) end, obstacle = steps.obstacle },
+		["report.tls_files"] = { inspect = function() return { findings = {}, paths = {}, denied = {} } end },
 		["etcd.storage.state"] = { open = function(_, o)
 			local state = closing "state"
 			state.readonly = o and o.readonly

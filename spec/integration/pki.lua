@@ -6,7 +6,7 @@ local world = require "spec.integration.world"
 
 local pki = {}
 
-local curve = { "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "2" }
+local curve = { "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "365" }
 
 local function request(argv)
 	table.move(curve, 1, #curve, #argv + 1, argv)

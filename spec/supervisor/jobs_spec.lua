@@ -117,21 +117,3 @@ describe("the registration job", function()
 		assert.equal("ok", job:report({ cluster = {} }).condition)
 	end)
 end)
-
-describe("the renewal job", function()
-	it("warns of expiring certificates once a day, and after a reload", function()
-		local warnings, now = 0, 0
-		local job = fresh("supervisor.jobs.renewal", {
-			["etcd.certificates"] = { tell = function() warnings = warnings + 1 end },
-			["core.task"] = setmetatable({ now = function() return now end }, { __index = task }),
-		}).new((supervisor.services()))
-		for _, case in ipairs { { 100, 0 }, { 86401, 1 }, { 86500, 1 } } do
-			now = case[1]
-			job:step()
-			assert.equal(case[2], warnings)
-		end
-		job:reload()
-		job:step()
-		assert.equal(2, warnings)
-	end)
-end)

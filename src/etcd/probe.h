@@ -43,6 +43,7 @@ struct line {
 	enum outcome outcome;
 	bool queued;
 	const char *code, *connect_error; /* the second only if no connection was made */
+	const char *tls_failure;
 	char why[600];
 };
 

@@ -134,6 +134,7 @@ static void explain(struct line *l)
 	enum outcome outcome = FAILED;
 
 	l->code = http_explain(x, l->why, sizeof l->why);
+	l->tls_failure = http_tls_failure(x);
 	if (x->result == CURLE_COULDNT_CONNECT ||
 	    (x->result == CURLE_OPERATION_TIMEDOUT && x->sockets && !x->connected))
 		l->connect_error = l->code;

@@ -126,6 +126,16 @@ static void set_flag(lua_State *L, const char *key, bool value)
 		put_boolean(L, key, true);
 }
 
+static void set_tls_failure(lua_State *L, const char *key, const struct line *l)
+{
+	if (!l->tls_failure)
+		return;
+	lua_createtable(L, 0, 2);
+	put_string(L, "kind", l->tls_failure);
+	put_string(L, "why", l->why);
+	lua_setfield(L, -2, key);
+}
+
 /* The code of the port that tells most: one that answers something else than etcd tells more than
  * one that is silent. */
 static const char *gravest(const struct target *t)
@@ -158,6 +168,8 @@ static void report_probe(lua_State *L, struct target *t)
 	lua_setfield(L, -2, "why");
 	set(L, "code", unknown ? gravest(t) : NULL);
 	set_flag(L, "healthy", unknown && t->healthy && t->peer_listed && !t->listed);
+	set_tls_failure(L, "peer_tls", &t->peer);
+	set_tls_failure(L, "client_tls", &t->client);
 	set_flag(L, "login", t->login);
 	set_flag(L, "serving", strcmp(verdict, "no-quorum") == 0 && t->client.outcome == UNHEALTHY);
 	set_flag(L, "stalled",

@@ -130,6 +130,13 @@ static void explain_refusal(const struct transfer *t, const char *alert, char *w
 		    alert);
 }
 
+static bool is_refusal(const char *text)
+{
+	return strstr(text, "alert") &&
+	       (strstr(text, "certificate") || strstr(text, "unknown ca") ||
+		   strstr(text, "handshake failure"));
+}
+
 /* A broken handshake, or a connection that broke when the server had seen our certificate. */
 static const char *explain_tls(const struct transfer *t, char *why, size_t n)
 {
@@ -140,9 +147,7 @@ static const char *explain_tls(const struct transfer *t, char *why, size_t n)
 		fit(why, n,
 		    "the server does not speak TLS; check whether the URL should begin with "
 		    "http://");
-	else if (strstr(text, "alert") &&
-		 (strstr(text, "certificate") || strstr(text, "unknown ca") ||
-		     strstr(text, "handshake failure")))
+	else if (is_refusal(text))
 		explain_refusal(t, text, why, n);
 	else if (strstr(text, "alert"))
 		fit(why, n, "the server aborted the TLS connection (%s); check the server's log",
@@ -240,6 +245,25 @@ static const char *explain_broken(const struct transfer *t, char *why, size_t n)
 	else
 		fit(why, n, "connection lost: %s", reason(t));
 	return "http";
+}
+
+const char *http_tls_failure(const struct transfer *t)
+{
+	long verified = X509_V_OK;
+
+	if (t->result == CURLE_PEER_FAILED_VERIFICATION) {
+		curl_easy_getinfo(t->easy, CURLINFO_SSL_VERIFYRESULT, &verified);
+		bool foreign = verified == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY ||
+			       verified == X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN ||
+			       verified == X509_V_ERR_CERT_SIGNATURE_FAILURE;
+		return foreign ? "untrusted" : "invalid";
+	}
+	if (is_refusal(reason(t)))
+		return "refused";
+	if (t->result == CURLE_SSL_CERTPROBLEM || t->result == CURLE_SSL_CACERT_BADFILE ||
+	    strstr(reason(t), "alert"))
+		return "failed";
+	return secured(t) && !t->head.n && t->result != CURLE_OPERATION_TIMEDOUT ? "closed" : NULL;
 }
 
 const char *http_explain(const struct transfer *t, char *why, size_t n)

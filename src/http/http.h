@@ -90,6 +90,8 @@ const char *http_field(const struct transfer *t, const char *name, size_t *n);
 const char *http_split(const char *s, const char **colon, const char **value, const char **end);
 /* The code of the closed list for a failed transfer, and its reason in words in why[n]. */
 const char *http_explain(const struct transfer *t, char *why, size_t n);
+/* How certificates made a transfer fail, as the `kind` of TlsFailure in lua/types.lua; or NULL. */
+const char *http_tls_failure(const struct transfer *t);
 /* Copy a URL without its user, its password and its query. */
 void http_redact(const char *url, char *out, size_t n);
 

@@ -18,6 +18,7 @@ local restore = require "restore.restore_commands"
 local sample_output = require "launch.sample_output"
 local survivors = require "restore.recovery.survivors"
 local tables = require "util.tables"
+local tls = require "report.tls"
 
 local diagnose = {}
 
@@ -164,7 +165,7 @@ function diagnose.examine(run, turn, registered)
 	local f = turn.facts --[[@as SurveyFacts]]
 	look_at_marker(run, f)
 	local d = { turn = turn, facts = f, registered = registered }
-	local hidden = next(f.probes) and facts.obstacle(f) or causes.hide_quorum(f) -- neither is evidence of lost quorum
+	local hidden = next(f.probes) and facts.obstacle(f) or causes.hide_quorum(f) or tls.hides_quorum(f)
 	d.lost = not f.electing and not f.successor and not f.order and not hidden and survivors.lost(f) or nil
 	d.after = f.me.running and not f.policy_error and finish.decide(f, { established = f.data_dir.used }) or nil
 	d.supervisor = f.supervisor

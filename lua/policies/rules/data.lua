@@ -46,9 +46,18 @@ end
 function data.locked(f)
 	if not f.data_dir.locked or f.me.running then return nil end
 	local database = ("%s/member/snap/db"):format(f.data_dir.path)
+	local own = {}
+	for _, probe in pairs(f.probes) do own = probe.peer_url == f.me.peer_urls[1] and probe or own end
+	if own.code == "tls" or own.peer_tls or own.client_tls then
+		return plan.wait("etcd appears to be running on this node, but TLS connections to it fail",
+			{ advice = "leave etcd running, and correct the certificates or the TLS settings: " .. own.why })
+	end
+	local likely = own.verdict == "refused" and "is still starting, or that listens only on other addresses, as a "
+		.. "distribution's etcd.service does on localhost (`ss -ltnp`)" or "is still starting, or is overloaded or hung"
 	return plan.wait(("another process has locked %s, and no etcd responds at %s. Waiting for the lock; if this persists, "
 		.. "find the process with `fuser`"):format(database, f.me.peer_urls[1] or "this node's ports"),
-		{ advice = ("find the process that has %s open (fuser, lslocks); wait for it or stop it"):format(database) })
+		{ advice = ("find the process that has %s open (fuser, lslocks). It is probably an etcd that %s")
+			:format(database, likely) })
 end
 
 ---Leaves damaged data to an operator.

@@ -14,12 +14,6 @@ local probing = require "standing.probing"
 
 local peer_check = {}
 
--- With these settings etcd connects from its advertised address, so our connections prove nothing.
-local function binds_source(policy)
-	return overrides.on(policy, "experimental-set-member-localaddr")
-		or (overrides.setting(policy, "feature-gates") or ""):find "SetMemberLocalAddr=[tT1]" ~= nil
-end
-
 local function source_for(url)
 	local host = assert(net.url(url)).host
 	local address = net.address(host) or (net.resolve(host) or {})[1]
@@ -32,7 +26,7 @@ end
 ---@return string?
 function peer_check.rejection(run, f)
 	local path = run.policy.etcd.tls.peer_cert
-	local pem = path and not binds_source(run.policy) and fs.read(path)
+	local pem = path and not overrides.binds_source(run.policy) and fs.read(path)
 	local certificate = pem and crypto.certificate(pem)
 	if not certificate then return nil end
 	local suspects = {}

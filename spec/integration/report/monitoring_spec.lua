@@ -7,6 +7,7 @@ local http = require "core.http"
 local json = require "core.json"
 local kept = require "spec.integration.kept"
 local maintained = require "spec.integration.maintained"
+local pki = require "spec.integration.pki"
 local proc = require "core.proc"
 local world = require "spec.integration.world"
 
@@ -128,7 +129,7 @@ describe("monitoring", function()
 		kept.stop_all(w, "a b")
 	end)
 
-	world.it("raises the alerts of the WAL archive and of the restore test", function(w)
+	world.it("raises the alerts of the WAL archive, the restore test and certificates", function(w)
 		if proc.run { "promtool", "--version", timeout = 20 } == nil then pending "no promtool (tools/deps prometheus)" end
 		local archiving, tests = { archive_interval_seconds = "10+0x600" }, {}
 		-- Node a has the first metrics, and node b the second. Prometheus's clock starts at 0.
@@ -160,6 +161,13 @@ describe("monitoring", function()
 		case("EtcdRestoreTestFailed", "10m", "17m", tested("1+0x9 0+0x20", "0+60x30"))
 		case("EtcdRestoreTestOverdue", "3h59m", "4h2m", tested("1+0x600", "0+0x600"))
 		case("EtcdRestoreTestOverdue", "3h59m", "4h2m", tested(nil, "0+0x600"))
+		local function expires(days, problem)
+			return { certificate_expiry_timestamp_seconds = days * 86400 .. "+0x20", certificate_problem = problem .. "+0x20" }
+		end
+		case(false, "0m", "20m", expires(1, 0), expires(300, 0))
+		case("EtcdCertificateExpiring", "0m", "6m", expires(20, 1))
+		case("EtcdCertificateCritical", "0m", "6m", expires(2, 1))
+		case("EtcdCertificateCritical", "0m", "6m", expires(0, 1))
 		test_rules(w, tests)
 	end)
 
@@ -196,6 +204,7 @@ describe("monitoring", function()
 	end)
 
 	world.it("each metric of the rules for alerts and of the panel is there", function(w)
+		pki.self_issuing(w)
 		local told, seen = tell(w), 0
 		for name in (RULES .. table.concat(questions())):gmatch "etcd_bootstrap_[%l_]+" do
 			assert.truthy(told:find("\n" .. name .. "[ {]"), name)

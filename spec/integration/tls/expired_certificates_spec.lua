@@ -55,6 +55,39 @@ describe("the runbook for expired certificates", function()
 		await_status(w, 0, " healthy")
 	end)
 
+	world.it("reports a certificate that expires soon or is refused, until its file is replaced", function(w)
+		local dir, addresses = pki.self_issuing(w), { w:address "a", "127.0.0.1" }
+		local function cert(name, ...) world.succeed(world.binary, "cert", "node", name, dir, ...) end
+		local base = dir .. "/" .. addresses[1]
+		cert(addresses[1], "--lifetime", "2d")
+		w.etcd.scheme, w.etcd.peer_scheme = "'https'", "'https'"
+		w.etcd.tls = ([[{ ca = %q, cert = "@.crt", key = "@.key", peer_ca = %q, peer_cert = "@.crt", peer_key = "@.key" }]])
+			:format(w.tls.ca, w.tls.ca):gsub("@", base)
+		kept.founded(w, "a")
+		local function await(cause)
+			world.wait(function() return (kept.status(w, "a").problems[1] or {}).cause == cause end, 30, tostring(cause))
+			assert.matches("_certificate_problem " .. (cause and 1 or 0) .. "\n", kept.get(w, "a", "/metrics").body)
+		end
+		await "certificate-expiring"
+		await_status(w, 0, "expires on")
+		assert.equal(1, select(2, w.machines.a.run:log():gsub("expires on", "")))
+		cert(addresses[1], "--renew")
+		await(nil)
+
+		pki.issue(pki.authority(w.root .. "/foreign"), addresses[1], addresses)
+		for _, suffix in ipairs { ".crt", ".key" } do
+			assert(os.rename(w.root .. "/foreign/" .. addresses[1] .. suffix, base .. suffix))
+		end
+		await "certificate-invalid"
+		local diagnose = w:beside("a", "diagnose")
+		diagnose:exit(30)
+		assert.matches("certificate is refused", diagnose:stdout())
+		for _, wrong in ipairs { "another process", "bootstrap recover", "lost quorum" } do
+			assert.not_matches(wrong, diagnose:stdout())
+		end
+		kept.stop_all(w, "a")
+	end)
+
 	world.it("renews an issued certificate that expired during a pause", function(w)
 		pki.self_issuing(w, "lifetime = 5")
 		kept.founded(w, "a")

@@ -1,0 +1,147 @@
+-- tls.lua - the problems of certificates, from this node's files and from the handshakes of its probes. Pure.
+-- SPDX-License-Identifier: MIT
+local causes = require "report.causes"
+local check = require "util.check"
+local clusters = require "facts.clusters"
+local tables = require "util.tables"
+
+local tls = {}
+
+local REMEDIES = {
+	renew = "Renew the certificate with its existing key (`etcd-bootstrap cert` has --renew for that) and replace the "
+		.. "file; etcd needs no restart",
+	chain = "Renew that intermediate CA certificate and replace it in the file; etcd needs no restart",
+	ca = "Extend the CA certificate as in docs/runbooks/expired-certificates.md, install it on every node and client, "
+		.. "and restart etcd, which reads it only at its start",
+	issue = "The supervisor renews it unless the node is paused or the issuer fails. Without a "
+		.. "supervisor, restart the service, one node at a time",
+	clock = "Check the clocks of this node and of the issuer",
+	restore = "Put the right file back; a running etcd needs no restart",
+	reissue = "Install a certificate from the cluster's CA that covers this node's address and allows server and client "
+		.. "authentication; etcd needs no restart. If the CA file is the wrong one, correct it and restart etcd",
+}
+
+local DISTRUST = tables.set "untrusted refused closed" -- the failures for which either side may be at fault
+
+local function is_own(f, probe)
+	return tables.contains(f.me.peer_urls or {}, probe.peer_url)
+end
+
+-- Another node's bad certificate says nothing about ours.
+local function is_confirmed(finding, f)
+	return tables.any(f and f.probes or {}, function(probe)
+		local failure = probe[finding.port .. "_tls"]
+		return failure and (is_own(f, probe) or DISTRUST[failure.kind])
+	end)
+end
+
+---Returns the findings that break connections now, and those that will. Each file appears once.
+---@param files TlsFiles
+---@param f Facts?
+---@return TlsFinding[] invalid, TlsFinding[] expiring
+function tls.faults(files, f)
+	local invalid, expiring, named = {}, {}, {}
+	for _, kind in ipairs { "invalid", "suspect", "expiring" } do
+		local explained = invalid[1]
+		for _, one in ipairs(files.findings) do
+			if one.kind == kind and not named[one.path] and (kind ~= "suspect" or not explained and is_confirmed(one, f)) then
+				named[one.path] = true
+				table.insert(kind == "expiring" and expiring or invalid, one)
+			end
+		end
+	end
+	return invalid, expiring
+end
+
+local function describe(findings, renewal)
+	local texts, remedies = {}, {}
+	for i, one in ipairs(findings) do
+		texts[i] = one.text
+		if not tables.contains(remedies, REMEDIES[one.remedy]) then table.insert(remedies, REMEDIES[one.remedy]) end
+	end
+	if renewal and renewal.error and tables.find(findings, "remedy", "issue") then
+		table.insert(remedies, "The last renewal failed: " .. renewal.error)
+	end
+	return (findings[1].kind == "suspect" and "this node's certificate is refused: " or "") .. table.concat(texts, "; "),
+		table.concat(remedies, ". ")
+end
+
+---Returns how a handshake of a probe failed. A closed connection alone is no evidence: a stopping etcd closes them too.
+---@param probe Probe
+---@return TlsFailure?
+function tls.failure(probe)
+	local peer, client = probe.peer_tls, probe.client_tls
+	return peer and peer.kind ~= "closed" and peer or client and client.kind ~= "closed" and client or nil
+end
+
+---Returns whether handshakes fail while enough voters may be running, so that no recovery is needed for quorum.
+---@param f Facts
+---@return boolean
+function tls.hides_quorum(f)
+	if not tables.any(f.probes, tls.failure) then return false end
+	local running = 0
+	for _, probe in pairs(f.probes) do
+		if clusters.is_etcd(probe) or probe.peer_tls or probe.client_tls then running = running + 1 end
+	end
+	return not f.clusters[1] or tables.any(f.clusters, function(cluster)
+		return running >= clusters.majority(#clusters.voters(cluster))
+	end)
+end
+
+---Returns whether the service may not read a TLS file, which the problem permission-denied reports.
+---@param host Host
+---@return boolean
+function tls.denied(host)
+	local paths = host.tls and host.tls.paths or {}
+	return tables.any(host.denied or {}, function(denial) return tables.contains(paths, denial.wanted) end)
+end
+
+-- The local files are in order here. They are still the likelier fault if several nodes disagree and none agrees.
+local function of_handshakes(files, f, add)
+	local nodes, reason, distrust, accepted = {}, nil, 0, false
+	local serves = tables.any(f.probes, function(probe) return is_own(f, probe) and probe.verdict == "quorum" end)
+	for _, key in ipairs(check.sorted(f.probes)) do
+		local probe = f.probes[key]
+		local failure, other = tls.failure(probe), not is_own(f, probe)
+		-- A healthy etcd closes a peer connection if the certificate does not cover its source address.
+		failure = failure or files.same_source and probe.verdict == "quorum" and probe.peer_tls or nil
+		if failure then
+			nodes[#nodes + 1], reason = probe.name or key, reason or failure.why
+			if other and DISTRUST[failure.kind] then distrust = distrust + 1 end
+		elseif other and clusters.is_etcd(probe) and not probe.peer_tls then
+			accepted = true
+		end
+	end
+	if not reason then return end
+	local who = causes.names(nodes)
+	local detail = ("TLS connections to %s fail: %s"):format(who, reason)
+	if distrust > 1 and not accepted then
+		return add(serves and "warning" or "critical", "node", "certificate-invalid", detail,
+			"Give this node the cluster's CA file, and a certificate from that CA that covers all its addresses; or else "
+				.. "correct the other nodes' files. Restart each etcd whose CA file has changed")
+	end
+	local quorum = tables.find(f.clusters, "quorum", true)
+	local problem = add(quorum and "warning" or "critical", "cluster", "probe-failed",
+		(not quorum and tls.hides_quorum(f) and "cannot tell whether a cluster has quorum: " or "") .. detail,
+		("Check the certificates with `etcd-bootstrap diagnose` on %s, and restart etcd there if its CA file has changed")
+			:format(who))
+	problem.handshake = true
+end
+
+---Adds at most one problem for what fails now, and one for what expires soon.
+---@param host Host
+---@param f Facts?
+---@param add AddProblem
+---@param renewal JobReport?  its failure belongs to the problem of the issued certificate
+function tls.problems(host, f, add, renewal)
+	local files = host.tls or { findings = {} }
+	local invalid, expiring = tls.faults(files, f)
+	if invalid[1] then
+		add("critical", "node", "certificate-invalid", describe(invalid, renewal))
+	elseif f and not tls.denied(host) and not (files.changed and f.now <= files.changed) then
+		of_handshakes(files, f, add)
+	end
+	if expiring[1] then add("warning", "node", "certificate-expiring", describe(expiring, renewal)) end
+end
+
+return tls

@@ -1,0 +1,226 @@
+-- tls_files.lua - inspects the certificates, keys and CA files that the local etcd and this node's probes use.
+-- SPDX-License-Identifier: MIT
+local crypto = require "core.crypto"
+local fs = require "core.fs"
+local net = require "core.net"
+local x509 = require "core.x509"
+local certificates = require "etcd.certificates"
+local launches = require "launch.launches"
+local overrides = require "etcd.overrides"
+local pem_bundle = require "util.pem_bundle"
+local tables = require "util.tables"
+
+---@class TlsFiles
+---@field findings TlsFinding[]
+---@field paths string[]  the files in use
+---@field denied string[]  those that this process may not read
+---@field expires integer?  the earliest expiry, in Unix time
+---@field changed number?  when this process saw a file change; earlier probes say nothing about the new one
+---@field same_source boolean?  etcd runs, and connects to its peers from the same address as the probes
+---@field leaves table<string, SeenCertificate>  by path; the supervisor saves them to recognize a renewal
+
+---@class TlsFinding
+---@field kind "expiring"|"invalid"|"suspect"  a suspect file is a fault only if handshakes fail on `port`
+---@field path string
+---@field text string
+---@field remedy "renew"|"chain"|"ca"|"issue"|"clock"|"restore"|"reissue"
+---@field port "client"|"peer"|nil
+
+---@alias SeenCertificate {not_before: integer, not_after: integer, renewed: boolean?}
+
+local tls_files = {}
+
+local DAY = 86400
+local ISSUED_MARGIN, RENEWED_MARGIN = 1 / 6, 1 / 10 -- with less of the lifetime left, an automatic renewal is overdue
+
+-- Returns the path that etcd was given for a flag. With a configuration file, etcd ignores flags and variables.
+local function etcd_path(policy, launch, port, name)
+	local flag = (port == "peer" and "peer-" or "") .. name
+	local path
+	if not launch then
+		path = overrides.setting(policy, flag)
+	elseif launch.file then
+		local section = (launch.file.text .. "\n."):match(port .. "%-transport%-security:(.-)\n[^%s#]") or ""
+		path = section:match("\n%s+" .. name:gsub("%-", "%%-") .. ":%s*[\"']?([^\"'%s]+)")
+	else
+		path = overrides.flag(launch.argv, flag) or launch.env["ETCD_" .. flag:upper():gsub("-", "_")]
+	end
+	-- A relative path, or one inside a container, does not name the same file for this process.
+	return path and fs.stat(path:match "^/.*/" or "", { follow = true }) and { path = path, name = "--" .. flag } or nil
+end
+
+-- Returns each certificate in use with its key and CA file. Any of the three may be absent.
+local function key_pairs(policy, launch, me)
+	local tls, list = policy.etcd.tls, {}
+	local function file(key)
+		local name = tls.issue and tls[key] == tls.issue.ca_cert and "issue.ca_cert" or key
+		return tls[key] and { path = tls[key], name = "etcd.tls." .. name } or nil
+	end
+	for _, port in ipairs { "client", "peer" } do
+		local prefix, url = port == "peer" and "peer_" or "", (me[port .. "_urls"] or {})[1]
+		local secure = policy.etcd[prefix .. "scheme"] == "https"
+		local ca = secure and file(prefix .. "ca") or nil
+		if secure then
+			table.insert(list, { port = port, url = url, ca = ca, cert = file(prefix .. "cert"), key = file(prefix .. "key") })
+		end
+		if secure and port == "client" and tls.probe_cert then
+			table.insert(list, { port = port, ca = ca, cert = file "probe_cert", key = file "probe_key" })
+		end
+		for _, use in ipairs { "", "client-" } do
+			table.insert(list, {
+				port = port, url = use == "" and url or nil, ca = etcd_path(policy, launch, port, "trusted-ca-file") or ca,
+				cert = etcd_path(policy, launch, port, use .. "cert-file"),
+				key = etcd_path(policy, launch, port, use .. "key-file"),
+			})
+		end
+	end
+	return list
+end
+
+local function parse(pem)
+	local list = {}
+	for _, block in ipairs(pem_bundle.certificates(pem or "")) do
+		local one = crypto.certificate(block) --[[@as table?]]
+		if one and one.not_before and one.not_after then one.pem, list[#list + 1] = block, one end
+	end
+	return list
+end
+
+-- Returns what does not depend on the time. Of a CA bundle, the certificate that counts is the longest-lived one that
+-- has signed the chain, or else the longest-lived of all.
+local function analyze(cert, key, ca, role)
+	local chain, bundle, start = parse(cert), parse(ca), 0
+	local result = { chain = chain }
+	if chain[1] and key then result.matches, result.key_error = crypto.matches(cert, key) end
+	for _, one in ipairs(chain) do start = math.max(start, one.not_before) end
+	table.sort(bundle, function(a, b) return a.not_after > b.not_after end)
+	result.anchor = bundle[1]
+	for _, one in ipairs(chain[1] and bundle or {}) do
+		result.unverified = select(2, x509.verify(cert, one.pem, math.max(start, one.not_before), role))
+		if not result.unverified or result.unverified:find "clientAuth" then
+			result.anchor = one
+			break
+		end
+	end
+	return result
+end
+
+-- An analysis takes milliseconds, so it is repeated only when a file changes.
+local last = { analyses = {} }
+
+local function report(scan, kind, file, remedy, text)
+	local tls = scan.policy.etcd.tls
+	local issued = tls.issue and (file.path == tls.cert or file.path == tls.key) and remedy ~= "clock"
+	if issued and not scan.started and kind ~= "expiring" then return end -- the next start replaces it
+	table.insert(scan.result.findings, { kind = kind, path = file.path, port = scan.port,
+		remedy = issued and "issue" or remedy, text = ("%s: %s"):format(issued and "etcd.tls.issue" or file.name, text) })
+end
+
+local function read(scan, file)
+	if file and scan.texts[file.path] == nil then
+		local text, message, code = fs.read(file.path)
+		scan.texts[file.path] = text or false
+		table.insert(scan.result.paths, file.path)
+		if code == "denied" then
+			table.insert(scan.result.denied, file.path)
+		elseif not text then
+			report(scan, "invalid", file, "restore", message)
+		end
+	end
+	return file and scan.texts[file.path] or nil
+end
+
+-- Returns whether a certificate has replaced one of a similar lifetime that was well used, but had not expired.
+local function was_renewed(leaf, seen)
+	if type(seen) ~= "table" or not math.type(seen.not_before) or not math.type(seen.not_after) then return false end
+	if seen.not_after == leaf.not_after then return seen.renewed end
+	local lifetime = seen.not_after - seen.not_before
+	return leaf.not_before > seen.not_before + lifetime / 4 and leaf.not_before < seen.not_after
+		and leaf.not_after - leaf.not_before > lifetime / 2
+end
+
+-- Returns how many seconds before its expiry a leaf is reported. Nobody renews by hand more often than daily.
+local function margin(scan, path, leaf)
+	local tls, share = scan.policy.etcd.tls, ISSUED_MARGIN
+	if not (tls.issue and path == tls.cert) then
+		local renewed = was_renewed(leaf, scan.seen[path]) or nil
+		scan.result.leaves[path] = { not_before = leaf.not_before, not_after = leaf.not_after, renewed = renewed }
+		if not renewed and leaf.not_after - leaf.not_before >= DAY then return certificates.SOON end
+		share = RENEWED_MARGIN
+	end
+	local installed = (fs.stat(path, { follow = true }) or {}).mtime or 0 -- issuers backdate not_before
+	return math.min(certificates.SOON, share * (leaf.not_after - math.max(leaf.not_before, math.min(installed, scan.now))))
+end
+
+local function check_dates(scan, file, one, remedy, seconds)
+	local function describe(verb, time)
+		return ("the certificate in %s (%s) %s %s"):format(file.path, one.subject, verb,
+			os.date("!%Y-%m-%d %H:%M:%S UTC", time))
+	end
+	scan.result.expires = math.min(scan.result.expires or one.not_after, one.not_after)
+	if one.not_after <= scan.now then
+		report(scan, "invalid", file, remedy, describe("expired on", one.not_after))
+	elseif one.not_before > scan.now then
+		report(scan, "invalid", file, "clock", describe("is not valid before", one.not_before))
+	elseif one.not_after - scan.now < (seconds or certificates.SOON) then
+		report(scan, "expiring", file, remedy, describe("expires on", one.not_after))
+	end
+end
+
+local function check_leaf(scan, pair, found)
+	local path, host = pair.cert.path, pair.url and (net.url(pair.url) or {}).host
+	if found.key_error then
+		report(scan, "invalid", pair.key, "restore", ("%s: %s"):format(pair.key.path, found.key_error))
+	elseif found.matches == false then
+		report(scan, "invalid", pair.key, "restore", ("the private key %s does not match %s"):format(pair.key.path, path))
+	elseif found.unverified then
+		report(scan, "suspect", pair.cert, "reissue",
+			("the certificate in %s fails verification against the CA in %s: %s"):format(path, pair.ca.path, found.unverified))
+	elseif host and not certificates.covers(found.chain[1].names, host) then
+		report(scan, "suspect", pair.cert, "reissue", ("the certificate in %s is not valid for %s"):format(path, host))
+	end
+end
+
+local function check_pair(scan, pair)
+	local cert, key, ca = read(scan, pair.cert), read(scan, pair.key), read(scan, pair.ca)
+	local role = pair.url and "node" or "client"
+	local digest = crypto.sha256(table.concat({ cert or "", key or "-", ca or "", role }, "\0"))
+	local found = scan.analyses[digest] or last.analyses[digest] or analyze(cert, key, ca, role)
+	scan.analyses[digest], scan.port = found, pair.port
+	if found.anchor then
+		check_dates(scan, pair.ca, found.anchor, "ca")
+	elseif ca then
+		report(scan, "invalid", pair.ca, "restore", pair.ca.path .. " contains no PEM certificate")
+	end
+	for i, one in ipairs(found.chain) do
+		check_dates(scan, pair.cert, one, i == 1 and "renew" or "chain", i == 1 and margin(scan, pair.cert.path, one))
+	end
+	if found.chain[1] then
+		check_leaf(scan, pair, found)
+	elseif cert then
+		report(scan, "invalid", pair.cert, "restore", pair.cert.path .. " contains no PEM certificate")
+	end
+end
+
+---Reads the files as they are now. A file that has several uses may have a finding for each.
+---@param policy Policy
+---@param state State
+---@param f Facts?
+---@param now number  Unix time
+---@return TlsFiles
+function tls_files.inspect(policy, state, f, now)
+	local started, seen = f and (f.me.running or f.data_dir.locked), state:recall "certificates"
+	local scan = {
+		policy = policy, now = now, started = started, seen = type(seen) == "table" and seen or {}, texts = {},
+		analyses = {}, result = { findings = {}, paths = {}, denied = {}, leaves = {} },
+	}
+	for _, pair in ipairs(key_pairs(policy, started and launches.read(state).running, f and f.me or {})) do
+		if pair.cert or pair.ca and not tables.contains(scan.result.paths, pair.ca.path) then check_pair(scan, pair) end
+	end
+	for digest in pairs(last.analyses) do last.changed = not scan.analyses[digest] and now or last.changed end
+	last.analyses, scan.result.changed = scan.analyses, last.changed
+	scan.result.same_source = started and not overrides.binds_source(policy)
+	return scan.result
+end
+
+return tls_files

@@ -1,0 +1,169 @@
+-- The problems that report/tls.lua derives from real certificate files and from failed handshakes.
+-- SPDX-License-Identifier: MIT
+local clusters = require "facts.clusters"
+local host = require "report.host"
+local scratch = require "spec.support.scratch"
+local tls = require "report.tls"
+local tls_files = require "report.tls_files"
+local x509 = require "core.x509"
+
+local DAY, NOW = 86400, os.time()
+
+describe("certificate problems", function()
+	local here, ca, key, policy, f, memory
+
+	local function sign(request, by, from, to)
+		return assert(x509.sign(request, by.key, by.pem, NOW + math.floor(from * DAY), NOW + math.floor(to * DAY)))
+	end
+
+	local function authority(days, parent)
+		local new = { key = x509.key() }
+		new.pem = sign(x509.request(new.key, {}, "CA " .. days, "ca"), parent or new, -100, days)
+		return new
+	end
+
+	local function leaf(from, to, by, address, role)
+		return sign(x509.request(key, { address or "10.0.0.1" }, nil, role), by or ca, from, to)
+	end
+
+	-- Returns a line for each problem, that many days from now.
+	local function reported(days)
+		local state, lines = { recall = function(_, name) return memory[name] end }, {}
+		local files = tls_files.inspect(policy, state, f, NOW + (days or 0) * DAY)
+		memory.certificates = files.leaves
+		tls.problems({ tls = files }, f, function(_, _, cause, detail)
+			table.insert(lines, cause .. " " .. detail)
+			return {}
+		end)
+		return table.concat(lines, "\n")
+	end
+
+	local function fail(name, kind)
+		local probe = f.probes[name]
+		probe.verdict, probe.code, probe.why, probe.peer_tls = "unknown", "tls", kind, { kind = kind, why = kind }
+	end
+
+	before_each(function()
+		here, ca, key, memory = scratch.new(), authority(900), x509.key(), {}
+		local files = { ca = here:write("ca", ca.pem), cert = here:write("crt", leaf(0, 365)), key = here:write("key", key) }
+		files.peer_ca, files.peer_cert, files.peer_key = files.ca, files.cert, files.key
+		policy = { etcd = { scheme = "https", peer_scheme = "https", tls = files, extra = {} } }
+		local members = {}
+		f = { now = NOW + 1, probes = {}, data_dir = { locked = true }, clusters = { { members = members } } }
+		for i, name in ipairs { "a", "b", "c" } do
+			members[i] = { peer_urls = { ("https://10.0.0.%d:2380"):format(i) } }
+			f.probes[name] = { verdict = "quorum", peer_url = members[i].peer_urls[1], members = members }
+		end
+		f.me = members[1]
+	end)
+	after_each(function() here:remove() end)
+
+	it("reports a new two-day certificate in one unchanging problem, until it expires or is replaced", function()
+		assert.equal("", reported())
+		here:write("crt", leaf(0, 2))
+		assert.matches("^certificate%-expiring [^;\n]*/crt [^;\n]* expires on [^;\n]*$", reported())
+		assert.equal(reported(), reported(1))
+		assert.matches("^certificate%-invalid [^\n]* expired on [^\n]*$", reported(3))
+		here:write("crt", leaf(0, 365))
+		assert.equal("", reported())
+	end)
+
+	it("reports a certificate that another tool renews only when that is overdue", function()
+		here:write("crt", leaf(-2, 1))
+		assert.matches("expires on", reported())
+		here:write("crt", leaf(0, 3))
+		assert.equal("", reported() .. reported(2.5))
+		assert.matches("expires on", reported(2.9))
+	end)
+
+	it("reports an issued certificate only when its renewal is overdue, but its CA 30 days ahead", function()
+		policy.etcd.tls.issue = { ca_cert = policy.etcd.tls.ca }
+		here:write("crt", leaf(0, 30))
+		assert.equal("", reported(21))
+		assert.matches("expires on", reported(26))
+		assert.matches("\ncertificate%-expiring etcd.tls.issue.ca_cert", reported(880))
+	end)
+
+	it("reports an old CA in a bundle only while a certificate depends on it", function()
+		local old = authority(5)
+		here:write("ca", old.pem .. ca.pem)
+		assert.equal("", reported() .. reported(6))
+		here:write("crt", leaf(0, 365, old))
+		assert.matches("CA 5%) expires on", reported())
+	end)
+
+	it("reports an intermediate certificate", function()
+		local intermediate = authority(7, ca)
+		here:write("crt", leaf(0, 365, intermediate) .. intermediate.pem)
+		assert.matches("CA 7%) expires on", reported())
+	end)
+
+	it("watches the files of etcd.extra, and prefers those that the running etcd was given", function()
+		policy.etcd.extra.ETCD_PEER_CLIENT_CERT_FILE = here:write("extra", leaf(0, 2))
+		assert.matches("/extra .* expires on", reported())
+		local path = here:write("running", leaf(0, 2))
+		memory.launch = { argv = { "etcd", "--cert-file", path }, env = {}, programs = {}, ca = {} }
+		assert.matches("^certificate%-expiring %-%-cert%-file: [^;]*/running [^;]*$", reported())
+		memory.launch.file = { text = ("peer-transport-security:\n  cert-file: %q\n"):format(path) }
+		assert.matches("peer%-cert%-file: .*/running ", reported())
+	end)
+
+	it("reports a mismatched or missing key instead of the handshakes that it breaks", function()
+		fail("b", "failed")
+		here:write("key", x509.key())
+		assert.matches("^certificate%-invalid [^\n]* does not match [^;\n]*$", reported())
+		os.remove(policy.etcd.tls.key)
+		assert.matches("^certificate%-invalid [^\n]*No such file[^;\n]*$", reported())
+	end)
+
+	it("leaves an unreadable key to the problem permission-denied", function()
+		local paths = { policy.etcd.tls.key }
+		local files = { findings = {}, paths = paths, denied = paths }
+		local denied = host.with_tls(nil, policy, files, "service")
+		assert.equal(paths[1], denied[1].path)
+		fail("b", "failed")
+		assert.has_no_error(function() tls.problems({ tls = files, denied = denied }, f, error) end)
+	end)
+
+	it("blames a certificate's CA, name or key usage only if a handshake fails", function()
+		for text, pem in pairs { ["local issuer"] = leaf(0, 365, authority(800)),
+			["not valid for 10.0.0.1"] = leaf(0, 365, ca, "10.9.9.9"), serverAuth = leaf(0, 365, ca, nil, "client") } do
+			here:write("crt", pem)
+			f.probes.b.peer_tls = nil
+			assert.equal("", reported())
+			fail("b", "refused")
+			assert.matches("^certificate%-invalid [^\n]*" .. text .. "[^\n]*$", reported())
+		end
+	end)
+
+	it("blames one node that disagrees, but this node if all do", function()
+		f.probes.a.verdict = "no-quorum"
+		fail("b", "untrusted")
+		assert.matches("^probe%-failed .*to b fail", reported())
+		assert.is_nil(clusters.obstacle(f))
+		fail("c", "untrusted")
+		assert.matches("^certificate%-invalid .*to b, c fail", reported())
+		assert.equal("untrusted", clusters.obstacle(f))
+		assert.is_true(tls.hides_quorum(f))
+	end)
+
+	it("ignores handshakes that failed before a file was replaced", function()
+		fail("b", "refused")
+		assert.matches("to b fail", reported())
+		here:write("crt", leaf(0, 300))
+		assert.equal("", reported(1))
+	end)
+
+	it("reports healthy peers that close this node's connections, unless etcd connects from another address", function()
+		for _, probe in pairs(f.probes) do probe.peer_tls = { kind = "closed", why = "closed" } end
+		assert.matches("^certificate%-invalid", reported())
+		policy.etcd.extra.ETCD_EXPERIMENTAL_SET_MEMBER_LOCALADDR = "true"
+		assert.equal("", reported())
+	end)
+
+	it("does not hide that a majority has stopped", function()
+		fail("a", "invalid")
+		f.probes.b.verdict, f.probes.c.verdict = "refused", "refused"
+		assert.is_false(tls.hides_quorum(f))
+	end)
+end)
