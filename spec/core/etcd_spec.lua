@@ -523,6 +523,14 @@ describe("etcd.probe", function()
 		assert.equal("refused", probe { targets = { one } }[1].verdict)
 	end)
 
+	it("reports no connect error for an open port, however early the handshake times out", function()
+		for milliseconds = 1, 20 do
+			local p = probe { targets = { target("127.44.1.101", "https") }, connect_timeout = milliseconds / 1000,
+				tls = { ca = "/etc/ssl/certs/ca-certificates.crt" } }[1] -- loading it is slow
+			assert.same({ "unknown" }, { p.verdict, p.peer_connect_error, p.client_connect_error })
+		end
+	end)
+
 	it("tells the gravest code of both ports", function()
 		local one = target "127.44.3.1"
 		for address, code in pairs { [1] = "missing", [2] = "http", [3] = "auth", [4] = "denied", [6] = "parse" } do

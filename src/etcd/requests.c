@@ -136,7 +136,7 @@ static void explain(struct line *l)
 	l->code = http_explain(x, l->why, sizeof l->why);
 	l->tls_failure = http_tls_failure(x);
 	if (x->result == CURLE_COULDNT_CONNECT ||
-	    (x->result == CURLE_OPERATION_TIMEDOUT && x->sockets && !x->connected))
+	    (x->result == CURLE_OPERATION_TIMEDOUT && x->sockets && !x->connected && x->connecting))
 		l->connect_error = l->code;
 	if (x->result == CURLE_COULDNT_CONNECT && x->os_errno == ECONNREFUSED && x->sockets == 1)
 		outcome = REFUSED;

@@ -135,9 +135,15 @@ static int want_socket(CURL *easy, curl_socket_t fd, int what, void *user, void 
 	struct transfer *t = NULL;
 
 	/* libcurl's internal handle for closing connections has no transfer */
-	if (what & CURL_POLL_IN &&
-	    curl_easy_getinfo(easy, CURLINFO_PRIVATE, (char **)&t) == CURLE_OK && t)
-		t->connected = t->connected || fd == t->socket; /* connecting polls for output */
+	if (curl_easy_getinfo(easy, CURLINFO_PRIVATE, (char **)&t) == CURLE_OK && t &&
+	    !t->connected) {
+		struct sockaddr_storage peer;
+		socklen_t size = sizeof peer;
+
+		t->connected =
+		    what & CURL_POLL_IN && fd == t->socket; /* else it polls for output */
+		t->connecting = getpeername(fd, (struct sockaddr *)&peer, &size) != 0;
+	}
 	if (what == CURL_POLL_REMOVE) {
 		if (s)
 			spare_socket(s);
