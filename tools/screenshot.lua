@@ -5,7 +5,7 @@ local supervised = require "spec.integration.kept"
 local world = require "spec.integration.world"
 
 local NODES <const> = "etcd-1 etcd-2 etcd-3"
-local SIZE <const> = "1000,740"
+local SIZE <const> = "1100,740"
 
 local function photograph(w, path)
 	supervised.founded(w, NODES, { backup = ("{ to = directory { path = %q } }"):format(w.root .. "/backups") })
@@ -14,7 +14,7 @@ local function photograph(w, path)
 	w:stop(followers[2])
 	local page = world.wait(function()
 		local body = (supervised.get(w, leader, "/") or {}).body or ""
-		return body:find "Next step" and body:find ", unreachable" and body:find "Last backup: %d" and body, body
+		return body:find "Next step" and body:find ">unreachable<" and body:find "Last backup: %d" and body, body
 	end, 30, "the status page reports the backup and the stopped member")
 	supervised.stop_all(w, leader .. " " .. followers[1])
 	world.write(w.root .. "/page.html", (page:gsub("<meta http%-equiv=refresh.->", "")))

@@ -7,7 +7,7 @@ local members = {}
 ---@class MemberStatus
 ---@field member Member
 ---@field probe Probe  empty if the member was not probed
----@field role "leader"|"follower"|"learner"
+---@field role "leader"|"follower"|"learner"|"unknown"
 ---@field health "healthy"|"unhealthy"|"unreachable"|"unstarted"|"unknown"
 ---@field version? string
 ---@field db_size? integer  bytes
@@ -46,6 +46,13 @@ local function alarms_of(cluster, member)
 	return names
 end
 
+-- The member list names the learners, and any member with quorum the leader. Only a follower can show that it follows.
+local function role_of(cluster, member, probe)
+	if member.learner then return "learner" end
+	if member.id == cluster.leader then return "leader" end
+	return cluster.leader and probe.verdict == "quorum" and "follower" or "unknown"
+end
+
 local function health_of(member, probe, alarms)
 	local verdict = probe.verdict
 	if probe.outvoted or probe.disputed then return probe.outvoted and "unhealthy" or "unknown" end
@@ -73,7 +80,7 @@ function members.of(f, cluster)
 		local probe, alarms = probe_of(index, member), alarms_of(cluster, member)
 		local position = raft_position(probe)
 		list[i] = {
-			member = member, role = member.learner and "learner" or member.id == cluster.leader and "leader" or "follower",
+			member = member, role = role_of(cluster, member, probe),
 			health = health_of(member, probe, alarms), version = probe.version, db_size = probe.db_size,
 			raft_lag = position and math.max(0, newest - position), alarms = alarms, probe = probe,
 			divergence = probe.outvoted and "outvoted" or probe.disputed and "disputed" or nil,

@@ -23,7 +23,9 @@ end
 -- What is shown of the facts.  Where no cluster has quorum, or two have, members are matched with their machines for
 -- the reader alone: nothing may be decided by it.  A machine that several clusters list is a member of the one that its
 -- etcd names.
-local function shown(f)
+---@param f Facts
+---@return table
+function overview.matched(f)
 	if f.cluster or not f.inventory then return f end
 	local inventory, clusters = guarded.copy(f.inventory), guarded.copy(f.clusters)
 	for _, cluster in ipairs(clusters) do
@@ -131,7 +133,7 @@ end
 ---@param registered Registered[]?  as asked without a change: `changed` is what finish would change
 ---@param found Problem[]?
 function overview.object(f, registered, found)
-	f = shown(f)
+	f = overview.matched(f)
 	local registrations = {}
 	for i, one in ipairs(registered or {}) do registrations[i] = registration_row(one) end
 	local clusters, inventory = {}, f.inventory
@@ -203,7 +205,7 @@ local function member_table(f, cluster)
 	for _, status in ipairs(member_status.of(f, cluster)) do
 		local member = status.member
 		cells[#cells + 1] = {
-			etcd.hex(member.id), member.name ~= "" and member.name or "-", status.role,
+			etcd.hex(member.id), member.name ~= "" and member.name or "-", status.role ~= "unknown" and status.role or "-",
 			{ text = status.health, colour = HEALTH_COLOURS[status.health] or "yellow" }, status.version or "-",
 			status.db_size and member_status.size(status.db_size) or "-", tostring(status.raft_lag or "-"),
 			status.alarms[1] and { text = table.concat(status.alarms, ","), colour = "red" } or "-",
@@ -230,7 +232,7 @@ local IN_TABLES = { ["probe-failed"] = true, ["discovery-failed"] = true }
 ---@param found Problem[]?  to print after the tables
 ---@return string
 function overview.text(f, registered, paint, found)
-	f, paint = shown(f), paint or terminal.plain
+	f, paint = overview.matched(f), paint or terminal.plain
 	local lines = terminal.columns(instance_table(f), paint)
 	local function add(line, colour) lines[#lines + 1] = paint(line, colour) end
 	if not f.inventory then

@@ -26,9 +26,9 @@ describe("member status", function()
 		["lost its address to another cluster"] = { { verdict = "quorum", cluster_id = "2", applied = 5 }, "unknown" },
 		["lost its address to another member"] = { { verdict = "quorum", member_id = "7", applied = 5 }, "unknown" },
 	} do
-		it(("is %s for a follower that %s"):format(case[2], name), function()
+		it(("is %s for a voter that %s"):format(case[2], name), function()
 			local status = second(case[1])
-			assert.same({ "follower", case[2], case[3] }, { status.role, status.health, status.raft_lag })
+			assert.same({ case[2] == "healthy" and "follower" or "unknown", case[2], case[3] }, { status.role, status.health, status.raft_lag })
 		end)
 	end
 

@@ -47,13 +47,13 @@ a
 leader
 - [bad] none circle at 195
 b
-follower, unhealthy
+unhealthy
 - [good] none circle at 325
 unnamed
 learner
 [wide] Name | ID | Role | Health | Version | DB size | Raft lag (entries) | Alarms | Peer URL
 a | 65 | leader | [good] healthy | 3.4.23 | 2.1 MB | 0 | - | http://127.0.7.1:2380
-b | 66 | follower | [bad] unhealthy | - | - | 90 | - | http://127.0.7.2:2380
+b | 66 | - | [bad] unhealthy | - | - | 90 | - | http://127.0.7.2:2380
 | 67 | learner | [good] healthy | - | - | 30 | - | http://127.0.7.3:2380
 Instances
 [wide] Instance | Instance state | Zone | Member ID | etcd probe
@@ -159,6 +159,42 @@ etcd
 		end
 	end)
 
+	it("calls the cluster healthy only if the facts show that, even without a problem", function()
+		local made = kept { problems = {} }
+		local f = made.history.facts
+		local function headline() return page.html(made):match "<h2.->(.-)</h2>" end
+		assert.equal("The cluster has quorum, with 1 of 3 voters in service", headline())
+		f.probes["i-b"].verdict = "quorum"
+		assert.equal("The cluster has quorum, with 2 of 3 voters in service", headline())
+		f.desired = 2
+		assert.equal("The cluster is healthy", headline())
+		f.cluster.quorum = false
+		assert.equal("This node does not see its cluster with quorum", headline())
+		made.unready = "waiting for b"
+		assert.matches("This node is not ready\nWaiting for b.\n", shown(page.html(made)), 1, true)
+	end)
+
+	it("does not show the members' health from before the local etcd stopped", function()
+		assert.not_matches("healthy", shown(html_of(kept { stale = true, state = "pause", unready = "etcd exited" })))
+	end)
+
+	it("repeats neither a headline nor the reason for a wait", function()
+		local made = kept { jobs = { { name = "fork", condition = "failed", critical = true, error = "2 sides", advice = "1 stays" },
+			{ name = "membership", condition = "waiting", detail = "3 reasons", advice = "wait" } } }
+		made.history.turn.plan = { action = "wait", reason = "3 reasons" }
+		made.problems = { { severity = "critical", detail = "2 sides (split brain)", advice = "1 stays" } }
+		for _, part in ipairs { "2 sides", "1 stays", "3 reasons" } do
+			assert.equal(1, select(2, page.html(made):gsub(part, "")), part)
+		end
+	end)
+
+	it("does not call a standby a voter", function()
+		local made = kept { state = "boot" }
+		made.history.turn.plan = { action = "standby", reason = "this node is a proxy" }
+		assert.matches("This node: [good] standby", shown(html_of(made)), 1, true)
+		assert.not_matches("Local etcd is a voter", html_of(made))
+	end)
+
 	it("says why the machines are not known", function()
 		local made = kept()
 		made.history.facts.inventory, made.history.facts.inventory_why = nil, "no answer"
@@ -171,7 +207,7 @@ etcd
 		made.history.facts.cluster.members = members
 		local html = html_of(made)
 		assert.same({ 9, true }, { select(2, html:gsub("<circle", "")), html:find("width=1170 height=96 viewBox='0 0 1170 96'", 1, true) ~= nil })
-		assert.matches("\na | 3c | follower | [wait] unknown | - | - | - | - | http://127.0.7.1:2380\n[dim] and 2 more\n", shown(html), 1, true)
+		assert.matches("\na | 3c | - | [wait] unknown | - | - | - | - | http://127.0.7.1:2380\n[dim] and 2 more\n", shown(html), 1, true)
 		members[62], members[61] = nil, nil
 		assert.falsy(shown(html_of(made)):find(" more\n", 1, true))
 	end)
