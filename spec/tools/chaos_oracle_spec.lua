@@ -89,7 +89,12 @@ describe("the chaos oracle", function()
 		assert.same({ "c is down for N s" }, column(judge.log("a", log:format(10), logged), "key"))
 	end)
 
-	it("misses a stopped voter unless some node reports it", function()
+	it("counts a logged warning that blames the firewall first as a false cause", function()
+		local log = "etcd-bootstrap: warn: open TCP ports\netcd-bootstrap: warn: start etcd, or check the firewall\n"
+		assert.same({ judge.FALSE }, column(judge.unfiltered_log("a", log), "kind"))
+	end)
+
+	it("counts a stopped voter as missed unless some node reports it", function()
 		assert.same({ "voter c is down" }, missed({ c = STOPPED }, view_of "a", view_of("b", { "job-failed" })))
 		assert.same({}, missed({ c = STOPPED }, view_of "a", view_of("b", { "member-down" })))
 	end)

@@ -104,7 +104,11 @@ local function first_position(text, patterns)
 	return first
 end
 
-local function leads_with_firewall(text)
+---Returns whether the firewall is the first thing that a text tells the operator to examine.
+---@param text string
+---@return boolean
+function causes.leads_with_firewall(text)
+	text = text:lower()
 	return first_position(text, { "firewall", "open tcp port" })
 		< first_position(text, { "start ", "check that", "check whether", "diagnose" })
 end
@@ -119,7 +123,7 @@ end
 
 local function refute_advice(truth, me, problem)
 	local text = ("%s; %s"):format(problem.detail, problem.advice or ""):lower()
-	if truth.cuts == 0 and leads_with_firewall(text) then
+	if truth.cuts == 0 and causes.leads_with_firewall(text) then
 		return "it blames the firewall first, but no port is blocked"
 	elseif text:find "another process" and me.own_etcd then
 		return "the other process is the service's own etcd"

@@ -158,4 +158,17 @@ function judge.log(node, log, logged)
 	return found
 end
 
+---Returns the warnings that blame the firewall, in a part of a log that was written while no port was blocked.
+---@param node string
+---@param log string
+---@return Finding[]
+function judge.unfiltered_log(node, log)
+	local found = {}
+	for line in log:gmatch "etcd%-bootstrap: warn: ([^\n]*)" do
+		found[#found + 1] = causes.leads_with_firewall(line) and { kind = judge.FALSE, key = "firewall in the log",
+			text = ("%s logged, although no port is blocked: %s"):format(node, line) } or nil
+	end
+	return found
+end
+
 return judge

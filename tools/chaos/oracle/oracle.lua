@@ -112,13 +112,16 @@ local function read_new_lines(run, offsets)
 end
 
 local function watch_logs(self)
-	local offsets, logged, before = {}, {}, nil
+	local offsets, logged, before, last_cut = {}, {}, nil, -math.huge
 	while true do
 		local now = circumstances(self.trial)
+		if next(self.trial.fleet.network.cuts) then last_cut = task.now() end
 		for _, node in ipairs(self.trial.fleet:select(fleet.running)) do
 			local text = read_new_lines(node.service, offsets)
+			local found = task.now() - last_cut > LAG and judge.unfiltered_log(node.name, text) or {}
 			if now ~= before then logged[node], text = {}, "" end -- these lines may be from before the change
-			for _, finding in ipairs(judge.log(node.name, text, logged[node] or {})) do self:record(finding) end
+			found = lists.concat(found, judge.log(node.name, text, logged[node] or {}))
+			for _, finding in ipairs(found) do self:record(finding) end
 		end
 		before = now
 		task.sleep(INTERVAL)
