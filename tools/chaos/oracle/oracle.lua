@@ -96,10 +96,12 @@ function Oracle:expect_quiet(situation, body)
 	sampler:cancel()
 end
 
--- Returns a string that changes whenever the scenario gives a node reason to warn again.
-local function circumstances(trial)
+-- Returns a string that changes whenever a node has reason to warn again. Its own etcd's restarts are no such reason.
+local function circumstances(trial, me)
 	local parts = { #trial.played, #trial.world.runs, trial.fleet:describe_faults() }
-	for _, node in ipairs(trial.fleet.nodes) do table.insert(parts, node.signals or 0) end
+	for _, node in ipairs(trial.fleet.nodes) do
+		table.insert(parts, ("%s %s"):format(node.signals, node ~= me and fleet.etcd(node)))
+	end
 	return table.concat(parts, " ")
 end
 
@@ -112,18 +114,17 @@ local function read_new_lines(run, offsets)
 end
 
 local function watch_logs(self)
-	local offsets, logged, before, last_cut = {}, {}, nil, -math.huge
+	local offsets, logged, before, last_cut = {}, {}, {}, -math.huge
 	while true do
-		local now = circumstances(self.trial)
 		if next(self.trial.fleet.network.cuts) then last_cut = task.now() end
 		for _, node in ipairs(self.trial.fleet:select(fleet.running)) do
-			local text = read_new_lines(node.service, offsets)
+			local text, now = read_new_lines(node.service, offsets), circumstances(self.trial, node)
 			local found = task.now() - last_cut > LAG and judge.unfiltered_log(node.name, text) or {}
-			if now ~= before then logged[node], text = {}, "" end -- these lines may be from before the change
-			found = lists.concat(found, judge.log(node.name, text, logged[node] or {}))
+			if now ~= before[node] then logged[node], text = {}, "" end -- these lines may be from before the change
+			found = lists.concat(found, judge.log(node.name, text, logged[node]))
 			for _, finding in ipairs(found) do self:record(finding) end
+			before[node] = now
 		end
-		before = now
 		task.sleep(INTERVAL)
 	end
 end
