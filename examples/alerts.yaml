@@ -7,8 +7,8 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "no node sees an etcd cluster with quorum, so etcd accepts no writes; run etcd-bootstrap diagnose"
-          description: "Start the stopped members. If their data is lost, see docs/runbooks/quorum-lost.md."
+          summary: "no node sees an etcd cluster with quorum; run etcd-bootstrap diagnose"
+          description: "Start any stopped members. If they run, check the network and the certificates. If their data is lost, see docs/runbooks/quorum-lost.md."
       - alert: EtcdMemberDown
         expr: |
           (
@@ -19,7 +19,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "an etcd member is down or missing (healthy voters: {{ $value }}); run etcd-bootstrap status"
-          description: "Start or replace its node before another one fails. See docs/runbooks/replacing-nodes.md."
+          description: "Find the cause before another one fails. If its node is lost, see docs/runbooks/replacing-nodes.md."
       - alert: EtcdQuotaNearlyFull
         expr: etcd_bootstrap_quota_used_ratio >= 0.8
         for: 5m
@@ -82,7 +82,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "no supervisor of {{ $labels.job }} is running cluster maintenance: dead members are not removed and registrations are not updated"
+          summary: "no scraped supervisor of {{ $labels.job }} is running cluster maintenance: dead members are not removed and registrations are not updated"
       - alert: EtcdChangeRefused
         expr: increase(etcd_bootstrap_refusals_total[30m]) > 0
         for: 1h
@@ -100,7 +100,7 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "the certificate of {{ $labels.instance }} is due for renewal, but the issuer fails or the node is paused"
+          summary: "the certificate of {{ $labels.instance }} is due for renewal, but has not been renewed; run etcd-bootstrap diagnose there"
       - alert: EtcdCertificateExpiring
         expr: etcd_bootstrap_certificate_problem == 1 and etcd_bootstrap_certificate_expiry_timestamp_seconds - time() >= 3 * 86400
         for: 5m
@@ -124,7 +124,7 @@ groups:
         expr: sum by (job) (increase(etcd_bootstrap_backup_failures_total[1h])) > 1
         labels: { severity: warning }
         annotations:
-          summary: "etcd backups of {{ $labels.job }} are failing; see the supervisor's log on the leader's node"
+          summary: "etcd backups of {{ $labels.job }} are failing; run etcd-bootstrap diagnose on the nodes"
       - alert: EtcdArchiveBehind
         expr: |
           max by (job) (etcd_bootstrap_archive_lag_seconds) > max by (job) (etcd_bootstrap_archive_interval_seconds) + 60
