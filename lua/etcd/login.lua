@@ -129,9 +129,11 @@ local function ask(l, url, secret)
 	return conclude(l, url, response)
 end
 
+local warned = false -- once per process, since a supervisor logs in again in each state
+
 local function warn_of_clear_text(l)
-	if l.scheme == "https" or l.warned then return end
-	l.warned = true
+	if l.scheme == "https" or warned then return end
+	warned = true
 	log.warn(("the password of etcd user %s is sent in clear text; set `etcd.scheme = \"https\"` and `etcd.tls` in the "
 		.. "policy"):format(l.user))
 end

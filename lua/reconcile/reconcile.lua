@@ -155,6 +155,18 @@ end
 
 -- Tell --------------------------------------------------------------------------------------------
 
+-- A supervisor begins a new run whenever etcd exits, so the last warning is remembered until etcd has quorum.
+local function level_of(run, turn, text)
+	local node, plan = state_of(run.state or run), turn.plan
+	if not (plan.action == "fail" or plan.warn or turn.refusal) then
+		if turn.facts.supervised and plan.action == "start" then node.warning = nil end
+		return "info"
+	end
+	local repeated = node.warning == text
+	node.warning = text
+	return repeated and "info" or "warn"
+end
+
 -- (waits) Says what is planned, or waited for, and which alarms etcd has raised, when it is something new.
 ---@param run Run
 ---@param turn Turn
@@ -167,7 +179,7 @@ function turns.tell(run, turn)
 	local text = report.telling(turn)
 	local timeless = table.concat(text, "\n"):gsub("%f[%w]%d[%d.dhm]* ?[hms]+%f[%W]", "") -- a duration is no news
 	if not run.once("plan", timeless) then return end
-	local level = (plan.action == "fail" or plan.warn or refusal) and "warn" or "info"
+	local level = level_of(run, turn, timeless)
 	for _, line in ipairs(text) do log[level](line) end
 	steps.event(run, refusal and "refusal" or "plan", plan, refusal and { rule = refusal.rule, message = refusal.message })
 end

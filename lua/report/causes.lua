@@ -110,8 +110,9 @@ local FIREWALL = "open TCP ports %d and %d between the nodes in the firewall or 
 local PORT_ADVICE = {
 	refused = {
 		"etcd responds on its other port. Unless it is just stopping, or listens on another address, " .. FIREWALL,
-		"start the service on each node where it is not running. If it is running, check that it uses TCP ports %d and %d "
-			.. "(the policy keys etcd.client_port and etcd.peer_port), and that no firewall rejects them",
+		"start the service, with the same instance list, on NODES and wherever else it is stopped. If it is running, check "
+			.. "that it uses TCP ports %d and %d (the policy keys etcd.client_port and etcd.peer_port), and that no firewall "
+			.. "rejects them",
 	},
 	dropped = { FIREWALL, "unless the node is down, " .. FIREWALL },
 }
@@ -122,8 +123,10 @@ local function add_ports(f, group, add)
 	local detail = ("connections to port%s %s of %s %s%s"):format(ports[2] and "s" or "", table.concat(ports, " and "),
 		causes.names(group), refused and "are refused" or "do not get through",
 		hidden and ", so this node cannot tell whether the cluster has quorum" or "")
+	local advice = PORT_ADVICE[ports.how][#ports]:format(table.unpack(group.both))
+		:gsub("NODES", { NODES = causes.names(group) })
 	local problem = add(hidden and "critical" or "warning", "cluster", refused and ports[2] and "port-closed"
-		or "port-filtered", detail, PORT_ADVICE[ports.how][#ports]:format(table.unpack(group.both)))
+		or "port-filtered", detail, advice)
 	problem.expected = refused or not group.booted
 end
 

@@ -52,6 +52,8 @@ local function quorum_advice(s, cluster, count, found)
 	elseif found.reached >= majority then
 		return (f.electing and "retry in a few seconds: the cluster may be electing a leader. If this persists, read"
 			or "Enough voters are running. Read") .. " etcd's log on each of them for disk and peer connection errors"
+	elseif f.electing and s.turn and not (s.supervisor or {}).own then -- `diagnose` had no time to outlast an election
+		return "Start etcd on the stopped members. If they are already starting, retry in a few seconds"
 	elseif count == 1 then
 		return "Start etcd on that node; no restore is needed while the node still has its data" .. more
 	elseif not found.stopped then
@@ -109,7 +111,10 @@ local function of_quorum(s, state, add)
 	local lost = s.lost or state.cluster or stopped_cluster(f)
 	if not s.lost and (state.quorum or unseen) then return end
 	if next(f.probes) and clusters.obstacle(f) then
-		add("critical", "cluster", "probe-failed", plan.no_cluster(f))
+		local problem = add("critical", "cluster", "probe-failed", plan.no_cluster(f))
+		problem.expected = tables.any(f.probes, function(probe) -- a server that stops breaks its handshakes off
+			return clusters.is_rejected(probe) and (probe.client_connect_error or probe.peer_connect_error) == "refused"
+		end)
 	elseif lost and not (causes.hide_quorum(f) or f.successor or f.order) then
 		of_lost_quorum(s, lost, add)
 	end
@@ -185,7 +190,8 @@ local function of_voters(s, state, blocked, add)
 		return status.member.id ~= f.data_dir.member_id and not clusters.at_my_address(status.member, f.me)
 	end)
 	local problem = add("warning", "cluster", "member-down", describe_voters(state), others[1] and voter_advice(s, others))
-	problem.only_here = not others[1]
+	problem.only_here, problem.key = not others[1], ""
+	for _, status in ipairs(state.down) do problem.key = ("%s %s"):format(problem.key, status.member.id) end
 	problem.expected = f.maintenance and not state.down[2]
 		or not tables.any(state.down, function(status) return has_failed(f, status) end)
 end

@@ -23,7 +23,8 @@ end
 ---different problem in each pass. A problem that has been reported stays so until it is gone.
 ---@return Grace
 function grace.new()
-	local since, last_step, reported = nil, nil, {}
+	local since ---@type number?
+	local last_step, reported = "", {}
 	return function(list, f, now)
 		local step = f and f.cluster and progress(f) or last_step
 		local overdue, before, holding = step == last_step and since and now >= since + grace.PERIOD, reported, false

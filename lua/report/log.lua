@@ -22,7 +22,7 @@ function log.problems(list, partial)
 	local current = partial and seen or {}
 	for _, problem in ipairs(list) do
 		if causes.CODES[problem.cause] or OF_MEMBERS[problem.cause] or problem.handshake then
-			local key = problem.detail:gsub(" %b()", "") -- a probe's error may differ in each pass
+			local key = problem.key or problem.detail
 			if not seen[key] then core_log.warn(problems.line(problem)) end
 			current[key] = true
 		end

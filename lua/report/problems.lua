@@ -19,6 +19,7 @@ local tls = require "report.tls"
 ---@field advice string?
 ---@field expected boolean?  it also occurs while all is going well, so it counts only if it lasts; see report/grace.lua
 ---@field handshake boolean?  of probe-failed: a certificate is the cause
+---@field key string?  identifies the fault in the log, if its detail varies
 ---@field only_here boolean?  of member-down: no other member is down
 
 ---@class Situation  What is known. Each view leaves out what it lacks.
@@ -96,6 +97,7 @@ end
 -- Returns whether the text is an error that a full disk or a denied path explains.
 local function is_file_error(s, text)
 	local host = s.host or {}
+	if host.unreadable and contains(text, "permission denied") then return true end
 	return host.full and contains(text, "no space left") or tables.any(host.denied or {}, function(denial)
 		return contains(text, denial.directory or denial.path)
 			and contains(text, denial.read_only and "read-only" or "permission denied")
@@ -121,17 +123,18 @@ local function of_supervisor(s, status, add)
 	end
 end
 
--- The jobs that copy etcd's data to the store fail together, whichever of the two is down.
+-- Jobs that fail for one fault are one problem: that of the job which they name in `part_of`, or else of the first.
 local function of_failed_jobs(s, jobs, add, list)
-	local store_explained = has_cause(list, OUTAGES) or tls.denied(s.host or {})
-	for _, job in ipairs(jobs) do
-		if job.condition == "failed" and not job.suspended then
-			if not (is_listed(list, job.error) or is_file_error(s, job.error) or job.store and store_explained) then
-				add(job.critical and "critical" or "warning", job.name, "job-failed",
-					job.critical and job.error or ("job %s: failed: %s"):format(job.name, job.error),
-					contains(job.detail, RESUME) and ("run `%s`"):format(RESUME) or job.advice)
-			end
-			store_explained = store_explained or job.store
+	local failed = tables.filter(jobs, function(job) return job.condition == "failed" and not job.suspended end)
+	local listed = { backup = has_cause(list, OUTAGES) or (s.host or {}).unreadable,
+		fork = has_cause(list, WRONG_CLUSTER) }
+	for _, job in ipairs(failed) do
+		local main = job.part_of and (tables.find(failed, "name", job.part_of) or tables.find(failed, "part_of", job.part_of))
+		local effect = main and (main ~= job or listed[job.part_of])
+		if not (effect or is_listed(list, job.error) or is_file_error(s, job.error)) then
+			add(job.critical and "critical" or "warning", job.name, "job-failed",
+				job.critical and job.error or ("job %s: failed: %s"):format(job.name, job.error),
+				contains(job.detail, RESUME) and ("run `%s`"):format(RESUME) or job.advice)
 		end
 	end
 end
@@ -232,6 +235,13 @@ local function of_node(s, add, list)
 	local blocker = f and not f.me.running and problems.blocker(s.supervisor)
 	if blocker and not is_file_error(s, blocker) then add("critical", "node", "etcd-down", blocker) end
 	if (s.host or {}).unreadable then return end
+	local has_child = status.running and (status.state == "run" or status.state == "start")
+	if has_child and f and f.data_dir.locked and not f.me.running then -- `run` would take that etcd for another process
+		if blocker or has_cause(list, LOCAL_CAUSES) or has_cause(list, PEER_CAUSES) then return end
+		add("warning", "node", "not-ready", "the supervisor's etcd is running, but does not respond",
+			"read the service's log. Unless etcd is still starting, restart the service").expected = status.state == "start"
+		return
+	end
 	if s.turn then return of_plans(s, add, list) end
 	local replaced = f and not blocker and plan.replaced(f)
 	if replaced then add("critical", "node", "not-ready", replaced.reason, replaced.advice) end

@@ -87,8 +87,8 @@ local function update(store, change)
 	for try = 1, TRIES do
 		local old, tag = read(store, PATIENCE)
 		if old == nil then return nil, tag end
-		local new, refusal = change(old)
-		if type(new) ~= "table" then return new, refusal end
+		local new, refusal, kind = change(old)
+		if type(new) ~= "table" then return new, refusal, kind end
 		local written, why, code = marker.write(store, new, tag)
 		if code ~= "conflict" or try == TRIES then return written and true, why end
 	end
@@ -126,7 +126,7 @@ function marker.confirm(store, cluster_id, f, replaces)
 		if m.cluster_id ~= cluster_id then
 			return nil, ("the marker names cluster %s, but cluster %s has quorum (possible split brain). If cluster %s no "
 				.. "longer runs anywhere, delete the marker")
-				:format(etcd.hex(m.cluster_id), etcd.hex(cluster_id), etcd.hex(m.cluster_id))
+				:format(etcd.hex(m.cluster_id), etcd.hex(cluster_id), etcd.hex(m.cluster_id)), "conflict"
 		end
 		if m.confirmed then return true end
 		m.confirmed = true

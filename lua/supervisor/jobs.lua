@@ -25,7 +25,7 @@ local NAMES = {
 ---@field name string?  added by Jobs:reports
 ---@field condition "ok"|"running"|"waiting"|"failed"
 ---@field critical boolean?  the failure leads the status page
----@field store boolean?  the failure is in using the backup store; only the first of these is a problem of its own
+---@field part_of "backup"|"fork"|nil  the job that fails for the same fault: an unusable store, or a second cluster
 ---@field detail string?  what is running, or why it is waiting
 ---@field queued boolean?  it only waits for its turn
 ---@field suspended boolean?  added by Jobs:reports

@@ -119,7 +119,7 @@ function report.object(r)
 	for _, count in pairs(r.exits) do restarts = restarts + count end
 	for i, job in ipairs(r.jobs) do
 		jobs[i] = { name = job.name, condition = job.condition, detail = clean(job.detail), error = clean(job.error),
-			advice = clean(job.advice), critical = job.critical or nil, suspended = job.suspended, store = job.store or nil,
+			advice = clean(job.advice), critical = job.critical or nil, suspended = job.suspended, part_of = job.part_of,
 			queued = job.queued }
 	end
 	return {

@@ -86,9 +86,9 @@ describe("commands", function()
 			["standing.standing"] = { current = function() return { read_only = says.drill } end },
 		}),
 		["reconcile.replacement"] = { decide = function() return { action = says.unready and "wait" or "start", reason = says.unready } end },
-		["operations.operation_lock"] = { in_progress = function() return says.under_way end },
+		["operations.operation_lock"] = { in_progress = function() return says.under_way end, observe = function() end },
 		["cli.diagnose.supervisor"] = { read = function() end }, ["report.log"] = { causes = function() end },
-		["report.host"] = { unreadable_credentials = function() return says.unreadable end, foreign_address = function() end,
+		["report.host"] = { full_disk = function() end, unreadable_credentials = function() return says.unreadable end, foreign_address = function() end,
 			predict = function() return {} end },
 		["cli.diagnose.findings"] = { examine = function(_, turn)
 			note("examine " .. turn.plan.action)

@@ -43,7 +43,8 @@ local cases = {
 		"find out why voters d (68), e (69) are unhealthy: run `etcd-bootstrap diagnose` on their nodes" },
 	{ "my etcd runs in one of two clusters with quorum", facts { me = { running = {} },
 		clusters = { { id = "1", witnesses = { "a" }, quorum = true, alarms = {}, members = {} },
-		{ id = "2", witnesses = { "b" }, quorum = true, alarms = {} } } }, { plan = START, after = { action = "start" } }, "split brain: two clusters have quorum, 1 (on a) and 2 (on b); find out" },
+		{ id = "2", witnesses = { "b" }, quorum = true, alarms = {} } } }, { plan = START, after = { action = "start" } },
+		"split brain: two clusters have quorum, 1 (on a) and 2 (on b); find out" },
 	{ "etcd could be started, and had better not", facts(), { plan = { action = "start", reason = "", advice = "look twice" } }, "look twice" },
 	{ "a pause", facts { paused = true }, { plan = START, rule = "paused", host = { pause = "/s/pause" } }, "remove /s/pause" },
 	{ "another rule refuses before previous-cluster", facts { previous_cluster = { evidence = "a backup", advice = "restore it" } },
@@ -255,7 +256,7 @@ describe("the list of problems", function()
 
 	local function own(more) return build.with({ running = true, own = true, state = "run", jobs = {} }, more) end
 
-	local function store_job(name) return { name = name, condition = "failed", error = name .. " timed out", store = true } end
+	local function store_job(name) return { name = name, condition = "failed", error = name .. " timed out", part_of = "backup" } end
 
 	it("blames no firewall for a node that has stopped etcd for an order or a rollout", function()
 		assert.same({ "warning member-down" }, causes_of(seen("abc", { b = failed(nil, "refused") }), {}))
@@ -288,6 +289,21 @@ describe("the list of problems", function()
 	it("lists a failing store once, beside an unrelated failure", function()
 		local jobs = { store_job "backup", store_job "archive", { name = "marker", condition = "failed", error = "denied" } }
 		assert.equal("job backup: failed: backup timed out\njob marker: failed: denied", text_of(seen("abc", {}), { supervisor = own { jobs = jobs } }))
+	end)
+
+	it("lists a fork instead of the marker and the name that the other cluster holds", function()
+		local jobs = {}
+		for i, name in ipairs { "marker", "registration", "fork" } do
+			jobs[i] = { name = name, condition = "failed", critical = true, error = name, part_of = name ~= "fork" and "fork" or nil }
+		end
+		assert.equal("fork", text_of(seen("abc", {}), { supervisor = own { jobs = jobs } }))
+	end)
+
+	it("does not call the supervisor's own hung etcd another process", function()
+		local f = seen("abc", { a = build.probe("a", "unknown", { code = "timeout" }) })
+		f.data_dir.locked = true
+		assert.matches("^the supervisor's etcd is running, but does not respond;[^\n]*$",
+			text_of(f, { plan = steady.decide(f), supervisor = { running = true, state = "run", jobs = {} } }))
 	end)
 
 	it("lists a full disk instead of the errors that it causes", function()

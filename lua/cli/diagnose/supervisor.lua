@@ -28,7 +28,7 @@ local function validate(object, running)
 	local exit, jobs = pick(status.last_exit, { class = S, reason = S, at = "number", recovered = B }), json.list {}
 	for _, entry in ipairs(status.jobs or {}) do
 		local job = pick(entry, { name = S, condition = S, detail = S, error = S, advice = S, critical = B, suspended = B,
-			store = B, queued = B })
+			part_of = S, queued = B })
 		jobs[#jobs + 1] = running and job.name and job.condition and (job.error or job.condition ~= "failed") and job or nil
 	end
 	local denied = json.list {} --[[@as table]]

@@ -56,7 +56,6 @@ local RETRY = 5 -- seconds
 local UPKEEP_INTERVALS, UPKEEP_LIMIT = 6, 60 -- times backup.continuous; seconds
 local DRAIN_TIMEOUT = 5 -- seconds
 local QUORUM_TIMEOUT = 1 -- seconds, of those for a drain
-local LOG_EVERY = 300 -- seconds, while a failure lasts
 local OVERDUE = 300 -- seconds behind
 local SIZE_CHECKS = 8 -- of the database, while as many bytes are archived
 
@@ -74,7 +73,7 @@ end
 ---@private
 function archive:note(kind, message)
 	self.errors[kind] = message
-	if self.once(kind, message and task.now() // LOG_EVERY) then -- a message may name a temporary file or a request
+	if self.once(kind, message and true) then -- a message may name a temporary file or a request
 		log.warn((kind == "upkeep" and "cannot pack the WAL archive: %s" or "cannot archive the WAL: %s"):format(message))
 	end
 end
@@ -356,7 +355,7 @@ function archive:report(f)
 	return {
 		condition = message and "failed" or waiting and "waiting" or "ok", error = message,
 		detail = waiting and "waiting for the snapshot that begins the WAL archive" or nil,
-		advice = advice, store = message ~= nil,
+		advice = advice, part_of = message and "backup",
 		metrics = {
 			{ "archive_lag_seconds", "gauge", "Age of the oldest write that is not in the WAL archive; coordinator only.", lag },
 			{ "archive_interval_seconds", "gauge", "The policy key backup.continuous.",

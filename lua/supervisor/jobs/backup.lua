@@ -311,7 +311,8 @@ function backup:report(f)
 	local message, advice
 	if options then message, advice = self:problem() end
 	return {
-		condition = message and "failed" or "ok", error = message, advice = advice, status = last, store = message ~= nil,
+		condition = message and "failed" or "ok", error = message, advice = advice, status = last,
+		part_of = message and "backup",
 		summary = self:summary(f, last),
 		metrics = {
 			{ "last_backup_timestamp_seconds", "gauge", "Unix time of the cluster's last backup.",

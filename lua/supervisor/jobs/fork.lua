@@ -170,7 +170,8 @@ function fork:report(f)
 		advice = "make the backup store writable for this node"
 	end
 	return {
-		condition = text and "failed" or "ok", critical = forked, error = text, advice = advice, store = text and not forked,
+		condition = text and "failed" or "ok", critical = forked, error = text, advice = advice,
+		part_of = text and not forked and "backup" or nil,
 		metrics = { { "timeline_forked", "gauge",
 			"1 if another cluster with the same origin has quorum, or writes backups to the store.",
 			f and (forked and 1 or 0) } },

@@ -3,10 +3,12 @@
 local fork_state = require "standing.fork_state"
 local job = require "supervisor.job"
 local name_takeover = require "standing.name_takeover"
+local standing = require "standing.standing"
 
 ---@class MarkerJob : Job
 ---@field private confirmed string?  the cluster that the marker is known to name, and its rights then
 ---@field private error string?
+---@field private code Code?
 local marker = job.class()
 function marker.needs_policy(policy) return policy.marker end
 
@@ -17,7 +19,7 @@ function marker:step(f)
 	end
 	local rights, contested = fork_state.rights(self.services.state_dir.store, f)
 	if self.confirmed == rights and not contested then return end
-	self.error = name_takeover.confirm_marker(self.services.run, f)
+	self.error, self.code = name_takeover.confirm_marker(self.services.run, f)
 	self.confirmed = not self.error and rights or nil
 end
 
@@ -27,6 +29,9 @@ end
 
 function marker:report()
 	if not self.error then return { condition = "ok" } end
+	if self.code == "conflict" or standing.current().refusal then
+		return { condition = "failed", error = self.error, part_of = "fork" }
+	end
 	return { condition = "failed", error = self.error, advice = "check this node's access to the policy's `marker`" }
 end
 

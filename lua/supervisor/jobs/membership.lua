@@ -154,7 +154,8 @@ function membership:report(f)
 	local wanted = turn.plan
 	local held_up = f.cluster and (wanted.warn or f.keeps and wanted.action == "wait") and wanted.reason
 	local detail = learner or self.postponed or change or held_up or nil
-	return { condition = detail and "waiting" or "ok", detail = detail, advice = advice or detail and wanted.advice }
+	return { condition = detail and "waiting" or "ok", detail = detail, advice = advice or detail and wanted.advice,
+		queued = learner and true } -- the list of problems has the learner itself
 end
 
 return membership

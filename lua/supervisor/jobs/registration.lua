@@ -4,6 +4,7 @@ local clusters = require "facts.clusters"
 local job = require "supervisor.job"
 local links = require "reconcile.observe.links"
 local registrars = require "reconcile.registration"
+local standing = require "standing.standing"
 local supervised = require "reconcile.supervised"
 local tables = require "util.tables"
 
@@ -36,9 +37,12 @@ function registration:report(f)
 		conflict = conflict or result.code == "conflict"
 	end
 	local failed = failure and self.services.policy.register and is_responsible(f)
+	local refused = standing.current().refusal
 	return {
 		condition = failed and "failed" or "ok", critical = failed and conflict, error = failure, status = self.results,
-		advice = failed and "check the policy key `register`, and this node's access to that service" or nil,
+		part_of = failed and (conflict or refused) and "fork" or nil,
+		advice = failed and not (conflict or refused)
+			and "check the policy key `register`, and this node's access to that service" or nil,
 		metrics = {
 			{ "registration_current", "gauge", "1 if the last update of a DNS record or load balancer succeeded, by target.",
 				samples },

@@ -27,7 +27,7 @@ function restore:report(f)
 	local at = record and (record.member or record.derived) and record.began
 	local backup = record and at and backups.parse((record.source or "") .. ".db")
 	return {
-		condition = self.error and "failed" or "ok", error = self.error, store = self.error ~= nil,
+		condition = self.error and "failed" or "ok", error = self.error, part_of = self.error and "backup",
 		advice = self.error and "the restored cluster has no backup yet; fix that, then run `etcd-bootstrap backup`",
 		metrics = {
 			{ "restored_revision", "gauge", "etcd revision of the backup that this node restored.", backup and backup.revision },

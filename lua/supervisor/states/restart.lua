@@ -17,7 +17,7 @@ function restart.later(node, message)
 	local base, cap = table.unpack(node.services.policy.keep.restart)
 	node.failures = node.failures + 1
 	local seconds = backoff.delay(node.failures, { base = base, cap = cap, jitter = 0.5 })
-	local level = node.once("failure", message) and "warn" or "info"
+	local level = node.once("failure", (message:gsub("%x*%d%x*", ""))) and "warn" or "info" -- without times and IDs
 	log[level](("%s. Retrying in %.1f s"):format(message, seconds))
 	node.services.history:event(message)
 	machine.enter(node, "pause", seconds)

@@ -61,10 +61,10 @@ describe("the job that archives the WAL", function()
 		assert.same({}, (scratch.logged(job.drain, job)))
 	end)
 
-	it("logs a lasting failure every five minutes, even if its message has a random part", function()
+	it("logs a lasting failure once, even if its message has a random part", function()
 		local now
 		local job = fresh("supervisor.jobs.archive", { ["util.task"] = { now = function() return now end } }).new({}, {})
-		assert.equal(2, #scratch.logged(function()
+		assert.equal(1, #scratch.logged(function()
 			for second = 0, 599 do
 				now = second
 				job:note("archiving", ("cannot write %d.part"):format(second))
