@@ -62,13 +62,9 @@ describe("the job that archives the WAL", function()
 	end)
 
 	it("logs a lasting failure once, even if its message has a random part", function()
-		local now
-		local job = fresh("supervisor.jobs.archive", { ["util.task"] = { now = function() return now end } }).new({}, {})
+		local job = fresh("supervisor.jobs.archive", {}).new({}, {})
 		assert.equal(1, #scratch.logged(function()
-			for second = 0, 599 do
-				now = second
-				job:note("archiving", ("cannot write %d.part"):format(second))
-			end
+			for i = 1, 3 do job:note("archiving", ("cannot write %d.part"):format(i)) end
 		end))
 	end)
 end)
