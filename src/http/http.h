@@ -44,7 +44,7 @@ struct transfer {
 	long os_errno;        /* of the failed connect, 0 when the system did not say */
 	int sockets;          /* opened on the way; with several, os_errno is that of the last */
 	curl_socket_t socket; /* the last of them */
-	bool connecting;      /* the kernel had no TCP connection yet when it was last asked */
+	bool connecting;      /* the kernel still waited for a reply to its SYN when last asked */
 	bool connected;       /* TCP is; libcurl tells only when TLS is too */
 	bool headed;          /* the empty line after the head has come */
 	bool sent;            /* with REUSE_ONCE: the server may have received the request */

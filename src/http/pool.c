@@ -11,6 +11,8 @@
 #include "runtime/loop.h"
 #include "runtime/process.h"
 
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
@@ -137,12 +139,13 @@ static int want_socket(CURL *easy, curl_socket_t fd, int what, void *user, void 
 	/* libcurl's internal handle for closing connections has no transfer */
 	if (curl_easy_getinfo(easy, CURLINFO_PRIVATE, (char **)&t) == CURLE_OK && t &&
 	    !t->connected) {
-		struct sockaddr_storage peer;
-		socklen_t size = sizeof peer;
+		struct tcp_info info;
+		socklen_t size = sizeof info;
 
 		t->connected =
 		    what & CURL_POLL_IN && fd == t->socket; /* else it polls for output */
-		t->connecting = getpeername(fd, (struct sockaddr *)&peer, &size) != 0;
+		if (getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &size) == 0)
+			t->connecting = info.tcpi_state == TCP_SYN_SENT;
 	}
 	if (what == CURL_POLL_REMOVE) {
 		if (s)
