@@ -68,7 +68,7 @@ return function(policy, options, mode)
 	if not options.replayed then inspect_host(run, f, unreadable) end
 	if f.cluster then f.cluster.origin = origin.find(run, f.cluster.id) end
 	f.pending_restart = (not f.policy_error and pending.of(run, f) or {}).list
-	local foreign = f.cluster and f.cluster ~= clusters.own(f) -- this node would never register its members
+	local foreign = f.cluster and not (clusters.own(f) or {}).quorum -- this node would never register its members
 	local registered = foreign and {} or registration.cluster(run, f, {
 		dry = true, deadline = task.now() + REGISTRAR_TIMEOUT,
 	})

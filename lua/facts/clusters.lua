@@ -280,7 +280,9 @@ function facts.own(f)
 	local id = f.successor and not f.successor.pending and f.successor.id
 		or (data.blank or not data.unused) and data.cluster_id or f.me.running and f.me.running.cluster_id
 	local here = facts.probe_at(f, (f.me.peer_urls or {})[1]) or {}
-	local found = tables.filter(f.clusters, function(one) return one ~= neighbour and (not id or one.id == id) end)
+	local found = tables.filter(f.clusters, function(one)
+		return not (neighbour and one.quorum) and (not id or one.id == id)
+	end)
 	-- Among clusters with one ID, only a probe with quorum is known to be grouped with the right one.
 	found = prefer(found, function(one) return here.verdict == "quorum" and tables.contains(one.witnesses, here.key) end)
 	found = prefer(found, function(one) return one.quorum end)
