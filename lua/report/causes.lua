@@ -57,9 +57,9 @@ function causes.of_host(host, f, add)
 	end
 	if host.foreign then
 		add("critical", "node", "address-not-local",
-			("this node cannot listen on %s, which is not an address of its network interfaces"):format(host.foreign),
+			("this node cannot listen on %s, which no active network interface has"):format(host.foreign),
 			'behind NAT, set the policy key `etcd.listen` to "any" or to a local address. Otherwise correct the provider '
-				.. "option `self` or the policy key `etcd.address`")
+				.. "option `self` or the policy key `etcd.address`, or bring the interface up if it is down")
 	end
 end
 

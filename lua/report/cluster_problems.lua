@@ -74,6 +74,9 @@ local function of_lost_quorum(s, cluster, add)
 		plan.hex(cluster.id), needed, found.silent[1] and "; unreachable: " .. names(found.silent) or "",
 		found.empty[1] and "; without data: " .. names(found.empty) or "")
 	local problem = add("critical", "cluster", "no-quorum", detail, quorum_advice(s, cluster, count, found))
+	problem.only_here = count <= 1 and not tables.any(s.facts.probes, function(probe)
+		return not tables.contains(s.facts.me.peer_urls, probe.peer_url)
+	end)
 	problem.expected = found.reached >= clusters.majority(count) or not tables.find(voters, "started", true)
 end
 
@@ -153,7 +156,7 @@ local function voter_advice(s, down)
 end
 
 local function margin(state)
-	return state.healthy > clusters.majority(state.voters) and "" or ". One more failure loses quorum"
+	return state.healthy ~= clusters.majority(state.voters) and "" or ". One more failure loses quorum"
 end
 
 local function name_of(member)

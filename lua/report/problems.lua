@@ -20,7 +20,7 @@ local tls = require "report.tls"
 ---@field expected boolean?  it also occurs while all is going well, so it counts only if it lasts; see report/grace.lua
 ---@field handshake boolean?  of probe-failed: a certificate is the cause
 ---@field key string?  identifies the fault in the log, if its detail varies
----@field only_here boolean?  of member-down: no other member is down
+---@field only_here boolean?  of member-down and no-quorum: only the local member is down
 
 ---@class Situation  What is known. Each view leaves out what it lacks.
 ---@field facts Facts?
@@ -43,6 +43,7 @@ local tls = require "report.tls"
 ---@field last_good boolean?  etcd runs as it last did
 ---@field state_dir_error string?
 ---@field last_exit {class: string, reason: string, at: integer, recovered: boolean?}?
+---@field unresponsive boolean?  its /status timed out, so this is the last report that it saved
 ---@field quiet boolean?  it has just responded, with an empty list of problems
 ---@field jobs JobReport[]
 ---@field denied Denial[]?
@@ -51,6 +52,7 @@ local tls = require "report.tls"
 
 local problems = {}
 
+local NOT_RUNNING = "etcd is not running on this node"
 local RESUME = "etcd-bootstrap resume" -- whatever waits for the pause names this command
 
 -- Causes that explain why the local member is down.
@@ -89,7 +91,8 @@ local function of_pause(s, add)
 	end
 	local detail = waiting[1]
 		and "paused: this node makes no changes, and these jobs wait for it: " .. causes.names(waiting)
-		or "paused: this node makes no membership changes, and does not renew certificates, repair data or upgrade"
+		or "paused: this node makes no membership changes, and does not renew certificates, repair data, upgrade or "
+			.. "restart a hung etcd"
 	add(waiting[1] and "warning" or "notice", "node", "paused", detail,
 		("run `%s`, or remove %s"):format(RESUME, s.host and s.host.pause or "the file `pause` in the state directory"))
 end
@@ -116,6 +119,10 @@ local function of_supervisor(s, status, add)
 				or "the policy was rejected, and the previous one stays in force: ") .. status.policy_error,
 			status.last_good and "correct the policy; this node then takes it up by itself"
 				or "correct the policy, and reload the service")
+	end
+	if status.unresponsive then
+		add("warning", "node", "supervisor-unresponsive", "the supervisor is running, but its /status does not respond",
+			"check whether this node is overloaded. Otherwise restart the service")
 	end
 	if status.state_dir_error and not is_file_error(s, status.state_dir_error) then
 		add("warning", "node", "state-dir-unusable", "the state directory is unusable, so this node cannot remove members: "
@@ -165,6 +172,15 @@ function problems.blocker(status)
 	return exit and not exit.recovered and "the supervisor is restarting etcd: " .. exit.reason or nil
 end
 
+---Returns whether the supervisor's etcd has the database open, but does not respond.
+---@param f Facts
+---@param status SupervisorStatus?
+---@return boolean?
+function problems.is_hung(f, status)
+	local has_child = status and status.running and (status.state == "run" or status.state == "start")
+	return has_child and f.data_dir.locked and not f.me.running
+end
+
 -- Nothing shows whether another unit has tried to start etcd, so the advice covers both cases.
 local function start_advice(s)
 	local root_only = (s.host or {}).root_only
@@ -209,7 +225,7 @@ local function of_plans(s, add, list)
 	elseif wanted.action == "wait" or wanted.action == "fail" or wanted.advice and not f.fork then
 		not_ready(wanted)
 	elseif not (f.me.running or wanted.action == "standby" or supervised or tables.find(list, "only_here", true)) then
-		add("notice", "node", "not-started", "etcd is not running on this node", start_advice(s))
+		add("notice", "node", "not-started", NOT_RUNNING, start_advice(s))
 	end
 end
 
@@ -226,7 +242,8 @@ local function of_unready(s, add, list)
 	local advice = not status.person and not exited
 		and (planned and turn.plan.advice or "if this persists, run `etcd-bootstrap diagnose` on this node")
 	local problem = add(status.person and "critical" or "warning", "node", "not-ready", detail, advice or nil)
-	problem.expected = not (status.person or exited or turn.plan.warn or status.state == "pause")
+	local stuck = turn.plan.warn and turn.plan.action == "wait"
+	problem.expected = not (status.person or exited or stuck or status.state == "pause")
 end
 
 local function of_node(s, add, list)
@@ -235,9 +252,8 @@ local function of_node(s, add, list)
 	local blocker = f and not f.me.running and problems.blocker(s.supervisor)
 	if blocker and not is_file_error(s, blocker) then add("critical", "node", "etcd-down", blocker) end
 	if (s.host or {}).unreadable then return end
-	local has_child = status.running and (status.state == "run" or status.state == "start")
-	if has_child and f and f.data_dir.locked and not f.me.running then -- `run` would take that etcd for another process
-		if blocker or has_cause(list, LOCAL_CAUSES) or has_cause(list, PEER_CAUSES) then return end
+	if f and problems.is_hung(f, s.supervisor) then -- `run` would take that etcd for another process
+		if has_cause(list, LOCAL_CAUSES) or tables.find(list, "cause", "probe-failed") then return end
 		add("warning", "node", "not-ready", "the supervisor's etcd is running, but does not respond",
 			"read the service's log. Unless etcd is still starting, restart the service").expected = status.state == "start"
 		return
@@ -245,6 +261,8 @@ local function of_node(s, add, list)
 	if s.turn then return of_plans(s, add, list) end
 	local replaced = f and not blocker and plan.replaced(f)
 	if replaced then add("critical", "node", "not-ready", replaced.reason, replaced.advice) end
+	local own = f and not (list[1] or f.clusters[1] or status.running) and clusters.probe_at(f, (f.me.peer_urls or {})[1])
+	if own and own.verdict == "refused" then add("notice", "node", "not-started", NOT_RUNNING, start_advice(s)) end
 end
 
 -- Replaces the failure of the local member with its cause, or else says how to find that.
@@ -252,9 +270,11 @@ local function explain_local_member(s, list)
 	local down, unready = tables.find(list, "only_here", true), tables.find(list, "cause", "not-ready")
 	if not down then return list end
 	if unready and (s.supervisor or {}).state == "run" then unready.expected = unready.expected and down.expected end
+	if unready and down.severity == "critical" then unready.severity = "critical" end
 	if unready or has_cause(list, LOCAL_CAUSES) then
 		return tables.filter(list, function(problem) return problem ~= down end)
 	end
+	if down.cause == "no-quorum" then return list end
 	local started = s.facts.me.running or s.facts.data_dir.locked or (s.supervisor or {}).running
 	down.advice = started and "read the service's log on this node for etcd's errors" or start_advice(s)
 	return list

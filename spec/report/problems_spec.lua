@@ -306,6 +306,20 @@ describe("the list of problems", function()
 			text_of(f, { plan = steady.decide(f), supervisor = { running = true, state = "run", jobs = {} } }))
 	end)
 
+	it("lists why the only member exits, instead of the lost quorum", function()
+		local supervisor = { running = true, state = "pause", jobs = {}, last_exit = { reason = "etcd panicked" } }
+		assert.same({ "critical etcd-down" }, causes_of(seen("a", { a = "refused" }), { supervisor = supervisor }))
+	end)
+
+	it("says what to do if a single node has neither data nor a running etcd", function()
+		assert.same({ "notice not-started" }, causes_of(seen("a", { a = "refused" }, { data_dir = { state = "empty" } }), {}))
+	end)
+
+	it("reports a supervisor that does not respond beside a healthy etcd", function()
+		local supervisor = { running = true, state = "run", jobs = {}, unresponsive = true }
+		assert.same({ "warning supervisor-unresponsive" }, causes_of(seen("abc", {}), { supervisor = supervisor }))
+	end)
+
 	it("lists a full disk instead of the errors that it causes", function()
 		local supervisor = { running = true, state = "pause", jobs = {}, state_dir_error = "No space left on device",
 			last_exit = { reason = "etcd exited: no space left on device" } }

@@ -71,7 +71,7 @@ describe("the page", function()
 		assert.equal([=[
 a: needs attention
 a
-[wait] Only 1 of 2 voters is healthy: b is unhealthy. One more failure loses quorum
+[wait] Only 1 of 2 voters is healthy: b is unhealthy
 ]=] .. MEMBER_DOWN .. [=[
 [box] This node: [good] running [dim] since 2001-09-09 01:46:40 UTC
 Local etcd is a voter, and the cluster has quorum.
@@ -111,7 +111,7 @@ backup | [bad] failed | &lt;c&gt; | &lt;d&gt;
 		assert.equal([=[
 a: needs attention
 a
-[wait] Only 1 of 2 voters is healthy: b is unhealthy. One more failure loses quorum
+[wait] Only 1 of 2 voters is healthy: b is unhealthy
 ]=] .. MEMBER_DOWN .. [=[
 [wait] No quorum
 Next step: If this persists, run etcd-bootstrap diagnose on this node.

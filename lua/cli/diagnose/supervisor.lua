@@ -44,10 +44,11 @@ end
 -- The port may belong to another supervisor on the same host.
 local function query(policy)
 	local listen = policy.keep.listen
-	local response = listen and http.request { timeout = TIMEOUT, proxy = false,
+	if not listen then return nil end
+	local response, _, code = http.request { timeout = TIMEOUT, proxy = false,
 		url = net.join("http", LOOPBACK[listen.address] or listen.address, listen.port) .. "/status" }
 	local body = pick(response and json.decode(response.body), { supervise = "table", problems = "table" })
-	if not body.supervise or body.supervise.state_dir ~= policy.state_dir then return nil end
+	if not body.supervise or body.supervise.state_dir ~= policy.state_dir then return nil, code end
 	body.supervise.quiet = body.problems and not body.problems[1] or nil
 	return body.supervise
 end
@@ -56,8 +57,10 @@ end
 ---@param run Run
 ---@return SupervisorStatus?
 function supervisor.read(run)
-	return validate(query(run.policy), true)
-		or validate(run.state:recall "supervise", takeover.offered(run.policy.state_dir))
+	local object, code = query(run.policy)
+	local status = validate(object, true) or validate(run.state:recall "supervise", takeover.offered(run.policy.state_dir))
+	if status and status.running and code == "timeout" then status.unresponsive = true end
+	return status
 end
 
 return supervisor

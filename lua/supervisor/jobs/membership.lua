@@ -142,7 +142,9 @@ function membership:report(f)
 	local services = self.services
 	if not f or not services.etcd.child then return { condition = "ok" } end
 	local turn, lease_error = assert(services.history.turn), services.coordinator.error
-	if self.discovery_failures > 1 and f.inventory_why then
+	if turn.action == "start" and turn.refusal and turn.refusal.rule == "amnesia" then -- etcd runs, but its data is gone
+		return { condition = "failed", critical = true, error = turn.refusal.message }
+	elseif self.discovery_failures > 1 and f.inventory_why then
 		return { condition = "failed", error = "discovery failed: " .. f.inventory_why,
 			advice = "failed members cannot be removed until the provider (policy key `discover`) works again" }
 	elseif lease_error and f.cluster and not f.cluster.alarms[1] then

@@ -181,6 +181,12 @@ describe("the membership job", function()
 		assert.same({ "warn: discovery failed: denied (2). etcd keeps running, but failed members cannot be removed meanwhile" }, logged)
 	end)
 
+	it("fails if the data was deleted under the running etcd", function()
+		local turn = pass("start", nil, { permit = false, refusal = { rule = "amnesia", message = "take a backup now" } })
+		apply(turn)
+		assert.same({ condition = "failed", critical = true, error = "take a backup now" }, job:report(turn.facts))
+	end)
+
 	it("reports a learner that cannot be promoted, with the next step", function()
 		local turn = pass "start"
 		build.with(turn.facts.cluster.members[3], { learner = true, started = false })

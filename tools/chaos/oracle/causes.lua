@@ -40,6 +40,7 @@ local PRESENT = {
 	["policy-invalid"] = function(_, me) return me.faults.mistake or evidence.bad_credentials(me) end,
 	["state-dir-unusable"] = function(_, me) return me.faults.mistake or me.disk_full end,
 	["state-unknown"] = function(_, me) return me.faults.mistake or me.faults.damaged_file end,
+	["supervisor-unresponsive"] = function(_, me) return me.faults.paused end,
 	["wal-doubtful"] = function(_, me) return me.faults.damaged or me.faults.off end,
 	["writes-discarded"] = function(_, me) return me.faults.damaged or me.faults.diverged or me.faults.rolled_back end,
 	-- These codes name no particular cause, or one that the harness cannot observe.
