@@ -32,7 +32,7 @@ function grace.new()
 		local shown = tables.filter(list, function(problem)
 			local key = problem.subject .. " " .. problem.cause
 			reported[key] = not problem.expected or overdue or before[key]
-			holding = holding or problem.expected
+			holding = holding or problem.expected == true
 			return reported[key]
 		end)
 		since, last_step = holding and (step == last_step and since or now) or nil, step

@@ -96,6 +96,12 @@ function tls.denied(host)
 	return tables.any(host.denied or {}, function(denial) return tables.contains(paths, denial.wanted) end)
 end
 
+-- These problems take the place of no-quorum, so they say if quorum is unknown.
+local function with_effect(f, detail)
+	local hidden = f and not tables.find(f.clusters, "quorum", true) and tls.hides_quorum(f)
+	return (hidden and "cannot tell whether a cluster has quorum: " or "") .. detail
+end
+
 -- The local files are in order here. They are still the likelier fault if several nodes disagree and none agrees.
 local function of_handshakes(files, f, add)
 	local nodes, reason, distrust, accepted = {}, nil, 0, false
@@ -121,8 +127,7 @@ local function of_handshakes(files, f, add)
 				.. "correct the other nodes' files. Restart each etcd whose CA file has changed")
 	end
 	local quorum = tables.find(f.clusters, "quorum", true)
-	local problem = add(quorum and "warning" or "critical", "cluster", "probe-failed",
-		(not quorum and tls.hides_quorum(f) and "cannot tell whether a cluster has quorum: " or "") .. detail,
+	local problem = add(quorum and "warning" or "critical", "cluster", "probe-failed", with_effect(f, detail),
 		("Check the certificates with `etcd-bootstrap diagnose` on %s, and restart etcd there if its CA file has changed")
 			:format(who))
 	problem.handshake = true
@@ -137,7 +142,8 @@ function tls.problems(host, f, add, renewal)
 	local files = host.tls or { findings = {} }
 	local invalid, expiring = tls.faults(files, f)
 	if invalid[1] then
-		add("critical", "node", "certificate-invalid", describe(invalid, renewal))
+		local detail, advice = describe(invalid, renewal)
+		add("critical", "node", "certificate-invalid", with_effect(f, detail), advice).key = detail
 	elseif f and not tls.denied(host) and not (files.changed and f.now <= files.changed) then
 		of_handshakes(files, f, add)
 	end
