@@ -48,7 +48,9 @@ function causes.of_host(host, f, add)
 			"run etcd-bootstrap as root or as etcd's user")
 	end
 	for _, denial in ipairs(host.denied or {}) do
-		add(f and f.me.running and "warning" or "critical", denial.path, "permission-denied", describe_denial(denial))
+		local detail, advice = describe_denial(denial)
+		add(f and f.me.running and "warning" or "critical", denial.path, "permission-denied",
+			(denial.backups and "backups fail: " or "") .. detail, advice)
 	end
 	if host.full then
 		add(f and f.me.running and "warning" or "critical", host.full, "disk-full",

@@ -1,6 +1,7 @@
 -- Holds back the expected problems, which every bootstrap, rollout and replacement passes through, until they have
 -- lasted for a grace period in which the cluster made no progress. Pure.
 -- SPDX-License-Identifier: MIT
+local clusters = require "facts.clusters"
 local tables = require "util.tables"
 
 local grace = {}
@@ -19,15 +20,25 @@ local function progress(f)
 	return table.concat(steps, "\n")
 end
 
+-- Returns a number that rises as the nodes answer the roll call, and again as they start etcd.
+local function turnout(f)
+	local sum = 0
+	for _, probe in pairs(f and f.probes or {}) do
+		sum = sum + (clusters.is_etcd(probe) and 2 or probe.verdict == "waiting" and 1 or 0)
+	end
+	return sum
+end
+
 ---Returns a filter for successive lists of problems. They share one timer, because a lasting fault may show as a
 ---different problem in each pass. A problem that has been reported stays so until it is gone.
 ---@return Grace
 function grace.new()
 	local since ---@type number?
-	local last_step, reported = "", {}
+	local last_step, highest, reported = "", 0, {}
 	return function(list, f, now)
 		local step = f and f.cluster and progress(f) or last_step
-		local overdue, before, holding = step == last_step and since and now >= since + grace.PERIOD, reported, false
+		if not since or step ~= last_step or turnout(f) > highest then since, highest = now, turnout(f) end
+		local overdue, before, holding = now >= since + grace.PERIOD, reported, false
 		reported = {}
 		local shown = tables.filter(list, function(problem)
 			local key = problem.subject .. " " .. problem.cause
@@ -35,7 +46,7 @@ function grace.new()
 			holding = holding or problem.expected == true
 			return reported[key]
 		end)
-		since, last_step = holding and (step == last_step and since or now) or nil, step
+		since, last_step = holding and since or nil, step
 		return shown
 	end
 end

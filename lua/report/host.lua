@@ -26,6 +26,7 @@ local task = require "util.task"
 ---@field path string  what is in the way
 ---@field wanted string  what the user needs: `path`, or something below it
 ---@field directory string?  the data, state or backup directory that `path` is part of
+---@field backups boolean?  it concerns the backup directory
 ---@field read_only boolean?  its file system is; the remaining fields are absent then
 ---@field not_file boolean?  the lock is not a regular file; only `owner` is set besides
 ---@field user string
@@ -115,6 +116,7 @@ function host.explain(policy, errors)
 		local new = not last.errors:find(text, 1, true)
 		if new and text:find(backups, 1, true) then stored = denial(backups, proc.uid(), {}) end
 	end
+	if stored then stored.backups = true end
 	last = { errors = joined, denied = denials[1] and local_denials(policy, proc.uid()) or {}, stored = stored }
 	last.denied[#last.denied + 1] = stored
 	return last.denied

@@ -33,6 +33,14 @@ describe("the grace period", function()
 		assert.same({ DOWN }, filter({ DOWN }, during "b", 300))
 	end)
 
+	it("begins again when a late node arrives, but not when it comes and goes", function()
+		local filter, absent, present = grace.new(), { probes = {} }, { probes = { c = { verdict = "waiting" } } }
+		filter({ DOWN }, absent, 0)
+		assert.same({}, filter({ UNREADY }, present, 100))
+		filter({ UNREADY }, absent, 101)
+		assert.same({ UNREADY }, filter({ UNREADY }, present, 200))
+	end)
+
 	it("never hides a problem that has been reported", function()
 		local filter = grace.new()
 		filter({ { subject = "cluster", cause = "member-down" } }, during(nil), 0)
