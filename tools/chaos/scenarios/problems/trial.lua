@@ -71,7 +71,8 @@ function trial:bootstrap()
 	local w = self.world
 	self.undo, self.setting = {}, w.root .. "/setting"
 	world.write(self.setting, "128")
-	w.etcd.probe_timeout, w.etcd.extra = "2", EXTRA:format(self.setting)
+	w.etcd.connect_timeout, w.etcd.probe_timeout = "3", "3" -- on a busy host, shorter ones make healthy members time out
+	w.etcd.extra = EXTRA:format(self.setting)
 	w.policy.decide, w.policy.interval = "steady { evict_after = 1 }", "0.5"
 	function w.policy.keep(node) return KEEP:format(node.address, fleet.STATUS_PORT) end
 	function w.policy.backup(node) return BACKUP:format(self.fleet.share:path(node.name) .. "/backups") end
