@@ -12,22 +12,27 @@ local log = {}
 
 local OF_MEMBERS = tables.set "member-down member-unlisted"
 
-local seen = {} ---@type table<string, true>
+local RELAPSE = 600 -- seconds within which a problem that returns counts as the same fault
+
+local seen = {} ---@type table<string, number>  when each problem was last listed
+local last_call = -math.huge
 local hold_back = grace.new()
 
----Logs each such problem when it appears.
+---Logs each such problem when it appears. A fault that comes and goes is a warning only the first time.
 ---@param list Problem[]
----@param partial boolean?  the list may lack problems that still exist
-function log.problems(list, partial)
-	local current = partial and seen or {}
+function log.problems(list)
+	local now = task.now()
+	for key, at in pairs(seen) do
+		if at ~= last_call and now > at + RELAPSE then seen[key] = nil end
+	end
 	for _, problem in ipairs(list) do
 		if causes.CODES[problem.cause] or OF_MEMBERS[problem.cause] or problem.handshake then
 			local key = problem.key or problem.detail
-			if not seen[key] then core_log.warn(problems.line(problem)) end
-			current[key] = true
+			if seen[key] ~= last_call then core_log[seen[key] and "info" or "warn"](problems.line(problem)) end
+			seen[key] = now
 		end
 	end
-	seen = current
+	last_call = now
 end
 
 ---Logs what is behind a wait or an error of a process that has no supervisor's report.

@@ -80,7 +80,7 @@ function endpoints:render(r, store)
 			{ state = r.state, person = object.person, last_exit = object.last_exit, jobs = object.jobs,
 				denied = object.denied })
 	end
-	problem_log.problems(r.problems, r.state ~= "run")
+	problem_log.problems(r.problems)
 	local reason = unready(r)
 	local rejected = r.policy_error and "; policy rejected: " .. clean(r.policy_error):gsub("%c+", " ") or ""
 	self.systemd:status((r.coordinator.held and "run, coordinator" or r.state) .. (reason and ": " .. reason or "")

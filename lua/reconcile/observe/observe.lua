@@ -103,9 +103,11 @@ local function update_journal(run, f)
 end
 
 local function tell_oddities(run, f)
+	local logged = state_of(run.state) -- which outlasts a supervisor's runs
 	for _, cluster in ipairs(f.clusters) do
 		for _, text in ipairs(oddities.of(cluster.members)) do
-			if run.once(text, text) then log.warn(text) end
+			if not logged[text] then log.warn(text) end
+			logged[text] = true
 		end
 	end
 end

@@ -96,7 +96,8 @@ end
 ---@private
 function archive:request_series(settings, cluster_id, number, reason)
 	if not self:is_outdated(cluster_id, number) then
-		if reason then log.warn(("the WAL archive needs a new snapshot: %s"):format(reason)) end
+		local level = self.once("series", reason) and "warn" or "info"
+		if reason then log[level](("the WAL archive needs a new snapshot: %s"):format(reason)) end
 		self.outdated = { cluster_id = cluster_id, series = number }
 	end
 	if task.now() < (self.next_request or 0) then return end
