@@ -10,7 +10,6 @@ local facts = require "facts.clusters"
 local guarded = require "util.guarded"
 local plans = require "sdk.plan"
 local member_status = require "report.members"
-local tables = require "util.tables"
 local terminal = require "util.terminal"
 local report = require "report.plan"
 
@@ -253,11 +252,9 @@ function overview.text(f, registered, paint, found)
 	if not unreadable and not f.clusters[1] then add(one_line(no_cluster_line(f)), "red") end
 	for _, one in ipairs(registered or {}) do add(one_line(registration_line(one))) end
 	if f.pending_restart and f.pending_restart[1] then
-		local rollout = tables.find((f.supervisor or {}).jobs, "name", "rollout") or {}
-		local next_step = (rollout.queued or rollout.condition == "running") and "the supervisor is rolling that out"
-			or "to apply that, run etcd-bootstrap restart"
-		add(one_line(("pending restart: %s changed since etcd started; %s"):format(table.concat(f.pending_restart, ", "),
-			next_step)), "yellow")
+		local rollout = (f.supervisor or {}).running and ". With keep.rollout, a reload of the service is enough" or ""
+		add(one_line(("pending restart: %s changed since etcd started; to apply that, run etcd-bootstrap restart%s")
+			:format(table.concat(f.pending_restart, ", "), rollout)), "yellow")
 	end
 	for _, problem in ipairs(found or {}) do
 		if not IN_TABLES[problem.cause] then add(one_line(problem.detail), SEVERITY_COLOURS[problem.severity]) end

@@ -168,6 +168,10 @@ describe("the list of problems", function()
 		assert.same({ "warning member-down" }, causes_of(seen("abc", { b = "refused" }), {}))
 	end)
 
+	it("blames a firewall for one port only if that lasts", function()
+		assert.is_true(list_of(seen("abc", { b = failed("unreachable", "refused") }), {})[1].expected)
+	end)
+
 	it("blames no firewall if this node cannot open a socket", function()
 		assert.not_matches("firewall", first_boot(failed("io", "io")))
 	end)

@@ -25,7 +25,8 @@ return function(policy)
 		if not ok then return exit.failed("cannot pause membership changes on this node: " .. why) end
 	end
 	log.info(("paused: this node makes no membership changes until you run `etcd-bootstrap resume`, which removes "
-		.. "%s; other nodes are not affected. Certificate renewal, repair, upgrades and defragmentation stop too, so its "
+		.. "%s; other nodes are not affected. Certificate renewal, repair, upgrades, defragmentation and the restart of a "
+		.. "hung etcd stop too, so its "
 		.. "certificate can expire"):format(path))
 	return exit.OK
 end
