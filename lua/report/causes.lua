@@ -50,7 +50,7 @@ function causes.of_host(host, f, add)
 	for _, denial in ipairs(host.denied or {}) do
 		local detail, advice = describe_denial(denial)
 		add(f and f.me.running and "warning" or "critical", denial.path, "permission-denied",
-			(denial.backups and "backups fail: " or "") .. detail, advice)
+			(denial.backups and "backups fail: " or "") .. detail, advice).backups = denial.backups
 	end
 	if host.full then
 		add(f and f.me.running and "warning" or "critical", host.full, "disk-full",

@@ -20,6 +20,7 @@ local tls = require "report.tls"
 ---@field expected boolean?  it also occurs while all is going well, so it counts only if it lasts; see report/grace.lua
 ---@field handshake boolean?  of probe-failed: a certificate is the cause
 ---@field key string?  identifies the fault in the log, if its detail varies
+---@field backups boolean?  it concerns only the backup directory, and so explains no failure of etcd
 ---@field only_here boolean?  of member-down and no-quorum: only the local member is down
 
 ---@class Situation  What is known. Each view leaves out what it lacks.
@@ -64,7 +65,7 @@ local PEER_CAUSES = tables.set "no-quorum probe-failed port-closed port-filtered
 local WRONG_CLUSTER = tables.set "split-brain foreign-cluster"
 
 local function has_cause(list, codes)
-	return tables.any(list, function(problem) return codes[problem.cause] end)
+	return tables.any(list, function(problem) return codes[problem.cause] and not problem.backups end)
 end
 
 -- Returns whether a listed problem quotes this text, or the reverse.

@@ -324,6 +324,11 @@ describe("the list of problems", function()
 		assert.same({ "warning supervisor-unresponsive" }, causes_of(seen("abc", {}), { supervisor = supervisor }))
 	end)
 
+	it("does not take a read-only backup directory for the reason why the local member is down", function()
+		local host = { denied = { { path = "/backups", read_only = true, backups = true } } }
+		assert.matches("^backups fail: /backups [^\n]*\nonly 2 of 3", text_of(seen("abc", { a = "refused" }), { host = host }))
+	end)
+
 	it("lists a full disk instead of the errors that it causes", function()
 		local supervisor = { running = true, state = "pause", jobs = {}, state_dir_error = "No space left on device",
 			last_exit = { reason = "etcd exited: no space left on device" } }
