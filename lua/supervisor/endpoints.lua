@@ -29,6 +29,7 @@ endpoints.__index = endpoints
 
 local TEXT, SAMPLES = "text/plain; charset=utf-8", "text/plain; version=0.0.4; charset=utf-8"
 local IN_SYNC = 0.9 -- the share of the voters' applied entries from which etcd promotes a learner
+local LASTING = tables.set "run pause person" -- states in which no pass saves the report soon
 local NO_FACTS = { clusters = {}, probes = {}, me = {} }
 
 ---@return Endpoints
@@ -80,6 +81,7 @@ function endpoints:render(r, store)
 			{ state = r.state, person = object.person, last_exit = object.last_exit, jobs = object.jobs,
 				denied = object.denied })
 	end
+	if LASTING[r.state] then store:save() end
 	problem_log.problems(r.problems)
 	local reason = unready(r)
 	local rejected = r.policy_error and "; policy rejected: " .. clean(r.policy_error):gsub("%c+", " ") or ""

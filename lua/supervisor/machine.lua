@@ -69,7 +69,6 @@ function machine.enter(node, state, detail)
 	if state ~= "person" then node.person = nil end
 	node.state, node.services.etcd.ready = state, state == "run"
 	node.endpoints:publish(node)
-	if state == "pause" or state == "person" then node.services.state_dir.store:save() end -- no pass follows
 	local worker = task.spawn(node.current.work, node, detail)
 	node.worker = worker
 	task.spawn(function()

@@ -64,6 +64,15 @@ describe("public", function()
 		assert.equal("STATUS=run, coordinator: cluster x has no quorum yet", told[3])
 	end)
 
+	for _, state in ipairs { "run", "pause", "person" } do
+		it("saves the report for `diagnose` before the pages show it, in the state " .. state, function()
+			local node, saved = machine { state = state }, {}
+			node.services.state_dir.store.save = function(store) saved = { store:recall "supervise".state, pages["/metrics"] } end
+			public:publish(node)
+			assert.same({ state }, saved)
+		end)
+	end
+
 	it("tells the service manager of a reload, after which it is ready anew and may listen elsewhere, and of its end", function()
 		local kept = machine()
 		for _ = 1, 2 do public:publish(kept) end
