@@ -43,7 +43,7 @@ local tls = require "report.tls"
 ---@field policy_error string?
 ---@field last_good boolean?  etcd runs as it last did
 ---@field state_dir_error string?
----@field last_exit {class: string, reason: string, at: integer, recovered: boolean?}?
+---@field last_exit {class: string, reason: string, at: integer, recovered: boolean?, crash_loop: boolean?}?
 ---@field unresponsive boolean?  its /status timed out, so this is the last report that it saved
 ---@field quiet boolean?  it has just responded, with an empty list of problems
 ---@field jobs JobReport[]
@@ -57,7 +57,7 @@ local NOT_RUNNING = "etcd is not running on this node"
 local RESUME = "etcd-bootstrap resume" -- whatever waits for the pause names this command
 
 -- Causes that explain why the local member is down.
-local LOCAL_CAUSES = tables.set "etcd-down permission-denied disk-full address-not-local certificate-invalid"
+local LOCAL_CAUSES = tables.set "etcd-down crash-loop permission-denied disk-full address-not-local certificate-invalid"
 -- Causes that explain why this node cannot use the cluster.
 local OUTAGES = tables.set "no-quorum probe-failed certificate-invalid etcd-down not-ready"
 -- Causes that explain why this node waits for the others.
@@ -120,6 +120,11 @@ local function of_supervisor(s, status, add)
 				or "the policy was rejected, and the previous one stays in force: ") .. status.policy_error,
 			status.last_good and "correct the policy; this node then takes it up by itself"
 				or "correct the policy, and reload the service")
+	end
+	local exit = status.last_exit or {}
+	if exit.crash_loop and not is_file_error(s, exit.reason) then
+		add("warning", "node", "crash-loop", "etcd keeps exiting soon after it starts. The last time, " .. exit.reason,
+			"read the service's log for etcd's errors")
 	end
 	if status.unresponsive then
 		add("warning", "node", "supervisor-unresponsive", "the supervisor is running, but its /status does not respond",

@@ -19,6 +19,8 @@ local exit_reasons = require "supervisor.exit_reasons"
 ---@field cause string?  the same without the advice, for a recognised exit
 ---@field at integer?  Unix time
 ---@field recovered boolean?  etcd has had quorum since
+---@field uptime number?  seconds
+---@field streak integer?  how many times in a row etcd has gained quorum and then exited soon
 
 ---@class EtcdProcess
 ---@field child Child?  nil while etcd is down
@@ -31,10 +33,29 @@ local exit_reasons = require "supervisor.exit_reasons"
 local etcd_process = {}
 etcd_process.__index = etcd_process
 
+local SHORT_RUN, CRASH_LOOP = 60, 3 -- seconds, and how many such runs in a row are a crash loop
+local MARGIN = 10 -- seconds by which etcd must outlast its previous run to end a crash loop
+
 ---@param send fun(event: string, detail: any, from: Child)  queues an event for the state machine
 ---@return EtcdProcess
 function etcd_process.new(send)
 	return setmetatable({ send = send, exits = {} }, etcd_process)
+end
+
+---Forgets the child process and counts its exit.
+---@param exit EtcdExit
+function etcd_process:record_exit(exit)
+	local streak = self.last_exit and self.last_exit.streak or 0
+	exit.at, exit.uptime = math.floor(task.time()), task.now() - self.started
+	exit.streak = exit.uptime >= SHORT_RUN and 0 or streak + (self.ready and 1 or 0)
+	self.child, self.last_exit, self.exits[exit.class] = nil, exit, (self.exits[exit.class] or 0) + 1
+end
+
+---Returns whether etcd is healthy, but is likely to exit again.
+---@return boolean?
+function etcd_process:is_crash_looping()
+	local exit = self.last_exit
+	return self.ready and exit and exit.streak >= CRASH_LOOP and task.now() - self.started < exit.uptime + MARGIN
 end
 
 ---Starts etcd. Its exit sends the event "exited".

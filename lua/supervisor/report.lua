@@ -25,6 +25,7 @@ local task = require "core.task"
 ---@field exits table<string, integer>  unexpected exits of etcd, by class
 ---@field exit_classes string[]
 ---@field last_exit EtcdExit?
+---@field crash_loop boolean?
 ---@field coordinator {held: boolean, holder: string?}
 ---@field state_dir_error string?
 ---@field history History
@@ -67,8 +68,10 @@ local function clean(text)
 	return text and plan_report.clean(text) or nil
 end
 
-local function exit_object(exit)
-	return exit and { class = exit.class, reason = clean(exit.why), at = exit.at, recovered = exit.recovered }
+local function exit_object(r)
+	local exit = r.last_exit
+	return exit and { class = exit.class, reason = clean(exit.why), at = exit.at, recovered = exit.recovered,
+		crash_loop = r.crash_loop or nil }
 end
 
 ---Returns the problems that a report shows.
@@ -83,7 +86,7 @@ function report.problems(r)
 			foreign = joins and host.foreign_address(r.policy, f, r.person) or nil },
 		supervisor = { running = true, own = true, state = r.state, unready = r.unready, person = r.person, jobs = r.jobs,
 			policy_error = r.policy_error, last_good = r.policy.last_good ~= nil, state_dir_error = r.state_dir_error,
-			last_exit = exit_object(r.last_exit) },
+			last_exit = exit_object(r) },
 	}
 end
 
@@ -98,6 +101,7 @@ function report.of(node, hold_back)
 		unready = reason, obstacle = reason and not node.person and turn
 			and (turn.refusal and plan_report.refusal(turn.refusal) or steps.obstacle(services.run)) or nil,
 		policy_error = node.policy_error, exit_classes = exit_reasons.CLASSES,
+		crash_loop = services.etcd:is_crash_looping(),
 		stale = node.state ~= "boot" and node.state ~= "start" and node.state ~= "run",
 		exits = services.etcd.exits, last_exit = services.etcd.last_exit, state_dir_error = services.state_dir.error,
 		coordinator = { held = coordinator:held(), holder = coordinator.seat.holder }, history = services.history,
@@ -128,7 +132,7 @@ function report.object(r)
 		state_dir = clean(r.policy.state_dir), state_dir_error = clean(r.state_dir_error), jobs = jobs,
 		policy_error = clean(r.policy_error), last_good = r.policy.last_good and true,
 		denied = r.denied[1] and json.list { table.unpack(r.denied) },
-		last_exit = exit_object(r.last_exit),
+		last_exit = exit_object(r),
 	}
 end
 

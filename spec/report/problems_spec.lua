@@ -345,6 +345,11 @@ describe("the list of problems", function()
 		assert.truthy(list_of(f, situation)[1].expected)
 	end)
 
+	it("reports a crash loop while etcd is up", function()
+		local exit = { reason = "etcd panicked", recovered = true, crash_loop = true }
+		assert.same({ "warning crash-loop" }, causes_of(seen("abc", {}), { supervisor = own { last_exit = exit } }))
+	end)
+
 	it("expects one member to be down during maintenance, and none otherwise", function()
 		local function expected(verdicts, maintenance) return list_of(seen("abcde", verdicts, { maintenance = maintenance }), {})[1].expected end
 		assert.truthy(expected({ e = "refused" }, "e restarts"))

@@ -237,6 +237,25 @@ describe("supervise", function()
 		m.work:join()
 	end)
 
+	it("sees a crash loop after three short runs, until etcd outlasts the last of them", function()
+		local m = machine { quick = true }
+		m.comes_to "run"
+		local etcd = m.kept.services.etcd
+		local function crash_after(seconds)
+			etcd.started = task.now() - seconds
+			m.child:finish({ status = 2 }, "panic: something\n")
+			m.comes_to "pause"
+			m.comes_to "run"
+			return etcd:is_crash_looping()
+		end
+		assert.same({ false, false, true }, { crash_after(30), crash_after(30), crash_after(30) })
+		etcd.started = task.now() - 41
+		assert.is_false(etcd:is_crash_looping())
+		assert.same({ true, false, false }, { crash_after(45), crash_after(60), crash_after(1) })
+		m.options.signal "TERM"
+		m.work:join()
+	end)
+
 	it("waits no longer than at first after an etcd that has run for ten minutes", function()
 		local m = machine { quick = true, restart = { 60, 240 } }
 		for i, most in ipairs { 60, 120, 60 } do

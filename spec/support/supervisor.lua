@@ -41,6 +41,7 @@ function supervisor.services(policy)
 		policy = policy, history = history.new(), progress = task.event(), state_dir = { store = store },
 		run = { policy = policy, state = store, overrides = {}, memory = {}, place = {} },
 		etcd = { child = {}, ready = true, exits = {}, restarts = {}, is_suspended = function(self) return self.suspended end,
+			is_crash_looping = function() return false end,
 			restart = function(self, hang) table.insert(self.restarts, hang or true) end },
 	}
 	services.operations, services.coordinator = operations.new(services), coordinator.new(services)

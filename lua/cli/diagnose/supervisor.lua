@@ -25,7 +25,8 @@ local function validate(object, running)
 	local status = pick(object, { state = S, person = S, policy_error = S, last_good = B, state_dir_error = S,
 		last_exit = "table", jobs = "table", denied = "table", quiet = B })
 	if not status.state then return nil end
-	local exit, jobs = pick(status.last_exit, { class = S, reason = S, at = "number", recovered = B }), json.list {}
+	local exit = pick(status.last_exit, { class = S, reason = S, at = "number", recovered = B, crash_loop = B })
+	local jobs = json.list {}
 	for _, entry in ipairs(status.jobs or {}) do
 		local job = pick(entry, { name = S, condition = S, detail = S, error = S, advice = S, critical = B, suspended = B,
 			part_of = S, queued = B })

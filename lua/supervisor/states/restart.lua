@@ -1,7 +1,6 @@
 -- restart.lua - the state "pause": backs off before restarting an etcd that exited or could not start.
 -- SPDX-License-Identifier: MIT
 local log = require "core.log"
-local task = require "core.task"
 local backoff = require "util.backoff"
 local intervention = require "supervisor.states.intervention"
 local machine = require "supervisor.machine"
@@ -27,10 +26,8 @@ end
 ---@param node Supervisor
 ---@param exit EtcdExit
 function restart.record_exit(node, exit)
-	local etcd = node.services.etcd
-	if task.now() - etcd.started >= RESET_AFTER then node.failures = 0 end
-	exit.at = math.floor(task.time())
-	etcd.child, etcd.last_exit, etcd.exits[exit.class] = nil, exit, (etcd.exits[exit.class] or 0) + 1
+	node.services.etcd:record_exit(exit)
+	if exit.uptime >= RESET_AFTER then node.failures = 0 end
 	node.left = exit.class == "removed" and node.services.history.member or nil
 end
 
