@@ -48,6 +48,13 @@ function renewal:step()
 	self.tracker:reset()
 end
 
+-- With an expired certificate, this node could no longer see that the cause of its wait is gone.
+function renewal:idle(f)
+	local services = self.services
+	if not services.policy.etcd.tls.issue or services.policy.last_good or not f.me.address then return end
+	self:renewed(tls_renewal.attempt(services.run, current_facts(services), "running"))
+end
+
 function renewal:report(f)
 	local advice = "check the policy key etcd.tls.issue; the renewal is retried"
 	local report, certificate = self.tracker:report(advice), self.certificate or {}

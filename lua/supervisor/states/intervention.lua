@@ -73,6 +73,7 @@ function intervention.work(node, fixed)
 		repeat
 			task.sleep(CHECK_INTERVAL)
 			if node.services.history.facts then node.jobs:call("idle", node.services.history.facts) end
+			node.endpoints:publish(node)
 		until fingerprint(path) ~= before or fixed and fixed()
 		return "fixed"
 	end

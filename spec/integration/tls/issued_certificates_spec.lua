@@ -42,7 +42,7 @@ describe("etcd.tls.issue", function()
 		w:list(maintained.NAMES)
 		kept.keep(w, "c")
 		w:converge "a b c"
-		assert.equal(w:peer "c", w:members "a".by.c.peer)
+		world.wait(function() return w:members "a".by.c.peer == w:peer "c" end, 60, "c is registered at its new address")
 		kept.stop_all(w, "a b c")
 	end)
 
