@@ -17,7 +17,7 @@ local function truth_with(changes)
 		for key, value in pairs(changes[name] or {}) do node[key] = value end
 		nodes[i], nodes[name] = node, node
 	end
-	return { nodes = nodes, cuts = changes.cuts or 0, backups = true }
+	return { nodes = nodes, cuts = changes.cuts or 0, backups = true, marker = changes.marker, forked = changes.forked }
 end
 
 -- Each problem is a list of its cause, detail and advice.
@@ -81,6 +81,20 @@ describe("the chaos oracle", function()
 		local view = view_of("a", { "member-down", "c" }, { "job-failed" })
 		assert.same({ judge.NOISE }, column(judge.view(truth_with { c = STOPPED }, view), "kind"))
 		assert.same({}, judge.view(truth_with { c = STOPPED, a = { faults = { store = "down" } } }, view))
+	end)
+
+	it("allows a problem each for the store and the marker if their share fails", function()
+		local view, down = view_of("a", { "job-failed" }, { "job-failed" }), { faults = { store = "down" } }
+		assert.same({ judge.NOISE }, column(judge.view(truth_with { a = down }, view), "kind"))
+		assert.same({}, judge.view(truth_with { a = down, marker = true }, view))
+	end)
+
+	it("allows the report of a fork, and no other, after one side has stopped", function()
+		local view = view_of("a", { "job-failed" })
+		assert.same({ judge.NOISE }, column(judge.view(truth_with { forked = true }, view), "kind"))
+		view.problems[1].subject = "fork"
+		assert.same({}, judge.view(truth_with { forked = true }, view))
+		assert.same({ judge.NOISE }, column(judge.view(truth_with {}, view), "kind"))
 	end)
 
 	it("counts a repeated warning as noise, even if its countdown differs", function()

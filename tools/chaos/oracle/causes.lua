@@ -6,7 +6,7 @@ local lists = require "tools.chaos.lists"
 local causes = {}
 
 local function any_fault(truth)
-	return evidence.faults(truth)[1]
+	return evidence.faults(truth)[1] or truth.forked
 end
 
 local function on_some_node(test)

@@ -87,7 +87,7 @@ function evidence.faults(truth)
 		for kind, value in pairs(node.faults) do kinds[kind == "certificate" and kind .. " " .. value or kind] = true end
 		add_observed(kinds, truth, node)
 	end
-	kinds.cut_from = nil
+	kinds.cut_from, kinds.marker = nil, truth.marker and kinds.store or nil
 	for i = 1, truth.cuts do kinds["cut " .. i] = true end
 	if not next(kinds) and not lists.all(nodes, function(node) return node.serves end) then return { "not serving" } end
 	return check.sorted(kinds)

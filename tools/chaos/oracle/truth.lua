@@ -4,14 +4,18 @@
 local client = require "tools.chaos.client"
 local crypto = require "core.crypto"
 local etcd = require "core.etcd"
+local evidence = require "tools.chaos.oracle.evidence"
 local fleet = require "tools.chaos.fleet"
 local fs = require "core.fs"
 local http = require "core.http"
 local json = require "core.json"
+local private = require "util.private"
 local task = require "util.task"
 local world = require "spec.integration.world"
 
 local truth = {}
+
+local history_of = private() -- of each fleet
 
 local EXPIRES_SOON = 30 * 86400 -- seconds
 local FULL = 1 << 20 -- bytes that are left
@@ -39,6 +43,8 @@ local FULL = 1 << 20 -- bytes that are left
 ---@field nodes NodeTruth[]  also by name
 ---@field cuts integer  how many are in force
 ---@field backups boolean?  supervisors take backups
+---@field marker boolean?  the policy has a marker, which fails together with the store
+---@field forked boolean?  two clusters run, or have run, at the same time
 
 local function endpoint(node, tls, port, timeout)
 	return { url = ("%s://%s:%d"):format(tls and "https" or "http", node.address, port), timeout = timeout,
@@ -125,7 +131,10 @@ function truth.observe(all, timeout)
 	local nodes, cuts = assert(task.map(all.nodes, function(node) return observe_node(all, node, timeout) end)), 0
 	for _, node in ipairs(nodes) do nodes[node.name] = node end
 	for _ in pairs(all.network.cuts) do cuts = cuts + 1 end
-	return { nodes = nodes, cuts = cuts, backups = all.command == "supervise" and all.world.policy.backup ~= nil }
+	local policy, history = all.world.policy, history_of(all)
+	history.forked = history.forked or evidence.clusters { nodes = nodes, cuts = cuts } > 1
+	return { nodes = nodes, cuts = cuts, backups = all.command == "supervise" and policy.backup ~= nil,
+		marker = policy.marker and true, forked = history.forked }
 end
 
 ---Returns the state of each etcd, for the log.
