@@ -119,7 +119,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "the last etcd backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old"
+          summary: "no etcd backup of {{ $labels.job }} is known from the last three hours"
       - alert: EtcdBackupFails
         expr: sum by (job) (increase(etcd_bootstrap_backup_failures_total[1h])) > 1
         labels: { severity: warning }

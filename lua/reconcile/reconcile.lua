@@ -16,6 +16,7 @@ local rules = require "util.rule"
 local steps = later "reconcile.apply.history"
 local guarded = require "util.guarded"
 local private = require "util.private"
+local tables = require "util.tables"
 
 local turns = {}
 
@@ -167,14 +168,20 @@ local function level_of(run, turn, text)
 	return repeated and "info" or "warn"
 end
 
+-- An alarm is known to be gone only if a cluster with quorum does not list it.
+local function log_alarms(run, f)
+	local node, raised = state_of(run.state or run), alarms.told(f.clusters)
+	for _, line in ipairs(raised) do
+		if not tables.contains(node.alarms or {}, line) then log.warn(line) end
+	end
+	if raised[1] or tables.find(f.clusters, "quorum", true) then node.alarms = raised end
+end
+
 -- (waits) Says what is planned, or waited for, and which alarms etcd has raised, when it is something new.
 ---@param run Run
 ---@param turn Turn
 function turns.tell(run, turn)
-	local raised = alarms.told(turn.facts.clusters)
-	if run.once("alarms", table.concat(raised, "\n")) then
-		for _, line in ipairs(raised) do log.warn(line) end
-	end
+	log_alarms(run, turn.facts)
 	local plan, refusal = turn.plan, turn.refusal
 	local text = report.telling(turn)
 	local timeless = table.concat(text, "\n"):gsub("%f[%w]%d[%d.dhm]* ?[hms]+%f[%W]", "") -- a duration is no news

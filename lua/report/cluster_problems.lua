@@ -64,6 +64,14 @@ local function quorum_advice(s, cluster, count, found)
 		.. "network and the firewall between the nodes%s"):format(no_restore, more)
 end
 
+---Returns whether this node knows of no other, so that a failure of its etcd is an outage.
+---@param f Facts
+---@return boolean
+function cluster_problems.is_single_node(f)
+	return (f.desired or 1) == 1
+		and not tables.any(f.probes, function(probe) return not tables.contains(f.me.peer_urls, probe.peer_url) end)
+end
+
 local function of_lost_quorum(s, cluster, add)
 	local voters = clusters.voters(cluster)
 	local count, found = #voters, missing_voters(s.facts, voters)
@@ -74,9 +82,7 @@ local function of_lost_quorum(s, cluster, add)
 		plan.hex(cluster.id), needed, found.silent[1] and "; unreachable: " .. names(found.silent) or "",
 		found.empty[1] and "; without data: " .. names(found.empty) or "")
 	local problem = add("critical", "cluster", "no-quorum", detail, quorum_advice(s, cluster, count, found))
-	problem.only_here = count <= 1 and not tables.any(s.facts.probes, function(probe)
-		return not tables.contains(s.facts.me.peer_urls, probe.peer_url)
-	end)
+	problem.only_here = count <= 1 and cluster_problems.is_single_node(s.facts)
 	problem.expected = found.reached >= clusters.majority(count) or not tables.find(voters, "started", true)
 end
 

@@ -53,6 +53,8 @@ local tls = require "report.tls"
 
 local problems = {}
 
+problems.HUNG = "the supervisor's etcd is running, but does not respond"
+
 local NOT_RUNNING = "etcd is not running on this node"
 local RESUME = "etcd-bootstrap resume" -- whatever waits for the pause names this command
 
@@ -66,6 +68,13 @@ local WRONG_CLUSTER = tables.set "split-brain foreign-cluster"
 
 local function has_cause(list, codes)
 	return tables.any(list, function(problem) return codes[problem.cause] and not problem.backups end)
+end
+
+-- A failed handshake with one peer is no outage while the others have quorum.
+local function has_outage(list)
+	return has_cause(tables.filter(list, function(problem)
+		return not problem.handshake or problem.severity == "critical"
+	end), OUTAGES)
 end
 
 -- Returns whether a listed problem quotes this text, or the reverse.
@@ -139,7 +148,7 @@ end
 -- Jobs that fail for one fault are one problem: that of the job which they name in `part_of`, or else of the first.
 local function of_failed_jobs(s, jobs, add, list)
 	local failed = tables.filter(jobs, function(job) return job.condition == "failed" and not job.suspended end)
-	local listed = { backup = has_cause(list, OUTAGES) or (s.host or {}).unreadable,
+	local listed = { backup = has_outage(list) or (s.host or {}).unreadable,
 		fork = has_cause(list, WRONG_CLUSTER) }
 	for _, job in ipairs(failed) do
 		local main = job.part_of and (tables.find(failed, "name", job.part_of) or tables.find(failed, "part_of", job.part_of))
@@ -154,7 +163,7 @@ end
 
 -- Maintenance waits for a healthy cluster, which is no further problem unless the job has advice of its own.
 local function of_waiting_jobs(jobs, add, list)
-	local unhealthy = tables.find(list, "subject", "cluster") or has_cause(list, OUTAGES)
+	local unhealthy = tables.find(list, "subject", "cluster") or has_outage(list)
 	for _, job in ipairs(jobs) do
 		local waits = job.condition == "waiting" and job.detail and not job.queued and not contains(job.detail, RESUME)
 		if waits and (job.advice or not unhealthy) and not is_listed(list, job.detail) then
@@ -221,7 +230,9 @@ local function of_plans(s, add, list)
 	end
 	if s.lost and not (f.data_dir.state == "damaged" or f.data_dir.locked or f.me.running) then return end
 	local split = wanted.action == "fail" and f.me.running and clusters.two_with_quorum(f)
-	if split or (f.partial_list or {}).foreign then return end -- already listed
+	local deleted = (tables.find((s.supervisor or {}).jobs, "name", "membership") or {}).critical
+		and f.data_dir.state == "empty"
+	if split or deleted or (f.partial_list or {}).foreign then return end -- listed elsewhere
 	if refusal then
 		add("warning", "node", "refused", ("%s [%s]"):format(refusal.message, refusal.rule))
 		local previous = not f.rebootstrap and refusal.rule ~= "previous-cluster" and f.previous_cluster
@@ -247,7 +258,8 @@ local function of_unready(s, add, list)
 	if planned and turn.refusal then detail = ("%s [%s]"):format(turn.refusal.message, turn.refusal.rule) end
 	local advice = not status.person and not exited
 		and (planned and turn.plan.advice or "if this persists, run `etcd-bootstrap diagnose` on this node")
-	local problem = add(status.person and "critical" or "warning", "node", "not-ready", detail, advice or nil)
+	local critical = status.person or not booting and f and cluster_problems.is_single_node(f)
+	local problem = add(critical and "critical" or "warning", "node", "not-ready", detail, advice or nil)
 	local stuck = turn.plan.warn and turn.plan.action == "wait"
 	problem.expected = not (status.person or exited or stuck or status.state == "pause")
 end
@@ -258,9 +270,9 @@ local function of_node(s, add, list)
 	local blocker = f and not f.me.running and problems.blocker(s.supervisor)
 	if blocker and not is_file_error(s, blocker) then add("critical", "node", "etcd-down", blocker) end
 	if (s.host or {}).unreadable then return end
-	if f and problems.is_hung(f, s.supervisor) then -- `run` would take that etcd for another process
+	if f and problems.is_hung(f, s.supervisor) then
 		if has_cause(list, LOCAL_CAUSES) or tables.find(list, "cause", "probe-failed") then return end
-		add("warning", "node", "not-ready", "the supervisor's etcd is running, but does not respond",
+		add(cluster_problems.is_single_node(f) and "critical" or "warning", "node", "not-ready", problems.HUNG,
 			"read the service's log. Unless etcd is still starting, restart the service").expected = status.state == "start"
 		return
 	end

@@ -620,6 +620,16 @@ describe("turns.tell", function()
 			message = "two needed" }, heard[2])
 	end)
 
+	it("logs an alarm once through a restart of etcd", function()
+		local state, cluster = {}, { id = "1", quorum = true, members = {}, alarms = { { alarm = "NOSPACE" } } }
+		for _, clusters in ipairs { { cluster }, {}, { cluster } } do
+			local run = a_run()
+			run.state = state
+			turns.tell(run, { facts = { clusters = clusters }, plan = { action = "wait", reason = "" } })
+		end
+		assert.equal(1, select(2, table.concat(said):gsub("NOSPACE", "")))
+	end)
+
 	it("says an alarm when it is raised, and again after it was gone", function()
 		local run, raised = a_run(), { { alarm = "NOSPACE", member_id = "7" } }
 		for _, alarms in ipairs { raised, raised, {}, raised } do

@@ -312,7 +312,7 @@ describe("the list of problems", function()
 
 	it("lists why the only member exits, instead of the lost quorum", function()
 		local supervisor = { running = true, state = "pause", jobs = {}, last_exit = { reason = "etcd panicked" } }
-		assert.same({ "critical etcd-down" }, causes_of(seen("a", { a = "refused" }), { supervisor = supervisor }))
+		assert.same({ "critical etcd-down" }, causes_of(seen("a", { a = "refused" }, { desired = 1 }), { supervisor = supervisor }))
 	end)
 
 	it("says what to do if a single node has neither data nor a running etcd", function()
@@ -343,6 +343,29 @@ describe("the list of problems", function()
 		exit.recovered = true
 		assert.matches("^not responding yet;[^\n]*$", text_of(f, situation))
 		assert.truthy(list_of(f, situation)[1].expected)
+	end)
+
+	it("lists a failing store beside a peer whose certificate is refused", function()
+		local refused = build.probe("b", "unknown", { code = "tls", peer_tls = { kind = "untrusted", why = "untrusted" } })
+		assert.same({ "warning probe-failed", "warning job-failed" },
+			causes_of(seen("abc", { b = refused }), { supervisor = own { jobs = { store_job "backup" } } }))
+	end)
+
+	it("rates an unresponsive etcd as critical only if it is the only member", function()
+		for names, severity in pairs { a = "critical", abc = "warning" } do
+			local f = seen(names, { a = build.probe("a", "unknown", { code = "timeout" }) }, { desired = #names })
+			f.data_dir.locked = true
+			for _, supervisor in ipairs { own { unready = "no response" }, { running = true, state = "run", jobs = {} } } do
+				assert.same({ severity .. " not-ready" }, causes_of(f, { plan = WAIT, supervisor = supervisor }))
+			end
+		end
+	end)
+
+	it("lists data that was deleted under a running etcd once", function()
+		local f = seen("abc", {}, { data_dir = { state = "empty", path = "/data" } })
+		local jobs = { { name = "membership", condition = "failed", critical = true, error = "the data is gone" } }
+		assert.same({ "critical job-failed" },
+			causes_of(f, { plan = steady.decide(f), supervisor = { running = true, state = "run", jobs = jobs } }))
 	end)
 
 	it("reports a crash loop while etcd is up", function()

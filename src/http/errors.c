@@ -214,7 +214,8 @@ static const char *explain_file(const struct transfer *t, char *why, size_t n)
 static const char *suspicion(const struct transfer *t)
 {
 	if (!secured(t))
-		return "; check whether the URL should begin with https://";
+		return "; either the server has just stopped, or the URL should begin with "
+		       "https://";
 	if (!t->tls->cert)
 		return "; check whether the server requires a client certificate";
 	if (t->peer)

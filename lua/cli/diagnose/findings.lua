@@ -166,7 +166,11 @@ function diagnose.examine(run, turn, registered)
 	look_at_marker(run, f)
 	local d = { turn = turn, facts = f, registered = registered }
 	local hidden = next(f.probes) and facts.obstacle(f) or causes.hide_quorum(f) or tls.hides_quorum(f)
-	hidden = hidden or not f.clusters[1] and problems.is_hung(f, f.supervisor)
+	local hung = problems.is_hung(f, f.supervisor)
+	if hung and turn.plan.action == "wait" then -- the policy cannot know whose process has locked the database
+		turn.plan = { action = "wait", reason = problems.HUNG, row = turn.plan.row }
+	end
+	hidden = hidden or hung and not f.clusters[1]
 	d.lost = not f.electing and not f.successor and not f.order and not hidden and survivors.lost(f) or nil
 	d.after = f.me.running and not f.policy_error and finish.decide(f, { established = f.data_dir.used }) or nil
 	d.supervisor = f.supervisor

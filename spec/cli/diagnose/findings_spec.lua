@@ -38,6 +38,11 @@ describe("diagnose", function()
 		assert.same({ "wait: the supervisor is about to start etcd", "doubt" }, examined(nil, nil, "start").advice)
 	end)
 
+	it("names the supervisor's hung etcd as what `run` would wait for", function()
+		f.supervisor, f.data_dir.locked = { state = "run", running = true, jobs = {} }, true
+		assert.equal("the supervisor's etcd is running, but does not respond", examined().turn.plan.reason)
+	end)
+
 	it("has no cluster to restore where none is lost, or a leader may be being elected", function()
 		local d = examined()
 		assert.same({ nil, nil, 2, "/state/pause" }, { d.lost, d.restore, d.asides, d.pause })
