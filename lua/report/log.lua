@@ -10,7 +10,7 @@ local task = require "core.task"
 
 local log = {}
 
-local OF_MEMBERS = tables.set "member-down member-unlisted"
+local OF_MEMBERS = tables.set "member-down member-unlisted data-diverged"
 
 local RELAPSE = 600 -- seconds within which a problem that returns counts as the same fault
 

@@ -255,6 +255,7 @@ local function of_unready(s, add, list)
 	local planned = detail == turn.plan.reason
 	if is_file_error(s, detail) or planned and not status.person and explains_wait(s, list, turn.plan) then return end
 	if not status.person and has_cause(list, WRONG_CLUSTER) then return end
+	if status.state == "run" and not planned and tables.find(list, "cause", "data-diverged") then return end
 	if planned and turn.refusal then detail = ("%s [%s]"):format(turn.refusal.message, turn.refusal.rule) end
 	local advice = not status.person and not exited
 		and (planned and turn.plan.advice or "if this persists, run `etcd-bootstrap diagnose` on this node")

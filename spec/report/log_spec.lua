@@ -16,4 +16,11 @@ describe("the log of problems", function()
 		assert.same({ "warn", "", "", "info", "", "warn" },
 			{ level(0, DOWN), level(1000, DOWN), level(1005, {}), level(1010, DOWN), level(1015, {}), level(2000, DOWN) })
 	end)
+
+	it("warns of diverged data once, even if a pass could not compare the members", function()
+		local log, diverged = fresh("report.log", {}), { { cause = "data-diverged", detail = "c differs" } }
+		assert.same({ "warn: c differs", "info: c differs" }, scratch.logged(function()
+			for _, list in ipairs { diverged, {}, diverged } do log.problems(list) end
+		end))
+	end)
 end)

@@ -368,6 +368,11 @@ describe("the list of problems", function()
 			causes_of(f, { plan = steady.decide(f), supervisor = { running = true, state = "run", jobs = jobs } }))
 	end)
 
+	it("lists diverged local data once", function()
+		local notes = { { severity = "warning", subject = "cluster", cause = "data-diverged", detail = "a differs" } }
+		assert.equal("a differs", text_of(seen("abc", {}), { notes = notes, plan = START, supervisor = own { unready = "mine differs" } }))
+	end)
+
 	it("reports a crash loop while etcd is up", function()
 		local exit = { reason = "etcd panicked", recovered = true, crash_loop = true }
 		assert.same({ "warning crash-loop" }, causes_of(seen("abc", {}), { supervisor = own { last_exit = exit } }))

@@ -3,7 +3,6 @@
 -- A member applies no writes while it hashes. So the first node that finds a comparison due takes a lock, hashes the
 -- members in turn, and publishes the result if they agree. After any other result, each node compares for itself.
 -- SPDX-License-Identifier: MIT
-local log = require "core.log"
 local task = require "core.task"
 local clusters = require "facts.clusters"
 local comparison = require "reconcile.observe.comparison"
@@ -52,7 +51,6 @@ function verify:announce(f)
 	if not f.cluster or text == (self.announced or "") then return end
 	self.announced = text
 	for _, line in ipairs(lines) do
-		log.warn(line)
 		self.services.history:event(line)
 	end
 end
