@@ -185,7 +185,7 @@ local function status_shape(version)
 			end
 			if member.db_size ~= json.null then assert.is_true(member.db_size >= 16384 and member.raft_lag >= 0) end
 			member.db_size, member.raft_lag = nil, nil
-			local role = one.leader == member.id and "leader" or "follower"
+			local role = one.leader == json.null and "unknown" or one.leader == member.id and "leader" or "follower"
 			assert.same({ id = instance.member, name = name, instance = name, learner = false,
 				role = role, health = "healthy", version = one.version, alarms = {},
 				started = true, peer_urls = { w:peer(name) }, client_urls = { w:client(name) } }, member)
