@@ -158,7 +158,8 @@ end
 ---@param backup Stored
 ---@return Stored?
 function forks.unproven_sibling(history, backup)
-	local cluster, line = history.clusters[backup.cluster_id], {}
+	local line = {}
+	local cluster = history.clusters[backup.cluster_id] ---@type ClusterHistory?
 	while cluster and not line[cluster.id] do
 		local record = cluster.record
 		line[cluster.id] = true
