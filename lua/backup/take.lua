@@ -19,6 +19,7 @@ local life = require "backup.life"
 local log = require "core.log"
 local member_choice = require "backup.member_choice"
 local metadata = require "history.metadata"
+local once = require "util.once"
 local paths = require "util.paths"
 local progress = require "backup.progress"
 local retention = require "backup.retention"
@@ -143,10 +144,13 @@ local function add_history(job, meta)
 	return history, new
 end
 
+local level_of = once.levels()
+
 local function prune(job, history, new, obstacle)
 	local store = job.settings.to
 	if not history or obstacle then
-		return log.warn(("skipped deleting expired backups from %s (retried after each backup): %s"):format(store.what,
+		local level = level_of(store.what, task.now())
+		return log[level](("skipped deleting expired backups from %s (retried after each backup): %s"):format(store.what,
 			obstacle))
 	end
 	retention.apply(store, retention.plan(history, new, job.settings))

@@ -4,6 +4,7 @@ local core_log = require "core.log"
 local causes = require "report.causes"
 local grace = require "report.grace"
 local host = require "report.host"
+local once = require "util.once"
 local problems = require "report.problems"
 local tables = require "util.tables"
 local task = require "core.task"
@@ -11,8 +12,6 @@ local task = require "core.task"
 local log = {}
 
 local OF_MEMBERS = tables.set "member-down member-unlisted data-diverged"
-
-local RELAPSE = 600 -- seconds within which a problem that returns counts as the same fault
 
 local seen = {} ---@type table<string, number>  when each problem was last listed
 local last_call = -math.huge
@@ -23,7 +22,7 @@ local hold_back = grace.new()
 function log.problems(list)
 	local now = task.now()
 	for key, at in pairs(seen) do
-		if at ~= last_call and now > at + RELAPSE then seen[key] = nil end
+		if at ~= last_call and now > at + once.RELAPSE then seen[key] = nil end
 	end
 	for _, problem in ipairs(list) do
 		if causes.CODES[problem.cause] or OF_MEMBERS[problem.cause] or problem.handshake then

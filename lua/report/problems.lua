@@ -148,7 +148,8 @@ end
 -- Jobs that fail for one fault are one problem: that of the job which they name in `part_of`, or else of the first.
 local function of_failed_jobs(s, jobs, add, list)
 	local failed = tables.filter(jobs, function(job) return job.condition == "failed" and not job.suspended end)
-	local listed = { backup = has_outage(list) or (s.host or {}).unreadable,
+	local denied = (s.host or {}).unreadable or tls.denied(s.host or {})
+	local listed = { backup = denied or has_outage(list), cluster = denied or has_cause(list, OUTAGES),
 		fork = has_cause(list, WRONG_CLUSTER) }
 	for _, job in ipairs(failed) do
 		local main = job.part_of and (tables.find(failed, "name", job.part_of) or tables.find(failed, "part_of", job.part_of))

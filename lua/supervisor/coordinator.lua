@@ -13,6 +13,7 @@ local origin = require "standing.origin"
 local standing = require "standing.standing"
 local store_access = require "supervisor.store_access"
 local supervised = require "reconcile.supervised"
+local once = require "util.once"
 local tasks = require "util.task"
 local token_record = require "etcd.token_record"
 
@@ -165,6 +166,7 @@ end
 
 ---Takes part in the election until the task is cancelled.
 function coordinator:campaign()
+	local level_of = once.levels()
 	while true do
 		local f = assert(self.services.history.facts)
 		local own = f.me.running
@@ -172,7 +174,8 @@ function coordinator:campaign()
 			local ok, message = tasks.within(self.seat.seconds, self.update_lease, self, f)
 			local repeated = ok == nil and self.failed and message or nil
 			if repeated and repeated ~= self.error then
-				log.warn(("cannot get the etcd lease for maintenance: %s. This node keeps trying%s"):format(message,
+				local level = level_of("lease", task.now())
+				log[level](("cannot get the etcd lease for maintenance: %s. This node keeps trying%s"):format(message,
 					facts.out_of_space(f.cluster) and "" or ", and cannot remove failed members meanwhile"))
 			end
 			self.failed, self.error = ok == nil, repeated

@@ -25,7 +25,7 @@ local NAMES = {
 ---@field name string?  added by Jobs:reports
 ---@field condition "ok"|"running"|"waiting"|"failed"
 ---@field critical boolean?  the failure leads the status page
----@field part_of "backup"|"fork"|nil  the job that fails for the same fault: an unusable store, or a second cluster
+---@field part_of "backup"|"fork"|"cluster"|nil  the fault behind it: the store, a second cluster, or an outage
 ---@field detail string?  what is running, or why it is waiting
 ---@field queued boolean?  it only waits for its turn
 ---@field suspended boolean?  added by Jobs:reports

@@ -15,4 +15,17 @@ function once.new()
 	end
 end
 
+once.RELAPSE = 600 -- seconds within which a fault that returns counts as the same
+
+---Returns a function that gives the log level for an occurrence of a fault: "warn", or "info" for a relapse.
+---@return fun(key: string, now: number): "warn"|"info"
+function once.levels()
+	local last_key, last_time
+	return function(key, now)
+		local relapse = key == last_key and now <= last_time + once.RELAPSE
+		last_key, last_time = key, now
+		return relapse and "info" or "warn"
+	end
+end
+
 return once

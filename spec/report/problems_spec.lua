@@ -373,6 +373,16 @@ describe("the list of problems", function()
 		assert.equal("a differs", text_of(seen("abc", {}), { notes = notes, plan = START, supervisor = own { unready = "mine differs" } }))
 	end)
 
+	it("lists an unreadable key instead of the jobs that need it, on its node and on the others", function()
+		local lease = { name = "membership", condition = "failed", error = "no lease", part_of = "cluster" }
+		local host = { denied = { { path = "/key", wanted = "/key" } }, tls = { paths = { "/key" }, findings = {} } }
+		assert.same({ "warning permission-denied" },
+			causes_of(seen("abc", {}), { host = host, supervisor = own { jobs = { lease, store_job "backup" } } }))
+		local aborted = build.probe("b", "unknown", { code = "tls", peer_tls = { kind = "failed", why = "aborted" } })
+		assert.same({ "warning probe-failed" }, causes_of(seen("abc", { b = aborted }), { supervisor = own { jobs = { lease } } }))
+		assert.same({ "warning job-failed" }, causes_of(seen("abc", {}), { supervisor = own { jobs = { lease } } }))
+	end)
+
 	it("reports a crash loop while etcd is up", function()
 		local exit = { reason = "etcd panicked", recovered = true, crash_loop = true }
 		assert.same({ "warning crash-loop" }, causes_of(seen("abc", {}), { supervisor = own { last_exit = exit } }))

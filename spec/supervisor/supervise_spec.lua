@@ -249,6 +249,7 @@ describe("supervise", function()
 			return etcd:is_crash_looping()
 		end
 		assert.same({ false, false, true }, { crash_after(30), crash_after(30), crash_after(30) })
+		assert.equal(1, select(2, table.concat(said):gsub("warn: etcd exited", "")))
 		etcd.started = task.now() - 41
 		assert.is_false(etcd:is_crash_looping())
 		assert.same({ true, false, false }, { crash_after(45), crash_after(60), crash_after(1) })

@@ -13,3 +13,11 @@ describe("once", function()
 		assert.is_true(once.new()("a", "x"))
 	end)
 end)
+
+describe("once.levels", function()
+	it("warns of a fault again only after ten minutes without it", function()
+		local level = once.levels()
+		assert.same({ "warn", "info", "info", "warn", "warn" },
+			{ level("a", 0), level("a", 500), level("a", 1000), level("a", 1601), level("b", 1602) })
+	end)
+end)

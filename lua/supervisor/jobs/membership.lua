@@ -149,7 +149,8 @@ function membership:report(f)
 			advice = "failed members cannot be removed until the provider (policy key `discover`) works again" }
 	elseif lease_error and f.cluster and not f.cluster.alarms[1] then
 		return { condition = "failed", error = "cannot get the etcd lease for maintenance: " .. lease_error,
-			advice = "with etcd authentication, give etcd.user the root role" }
+			part_of = "cluster",
+			advice = "with etcd authentication, give etcd.user the root role. Otherwise read the etcd leader's log" }
 	end
 	local learner, advice = member_status.stuck_learner(f)
 	local change = actions[turn.action].changes and (turn.refusal and turn.refusal.message or steps.obstacle(services.run))

@@ -27,7 +27,10 @@ end
 ---@param exit EtcdExit
 function restart.record_exit(node, exit)
 	node.services.etcd:record_exit(exit)
-	if exit.uptime >= RESET_AFTER then node.failures = 0 end
+	if exit.uptime >= RESET_AFTER then
+		node.failures = 0
+		node.once("failure", nil)
+	end
 	node.left = exit.class == "removed" and node.services.history.member or nil
 end
 

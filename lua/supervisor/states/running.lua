@@ -62,7 +62,6 @@ end
 function running.on_healthy(node)
 	local exit = node.services.etcd.last_exit
 	if exit then exit.recovered = true end
-	node.once("failure", nil)
 	node.misplaced = nil
 	machine.enter(node, "run")
 end
