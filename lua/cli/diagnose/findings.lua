@@ -167,7 +167,9 @@ function diagnose.examine(run, turn, registered)
 	local d = { turn = turn, facts = f, registered = registered }
 	local hidden = next(f.probes) and facts.obstacle(f) or causes.hide_quorum(f) or tls.hides_quorum(f)
 	local hung = problems.is_hung(f, f.supervisor)
-	if hung and turn.plan.action == "wait" then -- the policy cannot know whose process has locked the database
+	local own = hung and facts.probe_at(f, f.me.peer_urls[1]) or {}
+	local tls_fails = own.code == "tls" or own.peer_tls or own.client_tls -- the plan already says so
+	if hung and not tls_fails and turn.plan.action == "wait" then -- the policy cannot know whose process has the lock
 		turn.plan = { action = "wait", reason = problems.HUNG, row = turn.plan.row }
 	end
 	hidden = hidden or hung and not f.clusters[1]

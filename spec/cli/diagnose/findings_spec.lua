@@ -41,6 +41,8 @@ describe("diagnose", function()
 	it("names the supervisor's hung etcd as what `run` would wait for", function()
 		f.supervisor, f.data_dir.locked = { state = "run", running = true, jobs = {} }, true
 		assert.equal("the supervisor's etcd is running, but does not respond", examined().turn.plan.reason)
+		f.probes["i-c"] = build.probe("c", "unknown", { code = "tls", why = "refused" })
+		assert.equal("it waits", examined().turn.plan.reason)
 	end)
 
 	it("has no cluster to restore where none is lost, or a leader may be being elected", function()
