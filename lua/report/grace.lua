@@ -29,25 +29,28 @@ local function turnout(f)
 	return sum
 end
 
+local function key_of(problem) return problem.subject .. " " .. problem.cause end
+
 ---Returns a filter for successive lists of problems. They share one timer, because a lasting fault may show as a
----different problem in each pass. A problem that has been reported stays so until it is gone.
+---different problem in each pass. A problem that has been reported stays so until it is gone. What appears beside it is
+---another fault, and gets its own grace period.
 ---@return Grace
 function grace.new()
-	local since ---@type number?
+	local since, new_since ---@type number?, number?  when there began to be expected problems, and unreported ones
 	local last_step, highest, reported = "", 0, {}
 	return function(list, f, now)
 		local step = f and f.cluster and progress(f) or last_step
 		if not since or step ~= last_step or turnout(f) > highest then since, highest = now, turnout(f) end
-		local overdue, before, holding = now >= since + grace.PERIOD, reported, false
-		reported = {}
-		local shown = tables.filter(list, function(problem)
-			local key = problem.subject .. " " .. problem.cause
+		local expected = tables.filter(list, function(problem) return problem.expected end)
+		local lasting = tables.filter(expected, function(problem) return reported[key_of(problem)] end)
+		new_since = #expected > #lasting and math.max(since, new_since or now) or nil
+		local overdue, before = now >= (lasting[1] and new_since or since) + grace.PERIOD, reported
+		since, last_step, reported = expected[1] and since or nil, step, {}
+		return tables.filter(list, function(problem)
+			local key = key_of(problem)
 			reported[key] = not problem.expected or overdue or before[key]
-			holding = holding or problem.expected == true
 			return reported[key]
 		end)
-		since, last_step = holding and since or nil, step
-		return shown
 	end
 end
 

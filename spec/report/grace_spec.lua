@@ -41,6 +41,21 @@ describe("the grace period", function()
 		assert.same({ UNREADY }, filter({ UNREADY }, present, 200))
 	end)
 
+	it("also holds for a problem that appears beside a lasting one", function()
+		local filter = grace.new()
+		for now = 0, 99 do filter({ DOWN }, nil, now) end
+		assert.same({ DOWN }, filter({ DOWN, UNREADY }, nil, 100))
+		filter({ DOWN }, nil, 101)
+		assert.same({ DOWN }, filter({ DOWN, UNREADY }, nil, 200))
+		assert.same({ DOWN, UNREADY }, filter({ DOWN, UNREADY }, nil, 200 + grace.PERIOD))
+	end)
+
+	it("does not hold for a problem that takes the place of a lasting one", function()
+		local filter = grace.new()
+		for now = 0, 99 do filter({ DOWN }, nil, now) end
+		assert.same({ UNREADY }, filter({ UNREADY }, nil, 100))
+	end)
+
 	it("never hides a problem that has been reported", function()
 		local filter = grace.new()
 		filter({ { subject = "cluster", cause = "member-down" } }, during(nil), 0)
