@@ -1067,6 +1067,13 @@ describe("gate", function()
 		end)
 	end
 
+	it("does not call a terminated instance unlisted while the list settles", function()
+		local f = replacing()
+		alter("c", { name = "" })(f)
+		f.inventory.same_since = 97
+		assert.matches("the instance at its address is terminated", (select(2, gate.check(f, remove "c"))))
+	end)
+
 	it("has a refusing and an admitting case for every rule", function()
 		for _, rule in ipairs(gate.rules()) do
 			local refuses, admits = false, false

@@ -81,8 +81,10 @@ const char *seen_alive(const struct view *v, const char *name, const struct text
 	for (size_t i = 0; i < in->n; i++)
 		if (in->at[i].state != DEAD && seen_lives_at(v, &in->at[i], urls))
 			return "the provider still lists an instance at its address";
-	if (!*name && is_listed(v, name, urls) && seen_settled(v))
-		return NULL;
+	if (!*name && is_listed(v, name, urls))
+		return seen_settled(v) ? NULL
+				       : "the instance at its address is terminated, but the "
+					 "provider may not list a new one there yet";
 	if (!seen_exhaustive(v, name))
 		return "its instance is not listed, but the provider's list may be stale or "
 		       "partial";
