@@ -156,16 +156,20 @@ end
 
 -- Tell --------------------------------------------------------------------------------------------
 
--- A supervisor begins a new run whenever etcd exits, so the last warning is remembered until etcd has quorum.
-local function level_of(run, turn, text)
+local function without_durations(text)
+	return (text:gsub("%f[%w]%d[%d.dhm]* ?[hms]+%f[%W]", ""))
+end
+
+-- A supervisor begins a new run whenever etcd exits, so the last warnings are remembered until etcd has quorum.
+local function log_plan(run, turn, lines)
 	local node, plan = state_of(run.state or run), turn.plan
-	if not (plan.action == "fail" or plan.warn or turn.refusal) then
-		if turn.facts.supervised and plan.action == "start" then node.warning = nil end
-		return "info"
+	local warns, before, warnings = plan.action == "fail" or plan.warn or turn.refusal, node.warnings or {}, {}
+	for _, line in ipairs(lines) do
+		local key = without_durations(line)
+		warnings[key] = warns
+		log[warns and not before[key] and "warn" or "info"](line)
 	end
-	local repeated = node.warning == text
-	node.warning = text
-	return repeated and "info" or "warn"
+	if warns or turn.facts.supervised and plan.action == "start" then node.warnings = warnings end
 end
 
 -- An alarm is known to be gone only if a cluster with quorum does not list it.
@@ -184,10 +188,8 @@ function turns.tell(run, turn)
 	log_alarms(run, turn.facts)
 	local plan, refusal = turn.plan, turn.refusal
 	local text = report.telling(turn)
-	local timeless = table.concat(text, "\n"):gsub("%f[%w]%d[%d.dhm]* ?[hms]+%f[%W]", "") -- a duration is no news
-	if not run.once("plan", timeless) then return end
-	local level = level_of(run, turn, timeless)
-	for _, line in ipairs(text) do log[level](line) end
+	if not run.once("plan", without_durations(table.concat(text, "\n"))) then return end
+	log_plan(run, turn, text)
 	steps.event(run, refusal and "refusal" or "plan", plan, refusal and { rule = refusal.rule, message = refusal.message })
 end
 

@@ -620,6 +620,15 @@ describe("turns.tell", function()
 			message = "two needed" }, heard[2])
 	end)
 
+	it("warns only of the new refusal when the plan is the same", function()
+		local run, prefixes = a_run(), {}
+		for _, rule in ipairs { "not-proven-dead", "quorum-after" } do
+			turns.tell(run, { facts = { clusters = {} }, plan = REMOVE, refusal = { rule = rule, message = rule } })
+		end
+		for i, line in ipairs(said) do prefixes[i] = line:match "^%l+: %l+" end
+		assert.same({ "warn: remove", "warn: refused", "info: remove", "warn: refused" }, prefixes)
+	end)
+
 	it("logs an alarm once through a restart of etcd", function()
 		local state, cluster = {}, { id = "1", quorum = true, members = {}, alarms = { { alarm = "NOSPACE" } } }
 		for _, clusters in ipairs { { cluster }, {}, { cluster } } do
