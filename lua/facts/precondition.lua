@@ -11,7 +11,7 @@ local tables = require "util.tables"
 local precondition = {}
 
 local function who(member)
-	return ("%s (%s)"):format(member.name ~= "" and member.name or "an unnamed member", etcd.hex(member.id))
+	return ("%s (%s)"):format(member.name ~= "" and member.name or "without a name", etcd.hex(member.id))
 end
 
 ---Returns the probe of a member if that is a healthy voter.

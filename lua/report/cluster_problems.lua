@@ -153,8 +153,8 @@ local function voter_advice(s, down)
 		all[i], stopped[#stopped + 1] = plan.who(status.member), instance and instance.state == "live" and instance.id or nil
 	end
 	local start = stopped[1] and ("start the service on %s if it is stopped. Otherwise "):format(names(stopped)) or ""
-	local advice = all[2] and "%sfind out why voters %s are unhealthy: run `etcd-bootstrap diagnose` on their nodes. %s%s"
-		or "%sfind out why voter %s is unhealthy: run `etcd-bootstrap diagnose` on its node. %s%s"
+	local advice = all[2] and "%sfind out why %s are unhealthy: run `etcd-bootstrap diagnose` on their nodes. %s%s"
+		or "%sfind out why %s is unhealthy: run `etcd-bootstrap diagnose` on its node. %s%s"
 	local job = tables.find((s.supervisor or {}).jobs, "name", "membership") or {}
 	local waits = job.condition == "waiting" and job.detail and not s.facts.paused
 	return advice:format(start, names(all), members.REPLACE,

@@ -40,7 +40,7 @@ local START <const> = { action = "start", reason = "" }
 local cases = {
 	{ "etcd could be started", facts(), { plan = START }, "start the service (etcd-bootstrap run or supervise). If it has been started, read its log" },
 	{ "two of five voters are down", seen("abcde", { d = "no-quorum", e = "refused" }), { plan = START, after = START },
-		"find out why voters d (68), e (69) are unhealthy: run `etcd-bootstrap diagnose` on their nodes" },
+		"find out why d (68), e (69) are unhealthy: run `etcd-bootstrap diagnose` on their nodes" },
 	{ "my etcd runs in one of two clusters with quorum", facts { me = { running = {} },
 		clusters = { { id = "1", witnesses = { "a" }, quorum = true, alarms = {}, members = {} },
 		{ id = "2", witnesses = { "b" }, quorum = true, alarms = {} } } }, { plan = START, after = { action = "start" } },

@@ -63,7 +63,7 @@ i-c | live | | - | [wait] etcd is a learner that is not yet promoted to a voter
 i-d | dead | | - | [dim] not probed
 ]=]
 
-local MEMBER_DOWN <const> = "Next step: Find out why voter b (66) is unhealthy: run etcd-bootstrap diagnose on its node. If a node is lost "
+local MEMBER_DOWN <const> = "Next step: Find out why b (66) is unhealthy: run etcd-bootstrap diagnose on its node. If a node is lost "
 	.. "for good, replace it: terminate its instance, or mark it as dead in a static list, and start a new node.\n"
 
 describe("the page", function()

@@ -217,7 +217,7 @@ describe("diagnosing", function()
 		end, 10, "c is told apart from the others", 0.5)
 		has(text, "If this disk was restored from a volume snapshot (and only then), stop the service, move " .. w.machines.c.data .. "/member away")
 		_, text = diagnose(w, "a")
-		assert.matches("voter c %(%x+%) is unhealthy", text)
+		assert.matches("find out why c %(%x+%) is unhealthy", text)
 		w:stop "c"
 		w:wipe "c"
 		w:boot "c"
