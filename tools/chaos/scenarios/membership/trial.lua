@@ -20,6 +20,7 @@ local CONDITION_TIMEOUT = 12 -- seconds until an act that waits for a condition 
 ---@field slot integer
 ---@field off_until number  infinite before its first boot, and while an act works on its disk
 ---@field gone boolean?  it was terminated
+---@field has_successor boolean?  it is being replaced launch-first
 ---@field leaving boolean?  the provider reports that
 
 ---@class MembershipTrial: ChaosTrial
@@ -106,7 +107,7 @@ end
 ---@param act {off: number, listed: boolean?, same: boolean?}  the provider still lists it; its address is reused
 ---@return boolean
 function Trial:replace(node, act)
-	if node.gone then return false end
+	if node.gone or node.has_successor then return false end
 	node.gone = true
 	self:power_off(node, 0)
 	if act.listed then table.insert(self.dead, node) end

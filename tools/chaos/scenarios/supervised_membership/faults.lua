@@ -189,6 +189,7 @@ end
 function acts.succeed(trial, node, act)
 	trial.resize_began = true
 	if not mark_leaving(trial, node) then return false end
+	node.has_successor = true -- it keeps its slot while `add` waits
 	trial:add(node.slot, { off = act.off })
 	trial.outgoing = node
 	await_retirement(trial, node, act.lasts, "replacement")
