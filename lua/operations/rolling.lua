@@ -77,11 +77,17 @@ function rolling:member(f)
 	return f.me.running and f.me.running.member_id or f.data_dir.member_id or self.services.history.member
 end
 
+-- Only a node that remembers its key would delete it after a crash.
+local function remember_key(store)
+	store:remember("rollout_key", true)
+	return store:save()
+end
+
 ---Sets this member's key, and returns whether it holds that status. NOSPACE allows only its deletion.
 ---@private
 function rolling:write_status(f, status, via)
 	local services, store = self.services, self.services.state_dir.store
-	if status then store:remember("rollout_key", true) elseif not store:recall "rollout_key" then return true end
+	if status then remember_key(store) elseif not store:recall "rollout_key" then return true end
 	via, self.published = via or gateway.via(services.run, f.cluster), nil
 	local ok, message = rollout_keys.write(via, services.policy.keep, assert(self:member(f)), status)
 	if not ok then return nil, message end
@@ -102,13 +108,10 @@ function rolling:publish(f, state, reason)
 	if state == "pending" then self:write_status(f, false) end -- an old failure would block the others
 end
 
--- Only a node that remembers its key would delete it after a crash.
 ---@private
 function rolling:announce(f)
-	local store = self.services.state_dir.store
 	if not f.cluster or f.cluster.alarms[1] then return false end
-	store:remember("rollout_key", true)
-	return store:save() and self:write_status(f, { state = "restarting" })
+	return remember_key(self.services.state_dir.store) and self:write_status(f, { state = "restarting" })
 end
 
 ---(waits) Returns why etcd would not work with this launch, as far as that shows without stopping it.

@@ -159,6 +159,21 @@ describe("a rolling restart", function()
 		assert.same({}, etcd.keys)
 	end)
 
+	for _, state in ipairs { "failed", "pending" } do
+		it(("withdraws the state %s after a power failure"):format(state), function()
+			local store, on_disk = services.state_dir.store, nil
+			function store.save()
+				if not etcd.keys[ids.b] then on_disk = store:recall "rollout_key" end
+				return true
+			end
+			rolling:publish(f, state)
+			assert.equal(state, etcd.keys[ids.b].state)
+			store:remember("rollout_key", on_disk)
+			rolling.new(services):publish(f)
+			assert.same({}, etcd.keys)
+		end)
+	end
+
 	it("withdraws a failure under NOSPACE too", function()
 		rolling:publish(f, "failed", "bad flag")
 		etcd.nospace = true
