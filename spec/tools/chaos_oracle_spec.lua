@@ -44,6 +44,13 @@ local function missed(changes, ...)
 end
 
 describe("the chaos oracle", function()
+	it("counts a copied disk as a fault of its own only while the original is down too", function()
+		local copy = { copy_of = "b", serves = false, cluster = false }
+		local view = view_of("a", { "not-ready" }, { "etcd-down" })
+		assert.same({ judge.NOISE }, column(judge.view(truth_with { a = copy }, view), "kind"))
+		assert.same({}, judge.view(truth_with { a = copy, b = { serves = false, cluster = false } }, view))
+	end)
+
 	for _, case in ipairs {
 		{ "a stopped member", { c = STOPPED }, { "member-down", "a voter is down: c is unreachable" } },
 		{ "the firewall as the second guess", { c = STOPPED },

@@ -66,6 +66,7 @@ end
 local function add_observed(kinds, truth, node)
 	local function add(kind, present) kinds[kind] = present and true or kinds[kind] end
 	add("etcd down", not node.cluster and not next(node.faults))
+	add("original of a copy down", node.copy_of and not node.cluster and not truth.nodes[node.copy_of].cluster)
 	add("alarm", node.serves and node.unhealthy)
 	add("learner", node.learners[1])
 	add("pause file", node.pause_file)

@@ -36,7 +36,8 @@ local FULL = 1 << 20 -- bytes that are left
 ---@field expiring boolean?  its certificate or CA expires within 30 days
 ---@field disk_full boolean?
 ---@field pause_file boolean?
----@field desired integer?  the size of the cluster by its instance list, if that is a file
+---@field copy_of string?  the node whose disk it was given
+---@field desired integer?  the size of the cluster by its instance list, if that is known
 ---@field listed table<string, true>?  the names in that list
 
 ---@class Truth
@@ -97,7 +98,7 @@ local function expires_soon(path)
 end
 
 local function read_list(seen, node)
-	local list = json.decode(world.read(node.list) or "")
+	local list = node.static_list or json.decode(world.read(node.list) or "")
 	if not list then return end
 	local live = 0
 	seen.listed = {}
@@ -116,6 +117,7 @@ local function observe_node(all, node, timeout)
 	for _, other in ipairs(all.nodes) do
 		seen.blocked[other.name] = all.network:blocked(node.address, other.address, { 2379, 2380 })
 	end
+	seen.copy_of = node.clone and node.clone.of.name
 	read_list(seen, node)
 	if not fleet.is_paused(node, "etcd") then
 		probe(seen, all.nodes, endpoint(node, tls, 2380, timeout), endpoint(node, tls, 2379, timeout))

@@ -16,6 +16,7 @@ local TLS = [[{ ca = "$ca", cert = "$cert", key = "$key", client_auth = true,
 ---@class AdoptionNode: ChaosNode
 ---@field member_name string?  if its policy sets one
 ---@field tls table?  for http.request, if its policy has TLS
+---@field static_list table?  its instance list in the form of a list file, for the oracle
 ---@field dead boolean?  lists mark it as dead
 
 ---@class AdoptionTrial: ChaosTrial
@@ -117,8 +118,9 @@ end
 ---@param listed AdoptionNode[]
 ---@param desired integer?  by default the number of listed nodes that are not dead
 function trial:set_list(nodes, listed, desired)
-	local entries = {}
+	local entries, instances = {}, {}
 	for i, node in ipairs(listed) do
+		instances[i] = { name = node.name, state = node.dead and "dead" }
 		local name = self.setup.naming == "named" and (", name = %q"):format(node.name) or ""
 		local fields = name .. (node.dead and ', state = "dead"' or "")
 		entries[i] = (fields == "" and "%q" or "{ address = %q%s }"):format(node.address, fields)
@@ -126,7 +128,7 @@ function trial:set_list(nodes, listed, desired)
 	local source = ("static { %s, desired = %s }"):format(table.concat(entries, ", "), desired)
 	for _, node in ipairs(nodes) do
 		local changed = node.options.policy.discover ~= source
-		node.options.policy.discover = source
+		node.options.policy.discover, node.static_list = source, { instances = instances, desired = desired }
 		if changed and fleet.running(node) then
 			self:succeed(node, "check") -- also writes the policy file
 			self.fleet:reload(node)

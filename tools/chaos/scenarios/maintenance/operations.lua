@@ -78,11 +78,15 @@ function ca.start(trial)
 	world.write(trial.ca .. "/ca.crt", world.read(trial.ca .. "/ca.crt") .. world.read(new .. "/ca.crt"))
 	return function()
 		check_trust(trial, issued)
-		return trial.fleet:all(function(node) return certificate(node) ~= issued[node].certificate end)
+		local renewed = trial.fleet:all(function(node) return certificate(node) ~= issued[node].certificate end)
+		if renewed then trial.fleet.nodes[1].mistake = nil end
+		return renewed
 	end
 end
 
+-- The faults hold up the restarts, so this comes too early.
 function ca.during_faults(trial)
+	trial.fleet.nodes[1].mistake = "CA key replaced before the restarts"
 	world.write(trial.ca .. "/ca.key", world.read(trial.world.root .. "/new-ca/ca.key"))
 end
 
