@@ -4,7 +4,6 @@
 -- SPDX-License-Identifier: MIT
 local crypto = require "core.crypto"
 local fs = require "core.fs"
-local log = require "core.log"
 local net = require "core.net"
 local textfile = require "util.textfile"
 local lazy = require "util.lazy"
@@ -188,15 +187,15 @@ end
 
 -- Telling -------------------------------------------------------------------------------------
 
--- Logs what is wrong, unless it is to be quiet -> why a file cannot be used at all, nil where each can
+-- Returns why a TLS file cannot be used at all, or nil if each can.
 ---@param set PolicyEtcd
 ---@param now number  Unix time
----@param quiet boolean|"dates"|nil  "dates": only about validity periods, which the caller lists as problems
+---@param report fun(fault: table)?  is called with each result of `check`
 ---@return string?
-function certificates.tell(set, now, quiet)
+function certificates.tell(set, now, report)
 	local broken
 	for _, one in ipairs(certificates.check(set, now)) do
-		if not quiet or quiet == "dates" and not one.dated then log[one.level](one.text) end
+		if report then report(one) end
 		broken = broken or one.broken and one.text or nil
 	end
 	return broken

@@ -8,6 +8,7 @@ local log = require "core.log"
 local observe = require "reconcile.observe.observe"
 local once = require "util.once"
 local policies = require "config.load"
+local private = require "util.private"
 local states = require "etcd.storage.state"
 local task = require "core.task"
 local lazy = require "util.lazy"
@@ -67,18 +68,29 @@ function runs.observing(policy, state, settings)
 	}, { __close = observe.stop })
 end
 
----Logs what is wrong with a run's policy and TLS files. Returns an error if those files are unusable.
+local logged_for = private()
+
+---Logs what is wrong with a run's policy and TLS files, once for each loaded policy: a supervisor begins a new run
+---whenever etcd exits. Returns an error if those files are unusable.
 ---@param run Run
 ---@return string?
 function runs.warn(run)
 	local policy = run.configured or run.policy
-	for _, warning in ipairs(sample_output.warnings(policy)) do log.warn(warning) end
+	local logged = logged_for(policy)
+	local function warn(text, level)
+		if not logged[text] then log[level or "warn"](text) end
+		logged[text] = true
+	end
+	for _, warning in ipairs(sample_output.warnings(policy)) do warn(warning) end
 	for rule in pairs(run.overrides) do
-		log.warn(("safety rule %s is overridden (--override) and will not protect the cluster during this run"):format(rule))
+		warn(("safety rule %s is overridden (--override) and will not protect the cluster during this run"):format(rule))
 	end
 	if run.replay or run.reports_tls then return nil end
 	if policy.etcd.tls.issue and not run.issues then renewal.warn_if_unusable(run) end
-	return certificates.tell(policy.etcd, task.time(), (run.supervisor or run.reports_expiry) and "dates")
+	local lists_expiry = run.supervisor or run.reports_expiry
+	return certificates.tell(policy.etcd, task.time(), function(fault)
+		if not (fault.dated and lists_expiry) then warn(fault.text, fault.level) end
+	end)
 end
 
 local function expected_words(policy)

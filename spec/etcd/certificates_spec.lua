@@ -122,10 +122,9 @@ describe("certificates", function()
 
 	it("tells all of it, and whether it can go on", function()
 		local set = { tls = { ca = file "none.crt" }, password_file = here:write("p", "x", "0644") }
-		local lines, cannot = scratch.logged(certificates.tell, set, os.time())
-		assert.matches("none%.crt", cannot)
-		assert.same({ "error", "warn" }, { lines[1]:match "^%a+", lines[2]:match "^%a+" })
-		lines, cannot = scratch.logged(certificates.tell, { tls = {} }, os.time())
-		assert.same({ {} }, { lines, cannot })
+		local levels = {}
+		assert.matches("none%.crt", certificates.tell(set, os.time(), function(fault) table.insert(levels, fault.level) end))
+		assert.same({ "error", "warn" }, levels)
+		assert.is_nil(certificates.tell({ tls = {} }, os.time(), error))
 	end)
 end)

@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local fresh = require "spec.support.fresh"
 local history = require "supervisor.history"
+local scratch = require "spec.support.scratch"
 local steps = require "reconcile.apply.history"
 
 describe("a run", function()
@@ -25,6 +26,18 @@ describe("a run", function()
 		assert.same({ thorough = true, issues = true }, rights(runs.command(POLICY, {}, { state = {} })))
 		assert.same({ acts = true, issues = true, unkept = "read-only" }, rights(runs.booting(POLICY, {}, unusable)))
 		assert.same({ thorough = true, unkept = "read-only" }, rights(runs.maintaining(POLICY, unusable, {}, { timeout = 1 })))
+	end)
+
+	it("warns of its policy, overrides and TLS files once, however often etcd is started", function()
+		local real = fresh("reconcile.runs", { ["launch.sample_output"] = { warnings = function() return { "odd" } end } })
+		local function load() return { etcd = { tls = { ca = "/nonexistent/ca.crt" } } } end
+		local function warnings(policy)
+			local lines, tls_error = scratch.logged(real.warn, { policy = policy, overrides = { version = true } })
+			assert.matches("/nonexistent/ca.crt", tls_error)
+			return #lines
+		end
+		local policy = load()
+		assert.same({ 3, 0, 3 }, { warnings(policy), warnings(policy), warnings(load()) })
 	end)
 
 	it("beside etcd has the policy of its launch, and keeps the configured one", function()

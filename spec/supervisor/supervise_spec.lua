@@ -106,7 +106,7 @@ local function machine(says)
 				return says.round or HEALTHY, says.stepped
 			end,
 		},
-		["etcd.certificates"] = { tell = function(_, _, quiet) return says.broken, assert(quiet) end },
+		["etcd.certificates"] = { tell = function(_, _, report) return says.broken, assert(not report) end },
 		["core.task"] = setmetatable({ sleep = function(s)
 			local seconds = ("%.1f"):format(s)
 			m.slept[seconds] = (m.slept[seconds] or 0) + 1

@@ -185,7 +185,7 @@ end
 ---@param message string
 function boot.on_bad_tls(node, message)
 	intervention.request(node, message, function()
-		return not certificates.tell(node.services.policy.etcd, task.time(), true)
+		return not certificates.tell(node.services.policy.etcd, task.time())
 	end)
 end
 
