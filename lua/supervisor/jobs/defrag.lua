@@ -31,6 +31,7 @@ end
 
 function defrag:step(f)
 	local services = self.services
+	if f.cluster and not f.cluster.alarms[1] then self.disarm:forget() end
 	local plan = services.policy.keep.defrag and services.etcd.ready and procedure.decide(services.run, f, self.state)
 	if not plan then return self.tracker:wait(nil) end
 	if plan.action == "defrag" then return self:defragment(f, plan) end

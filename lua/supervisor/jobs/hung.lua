@@ -116,7 +116,10 @@ function hung:step(f)
 		self.cluster_id, self.since = nil, nil
 		return self.tracker:reset()
 	end
-	if healthy then self.cluster_id = f.me.running.cluster_id end
+	if healthy then
+		self.cluster_id = f.me.running.cluster_id
+		self.tracker:forget()
+	end
 	finish_restart(self.tracker:current(), healthy)
 	local reason, cost = self:restart_reason(f)
 	local begin = reason and (cost == "nothing" or not is_refused(f)) and self.tracker.begin_remedy or self.tracker.begin

@@ -23,7 +23,9 @@ function resize:intercept(turn)
 	if turn.permit and f.cluster and (extra or turn.action == "retire") then
 		return function() return self:apply(turn) end
 	end
-	self.tracker:wait(f.supervised and supervised.resize_state(f) == "leaving"
+	local leaving = supervised.resize_state(f) == "leaving"
+	if f.inventory and not leaving and supervised.healthy(f) then self.tracker:forget() end
+	self.tracker:wait(f.supervised and leaving
 		and "this instance is due to be terminated, but its member cannot be removed safely yet. Keep the instance "
 		.. "running, and check the other members with `etcd-bootstrap status`" or nil)
 end

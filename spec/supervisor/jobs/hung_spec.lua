@@ -57,6 +57,16 @@ describe("keep.restart_hung", function()
 		assert.same({ false, 1 }, { lock.held, services.operations.trackers.restart.done })
 	end)
 
+	it("reports a slow start after the restart only until etcd is healthy", function()
+		pass(130, HUNG)
+		hung:launch()
+		hung.tracker:current().lock.held = function() return false end
+		pass(131, HUNG)
+		assert.equal("failed", hung:report().condition)
+		pass(132, HEALTHY)
+		assert.equal("ok", hung:report().condition)
+	end)
+
 	for what, probes in pairs {
 		["an unhealthy response"] = { b = { verdict = "no-quorum" } },
 		["a TLS error"] = { b = { verdict = "unknown", version = false, code = "tls" } },

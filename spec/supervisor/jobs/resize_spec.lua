@@ -18,6 +18,20 @@ describe("a resize", function()
 			{ job:intercept(pass("retire", 2)) ~= nil, job:intercept(pass("add", 3)) ~= nil, job:intercept(pass("add", 4)) ~= nil })
 	end)
 
+	it("reports a failure until this node is a healthy voter that is to stay", function()
+		local job = require "supervisor.jobs.resize".new((supervisor.services()))
+		local function condition(state, running)
+			local turn = pass("start", 3)
+			local f = turn.facts
+			f.me.running, f.inventory.instances[1].state = running and { member_id = "1" }, state
+			f.probes = { a = { member_id = "1", verdict = "quorum" } }
+			job:intercept(turn)
+			return job:report().condition
+		end
+		scratch.logged(job.tracker.record, job.tracker, false, "unhealthy cluster")
+		assert.same({ "failed", "failed", "ok" }, { condition "live", condition("leaving", true), condition("live", true) })
+	end)
+
 	for _, case in ipairs {
 		{ "retires on facts read under the lock", "retire", changed = true, "ok" },
 		{ "adds an extra member on facts read under the lock", "add", changed = true, "ok" },
