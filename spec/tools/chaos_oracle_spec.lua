@@ -44,6 +44,10 @@ local function missed(changes, ...)
 end
 
 describe("the chaos oracle", function()
+	it("does not take the original of a copied disk for another voter", function()
+		assert.same({}, missed({ a = { copy_of = "c", voters = { "c" } }, b = STOPPED, c = STOPPED }, view_of "a"))
+	end)
+
 	it("counts a copied disk as a fault of its own only while the original is down too", function()
 		local copy = { copy_of = "b", serves = false, cluster = false }
 		local view = view_of("a", { "not-ready" }, { "etcd-down" })

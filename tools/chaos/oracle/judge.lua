@@ -99,7 +99,9 @@ local function add_local_threats(threats, node)
 end
 
 local function add_voter_threat(threats, serving, node)
-	local peers = lists.filter(serving, function(peer) return lists.contains(peer.voters, node.name) end)
+	local peers = lists.filter(serving, function(peer)
+		return lists.contains(peer.voters, node.name) and peer.copy_of ~= node.name
+	end)
 	local blocked = lists.any(peers, function(peer) return next(peer.blocked[node.name]) end)
 	if not peers[1] or node.serves and not blocked then return end
 	table.insert(threats, { what = ("voter %s is %s"):format(node.name, blocked and "cut off" or "down"),

@@ -131,12 +131,19 @@ local function needs_operator(trial, node)
 	return was_repaired(node) or last and not last.gone and not was_repaired(last) and trial.destroyed[last.name]
 end
 
+-- A member that joined late got the early keys in a snapshot, so its WAL lacks them. Damage to the very last entries
+-- would look like a torn write.
+local function key_to_damage(trial, how)
+	local keys = check.sorted(trial.writer.acked)
+	return keys[how == "wal" and math.max(1, #keys - 50) or 1]
+end
+
 -- A power cut that damages a member's data, for keep.repair to mend.
 function acts.corrupt(trial, node, act)
 	if node.unmounted or not node.service or not membership.voter(trial, node) then return false end
 	return trial:while_off(node, act.off, function()
 		local done = not needs_operator(trial, node) and trial:may_destroy(node)
-			and pcall(fleet.corrupt, node, act.how, check.sorted(trial.writer.acked)[1]) -- the disk may lack the key
+			and pcall(fleet.corrupt, node, act.how, key_to_damage(trial, act.how)) -- the disk may lack the key
 		trial.corrupted = done and node or trial.corrupted
 		return done
 	end)
