@@ -201,7 +201,9 @@ local function of_voters(s, state, blocked, add)
 	local problem = add("warning", "cluster", "member-down", describe_voters(state), others[1] and voter_advice(s, others))
 	problem.only_here, problem.key = not others[1], ""
 	for _, status in ipairs(state.down) do problem.key = ("%s %s"):format(problem.key, status.member.id) end
-	problem.expected = f.maintenance and not state.down[2]
+	-- During a bootstrap, a voter may start between its own probe and the reading of the member list.
+	local bootstrapping = tables.any(state.down, function(status) return not status.member.started end)
+	problem.expected = bootstrapping or f.maintenance and not state.down[2]
 		or not tables.any(state.down, function(status) return has_failed(f, status) end)
 end
 

@@ -395,6 +395,12 @@ describe("the list of problems", function()
 		assert.falsy(expected({ d = "refused", e = "refused" }, "e restarts"))
 	end)
 
+	it("expects a voter to be unreachable while another has yet to start", function()
+		local f = seen("abcde", { d = "refused", e = "refused" })
+		f.cluster.members[5].started = false
+		assert.truthy(list_of(f, {})[1].expected)
+	end)
+
 	it("concludes nothing about quorum from the quick pass of a restart", function()
 		assert.same({}, list_of(seen("abc", { a = "refused", b = "no-quorum", c = "refused" }, { quick = true }), {}))
 	end)
