@@ -116,7 +116,10 @@ describe("keeping", function()
 		w:founded "a b c"
 		for name in ("a b c"):gmatch "%S" do w:stop(name) end
 		w:boot "a"
-		w.machines.a.run:says "info: starting etcd"
+		world.wait(function() -- the timeout leaves time for only one probe
+			local response = require "core.http".request { url = w:peer "a" .. "/members", timeout = 1, proxy = false }
+			return response and select(2, response.body:gsub("clientURLs", "")) == 3
+		end, 20, "etcd has replayed its member list")
 		local run = w:beside("a", "finish", { "--timeout", "5" })
 		assert.equal(3, run:exit(30))
 		assert.matches("error: gave up after 5 s: local etcd is running, but cluster %x+ has lost quorum: 2 of its 3 voters must run; "
