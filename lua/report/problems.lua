@@ -170,7 +170,7 @@ local function of_waiting_jobs(jobs, add, list)
 		if waits and (job.advice or not unhealthy) and not is_listed(list, job.detail) then
 			local problem = add(job.advice and "warning" or "notice", job.name, "job-waiting",
 				job.advice and job.detail or ("job %s: waiting: %s"):format(job.name, job.detail), job.advice)
-			problem.expected = not job.advice
+			problem.expected = not job.advice or job.name == "membership" -- it waits in every replacement
 		end
 	end
 end

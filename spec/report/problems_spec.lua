@@ -401,6 +401,16 @@ describe("the list of problems", function()
 		assert.truthy(list_of(f, {})[1].expected)
 	end)
 
+	it("expects the wait for an eviction while the member's etcd closes its ports one by one", function()
+		local closing = build.with(build.etcd("c", "no-quorum", build.members "abc"), { client_connect_error = "refused" })
+		local job = { name = "membership", condition = "waiting", detail = "c will be removed", advice = "no action needed" }
+		local expected = {}
+		for _, problem in ipairs(list_of(seen("abc", { c = closing }), { supervisor = own { jobs = { job } } })) do
+			expected[problem.cause] = problem.expected or false
+		end
+		assert.same({ ["port-filtered"] = true, ["job-waiting"] = true }, expected)
+	end)
+
 	it("concludes nothing about quorum from the quick pass of a restart", function()
 		assert.same({}, list_of(seen("abc", { a = "refused", b = "no-quorum", c = "refused" }, { quick = true }), {}))
 	end)
