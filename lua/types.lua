@@ -978,7 +978,8 @@ function libraries.versions() end
 ---@class core.xml
 local xml = {}
 --- Reads a whole document, and of that only what the shape names, the document's own element first: { Answer = { item = { { id = true } } } }
---- makes { Answer = { item = { { id = "1" }, ... } } }.  Prefixes and attributes are left out.  Where an element is, so are the lists that its
+--- makes { Answer = { item = { { id = "1" }, ... } } }.  Elements match without their prefix.  `["@name"] = true` selects an attribute,
+--- with its prefix if it has one, and `["#text"] = true` the element's own text.  Where an element is, so are the lists that its
 --- shape names, if empty; what is absent is nil; what comes twice and is no list is an error.  No DOCTYPE, depth at most 64.
 ---@param text string
 ---@param shape table<string, Shape>

@@ -39,6 +39,32 @@ describe("xml.decode", function()
 ]], INSTANCES))
 	end)
 
+	it("returns the attributes that the shape names with @, and no others", function()
+		assert.same({ host = { { ["@id"] = "1", id = "child" }, { ["@id"] = "" }, {} } },
+			within('<host up="yes" id="1"><id>child</id></host><host id=""/><host/>',
+				{ host = { { ["@id"] = true, id = true } } }))
+		assert.same({ b = "text", c = {} }, within('<b id="1">text</b><c id="2"/>', { b = true, c = { id = true } }))
+	end)
+
+	it("decodes the references in an attribute exactly once", function()
+		for _, value in ipairs { "a&b", "&#38;", "&amp;", "<\"'>", "é\r", ("x&"):rep(5000) } do
+			assert.equal(value, within(('<b v="%s"/>'):format(xml.escape(value)), { b = { ["@v"] = true } }).b["@v"])
+		end
+		assert.matches("not defined", select(2, within('<b v="&other;"/>', { b = { ["@v"] = true } })))
+	end)
+
+	it("tells attributes apart by their prefix", function()
+		assert.same({ b = { ["@type"] = "Folder", ["@xsi:type"] = "Reference" } },
+			within('<b xmlns:xsi="urn:x" xsi:type="Reference" type="Folder" xsi:nil="0"/>',
+				{ b = { ["@type"] = true, ["@xsi:type"] = true, ["@nil"] = true } }))
+	end)
+
+	it("returns an element's own text as #text, without that of its children", function()
+		assert.same({ ["#text"] = "135&", b = { { ["@k"] = "v", ["#text"] = "2" }, { ["#text"] = "" } } },
+			within('1<b k="v">2</b>3<other>4</other><b/><![CDATA[5]]>&amp;',
+				{ ["#text"] = true, b = { { ["@k"] = true, ["#text"] = true } } }))
+	end)
+
 	local cases = { -- within <a>, the shape of a, the value
 		{ "", true, "" }, { "x", true, "x" }, { " x\n", true, " x\n" }, { "x<!-- y -->z<?p q?>", true, "xz" },
 		{ "&lt;&gt;&amp;&quot;&apos;&#65;&#x20ac;", true, "<>&\"'A€" }, { "<![CDATA[<b>&amp;]]>c", true, "<b>&amp;c" },

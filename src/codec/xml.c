@@ -1,4 +1,5 @@
-/* xml.c - core.xml: decodes XML with libxml2's SAX parser. A shape selects the elements to return.
+/* xml.c - core.xml: decodes XML with libxml2's SAX parser. A shape selects the elements to return,
+ * their attributes as "@name", and their own text as "#text". No element can have such a name.
  *
  * The callbacks only record the selected elements. Tables are built after the whole document has
  * been found well-formed, so a truncated response yields no result and a Lua error never unwinds
@@ -29,6 +30,7 @@ struct node { /* of a shape */
 	int key; /* index of the name on the stack */
 	bool list, text;
 	bool either; /* an element, or a text where it has no element of the shape */
+	const struct node *own_text; /* the field "#text", if the shape has it */
 	size_t n;
 	struct node *fields; /* of an element */
 };
@@ -43,15 +45,21 @@ struct record { /* a named element of the document; its fields follow it */
 struct frame { /* an open element */
 	const struct node *node;
 	size_t record;
+	size_t pending; /* where its text begins in the reader's `pending` */
 	uint64_t seen;
+};
+
+struct buffer {
+	char *bytes;
+	size_t filled, room;
 };
 
 struct reader {
 	xmlParserCtxt *parser;
 	struct record *records;
 	size_t filled, room;
-	char *text;
-	size_t text_filled, text_room;
+	struct buffer text;
+	struct buffer pending; /* the "#text" of the open elements, which children can interrupt */
 	struct frame frames[DEPTH + 1]; /* the first is around the root */
 	size_t depth, unnamed; /* open elements; those within one that the shape does not name */
 	bool starved;
@@ -68,7 +76,8 @@ static void release_reader(void *object)
 		xmlFreeParserCtxt(r->parser);
 	}
 	free(r->records);
-	free(r->text);
+	free(r->text.bytes);
+	free(r->pending.bytes);
 }
 
 /* The document. */
@@ -103,6 +112,17 @@ static void *larger(struct reader *r, void *list, size_t n, size_t *room, size_t
 	return new;
 }
 
+static void append(struct reader *r, struct buffer *buffer, const void *s, size_t n)
+{
+	char *bytes = n ? larger(r, buffer->bytes, buffer->filled + n, &buffer->room, 1) : NULL;
+
+	if (!bytes)
+		return;
+	buffer->bytes = bytes;
+	memcpy(bytes + buffer->filled, s, n);
+	buffer->filled += n;
+}
+
 static const struct node *find(const struct node *node, const xmlChar *name)
 {
 	for (size_t i = 0; i < node->n; i++)
@@ -111,23 +131,68 @@ static const struct node *find(const struct node *node, const xmlChar *name)
 	return NULL;
 }
 
-/* Write down that an element begins. */
-static void begin(struct reader *r, const struct node *node)
+/* Adds a record for a field of the open element. Returns NULL if the document is refused. */
+static struct record *add_record(struct reader *r, const struct node *node)
 {
 	struct frame *above = &r->frames[r->depth];
 	uint64_t bit = (uint64_t)1 << (node - above->node->fields);
 
 	if (above->seen & bit && !node->list) {
 		refuse(r, "duplicate element <%s>", node->name);
-		return;
+		return NULL;
 	}
 	above->seen |= bit;
 	struct record *records = larger(r, r->records, r->filled + 1, &r->room, sizeof *r->records);
 	if (!records)
-		return;
+		return NULL;
 	r->records = records;
-	records[r->filled] = (struct record){ .node = node, .at = (uint32_t)r->text_filled };
-	r->frames[++r->depth] = (struct frame){ .node = node, .record = r->filled++ };
+	records[r->filled] = (struct record){ .node = node, .at = (uint32_t)r->text.filled };
+	return &records[r->filled++];
+}
+
+static void add_text(struct reader *r, const struct node *node, const void *s, size_t n)
+{
+	struct record *record = add_record(r, node);
+
+	if (!record)
+		return;
+	append(r, &r->text, s, n);
+	record->text = true;
+	record->end = (uint32_t)r->text.filled;
+}
+
+/* libxml2 passes five pointers per attribute: name, prefix, URI, and the value's start and end.
+ * The prefix is compared, because `type` and `xsi:type` often stand in one element. */
+static void add_attribute(struct reader *r, const struct node *node, const xmlChar **attribute)
+{
+	for (size_t i = 0; i < node->n; i++) {
+		const struct node *field = &node->fields[i];
+
+		if (*field->name == '@' &&
+		    xmlStrQEqual(attribute[1], attribute[0], field->name + 1)) {
+			add_text(r, field, attribute[3], (size_t)(attribute[4] - attribute[3]));
+			return;
+		}
+	}
+}
+
+static void begin(struct reader *r, const struct node *node, int n, const xmlChar **attributes)
+{
+	if (!add_record(r, node))
+		return;
+	r->frames[++r->depth] =
+	    (struct frame){ .node = node, .record = r->filled - 1, .pending = r->pending.filled };
+	/* A refusal frees the input, into which the attributes point. */
+	for (; n > 0 && !*r->wrong; n--, attributes += 5)
+		add_attribute(r, node, attributes);
+}
+
+static void add_own_text(struct reader *r, const struct frame *frame)
+{
+	size_t n = r->pending.filled - frame->pending;
+
+	add_text(r, frame->node->own_text, n ? r->pending.bytes + frame->pending : "", n);
+	r->pending.filled = frame->pending;
 }
 
 static void element_began(void *user, const xmlChar *name, const xmlChar *prefix,
@@ -137,15 +202,14 @@ static void element_began(void *user, const xmlChar *name, const xmlChar *prefix
 	struct reader *r = user;
 	const struct node *within = r->frames[r->depth].node;
 
-	(void)prefix, (void)uri, (void)namespaces, (void)namespace;
-	(void)attributes, (void)defaulted, (void)attribute;
+	(void)prefix, (void)uri, (void)namespaces, (void)namespace, (void)defaulted;
 	if (r->depth + r->unnamed == DEPTH) {
 		refuse(r, "elements are nested too deeply (limit: 64 levels)%s", "");
 		return;
 	}
 	const struct node *node = r->unnamed ? NULL : find(within, name);
 	if (node)
-		begin(r, node);
+		begin(r, node, attributes, attribute);
 	else if (within->text)
 		refuse(r, "expected text in <%s>, found an element", within->name);
 	else if (r->depth == 0)
@@ -166,10 +230,13 @@ static void element_ended(
 		r->unnamed--;
 		return;
 	}
-	const struct frame *frame = &r->frames[r->depth--];
+	const struct frame *frame = &r->frames[r->depth];
+	if (frame->node->own_text)
+		add_own_text(r, frame);
+	r->depth--;
 	struct record *record = &r->records[frame->record];
 	record->text = frame->node->text || (frame->node->either && !frame->seen);
-	record->end = (uint32_t)(record->text ? r->text_filled : r->filled);
+	record->end = (uint32_t)(record->text ? r->text.filled : r->filled);
 	if (record->text)
 		return;
 	record->at = 0;
@@ -183,14 +250,8 @@ static void text_came(void *user, const xmlChar *s, int n)
 
 	const struct node *node = r->frames[r->depth].node;
 
-	if (*r->wrong || r->unnamed || !(node->text || node->either))
-		return;
-	char *text = larger(r, r->text, r->text_filled + (size_t)n, &r->text_room, 1);
-	if (!text)
-		return;
-	r->text = text;
-	memcpy(text + r->text_filled, s, (size_t)n);
-	r->text_filled += (size_t)n;
+	if (!*r->wrong && !r->unnamed && (node->text || node->either || node->own_text))
+		append(r, node->own_text ? &r->pending : &r->text, s, (size_t)n);
 }
 
 static void doctype_came(
@@ -245,8 +306,11 @@ static void read_document(struct reader *r)
 
 	*r->parser->sax = handler;
 	r->parser->userData = r;
-	/* HUGE lifts the 10 MB limits: the caller bounds the size, and DEPTH the nesting. */
-	xmlCtxtUseOptions(r->parser, XML_PARSE_NONET | XML_PARSE_IGNORE_ENC | XML_PARSE_HUGE);
+	/* HUGE lifts the 10 MB limits: the caller bounds the size, and DEPTH the nesting.
+	 * NOENT decodes &amp; in attributes. Without a DOCTYPE, only the predefined entities exist.
+	 */
+	xmlCtxtUseOptions(
+	    r->parser, XML_PARSE_NONET | XML_PARSE_IGNORE_ENC | XML_PARSE_HUGE | XML_PARSE_NOENT);
 	xmlParseDocument(r->parser);
 	if (!r->parser->wellFormed && !*r->wrong)
 		refuse(r, "not well-formed%s", "");
@@ -319,6 +383,8 @@ static void read_fields(lua_State *L, struct reader *r, struct node *node, int s
 		field->name = xmlDictLookup(r->parser->dict, (const xmlChar *)name, (int)length);
 		if (!field->name)
 			luaL_error(L, "cannot parse XML: out of memory");
+		if (strcmp(name, "#text") == 0)
+			node->own_text = field;
 		read_shape(L, r, field++, key + 1, depth + 1);
 		luaL_checkstack(L, 10, NULL);
 		lua_pushvalue(L, key);
@@ -336,7 +402,8 @@ static size_t push_record(lua_State *L, const struct reader *r, size_t i)
 
 	if (!record->text)
 		return push_element(L, r, i);
-	lua_pushlstring(L, r->text ? r->text + record->at : "", record->end - record->at);
+	lua_pushlstring(
+	    L, r->text.bytes ? r->text.bytes + record->at : "", record->end - record->at);
 	return i + 1;
 }
 

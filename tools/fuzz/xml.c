@@ -16,6 +16,8 @@ static const char shape[] =
     "return { a = { b = true, c = { { d = true, c = { true } } }, a = { a = { { a = true } } } },"
     " b = true, val = { true, b = true, c = { { true, b = true } } }, ErrorResponse = { Error = { "
     "Code = true, Message = true } },"
+    " e = { ['@i'] = true, ['#text'] = true, b = true, e = { { ['@i'] = true, ['#text'] = true } } "
+    "},"
     " DescribeInstancesResponse = { nextToken = true,"
     " reservationSet = { item = { { instancesSet = { item = { { instanceId = true } } } } } } } }";
 
@@ -74,11 +76,11 @@ static bool is_either(int shape_at)
 	return names > 1;
 }
 
-/* The text of the node alone, which has no element that the shape names. */
+/* The text of the node alone, which has no element that the shape, if given, names. */
 static void check_text(int wanted, const char *text, size_t n, xmlNode *node)
 {
 	for (xmlNode *child = node->children; child; child = child->next) {
-		if (child->type == XML_ELEMENT_NODE) {
+		if (wanted && child->type == XML_ELEMENT_NODE) {
 			MUST(lua_getfield(L, wanted, (const char *)child->name) == LUA_TNIL);
 			lua_pop(L, 1);
 		}
@@ -90,6 +92,23 @@ static void check_text(int wanted, const char *text, size_t n, xmlNode *node)
 		n -= length;
 	}
 	MUST(n == 0);
+}
+
+/* Compares the field "#text" or "@NAME" with the node. */
+static void check_own(const char *name, int value, xmlNode *node)
+{
+	size_t n;
+
+	lua_getfield(L, value, name);
+	const char *text = lua_tolstring(L, -1, &n);
+	if (*name == '#') {
+		MUST(text);
+		check_text(0, text, n, node);
+		return;
+	}
+	xmlChar *attribute = xmlGetNoNsProp(node, (const xmlChar *)name + 1);
+	MUST(xmlStrEqual(attribute, (const xmlChar *)text));
+	xmlFree(attribute);
 }
 
 /* The field of that name against the children of the node; what is wanted of it is on top. */
@@ -141,7 +160,11 @@ static void check(int wanted, int value, xmlNode *node)
 	for (lua_pushnil(L); lua_next(L, wanted); lua_settop(L, top + 1)) {
 		if (lua_isinteger(L, top + 1))
 			continue;
-		check_field(lua_tostring(L, top + 1), value, node);
+		const char *name = lua_tostring(L, top + 1);
+		if (strchr("@#", *name))
+			check_own(name, value, node);
+		else
+			check_field(name, value, node);
 		fields += lua_getfield(L, value, lua_tostring(L, top + 1)) != LUA_TNIL;
 	}
 	for (lua_pushnil(L); lua_next(L, value); lua_pop(L, 1))
