@@ -279,15 +279,19 @@ local no_function, no_marker = instead_of(next), instead_of {
 	read = next, write = next, list = next, get = next, put = next, remove = next,
 }
 
+local function is_policy(path)
+	return modules.policy ~= nil and fs.realpath(path) == fs.realpath(modules.policy)
+end
+
 -- Returns a module as the user's files get it: libraries and built-in scripts are read-only.
 ---@param name string  a current name, such as "stores.s3"
 ---@param written string?  the name as it was passed to `require`; nil for a global of the policy
 function modules.for_user(name, written)
 	local library, path = libraries.get(name), modules.find(name)
-	if library and path and path ~= modules.policy then
+	if library and path and not is_policy(path) then
 		-- A user's os.lua or core/log.lua is their own module.
 		if not libraries.globals[name] and not libraries.modules[name] then return modules.require(name) end
-		error(("the file %s has the same name as the built-in library %q; rename the file"):format(path, name), 2)
+		error(("the file %s has the same name as the built-in library %q; rename the file"):format(path, name), 0)
 	elseif library then
 		return library
 	elseif shipped.names[name] and not (path and locate(name, written)) then

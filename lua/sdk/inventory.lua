@@ -339,6 +339,7 @@ end
 function inventory.parse(text)
 	local normalized, why = textfile.normalize(text, "the instance list")
 	if not normalized then return bad("%s", why) end
+	if not normalized:find "%S" then return bad "the instance list is empty; it must list every node" end
 	local t
 	t, why = json.decode(normalized)
 	if t == nil then return bad("%s", why) end

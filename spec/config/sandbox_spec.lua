@@ -206,6 +206,14 @@ describe("a policy file", function()
 		end
 	end)
 
+	it("can have the name of a library that it uses, however its path is written", function()
+		local path = here:write("xml.lua", "assert(xml.decode and require 'xml'.decode)" .. REST)
+		for _, arguments in ipairs { { "xml.lua" }, { "./xml.lua" }, { path }, { path, "--path", "." } } do
+			local result = require("spec.support.scripts").run_in(here.dir, "check", table.unpack(arguments))
+			assert.equal(0, result.status, result.stderr)
+		end
+	end)
+
 	local both = {
 		{ "policies/static.lua", "static {}", "the built-in providers.static", "policies.static" },
 		{ "registrars/hetzner.lua", "hetzner.labels {}", "the built-in providers.hetzner", "registrars.hetzner" },

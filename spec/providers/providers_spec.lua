@@ -92,6 +92,14 @@ describe("providers.static", function()
 			end)
 		end
 
+		it("reports an empty file as an empty list, which says nothing about any node", function()
+			for _, text in ipairs { "", "\n", " \r\n\t", "\xef\xbb\xbf" } do
+				local inv, why, code = static { file = here:write("nodes", text), self = "a" } {}
+				assert.same({ nil, "parse" }, { inv, code })
+				assert.matches("nodes: the instance list is empty", why, 1, true)
+			end
+		end)
+
 		for form, text in pairs {
 			["a JSON list"] = '["127.0.0.2", {"address": "127.0.0.3"}]',
 			["JSON with a BOM"] = '\xEF\xBB\xBF{"instances": ["127.0.0.2", "127.0.0.3"]}\r\n',
