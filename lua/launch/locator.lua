@@ -174,6 +174,13 @@ function locator.record(run, peer_url, member_id)
 	end
 end
 
+---Removes the temporary files that killed runs have left beside the entries of a policy.
+---@param path string  of the policy file
+function locator.sweep(path)
+	local list, prefix = places(path)
+	for _, place in ipairs(list) do fs.sweep(place.dir .. "/" .. prefix) end
+end
+
 ---Returns whether an entry was written by a process with these arguments and this environment.
 ---@param entry LocatorEntry
 ---@param args table?

@@ -141,6 +141,7 @@ end
 function handover.resume(policy, state)
 	local journal = journal_of(state)
 	if not journal then return end
+	if policy.path then locator.sweep(policy.path) end
 	output.resume(policy.output, journal, function()
 		local data = datadir.read(datadir.of(policy))
 		return data.state == "empty" and not data.claim

@@ -101,6 +101,7 @@ local function settle(o, want)
 	plan, why, code = compare(text, o, wanted)
 	if not plan then return nil, ("%s: %s"):format(o.path, why), code end
 	if plan.changed and not want.dry then
+		fs.sweep(o.path)
 		local done
 		done, why, code = fs.write(o.path, plan.text, as)
 		if not done then return nil, why, code end

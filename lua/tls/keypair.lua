@@ -165,6 +165,7 @@ end
 ---@param key string
 ---@return true?, string?, Code?
 function keypair.install(tls, chain, key)
+	fs.sweep(tls.key)
 	if keypair.read_key(tls.key) ~= key then
 		local ok, message = fs.mkdir(tls.issue.dir, { mode = "0700", inherit = true })
 		if ok then ok, message = fs.remove(tls.cert) end

@@ -30,6 +30,12 @@ describe("hosts", function()
 		return fs.read(path), done, why, code
 	end
 
+	it("removes the temporary file of a killed run", function()
+		s:write(".etcd-bootstrap.killed", "")
+		after("", want "10.0.0.1")
+		assert.same({ "hosts" }, fs.list(s.dir))
+	end)
+
 	it("writes a block behind what is there, and changes only that", function()
 		local before = "127.0.0.1\tlocalhost\r\n\n  # mine \xff\0\n10.9.9.9 www"
 		local text, done = after(before, want("10.0.0.2", "10.0.0.1", "fd00::1"))

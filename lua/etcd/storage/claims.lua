@@ -80,6 +80,7 @@ local function may_write(path, room)
 	while dir and dir ~= "" and not fs.stat(dir, { follow = true }) do
 		path, dir = dir, dir:match "^(.*)/"
 	end
+	fs.sweep(path)
 	return fs.rehearse(path, "", { room = room })
 end
 

@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 
 local assert = require "luassert"
+local fs = require "core.fs"
 local task = require "core.task"
 local http = require "core.http"
 local json = require "core.json"
@@ -124,5 +125,20 @@ describe("killed", function()
 			seen[text] = seen[text] + 1
 		end
 		print(("    old %d times, new %d times"):format(seen[old], seen[new]))
+	end)
+end)
+
+describe("the next run after a kill", function()
+	world.it("removes the temporary files beside the locator's entries, the state and the data", function(w)
+		w:founded "a"
+		local node, leftovers = w:machine "b", {}
+		for i, dir in ipairs { node.dir .. "/.etcd-bootstrap", node.data .. ".state", node.data } do
+			assert(fs.mkdir(dir, { mode = "0700" }))
+			leftovers[i] = dir .. "/.etcd-bootstrap.killed"
+			world.write(leftovers[i], "")
+		end
+		w:list { "a", "b" }
+		assert.equal(0, (w:ends("b", { policy = { exec = false } })))
+		for _, path in ipairs(leftovers) do assert.is_nil((fs.stat(path)), path) end
 	end)
 end)
