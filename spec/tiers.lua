@@ -33,7 +33,7 @@ return {
 		needs = { deps = { "core" }, go = with_etcd("metadata-mock", "readers"), python = { "moto" }, conda = { "luals" },
 			make = { "testbin" } },
 		specs = {
-			"integration/etcd/installer", "integration/reconcile/traced", "integration/restore/",
+			"integration/etcd/installer", "integration/reconcile/traced", "integration/restore/", "integration/examples/readme",
 			"integration/operations/", "integration/cloud/aws", "integration/examples/demo", "integration/examples/guides",
 			"integration/report/diagnosing", "integration/supervisor/last_good", "integration/reconcile/killed",
 			"integration/reconcile/growing", "integration/reconcile/nospace_eviction",

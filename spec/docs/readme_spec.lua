@@ -2,8 +2,8 @@
 -- reader would, in one shell and one empty directory.
 --
 --	```lua   a file of the name in its first line, "-- NAME.lua - ..."; it is written there first
---	```sh    run; its last command must succeed.  Lines of `make` are looked up, not run.  The README's `run` needs a
---	         cloud, so it becomes `check`; spec/integration/reconcile/eviction_override_spec.lua runs it on real etcd
+--	```sh    run; its last command must succeed.  Lines of `make` are looked up, not run.  The README's command needs a
+--	         cloud, so it becomes `check`; spec/integration/examples/readme_spec.lua runs it on real etcd
 --	```text  what the block before it printed
 --
 -- A block that begins with `etcd-bootstrap status` or `plan` only looks, so it is asked again until it says
@@ -172,7 +172,7 @@ describe("the README", function()
 
 		local function run(block)
 			local text = replaced(block.text, ADDRESSES, prefix)
-			if document == "README.md" then text = text:gsub("^etcd%-bootstrap run", "etcd-bootstrap check --strict") end
+			if document == "README.md" then text = text:gsub("^etcd%-bootstrap supervise", "etcd-bootstrap check --strict") end
 			local command = text:match "^etcd%-bootstrap (%l+)"
 			looks = (command == "status" or command == "plan") and text
 			status, said = sh:run(text)

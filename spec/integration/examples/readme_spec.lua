@@ -1,0 +1,60 @@
+-- The README's first command and policy, on real etcd. A list stands in for AWS, and the spec sets the hour.
+-- SPDX-License-Identifier: MIT
+local assert = require "luassert"
+local json = require "core.json"
+local world = require "spec.integration.world"
+
+local README = world.read "README.md"
+
+local function replaced(text, pattern, replacement)
+	local result, count = text:gsub(pattern, function() return replacement end)
+	assert.equal(1, count, pattern)
+	return result
+end
+
+local function write_policy(w, name, hour)
+	local node = w:machine(name)
+	local settings = "static { file = %q, self = %q }, etcd = { data_dir = %q }, timeout = 2, keep = { interval = 0.5 }"
+	local policy = replaced(README:match "```lua\n(%-%- policy%.lua.-)```", "aws%.asg%(%)",
+		settings:format(node.list, name, node.data))
+	policy = replaced(replaced(policy, "facts%.now", hour .. " * 3600"), '"etcd"', ("%q"):format(world.etcd))
+	world.write(node.dir .. "/policy.lua", policy)
+end
+
+local function start(w, name, arguments)
+	arguments = arguments or README:match "```sh\netcd%-bootstrap ([^\n]+)"
+	write_policy(w, name, 10)
+	return w:process(name, { "sh", "-c", 'cd "$1" && exec "$0" ' .. arguments, world.binary, w:machine(name).dir })
+end
+
+-- Lists a node beside c, which died an hour ago. With `only_for`, no other node sees that list.
+local function list_replacement(w, name, only_for)
+	w:list({ "a", "b", { "c", state = "dead" }, name }, only_for)
+	local path = w:machine(name).list
+	local list = json.decode(world.read(path))
+	list.instances[3].since = os.time() - 3600
+	world.write(path, json.encode(list))
+end
+
+describe("the README's first example", function()
+	world.it("outlasts the policy's timeout during working hours, and replaces the dead node in the evening", function(w)
+		w:list { "a", "b", "c" }
+		local running = { a = start(w, "a"), b = start(w, "b") }
+		start(w, "c")
+		w:converge "a b c"
+		w:settle "a b c"
+		w:stop "c"
+		list_replacement(w, "d")
+		start(w, "d"):says "no evictions during working hours"
+
+		-- This node starts later with the same timeout, and `run` does give up.
+		list_replacement(w, "e", "e")
+		assert.equal(3, start(w, "e", "run policy.lua"):exit())
+		assert.equal("a b c", w:members "a".names)
+		for name, supervisor in pairs(running) do
+			write_policy(w, name, 19)
+			supervisor:kill "HUP"
+		end
+		w:converge "a b d"
+	end)
+end)
