@@ -70,6 +70,10 @@ install: $(BIN) ## install program, manual, examples, types and completion below
 	@for page in $(PAGES); do install -D -m 0644 $$page $(SHARE)/doc/etcd-bootstrap/$$page || exit; done
 	sed -i 's|/usr/local/|$(PREFIX)/|g' $(UNIT) $(SHARE)/man/man1/etcd-bootstrap.1 \
 		$(SHARE)/doc/etcd-bootstrap/examples/*.service $(SHARE)/doc/etcd-bootstrap/examples/*.conf
+	@if [ -z "$(DESTDIR)" ] && [ "$$(id -u)" = 0 ]; then \
+		SYSUSERS_FILE=$(abspath tools/packaging/sysusers.conf) sh tools/packaging/postinstall || \
+			echo 'warning: cannot create the user etcd; create it before you start the service' >&2; \
+	fi
 
 ARCH   = $(shell uname -m)
 STATIC = $(BUILD)/static$(addprefix -,$(filter-out x86_64,$(ARCH)))
@@ -90,7 +94,7 @@ dist: ## build the tarballs, debs and rpms of both architectures, and SHA256SUMS
 dist-%: FORCE
 	+@$(MAKE) --no-print-directory ARCH=$* tar deb rpm
 
-release: ## stamp RELEASE=1.2.3 into version, manual page and CHANGELOG.md
+release: ## update the pinned libraries, and stamp RELEASE=1.2.3 into version, manual page and CHANGELOG.md
 	@tools/release "$(RELEASE)"
 
 docs: $(BIN) ## regenerate the command reference, man page and completions
