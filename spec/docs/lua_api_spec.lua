@@ -49,6 +49,7 @@ describe("docs/reference/lua-api.md", function()
 	end
 
 	for _, case in ipairs {
+		{ "## Writing a provider", "Field of `ask`", "Ask" },
 		{ "### http", "Field of `tls`", "Tls" }, { "### http", "Field of `sign`", "Signer" },
 		{ "### sdk.aws", "Option of `request`", "AwsRequest" }, { "### sdk.rest", "Option of `request`", "rest.Request" },
 	} do
