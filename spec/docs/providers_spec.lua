@@ -42,11 +42,18 @@ describe("the provider documentation", function()
 		for name in pairs(clouds) do assert.matches("`" .. name .. "`", reference:match "Tested against.-\n\n", 1, true) end
 	end)
 
-	it("shows a custom provider that maps states, and fails rather than return a partial list", function()
+	local guide = assert(fs.read "docs/guides/writing-scripts.md")
+
+	local function assert_passes_on_guide(spec)
 		local dir = scratch.new()
 		finally(function() dir:remove() end)
-		dir:write("cmdb.lua", assert(fs.read "docs/guides/writing-scripts.md"):match "```lua\n(.-)```")
-		dir:write("cmdb_spec.lua", [=[
+		for name, source in guide:gmatch "```lua\n%-%- (%S+)(.-)```" do dir:write(name, source) end
+		dir:write("guide_spec.lua", spec)
+		assert.matches("1 success / 0 failures / 0 errors", scripts.run_in(dir.dir, "test").stdout, 1, true)
+	end
+
+	it("shows a custom provider that maps states, and fails rather than return a partial list", function()
+		assert_passes_on_guide [=[
 			it("discovers", function()
 				local hosts = json.encode { { name = "a", ip = "10.0.0.11", status = "running" },
 					{ name = "b", ip = "10.0.0.12", status = "stopped" }, { name = "c", status = "destroyed" } }
@@ -55,9 +62,42 @@ describe("the provider documentation", function()
 				local a, b, c = table.unpack(assert(discover {}).instances)
 				assert.same({ "live", "unknown", "dead" }, { a.state, b.state, c.state })
 				assert.same({ "http", "parse" }, { select(3, discover {}), (select(3, discover {})) })
-			end)]=])
-		assert.matches("1 success / 0 failures / 0 errors", scripts.run_in(dir.dir, "test").stdout, 1, true)
+			end)]=]
 	end)
+
+	for _, name in ipairs { "cmdb.lua", "cmdb-json.lua" } do
+		it("shows a custom provider that evicts a deleted host, but not a stopped one: " .. name, function()
+			assert_passes_on_guide(([=[
+				local policy = testing.load(%q, { set = { self = "d" } })
+
+				local function decide(status_of_c)
+					local hosts = json.encode {
+						{ name = "a", ip = "10.0.0.11", status = "running" },
+						{ name = "b", ip = "10.0.0.12", status = "running" },
+						{ name = "d", ip = "10.0.0.14", status = "running" },
+						status_of_c and { name = "c", ip = "10.0.0.13", status = status_of_c },
+					}
+					testing.http { ["GET https://cmdb.example.com/etcd"] = hosts }
+					local missing = { { name = "c", peer_urls = { "http://10.0.0.13:2380" } } }
+					local found = assert(policy.discover { missing = missing })
+					local machines = { c = "gone" }
+					for _, instance in ipairs(found.instances) do machines[instance.name] = instance.state end
+					local facts = testing.facts {
+						me = found.self, members = { "a", "b", "c" }, machines = machines, desired = policy.size,
+						list = { complete = found.complete, gone = assert(found.gone), forgotten = found.forgotten },
+					}
+					return policy.decide(facts), facts
+				end
+
+				it("evicts", function()
+					local plan, facts = decide(nil)
+					assert.equal("remove", plan.action)
+					assert.equal("c", require "sdk.facts".find(facts.cluster.members, plan.member).name)
+					assert(testing.judge(facts, plan))
+					assert.not_equal("remove", decide "stopped".action)
+				end)]=]):format(name))
+		end)
+	end
 
 	it("shows a valid inventory", function()
 		assert.equal("a", assert(inventory.decode(reference:match "```json\n(.-)```", {})).self)
