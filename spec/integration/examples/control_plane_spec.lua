@@ -253,7 +253,7 @@ local function set_up_and_survive(w)
 		.. "etcdctl get --consistency s --keys-only /registry/configmaps/default/c"):format(d.address), "default/c")
 	for _, node in ipairs { e, f } do lose_disk(node) end
 	for _, node in ipairs { e, f } do node.sh "systemctl start --no-block etcd-bootstrap" end
-	local _, preview, recover = steps(w, "docs/runbooks/quorum-lost.md", "Quorum is lost")
+	local preview, recover = steps(w, "docs/runbooks/quorum-lost.md", "If the other nodes are up")
 	await_output(d, preview.script, "has no data, and joins.*has no data, and joins.*dry run")
 	recover(d)
 	write "d"

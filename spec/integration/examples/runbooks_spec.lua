@@ -155,6 +155,8 @@ local function replace_and_remove(w)
 	for _, node in ipairs { a, b } do reload(node) end
 	add_node(w, nodes, d)
 	gate(b)
+	edit(nodes, '{ address = "[%d.]+", state = "dead" }, ', "")
+	for _, node in ipairs { a, b, d } do reload(node) end
 	await_cluster(w, a, b, d)
 	local removed = steps(w, "upgrade", "A new node crashes with the new version")
 	await_output(a, removed.script, "%x+removed")
@@ -286,12 +288,9 @@ local function through_sudo(node, step)
 	return step
 end
 
--- Runs the three commands that a runbook begins with, once the node has no quorum and sees the others wait.
-local function follow(w, node, name, title)
-	local commands = read_runbook(w, name, title)
-	assert.equal(3, #commands)
-	for _, step in ipairs(commands) do through_sudo(node, step) end
-	local diagnose, preview, proceed = table.unpack(commands)
+-- Runs a runbook's commands for --cluster, once the node has no quorum and sees the others wait.
+local function follow(node, diagnose, preview, proceed)
+	for _, step in ipairs { diagnose, preview, proceed } do through_sudo(node, step) end
 	world.wait(function()
 		local output, status = node.try(preview.script)
 		return status == 4 and output:find "dry run" and not output:find "does not respond", output
@@ -349,13 +348,14 @@ local function recover_and_restore(w, issued)
 	if issued then restore_each_node(w, nodes, await_new_cluster) end
 	for _, node in ipairs(nodes) do lose_disk(node) end
 	for _, node in ipairs(nodes) do start(node) end
-	follow(w, a, "all-data-lost", "All data lost")
+	follow(a, steps(w, "all-data-lost", "All data lost"))
 	await_new_cluster()
 
 	-- One survivor, which is a minority, and two nodes that have lost their disks.
 	for _, node in ipairs { b, c } do lose_disk(node) end
 	for _, node in ipairs { b, c } do start(node) end
-	follow(w, a, "quorum-lost", "Quorum is lost")
+	local diagnose = steps(w, "quorum-lost", "Quorum is lost")
+	follow(a, diagnose, steps(w, "quorum-lost", "If the other nodes are up"))
 	await_new_cluster()
 
 	for _, node in ipairs(nodes) do lose_disk(node) end
@@ -368,6 +368,27 @@ local function recover_and_restore(w, issued)
 	steps(w, "replacing-nodes", "Remove a node or shrink the cluster")(c)
 	await_exit(c)
 	await_cluster(w, a, b)
+end
+
+local function recover_alone(w)
+	local nodes <close> = production.boot(w, 3)
+	local a, b, c = set_up(w, nodes)
+	local diagnose, preview, recover = steps(w, "quorum-lost", "Quorum is lost")
+	lose_disk(b)
+	power_off(c)
+	await_output(a, steps(w, "quorum-lost", "If the other nodes are up").script, "too few nodes respond")
+	diagnose(a, "/", 3)
+	assert.matches("dry run", preview(a, "/", 4))
+	recover(a)
+	await_cluster(w, a)
+	w:must_put(a.name, "written", "alone")
+
+	for _, node in ipairs { b, c } do start(node) end
+	await_output(c, "systemctl status etcd-bootstrap", "%-%-rejoin")
+	await_cluster(w, a, b)
+	production.read(w, "docs/guides/restore.md", "Rejoin the other survivors")[1](c)
+	steps(w, "quorum-lost", "Bring the other nodes back")(a)
+	await_cluster(w, a, b, c)
 end
 
 local function undo_delete(w)
@@ -429,6 +450,7 @@ describe("the runbooks", function()
 	world.it("clear NOSPACE and CORRUPT", clear_alarms)
 	world.it("renew expired certificates and an expired CA certificate", renew_certificates)
 	world.it("undo a delete by copying the keys back, and by a rollback", undo_delete)
+	world.it("recover quorum while two of three nodes are down", recover_alone)
 	world.it("recover quorum and restore backups", recover_and_restore)
 	world.it("recover quorum and restore backups with issued certificates", function(w) recover_and_restore(w, true) end)
 end)
