@@ -110,7 +110,8 @@ return {
 		needs = { deps = { "systemd" }, go = { "etcdutl", "etcd-3.5", "etcd-3.6", "etcdctl-3.6" } },
 		sources = { "tools/packaging/", "examples/etcd.service", "examples/etcd-supervised.service", "lua/supervisor/",
 			"lua/cli/", "docs/guides/", "docs/runbooks/" },
-		specs = { "integration/examples/runbooks", "integration/examples/migration", "integration/supervisor/systemd" },
+		specs = { "integration/examples/runbooks", "integration/examples/migration", "integration/examples/safety",
+			"integration/supervisor/systemd" },
 	},
 	{
 		name = "monitoring",

@@ -1,6 +1,7 @@
 #!/bin/bash
 # systemd.sh DIR PROGRAM... - a systemd as process 1 of its own namespaces, until TERM.  It sees this machine's files, but
 # /etc, /run, /var/lib and /usr/local are below DIR, with these programs in its bin.  Its units are those in DIR/units.
+# It also reads drop-ins from its own /run/systemd/system.
 # DIR/pid names it when it is there.  Exit 125: there are no rights here, or no cgroups.
 # SPDX-License-Identifier: MIT
 set -eu
@@ -20,7 +21,7 @@ inside() {
 	mount --bind /proc/sys /proc/sys
 	mount -o remount,bind,ro /proc/sys
 	for place in etc run var/lib usr/local; do mount --bind "$dir/$place" "/$place"; done
-	export container=other SYSTEMD_UNIT_PATH="$dir/units" SYSTEMD_GENERATOR_PATH="$dir/none"
+	export container=other SYSTEMD_UNIT_PATH="$dir/units:/run/systemd/system" SYSTEMD_GENERATOR_PATH="$dir/none"
 	exec /lib/systemd/systemd --system --unit=basic.target --show-status=no --log-target=console </dev/null
 }
 [ "${1:-}" != --inside ] || inside
