@@ -45,7 +45,7 @@
 ---@class Ask                 what a provider is told
 ---@field missing Member[]    members of U, else founders of this disk's founding, for whose name or address no booting or live machine was listed
 ---@field deadline number     clock at which the run ends
----@field acts boolean?       the run may change things; without it the verb only looks, and a provider changes nothing
+---@field acts boolean?       set while this node bootstraps, joins or starts; without it a provider must change nothing
 ---@field part boolean?       the list is a part of another, so that this machine need not be in it: inventory { self = false }
 ---@field standby boolean?    this node never joins; `inventory.own` then lets it be missing from the list
 
@@ -642,7 +642,7 @@ function Permit:take(action) end
 ---@field self string?          this machine's name, uuid or address
 ---@field timeout number?       seconds for one answer, 30
 ---@field pause number?         seconds of the first pause at most, 0.2
----@class provider.json: provider.Question  a cloud for provider.json; see docs/guides/providers.md
+---@class provider.json: provider.Question  a cloud for provider.json; see docs/guides/writing-scripts.md
 ---@field endpoint string|fun(here: table): string
 ---@field machine {id: Place?, name: Place?, private_v4: Place?, private_v6: Place?, public_v4: Place?, public_v6: Place?, hostname: Place?, zone: Place?, region: Place?, state: Place?, launched: Place?, tags: Place?}
 ---@field states table<string, string>?  what the API's words stand for; any other is "unknown"

@@ -135,3 +135,14 @@ describe("the chaos oracle", function()
 		assert.same({ "the store fails" }, missed({ a = down, b = down, c = down }, view_of "a"))
 	end)
 end)
+
+describe("a node that is cut off and has no etcd", function()
+	local evidence = require "tools.chaos.oracle.evidence"
+	local DOWN = { faults = { cut_from = "a" }, cluster = false, serves = false, voters = {} }
+
+	it("has a second fault only if it is a voter", function()
+		local without = { voters = { "a", "b" } }
+		assert.same({ "cut 1", "etcd down" }, evidence.faults(truth_with { c = DOWN, cuts = 1 }))
+		assert.same({ "cut 1" }, evidence.faults(truth_with { a = without, b = without, c = DOWN, cuts = 1 }))
+	end)
+end)

@@ -6,11 +6,12 @@ local task = require "core.task"
 local tasks = require "util.task"
 local guarded = require "util.guarded"
 local observers = require "reconcile.observers"
+local once = require "util.once"
 local private = require "util.private"
 
 local steps = {}
 
-local state_of = private() -- `held` and `refused`
+local state_of = private() -- `held`, `refused` and its log `level`
 
 local HOOK_PATIENCE = 15 -- seconds for one event: etcd's start waits for it
 -- Failures that may pass without an operator.
@@ -66,8 +67,11 @@ end
 ---@param text string
 ---@param code Code?
 function steps.refused(run, text, code)
-	if run.once("refused", text) then log.warn(TRANSIENT[code] and text .. "; retrying" or text) end
-	state_of(run).refused = text
+	local state = state_of(run)
+	state.refused, state.level = text, state.level or once.levels()
+	if run.once("refused", text) then
+		log[state.level(text, task.now())](TRANSIENT[code] and text .. "; retrying" or text)
+	end
 end
 
 ---Returns what stands in the way of the next step, if the last one failed.

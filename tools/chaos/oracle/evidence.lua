@@ -56,16 +56,24 @@ function evidence.clusters(truth)
 	return #check.sorted(ids)
 end
 
+local function is_voter(truth, node)
+	return lists.any(truth.nodes, function(other) return lists.contains(other.voters, node.name) end)
+end
+
+-- A partition can keep a node from joining, but it does not stop a voter's etcd.
+local function has_reason_to_be_down(truth, node)
+	return lists.any(check.sorted(node.faults), function(kind) return kind ~= "cut_from" or not is_voter(truth, node) end)
+end
+
 -- A node that was replaced is no fault.
 local function matters(truth, node)
-	return node.service or not lists.any(truth.nodes, function(other) return other.serves end)
-		or lists.any(truth.nodes, function(other) return lists.contains(other.voters, node.name) end)
+	return node.service or not lists.any(truth.nodes, function(other) return other.serves end) or is_voter(truth, node)
 end
 
 -- These come from a scenario's commands, wiped disks and instance lists, of which the fleet keeps no record.
 local function add_observed(kinds, truth, node)
 	local function add(kind, present) kinds[kind] = present and true or kinds[kind] end
-	add("etcd down", not node.cluster and not next(node.faults))
+	add("etcd down", not node.cluster and not has_reason_to_be_down(truth, node))
 	add("original of a copy down", node.copy_of and not node.cluster and not truth.nodes[node.copy_of].cluster)
 	add("alarm", node.serves and node.unhealthy)
 	add("learner", node.learners[1])

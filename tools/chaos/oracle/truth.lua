@@ -87,7 +87,7 @@ local function probe(seen, nodes, peer, at)
 	seen.listens, seen.cluster = code ~= "refused", id
 	seen.unhealthy = health and health.body:find '"false"' ~= nil
 	seen.serves = read:join() == true or health and health.body:find '"true"' ~= nil
-	for _, member in ipairs(members or {}) do
+	for _, member in ipairs(type(members) == "table" and members or {}) do -- a starting etcd lists null
 		table.insert(member.isLearner and seen.learners or seen.voters, name_at(nodes, member.peerURLs[1]))
 	end
 end
