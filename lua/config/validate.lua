@@ -211,7 +211,6 @@ local function taken(t)
 		if key ~= "marker" then made, wrong = guarded.plain(value) end
 		if wrong then fault({ tostring(key) }, "the value is %s", wrong) end
 		copy[key] = made
-		if key == "exec" then holes.allow_trailing(made) end -- an optional last flag drops nothing
 		local hole = holes.within(made)
 		if hole then table.insert(faults, { path = { tostring(key) }, why = hole }) end
 	end

@@ -16,7 +16,6 @@ local check = require "util.check"
 local farewell = require "util.cleanup"
 local config = require "launch.config"
 local guarded = require "util.guarded"
-local holes = require "util.holes"
 local paths = later "util.paths"
 local sample_output = later "launch.sample_output"
 local trial = later "launch.trial"
@@ -122,7 +121,6 @@ local function forces(argv)
 end
 
 local function read_words(value)
-	holes.allow_trailing(value)
 	local wanted, _, got = check.argv(value)
 	if wanted then
 		return nil, ("the function must return a list of strings (program and arguments), got %s"):format(

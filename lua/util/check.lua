@@ -253,7 +253,7 @@ local function field_of(key, fields)
 	return fields[unnamed and 1 or key] or type(key) == "string" and fields["*"]
 end
 
-local NODE_LISTS = tables.set "static names all_of" -- their entries are instances, addresses or providers
+local NODE_LISTS = tables.set "static names" -- each of their entries is a node
 
 -- Reads a table by its fields.  Returns a copy with the defaults filled in, and a list of faults, or nil where there is
 -- none.  A fault has the key, why it is wrong, and, where the key is unknown, a hint at a known one.

@@ -12,8 +12,7 @@ local constructors = {}
 ---@class ListEntry
 ---@field line integer
 ---@field source string?  the expression, if it is a variable or a call of os.getenv, and so holds no secret
----@field optional boolean  it is `nil`, or ends in `or nil`
----@field conditional boolean  it has the form `condition and value or nil`
+---@field conditional boolean  it is written as a condition, such as `x and y` or `x and y or nil`
 
 local BUILT, LAST = "etcd_bootstrap_list_", "etcd_bootstrap_last_"
 local OPENS, CLOSES = tables.set "{ ( [ function if do repeat", tables.set "} ) ] end until"
@@ -55,16 +54,29 @@ local function tokenize(text)
 	return tokens
 end
 
+local function is_call_argument(previous)
+	return previous.kind:find "^[%w_)}%]]" and not BEFORE_EXPRESSION[previous.kind]
+end
+
+-- The `and` in `os.getenv(x and "A" or "B")` only chooses an argument, so it counts only if the entry ends in `or nil`.
+local function is_conditional(tokens, first, last)
+	local depth = 0 -- of brackets, other than parentheses that only group
+	for i = first, last do
+		local kind = tokens[i].kind
+		if kind == "and" and (depth == 0 or tokens[last].kind == "nil") then return true end
+		if OPENS[kind] and (depth > 0 or kind ~= "(" or is_call_argument(tokens[i - 1])) then depth = depth + 1 end
+		if CLOSES[kind] and depth > 0 then depth = depth - 1 end
+	end
+	return false
+end
+
 ---@return ListEntry
 local function entry_of(text, tokens, first, last)
 	local from, to = tokens[first].from, tokens[last].to
 	local source = to - from < 80 and text:sub(from, to) or ""
 	local plain = source:find "^[%a_.][%w_.]*$" or source:find "^os%.getenv *%(? *[\"']?[%w_]+[\"']? *%)?$"
-	local optional = tokens[last].kind == "nil" and (first == last or tokens[last - 1].kind == "or")
-	local conditional = false
-	for i = first, last do conditional = conditional or optional and tokens[i].kind == "and" end
-	return { line = tokens[first].line, source = plain and source ~= "nil" and source or nil, optional = optional,
-		conditional = conditional }
+	return { line = tokens[first].line, source = plain and source ~= "nil" and source or nil,
+		conditional = is_conditional(tokens, first, last) }
 end
 
 -- Ends the field of a constructor before the token at `stop`.
@@ -75,10 +87,6 @@ local function end_field(text, tokens, list, stop)
 	local keyed = tokens[first].kind == "[" or tokens[first + 1].kind == "="
 	list.tail = not keyed and { tokens[first], tokens[stop - 1] }
 	if not keyed then table.insert(list.entries, entry_of(text, tokens, first, stop - 1)) end
-end
-
-local function is_call_argument(previous)
-	return previous.kind:find "^[%w_)}%]]" and not BEFORE_EXPRESSION[previous.kind]
 end
 
 local function instrument(tokens, list, close, number)

@@ -84,25 +84,20 @@ local function recorded(list, tolerated)
 	end
 end
 
--- `nil` or `condition and value or nil` at the end of a list is deliberate, and drops nothing.
-local function is_optional(entry, trailing) return entry.optional and trailing end
+-- A nil at the end of a list hides no other entry.
+local function is_trailing(_, trailing) return trailing end
 
 local function is_conditional(entry, trailing) return entry.conditional and trailing end
 
 local function never() return false end
 
----Treats the nil entries at the end of a list as optional ones.
----@param list any
-function holes.allow_trailing(list)
-	for _, hole in ipairs(records[list] and records[list].missing or {}) do hole.entry.optional = true end
-end
-
----Describes the first nil entry of a table that must be a list, however it was built.
+---Describes the first nil entry before the end of a table that must be a list, however it was built.
 ---@param list table
----@param options? {of_nodes: boolean}  the list sizes the cluster, so an optional entry must state its condition
+---@param options? {of_nodes: boolean}  the list sizes the cluster, so a nil at its end counts too, unless it
+---is written as a condition
 ---@return string?
 function holes.in_list(list, options)
-	local message = recorded(list, options and options.of_nodes and is_conditional or is_optional)
+	local message = recorded(list, options and options.of_nodes and is_conditional or is_trailing)
 	if message then return message end
 	local position = 1
 	while rawget(list, position) ~= nil do position = position + 1 end
@@ -112,7 +107,7 @@ end
 local function search(value, depth, seen)
 	if type(value) ~= "table" or seen[value] or depth > MAX_DEPTH then return nil end
 	seen[value] = true
-	local first = recorded(value, is_optional)
+	local first = recorded(value, is_trailing)
 	if first then return first end
 	for key, one in next, value do
 		local message = search(one, depth + 1, seen)
@@ -124,8 +119,8 @@ local function search(value, depth, seen)
 	return first
 end
 
----Describes a nil entry that was written in any list inside a value, after the keys that lead to it. A table with
----sparse numeric keys, such as { [2379] = "client" }, has none.
+---Describes a nil entry that was written before the end of any list inside a value, after the keys that lead to it.
+---A table with sparse numeric keys, such as { [2379] = "client" }, has none.
 ---@param value any
 ---@return string?
 function holes.within(value)
@@ -136,7 +131,7 @@ end
 ---@param list any
 ---@return string?
 function holes.truncating(list)
-	return records[list] and records[list].at_load and recorded(list, function(_, trailing) return trailing end) or nil
+	return records[list] and records[list].at_load and recorded(list, is_trailing) or nil
 end
 
 ---Collects the lists with nil entries that are built until the result is closed. Calling it describes each of them.

@@ -50,20 +50,41 @@ describe("a nil in a list", function()
 			{ '"http://127.0.0.1:1"', '"http://127.0.0.1:2"', '"http://127.0.0.1:3"' } },
 	}
 
+	-- Whether each is written as a condition.
+	local LAST_ENTRIES = {
+		["args.x and 1"] = true, ["args.x and 1 or nil"] = true, ["(args.x and 1)"] = true,
+		["(args.x or tonumber(('x'))) and { 1 }"] = true, ["args.x and 1, args.y and 2"] = true,
+		["args[args.x and 1 or 2] or nil"] = true,
+		["nil"] = false, UNSET = false, ["UNSET or nil"] = false, ["args[args.x and 1 or 2]"] = false,
+		["tonumber(args.x and 'a' or 'b')"] = false, ["args.x and 1, UNSET"] = false,
+	}
+
 	local function with(keys, list)
 		return ("return { %s }"):format(keys:gsub("LIST", list))
 	end
 
 	for _, row in ipairs(LISTS) do
 		local place, keys, entries = table.unpack(row)
-		it("is an error at any position of " .. keys, function()
+		local of_nodes = keys:find "static LIST" or keys:find "names LIST"
+		it(("is an error %s of %s"):format(of_nodes and "at any position" or "before the end", keys), function()
 			assert.same({}, assert(load(with(keys, "{" .. table.concat(entries, ",") .. "}"))).warnings)
-			for position = 1, place == "exec" and 2 or 3 do
+			for position = 1, of_nodes and 3 or 2 do
 				local written = table.move(entries, 1, 3, 1, {})
 				written[position] = "UNSET"
 				local message = refusal(with(keys, "{\n" .. table.concat(written, ",\n") .. ",\n}"))
 				assert.matches(("%s: entry %d is nil (%s at %s:%d)"):format(place == "listen" and "client" or place, position,
 					UNSET, here:path "p.lua", position + 1), message, 1, true)
+			end
+		end)
+
+		it(("is a warning at the end of %s, %s"):format(keys, of_nodes and "as a condition" or "in any form"), function()
+			for last, conditional in pairs(LAST_ENTRIES) do
+				local text = with(keys, ("{ %s, %s }"):format(entries[1], last))
+				if of_nodes and not conditional then
+					assert.matches("entry %d is nil", refusal(text))
+				else
+					assert.matches("^a list ends early, because entry 2 is nil", assert(load(text)).warnings[1])
+				end
 			end
 		end)
 
@@ -76,14 +97,9 @@ describe("a nil in a list", function()
 	for name, case in pairs {
 		["a variable"] = { 'local c = UNSET return { discover = static { "10.0.0.1", c } }', "entry 2 is nil %(c at" },
 		["a missing --set"] = { 'return { discover = static { "10.0.0.1", args.b } }', "entry 2 is nil %(args.b at" },
-		["a literal nil"] = { 'return { discover = static { "10.0.0.1", nil } }', "entry 2 is nil %(at" },
-		["an optional last instance"] = { 'return { discover = static { "10.0.0.1", UNSET or nil } }', "entry 2 is nil" },
-		["an optional last name"] = { 'return { discover = names { "a.test", UNSET or nil } }', "entry 2 is nil" },
-		["an optional last provider"] = { "return { discover = all_of { next, UNSET or nil } }", "entry 2 is nil" },
 		["a conditional instance that is not the last"] = {
 			'return { discover = static { "10.0.0.1", args.b and "10.0.0.2" or nil, "10.0.0.3" } }', "entry 2 is nil" },
 		["a list before options"] = { 'return { discover = static { "10.0.0.1", UNSET, desired = 3 } }', "entry 2 is" },
-		["the only entry"] = { "return { DISCOVER, register = { UNSET } }", "register: entry 1 is nil" },
 		["a list in a variable"] = { 'local l = { "10.0.0.1", UNSET } return { discover = static(l) }', "entry 2 is" },
 		["varargs"] = { 'local function f(...) return static { ... } end return { discover = f("10.0.0.1", UNSET) }',
 			"entry 2 is nil" },
@@ -94,7 +110,7 @@ describe("a nil in a list", function()
 			'local l = {} for i, a in ipairs { "10.0.0.1", UNSET, "10.0.0.3" } do l[i] = a end '
 				.. "return { discover = static(l) }", "p.lua:1: ipairs would skip .* entry 2 is nil" },
 		["a module"] = { 'return { discover = static(require "nodes") }', "entry 2 is nil .*nodes.lua:1" },
-		["the options of a user's script"] = { 'return { discover = mine { zones = { "a", UNSET } } }',
+		["the options of a user's script"] = { 'return { discover = mine { zones = { "a", UNSET, "c" } } }',
 			"p.lua:1: mine: zones: entry 2 is nil" },
 	} do
 		it("is an error in " .. name, function()
@@ -108,7 +124,7 @@ describe("a nil in a list", function()
 		local loaded = assert(load [[return { exec = function() return { "etcd", UNSET, "x" } end,
 			discover = function() return inventory { instances = { { address = "10.0.0.1" }, UNSET } } end }]])
 		assert.matches("entry 2 is nil", select(2, program.words(loaded, {})))
-		assert.matches("instances`: entry 2 is nil", select(2, loaded.discover {}))
+		assert.matches("instances: entry 2 is nil", select(2, loaded.discover {}))
 	end)
 
 	it("does not show an expression that may hold a secret", function()
@@ -116,15 +132,7 @@ describe("a nil in a list", function()
 	end)
 
 	for name, text in pairs {
-		["the last word of exec"] = 'return { DISCOVER, exec = { "etcd", UNSET } }',
-		["an optional last entry"] = 'return { DISCOVER, exec = { "etcd", args.debug and "--debug" or nil } }',
-		["an optional last registrar"] = "return { DISCOVER, register = { next, args.dns and next or nil } }",
-		["a conditional last instance"] = 'return { discover = static { "10.0.0.1", args.b and "10.0.0.2" or nil } }',
-		["a conditional last name"] = 'return { discover = names { "a.test", args.b and "b.test" or nil } }',
-		["a conditional last provider"] = "return { discover = all_of { next, args.b and next or nil } }",
-		["a literal nil after the registrars"] = "return { DISCOVER, register = { next, nil } }",
-		["an optional last argument"] = 'return { discover = command { "true", args.all and "--all" or nil } }',
-		["an optional last entry of an option"] = 'return { discover = aws.tags { role = "x", regions = { "eu-west-1", nil } } }',
+		["the only registrar"] = "return { DISCOVER, register = { UNSET } }",
 		["a last entry that a loop leaves out"] =
 			'local l = {} for i, a in ipairs { "10.0.0.1", UNSET } do l[i] = a end return { discover = static(l) }',
 		["an entry that pairs leaves out"] =
