@@ -22,6 +22,17 @@ describe("maintenance settings", function()
 		end
 	end)
 
+	it("restart a hung etcd only with quorum, unless the state says whether its member is needed", function()
+		local policy = load "restart_hung = 60"
+		local function action(others, needed)
+			local f = testing.facts { me = "a", machines = { a = "live", b = "live", c = "live" }, disk = "member",
+				members = { "a", "b", "c" }, answers = { a = "unknown", b = others, c = others } }
+			return policy.restart_hung(f, { unresponsive_for = 60, needed = needed }).action
+		end
+		assert.same({ "restart", "wait", "wait" }, { action "quorum", action "no-quorum", action "unknown" })
+		assert.same({ "wait", "restart" }, { action("quorum", true), action("no-quorum", false) })
+	end)
+
 	it("have defaults and accept durations", function()
 		assert.same({ min_free = 0.5, min_size = 100000000 }, load("defrag = true").keep.defrag)
 		assert.same({ min_free = 0.5, min_size = 1000000 }, load("defrag = { min_size = 1e6 }").keep.defrag)

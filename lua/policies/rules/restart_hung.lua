@@ -6,7 +6,8 @@ local plan = require "sdk.plan"
 ---@class HungState
 ---@field unresponsive_for number  seconds; starts again after an activity, and while `needed` is true
 ---@field activity "start-up"|"defragmentation"|"snapshot transfer"|nil  a reason for etcd not to respond
----@field needed boolean?  the other members may have quorum only with this one
+---@field needed boolean?  the other members may have quorum only with this one. The supervisor always sets it; if
+---a spec does not, the member is needed unless the facts show a quorum.
 
 local restart_hung = {}
 
@@ -21,7 +22,7 @@ function restart_hung.decide(f, timeout, state)
 		return plan.wait(("local etcd is unresponsive, but its %s is in progress and must finish first"):format(
 			state.activity))
 	end
-	if state.needed then
+	if state.needed or state.needed == nil and not (f.cluster and f.cluster.strong) then
 		return plan.wait("local etcd is unresponsive, but the other members may still depend on it for quorum; run "
 			.. "etcd-bootstrap diagnose")
 	end
