@@ -26,13 +26,18 @@ local function passes_through(text)
 	return false
 end
 
--- etcd's auth-token settings name a method, key files and a lifetime. A weak password may be part of any path or name.
-local function is_secret(name, value)
-	if type(value) ~= "string" or value == "" or value:find(MASK) or value:find "^/" or check.ours[name] then
-		return false
-	end
+-- A weak password may be part of any path or name.
+local function may_be_secret(name, value)
+	return type(value) == "string" and value ~= "" and not (value:find(MASK) or value:find "^/" or check.ours[name])
+end
+
+-- etcd's auth-token settings name a method, key files and a lifetime.
+local function looks_secret(name, value)
 	return secrets.named(name) and not name:lower():find "auth.token" or log.redact(value) ~= value
-		or passes_through(value)
+end
+
+local function is_secret(name, value)
+	return may_be_secret(name, value) and (looks_secret(name, value) or passes_through(value))
 end
 
 ---Returns the names of the environment variables that the policy and its modules ask for.
@@ -84,9 +89,10 @@ end
 ---@return boolean
 function redaction.exposes(text, found)
 	if tables.any(found, function(value) return text:find(value, 1, true) end) then return true end
-	for name, value in text:gmatch "([%w_-]+)[\"']?%s*[=:]%s*[\"']?([^%s\"']*)" do
+	-- Without the frontier, a long word would be scanned again from each of its characters.
+	for name, value in text:gmatch "%f[%w_-]([%w_-]+)[\"']?%s*[=:]%s*[\"']?([^%s\"']*)" do
 		local address = value:find "^https?://" or value:find "^%d+%f[%W]" -- of a host that is called "session", say
-		if not address and is_secret(name, value) then return true end
+		if not address and may_be_secret(name, value) and looks_secret(name, value) then return true end
 	end
 	return passes_through(text)
 end

@@ -32,7 +32,7 @@ local function bad_token(argv, env)
 	if kind ~= "" and kind ~= "simple" and kind ~= "jwt" then
 		return "the value of --auth-token or ETCD_AUTH_TOKEN must start with simple or jwt"
 	end
-	for key, path in given:gmatch "(%l+%-key)=([^,]+)" do
+	for key, path in given:gmatch "%f[%l](%l+%-key)=([^,]+)" do
 		if not fs.stat(path, { follow = true }) then
 			return ("the %s file %s, named in --auth-token or ETCD_AUTH_TOKEN, does not exist"):format(key, path)
 		end
@@ -160,7 +160,8 @@ function trial.flags(argv)
 	local words = table.move(argv, 1, #argv, 1, { timeout = REHEARSAL, env = { ETCD_DATA_DIR = NOWHERE } })
 	table.insert(words, "--version")
 	local result = proc.run(words)
-	local message = result and result.status ~= 0 and (result.stderr .. result.stdout):match "[^\n]*flag[^\n]*"
+	local message = result and result.status ~= 0
+		and ("\n" .. result.stderr .. result.stdout):match "\n([^\n]*flag[^\n]*)"
 	if message then return ("%s would not start: %s"):format(argv[1], message) end
 	return nil, result and result.stdout:match "etcd Version:%s*(%S+)"
 end

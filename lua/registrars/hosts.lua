@@ -22,7 +22,7 @@ end
 local function find_line(text, line)
 	local found, after
 	for at, one, next_one in text:gmatch "()([^\n]*)\n?()" do
-		if one:gsub("%s+$", "") == line then
+		if one:gsub("%f[%s]%s+$", "") == line then
 			if found then return nil, ("the comment line %q occurs twice; remove the duplicate"):format(line) end
 			found, after = at, next_one
 		end

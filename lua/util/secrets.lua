@@ -74,11 +74,13 @@ end
 local function without_values(text, code)
 	local out, from = {}, 1
 	while true do
-		local first, last, name, quote = text:find("([%w_.-]+)[\"']?%s*%]?%s*[=:]%s*([\"']?)", from)
+		-- The frontier, and a single repetition for the gap, keep this linear in long words and in runs of spaces.
+		local first, last, name, gap, quote = text:find("%f[%w_.-]([%w_.-]+)[\"']?([%s%]]*)[=:]%s*([\"']?)", from)
 		if not last then break end
 		out[#out + 1] = text:sub(from, last)
 		from = last + 1
 		local value = secrets.named(name) and (quote ~= "" or not code) and not no_pair(text, first, from)
+			and not gap:find "%]%s*%]"
 		local to = value and end_of(text, from, quote) or last
 		if to > last then
 			out[#out + 1] = MARK
@@ -87,6 +89,18 @@ local function without_values(text, code)
 	end
 	out[#out + 1] = text:sub(from)
 	return table.concat(out)
+end
+
+-- Hides the secrets in ?name=value, &name=value and -name=value. A single pattern would rescan a word from each hyphen.
+local function without_parameters(text)
+	local out, from = {}, 1
+	while true do
+		local name, after = text:match("[?&-]([%w_.-]+)()", from)
+		if not name then return table.concat(out) .. text:sub(from) end
+		local value = text:match("^=[^&%s\"'<>#]+", after) or ""
+		out[#out + 1] = text:sub(from, after - 1) .. (value ~= "" and secrets.named(name) and "=" .. MARK or value)
+		from = after + #value
+	end
 end
 
 local function element(name, more)
@@ -101,7 +115,7 @@ local function hidden(text)
 	text = of_form(text:gsub("%[secret%]", MARK))
 	if text:find "[=:]" then text = without_values(text) end
 	if text:find("<", 1, true) then
-		text = text:gsub("<([%w_:.-]+)([^<>]*)>[^<]+<", element)
+		text = text:gsub("<([%w_:.-]+)%f[^%w_:.-]([^<>]*)>[^<]+<", element)
 		text = text:gsub("(<[Kk]ey>)([^<]+)(</[Kk]ey>%s*<[Vv]alue[^>]*>)[^<]+", pair) -- as AWS and vSphere
 	end
 	return utf8.len(text) and text or (text:gsub("[\x80-\xff]", "?"))
@@ -181,9 +195,7 @@ function secrets.source(text)
 	-- core.log hides the rest of a line after such a name, and here that may be code.
 	text = text:gsub("([Aa])(uthorization)", "%1\1%2"):gsub("([Aa][Ww][Ss])(_)", "%1\1%2")
 	text = of_form(log.redact(text):gsub("%[secret%]", MARK):gsub("\1", ""))
-	text = text:gsub("([?&-])([%w_.-]+)=[^&%s\"'<>#]+", function(before, name) -- within quotes, or a comment
-		return secrets.named(name) and before .. name .. "=" .. MARK or nil
-	end)
+	text = without_parameters(text) -- within quotes, or a comment
 	text = text:gsub("([\"']%-+([%w_-]+)[\"'],%s*([\"']))[^\"'%s]+%3", function(before, name, quote)
 		return secrets.named(name) and before .. MARK .. quote or nil -- the option of a command line
 	end)

@@ -3,6 +3,7 @@
 local json = require "core.json"
 local redaction = require "launch.redaction"
 local sandbox = require "config.sandbox"
+local secrets = require "util.secrets"
 
 describe("redaction", function()
 	before_each(function() sandbox.args = { db_password = "passed-through", token = "cluster-token" } end)
@@ -35,6 +36,17 @@ describe("redaction", function()
 		}
 		assert.same(launch, (redaction.launch(launch)))
 	end)
+
+	-- A quadratic search would not finish.
+	for _, unit in ipairs { "a", "a-", " ", "//" } do
+		it(("finds a secret after a very long run of %q"):format(unit), function()
+			local long = "<x" .. unit:rep(300000) .. "!\n"
+			local text = long .. "password = 'hunter2'"
+			assert.same({ false, true }, { redaction.exposes(long, {}), redaction.exposes(text, {}) })
+			assert.equal("password = '***'", secrets.text(text):sub(#long + 1))
+			assert.equal("password = '***'", secrets.source(text):sub(#long + 1))
+		end)
+	end
 
 	it("cannot restore an argument that the current command lacks", function()
 		local saved = redaction.launch { argv = { "etcd", "--password=hunter2" }, env = {} }

@@ -83,9 +83,13 @@ static const char *until(const char *p, const char *end, const char *stops)
  * host and a port: then it is one in a password that nobody encoded. */
 static void mark_userinfo(char *hidden, const char *text, const char *end)
 {
+	const char *word = text; /* its end; a list of URLs is one word, and is scanned once */
+
 	for (const char *p = text; (p = memmem(p, (size_t)(end - p), "//", 2));) {
 		p += 2;
-		const char *word = until(p, end, BLANK "\"'<>"), *host = until(p, word, "/?#");
+		if (word < p)
+			word = until(p, end, BLANK "\"'<>");
+		const char *host = until(p, word, "/?#");
 		const char *colon = memrchr(p, ':', (size_t)(host - p));
 		const char *at = memrchr(p, '@', (size_t)(host - p));
 
