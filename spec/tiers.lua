@@ -144,6 +144,13 @@ return {
 		specs = { "integration/reconcile/simulation", "integration/examples/exported" },
 	},
 	{
+		name = "compatibility",
+		about = "the examples, exported scripts and specs of every release, from git, on the current binary",
+		sources = { "lua/policies/", "lua/providers/", "lua/registrars/", "lua/stores/", "lua/templates/", "lua/sdk/",
+			"lua/cloud/", "lua/config/", "lua/facts/", "lua/testing/", "lua/util/", "spec/compatibility/" },
+		specs = { "compatibility/" },
+	},
+	{
 		name = "chaos",
 		about = "fixed seeds and sequences of every chaos scenario",
 		needs = { deps = { "chaos" }, go = ETCD },

@@ -52,6 +52,9 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          fetch-depth: 0 # the group `compatibility` reads the earlier releases
+      - name: Let git read the checkout, which belongs to another user
+        run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Cache the Go programs and the static libraries
         uses: actions/cache@v4
         with:
