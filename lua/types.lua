@@ -515,6 +515,7 @@ function Permit:take(action) end
 ---@field warnings string[]    about settings that have no effect
 ---@field last_good LastGood?  set if this policy only repeats that launch
 ---@field plaintext string?    the warning about ignored TLS settings, which forbids a bootstrap
+---@field default_output boolean?  neither the file nor --output names an output
 ---@field args table?          the --set values and arguments that it was loaded with
 ---@field search string[]?     the --path directories that it was loaded with
 ---@class IssueSettings: IssueKeys

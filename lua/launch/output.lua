@@ -49,6 +49,22 @@ local function prepare(config, spec)
 	return nil, ("output %s: %s%s"):format(spec.path, why, remedy(spec.path)), code
 end
 
+local function env_if_plain(config)
+	local text, message, code = template.render("env", config)
+	for _, pair in ipairs(not text and config.pairs or {}) do
+		if not template.plain(pair[1], pair[2]) then return "" end
+	end
+	return text, message, code
+end
+
+---Returns a policy's outputs under `supervise`. The default output is only informational there, because etcd inherits
+---its variables. So it prints nothing, instead of failing, if a value needs quoting.
+---@param policy Policy
+---@return table[]
+function output.supervised(policy)
+	return policy.default_output and { { path = "-", template = env_if_plain } } or policy.output
+end
+
 -- The text of each output; nothing is written.
 ---@param config Config
 ---@param specs table[]  policy.output

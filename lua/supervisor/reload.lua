@@ -5,6 +5,7 @@ local log = require "core.log"
 local task = require "core.task"
 local clean = require "report.plan".clean
 local machine = require "supervisor.machine"
+local output = require "launch.output"
 local paths = require "util.paths"
 local takeover = require "operations.takeover"
 
@@ -12,11 +13,11 @@ local reload = {}
 
 local WATCH_INTERVAL, RECHECK_INTERVAL = 2, 30 -- seconds
 
----Sets what `supervise` implies: learners are promoted, and there is a command to run.
+---Sets what `supervise` implies: learners are promoted, there is a command to run, and etcd needs no output.
 ---@param policy Policy
 ---@return Policy
 function reload.with_defaults(policy)
-	policy.finish, policy.exec = true, policy.exec or { "etcd" }
+	policy.finish, policy.exec, policy.output = true, policy.exec or { "etcd" }, output.supervised(policy)
 	return policy
 end
 

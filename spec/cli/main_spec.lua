@@ -30,7 +30,7 @@ describe("the command line", function()
 			{ "output = { ['/x'] = function() fs.write('/x', '') end }, ", "fs.write is not allowed in template" },
 			{ "output = { ['/x'] = function() return 7 end }, ", "expected a string, got 7" },
 			{ "exec = function() return { 1 } end, ", "exec .*must return a list of strings .*, got 1 as item 1" },
-			{ "", "ETCD_X contains", "extra = { ETCD_X = 'a b' }" },
+			{ "output = { ['-'] = 'env' }, ", "ETCD_X contains", "extra = { ETCD_X = 'a b' }" },
 		} do
 			local text = ("return { %s%s }"):format(case[1], rest:format(case[3] or ""))
 			local r = call("check", policy(text))
@@ -41,6 +41,16 @@ describe("the command line", function()
 			assert.equal(1, r.status)
 			assert.truthy(r.stderr:find(case[2]), r.stderr)
 		end
+	end)
+
+	it("accepts a value that needs quoting in check, but not in run, if the policy has no output", function()
+		local path = policy(("return { discover = static { '127.0.0.2', self = '127.0.0.2' }, timeout = 0, etcd = { "
+			.. "data_dir = %q, client_port = 1, peer_port = 2, version = '3.5.0', extra = { ETCD_CORS = '*' } } }"):format(here:path "data"))
+		assert.equal(0, call("check", "--strict", path).status)
+		assert.equal(2, call("check", path, "--output", "-=env").status)
+		local r = call("run", path)
+		assert.same({ 1, "" }, { r.status, r.stdout })
+		assert.matches("ETCD_CORS contains", r.stderr)
 	end)
 
 	it("warns of what --set gives and nothing reads", function()

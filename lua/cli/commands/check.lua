@@ -9,6 +9,7 @@ local exit = require "reconcile.exit"
 local handover = require "reconcile.handover"
 local log = require "core.log"
 local offline_checks = require "cli.offline_checks"
+local output = require "launch.output"
 local program = require "launch.program"
 local replay_etcd = require "restore.replay_etcd"
 local sample_output = require "launch.sample_output"
@@ -31,12 +32,23 @@ local function check_coverage(settings)
 	if least < settings.window then log.warn(text .. ", which is less than backup.window") else log.debug(text) end
 end
 
+-- A policy without `output` passes if `supervise` can use it.
+local function check_outputs(policy)
+	local ok, run_error = handover.try(policy)
+	if ok or not policy.default_output then return ok, run_error end
+	policy.output = output.supervised(policy)
+	local usable, message = handover.try(policy)
+	if not usable then return nil, message end
+	log.info("this policy works with `supervise`, but `run` would fail: " .. run_error)
+	return true
+end
+
 ---@param policy Policy
 ---@param options cli.Options
 ---@return integer status
 return function(policy, options)
 	for _, warning in ipairs(sample_output.warnings(policy)) do log.warn(warning) end
-	local ok, why = handover.try(policy)
+	local ok, why = check_outputs(policy)
 	if not ok then return exit.usage(options.policy .. ": " .. why) end
 	for _, warning in ipairs(unsafe_settings.warnings(policy)) do log.warn(warning) end
 	local found = offline_checks.run(policy)
