@@ -134,7 +134,7 @@ end
 local function confirm(run, f)
 	local known, cluster = f.marker, f.cluster
 	if not known or not cluster or known.confirmed then return end
-	local ok, why = marker.confirm(run.policy.marker, cluster.id)
+	local ok, why = marker.confirm(run.policy.marker, cluster.id, { facts = f })
 	if ok then log.info(("recorded in the bootstrap marker that cluster %s has quorum"):format(etcd.hex(cluster.id))) end
 	if run.once("unconfirmed", not ok and why or nil) then
 		log.warn(why:find "^cannot " and why or "cannot update the bootstrap marker (policy key marker): " .. why)

@@ -9,6 +9,7 @@ local tables = require "util.tables"
 local tasks = require "util.task"
 local guard = require "standing.guard"
 local guarded = require "util.guarded"
+local origin = require "standing.origin"
 
 local marker = { text = format.text, parse = format.parse }
 
@@ -16,6 +17,8 @@ local PATIENCE = 10 -- seconds that a store gets for one answer: a bucket may be
 local OVER = 1 -- seconds after which one that heeds no deadline is left alone
 
 local TRIES = 3 -- of a confirmation, others being at it as well
+
+local ETCD_DEFAULT_TOKEN = "etcd-cluster"
 
 local function until_when(seconds)
 	return { deadline = tasks.now() + seconds }
@@ -110,19 +113,61 @@ local function of_cluster(f)
 	return not format.problem(m) and m or nil
 end
 
+-- Returns whether a cluster's ID derives from the marker's list and this token. Names are not part of an ID, so they
+-- are compared too: other nodes may have the same addresses.
+local function derives_from(m, cluster, token)
+	local cluster_id, ids = etcd.identify(m.list, token)
+	for i, id in ipairs(ids) do
+		local member = tables.find(cluster.members, "id", id)
+		if member and member.name ~= "" and member.name ~= m.list[i].name then return false end
+	end
+	return cluster_id == cluster.id
+end
+
+-- Returns whether this node began the marker's bootstrap, and its etcd then created the cluster from the same list.
+local function began_here(m, f, state)
+	local initial = f.data_dir.cluster_id == f.cluster.id and f.data_dir.founders or {}
+	for _, listed in ipairs(m.list) do
+		local member = tables.find(initial, "name", listed.name)
+		if not member or table.concat(member.peer_urls, ",") ~= table.concat(listed.peer_urls, ",") then return false end
+	end
+	local record = origin.of(state, f.cluster.id)
+	return #initial == #m.list and origin.of(state, m.cluster_id) ~= nil and (not record or record.kind == "bootstrap")
+end
+
+-- If a template omits the token, the reserved bootstrap results in another cluster ID. Corrects such a reservation.
+-- That of a restore, or of a policy with another `etcd.token`, is never corrected.
+local function correct_reservation(m, f, state)
+	if m.confirmed or m.token:match("^(.*)%-" .. ("%x"):rep(8) .. "$") ~= f.me.token then return end
+	for _, token in ipairs { ETCD_DEFAULT_TOKEN, f.me.token } do
+		if derives_from(m, f.cluster, token) then
+			m.cluster_id, m.token = f.cluster.id, token
+			return
+		end
+	end
+	if began_here(m, f, state) then m.cluster_id = f.cluster.id end
+end
+
+---@class MarkerConfirmation
+---@field facts Facts?  of that cluster; the other fields need them
+---@field state State?
+---@field create boolean?  write a marker if there is none, as for a cluster that is older than the policy's `marker`
+---@field replaces Id[]?  with `create`: clusters whose marker it takes
+
 -- (waits) Confirms the marker: this cluster has had quorum -> true | nil, message
 ---@param store MarkerStore
 ---@param cluster_id Id
----@param f Facts?  of that cluster: it gets a marker where there is none, since it was founded before the policy had
---- one, or was restored by hand
----@param replaces Id[]?  with `f`: clusters whose marker it takes
-function marker.confirm(store, cluster_id, f, replaces)
+---@param options MarkerConfirmation?
+function marker.confirm(store, cluster_id, options)
+	options = options or {}
+	local f = options.facts
 	return update(store, function(m)
-		if not m or tables.contains(replaces, m.cluster_id) then m = f and of_cluster(f) end
+		if not m or tables.contains(options.replaces, m.cluster_id) then m = options.create and of_cluster(f) end
 		if not m then
 			return nil, "the marker does not exist yet and cannot be created until all members have started. Then run "
 				.. "`etcd-bootstrap finish`, unless you use `etcd-bootstrap supervise`"
 		end
+		if f and m.cluster_id ~= cluster_id then correct_reservation(m, f, options.state) end
 		if m.cluster_id ~= cluster_id then
 			return nil, ("the marker names cluster %s, but cluster %s has quorum (possible split brain). If cluster %s no "
 				.. "longer runs anywhere, delete the marker")

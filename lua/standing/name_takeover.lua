@@ -172,7 +172,8 @@ end
 ---@return Code?  "conflict" if the marker names another cluster
 function name_takeover.confirm_marker(run, f)
 	if not run.policy.marker or not f.cluster or standing.current().read_only then return nil end
-	local _, message, code = marker.confirm(run.policy.marker, f.cluster.id, f, (name_takeover.inherited(run, f)))
+	local _, message, code = marker.confirm(run.policy.marker, f.cluster.id,
+		{ facts = f, state = run.state, create = true, replaces = name_takeover.inherited(run, f) })
 	if run.once("marker confirmation", message) then
 		log.warn(("%s. etcd keeps running, but the guard against a second bootstrap (policy key `marker`) "
 			.. "was not updated"):format(message))

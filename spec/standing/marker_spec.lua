@@ -1,6 +1,8 @@
 -- The marker's text, its conditional write, and the file that keeps it.
 -- SPDX-License-Identifier: MIT
+local etcd = require "core.etcd"
 local fs = require "core.fs"
+local origin = require "standing.origin"
 local proc = require "core.proc"
 local file = require "stores.file"
 local marker = require "standing.marker"
@@ -184,13 +186,78 @@ describe("a marker that is confirmed", function()
 		s.write = function(m, tag) return write(m, tag or "0") end
 		local f = { now = 1700000000, me = { name = "a", token = "t-1" },
 			cluster = { id = "4660", members = { { id = "1", name = "", peer_urls = { "http://10.0.0.1:2380" } } } } }
-		local ok, why = marker.confirm(s, "4660", f)
+		local ok, why = marker.confirm(s, "4660", { facts = f, create = true })
 		assert.is_nil(ok)
 		assert.matches("^the marker does not exist yet.*until all members have started", why)
 		f.cluster.members[1].name = "a"
-		assert.is_true(marker.confirm(s, "4660", f))
+		assert.is_true(marker.confirm(s, "4660", { facts = f, create = true }))
 		assert.same({ "4660", true, "a", "t-1" }, { kept.cluster_id, kept.confirmed, kept.list[1].name, kept.token })
 		assert.truthy(marker.parse(marker.text(kept)))
+	end)
+
+	describe("when etcd did not get the reserved token", function()
+		local here, state, f
+		before_each(function()
+			here, kept = scratch.new(), founding { token = "t-0123abcd" }
+			state = { dir = here.dir, recall = function() end }
+		end)
+		after_each(function() here:remove() end)
+
+		local function bootstrap(token, list)
+			list = list or founding().list
+			local id, ids = etcd.identify(list, token)
+			for i, member in ipairs(list) do member.id = ids[i] end
+			f = { me = { token = "t" }, cluster = { id = id, members = list }, data_dir = { cluster_id = id, founders = list } }
+		end
+
+		local function take_part()
+			assert(origin.save(state, { cluster_id = "1234", kind = "bootstrap", first_revision = 1, began = 1700000000 }))
+		end
+
+		local function confirm()
+			return marker.confirm(store(function() end), f.cluster.id, { facts = f, state = state })
+		end
+
+		for _, token in ipairs { "etcd-cluster", "t" } do
+			it("names the cluster of the reserved list and the token " .. token, function()
+				bootstrap(token)
+				assert.is_true(confirm())
+				assert.same(founding { cluster_id = f.cluster.id, token = token, confirmed = true }, kept)
+			end)
+		end
+
+		it("accepts an unknown token only on a node that took part in the bootstrap", function()
+			bootstrap "unknown"
+			assert.is_nil(confirm())
+			take_part()
+			assert.is_true(confirm())
+			assert.same({ f.cluster.id, true }, { kept.cluster_id, kept.confirmed })
+		end)
+
+		it("refuses a cluster that was restored on the reserved nodes", function()
+			bootstrap "restored"
+			take_part()
+			assert(origin.save(state, { cluster_id = etcd.hex(f.cluster.id), kind = "restore", first_revision = 9, began = 1700000001 }))
+			assert.is_nil(confirm())
+		end)
+
+		for what, change in pairs {
+			["other names at the same addresses"] = function(list) list[2].name = "x" end,
+			["another address"] = function(list) list[2].peer_urls = { "http://127.0.0.3:2380" } end,
+			["fewer initial members"] = function(list) list[2] = nil end,
+			["more initial members"] = function(list) list[3] = { name = "c", peer_urls = { "http://127.0.0.3:2380" } } end,
+			["a confirmed marker"] = function() kept.confirmed = true end,
+			["the reservation of another etcd.token"] = function() kept.token = "other-0123abcd" end,
+			["the reservation of a restore"] = function() kept.token = "t-0123abcd-backup-" .. ("a"):rep(64) end,
+		} do
+			it("refuses " .. what, function()
+				local list = founding().list
+				change(list)
+				bootstrap("etcd-cluster", list)
+				take_part()
+				assert.same({ "conflict", 0 }, { select(3, confirm()), writes })
+			end)
+		end
 	end)
 
 	it("is not when it is of another cluster, or gone, or unknown", function()
