@@ -94,7 +94,8 @@ function policy.load(path, options)
 	options, loading = options or {}, true
 	local _ <close> = setmetatable({}, { __close = function() loading = false end })
 	modules.setup { path = options.path, policy = path }
-	modules.env = sandbox.make(options.args or {})
+	local globals
+	modules.env, globals = sandbox.make(options.args or {})
 	local text, why = modules.source(path)
 	if not text then return usage("%s", why) end
 	local chunk, broken = source.compile(text, path, modules.env, { record_holes = true })
@@ -106,6 +107,7 @@ function policy.load(path, options)
 	local fine, result, messages = run(offline, chunk, options.allow_io)
 	if not fine then return told(path, result, options.args or {}) end
 	fine, result = task.pure(what, PATIENCE, validate.policy, path, result, options) -- it runs templates of the user's
+	if fine then result.inherits = rawget(globals, "inherited") ~= nil end
 	if fine and not standby.is(result) then messages[#messages + 1] = member_errors[1] end
 	if fine and not messages[1] then
 		for _, hole in ipairs(nil_entries()) do table.insert(result.warnings, "a list ends early, because " .. hole) end

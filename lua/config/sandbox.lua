@@ -111,12 +111,13 @@ end
 
 -- The environment of a policy file and of the user's modules.
 ---@param args table  what follows -- and what --set gave
----@return table
+---@return table env
+---@return table globals  gains each library when a script first uses it
 function sandbox.make(args)
 	local globals = { require = modules.reach, args = noted(args) }
 	local env = stdlib.environment(globals, resolve)
 	globals.ipairs = complete_ipairs
-	return env
+	return env, globals
 end
 
 return sandbox

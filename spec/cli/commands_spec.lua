@@ -125,7 +125,7 @@ describe("commands", function()
 		for _, level in ipairs(levels) do log[level] = kept[level] end
 	end)
 
-	local POLICY <const> = { timeout = 20, state_dir = "/s", etcd = { tls = {} } }
+	local POLICY <const> = { timeout = 20, state_dir = "/s", default_output = true, etcd = { tls = {} } }
 	local FINAL <const> = { new = true, start = true, standby = true, fail = true }
 
 	-- A turn of that plan; with a rule, refused by it.
@@ -162,7 +162,7 @@ describe("commands", function()
 				alone[1].facts.roll_call = { heard = {} }
 				for name in ("bc"):gmatch "." do unheard[1].facts.probes[name] = build.probe(name, "waiting") end
 				says.turns, did = { unheard, unheard, alone }, {}
-				assert.equal(0, boot.run(build.with({ timeout = 20, state_dir = "/s", etcd = { tls = {} } }, policy), options))
+				assert.equal(0, boot.run(build.with({ timeout = 20, state_dir = "/s", default_output = true, etcd = { tls = {} } }, policy), options))
 				return 3 - #says.turns
 			end
 			assert.equal(3, founds({}, {}))

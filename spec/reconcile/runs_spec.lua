@@ -6,7 +6,7 @@ local scratch = require "spec.support.scratch"
 local steps = require "reconcile.apply.history"
 
 describe("a run", function()
-	local POLICY = { timeout = 20, etcd = { tls = {} } }
+	local POLICY = { timeout = 20, default_output = true, etcd = { tls = {} } }
 	local runs = fresh("reconcile.runs", {
 		["etcd.certificates"] = { tell = function() end },
 		["etcd.storage.datadir"] = { of = function() return {} end },

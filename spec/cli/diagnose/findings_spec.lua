@@ -11,6 +11,7 @@ describe("diagnose", function()
 		place = { path = "/d", wal_dir = "/wal" }
 		run = { policy = { path = "/p.lua", state_dir = "/state", etcd = { data_dir = "/d", extra = {}, tls = {}, scheme = "http" } }, place = place }
 		run.policy.keep, run.state, run.mode = {}, { recall = function() end }, {}
+		run.policy.output = {}
 	end)
 
 	-- Everything that is found, where the survivors are these, the furthest first.

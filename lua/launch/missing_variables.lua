@@ -1,0 +1,84 @@
+-- Finds the variables that etcd needs and would not get from a policy's outputs.
+-- SPDX-License-Identifier: MIT
+local check = require "util.check"
+local lazy = require "util.lazy"
+local config = lazy "launch.config"
+local config_keys = lazy "etcd.config_keys"
+local overrides = require "etcd.overrides"
+local paths = lazy "util.paths"
+local standby = require "util.standby"
+local tables = require "util.tables"
+local template = require "config.template"
+
+local missing_variables = {}
+
+-- These are decided at each start, so a fixed setting in etcd's unit cannot replace them.
+local GENERATED = {
+	ETCD_INITIAL_CLUSTER_STATE = "a node could not join an existing cluster",
+	ETCD_INITIAL_CLUSTER_TOKEN = "a new cluster would not get the ID that its nodes agreed on",
+}
+
+local function render(policy, output, exec)
+	local sample = config.made_up(policy, "founder")
+	sample.exec, sample.image = exec, policy.etcd.image
+	return template.render(output.template, sample) or ""
+end
+
+-- Adds the variables, flags and configuration keys that a text names outside comment lines to a set, as variables.
+local function add_settings(set, text)
+	for word, after in ("\n" .. text):gsub("\n[ \t]*[#;][^\n]*", ""):gmatch "([%w_-]+)[\"']? *(:?)" do
+		local key = word:match "^%-%-?(.+)" or after == ":" and word:match "^%l.*"
+		set[key and "ETCD_" .. key:upper():gsub("-", "_") or word] = true
+	end
+end
+
+-- In a configuration file, the peer's TLS settings have the same keys as the client's, in another section.
+local function has(set, variable)
+	if set[variable] or not set.ETCD_PEER_TRANSPORT_SECURITY then return set[variable] end
+	return (config_keys[variable] or {}).section and set[variable:gsub("PEER_", "")]
+end
+
+-- Returns the outputs that etcd depends on. An etcd that we start inherits every variable, but ignores them if it has
+-- a configuration file. An output that contains the `exec` command is a service definition, which starts etcd itself.
+local function consumed_outputs(policy, starts_etcd)
+	local file = overrides.setting(policy, "config-file")
+	if file then
+		return tables.filter(policy.output, function(output) return paths.identity(output.path) == paths.identity(file) end)
+	end
+	if starts_etcd == nil then
+		starts_etcd = (policy.exec or policy.sets_keep) and not tables.any(policy.output, function(output)
+			return render(policy, output, { "/sample-command" }):find("/sample-command", 1, true)
+		end)
+	end
+	return starts_etcd and {} or policy.output
+end
+
+-- Returns what happens without a variable, or nil if it is optional or etcd gets it from its own environment.
+local function consequence(policy, variable, value)
+	if GENERATED[variable] then return GENERATED[variable] end
+	if policy.inherits or os.getenv(variable) == value then return nil end
+	return (check.ours[variable] or variable == "ETCD_WAL_DIR") and "etcd may use another value than the policy's" or nil
+end
+
+---Returns a warning for each variable that is missing beside ETCD_INITIAL_CLUSTER.
+---@param policy Policy
+---@param starts_etcd boolean?  whether this process starts etcd; if nil, that is inferred from the policy
+---@return string[]
+function missing_variables.warnings(policy, starts_etcd)
+	local warnings, set, path = {}, {}, nil
+	if policy.default_output or standby.is(policy) then return warnings end
+	for _, output in ipairs(consumed_outputs(policy, starts_etcd)) do
+		add_settings(set, render(policy, output, type(policy.exec) == "table" and policy.exec or nil))
+		path = path or set.ETCD_INITIAL_CLUSTER and output.path
+	end
+	for _, pair in ipairs(path and config.made_up(policy, "founder").pairs or {}) do
+		local effect = not has(set, pair[1]) and consequence(policy, pair[1], pair[2])
+		if effect then
+			table.insert(warnings, ("output %s sets ETCD_INITIAL_CLUSTER but not %s, so %s; add it to the template")
+				:format(path, pair[1], effect))
+		end
+	end
+	return warnings
+end
+
+return missing_variables
