@@ -11,4 +11,4 @@ files["examples"] = {
 		"openstack", "options", "provider", "rfc2136", "route53", "s3", "srv", "standby", "static", "steady", "target_group", "task",
 		"template", "vsphere", "xml" },
 }
-files["examples/*_spec.lua"] = { std = "+busted", read_globals = { "testing", "task" } }
+files["examples/**/*_spec.lua"] = { std = "+busted", read_globals = { "testing", "task" } }

@@ -109,9 +109,9 @@ return {
 		about = "the service units and the runbooks under systemd",
 		needs = { deps = { "systemd" }, go = { "etcdutl", "etcd-3.5", "etcd-3.6", "etcdctl-3.6" } },
 		sources = { "tools/packaging/", "examples/etcd.service", "examples/etcd-supervised.service", "lua/supervisor/",
-			"lua/cli/", "docs/guides/", "docs/runbooks/" },
-		specs = { "integration/examples/runbooks", "integration/examples/migration", "integration/examples/safety",
-			"integration/supervisor/systemd" },
+			"lua/cli/", "docs/guides/", "docs/runbooks/", "examples/custom-templates/" },
+		specs = { "integration/examples/runbooks", "integration/examples/migration", "integration/supervisor/systemd",
+			"integration/examples/safety", "integration/examples/templates" },
 	},
 	{
 		name = "monitoring",
@@ -141,7 +141,8 @@ return {
 		about = "users' exported scripts, and the model of `simulate`, against real clusters",
 		needs = { deps = { "core" }, go = { "metadata-mock", "readers" } },
 		sources = { "lua/policies/", "lua/sdk/", "lua/testing/", "lua/config/", "lua/templates/", "lua/reconcile/" },
-		specs = { "integration/reconcile/simulation", "integration/examples/exported" },
+		specs = { "integration/reconcile/simulation", "integration/examples/exported",
+			"integration/launch/missing_token", "integration/launch/default_output" },
 	},
 	{
 		name = "compatibility",
