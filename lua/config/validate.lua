@@ -244,7 +244,7 @@ function validate.policy(path, returned, options)
 	if p.backup then check_backup(p.backup, p.etcd) end
 	p.state_dir = p.state_dir or p.etcd.data_dir and p.etcd.data_dir .. ".state" or "/var/lib/etcd-bootstrap"
 	if p.etcd.tls.issue then tls_issue.apply(p.etcd, p.state_dir, p.register) end
-	p.default_output, p.sets_keep = not (options.output or t.output), t.keep ~= nil
+	p.default_output = not (options.output or t.output)
 	p.args, p.search = options.args, options.path
 	p.warnings, p.plaintext = ineffective.find(p, below "etcd" or {})
 	return p

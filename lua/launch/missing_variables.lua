@@ -18,9 +18,9 @@ local GENERATED = {
 	ETCD_INITIAL_CLUSTER_TOKEN = "a new cluster would not get the ID that its nodes agreed on",
 }
 
-local function render(policy, output, exec)
+local function render(policy, output)
 	local sample = config.made_up(policy, "founder")
-	sample.exec, sample.image = exec, policy.etcd.image
+	sample.exec, sample.image = type(policy.exec) == "table" and policy.exec or nil, policy.etcd.image
 	return template.render(output.template, sample) or ""
 end
 
@@ -38,19 +38,12 @@ local function has(set, variable)
 	return (config_keys[variable] or {}).section and set[variable:gsub("PEER_", "")]
 end
 
--- Returns the outputs that etcd depends on. An etcd that we start inherits every variable, but ignores them if it has
--- a configuration file. An output that contains the `exec` command is a service definition, which starts etcd itself.
-local function consumed_outputs(policy, starts_etcd)
+-- Returns the outputs that etcd may read. With a configuration file, it ignores its variables and flags.
+local function consumed_outputs(policy)
 	local file = overrides.setting(policy, "config-file")
-	if file then
-		return tables.filter(policy.output, function(output) return paths.identity(output.path) == paths.identity(file) end)
-	end
-	if starts_etcd == nil then
-		starts_etcd = (policy.exec or policy.sets_keep) and not tables.any(policy.output, function(output)
-			return render(policy, output, { "/sample-command" }):find("/sample-command", 1, true)
-		end)
-	end
-	return starts_etcd and {} or policy.output
+	return tables.filter(policy.output, function(output)
+		return not file or paths.identity(output.path) == paths.identity(file)
+	end)
 end
 
 -- Returns what happens without a variable, or nil if it is optional or etcd gets it from its own environment.
@@ -62,13 +55,12 @@ end
 
 ---Returns a warning for each variable that is missing beside ETCD_INITIAL_CLUSTER.
 ---@param policy Policy
----@param starts_etcd boolean?  whether this process starts etcd; if nil, that is inferred from the policy
 ---@return string[]
-function missing_variables.warnings(policy, starts_etcd)
+function missing_variables.warnings(policy)
 	local warnings, set, path = {}, {}, nil
 	if policy.default_output or standby.is(policy) then return warnings end
-	for _, output in ipairs(consumed_outputs(policy, starts_etcd)) do
-		add_settings(set, render(policy, output, type(policy.exec) == "table" and policy.exec or nil))
+	for _, output in ipairs(consumed_outputs(policy)) do
+		add_settings(set, render(policy, output))
 		path = path or set.ETCD_INITIAL_CLUSTER and output.path
 	end
 	for _, pair in ipairs(path and config.made_up(policy, "founder").pairs or {}) do

@@ -30,9 +30,8 @@ end
 
 ---Returns policy.warnings and the warnings that depend on a template. Loading a policy does not render templates.
 ---@param policy Policy
----@param starts_etcd boolean?  whether this process starts etcd; nil if that is unknown
 ---@return string[]
-function sample_output.warnings(policy, starts_etcd)
+function sample_output.warnings(policy)
 	local warnings, image = { table.unpack(policy.warnings or {}) }, policy.etcd.image
 	local relative = not policy.exec and policy.etcd.data_dir and not policy.etcd.data_dir:find "^/"
 	local image_unused = image and type(policy.exec) ~= "function"
@@ -48,7 +47,7 @@ function sample_output.warnings(policy, starts_etcd)
 	if image_unused then
 		table.insert(warnings, "etcd.image has no effect, because no output uses it; remove it, or add a static-pod output")
 	end
-	for _, warning in ipairs(missing_variables.warnings(policy, starts_etcd)) do table.insert(warnings, warning) end
+	for _, warning in ipairs(missing_variables.warnings(policy)) do table.insert(warnings, warning) end
 	return warnings
 end
 

@@ -81,8 +81,7 @@ function runs.warn(run)
 		if not logged[text] then log[level or "warn"](text) end
 		logged[text] = true
 	end
-	local starts_etcd = run.acts and policy.exec ~= nil and not run.no_exec -- nil for a command that only observes
-	for _, warning in ipairs(sample_output.warnings(policy, starts_etcd)) do warn(warning) end
+	for _, warning in ipairs(sample_output.warnings(policy)) do warn(warning) end
 	for rule in pairs(run.overrides) do
 		warn(("safety rule %s is overridden (--override) and will not protect the cluster during this run"):format(rule))
 	end

@@ -21,10 +21,10 @@ describe("the check for missing variables", function()
 	before_each(function() here = scratch.new() end)
 	after_each(function() here:remove() end)
 
-	local function missing(keys, starts_etcd)
+	local function missing(keys)
 		local policy, names = assert(policies.load(here:write("p.lua", POLICY:format(keys)))), {}
 		assert(require "reconcile.handover".try(policy))
-		for _, warning in ipairs(sample_output.warnings(policy, starts_etcd)) do
+		for _, warning in ipairs(sample_output.warnings(policy)) do
 			names[#names + 1] = warning:match "sets ETCD_INITIAL_CLUSTER but not ETCD_([%u_]+)"
 		end
 		return table.concat(names, " ")
@@ -45,17 +45,12 @@ describe("the check for missing variables", function()
 		{ "accepts the lack of a tuning variable", 'etcd = full, output = { a = without "%S+SNAPSHOT%S+" }', "" },
 		{ "accepts a variable from another output", "output = { a = no_token, b = template.founding }", "" },
 		{ "accepts an output without the member list", 'output = { a = template.lines { "ETCD_NAME" } }', "" },
-		{ "accepts a policy with exec", 'exec = { "etcd" }, output = { a = only_list }', "" },
-		{ "accepts a policy that configures a supervisor", "keep = { rollout = true }, output = { a = only_list }", "" },
+		{ "reports a file that the exec command may pass on, as to a container",
+			'exec = { "docker", "run", "--env-file=a", "etcd" }, output = { a = no_token }', TOKEN },
 		{ "accepts a standby", "decide = standby {}, output = { a = only_list }", "" },
 	} do
 		it(case[1], function() assert.equal(case[3], missing(case[2])) end)
 	end
-
-	it("goes by whether this process starts etcd, if that is known", function()
-		assert.equal(TOKEN, missing('exec = { "etcd" }, output = { a = no_token }', false))
-		assert.equal("", missing("output = { a = no_token }", true))
-	end)
 
 	it("accepts every built-in template", function()
 		for name in ("docker env flags json shell static-pod systemd systemd-unit upstart yaml"):gmatch "%S+" do
