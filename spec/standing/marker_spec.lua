@@ -234,6 +234,12 @@ describe("a marker that is confirmed", function()
 			assert.same({ f.cluster.id, true }, { kept.cluster_id, kept.confirmed })
 		end)
 
+		it("stays unconfirmed with etcd.data_dir = false, so that the nodes can restart after a power failure", function()
+			bootstrap "etcd-cluster"
+			f.data_dir = { state = "hidden" }
+			assert.same({ "conflict", 0 }, { select(3, confirm()), writes })
+		end)
+
 		it("refuses a cluster that was restored on the reserved nodes", function()
 			bootstrap "restored"
 			take_part()
