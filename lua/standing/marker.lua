@@ -138,7 +138,7 @@ end
 -- If a template omits the token, the reserved bootstrap results in another cluster ID. Corrects such a reservation.
 -- That of a restore, or of a policy with another `etcd.token`, is never corrected.
 local function correct_reservation(m, f, state)
-	if f.data_dir.state == "hidden" then return end -- a confirmed marker would block its restart after a full outage
+	if f.data_dir.state == "hidden" then return end -- it could not restart if its journal has only the reserved ID
 	if m.confirmed or m.token:match("^(.*)%-" .. ("%x"):rep(8) .. "$") ~= f.me.token then return end
 	for _, token in ipairs { ETCD_DEFAULT_TOKEN, f.me.token } do
 		if derives_from(m, f.cluster, token) then

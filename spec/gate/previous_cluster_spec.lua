@@ -104,5 +104,12 @@ describe("previous-cluster", function()
 		assert.equal("start", steady.decide(f).action)
 		assert.equal("permitted", outcome(f, "start"))
 		assert.equal("previous-cluster", outcome(f, "new", { ["roll-call"] = true }))
+
+		f.marker = { confirmed = true, cluster_id = f.journal.clusters[1], list = f.founding.list }
+		assert.same({ "start", "permitted" }, { steady.decide(f).action, outcome(f, "start") })
+		f.rebootstrap = true
+		assert.equal("wait", steady.decide(f).action)
+		f.rebootstrap, f.marker.cluster_id = nil, "12345"
+		assert.equal("wait", steady.decide(f).action)
 	end)
 end)

@@ -140,6 +140,12 @@ function bootstrap.data_elsewhere(f)
 		f.data_dir.path, other, advice), { advice = advice })
 end
 
+-- With etcd.data_dir = false, a former member is started as an existing one, and etcd exits if its data is gone.
+local function may_restart_unchecked(f)
+	return f.data_dir.state == "hidden" and f.found == "refused" and f.previous_cluster and not f.rebootstrap
+		and f.journal.clusters[1] and not f.clusters[1]
+end
+
 ---Waits if the marker records a cluster that had quorum, or cannot be read.
 ---@param f Facts
 ---@return Plan?
@@ -151,6 +157,9 @@ function bootstrap.marker(f)
 			{ advice = "check that this node can read the bootstrap marker, at the location in the policy key marker" })
 	end
 	if not f.marker or not f.marker.confirmed then return nil end
+	for _, id in ipairs(may_restart_unchecked(f) and f.journal.clusters or {}) do
+		if id == f.marker.cluster_id then return nil end
+	end
 	local names = {}
 	for i, member in ipairs(f.marker.list) do names[i] = member.name end
 	local advice = "start the cluster's members or restore a backup. To discard that cluster instead, remove the marker "
@@ -247,7 +256,7 @@ local function without_roll_call(f, claimed)
 	end
 	local grounds = ("every other node has refused connections for %d s or is part of this bootstrap"):format(seconds)
 	if f.data_dir.state ~= "hidden" then return claimed and new(f, grounds) or claim(f, grounds) end
-	if f.previous_cluster and not f.rebootstrap and f.journal.clusters[1] and not f.clusters[1] then
+	if may_restart_unchecked(f) then
 		return plan.of("start", "restarting this node's member without checking its data (etcd.data_dir = false). If the "
 			.. "data is gone, etcd exits. To bootstrap an empty cluster instead, rerun with `--override previous-cluster`",
 			{ warn = true })

@@ -133,6 +133,23 @@ describe("previous-cluster", function()
 		assert.matches("cannot fetch cluster info", without_data:log())
 	end)
 
+	world.it("with data_dir = false restarts the cluster that its marker records, after a full outage", function(w)
+		w.policy.marker = ("file { path = %q }"):format(w.root .. "/marker")
+		w:founded "a b"
+		assert.equal(0, w:beside("a", "finish"):exit())
+		assert.matches('"confirmed":true', world.read(w.root .. "/marker"))
+		w:must_put("a", "key", "value")
+		w:kill "a"
+		w:kill "b"
+		for _, name in ipairs { "a", "b" } do
+			local data = w:machine(name).data
+			w:boot(name, { "--timeout", "120", etcd = { data_dir = "false" }, env = { ETCD_DATA_DIR = data },
+				policy = { found = '"refused"', state_dir = ("%q"):format(data .. ".state") } })
+		end
+		w:converge("a b", 60)
+		w:must_get("b", "key", "value")
+	end)
+
 	world.it("repeats the policy's arguments in the restore command, without secrets", function(w)
 		w:list { "a" }
 		assert(fs.write(w.root .. "/file", ""))
