@@ -38,7 +38,7 @@ local worker = require "supervisor.worker"
 ---@field private misdated boolean?  every backup of the cluster is dated in the future
 ---@field private outdated {cluster_id: string, series: integer}?  the WAL archive needs a later series than this
 ---@field private requested boolean?  a backup is due whatever the age of the last
----@field private watched_since number?  Unix time since when backups are expected
+---@field private watched_since number?  since when backups are expected, on the monotonic clock
 local backup = job.class(function(services)
 	return {
 		seat = services.coordinator.seat, failures = { total = 0, consecutive = 0 },
@@ -232,7 +232,7 @@ end
 
 function backup:step(f)
 	if not self.services.policy.backup or not f.cluster then return end
-	self.watched_since = self:wanted(f) and (self.watched_since or task.time()) or nil
+	self.watched_since = self:wanted(f) and (self.watched_since or task.now()) or nil
 	if self.services.policy.backup.continuous then self:watch_versions(f) end
 	local delay = f.keeps and 0 or self.services.coordinator:stand_in_delay(f)
 	if delay and self.watched_since and task.now() >= (self.due or 0) then
@@ -280,7 +280,7 @@ function backup:problem()
 	local taken = self.seat.backup and self.seat.backup.taken or 0
 	local message = failure.at and failure.at > taken and failure.message or self.scheduled.error or self.store_error
 	if message then return message, "fix that, then check with `etcd-bootstrap backup`" end
-	local age = self.watched_since and task.time() - math.max(taken, self.watched_since) or 0
+	local age = self.watched_since and math.min(task.time() - taken, task.now() - self.watched_since) or 0
 	if age <= 2 * every + RETRY.cap then return nil end
 	return "scheduled backups are overdue", ("run `etcd-bootstrap diagnose` on the coordinator (%s), which takes them")
 		:format(self.seat.holder or "none is known")

@@ -31,6 +31,7 @@ local worker = require "supervisor.worker"
 ---@field private testing Worker  outlives a reload, or frequent reloads would never let it finish
 ---@field private record RestoreTestRecord?  nil until the key has been read, and if no tests are wanted
 ---@field private unsaved RestoreTestRecord?  a result that is not in etcd yet
+---@field private tested boolean?  this node has started a test with its present policy
 ---@field private error string?  why the key cannot be read or written
 local restore_test = job.class(function()
 	return { testing = worker.new "restore test" }
@@ -60,7 +61,9 @@ local function parse(value, cluster_id)
 	return record
 end
 
-local function is_due(record, interval)
+-- A new policy may have removed the cause of a failure.
+local function is_due(record, interval, tested)
+	if record.ok == false and not record.started and not tested then return true end
 	local last = record.started or record.finished
 	return not last or task.time() >= last + (record.ok and not record.started and interval or math.min(interval, RETRY))
 end
@@ -112,12 +115,14 @@ function restore_test:advance(f, interval)
 	if self.unsaved then return true end -- the test has just finished
 	local record = parse(value, id)
 	self.record = record
-	if self.testing.task or not seat.backup or not services.coordinator:held() or not is_due(record, interval) then
-		return true
-	end
+	local may_test = not self.testing.task and seat.backup and services.coordinator:held()
+	if not may_test or not is_due(record, interval, self.tested) then return true end
 	record.started = math.floor(task.time())
 	local held, problem = lease.write(seat, via, key, record)
-	if held then self.testing:start(self.test, self, id) end
+	if held then
+		self.tested = true
+		self.testing:start(self.test, self, id)
+	end
 	return held ~= nil, problem
 end
 
@@ -137,6 +142,7 @@ end
 
 function restore_test:reload(previous)
 	local old, new = previous.backup, self.services.policy.backup
+	self.tested = false
 	if old and new and new.test_restore and old.to.what == new.to.what then return end
 	self.testing:cancel()
 	self.record, self.unsaved, self.error = nil, nil, nil
@@ -149,7 +155,8 @@ function restore_test:report()
 		condition = message and "failed" or running and "running" or self.error and "waiting" or "ok", error = message,
 		detail = running and "testing a restore of the newest backup" or self.error,
 		since = running and record.started or nil,
-		advice = message and "fix that, then check with `etcd-bootstrap backup --verify latest --replay`",
+		advice = message and "fix that, then check with `etcd-bootstrap backup --verify latest --replay`. A reload of the "
+			.. "coordinator repeats the test",
 		summary = self.record and "Last restore test: " .. (not record.finished and "none" or ("%s, %s"):format(
 			os.date("!%Y-%m-%d %H:%M:%S UTC", record.finished), record.ok and record.message or "failed")),
 		metrics = {

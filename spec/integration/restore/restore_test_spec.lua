@@ -172,16 +172,24 @@ describe("backup.test_restore", function()
 		end
 		assert.equal(1, logged "testing a restore")
 
-		local path = store .. "/" .. history.listed(w, second)[1] .. ".db"
+		local path = store .. "/" .. w:get(second, PREFIX .. "restore-test"):match "backup (%S+):" .. ".db"
 		local bytes = world.read(path)
 		local function age(field, seconds)
 			local record = json.decode(w:get(second, PREFIX .. "restore-test"))
 			record[field] = os.time() - seconds
 			w:must_put(second, PREFIX .. "restore-test", json.encode(record))
 		end
-		world.write(path, bytes:sub(2))
-		age("finished", 86400)
-		await_success(w, others, 0)
+		local function fail()
+			world.write(path, bytes:sub(2))
+			age("finished", 86400)
+			await_success(w, others, 0)
+		end
+		fail()
+		world.write(path, bytes)
+		w.machines[second].run:kill "HUP"
+		await_success(w, others, 1)
+
+		fail()
 		local diagnosis = w:beside(second, "diagnose")
 		diagnosis:exit()
 		assert.matches("job restore_test: failed: .*is damaged", (diagnosis:stdout():gsub("%s+", " ")))
@@ -190,7 +198,7 @@ describe("backup.test_restore", function()
 		age("finished", 3600)
 		await_success(w, others, 1)
 		age("started", 3600) -- as if the node of a test had crashed
-		world.wait(function() return logged "restore test passed" == 3 end, 30, "the interrupted test is repeated")
+		world.wait(function() return logged "restore test passed" == 4 end, 30, "the interrupted test is repeated")
 		kept.stop_all(w, others)
 	end)
 end)

@@ -10,6 +10,7 @@ local task = require "core.task"
 
 describe("the backup job", function()
 	local job, services, options, etcd, taken, f, now
+	local clock_step = 0
 
 	local function add(revision, at)
 		local meta = { cluster_id = "ff", revision = revision, taken = at, size = 0, sha256 = "", version = etcd.version }
@@ -21,7 +22,7 @@ describe("the backup job", function()
 	local function start()
 		services = supervisor.services { backup = options }
 		job = fresh("supervisor.jobs.backup", {
-			["util.task"] = setmetatable({ now = function() return now end, time = function() return task.time() + now end },
+			["util.task"] = setmetatable({ now = function() return now end, time = function() return task.time() + now + clock_step end },
 				{ __index = require "util.task" }),
 			["etcd.gateway"] = { via = function() return {} end }, ["restore.etcdutl"] = { warn = function() end },
 			["restore.replay_etcd"] = { warning = function() end },
@@ -155,6 +156,13 @@ describe("the backup job", function()
 		assert.matches("etcd%-bootstrap backup", report.advice)
 		etcd.error = nil
 		step()
+		assert.equal("ok", job:report().condition)
+	end)
+
+	it("does not call backups overdue because the clock is corrected after a start", function()
+		finally(function() clock_step = 0 end)
+		step()
+		clock_step = 86400
 		assert.equal("ok", job:report().condition)
 	end)
 
