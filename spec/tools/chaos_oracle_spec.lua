@@ -1,5 +1,6 @@
 -- How the chaos harness judges the nodes' reports against the truth.
 -- SPDX-License-Identifier: MIT
+local evidence = require "tools.chaos.oracle.evidence"
 local judge = require "tools.chaos.oracle.judge"
 
 local STOPPED = { faults = { off = true }, service = false, own_etcd = false, listens = false, serves = false,
@@ -137,12 +138,21 @@ describe("the chaos oracle", function()
 end)
 
 describe("a node that is cut off and has no etcd", function()
-	local evidence = require "tools.chaos.oracle.evidence"
 	local DOWN = { faults = { cut_from = "a" }, cluster = false, serves = false, voters = {} }
 
 	it("has a second fault only if it is a voter", function()
 		local without = { voters = { "a", "b" } }
 		assert.same({ "cut 1", "etcd down" }, evidence.faults(truth_with { c = DOWN, cuts = 1 }))
 		assert.same({ "cut 1" }, evidence.faults(truth_with { a = without, b = without, c = DOWN, cuts = 1 }))
+	end)
+end)
+
+describe("a member with another revision", function()
+	it("has diverged only if it is at the same Raft index as the majority", function()
+		local same = { applied = "9", revision = "5" }
+		local nodes = truth_with { a = same, b = same, c = { applied = "9", revision = "6" } }.nodes
+		assert.same({ false, true }, { evidence.outvoted(nodes, nodes.a), evidence.outvoted(nodes, nodes.c) })
+		nodes.c.applied = "10"
+		assert.is_false(evidence.outvoted(nodes, nodes.c))
 	end)
 end)

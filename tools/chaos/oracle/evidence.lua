@@ -56,6 +56,18 @@ function evidence.clusters(truth)
 	return #check.sorted(ids)
 end
 
+---Returns whether most members at the node's Raft index have another revision. etcd 3.4 can diverge by itself: after a
+---crash it applies writes that it had rejected.
+---@param nodes NodeTruth[]
+---@param node NodeTruth
+---@return boolean
+function evidence.outvoted(nodes, node)
+	local peers = lists.filter(nodes, function(other)
+		return node.applied and other.applied == node.applied and other.cluster == node.cluster
+	end)
+	return 2 * #lists.filter(peers, function(other) return other.revision ~= node.revision end) > #peers
+end
+
 local function is_voter(truth, node)
 	return lists.any(truth.nodes, function(other) return lists.contains(other.voters, node.name) end)
 end

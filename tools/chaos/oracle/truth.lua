@@ -31,6 +31,8 @@ local FULL = 1 << 20 -- bytes that are left
 ---@field serves boolean?  its etcd serves linearizable reads
 ---@field unhealthy boolean?  its etcd responds that it is not healthy
 ---@field cluster string?  the ID of its etcd's cluster
+---@field applied string?  its applied Raft index
+---@field revision string?  its revision at that index
 ---@field voters string[]  the nodes in its etcd's member list; a peer URL stands for a member that is at no node
 ---@field learners string[]
 ---@field expiring boolean?  its certificate or CA expires within 30 days
@@ -87,6 +89,8 @@ local function probe(seen, nodes, peer, at)
 	seen.listens, seen.cluster = code ~= "refused", id
 	seen.unhealthy = health and health.body:find '"false"' ~= nil
 	seen.serves = read:join() == true or health and health.body:find '"true"' ~= nil
+	local status = seen.serves and client.post(at, "maintenance/status", {})
+	if status then seen.applied, seen.revision = status.raftAppliedIndex, status.header.revision end
 	for _, member in ipairs(type(members) == "table" and members or {}) do -- a starting etcd lists null
 		table.insert(member.isLearner and seen.learners or seen.voters, name_at(nodes, member.peerURLs[1]))
 	end
@@ -131,7 +135,9 @@ end
 ---@return Truth
 function truth.observe(all, timeout)
 	local nodes, cuts = assert(task.map(all.nodes, function(node) return observe_node(all, node, timeout) end)), 0
-	for _, node in ipairs(nodes) do nodes[node.name] = node end
+	for _, node in ipairs(nodes) do
+		nodes[node.name], node.faults.diverged = node, node.faults.diverged or evidence.outvoted(nodes, node) or nil
+	end
 	for _ in pairs(all.network.cuts) do cuts = cuts + 1 end
 	local policy, history = all.world.policy, history_of(all)
 	history.forked = history.forked or evidence.clusters { nodes = nodes, cuts = cuts } > 1
