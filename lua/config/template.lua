@@ -30,6 +30,9 @@ local function from_file(path)
 end
 
 local function unknown(name)
+	if template.is_file(name) then
+		return usage("no template %q in %s, or in templates/ below those", name, table.concat(modules.dirs, ", "))
+	end
 	local known = {}
 	for _, row in ipairs(modules.list()) do
 		known[#known + 1] = row.name:match "^templates%.([^.]+)$"

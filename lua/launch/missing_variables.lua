@@ -8,7 +8,6 @@ local overrides = require "etcd.overrides"
 local paths = lazy "util.paths"
 local standby = require "util.standby"
 local tables = require "util.tables"
-local template = require "config.template"
 
 local missing_variables = {}
 
@@ -17,12 +16,6 @@ local GENERATED = {
 	ETCD_INITIAL_CLUSTER_STATE = "a node could not join an existing cluster",
 	ETCD_INITIAL_CLUSTER_TOKEN = "a new cluster would not get the ID that its nodes agreed on",
 }
-
-local function render(policy, output)
-	local sample = config.made_up(policy, "founder")
-	sample.exec, sample.image = type(policy.exec) == "table" and policy.exec or nil, policy.etcd.image
-	return template.render(output.template, sample) or ""
-end
 
 -- Adds the variables, flags and configuration keys that a text names outside comment lines to a set, as variables.
 local function add_settings(set, text)
@@ -55,12 +48,13 @@ end
 
 ---Returns a warning for each variable that is missing beside ETCD_INITIAL_CLUSTER.
 ---@param policy Policy
+---@param render fun(output: table): string?  returns its text for a sample node
 ---@return string[]
-function missing_variables.warnings(policy)
+function missing_variables.warnings(policy, render)
 	local warnings, set, path = {}, {}, nil
 	if policy.default_output or standby.is(policy) then return warnings end
 	for _, output in ipairs(consumed_outputs(policy)) do
-		add_settings(set, render(policy, output))
+		add_settings(set, render(output) or "")
 		path = path or set.ETCD_INITIAL_CLUSTER and output.path
 	end
 	for _, pair in ipairs(path and config.made_up(policy, "founder").pairs or {}) do

@@ -47,7 +47,15 @@ function sample_output.warnings(policy)
 	if image_unused then
 		table.insert(warnings, "etcd.image has no effect, because no output uses it; remove it, or add a static-pod output")
 	end
-	for _, warning in ipairs(missing_variables.warnings(policy)) do table.insert(warnings, warning) end
+	local function sample(output) return render(policy, output, image) end
+	for _, output in ipairs(policy.output or {}) do
+		local script = type(output.template) == "string" and output.template:match "([^/]*)%.lua$"
+		if script and (sample(output) or ""):find "return function" then
+			table.insert(warnings, ("output %s gets the source of %s, which is read as a text template; to run it, put it in "
+				.. "templates/ and name it %q"):format(output.path, output.template, script))
+		end
+	end
+	for _, warning in ipairs(missing_variables.warnings(policy, sample)) do table.insert(warnings, warning) end
 	return warnings
 end
 

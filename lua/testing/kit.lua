@@ -205,6 +205,9 @@ end
 ---@param as "founder"|"joiner"|"restarted"|"standby"|nil  founder unless given
 ---@return table<string, string>
 function testing.render(policy, as)
+	if type(policy) ~= "table" then
+		error("testing.render: expected the result of testing.load, got " .. check.shown(policy), 2)
+	end
 	as = as or "founder"
 	local wanted, _, got = check.one_of(table.unpack(config.roles))(as)
 	if wanted then

@@ -52,6 +52,12 @@ describe("the check for missing variables", function()
 		it(case[1], function() assert.equal(case[3], missing(case[2])) end)
 	end
 
+	it("reports a Lua template that is named like a text template", function()
+		here:write("templates/mine.lua", "return function() return 'text' end")
+		local policy = assert(policies.load(here:write("p.lua", POLICY:format 'output = { a = "mine.lua", b = "mine" }')))
+		assert.matches('^output a gets the source of mine.lua[^\n]* name it "mine"$', table.concat(sample_output.warnings(policy), "\n"))
+	end)
+
 	it("accepts every built-in template", function()
 		for name in ("docker env flags json shell static-pod systemd systemd-unit upstart yaml"):gmatch "%S+" do
 			assert.equal("", missing(("etcd = full, output = { a = %q }"):format(name)), name)

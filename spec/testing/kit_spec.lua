@@ -194,6 +194,7 @@ describe("testing.load", function()
 		assert.same({ ["/x"] = "member existing" }, testing.render(p, "joiner"))
 		assert.same({ ["/x"] = "standby nil" }, p.output "standby")
 		assert.has_error(function() testing.render(p, "somebody") end)
+		assert.error_matches(function() testing.render "p.lua" end, "expected the result of testing.load")
 	end)
 
 	it("raises what check would say, and what is wrong with a plan", function()
