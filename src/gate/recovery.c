@@ -225,7 +225,8 @@ bool rule_survivors(const struct view *v, const struct plan *p, struct why *why)
 			return rule_no(why,
 			    "the TLS handshake with node %s failed, and that node may have quorum "
 			    "or newer data; repair the certificates in the policy key `etcd.tls`, "
-			    "or skip this check with `--override survivors`",
+			    "or use `--override survivors`, which skips every check for better "
+			    "data",
 			    q->key);
 		if (is_survivor(v, q) && !not_ahead(v, q, why))
 			return false;
