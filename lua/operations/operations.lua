@@ -3,6 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local log = require "core.log"
 local task = require "core.task"
+local once = require "util.once"
 local operation_lock = require "operations.operation_lock"
 local plans = require "sdk.plan"
 
@@ -21,6 +22,7 @@ operations.__index = operations
 ---@field failed integer
 ---@field waiting string?  why an operation that is due cannot start
 ---@field package queued string?  the last reason that was no fault
+---@field package level_of fun(reason: string, now: number): "warn"|"info"
 ---@field package verb string?
 ---@field package failure {message: string, at: number}?  nil after a success
 ---@field package owner Operations
@@ -48,7 +50,8 @@ end
 ---@param verb string?  completes "waiting to" and "failed to"; nil if the errors name the operation
 ---@return Tracker
 function operations:track(kind, verb)
-	self.trackers[kind] = setmetatable({ owner = self, kind = kind, verb = verb, done = 0, failed = 0 }, Tracker)
+	self.trackers[kind] = setmetatable({ owner = self, kind = kind, verb = verb, done = 0, failed = 0,
+		level_of = once.levels() }, Tracker)
 	return self.trackers[kind]
 end
 
@@ -56,7 +59,10 @@ end
 ---@param reason string?
 ---@param level "info"|"warn"|nil
 function Tracker:wait(reason, level)
-	if reason and reason ~= self.waiting then log[level or "info"](("waiting to %s: %s"):format(self.verb, reason)) end
+	if reason and reason ~= self.waiting then
+		level = level == "warn" and self.level_of(reason, task.now()) or "info"
+		log[level](("waiting to %s: %s"):format(self.verb, reason))
+	end
 	self.waiting = reason
 end
 

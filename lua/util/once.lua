@@ -20,10 +20,13 @@ once.RELAPSE = 600 -- seconds within which a fault that returns counts as the sa
 ---Returns a function that gives the log level for an occurrence of a fault: "warn", or "info" for a relapse.
 ---@return fun(key: string, now: number): "warn"|"info"
 function once.levels()
-	local last_key, last_time
+	local last_seen = {}
 	return function(key, now)
-		local relapse = key == last_key and now <= last_time + once.RELAPSE
-		last_key, last_time = key, now
+		for other, time in pairs(last_seen) do
+			if now > time + once.RELAPSE then last_seen[other] = nil end
+		end
+		local relapse = last_seen[key]
+		last_seen[key] = now
 		return relapse and "info" or "warn"
 	end
 end

@@ -20,4 +20,9 @@ describe("once.levels", function()
 		assert.same({ "warn", "info", "info", "warn", "warn" },
 			{ level("a", 0), level("a", 500), level("a", 1000), level("a", 1601), level("b", 1602) })
 	end)
+
+	it("warns once of each of two faults that alternate", function()
+		local level = once.levels()
+		assert.same({ "warn", "warn", "info", "info" }, { level("a", 0), level("b", 1), level("a", 2), level("b", 3) })
+	end)
 end)
