@@ -102,11 +102,17 @@ function acts.hang(trial, node, act)
 	return true
 end
 
--- A supervisor that has not logged anything may not handle SIGHUP yet. It reads the file as it starts.
+-- A supervisor that is starting may have read the old value already, and not handle SIGHUP yet.
+local function reload_once_started(trial, node, service)
+	trial:await(function() return service.done or service:log():find "starting" end, math.huge, 0.1)
+	if node.service == service then trial.fleet:reload(node) end
+end
+
 local function change_setting(trial, value)
 	world.write(trial.setting, value)
-	local function has_logged(node) return node.service and node.service:log():find "starting" end
-	trial.fleet:reload(lists.filter(trial.slots, has_logged))
+	for _, node in ipairs(lists.filter(trial.slots, fleet.running)) do
+		trial:background(reload_once_started, trial, node, node.service)
+	end
 end
 
 -- Changes a setting of etcd on every node. With `act.bad`, it first has a value that etcd rejects.
