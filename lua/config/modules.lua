@@ -14,6 +14,7 @@ local libraries = require "config.libraries"
 local log = require "core.log"
 local proc = require "core.proc"
 local later = require "util.lazy"
+local file_paths = later "util.paths"
 local namesakes = require "config.namesakes"
 local nearest = later "util.nearest"
 local script_result = later "config.script_result"
@@ -280,7 +281,7 @@ local no_function, no_marker = instead_of(next), instead_of {
 }
 
 local function is_policy(path)
-	return modules.policy ~= nil and fs.realpath(path) == fs.realpath(modules.policy)
+	return modules.policy ~= nil and file_paths.identity(path) == file_paths.identity(modules.policy)
 end
 
 -- Returns a module as the user's files get it: libraries and built-in scripts are read-only.

@@ -31,7 +31,8 @@ end
 
 local function unknown(name)
 	if template.is_file(name) then
-		return usage("no template %q in %s, or in templates/ below those", name, table.concat(modules.dirs, ", "))
+		return usage("no template %q; searched these directories, and templates/ in each: %s", name,
+			table.concat(modules.dirs, ", "))
 	end
 	local known = {}
 	for _, row in ipairs(modules.list()) do
