@@ -104,7 +104,7 @@ end
 
 -- A supervisor that is starting may have read the old value already, and not handle SIGHUP yet.
 local function reload_once_started(trial, node, service)
-	trial:await(function() return service.done or service:log():find "starting" end, math.huge, 0.1)
+	trial:await(function() return service.done or service:log():find ": info: " end, math.huge, 0.1)
 	if node.service == service then trial.fleet:reload(node) end
 end
 
