@@ -111,5 +111,17 @@ describe("previous-cluster", function()
 		assert.equal("wait", steady.decide(f).action)
 		f.rebootstrap, f.marker.cluster_id = nil, "12345"
 		assert.equal("wait", steady.decide(f).action)
+		assert.matches("remove the marker; this node then restarts", steady.decide(f).advice, 1, true)
+	end)
+
+	it("starts a former member with a hidden data directory without waiting for its peers or discovery", function()
+		local f = testing.facts { me = "a", machines = { a = "live", b = "live", c = "live" }, disk = "hidden",
+			found = "refused", previous = "member" }
+		f.refused_since = nil
+		assert.same({ "start", "permitted" }, { steady.decide(f).action, outcome(f, "start") })
+		f.inventory, f.founding = nil, nil
+		assert.same({ "start", "permitted" }, { steady.decide(f).action, outcome(f, "start") })
+		f.me.peer_urls = {}
+		assert.equal("wait", steady.decide(f).action)
 	end)
 end)

@@ -164,7 +164,11 @@ function bootstrap.marker(f)
 	for i, member in ipairs(f.marker.list) do names[i] = member.name end
 	local advice = "start the cluster's members or restore a backup. To discard that cluster instead, remove the marker "
 		.. "(see the policy key `marker`)"
-	if f.previous_cluster and not f.rebootstrap then
+	if may_restart_unchecked(f) then
+		advice = "this node has no record of that cluster, and cannot check its data (etcd.data_dir = false). Start that "
+			.. "cluster's members, or restore a backup if their data is lost. If this node is one of them, as when a template "
+			.. "omits the cluster token, remove the marker; this node then restarts its member"
+	elseif f.previous_cluster and not f.rebootstrap then
 		advice = ("other signs of earlier data: %s. %s. An empty cluster also requires removing the bootstrap "
 			.. "marker"):format(f.previous_cluster.evidence, capitalized(f.previous_cluster.advice))
 	end
@@ -255,13 +259,7 @@ local function without_roll_call(f, claimed)
 			.. 'them runs etcd (found = "refused" in the policy)'):format(seconds), { waiting_for = plan.waiting_for(f) })
 	end
 	local grounds = ("every other node has refused connections for %d s or is part of this bootstrap"):format(seconds)
-	if f.data_dir.state ~= "hidden" then return claimed and new(f, grounds) or claim(f, grounds) end
-	if may_restart_unchecked(f) then
-		return plan.of("start", "restarting this node's member without checking its data (etcd.data_dir = false). If the "
-			.. "data is gone, etcd exits. To bootstrap an empty cluster instead, rerun with `--override previous-cluster`",
-			{ warn = true })
-	end
-	return new(f, grounds)
+	return (claimed or f.data_dir.state == "hidden") and new(f, grounds) or claim(f, grounds)
 end
 
 -- Returns a `wait` plan while another node may still start etcd on the strength of this node's outdated claim.
@@ -341,6 +339,11 @@ end
 ---@param f Facts
 ---@return Plan
 function bootstrap.new_cluster(f)
+	if may_restart_unchecked(f) and f.me.peer_urls[1] then
+		return plan.of("start", "restarting this node's member without checking its data (etcd.data_dir = false). If the "
+			.. "data is gone, etcd exits. To bootstrap an empty cluster instead, "
+			.. (f.marker and "remove the marker and " or "") .. "rerun with `--override previous-cluster`", { warn = true })
+	end
 	local step = wait_for_inventory(f) or next_step(f)
 	if step.action ~= "wait" then return step end
 	-- The safety gate will refuse this bootstrap.  Say so now, rather than once every node is up.
