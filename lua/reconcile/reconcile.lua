@@ -11,6 +11,7 @@ local alarms = later "report.alarms"
 local look = require "reconcile.observe.observe"
 local marker = later "standing.marker"
 local observers = require "reconcile.observers"
+local once = require "util.once"
 local report = later "report.plan"
 local rules = require "util.rule"
 local steps = later "reconcile.apply.history"
@@ -160,16 +161,14 @@ local function without_durations(text)
 	return (text:gsub("%f[%w]%d[%d.dhm]* ?[hms]+%f[%W]", ""))
 end
 
--- A supervisor begins a new run whenever etcd exits, so the last warnings are remembered until etcd has quorum.
+-- A supervisor begins a new run whenever etcd exits, so recent warnings are remembered until etcd has quorum.
 local function log_plan(run, turn, lines)
 	local node, plan = state_of(run.state or run), turn.plan
-	local warns, before, warnings = plan.action == "fail" or plan.warn or turn.refusal, node.warnings or {}, {}
-	for _, line in ipairs(lines) do
-		local key = without_durations(line)
-		warnings[key] = warns
-		log[warns and not before[key] and "warn" or "info"](line)
+	local warns = plan.action == "fail" or plan.warn or turn.refusal
+	if not node.level_of or not warns and turn.facts.supervised and plan.action == "start" then
+		node.level_of = once.levels()
 	end
-	if warns or turn.facts.supervised and plan.action == "start" then node.warnings = warnings end
+	for _, line in ipairs(lines) do log[warns and node.level_of(without_durations(line), task.now()) or "info"](line) end
 end
 
 -- An alarm is known to be gone only if a cluster with quorum does not list it.

@@ -629,6 +629,16 @@ describe("turns.tell", function()
 		assert.same({ "warn: remove", "warn: refused", "info: remove", "warn: refused" }, prefixes)
 	end)
 
+	it("warns once of plans that alternate, and again after etcd has had quorum", function()
+		local run, logged = a_run(), {}
+		for _, reason in ipairs { "a", "b", "a", "b", "quorum", "a" } do
+			turns.tell(run, { facts = { clusters = {}, supervised = reason == "quorum" },
+				plan = { action = "start", reason = reason, warn = reason ~= "quorum" } })
+		end
+		for i, line in ipairs(said) do logged[i] = line:match "^%l+" end
+		assert.same({ "warn", "warn", "info", "info", "info", "warn" }, logged)
+	end)
+
 	it("logs an alarm once through a restart of etcd", function()
 		local state, cluster = {}, { id = "1", quorum = true, members = {}, alarms = { { alarm = "NOSPACE" } } }
 		for _, clusters in ipairs { { cluster }, {}, { cluster } } do
