@@ -227,8 +227,9 @@ local function of_size(f, state, add)
 	problem.expected = joining or idle[1] ~= nil
 end
 
--- A provider's list may trail a new member.
+-- A provider's list may trail a new member. A copy of a member's disk does not belong in the cluster at all.
 local function of_list(f, add)
+	if f.twin then return end
 	local unlisted = tables.filter(f.cluster and f.inventory and clusters.unlisted_voters(f) or {}, function(name)
 		return not assert(tables.find(f.cluster.members, "name", name)).instance
 	end)

@@ -278,10 +278,12 @@ describe("the list of problems", function()
 		assert.matches("start the service .* read its log", text_of(f, {}))
 	end)
 
-	it("reports a running voter that the instance list lacks", function()
+	it("reports a running voter that the instance list lacks, except on a copied disk", function()
 		local f = build.facts("a", "ab")
 		for name in ("abc"):gmatch "." do f.probes["i-" .. name] = build.etcd(name, "quorum", build.members "abc") end
 		assert.matches("^this node's instance list lacks 1 running voter of cluster %x+: c;", text_of(conclude.facts(f), {}))
+		f.twin = "http://10.0.0.9:2380"
+		assert.same({}, causes_of(conclude.facts(f), {}))
 	end)
 
 	it("lists lost quorum without its effects on this node and its jobs", function()
