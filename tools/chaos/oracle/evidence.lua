@@ -86,7 +86,8 @@ end
 local function add_observed(kinds, truth, node)
 	local function add(kind, present) kinds[kind] = present and true or kinds[kind] end
 	add("etcd down", not node.cluster and not has_reason_to_be_down(truth, node))
-	add("original of a copy down", node.copy_of and not node.cluster and not truth.nodes[node.copy_of].cluster)
+	local original = node.copy_of and truth.nodes[node.copy_of]
+	add("original of a copy down", original and not original.cluster and (original.service or not node.cluster))
 	add("alarm", node.serves and node.unhealthy)
 	add("learner", node.learners[1])
 	add("pause file", node.pause_file)

@@ -25,6 +25,7 @@ local history = {}
 ---@field since number?  when it first had quorum, unless the store has been down since then
 ---@field recorded boolean?  the store has had the chance to learn of it
 ---@field corrupt boolean?  it has a CORRUPT alarm
+---@field copied boolean?  a copy of its only member has run while that member was down, and may have written backups
 ---@field rolled_back boolean?  a member's disk was rolled back, so Raft may lose writes
 
 ---@class DisasterHistory

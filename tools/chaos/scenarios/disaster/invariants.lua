@@ -208,7 +208,7 @@ function invariants.latest_is_decided(past, backups, refusal)
 		first = first or backup
 		second = backup ~= first and backup or second
 	end
-	if not second or next(past.excused) then return nil end
+	if not second or next(past.excused) or (past.timelines[first.cluster] or {}).copied then return nil end
 	return violation("5 (restore latest: refused without a fork)", "%s", refusal:match "([^\n]*)\n*$")
 end
 
@@ -220,7 +220,7 @@ function invariants.archive_is_usable(past, refusal)
 	local reason = refusal:match "([^\n]*)\n*$"
 	local named = 0 -- a refusal that offers the backups of two clusters is about a fork
 	for id, timeline in pairs(past.timelines) do
-		if timeline.rolled_back then return nil end
+		if timeline.rolled_back or timeline.copied then return nil end
 		if reason:find(id .. "%-%d+%-%d+T") then named = named + 1 end
 	end
 	if named > 1 or next(past.excused) or not reason:find "archive" then return nil end

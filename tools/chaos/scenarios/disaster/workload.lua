@@ -121,6 +121,7 @@ local function is_twin(trial, node)
 	if not node.clone or node.cluster ~= node.clone.cluster then return false end
 	local timeline = trial.history.timelines[node.cluster]
 	if trial.size > 1 and not node.firewall and not node.clone.of.steady then timeline.rolled_back = true end
+	if trial.size == 1 and not node.clone.of.steady then timeline.copied = true end
 	return true
 end
 
