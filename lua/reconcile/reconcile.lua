@@ -161,13 +161,11 @@ local function without_durations(text)
 	return (text:gsub("%f[%w]%d[%d.dhm]* ?[hms]+%f[%W]", ""))
 end
 
--- A supervisor begins a new run whenever etcd exits, so recent warnings are remembered until etcd has quorum.
+-- A supervisor begins a new run whenever etcd exits, so recent warnings are remembered across runs.
 local function log_plan(run, turn, lines)
 	local node, plan = state_of(run.state or run), turn.plan
 	local warns = plan.action == "fail" or plan.warn or turn.refusal
-	if not node.level_of or not warns and turn.facts.supervised and plan.action == "start" then
-		node.level_of = once.levels()
-	end
+	node.level_of = node.level_of or once.levels()
 	for _, line in ipairs(lines) do log[warns and node.level_of(without_durations(line), task.now()) or "info"](line) end
 end
 

@@ -629,14 +629,14 @@ describe("turns.tell", function()
 		assert.same({ "warn: remove", "warn: refused", "info: remove", "warn: refused" }, prefixes)
 	end)
 
-	it("warns once of plans that alternate, and again after etcd has had quorum", function()
+	it("warns once of plans that alternate, even with a healthy pass between them", function()
 		local run, logged = a_run(), {}
 		for _, reason in ipairs { "a", "b", "a", "b", "quorum", "a" } do
 			turns.tell(run, { facts = { clusters = {}, supervised = reason == "quorum" },
 				plan = { action = "start", reason = reason, warn = reason ~= "quorum" } })
 		end
 		for i, line in ipairs(said) do logged[i] = line:match "^%l+" end
-		assert.same({ "warn", "warn", "info", "info", "info", "warn" }, logged)
+		assert.same({ "warn", "warn", "info", "info", "info", "info" }, logged)
 	end)
 
 	it("logs an alarm once through a restart of etcd", function()
