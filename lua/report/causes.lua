@@ -130,7 +130,8 @@ local function add_ports(f, group, add)
 	local problem = add(hidden and "critical" or "warning", "cluster", refused and ports[2] and "port-closed"
 		or "port-filtered", detail, advice)
 	-- One port also fails for a moment when its listener closes, or when this process is starved.
-	problem.expected = refused or not ports[2] or not group.booted
+	problem.transient = not ports[2]
+	problem.expected = refused or problem.transient or not group.booted
 end
 
 ---Adds the ports to which this node cannot connect, as one problem for the nodes that fail alike.

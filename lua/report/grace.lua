@@ -31,13 +31,24 @@ end
 
 local function key_of(problem) return problem.subject .. " " .. problem.cause end
 
+-- Returns a function that tells whether a transient problem has persisted, or kept recurring, for a whole period.
+local function transient_timer()
+	local first, last, present = 0, -math.huge, false
+	return function(list, now)
+		if not present and now > last + grace.PERIOD then first = now end
+		present = tables.find(list, "transient", true) ~= nil
+		if present then last = now end
+		return now >= first + grace.PERIOD
+	end
+end
+
 ---Returns a filter for successive lists of problems. They share one timer, because a lasting fault may show as a
 ---different problem in each pass. A problem that has been reported stays so until it is gone. What appears beside it is
----another fault, and gets its own grace period.
+---another fault, and gets its own grace period, as does a transient problem.
 ---@return Grace
 function grace.new()
 	local since, new_since ---@type number?, number?  when there began to be expected problems, and unreported ones
-	local last_step, highest, reported = "", 0, {}
+	local last_step, highest, reported, has_persisted = "", 0, {}, transient_timer()
 	return function(list, f, now)
 		local step = f and f.cluster and progress(f) or last_step
 		if not since or step ~= last_step or turnout(f) > highest then since, highest = now, turnout(f) end
@@ -45,10 +56,11 @@ function grace.new()
 		local lasting = tables.filter(expected, function(problem) return reported[key_of(problem)] end)
 		new_since = #expected > #lasting and math.max(since, new_since or now) or nil
 		local overdue, before = now >= (lasting[1] and new_since or since) + grace.PERIOD, reported
+		local persisted = has_persisted(list, now)
 		since, last_step, reported = expected[1] and since or nil, step, {}
 		return tables.filter(list, function(problem)
 			local key = key_of(problem)
-			reported[key] = not problem.expected or overdue or before[key]
+			reported[key] = not problem.expected or before[key] or overdue and (persisted or not problem.transient)
 			return reported[key]
 		end)
 	end

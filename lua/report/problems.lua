@@ -18,6 +18,7 @@ local tls = require "report.tls"
 ---@field detail string
 ---@field advice string?
 ---@field expected boolean?  it also occurs while all is going well, so it counts only if it lasts; see report/grace.lua
+---@field transient boolean?  it is expected, and the time that other problems have lasted does not count for it
 ---@field handshake boolean?  of probe-failed: a certificate is the cause
 ---@field key string?  identifies the fault in the log, if its detail varies
 ---@field backups boolean?  it concerns only the backup directory, and so explains no failure of etcd

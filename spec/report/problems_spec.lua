@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local build = require "spec.support.build"
 local conclude = require "facts.conclude"
+local grace = require "report.grace"
 local problems = require "report.problems"
 local steady = require "policies.steady"
 
@@ -411,6 +412,28 @@ describe("the list of problems", function()
 			expected[problem.cause] = problem.expected or false
 		end
 		assert.same({ ["port-filtered"] = true, ["job-waiting"] = true }, expected)
+	end)
+
+	describe("on a node that has been waiting for a long time", function()
+		-- Returns when the client port of c is first reported, if it is refused at these times.
+		local function reported_at(is_refused)
+			local closing = build.probe("c", "unknown", { cluster_id = build.CLUSTER, client_connect_error = "refused" })
+			local refused = list_of(seen("abc", { c = closing }), {})
+			local filter, waiting = grace.new(), { { subject = "node", cause = "not-ready", expected = true } }
+			for now = 0, 300 do
+				local first = filter(is_refused(now) and refused or waiting, nil, now)[1]
+				if first and first.cause == "port-filtered" then return now end
+			end
+		end
+
+		it("blames no firewall when another node's etcd stops", function()
+			assert.is_nil(reported_at(function(now) return now == grace.PERIOD or now == 100 or now == 101 end))
+		end)
+
+		it("reports a port that stays blocked, even if only some passes show it", function()
+			assert.equal(100 + grace.PERIOD, reported_at(function(now) return now >= 100 end))
+			assert.equal(100 + grace.PERIOD, reported_at(function(now) return now >= 100 and now % 5 == 0 end))
+		end)
 	end)
 
 	it("concludes nothing about quorum from the quick pass of a restart", function()
