@@ -19,6 +19,7 @@ local namesakes = require "config.namesakes"
 local nearest = later "util.nearest"
 local script_result = later "config.script_result"
 local sealed = require "util.sealed"
+local shell = require "util.shell"
 local shipped = require "config.shipped"
 local source = require "util.source"
 local stdlib = require "config.stdlib"
@@ -115,9 +116,9 @@ local function trusted(path, stat)
 	if proc.uid() ~= 0 or stat.type == "link" then return true end
 	if stat.mode & 2 ~= 0 then
 		return nil, ("refusing to run world-writable %s as root; fix it with chmod o-w %s")
-			:format(path, path), "denied"
+			:format(path, shell.path(path)), "denied"
 	elseif stat.mode & 16 ~= 0 then
-		log.warn(("%s is group-writable and runs as root; fix it with chmod g-w %s"):format(path, path))
+		log.warn(("%s is group-writable and runs as root; fix it with chmod g-w %s"):format(path, shell.path(path)))
 	end
 	return true
 end

@@ -3,6 +3,7 @@
 local net = require "core.net"
 local check = require "util.check"
 local clusters = require "facts.clusters"
+local shell = require "util.shell"
 local tables = require "util.tables"
 
 local causes = {}
@@ -30,8 +31,8 @@ local function describe_denial(denial)
 		return ("the lock %s, which belongs to %s, is not a regular file"):format(denial.path, denial.owner), "move it away"
 	end
 	local remedy = not denial.directory and ("give user %s access to %s"):format(denial.user, denial.wanted)
-		or denial.owner == denial.user and ("run `chmod -R u+rwX %s`"):format(denial.directory)
-		or ("run `chown -R %s %s`"):format(denial.user, denial.directory)
+		or denial.owner == denial.user and ("run `chmod -R u+rwX %s`"):format(shell.path(denial.directory))
+		or ("run `chown -R %s %s`"):format(denial.user, shell.path(denial.directory))
 	return ("permission denied for user %s at %s, which belongs to %s and has mode %s"):format(denial.user, denial.path,
 		denial.owner, denial.mode), denial.assumed == "caller"
 			and ("if the service runs as %s, %s; otherwise run this command as root"):format(denial.user, remedy)

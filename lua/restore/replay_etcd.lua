@@ -7,6 +7,7 @@ local archive = require "history.points.archive"
 local etcd_version = require "etcd.version"
 local fs = require "core.fs"
 local proc = require "core.proc"
+local shell = require "util.shell"
 
 local replay_etcd = {}
 
@@ -95,7 +96,8 @@ function replay_etcd.advice(policy, version, command)
 	local _, untrusted = previous_binary(policy)
 	return ("To lose no write, install etcd %s at any path, and run `%s --etcd /path/to/etcd-%s`, or set the policy key "
 		.. "upgrade.from to that path%s"):format(version, command, version, untrusted and (". The etcd that this node ran "
-		.. "before may do, but another user could have changed it; if you trust it, pass --etcd %s"):format(untrusted) or "")
+		.. "before may do, but another user could have changed it; if you trust it, pass --etcd %s")
+		:format(shell.path(untrusted)) or "")
 end
 
 ---(waits) Returns a warning if this node could not replay the archive that its cluster writes.

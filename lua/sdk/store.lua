@@ -3,6 +3,7 @@
 local file_stream = require "util.file_stream"
 local marker_format = require "etcd.marker_format"
 local mounts = require "etcd.storage.mounts"
+local shell = require "util.shell"
 
 ---@class sdk.store
 local store = {}
@@ -33,7 +34,7 @@ function store.not_mounted(location, mountinfo, fstab)
 		return ("%s is not mounted; mount the volume, or correct the option `mount` in the policy"):format(location.mount)
 	end
 	local dir = mounts.missing(mounts.expected(fstab, location.path), mountinfo)
-	return dir and ("%s is in /etc/fstab but is not mounted; run `mount %s`"):format(dir, dir)
+	return dir and ("%s is in /etc/fstab but is not mounted; run `mount %s`"):format(dir, shell.path(dir))
 end
 
 ---Returns a reader of a file of any size. A child process reads it, so a hung mount only causes a timeout.

@@ -24,6 +24,7 @@ local replacement = require "restore.order.replacement"
 local request = require "restore.request"
 local restore_prefix = require "cli.restore_prefix"
 local selection = require "history.points.selection"
+local shell = require "util.shell"
 local standing = require "standing.standing"
 local states = require "etcd.storage.state"
 local takeover = require "operations.takeover"
@@ -80,7 +81,7 @@ local function report(run, f, options, staged, record)
 	local owner, count = states.owner_of(run.place.path), #f.founding.list
 	if not options.owner and owner and owner.uid == 0 then
 		log.warn(("the restored files belong to root; if etcd runs as another user, run `chown -R USER: %s %s`")
-			:format(run.place.path, run.policy.state_dir))
+			:format(shell.path(run.place.path), shell.path(run.policy.state_dir)))
 	end
 	if count > 1 and record.steps > 1 then
 		log.info(("the new cluster starts at revision %d, above that of an earlier restore or recovery. If another node "

@@ -12,6 +12,7 @@ local json = require "core.json"
 local log = require "core.log"
 local proc = require "core.proc"
 local guarded = require "util.guarded"
+local shell = require "util.shell"
 local state_file = require "util.state_file"
 
 local state = {}
@@ -202,7 +203,7 @@ local function claim_dir(dir)
 	if not fine then return nil, why, code == "conflict" and "io" or code end -- a conflict is the lock's
 	local stat = fs.stat(dir, { follow = true })
 	if stat and stat.mode & 63 ~= 0 then
-		log.warn(("the state directory %s is accessible to other users; run chmod 700 %s"):format(dir, dir))
+		log.warn(("the state directory %s is accessible to other users; run chmod 700 %s"):format(dir, shell.path(dir)))
 	end
 	local lock
 	lock, why, code = fs.lock(dir .. "/lock")

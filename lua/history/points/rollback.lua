@@ -12,6 +12,7 @@ local clock = require "history.points.clock"
 local database = require "etcd.storage.database"
 local forks = require "history.timelines.forks"
 local points = require "history.points.points"
+local shell = require "util.shell"
 local tables = require "util.tables"
 
 local rollback = {}
@@ -140,7 +141,7 @@ local function point_of(store, history, record)
 	local backup, point = from_parent(store, history, record)
 	if backup then return backup, point end
 	return nil, ("that was restored from %s, which the store is not known to hold. To keep the rollback, run "
-		.. "`etcd-bootstrap restore %s` with the path of that file"):format(record.source, record.source)
+		.. "`etcd-bootstrap restore %s` with the path of that file"):format(record.source, shell.word(record.source))
 end
 
 local function undo(history, newest)

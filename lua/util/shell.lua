@@ -1,0 +1,27 @@
+-- Quotes the arguments of the commands that messages ask an operator to run.
+-- SPDX-License-Identifier: MIT
+local lazy = require "util.lazy"
+local paths = lazy "util.paths"
+local quote = lazy "util.template.quote"
+local terminal = lazy "util.terminal"
+
+local shell = {}
+
+---Returns a string as one shell word, quoted only if necessary. A byte that a terminal or the log would alter is left
+---to printf.
+---@param text string
+---@return string
+function shell.word(text)
+	if text:find "^[%w_@%%+=:,./-]+$" then return text end
+	if utf8.len(text) and terminal.escape(text) == text and not text:find "%c" then return (quote.sh(text)) end
+	return ([["$(printf '%s')"]]):format(text:gsub("[^%w_./]", function(byte) return ("\\%03o"):format(byte:byte()) end))
+end
+
+---Returns a path as one shell word. It is made absolute, because the operator may be in another directory.
+---@param path string
+---@return string
+function shell.path(path)
+	return shell.word(paths.absolute(path) or path)
+end
+
+return shell
