@@ -98,7 +98,7 @@ local function candidates(run)
 	local words, names, missing = run.policy.exec, {}, nil
 	if type(words) == "function" then words = run.words and run.words(run.policy) end
 	for i, word in ipairs(words or {}) do
-		if i == 1 or word:find "^/.*etcd[^/]*$" then names[#names + 1] = word end
+		if i == 1 or word:find "/.*etcd[^/]*$" then names[#names + 1] = word end
 		local is_program = i == 1 or word:find "^/.*/etcd[-v%d.]*$" and not words[i - 1]:find "^%-%-?%a[%a-]*$"
 		if is_program and not etcd_version.path(word) then missing = word end
 	end

@@ -48,7 +48,7 @@ local function programs(argv, before)
 	local list = {}
 	for i, name in ipairs(argv) do
 		local known = tables.find(before, "name", name)
-		local path = (i == 1 or name:find "^/.*etcd[^/]*$") and (known and known.path or etcd_version.path(name)) or nil
+		local path = (i == 1 or name:find "/.*etcd[^/]*$") and (known and known.path or etcd_version.path(name)) or nil
 		local stat = pending.stat(path)
 		list[#list + 1] = stat and { name = name, path = path, stat = stat }
 	end

@@ -54,7 +54,7 @@ end
 
 -- Returns the first part of a path that keeps a user from using it or, with `create`, from creating it.
 local function obstacle(wanted, uid, create)
-	local path, stat = nil, nil
+	local path, stat = ".", not wanted:find "^/" and fs.stat "." or nil
 	for stop in (wanted .. "/"):gmatch "[^/]()/" do
 		if stat and not permits(stat, uid, SEARCH) then return path, stat end
 		local found, _, code = fs.stat(wanted:sub(1, stop - 1), { follow = true })
@@ -73,8 +73,9 @@ local function denial(directory, uid, paths)
 	for i, suffix in ipairs(uid ~= 0 and { "", table.unpack(paths) } or {}) do
 		local path, stat = obstacle(directory .. suffix, uid, i == 1)
 		if path and stat then
+			local inside = path:sub(1, #directory) == directory
 			return {
-				path = path, wanted = directory .. suffix, directory = #path >= #directory and directory or nil,
+				path = path, wanted = directory .. suffix, directory = inside and directory or nil,
 				user = user_name(uid), owner = user_name(stat.uid), mode = ("%04o"):format(stat.mode),
 			}
 		end

@@ -4,6 +4,7 @@ local crypto = require "core.crypto"
 local fs = require "core.fs"
 local net = require "core.net"
 local x509 = require "core.x509"
+local yaml = require "core.yaml"
 local certificates = require "etcd.certificates"
 local launches = require "launch.launches"
 local overrides = require "etcd.overrides"
@@ -40,13 +41,15 @@ local function etcd_path(policy, launch, port, name)
 	if not launch then
 		path = overrides.setting(policy, flag)
 	elseif launch.file then
-		local section = (launch.file.text .. "\n."):match(port .. "%-transport%-security:(.-)\n[^%s#]") or ""
-		path = section:match("\n%s+" .. name:gsub("%-", "%%-") .. ":%s*[\"']?([^\"'%s]+)")
+		local document = yaml.decode(launch.file.text)
+		local section = type(document) == "table" and document[port .. "-transport-security"]
+		path = type(section) == "table" and section[name]
 	else
 		path = overrides.flag(launch.argv, flag) or launch.env["ETCD_" .. flag:upper():gsub("-", "_")]
 	end
 	-- A relative path, or one inside a container, does not name the same file for this process.
-	return path and fs.stat(path:match "^/.*/" or "", { follow = true }) and { path = path, name = "--" .. flag } or nil
+	local directory = type(path) == "string" and path:match "^/.*/"
+	return directory and fs.stat(directory, { follow = true }) and { path = path, name = "--" .. flag } or nil
 end
 
 -- Returns each certificate in use with its key and CA file. Any of the three may be absent.

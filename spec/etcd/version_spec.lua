@@ -116,6 +116,13 @@ describe("version.ask", function()
 		assert.equal("3.4.23", ask())
 	end)
 
+	it("finds and watches an etcd at a relative path behind a wrapper", function()
+		local path = scratch.relative(program("etcd", "etcd Version: 3.9.1"))
+		run.policy.exec = { "nice", path }
+		assert.equal("3.9.1", ask())
+		assert.equal(path, require "launch.pending".describe { argv = run.policy.exec, env = {} }.programs[2].path)
+	end)
+
 	it("takes the policy's word, and asks nobody", function()
 		run.policy.etcd.version = "3.4.0"
 		assert.equal("3.4.0", ask())

@@ -49,6 +49,13 @@ describe("the inspection of the host", function()
 		end)
 	end
 
+	it("names the working directory if a relative directory cannot be created there", function()
+		uid, files["."], policy.state_dir = 7, entry(0, "755"), "s"
+		local denials = host.predict(policy)
+		assert.same({ ". etcd root" }, describe_all(denials))
+		assert.is_nil(denials[1].directory)
+	end)
+
 	it("inspects the backup directory only after a new error there, because its mount may have hung since", function()
 		uid, files["/v/backups"] = 7, entry(0, "700")
 		local errors = { "/v/backups/a.db: Permission denied", "/v/backups/a.wal: Permission denied" }

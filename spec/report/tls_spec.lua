@@ -108,6 +108,22 @@ describe("certificate problems", function()
 		assert.matches("peer%-cert%-file: .*/running ", reported())
 	end)
 
+	it("skips a path of etcd's that is relative or empty, or may be in a container's root", function()
+		for _, path in ipairs { "c.pem", "pki/c.pem", "./c.pem", "/c.pem", "" } do
+			memory.launch = { argv = { "etcd" }, env = { ETCD_CERT_FILE = path }, programs = {}, ca = {} }
+			assert.equal("", reported())
+		end
+	end)
+
+	it("reads a path with a space from etcd's configuration file", function()
+		local path = here:write("my crt", leaf(0, 2))
+		memory.launch = { argv = { "etcd" }, env = {}, programs = {}, ca = {} }
+		for _, section in ipairs { "\n  cert-file: %q\n", "\n  cert-file: %s # comment\n", " { cert-file: '%s' }" } do
+			memory.launch.file = { text = "peer-transport-security:" .. section:format(path) }
+			assert.matches("/my crt .* expires on", reported())
+		end
+	end)
+
 	it("reports a mismatched or missing key instead of the handshakes that it breaks", function()
 		fail("b", "failed")
 		here:write("key", x509.key())

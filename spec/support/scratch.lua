@@ -61,4 +61,9 @@ function scratch.logged(f, ...)
 	return lines, table.unpack(results, 2, results.n)
 end
 
+---Returns an absolute path as one that is relative to the working directory.
+function scratch.relative(path)
+	return fs.cwd():gsub("/[^/]+", "../") .. path:sub(2)
+end
+
 return scratch

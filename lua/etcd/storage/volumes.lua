@@ -4,6 +4,7 @@
 local fs = require "core.fs"
 local json = require "core.json"
 local mounts = require "etcd.storage.mounts"
+local paths = require "util.paths"
 local state_file = require "util.state_file"
 
 local volumes = {}
@@ -47,11 +48,15 @@ local function missing_since_start(place, mountinfo)
 	end
 end
 
+local function from_root(path)
+	return path:find "^/" and path or paths.resolved(paths.absolute(path) or path)
+end
+
 ---Returns a message if a volume that may hold etcd's data is not mounted.
 ---@param place table
 ---@return string?
 function volumes.missing(place)
-	local expected = mounts.expected(fs.read("/etc/fstab", 1 << 20) or "", place.path, place.wal)
+	local expected = mounts.expected(fs.read("/etc/fstab", 1 << 20) or "", from_root(place.path), from_root(place.wal))
 	local mountinfo = (expected[1] or place.volumes and fs.stat(place.volumes)) and read_mountinfo()
 	if not mountinfo then return nil end
 	local listed = mounts.missing(expected, mountinfo)

@@ -20,7 +20,8 @@ local function fingerprint(path)
 	return stat and ("%s %d %d %d %d %.6f"):format(path, stat.size, stat.inode, stat.mode, stat.uid, stat.mtime) or path
 end
 
--- Fingerprints the policy, the binary, the data directory, and every path in etcd's arguments and environment.
+-- Fingerprints the policy, the binary, the data directory, and every path in etcd's arguments and environment. Any
+-- value may be a relative path.
 local function fingerprint_inputs(node)
 	local command, data_dir, lines = node.services.etcd.command, node.services.policy.etcd.data_dir, {}
 	local paths = { node.services.policy.path, etcd_version.path(command.argv[1]) }
@@ -29,8 +30,10 @@ local function fingerprint_inputs(node)
 			paths[#paths + 1] = data_dir .. suffix
 		end
 	end
-	for _, value in pairs(command.env) do paths[#paths + 1] = value and value:match "^/.*" or nil end
-	for _, argument in ipairs(command.argv) do paths[#paths + 1] = argument:match "^/.*" or argument:match "=(/.*)" end
+	for _, value in pairs(command.env) do paths[#paths + 1] = value ~= "" and value or nil end
+	for _, argument in ipairs(command.argv) do
+		paths[#paths + 1] = argument:match "^[^/=]*=(.+)" or argument:match ".+"
+	end
 	for i, path in ipairs(paths) do lines[i] = fingerprint(path) end
 	return table.concat(lines, "\n")
 end

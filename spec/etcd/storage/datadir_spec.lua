@@ -614,6 +614,10 @@ describe("datadir", function()
 			assert.equal("unknown", data.state)
 			assert.equal(1, (data.why:find(volume .. " is in /etc/fstab and is not mounted", 1, true)), data.why)
 		end
+		fstab = ("/dev/b %s/volume ext4 nofail\n"):format(fs.cwd():gsub(" ", "\\040"))
+		for _, relative in ipairs { "volume", "./volume/data", "spec/../volume/data" } do
+			assert.equal("unknown", datadir.read(datadir.at(relative)).state, relative)
+		end
 		fstab = "/dev/a / ext4\n/dev/b /elsewhere ext4\n"
 		assert.equal("empty", datadir.read(place).state)
 	end)
