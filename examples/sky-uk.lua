@@ -84,6 +84,7 @@ return {
 	discover = find and function(ask) return counted(find(ask)) end or aws.asg(),
 	size     = tonumber(args.size) or args.size,
 	output   = { [o.output_file] = o[1] and as_in_2 or as_in_1 },
+	exec     = args.exec and { args.exec }, -- the image passes --set exec=etcd
 	register = register,
 	on       = register and function(event) if event.register then event.register() end end,
 	etcd     = inherited.etcd { scheme = scheme, peer_scheme = scheme, tls = tls, address = by_dns and "hostname" or nil },
