@@ -456,6 +456,7 @@ function Permit:take(action) end
 ---@field exec string[]?       the words of the policy's exec, as far as they are known; of a member only
 ---@field exec_why string?     why they are not
 ---@field image string?        etcd.image
+---@field wal_dir string?      the separate WAL directory, from etcd.extra, exec or the environment
 
 ---@class Want                 what a registrar is to make known
 ---@field cluster_id Id        of the cluster with quorum

@@ -121,9 +121,10 @@ local function exec(run, f, made)
 	return exec_otherwise(run, f, made, why)
 end
 
--- Adds to a configuration what templates need to write a service: the words of exec, and the image -> the same
+-- Adds to a configuration what templates need to write a service: exec, the image and the WAL directory -> the same
 local function told(policy, made)
 	made.exec, made.exec_why, made.image = nil, nil, policy.etcd.image
+	made.wal_dir = datadir.of(policy).wal_dir
 	if made.role == "member" and policy.exec then made.exec, made.exec_why = program.words(policy, made) end
 	return made
 end

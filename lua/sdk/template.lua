@@ -1,6 +1,7 @@
 -- sdk.template: building blocks for output templates, which turn a node's etcd configuration into a file.
 -- SPDX-License-Identifier: MIT
 local lazy = require "util.lazy"
+local guard = lazy "util.template.guard"
 local quote = lazy "util.template.quote"
 local text_template = lazy "util.template.text"
 
@@ -10,7 +11,7 @@ local text_template = lazy "util.template.text"
 ---@alias Quote fun(value: string): string?, string?, Code?
 
 ---@class sdk.template
----@field quote {sh: Quote, docker: Quote, systemd: Quote, upstart: Quote, yaml: Quote}
+---@field quote {sh: Quote, docker: Quote, systemd: Quote, systemd_unquoted: Quote, upstart: Quote, yaml: Quote}
 local template = { quote = quote }
 
 ---Returns the variables that a text template can use.
@@ -109,6 +110,14 @@ function template.with_absolute_paths(render)
 		if not absolute then return nil, message, code end
 		return render(absolute)
 	end
+end
+
+---Wraps the template of a whole job, which a service manager may start without `run`. The template sees absolute
+---paths, and gets the start guard as its second argument unless etcd.data_dir is false.
+---@param render fun(config: Config, guard: StartGuard?): string?, string?, Code?
+---@return Template
+function template.with_guard(render)
+	return template.with_absolute_paths(function(config) return guard.render(config, render) end)
 end
 
 ---Returns the key, type and section that an ETCD_* variable has in etcd's configuration file, or nil if it has none.

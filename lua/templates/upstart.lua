@@ -9,6 +9,28 @@ stop on runlevel [!2345]
 respawn
 ]]
 
+-- The guard waits, because upstart does not retry a failed pre-start. Upstart neither kills a pre-start nor rereads a
+-- started job, so the wait ends when the job is stopped, or when `run` has rewritten the job for another member.
+local PRE_START = [[
+pre-start script
+	may_start() { @test; }
+	may_start && exit 0
+	refusal=@refusal
+	printf '%s\n' "$refusal" >&2
+	logger -t etcd "$refusal" || true
+	until may_start; do
+		case $(initctl status "$UPSTART_JOB") in *" stop/"*) exit 1 ;; esac
+		job=${UPSTART_CONFDIR:-/etc/init}/$UPSTART_JOB.conf
+		if test -r "$job" && ! grep -q @member "$job"; then
+			trap '' HUP
+			(sleep 2; initctl start "$UPSTART_JOB") >/dev/null 2>&1 &
+			exit 1
+		fi
+		sleep 1
+	done
+end script
+]]
+
 -- Upstart passes an exec line that contains quotes to a shell; quote.upstart is safe for both.
 local function word(text)
 	if text:find "^[%w/_.:,@%%+-]+$" then return text end
@@ -16,8 +38,9 @@ local function word(text)
 end
 
 ---@param config Config
+---@param guard StartGuard?
 ---@return string|nil text, string?, Code?
-local function render(config)
+local function render(config, guard)
 	local text, why, code = template.each(config, function(key, value)
 		local quoted, wrong, kind = template.quote.upstart(value)
 		return quoted and ("env %s=%s\n"):format(key, quoted), wrong, kind
@@ -26,7 +49,8 @@ local function render(config)
 	local words
 	words, why, code = template.exec(config, word)
 	if not words then return nil, why, code end
+	if guard then text = text .. PRE_START:gsub("@(%l+)", guard) end
 	return HEAD .. text .. "exec " .. table.concat(words, " ") .. "\n"
 end
 
-return template.with_absolute_paths(render)
+return template.with_guard(render)

@@ -57,7 +57,7 @@ describe("template", function()
 		local names = {}
 		for name in pairs(sealed.of(template, "template").quote) do table.insert(names, name) end
 		table.sort(names)
-		assert.same({ "docker", "sh", "systemd", "upstart", "yaml" }, names)
+		assert.same({ "docker", "sh", "systemd", "systemd_unquoted", "upstart", "yaml" }, names)
 	end)
 
 	it("tells the line that has a value quoted which is no text", function()
@@ -144,7 +144,7 @@ describe("template", function()
 			local found, why, code = template.find "x.conf"
 			assert.is_nil(found)
 			assert.equal("usage", code)
-			for _, part in ipairs { case[2], "ETCD_INITIAL_CLUSTER, ", "role, state", "docker, sh, systemd, upstart, yaml" } do
+			for _, part in ipairs { case[2], "ETCD_INITIAL_CLUSTER, ", "role, state", "docker, sh, systemd, systemd_unquoted, upstart, yaml" } do
 				assert.truthy(why:find(part, 1, true), why)
 			end
 			assert.has_error(function() template.text(case[1]) end)

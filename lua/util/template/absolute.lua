@@ -53,6 +53,7 @@ return function(config)
 		copy.env[pair[1]] = resolve_setting(flag, pair[2], resolve)
 		copy.pairs[i] = { pair[1], copy.env[pair[1]] }
 	end
+	copy.wal_dir = config.wal_dir and resolve(config.wal_dir)
 	if failure then return nil, failure, "io" end
 	return copy
 end

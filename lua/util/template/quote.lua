@@ -56,6 +56,16 @@ function quote.systemd(value)
 	return '"' .. value:gsub('[\\"]', "\\%0"):gsub("%%", "%%%%") .. '"'
 end
 
+-- Escapes a value for use inside double quotes that the template writes, as in Environment="KEY=value". systemd allows
+-- quotes only around a whole assignment.
+---@param value string
+---@return string|nil text, string?, Code?
+function quote.systemd_unquoted(value)
+	local word, message, code = quote.systemd(value)
+	if not word then return nil, message, code end
+	return word:sub(2, -2)
+end
+
 -- For an upstart `env` value or `exec` argument. The result means the same to libnih's tokenizer and to the shell that
 -- runs `exec`. The only escape that both read alike is a doubled backslash outside quotes, so no other is used.
 ---@param value string

@@ -20,7 +20,7 @@ local MAX_OUTPUT = 16 << 20 -- bytes
 local parsed = setmetatable({}, { __mode = "k" })
 
 -- The variables that a syntax error lists, since no configuration is known at that point.
-local STANDARD = { role = true, state = true, name = true, cluster_id = true, endpoints = true }
+local STANDARD = { role = true, state = true, name = true, cluster_id = true, member_id = true, endpoints = true }
 for name in pairs(check.ours) do STANDARD[name] = true end
 
 local function syntax_help(values)
@@ -76,6 +76,7 @@ function text_template.values(config)
 	local values = {
 		role = config.role, state = config.state, name = config.name,
 		cluster_id = config.cluster_id and etcd.hex(config.cluster_id),
+		member_id = config.member_id and etcd.hex(config.member_id),
 		endpoints = table.concat(config.endpoints, ","),
 	}
 	for key, value in pairs(config.env) do values[key] = value end
