@@ -1,5 +1,5 @@
 -- Writes etcd's configuration with a custom template. Choose one with --set format=env, systemd, upstart or lua.
--- At each boot, run `etcd-bootstrap run`, start etcd, and run `etcd-bootstrap finish`; see docs/guides/templates.md.
+-- The files in services/ call `run`, start etcd and call `finish`; docs/guides/templates.md installs them.
 -- SPDX-License-Identifier: MIT
 local outputs = {
 	env     = { ["/run/etcd/etcd.env"] = "etcd.env" },
@@ -13,6 +13,6 @@ local outputs = {
 return {
 	discover = static { "10.0.0.11", "10.0.0.12", "10.0.0.13" },
 	output   = assert(outputs[args.format or "env"], "format must be env, systemd, upstart or lua"),
-	etcd     = { data_dir = args.data_dir or "/var/lib/etcd" },
+	etcd     = { data_dir = args.data_dir or "/var/lib/etcd", token = "example" },
 	finish   = true,
 }

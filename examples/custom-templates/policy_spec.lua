@@ -12,18 +12,18 @@ end
 for format, data_dir_line in pairs {
 	env     = [[ETCD_DATA_DIR='/srv/it'\''s "100%" $HOME']],
 	lua     = [[ETCD_DATA_DIR="/srv/it's \"100%\" \$HOME"]],
-	systemd = [[Environment=ETCD_DATA_DIR="/srv/it's \"100%%\" $HOME"]],
+	systemd = [[Environment="ETCD_DATA_DIR=/srv/it's \"100%%\" $HOME"]],
 	upstart = [[env ETCD_DATA_DIR='/srv/it'"'"'s "100%" $HOME']],
 } do
 	describe("the " .. format .. " template", function()
 		it("bootstraps a new cluster with the generated token", function()
 			local text = render(format, "founder")
-			assert.matches("ETCD_INITIAL_CLUSTER_STATE=.new", text)
-			assert.matches("ETCD_INITIAL_CLUSTER_TOKEN=.etcd%-cluster%-%x+", text)
+			assert.matches("ETCD_INITIAL_CLUSTER_STATE=%p?new", text)
+			assert.matches("ETCD_INITIAL_CLUSTER_TOKEN=%p?.+%-%x+", text)
 		end)
 
 		it("tells a joining node that the cluster exists", function()
-			assert.matches("ETCD_INITIAL_CLUSTER_STATE=.existing", render(format, "joiner"))
+			assert.matches("ETCD_INITIAL_CLUSTER_STATE=%p?existing", render(format, "joiner"))
 		end)
 
 		it("quotes special characters", function()
