@@ -1,9 +1,18 @@
--- One seed of `make chaos SCENARIO=membership`.
+-- One seed of `make chaos SCENARIO=membership` for each of its deployments.
 -- SPDX-License-Identifier: MIT
 local helper = require "spec.integration.chaos.helper"
 
-describe("a cluster under run", function()
-	it("keeps every acknowledged write through random membership faults", function()
-		helper.run { SCENARIO = "membership", SEED = 3 }
-	end)
+local SEEDS = {
+	"and replaces a voter whose etcd never started",
+	"after an adoption with data_dir = false and a reboot of all nodes",
+	"with data_dir = false, after a reboot that leaves only the marker",
+	"and scales in from five nodes to three with evict",
+	"with a static list",
+	"with data_dir = false, after an address is reused",
+}
+
+describe("a cluster under run keeps every acknowledged write through random faults", function()
+	for seed, name in ipairs(SEEDS) do
+		it(name, function() helper.run { SCENARIO = "membership", SEED = seed } end)
+	end
 end)

@@ -4,10 +4,12 @@
 local cluster = require "spec.integration.cluster"
 local fleet = require "tools.chaos.fleet"
 local json = require "core.json"
+local operator = require "tools.chaos.scenarios.membership.operator"
 local task = require "core.task"
 local world = require "spec.integration.world"
 
-local acts, conditions = {}, {}
+local acts = { adopt = operator.adopt, reboot = operator.reboot, evict = operator.evict, scale_in = operator.scale_in }
+local conditions = {}
 
 ---(waits) Returns the member of a node, if that is a voter.
 ---@param trial MembershipTrial
@@ -76,6 +78,15 @@ function acts.replace(trial, node, act)
 	if trial:may_destroy(node) then return trial:replace(node, act) end
 	trial:power_off(node, act.off)
 	return false
+end
+
+-- A successor is added, but its etcd never starts. It is replaced in turn, after `act.lasts` seconds at the latest.
+function acts.failed_launch(trial, node, act)
+	if trial.writer.count == 0 then return false end -- no cluster can add it yet
+	if not acts.replace(trial, node, { off = act.off, listed = true, no_etcd = true }) then return false end
+	local successor = trial.slots[node.slot]
+	local added = trial:await(function() return successor.configured end, act.lasts)
+	return trial:replace(successor, act) and added
 end
 
 local function withhold_list(trial, node, fault, seconds)

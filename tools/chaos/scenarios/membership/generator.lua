@@ -51,6 +51,11 @@ generator.FIELDS = {
 	alarm = function() return { lasts = between(1, 5), alarm = one_in(2) and "CORRUPT" or "NOSPACE" } end,
 	odd = function() return { lasts = one_in(2) and "rest" or between(1, 5) } end, -- a second, unreachable peer URL
 	name = function() return {} end, -- a host name in the peer URL
+	failed_launch = function() return { off = between(0.2, 2), lasts = 60, same = one_in(2), listed = not one_in(3) } end,
+	adopt = function() return {} end,
+	reboot = function() return {} end,
+	evict = function() return {} end,
+	scale_in = function() return { everywhere = one_in(2), listed = not one_in(3) } end,
 }
 
 ---@param kind string
@@ -143,12 +148,14 @@ local OPENINGS = { latecomer, latecomer, witness, witness, blackout, twice, twic
 ---takes frequent ones, and `volumes` whether each WAL has its own.
 ---@param seed integer
 ---@param size integer
+---@param options {full: boolean?}?  the cluster does not start below its size
 ---@return {[integer]: MembershipAct[], listed: integer, snapshots: boolean, volumes: boolean}
-function generator.schedule(seed, size)
+function generator.schedule(seed, size, options)
 	math.randomseed(seed)
 	local boots = {}
 	for i, slot in ipairs(shuffled(size)) do boots[i] = { kind = "boot", slot = slot, off = between(0, 2), after = 0 } end
 	local opening = OPENINGS[math.random(12)]
+	if opening == growing and options and options.full then opening = blackout end
 	local listed = opening ~= growing and size or size > 3 and one_in(2) and 3 or 1
 	local acts = opening and opening(size, { listed = listed }) or {}
 	local singles = single_faults(size, opening and 3 or 0, opening and 8 or 16)

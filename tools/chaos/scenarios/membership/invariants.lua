@@ -4,10 +4,13 @@
 --	rivals  split brain
 --	stuck   the cluster does not become healthy
 --	ousted  the member of a live node was removed
+--	amnesia a node ran etcd as the member of another node
+--	evict   `evict` failed, or did more than remove members
 --	void    LOSE has let the faults destroy a majority of the disks, so the seed proves nothing
 --
 -- SPDX-License-Identifier: MIT
 local datadir = require "etcd.storage.datadir"
+local fleet = require "tools.chaos.fleet"
 local http = require "core.http"
 local json = require "core.json"
 local lists = require "tools.chaos.lists"
@@ -68,6 +71,32 @@ local function cause_of_death(trial)
 	return cause
 end
 
+-- Returns what etcd-bootstrap last logged on each node that has no etcd.
+local function last_messages(trial)
+	local lines = {}
+	for _, node in ipairs(trial.slots) do
+		local message = node.run and not fleet.etcd(node) and node.run:log():match ".*etcd%-bootstrap: ([^\n]*)"
+		if message then table.insert(lines, ("\n    %s: %s"):format(node.name, message)) end
+	end
+	return table.concat(lines)
+end
+
+-- Returns the node of each member ID: the one that added it, or whose etcd ran with it. There must be only one.
+local function member_owners(trial)
+	local owners = {}
+	for _, run in ipairs(trial.world.runs) do
+		for _, pattern in ipairs { '"local%-member%-id":"(%x%x+)"', "membership changed: added member (%x+)" } do
+			for id in run:log():gmatch(pattern) do
+				owners[id] = owners[id] or trial.fleet.nodes[run.name]
+				if owners[id].name ~= run.name and not settings.BREAK then -- BREAK waits for the loss that follows
+					trial:fail("amnesia", "%s started as member %s of %s, without its data", run.name, id, owners[id].name)
+				end
+			end
+		end
+	end
+	return owners
+end
+
 ---(waits) Ends the faults, and waits for one healthy cluster with every acknowledged write.
 ---@param trial MembershipTrial
 function invariants.check_convergence(trial)
@@ -77,23 +106,39 @@ function invariants.check_convergence(trial)
 	if converged then return end
 	local cause = cause_of_death(trial)
 	if cause then trial:fail("lost", "the cluster is dead: %s", cause) end
-	trial:fail("stuck", "%d s after the faults: %s", TIMEOUT, reason)
+	invariants.check_removals(trial)
+	trial:fail("stuck", "%d s after the faults: %s%s", TIMEOUT, reason, last_messages(trial))
 end
 
----Checks that no node has removed the member of another one that still exists.
+---Checks that the member of a live node was removed only by that node, and never by `evict`. Removing any other member
+---cannot cost quorum.
 ---@param trial MembershipTrial
 function invariants.check_removals(trial)
-	local owners = {}
-	for _, run in ipairs(trial.world.runs) do
-		local is_live = lists.any(trial.slots, function(node) return node.name == run.name end)
-		for id in (is_live and run:log() or ""):gmatch '"local%-member%-id":"(%x+)"' do owners[id] = run.name end
-	end
+	local owners = member_owners(trial)
 	for _, run in ipairs(trial.world.runs) do
 		for id in run:log():gmatch "membership changed: removed member (%x+)" do
-			if owners[id] and owners[id] ~= run.name then
-				trial:fail("ousted", "%s removed member %s of the live node %s", run.name, id, owners[id])
+			local owner = owners[id]
+			if owner and not owner.gone and (owner.name ~= run.name or lists.contains(trial.evictions, run)) then
+				trial:fail("ousted", "%s removed member %s of the live node %s", run.name, id, owner.name)
 			end
 		end
+	end
+end
+
+---(waits) Checks that `evict` has only removed members and has never crashed, and that it succeeds on the converged
+---cluster.
+---@param trial MembershipTrial
+function invariants.check_evictions(trial)
+	for _, run in ipairs(trial.evictions) do
+		if run:exit() == 1 then trial:fail("evict", "evict failed on %s: %s", run.name, run:log()) end
+		for change in run:log():gmatch "membership changed: ([^\n]*)" do
+			if not change:find "^removed member" then trial:fail("evict", "evict on %s %s", run.name, change) end
+		end
+	end
+	local last = trial.fleet:spawn(trial.slots[1], "evict")
+	table.insert(trial.evictions, last)
+	if last:exit() ~= 0 then
+		trial:fail("evict", "evict exited with status %d on a healthy cluster: %s", last:exit(), last:log())
 	end
 end
 

@@ -22,12 +22,17 @@ local CONDITION_TIMEOUT = 12 -- seconds until an act that waits for a condition 
 ---@field gone boolean?  it was terminated
 ---@field has_successor boolean?  it is being replaced launch-first
 ---@field leaving boolean?  the provider reports that
+---@field untagged boolean?  it was terminated, and the provider finds it only by its ID
+---@field no_etcd boolean?  its `run` works, but its etcd never starts
+---@field configured boolean?  that `run` has succeeded
 
 ---@class MembershipTrial: ChaosTrial
 ---@field setup MembershipSetup
 ---@field supervised boolean
 ---@field slots MembershipNode[]  the current nodes
 ---@field dead MembershipNode[]  that the provider still lists
+---@field forgotten string[]  the names of the other terminated nodes
+---@field evictions table[]  the processes of `evict`
 ---@field listed integer  how many slots the provider knows
 ---@field destroyed table<string, true>  the nodes whose disks were lost since the cluster was last healthy
 ---@field node_options fun(node: MembershipNode): table  for World:boot
@@ -39,12 +44,13 @@ local function has_failed(run) return run and run.done and run.done.status ~= 0 
 
 -- `run` becomes etcd, and `finish` follows it. When the one exits or the other fails, both are started again.
 local function manage_service(self, node)
-	while not node.gone do
+	while not node.gone and not node.configured do
 		if is_powered(node) then
-			self.fleet:start(node)
-			node.finish = not self.supervised and self.fleet:spawn(node, "finish") or nil
+			self.fleet:start(node, node.no_etcd and "--no-exec" or nil)
+			node.finish = not self.supervised and not self.setup.no_finish and self.fleet:spawn(node, "finish") or nil
 			while fleet.running(node) and not has_failed(node.finish) and is_powered(node) do task.sleep(POLL) end
 			if has_failed(node.finish) then self:log("%s: finish exited with status %d", node.name, node.finish:exit()) end
+			node.configured = node.no_etcd and node.run.done and not has_failed(node.run)
 			self.fleet:power_off(node)
 			task.sleep(RESTART)
 		else
@@ -55,7 +61,7 @@ end
 
 ---(waits) Puts a new node into a slot, and returns it. The caller publishes that.
 ---@param slot integer
----@param options {off: number, address: string?}  it boots after `off` seconds
+---@param options {off: number, address: string?, no_etcd: boolean?}  it boots after `off` seconds
 ---@return MembershipNode
 function Trial:add(slot, options)
 	self.created = self.created + 1
@@ -63,7 +69,7 @@ function Trial:add(slot, options)
 		{ address = options.address, volume = self.setup.schedule.volumes and "volume" or nil })
 	node.slot, node.off, node.off_until, node.list = slot, true, task.now() + options.off, node.dir .. "/list.json"
 	node.host, node.options = self.fleet.network:called(node.name, node.address), self.node_options(node)
-	self.slots[slot] = node
+	self.slots[slot], node.no_etcd = node, options.no_etcd
 	self:background(manage_service, self, node)
 	return node
 end
@@ -102,16 +108,23 @@ function Trial:remount(node)
 	self:log("%s has the volume of its WAL again", node.name)
 end
 
+---(waits) Terminates a node. The caller publishes that.
+---@param node MembershipNode
+---@param act {listed: boolean?, untagged: boolean?}  the provider still knows it; but only by its ID
+function Trial:terminate(node, act)
+	node.gone, node.untagged = true, act.untagged
+	self:power_off(node, 0)
+	if act.listed then table.insert(self.dead, node) else table.insert(self.forgotten, node.name) end
+end
+
 ---(waits) Terminates a node and launches its successor. Returns false if that has happened already.
 ---@param node MembershipNode
----@param act {off: number, listed: boolean?, same: boolean?}  the provider still lists it; its address is reused
+---@param act table  with the options of `terminate` and `add`; with `same`, the address is reused
 ---@return boolean
 function Trial:replace(node, act)
 	if node.gone or node.has_successor then return false end
-	node.gone = true
-	self:power_off(node, 0)
-	if act.listed then table.insert(self.dead, node) end
-	local new = self:add(node.slot, { off = act.off, address = act.same and node.address or nil })
+	self:terminate(node, act)
+	local new = self:add(node.slot, { off = act.off, address = act.same and node.address or nil, no_etcd = act.no_etcd })
 	self:log("%s at %s replaces %s", new.name, new.address, node.name)
 	self:publish()
 	return true
@@ -184,7 +197,9 @@ end
 function Trial:instances()
 	local list = json.list {}
 	local function add(node, state)
-		table.insert(list, { id = node.name, name = node.name, address = node.address, state = state })
+		table.insert(list, { id = node.name, name = node.name, state = state,
+			address = not (self.setup.ec2 and state == "dead") and node.address or nil,
+			tags = not node.untagged and { group = "etcd" } or nil })
 	end
 	for i = 1, self.listed do add(self.slots[i], self.slots[i].leaving and "leaving" or "live") end
 	if self.outgoing then add(self.outgoing, "leaving") end -- its successor already has its slot
@@ -197,7 +212,8 @@ end
 ---@return string  the content of a node's list file
 function Trial:encode(instances, options)
 	return json.encode { instances = instances, desired = self.desired or self.listed, complete = options.complete,
-		lag = generator.LAG }
+		lag = generator.LAG, gone = self.setup.ec2 and "unknown" or "dead",
+		forgotten = self.setup.ec2 and self.forgotten or nil }
 end
 
 ---Gives the true list to every node that has no fault in its list.
@@ -270,6 +286,7 @@ end
 function Trial:create_nodes()
 	local size, listed = self.setup.size, self.setup.schedule.listed
 	self.slots, self.dead, self.created, self.timers, self.destroyed = {}, {}, 0, {}, {}
+	self.forgotten, self.evictions = json.list {}, {}
 	self.listed, self.growing, self.supervised = listed, listed < size, self.setup.command == "supervise"
 	function self.call(path, body)
 		for _, url in ipairs(self.fleet:clients(self.slots)) do

@@ -52,10 +52,12 @@ local function delayed(kind, size)
 	return after_bootstrap(one)
 end
 
----Adds sequences to a schedule that has just been drawn.
----@param schedule table
+---Returns the membership schedule of a seed, with further sequences.
+---@param seed integer
 ---@param size integer
-function generator.extend(schedule, size)
+---@return table
+function generator.schedule(seed, size)
+	local schedule = membership.schedule(seed, size)
 	local evicting, leaving = eviction(size), after_bootstrap(act("notice", size, { wait = "whole" }))
 	-- Both take a disk, so one of them has to be the first.
 	if one_in(2) then evicting[2].after = between(2, 6) else leaving[2].after = between(10, 20) end
@@ -66,6 +68,7 @@ function generator.extend(schedule, size)
 	for _, acts in ipairs { evicting, leaving, maintenance, { fault }, delayed("corrupt", size), delayed("roll", size) } do
 		table.insert(schedule, acts)
 	end
+	return schedule
 end
 
 ---Returns the sequences that provoke one operation on a healthy cluster. A fault interrupts the first attempt.

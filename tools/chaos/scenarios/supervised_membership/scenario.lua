@@ -7,6 +7,7 @@ local invariants = require "tools.chaos.scenarios.supervised_membership.invarian
 local membership = require "tools.chaos.scenarios.membership.scenario"
 local operations = require "tools.chaos.scenarios.supervised_membership.operations"
 local pki = require "spec.integration.pki"
+local settings = require "tools.chaos.settings"
 local world = require "spec.integration.world"
 
 local BACKUP = "{ to = directory { path = %q }, every = 3, keep = 1000 }"
@@ -16,10 +17,10 @@ local scenario = { describe = membership.describe, play = membership.play, metho
 	losses = membership.losses }
 
 function scenario.setup(seed)
-	local setup = membership.setup(seed)
-	setup.command, setup.tls = "supervise", seed % 2 == 1
-	generator.extend(setup.schedule, setup.size)
-	return setup
+	local size = settings.SIZE or 3
+	local schedule = generator.schedule(seed, size)
+	return { command = "supervise", size = size, tls = seed % 2 == 1, schedule = schedule,
+		steps = { { name = "random faults", sequences = schedule } } }
 end
 
 function scenario.start(trial)

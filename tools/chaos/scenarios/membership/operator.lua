@@ -1,0 +1,111 @@
+-- The acts of an operator, as in faults.lua: adopting a cluster, rebooting it, scaling it in, and running `evict`.
+-- SPDX-License-Identifier: MIT
+local fleet = require "tools.chaos.fleet"
+local invariants = require "tools.chaos.scenarios.membership.invariants"
+local lists = require "tools.chaos.lists"
+local task = require "core.task"
+local world = require "spec.integration.world"
+
+local operator = {}
+
+local TIMEOUT = 60 -- seconds for each step of an adoption
+local EVICT_TIMEOUT, TIMER_INTERVAL = "8", 1 -- seconds
+
+local function start_by_hand(trial)
+	local peers, runs = {}, {}
+	for i, node in ipairs(trial.slots) do peers[i] = node.name .. "=" .. trial.world:peer(node.name) end
+	for i, node in ipairs(trial.slots) do
+		local peer, client = trial.world:peer(node.name), trial.world:client(node.name)
+		runs[i] = trial.world:process(node.name, { world.etcd, "--logger=zap", "--name=" .. node.name,
+			"--data-dir=" .. node.data, "--initial-cluster=" .. table.concat(peers, ","),
+			"--listen-peer-urls=" .. peer, "--initial-advertise-peer-urls=" .. peer,
+			"--listen-client-urls=" .. client, "--advertise-client-urls=" .. client })
+	end
+	return runs
+end
+
+local function await_health(trial, situation)
+	local healthy, reason = trial:await(function() return trial.fleet:is_converged(trial.slots) end, TIMEOUT)
+	if not healthy then trial:fail("stuck", "%s: %s", situation, reason) end
+end
+
+---(waits) Builds a cluster by hand, and adopts it as docs/guides/migration.md describes.
+---@param trial MembershipTrial
+---@return true
+function operator.adopt(trial)
+	local old_services = start_by_hand(trial)
+	await_health(trial, "before the adoption")
+	for _, node in ipairs(trial.slots) do
+		local plan = trial.fleet:spawn(node, "plan")
+		if plan:exit() ~= 0 or not plan:stdout():find "^start: " then
+			trial:fail("stuck", "%s cannot be adopted: %s%s", node.name, plan:stdout(), plan:log())
+		end
+	end
+	for i, node in ipairs(trial.slots) do
+		old_services[i]:kill "TERM"
+		old_services[i]:exit()
+		node.off_until = 0
+		await_health(trial, "after the adoption of " .. node.name)
+	end
+	return true
+end
+
+---(waits) Reboots all nodes at once, when their `finish` has ended.
+---@param trial MembershipTrial
+---@param act {stateless: boolean?}  the state directories are lost, as in a container without a volume
+---@return true
+function operator.reboot(trial, _, act)
+	trial:await(function()
+		return lists.all(trial.slots, function(node) return not node.finish or node.finish.done end)
+	end, TIMEOUT)
+	for _, node in ipairs(trial.slots) do node.off_until = math.huge end
+	trial.fleet:power_off(trial.slots)
+	for _, node in ipairs(trial.slots) do
+		if act.stateless then world.succeed("rm", "-rf", node.data .. ".state") end
+		node.off_until = 0
+	end
+	return true
+end
+
+local function evict(trial, node, ...)
+	local run = trial.fleet:spawn(node, "evict", "--timeout", EVICT_TIMEOUT, ...)
+	table.insert(trial.evictions, run)
+	trial:log("%s: evict exited with status %d", node.name, run:exit())
+	trial:count("operations", "removal by evict", select(2, run:log():gsub("membership changed: removed", "")))
+	invariants.check_removals(trial) -- while it is still known which nodes were live
+end
+
+---Starts `evict` on a node that has power. With `act.member`, it names the live node in that slot by mistake.
+---@param trial MembershipTrial
+---@param node MembershipNode
+---@param act {member: integer?}
+---@return boolean
+function operator.evict(trial, node, act)
+	if not fleet.running(node) then return false end
+	-- Only the waiting time, which --member skips, protects a node that a stale list lacks.
+	local arguments = act.member and not node.stale and { "--member", trial.slots[act.member].name } or {}
+	trial:background(evict, trial, node, table.unpack(arguments))
+	return true
+end
+
+local function run_timer(trial, node)
+	while not trial.fleet:is_converged(trial.slots) do
+		if fleet.running(node) then evict(trial, node) end
+		task.sleep(TIMER_INTERVAL)
+	end
+end
+
+---(waits) Lowers the desired size, and terminates the surplus nodes. A timer runs `evict` on this node, or on all.
+---@param trial MembershipTrial
+---@param node MembershipNode
+---@param act {to: integer, everywhere: boolean, listed: boolean}
+---@return true
+function operator.scale_in(trial, node, act)
+	trial.listed = act.to
+	while #trial.slots > act.to do trial:terminate(table.remove(trial.slots), act) end
+	trial:publish()
+	for _, one in ipairs(act.everywhere and trial.slots or { node }) do trial:background(run_timer, trial, one) end
+	return true
+end
+
+return operator
