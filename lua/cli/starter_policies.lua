@@ -16,6 +16,8 @@ return {
 	discover = $discover,$size
 
 	etcd = {
+		-- Give each cluster its own token, so that a new node refuses to join a neighbouring cluster.
+		-- token = "production",
 		data_dir = $data_dir,$etcd
 $tls$extra
 	},

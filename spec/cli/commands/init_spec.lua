@@ -26,6 +26,13 @@ describe("init", function()
 		end)
 	end
 
+	it("keeps the default token until its line is uncommented", function()
+		local here, text = scratch.new(), call("init", "static").stdout
+		finally(function() here:remove() end)
+		assert.equal("etcd-cluster", assert(policies.load(here:write("a.lua", text))).etcd.token)
+		assert.equal("production", assert(policies.load(here:write("b.lua", (text:gsub("%-%- token", "token"))))).etcd.token)
+	end)
+
 	local function for_kubernetes(provider, version)
 		local here = scratch.new()
 		finally(function() here:remove() end)

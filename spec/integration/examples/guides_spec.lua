@@ -32,7 +32,7 @@ describe("the documentation", function()
 		for _, node in ipairs(nodes) do
 			configure(node, production.copy_certificates(w, node))
 			local generated = node.sh "cat /etc/etcd-bootstrap.lua":gsub("10%.0%.0%.", w.net .. ".")
-			assert.equal(without_layout(generated), without_layout(policy))
+			assert.equal(without_layout(generated:gsub("%-%- token", "token")), without_layout(policy))
 			production.install_policy(node, policy)
 		end
 		start(nodes[1])
