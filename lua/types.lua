@@ -1191,7 +1191,7 @@ function x509.request(key, hosts, common_name, role) end
 ---@return string|nil, string?, Code?
 function x509.sign(request, key, ca, not_before, not_after) end
 --- Verifies a chain, leaf first, for server and client authentication.
----@param role "node"|"client"|nil  "client": for client authentication only
+---@param role "node"|"client"|"any"|nil  "client": for client authentication only; "any": whatever it allows
 ---@return {pem: string, not_after: integer}|nil, string?, Code?  the chain without its root, and the earliest expiry
 function x509.verify(chain, ca, time, role) end
 

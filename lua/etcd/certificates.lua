@@ -7,11 +7,13 @@ local fs = require "core.fs"
 local net = require "core.net"
 local textfile = require "util.textfile"
 local lazy = require "util.lazy"
+local certificate_chain = lazy "etcd.certificate_chain"
 local pem_bundle = lazy "util.pem_bundle"
 
 local certificates = {}
 
 local DAY = 86400
+local CA_OF = { cert = "ca", probe_cert = "ca", peer_cert = "peer_ca" }
 
 ---An expiry is reported this many seconds ahead.
 certificates.SOON = 30 * DAY
@@ -82,6 +84,8 @@ local function look_at(found, set, key, now)
 		table.insert(found, { level = "error", broken = true, text = ("%s: %s: %s"):format(name, path, why) })
 		return
 	end
+	local ca = list[2] and CA_OF[key] and set.tls[CA_OF[key]]
+	if ca then list = certificate_chain.needed(pem, (fs.read(ca))) end
 	local one = decisive(list, key:find "%f[%a]ca%f[%A]" ~= nil)
 	local level, text = judge(one, now, name, path)
 	if level then table.insert(found, { level = level, text = text, dated = true }) end

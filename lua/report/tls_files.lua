@@ -5,10 +5,10 @@ local fs = require "core.fs"
 local net = require "core.net"
 local x509 = require "core.x509"
 local yaml = require "core.yaml"
+local certificate_chain = require "etcd.certificate_chain"
 local certificates = require "etcd.certificates"
 local launches = require "launch.launches"
 local overrides = require "etcd.overrides"
-local pem_bundle = require "util.pem_bundle"
 local tables = require "util.tables"
 
 ---@class TlsFiles
@@ -80,19 +80,10 @@ local function key_pairs(policy, launch, me)
 	return list
 end
 
-local function parse(pem)
-	local list = {}
-	for _, block in ipairs(pem_bundle.certificates(pem or "")) do
-		local one = crypto.certificate(block) --[[@as table?]]
-		if one and one.not_before and one.not_after then one.pem, list[#list + 1] = block, one end
-	end
-	return list
-end
-
 -- Returns what does not depend on the time. Of a CA bundle, the certificate that counts is the longest-lived one that
 -- has signed the chain, or else the longest-lived of all.
 local function analyze(cert, key, ca, role)
-	local chain, bundle, start = parse(cert), parse(ca), 0
+	local chain, bundle, start = certificate_chain.needed(cert, ca), certificate_chain.parse(ca), 0
 	local result = { chain = chain }
 	if chain[1] and key then result.matches, result.key_error = crypto.matches(cert, key) end
 	for _, one in ipairs(chain) do start = math.max(start, one.not_before) end
@@ -127,7 +118,9 @@ local function read(scan, file)
 		if code == "denied" then
 			table.insert(scan.result.denied, file.path)
 		elseif not text then
-			report(scan, "invalid", file, "restore", message)
+			local directory = not file.path:find "^/" and fs.cwd()
+			report(scan, "invalid", file, "restore",
+				directory and ("%s (relative to the working directory, %s)"):format(message, directory) or message)
 		end
 	end
 	return file and scan.texts[file.path] or nil

@@ -61,6 +61,13 @@ describe("certificates", function()
 		assert.matches("CN = ours", said { tls = { peer_cert = file "both.crt" } })
 	end)
 
+	it("ignores an unneeded certificate behind one that allows only server authentication", function()
+		local issue = "cd %s && openssl req -x509 -key node.key -CA long.crt -CAkey long.key -days 300 -subj /O=server "
+			.. "-addext extendedKeyUsage=serverAuth | cat - ours.crt > server.crt"
+		assert(os.execute(issue:format(pki)))
+		assert.equal("", said({ tls = { cert = file "server.crt", ca = file "long.crt" } }, 100))
+	end)
+
 	local broken = {
 		{ "a missing certificate", { cert = "none.crt", key = "node.key" }, "etcd.tls.cert: cannot read /none.crt: No such file" },
 		{ "a missing key", { peer_cert = "long.crt", peer_key = "none.key" }, "etcd.tls.peer_key: cannot read /none.key: No such file" },

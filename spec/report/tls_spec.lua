@@ -1,5 +1,6 @@
 -- The problems that report/tls.lua derives from real certificate files and from failed handshakes.
 -- SPDX-License-Identifier: MIT
+local certificates = require "etcd.certificates"
 local clusters = require "facts.clusters"
 local host = require "report.host"
 local scratch = require "spec.support.scratch"
@@ -98,6 +99,20 @@ describe("certificate problems", function()
 		assert.matches("CA 7%) expires on", reported())
 	end)
 
+	it("ignores an expired copy of an extended CA behind the leaf, as `check` does", function()
+		local intermediate = authority(800, ca)
+		local old_root = sign(x509.request(ca.key, {}, "CA 900", "ca"), { key = ca.key }, -100, -1)
+		local old_intermediate = sign(x509.request(intermediate.key, {}, "CA 800", "ca"), ca, -100, -1)
+		local below = leaf(-9, 365, intermediate) .. old_intermediate
+		for _, chain in ipairs { leaf(-9, 365) .. old_root, below .. intermediate.pem .. old_root } do
+			here:write("crt", chain)
+			assert.same({ "", {} }, { reported(), certificates.check(policy.etcd, NOW) })
+		end
+		here:write("crt", below)
+		assert.matches("CA 800%) expired on", reported())
+		assert.matches("CA 800%) expired on", certificates.check(policy.etcd, NOW)[1].text)
+	end)
+
 	it("watches the files of etcd.extra, and prefers those that the running etcd was given", function()
 		policy.etcd.extra.ETCD_PEER_CLIENT_CERT_FILE = here:write("extra", leaf(0, 2))
 		assert.matches("/extra .* expires on", reported())
@@ -113,6 +128,11 @@ describe("certificate problems", function()
 			memory.launch = { argv = { "etcd" }, env = { ETCD_CERT_FILE = path }, programs = {}, ca = {} }
 			assert.equal("", reported())
 		end
+	end)
+
+	it("names the working directory if a relative path of the policy is missing", function()
+		policy.etcd.tls.cert = "c.pem"
+		assert.matches("c.pem: No such file or directory %(relative to the working directory, /", reported())
 	end)
 
 	it("reads a path with a space from etcd's configuration file", function()

@@ -345,8 +345,10 @@ static int x509_sign(lua_State *L)
 /* x509.verify(chain, ca, time, role?) -> {pem=, not_after=} | nil, message, code */
 static int x509_verify(lua_State *L)
 {
+	static const char *const uses[] = { "node", "client", "any", NULL };
+	enum { NODE, CLIENT, ANY };
 	time_t at = luaL_checkinteger(L, 3);
-	bool serves = luaL_checkoption(L, 4, "node", role_names) == ROLE_NODE;
+	int use = luaL_checkoption(L, 4, "node", uses);
 	struct scope *s = push_scope(L, 4);
 
 	if (!(s->chain = read_certificates(input(L, s, 1))))
@@ -354,9 +356,9 @@ static int x509_verify(lua_State *L)
 		    L, "parse", "no PEM certificate found; expected a BEGIN CERTIFICATE block");
 	if (!(s->trusted = read_certificates(input(L, s, 2))))
 		return fail(L, "parse", NO_CA);
-	const char *problem = serves ? verify(s, X509_PURPOSE_SSL_SERVER, at) : NULL;
+	const char *problem = use == NODE ? verify(s, X509_PURPOSE_SSL_SERVER, at) : NULL;
 	if (!problem)
-		problem = verify(s, X509_PURPOSE_SSL_CLIENT, at);
+		problem = verify(s, use == ANY ? 0 : X509_PURPOSE_SSL_CLIENT, at);
 	return problem ? fail(L, "tls", "%s", problem) : push_chain(L, s);
 }
 
