@@ -16,6 +16,7 @@ local GROUPS = { DescribeAutoScalingGroupsResponse = { DescribeAutoScalingGroups
 } } }
 
 local OWN = { DescribeAutoScalingInstancesResponse = { DescribeAutoScalingInstancesResult = {
+	NextToken = true,
 	AutoScalingInstances = { member = { { InstanceId = true, AutoScalingGroupName = true, LifecycleState = true } } },
 } } }
 
@@ -90,13 +91,18 @@ end
 ---@param o {ids: string[], region: string, deadline: number?}  50 ids at most
 ---@return {id: string, group: string, lifecycle: string}[]|nil, string?, Code?
 function groups.states(o)
-	local answer, why, code = request {
-		service = "autoscaling", region = o.region, action = "DescribeAutoScalingInstances", shape = OWN,
-		params = { InstanceIds = o.ids }, deadline = o.deadline,
-	}
-	if not answer then return nil, why, code end
-	local result, list = answer.DescribeAutoScalingInstancesResponse.DescribeAutoScalingInstancesResult or {}, {}
-	for _, one in ipairs(members(result.AutoScalingInstances)) do
+	local all, why, code = pages.read("autoscaling:DescribeAutoScalingInstances in " .. o.region, function(token)
+		local answer, problem, kind = request {
+			service = "autoscaling", region = o.region, action = "DescribeAutoScalingInstances", shape = OWN,
+			params = { InstanceIds = o.ids, NextToken = token }, deadline = o.deadline,
+		}
+		if not answer then return nil, problem, kind end
+		local result = answer.DescribeAutoScalingInstancesResponse.DescribeAutoScalingInstancesResult or {}
+		return members(result.AutoScalingInstances), result.NextToken
+	end)
+	if not all then return nil, why, code end
+	local list = {}
+	for _, one in ipairs(all) do
 		if one.InstanceId and (one.AutoScalingGroupName or "") ~= "" then
 			table.insert(list, { id = one.InstanceId, group = one.AutoScalingGroupName, lifecycle = one.LifecycleState or "" })
 		end

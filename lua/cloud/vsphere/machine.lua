@@ -22,6 +22,11 @@ local function inside(address, networks)
 	return tables.any(networks, function(network) return net.inside(address, network) end)
 end
 
+local function may_be_docker(text)
+	local address = net.address(text)
+	return address and net.inside(address, DOCKER)
+end
+
 -- A bridge within the machine, such as docker's, is no device of vSphere's.
 local function is_bridge(nic)
 	return (tonumber(nic.deviceConfigId) or 0) < 0 or (nic.macAddress or ""):lower():find "^02:42:" ~= nil
@@ -49,24 +54,30 @@ local function candidates(values, network)
 			if not bridge and (not network or cidr or nic.network == network) then list[#list + 1] = address end
 		end
 	end
-	if own and not bridged[own] and (not network or cidr) then list[#list + 1] = own end
+	if own and not bridged[own] and (cidr or not network and not may_be_docker(own)) then list[#list + 1] = own end
 	return list, cidr
 end
 
--- The first IPv4 and the first IPv6 address at which others reach the machine.
+-- The first IPv4 and the first IPv6 address at which others reach the machine.  Without `network`, a virtual NIC's
+-- address in Docker's range comes last.
 ---@param values table  properties by path
 ---@param network string?
 ---@return {private_v4: string?, private_v6: string?}
 function machine.addresses(values, network)
 	local found, all, cidr = {}, candidates(values, network)
+	local last_resort
 	for _, text in ipairs(all) do
 		local address, family = net.address(text)
 		local key = family == 6 and "private_v6" or "private_v4"
 		local wanted = address and not found[key] and not inside(address, LOCAL)
 		if wanted and cidr then wanted = net.inside(address, cidr) end
-		if wanted and not network then wanted = not net.inside(address, DOCKER) end
-		if wanted then found[key] = address end
+		if wanted and not network and may_be_docker(address) then
+			last_resort = last_resort or address
+		elseif wanted then
+			found[key] = address
+		end
 	end
+	found.private_v4 = found.private_v4 or last_resort
 	return found
 end
 

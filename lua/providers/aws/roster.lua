@@ -63,6 +63,10 @@ end
 local function why_leaving(part, instance, parts)
 	local lifecycle = lifecycles(part)[instance.id]
 	if lifecycle then return ("has the lifecycle state %s in the Auto Scaling group %s"):format(lifecycle, part.name) end
+	if part.group and part.tags and not tag_mismatch(part, instance) then
+		return ("is in no Auto Scaling group %s in %s (if the stack has instances that never run etcd, such as a bastion, "
+			.. "use aws.asg or aws.tags instead of aws.stack)"):format(part.name, part.region)
+	end
 	if part.group then return ("is not in the Auto Scaling group %s in %s"):format(part.name, part.region) end
 	return tag_mismatch(part, instance) or ("is in %s, but discovery covers only %s (the provider option `regions`)")
 		:format(part.region, searched_regions(parts))

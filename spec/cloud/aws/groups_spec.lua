@@ -69,6 +69,15 @@ describe("cloud.aws.groups", function()
 		assert.same({ InstanceIds = { "i-a", "i-b" } }, asked[3].params)
 	end)
 
+	it("finds an instance's group after an empty page", function()
+		local last = { AutoScalingInstances = { member = { { InstanceId = "i-a", AutoScalingGroupName = "etcd" } } } }
+		answer = function(o)
+			local page = o.params.NextToken == "next" and last or { NextToken = "next" }
+			return { DescribeAutoScalingInstancesResponse = { DescribeAutoScalingInstancesResult = page } }
+		end
+		assert.equal("etcd", groups.own { id = "i-a", region = "west-1" })
+	end)
+
 	it("hands out why there is no answer", function()
 		answer = function() return nil, "no", "denied" end
 		for name, o in pairs { read = { name = "etcd" }, of_stack = { stack = "s" }, own = { id = "i-a" }, answer_hook = { group = "g", hook = "h", id = "i-a" } } do

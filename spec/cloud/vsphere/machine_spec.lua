@@ -25,6 +25,8 @@ describe("machine.addresses", function()
 		{ { ["guest.ipAddress"] = "10.0.0.7" }, nil, { private_v4 = "10.0.0.7" } },
 		{ { ["guest.ipAddress"] = "10.0.0.7", ["guest.net"] = { GuestNicInfo = { nic {} } } }, nil, { private_v4 = "10.0.0.7" } },
 		{ { ["guest.ipAddress"] = "10.8.0.1", ["guest.net"] = { GuestNicInfo = { nic({ deviceConfigId = "-1" }, "10.8.0.1") } } }, nil, {} },
+		{ { ["guest.net"] = { GuestNicInfo = { nic({ deviceConfigId = "-1" }, "172.17.0.1"), nic({}, "172.17.3.4") } } }, nil,
+			{ private_v4 = "172.17.3.4" } },
 		{ { ["guest.ipAddress"] = "172.17.0.1" }, nil, {} },
 		{ { ["guest.ipAddress"] = "10.0.0.7" }, "storage", {} },
 		{ { ["guest.net"] = "" }, nil, {} }, { {}, nil, {} },

@@ -215,3 +215,14 @@ describe("a group", function()
 		assert.is_nil(told { DesiredCapacity = "many" }.desired)
 	end)
 end)
+
+describe("a stack's instance that is in no group", function()
+	it("stays listed as leaving, with what to do if it is a bastion", function()
+		local tags = { [groups.STACK] = "etcd" }
+		local list = seen { parts = {
+			{ region = "here", selected = machines("a b", { tags = tags }), known = {}, group = group "a", tags = tags },
+		} }
+		assert.equal("a:live b:leaving", states(list))
+		assert.matches("^is in no Auto Scaling group .* bastion, use aws.asg", list.instances[2].why)
+	end)
+end)
