@@ -7,6 +7,7 @@ local credentials = lazy "cloud.aws.identity.credentials"
 local errors = lazy "cloud.aws.api.errors"
 local groups = lazy "cloud.aws.groups"
 local instances = lazy "cloud.aws.instances"
+local launch_hooks = lazy "cloud.aws.launch_hooks"
 local metadata = lazy "cloud.aws.metadata"
 local notices = lazy "cloud.aws.notices"
 local pagination = lazy "util.pagination"
@@ -176,6 +177,15 @@ end
 ---@return true? ok, string? message, Code? code
 function aws.lifecycle_action(action)
 	return groups.answer_hook(action)
+end
+
+---Declares the launch hook that a registrar completes. `supervise` extends it while the cluster awaits a restore.
+---@param hook string
+---@param registrar function
+---@return function registrar
+function aws.completes_launch(hook, registrar)
+	launch_hooks.of[registrar] = hook
+	return registrar
 end
 
 ---(waits) Returns this instance's termination notice, or nothing. With `hook`, it answers only that lifecycle hook.

@@ -11,6 +11,7 @@ local fallback = require "supervisor.fallback"
 local history = require "supervisor.history"
 local intervention = require "supervisor.states.intervention"
 local jobs = require "supervisor.jobs"
+local launch_hook = require "supervisor.launch_hook"
 local machine = require "supervisor.machine"
 local once = require "util.once"
 local operations = require "operations.operations"
@@ -103,7 +104,9 @@ function supervise.run(policy, options, load, policy_error)
 	local systemd = task.spawn(unit.attend, unit, options.policy, function() machine.send(node, "hup") end)
 	local listener = task.spawn(suspended.listen, node)
 	local watcher = task.spawn(reload.watch, node)
+	local holder = task.spawn(launch_hook.hold, services)
 	local status = machine.run(node)
+	holder:cancel()
 	watcher:cancel()
 	node.standby:stop()
 	systemd:cancel()

@@ -5,7 +5,7 @@
 #
 # An instance refresh follows the Auto Scaling User Guide for MinHealthyPercentage=100, without warmup: it launches one
 # instance above the desired capacity, which launch hooks hold in Pending:Wait.  Only when that is InService does it
-# terminate an old one.  Launch hooks hold no other instances.
+# terminate an old one.  Otherwise, launch hooks hold only the instance that an empty group is scaled to.
 # SPDX-License-Identifier: MIT
 import sys
 
@@ -20,6 +20,7 @@ TERMINATING = "autoscaling:EC2_INSTANCE_TERMINATING"
 
 create_group = models.FakeAutoScalingGroup.create_from_cloudformation_json.__func__
 terminate = models.AutoScalingBackend.terminate_instance
+set_capacity = models.AutoScalingBackend.set_desired_capacity
 request_ip = Subnet.request_ip
 init_hook = models.LifecycleHook.__init__
 
@@ -61,7 +62,17 @@ def launch_successor(backend, group):
 
 def put_in_service(backend, group, state):
     state.lifecycle_state = "InService"
-    terminate_or_wait(backend, group.instance_states[0].instance.id, False)
+    if group.instance_states[0] is not state:
+        terminate_or_wait(backend, group.instance_states[0].instance.id, False)
+
+
+def set_capacity_or_wait(backend, group_name, desired_capacity):
+    group = backend.autoscaling_groups[group_name]
+    if group.instance_states or desired_capacity != 1:
+        set_capacity(backend, group_name, desired_capacity)
+    else:
+        group.desired_capacity = 1
+        launch_successor(backend, group)
 
 
 def start_instance_refresh(response):
@@ -118,6 +129,7 @@ def request_free_ip(subnet, ip, instance):
 
 models.FakeAutoScalingGroup.create_from_cloudformation_json = classmethod(create)
 models.AutoScalingBackend.terminate_instance = terminate_or_wait
+models.AutoScalingBackend.set_desired_capacity = set_capacity_or_wait
 Subnet.request_ip = request_free_ip
 models.LifecycleHook.__init__ = init_plain_hook
 responses.AutoScalingResponse._determine_resource = resource

@@ -5,7 +5,8 @@
 --	hook  the name of the hook, whose transition is autoscaling:EC2_INSTANCE_LAUNCHING
 --
 -- While another member is unhealthy, the hook is extended: continuing or abandoning the launch could cost quorum.
--- If the instance never becomes a voter, the hook times out.
+-- `supervise` also extends it while the cluster waits for a restore or a recovery. Otherwise, the hook times out if
+-- the instance never becomes a voter.
 -- SPDX-License-Identifier: MIT
 local aws = require "sdk.aws"
 local options = require "sdk.options"
@@ -42,7 +43,7 @@ end
 
 return function(given)
 	local o = options.read("aws.in_service", given, OPTIONS)
-	return function(want)
+	return aws.completes_launch(o.hook, function(want)
 		local regions, by_region = machines(want)
 		local done = { what = "aws.in_service", values = {}, wanted = {}, changed = false }
 		local parts, why, code = task.map(regions, function(region)
@@ -62,5 +63,5 @@ return function(given)
 			end
 		end
 		return done
-	end
+	end)
 end

@@ -1,7 +1,9 @@
--- One step of an AWS instance refresh with MinHealthyPercentage=100, against moto with lifecycle.py.
+-- Lifecycle hooks in one step of an instance refresh with MinHealthyPercentage=100, and after a total loss, against
+-- moto with lifecycle.py.
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
 local cloud = require "spec.integration.cloud"
+local fs = require "core.fs"
 local kept = require "spec.integration.kept"
 local moto = require "spec.integration.moto"
 local resizing = require "spec.integration.resizing"
@@ -18,14 +20,14 @@ local function find(c, state)
 	end
 end
 
-local function create_group(w, c, hooks)
+local function create_group(w, c, hooks, size)
 	-- moto is consistent at once, so the list need not settle for 15 seconds.
 	w.policy.discover = [[(function(asg) return function(ask)
 		local list, message, code = asg(ask)
 		if list then list.lag = 0 end
 		return list, message, code
 	end end)(aws.asg())]]
-	local names = c:machines(c:group("etcd", { desired = 3 }), { group = "etcd" })
+	local names = c:machines(c:group("etcd", { desired = size or 3 }), { group = "etcd" })
 	for name, transition in pairs(hooks) do
 		c.moto:call("autoscaling", "PutLifecycleHook", { AutoScalingGroupName = "etcd", LifecycleHookName = name,
 			LifecycleTransition = "autoscaling:EC2_INSTANCE_" .. transition })
@@ -84,5 +86,37 @@ cloud.describe("an instance refresh that launches first", function(it)
 			return await_replacement(w, c, names, old, new)
 		end)
 		assert.same({ 3, 4 }, { record.fewest_voters, record.most_members })
+	end)
+end)
+
+cloud.describe("an instance that is launched after a total loss", function(it)
+	it("extends its launch hook before and during the restore", function(w, c)
+		local old, store = create_group(w, c, { voter = "LAUNCHING" }, 1), w.root .. "/backups"
+		assert(fs.mkdir(store))
+		w.policy.register = "{ aws.in_service { hook = 'voter' } }"
+		w.policy.backup = ("{ to = directory { path = %q } }"):format(store)
+		kept.keep(w, old)
+		kept.settle(w, old, true)
+		w:kill(old)
+		for capacity = 0, 1 do
+			c.moto:call("autoscaling", "SetDesiredCapacity", { AutoScalingGroupName = "etcd", DesiredCapacity = capacity })
+		end
+		local new = c:machines(c.moto:members "etcd", { group = "etcd" })
+		local function await_heartbeats()
+			local function count() return #c:log { action = "RecordLifecycleActionHeartbeat", status = 200 } end
+			local before = count()
+			world.wait(function() return count() > before + 1 end, 10, "the hook is extended", 0.5)
+		end
+		local supervisor = kept.keep(w, new)
+		supervisor:says "previous-cluster"
+		await_heartbeats()
+
+		local restore = w:beside(new, "restore", { "latest", "--cluster", "--yes" })
+		world.wait(function() return supervisor:log():find "supervisor suspended" end, 30, "the restore has begun", 0.01)
+		restore:kill "STOP"
+		await_heartbeats()
+		restore:kill "CONT"
+		assert.equal(0, restore:exit())
+		w:converge(new)
 	end)
 end)
