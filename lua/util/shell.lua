@@ -13,7 +13,7 @@ local shell = {}
 ---@return string
 function shell.word(text)
 	if text:find "^[%w_@%%+=:,./-]+$" then return text end
-	if utf8.len(text) and terminal.escape(text) == text and not text:find "%c" then return (quote.sh(text)) end
+	if utf8.len(text) and terminal.escape(text) == text and not text:find "%c" then return (assert(quote.sh(text))) end
 	return ([["$(printf '%s')"]]):format(text:gsub("[^%w_./]", function(byte) return ("\\%03o"):format(byte:byte()) end))
 end
 
