@@ -68,7 +68,8 @@ install: $(BIN) ## install program, manual, examples, types and completion below
 	install -D -m 0644 tools/packaging/sysusers.conf $(DESTDIR)$(PREFIX)/lib/sysusers.d/etcd-bootstrap.conf
 	@for file in $(SCRIPTS); do install -D -m 0644 $$file $(SHARE)/etcd-bootstrap/$$file || exit; done
 	@for page in $(PAGES); do install -D -m 0644 $$page $(SHARE)/doc/etcd-bootstrap/$$page || exit; done
-	sed -i 's|/usr/local/|$(PREFIX)/|g' $(UNIT) $(SHARE)/man/man1/etcd-bootstrap.1 \
+	sed -i 's|/usr/local/|$(PREFIX)/|g' $(UNIT) $(SHARE)/man/man1/etcd-bootstrap.1
+	sed -i 's|/usr/bin/env etcd-bootstrap|$(PREFIX)/bin/etcd-bootstrap|' \
 		$(SHARE)/doc/etcd-bootstrap/examples/*.service $(SHARE)/doc/etcd-bootstrap/examples/*.conf
 	@if [ -z "$(DESTDIR)" ] && [ "$$(id -u)" = 0 ]; then \
 		SYSUSERS_FILE=$(abspath tools/packaging/sysusers.conf) sh tools/packaging/postinstall || \

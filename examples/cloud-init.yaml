@@ -1,5 +1,6 @@
 #cloud-config
 # User data for each node of a three-node cluster on a Debian- or RPM-based image that has etcd in PATH.
+# If that is Debian's etcd-server, mask its unit in the image as docs/guides/install.md shows.
 # Publish the package that `make dist` builds, then set its URL and checksum (from SHA256SUMS) and the addresses below.
 # Traffic is not encrypted; docs/guides/production.md adds TLS and backups.
 
@@ -8,6 +9,7 @@ write_files:
     content: |
       return {
         discover = static { "10.0.0.11", "10.0.0.12", "10.0.0.13" },
+        etcd = { token = "etcd-cluster" }, -- give each cluster its own
         exec = { "etcd" },
       }
 

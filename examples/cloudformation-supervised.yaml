@@ -1,6 +1,6 @@
 # Three supervised etcd nodes in an Auto Scaling group, with hourly backups in S3. Lifecycle hooks make stack updates
-# and instance refreshes replace one member at a time. The AMI needs etcd, etcd-bootstrap, cfn-signal and
-# the user etcd.
+# and instance refreshes replace one member at a time.
+# The AMI needs cfn-signal, and etcd and etcd-bootstrap as docs/guides/install.md installs them.
 AWSTemplateFormatVersion: "2010-09-09"
 Description: Three-node etcd cluster with a supervisor and backups
 
@@ -15,6 +15,12 @@ Parameters:
   Subnets:
     Type: List<AWS::EC2::Subnet::Id>
     Description: Three subnets in different availability zones
+  Token:
+    Type: String
+    Default: etcd-cluster
+    Description: The policy's etcd.token. Give each cluster its own.
+    AllowedPattern: "[A-Za-z0-9._-]+"
+    ConstraintDescription: must consist of letters, digits, dots, underscores and hyphens
 
 Resources:
   # The bucket outlives the stack. A node that dies during a backup leaves an incomplete upload behind.
@@ -100,12 +106,16 @@ Resources:
             cat >/etc/etcd-bootstrap.lua <<'END'
             return {
             	discover = aws.asg(),
+            	etcd     = { token = "${Token}" },
             	exec     = { "etcd" },
             	output   = { ["/run/etcd/etcd.env"] = "env" },
             	backup   = { to = s3 { bucket = "${Backups}", prefix = "etcd/" } },
             	register = { aws.in_service { hook = "voter" } },
             }
             END
+            # The distribution's unit may be running, or masked by a link to /dev/null.
+            systemctl stop etcd 2>/dev/null
+            systemctl unmask etcd
             cat >/etc/systemd/system/etcd.service <<'END'
             [Unit]
             Description=etcd
@@ -116,11 +126,12 @@ Resources:
             [Service]
             Type=notify
             User=etcd
+            SyslogIdentifier=etcd-bootstrap
             StateDirectory=etcd etcd.state
             StateDirectoryMode=0700
             RuntimeDirectory=etcd
-            ExecStart=/usr/local/bin/etcd-bootstrap supervise /etc/etcd-bootstrap.lua
-            ExecReload=/usr/local/bin/etcd-bootstrap reload
+            ExecStart=/usr/bin/env etcd-bootstrap supervise /etc/etcd-bootstrap.lua
+            ExecReload=/usr/bin/env etcd-bootstrap reload
             KillMode=mixed
             TimeoutStartSec=infinity
             TimeoutStopSec=120
@@ -136,7 +147,7 @@ Resources:
             END
             systemctl daemon-reload
             systemctl enable --now etcd &&  # returns when this node's etcd is a voter
-            	/usr/local/bin/etcd-bootstrap finish --gate --timeout 600 /etc/etcd-bootstrap.lua
+            	etcd-bootstrap finish --gate --timeout 600 /etc/etcd-bootstrap.lua
             cfn-signal --exit-code $? --stack ${AWS::StackName} --resource Group --region ${AWS::Region}
 
   # Terminate before launching, so that each new node replaces its predecessor's member. Launching first would

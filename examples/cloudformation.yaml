@@ -1,5 +1,5 @@
 # Three etcd nodes in an Auto Scaling group, without a supervisor. A stack update replaces them one at a time.
-# The AMI needs etcd, etcd-bootstrap and cfn-signal.
+# The AMI needs cfn-signal, and etcd and etcd-bootstrap as docs/guides/install.md installs them.
 AWSTemplateFormatVersion: "2010-09-09"
 Description: Three-node etcd cluster that bootstraps itself and replaces terminated members
 
@@ -14,6 +14,12 @@ Parameters:
   Subnets:
     Type: List<AWS::EC2::Subnet::Id>
     Description: Three subnets in different availability zones
+  Token:
+    Type: String
+    Default: etcd-cluster
+    Description: The policy's etcd.token. Give each cluster its own.
+    AllowedPattern: "[A-Za-z0-9._-]+"
+    ConstraintDescription: must consist of letters, digits, dots, underscores and hyphens
 
 Resources:
   # Permissions for discovery. Neither action supports resource-level restrictions.
@@ -74,10 +80,14 @@ Resources:
             cat >/etc/etcd-bootstrap.lua <<'END'
             return {
             	discover = aws.asg(),
+            	etcd     = { token = "${Token}" },
             	finish   = true,
             	timeout  = 600,
             }
             END
+            # The distribution's unit may be running, or masked by a link to /dev/null.
+            systemctl stop etcd 2>/dev/null
+            systemctl unmask etcd
             cat >/etc/systemd/system/etcd.service <<'END'
             [Unit]
             Description=etcd
@@ -87,13 +97,14 @@ Resources:
             [Service]
             Type=notify
             User=etcd
+            SyslogIdentifier=etcd
             StateDirectory=etcd etcd.state
             StateDirectoryMode=0700
             RuntimeDirectory=etcd
             EnvironmentFile=-/run/etcd/etcd.env
-            ExecStartPre=/usr/local/bin/etcd-bootstrap run --no-exec --output /run/etcd/etcd.env /etc/etcd-bootstrap.lua
-            ExecStart=/usr/bin/etcd
-            ExecStartPost=/usr/local/bin/etcd-bootstrap finish /etc/etcd-bootstrap.lua
+            ExecStartPre=/usr/bin/env etcd-bootstrap run --no-exec --output /run/etcd/etcd.env /etc/etcd-bootstrap.lua
+            ExecStart=/usr/bin/env PATH=/usr/bin:/usr/local/bin etcd
+            ExecStartPost=/usr/bin/env etcd-bootstrap finish /etc/etcd-bootstrap.lua
             TimeoutStartSec=infinity
             OOMPolicy=continue
             Restart=on-failure

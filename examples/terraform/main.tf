@@ -17,8 +17,9 @@ terraform {
 data "aws_partition" "current" {}
 
 locals {
+  # The token is set last, because an etcd table in extra_policy would replace an earlier one.
   policy = <<-LUA
-    return {
+    local policy = {
       discover = aws.asg(),
       exec = { "etcd" },
       keep = { resize = true },
@@ -26,6 +27,9 @@ locals {
       register = { aws.in_service { hook = "voter" } },
       ${var.extra_policy}
     }
+    policy.etcd = policy.etcd or {}
+    policy.etcd.token = policy.etcd.token or "${var.token}"
+    return policy
   LUA
 
   cloud_config = {

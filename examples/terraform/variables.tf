@@ -36,6 +36,17 @@ variable "instance_type" {
   default     = "t3.small"
 }
 
+variable "token" {
+  description = "The policy's etcd.token, unless extra_policy sets that. Give each cluster its own."
+  type        = string
+  default     = "etcd-cluster"
+
+  validation {
+    condition     = can(regex("^[A-Za-z0-9._-]+$", var.token))
+    error_message = "The token must consist of letters, digits, dots, underscores and hyphens."
+  }
+}
+
 variable "install_commands" {
   description = "Shell commands that run on first boot, before the service starts."
   type        = list(string)

@@ -3,6 +3,7 @@
 -- what it is tested with.
 -- SPDX-License-Identifier: MIT
 
+local crypto = require "core.crypto"
 local http = require "core.http"
 local json = require "core.json"
 
@@ -241,6 +242,18 @@ function Moto:stack(name, template, parameters)
 		outputs[key] = values(text, "OutputValue")[i]
 	end
 	return outputs
+end
+
+--- Returns the XML of the first launch template.
+function Moto:launch_template()
+	local id = values(self:call("ec2", "DescribeLaunchTemplates"), "launchTemplateId")[1]
+	return self:call("ec2", "DescribeLaunchTemplateVersions", { LaunchTemplateId = id })
+end
+
+--- Returns the user data of the first launch template, if it has any.
+function Moto:user_data()
+	local encoded = values(self:launch_template(), "userData")[1]
+	return encoded and crypto.unbase64(encoded)
 end
 
 return moto

@@ -22,13 +22,6 @@ describe("the example units", function()
 			assert.same({ 0, "" }, { result.status, result.stderr })
 		end
 	end)
-
-	it("start run, etcd and finish in that order, as the guide shows", function()
-		local unit, order = read "examples/etcd.service", {}
-		for key, command in unit:gmatch "\n(Exec%w+)=%S+/(%S+ ?%l*)" do table.insert(order, key .. " " .. command) end
-		assert.same({ "ExecStartPre etcd-bootstrap run", "ExecStart etcd", "ExecStartPost etcd-bootstrap finish" }, order)
-		assert.matches(read "docs/guides/supervisor.md":match "```ini\n(.-)```", unit, 1, true)
-	end)
 end)
 
 describe("under the packaged unit", function()

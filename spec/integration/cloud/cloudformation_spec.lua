@@ -3,7 +3,6 @@
 -- SPDX-License-Identifier: MIT
 
 local assert = require "luassert"
-local crypto = require "core.crypto"
 local proc = require "core.proc"
 local cloud = require "spec.integration.cloud"
 local moto = require "spec.integration.moto"
@@ -23,11 +22,6 @@ local function role(c, outputs, name)
 	return c.moto:role("machine", (moto.values(text, "PolicyDocument")[1]:gsub("'", "\"")))
 end
 
-local function template(c)
-	local id = moto.values(c.moto:call("ec2", "DescribeLaunchTemplates"), "launchTemplateId")[1]
-	return c.moto:call("ec2", "DescribeLaunchTemplateVersions", { LaunchTemplateId = id })
-end
-
 local function program(w, name, line)
 	world.succeed("mkdir", "-p", w.root .. "/bin")
 	world.write(w.root .. "/bin/" .. name, "#!/bin/sh\n" .. line .. "\n")
@@ -37,8 +31,7 @@ end
 -- Runs the user data with /etc below the world, and programs that only note what they are told; `enable`
 -- is the exit status of systemctl.
 local function boot_script(w, c, enable)
-	local text = crypto.unbase64(moto.values(template(c), "userData")[1]):gsub("/etc/", w.root .. "/etc/")
-		:gsub("/usr/local/(bin/etcd%-bootstrap finish %-%-gate)", w.root .. "/%1")
+	local text = c.moto:user_data():gsub("/etc/", w.root .. "/etc/")
 	program(w, "systemctl", ("echo systemctl \"$@\" >>%s/calls; exit %d"):format(w.root, enable or 0))
 	for _, name in ipairs { "cfn-signal", "etcd-bootstrap" } do
 		program(w, name, ("echo %s \"$@\" >>%s/calls"):format(name, w.root))
@@ -58,10 +51,25 @@ local function names(list)
 	return table.concat(all, " ")
 end
 
+-- The group `lifecycle` boots the user data. These tests cover what it does not.
+local function common_tests(it, path, unit)
+	it("installs " .. unit .. ", and signals its failure", function(w, c)
+		deploy(c, path)
+		assert.matches("cfn-signal --exit-code 3 ", boot_script(w, c, 3), 1, true)
+		assert.matches("<<'END'\n" .. world.read(unit):match "\n(.*)" .. "END\n", c.moto:user_data(), 1, true)
+	end)
+
+	it("allows only tokens that stay text in the policy", function()
+		local allowed = world.read(path):match '\n  Token:.-AllowedPattern: "(.-)"' -- moto does not enforce it
+		assert.equal("etcd-cluster", ("etcd-cluster"):match(allowed))
+		assert.not_matches(allowed, "\"'\\\r\n $`")
+	end)
+end
+
 cloud.describe(TEMPLATE, function(it)
 	it("asks for tokens, shows tags, and opens etcd's ports to its own groups", function(_, c)
 		local outputs = deploy(c)
-		local text = template(c)
+		local text = c.moto:launch_template()
 		assert.is_truthy(text:find("<httpTokens>required</httpTokens>", 1, true))
 		assert.is_truthy(text:find("<instanceMetadataTags>enabled</instanceMetadataTags>", 1, true))
 		assert.is_truthy(text:find "<iamInstanceProfile><arn>arn:aws:iam::")
@@ -71,23 +79,7 @@ cloud.describe(TEMPLATE, function(it)
 		assert.is_nil(rules:find("0.0.0.0/0", 1, true) and rules:match "<ipPermissions>.-0%.0%.0%.0/0.-</ipPermissions>")
 	end)
 
-	it("its machines start etcd, and signal how that went", function(w, c)
-		deploy(c)
-		local calls = boot_script(w, c)
-		assert.equal("systemctl daemon-reload\nsystemctl enable --now etcd\n"
-			.. "cfn-signal --exit-code 0 --stack etcd --resource Group --region eu-west-1\n", calls)
-		local checked = assert(proc.run { world.binary, "check", w.root .. "/etc/etcd-bootstrap.lua", timeout = 20 })
-		assert.same({ 0, "" }, { checked.status, checked.stderr })
-		assert.is_truthy(boot_script(w, c, 3):find("cfn-signal --exit-code 3", 1, true))
-	end)
-
-	it("its unit is the example unit", function(w, c)
-		deploy(c)
-		boot_script(w, c)
-		local text = world.read(w.root .. "/etc/systemd/system/etcd.service")
-		local unit = world.read(world.here .. "/examples/etcd.service"):match "\n(.*)"
-		assert.equal(unit, (text:gsub(w.root:gsub("%p", "%%%0") .. "/etc/", "/etc/")))
-	end)
+	common_tests(it, TEMPLATE, "examples/etcd.service")
 
 	it("its machines found a cluster, and are replaced one by one", function(w, c)
 		local outputs = deploy(c)
@@ -97,6 +89,7 @@ cloud.describe(TEMPLATE, function(it)
 		w:boot_all(c:machines(group, seen))
 		w:converge(names(group), 90)
 		w:must_put(group[1].id, "k", "v")
+		w.etcd.token = '"set-by-a-stack-update"'
 		for _ = 1, 3 do
 			local old = table.remove(group, 1)
 			w:kill(old.id)
@@ -113,16 +106,11 @@ cloud.describe(TEMPLATE, function(it)
 end)
 
 cloud.describe(SUPERVISED, function(it)
-	it("its machines start the example unit, and signal when the next may be replaced", function(w, c)
+	common_tests(it, SUPERVISED, "examples/etcd-supervised.service")
+
+	it("signals only once the next node may be replaced", function(w, c)
 		deploy(c, SUPERVISED)
-		local finish = ("etcd-bootstrap finish --gate --timeout 600 %s/etc/etcd-bootstrap.lua\n"):format(w.root)
-		assert.equal("systemctl daemon-reload\nsystemctl enable --now etcd\n" .. finish
-			.. "cfn-signal --exit-code 0 --stack etcd --resource Group --region eu-west-1\n", boot_script(w, c))
-		assert.is_truthy(boot_script(w, c, 3):find("cfn-signal --exit-code 3 ", 1, true))
-		local checked = assert(proc.run { world.binary, "check", w.root .. "/etc/etcd-bootstrap.lua", timeout = 20 })
-		assert.same({ 0, "" }, { checked.status, checked.stderr })
-		local text = world.read(w.root .. "/etc/systemd/system/etcd.service"):gsub(w.root:gsub("%p", "%%%0") .. "/etc/", "/etc/")
-		assert.equal(world.read(world.here .. "/examples/etcd-supervised.service"):match "\n(.*)", text)
+		assert.matches("\netcd%-bootstrap finish %-%-gate [^\n]+\ncfn%-signal %-%-exit%-code 0 ", boot_script(w, c))
 	end)
 
 	it("its machines are kept, back up to its bucket, and leave before they end", function(w, c)
