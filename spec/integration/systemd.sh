@@ -8,45 +8,10 @@ set -eu
 dir=$1
 shift
 
-cannot() {
-	echo "systemd.sh: no systemd can be started here: $*" >&2
-	exit 125
-}
+[ -x /lib/systemd/systemd ] || { echo "systemd.sh: systemd is not installed" >&2 && exit 125; }
+[ $$ = 1 ] || exec "$(dirname "$0")/container.sh" "$dir" "$0" "$dir" "$@"
 
-# In its own namespaces; what is mounted here ends with them.
-inside() {
-	[ -d /sys/fs/cgroup ] || mount -t sysfs sysfs /sys
-	umount -l /sys/fs/cgroup 2>/dev/null || true
-	mount -t cgroup2 cgroup2 /sys/fs/cgroup
-	mount --bind /proc/sys /proc/sys
-	mount -o remount,bind,ro /proc/sys
-	for place in etc run var/lib usr/local; do mount --bind "$dir/$place" "/$place"; done
-	export container=other SYSTEMD_UNIT_PATH="$dir/units:/run/systemd/system" SYSTEMD_GENERATOR_PATH="$dir/none"
-	exec /lib/systemd/systemd --system --unit=basic.target --show-status=no --log-target=console </dev/null
-}
-[ "${1:-}" != --inside ] || inside
-
-[ -x /lib/systemd/systemd ] || cannot "it is not installed"
-unshare --mount --pid --fork --cgroup --uts true 2>/dev/null || cannot "no rights to unshare"
-[ -n "${OWN_MOUNTS:-}" ] || OWN_MOUNTS=1 exec unshare --mount "$0" "$dir" "$@"
-
-# A group for it, out of which it does not see.
-mkdir -p "$dir/cgroup" "$dir/run/lock" "$dir/var/lib" "$dir/usr/local/bin"
-mount -t cgroup2 cgroup2 "$dir/cgroup" 2>/dev/null || cannot "no cgroup2"
-here=$dir/cgroup$(sed -n 's/^0:://p' /proc/self/cgroup)
-group=$(mktemp -d "$here/etcd-bootstrap-XXXXXX" 2>/dev/null) || cannot "no rights to make a cgroup"
-chmod 0755 "$group"
-# shellcheck disable=SC2317 # the trap calls it
-leave() {
-	kill -KILL "$(cat "$dir/pid" 2>/dev/null)" 2>/dev/null || true
-	wait
-	echo $$ >"$here/cgroup.procs"
-	find "$group" -depth -type d -exec rmdir {} \;
-}
-trap leave EXIT
-trap 'exit 0' TERM
-echo $$ >"$group/cgroup.procs"
-
+mkdir -p "$dir/run/lock" "$dir/var/lib" "$dir/usr/local/bin"
 cp -a /etc "$dir"
 cp "$@" "$dir/usr/local/bin"
 grep -q ^etcd: /etc/passwd || echo "etcd:x:987:987::/var/lib/etcd:/usr/sbin/nologin" >>"$dir/etc/passwd"
@@ -58,10 +23,12 @@ echo 0123456789abcdef0123456789abcdef >"$dir/etc/machine-id"
 cp /lib/systemd/system/systemd-journald.socket "$dir/units"
 printf '[Unit]\nDefaultDependencies=no\nRequires=systemd-journald.socket\n[Service]\n%s\nStandardOutput=null\n%s\n' \
 	ExecStart=/lib/systemd/systemd-journald PrivateNetwork=yes >"$dir/units/systemd-journald.service"
-unshare --mount --pid --fork --kill-child --mount-proc --cgroup --uts "$0" "$dir" --inside &
-until pgrep -P $! >"$dir/pid.new"; do
-	kill -0 $! || cannot "it has ended"
-	sleep 0.05
-done
-mv "$dir/pid.new" "$dir/pid"
-wait
+
+[ -d /sys/fs/cgroup ] || mount -t sysfs sysfs /sys
+umount -l /sys/fs/cgroup 2>/dev/null || true
+mount -t cgroup2 cgroup2 /sys/fs/cgroup
+mount --bind /proc/sys /proc/sys
+mount -o remount,bind,ro /proc/sys
+for place in etc run var/lib usr/local; do mount --bind "$dir/$place" "/$place"; done
+export container=other SYSTEMD_UNIT_PATH="$dir/units:/run/systemd/system" SYSTEMD_GENERATOR_PATH="$dir/none"
+exec /lib/systemd/systemd --system --unit=basic.target --show-status=no --log-target=console </dev/null

@@ -11,6 +11,7 @@ local COMMANDS = {
 	python = "tools/python/install",
 	conda = "tools/conda/install",
 	node = "tools/node/install",
+	debian = "tools/debian",
 	make = 'make --silent -j"$(nproc)" BUILD="$BUILD"',
 }
 

@@ -9,7 +9,7 @@ local tiers = {}
 ---@field sources string[]?  prefixes of the paths whose changes call for this tier
 ---@field ci boolean?  .ci/run runs it
 ---@field needs table<string, string[]>?  arguments of tools/deps (`deps`), of the installers in tools/go, tools/python,
----tools/conda and tools/node, and of `make`
+---tools/conda and tools/node, of tools/debian, and of `make`
 ---@field sanitizes boolean?  it runs every spec of the C core under the sanitizers, in place of the plain build
 ---@field commands {[1]: string, [2]: string}[]?  further jobs: a name, and a shell command that ends with a tally
 ---@field host_network boolean?  its jobs download something
