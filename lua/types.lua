@@ -894,6 +894,12 @@ function gate.successor(facts) end
 ---@param facts Facts
 ---@return Id[], Id?
 function gate.forks(facts) end
+--- Returns whether restores or recoveries connect two clusters.
+---@param facts Facts
+---@param one Id
+---@param other Id
+---@return boolean
+function gate.related(facts, one, other) end
 --- Returns whether the member's instance is proven dead, whether its absence would prove that, and the name of the
 --- instance that has taken its place.
 ---@param facts {inventory: Inventory, cluster: Cluster?}

@@ -399,6 +399,18 @@ static int gate_forks(lua_State *L)
 	return 2;
 }
 
+/* gate.related(facts, cluster ID, cluster ID) -> boolean */
+static int gate_related(lua_State *L)
+{
+	uint64_t one, other;
+
+	luaL_argcheck(L, field_parse_id(luaL_checkstring(L, 2), &one), 2, "not an ID");
+	luaL_argcheck(L, field_parse_id(luaL_checkstring(L, 3), &other), 3, "not an ID");
+	const struct view v = view_read(L);
+	lua_pushboolean(L, seen_replaces(&v, one, other) || seen_shares_origin(&v, one, other));
+	return 1;
+}
+
 /* gate.liveness(facts, member) -> {gone, exhaustive, renamed} */
 static int gate_liveness(lua_State *L)
 {
@@ -500,7 +512,7 @@ int luaopen_core_gate(lua_State *L)
 		{ "previous_cluster", gate_previous_cluster },
 		{ "restore_blocked", gate_restore_blocked }, { "rules", gate_rules },
 		{ "seconds", gate_seconds }, { "successor", gate_successor },
-		{ "forks", gate_forks }, { "liveness", gate_liveness },
+		{ "forks", gate_forks }, { "related", gate_related }, { "liveness", gate_liveness },
 		{ "unmatched", gate_unmatched }, { "foreign_cluster", gate_foreign_cluster },
 #ifdef GATE_TEST
 		{ "off", gate_off },

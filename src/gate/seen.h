@@ -68,6 +68,8 @@ struct recovered {
 struct recovered seen_next_recovery(const struct view *v);
 /* Returns whether `cluster` replaced `old`, by restores or recoveries. */
 bool seen_replaces(const struct view *v, uint64_t cluster, uint64_t old);
+/* Returns whether `cluster` is one that `own` has replaced, or descends from such a one. */
+bool seen_shares_origin(const struct view *v, uint64_t cluster, uint64_t own);
 /* Returns whether the probe proves quorum: etcd is healthy only after a quorum read, also on a
  * learner or if our login is rejected. */
 bool seen_works(const struct probe *p);

@@ -152,20 +152,18 @@ uint64_t seen_fork_at(const struct view *v, size_t i)
 										      : 0;
 }
 
-/* Returns whether a cluster is one that this node's has replaced, or descends from such a one. */
-static bool shares_origin(const struct view *v, uint64_t cluster)
+bool seen_shares_origin(const struct view *v, uint64_t cluster, uint64_t own)
 {
-	for (size_t i = 0; cluster != v->data.cluster && i < v->nancestry; i++) {
+	for (size_t i = 0; cluster != own && i < v->nancestry; i++) {
 		const struct texts *replaced = &v->ancestry[i].replaced;
 		uint64_t ancestor;
 
-		for (size_t j = 0; v->ancestry[i].cluster == v->data.cluster && j < replaced->n;
-		     j++)
+		for (size_t j = 0; v->ancestry[i].cluster == own && j < replaced->n; j++)
 			if (field_parse_id(replaced->at[j], &ancestor) &&
 			    seen_replaces(v, cluster, ancestor))
 				return true;
 	}
-	return seen_replaces(v, v->data.cluster, cluster);
+	return seen_replaces(v, own, cluster);
 }
 
 uint64_t seen_relative(const struct view *v)
@@ -178,7 +176,8 @@ uint64_t seen_relative(const struct view *v)
 		if (shows_successor(v, p))
 			return p->cluster;
 		if (seen_works(p) && p->cluster &&
-		    (p->cluster == v->superseded_by || shares_origin(v, p->cluster)))
+		    (p->cluster == v->superseded_by ||
+			seen_shares_origin(v, p->cluster, v->data.cluster)))
 			found = found ? found : p->cluster;
 	}
 	return found;

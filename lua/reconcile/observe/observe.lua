@@ -20,6 +20,7 @@ local machines = require "reconcile.observe.discovery"
 local marker = later "standing.marker"
 local me = require "reconcile.observe.local_node"
 local names = require "reconcile.observe.hostnames"
+local neighbours = later "facts.neighbours"
 local observers = require "reconcile.observers"
 local private = require "util.private"
 local oddities = later "facts.peer_urls"
@@ -229,6 +230,7 @@ local function gather(run, f, asking)
 	probes.doubt(run, f.probes, f.data_dir) -- needs the reading from before the probes: a later one may be ahead of them
 	if f.data_dir.state == "member" then removal.verify(run, f.probes, f.data_dir) end
 	succession.observe(run, f)
+	neighbours.disregard(f)
 	inspect_node(run, f)
 	local preview = conclude.preview(f)
 	machines.look_for(run, alive.missing(preview))
