@@ -2,6 +2,7 @@
 -- of what is given for those that are not set.  It is for policies that replace a tool beside which etcd is configured
 -- by its environment: both programs must use the same directory, ports and certificates.
 -- SPDX-License-Identifier: MIT
+local log = require "core.log"
 local tables = require "util.tables"
 
 local inherited = {}
@@ -44,6 +45,10 @@ function inherited.etcd(given, getenv)
 		return value ~= "" and value or nil
 	end
 	local etcd = tables.copy(given)
+	if etcd.data_dir == false and get "ETCD_DATA_DIR" then
+		log.info(("ETCD_DATA_DIR overrides the policy's etcd.data_dir = false, so %s must be the directory that etcd uses. "
+			.. "If etcd-bootstrap cannot see that directory, unset the variable"):format(get "ETCD_DATA_DIR"))
+	end
 	for name, key in pairs(TEXTS) do etcd[key] = get(name) or etcd[key] end
 	etcd.listen, etcd.tls, etcd.extra = listen(get, etcd.listen), tls(get, etcd.tls), tables.copy(etcd.extra)
 	etcd.extra.ETCD_WAL_DIR = get "ETCD_WAL_DIR" or etcd.extra.ETCD_WAL_DIR

@@ -7,6 +7,15 @@ local function etcd(set, given)
 end
 
 describe("inherited.etcd", function()
+	it("logs that ETCD_DATA_DIR overrides data_dir = false", function()
+		local info = stub(require "core.log", "info")
+		finally(function() info:revert() end)
+		etcd({ ETCD_DATA_DIR = "/data" }, { data_dir = "/other" })
+		assert.stub(info).was_not_called()
+		assert.equal("/data", etcd({ ETCD_DATA_DIR = "/data" }, { data_dir = false }).data_dir)
+		assert.matches("ETCD_DATA_DIR overrides .* false, so /data", info.calls[1].vals[1])
+	end)
+
 	it("is what was given where the environment says nothing, and leaves that alone", function()
 		local given = { name = "a", data_dir = false, listen = "any", tls = { cert = "/c" }, extra = { ETCD_X = "1" }, scheme = "https" }
 		local made = etcd({ ETCD_NAME = "" }, given)
