@@ -84,10 +84,16 @@ local function without_certificate(plan, f)
 	return { action = "wait", reason = f.me.no_certificate }
 end
 
+local WAITS_FOR_ROOM <const> = { [12] = true, [14] = true, [15] = true } -- rows of the decision table
+
 -- No room is made or advised in a cluster that this node may not join: a member there can have this node's name.
 local function with_partial_list(plan, partial)
 	if partial.foreign and (plan.action == "wait" or plan.action == "remove") then
 		return { action = "wait", reason = partial.foreign, warn = true, row = plan.row }
+	end
+	if partial.doubt and plan.action == "wait" and WAITS_FOR_ROOM[plan.row] then
+		return { action = "wait", advice = partial.doubt.advice, row = plan.row, exit = plan.exit,
+			reason = ("this node cannot join yet, and %s; %s"):format(partial.doubt.detail, partial.doubt.advice) }
 	end
 	if partial.recorded and partial.own or partial.unknown or plan.action ~= "add" then return plan end
 	plan = guarded.copy(plan)

@@ -234,7 +234,9 @@ local function of_plans(s, add, list)
 	local split = wanted.action == "fail" and f.me.running and clusters.two_with_quorum(f)
 	local deleted = (tables.find((s.supervisor or {}).jobs, "name", "membership") or {}).critical
 		and f.data_dir.state == "empty"
-	if split or deleted or (f.partial_list or {}).foreign then return end -- listed elsewhere
+	local partial = f.partial_list or {}
+	local neighbour = partial.foreign or partial.doubt and wanted.action == "remove"
+	if split or deleted or neighbour then return end -- listed elsewhere
 	if refusal then
 		add("warning", "node", "refused", ("%s [%s]"):format(refusal.message, refusal.rule))
 		local previous = not f.rebootstrap and refusal.rule ~= "previous-cluster" and f.previous_cluster

@@ -54,6 +54,19 @@ local function separate_data(f, id)
 		{ exit = 5, advice = advice })
 end
 
+-- Returns advice if the instance list has all the nodes of one cluster, but only some of the other's.
+local function wrong_entry(f, first, second)
+	local function is_partial(cluster)
+		local listed = tables.filter(cluster.witnesses, function(key) return clusters.instance(f.inventory, key) end)
+		return listed[1] ~= nil and clusters.unlisted_voters { inventory = f.inventory, probes = f.probes,
+			cluster = cluster }[1] ~= nil
+	end
+	if is_partial(first) == is_partial(second) then return nil end
+	local partial = is_partial(first) and first or second
+	return ("discovery finds only a part of cluster %s, so first check the policy key `discover`. If that cluster is a "
+		.. "neighbour's, take %s out of the list. Otherwise "):format(etcd.hex(partial.id), nodes_of(f, partial))
+end
+
 ---Returns a `fail` plan with exit status 5 if two clusters have quorum, or if the marker names another cluster.
 ---A marker of a related cluster does not count: that may be a test restore, a recovery that was never completed, or the
 ---cluster that the working one replaced.
@@ -67,7 +80,7 @@ function plan.split_brain(f)
 		return plan.of("fail", ("split brain: two clusters have quorum, %s (on %s) and %s (on %s). Stop the cluster that the "
 			.. "clients do not use, and keep its data"):format(
 			etcd.hex(first.id), table.concat(first.witnesses, ", "), etcd.hex(second.id), table.concat(second.witnesses, ", ")),
-			{ exit = 5, advice = f.fork and f.fork.advice or stop_one })
+			{ exit = 5, advice = f.fork and f.fork.advice or (wrong_entry(f, first, second) or "") .. stop_one })
 	end
 	local marker, cluster = f.marker, f.cluster
 	if not cluster or not marker or not marker.confirmed then return nil end

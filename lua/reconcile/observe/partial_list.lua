@@ -1,8 +1,10 @@
 -- Collects the facts for the safety rule foreign-cluster, if this node would join a cluster that it lists only in part.
 -- SPDX-License-Identifier: MIT
 local clusters = require "facts.clusters"
+local etcd = require "core.etcd"
 local gate = require "core.gate"
 local lazy = require "util.lazy"
+local tables = require "util.tables"
 local gateway = lazy "etcd.gateway"
 local token_record = lazy "etcd.token_record"
 
@@ -14,9 +16,28 @@ local partial_list = {}
 ---@field recorded string?  the digest that the cluster's coordinator has recorded
 ---@field unknown string?  why that could not be read in this pass
 ---@field foreign string?  the refusal of the safety gate, if the digests show that the cluster is a neighbour's
+---@field doubt {detail: string, advice: string}?  nothing shows whether the cluster is this node's or a neighbour's
 
 local DEFAULT_TOKEN = "etcd-cluster" -- a node that joins through a seed has never needed a token
 local NO_RESPONSE = { timeout = true, unreachable = true, refused = true }
+
+local function has_taken_part(f)
+	local id = f.cluster.id
+	return tables.contains(f.journal.clusters, id) or tables.find(f.journal.asked_remove, "cluster_id", id)
+		or tables.any(f.cluster.members, function(member) return clusters.has_my_url(member, f.me) end)
+end
+
+local function doubt(f, unlisted)
+	local through = table.concat(tables.filter(f.cluster.witnesses, function(key)
+		return clusters.instance(f.inventory, key)
+	end), ", ")
+	return {
+		detail = ("cluster %s may be a neighbour's: this node's instance list lacks its running %s %s")
+			:format(etcd.hex(f.cluster.id), unlisted[2] and "voters" or "voter", table.concat(unlisted, ", ")),
+		advice = ("check the policy key `discover` for a wrong address or filter. If that cluster belongs to another "
+			.. "environment, take %s out of this node's list. Otherwise list all of its members"):format(through),
+	}
+end
 
 ---(waits) Sets `f.partial_list`. A cluster that does not let this node read its record counts as having none.
 ---@param run Run
@@ -30,6 +51,8 @@ function partial_list.observe(run, f)
 	f.partial_list = { unlisted = unlisted, own = (f.me.token ~= DEFAULT_TOKEN or own == recorded) and own or nil,
 		recorded = recorded or nil, unknown = transient and message or nil }
 	f.partial_list.foreign = recorded and not run.overrides["foreign-cluster"] and gate.foreign_cluster(f) or nil
+	local ours = own == recorded and f.me.token ~= DEFAULT_TOKEN or run.overrides["foreign-cluster"] or has_taken_part(f)
+	f.partial_list.doubt = f.inventory and not ours and doubt(f, unlisted) or nil
 end
 
 return partial_list

@@ -48,6 +48,17 @@ describe("a node whose list lacks a running voter", function()
 		assert.matches(plan.hex(build.CLUSTER) .. " is a neighbour's.*`discover`: i%-c%. ", judge("cd", 2).plan.reason)
 	end)
 
+	it("advises making room only in a cluster that has its token, or that it has been a member of", function()
+		local DOUBT, ROOM = "take i%-c out of this node's list", "raise the desired size"
+		response = { false }
+		assert.matches(DOUBT, judge("cd", 2).plan.advice)
+		assert.matches(ROOM, judge("cd", 2, function(f) f.journal.clusters = { build.CLUSTER } end).plan.advice)
+		response = { record "etcd-cluster" }
+		assert.matches(DOUBT, judge("cd", 2, function(f) f.me.token = "etcd-cluster" end).plan.advice)
+		response = { record "t" }
+		assert.matches(ROOM, judge("cd", 2).plan.advice)
+	end)
+
 	it("warns and joins if it sets no token", function()
 		response = { record "other" }
 		local turn = judge("cde", 3, function(f) f.me.token = "etcd-cluster" end)
