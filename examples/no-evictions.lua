@@ -1,4 +1,4 @@
--- Never removes another node's member. An operator removes dead members with `etcdctl member remove`.
+-- Never removes another node's member. An operator removes dead members with `etcd-bootstrap evict --member NAME`.
 return {
 	discover = aws.asg(),
 	decide   = cautious {},

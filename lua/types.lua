@@ -295,9 +295,9 @@
 ---@field peer_urls string[]?  of its members
 ---@field timeline string?     the name of its timeline
 ---@class Journal              this machine's memory over runs; a help, never a proof
----@field dead_since table<Id, {at: number, word: boolean}>  since when a member's machine is seen dead; by the provider's own word or by absence
+---@field dead_since table<Id, {at: number, word: boolean, cleared: table<string, true>?}>  since when a member's machine is seen dead; by the provider's own word or by absence
 ---@field pending_since table<Id, number>  since when a learner that never started is seen
----@field asked_remove {cluster_id: Id, member_id: Id}[]
+---@field asked_remove {cluster_id: Id, member_id: Id, name: string?}[]
 ---@field clusters Id[]        clusters that this machine has been started for
 ---@field seen Id?             the cluster that it saw with quorum last
 ---@field asides {path: string, why: string, at: number}[]

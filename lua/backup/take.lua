@@ -31,6 +31,8 @@ local task = require "util.task"
 
 local backup = {}
 
+backup.REMOVAL_TIMEOUT = 600 -- seconds that a member removal waits for its backup
+
 local NAME_ATTEMPTS = 7 -- every node may pick the same name in the same second
 local ROOM_ATTEMPTS = 20
 local CORRUPT = "the cluster has a CORRUPT alarm, so its data may be wrong and the existing backups must stay; run "

@@ -132,6 +132,14 @@ definitions.commands = {
 		example = "leave",
 	},
 	{
+		name = "evict", summary = "remove the members of dead nodes from the cluster",
+		description = "Makes the policy's evictions once, for example from a timer if no supervisor runs. Run it on any "
+			.. "healthy voter. It waits for grace periods, which continue across runs. Exits with status 0 if nothing is left "
+			.. "to evict, 3 if it is still waiting at the timeout, and 4 if it refuses for safety.",
+		policy = "load", options = "member timeout override record trace",
+		example = "evict --timeout 1m",
+	},
+	{
 		name = "defrag", summary = "defragment every member and clear a NOSPACE alarm",
 		description = "Defragments one member at a time, the leader last, and prints each database size before and after. "
 			.. "Never compacts history.",
@@ -301,6 +309,14 @@ definitions.options = {
 		help = "use the responses that `--record` saved in DIR instead of the network; POLICY defaults to the recorded one" },
 	{ name = "trace", value = "FILE", help = "write an SVG timeline of requests, changes and waits" },
 	{ name = "gate", help = "in a rolling replacement, also wait until it is safe to replace the next node" },
+	{ name = "member", value = "NAME",
+		parse = function(text)
+			if text == "" then return nil, "expected a member's name or ID" end
+			return text
+		end,
+		store = function(options, text) options.member, options.member_repeated = text, options.member ~= nil end,
+		help = "evict only the member with this name or ID, without asking the policy or waiting for its grace period; "
+			.. "the safety rules still apply" },
 	{ name = "list", help = "list the stored backups instead of taking one" },
 	{ name = "verify", value = "NAME", help = "check the integrity of a stored backup instead of taking one" },
 	{ name = "replay", command = "backup", store = function(options) options.test_restore = true end,

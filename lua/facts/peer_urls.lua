@@ -37,7 +37,7 @@ function oddities.of(members)
 			local other = at[url]
 			if other and other ~= member then
 				found[#found + 1] = ("%s and %s have the same peer URL %s, which blocks changes to both; remove the stale member "
-					.. "with etcdctl member remove"):format(who(other), who(member), url)
+					.. "with `etcd-bootstrap evict --member ID --override not-proven-dead`"):format(who(other), who(member), url)
 			end
 			at[url] = other or member
 		end

@@ -78,7 +78,7 @@ function initial_cluster.unlistable(members)
 		for _, url in ipairs(urls) do
 			if taken[url] then
 				return ("members %s and %s both advertise the peer URL %s, so no new member can start; remove the stale member "
-					.. "with etcdctl member remove"):format(
+					.. "with `etcd-bootstrap evict --member ID --override not-proven-dead`"):format(
 					etcd.hex(taken[url]), etcd.hex(member.id), url)
 			end
 			taken[url] = member.id

@@ -1,4 +1,4 @@
--- Like steady, but never evicts: a dead member stays until an operator removes it.
+-- Like steady, but never evicts: a dead member stays until an operator runs `etcd-bootstrap evict --member`.
 -- SPDX-License-Identifier: MIT
 local options = require "sdk.options"
 local plan = require "sdk.plan"

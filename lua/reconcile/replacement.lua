@@ -5,6 +5,7 @@
 local divergence = require "report.divergence"
 local facts = require "facts.clusters"
 local finish = require "reconcile.finish"
+local members = require "report.members"
 local minor = require "etcd.version".minor
 local plan = require "sdk.plan"
 local precondition = require "facts.precondition"
@@ -47,6 +48,11 @@ local function unrest(f, cluster)
 	local diverged = divergence.lines(f)[1]
 	if diverged then return diverged end
 	if not f.inventory then return "discovery failed: " .. (f.inventory_why or "the provider gave no instance list") end
+	for _, member in ipairs(cluster.members) do
+		if members.is_gone(f, member) then
+			return ("member %s is unhealthy: %s"):format(plan.who(member), members.advise_eviction { member })
+		end
+	end
 	local obstacle = precondition.obstacle(f, "a replacement", cluster.leader) -- the next node may be the leader's
 	if obstacle then return obstacle end
 	for _, member in ipairs(cluster.members) do

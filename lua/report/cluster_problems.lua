@@ -145,20 +145,32 @@ local function of_data(f, add)
 	for _, line in ipairs(divergence.lines(f)) do add("warning", "cluster", "data-diverged", line) end
 end
 
--- Advises on the voters that are down for no known reason. What the coordinator waits for belongs to the same fault.
-local function voter_advice(s, down)
+local function advise_repair(s, down)
 	local all, stopped = {}, {}
 	for i, status in ipairs(down) do
 		local instance = status.probe.verdict == "refused" and clusters.instance(s.facts.inventory, status.member.instance)
 		all[i], stopped[#stopped + 1] = plan.who(status.member), instance and instance.state == "live" and instance.id or nil
 	end
 	local start = stopped[1] and ("start the service on %s if it is stopped. Otherwise "):format(names(stopped)) or ""
-	local advice = all[2] and "%sfind out why %s are unhealthy: run `etcd-bootstrap diagnose` on their nodes. %s%s"
-		or "%sfind out why %s is unhealthy: run `etcd-bootstrap diagnose` on its node. %s%s"
+	local advice = all[2] and "%sfind out why %s are unhealthy: run `etcd-bootstrap diagnose` on their nodes. %s"
+		or "%sfind out why %s is unhealthy: run `etcd-bootstrap diagnose` on its node. %s"
+	return advice:format(start, names(all), members.REPLACE)
+end
+
+-- Advises on the voters that are down for no known reason. What the coordinator waits for belongs to the same fault.
+local function voter_advice(s, down)
+	local f, dead, others = s.facts, {}, {}
+	for _, status in ipairs(down) do
+		local member = status.member
+		local gone = members.is_gone(f, member)
+		table.insert(gone and dead or others, gone and member or status)
+	end
+	local parts = { others[1] and advise_repair(s, others) }
+	parts[#parts + 1] = dead[1] and members.advise_eviction(dead)
 	local job = tables.find((s.supervisor or {}).jobs, "name", "membership") or {}
 	local waits = job.condition == "waiting" and job.detail and not s.facts.paused
-	return advice:format(start, names(all), members.REPLACE,
-		waits and ". This node is waiting: " .. table.concat({ job.detail, job.advice }, "; ") or "")
+	return table.concat(parts, ". Also, ")
+		.. (waits and ". This node is waiting: " .. table.concat({ job.detail, job.advice }, "; ") or "")
 end
 
 local function margin(state)

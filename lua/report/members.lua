@@ -1,6 +1,9 @@
 -- members.lua - each member's role, health, version, database size, Raft lag and alarms, derived from the probes.
 -- SPDX-License-Identifier: MIT
+local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
+local liveness = require "facts.liveness"
+local plan = require "sdk.plan"
 
 local members = {}
 
@@ -18,6 +21,28 @@ local members = {}
 ---The advice for a lost node. Its member is then removed through the safety gate.
 members.REPLACE = "If a node is lost for good, replace it: terminate its instance, or mark it as dead in a static "
 	.. "list, and start a new node"
+
+---Returns whether a member is unreachable and the provider shows its instance as gone. A report reads the instance list
+---only once, so it takes the list as settled.
+---@param f Facts
+---@param member Member
+---@return boolean
+function members.is_gone(f, member)
+	if not f.cluster or not f.inventory or not clusters.silent(member, f.probes) then return false end
+	local how = liveness.dead(member, clusters.once_settled(f).inventory, f.cluster)
+	return how == "word" or how == "absence" and not liveness.strangers(f, member)[1]
+end
+
+---Returns the advice for members that are gone.
+---@param gone Member[]
+---@return string
+function members.advise_eviction(gone)
+	local names = {}
+	for i, member in ipairs(gone) do names[i] = plan.who(member) end
+	return ("the provider shows that %s %s gone. Unless a supervisor or a new node evicts %s, run `etcd-bootstrap evict` "
+		.. "on a healthy voter. If the policy does not evict, add `--member %s`"):format(table.concat(names, ", "),
+		gone[2] and "are" or "is", gone[2] and "them" or "it", gone[2] and "ID" or plan.hex(gone[1].id))
+end
 
 -- Indexes the probes by member ID or, if the response had none, by peer URL. Another etcd at a member's address says
 -- nothing about that member.
@@ -98,7 +123,8 @@ function members.stuck_learner(f)
 		if status and status.health ~= "healthy" then
 			return ("learner %s at %s is %s, so it cannot be promoted"):format(etcd.hex(member.id),
 				table.concat(member.peer_urls, ","), status.health),
-				"if that lasts, run `etcd-bootstrap diagnose` on its node. " .. members.REPLACE
+				members.is_gone(f, member) and members.advise_eviction { member }
+					or "if that lasts, run `etcd-bootstrap diagnose` on its node. " .. members.REPLACE
 		end
 	end
 end

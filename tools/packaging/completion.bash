@@ -18,6 +18,7 @@ _etcd_bootstrap() {
 	*,--record,*) offers='' kind='directory' ;;
 	*,--replay,*) offers='' kind='directory' ;;
 	*,--trace,*) offers='' kind='file' ;;
+	*,--member,*) offers='' kind='' ;;
 	*,--verify,*) offers='' kind='' ;;
 	*,--prefix,*) offers='' kind='' ;;
 	*,--prefix,*) offers='' kind='' ;;
@@ -54,6 +55,7 @@ _etcd_bootstrap() {
 	pause,*,-*) offers='--set --path --log-level --log-format --help' kind='' ;;
 	resume,*,-*) offers='--set --path --log-level --log-format --help' kind='' ;;
 	leave,*,-*) offers='--timeout --override --record --trace --set --path --log-level --log-format --help' kind='' ;;
+	evict,*,-*) offers='--member --timeout --override --record --trace --set --path --log-level --log-format --help' kind='' ;;
 	defrag,*,-*) offers='--timeout --set --path --log-level --log-format --help' kind='' ;;
 	restart,*,-*) offers='--timeout --set --path --log-level --log-format --help' kind='' ;;
 	reload,*,-*) offers='--timeout --help' kind='' ;;
@@ -76,10 +78,10 @@ _etcd_bootstrap() {
 	lua,*,-*) offers='--replay --path --help' kind='' ;;
 	version,*,-*) offers='--json --help' kind='' ;;
 	help,*,-*) offers='--help' kind='' ;;
-	help,*) offers='run supervise finish status plan diagnose endpoints pause resume leave defrag restart reload backup restore recover repair init cert check render modules export test simulate lua version help' kind='' ;;
+	help,*) offers='run supervise finish status plan diagnose endpoints pause resume leave evict defrag restart reload backup restore recover repair init cert check render modules export test simulate lua version help' kind='' ;;
 	*) offers='' kind='lua' ;;
 	esac
-	[ "$COMP_CWORD" != 1 ] || offers='run supervise finish status plan diagnose endpoints pause resume leave defrag restart reload backup restore recover repair init cert check render modules export test simulate lua version help' kind=''
+	[ "$COMP_CWORD" != 1 ] || offers='run supervise finish status plan diagnose endpoints pause resume leave evict defrag restart reload backup restore recover repair init cert check render modules export test simulate lua version help' kind=''
 	[ -z "$kind" ] || compopt -o filenames
 	mapfile -t COMPREPLY < <(
 		compgen -W "$offers" -- "$current"

@@ -15,6 +15,7 @@ _etcd-bootstrap() {
 		'pause:stop this node'\''s membership changes and maintenance'
 		'resume:let a paused node continue'
 		'leave:remove this node'\''s member from the cluster'
+		'evict:remove the members of dead nodes from the cluster'
 		'defrag:defragment every member and clear a NOSPACE alarm'
 		'restart:restart this node'\''s etcd when that is safe'
 		'reload:reload the supervisor'\''s policy, as a systemd unit'\''s ExecReload'
@@ -50,6 +51,7 @@ _etcd-bootstrap() {
 	*,--record,*) offers='' kind='directory' ;;
 	*,--replay,*) offers='' kind='directory' ;;
 	*,--trace,*) offers='' kind='file' ;;
+	*,--member,*) offers='' kind='' ;;
 	*,--verify,*) offers='' kind='' ;;
 	*,--prefix,*) offers='' kind='' ;;
 	*,--prefix,*) offers='' kind='' ;;
@@ -86,6 +88,7 @@ _etcd-bootstrap() {
 	pause,*,-*) offers='--set --path --log-level --log-format --help' kind='' ;;
 	resume,*,-*) offers='--set --path --log-level --log-format --help' kind='' ;;
 	leave,*,-*) offers='--timeout --override --record --trace --set --path --log-level --log-format --help' kind='' ;;
+	evict,*,-*) offers='--member --timeout --override --record --trace --set --path --log-level --log-format --help' kind='' ;;
 	defrag,*,-*) offers='--timeout --set --path --log-level --log-format --help' kind='' ;;
 	restart,*,-*) offers='--timeout --set --path --log-level --log-format --help' kind='' ;;
 	reload,*,-*) offers='--timeout --help' kind='' ;;
@@ -108,7 +111,7 @@ _etcd-bootstrap() {
 	lua,*,-*) offers='--replay --path --help' kind='' ;;
 	version,*,-*) offers='--json --help' kind='' ;;
 	help,*,-*) offers='--help' kind='' ;;
-	help,*) offers='run supervise finish status plan diagnose endpoints pause resume leave defrag restart reload backup restore recover repair init cert check render modules export test simulate lua version help' kind='' ;;
+	help,*) offers='run supervise finish status plan diagnose endpoints pause resume leave evict defrag restart reload backup restore recover repair init cert check render modules export test simulate lua version help' kind='' ;;
 	*) offers='' kind='lua' ;;
 	esac
 	[[ -z $offers ]] || compadd -- ${=offers}

@@ -50,7 +50,6 @@ function backup.needs_policy(policy) return policy.backup end
 
 local RETRY = { base = 5, cap = 300, jitter = 0.5 } -- seconds after a failure
 local CLOCK_SKEW = 300 -- seconds tolerated between nodes
-local REMOVAL_TIMEOUT = 600 -- seconds that a member removal waits for its backup
 local LIST_EVERY = 6 -- times keep.interval
 
 ---Shares the newest backup with the other nodes through the coordinator key. etcd refuses writes under an alarm.
@@ -252,9 +251,9 @@ function backup:delays_removal(f, member)
 		self.removal_of = member
 		log.info(("taking a backup before removing member %s"):format(etcd.hex(member)))
 		self.removal:start(function()
-			if select(3, task.within(REMOVAL_TIMEOUT, self.take, self, f)) ~= "timeout" then return end
+			if select(3, task.within(backups.REMOVAL_TIMEOUT, self.take, self, f)) ~= "timeout" then return end
 			self:fail(("the backup before a member removal timed out after %d s; removing the member without a new backup")
-				:format(REMOVAL_TIMEOUT))
+				:format(backups.REMOVAL_TIMEOUT))
 		end)
 	end
 	return self.removal.task ~= nil
