@@ -31,6 +31,29 @@ function journal.note_dead(kept, cluster, inventory, now)
 	kept.dead_since = seen
 end
 
+-- Returns whether every instance that could be this member has shown before that it is not. A waiting node is
+-- unmatched whenever its service restarts, which must not keep a grace period from ending.
+local function accounts_for_all(entry, f, member)
+	local cleared = type(entry.cleared) == "table" and entry.cleared or {}
+	if tables.any(alive.strangers(f, member), function(instance) return not cleared[instance.id] end) then return false end
+	entry.cleared = {}
+	for _, instance in ipairs(f.inventory.instances) do entry.cleared[instance.id] = true end
+	return true
+end
+
+---Cancels the grace period of an absent voter that has never started, if it responds or may be an unmatched instance.
+---No provider can confirm its death, so all the evidence must last for that period. Call it after `note_dead`.
+---@param kept Journal
+---@param f Facts
+function journal.note_doubts(kept, f)
+	for _, member in ipairs(f.cluster and f.inventory and clusters.voters(f.cluster) or {}) do
+		local entry = member.name == "" and kept.dead_since[member.id]
+		if entry and not entry.word and not (clusters.silent(member, f.probes) and accounts_for_all(entry, f, member)) then
+			kept.dead_since[member.id] = nil
+		end
+	end
+end
+
 -- Notes since when each learner that never started is a member.
 function journal.note_pending(kept, cluster, now)
 	if not cluster then return end

@@ -52,11 +52,29 @@ function alive.absence_counts(name, inventory, cluster)
 end
 
 -- Whether the member's machine is dead: "word" (the provider said so), "absence" (from a list that
--- is exhaustive and settled, nobody else having its address), or nil.
+-- is exhaustive and settled, nobody else having its address), or nil. For a voter that was added and has never
+-- started, the list need not be exhaustive. Such a learner has its own timeout instead.
 function alive.dead(member, inventory, cluster)
 	if not inventory or alive.may_live(member, inventory) then return nil end
 	if alive.own_instances(member, inventory)[1] then return "word" end -- a listed machine's state needs no proof
-	return gate.liveness({ inventory = inventory, cluster = cluster }, member).gone and "absence" or nil
+	local verdict = gate.liveness({ inventory = inventory, cluster = cluster }, member)
+	return verdict.gone and (verdict.exhaustive or not member.learner) and "absence" or nil
+end
+
+---With hidden data, returns the ID of the other instance that the provider knows by a member's name. If this node has
+---that name too, its state directory must show that it is the member. The gate applies the same rule.
+---@param f Facts
+---@param member Member|Founder
+---@return string?
+function alive.other_owner(f, member)
+	local hidden = f.data_dir and f.data_dir.state == "hidden"
+	if not hidden or not f.inventory or f.me.running or member.started == false then return nil end
+	local own_name = member.name == f.me.name
+	if own_name and f.journal.clusters[1] then return nil end
+	for _, instance in ipairs(f.inventory.instances) do
+		if instance.etcd_name == member.name and instance.id ~= f.inventory.self then return instance.id end
+	end
+	return not own_name and tables.contains(f.inventory.forgotten, member.name) and member.name or nil
 end
 
 -- The listed machines that may be this member, where the only sign that the member is gone is that it is not listed:
@@ -88,6 +106,9 @@ function alive.missing(f)
 	local claim = f.data_dir.claim
 	add(f.data_dir.unused and f.data_dir.founders or claim and claim.list or {})
 	add(f.marker and f.marker.list or {})
+	for _, probe in pairs(f.data_dir.state == "hidden" and f.probes or {}) do -- for alive.other_owner
+		add(tables.filter(probe.members or {}, function(member) return not tables.find(list, "name", member.name) end))
+	end
 	return list
 end
 

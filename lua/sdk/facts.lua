@@ -121,12 +121,24 @@ function facts.unmatched(f, member)
 	return f.inventory and f.cluster and liveness.strangers(f, member) or {}
 end
 
----Returns whether a member has this node's name or one of its peer URLs.
+---Returns whether a member has this node's name or one of its peer URLs, and is not its predecessor.
 ---@param f Facts
----@param member Member
+---@param member Member|Founder
 ---@return boolean
 function facts.is_own(f, member)
-	return clusters.is_mine(member, f.me)
+	return clusters.is_mine(member, f.me) and not liveness.other_owner(f, member)
+end
+
+---With etcd.data_dir = false, returns a member that has this node's address or name, but that the provider knows as
+---another instance's.
+---@param f Facts
+---@param list Member[]
+---@return Member?, string? instance
+function facts.predecessor(f, list)
+	for _, member in ipairs(list) do
+		local owner = liveness.other_owner(f, member)
+		if owner and (clusters.is_mine(member, f.me) or clusters.named_here(member, f)) then return member, owner end
+	end
 end
 
 ---Returns whether a member has all of this node's peer URLs.
@@ -141,7 +153,7 @@ end
 ---@param f Facts
 ---@return Member?
 function facts.own_member(f)
-	if not f.cluster then return nil end
+	if not f.cluster or facts.predecessor(f, f.cluster.members) then return nil end
 	for _, member in ipairs(f.cluster.members) do
 		-- A claim for a member that runs elsewhere was copied here with a disk image.
 		local claim = not facts.responds(f, member) and f.data_dir.claim or nil

@@ -14,6 +14,38 @@ local function list(names, states, more)
 	return build.inventory("a", names, states, more)
 end
 
+describe("the grace period of an absent voter that never started", function()
+	local kept
+	before_each(function() kept = build.journal() end)
+
+	-- Returns when it began, after a pass that sees these instances, and this probe besides those of a and b.
+	local function since(now, listed, probe)
+		local f = build.seen(build.voters "ab", listed, nil, { gone = "unknown" })
+		build.with(build.with(f.cluster.members[3], build.UNSTARTED), { name = "" })
+		if probe then f.probes[probe.key] = probe end
+		journal.note_dead(kept, f.cluster, f.inventory, now)
+		journal.note_doubts(kept, f)
+		return (kept.dead_since[build.id "c"] or {}).at
+	end
+
+	for doubt, seen in pairs {
+		["an instance has its address"] = { "abc" },
+		["an instance is unmatched"] = { "abe" },
+		["it responds"] = { "ab", build.etcd("c", "no-quorum", {}) },
+	} do
+		it("begins again after " .. doubt, function()
+			assert.same({ 1, 1 }, { since(1, "ab"), since(2, "ab") })
+			assert.is_nil(since(3, table.unpack(seen)))
+			assert.equal(4, since(4, "ab"))
+		end)
+	end
+
+	it("continues while a node that was seen to be empty restarts", function()
+		local waiting = build.probe("e", "waiting", { answer = build.blank "e" })
+		assert.same({ 1, 1, 1 }, { since(1, "abe", waiting), since(2, "abe"), since(3, "abe", waiting) })
+	end)
+end)
+
 describe("journal.note_dead", function()
 	it("begins at the state's own time where the provider knows it, else now", function()
 		local kept, told = build.journal(), list("abc", { c = "dead" })

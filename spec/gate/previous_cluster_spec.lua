@@ -114,6 +114,30 @@ describe("previous-cluster", function()
 		assert.matches("remove the marker; this node then restarts", steady.decide(f).advice, 1, true)
 	end)
 
+	it("restarts hidden data if the state directory or a confirmed marker names this node, and only then", function()
+		local function marker(name, confirmed)
+			return { cluster_id = "7", confirmed = confirmed, list = { { name = name, peer_urls = { "http://10.0.0.11:2380" } } } }
+		end
+		for _, found in ipairs { "rollcall", "refused" } do
+			for i, case in ipairs {
+				{ true, previous = "member" },
+				{ true, previous = "member", marker_unknown = "timed out" },
+				{ true, previous = "member", answers = { b = { verdict = "unknown", code = "tls" } } },
+				{ true, marker = marker("a", true) },
+				{ true, marker = marker("adopted", true) },
+				{ false, marker = marker("c", true) },
+				{ false, marker = marker("a", false) },
+				{ false, previous = "seen" },
+			} do
+				local starts = table.remove(case)
+				case.me, case.machines, case.disk, case.found = "a", { a = "live", b = "live", c = "dead" }, "hidden", found
+				local f = testing.facts(case)
+				assert.same(starts and { "start", "permitted" } or { "wait", "data-dir" },
+					{ steady.decide(f).action, outcome(f, "start") }, found .. i)
+			end
+		end
+	end)
+
 	it("starts a former member with a hidden data directory without waiting for its peers or discovery", function()
 		local f = testing.facts { me = "a", machines = { a = "live", b = "live", c = "live" }, disk = "hidden",
 			found = "refused", previous = "member" }

@@ -7,6 +7,7 @@ local keepers = require "spec.oracle.keepers"
 local oracle = require "spec.oracle.search"
 local recovery = require "spec.oracle.recovery"
 local repair = require "spec.oracle.repair"
+local replacements = require "spec.oracle.replacements"
 local succession = require "spec.oracle.succession"
 
 local function tell(...)
@@ -154,11 +155,17 @@ describe("oracle", function()
 		assert.same({}, adoption.search())
 	end)
 
-	for rule, harm in pairs(adoption.harms) do
-		it(("finds that %s without %s"):format(harm, rule), function()
-			gate.off(rule)
-			assert.same({ [harm] = true }, adoption.search())
-		end)
+	it("removes only a failed launch's voter, and starts hidden data only as its own instance's member", function()
+		assert.same({}, replacements.search())
+	end)
+
+	for _, family in ipairs { adoption, replacements } do
+		for rule, harm in pairs(family.harms) do
+			it(("finds that %s without %s"):format(harm, rule), function()
+				gate.off(rule)
+				assert.same({ [harm] = true }, family.search())
+			end)
+		end
 	end
 
 	it("covers every rule, but for those that pure specs show", function()

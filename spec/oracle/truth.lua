@@ -134,7 +134,7 @@ end
 local function see_members(members)
 	local list = {}
 	for _, m in ipairs(members) do
-		list[#list + 1] = { id = id(m.id), name = m.started and m.name or "", peer_urls = { m.url or url(m.owner) },
+		list[#list + 1] = { id = id(m.id), name = (m.started or m.initial) and m.name or "", peer_urls = { m.url or url(m.owner) },
 			client_urls = m.started and { "http://x:2379" } or {}, learner = m.learner, started = m.started }
 	end
 	return list

@@ -303,7 +303,7 @@ local function joined(visit, me, o)
 		machine(world, name, { disk = data(c, name, { w = o.holders:find(name) ~= nil or nil }), proc = o[name], reach = o.reach ~= name })
 	end
 	local third = world.machines.C
-	member_of(c, "C").started = o.published
+	member_of(c, "C").started, member_of(c, "C").initial = o.published, true -- so etcd lists it by name
 	if o.C_state == "dead" then third.state = "dead" end
 	if me == "C" then
 		third.proc, third.disk = "stopped", {}

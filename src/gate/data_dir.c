@@ -13,6 +13,7 @@ static bool asked_to_remove(const struct view *v, uint64_t cluster, uint64_t mem
 	return false;
 }
 
+/* The address comes first, because an etcd without data finds its member by the peer URL. */
 static const struct member *mine_in(const struct view *v, const struct members *list, bool named)
 {
 	for (size_t i = 0; i < list->n; i++)
@@ -45,6 +46,26 @@ const struct member *rule_slot(const struct view *v, uint64_t *cluster)
 	return NULL;
 }
 
+/* A successor can have a member's address without its disk.  With hidden data, only the provider
+ * can tell. */
+static bool same_instance(const struct view *v, const struct member *m, struct why *why)
+{
+	const char *owner = seen_other_owner(v, m->name);
+
+	if (owner)
+		return rule_no(why,
+		    "cannot start as member %" PRIx64
+		    " (%s), which belongs to instance %s, because acknowledged writes could be "
+		    "lost. If its data volume has moved to this node, set the policy key "
+		    "`etcd.data_dir` to that directory for one start",
+		    m->id, m->name, owner);
+	if (!v->inventory.given && !v->nown && !v->me.running)
+		return rule_no(why,
+		    "cannot tell whether member %" PRIx64 " (%s) belongs to this instance: %s",
+		    m->id, m->name, v->inventory.why);
+	return true;
+}
+
 bool rule_amnesia(const struct view *v, const struct plan *p, struct why *why)
 {
 	uint64_t cluster;
@@ -56,7 +77,9 @@ bool rule_amnesia(const struct view *v, const struct plan *p, struct why *why)
 	if (!m)
 		return true;
 	if (v->data.state == DATA_HIDDEN) {
-		if (m->started || seen_among(v->added, v->nadded, m->id))
+		if (m->started)
+			return same_instance(v, m, why);
+		if (seen_among(v->added, v->nadded, m->id))
 			return true;
 	} else if (c->given && c->cluster == cluster && c->member == m->id && !m->started) {
 		return true;
@@ -154,6 +177,18 @@ static bool start_with_data(const struct view *v, struct why *why)
 	    v->data.path, v->data.cluster, v->u, v->data.path);
 }
 
+/* Whether the state directory or a confirmed marker shows that this node has been a member. */
+static bool was_member(const struct view *v)
+{
+	for (size_t i = 0; v->marker.confirmed && i < v->marker.list.n; i++) {
+		const struct founder *f = &v->marker.list.at[i];
+		const struct member m = { .name = f->name, .urls = f->urls };
+		if (seen_mine(v, &m) && !seen_other_owner(v, f->name))
+			return true;
+	}
+	return v->nown;
+}
+
 static bool start_without_data(const struct view *v, struct why *why)
 {
 	uint64_t cluster;
@@ -165,7 +200,7 @@ static bool start_without_data(const struct view *v, struct why *why)
 		    "directory. If the data was deleted, take a backup before etcd stops. "
 		    "Otherwise stop that etcd, or correct the policy key `etcd.data_dir`");
 	/* Hidden data may be intact.  With cluster state "existing", etcd exits if it is not. */
-	if (v->data.state == DATA_HIDDEN && v->nown && !v->nquorum && !cluster)
+	if (v->data.state == DATA_HIDDEN && was_member(v) && !v->nquorum && !cluster)
 		return true;
 	if (!m)
 		return rule_no(why,

@@ -421,7 +421,7 @@ static int gate_liveness(lua_State *L)
 	const struct member m = view_read_query(L, &v, &roster);
 	const char *asked_as = seen_asked_as(&v, &(struct founder){ m.name, m.urls });
 	lua_createtable(L, 0, 3);
-	put_boolean(L, "gone", !seen_alive(&v, m.name, &m.urls));
+	put_boolean(L, "gone", !seen_member_alive(&v, &m));
 	put_boolean(L, "exhaustive", seen_exhaustive(&v, m.name));
 	put_string(L, "renamed", asked_as != m.name ? asked_as : NULL);
 	return 1;

@@ -41,11 +41,14 @@ static bool forgotten(const struct view *v, const char *name)
 	       seen_known_voters(v) >= seen_majority(seen_voters(v->roster));
 }
 
+static bool complete_and_settled(const struct view *v)
+{
+	return (v->proposing ? v->inventory.complete : !seen_incomplete(v)) && seen_settled(v);
+}
+
 bool seen_exhaustive(const struct view *v, const char *name)
 {
-	bool complete = v->proposing ? v->inventory.complete : !seen_incomplete(v);
-
-	return (v->inventory.exhaustive || forgotten(v, name)) && complete && seen_settled(v);
+	return (v->inventory.exhaustive || forgotten(v, name)) && complete_and_settled(v);
 }
 
 /* Whether a machine of this name or, for "", at this address is listed, in any state. */
@@ -64,7 +67,8 @@ bool seen_known(const struct view *v, const struct member *m)
 	return !v->proposing && seen_answers(v, m) && is_listed(v, "", &m->urls);
 }
 
-const char *seen_alive(const struct view *v, const char *name, const struct texts *urls)
+static const char *alive(
+    const struct view *v, const char *name, const struct texts *urls, bool absence_counts)
 {
 	const struct inventory *in = &v->inventory;
 
@@ -85,10 +89,24 @@ const char *seen_alive(const struct view *v, const char *name, const struct text
 		return seen_settled(v) ? NULL
 				       : "the instance at its address is terminated, but the "
 					 "provider may not list a new one there yet";
-	if (!seen_exhaustive(v, name))
+	if (!absence_counts)
 		return "its instance is not listed, but the provider's list may be stale or "
 		       "partial";
 	return NULL;
+}
+
+const char *seen_alive(const struct view *v, const char *name, const struct texts *urls)
+{
+	return alive(v, name, urls, seen_exhaustive(v, name));
+}
+
+/* A member that was added has no name until it starts, so no provider can be asked for its
+ * instance.  An initial member has its name from the beginning, however slow it is. */
+const char *seen_member_alive(const struct view *v, const struct member *m)
+{
+	if (*m->name || m->started)
+		return seen_alive(v, m->name, &m->urls);
+	return alive(v, m->name, &m->urls, complete_and_settled(v));
 }
 
 /* Whether an address of the machine is this name, or a host name that begins with it. */
@@ -214,6 +232,9 @@ bool seen_younger(const struct view *v, const struct member *m)
 
 	if (is_listed(v, m->name, &m->urls))
 		return false;
+	for (size_t i = 0; !m->started && i < v->npending; i++)
+		if (v->pending[i].member == m->id && v->pending[i].at <= read - in->lag)
+			return false;
 	for (size_t i = 0; i < v->nabsent; i++)
 		if (v->absent[i].member == m->id)
 			return v->absent[i].at > read - in->lag;
@@ -223,6 +244,20 @@ bool seen_younger(const struct view *v, const struct member *m)
 const struct instance *seen_stranger_to(const struct view *v, const struct member *m)
 {
 	return seen_stranger(v, &(struct who){ v->u, m->id, m->name, &m->urls, m->started, NULL });
+}
+
+const char *seen_other_owner(const struct view *v, const char *name)
+{
+	bool own_name = v->me.name && !strcmp(name, v->me.name);
+
+	if (v->data.state != DATA_HIDDEN || v->me.running || (own_name && v->nown))
+		return NULL;
+	for (size_t i = 0; v->me.id && i < v->inventory.n; i++) {
+		const struct instance *in = &v->inventory.at[i];
+		if (in->name && !strcmp(in->name, name) && strcmp(in->id, v->me.id) != 0)
+			return in->id;
+	}
+	return !own_name && seen_holds(&v->inventory.forgotten, name) ? name : NULL;
 }
 
 const char *seen_asked_as(const struct view *v, const struct founder *f)

@@ -38,13 +38,20 @@ static bool moved_learner(const struct view *v, const struct member *m)
 	       !seen_answers(v, m);
 }
 
+/* Hidden data is not that of a member which has never started, or has another instance's name. */
+static bool lacks_data(const struct view *v, const struct member *m)
+{
+	if (v->data.state != DATA_HIDDEN)
+		return v->data.state == DATA_EMPTY;
+	return !m->started ||
+	       (seen_other_owner(v, m->name) && v->me.name && strcmp(m->name, v->me.name) != 0);
+}
+
 static bool own_slot(const struct view *v, const struct member *m)
 {
 	if (v->data.state == DATA_MEMBER)
 		return moved_learner(v, m);
-	if (v->data.state != DATA_EMPTY && (v->data.state != DATA_HIDDEN || m->started))
-		return false;
-	if (v->me.running || v->data.locked)
+	if (!lacks_data(v, m) || v->me.running || v->data.locked)
 		return false;
 	if (!(seen_mine(v, m) || seen_named_here(v, m)) || !seen_strong(v) || !name_free(v, m))
 		return false;
@@ -79,7 +86,7 @@ static bool unshared(const struct view *v, const struct member *m, struct why *w
 	return !other || rule_no(why,
 			     "members %" PRIx64 " (%s) and %" PRIx64
 			     " (%s) have the same peer URL; remove the one that no longer exists "
-			     "with `etcdctl member remove ID`",
+			     "with `etcd-bootstrap evict --member ID --override not-proven-dead`",
 			     m->id, seen_name(m), other->id, seen_name(other));
 }
 
@@ -103,7 +110,7 @@ bool rule_not_proven_dead(const struct view *v, const struct plan *p, struct why
 		    m->id, seen_name(m));
 	if (own_slot(v, m) || idle_learner(v, m))
 		return true;
-	const char *alive = seen_alive(v, m->name, &m->urls);
+	const char *alive = seen_member_alive(v, m);
 	if (alive && !v->inventory.given)
 		return rule_no(why,
 		    "member %" PRIx64 " (%s) may still be running, and discovery cannot confirm "
@@ -125,13 +132,13 @@ bool rule_not_proven_dead(const struct view *v, const struct plan *p, struct why
 		    "instance as gone. If that instance is shutting down, wait. "
 		    "Otherwise make the policy key `discover` select it",
 		    m->id, seen_name(m));
-	if (v->inventory.lag > 0 && seen_younger(v, m))
+	const struct instance *in = seen_stranger_to(v, m);
+	if (!in && v->inventory.lag > 0 && seen_younger(v, m))
 		return rule_no(why,
 		    "member %" PRIx64
 		    " (%s) may still be running: its instance is not listed, but the provider can "
 		    "take %g seconds to list a new instance; retrying discovery",
 		    m->id, seen_name(m), v->inventory.lag);
-	const struct instance *in = seen_stranger_to(v, m);
 	if (in)
 		return rule_no(why,
 		    "member %" PRIx64
@@ -189,7 +196,7 @@ bool rule_pending(const struct view *v, const struct plan *p, struct why *why)
 				    "member %" PRIx64
 				    " (%s) was added and has not started yet, and members join or "
 				    "leave one at a time; start that member, or terminate its "
-				    "instance so that it is evicted",
+				    "instance and run `etcd-bootstrap evict`",
 				    m->id, seen_name(m));
 		}
 	}

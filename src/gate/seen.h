@@ -125,6 +125,9 @@ bool seen_exhaustive(const struct view *v, const char *name);
 /* NULL when the machine of this name and address is dead, or absent from a list that proves it;
  * else why that is not proven.  Absence wants seen_stranger as well. */
 const char *seen_alive(const struct view *v, const char *name, const struct texts *urls);
+/* Likewise for a member.  If it was added and has never started, the list need not be exhaustive.
+ */
+const char *seen_member_alive(const struct view *v, const struct member *m);
 /* Returns the first listed machine, from that position on, that may be the one that is looked for:
  * it is neither this machine nor another member's, and no empty one.  NULL if there is none. */
 const struct instance *seen_unmatched(const struct view *v, const struct who *who, size_t from);
@@ -134,6 +137,9 @@ const struct instance *seen_stranger_to(const struct view *v, const struct membe
 /* Whether the list of machines lacks the member's, and may be older than the member: a provider's
  * list may be true of `lag` seconds before it was read. */
 bool seen_younger(const struct view *v, const struct member *m);
+/* With hidden data, returns the other instance that the provider knows by this member name, or
+ * NULL.  If this node has that name too, its state directory must show that it is the member. */
+const char *seen_other_owner(const struct view *v, const char *name);
 /* The name of the machine that speaks for a founder: its own, or, when the list proves that no
  * machine has that name any more, of the one at its address. It is the same one, or came after. */
 const char *seen_asked_as(const struct view *v, const struct founder *f);

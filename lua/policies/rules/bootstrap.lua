@@ -116,12 +116,25 @@ function bootstrap.no_quorum(f)
 	end
 end
 
+local function was_member(f)
+	for _, member in ipairs(f.marker and f.marker.confirmed and f.marker.list or {}) do
+		if facts.is_own(f, member) then return true end
+	end
+	return f.journal.clusters[1] ~= nil
+end
+
+-- With etcd.data_dir = false, a former member is started as an existing one, and etcd exits if its data is gone.
+local function may_restart_unchecked(f)
+	local starts_anew = f.rebootstrap and f.found == "refused"
+	return f.data_dir.state == "hidden" and not starts_anew and not f.clusters[1] and was_member(f)
+end
+
 ---Waits while a TLS, authentication or HTTP error may be hiding a cluster.
 ---@param f Facts
 ---@return Plan?
 function bootstrap.probe_errors(f)
 	local failed, kinds = failed_probes(f)
-	if not failed[1] then return nil end
+	if not failed[1] or may_restart_unchecked(f) then return nil end
 	local name = failed[1].instance
 	local kind = kinds[name]
 	return plan.wait(("cannot tell whether a cluster exists: probing etcd on %s failed with %s; check %s"):format(name,
@@ -140,31 +153,26 @@ function bootstrap.data_elsewhere(f)
 		f.data_dir.path, other, advice), { advice = advice })
 end
 
--- With etcd.data_dir = false, a former member is started as an existing one, and etcd exits if its data is gone.
-local function may_restart_unchecked(f)
-	return f.data_dir.state == "hidden" and f.found == "refused" and f.previous_cluster and not f.rebootstrap
-		and f.journal.clusters[1] and not f.clusters[1]
-end
-
 ---Waits if the marker records a cluster that had quorum, or cannot be read.
 ---@param f Facts
 ---@return Plan?
 function bootstrap.marker(f)
-	if f.marker_unknown then
+	local restarts = may_restart_unchecked(f)
+	if f.marker_unknown and not restarts then
 		-- The error of a custom store may not say what failed.
 		local prefix = f.marker_unknown:find "marker" and "not bootstrapping: " or "cannot read the bootstrap marker: "
 		return plan.wait(prefix .. f.marker_unknown,
 			{ advice = "check that this node can read the bootstrap marker, at the location in the policy key marker" })
 	end
-	if not f.marker or not f.marker.confirmed then return nil end
-	for _, id in ipairs(may_restart_unchecked(f) and f.journal.clusters or {}) do
+	if not f.marker or not f.marker.confirmed or restarts and not f.journal.clusters[1] then return nil end
+	for _, id in ipairs(restarts and f.journal.clusters or {}) do
 		if id == f.marker.cluster_id then return nil end
 	end
 	local names = {}
 	for i, member in ipairs(f.marker.list) do names[i] = member.name end
 	local advice = "start the cluster's members or restore a backup. To discard that cluster instead, remove the marker "
 		.. "(see the policy key `marker`)"
-	if may_restart_unchecked(f) then
+	if restarts then
 		advice = "this node has no record of that cluster, and cannot check its data (etcd.data_dir = false). Start that "
 			.. "cluster's members, or restore a backup if their data is lost. If this node is one of them, as when a template "
 			.. "omits the cluster token, remove the marker; this node then restarts its member"
@@ -292,7 +300,8 @@ local function next_step(f)
 	if f.found == "refused" then return without_roll_call(f, current) end
 	if f.data_dir.state == "hidden" then
 		local advice = "set the policy key `etcd.data_dir` to etcd's data directory. If etcd-bootstrap cannot see that "
-			.. 'directory, set `found = "refused"` and a `marker` store, which records the bootstrap on shared storage'
+			.. 'directory, set `found = "refused"` and a `marker` store, which records the bootstrap on shared storage. '
+			.. "Do not set `found` if the cluster already exists: start etcd by hand on one member, and the others follow"
 		return plan.wait("cannot bootstrap: with etcd.data_dir = false, this node cannot confirm that it has no data. "
 			.. capitalized(advice), { advice = advice })
 	end
@@ -342,7 +351,8 @@ function bootstrap.new_cluster(f)
 	if may_restart_unchecked(f) and f.me.peer_urls[1] then
 		return plan.of("start", "restarting this node's member without checking its data (etcd.data_dir = false). If the "
 			.. "data is gone, etcd exits. To bootstrap an empty cluster instead, "
-			.. (f.marker and "remove the marker and " or "") .. "rerun with `--override previous-cluster`", { warn = true })
+			.. (f.marker and "remove the marker and " or "") .. "rerun with `--override previous-cluster`"
+			.. (f.found == "refused" and "" or ' and `found = "refused"`'), { warn = true })
 	end
 	local step = wait_for_inventory(f) or next_step(f)
 	if step.action ~= "wait" then return step end

@@ -1,4 +1,5 @@
--- When another node's member is removed from the cluster.  This runs on joining nodes and on the coordinator.
+-- When another node's member is removed from the cluster.  This runs on joining nodes, on the coordinator, and in
+-- `etcd-bootstrap evict`.
 --
 -- To change it, run `etcd-bootstrap export policies.rules.eviction` beside your policy file.  Edit `grace_period` to
 -- change when a member is evicted, and `assess` to change which.  The safety gate still refuses to remove a member
@@ -30,11 +31,11 @@ local function assess(f, settings, member)
 		local why = ("%s is an unreachable learner that has never started"):format(plan.who(member))
 		return { why = why, due = f.now, unmatched = {} }
 	end
-	if not since then return nil end
+	if not since and not unmatched[1] then return nil end
 	return {
 		why = (how == "terminated" and "%s is unreachable and its instance is terminated"
 			or "%s is unreachable and its instance is no longer listed by the provider"):format(plan.who(member)),
-		due = since + grace_period(settings, how),
+		due = (since or 0) + grace_period(settings, how), -- without `since`, only the unmatched instances are reported
 		unmatched = unmatched,
 	}
 end

@@ -9,6 +9,11 @@ local join = {}
 local START_ORDER_TIMEOUT = 15 -- seconds after this node was added; the other node may never start
 local GIVE_UP = "terminate its instance, or mark it as dead in a static list"
 
+local function advise_eviction(member)
+	return ("to remove %s, whose instance is gone, run `etcd-bootstrap evict --member %s` on a healthy voter"):format(
+		plan.who(member), plan.hex(member.id))
+end
+
 ---Keeps an instance that is shutting down out of the cluster.
 ---@param f Facts
 ---@return Plan?
@@ -76,6 +81,15 @@ local function start_unverified(member, cluster_id)
 		{ warn = member.started })
 end
 
+-- Adds to a plan why this node does not start as its predecessor's member.
+local function instead_of_start(step, member, instance)
+	step.reason = ("not starting as member %s, which belongs to instance %s: %s. If that member's data volume has moved "
+		.. "to this node, set the policy key etcd.data_dir to that directory for one start"):format(plan.who(member),
+		instance, step.reason)
+	step.warn = true
+	return step
+end
+
 ---With etcd.data_dir = false, starts a member of a cluster that has lost quorum.
 ---@param f Facts
 ---@return Plan?
@@ -83,7 +97,13 @@ function join.hidden_vote(f)
 	if f.data_dir.state ~= "hidden" or f.cluster or facts.split_brain(f) then return nil end
 	for _, probe in pairs(f.probes) do
 		local down = probe.verdict == "no-quorum" or probe.verdict == "founding"
-		for _, member in ipairs(down and probe.members or {}) do
+		local members = down and probe.members or {}
+		local predecessor, instance = facts.predecessor(f, members)
+		if predecessor then
+			return instead_of_start(plan.wait("this node can join only once the cluster has quorum",
+				{ advice = "start etcd on the stopped members" }), predecessor, instance)
+		end
+		for _, member in ipairs(members) do
 			if member.started and facts.is_own(f, member) then return start_unverified(member, probe.cluster_id) end
 		end
 	end
@@ -108,11 +128,32 @@ local function other_owner(f, member)
 	return ("it may be running under another name on %s"):format(plan.names(waiting_for)), waiting_for
 end
 
+-- Returns the next step towards the removal of a predecessor's member, which is another node's and so an eviction.
+local function evict_predecessor(f, settings, member)
+	local why = member.name == f.me.name and "this node has the same name" or other_owner(f, member)
+	local dead = facts.dead(f, member)
+	if not why and not dead and settings.evict then -- this node's address keeps the member from counting as absent
+		return plan.of("remove", "that instance no longer exists, so the member is removed", { member = member.id })
+	end
+	local step = dead and require "policies.rules.eviction".evict(f, settings)
+	if step then return step end
+	local remedy = why and member.name ~= f.me.name and GIVE_UP
+		or ("run `etcd-bootstrap evict --member %s --override not-proven-dead` on a healthy voter")
+			:format(plan.hex(member.id))
+	return plan.wait("the member is not removed, because " .. (why or "the policy does not evict it"),
+		{ advice = dead and advise_eviction(member) or "if that member and its data are gone for good, " .. remedy })
+end
+
 ---Removes this node's old member entry.  A member that lost its data must not vote under the same ID again.
 ---@param f Facts
+---@param settings table?  the options of steady { ... }
 ---@return Plan?
-function join.replace_self(f)
+function join.replace_self(f, settings)
 	local cluster, member = f.cluster, facts.own_member(f)
+	local predecessor, instance = facts.predecessor(f, cluster and cluster.members or {})
+	if predecessor then
+		return instead_of_start(evict_predecessor(f, settings or {}, predecessor), predecessor, instance)
+	end
 	if not cluster or not member then return nil end
 	local who = plan.who(member)
 	if member.name == f.me.name and facts.responds(f, member) then
@@ -141,22 +182,30 @@ function join.replace_self(f)
 		{ member = member.id, own = true })
 end
 
+local function is_dead(f, member)
+	return not facts.responds(f, member) and facts.dead(f, member) ~= nil
+end
+
 -- Returns the voters that did not report quorum, and advice if there are any.
 local function unhealthy_voters(f)
-	local list = {}
+	local list, dead = {}, nil
 	for _, member in ipairs(facts.voters(f.cluster)) do
 		if not facts.responds(f, member, "quorum") then
 			table.insert(list, { instance = member.instance or plan.who(member), why = plan.describe(facts.probe(f, member)) })
+			dead = dead or is_dead(f, member) and member
 		end
 	end
+	if dead then return list, advise_eviction(dead) end
 	return list, list[1] and ("repair or terminate %s; an unhealthy member is not replaced "
 		.. "while its instance exists"):format(plan.names(list))
 end
 
 -- Returns a member that is still joining, and advice.
-local function pending_member(cluster)
-	for _, member in ipairs(cluster.members) do
-		if member.learner and member.started then
+local function pending_member(f)
+	for _, member in ipairs(f.cluster.members) do
+		if (member.learner or not member.started) and is_dead(f, member) then
+			return member, advise_eviction(member)
+		elseif member.learner and member.started then
 			return member, ("run etcd-bootstrap finish on the node of %s to promote that learner"):format(plan.who(member))
 		elseif not member.started then
 			return member, ("check why %s does not start. If its node is lost for good, %s"):format(plan.who(member), GIVE_UP)
@@ -185,7 +234,7 @@ local function wait_to_add(f, id, voters, extra)
 			{ advice = "set the policy key size, or the desired capacity at the provider" })
 	end
 	local unhealthy, repair = unhealthy_voters(f)
-	local pending, finish = pending_member(f.cluster)
+	local pending, finish = pending_member(f)
 	if voters >= f.desired and not extra then
 		return plan.wait(("cluster %s already has %s, and the desired size is %d; this node joins once a member is removed "
 			.. "or the desired size is raised"):format(id, plan.count(voters, "voter"), f.desired), { waiting_for = unhealthy,

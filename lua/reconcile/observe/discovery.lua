@@ -55,13 +55,12 @@ function machines.unasked(run)
 end
 
 local function read(run, known)
-	local began, last = task.now(), known.last
+	local began, last, missing = task.now(), known.last, known.missing
 	if last and last.lag > 0 and began - last.read < REUSE and not machines.unasked(run) then return last end
 	local ask = {
-		missing = guarded.copy(known.missing), deadline = began + machines.patience(run), acts = run.acts or nil,
+		missing = guarded.copy(missing), deadline = began + machines.patience(run), acts = run.acts or nil,
 		standby = standby.is(run.policy) or nil,
 	}
-	for _, member in ipairs(known.missing) do known.asked[member.name] = true end
 	local _ <close> = ask.standby and standby.discovery()
 	local list, why, code = guarded.read("discover", run.policy.discover, inventories.read,
 		guarded.call("discover", run.policy.discover, ask))
@@ -69,6 +68,7 @@ local function read(run, known)
 	if not list then return nil, why, code end
 	local ok, problem = identity.derive(run.policy, list)
 	if not ok then return nil, problem, "parse" end
+	for _, member in ipairs(missing) do known.asked[member.name] = true end
 	known.last = facts.track(known.track, list, began, task.now())
 	return known.last
 end

@@ -98,6 +98,7 @@ local function update_journal(run, f)
 		journal.forget_foreign(record, f.clusters[1])
 	else
 		journal.note_dead(record, f.cluster, f.inventory, task.time())
+		journal.note_doubts(record, f)
 		journal.note_pending(record, f.cluster, f.now)
 		journal.note_seen(record, f)
 	end
@@ -238,8 +239,10 @@ local function gather(run, f, asking)
 		-- The provider may know an unlisted member by its ID. While it is asked, this node must not offer to bootstrap.
 		if preview.cluster and f.data_dir.state == "empty" then calling.prepare(run, f, true) end
 		local lookup, _ <close> = ask_provider(run, f)
-		local mine, inventory = identify(run, f.data_dir, lookup)
+		local mine, inventory, why = identify(run, f.data_dir, lookup)
 		f.me, f.inventory = mine, inventory or f.inventory
+		-- Only the lookup can show that the member at this node's address is another instance's.
+		if not inventory and f.data_dir.state == "hidden" then f.inventory, f.inventory_why = nil, why end
 		assume_identity(run, f)
 		probes.place(f)
 		inspect_node(run, f)

@@ -124,6 +124,7 @@ function observe.facts(world, node)
 	f.probes = probe_all(world, node, f)
 	conclude.facts(f)
 	journal.note_dead(f.journal, f.cluster, f.inventory, now)
+	journal.note_doubts(f.journal, f)
 	journal.note_pending(f.journal, f.cluster, now)
 	journal.note_seen(f.journal, f)
 	process.leaderless_since = clusters.leaderless(f) and (process.leaderless_since or world.now) or nil

@@ -1,0 +1,104 @@
+-- Enumerates what a node sees after a launch that never started etcd, and as a successor that cannot see its own data.
+-- The provider's list is not exhaustive, and terminated instances have no address, as on EC2.
+-- SPDX-License-Identifier: MIT
+local build = require "spec.support.build"
+local conclude = require "facts.conclude"
+local gate = require "core.gate"
+local journal = require "facts.journal"
+local steady = require "policies.steady"
+
+local replacements = {}
+
+---What `search` finds if a rule is disabled.
+replacements.harms = {
+	["not-proven-dead"] = "a voter that may still start is removed",
+	amnesia = "a node starts as another instance's member",
+}
+
+local NO_ADDRESS = { peer_url = false, client_url = false, addresses = {} }
+local ELSEWHERE = { id = "i-z", name = "z", etcd_name = "z", peer_url = build.url "z", addresses = {} }
+
+-- What has become of the instance of the unstarted voter c, and how the provider lists it.
+local LAUNCHES = {
+	{ dead = true },
+	{ dead = true, state = "dead", fields = NO_ADDRESS },
+	{ state = "booting" },
+	{ state = "live" },
+	{ state = "booting", fields = NO_ADDRESS },
+	{ state = "leaving", fields = NO_ADDRESS },
+	{ state = "unknown", fields = NO_ADDRESS },
+	{ state = "live", fields = ELSEWHERE },
+	{ state = "live", fields = ELSEWHERE, claims = true },
+	{ list = { complete = false } },
+	{ list = { same_since = 97 } },
+	{ responds = true },
+	{ just_added = true },
+	{ name = "c" }, -- a slow initial member, which has its name from the start
+	{ name = "c", state = "booting" },
+}
+
+local function failed_launch(launch, disk)
+	local f = build.facts("d", "abd")
+	local members = build.members("abc", { c = build.UNSTARTED })
+	members[3].name = launch.name or ""
+	f.data_dir.state, f.inventory.gone = disk, "unknown"
+	build.with(f.inventory, launch.list)
+	f.inventory.instances[4] = launch.state and build.instance("c", launch.state, launch.fields)
+	for name in ("ab"):gmatch "." do f.probes["i-" .. name] = build.etcd(name, "quorum", members) end
+	f.probes["i-c"] = launch.responds and build.etcd("c", "no-quorum", members) or build.probe("c", "unknown")
+	f.probes["i-z"] = launch.claims and build.probe("z", "waiting", { answer = build.answer("z", { claim = build.CLUSTER }) })
+	conclude.facts(f)
+	journal.note_dead(f.journal, f.cluster, f.inventory, f.now - (launch.just_added and 0 or 3600))
+	return f
+end
+
+-- Whose member c is, and how the provider shows that. Node d has c's address.
+local OWNERS = {
+	{ own = true }, -- it was adopted under another name
+	{ own = true, name = "c" },
+	{ own = true, name = "c", state = "dead", recorded = true },
+	{ state = "dead" },
+	{ state = "dead", recorded = true }, -- the state directory came with an image
+	{ state = "dead", name = "c" },
+	{ state = "leaving" },
+	{ state = "unknown" },
+	{ forgotten = { "c" } },
+	{ discovery_failed = true },
+}
+
+local function successor(owner, verdict)
+	local f = build.facts("d", "abd")
+	local members = build.members("abc", { c = { peer_urls = { build.url "d" } } })
+	f.data_dir.state, f.inventory.gone, f.inventory.forgotten = "hidden", "unknown", owner.forgotten
+	f.me.name, f.inventory.instances[3].etcd_name = owner.name or "d", owner.name or "d"
+	f.inventory.instances[4] = owner.state and build.instance("c", owner.state, NO_ADDRESS)
+	f.journal.clusters[1] = owner.recorded and build.CLUSTER
+	f.probes["i-a"], f.probes["i-d"] = build.etcd("a", verdict, members), build.probe("d", "refused")
+	f.probes["i-b"] = verdict == "quorum" and build.etcd("b", verdict, members) or build.probe("b", "refused")
+	if owner.discovery_failed then f.inventory = nil end
+	return conclude.facts(f)
+end
+
+---Returns the harms that the gate permits, and the safe plans that it refuses or that `steady` does not propose.
+---@return table<string, true>
+function replacements.search()
+	local found = {}
+	local function expect(f, plan, safe, rule)
+		local permit = gate.check(f, plan)
+		if permit and not safe then found[replacements.harms[rule]] = true end
+		if safe and not (permit and steady.decide(f).action == plan.action) then found["no " .. plan.action] = true end
+	end
+	for _, launch in ipairs(LAUNCHES) do
+		for _, disk in ipairs { "empty", "hidden" } do
+			expect(failed_launch(launch, disk), { action = "remove", member = build.id "c" }, launch.dead, "not-proven-dead")
+		end
+	end
+	for _, owner in ipairs(OWNERS) do
+		for _, verdict in ipairs { "quorum", "no-quorum", "founding" } do
+			expect(successor(owner, verdict), { action = "start" }, owner.own, "amnesia")
+		end
+	end
+	return found
+end
+
+return replacements
