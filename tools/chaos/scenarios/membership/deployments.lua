@@ -40,9 +40,11 @@ end
 local function adapted(one, setup)
 	if setup.hidden and one.kind == "wipe" then one.kind, one.same, one.listed = "replace", true, true end
 	if one.kind == "replace" then one.untagged = setup.ec2 and one_in(2) end
-	if one.kind == "replace" and one.wait == "whole" and setup.no_finish and one_in(3) then
+	if one.kind == "replace" and one.wait == "whole" and (setup.no_finish or setup.ec2) and one_in(3) then
 		one = act("failed_launch", setup.size, { slot = one.slot, after = one.after, wait = "whole", lasts = between(5, 15) })
 	end
+	-- With hidden data, a predecessor that the provider knows nothing of looks like this node under an earlier name.
+	if setup.hidden and one.same and not setup.ec2 then one.listed = true end
 	if not one_in(3) or one.after == 0 then return { one } end -- acts without a delay belong together
 	return { one, act("evict", setup.size, { member = one_in(2) and one.slot or nil }) }
 end

@@ -1,5 +1,6 @@
 -- The acts of an operator, as in faults.lua: adopting a cluster, rebooting it, scaling it in, and running `evict`.
 -- SPDX-License-Identifier: MIT
+local etcd = require "core.etcd"
 local fleet = require "tools.chaos.fleet"
 local invariants = require "tools.chaos.scenarios.membership.invariants"
 local lists = require "tools.chaos.lists"
@@ -86,6 +87,26 @@ function operator.evict(trial, node, act)
 	local arguments = act.member and not node.stale and { "--member", trial.slots[act.member].name } or {}
 	trial:background(evict, trial, node, table.unpack(arguments))
 	return true
+end
+
+local function is_abandoned_learner(trial, member)
+	return member.learner and not member.started
+		and not lists.any(trial.slots, function(node) return trial.world:peer(node.name) == member.peer end)
+end
+
+---(waits) Whenever the faults have ended, evicts by ID each learner whose node was terminated before its etcd started.
+---Unless the list is exhaustive, the policy would wait 900 seconds. Never returns.
+---@param trial MembershipTrial
+function operator.evict_abandoned_learners(trial)
+	while true do
+		for _, node in ipairs(trial.slots) do
+			task.sleep(TIMER_INTERVAL)
+			local members = trial.healed and trial.world:members(node.name)
+			for _, member in ipairs(members and members.all or {}) do
+				if is_abandoned_learner(trial, member) then evict(trial, node, "--member", etcd.hex(member.id)) end
+			end
+		end
+	end
 end
 
 local function run_timer(trial, node)

@@ -6,6 +6,7 @@ local deployments = require "tools.chaos.scenarios.membership.deployments"
 local fs = require "core.fs"
 local generator = require "tools.chaos.scenarios.membership.generator"
 local invariants = require "tools.chaos.scenarios.membership.invariants"
+local operator = require "tools.chaos.scenarios.membership.operator"
 local settings = require "tools.chaos.settings"
 local world = require "spec.integration.world"
 
@@ -71,6 +72,7 @@ function scenario.start(trial, extra)
 	end
 	function trial.node_options(node) return node_options(setup, node, extra) end
 	trial:create_nodes()
+	if setup.ec2 then trial:background(operator.evict_abandoned_learners, trial) end
 end
 
 ---@param trial MembershipTrial
