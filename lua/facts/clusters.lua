@@ -436,15 +436,16 @@ end
 
 ---Returns the names of the running voters that the instance list lacks. They are matched by their responses, since two
 ---clusters from one template have the same names.
----@param f Facts  with a cluster
+---@param f Facts
+---@param cluster Cluster?  by default, `f.cluster`
 ---@return string[]
-function facts.unlisted_voters(f)
+function facts.unlisted_voters(f, cluster)
 	local listed, names = {}, {}
 	for _, instance in ipairs(f.inventory and f.inventory.instances or {}) do
 		local id = (f.probes[instance.id] or {}).member_id
 		if id then listed[id] = true end
 	end
-	for _, member in ipairs(facts.voters(f.cluster)) do
+	for _, member in ipairs(facts.voters(cluster or f.cluster)) do
 		if not listed[member.id] and not facts.silent(member, f.probes) then table.insert(names, member.name) end
 	end
 	table.sort(names)

@@ -30,40 +30,28 @@ local function is_related(f, cluster_id, known)
 	return false
 end
 
--- Returns the set of the peer URLs of these clusters' members.
-local function member_urls(f, known)
+-- Returns the set of the peer URLs of the members of all clusters but these.
+local function member_urls(f, except)
 	local urls = {}
 	for _, probe in pairs(f.probes) do
-		for _, member in ipairs(known[probe.cluster_id] and probe.members or {}) do
+		for _, member in ipairs(not except[probe.cluster_id] and probe.members or {}) do
 			for _, url in ipairs(member.peer_urls) do urls[url] = true end
 		end
 	end
 	return urls
 end
 
--- Returns the set of the neighbours' clusters, and adds the related ones to `known`. Without a complete instance list,
--- only a member list can show that an address is no longer ours.
-local function find_neighbours(f, known)
-	local found, urls = {}, member_urls(f, known)
-	local complete = f.inventory and f.inventory.complete
-	for _, probe in pairs(f.probes) do
-		local id = probe.cluster_id
-		if id and not known[id] then
-			local may_be_ours = not complete and (not next(urls) or urls[probe.peer_url]) or is_related(f, id, known)
-			known[id], found[id] = may_be_ours or nil, not may_be_ours or nil
-		end
-	end
-	return found
-end
-
 ---Removes the probes of every unrelated cluster that responds on no listed instance. At the address of a current
 ---member, an unknown probe remains, since that member was probed and did not respond.
 ---@param f Facts  before its conclusion
 function neighbours.disregard(f)
-	local known = known_clusters(f)
-	local found = find_neighbours(f, known)
+	local known, found = known_clusters(f), {}
+	for _, probe in pairs(f.probes) do
+		local id = probe.cluster_id
+		if id and not known[id] and not is_related(f, id, known) then found[id] = true end
+	end
 	if not next(found) then return end
-	local ours = member_urls(f, known)
+	local ours = member_urls(f, found)
 	for key, probe in pairs(f.probes) do
 		if found[probe.cluster_id] and ours[probe.peer_url] then
 			f.probes[key] = { key = probe.key, name = probe.name, peer_url = probe.peer_url, verdict = "unknown",

@@ -267,7 +267,7 @@ function cluster_problems.add(s, add)
 	if f.partial_list and f.partial_list.foreign then
 		add("critical", "node", "foreign-cluster", f.partial_list.foreign:match "^(.*)%. (Remove .*)$")
 	elseif f.partial_list and f.partial_list.doubt then
-		local doubt = f.partial_list.doubt
+		local doubt = assert(f.partial_list.doubt)
 		add("warning", "node", "member-unlisted", doubt.detail, doubt.advice).expected = f.inventory.lag > 0
 	elseif state.quorum and not split and not f.successor then
 		of_voters(s, state, blocked, add)

@@ -58,8 +58,7 @@ end
 local function wrong_entry(f, first, second)
 	local function is_partial(cluster)
 		local listed = tables.filter(cluster.witnesses, function(key) return clusters.instance(f.inventory, key) end)
-		return listed[1] ~= nil and clusters.unlisted_voters { inventory = f.inventory, probes = f.probes,
-			cluster = cluster }[1] ~= nil
+		return listed[1] ~= nil and clusters.unlisted_voters(f, cluster)[1] ~= nil
 	end
 	if is_partial(first) == is_partial(second) then return nil end
 	local partial = is_partial(first) and first or second

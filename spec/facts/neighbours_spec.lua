@@ -18,7 +18,7 @@ local function remaining(members, change, other)
 	return table.concat(check.sorted(f.probes)):gsub("i%-", ""), (f.probes["i-c"] or {}).verdict
 end
 
-local function without_discovery(f) f.inventory = nil end
+local function without_discovery(f) f.inventory, f.data_dir.cluster_id = nil, build.CLUSTER end
 
 describe("another cluster", function()
 	it("is ignored at a former member's address, along with its other members", function()
@@ -27,13 +27,16 @@ describe("another cluster", function()
 		assert.equal("ab", remaining("ab", function(f) f.inventory.instances[3] = build.instance("c", "dead") end))
 	end)
 
+	it("is not joined by a former member whose own cluster is down, even with an incomplete list", function()
+		assert.equal("", remaining("ab", function(f) f.inventory.complete, f.probes["i-a"], f.probes["i-b"] = false, nil, nil end))
+	end)
+
 	it("leaves an unlisted member at its address unreachable", function()
 		assert.same({ "abc", "unknown" }, { remaining "abc" })
 	end)
 
 	for reason, change in pairs {
 		["its instance is listed"] = function(f) f.inventory.instances[3] = build.instance("c", "leaving") end,
-		["discovery has failed, and a member has its address"] = without_discovery,
 		["this node has its data"] = function(f) f.data_dir.cluster_id = OTHER end,
 		["this node has been its member"] = function(f) f.journal.clusters = { "5", OTHER } end,
 		["the marker names it"] = function(f) f.marker = { cluster_id = OTHER } end,

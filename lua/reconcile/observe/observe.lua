@@ -41,7 +41,7 @@ local twin = later "standing.twin"
 
 local look = {}
 
-local state_of = private() -- `clock_offset`, `foreign`, `leaderless_since`, `saw_quorum` and `refused_*`
+local state_of = private() -- `clock_offset`, `doubted`, `foreign`, `leaderless_since`, `saw_quorum` and `refused_*`
 
 local CLOCK_JUMP = 5 -- seconds between two looks by which the clock was set, and not slewed
 local HEAD_START = 0.25 -- seconds that the members get to say all that a restart needs, before the provider is asked
@@ -94,13 +94,15 @@ local function update_journal(run, f)
 	local memory, record = state_of(run), run.state:journal()
 	follow_clock(memory, record)
 	if f.partial_list and f.partial_list.foreign then memory.foreign = f.cluster.id end
+	if f.cluster then memory.doubted = f.partial_list and f.partial_list.doubt and f.cluster.id end
 	if #f.clusters == 1 and f.clusters[1].id == memory.foreign then -- also once its members have stopped
 		journal.forget_foreign(record, f.clusters[1])
 	else
 		journal.note_dead(record, f.cluster, f.inventory, task.time())
 		journal.note_doubts(record, f)
 		journal.note_pending(record, f.cluster, f.now)
-		journal.note_seen(record, f)
+		local doubted = #f.clusters == 1 and f.clusters[1].id == memory.doubted
+		if doubted then journal.forget_running(record, f) else journal.note_seen(record, f) end
 	end
 end
 
