@@ -8,12 +8,15 @@ local conclude = require "facts.conclude"
 local etcd = require "core.etcd"
 local exit = require "reconcile.exit"
 local finish = require "reconcile.finish"
+local gate = require "core.gate"
 local liveness = require "facts.liveness"
 local plan = require "sdk.plan"
 local policies = require "config.load"
 local tables = require "util.tables"
 
 local evict = {}
+
+local MIN_ID_DIGITS = 12 -- etcd prints an ID without leading zeros
 
 local function done(format, ...)
 	return plan.of("standby", "nothing is left to evict: " .. format:format(...))
@@ -35,6 +38,7 @@ end
 
 -- Returns a plan unless this node could be the coordinator.
 local function unfit(f)
+	if f.inventory_why and not f.me.peer_urls[1] then return plan.wait("discovery failed: " .. f.inventory_why) end
 	local own = plan.split_brain(f) or finish.decide(f, { established = f.data_dir.used })
 	if own.action == "fail" then return own end
 	conclude.own_cluster(f)
@@ -63,6 +67,19 @@ local function undecided(f, members)
 	return not clusters.settled(inventory) and ("the instance list must stay unchanged for %g s"):format(inventory.lag)
 end
 
+-- A policy does not wait for the timeout of a learner that has not started, so it is asked as if that had passed.
+local function await_learner(policy, f)
+	if not next(f.journal.pending_since) then return nil end
+	local later = tables.copy(f)
+	later.journal = tables.copy(f.journal)
+	later.journal.pending_since = {}
+	for id in pairs(f.journal.pending_since) do later.journal.pending_since[id] = 0 end
+	local wanted = ask_policy(policy, later)
+	if not wanted or wanted.action ~= "remove" or not f.journal.pending_since[wanted.member] then return nil end
+	return plan.wait(("%s; it has %d s to start. If its instance is gone, pass --member %s"):format(wanted.reason,
+		gate.seconds().unstarted, plan.hex(wanted.member)))
+end
+
 local function by_policy(policy, f)
 	local wanted, message = ask_policy(policy, f)
 	if not wanted then return usage("%s", message) end
@@ -75,16 +92,14 @@ local function by_policy(policy, f)
 	if wanted.action == "wait" or wanted.action == "fail" then return wanted end
 	local why = undecided(f, down)
 	if why then return plan.wait(("cannot tell yet whether to evict %s: %s"):format(names(down), why)) end
-	return done("the policy keeps the unreachable %s. To remove a member whose instance is gone, pass --member NAME",
-		names(down))
+	return await_learner(policy, f) or done("the policy keeps these unreachable members: %s. To remove one whose "
+		.. "instance is gone, pass --member with its name or ID", names(down))
 end
 
--- Returns whether a name or ID that the cluster does not list is known otherwise, and so is no typing error.
+-- Returns whether a name or ID that the cluster does not list is unlikely to be a typing error.
 local function is_former(f, text)
-	return tables.find(f.inventory and f.inventory.instances, "etcd_name", text)
-		or tables.any(f.journal.asked_remove, function(removal)
-			return removal.name == text or removal.member_id == text or removal.member_id == etcd.decimal(text)
-		end)
+	return #text >= MIN_ID_DIGITS and text:find "^%x+$" or tables.find(f.journal.asked_remove, "name", text)
+		or tables.find(f.inventory and f.inventory.instances, "etcd_name", text)
 end
 
 local function by_operator(f, target)

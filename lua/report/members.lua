@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
+local gate = require "core.gate"
 local liveness = require "facts.liveness"
 local plan = require "sdk.plan"
 
@@ -29,8 +30,8 @@ members.REPLACE = "If a node is lost for good, replace it: terminate its instanc
 ---@return boolean
 function members.is_gone(f, member)
 	if not f.cluster or not f.inventory or not clusters.silent(member, f.probes) then return false end
-	local how = liveness.dead(member, clusters.once_settled(f).inventory, f.cluster)
-	return how == "word" or how == "absence" and not liveness.strangers(f, member)[1]
+	if not gate.liveness(clusters.once_settled(f), member).gone then return false end
+	return liveness.own_instances(member, f.inventory)[1] ~= nil or not liveness.strangers(f, member)[1]
 end
 
 ---Returns the advice for members that are gone.
@@ -40,8 +41,9 @@ function members.advise_eviction(gone)
 	local names = {}
 	for i, member in ipairs(gone) do names[i] = plan.who(member) end
 	return ("the provider shows that %s %s gone. Unless a supervisor or a new node evicts %s, run `etcd-bootstrap evict` "
-		.. "on a healthy voter. If the policy does not evict, add `--member %s`"):format(table.concat(names, ", "),
-		gone[2] and "are" or "is", gone[2] and "them" or "it", gone[2] and "ID" or plan.hex(gone[1].id))
+		.. "on a healthy voter. To bypass the policy and its grace period, add `--member %s`"):format(
+		table.concat(names, ", "), gone[2] and "are" or "is", gone[2] and "them" or "it",
+		gone[2] and "ID" or plan.hex(gone[1].id))
 end
 
 -- Indexes the probes by member ID or, if the response had none, by peer URL. Another etcd at a member's address says

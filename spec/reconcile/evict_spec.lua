@@ -48,6 +48,7 @@ describe("evict", function()
 		["never removes its own member"] = { "standby",
 			decide = function(f) return plan.of("remove", "careless", { member = id(f, "a") }) end },
 		["does not ask the policy about a named member"] = { "remove", decide = error, member = "c" },
+		["is done if no member has the ID"] = { "standby", member = "8e9e05c52164694d" },
 		["rejects an unknown name"] = { "fail", member = "cc" },
 		["is done if the named instance is no member"] = { "standby", { members = { "a", "b" } }, member = "c" },
 	} do
@@ -56,6 +57,19 @@ describe("evict", function()
 			assert.equal(case[1], step.action, step.reason)
 		end)
 	end
+
+	it("waits for the timeout of a learner whose launch failed, unless an operator names it", function()
+		local f = facts { machines = ABSENT, list = { gone = "unknown", lag = 15 },
+			members = { "a", "b", { name = "c", learner = true, started = false } } }
+		local learner = id(f, "")
+		f.journal.pending_since[learner] = f.now - 20
+		assert.matches("900 s to start.*%-%-member " .. plan.hex(learner), evict.decider(policy())(f).reason)
+		assert.equal("standby", evict.decider(policy(steady { evict = false }))(f).action)
+		assert.matches("`etcd%-bootstrap evict`", (select(2, require "report.members".stuck_learner(f))))
+		local step = evict.decider(policy(), learner)(f)
+		assert.equal("remove", step.action)
+		assert(gate.check(f, step))
+	end)
 
 	it("takes a hexadecimal or decimal ID, and needs one if two members have the name", function()
 		local f = facts()

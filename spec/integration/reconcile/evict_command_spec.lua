@@ -91,7 +91,7 @@ describe("a voter whose etcd never started", function()
 		for _, name in ipairs { "a", "b" } do w:process(name, { world.etcd, env = w:env(name) }) end
 		w:must_put("a", "key", "value")
 		list_as_ec2(w, "a b", "")
-		assert.matches("the policy keeps the unreachable c ", evict(w, "a", 0))
+		assert.matches("the policy keeps these unreachable members: c ", evict(w, "a", 0))
 		w:process("c", { world.etcd, env = w:env "c" })
 		w:converge "a b c"
 	end)
