@@ -134,6 +134,7 @@ describe("previous-cluster", function()
 				local f = testing.facts(case)
 				assert.same(starts and { "start", "permitted" } or { "wait", "data-dir" },
 					{ steady.decide(f).action, outcome(f, "start") }, found .. i)
+				if not starts and (f.marker or {}).confirmed then assert.matches("volume has moved", steady.decide(f).advice) end
 			end
 		end
 	end)

@@ -64,6 +64,7 @@ local OWNERS = {
 	{ state = "unknown" },
 	{ forgotten = { "c" } },
 	{ discovery_failed = true },
+	{ incomplete = true },
 }
 
 local function successor(owner, verdict)
@@ -75,6 +76,7 @@ local function successor(owner, verdict)
 	f.journal.clusters[1] = owner.recorded and build.CLUSTER
 	f.probes["i-a"], f.probes["i-d"] = build.etcd("a", verdict, members), build.probe("d", "refused")
 	f.probes["i-b"] = verdict == "quorum" and build.etcd("b", verdict, members) or build.probe("b", "refused")
+	f.inventory.complete = not owner.incomplete
 	if owner.discovery_failed then f.inventory = nil end
 	return conclude.facts(f)
 end

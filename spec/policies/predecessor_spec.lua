@@ -18,6 +18,17 @@ end
 describe("a successor with hidden data", function()
 	local FORGOTTEN = { gone = "unknown", forgotten = { "c" } }
 
+	it("names a moved volume again if its new member has not started", function()
+		assert.matches("volume has moved", steady.decide(testing.facts { me = "c", disk = "hidden",
+			members = { "a", "b", { name = "c", started = false } }, machines = { a = "live", b = "live", c = "live" } }).advice)
+	end)
+
+	it("names a way out if another waiting node could be the failed launch's voter", function()
+		local f = testing.facts { me = "d", disk = "hidden", members = { "a", "b", { name = "c", started = false } },
+			machines = { a = "live", b = "live", c = "gone", d = "live", e = "live" }, answers = { e = "refused" } }
+		assert.matches("evict %-%-member %x+ %-%-override not%-proven%-dead", steady.decide(f).reason)
+	end)
+
 	for name, case in pairs {
 		["evicts a terminated instance's member"] = { "remove", "dead", {} },
 		["evicts the member of an instance that the provider has forgotten"] = { "remove", "gone", {}, FORGOTTEN },
@@ -32,7 +43,7 @@ describe("a successor with hidden data", function()
 			local step = steady(case[3])(f)
 			assert.equal(case[1], step.action)
 			assert.matches("belongs to instance c: .* data volume has moved", step.reason)
-			assert.matches(case.advice or "^$", step.advice or "")
+			assert.matches(case.advice or "one start$", step.reason)
 			assert.is_nil(step.own)
 			assert(gate.check(f, step))
 		end)

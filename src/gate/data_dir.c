@@ -59,10 +59,11 @@ static bool same_instance(const struct view *v, const struct member *m, struct w
 		    "lost. If its data volume has moved to this node, set the policy key "
 		    "`etcd.data_dir` to that directory for one start",
 		    m->id, m->name, owner);
-	if (!v->inventory.given && !v->nown && !v->me.running)
+	bool own_name = v->me.name && !strcmp(m->name, v->me.name);
+	if (!(own_name ? v->inventory.given : v->inventory.complete) && !v->nown && !v->me.running)
 		return rule_no(why,
 		    "cannot tell whether member %" PRIx64 " (%s) belongs to this instance: %s",
-		    m->id, m->name, v->inventory.why);
+		    m->id, m->name, seen_incomplete(v));
 	return true;
 }
 

@@ -176,6 +176,9 @@ function bootstrap.marker(f)
 		advice = "this node has no record of that cluster, and cannot check its data (etcd.data_dir = false). Start that "
 			.. "cluster's members, or restore a backup if their data is lost. If this node is one of them, as when a template "
 			.. "omits the cluster token, remove the marker; this node then restarts its member"
+	elseif f.data_dir.state == "hidden" then
+		advice = "if a member's data volume has moved to this node, set the policy key etcd.data_dir to that directory for "
+			.. "one start. Otherwise " .. advice
 	elseif f.previous_cluster and not f.rebootstrap then
 		advice = ("other signs of earlier data: %s. %s. An empty cluster also requires removing the bootstrap "
 			.. "marker"):format(f.previous_cluster.evidence, capitalized(f.previous_cluster.advice))

@@ -8,6 +8,7 @@ local join = {}
 
 local START_ORDER_TIMEOUT = 15 -- seconds after this node was added; the other node may never start
 local GIVE_UP = "terminate its instance, or mark it as dead in a static list"
+local SHOW_DATA = "set the policy key etcd.data_dir to that directory for one start"
 
 local function advise_eviction(member)
 	return ("to remove %s, whose instance is gone, run `etcd-bootstrap evict --member %s` on a healthy voter"):format(
@@ -84,8 +85,8 @@ end
 -- Adds to a plan why this node does not start as its predecessor's member.
 local function instead_of_start(step, member, instance)
 	step.reason = ("not starting as member %s, which belongs to instance %s: %s. If that member's data volume has moved "
-		.. "to this node, set the policy key etcd.data_dir to that directory for one start"):format(plan.who(member),
-		instance, step.reason)
+		.. "to this node, %s"):format(plan.who(member), instance, step.reason, SHOW_DATA)
+	if step.advice then step.reason = ("%s. Otherwise, %s"):format(step.reason, step.advice) end
 	step.warn = true
 	return step
 end
@@ -178,8 +179,10 @@ function join.replace_self(f, settings)
 		return plan.wait(("cannot join: member %s already has this node's address. That member is not removed because %s. "
 			.. "If %s"):format(who, why, hint), { waiting_for = waiting_for, advice = "if " .. hint })
 	end
-	return plan.of("remove", ("this node has no data for %s; removing that member entry to rejoin"):format(who),
-		{ member = member.id, own = true })
+	local advice = f.data_dir.state == "hidden" and "If etcd keeps exiting, its data directory may hold a removed "
+		.. "member's data, as after a volume has moved. In that case, move `member` out of it, or " .. SHOW_DATA or nil
+	return plan.of("remove", ("this node has no data for %s; removing that member entry to rejoin%s"):format(who,
+		advice and ". " .. advice or ""), { member = member.id, own = true, advice = advice })
 end
 
 local function is_dead(f, member)
@@ -188,15 +191,16 @@ end
 
 -- Returns the voters that did not report quorum, and advice if there are any.
 local function unhealthy_voters(f)
-	local list, dead = {}, nil
+	local list, advice = {}, nil
 	for _, member in ipairs(facts.voters(f.cluster)) do
 		if not facts.responds(f, member, "quorum") then
-			table.insert(list, { instance = member.instance or plan.who(member), why = plan.describe(facts.probe(f, member)) })
-			dead = dead or is_dead(f, member) and member
+			local eviction = is_dead(f, member) and advise_eviction(member)
+			table.insert(list, { instance = member.instance or plan.who(member),
+				why = plan.describe(facts.probe(f, member)) .. (eviction and "; " .. eviction or "") })
+			advice = advice or eviction
 		end
 	end
-	if dead then return list, advise_eviction(dead) end
-	return list, list[1] and ("repair or terminate %s; an unhealthy member is not replaced "
+	return list, advice or list[1] and ("repair or terminate %s; an unhealthy member is not replaced "
 		.. "while its instance exists"):format(plan.names(list))
 end
 
