@@ -85,16 +85,6 @@ function journal.forget_foreign(kept, cluster)
 	if kept.seen == cluster.id then kept.seen, kept.dead_since, kept.pending_since = nil, {}, {} end
 end
 
----Forgets the running members that the instance list lacks. If their cluster is a neighbour's, any record of it would
----keep this node from bootstrapping its own once the list is corrected.
----@param kept Journal
----@param f Facts
-function journal.forget_running(kept, f)
-	for id in pairs(kept.dead_since) do
-		if not clusters.silent({ id = id }, f.probes) then kept.dead_since[id] = nil end
-	end
-end
-
 -- Forgets the bootstrap that the data directory shows this node never completed.  Call it before that proof is
 -- replaced, or the entry would count as a former membership.  Returns whether the journal changed.
 function journal.forget_unfinished(kept, data)

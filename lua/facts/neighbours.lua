@@ -41,10 +41,19 @@ local function member_urls(f, except)
 	return urls
 end
 
+-- Without a complete list, a cluster that was restored from a snapshot file looks like a neighbour's. That matters to a
+-- node with data until its own cluster proves to be serving. A node without data must rather not join a neighbour.
+local function may_be_replaced(f)
+	local data = f.data_dir
+	if f.inventory and f.inventory.complete or data.state == "empty" or data.state == "hidden" then return false end
+	return not (data.cluster_id and clusters.works(f, data.cluster_id))
+end
+
 ---Removes the probes of every unrelated cluster that responds on no listed instance. At the address of a current
 ---member, an unknown probe remains, since that member was probed and did not respond.
 ---@param f Facts  before its conclusion
 function neighbours.disregard(f)
+	if may_be_replaced(f) then return end
 	local known, found = known_clusters(f), {}
 	for _, probe in pairs(f.probes) do
 		local id = probe.cluster_id

@@ -18,7 +18,7 @@ local function remaining(members, change, other)
 	return table.concat(check.sorted(f.probes)):gsub("i%-", ""), (f.probes["i-c"] or {}).verdict
 end
 
-local function without_discovery(f) f.inventory, f.data_dir.cluster_id = nil, build.CLUSTER end
+local function without_discovery(f) f.inventory, f.data_dir = nil, { state = "member", cluster_id = build.CLUSTER } end
 
 describe("another cluster", function()
 	it("is ignored at a former member's address, along with its other members", function()
@@ -37,6 +37,10 @@ describe("another cluster", function()
 
 	for reason, change in pairs {
 		["its instance is listed"] = function(f) f.inventory.instances[3] = build.instance("c", "leaving") end,
+		["discovery has failed, and this node's cluster has no quorum"] = function(f)
+			without_discovery(f)
+			f.probes["i-a"].verdict, f.probes["i-b"].verdict = "no-quorum", "no-quorum"
+		end,
 		["this node has its data"] = function(f) f.data_dir.cluster_id = OTHER end,
 		["this node has been its member"] = function(f) f.journal.clusters = { "5", OTHER } end,
 		["the marker names it"] = function(f) f.marker = { cluster_id = OTHER } end,

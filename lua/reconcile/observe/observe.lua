@@ -36,6 +36,7 @@ local rollcall = require "facts.rollcall"
 local standby = require "util.standby"
 local standing = require "standing.standing"
 local succession = require "standing.succession"
+local tables = require "util.tables"
 local told = require "etcd.overrides"
 local twin = later "standing.twin"
 
@@ -90,19 +91,26 @@ local function electing(run, f)
 	return task.now() - memory.leaderless_since < ELECTIONS * timeout / 1000
 end
 
+-- A record of such a cluster would keep this node from bootstrapping its own once the list is corrected.
+local function is_likely_foreign(run, f)
+	local partial = f.partial_list
+	if not partial or not partial.doubt or run.overrides["incomplete-list"] then return false end
+	local running = tables.filter(facts.voters(f.cluster), function(member) return not facts.silent(member, f.probes) end)
+	return #running - #partial.unlisted < facts.majority(#facts.voters(f.cluster))
+end
+
 local function update_journal(run, f)
 	local memory, record = state_of(run), run.state:journal()
 	follow_clock(memory, record)
 	if f.partial_list and f.partial_list.foreign then memory.foreign = f.cluster.id end
-	if f.cluster then memory.doubted = f.partial_list and f.partial_list.doubt and f.cluster.id end
+	if f.cluster then memory.doubted = is_likely_foreign(run, f) and f.cluster.id end
 	if #f.clusters == 1 and f.clusters[1].id == memory.foreign then -- also once its members have stopped
 		journal.forget_foreign(record, f.clusters[1])
-	else
+	elseif #f.clusters ~= 1 or f.clusters[1].id ~= memory.doubted then
 		journal.note_dead(record, f.cluster, f.inventory, task.time())
 		journal.note_doubts(record, f)
 		journal.note_pending(record, f.cluster, f.now)
-		local doubted = #f.clusters == 1 and f.clusters[1].id == memory.doubted
-		if doubted then journal.forget_running(record, f) else journal.note_seen(record, f) end
+		journal.note_seen(record, f)
 	end
 end
 
