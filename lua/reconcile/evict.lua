@@ -111,7 +111,8 @@ local function by_operator(f, target)
 	if found[2] then return usage("--member %s is ambiguous; pass the ID of one of these: %s", text, names(found)) end
 	local member = found[1]
 	if not member and (target.id or is_former(f, text)) then
-		return done("%s is not a member of cluster %s", target.id and plan.hex(target.id) or text, plan.hex(cluster.id))
+		return done("%s is not a member of cluster %s, whose members are %s", target.id and plan.hex(target.id) or text,
+			plan.hex(cluster.id), names(cluster.members))
 	elseif not member then
 		return usage("cluster %s has no member with the name or ID %q; its members are %s", plan.hex(cluster.id), text,
 			names(cluster.members))

@@ -62,8 +62,12 @@ static bool same_instance(const struct view *v, const struct member *m, struct w
 	bool own_name = v->me.name && !strcmp(m->name, v->me.name);
 	if (!(own_name ? v->inventory.given : v->inventory.complete) && !v->nown && !v->me.running)
 		return rule_no(why,
-		    "cannot tell whether member %" PRIx64 " (%s) belongs to this instance: %s",
-		    m->id, m->name, seen_incomplete(v));
+		    "cannot tell whether member %" PRIx64
+		    " (%s) belongs to this instance: %s. If this node has its data, set the policy "
+		    "key `etcd.data_dir` for one start. If that data is lost, run `etcd-bootstrap "
+		    "evict --member %" PRIx64 " --override not-proven-dead%s` on a healthy voter",
+		    m->id, m->name, seen_incomplete(v), m->id,
+		    v->inventory.given ? " --override incomplete-list" : "");
 	return true;
 }
 
