@@ -139,13 +139,19 @@ bool rule_not_proven_dead(const struct view *v, const struct plan *p, struct why
 		    " (%s) may still be running: its instance is not listed, but the provider can "
 		    "take %g seconds to list a new instance; retrying discovery",
 		    m->id, seen_name(m), v->inventory.lag);
-	if (in)
-		return rule_no(why,
-		    "member %" PRIx64
-		    " (%s) may be running under another name on instance %s; start etcd-bootstrap "
-		    "on that instance, or exclude it from discovery if it is not an etcd node",
-		    m->id, seen_name(m), in->id);
-	return true;
+	if (!in)
+		return true;
+	rule_no(why,
+	    "member %" PRIx64
+	    " (%s) may be running under another name on instance %s; start etcd-bootstrap "
+	    "on that instance, or exclude it from discovery if it is not an etcd node",
+	    m->id, seen_name(m), in->id);
+	if (v->data.state == DATA_HIDDEN) /* a waiting node then cannot show that it is empty */
+		rule_append(why,
+		    ". If etcd-bootstrap is already waiting there, run `etcd-bootstrap evict "
+		    "--member %" PRIx64 " --override not-proven-dead` on a healthy voter",
+		    m->id);
+	return false;
 }
 
 /* The rule must hold for the list of every member that has quorum: a list that is out of date

@@ -74,6 +74,7 @@ local function evict(trial, node, ...)
 	trial:log("%s: evict exited with status %d", node.name, run:exit())
 	trial:count("operations", "removal by evict", select(2, run:log():gsub("membership changed: removed", "")))
 	invariants.check_removals(trial) -- while it is still known which nodes were live
+	return run
 end
 
 ---Starts `evict` on a node that has power. With `act.member`, it names the live node in that slot by mistake.
@@ -87,6 +88,12 @@ function operator.evict(trial, node, act)
 	local arguments = act.member and not node.stale and { "--member", trial.slots[act.member].name } or {}
 	trial:background(evict, trial, node, table.unpack(arguments))
 	return true
+end
+
+-- A successor with hidden data is unmatched while it waits, so the refusal advises an override.
+local function evict_as_advised(trial, node, id)
+	local rule = evict(trial, node, "--member", id):log():match "already waiting there, run `[^`]* %-%-override ([%l-]+)`"
+	if rule then evict(trial, node, "--member", id, "--override", rule) end
 end
 
 local function is_abandoned_learner(trial, member)
@@ -103,7 +110,7 @@ function operator.evict_abandoned_learners(trial)
 			task.sleep(TIMER_INTERVAL)
 			local members = trial.healed and trial.world:members(node.name)
 			for _, member in ipairs(members and members.all or {}) do
-				if is_abandoned_learner(trial, member) then evict(trial, node, "--member", etcd.hex(member.id)) end
+				if is_abandoned_learner(trial, member) then evict_as_advised(trial, node, etcd.hex(member.id)) end
 			end
 		end
 	end
