@@ -300,6 +300,7 @@
 ---@field asked_remove {cluster_id: Id, member_id: Id, name: string?}[]
 ---@field clusters Id[]        clusters that this machine has been started for
 ---@field seen Id?             the cluster that it saw with quorum last
+---@field member Id?           with hidden data, the member for which this node last configured etcd
 ---@field asides {path: string, why: string, at: number}[]
 ---@class Step
 ---@field action string

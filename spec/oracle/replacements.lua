@@ -81,6 +81,29 @@ local function successor(owner, verdict)
 	return conclude.facts(f)
 end
 
+-- What node d's state directory says about the unstarted member at its address, whose etcd may have voted already.
+local JOINS = {
+	{ own = true, configured = "d" },
+	{ own = true, configured = "d", learner = 10 },
+	{}, -- a predecessor added it
+	{ configured = "c" },
+	{ configured = "d", learner = 3600 }, -- another node may be removing it
+	{ configured = "d", removing = true },
+}
+
+local function interrupted_join(join, verdict)
+	local f = build.facts("d", "abd")
+	local members = build.members("abd", { d = build.UNSTARTED })
+	members[3].learner = join.learner ~= nil
+	f.data_dir.state, f.journal.member = "hidden", join.configured and build.id(join.configured)
+	f.journal.clusters[1] = join.configured and build.CLUSTER
+	f.journal.pending_since[build.id "d"] = join.learner and f.now - join.learner
+	f.journal.asked_remove[1] = join.removing and { cluster_id = build.CLUSTER, member_id = build.id "d" }
+	f.probes["i-a"], f.probes["i-d"] = build.etcd("a", verdict, members), build.probe("d", "refused")
+	f.probes["i-b"] = verdict == "quorum" and build.etcd("b", verdict, members) or build.probe("b", "refused")
+	return conclude.facts(f)
+end
+
 ---Returns the harms that the gate permits, and the safe plans that it refuses or that `steady` does not propose.
 ---@return table<string, true>
 function replacements.search()
@@ -95,10 +118,9 @@ function replacements.search()
 			expect(failed_launch(launch, disk), { action = "remove", member = build.id "c" }, launch.dead, "not-proven-dead")
 		end
 	end
-	for _, owner in ipairs(OWNERS) do
-		for _, verdict in ipairs { "quorum", "no-quorum", "founding" } do
-			expect(successor(owner, verdict), { action = "start" }, owner.own, "amnesia")
-		end
+	for _, verdict in ipairs { "quorum", "no-quorum", "founding" } do
+		for _, owner in ipairs(OWNERS) do expect(successor(owner, verdict), { action = "start" }, owner.own, "amnesia") end
+		for _, join in ipairs(JOINS) do expect(interrupted_join(join, verdict), { action = "start" }, join.own, "amnesia") end
 	end
 	return found
 end

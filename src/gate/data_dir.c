@@ -71,6 +71,16 @@ static bool same_instance(const struct view *v, const struct member *m, struct w
 	return true;
 }
 
+/* With hidden data, the journal stands for the claim.  A learner's expires as a claim does. */
+static bool configured_here(const struct view *v, const struct member *m)
+{
+	bool current = !m->learner;
+
+	for (size_t i = 0; !current && i < v->npending; i++)
+		current = v->pending[i].member == m->id && v->now - v->pending[i].at < PROMISED;
+	return current && v->configured && v->configured == m->id;
+}
+
 bool rule_amnesia(const struct view *v, const struct plan *p, struct why *why)
 {
 	uint64_t cluster;
@@ -84,7 +94,7 @@ bool rule_amnesia(const struct view *v, const struct plan *p, struct why *why)
 	if (v->data.state == DATA_HIDDEN) {
 		if (m->started)
 			return same_instance(v, m, why);
-		if (seen_among(v->added, v->nadded, m->id))
+		if (seen_among(v->added, v->nadded, m->id) || configured_here(v, m))
 			return true;
 	} else if (c->given && c->cluster == cluster && c->member == m->id && !m->started) {
 		return true;

@@ -343,6 +343,7 @@ static void read_journal(struct reader *r, struct view *v)
 {
 	field_require(r, "journal");
 	v->seen_cluster = field_id(r, "seen");
+	v->configured = field_id(r, "member");
 	if (field_enter(r, "asked_remove")) {
 		v->nasked = (size_t)luaL_len(r->L, -1);
 		v->asked_remove = field_allocate(r, v->nasked, sizeof *v->asked_remove);

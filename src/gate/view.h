@@ -244,6 +244,7 @@ struct view {
 	} token;
 	const char *restore_command;  /* for messages, or NULL */
 	bool rebootstrap;             /* an empty cluster may replace a previous one */
+	uint64_t configured;          /* the member for which hidden data was last started */
 	uint64_t seen_cluster;        /* the last cluster known to have had quorum */
 	size_t ndead;                 /* members that the journal records as dead */
 	struct removal *asked_remove; /* removals that this machine has asked for */

@@ -59,7 +59,7 @@ end
 
 -- The journal from the decoded file; nil where the file holds none.
 local function journal_of(t)
-	local journal = { seen = is_id(t.seen) and t.seen or nil }
+	local journal = { seen = is_id(t.seen) and t.seen or nil, member = is_id(t.member) and t.member or nil }
 	for key, fits in pairs(LISTS) do
 		journal[key] = entries(t[key], fits, is_number)
 		if not journal[key] then return nil end

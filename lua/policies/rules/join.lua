@@ -9,6 +9,8 @@ local join = {}
 local START_ORDER_TIMEOUT = 15 -- seconds after this node was added; the other node may never start
 local GIVE_UP = "terminate its instance, or mark it as dead in a static list"
 local SHOW_DATA = "set the policy key etcd.data_dir to that directory for one start"
+local STALE_DATA = "If etcd keeps exiting, its data directory may hold a removed member's data, as after a volume has "
+	.. "moved. In that case, move `member` out of it, or " .. SHOW_DATA
 
 local function advise_eviction(member)
 	return ("to remove %s, whose instance is gone, run `etcd-bootstrap evict --member %s` on a healthy voter"):format(
@@ -76,10 +78,19 @@ function join.missing_vote(f)
 	end
 end
 
-local function start_unverified(member, cluster_id)
-	return plan.of("start", ("this node is member %s of cluster %s; starting etcd although its data cannot be verified, "
-		.. "because the policy sets etcd.data_dir = false"):format(plan.hex(member.id), plan.hex(cluster_id)),
-		{ warn = member.started })
+-- Returns whether an earlier run configured etcd for this unstarted member. The hidden data may be that member's by
+-- now, so it must not be replaced, unless a removal may be in flight.
+local function configured_earlier(f, member)
+	if member.started or f.journal.member ~= member.id or facts.removal_requested(f, member) then return false end
+	return not member.learner or f.now - (f.journal.pending_since[member.id] or 0) < facts.limits.promised
+end
+
+local function start_unverified(f, member, cluster_id)
+	local reason = ("this node is member %s of cluster %s; starting etcd although its data cannot be verified, because "
+		.. "the policy sets etcd.data_dir = false"):format(plan.hex(member.id), plan.hex(cluster_id))
+	local resumes = configured_earlier(f, member)
+	if resumes then reason = reason .. ". " .. STALE_DATA end
+	return plan.of("start", reason, { warn = member.started or resumes })
 end
 
 -- Adds to a plan why this node does not start as its predecessor's member.
@@ -104,9 +115,12 @@ function join.hidden_vote(f)
 			return instead_of_start(plan.wait("this node can join only once the cluster has quorum",
 				{ advice = "start etcd on the stopped members" }), predecessor, instance)
 		end
+		local own, had_quorum = nil, false
 		for _, member in ipairs(members) do
-			if member.started and facts.is_own(f, member) then return start_unverified(member, probe.cluster_id) end
+			if facts.is_own(f, member) and (member.started or configured_earlier(f, member)) then own = own or member end
+			had_quorum = had_quorum or member.started
 		end
+		if own and had_quorum then return start_unverified(f, own, probe.cluster_id) end
 	end
 end
 
@@ -165,7 +179,9 @@ function join.replace_self(f, settings)
 	if f.data_dir.state == "hidden" then
 		local add = facts.last_attempt(f, "add", member.id)
 		local just_added = add and add.ok and not facts.removal_requested(f, member)
-		if member.started or just_added then return start_unverified(member, cluster.id) end
+		if member.started or just_added or configured_earlier(f, member) then
+			return start_unverified(f, member, cluster.id)
+		end
 	end
 	if not cluster.strong then
 		return plan.wait(("cannot replace this node's old member entry, %s, until a majority of the voters of cluster %s "
@@ -179,8 +195,7 @@ function join.replace_self(f, settings)
 		return plan.wait(("cannot join: member %s already has this node's address. That member is not removed because %s. "
 			.. "If %s"):format(who, why, hint), { waiting_for = waiting_for, advice = "if " .. hint })
 	end
-	local advice = f.data_dir.state == "hidden" and "If etcd keeps exiting, its data directory may hold a removed "
-		.. "member's data, as after a volume has moved. In that case, move `member` out of it, or " .. SHOW_DATA or nil
+	local advice = f.data_dir.state == "hidden" and STALE_DATA or nil
 	return plan.of("remove", ("this node has no data for %s; removing that member entry to rejoin%s"):format(who,
 		advice and ". " .. advice or ""), { member = member.id, own = true, advice = advice })
 end
