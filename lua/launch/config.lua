@@ -112,6 +112,13 @@ local function restart(made, facts, policy, last)
 	return variables.fill(made, policy, facts, last and last.env.ETCD_INITIAL_CLUSTER_TOKEN or facts.me.token)
 end
 
+-- With hidden data, a member under another name may be this node before its adoption, or a predecessor at its address.
+-- Only etcd can tell. It ignores the initial cluster if it has a WAL, and otherwise exits if no peer is listed there.
+local function members_to_list(facts, members, my_id)
+	local own = facts.data_dir.state == "hidden" and not facts.me.running and clusters.find(members, my_id)
+	return own and own.started and own.name ~= facts.me.name and { own } or members
+end
+
 local function start(allowed, facts, policy, last)
 	local data = facts.data_dir
 	local cluster_id = allowed.cluster_id or data.cluster_id
@@ -130,8 +137,8 @@ local function start(allowed, facts, policy, last)
 		cluster_id = cluster_id, member_id = my_id, version = me.etcd_version,
 	}
 	if #members == 0 then return restart(made, seen, policy, last) end
-	made.initial_cluster = initial_cluster.of_members(members, me, my_id)
-	made.endpoints = endpoints(seen, members, made.initial_cluster)
+	made.initial_cluster = initial_cluster.of_members(members_to_list(facts, members, my_id), me, my_id)
+	made.endpoints = endpoints(seen, members, initial_cluster.of_members(members, me, my_id))
 	return variables.fill(made, policy, seen, me.token)
 end
 

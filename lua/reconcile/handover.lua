@@ -45,7 +45,8 @@ local function addresses(run, f, made)
 	if repeated and known and known.cluster_id == made.cluster_id then return known.addresses end
 	local sources = { { f.me }, f.inventory and f.inventory.instances or {}, known and known.addresses or {} }
 	for _, cluster in ipairs(f.clusters) do table.insert(sources, 1, cluster.members) end
-	for i, founder in ipairs(made.initial_cluster) do
+	local peers_omitted = seen and seen.members[2] and not made.initial_cluster[2]
+	for i, founder in ipairs(peers_omitted and seen.members or made.initial_cluster) do
 		list[i] = { name = founder.name, peer_url = usable(founder.peer_urls) }
 		for _, source in ipairs(list[i].peer_url and sources or {}) do
 			list[i].client_url = list[i].client_url or first_known(source, list[i].peer_url)

@@ -17,6 +17,11 @@ local function advise_eviction(member)
 		plan.who(member), plan.hex(member.id))
 end
 
+local function advise_override(member)
+	return ("run `etcd-bootstrap evict --member %s --override not-proven-dead` on a healthy voter"):format(
+		plan.hex(member.id))
+end
+
 ---Keeps an instance that is shutting down out of the cluster.
 ---@param f Facts
 ---@return Plan?
@@ -89,7 +94,12 @@ local function start_unverified(f, member, cluster_id)
 	local reason = ("this node is member %s of cluster %s; starting etcd although its data cannot be verified, because "
 		.. "the policy sets etcd.data_dir = false"):format(plan.hex(member.id), plan.hex(cluster_id))
 	local resumes = configured_earlier(f, member)
-	if resumes then reason = reason .. ". " .. STALE_DATA end
+	if resumes then
+		reason = reason .. ". " .. STALE_DATA
+	elseif member.started and member.name ~= f.me.name then
+		reason = ('%s. That member is named %s, so etcd will run only on its data. If etcd exits with "cannot fetch '
+			.. 'cluster info", mount that data, or if it is lost, %s'):format(reason, member.name, advise_override(member))
+	end
 	return plan.of("start", reason, { warn = member.started or resumes })
 end
 
@@ -152,9 +162,7 @@ local function evict_predecessor(f, settings, member)
 	end
 	local step = dead and require "policies.rules.eviction".evict(f, settings)
 	if step then return step end
-	local remedy = why and member.name ~= f.me.name and GIVE_UP
-		or ("run `etcd-bootstrap evict --member %s --override not-proven-dead` on a healthy voter")
-			:format(plan.hex(member.id))
+	local remedy = why and member.name ~= f.me.name and GIVE_UP or advise_override(member)
 	return plan.wait("the member is not removed, because " .. (why or "the policy does not evict it"),
 		{ advice = dead and advise_eviction(member) or "if that member and its data are gone for good, " .. remedy })
 end

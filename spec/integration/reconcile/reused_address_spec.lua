@@ -15,6 +15,16 @@ local function output_of(run)
 	return status, (run:stdout() .. run:log()):gsub("%s+", " ")
 end
 
+-- Starts etcd from a node's last output. Without a leader, it cannot publish its name.
+local function start_without_elections(w, name)
+	local env, argv = w:env(name), { "env" }
+	env.ETCD_DATA_DIR, env.ETCD_LOGGER = w.machines[name].data, "zap"
+	env.ETCD_ELECTION_TIMEOUT, env.ETCD_INITIAL_ELECTION_TICK_ADVANCE = "50000", "false"
+	for key, value in pairs(env) do table.insert(argv, key .. "=" .. value) end
+	table.insert(argv, world.etcd)
+	return w:process(name, argv)
+end
+
 describe("with etcd.data_dir = false", function()
 	world.it("a successor at the dead instance's address joins as a new member", function(w)
 		w:founded "a b c"
@@ -32,6 +42,66 @@ describe("with etcd.data_dir = false", function()
 		world.invariant(assert.not_equal, old, w:members("a").by.d.id)
 		w:must_get("d", "key", "value")
 	end)
+
+	world.it("a node runs as a member of an unknown name only if it has that member's data", function(w)
+		w:founded "a b c"
+		w:must_put("a", "key", "value")
+		local old = w:members("a").by.c.id
+		w:kill "c"
+		local renamed = w:machine("d", { address = w:address "c" })
+		renamed.data = w.machines.c.data
+		w:list { "a", "b", "d" }
+		hide_data(w)
+		w:boot "d"
+		w:converge "a b d"
+		assert.equal(old, w:members("a").by.d.id)
+		assert.matches(w:peer "a", world.read(renamed.dir .. "/state/memory.json"):gsub("\\/", "/"), 1, true)
+
+		w:kill "d"
+		w:machine("e", { address = w:address "c" })
+		w:list { "a", "b", "e" }
+		hide_data(w)
+		local advised
+		for _ = 1, 2 do -- the first attempt must not count as a proof of membership
+			local status, text = output_of(w:boot "e")
+			assert.not_equal(0, status)
+			world.invariant(assert.is_falsy, w:has_log "e")
+			advised = { text:match "`etcd%-bootstrap evict (%S+) (%S+) (%S+) (%S+)`" }
+		end
+		assert.equal(0, w:beside("a", "evict", advised):exit())
+		w:boot "e"
+		w:converge "a b e"
+		world.invariant(assert.not_equal, old, w:members("a").by.e.id)
+		w:must_get("e", "key", "value")
+	end)
+
+	for _, quorum in ipairs { "with", "without" } do
+		world.it(("a joiner that was killed before it published its name resumes %s quorum"):format(quorum), function(w)
+			w:founded "a b"
+			w:list { "a", "b", "c" }
+			hide_data(w)
+			assert.equal(0, (w:ends("c", { "--no-exec" })))
+			w:must_put("a", "key", "value") -- also syncs the commit of the addition
+			w:kill "a"
+			w:kill "b"
+			local peer = start_without_elections(w, "a")
+			peer:says "serving peer traffic"
+			local joiner = start_without_elections(w, "c")
+			world.wait(function() return w:has_log "c" end, 30, "the WAL of c")
+			for _, process in ipairs { joiner, peer } do
+				process:kill "KILL"
+				process:exit()
+			end
+			for _, name in ipairs { "a", quorum == "with" and "b" or nil } do
+				w:boot(name, { etcd = { data_dir = ("%q"):format(w.machines[name].data) } }):says "serving peer traffic"
+			end
+			if quorum == "with" then w:must_work "a" end
+			assert.equal(0, (w:ends("c", { "--no-exec", "--timeout", "10" })))
+			assert.not_matches("member_id", world.read(w.machines.c.dir .. "/state/journal.json")) -- requested no removal
+			w:boot "c"
+			w:must_get("c", "key", "value")
+		end)
+	end
 
 	world.it("an adopted cluster returns after a reboot of all, by its state directories or its marker", function(w)
 		local id = w:founded "a b"

@@ -17,7 +17,7 @@ local act, between, one_in = generator.act, generator.between, generator.one_in
 -- The list part names the steps. `maybe` has the fields that are left to chance.
 local DEPLOYMENTS = {
 	{ "random faults", "failed launch", ec2 = true, no_finish = true },
-	{ "adopt", "reboot all", "random faults", hidden = true, maybe = { "ec2", "no_finish" } },
+	{ "adopt", "reboot all", "random faults", "reuse an address", hidden = true, maybe = { "ec2", "no_finish" } },
 	{ "bootstrap", "reboot all", "random faults", hidden = true, marker = true, maybe = { "ec2" } },
 	{ "random faults", "scale in", size = 5, maybe = { "ec2", "no_finish" } },
 	{ "random faults" },
@@ -43,8 +43,6 @@ local function adapted(one, setup)
 	if one.kind == "replace" and one.wait == "whole" and (setup.no_finish or setup.ec2) and one_in(3) then
 		one = act("failed_launch", setup.size, { slot = one.slot, after = one.after, wait = "whole", lasts = between(5, 15) })
 	end
-	-- With hidden data, a predecessor that the provider knows nothing of looks like this node under an earlier name.
-	if setup.hidden and one.same and not setup.ec2 then one.listed = true end
 	if not one_in(3) or one.after == 0 then return { one } end -- acts without a delay belong together
 	return { one, act("evict", setup.size, { member = one_in(2) and one.slot or nil }) }
 end
@@ -58,7 +56,7 @@ local STEPS = {
 		return { { act("failed_launch", setup.size, { same = false, wait = "whole" }) }, interruption(setup.size) }
 	end,
 	["reuse an address"] = function(setup)
-		local replacement = act("replace", setup.size, { same = true, listed = true, untagged = one_in(2) })
+		local replacement = act("replace", setup.size, { same = true, listed = setup.ec2 == true, untagged = one_in(2) })
 		return { { replacement }, interruption(setup.size) }
 	end,
 	["scale in"] = function(setup)

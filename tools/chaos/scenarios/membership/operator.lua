@@ -116,6 +116,24 @@ function operator.evict_abandoned_learners(trial)
 	end
 end
 
+---(waits) Runs the `evict` that a node with hidden data advises, whenever its etcd has exited as that advice describes.
+---Never returns.
+---@param trial MembershipTrial
+function operator.evict_predecessors(trial)
+	local read = {}
+	while true do
+		for _, node in ipairs(trial.slots) do
+			task.sleep(TIMER_INTERVAL)
+			local id, rule
+			for _, run in ipairs(lists.filter(trial.world.runs, function(one) return one.done and not read[one] end)) do
+				read[run] = true
+				if not id then id, rule = run:log():match "%-%-member (%x+) %-%-override ([%l-]+)`.*cannot fetch cluster info" end
+			end
+			if id and fleet.etcd(node) then evict(trial, node, "--member", id, "--override", rule) end
+		end
+	end
+end
+
 local function run_timer(trial, node)
 	while not trial.fleet:is_converged(trial.slots) do
 		if fleet.running(node) then evict(trial, node) end

@@ -73,6 +73,7 @@ function scenario.start(trial, extra)
 	function trial.node_options(node) return node_options(setup, node, extra) end
 	trial:create_nodes()
 	if setup.ec2 then trial:background(operator.evict_abandoned_learners, trial) end
+	if setup.hidden then trial:background(operator.evict_predecessors, trial) end
 end
 
 ---@param trial MembershipTrial
