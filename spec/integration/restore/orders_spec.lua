@@ -98,10 +98,12 @@ describe("restore --cluster", function()
 		w:list { { "a", state = "dead" }, "b", "c", desired = 2 }
 		assert(fs.remove(hold))
 		world.write(w.root .. "/marker", "unreadable")
-		local doubtful = w:beside("c", "restore", { "--cancel",
-			policy = { backup = "nil", marker = ("file { path = %q }"):format(w.root .. "/marker") } })
-		assert.equal(4, doubtful:exit(60), doubtful:log())
-		assert.matches("may have served", doubtful:log())
+		world.await_match("may have served", function() -- until b has stopped, the refusal names b instead
+			local doubtful = w:beside("c", "restore", { "--cancel",
+				policy = { backup = "nil", marker = ("file { path = %q }"):format(w.root .. "/marker") } })
+			assert.equal(4, doubtful:exit(60), doubtful:log())
+			return doubtful:log()
+		end)
 		history.follow(w, "b", 0, command(w, "b", 4, "restore", "--cancel"))
 		w:must_get("c", "k", "before")
 		assert.is_true(history.revision(w, "c") > 2000000000)
