@@ -458,6 +458,7 @@ function Permit:take(action) end
 ---@field exec_why string?     why they are not
 ---@field image string?        etcd.image
 ---@field wal_dir string?      the separate WAL directory, from etcd.extra, exec or the environment
+---@field drop_in_keys table<string, true>?  for an output named *.service, the keys that its installed drop-ins assign
 
 ---@class Want                 what a registrar is to make known
 ---@field cluster_id Id        of the cluster with quorum

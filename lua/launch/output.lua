@@ -2,10 +2,12 @@
 -- them become new or none.
 -- SPDX-License-Identifier: MIT
 local later = require "util.lazy"
+local drop_ins = later "launch.drop_ins"
 local files = later "launch.files"
 local fs = require "core.fs"
 local log = require "core.log"
 local metrics_port = later "launch.metrics_port"
+local tables = require "util.tables"
 local template = require "config.template"
 
 local output = {}
@@ -28,6 +30,10 @@ end
 local MAX_FILE = 16 << 20 -- bytes; the next run could not read a larger file back
 
 local function render(spec, config)
+	if spec.path:find "%.service$" then
+		config = tables.copy(config)
+		config.drop_in_keys = drop_ins.keys(spec.path)
+	end
 	local text, why, code = template.render(spec.template, config)
 	if text and spec.path ~= "-" and #text > MAX_FILE then
 		why = ("the template produced %d bytes, but the limit for an output file is %d bytes"):format(

@@ -31,6 +31,19 @@ local function word(text, i)
 	return quoted and i > 1 and quoted:gsub("%$", "$$") or quoted, why, code
 end
 
+-- Returns the lines that test the disk and start etcd. Restart= retries a failed command, but not a failed condition.
+local function guarded_start(config, guard, words)
+	local script = ("%s || { printf '%%s\\n' %s >&2; exit 1; }"):format(guard.test, guard.refusal)
+	local keys, command = config.drop_in_keys or {}, table.concat(words, " ")
+	-- A drop-in's ExecStartPre= runs after the unit's own, and may be what mounts the volume.
+	local wraps = keys.ExecStartPre and not keys.ExecStart
+	local quoted, why, code = word(wraps and script .. '; exec "$@"' or script, 3)
+	if not quoted then return nil, why, code end
+	if not wraps then return ("ExecStartPre=/bin/sh -c %s\nExecStart=%s\n"):format(quoted, command) end
+	return ("SyslogIdentifier=%s\nExecStart=/bin/sh -c %s sh %s%s\n"):format(words[1]:match '([%w_.-]*)"?$', quoted,
+		words[1]:gsub("%$", "$$"), command:sub(#words[1] + 1))
+end
+
 ---@param config Config
 ---@param guard StartGuard?
 ---@return string|nil text, string?, Code?
@@ -40,14 +53,11 @@ local function render(config, guard)
 	local words
 	words, why, code = template.exec(config, word)
 	if not words then return nil, why, code end
-	if guard then -- Restart= retries a failed ExecStartPre=, but would not retry a failed condition
-		local script
-		script, why, code = word(("%s || { printf '%%s\\n' %s >&2; exit 1; }"):format(guard.test, guard.refusal), 3)
-		if not script then return nil, why, code end
-		service = ("%sExecStartPre=/bin/sh -c %s\n"):format(service, script)
-	end
+	local start = ("ExecStart=%s\n"):format(table.concat(words, " ")) ---@type string?
+	if guard then start, why, code = guarded_start(config, guard, words) end
+	if not start then return nil, why, code end
 	local kind = words[1]:find "etcd$" and "notify" or "exec" -- etcd tells when it is up
-	return HEAD .. service .. ("Type=%s\nExecStart=%s\n"):format(kind, table.concat(words, " ")) .. TAIL
+	return HEAD .. service .. ("Type=%s\n"):format(kind) .. start .. TAIL
 end
 
 return template.with_guard(render)

@@ -4,6 +4,7 @@ local claims = require "etcd.storage.claims"
 local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
 local fs = require "core.fs"
+local output = require "launch.output"
 local paths = require "util.paths"
 local proc = require "core.proc"
 local scratch = require "spec.support.scratch"
@@ -101,6 +102,22 @@ describe("the start guard", function()
 
 		it(("is left out of %s with data_dir = false"):format(name), function()
 			assert.is_nil(script_of(render "etcd = { data_dir = false }"))
+		end)
+	end
+
+	for name, case in pairs {
+		["runs after a drop-in's command"] = { "ExecStart", "a.conf", "\u{FEFF}[Service]\r\n ExecStartPre = /bin/true" },
+		["survives a drop-in that clears the commands"] = { "ExecStart", "a.conf", "[Service]\nExecStartPre=\n" },
+		["survives a drop-in that replaces etcd's command"] = { "ExecStartPre", "a.conf",
+			"[Service]\nExecStartPre=/bin/true\nExecStart=\nExecStart=/bin/etcd\n" },
+		["ignores a comment in a drop-in"] = { "ExecStartPre", "a.conf", "[Service]\n#ExecStartPre=/bin/true\n" },
+		["ignores a backup of a drop-in"] = { "ExecStartPre", "a.conf~", "[Service]\nExecStartPre=/bin/true\n" },
+	} do
+		it("of systemd-unit " .. name, function()
+			here:write("guarded.service.d/" .. case[2], case[3])
+			local texts = output.render(configuration "/data", { { path = here.dir .. "/guarded.service", template = "systemd-unit" } })
+			assert.equal(case[1], texts[1].text:match "\n(%a+)=/bin/sh %-c [^\n]*refusing to start")
+			assert.matches("\nExecStart=[^\n]*etcd\n", texts[1].text)
 		end)
 	end
 

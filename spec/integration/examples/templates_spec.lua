@@ -97,7 +97,7 @@ describe("examples/custom-templates", function()
 end)
 
 describe("a generated unit", function()
-	world.it("starts a learner, waits for a late mount, and refuses a lost disk until `run` has rejoined", function(w)
+	world.it("starts a learner, waits for a late or a drop-in's mount, and refuses a lost disk until `run` has rejoined", function(w)
 		w:founded "a b"
 		w:must_put("a", "key", "value")
 		w:list { "a", "b", "c" }
@@ -127,6 +127,18 @@ describe("a generated unit", function()
 		start_without_data()
 		assert.matches(node.data .. "/member/wal. Mount the volume", world.read(node.dir .. "/log"), 1, true)
 		assert(os.rename(node.dir .. "/volume", node.data))
+		w:converge "a b c"
+		start_without_data()
+		join()
+
+		-- A drop-in mounts the volume, if there is one.
+		world.succeed("rm", "-r", node.dir .. "/volume")
+		world.write(node.dir .. "/mount", ('[ ! -e %s/late ] || mv %s/late "$ETCD_DATA_DIR"\n'):format(node.dir, node.dir))
+		world.write(node.dir .. "/units/etcd.service.d/mount.conf", ("[Service]\nExecStartPre=/bin/sh %s/mount\n"):format(node.dir))
+		join()
+		assert.equal(0, systemctl("stop", "etcd"))
+		assert(os.rename(node.data, node.dir .. "/late"))
+		assert.equal(0, systemctl("start", "etcd"))
 		w:converge "a b c"
 		start_without_data()
 		join()
