@@ -122,8 +122,8 @@ local function apart(f, probe)
 	return plan.wait(("local etcd is running but has not yet connected to cluster %s, which has quorum"):format(
 		plan.hex(probe.cluster_id)), {
 			advice = ("check etcd's log for peer connection errors, and that no firewall blocks the peer port. If this disk was "
-				.. "restored from a volume snapshot (and only then), stop the service, move %s/member away and start the service")
-				:format(f.data_dir.path or "DATA_DIR") })
+				.. "restored from a volume snapshot%s (and only then), stop the service, move %s/member away and start the service")
+				:format(f.data_dir.state == "hidden" and ", or its member was removed" or "", f.data_dir.path or "DATA_DIR") })
 end
 
 -- A starting etcd responds to clients only once it has had quorum. Just after losing it, etcd does not respond either,

@@ -68,7 +68,8 @@ local function remember(run, f, made, outputs)
 		run.state:remember("members", { cluster_id = made.cluster_id, addresses = addresses(run, f, made) })
 		local clusters = run.state:journal().clusters
 		if not tables.contains(clusters, made.cluster_id) then table.insert(clusters, made.cluster_id) end
-		run.state:journal().member = f.data_dir.state == "hidden" and made.member_id or nil
+		-- A configuration without peers may be for a predecessor's member.
+		run.state:journal().member = f.data_dir.state == "hidden" and made.initial_cluster[2] and made.member_id or nil
 	end
 	local lasting, _, secrets = redaction.config(made), redaction.launch { argv = made.exec or {}, env = made.env }
 	for path, text in pairs(outputs) do outputs[path] = not redaction.exposes(text, secrets) and text or nil end

@@ -84,10 +84,9 @@ end
 -- What node d's state directory says about the unstarted member at its address, whose etcd may have voted already.
 local JOINS = {
 	{ own = true, configured = "d" },
-	{ own = true, configured = "d", learner = 10 },
+	{ own = true, configured = "d", learner = true },
 	{}, -- a predecessor added it
 	{ configured = "c" },
-	{ configured = "d", learner = 3600 }, -- another node may be removing it
 	{ configured = "d", removing = true },
 }
 
@@ -97,10 +96,27 @@ local function interrupted_join(join, verdict)
 	members[3].learner = join.learner ~= nil
 	f.data_dir.state, f.journal.member = "hidden", join.configured and build.id(join.configured)
 	f.journal.clusters[1] = join.configured and build.CLUSTER
-	f.journal.pending_since[build.id "d"] = join.learner and f.now - join.learner
 	f.journal.asked_remove[1] = join.removing and { cluster_id = build.CLUSTER, member_id = build.id "d" }
 	f.probes["i-a"], f.probes["i-d"] = build.etcd("a", verdict, members), build.probe("d", "refused")
 	f.probes["i-b"] = verdict == "quorum" and build.etcd("b", verdict, members) or build.probe("b", "refused")
+	return conclude.facts(f)
+end
+
+-- After a reboot of all, only node a responds. Its member list is too old to show that d is a started member.
+local FIRST_UP = {
+	{ own = true, "founding", "" },
+	{ own = true, "founding", "abc" },
+	{ own = true, "no-quorum", "abc" },
+	{ own = true, "learner", "abd" },
+	{ own = true, "founding", "abd", { a = { started = false }, b = { started = false }, d = { started = false } } },
+	{ "founding", "", recorded = "77" },
+}
+
+local function reboot(first)
+	local f = build.facts("d", "abd")
+	f.data_dir.state, f.journal.clusters[1], f.journal.member = "hidden", first.recorded or build.CLUSTER, build.id "d"
+	f.probes["i-a"] = build.etcd("a", first[1], build.members(first[2], first[3]))
+	f.probes["i-b"], f.probes["i-d"] = build.probe("b", "refused"), build.probe("d", "refused")
 	return conclude.facts(f)
 end
 
@@ -122,6 +138,7 @@ function replacements.search()
 		for _, owner in ipairs(OWNERS) do expect(successor(owner, verdict), { action = "start" }, owner.own, "amnesia") end
 		for _, join in ipairs(JOINS) do expect(interrupted_join(join, verdict), { action = "start" }, join.own, "amnesia") end
 	end
+	for _, first in ipairs(FIRST_UP) do expect(reboot(first), { action = "start" }, first.own, "amnesia") end
 	return found
 end
 

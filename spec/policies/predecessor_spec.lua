@@ -29,6 +29,11 @@ describe("a successor with hidden data", function()
 		assert.matches("evict %-%-member %x+ %-%-override not%-proven%-dead", steady.decide(f).reason)
 	end)
 
+	it("advises an eviction that fits the instance list if the provider does not know the member's name", function()
+		assert.matches("%-%-override not%-proven%-dead`", steady.decide(facts "gone").advice)
+		assert.matches("%-%-override incomplete%-list`", steady.decide(facts("gone", { complete = false })).advice)
+	end)
+
 	for name, case in pairs {
 		["evicts a terminated instance's member"] = { "remove", "dead", {} },
 		["evicts the member of an instance that the provider has forgotten"] = { "remove", "gone", {}, FORGOTTEN },

@@ -71,16 +71,6 @@ static bool same_instance(const struct view *v, const struct member *m, struct w
 	return true;
 }
 
-/* With hidden data, the journal stands for the claim.  A learner's expires as a claim does. */
-static bool configured_here(const struct view *v, const struct member *m)
-{
-	bool current = !m->learner;
-
-	for (size_t i = 0; !current && i < v->npending; i++)
-		current = v->pending[i].member == m->id && v->now - v->pending[i].at < PROMISED;
-	return current && v->configured && v->configured == m->id;
-}
-
 bool rule_amnesia(const struct view *v, const struct plan *p, struct why *why)
 {
 	uint64_t cluster;
@@ -94,7 +84,8 @@ bool rule_amnesia(const struct view *v, const struct plan *p, struct why *why)
 	if (v->data.state == DATA_HIDDEN) {
 		if (m->started)
 			return same_instance(v, m, why);
-		if (seen_among(v->added, v->nadded, m->id) || configured_here(v, m))
+		/* This run's history, or the journal, stands for the claim. */
+		if (seen_among(v->added, v->nadded, m->id) || (m->id && v->configured == m->id))
 			return true;
 	} else if (c->given && c->cluster == cluster && c->member == m->id && !m->started) {
 		return true;
@@ -209,13 +200,23 @@ static bool start_without_data(const struct view *v, struct why *why)
 	uint64_t cluster;
 	const struct member *m = rule_slot(v, &cluster);
 
+	if (v->me.running && v->data.state == DATA_HIDDEN && v->nquorum && m && !m->started &&
+	    v->me.member != m->id)
+		return rule_no(why,
+		    "etcd is running on this node, but has not joined as member %" PRIx64
+		    ". If this lasts, it may have a removed member's data: stop it, and set the "
+		    "policy key `etcd.data_dir` to its data directory for one start",
+		    m->id);
 	if (v->me.running && (v->data.state == DATA_EMPTY || !m || v->me.member != m->id))
 		return rule_no(why,
 		    "etcd is already running on this node, but not from the configured data "
 		    "directory. If the data was deleted, take a backup before etcd stops. "
 		    "Otherwise stop that etcd, or correct the policy key `etcd.data_dir`");
-	/* Hidden data may be intact.  With cluster state "existing", etcd exits if it is not. */
-	if (v->data.state == DATA_HIDDEN && was_member(v) && !v->nquorum && !cluster)
+	/* Hidden data may be intact.  With cluster state "existing" and no peers, etcd exits if it
+	 * is not.  A peer without quorum may be too far behind to list this node. */
+	bool own = !cluster || seen_among(v->own_clusters, v->nown, cluster) ||
+		   cluster == v->marker.cluster;
+	if (v->data.state == DATA_HIDDEN && was_member(v) && !v->nquorum && !m && own)
 		return true;
 	if (!m)
 		return rule_no(why,

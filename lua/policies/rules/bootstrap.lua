@@ -42,10 +42,39 @@ function bootstrap.resume(f)
 	end
 end
 
+local function was_member(f)
+	for _, member in ipairs(f.marker and f.marker.confirmed and f.marker.list or {}) do
+		if facts.is_own(f, member) then return true end
+	end
+	return f.journal.clusters[1] ~= nil
+end
+
+-- Returns whether this node has a record of a cluster, and is not awaited there for its first start.
+local function is_former_cluster(f, cluster)
+	for _, member in ipairs(cluster.members) do
+		if not member.started and facts.is_own(f, member) then return false end
+	end
+	for _, id in ipairs(f.journal.clusters) do
+		if id == cluster.id then return true end
+	end
+	return f.marker ~= nil and f.marker.cluster_id == cluster.id
+end
+
+-- With etcd.data_dir = false, a former member is started as an existing one, and etcd exits if its data is gone.
+-- A peer without quorum may be too far behind to list it.
+local function may_restart_unchecked(f)
+	if f.data_dir.state ~= "hidden" or f.rebootstrap and f.found == "refused" then return false end
+	for _, cluster in ipairs(f.clusters) do
+		if cluster.quorum or not is_former_cluster(f, cluster) then return false end
+	end
+	return was_member(f)
+end
+
 ---Waits for the voters of a cluster whose learner responds.
 ---@param f Facts
 ---@return Plan?
 function bootstrap.only_learners(f)
+	if may_restart_unchecked(f) then return nil end
 	for _, probe in pairs(f.probes) do
 		if probe.verdict == "learner" then
 			local id = plan.hex(probe.cluster_id)
@@ -108,25 +137,13 @@ end
 ---@param f Facts
 ---@return Plan?
 function bootstrap.no_quorum(f)
+	if may_restart_unchecked(f) then return nil end
 	for _, cluster in ipairs(f.clusters) do
 		if not cluster.quorum and not failed_probes(f, cluster.id)[1] and not may_follow(f, cluster) then
 			local reason, advice = describe_outage(f, cluster)
 			return plan.wait(reason, { waiting_for = plan.waiting_for(f), advice = advice })
 		end
 	end
-end
-
-local function was_member(f)
-	for _, member in ipairs(f.marker and f.marker.confirmed and f.marker.list or {}) do
-		if facts.is_own(f, member) then return true end
-	end
-	return f.journal.clusters[1] ~= nil
-end
-
--- With etcd.data_dir = false, a former member is started as an existing one, and etcd exits if its data is gone.
-local function may_restart_unchecked(f)
-	local starts_anew = f.rebootstrap and f.found == "refused"
-	return f.data_dir.state == "hidden" and not starts_anew and not f.clusters[1] and was_member(f)
 end
 
 ---Waits while a TLS, authentication or HTTP error may be hiding a cluster.

@@ -9,17 +9,17 @@ local join = {}
 local START_ORDER_TIMEOUT = 15 -- seconds after this node was added; the other node may never start
 local GIVE_UP = "terminate its instance, or mark it as dead in a static list"
 local SHOW_DATA = "set the policy key etcd.data_dir to that directory for one start"
-local STALE_DATA = "If etcd keeps exiting, its data directory may hold a removed member's data, as after a volume has "
-	.. "moved. In that case, move `member` out of it, or " .. SHOW_DATA
+local STALE_DATA = "If etcd exits or does not join, its data directory may hold a removed member's data, as after a "
+	.. "volume has moved. In that case, stop etcd, and move `member` out of that directory, or " .. SHOW_DATA
 
 local function advise_eviction(member)
 	return ("to remove %s, whose instance is gone, run `etcd-bootstrap evict --member %s` on a healthy voter"):format(
 		plan.who(member), plan.hex(member.id))
 end
 
-local function advise_override(member)
-	return ("run `etcd-bootstrap evict --member %s --override not-proven-dead` on a healthy voter"):format(
-		plan.hex(member.id))
+local function advise_override(f, member)
+	return ("run `etcd-bootstrap evict --member %s --override not-proven-dead%s` on a healthy voter"):format(
+		plan.hex(member.id), f.inventory and not f.inventory.complete and " --override incomplete-list" or "")
 end
 
 ---Keeps an instance that is shutting down out of the cluster.
@@ -86,21 +86,18 @@ end
 -- Returns whether an earlier run configured etcd for this unstarted member. The hidden data may be that member's by
 -- now, so it must not be replaced, unless a removal may be in flight.
 local function configured_earlier(f, member)
-	if member.started or f.journal.member ~= member.id or facts.removal_requested(f, member) then return false end
-	return not member.learner or f.now - (f.journal.pending_since[member.id] or 0) < facts.limits.promised
+	return f.journal.member == member.id and not facts.removal_requested(f, member)
 end
 
 local function start_unverified(f, member, cluster_id)
-	local reason = ("this node is member %s of cluster %s; starting etcd although its data cannot be verified, because "
-		.. "the policy sets etcd.data_dir = false"):format(plan.hex(member.id), plan.hex(cluster_id))
-	local resumes = configured_earlier(f, member)
-	if resumes then
-		reason = reason .. ". " .. STALE_DATA
-	elseif member.started and member.name ~= f.me.name then
-		reason = ('%s. That member is named %s, so etcd will run only on its data. If etcd exits with "cannot fetch '
-			.. 'cluster info", mount that data, or if it is lost, %s'):format(reason, member.name, advise_override(member))
+	local advice = not member.started and f.journal.member and STALE_DATA or nil
+	if member.started and member.name ~= f.me.name then
+		advice = ('That member is named %s, so etcd will run only on its data. If etcd exits with "cannot fetch cluster '
+			.. 'info", mount that data, or if it is lost, %s'):format(member.name, advise_override(f, member))
 	end
-	return plan.of("start", reason, { warn = member.started or resumes })
+	return plan.of("start", ("this node is member %s of cluster %s; starting etcd although its data cannot be verified, "
+		.. "because the policy sets etcd.data_dir = false%s"):format(plan.hex(member.id), plan.hex(cluster_id),
+		advice and ". " .. advice or ""), { warn = member.started or advice ~= nil, advice = advice })
 end
 
 -- Adds to a plan why this node does not start as its predecessor's member.
@@ -125,12 +122,12 @@ function join.hidden_vote(f)
 			return instead_of_start(plan.wait("this node can join only once the cluster has quorum",
 				{ advice = "start etcd on the stopped members" }), predecessor, instance)
 		end
-		local own, had_quorum = nil, false
+		local own, may_bootstrap = nil, f.found == "refused" and not (f.marker and f.marker.confirmed)
 		for _, member in ipairs(members) do
 			if facts.is_own(f, member) and (member.started or configured_earlier(f, member)) then own = own or member end
-			had_quorum = had_quorum or member.started
+			may_bootstrap = may_bootstrap and not member.started
 		end
-		if own and had_quorum then return start_unverified(f, own, probe.cluster_id) end
+		if own and not may_bootstrap then return start_unverified(f, own, probe.cluster_id) end
 	end
 end
 
@@ -162,7 +159,7 @@ local function evict_predecessor(f, settings, member)
 	end
 	local step = dead and require "policies.rules.eviction".evict(f, settings)
 	if step then return step end
-	local remedy = why and member.name ~= f.me.name and GIVE_UP or advise_override(member)
+	local remedy = why and member.name ~= f.me.name and GIVE_UP or advise_override(f, member)
 	return plan.wait("the member is not removed, because " .. (why or "the policy does not evict it"),
 		{ advice = dead and advise_eviction(member) or "if that member and its data are gone for good, " .. remedy })
 end

@@ -66,6 +66,7 @@ describe("with etcd.data_dir = false", function()
 			local status, text = output_of(w:boot "e")
 			assert.not_equal(0, status)
 			world.invariant(assert.is_falsy, w:has_log "e")
+			assert.not_matches('"member"', world.read(w.machines.e.dir .. "/state/journal.json"))
 			advised = { text:match "`etcd%-bootstrap evict (%S+) (%S+) (%S+) (%S+)`" }
 		end
 		assert.equal(0, w:beside("a", "evict", advised):exit())
@@ -102,6 +103,26 @@ describe("with etcd.data_dir = false", function()
 			w:must_get("c", "key", "value")
 		end)
 	end
+
+	world.it("a member restarts although the only running peer is too far behind to list it", function(w)
+		w:founded "a b"
+		w:stop "a"
+		world.succeed("cp", "-a", w.machines.a.data, w.root .. "/earlier")
+		w:boot "a"
+		w:list { "a", "b", "c" }
+		w:machine("c").env = { ETCD_DATA_DIR = w:machine("c").data }
+		local hidden = { etcd = { data_dir = "false" }, policy = { state_dir = ("%q"):format(w.root .. "/state") } }
+		w:boot("c", hidden)
+		w:converge "a b c"
+		w:must_put("c", "key", "value")
+		for _, name in ipairs { "a", "b", "c" } do w:kill(name) end
+		w.machines.a.data = w.root .. "/earlier"
+		start_without_elections(w, "a"):says "serving peer traffic"
+		w:boot("c", hidden):says "serving peer traffic"
+		assert.same({ "existing", "c=" .. w:peer "c" }, { w:env("c").ETCD_INITIAL_CLUSTER_STATE, w:env("c").ETCD_INITIAL_CLUSTER })
+		w:boot "b"
+		w:must_get("c", "key", "value")
+	end)
 
 	world.it("an adopted cluster returns after a reboot of all, by its state directories or its marker", function(w)
 		local id = w:founded "a b"
