@@ -458,7 +458,7 @@ function Permit:take(action) end
 ---@field exec_why string?     why they are not
 ---@field image string?        etcd.image
 ---@field wal_dir string?      the separate WAL directory, from etcd.extra, exec or the environment
----@field drop_in_keys table<string, true>?  for an output named *.service, the keys that its installed drop-ins assign
+---@field drop_ins table<string, string[]>?  for an output named *.service, the commands of its drop-ins by key
 
 ---@class Want                 what a registrar is to make known
 ---@field cluster_id Id        of the cluster with quorum

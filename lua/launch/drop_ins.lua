@@ -1,5 +1,6 @@
 -- Reads what the installed drop-ins add to a systemd service that an output generates.
 -- SPDX-License-Identifier: MIT
+local check = require "util.check"
 local fs = require "core.fs"
 
 local drop_ins = {}
@@ -7,19 +8,31 @@ local drop_ins = {}
 local UNIT_DIRECTORIES = { "/etc/systemd/system/", "/run/systemd/system/", "/usr/local/lib/systemd/system/",
 	"/usr/lib/systemd/system/", "/lib/systemd/system/" }
 
----Returns the set of the keys, such as ExecStartPre, that a unit's drop-ins assign. Unreadable files are skipped.
----@param path string  of the unit file
----@return table<string, true>
-function drop_ins.keys(path)
-	local keys, parent, unit = {}, path:match "^(.-)([^/]*)$"
-	for _, base in ipairs { parent, table.unpack(UNIT_DIRECTORIES) } do
-		local directory = base .. unit .. ".d/"
+-- Returns the paths of the drop-ins by file name. The first directory that has a name hides the others.
+local function find(path)
+	local found, parent, unit = {}, path:match "^(.-)([^/]*)$"
+	for i = 1, #UNIT_DIRECTORIES + 1 do
+		local directory = (UNIT_DIRECTORIES[i] or parent) .. unit .. ".d/"
 		for _, name in ipairs(fs.list(directory) or {}) do
-			local text = name:find "^[^.].*%.conf$" and fs.read(directory .. name) or ""
-			for key in text:gmatch "[\r\n][ \t]*(%w+)[ \t]*=" do keys[key] = true end
+			if name:find "^[^.].*%.conf$" then found[name] = found[name] or directory .. name end
 		end
 	end
-	return keys
+	return found
+end
+
+---Returns the commands that a unit's drop-ins assign, by key, such as ExecStartPre. Unreadable files are skipped.
+---@param path string  of the unit file
+---@return table<string, string[]>
+function drop_ins.commands(path)
+	local commands, files = {}, find(path)
+	for _, name in ipairs(check.sorted(files)) do
+		local text = (fs.read(files[name]) or ""):gsub("\n[ \t]*[#;][^\n]*", ""):gsub("\\\r?\n", " ")
+		for key, value in text:gmatch "[\r\n][ \t]*(Exec%a+)[ \t]*=[ \t]*([^\r\n]*)" do
+			commands[key] = value ~= "" and commands[key] or {} -- an empty value clears the list
+			if value ~= "" then table.insert(commands[key], value) end
+		end
+	end
+	return commands
 end
 
 return drop_ins

@@ -32,7 +32,7 @@ local MAX_FILE = 16 << 20 -- bytes; the next run could not read a larger file ba
 local function render(spec, config)
 	if spec.path:find "%.service$" then
 		config = tables.copy(config)
-		config.drop_in_keys = drop_ins.keys(spec.path)
+		config.drop_ins = drop_ins.commands(spec.path)
 	end
 	local text, why, code = template.render(spec.template, config)
 	if text and spec.path ~= "-" and #text > MAX_FILE then

@@ -110,6 +110,9 @@ describe("the start guard", function()
 		["survives a drop-in that clears the commands"] = { "ExecStart", "a.conf", "[Service]\nExecStartPre=\n" },
 		["survives a drop-in that replaces etcd's command"] = { "ExecStartPre", "a.conf",
 			"[Service]\nExecStartPre=/bin/true\nExecStart=\nExecStart=/bin/etcd\n" },
+		["gives way to a drop-in's `run`"] = { nil, "a.conf", "[Service]\nExecStartPre=+/usr/bin/etcd-bootstrap \\\n run p.lua\n" },
+		["stays if `run` may fail"] = { "ExecStart", "a.conf", "[Service]\nExecStartPre=-etcd-bootstrap run\n" },
+		["stays if `run` is cleared"] = { "ExecStart", "a.conf", "[Service]\nExecStartPre=etcd-bootstrap run\nExecStartPre=\n" },
 		["ignores a comment in a drop-in"] = { "ExecStartPre", "a.conf", "[Service]\n#ExecStartPre=/bin/true\n" },
 		["ignores a backup of a drop-in"] = { "ExecStartPre", "a.conf~", "[Service]\nExecStartPre=/bin/true\n" },
 	} do

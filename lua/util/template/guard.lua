@@ -17,7 +17,8 @@ local TEST = [[(cd -P %s 2>/dev/null || exit 1; for file in *.wal; do test -f "$
 	.. [[grep -Eqs '"kind": *"(founding|join)"' claim.json && grep -qs '"member_id": *"%s"' claim.json)]]
 
 local REFUSAL = "refusing to start etcd as member %s: found no WAL, and no claim for that member, in %s. Mount the "
-	.. "volume and check its permissions. If the data is lost, run etcd-bootstrap run --no-exec with the policy again"
+	.. "volume and check its permissions. If the data is lost, run etcd-bootstrap run --no-exec with the policy again, "
+	.. "and load the new job"
 
 -- Adds a WAL directory that only etcd-bootstrap's environment names. Without it, etcd would put its WAL elsewhere and
 -- never remove the claim, which would then pass the test after the data is lost.
