@@ -34,7 +34,7 @@ local function word(text, i)
 	return quoted and i > 1 and quoted:gsub("%$", "$$") or quoted, why, code
 end
 
--- Returns whether a drop-in calls `run` before each start, and does not ignore its failure. That needs no guard.
+-- Returns whether a drop-in calls `run` before each start, and does not ignore its failure.
 local function calls_run(config)
 	for _, command in ipairs(config.drop_ins and config.drop_ins.ExecStartPre or {}) do
 		if command:find "^[+!]*%f[%w/]%S*etcd%-bootstrap%s+run%f[%s\0]" then return true end
@@ -65,7 +65,9 @@ local function render(config, guard)
 	words, why, code = template.exec(config, word)
 	if not words then return nil, why, code end
 	local start = ("ExecStart=%s\n"):format(table.concat(words, " ")) ---@type string?
-	if guard and not calls_run(config) then start, why, code = guarded_start(config, guard, words) end
+	-- systemd keeps the loaded variables although `run` rewrites them, and a node cannot rejoin with the state "new".
+	local needs_guard = config.state == "new" or not calls_run(config)
+	if guard and needs_guard then start, why, code = guarded_start(config, guard, words) end
 	if not start then return nil, why, code end
 	local kind = words[1]:find "etcd$" and "notify" or "exec" -- etcd tells when it is up
 	return HEAD .. service .. ("Type=%s\n"):format(kind) .. start .. TAIL

@@ -111,6 +111,7 @@ describe("the start guard", function()
 		["survives a drop-in that replaces etcd's command"] = { "ExecStartPre", "a.conf",
 			"[Service]\nExecStartPre=/bin/true\nExecStart=\nExecStart=/bin/etcd\n" },
 		["gives way to a drop-in's `run`"] = { nil, "a.conf", "[Service]\nExecStartPre=+/usr/bin/etcd-bootstrap \\\n run p.lua\n" },
+		["stays beside `run` for a bootstrap"] = { "ExecStart", "a.conf", "[Service]\nExecStartPre=etcd-bootstrap run\n", "new" },
 		["stays if `run` may fail"] = { "ExecStart", "a.conf", "[Service]\nExecStartPre=-etcd-bootstrap run\n" },
 		["stays if `run` is cleared"] = { "ExecStart", "a.conf", "[Service]\nExecStartPre=etcd-bootstrap run\nExecStartPre=\n" },
 		["ignores a comment in a drop-in"] = { "ExecStartPre", "a.conf", "[Service]\n#ExecStartPre=/bin/true\n" },
@@ -118,7 +119,9 @@ describe("the start guard", function()
 	} do
 		it("of systemd-unit " .. name, function()
 			here:write("guarded.service.d/" .. case[2], case[3])
-			local texts = output.render(configuration "/data", { { path = here.dir .. "/guarded.service", template = "systemd-unit" } })
+			local config = configuration "/data"
+			config.state = case[4] or "existing"
+			local texts = output.render(config, { { path = here.dir .. "/guarded.service", template = "systemd-unit" } })
 			assert.equal(case[1], texts[1].text:match "\n(%a+)=/bin/sh %-c [^\n]*refusing to start")
 			assert.matches("\nExecStart=[^\n]*etcd\n", texts[1].text)
 		end)
