@@ -342,6 +342,15 @@ describe("config.make", function()
 			return config.make(permit(ALLOWED), "start", f, p, { last = function() return last end })
 		end
 
+		it("lists no peers for hidden data, nor if the responding peer does not know this node", function()
+			f.data_dir = { state = "hidden" }
+			for _, members in ipairs { {}, { member("16", "b", "10.0.0.2"), member("17", "c", "10.0.0.3") } } do
+				f.clusters = { { id = "7", members = members } }
+				local made = assert(again())
+				assert.same({ "existing", "a=http://10.0.0.1:2380" }, { made.state, made.env.ETCD_INITIAL_CLUSTER })
+			end
+		end)
+
 		it("keeps the last configuration", function()
 			last.member_id = MINE.member_id
 			assert.same(last, again())

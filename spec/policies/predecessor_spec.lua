@@ -34,6 +34,16 @@ describe("a successor with hidden data", function()
 		assert.matches("%-%-override incomplete%-list`", steady.decide(facts("gone", { complete = false })).advice)
 	end)
 
+	it("advises moving data away only if a cluster with quorum lists its member as unstarted", function()
+		for verdict, advised in pairs { quorum = true, ["no-quorum"] = false } do
+			local f = testing.facts { me = "c", disk = "hidden", members = { "a", "b", { name = "c", started = false } },
+				machines = { a = "live", b = "live", c = "live" }, answers = { a = verdict, b = verdict } }
+			f.journal.member = tables.find(f.clusters[1].members, "started", false).id
+			local step = steady.decide(f)
+			assert.same({ "start", advised }, { step.action, step.advice ~= nil })
+		end
+	end)
+
 	for name, case in pairs {
 		["evicts a terminated instance's member"] = { "remove", "dead", {} },
 		["evicts the member of an instance that the provider has forgotten"] = { "remove", "gone", {}, FORGOTTEN },

@@ -418,6 +418,9 @@ local TABLE = {
 	{ "13", "a learner that was refused earlier", { members = { member(2), member(3), member(4, { learner = true }) },
 		see = { [2] = "quorum", [3] = "quorum", [4] = "learner" }, desired = 4, turn = 6,
 		history = { { action = "promote", member = "4", ok = false, turn = 4 } } }, "promote" },
+	{ "hidden", "an unfinished bootstrap whose first etcd lists no members", { data_dir = { state = "hidden", why = "" },
+		see = { "refused", { verdict = "founding", cluster_id = "900", members = {} }, "refused" }, found = "refused",
+		refused_since = 60, journal = build.with(build.journal(), { clusters = { "900" } }) }, "new" },
 	{ "hidden", "no roll call", { data_dir = { state = "hidden", why = "" }, roll_call = called(answer "b", answer "c") }, "wait" },
 }
 

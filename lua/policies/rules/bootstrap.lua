@@ -42,6 +42,17 @@ function bootstrap.resume(f)
 	end
 end
 
+-- With found = "refused", later nodes find the first node's etcd running, and join its bootstrap.
+local function may_follow(f, cluster)
+	if f.found ~= "refused" then return false end
+	for _, probe in pairs(f.probes) do
+		if facts.is_etcd(probe) and probe.cluster_id == cluster.id and not facts.same_bootstrap(f, probe) then
+			return false
+		end
+	end
+	return true
+end
+
 local function was_member(f)
 	for _, member in ipairs(f.marker and f.marker.confirmed and f.marker.list or {}) do
 		if facts.is_own(f, member) then return true end
@@ -51,6 +62,7 @@ end
 
 -- Returns whether this node has a record of a cluster, and is not awaited there for its first start.
 local function is_former_cluster(f, cluster)
+	if may_follow(f, cluster) and not (f.marker and f.marker.confirmed) then return false end
 	for _, member in ipairs(cluster.members) do
 		if not member.started and facts.is_own(f, member) then return false end
 	end
@@ -102,17 +114,6 @@ local function failed_probes(f, cluster_id)
 	end
 	table.sort(list, function(a, b) return a.instance < b.instance end)
 	return list, kinds
-end
-
--- With found = "refused", later nodes find the first node's etcd running, and join its bootstrap.
-local function may_follow(f, cluster)
-	if f.found ~= "refused" then return false end
-	for _, probe in pairs(f.probes) do
-		if facts.is_etcd(probe) and probe.cluster_id == cluster.id and not facts.same_bootstrap(f, probe) then
-			return false
-		end
-	end
-	return true
 end
 
 -- Returns the reason and the advice for a cluster without quorum.

@@ -90,7 +90,8 @@ local function configured_earlier(f, member)
 end
 
 local function start_unverified(f, member, cluster_id)
-	local advice = not member.started and f.journal.member and STALE_DATA or nil
+	-- A peer without quorum may be too far behind to know that the member has started.
+	local advice = f.cluster and not member.started and f.journal.member and STALE_DATA or nil
 	if member.started and member.name ~= f.me.name then
 		advice = ('That member is named %s, so etcd will run only on its data. If etcd exits with "cannot fetch cluster '
 			.. 'info", mount that data, or if it is lost, %s'):format(member.name, advise_override(f, member))
