@@ -100,9 +100,14 @@ local function in_bucket(file, from, name, key)
 	return found and find(file, from.size, bucket(file, from.size, found), key)
 end
 
+local function open(path)
+	if not path then return nil, "the database is hidden by etcd.data_dir = false" end
+	return io.open(path, "rb")
+end
+
 -- What `look` finds as of one transaction, while etcd may go on with the next ones -> its result | nil, message
 local function at_one_time(path, look)
-	local file <close>, why = io.open(path, "rb")
+	local file <close>, why = open(path)
 	if not file then return nil, why end
 	file:setvbuf "no"
 	for _ = 1, TRIES do
@@ -146,7 +151,7 @@ end
 -- Returns a bucket that fits in one leaf page, and the offset of that page in the file; nil for any other.
 ---@return string?, integer?
 function database.leaf_page(path, name)
-	local file <close> = io.open(path, "rb")
+	local file <close> = open(path)
 	local from = file and meta(file)
 	if not from then return nil end
 	local value, offset = find(file, from.size, page(file, from.size, from.root), name, from.root)
@@ -192,7 +197,7 @@ end
 ---wait. `offset` is the value's position in the file.
 ---@return true?, string?, Code?
 function database.each(path, name, visit)
-	local file <close>, message = io.open(path, "rb")
+	local file <close>, message = open(path)
 	if not file then return nil, message, "io" end
 	local from = meta(file)
 	local value, offset
@@ -289,7 +294,7 @@ end
 -- Whether the database has no keys, only empty buckets at most: etcd creates such a database before it creates its
 -- log.  With `begun` it may have the one key that etcd writes between its log and the log's first entry.
 function database.blank(path, begun)
-	local file <close> = io.open(path, "rb")
+	local file <close> = open(path)
 	if not file then return false end
 	if file:seek "end" == 0 then return true end
 	local from = meta(file)
@@ -306,7 +311,7 @@ end
 
 -- Whether it holds a key that some client has put.
 function database.written(path)
-	local file <close> = io.open(path, "rb")
+	local file <close> = open(path)
 	local from = file and meta(file)
 	local keys = from and find(file, from.size, page(file, from.size, from.root), "key")
 	local first = keys and bucket(file, from.size, keys)

@@ -141,6 +141,11 @@ describe("with etcd.data_dir = false", function()
 		assert.equal(0, w:beside("a", "finish"):exit())
 		for _, node in pairs(w.machines) do world.succeed("rm", "-r", node.dir .. "/state") end
 		reboot()
+
+		w:kill "b"
+		world.await_match("no quorum", function() return select(2, output_of(w:beside("a", "status"))) end)
+		assert.matches("what to do: no quorum", (select(2, output_of(w:beside("a", "diagnose")))))
+		assert.matches("recover needs etcd.data_dir", (select(2, output_of(w:beside("a", "recover")))))
 	end)
 end)
 
