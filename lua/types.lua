@@ -204,6 +204,11 @@
 ---@field heard table<string, Heard>  by member name
 ---@field withdrawn number?    clock since when this machine answers ready:false, its claim being for another list
 
+---@class Approval
+---@field member Id
+---@field granted boolean
+---@field reason string?       why the last call denied it
+
 ---@class Facts
 ---@field successor {id: Id, command: string, lasting: boolean, pending: boolean?}?  the cluster that replaced this data's, how to join it, whether it has had quorum, and whether the local etcd may still be electing a leader
 ---@field ancestry table<Id, Id[]>?  what each visible cluster replaced, by the timeline records; only if there are several
@@ -242,6 +247,7 @@
 ---@field rebootstrap boolean?  the policy or --override disables the rule previous-cluster
 ---@field desired integer?     the policy's size, else the inventory's
 ---@field promoter boolean     somebody is announced who promotes learners
+---@field approvals Approval[]?  the results of the policy's `approve`; nil if this run does not call it
 ---@field journal Journal
 ---@field history Step[]       of this run, oldest first
 ---@field turn integer         of this run, from 1
@@ -342,6 +348,7 @@
 ---@field action string        what the permit is for: the plan's action, or `reserve` where that has to come first
 ---@field permit Permit?       what the gate allowed; nil: it refused
 ---@field refusal Refusal?
+---@field eviction Plan?       the removal that `approve` must grant; until it has, `plan` is a wait
 ---@field final boolean        the plan is permitted, and a run ends in it
 
 ---@class Via                  how the members of a cluster are asked through their gateway
@@ -527,6 +534,7 @@ function Permit:take(action) end
 
 -- Generated from lua/config/schema.lua by make docs. Do not edit.
 ---@class PolicyKeys
+---@field approve (fun(plan: Plan, facts: Facts): boolean?, string?)?  asked before an eviction
 ---@field backup BackupSettings?
 ---@field decide fun(facts: Facts): Plan
 ---@field discover fun(ask: Ask): Inventory?, string?, Code?

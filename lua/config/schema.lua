@@ -85,6 +85,7 @@ end
 
 local KEYS = {
 	discover = { check.provider, needed = true }, decide = { check.func, type = "fun(facts: Facts): Plan" },
+	approve = { check.func, type = "(fun(plan: Plan, facts: Facts): boolean?, string?)?  asked before an eviction" },
 	size = check.size, found = { check.one_of("rollcall", "refused"), default = "rollcall" },
 	timeout = { check.seconds_or_none, default = 300,
 		flag = { value = "DURATION", anywhere = true, help = "how long to wait for progress, such as 90s or 10m" } },

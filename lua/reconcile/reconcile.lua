@@ -8,6 +8,7 @@ local task = require "core.task"
 local later = require "util.lazy"
 local actions = later "reconcile.apply.actions"
 local alarms = later "report.alarms"
+local approval = later "reconcile.approval"
 local look = require "reconcile.observe.observe"
 local marker = later "standing.marker"
 local observers = require "reconcile.observers"
@@ -23,6 +24,7 @@ local turns = {}
 
 ---@class Judge  What turns facts into a plan and a permit. Every run is one.
 ---@field propose fun(f: Facts): Plan?, string?
+---@field needs_approval boolean?  it proposes the removals of a policy that has the key `approve`
 ---@field overrides table<string, boolean>?  the safety rules that are disabled
 ---@field observers Observer[]?
 ---@field unkept string?  why the state directory is unusable; then nothing is done that must be remembered
@@ -103,6 +105,27 @@ local function with_partial_list(plan, partial)
 	return plan
 end
 
+-- Returns the turn for a removal that the gate permits. The facts of a read-only command have no approvals.
+local function with_approval(judge, turn)
+	local f, plan = turn.facts, turn.plan
+	local own = approval.own_member(f)
+	if plan.member == own then return turn end
+	if own and not f.me.running and not f.supervised then
+		local start = weigh(judge, f, { action = "start", warn = true,
+			reason = "starting etcd instead of waiting for the approval of a removal: " .. plan.reason }, "start")
+		if start.permit then return start end
+	end
+	if not f.approvals then
+		turn.plan = guarded.copy(plan)
+		turn.plan.reason = plan.reason .. "; the policy's approve function would be asked first"
+		return turn
+	end
+	local wait = approval.wait(f, plan)
+	turn = wait and weigh(judge, f, wait, "wait") or turn
+	turn.eviction = plan
+	return turn
+end
+
 -- Returns the turn for a proposed plan, or for the reason why the policy proposed none.
 local function review(judge, f, plan, why)
 	if not plan and f.data_dir.state ~= "member" then return nil, why, "usage" end
@@ -118,6 +141,7 @@ local function review(judge, f, plan, why)
 	end
 	f.clock = (judge.clock or task.now)()
 	local turn = weigh(judge, f, plan, plan.action)
+	if judge.needs_approval and turn.permit and plan.action == "remove" then return with_approval(judge, turn) end
 	return unreserved(turn) and reserve_first(judge, turn) or turn
 end
 
@@ -152,9 +176,12 @@ end
 ---@param run Run
 ---@return Turn|nil, string?, Code?  as of turns.judge
 function turns.take(run)
+	local approvals, began = run.approvals, task.now()
 	local f = look.look(run)
 	if run.acts then confirm(run, f) end
+	if approvals then approvals:observe(f, began, task.now()) end
 	local turn, why, code = turns.judge(run, f)
+	if approvals and not f.quick then approvals:update(f, turn) end
 	local enough = not f.quick or turn and turn.permit and turn.plan.action == "start"
 	if enough then return turn, why, code end
 	run.memory.insufficient = true
@@ -241,6 +268,14 @@ function turns.step(run, turn)
 	return true
 end
 
+---(waits) Sleeps between two passes. A result of the policy's `approve` ends the sleep.
+---@param run Run
+---@param seconds number
+function turns.sleep(run, seconds)
+	if run.approvals then return run.approvals:sleep(seconds) end
+	task.sleep(seconds)
+end
+
 -- (waits) Until the next turn: the policy's interval, give or take a half, so that machines do not act in step.  What
 -- was learned is on the disk by then.
 ---@param run Run
@@ -250,7 +285,7 @@ function turns.pause(run)
 	-- A new pause takes effect only after a collection, which the initial one may put off for tens of megabytes.
 	if collectgarbage("setpause", GARBAGE) ~= GARBAGE then collectgarbage() end
 	local interval = run.policy.interval * (0.5 + math.random())
-	task.sleep(math.max(0, math.min(interval, look.left(run))))
+	turns.sleep(run, math.max(0, math.min(interval, look.left(run))))
 	observers.notify(run.observers, "acted", "wait", since)
 end
 
@@ -263,7 +298,7 @@ function turns.next(run)
 	turns.tell(run, turn)
 	local fit, unfit = rehearse(run, turn)
 	if not fit then return nil, unfit end
-	if turn.permit then -- the rehearsal and the policy's listener may have taken their time
+	if turn.permit and turn.action ~= "wait" then -- the rehearsal and the policy's listener may have taken their time
 		turn.facts.clock = task.now()
 		turn = weigh(run, turn.facts, turn.plan, turn.action)
 	end

@@ -13,6 +13,7 @@ local states = require "etcd.storage.state"
 local task = require "core.task"
 local lazy = require "util.lazy"
 local sample_output = require "launch.sample_output"
+local approval = lazy "reconcile.approval"
 local launched = lazy "launch.launched"
 local login = lazy "etcd.login"
 local program = lazy "launch.program"
@@ -34,6 +35,7 @@ runs.LONG_PASS_TIMEOUT = 300 -- seconds for a pass while booting; any pass besid
 ---@field thorough boolean  every pass probes all nodes and compares the members, even if less would decide
 ---@field words (fun(policy: Policy): string[]?)?  predicts the result of an `exec` that is a function
 ---@field connections Hold?  keeps them open until observe.stop
+---@field approvals Approvals?  see runs.ask_approval
 ---@field memory Memory
 
 ---@class Memory  What several modules share between passes. The state of a single module is kept with util.private.
@@ -64,8 +66,15 @@ function runs.observing(policy, state, settings)
 		timeout = timeout, deadline = task.now() + timeout, words = settings.words,
 		overrides = settings.overrides or {}, observers = settings.observers,
 		propose = settings.propose or function(f) return policies.decide(policy, f) end,
+		needs_approval = policy.approve and not settings.propose,
 		connections = http.hold(), memory = { turn = 0, history = {}, login = session },
 	}, { __close = observe.stop })
+end
+
+---Makes a run call the policy's `approve` before each eviction. A run that carries out the plans of `decide` must.
+---@param run Run
+function runs.ask_approval(run)
+	if run.policy.approve then run.needs_approval, run.approvals = true, approval.new(run.policy) end
 end
 
 local logged_for = private()
@@ -160,6 +169,7 @@ function runs.booting(policy, options, state, extension, supervisor)
 	local run = from_options(policy, options, state, supervisor and supervisor.propose)
 	run.acts, run.issues, run.thorough, run.unkept = true, true, false, state.unusable
 	run.extension, run.supervisor, run.observers = extension, supervisor, (supervisor or options).observers
+	runs.ask_approval(run)
 	return run, runs.warn(run)
 end
 
@@ -177,6 +187,7 @@ end
 function runs.maintaining(policy, state, launch, settings)
 	local run = runs.observing(launch and launched.policy(policy, launch) or policy, state, settings)
 	run.launch, run.configured, run.unkept, run.words = launch, launch and policy, state.unusable, expected_words
+	runs.ask_approval(run)
 	return run
 end
 

@@ -159,8 +159,9 @@ function explain.lines(decision)
 		lines[i] = ("row %s: %s: %s"):format(label, row[3], result.action and ("yes: %s"):format(result.action) or "no")
 		decided = result.action or decided
 	end
-	if turn and decided ~= turn.plan.action then
-		table.insert(lines, ("the policy's decide function chose its own action: %s"):format(turn.plan.action))
+	local proposed = turn and (turn.eviction or turn.plan).action
+	if turn and decided ~= proposed then
+		table.insert(lines, ("the policy's decide function chose its own action: %s"):format(proposed))
 	end
 	for _, line in ipairs(turn and explain.gate(turn, decision.overrides) or {}) do table.insert(lines, line) end
 	for i, line in ipairs(lines) do lines[i] = terminal.escape(line) end

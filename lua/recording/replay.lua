@@ -186,11 +186,13 @@ end
 --- What a policy makes of each look of a recording, with the gate's word.
 ---@param recording Recording
 ---@param decide fun(f: Facts): Plan?, string?
+---@param approve function?  is not called: its recorded results apply
 ---@return Turn[]
-function replay.judge(recording, decide)
+function replay.judge(recording, decide, approve)
 	local list = {}
 	for i, turn in ipairs(recording.turns) do
 		local mode = { propose = decide, overrides = recording.overrides, clock = function() return turn.clock end }
+		mode.needs_approval = approve ~= nil
 		local judged, why = turns.judge(mode, turn.facts)
 		if not judged then error(("the policy failed on decision %d of the recording: %s"):format(turn.turn, why), 0) end
 		list[i] = judged

@@ -117,7 +117,7 @@ end
 -- facts -----------------------------------------------------------------------------------------
 
 -- The lists among the fields of facts, which may be empty.
-local LISTS = tables.set [[alarms asides asked_remove client_urls clusters counts endpoints founders history
+local LISTS = tables.set [[alarms approvals asides asked_remove client_urls clusters counts endpoints founders history
 	instances list lists members peer_urls waiting_for witnesses]]
 
 local function with_lists(t)

@@ -33,6 +33,7 @@ local provider = require "testing.model.provider"
 
 ---@class model.World
 ---@field policy Policy
+---@field needs_approval boolean  the policy's `approve` is called
 ---@field supervised boolean
 ---@field zones string[]
 ---@field overrides table<string, boolean>
@@ -296,6 +297,7 @@ end
 ---@field now integer
 ---@field lag number
 ---@field supervised boolean
+---@field approve boolean?  true: every approval is taken as granted, and the policy's function is not called
 ---@field size integer?  replaces the policy key `size`
 ---@field overrides string[]  safety rules to disable
 ---@field observers Observer[]?  of every pass
@@ -318,6 +320,7 @@ function cluster.new(options)
 		policy = model_policy(options.policy, options), supervised = options.supervised, overrides = {}, skip_idle = true,
 		now = options.now, revision = 1, nodes = {}, named = {}, addresses = {}, clusters = {}, history = {},
 		observers = options.observers, on_tick = options.on_tick, zones = options.zones or {},
+		needs_approval = options.policy.approve ~= nil and not options.approve,
 		provider = { lag = options.lag, desired = #options.nodes, listed = {}, pending = {} },
 	}
 	for _, rule in ipairs(options.overrides) do world.overrides[rule] = true end

@@ -82,6 +82,18 @@ function script.start(answers)
 	return recorder
 end
 
+local function unmocked(o)
+	error(("a simulated cluster has no network; pass a response for %s to testing.http"):format(o.url), 0)
+end
+
+---Keeps http.request off the network, even if no responses are set, until the result is closed.
+---@return table?
+function script.isolate()
+	if http.request ~= request then return nil end
+	http.request = unmocked
+	return setmetatable({}, { __close = script.stop })
+end
+
 -- http.request asks the network again.
 function script.stop()
 	http.request = request

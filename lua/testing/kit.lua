@@ -1,6 +1,7 @@
 -- kit.lua - what the tests of a policy call: `testing` in `etcd-bootstrap test` and `etcd-bootstrap lua`.  What is
 -- loaded, concluded, judged and written here is so by the files that a run uses.
 -- SPDX-License-Identifier: MIT
+local approval = require "reconcile.approval"
 local build = require "testing.facts"
 local check = require "util.check"
 local config = require "launch.config"
@@ -37,6 +38,7 @@ local function callable(p)
 		if not plan then error(why, 2) end
 		return plan
 	end
+	mine.approve = p.approve and function(plan, f) return approval.call(p.approve, plan, f) end
 	function mine.discover(ask)
 		ask = ask or { missing = {}, deadline = task.now() + PATIENCE }
 		return guarded.read("discover", p.discover, inventory.read, guarded.call("discover", p.discover, ask))
@@ -117,7 +119,7 @@ function testing.cluster(options)
 		policy = any_policy, nodes = { node_list, default = { "a", "b", "c" } }, size = check.size,
 		now = { check.whole(0, 1 << 36, "a Unix time (see testing.at)"), default = simulated.START },
 		lag = { check.seconds_or_none, default = 0 }, supervised = { check.boolean, default = true },
-		overrides = { rule_list, default = {} }, zones = check.texts,
+		overrides = { rule_list, default = {} }, zones = check.texts, approve = check.boolean,
 	})
 	o.policy = o.policy or select(2, any_policy {})
 	local cluster, message = simulated.new(o)
@@ -172,7 +174,7 @@ function testing.replay(dir, policy)
 	local recording, why = replay.read(beside(dir))
 	if not recording then error("testing.replay: " .. why, 2) end
 	local plans = {}
-	for i, turn in ipairs(policy and replay.judge(recording, policy.decide) or recording.turns) do
+	for i, turn in ipairs(policy and replay.judge(recording, policy.decide, policy.approve) or recording.turns) do
 		local refusal = turn.refusal or turn
 		plans[i] = turn.plan or {}
 		plans[i].rule, plans[i].message = refusal.rule, refusal.message

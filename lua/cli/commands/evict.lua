@@ -3,6 +3,7 @@
 -- It may wait for a whole grace period, during which `run` must be able to restart etcd. So it neither suspends a
 -- supervisor nor keeps the state directory locked. Like a joining node, it needs no lease: see spec/oracle/keepers.lua.
 -- SPDX-License-Identifier: MIT
+local approval = require "reconcile.approval"
 local backup = require "backup.take"
 local clusters = require "facts.clusters"
 local copy_check = require "standing.copy_check"
@@ -67,6 +68,15 @@ local function back_up(run, f, id)
 	return true
 end
 
+-- (waits) Returns whether it has waited for `approve`. A timeout of 0 means one attempt, which includes one call.
+local function await_approval(run, turn)
+	if run.timeout > 0 or not turn.eviction or not run.once("approval of " .. turn.eviction.member, true) then
+		return false
+	end
+	reconcile.sleep(run, approval.TIMEOUT + 1)
+	return true
+end
+
 -- (waits) A copy of a member's disk takes the original's peers for dead.
 local function unless_copy(run, f, plan)
 	if plan.action ~= "remove" or not standing.current().withheld then return plan end
@@ -83,6 +93,7 @@ return function(policy, options)
 	local run <close> = runs.command(policy, options, { records = true })
 	local decide = evict.decider(policy, options.member)
 	function run.propose(f) return unless_copy(run, f, decide(f)) end
+	if options.member then run.needs_approval = false else runs.ask_approval(run) end
 	run.once("timers", timers_of(run.state:journal()))
 	while true do
 		local turn, why, code = reconcile.take(run)
@@ -96,7 +107,8 @@ return function(policy, options)
 			return exit.OK
 		end
 		reconcile.tell(run, turn)
-		if not (removes and back_up(run, turn.facts, turn.plan.member) or reconcile.step(run, turn)) then
+		local waited = await_approval(run, turn) or removes and back_up(run, turn.facts, turn.plan.member)
+		if not (waited or reconcile.step(run, turn)) then
 			if turn.final or observe.left(run) <= 0 then return exit.give_up(run, turn) end
 			reconcile.pause(run)
 		end

@@ -56,6 +56,7 @@ end
 
 local function read(run, known)
 	local began, last, missing = task.now(), known.last, known.missing
+	if last and run.approvals and last.read < run.approvals.granted_at then last = nil end
 	if last and last.lag > 0 and began - last.read < REUSE and not machines.unasked(run) then return last end
 	local ask = {
 		missing = guarded.copy(missing), deadline = began + machines.patience(run), acts = run.acts or nil,

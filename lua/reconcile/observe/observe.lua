@@ -57,6 +57,7 @@ function look.stop(run)
 	calling.stop(run)
 	names.stop(run)
 	machines.stop(run)
+	if run.approvals then run.approvals:stop() end
 end
 
 -- What this machine's disk holds now -> DataDir

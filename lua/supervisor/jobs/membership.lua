@@ -140,6 +140,10 @@ end
 
 function membership:report(f)
 	local services = self.services
+	local last = f and services.history.turn
+	if last and last.eviction and last.action == "wait" then -- also while booting: `diagnose` does not call `approve`
+		return { condition = "waiting", detail = last.plan.reason, advice = last.plan.advice }
+	end
 	if not f or not services.etcd.child then return { condition = "ok" } end
 	local turn, lease_error = assert(services.history.turn), services.coordinator.error
 	if turn.action == "start" and turn.refusal and turn.refusal.rule == "amnesia" then -- etcd runs, but its data is gone

@@ -2,6 +2,7 @@
 -- pass; this file schedules the passes and applies their plans to the model.
 -- SPDX-License-Identifier: MIT
 local actions = require "reconcile.apply.actions"
+local approval = require "reconcile.approval"
 local clusters = require "facts.clusters"
 local etcd = require "testing.model.etcd"
 local finish = require "reconcile.finish"
@@ -16,6 +17,7 @@ local rollcall = require "facts.rollcall"
 local steps = require "reconcile.apply.history"
 local supervised = require "reconcile.supervised"
 local tables = require "util.tables"
+local virtual_time = require "testing.model.virtual_time"
 
 ---@class model.Process  The memory of one run. Starting or stopping etcd begins another.
 ---@field began number
@@ -32,6 +34,7 @@ local tables = require "util.tables"
 ---@field roll_call RollCall
 ---@field answer Answer?  its response to the roll call
 ---@field me Me?
+---@field approvals Approvals?
 ---@field track table  for clusters.track
 ---@field refusals table  for `found = "refused"`
 ---@field leaderless_since number?
@@ -46,6 +49,7 @@ local function begin(world, node)
 	node.process = {
 		began = world.now, interval = math.ceil(world.policy.interval), turn = 0, history = {}, track = {}, refusals = {},
 		next = math.floor(world.now) + 1 + node.index / 1024, roll_call = rollcall.new(), logged = {}, failures = 0,
+		approvals = world.needs_approval and approval.new(world.policy, virtual_time.call) or nil,
 	}
 end
 
@@ -159,16 +163,18 @@ end
 
 -- Returns the pass, unless the policy fails on an empty node, and whether the policy was consulted.
 local function judge(world, node, f)
-	local policy = world.policy
+	local policy, approvals = world.policy, node.process.approvals
 	local function propose()
 		if not node.etcd then return policies.decide(policy, f) end
 		if not world.supervised then return finish.decide(f) end
 		return supervised.propose(policy, f, { coordinator = policy.keep.house and node.wal.cluster.leader == node })
 	end
+	if approvals then approvals:observe(f, world.now, world.now) end
 	local turn = reconcile.judge({
 		propose = propose, overrides = world.overrides, observers = world.observers, timeout = math.huge,
-		clock = function() return world.now end,
+		clock = function() return world.now end, needs_approval = world.needs_approval,
 	}, f)
+	if approvals then approvals:update(f, turn) end
 	local consulted = not node.etcd or f.keeps or f.supervised and supervised.resize_state(f) == "leaving"
 	if consulted and (not turn or turn.plan.warn) then log_error(world, node, f) end
 	return turn, consulted
@@ -205,6 +211,7 @@ local function pass(world, node)
 	local f, deadline = observe.facts(world, node)
 	confirm_marker(world, f)
 	local turn, consulted = judge(world, node, f)
+	if run.approvals then deadline = math.min(deadline, run.approvals:next_change(world.now)) end
 	run.failures, run.next = run.revision == revision and run.failures or 0, world.now
 	if turn then log_turn(world, node, turn) end
 	local changed = turn and step(world, node, turn)
