@@ -32,7 +32,9 @@ end
 -- What is told of an exchange: the question, and the answer where there was one.
 local function of_http(o, response)
 	local ask = { method = o.method or o.body and "POST" or "GET", url = tostring(o.url) }
-	ask.action = type(o.body) == "string" and o.body:match "%f[%w]Action=(%w+)" or nil -- AWS has it there
+	local target = type(o.headers) == "table" and o.headers["x-amz-target"] -- AWS names the operation here or in the form
+	ask.action = type(target) == "string" and target:match "%w+$"
+		or type(o.body) == "string" and o.body:match "%f[%w]Action=(%w+)" or nil
 	return ask, response and { status = response.status, bytes = #response.body, body = response.body }
 end
 

@@ -19,7 +19,7 @@ local NAMES = {
 	"cookie", "apikey", "accesskey", "session", "assertion", "userdata", "customdata", "keydata",
 	"accountkey", "storagekey", "connectionstring", "uploadid",
 }
-local EXACT = { pass = true, pw = true, pwd = true, sig = true, auth = true, jwt = true }
+local EXACT = { pass = true, pw = true, pwd = true, sig = true, auth = true, jwt = true, plaintext = true }
 
 -- What only secrets look like: private keys in PEM, one that was cut included; the words behind a scheme of HTTP's
 -- Authorization; JSON Web Tokens; tokens of Google, GitHub, Slack, Vault.
@@ -139,7 +139,7 @@ end
 
 -- A cloud's tag, or a header, may be an object of its name and its value.
 local function value_of_secret(t)
-	return secrets.named(t.Key or t.key or t.Name or t.name)
+	return secrets.named(t.Key or t.key or t.Name or t.name) or t.Type == "SecureString" -- of AWS Parameter Store
 end
 
 --- A copy without secrets, for JSON.  With `ours` it is a structure of our own, in which tables stand under the names
