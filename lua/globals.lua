@@ -27,6 +27,7 @@ all_of = nil
 ---@field ingress fun(o: table): Registrar  security groups that let the members in
 ---@field in_service fun(o: {hook: string}): Registrar  a lifecycle hook that holds new machines back
 ---@field termination fun(o: {hook: string}): fun(): Notice?  for `notice`: answers only this lifecycle hook
+---@field credentials fun(): AwsCredentials?, string?, Code?  (waits)
 ---@field request fun(o: AwsRequest): any, string?, Code?  (waits)
 ---@field s3 sdk.aws.s3
 aws = {}

@@ -691,13 +691,16 @@ function Permit:take(action) end
 ---@field source string        for messages: "the environment"
 ---@field stable boolean?      they may be used beyond their end where no others come
 ---@class AwsRequest           see lua/cloud/aws/api/request.lua
----@field service "ec2"|"autoscaling"|"elasticloadbalancing"|"sts"|"route53"|"s3"
+---@field service string       the signing name, such as "ecs"
+---@field endpoint string?     URL, if the service does not have the usual host name
 ---@field region string?
 ---@field action string?       "DescribeInstances"
----@field params table?        of a query service
+---@field version string?      of a Query API, such as "2010-05-15"
+---@field target string?       of a JSON API, such as "DynamoDB_20120810.GetItem"
+---@field params table?        of a Query or JSON API
 ---@field method string?       of REST, as all that follow
 ---@field path string?         encoded
----@field query table<string, string|number|boolean>?
+---@field query table<string, string|number|boolean|string[]>?
 ---@field headers table<string, string>?
 ---@field body string?
 ---@field bucket string?

@@ -117,10 +117,12 @@ end
 
 return setmetatable({
 	tags = maker(tag_options), asg = maker(group_options), stack = maker(stack_options),
-	request = aws.request, s3 = aws.s3, states = states, termination = termination,
+	credentials = aws.credentials, request = aws.request, s3 = aws.s3, states = states, termination = termination,
 }, { __index = function(_, name)
 	if name == "ingress" then return require "registrars.aws.ingress" end
 	if name == "in_service" then return require "registrars.aws.in_service" end
-	local names = { "asg", "in_service", "ingress", "request", "s3", "stack", "states", "tags", "termination" }
+	local names = {
+		"asg", "credentials", "in_service", "ingress", "request", "s3", "stack", "states", "tags", "termination",
+	}
 	error(("aws.%s does not exist%s"):format(tostring(name), options.suggest(tostring(name), names)), 2)
 end })

@@ -8,6 +8,7 @@ local errors = lazy "cloud.aws.api.errors"
 local groups = lazy "cloud.aws.groups"
 local instances = lazy "cloud.aws.instances"
 local launch_hooks = lazy "cloud.aws.launch_hooks"
+local log = require "core.log"
 local metadata = lazy "cloud.aws.metadata"
 local notices = lazy "cloud.aws.notices"
 local pagination = lazy "util.pagination"
@@ -15,6 +16,9 @@ local profiles = lazy "cloud.aws.identity.profiles"
 local region = lazy "cloud.aws.api.region"
 local regions = require "cloud.aws.api.regions"
 local request = lazy "cloud.aws.api.request"
+local task = require "util.task"
+
+local CREDENTIALS_TIMEOUT = 60 -- seconds
 
 ---@class S3Object
 ---@field bucket string
@@ -44,6 +48,9 @@ local request = lazy "cloud.aws.api.request"
 ---@class AutoScalingGroup
 ---@field desired integer?  nil if capacity is not counted in instances
 ---@field lifecycle table<string, string>  lifecycle state by instance ID
+
+---@class AwsCredentials: Signer
+---@field expires integer?  Unix time
 
 ---@class sdk.aws
 ---@field s3 sdk.aws.s3
@@ -91,6 +98,18 @@ function aws.authenticate()
 	local keys, message, code = credentials.get()
 	if not keys then return nil, message, code end
 	return true
+end
+
+---(waits) Returns a copy of the current keys. With `service` and `region` added, it is a `sign` for http.request.
+---@return AwsCredentials? keys, string? message, Code? code
+function aws.credentials()
+	-- task.within also makes a call from a pure function fail every time, not only when the keys are due for renewal.
+	local keys, message, code = task.within(CREDENTIALS_TIMEOUT, credentials.get)
+	if not keys then return nil, "aws.credentials: " .. message, code end
+	log.secret(keys.access_key) -- the other two are registered when they are read
+	local copy = {}
+	for _, name in ipairs { "access_key", "secret_key", "token", "expires" } do copy[name] = keys[name] end
+	return copy
 end
 
 ---Checks, without a request, that the options `credentials_file` and `profile` select a profile.

@@ -2,10 +2,9 @@
 -- The signature is sent to whatever host the URL names, so nothing that becomes a part of the URL is taken unchecked.
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
-local endpoints = require "cloud.aws.api.endpoints"
+local protocols = require "cloud.aws.api.protocols"
 local query = require "cloud.aws.api.query"
 local regions = require "cloud.aws.api.regions"
-local tables = require "util.tables"
 local xml = require "core.xml"
 
 local arguments = {}
@@ -28,6 +27,8 @@ local function by_name(value, fine, words)
 end
 
 local action = check.matching("^%w+$", 'an API action such as "DescribeInstances"')
+local version = check.matching("^%d%d%d%d%-%d%d%-%d%d$", 'an API version such as "2010-05-15"')
+local target = check.matching("^[%w_.-]+%.%w+$", 'an X-Amz-Target value such as "DynamoDB_20120810.GetItem"')
 local method = check.matching("^%u+$", 'an HTTP method such as "GET"')
 
 local function params(value)
@@ -39,8 +40,9 @@ local path = check.matching("^/[%w%-._~!$&'()*+,;=:@%%/]*$", "a percent-encoded 
 
 local function names(value)
 	return by_name(value, function(_, one)
+		if type(one) == "table" then return one[1] and not check.texts(one) end
 		return type(one) == "string" or type(one) == "boolean" or math.type(one)
-	end, "a map of query parameter names to strings, numbers or booleans")
+	end, "a map of query parameter names to strings, numbers, booleans or lists of strings")
 end
 
 local function headers(value)
@@ -63,38 +65,38 @@ local function expect(value)
 	end
 end
 
-local function service(value)
-	if not tables.contains(endpoints.services, value) then return "one of " .. table.concat(endpoints.services, ", ") end
+-- The name becomes a label of the host name. The few with upper-case letters all need an endpoint.
+local function service_for(o)
+	return check.matching(o.endpoint and "^%w[%w-]*$" or "^%l[%l%d-]*$", 'a signing name such as "ecs"')
 end
 
 local EACH = {
-	service = service, region = arguments.region, permission = check.string,
+	service = check.string, region = arguments.region, endpoint = check.text, permission = check.string,
 	deadline = arguments.deadline, patience = check.seconds, headers = headers, expect = expect,
 }
-local QUERY = { params = params }
 local REST = { method = method, path = path, query = names, body = check.string }
-local S3 = {
-	bucket = arguments.bucket, endpoint = check.text, ca = check.text, credentials_file = check.text, profile = check.text,
-}
+local S3 = { bucket = arguments.bucket, ca = check.text, credentials_file = check.text, profile = check.text }
 
--- A check for each key; one that is another service's has no right value.
-local function kinds_for(name)
-	local kinds, asks = {}, query.speaks(name)
+-- Returns a validator for each option. Those of another protocol or service accept no value.
+local function kinds_for(name, protocol)
+	local kinds = {}
 	local function take(list, mine, whose)
 		for key, kind in pairs(list) do
-			kinds[key] = mine and kind or function()
-				return ("no value for %s (the option is for %s only)"):format(name, whose)
+			kinds[key] = (mine or not protocol) and kind or function()
+				return ("no value in a %s request to %s (the option is for %s only)"):format(protocol, name, whose)
 			end
 		end
 	end
+	local is_query = protocol == "Query"
 	take(EACH, true)
-	take(QUERY, asks, "autoscaling, ec2, elasticloadbalancing and sts")
-	take(REST, not asks, "route53 and s3")
+	take({ version = { version, needed = is_query and not query.speaks(name) } }, is_query, "Query requests")
+	take({ target = target }, protocol == "JSON", "JSON requests")
+	take({ params = params }, protocol ~= "REST", "Query and JSON requests")
+	take(REST, protocol == "REST", "REST requests")
 	take(S3, name == "s3", "s3")
-	kinds.action = { action, needed = asks }
-	-- Without a shape, a page from a proxy in between would pass for the answer.  Requests to S3 need none: they
-	-- check the answer's ETag instead.
-	kinds.shape = { shape, needed = not asks and name ~= "s3" }
+	-- Without a shape, a page from a proxy would pass for Route 53's response. Other REST APIs need not return XML.
+	take({ action = { action, needed = is_query }, shape = { shape, needed = name == "route53" } }, protocol ~= "JSON",
+		"Query and REST requests")
 	return kinds
 end
 
@@ -103,12 +105,18 @@ end
 ---@return string?
 function arguments.problem(o)
 	local what = "aws.request"
-	local wrong = type(o) == "table" and service(o.service)
+	if type(o) ~= "table" then return (check.options(what, o, EACH)) end
+	local wrong = service_for(o)(o.service)
 	if wrong then return ("%s: service: expected %s, got %s"):format(what, wrong, check.shown(o.service)) end
-	wrong = check.options(what, o, kinds_for(type(o) == "table" and o.service))
-	if wrong or not query.speaks(o.service) then return wrong end
-	local fine, why = pcall(query.form, o.service, o.action, o.params)
-	if not fine then return ("%s: params: %s"):format(what, why) end
+	local protocol = protocols.of(o)
+	wrong = check.options(what, o, kinds_for(o.service, protocol))
+	if wrong then return wrong end
+	if not protocol then
+		return ("%s: a request to %s needs `action` and `version` (Query), `target` (JSON) or `path` (REST)")
+			:format(what, o.service)
+	end
+	local fine, why = pcall(protocols.encode, o)
+	if not fine then return ("%s: params: %s"):format(what, (why:gsub("^%S+:%d+: ", ""))) end
 end
 
 return arguments

@@ -1,8 +1,8 @@
 -- endpoints.lua - where a service of AWS answers, and for which region a request to it is signed.
 -- SPDX-License-Identifier: MIT
-local check = require "util.check"
 local profiles = require "cloud.aws.identity.profiles"
 local settings = require "cloud.aws.identity.settings"
+local tables = require "util.tables"
 
 local endpoints = {}
 
@@ -26,14 +26,16 @@ local PARTITIONS = {
 		global = "us-isof-south-1" },
 }
 
--- What each service is called in a profile's services and, in upper case, in AWS_ENDPOINT_URL_...
-local SERVICES = {
-	ec2 = "ec2", autoscaling = "auto_scaling", elasticloadbalancing = "elastic_load_balancing_v2", sts = "sts",
-	route53 = "route_53", s3 = "s3",
+-- A profile's services and AWS_ENDPOINT_URL_... name a service by its SDK ID. Most IDs equal the signing name; these
+-- are the common exceptions.
+local SERVICE_IDS = {
+	autoscaling = "auto_scaling", elasticloadbalancing = "elastic_load_balancing_v2", route53 = "route_53",
+	secretsmanager = "secrets_manager", logs = "cloudwatch_logs", monitoring = "cloudwatch", events = "eventbridge",
+	states = "sfn",
 }
 
--- The sorted names of the supported services.
-endpoints.services = check.sorted(SERVICES)
+-- In GovCloud, the plain host name of these services is their FIPS endpoint. That of others, such as ECS, is not.
+local GOVCLOUD_FIPS = tables.set "autoscaling cloudformation dynamodb ec2 elasticloadbalancing sqs ssm sts"
 
 -- Pure ----------------------------------------------------------------------------------------
 
@@ -46,6 +48,20 @@ function endpoints.partition(region)
 		end
 	end
 	return PARTITIONS[1]
+end
+
+---Returns the signing region that the URL of an AWS host implies, if any.
+---@param url string
+---@return string?
+function endpoints.region(url)
+	local host = url:match "^https?://([^/:]+)" or ""
+	if host:find "^[%w-]+%.amazonaws%.com$" then return PARTITIONS[1].global end
+	local region = host:match "^.*%.(%l+%-[%l-]+%-%d+)%."
+	if not region then return nil end
+	local partition = endpoints.partition(region)
+	for _, suffix in ipairs { "." .. partition.dns, "." .. partition.dual } do
+		if host:sub(-#suffix) == suffix then return region end
+	end
 end
 
 -- Route 53 has one name for a partition.
@@ -65,8 +81,7 @@ local function regional_host(service, region, partition, fips, dualstack)
 		local name = fips and "s3-fips" or "s3"
 		return ("%s%s.%s.%s"):format(name, dualstack and ".dualstack" or "", region, partition.dns)
 	end
-	-- In aws-us-gov the plain name is the endpoint with FIPS.
-	local plain = partition.name == "aws-us-gov" and not dualstack
+	local plain = partition.name == "aws-us-gov" and not dualstack and GOVCLOUD_FIPS[service]
 	return ("%s%s.%s.%s"):format(service, fips and not plain and "-fips" or "", region, suffix)
 end
 
@@ -117,7 +132,7 @@ local function configured(service)
 	local ignore, why, code = settings.flag "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"
 	if code then return nil, why, code end
 	if ignore then return nil end
-	local key = SERVICES[service]
+	local key = SERVICE_IDS[service] or service:gsub("%-", "_")
 	for _, variable in ipairs { "AWS_ENDPOINT_URL_" .. key:upper(), "AWS_ENDPOINT_URL" } do
 		local url = settings.variable(variable)
 		if url then return url, variable end
@@ -139,7 +154,7 @@ local function configured(service)
 end
 
 -- Where a service answers.
----@param service "ec2"|"autoscaling"|"elasticloadbalancing"|"sts"|"route53"|"s3"
+---@param service string  the signing name
 ---@param region string
 ---@param url string?  an explicit endpoint, which overrides the settings
 ---@return {url: string, service: string, signing_region: string, custom: boolean}|nil, string?, Code?

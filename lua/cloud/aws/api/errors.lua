@@ -1,6 +1,7 @@
--- errors.lua - reads the errors of AWS, which come in three formats, and says what each error code means for us.  The
+-- errors.lua - reads the errors of AWS, which come as XML or JSON, and says what each error code means for us.  The
 -- answer may also come from a proxy in between and be HTML, so no format is taken for granted.
 -- SPDX-License-Identifier: MIT
+local json = require "core.json"
 local tables = require "util.tables"
 local xml = require "core.xml"
 
@@ -29,7 +30,7 @@ local TRANSIENT = tables.set [[
 local TRANSIENT_STATUS = { [408] = true, [500] = true, [502] = true, [503] = true, [504] = true, [509] = true }
 
 local DENIED = tables.set [[
-	AccessDenied AccessDeniedException UnauthorizedOperation UnauthorizedAccess AllAccessDisabled
+	AccessDenied AccessDeniedException UnauthorizedOperation UnauthorizedAccess AllAccessDisabled AuthorizationError
 ]]
 
 -- The credentials or the signature were rejected.
@@ -37,6 +38,7 @@ local AUTH = tables.set [[
 	AuthFailure SignatureDoesNotMatch InvalidSignatureException IncompleteSignature MissingAuthenticationToken
 	InvalidClientTokenId InvalidAccessKeyId UnrecognizedClientException InvalidToken InvalidIdentityToken
 	OptInRequired AuthorizationHeaderMalformed RequestTimeTooSkewed RequestInTheFuture
+	IncompleteSignatureException MissingAuthenticationTokenException
 ]]
 
 -- New credentials may help.
@@ -47,7 +49,10 @@ local SKEWED = tables.set [[
 	RequestTimeTooSkewed RequestExpired RequestInTheFuture SignatureDoesNotMatch InvalidSignatureException AuthFailure
 ]]
 
-local CONFLICT = tables.set "PreconditionFailed ConditionalRequestConflict OperationAborted"
+local CONFLICT = tables.set [[
+	PreconditionFailed ConditionalRequestConflict OperationAborted ConditionalCheckFailedException ConflictException
+	ResourceConflictException PreconditionFailedException
+]]
 
 -- These codes say that something else is missing than what was asked for.
 local NOT_ABSENT = tables.set "NoSuchBucket NoSuchUpload"
@@ -70,13 +75,30 @@ function errors.read(body)
 	return { code = code, message = found.Message or "", region = found.Region }
 end
 
+local function string_at(object, key)
+	return type(object) == "table" and type(object[key]) == "string" and object[key] or nil
+end
+
+---Returns the error of a JSON API, or nil if the response names none. The name may be written "namespace#Name:URL".
+---@param response {headers: table<string, string>, body: string}
+---@return {code: string, message: string}?
+function errors.read_json(response)
+	local body = json.decode(response.body)
+	local name = response.headers["x-amzn-errortype"] or string_at(body, "__type") or string_at(body, "code")
+		or string_at(body, "Code")
+	if not name then return nil end
+	local code = name:match "^[^:,]*":gsub("^.*#", "")
+	return { code = code, message = string_at(body, "message") or string_at(body, "Message") or "" }
+end
+
 local function code_of(status, name)
 	if THROTTLED[name] or status == 429 then return "throttled" end
 	if DENIED[name] then return "denied" end
 	if AUTH[name] or EXPIRED[name] then return "auth" end
 	if CONFLICT[name] then return "conflict" end
 	if NOT_ABSENT[name] then return "http" end
-	if name:find "^NoSuch" or name:find "NotFound$" or name:find "NotFoundException$" then return "missing" end
+	local stem = name:gsub("Exception$", ""):gsub("Fault$", "")
+	if stem:find "^NoSuch" or stem:find "NotFound$" or stem:find "DoesNotExist$" then return "missing" end
 	if name == "" and status == 403 then return "denied" end
 	if name == "" and status == 401 then return "auth" end
 	return "http"

@@ -10,6 +10,7 @@ local endpoints = require "cloud.aws.api.endpoints"
 local errors = require "cloud.aws.api.errors"
 local http = require "core.http"
 local log = require "core.log"
+local protocols = require "cloud.aws.api.protocols"
 local query = require "cloud.aws.api.query"
 local region = require "cloud.aws.api.region"
 local regions = require "cloud.aws.api.regions"
@@ -18,7 +19,6 @@ local remote = later "util.remote_errors"
 local settings = require "cloud.aws.identity.settings"
 local tables = require "util.tables"
 local task = require "util.task"
-local xml = require "core.xml"
 
 local exchange = {}
 
@@ -37,29 +37,23 @@ local PASSES = { timeout = true, refused = true, unreachable = true, dns = true,
 -- What is sent ----------------------------------------------------------------------------------
 
 -- The name of the request in messages: "ec2 DescribeTags", "s3 GetObject BUCKET/KEY", "route53 GET /PATH".
-local function name_of(o, method, path)
-	local name = o.service .. " " .. (o.action or method)
+local function name_of(o, action, method, path)
+	local name = o.service .. " " .. (action or method)
 	if o.bucket then return ("%s %s%s"):format(name, o.bucket, path) end
-	return o.action and name or name .. " " .. path
+	return action and name or name .. " " .. path
 end
 
 -- The request without its host and its signature, which may change between attempts.
 local function prepare(o)
-	local method, path = o.method or "GET", o.path or "/"
-	local call = {
-		o = o, what = name_of(o, method, path),
-		method = method, rest = path .. query.string(o.query), headers = {}, body = o.body, shape = o.shape,
+	local method, headers, body = protocols.encode(o)
+	local path, action = o.path or "/", o.action or o.target and o.target:match "%w+$"
+	return {
+		o = o, action = action, what = name_of(o, action, method, path),
+		method = method, rest = path .. query.string(o.query), headers = headers, body = body,
+		-- It may be sent twice if a reused connection breaks.
+		reads = protocols.of(o) ~= "REST" and action:find "^Describe" ~= nil,
 		deadline = o.deadline or task.now() + DEADLINE, attempts = 0, mended = {},
 	}
-	for name, value in pairs(o.headers or {}) do call.headers[name:lower()] = value end
-	if query.speaks(o.service) then
-		call.method, call.rest = "POST", "/"
-		call.reads = o.action:find "^Describe" ~= nil -- so that it may be sent twice, where a kept connection has died
-		call.body = query.form(o.service, o.action, o.params)
-		call.headers["content-type"] = "application/x-www-form-urlencoded; charset=utf-8"
-		call.shape = o.shape or { [o.action .. "Response"] = {} }
-	end
-	return call
 end
 
 -- There is always a slash between host and path: a path that began otherwise would change the host, which receives a
@@ -94,7 +88,7 @@ end
 -- The permission that is missing, as an IAM policy writes it.
 local function permission(call, found)
 	return found and found.message:match "not authorized to perform:? ([%w-]+:%w+)" or call.o.permission
-		or call.o.action and call.o.service .. ":" .. call.o.action
+		or call.action and call.o.service .. ":" .. call.action
 end
 
 -- Describes an error response, without the name of the request.
@@ -135,20 +129,26 @@ local function mend(call, response, found, verdict, keys)
 	return moved or skewed or expired
 end
 
+-- Describes a response that cannot be decoded. One that looks like the API's own may hold secrets, and is not quoted.
+local function unreadable(call, body, reason)
+	local from_api = body:find "^<%?xml" or body:find "^%s*<%w+Response xmlns" or body:find "^%s*{"
+	return ("the response is not the expected %s: %s. Check any custom endpoint (AWS_ENDPOINT_URL) or proxy")
+		:format(call.o.target and "JSON" or "XML", from_api and reason or ('got "%s"'):format(remote.excerpt(body)))
+end
+
 -- What one response is -> {decoded, response} | {mended} | {cause, code, retry, response}
 local function conclude(call, response, keys)
 	local status = response.status
 	response.region, response.attempts = call.region, call.attempts
-	local decoded, malformed = response.body, nil
+	local decoded, malformed
 	if status >= 200 and status < 300 then
-		if call.shape then decoded, malformed = xml.decode(response.body, call.shape) end
+		decoded, malformed = protocols.decode(call.o, response.body)
 		if decoded then return { decoded = decoded, response = response } end
 	end
-	local found = errors.read(response.body)
+	local found = protocols.error(call.o, response)
 	response.error = found
 	if status < 300 and not found then
-		local cause = ("the response is not the expected XML: %s. Check any custom endpoint (AWS_ENDPOINT_URL) or proxy")
-			:format(response.body:find "^<%?xml" and malformed or ('got "%s"'):format(remote.excerpt(response.body)))
+		local cause = unreadable(call, response.body, malformed)
 		return { cause = cause, code = "parse", retry = "transient", response = response }
 	end
 	local theirs = found or call.method == "HEAD" -- the response is from AWS, and not from a proxy
@@ -174,6 +174,9 @@ local function attempt(call, keys)
 	local message = ("%s: %s"):format(call.what, why)
 	local proxy = PASSES[code] and remote.proxy(endpoint.url)
 	if proxy then message = ("%s (%s)"):format(message, proxy) end
+	if code == "dns" and not endpoint.custom and not protocols.is_known(call.o.service) then
+		message = message .. "; check `service`, and set `endpoint` if the service is global or has another host name"
+	end
 	return { message = message, code = code, retry = PASSES[code] and "transient" or nil }
 end
 
@@ -208,7 +211,11 @@ end
 local function settle(call, supply)
 	local both, why, code = in_time(call, task.all, function()
 		if call.o.region then return regions.check(call.o.region, "region") end
-		return region.get(call.o.endpoint and "us-east-1")
+		if not call.o.endpoint then return region.get() end
+		if call.o.service == "s3" then return region.get "us-east-1" end -- the server may be outside AWS
+		local implied = endpoints.region(call.o.endpoint)
+		if implied then return implied end
+		return region.get()
 	end, supply)
 	if not both then return nil, why, code end
 	call.region = both[1]

@@ -5,12 +5,9 @@ local url = require "cloud.rest.url"
 
 local query = {}
 
--- How each service writes element n of a list, and the version of its API that is spoken.
-local PROTOCOLS = {
-	ec2 = { version = "2016-11-15", element = "%s.%d" },
-	autoscaling = { version = "2011-01-01", element = "%s.member.%d" },
-	elasticloadbalancing = { version = "2015-12-01", element = "%s.member.%d" },
-	sts = { version = "2011-06-15", element = "%s.member.%d" },
+-- The default API versions.
+local VERSIONS = {
+	ec2 = "2016-11-15", autoscaling = "2011-01-01", elasticloadbalancing = "2015-12-01", sts = "2011-06-15",
 }
 
 local function text_of(name, value)
@@ -42,30 +39,32 @@ local function join(pairs_)
 	return table.concat(words, "&")
 end
 
--- Whether a service speaks a query protocol.
+-- Whether a service is known to use the Query protocol, and so needs no `version`.
 function query.speaks(service)
-	return PROTOCOLS[service] ~= nil
+	return VERSIONS[service] ~= nil
 end
 
 -- The form of an action.  A list is written as the service wants it, an empty one not at all.
 ---@param service string
 ---@param action string
 ---@param params table?
+---@param version string?
 ---@return string
-function query.form(service, action, params)
-	local protocol = PROTOCOLS[service]
-	local all = { { "Action", action }, { "Version", protocol.version } }
-	flatten(all, "", params or {}, protocol.element)
+function query.form(service, action, params, version)
+	local all = { { "Action", action }, { "Version", version or VERSIONS[service] } }
+	flatten(all, "", params or {}, service == "ec2" and "%s.%d" or "%s.member.%d")
 	return join(all)
 end
 
--- A URL's query; the value true is a name alone.
----@param names table<string, string|number|boolean>?
+-- A URL's query; the value true is a name alone, and a list repeats the name.
+---@param names table<string, string|number|boolean|string[]>?
 ---@return string  "?a=b", or nothing
 function query.string(names)
 	local all = {}
 	for name, value in pairs(names or {}) do
-		all[#all + 1] = { name, value == true and "" or text_of(name, value) }
+		for _, item in ipairs(type(value) == "table" and value or { value }) do
+			all[#all + 1] = { name, item == true and "" or text_of(name, item) }
+		end
 	end
 	return all[1] and "?" .. join(all) or ""
 end

@@ -30,11 +30,10 @@ end
 --		} },
 --	}
 --
--- service   "ec2" "autoscaling" "elasticloadbalancing" "sts": action and params, lists as Lua lists;
---           "route53" "s3": method ("GET"), path, query, headers, body; bucket (S3); action names the
---           operation in messages, and the permission in a refusal
+-- service   the signing name.  Query: action, version, params.  JSON: target, params.  REST: method ("GET"), path,
+--           query, body, bucket (S3); action names the operation in messages, and the permission in a refusal
 -- region    default: AWS_REGION, the profile, this machine's own
--- shape     what to take out of the answer, as xml.decode wants it; s3 without one gives the body
+-- shape     what to take out of the answer, as xml.decode wants it; REST without one gives the body
 -- deadline  by task.now(); default 60 s from now
 -- expect    statuses that are answers too, such as { 404, 412 }: the result is false then, and
 --           response.error {code, message}

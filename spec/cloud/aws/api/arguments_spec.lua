@@ -5,8 +5,8 @@ local arguments = require "cloud.aws.api.arguments"
 describe("cloud.aws.api.arguments", function()
 	local EC2, ROUTE53 = { service = "ec2", action = "DescribeTags" }, { service = "route53", shape = { A = true } }
 	local bugs = {
-		{ false, "expected a table of options" }, { {}, "service: expected one of autoscaling, ec2, .*, got nothing" },
-		{ { service = "ec3" }, "service: expected one of autoscaling, ec2, .*, got \"ec3\"" }, { { service = "ec2" }, "action: expected an API action such as" },
+		{ false, "expected a table of options" }, { {}, "service: expected a signing name .*, got nothing" },
+		{ { service = "ec3" }, "a request to ec3 needs `action` and `version`" }, { { service = "ec2" }, "action: expected an API action such as" },
 		{ EC2, "unknown option parms; did you mean params%?", parms = {} }, { EC2, "unknown option regoin; did you mean region%?", regoin = "x" },
 		{ EC2, "region: expected a region name .*, got 5", region = 5 }, { EC2, "region: .*, got \"a.b/\"", region = "a.b/" },
 		{ EC2, "action: .* got \"A B\"", action = "A B" }, { EC2, "params: expected a map of API parameters, such as", params = "x" },
@@ -14,10 +14,10 @@ describe("cloud.aws.api.arguments", function()
 		{ EC2, "params: a: expected a string", params = { a = print } }, { EC2, "shape: expected a table of XML element names", shape = "x" },
 		{ EC2, "shape: expected a table of XML element names", shape = { A = 1 } },
 		{ EC2, "deadline: expected an absolute time", deadline = "x" },
-		{ EC2, "path: expected no value for ec2 %(the option is for route53 and s3 only%), got \"/x\"", path = "/x" },
-		{ EC2, "bucket: expected no value for ec2 %(the option is for s3 only%)", bucket = "b" },
+		{ EC2, "path: expected no value in a Query request to ec2 %(the option is for REST requests only%), got \"/x\"", path = "/x" },
+		{ EC2, "bucket: expected no value .* ec2 %(the option is for s3 only%)", bucket = "b" },
 		{ { service = "s3" }, "bucket: expected a bucket name", bucket = 7 },
-		{ ROUTE53, "bucket: expected no value for route53", bucket = "b" }, { ROUTE53, "params: expected no value for route53", params = {} },
+		{ ROUTE53, "bucket: expected no value .* route53", bucket = "b" }, { ROUTE53, "params: expected no value .* route53", params = {} },
 		{ ROUTE53, "method: expected an HTTP method such as \"GET\"", method = "get it" }, { ROUTE53, "query: expected a map", query = { a = {} } },
 		{ ROUTE53, "body: expected a string", body = {} },
 		{ ROUTE53, "headers: expected a map", headers = "x" }, { ROUTE53, "headers: .* single%-line", headers = { ["x-a"] = "b\r\nEvil: 1" } },

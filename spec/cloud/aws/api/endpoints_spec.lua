@@ -109,10 +109,6 @@ describe("cloud.aws.api.endpoints", function()
 		assert.equal("http://127.0.0.1:5000/x/my-bucket", endpoints.bucket(other, "my-bucket"))
 	end)
 
-	it("knows its services by name", function()
-		assert.same({ "autoscaling", "ec2", "elasticloadbalancing", "route53", "s3", "sts" }, endpoints.services)
-	end)
-
 	describe("the region", function()
 		it("is that of AWS_REGION, AWS_DEFAULT_REGION, the profile", function()
 			here:write(".aws/config", "[default]\nregion = us-east-2\n")
