@@ -72,7 +72,7 @@ return {
 			"integration/examples/dropins", "integration/cloud/machines", "integration/cloud/aws_answers",
 			"integration/cloud/cloudformation", "integration/cloud/instance_refresh", "integration/examples/deployment",
 			"integration/cloud/registrars", "integration/cloud/permissions", "integration/cloud/regions",
-			"integration/cloud/cloud",
+			"integration/cloud/cloud", "integration/cloud/any_service",
 		},
 	},
 	{

@@ -48,9 +48,10 @@ function moto.new(base)
 end
 
 -- moto finds the service by the scope.  The signature is none, so checking rests meanwhile.
-local function ask(self, service, method, path, body, type)
+local function ask(self, service, method, path, body, type, target)
 	local response = assert(http.request { url = self.base .. path, method = method, body = body, timeout = 60,
-		headers = { ["Content-Type"] = type, Authorization = ("AWS4-HMAC-SHA256 Credential=AKIDSEED/20260101/"
+		headers = { ["Content-Type"] = type, ["X-Amz-Target"] = target,
+			Authorization = ("AWS4-HMAC-SHA256 Credential=AKIDSEED/20260101/"
 			.. "%s/%s/aws4_request, SignedHeaders=host, Signature=0"):format(self.region, service) } })
 	if response.status > 299 then
 		error(("moto: %s %s %s: %d %s"):format(service, method, path, response.status, response.body), 3)
@@ -89,6 +90,11 @@ function Moto:call(service, action, params)
 	params = params or {}
 	params.Action, params.Version = action, VERSION[service]
 	return self:rest(service, "POST", "/", form(params), "application/x-www-form-urlencoded")
+end
+
+--- Calls an operation of a JSON API, before signatures are checked, and returns the decoded response.
+function Moto:json(service, target, params)
+	return json.decode(ask(self, service, "POST", "/", json.encode(params), "application/x-amz-json-1.1", target))
 end
 
 function Moto:reset()
