@@ -14,6 +14,7 @@ local facts = require "sdk.facts"
 local guarded = require "util.guarded"
 local plans = require "sdk.plan"
 local report = require "report.plan"
+local secrets = require "util.secrets"
 local tables = require "util.tables"
 local task = require "util.task"
 
@@ -27,8 +28,9 @@ local LIFETIME = 300 -- seconds
 local LIFETIME_PASSES = 3 -- are added, because under NOSPACE a removal must be permitted in consecutive passes
 local MAX_REASON = 500 -- bytes
 
+-- A reason may quote a URL or a response, with secrets that nobody has registered.
 local function shown(text)
-	text = report.one_line(text) -- first, because half a secret would not be recognized
+	text = report.one_line((secrets.text(text:sub(1, secrets.longest_body)):gsub("%*%*%*", "[secret]")))
 	return #text > MAX_REASON and text:sub(1, utf8.offset(text, 0, MAX_REASON) - 1) .. " ..." or text
 end
 

@@ -116,8 +116,9 @@ describe("approval.call", function()
 		["^Lua error in approve .*: oops$"] = function() error "oops" end,
 		["a table was raised"] = function() error {} end,
 		["infinite loop"] = function() while true do pcall(type, 1) end end,
-		["^a b %[2J \\xff$"] = function() return false, "a\r\nb\27[2J \xff" end,
+		["^a b %[2J %?$"] = function() return false, "a\r\nb\27[2J \xff" end,
 		["^xé[é]* %.%.%.$"] = function() return false, "x" .. ("é"):rep(5000) end,
+		["token=%[secret%] Bearer %[secret%]$"] = function() return nil, URL .. "?token=abc123 Bearer xyz789" end,
 		["^bad key %[secret%]$"] = function()
 			log.secret "key-of-the-webhook"
 			return false, "bad key key-of-the-webhook"

@@ -140,7 +140,7 @@ end
 
 function membership:report(f)
 	local services = self.services
-	local last = f and services.history.turn
+	local last = f and (services.etcd.child or not f.supervised) and services.history.turn
 	if last and last.eviction and last.action == "wait" then -- also while booting: `diagnose` does not call `approve`
 		return { condition = "waiting", detail = last.plan.reason, advice = last.plan.advice }
 	end
