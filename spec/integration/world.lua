@@ -229,7 +229,7 @@ function World:list(entries, for_machine)
 	for i, entry in ipairs(entries) do
 		local one = type(entry) == "table" and entry or { entry }
 		instances[i] = { id = one[1], name = one[1], address = self:address(one[1]),
-			state = one.state or "live" }
+			state = one.state or "live", since = one.since }
 	end
 	local path = self.root .. "/list.json"
 	if for_machine then

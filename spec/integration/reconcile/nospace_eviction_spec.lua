@@ -12,8 +12,9 @@ local function terminate(w, name)
 	return rest
 end
 
-local function evicts_and_recovers(pick)
+local function evicts_and_recovers(pick, approve)
 	return function(w)
+		w.policy.approve = approve
 		maintained.start(w, "defrag = true")
 		local coordinator = kept.keeper(w, "a b c")
 		w:must_put("a", "k", "v")
@@ -38,6 +39,6 @@ describe("under NOSPACE", function()
 	world.it("the coordinator evicts a terminated member, and writes resume",
 		evicts_and_recovers(function(coordinator) return kept.others("a b c", coordinator)[1] end))
 
-	world.it("the new leader's node evicts a terminated coordinator, and writes resume",
-		evicts_and_recovers(function(coordinator) return coordinator end))
+	world.it("the new leader's node evicts a terminated coordinator once that is approved, and writes resume",
+		evicts_and_recovers(function(coordinator) return coordinator end, "function() return task.sleep(1) end"))
 end)
