@@ -4,7 +4,7 @@ local sdk = require "sdk.facts"
 local hook = args.hook or "https://inventory.example.com/etcd/evictions"
 
 local function approve(plan, facts)
-	local member = sdk.find(facts.cluster.members, plan.member)
+	local member = assert(sdk.find(facts.cluster.members, plan.member))
 	local response, message = http.request {
 		url = hook, headers = { ["Content-Type"] = "application/json" },
 		body = json.encode { name = member.name, id = member.id, reason = plan.reason },
