@@ -268,14 +268,6 @@ function turns.step(run, turn)
 	return true
 end
 
----(waits) Sleeps between two passes. A result of the policy's `approve` ends the sleep.
----@param run Run
----@param seconds number
-function turns.sleep(run, seconds)
-	if run.approvals then return run.approvals:sleep(seconds) end
-	task.sleep(seconds)
-end
-
 -- (waits) Until the next turn: the policy's interval, give or take a half, so that machines do not act in step.  What
 -- was learned is on the disk by then.
 ---@param run Run
@@ -285,7 +277,8 @@ function turns.pause(run)
 	-- A new pause takes effect only after a collection, which the initial one may put off for tens of megabytes.
 	if collectgarbage("setpause", GARBAGE) ~= GARBAGE then collectgarbage() end
 	local interval = run.policy.interval * (0.5 + math.random())
-	turns.sleep(run, math.max(0, math.min(interval, look.left(run))))
+	interval = math.max(0, math.min(interval, look.left(run)))
+	if run.approvals then run.approvals:sleep(interval) else task.sleep(interval) end
 	observers.notify(run.observers, "acted", "wait", since)
 end
 

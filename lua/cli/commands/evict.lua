@@ -73,7 +73,7 @@ local function await_approval(run, turn)
 	if run.timeout > 0 or not turn.eviction or not run.once("approval of " .. turn.eviction.member, true) then
 		return false
 	end
-	reconcile.sleep(run, approval.TIMEOUT + 1)
+	run.approvals:sleep(approval.TIMEOUT + 1)
 	return true
 end
 
