@@ -1,6 +1,7 @@
 -- Runs a policy file in the sandbox, and calls its `decide` function.  An error in the file is returned as
 -- nil, message, "usage", and the message names the file, the line and the key.
 -- SPDX-License-Identifier: MIT
+local check = require "util.check"
 local guarded = require "util.guarded"
 local holes = require "util.holes"
 local ineffective = require "config.ineffective"
@@ -31,7 +32,7 @@ end
 local function told(path, raised, args)
 	local text = guarded.raised(raised)
 	if text:find '^[^\n]-:%d+: unknown name "[^\n]*$' or text:find '^[^\n]-:%d+: cannot assign global "[^\n]*$' then
-		text = syntax_errors.reword(path, source.texts[path] or "", text)
+		text = syntax_errors.reword(path, source.texts[path] or "", text, { policy = true })
 	end
 	local name = args and text:match "a nil value %(field '([%w_]+)'%)"
 	if name and args[name] == nil and (source.texts[path] or ""):find("%f[%w_]args%." .. name .. "%f[^%w_]") then
@@ -87,6 +88,15 @@ local function run(what, chunk, allow_io)
 	end
 end
 
+local function warn_of_duplicates(warnings)
+	for _, path in ipairs(check.sorted(source.texts)) do
+		for _, duplicate in ipairs(source.duplicates[path] or {}) do
+			table.insert(warnings, ("%s:%d: the key `%s` is set twice in one table, so its value on line %d is ignored; merge "
+				.. "the two entries"):format(path, duplicate.line, duplicate.key, duplicate.earlier))
+		end
+	end
+end
+
 ---@param path string
 ---@param options {path: string[]?, args: table?, output: table?, allow_io: boolean?, [string]: any}?
 ---@return Policy|nil, string?, Code?
@@ -99,7 +109,7 @@ function policy.load(path, options)
 	local text, why = modules.source(path)
 	if not text then return usage("%s", why) end
 	local chunk, broken = source.compile(text, path, modules.env, { record_holes = true })
-	if not chunk then return usage("%s", syntax_errors.reword(path, text, tostring(broken))) end
+	if not chunk then return usage("%s", syntax_errors.reword(path, text, tostring(broken), { policy = true })) end
 	local what = "the top level of " .. path
 	local offline = what .. " during the commands `check`, `plan`, `render` and `test`"
 	local member_errors <close> = standby.collect_errors()
@@ -111,6 +121,7 @@ function policy.load(path, options)
 	if fine and not standby.is(result) then messages[#messages + 1] = member_errors[1] end
 	if fine and not messages[1] then
 		for _, hole in ipairs(nil_entries()) do table.insert(result.warnings, "a list ends early, because " .. hole) end
+		warn_of_duplicates(result.warnings)
 		return result
 	end
 	if not fine then messages[#messages + 1] = select(2, explain(path, result)) end

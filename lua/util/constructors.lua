@@ -2,9 +2,10 @@
 --
 --	{ A, f() }   becomes   (BUILT(1, { A, LAST(f()) }))
 --
--- A table cannot tell that its last entry was nil; only the source says how many entries were written. The rewritten
+-- A table cannot tell that its last entry was nil, or that a key was written twice; only the source can. The rewritten
 -- chunk does what the original does, and keeps its line numbers.
 -- SPDX-License-Identifier: MIT
+local lua_lexer = require "util.lua_lexer"
 local tables = require "util.tables"
 
 local constructors = {}
@@ -14,45 +15,11 @@ local constructors = {}
 ---@field source string?  the expression, if it is a variable or a call of os.getenv, and so holds no secret
 ---@field conditional boolean  it is written as a condition, such as `x and y` or `x and y or nil`
 
+---@alias DuplicateKey {key: string|number, line: integer, earlier: integer}
+
 local BUILT, LAST = "etcd_bootstrap_list_", "etcd_bootstrap_last_"
 local OPENS, CLOSES = tables.set "{ ( [ function if do repeat", tables.set "} ) ] end until"
 local BEFORE_EXPRESSION = tables.set "and elseif if in not or return until while"
-
-local function end_of_long_bracket(text, at)
-	local level = text:match("^%[(=*)%[", at)
-	return level and select(2, text:find("]" .. level .. "]", at + #level + 2, true))
-end
-
-local function end_of_quoted(text, at)
-	local special = "[\\" .. text:sub(at, at) .. "]"
-	at = text:find(special, at + 1)
-	while text:sub(at, at) == "\\" do at = text:find(special, at + 2) end
-	return at
-end
-
--- Returns the last position of the token or comment that starts at `at`, and its kind: "string", "comment" or the text.
-local function scan(text, at)
-	local word = text:match("^[%w_]+", at) or text:match("^[,{}()]", at)
-	if word then return at + #word - 1, (word == "string" or word == "comment") and "name" or word end
-	if text:find("^%-%-", at) then
-		return end_of_long_bracket(text, at + 2) or text:find("[\r\n]", at) or #text, "comment"
-	end
-	local last = text:find("^[\"']", at) and end_of_quoted(text, at) or end_of_long_bracket(text, at)
-	if last then return last, "string" end
-	local symbol = text:match("^==", at) or text:match("^%.+", at) or text:sub(at, at)
-	return at + #symbol - 1, symbol
-end
-
-local function tokenize(text)
-	local tokens, line, newline, at = {}, 1, text:find "\n", text:find "%S"
-	while at do
-		while newline and newline < at do line, newline = line + 1, text:find("\n", newline + 1) end
-		local last, kind = scan(text, at)
-		if kind ~= "comment" then tokens[#tokens + 1] = { kind = kind, from = at, to = last, line = line } end
-		at = text:find("%S", last + 1)
-	end
-	return tokens
-end
 
 local function is_call_argument(previous)
 	return previous.kind:find "^[%w_)}%]]" and not BEFORE_EXPRESSION[previous.kind]
@@ -79,6 +46,21 @@ local function entry_of(text, tokens, first, last)
 		conditional = is_conditional(tokens, first, last) }
 end
 
+-- Records a constant key. Repeating an entry exactly loses nothing, so that is no duplicate.
+local function note_key(text, tokens, list, first, last)
+	local token = tokens[first]
+	if token.kind == "[" then
+		token = tokens[first + 1]
+		if tokens[first + 2].kind ~= "]" or token.kind ~= "string" and token.kind ~= "number" then return end
+	end
+	local key, field = lua_lexer.value(text, token), { from = tokens[first].from, to = tokens[last].to, line = token.line }
+	local earlier = list.keys[key]
+	if earlier and text:sub(earlier.from, earlier.to) ~= text:sub(field.from, field.to) then
+		table.insert(list.duplicates, { key = key, line = field.line, earlier = earlier.line })
+	end
+	list.keys[key] = field
+end
+
 -- Ends the field of a constructor before the token at `stop`.
 local function end_field(text, tokens, list, stop)
 	local first = list.field
@@ -86,7 +68,8 @@ local function end_field(text, tokens, list, stop)
 	if first == stop then return end
 	local keyed = tokens[first].kind == "[" or tokens[first + 1].kind == "="
 	list.tail = not keyed and { tokens[first], tokens[stop - 1] }
-	if not keyed then table.insert(list.entries, entry_of(text, tokens, first, stop - 1)) end
+	if keyed then return note_key(text, tokens, list, first, stop - 1) end
+	table.insert(list.entries, entry_of(text, tokens, first, stop - 1))
 end
 
 local function instrument(tokens, list, close, number)
@@ -106,13 +89,15 @@ end
 ---@param text string  valid Lua
 ---@return string chunk
 ---@return (ListEntry[]|{expands: boolean?})[] lists  by number
+---@return DuplicateKey[]
 function constructors.rewrite(text)
-	local tokens, lists, nesting = tokenize(text), {}, {}
+	local tokens = lua_lexer.tokenize(text) ---@type table[]
+	local lists, nesting, duplicates = {}, {}, {}
 	for i, token in ipairs(tokens) do
 		local kind, list = token.kind, nesting[#nesting]
 		if list and (kind == "," or kind == ";" or kind == "}") then end_field(text, tokens, list, i) end
 		if OPENS[kind] then
-			nesting[#nesting + 1] = kind == "{" and { open = i, field = i + 1, entries = {} }
+			nesting[#nesting + 1] = kind == "{" and { open = i, field = i + 1, entries = {}, keys = {}, duplicates = duplicates }
 		elseif CLOSES[kind] then
 			nesting[#nesting] = nil
 			if list and list.entries[1] then
@@ -129,7 +114,7 @@ function constructors.rewrite(text)
 			copied = token.to
 		end
 	end
-	return table.concat(parts) .. text:sub(copied + 1) .. "\nend", lists
+	return table.concat(parts) .. text:sub(copied + 1) .. "\nend", lists, duplicates
 end
 
 return constructors

@@ -47,11 +47,11 @@ end
 ---@param text string
 ---@param path string
 ---@param env table
----@return function?
+---@return function?, DuplicateKey[]
 function holes.compile(text, path, env)
-	local rewritten, lists = constructors.rewrite(text)
+	local rewritten, lists, duplicates = constructors.rewrite(text)
 	local outer = load(rewritten, "@" .. path, "t", env)
-	return outer and outer(function(number, list) return record(path, lists[number], list) end, count_values)
+	return outer and outer(function(number, list) return record(path, lists[number], list) end, count_values), duplicates
 end
 
 ---Lets a copy of a list keep the record of the original.

@@ -5,6 +5,7 @@ local holes = require "util.holes"
 local source = {
 	texts = {}, -- the Lua files that were loaded, by path
 	templates = {}, -- the set of paths that were read as text templates
+	duplicates = {}, -- by path, the keys that one of its table constructors sets twice
 }
 
 -- The line on which the last of these keys is written.  Each key is looked for from the line of the key before it on.
@@ -98,8 +99,10 @@ function source.compile(text, path, env, options)
 	if message and message:find "^C stack overflow" then
 		message = path .. ": tables, blocks or expressions are nested beyond Lua's limit of about 200 levels"
 	end
-	if chunk and options and options.record_holes then return holes.compile(text, path, env) or chunk end
-	return chunk, message
+	if not (chunk and options and options.record_holes) then return chunk, message end
+	local recording, duplicates = holes.compile(text, path, env)
+	source.duplicates[path] = duplicates
+	return recording or chunk
 end
 
 return source
