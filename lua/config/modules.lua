@@ -23,6 +23,7 @@ local shell = require "util.shell"
 local shipped = require "config.shipped"
 local source = require "util.source"
 local stdlib = require "config.stdlib"
+local syntax_errors = later "config.syntax_errors"
 local tables = require "util.tables"
 local task = require "core.task"
 local textfile = require "util.textfile"
@@ -172,7 +173,7 @@ local function run_file(name, path, required)
 	if not text then error(why, 0) end
 	local env = shipped.names[name] and script_env or modules.env or _G
 	local chunk, broken = source.compile(text, path, env, { record_holes = env ~= script_env })
-	if not chunk then error(broken, 0) end
+	if not chunk then error(syntax_errors.reword(path, text, tostring(broken)), 0) end
 	local value = chunk(name, path)
 	own[path], why = namesakes.is_own(name,
 		{ path = path, text = text, value = value, callable = script_result.callable(value), required = required })

@@ -1,4 +1,4 @@
--- Rewords Lua's errors about a policy file that uses the notation of JSON, YAML, Python or a word processor.
+-- Rewords Lua's errors about a script that uses the notation of JSON, YAML, Python, C or a word processor.
 -- No message quotes a value, which may be a secret.
 -- SPDX-License-Identifier: MIT
 local schema = require "config.schema"
@@ -19,6 +19,14 @@ local NOTATIONS = {
 	COMMENT,
 	{ QUOTES, CURLY_QUOTE, "\xC2[\xAB\xBB]", "`" },
 	{ "this line has a non-breaking space; replace it with an ordinary one", "\xC2\xA0" },
+	{ "write ~= instead of != in Lua", "!=" },
+	{ "write `and` instead of && in Lua", "&&" },
+	{ "write `or` instead of || in Lua", "||" },
+	{ "write `not` instead of ! in Lua", "!" },
+	{ "write == instead of === in Lua", "===" },
+	{ "Lua has no += or ++; write x = x + 1", "[-+.]=", "%+%+" },
+	{ "write `elseif` instead of elif in Lua", "%f[%w_]elif%s" },
+	{ "write a condition as `if ... then ... end` in Lua", "^%s*if%f[^%w_].*:%s*$", "^%s*if%s*%b()%s*{" },
 	{ 'write an entry as KEY = VALUE, such as size = 3, or as ["KEY"] = VALUE if the key is not a plain name',
 		"[%w_\"'%]]%s*:[%s%d\"'{[]", "[%w_\"']:$", "[\"']%s*=[^=]" },
 	{ 'a list is written in braces, as in { "a", "b" }', "=%s*%[[^[=]", "=%s*%[$", "%[%s*[\"'][^%]]*," },
@@ -85,7 +93,7 @@ local function loose_key(code, last)
 end
 
 -- Returns the line of the mistake and the advice. `#` is an operator, so Lua may stumble only over the next line.
-local function advice(text, number, problem)
+local function advice(text, number, problem, options)
 	local code = code_of(text)
 	local lines, previous = lines_of(code), number - 1
 	while lines[previous] and not lines[previous]:find "%S" do previous = previous - 1 end
@@ -102,6 +110,7 @@ local function advice(text, number, problem)
 	if constant and not (lines[number] or ""):find(name .. "%s*[=.]") then
 		return number, ("unknown name %q; write %s"):format(name, constant)
 	end
+	if not options.policy then return nil end
 	local bare_table = problem == "unexpected symbol near '{'" and (lines[number] or ""):find "^%s*{"
 	return loose_key(code, number) or bare_table and number, NO_RETURN
 end
@@ -114,17 +123,19 @@ local function without_value(text, problem)
 	return is_name and (not load("local " .. token) or text:find("%f[%w_]" .. token .. "%s*[={(]")) and problem or before
 end
 
----Returns the message for an error of Lua's compiler in a policy file, or for one that the file raised.
+---Returns the message for an error of Lua's compiler in a script, or for one that the file raised.
 ---@param path string
 ---@param text string  of the file
 ---@param message string
+---@param options {policy: boolean?, typed: boolean?}?  it is the policy file; it was just typed, so it may be quoted
 ---@return string
-function syntax_errors.reword(path, text, message)
+function syntax_errors.reword(path, text, message, options)
 	local place, number, problem = message:match "^([^\n]-):(%d+): (.*)$"
 	local ours = place and (place == path or place:find "^%.%.%." and path:sub(3 - #place) == place:sub(4))
 	if not ours then return message end
-	local line, wording = advice(text, tonumber(number), problem)
+	local line, wording = advice(text, tonumber(number), problem, options or {})
 	if line then return ("%s:%d: %s"):format(place, line, wording) end
+	if options and options.typed then return message end
 	local comma = problem:find "^'}' expected" and not problem:find "near <eof>$"
 	return ("%s:%s: %s%s"):format(place, number, without_value(text, problem),
 		comma and "; a comma may be missing between two table entries" or "")

@@ -40,6 +40,11 @@ describe("a mistake in a policy file", function()
 		},
 		["write true"] = { { "return { D,\n finish = True }", 2 }, { "return { D, finish = TRUE }", 1 },
 			{ "return { D, finish = yes }", 1 }, { "return { D, finish = on }", 1 } },
+		["write ~= instead"] = { { 'if args.a != "hunter2" then end', 1 } },
+		["write `and`"] = { { "local a = 1\nif a && a then end", 2 } }, ["write `or`"] = { { "return 1 || 2", 1 } },
+		["write `not`"] = { { "if !args.a then end", 1 } }, ["x = x + 1"] = { { "local n = 0\nn += 1", 2 } },
+		["write == instead"] = { { "return 1 === 2", 1 } }, ["`elseif`"] = { { "if 1 then\nelif 2 then end", 2 } },
+		["then ... end"] = { { "if 1 == 2:\n return", 1 } },
 		["write false"] = { { "return { D, finish = False }", 1 }, { "return { D, finish = no }", 1 } },
 		["write nil"] = { { "return { D, size = None }", 1 }, { "return { D, size = null }", 1 } },
 		["straight quotes"] = {

@@ -11,6 +11,7 @@ local modules = require "config.modules"
 local proc = require "core.proc"
 local replay = require "recording.replay"
 local sandbox = require "config.sandbox"
+local syntax_errors = require "config.syntax_errors"
 local task = require "core.task"
 local testing = require "testing.kit"
 
@@ -85,7 +86,11 @@ return function(_, options)
 		if not line then break end
 		text = text .. line
 		local f, why, unfinished = compiled(text, env)
-		if f then answer(f) elseif not unfinished then io.stderr:write(why, "\n") end
+		if f then
+			answer(f)
+		elseif why and not unfinished then
+			io.stderr:write(syntax_errors.reword("prompt", text, why, { typed = true }), "\n")
+		end
 		if not unfinished then text = "" end
 		task.sleep(0)
 	end
