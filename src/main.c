@@ -211,10 +211,9 @@ static int load_script(lua_State *L, const struct call *c)
 		return luaL_loadstring(L,
 		    "table.insert(package.searchers, 2, table.remove(package.searchers)) "
 		    "require 'config.searcher' require 'cli.commands.test' (...)");
-	if (luaL_dostring(L, "local path = package.path package.path = '' "
-			     "require 'config.searcher' package.path = path"))
-		return LUA_ERRRUN;
-	return luaL_loadfile(L, c->argv[c->script]);
+	return luaL_dostring(L, "local path = package.path package.path = '' "
+				"local file = require 'cli.lua_file' package.path = path "
+				"return file.load(arg[0])");
 }
 
 static int run_script(lua_State *L, const struct call *c)

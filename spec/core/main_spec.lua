@@ -39,6 +39,20 @@ describe("the binary", function()
 		assert.equal(0, r.status)
 	end)
 
+	it("gives a file the libraries of the prompt, as globals and as modules", function()
+		local r = lua [[print(json.encode { 1 }, require "http" == http, type(aws.request),
+			steady.decide(testing.facts { me = "a", machines = { a = "live" } }).action, undefined)]]
+		assert.equal("[1]\ttrue\tfunction\tclaim\tnil\n", r.stdout .. r.stderr)
+	end)
+
+	it("leaves a file its own globals, even if a library has the same name", function()
+		assert.equal("mine\n", lua("#!/bin/true\nnames = names or 'mine' print(names)").stdout)
+	end)
+
+	it("names Lua's operator for another language's in a file", function()
+		assert.matches("script.lua:1: write ~= instead of != in Lua", lua("print(1 != 2)").stderr, 1, true)
+	end)
+
 	it("prints what was not caught with a traceback, and ends with 1", function()
 		local r = lua "local function f() error 'broken' end f()"
 		assert.matches("^etcd%-bootstrap: error: .*script.lua:1: broken\nstack traceback:\n", r.stderr)

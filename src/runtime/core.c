@@ -183,7 +183,6 @@ void no_effect(lua_State *L, const char *function)
 	if (computes)
 		luaL_error(L,
 		    "%s is not allowed in %s. That code may only read local files, so move the "
-		    "call "
-		    "to the policy's `discover`, `register` or `on` function",
+		    "call to the policy's `discover`, `approve`, `register` or `on` function",
 		    function, computes);
 }
