@@ -17,6 +17,9 @@ local GENERATED = {
 	ETCD_INITIAL_CLUSTER_TOKEN = "a new cluster would not get the ID that its nodes agreed on",
 }
 
+-- These start etcd without their own environment.
+local ISOLATING = tables.set "ctr docker initctl nerdctl podman service systemctl systemd-run"
+
 -- Adds the variables, flags and configuration keys that a text names outside comment lines to a set, as variables.
 local function add_settings(set, text)
 	for word, after in ("\n" .. text):gsub("\n[ \t]*[#;][^\n]*", ""):gmatch "([%w_-]+)[\"']? *(:?)" do
@@ -31,9 +34,18 @@ local function has(set, variable)
 	return (config_keys[variable] or {}).section and set[variable:gsub("PEER_", "")]
 end
 
--- Returns the outputs that etcd may read. With a configuration file, it ignores its variables and flags.
-local function consumed_outputs(policy)
+-- Returns whether etcd inherits all variables through `exec`. An output that contains that command is a job, which a
+-- service manager runs instead.
+local function inherits_variables(policy, render)
+	local exec = policy.exec
+	if not exec or type(exec) == "table" and ISOLATING[exec[1]:match "[^/]*$"] then return false end
+	return not tables.any(policy.output, function(output) return render(output) ~= render(output, { "/bin/other" }) end)
+end
+
+-- Returns the outputs that etcd may depend on. With a configuration file, it ignores its variables and flags.
+local function consumed_outputs(policy, render)
 	local file = overrides.setting(policy, "config-file")
+	if not file and inherits_variables(policy, render) then return {} end
 	return tables.filter(policy.output, function(output)
 		return not file or paths.identity(output.path) == paths.identity(file)
 	end)
@@ -43,17 +55,18 @@ end
 local function consequence(policy, variable, value)
 	if GENERATED[variable] then return GENERATED[variable] end
 	if policy.inherits or os.getenv(variable) == value then return nil end
-	return (check.ours[variable] or variable == "ETCD_WAL_DIR") and "etcd may use another value than the policy's" or nil
+	local known = check.ours[variable] or config_keys[variable] -- any other may be meant for a wrapper
+	return known and "etcd may use another value than the policy's" or nil
 end
 
 ---Returns a warning for each variable that is missing beside ETCD_INITIAL_CLUSTER.
 ---@param policy Policy
----@param render fun(output: table): string?  returns its text for a sample node
+---@param render fun(output: table, exec: string[]?): string?  returns its text for a sample node
 ---@return string[]
 function missing_variables.warnings(policy, render)
 	local warnings, set, path = {}, {}, nil
 	if policy.default_output or standby.is(policy) then return warnings end
-	for _, output in ipairs(consumed_outputs(policy)) do
+	for _, output in ipairs(consumed_outputs(policy, render)) do
 		add_settings(set, render(output) or "")
 		path = path or set.ETCD_INITIAL_CLUSTER and output.path
 	end

@@ -10,9 +10,9 @@ local template = require "config.template"
 local sample_output = {}
 
 -- Returns nil if the template fails or writes nothing. Nothing is concluded about such a template.
-local function render(policy, output, image)
+local function render(policy, output, image, exec)
 	local sample = config.made_up(policy, "founder")
-	sample.exec, sample.image = type(policy.exec) == "table" and policy.exec or nil, image
+	sample.exec, sample.image = exec or type(policy.exec) == "table" and policy.exec or nil, image
 	local text = template.render(output.template, sample)
 	return text ~= "" and text or nil
 end
@@ -47,7 +47,7 @@ function sample_output.warnings(policy)
 	if image_unused then
 		table.insert(warnings, "etcd.image has no effect, because no output uses it; remove it, or add a static-pod output")
 	end
-	local function sample(output) return render(policy, output, image) end
+	local function sample(output, exec) return render(policy, output, image, exec) end
 	for _, output in ipairs(policy.output or {}) do
 		local script = type(output.template) == "string" and output.template:match "([^/]*)%.lua$"
 		if script and (sample(output) or ""):find "return function" then
