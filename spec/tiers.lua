@@ -38,7 +38,7 @@ return {
 			"integration/report/diagnosing", "integration/supervisor/last_good", "integration/reconcile/killed",
 			"integration/reconcile/growing", "integration/reconcile/nospace_eviction",
 			"integration/tls/", "integration/etcd/", "integration/backup/", "integration/reconcile/",
-			"integration/supervisor/", "integration/report/", "integration/launch/",
+			"integration/supervisor/", "integration/report/", "integration/launch/", "cli/check/",
 			"oracle/", "cli/commands/simulate", "etcd/storage/installer", "gate/boundary", "history/points/restorable",
 			"cli/editor", "etcd/storage/database", "templates/readers", "providers/notices", "providers/dns",
 			"registrars/rfc2136", "cloud/dns/manual", "cloud/dns/update", "cloud/aws/identity/files",

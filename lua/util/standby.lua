@@ -39,6 +39,7 @@ end
 -- The values of `self` that inventory.own has returned to a standby. They are plain IDs, which cannot carry that fact.
 local unlisted, discoveries = {}, 0
 local BY_ADDRESS = {} -- stands for nil
+local ANY = {}
 
 ---@return any
 local function key_of(self)
@@ -58,14 +59,16 @@ end
 ---@return boolean
 function standby.take_unlisted(self)
 	local key = key_of(self)
-	local allowed = unlisted[key] == true
+	local allowed = unlisted[key] == true or unlisted[ANY] == true
 	if discoveries == 0 then unlisted[key] = nil end
 	return allowed
 end
 
 ---Begins a call of a standby's provider, which ends when the result is closed.
+---@param options {any_self: boolean}?  also if the provider does not use inventory.own
 ---@return table
-function standby.discovery()
+function standby.discovery(options)
+	unlisted[ANY] = options and options.any_self
 	discoveries = discoveries + 1
 	return setmetatable({}, { __close = function()
 		discoveries = discoveries - 1

@@ -56,7 +56,7 @@ end
 -- `export` writes a script's source byte for byte, so exported/ gets a copy of each directory of scripts.
 function Release:extract()
 	self.tree = scratch.new()
-	assert(shell([[git -c tar.umask=022 archive "$1" docs examples lua spec | tar -xC "$2"; cd "$2"; mkdir exported
+	assert(shell([[git -c tar.umask=022 archive "$1" README.md docs examples lua spec | tar -xC "$2"; cd "$2"; mkdir exported
 		for kind in markers policies providers registrars stores templates; do
 			[ ! -d lua/$kind ] || cp -rp lua/$kind exported
 		done]], self.name, self.tree.dir))

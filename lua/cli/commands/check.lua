@@ -3,17 +3,24 @@
 local coverage = require "backup.coverage"
 local database = require "etcd.storage.database"
 local datadir = require "etcd.storage.datadir"
+local dry_run = require "cli.check.dry_run"
 local duration = require "util.duration"
 local etcdutl = require "restore.etcdutl"
 local exit = require "reconcile.exit"
+local fork = require "util.fork"
+local guarded = require "util.guarded"
 local handover = require "reconcile.handover"
+local lint = require "cli.check.lint"
 local log = require "core.log"
-local offline_checks = require "cli.offline_checks"
+local offline_checks = require "cli.check.offline_checks"
 local output = require "launch.output"
+local output_values = require "cli.check.output_values"
+local policies = require "config.load"
 local program = require "launch.program"
 local replay_etcd = require "restore.replay_etcd"
 local sample_output = require "launch.sample_output"
 local states = require "etcd.storage.state"
+local tables = require "util.tables"
 local unsafe_settings = require "launch.unsafe_settings"
 
 -- The cluster's version comes from this node's data, if it has any.
@@ -43,6 +50,23 @@ local function check_outputs(policy)
 	return true
 end
 
+-- A dry run has its own process, so that what a script logs or keeps is discarded, and a hanging file is given up.
+local function check_scripts(policy, options)
+	local warnings = assert(guarded.pure("check", function() return lint.warnings(policy) end))
+	local function reload() policies.load(options.policy, options) end
+	for _, name in ipairs { "decide", "discover" } do
+		local warning, note, code = fork.call(policy.path, dry_run[name], policy, reload)
+		if code == "timeout" then -- a provider may be repeating a request, which always fails in a dry run
+			warning, note = name == "decide" and "`decide` does not return; it loops, or reads a file that hangs", nil
+		end
+		local function is_repeated(other) return warning:find(other:match ":%d+: (.*)" or other, 1, true) end
+		if warning and not tables.any(warnings, is_repeated) then table.insert(warnings, warning) end
+		if note then log.info(note) end
+	end
+	for _, warning in ipairs(warnings) do log.warn(warning) end
+	for _, warning in ipairs(output_values.warnings(policy)) do log.warn(warning) end
+end
+
 ---@param policy Policy
 ---@param options cli.Options
 ---@return integer status
@@ -51,6 +75,7 @@ return function(policy, options)
 	local ok, why = check_outputs(policy)
 	if not ok then return exit.usage(options.policy .. ": " .. why) end
 	for _, warning in ipairs(unsafe_settings.warnings(policy)) do log.warn(warning) end
+	check_scripts(policy, options)
 	local found = offline_checks.run(policy)
 	for _, warning in ipairs(found.warnings) do log.warn(warning) end
 	for _, message in ipairs(found.errors) do log.error(options.policy .. ": " .. message) end

@@ -56,7 +56,7 @@ describe("check", function()
 	for expected, keys in pairs {
 		["backup.decrypt: the program no%-such%-age was not found"] = backup 'decrypt = { "no-such-age", "-d" }',
 		["backup.encrypt: the program ./junk is not an executable file"] = backup 'encrypt = { "./junk" }',
-		["for a node that finds no cluster: decide %(p.lua:1%) returned nothing"] = "decide = function(f) steady.decide(f) end",
+		["for a node that finds no cluster: decide %(p.lua:1%) returned nothing"] = "decide = function() end",
 		["for a member that restarts: decide .* returned nothing"] =
 			'decide = function(f) if f.data_dir.state == "empty" then return steady.decide(f) end end',
 		["decide .* expected a result such as"] = "decide = function() return steady {} end",
@@ -104,7 +104,7 @@ describe("check", function()
 
 	for _, keys in ipairs {
 		"size = 1", 'size = 3, discover = all_of { static { "10.0.0.1" }, aws.asg() }', "decide = cautious {}",
-		"decide = standby {}", "decide = function(f) return assert(f.inventory.instances[1].tags.role) end",
+		"decide = standby {}",
 		'etcd = { extra = { ETCD_PEER_CRL_FILE = "/c", ETCD_IMAGE_TAG = "v3" }, peer_scheme = "http" }',
 		'backup = { to = directory { path = "/var/lib/etcd-backups" } }',
 		'backup = { to = directory { path = "/var/lib/etcd/../backups" } }',

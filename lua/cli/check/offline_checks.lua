@@ -6,6 +6,7 @@
 local certificates = require "etcd.certificates"
 local check = require "util.check"
 local config = require "launch.config"
+local config_keys = require "etcd.config_keys"
 local deferred_checks = require "util.deferred_checks"
 local fork = require "util.fork"
 local fs = require "core.fs"
@@ -15,8 +16,6 @@ local inventory = require "sdk.inventory"
 local issuer = require "tls.issuer"
 local paths = require "util.paths"
 local program = require "launch.program"
-local proposal = require "config.proposal"
-local sample = require "testing.facts"
 local standby = require "util.standby"
 local task = require "core.task"
 
@@ -29,13 +28,6 @@ local offline_checks = {}
 local SAMPLE_INSTANCE = {
 	id = "i-0123456789abcdef0", name = "node", state = "live", zone = "zone", region = "region", tags = {},
 	addresses = { private_v4 = "192.0.2.1", hostname = "node.example.com" },
-}
-
-local THREE = { a = "live", b = "live", c = "live" }
-local SITUATIONS = {
-	{ "a node that finds no cluster", { me = "a", machines = THREE } },
-	{ "an empty node that finds a cluster", { me = "a", machines = THREE, members = { "b", "c" } } },
-	{ "a member that restarts", { me = "a", machines = THREE, members = { "a", "b", "c" }, disk = "member" } },
 }
 
 local function add(list, subject, message)
@@ -75,6 +67,11 @@ local function check_programs(found, policy, programs)
 	local founder = config.made_up(policy, "founder")
 	local argv = policy.exec and program.words(policy, founder)
 	if argv then add(found.errors, nil, program.disagrees(policy, argv, founder.env)) end
+	for _, word in ipairs(argv and argv[1]:find "%f[^/\0]etcd$" and argv or {}) do
+		local flag = word:match "^(%-[%w-]+) "
+		add(found.warnings, "exec", flag and ("etcd refuses a space after %s in one argument; write %s=VALUE")
+			:format(flag, flag))
+	end
 	if argv and argv[1] ~= "etcd" then programs[argv[1]] = "exec" end
 	for _, name in ipairs(check.sorted(programs)) do add(found.warnings, programs[name], program.uninstalled(name)) end
 end
@@ -112,22 +109,32 @@ local function check_sample_name(found, policy)
 	end
 end
 
--- The function may need files or tags that the samples lack, so an error that it raises or returns is not reported.
-local function check_decide(found, policy)
-	for _, situation in ipairs(SITUATIONS) do
-		local result, failure = guarded.pure("decide", policy.decide, sample.facts(situation[2]))
-		if not failure or result ~= nil then
-			local plan, message = guarded.read("decide", policy.decide, proposal.read, result)
-			if not plan then return add(found.warnings, "for " .. situation[1], message) end
-		end
-	end
-end
-
 local function check_size(found, policy)
 	local listed = inventory.fixed_size(policy.discover)
 	if listed and policy.size and policy.size > listed then
 		add(found.warnings, "size", ("%d is more than the %d that `discover` lists, so a new cluster would wait forever; "
 			.. "lower it, or list the other nodes"):format(policy.size, listed))
+	end
+end
+
+-- Every value that Go's flags accept for such a setting matches the pattern, in lower case.
+local FORMATS = {
+	number = { "^[+-]?%d[%x_xo]*$", 'a whole number without a unit, such as "100"' },
+	duration = { "^[+-]?[%d.][%d.nuµμmsh]*%f[^smh]$", 'a duration in h, m, s or ms, such as "90s"' },
+	boolean = { "^[01tf]%l*$", '"true" or "false"' },
+}
+
+-- The program that reads an output may expand a variable, so `${` is wrong only in what etcd-bootstrap uses itself.
+local function check_settings(found, etcd)
+	for _, name in ipairs(check.sorted(etcd.extra)) do
+		local value, format = etcd.extra[name], FORMATS[(config_keys[name] or {}).kind]
+		if format and not (value:find "^0?$" or value:find "[$%%]" or value:lower():find(format[1])) then
+			add(found.warnings, "etcd.extra." .. name, ("etcd refuses %s; write %s"):format(check.shown(value), format[2]))
+		end
+	end
+	for _, key in ipairs { "name", "data_dir" } do
+		local placeholder = type(etcd[key]) == "string" and etcd[key]:match "%$%b{}"
+		add(found.warnings, "etcd." .. key, placeholder and placeholder .. " is not filled in; join strings with ..")
 	end
 end
 
@@ -171,8 +178,8 @@ function offline_checks.run(policy)
 	end
 	run_validations(found, policy, deferred)
 	check_sample_name(found, policy)
-	check_decide(found, policy)
 	check_size(found, policy)
+	check_settings(found, policy.etcd)
 	check_backup_directory(found, policy)
 	check_files(found, policy, deferred.files)
 	check_programs(found, policy, deferred.programs)

@@ -1,0 +1,205 @@
+-- Finds mistakes in the source of the user's scripts, including code that no dry run reaches.
+-- SPDX-License-Identifier: MIT
+local check = require "util.check"
+local expressions = require "cli.check.expressions"
+local inference = require "cli.check.inference"
+local lua_parser = require "util.lua_parser"
+local schema = require "config.schema"
+local source = require "util.source"
+local standby = require "util.standby"
+local tables = require "util.tables"
+local template = require "config.template"
+
+local lint = {}
+
+---@class Scripts  The user's files, and the names of the fields in all of them.
+---@field [integer] {path: string, nodes: LuaNode[], locals: LuaVariable[]}
+---@field assigned table<string, true>  by a statement
+---@field keys table<string, true>  set by a statement or a table constructor
+---@field tested table<string, true>  read without being called, perhaps to see whether the function exists
+
+local MAX_SIZE = 256 << 10 -- bytes; a larger script is generated data
+
+local function note_field(scripts, node)
+	local key = (node.tag == "index" or node.tag == "field") and inference.text(node[2])
+	if not key then return end
+	if node.assigned then scripts.assigned[key] = true end
+	if node.assigned or node.tag == "field" then
+		scripts.keys[key] = true
+	elseif not (node.parent and node.parent.tag == "call" and node.parent[1] == node) then
+		scripts.tested[key] = true
+	end
+end
+
+---@return Scripts
+local function parse_scripts()
+	local scripts = { assigned = {}, keys = {}, tested = {} }
+	for _, path in ipairs(check.sorted(source.texts)) do
+		local text = source.texts[path]
+		if #text <= MAX_SIZE and not text:find "%f[%w_]_ENV%f[^%w_]" and load(text, "=script", "t") then
+			local nodes, locals = lua_parser.parse(text)
+			for _, node in ipairs(nodes) do note_field(scripts, node) end
+			table.insert(scripts, { path = path, nodes = nodes, locals = locals })
+		end
+	end
+	return scripts
+end
+
+-- Returns the node of a function that the policy has under this key, unless its line leaves a doubt.
+local function definition(scripts, key, f)
+	local info = type(f) == "function" and debug.getinfo(f, "S")
+	local script = info and tables.find(scripts, "path", info.source:sub(2))
+	local found = tables.filter(script and script.nodes or {}, function(node)
+		return node.tag == "function" and info and node.line == info.linedefined
+	end)
+	if not found[2] then return found[1] end
+	return tables.filter(found, function(node) return node.parent and inference.text(node.parent[2]) == key end)[1]
+end
+
+local function type_parameters(scripts, policy)
+	local function declare(key, f, ...)
+		for i, variable in ipairs((definition(scripts, key, f) or {}).variables or {}) do variable.type = ({ ... })[i] end
+	end
+	declare("decide", policy.decide, "Facts")
+	declare("approve", policy.approve, "Plan", "Facts")
+	declare("discover", policy.discover, "Ask")
+	declare("on", policy.on, "Event")
+	declare("exec", policy.exec, "Config")
+	for _, key in ipairs { "name", "token", "address" } do declare(key, policy.etcd[key], "Instance") end
+	for _, registrar in ipairs(policy.register or {}) do declare("register", registrar, "Want") end
+	for _, output in ipairs(policy.output) do
+		local found = type(output.template) == "string" and template.find(output.template)
+		declare(output.path, found or output.template, "Config")
+	end
+end
+
+-- An unused variable is harmless, unless it was meant as a setting or as an assignment.
+local function check_locals(script, scripts, warn)
+	local deciders, redeclared, used = {}, {}, {}
+	for _, node in ipairs(script.nodes) do
+		if node.type == "Decide" or node.type == "Plan" then deciders[node.owner or node] = true end
+		local parent = node.parent or {}
+		if node.tag == "name" and not node.assigned then -- filling a new table does not use it
+			local filled = parent.tag == "index" and parent.assigned and inference.definition(node).tag == "table"
+			used[node.variable] = used[node.variable] or not filled
+		end
+	end
+	for _, variable in ipairs(script.locals) do redeclared[variable.shadows or false] = true end
+	for _, variable in ipairs(script.locals) do
+		local value = not used[variable] and not variable.name:find "^_" and variable.value
+		local key = deciders[value] and "decide" or variable.name
+		if value and variable.shadows then
+			warn(variable.line, ("`local` makes a second `%s`, which is never used; remove `local` to change the one from "
+				.. "line %d"):format(variable.name, variable.shadows.line))
+		elseif value and not value.owner and (schema.tables[""][key] or key == "tls" or key == "extra")
+			and (not scripts.keys[key] or redeclared[variable]) then
+			warn(variable.line, ("`%s` is never used, so it has no effect; put it in the policy's table, as %s = %s")
+				:format(variable.name, key, variable.name))
+		end
+	end
+end
+
+-- Returns "a.b.c" for such an expression, and for the field c of a table that is assigned to a.b.
+local function path_of(node, initial)
+	local key, parent = inference.text(node[2]), node.parent or {}
+	if node.tag == "name" or initial[node] then return tostring(initial[node] or node.variable) end
+	if node.tag == "table" then
+		return parent.tag == "field" and path_of(parent, initial) or parent.tag == "assign" and path_of(parent[1], initial)
+	end
+	local prefix = key and (node.tag == "index" or node.tag == "field")
+		and path_of(node.tag == "index" and node[1] or parent, initial)
+	return prefix and prefix .. "." .. key
+end
+
+-- Finds a table of settings that a statement of the same block replaces before anything has read it.
+local function check_overwritten(script, warn)
+	local unread, initial = {}, {}
+	for _, variable in ipairs(script.locals) do initial[variable.value or false] = variable end
+	for _, node in ipairs(script.nodes) do
+		local path = not node.owner and path_of(node, initial)
+		local parent, earlier = node.parent or {}, unread[path]
+		if path and node.tag == "table" then
+			if earlier and earlier.scope == node.scope and parent.tag == "assign" then
+				warn(node.line, ("this table replaces the one from line %d, whose entries are lost; merge the two")
+					:format(earlier.line))
+			end
+			unread[path] = node[1] and node
+		elseif node.tag == "call" and not node[1].builtin then
+			unread = {} -- one of the script's functions may read anything
+		elseif path and node.tag ~= "field" and not node.assigned and not (parent.tag == "index" and parent.assigned) then
+			unread = {}
+		end
+	end
+end
+
+-- Finds an assignment to a top-level variable that nothing reads afterwards. A loop or a function could read it again.
+local function check_late_assignments(script, warn)
+	local read = {}
+	for _, node in ipairs(script.nodes) do
+		if node.tag == "name" and not node.assigned and (node.owner or node.repeated) then read[node.variable] = true end
+	end
+	for i = #script.nodes, 1, -1 do
+		local node = script.nodes[i]
+		local variable = node.tag == "assign" and not node.owner and node[2] and node[2].type and node[1].variable
+		if variable and variable.line and variable.read and not read[variable] then
+			warn(node.line, ("this assignment has no effect, because `%s` is not read afterwards; move it up")
+				:format(variable.name))
+		end
+		if node.tag == "name" and not node.assigned then read[node.variable] = true end
+	end
+end
+
+-- Checks the table that the policy's own provider passes to `inventory`.
+local function check_inventory(script, scripts, policy, warn)
+	local discover = not standby.is(policy) and definition(scripts, "discover", policy.discover)
+	for _, node in ipairs(discover and script.nodes or {}) do
+		local call = node.tag == "return" and node.owner == discover and node[1]
+		if call and call.tag == "call" and call.type == "Inventory" and (call[2] or {}).tag == "table" then
+			if not scripts.keys.complete then return warn(node.line, lint.INCOMPLETE) end
+			if not scripts.keys.desired and not policy.size then return warn(node.line, lint.NO_SIZE) end
+		end
+	end
+end
+
+-- An `approve` that only ever returns false does so by design.
+local function check_approve(script, scripts, policy, warn)
+	local approve, other = definition(scripts, "approve", policy.approve), nil
+	for _, node in ipairs(approve and script.nodes or {}) do
+		local result = node.tag == "return" and node.owner == approve and node[1]
+		if result and result.kind ~= "false" and result.kind ~= "nil" then
+			if (inference.basic(result.type) or "boolean") == "boolean" then return end
+			other = result
+		end
+	end
+	if other then warn(other.line, "`approve` never returns true, so no member is evicted; no other value approves") end
+end
+
+lint.INCOMPLETE = "the provider's list lacks `complete = true`, so no cluster is bootstrapped and no member is evicted"
+	.. " (if that is intended, write `complete = false`)"
+lint.NO_SIZE = "the provider reports no `desired` size, so no cluster is bootstrapped; set the policy key `size`"
+
+---Returns the warnings about the scripts that are loaded, each with its file and line. It may load further modules.
+---@param policy Policy
+---@return string[]
+function lint.warnings(policy)
+	local scripts, warnings = parse_scripts(), {}
+	type_parameters(scripts, policy)
+	for _, script in ipairs(scripts) do
+		local function warn(line, message)
+			local warning = message and ("%s:%d: %s"):format(script.path, line, message)
+			if warning and warning ~= warnings[#warnings] then table.insert(warnings, warning) end
+		end
+		inference.annotate(script.nodes, scripts.assigned)
+		for _, node in ipairs(script.nodes) do
+			warn(node.line, expressions[node.tag] and expressions[node.tag](node, scripts))
+		end
+		check_locals(script, scripts, warn)
+		check_overwritten(script, warn)
+		check_late_assignments(script, warn)
+		check_inventory(script, scripts, policy, warn)
+		check_approve(script, scripts, policy, warn)
+	end
+	return warnings
+end
+
+return lint
