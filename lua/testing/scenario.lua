@@ -3,6 +3,7 @@
 local check = require "util.check"
 local clusters = require "facts.clusters"
 local etcd = require "testing.model.etcd"
+local outage = require "testing.outage"
 local simulated = require "testing.cluster"
 local tables = require "util.tables"
 
@@ -27,11 +28,14 @@ local tables = require "util.tables"
 ---@field on_tick fun()?  called before each step of virtual time
 
 ---@class scenario.Outcome
----@field result "healed"|"lost"|"stuck"|"violation"  lost: a majority of the disks is gone, so it need not heal
+---@field result "healed"|"lost"|"stuck"|"violation"|"outage"  lost: most disks are gone, so it need not heal
 ---@field scenario Scenario  with the faults that applied
 ---@field events scenario.Event[]  those faults, and the repairs that ended them
 ---@field seconds integer?  the time to heal
 ---@field cluster testing.Cluster
+---@field watch fun(): string?, number?  see outage.watch
+---@field outage {nodes: string, events: integer, after: integer, entries: integer}?  the first: after how many events,
+---how many seconds after the last of them, and after how many entries of the history
 
 local scenario = {}
 
@@ -148,9 +152,26 @@ local function begin(setup, now, lag)
 	local cluster = assert(simulated.new {
 		policy = setup.policy, nodes = initial_names(setup), now = now, lag = lag, supervised = true,
 		size = setup.policy.size and setup.nodes, overrides = setup.overrides, observers = setup.observers,
-		on_tick = setup.on_tick, zones = setup.zones,
+		on_tick = setup.on_tick, zones = setup.zones, approve = true,
 	})
-	return { cluster = cluster, scenario = { now = now, lag = lag, faults = {} }, events = {} }, cluster.world
+	local world = cluster.world
+	local empty = { now = now, lag = lag, faults = {} }
+	return { cluster = cluster, scenario = empty, events = {}, watch = outage.watch(world) }, world
+end
+
+-- Lets time pass after an event, and notes the first outage.
+local function advance(outcome, seconds, done)
+	local world = outcome.cluster.world
+	local began, entries = world.now, #world.history
+	local function step()
+		local nodes, at = outcome.watch()
+		outcome.outage = outcome.outage
+			or nodes and { nodes = nodes, events = #outcome.events, after = math.floor(at - began), entries = entries }
+		entries = #world.history
+		return done and done()
+	end
+	simulated.advance(world, seconds, step)
+	step()
 end
 
 local function apply(outcome, event)
@@ -169,9 +190,9 @@ local function conclude(outcome, setup)
 	local cluster, world = outcome.cluster, outcome.cluster.world
 	for event in next_repair, world do apply(outcome, event) end
 	local began, recoverable = world.now, keeps_majority(world)
-	simulated.advance(world, recoverable and setup.within or AFTER_LOSS, function() return cluster:is_whole() end)
-	outcome.result = world.violation and "violation" or not recoverable and "lost"
-		or cluster:is_whole() and "healed" or "stuck"
+	advance(outcome, recoverable and setup.within or AFTER_LOSS, function() return cluster:is_whole() end)
+	outcome.result = world.violation and "violation" or recoverable and not cluster:is_whole() and "stuck"
+		or outcome.outage and "outage" or recoverable and "healed" or "lost"
 	outcome.seconds = outcome.result == "healed" and math.floor(world.now - began) or nil
 	return outcome
 end
@@ -188,7 +209,7 @@ function scenario.random(setup, seed, run)
 	local bias = { reckless = random(10) == 1, favourite = FAVOURITES[random(2 * #FAVOURITES)] }
 	for i = 1, random(MAX_FAULTS) do
 		local delay = i == 1 and (random(5) == 1 and world.provider.lag + random(8) or 60) or DELAYS[random(#DELAYS)]
-		simulated.advance(world, delay)
+		advance(outcome, delay)
 		local events = choices(world, setup, random, bias)
 		inject(outcome, events[random(#events)], delay)
 	end
@@ -203,11 +224,21 @@ function scenario.play(setup, given)
 	local outcome, world = begin(setup, given.now, given.lag)
 	for _, fault in ipairs(given.faults) do
 		if applies(world, fault) then
-			simulated.advance(world, fault.after or 0)
+			advance(outcome, fault.after or 0)
 			inject(outcome, fault, fault.after)
 		end
 	end
 	return conclude(outcome, setup)
+end
+
+---Plays a reboot of all nodes at this time, an hour after their launch.
+---@param setup scenario.Setup
+---@param time integer
+---@return scenario.Outcome
+function scenario.power_failure(setup, time)
+	local faults = {}
+	for i, name in ipairs(initial_names(setup)) do faults[i] = { "stop", name, after = i == 1 and 3600 or 0 } end
+	return scenario.play(setup, { now = time - 3600, lag = 0, faults = faults })
 end
 
 -- Returns a string, number, boolean or table of these as Lua source on one line.
@@ -254,6 +285,7 @@ end
 ---@return string
 function scenario.spec(setup, outcome, policy)
 	local given, stuck = outcome.scenario, outcome.result == "stuck"
+	local lost = outcome.result == "outage" and outcome.outage
 	local options = { "nodes = " .. literal(initial_names(setup)) }
 	if setup.zones then table.insert(options, "zones = " .. literal(setup.zones)) end
 	if given.now ~= simulated.START then
@@ -262,16 +294,20 @@ function scenario.spec(setup, outcome, policy)
 	if given.lag > 0 then table.insert(options, ("lag = %q"):format(duration(given.lag))) end
 	if (setup.policy.size or setup.nodes) ~= setup.nodes then table.insert(options, "size = " .. setup.nodes) end
 	if setup.overrides[1] then table.insert(options, "overrides = " .. literal(setup.overrides)) end
+	if setup.policy.approve then table.insert(options, "approve = true") end
 	local lines = {
-		("it(%q, function()"):format(stuck and "becomes whole once the faults stop" or "breaks no invariant"),
+		("it(%q, function()"):format(stuck and "becomes whole once the faults stop"
+			or lost and "regains quorum once most voters can start" or "breaks no invariant"),
 		"\tlocal policy = " .. policy,
 		("\tlocal cluster = testing.cluster { policy = policy, %s }"):format(table.concat(options, ", ")),
 	}
-	for _, event in ipairs(outcome.events) do
+	for _, event in ipairs { table.unpack(outcome.events, 1, lost and lost.events or #outcome.events) } do
 		if (event.after or 0) > 0 then table.insert(lines, call("run", duration(event.after))) end
 		table.insert(lines, call(event[1], event[2], event[3]))
 	end
-	table.insert(lines, call("run", duration(stuck and setup.within or math.max(setup.within, AFTER_LOSS))))
+	local seconds = lost and lost.after or stuck and setup.within or math.max(setup.within, AFTER_LOSS)
+	table.insert(lines, call("run", duration(seconds)))
+	if lost then table.insert(lines, "\tassert(cluster:has_quorum(), tostring(cluster))") end
 	if stuck then table.insert(lines, "\tassert(cluster:is_whole(), tostring(cluster))") end
 	return table.concat(lines, "\n") .. "\nend)\n"
 end

@@ -4,6 +4,8 @@ local check = require "util.check"
 local history = require "testing.model.history"
 local inventory = require "sdk.inventory"
 local kept_state = require "testing.kept_state"
+local outage = require "testing.outage"
+local samples = require "testing.samples"
 local scenario = require "testing.scenario"
 local shrink = require "testing.shrink"
 local simulated = require "testing.cluster"
@@ -21,7 +23,7 @@ local task = require "core.task"
 ---@field progress (fun(text: string))?  called regularly
 
 ---@class SimulationFailure
----@field kind "stuck"|"violation"
+---@field kind "stuck"|"violation"|"outage"
 ---@field run integer  the run that found it
 ---@field reason string
 ---@field events string[]  of the shortest scenario
@@ -40,6 +42,7 @@ local task = require "core.task"
 ---@field refusals table<string, integer>  by safety rule
 ---@field errors string[]  that the policy raised
 ---@field state string[]  the variables in which `decide` keeps state
+---@field assumes_approval boolean?  the policy has `approve`, which was not called
 ---@field failure SimulationFailure?
 
 local simulation = {}
@@ -67,11 +70,26 @@ local function failure(setup, outcome, source)
 	local voters = table.concat(cluster:voters(), ", ")
 	local state = voters == "" and "no cluster was bootstrapped"
 		or ("its voters are %s, %s quorum"):format(voters, cluster:has_quorum() and "with" or "without")
+	local lost, timeline = outcome.result == "outage" and outcome.outage, history.lines(cluster.world.history)
+	local held = lost and ("the cluster has no quorum, because the policy does not start the intact data of %s, "
+		.. "as `steady` would"):format(lost.nodes)
 	return {
-		kind = outcome.result, events = events, timeline = history.lines(cluster.world.history),
-		reason = cluster.world.violation or ("the cluster does not become whole: %s"):format(state),
+		kind = outcome.result, events = events, timeline = lost and table.move(timeline, 1, lost.entries, 1, {}) or timeline,
+		reason = cluster.world.violation or held or ("the cluster does not become whole: %s"):format(state),
 		spec = scenario.spec(setup, outcome, source),
 	}
+end
+
+-- Few random runs stop a majority, so a policy that holds data back only at certain hours is tried when they begin.
+local function timed_outage(setup)
+	local held_before = false
+	for _, facts in ipairs(samples.power_failures(setup.policy)) do
+		local held = outage.holds_back(setup.policy, facts)
+		if held == nil then return nil end
+		local outcome = held and not held_before and scenario.power_failure(setup, facts.now)
+		if outcome and outcome.outage then return outcome end
+		held_before = held
+	end
 end
 
 -- Plays the runs, and fills in the report. Returns the outcome of the first one that fails.
@@ -87,7 +105,7 @@ local function play(setup, runs, report)
 	end } }
 	while not failed and report.runs < runs do
 		report.runs = report.runs + 1
-		local outcome = scenario.random(setup, report.seed, report.runs)
+		local outcome = report.runs == 1 and timed_outage(setup) or scenario.random(setup, report.seed, report.runs)
 		for _, entry in ipairs(outcome.cluster.world.history) do
 			if entry.rule then report.refusals[entry.rule] = (report.refusals[entry.rule] or 0) + 1 end
 			if entry.kind == "error" then errors[entry.reason] = true end
@@ -118,6 +136,7 @@ function simulation.run(policy, options)
 	}
 	local report = {
 		runs = 0, seed = options.seed or 1, nodes = setup.nodes, lost = 0, never_fired = {}, refusals = {}, state = {},
+		assumes_approval = policy.approve and true,
 	}
 	local runs, failed, shown = options.runs or 100, nil, -math.huge
 	setup.on_tick = options.progress and function()

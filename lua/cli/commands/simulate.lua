@@ -31,6 +31,9 @@ local function summary(report)
 		"Rules that never fired: " .. (report.never_fired[1] and table.concat(report.never_fired, ", ") or "none"),
 		"Refusals by the safety gate: " .. (refusals[1] and table.concat(refusals, ", ") or "none"),
 	}
+	if report.assumes_approval then
+		table.insert(lines, "The policy's approve function was not called: every approval was taken as granted")
+	end
 	for _, message in ipairs(report.errors) do table.insert(lines, "Policy error: " .. message) end
 	for _, variable in ipairs(report.state) do
 		table.insert(lines, ("Warning: decide keeps state in %s, so these results do not hold for real nodes, which share "

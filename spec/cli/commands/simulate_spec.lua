@@ -142,6 +142,39 @@ describe("etcd-bootstrap simulate", function()
 		end)
 	end
 
+	for name, condition in pairs {
+		["after noon"] = 'os.date("!%H", f.now) >= "12"', ["for one hour a week"] = 'os.date("!%a %H", f.now) == "Sun 03"',
+	} do
+		it("fails a policy that loses quorum by waiting " .. name, function()
+			write_policy(("if %s then return wait end"):format(condition))
+			local result, status = report("--runs", "1")
+			assert.same({ 1, "outage" }, { status, result.failure.kind })
+			assert.matches("no quorum, because the policy does not start the intact data of", result.failure.reason)
+			here:write("outage_spec.lua", result.failure.spec)
+			assert.matches(table.concat(result.failure.timeline, "\n"), call("test").stdout, 1, true)
+			write_policy()
+			assert.equal(0, call("test").status)
+		end)
+	end
+
+	for name, condition in pairs {
+		["for a few passes"] = "f.turn < 5", ["only while the others have quorum"] = 'f.cluster and f.now % 7200 < 600',
+	} do
+		it("passes a policy that holds back intact data " .. name, function()
+			write_policy(('if f.data_dir.state == "member" and not f.keeps and %s then return wait end'):format(condition))
+			assert.is_nil(report("--runs", "10").failure)
+		end)
+	end
+
+	it("takes every approval as granted, and says so", function()
+		write_policy(nil, 'approve = function() error "called" end,')
+		local r = call("simulate", "policy.lua", "--runs", "10")
+		assert.equal(0, r.status)
+		assert.not_matches("eviction.evict", r.stdout)
+		assert.matches("approve function was not called: every approval was taken as granted", r.stdout)
+		assert.is_true(report("--runs", "1").assumes_approval)
+	end)
+
 	it("prints nothing but a spec for a broken invariant, with the policy's arguments and the overrides", function()
 		write_policy([[for _, member in ipairs(args.hasty and f.keeps and f.cluster.members or {}) do
 			local probe = f.probes[member.name]
