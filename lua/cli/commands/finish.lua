@@ -22,6 +22,7 @@ local first_backup = lazy "restore.auto.first_backup"
 local links = lazy "reconcile.observe.links"
 local name_takeover = lazy "standing.name_takeover"
 local origin = lazy "standing.origin"
+local policy_trial = lazy "reconcile.policy_trial"
 local registration = lazy "reconcile.registration"
 local operation_lock = lazy "operations.operation_lock"
 
@@ -66,13 +67,14 @@ local function update_peer_url(run, f)
 	return updated and updated.cluster and updated or f
 end
 
--- Waits until the next node can be replaced, no operation is in progress and the members are registered.
+-- Waits until the next node can be replaced and could join, no operation is in progress and the members are registered.
 local function wait_for_others(own)
 	local function propose(f)
 		if replacement.decide(f).action == "start" then links.measure(own, f) end
 		local plan = replacement.decide(f)
 		if plan.action ~= "start" then return plan end
-		local why = operation_lock.in_progress(own, f.cluster) or select(2, registration.once(own, f))
+		local broken, unknown = policy_trial.error(own.policy, f)
+		local why = broken or unknown or operation_lock.in_progress(own, f.cluster) or select(2, registration.once(own, f))
 		return why and { action = "wait", reason = "not safe to replace the next node: " .. why } or plan
 	end
 	local run <close> = runs.observing(own.policy, own.state,

@@ -13,6 +13,7 @@ local gateway = require "etcd.gateway"
 local job = require "supervisor.job"
 local member_status = require "report.members"
 local plan = require "sdk.plan"
+local policy_trial = require "reconcile.policy_trial"
 local reconcile = require "reconcile.reconcile"
 local runs = require "reconcile.runs"
 local steps = require "reconcile.apply.history"
@@ -24,6 +25,8 @@ local steps = require "reconcile.apply.history"
 ---@field private nospace_ended number?  when a pass first saw it cleared
 ---@field private postponed string?  why the last change was not made
 ---@field private discovery_failures integer  consecutive ones
+---@field private policy_error string?  what `decide` raised in the last trial
+---@field private next_trial number?  on the monotonic clock
 ---@field private healthy_logged number?  on the monotonic clock
 local membership = job.class(function()
 	return { discovery_failures = 0 }
@@ -31,7 +34,9 @@ end)
 function membership.needs_policy() return true end
 
 local DAY = 86400 -- seconds
+local FIX_POLICY = "correct the policy, and reload the service; replace no node until then"
 local SETTLE = 10 -- seconds after which etcd has applied a requested change, or never will
+local TRIAL_PASSES = 6 -- between two trials of a working `decide`, whose result may depend on the time or on a file
 local CHANGES = { promote = "promotion", add = "addition", update = "update" }
 
 ---Returns the member of an earlier coordinator's unfinished change, while that may still take effect.
@@ -122,8 +127,29 @@ function membership:change(turn, may_remove)
 	return true
 end
 
--- Logs a discovery failure from its second pass on, and once a day that all is well.
+function membership:reload()
+	self.policy_error, self.next_trial = nil, nil
+end
+
+---Only the coordinator's passes call `decide`, and only as a member, so they cannot show that it works for a join.
+---@private
+function membership:try_policy(f)
+	local policy, suspect = self.services.policy, self.policy_error or self.services.history.turn.plan.warn
+	if not f.cluster or not suspect and task.now() < (self.next_trial or 0) then return end
+	local message = policy_trial.error(policy, f)
+	if message == nil then return end
+	self.policy_error, self.next_trial = message or nil, task.now() + TRIAL_PASSES * policy.keep.interval
+	if self.once("policy", self.policy_error) then log.error(("%s; %s"):format(message, FIX_POLICY)) end
+end
+
 function membership:step(f)
+	self:log_health(f)
+	self:try_policy(f)
+end
+
+---Logs a discovery failure from its second pass on, and once a day that all is well.
+---@private
+function membership:log_health(f)
 	self.discovery_failures = f.inventory_why and self.discovery_failures + 1 or 0
 	if self.discovery_failures == 2 then
 		log.warn(("discovery failed: %s. etcd keeps running, but failed members cannot be removed meanwhile")
@@ -151,6 +177,8 @@ function membership:report(f)
 	elseif self.discovery_failures > 1 and f.inventory_why then
 		return { condition = "failed", error = "discovery failed: " .. f.inventory_why,
 			advice = "failed members cannot be removed until the provider (policy key `discover`) works again" }
+	elseif self.policy_error then
+		return { condition = "failed", error = self.policy_error, advice = FIX_POLICY }
 	elseif lease_error and f.cluster and not f.cluster.alarms[1] then
 		return { condition = "failed", error = "cannot get the etcd lease for maintenance: " .. lease_error,
 			part_of = "cluster",

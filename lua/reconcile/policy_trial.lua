@@ -1,0 +1,92 @@
+-- Finds out whether this node's `decide` raises an error, on its real facts or as the empty node that would replace it.
+-- A member with data starts in spite of such an error, so the first node to be stopped by it would be a replacement.
+-- SPDX-License-Identifier: MIT
+local clusters = require "facts.clusters"
+local conclude = require "facts.conclude"
+local fork = require "util.fork"
+local guarded = require "util.guarded"
+local journal = require "facts.journal"
+local policies = require "config.load"
+local tables = require "util.tables"
+
+local policy_trial = {}
+
+-- Each changes the facts of a node whose disk is empty, and whose member `id` is still listed.
+local function wiped() end
+
+local function unlisted(f, id)
+	for _, probe in pairs(f.probes) do
+		probe.members = probe.members and tables.filter(probe.members, function(member) return member.id ~= id end)
+	end
+end
+
+local function added(f, id)
+	f.data_dir.claim, f.data_dir.claimed = { kind = "join", cluster_id = f.cluster.id, member_id = id }, f.clock
+	for _, probe in pairs(f.probes) do
+		local member = clusters.find(probe.members or {}, id)
+		if member then member.name, member.started, member.client_urls, member.learner = "", false, {}, f.promoter end
+	end
+end
+
+local function stop_etcd(f, id)
+	for key, probe in pairs(f.probes) do
+		if probe.member_id == id then
+			f.probes[key] = { key = probe.key, name = probe.name, peer_url = probe.peer_url, client_url = probe.client_url,
+				verdict = "refused", why = "", sent = probe.sent, at = probe.at }
+		end
+	end
+end
+
+-- A real member stands for the terminated one, because a policy may look its name or tags up.
+local function evicting(f, id)
+	unlisted(f, id)
+	for _, member in ipairs(f.cluster.members) do
+		local instance = member.id ~= id and member.id ~= f.cluster.leader and clusters.instance(f.inventory, member.instance)
+		if instance then
+			instance.state, instance.since = "dead", f.now - 86400
+			return stop_etcd(f, member.id)
+		end
+	end
+end
+
+local function as_joiner(real, stage)
+	local f, id = guarded.copy(real), real.me.running.member_id
+	f.data_dir = { state = f.data_dir.state == "hidden" and "hidden" or "empty", why = "", path = f.data_dir.path,
+		unused = false, locked = false, read = f.clock }
+	f.supervised, f.keeps, f.journal, f.history = nil, nil, journal.new(), {}
+	stop_etcd(f, id)
+	stage(f, id)
+	for _, instance in ipairs(f.inventory.instances) do instance.member = nil end
+	conclude.facts(f)
+	if not f.cluster then return nil end
+	for _, probe in pairs(f.cluster.leader == id and f.probes or {}) do
+		if probe.verdict == "quorum" then f.cluster.leader = probe.member_id end
+	end
+	journal.note_dead(f.journal, f.cluster, f.inventory, f.now)
+	return f
+end
+
+local function first_error(policy, real)
+	local _, message = policies.decide(policy, real)
+	if message then return "the policy fails on this node: " .. message end
+	local is_member = real.cluster and real.inventory and real.me.running and real.me.running.member_id
+	for _, stage in ipairs(is_member and { unlisted, added, wiped, evicting } or {}) do
+		local f = as_joiner(real, stage)
+		message = f and select(2, policies.decide(policy, f))
+		if message then return "the policy would fail on an empty node that joins: " .. message end
+	end
+	return false
+end
+
+---(waits) Returns the error, or false. Returns nil and a message if the trial could not be made.
+---It runs in a child process, so it neither changes the policy's variables nor logs what the policy logs.
+---@param policy Policy
+---@param f Facts  beside a running etcd
+---@return string|false|nil, string?
+function policy_trial.error(policy, f)
+	local found, message, code = fork.call(policy.path, first_error, policy, f)
+	if code == "timeout" then return "the policy's `decide` does not return; it loops, or reads a file that hangs" end
+	return found, message
+end
+
+return policy_trial
