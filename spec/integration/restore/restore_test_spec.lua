@@ -186,7 +186,7 @@ describe("backup.test_restore", function()
 		end
 		fail()
 		world.write(path, bytes)
-		w.machines[second].run:kill "HUP"
+		for name in others:gmatch "%S" do w.machines[name].run:kill "HUP" end
 		await_success(w, others, 1)
 
 		fail()
