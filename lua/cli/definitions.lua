@@ -220,8 +220,9 @@ definitions.commands = {
 		description = "Loads the policy file and generates etcd's configuration for a sample node, without writing it. "
 			.. "Errors name the file, line and key. Also checks member names, and the programs, certificates and "
 			.. "credential files that the policy names. The policy may be for another host, so a missing file is only "
-			.. "a warning, and only if its directory exists. It also warns of a `decide` that returns no plan for a sample "
-			.. "node, a `size` above a fixed list, a misspelt `ETCD_*` name, and a backup directory inside the data directory.",
+			.. "a warning, and only if its directory exists. It also warns of mistakes in your Lua scripts and templates, "
+			.. "a `decide` that fails for a sample node, a `size` above a fixed list, a misspelt `ETCD_*` name, and a backup "
+			.. "directory inside the data directory.",
 		policy = "strict", options = "output strict",
 		example = "check policy.lua",
 	},
@@ -256,13 +257,14 @@ definitions.commands = {
 	{
 		name = "simulate", summary = "test a policy against random failures in a simulated cluster",
 		description = "Needs no etcd or network. Exits with status 1 if the cluster stays broken after the faults stop, "
-			.. "splits or loses a live member, and prints the shortest such scenario as a spec for `test`.",
+			.. "splits, loses a live member, or loses quorum because the policy does not start intact data. It then prints "
+			.. "the shortest such scenario as a spec for `test`.",
 		policy = "strict", options = "runs seed nodes zones within override json",
 		example = "simulate policy.lua --runs 1000 --nodes 5",
 	},
 	{
 		name = "lua", summary = "run a Lua file, or open an interactive prompt",
-		description = "The prompt offers the same libraries as a policy file. With `--replay` it also offers the "
+		description = "Both have the same libraries as a policy file. With `--replay` the prompt also offers the "
 			.. "cluster state that `--record` saved.",
 		synopsis = "[FILE [ARG...] | --replay DIR [POLICY]]", options = "replay path",
 		operands = { { key = "policy", label = "[POLICY]" } },
