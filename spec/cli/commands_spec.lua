@@ -86,6 +86,7 @@ describe("commands", function()
 			["standing.standing"] = { current = function() return { read_only = says.drill } end },
 		}),
 		["reconcile.replacement"] = { decide = function() return { action = says.unready and "wait" or "start", reason = says.unready } end },
+		["reconcile.policy_trial"] = { error = function() return says.raises, says.untried end },
 		["operations.operation_lock"] = { in_progress = function() return says.under_way end, observe = function() end },
 		["cli.diagnose.supervisor"] = { read = function() end }, ["report.log"] = { causes = function() end },
 		["report.host"] = { full_disk = function() end, unreadable_credentials = function() return says.unreadable end, foreign_address = function() end,
@@ -273,7 +274,8 @@ describe("commands", function()
 		assert.is_true(says.run.thorough)
 		local propose = says.run.propose
 		assert.equal("start", propose({}).action)
-		for key, why in pairs { unready = "b is silent", under_way = "b is getting another etcd", unregistered = "dns: denied" } do
+		for key, why in pairs { unready = "b is silent", under_way = "b is getting another etcd", unregistered = "dns: denied",
+			raises = "Lua error in decide", untried = "cannot fork" } do
 			says = { [key] = why }
 			local plan = propose {}
 			assert.equal("wait", plan.action)

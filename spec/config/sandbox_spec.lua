@@ -316,7 +316,7 @@ describe("a policy file", function()
 			.. "decide = function() fs.write('/x', '') end }"))
 		local _, why = policy.decide(p, {})
 		assert.truthy(why:find("p.lua:2: fs.write is not allowed in decide (", 1, true), why)
-		assert.truthy(why:find("move the call to the policy's `discover`, `register` or `on`", 1, true), why)
+		assert.truthy(why:find("move the call to the policy's `discover`, `approve`, `register` or `on`", 1, true), why)
 	end)
 
 	it("may read local files while it is loaded, and its provider may do anything", function()

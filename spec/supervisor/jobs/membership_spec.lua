@@ -15,10 +15,11 @@ local function pass(action, name, more)
 end
 
 describe("the membership job", function()
-	local job, services, etcd, now
+	local job, services, etcd, now, trial
 
 	before_each(function()
 		services, etcd, now = supervisor.services(), { changes = {} }, 0
+		trial = { result = false }
 		job = fresh("supervisor.jobs.membership", {
 			["core.task"] = setmetatable({ now = function() return now end }, { __index = task }),
 			["etcd.gateway"] = { via = function() return {} end },
@@ -30,6 +31,7 @@ describe("the membership job", function()
 					return not etcd.fenced
 				end,
 			},
+			["reconcile.policy_trial"] = { error = function() return trial.result end },
 			["reconcile.reconcile"] = {
 				take = function() return etcd.next_pass or services.history.turn end,
 				step = function(_, turn)
@@ -55,6 +57,22 @@ describe("the membership job", function()
 	it("removes a member, and leaves no record behind", function()
 		apply(pass("remove", "c"))
 		assert.same({ changes = { "remove 103" } }, etcd)
+	end)
+
+	it("logs an error of decide once, and fails until a trial succeeds", function()
+		local turn = pass "start"
+		apply(turn)
+		trial.result = "no such tag"
+		assert.same({}, apply(turn))
+		now = 6 * services.policy.keep.interval
+		assert.matches("^error: no such tag; correct the policy", apply(turn)[1])
+		assert.same({}, apply(turn))
+		trial.result = nil -- the child process could not be run
+		apply(turn)
+		assert.equal("no such tag", job:report(turn.facts).error)
+		trial.result = false
+		apply(turn)
+		assert.equal("ok", job:report(turn.facts).condition)
 	end)
 
 	it("waits for the backup before a removal, but not before a promotion", function()
