@@ -37,16 +37,21 @@ local function stop_etcd(f, id)
 	end
 end
 
--- A real member stands for the terminated one, because a policy may look its name or tags up.
-local function evicting(f, id)
+-- Returns the instance that is down. It is a real one, because a policy may look its name or tags up.
+local function waiting(f, id)
 	unlisted(f, id)
 	for _, member in ipairs(f.cluster.members) do
 		local instance = member.id ~= id and member.id ~= f.cluster.leader and clusters.instance(f.inventory, member.instance)
 		if instance then
-			instance.state, instance.since = "dead", f.now - 86400
-			return stop_etcd(f, member.id)
+			stop_etcd(f, member.id)
+			return instance
 		end
 	end
+end
+
+local function evicting(f, id)
+	local instance = waiting(f, id)
+	if instance then instance.state, instance.since = "dead", f.now - 86400 end
 end
 
 local function as_joiner(real, stage)
@@ -70,7 +75,7 @@ local function first_error(policy, real)
 	local _, message = policies.decide(policy, real)
 	if message then return "the policy fails on this node: " .. message end
 	local is_member = real.cluster and real.inventory and real.me.running and real.me.running.member_id
-	for _, stage in ipairs(is_member and { unlisted, added, wiped, evicting } or {}) do
+	for _, stage in ipairs(is_member and { unlisted, added, wiped, waiting, evicting } or {}) do
 		local f = as_joiner(real, stage)
 		message = f and select(2, policies.decide(policy, f))
 		if message then return "the policy would fail on an empty node that joins: " .. message end
@@ -84,7 +89,8 @@ end
 ---@param f Facts  beside a running etcd
 ---@return string|false|nil, string?
 function policy_trial.error(policy, f)
-	local found, message, code = fork.call(policy.path, first_error, policy, f)
+	local exited, found, message, code = pcall(fork.call, policy.path, first_error, policy, f)
+	if not exited then return nil, found end
 	if code == "timeout" then return "the policy's `decide` does not return; it loops, or reads a file that hangs" end
 	return found, message
 end

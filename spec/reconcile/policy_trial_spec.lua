@@ -18,7 +18,7 @@ describe("policy_trial.error", function()
 		end
 	end)
 
-	for _, step in ipairs { "add nil", "start nil", "remove true", "remove nil" } do
+	for _, step in ipairs { "add nil", "start nil", "remove true", "remove nil", "wait nil" } do
 		it("finds an error of an empty node whose action and `own` are " .. step, function()
 			assert.matches("would fail on an empty node that joins: .*oops", trial(3, function(f)
 				local plan = steady.decide(f)
@@ -27,6 +27,12 @@ describe("policy_trial.error", function()
 			end))
 		end)
 	end
+
+	it("returns no verdict if the child process dies", function()
+		local found, message = trial(3, function() os.exit(9) end)
+		assert.is_nil(found)
+		assert.matches("child process", message)
+	end)
 
 	it("accepts a policy that waits, and leaves its variables alone", function()
 		local calls = 0
