@@ -33,6 +33,7 @@ local provider = require "testing.model.provider"
 
 ---@class model.World
 ---@field policy Policy
+---@field system_clock {read: boolean?}?  set if os.time and os.date return the virtual time to `decide`
 ---@field needs_approval boolean  the policy's `approve` is called
 ---@field supervised boolean
 ---@field zones string[]
@@ -297,6 +298,7 @@ end
 ---@field now integer
 ---@field lag number
 ---@field supervised boolean
+---@field virtual_os_time boolean?
 ---@field approve boolean?  true: every approval is taken as granted, and the policy's function is not called
 ---@field size integer?  replaces the policy key `size`
 ---@field overrides string[]  safety rules to disable
@@ -320,6 +322,7 @@ function cluster.new(options)
 		policy = model_policy(options.policy, options), supervised = options.supervised, overrides = {}, skip_idle = true,
 		now = options.now, revision = 1, nodes = {}, named = {}, addresses = {}, clusters = {}, history = {},
 		observers = options.observers, on_tick = options.on_tick, zones = options.zones or {},
+		system_clock = options.virtual_os_time and {} or nil,
 		needs_approval = options.policy.approve ~= nil and not options.approve,
 		provider = { lag = options.lag, desired = #options.nodes, listed = {}, pending = {} },
 	}

@@ -120,6 +120,7 @@ function testing.cluster(options)
 		now = { check.whole(0, 1 << 36, "a Unix time (see testing.at)"), default = simulated.START },
 		lag = { check.seconds_or_none, default = 0 }, supervised = { check.boolean, default = true },
 		overrides = { rule_list, default = {} }, zones = check.texts, approve = check.boolean,
+		virtual_os_time = check.boolean,
 	})
 	o.policy = o.policy or select(2, any_policy {})
 	local cluster, message = simulated.new(o)

@@ -6,6 +6,7 @@ local etcd = require "testing.model.etcd"
 local guarded = require "util.guarded"
 local modules = require "config.modules"
 local policies = require "config.load"
+local system_clock = require "testing.model.system_clock"
 
 local outage = { GRACE = 120 } -- seconds, so that a policy may stagger its starts
 
@@ -15,6 +16,7 @@ local outage = { GRACE = 120 } -- seconds, so that a policy may stagger its star
 ---@return boolean?  nil if the policy fails, which holds nothing back
 function outage.holds_back(policy, f)
 	if f.data_dir.state ~= "member" then return false end
+	local _ <close> = system_clock.follow({}, f)
 	local plan = policies.decide(policy, f)
 	return plan and plan.action ~= "start"
 		and (guarded.pure("steady", modules.require "policies.steady".decide, f) or {}).action == "start"

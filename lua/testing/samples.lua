@@ -7,6 +7,7 @@ local tables = require "util.tables"
 local samples = {}
 
 local MIN_NODES, MAX_NODES = 3, 15
+local QUARTER_HOURS = 8 * 24 * 4
 
 local function facts(policy, describe)
 	local size = math.max(MIN_NODES, math.min(policy.size or inventory.fixed_size(policy.discover) or 0, MAX_NODES))
@@ -24,6 +25,10 @@ local function power_failure(words)
 	for name in pairs(words.machines) do words.answers[name] = "refused" end
 end
 
+local function provider_down(words)
+	words.inventory_why = "request timed out"
+end
+
 local SITUATIONS = {
 	{ "a node that finds no cluster", function(w) w.members = {} end },
 	{ "an empty node that finds a cluster", function(w) table.remove(w.members, 1) end },
@@ -34,7 +39,7 @@ local SITUATIONS = {
 	{ "the coordinator of a healthy cluster", function(w) w.keeps = true end },
 	{ "the coordinator beside a terminated node", function(w) w.keeps, w.machines.c = true, "dead" end },
 	{ "the coordinator beside a learner", function(w) w.keeps, w.members[3] = true, { name = "c", learner = true } end },
-	{ "a node whose provider is down", function(w) w.inventory_why = "request timed out" end },
+	{ "a node whose provider is down", provider_down },
 }
 
 ---@param policy Policy
@@ -45,15 +50,21 @@ function samples.situations(policy)
 	return list
 end
 
----Returns the facts of a member that restarts while the others are down, for each hour of a week and a day.
+---Returns the facts of a member that restarts while the others are down: every quarter of an hour for eight days,
+---then daily for a year, and last without the provider.
 ---@param policy Policy
 ---@return Facts[]
 function samples.power_failures(policy)
 	local list = { facts(policy, power_failure) }
-	for hour = 2, 8 * 24 do
-		list[hour] = tables.copy(list[hour - 1])
-		list[hour].now = list[hour].now + 3600
+	for i = 2, QUARTER_HOURS + 365 do
+		list[i] = tables.copy(list[i - 1])
+		list[i].now = list[i].now + (i <= QUARTER_HOURS and 900 or 86400)
 	end
+	table.insert(list, facts(policy, function(words)
+		power_failure(words)
+		provider_down(words)
+	end))
+	list[#list].now = list[#list - 1].now + 900
 	return list
 end
 

@@ -152,7 +152,7 @@ local function begin(setup, now, lag)
 	local cluster = assert(simulated.new {
 		policy = setup.policy, nodes = initial_names(setup), now = now, lag = lag, supervised = true,
 		size = setup.policy.size and setup.nodes, overrides = setup.overrides, observers = setup.observers,
-		on_tick = setup.on_tick, zones = setup.zones, approve = true,
+		on_tick = setup.on_tick, zones = setup.zones, approve = true, virtual_os_time = true,
 	})
 	local world = cluster.world
 	local empty = { now = now, lag = lag, faults = {} }
@@ -231,14 +231,20 @@ function scenario.play(setup, given)
 	return conclude(outcome, setup)
 end
 
----Plays a reboot of all nodes at this time, an hour after their launch.
+---Plays a reboot of all nodes.
 ---@param setup scenario.Setup
----@param time integer
+---@param f Facts  give the time of the reboot, and whether the provider is down
+---@param uptime integer  seconds since their launch
 ---@return scenario.Outcome
-function scenario.power_failure(setup, time)
-	local faults = {}
-	for i, name in ipairs(initial_names(setup)) do faults[i] = { "stop", name, after = i == 1 and 3600 or 0 } end
-	return scenario.play(setup, { now = time - 3600, lag = 0, faults = faults })
+function scenario.power_failure(setup, f, uptime)
+	local faults, names = {}, initial_names(setup)
+	for i, name in ipairs(names) do faults[i] = { "stop", name, after = i == 1 and uptime or 0 } end
+	if not f.inventory then
+		table.insert(faults, { "provider", "down" })
+		for _, name in ipairs(names) do table.insert(faults, { "start", name }) end
+		table.insert(faults, { "provider", "up", after = 2 * outage.GRACE })
+	end
+	return scenario.play(setup, { now = f.now - uptime, lag = 0, faults = faults })
 end
 
 -- Returns a string, number, boolean or table of these as Lua source on one line.
@@ -295,6 +301,7 @@ function scenario.spec(setup, outcome, policy)
 	if (setup.policy.size or setup.nodes) ~= setup.nodes then table.insert(options, "size = " .. setup.nodes) end
 	if setup.overrides[1] then table.insert(options, "overrides = " .. literal(setup.overrides)) end
 	if setup.policy.approve then table.insert(options, "approve = true") end
+	if outcome.cluster.world.system_clock.read then table.insert(options, "virtual_os_time = true") end
 	local lines = {
 		("it(%q, function()"):format(stuck and "becomes whole once the faults stop"
 			or lost and "regains quorum once most voters can start" or "breaks no invariant"),

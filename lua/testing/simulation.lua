@@ -80,15 +80,16 @@ local function failure(setup, outcome, source)
 	}
 end
 
--- Few random runs stop a majority, so a policy that holds data back only at certain hours is tried when they begin.
+-- Few random runs stop a majority, so a policy that holds data back only at times is tried when those begin.
 local function timed_outage(setup)
-	local held_before = false
-	for _, facts in ipairs(samples.power_failures(setup.policy)) do
+	local list = samples.power_failures(setup.policy)
+	local free_at = list[1].now - 3600 ---@type integer?  the previous sample's time, unless it was held back
+	for _, facts in ipairs(list) do
 		local held = outage.holds_back(setup.policy, facts)
 		if held == nil then return nil end
-		local outcome = held and not held_before and scenario.power_failure(setup, facts.now)
+		local outcome = held and free_at and scenario.power_failure(setup, facts, facts.now - free_at)
 		if outcome and outcome.outage then return outcome end
-		held_before = held
+		free_at = not held and facts.now or nil
 	end
 end
 

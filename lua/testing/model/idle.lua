@@ -6,6 +6,7 @@
 -- SPDX-License-Identifier: MIT
 local gate = require "core.gate"
 local guarded = require "util.guarded"
+local system_clock = require "testing.model.system_clock"
 local task = require "core.task"
 
 ---@class model.Idle  The last pass of a node that had nothing to do.
@@ -35,6 +36,7 @@ end
 
 -- Returns the policy's plan as one string. A new reason belongs in the history, but a countdown in it does not.
 local function decide(world, f)
+	local _ <close> = system_clock.follow(world.system_clock, f)
 	local ok, plan = task.pure("decide", guarded.CPU_LIMIT, world.policy.decide, f)
 	if not ok or type(plan) ~= "table" then return "error" end
 	local reason = tostring(plan.reason):gsub("%d+", "")

@@ -16,6 +16,7 @@ local reconcile = require "reconcile.reconcile"
 local rollcall = require "facts.rollcall"
 local steps = require "reconcile.apply.history"
 local supervised = require "reconcile.supervised"
+local system_clock = require "testing.model.system_clock"
 local tables = require "util.tables"
 local virtual_time = require "testing.model.virtual_time"
 
@@ -163,6 +164,7 @@ end
 
 -- Returns the pass, unless the policy fails on an empty node, and whether the policy was consulted.
 local function judge(world, node, f)
+	local _ <close> = system_clock.follow(world.system_clock, f)
 	local policy, approvals = world.policy, node.process.approvals
 	local function propose()
 		if not node.etcd then return policies.decide(policy, f) end

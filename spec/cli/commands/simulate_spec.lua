@@ -144,6 +144,9 @@ describe("etcd-bootstrap simulate", function()
 
 	for name, condition in pairs {
 		["after noon"] = 'os.date("!%H", f.now) >= "12"', ["for one hour a week"] = 'os.date("!%a %H", f.now) == "Sun 03"',
+		["at night by os.date"] = 'os.date("!*t").hour == 3', ["at noon by os.time"] = "os.time() % 86400 // 3600 == 12",
+		["from 02:20 to 02:40"] = 'os.date("!%H%M", f.now):find "^02[23]"', ["for the provider"] = "not f.inventory",
+		["on the morning of 1 May"] = 'os.date("!%m-%d %p", f.now) == "05-01 AM"',
 	} do
 		it("fails a policy that loses quorum by waiting " .. name, function()
 			write_policy(("if %s then return wait end"):format(condition))
@@ -165,6 +168,11 @@ describe("etcd-bootstrap simulate", function()
 			assert.is_nil(report("--runs", "10").failure)
 		end)
 	end
+
+	it("names the line of a wrong call of os.date", function()
+		write_policy 'local _ = os.date("%H", {})'
+		assert.matches("^Lua error in decide: policy.lua:%d+: bad argument #2 to 'os.date'", report("--runs", "1").errors[1])
+	end)
 
 	it("takes every approval as granted, and says so", function()
 		write_policy(nil, 'approve = function() error "called" end,')
