@@ -59,7 +59,8 @@ local function watch(policy, f, ...)
 		seen.blocked = seen.blocked or not name:find "^[fo]s%."
 		local results = table.pack(primitive(subject, ...))
 		if results[1] == nil and called_by_script() then
-			seen.missed, seen.doubt = true, seen.doubt or ("this host has no %s"):format(subject)
+			local kind = name == "os.getenv" and "environment variable " or ""
+			seen.missed, seen.doubt = true, seen.doubt or ("this host has no %s%s"):format(kind, subject)
 		elseif (name == "os.getenv" or name:find "^fs%." and not is_deployed(policy, subject)) and called_by_script() then
 			seen.doubt = seen.doubt or ("%s may differ on a node"):format(subject)
 		end

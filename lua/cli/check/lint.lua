@@ -19,6 +19,7 @@ local lint = {}
 ---@field tested table<string, true>  read without being called, perhaps to see whether the function exists
 
 local MAX_SIZE = 256 << 10 -- bytes; a larger script is generated data
+local IO = tables.set "aws.credentials aws.request dns.query fs.remove fs.write http.request subprocess.run task.sleep"
 
 local function note_field(scripts, node)
 	local key = (node.tag == "index" or node.tag == "field") and inference.text(node[2])
@@ -84,7 +85,7 @@ local function check_locals(script, scripts, warn)
 			used[node.variable] = used[node.variable] or not filled
 		end
 	end
-	for _, variable in ipairs(script.locals) do redeclared[variable.shadows or false] = true end
+	for _, variable in ipairs(script.locals) do redeclared[variable.shadows or false] = variable end
 	for _, variable in ipairs(script.locals) do
 		local value = not used[variable] and not variable.name:find "^_" and variable.value
 		local key = deciders[value] and "decide" or variable.name
@@ -93,8 +94,9 @@ local function check_locals(script, scripts, warn)
 				.. "line %d"):format(variable.name, variable.shadows.line))
 		elseif value and not value.owner and (schema.tables[""][key] or key == "tls" or key == "extra")
 			and (not scripts.keys[key] or redeclared[variable]) then
-			warn(variable.line, ("`%s` is never used, so it has no effect; put it in the policy's table, as %s = %s")
-				:format(variable.name, key, variable.name))
+			local remedy = redeclared[variable] and ("merge it with the one on line %d"):format(redeclared[variable].line)
+				or ("put it in the policy's table, as %s = %s"):format(key, variable.name)
+			warn(variable.line, ("`%s` is never used, so it has no effect; %s"):format(variable.name, remedy))
 		end
 	end
 end
@@ -161,17 +163,34 @@ local function check_inventory(script, scripts, policy, warn)
 	end
 end
 
--- An `approve` that only ever returns false does so by design.
+-- An `approve` that only ever returns false, or raises an error, does so by design.
 local function check_approve(script, scripts, policy, warn)
-	local approve, other = definition(scripts, "approve", policy.approve), nil
+	local approve, other, has_body, denies = definition(scripts, "approve", policy.approve), nil, false, false
 	for _, node in ipairs(approve and script.nodes or {}) do
 		local result = node.tag == "return" and node.owner == approve and node[1]
+		has_body = has_body or node.owner == approve
+		denies = denies or result or node.owner == approve and node.builtin == "error"
 		if result and result.kind ~= "false" and result.kind ~= "nil" then
 			if (inference.basic(result.type) or "boolean") == "boolean" then return end
 			other = result
 		end
 	end
+	other = other or has_body and not denies and approve
 	if other then warn(other.line, "`approve` never returns true, so no member is evicted; no other value approves") end
+end
+
+-- Finds I/O in `decide` and in the local functions that it calls, also in a branch that no sample takes.
+local function check_purity(script, caller, warn, seen)
+	if not caller or caller.tag ~= "function" or seen[caller] then return end
+	seen[caller] = true
+	for _, node in ipairs(script.nodes) do
+		local callee = node.tag == "call" and node.owner == caller and (node[1].builtin == "pcall" and node[2] or node[1])
+		if callee and IO[callee.builtin] then
+			warn(node.line, ("%s is not allowed in decide; to ask before an eviction, use the policy key `approve`")
+				:format(callee.builtin))
+		end
+		check_purity(script, callee and inference.definition(callee), warn, seen)
+	end
 end
 
 lint.INCOMPLETE = "the provider's list lacks `complete = true`, so no cluster is bootstrapped and no member is evicted"
@@ -198,6 +217,7 @@ function lint.warnings(policy)
 		check_late_assignments(script, warn)
 		check_inventory(script, scripts, policy, warn)
 		check_approve(script, scripts, policy, warn)
+		check_purity(script, definition(scripts, "decide", policy.decide), warn, {})
 	end
 	return warnings
 end

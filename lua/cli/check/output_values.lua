@@ -102,12 +102,19 @@ local function wrong_value(sample, outputs, output)
 	end
 end
 
+-- Returns whether a placeholder is the value of one of etcd's variables, in a file that is not a script.
+local function is_setting(output, name)
+	return not output.text:find "^#!" and output.code:find("ETCD_[%u_]+=[\"']?[${]+" .. name .. "%f[^%w_]")
+end
+
 -- Returns whether the program that reads an output may know the variable that a placeholder names.
 local function is_defined(policy, outputs, output, name, value)
 	local function has_value(one) return one.code:find(value, 1, true) and one.code:find(name, 1, true) end
 	local function is_named(one, text) return text:find(one.path:match "[^/]*$", 1, true) end
+	local for_etcd = is_setting(output, name)
+	if not for_etcd and output.code:find "\nEnvironmentFile=" then return true end
 	if not name:find "^ETCD_" then
-		return select(2, output.code:gsub("%f[%w_${]" .. name .. "[= ][^${]", "")) > 0 or output.code:find "192%.0%.2%."
+		return output.code:find("%f[%w_${]" .. name .. "[= ][^${]") or not for_etcd and output.code:find "192%.0%.2%."
 	end
 	if tables.any(values_of(output.code, name), function(one) return not one:find(name, 1, true) end) then return true end
 	if output.code:find(name .. "[^%w\n]+" .. value:gsub("%p", "%%%0")) then return true end
@@ -130,9 +137,10 @@ local function foreign_placeholder(policy, sample, outputs, output)
 	end
 	for _, pattern in ipairs(PLACEHOLDERS) do
 		for written, name in output.code:gmatch("(" .. pattern .. ")") do
-			if values[name] and not is_defined(policy, outputs, output, name, values[name]) then
+			local meant = AGREED["ETCD_" .. name] and is_setting(output, name) and "ETCD_" .. name or name
+			if values[meant] and not is_defined(policy, outputs, output, name, values[meant]) then
 				return ("contains %s, which is not filled in, so every node gets the same text; write {{%s}} in a text template")
-					:format(written, name)
+					:format(written, meant)
 			end
 		end
 	end

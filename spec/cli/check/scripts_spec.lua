@@ -31,6 +31,12 @@ describe("check --strict", function()
 		{ "write steady.decide with a dot", decide "p = steady:decide(f)" },
 		{ "http.request is not allowed in decide", decide 'http.request { url = "http://127.0.0.1:1/" .. f.me.name }' },
 		{ "for a node that replaces a terminated one", decide 'assert(p.action ~= "remove" or p.own)' },
+		{ "p.lua:1: http.request is not allowed",
+			decide('if fs.read "/no/file" then ask() end', 'local function ask() return pcall(http.request, {}) end') },
+		{ "`approve` never returns true", policy 'approve = function() assert(http.request { url = "" }) end' },
+		{ "merge it with the one on line 2", policy("etcd = etcd", 'local etcd = { token = "t" }\nlocal etcd = {}') },
+		{ "contains ${name}, which", output("ETCD_NAME=${name}\nURLS={{endpoints}}", EXEC) },
+		{ "same text; write {{ETCD_NAME}}", output("ETCD_NAME=${NAME}\nURLS={{endpoints}}", EXEC) },
 		{ "on Saturday at", decide 'assert(os.date("!%a", f.now) ~= "Sat")' },
 		{ "`f` has no field `clustr`; did you mean cluster?", decide "if f.clustr then return p end" },
 		{ "negates only a", decide 'if not p.action == "add" then return p end' },
@@ -60,7 +66,7 @@ describe("check --strict", function()
 	for _, case in ipairs {
 		{ "this host has no /no/file", decide 'assert(fs.read "/no/file")' },
 		{ "this host has no /no/limits", decide("assert(#text > 0)", 'local text = fs.read "/no/limits"') },
-		{ "this host has no NO_SUCH_VARIABLE", decide 'log.info("x" .. os.getenv "NO_SUCH_VARIABLE")' },
+		{ "this host has no environment variable NO_SUCH_VARIABLE", decide 'log.info("x" .. os.getenv "NO_SUCH_VARIABLE")' },
 		{ "/etc/passwd may differ on a node", provider 'assert(fs.read "/etc/passwd" == "")' },
 		{ "a node has another network configuration", provider "assert(#net.interfaces() < 0)" },
 		{ "the sample has no real `tags`", decide "assert(f.inventory.instances[1].tags.role)" },
@@ -95,6 +101,7 @@ describe("check --strict", function()
 		["a provider whose file is missing"] = provider 'return json.decode(assert(fs.read "/no/hosts"))',
 		["only the member list beside exec"] = output("ETCD_INITIAL_CLUSTER={{ETCD_INITIAL_CLUSTER}}", EXEC),
 		["a variable that the output sets and uses"] = output("ETCD_NAME={{name|sh}}\necho ${ETCD_NAME}", EXEC),
+		["a variable from a unit's env file"] = output("EnvironmentFile=/env\nExecStart=/bin/run ${ETCD_NAME}", EXEC),
 		["a variable from another output"] =
 			policy 'output = { ["/env"] = "env", ["/unit"] = template.text "ExecStart=/bin/run ${ETCD_NAME}" }',
 	} do
