@@ -94,7 +94,9 @@ end
 -- Describes an error response, without the name of the request.
 local function refusal(call, response, found, verdict, keys)
 	local text = found and found.code ~= "" and found.code .. ": " .. found.message or response.body
-	if found and found.message:gsub(" ", "") == found.code and found.code ~= "" then text = found.code end
+	if found and found.code ~= "" and (found.message == "" or found.message:gsub(" ", "") == found.code) then
+		text = found.code
+	end
 	text = remote.excerpt(text)
 	text = text:gsub(" $", "")
 	if text ~= "" then text = ": " .. text end
