@@ -1,6 +1,7 @@
 -- Finds out whether this node's `decide` raises an error, on its real facts or as the empty node that would replace it.
 -- A member with data starts in spite of such an error, so the first node to be stopped by it would be a replacement.
 -- SPDX-License-Identifier: MIT
+local check = require "util.check"
 local clusters = require "facts.clusters"
 local conclude = require "facts.conclude"
 local fork = require "util.fork"
@@ -10,6 +11,8 @@ local policies = require "config.load"
 local tables = require "util.tables"
 
 local policy_trial = {}
+
+local DAY = 86400 -- seconds
 
 -- Each changes the facts of a node whose disk is empty, and whose member `id` is still listed.
 local function wiped() end
@@ -21,7 +24,8 @@ local function unlisted(f, id)
 end
 
 local function added(f, id)
-	f.data_dir.claim, f.data_dir.claimed = { kind = "join", cluster_id = f.cluster.id, member_id = id }, f.clock
+	f.data_dir.claim, f.data_dir.claimed = { kind = "join", cluster_id = f.cluster.id, member_id = id }, f.now
+	f.history[1] = { action = "add", member = id, ok = true, clock = f.clock, turn = f.turn - 1 }
 	for _, probe in pairs(f.probes) do
 		local member = clusters.find(probe.members or {}, id)
 		if member then member.name, member.started, member.client_urls, member.learner = "", false, {}, f.promoter end
@@ -51,7 +55,25 @@ end
 
 local function evicting(f, id)
 	local instance = waiting(f, id)
-	if instance then instance.state, instance.since = "dead", f.now - 86400 end
+	if instance then instance.state, instance.since = "dead", f.now - DAY end
+end
+
+-- Some providers report a terminated instance by no longer listing it.
+local function evicting_absent(f, id)
+	local absent, inventory = waiting(f, id), f.inventory
+	if not absent or inventory.gone ~= "dead" then return end
+	f.journal.dead_since[absent.member] = { at = f.now - DAY, word = false }
+	inventory.instances = tables.filter(inventory.instances, function(instance) return instance ~= absent end)
+	inventory.same_since = inventory.read - inventory.lag
+end
+
+local STAGES = { unlisted, added, wiped, waiting, evicting, evicting_absent }
+
+local function elect_other_leader(f)
+	for _, key in ipairs(check.sorted(f.probes)) do
+		if f.probes[key].verdict == "quorum" then f.cluster.leader = f.probes[key].member_id end
+	end
+	for _, probe in pairs(f.probes) do probe.leader = probe.leader and f.cluster.leader end
 end
 
 local function as_joiner(real, stage)
@@ -60,22 +82,22 @@ local function as_joiner(real, stage)
 		unused = false, locked = false, read = f.clock }
 	f.supervised, f.keeps, f.journal, f.history = nil, nil, journal.new(), {}
 	stop_etcd(f, id)
+	if f.cluster.leader == id then elect_other_leader(f) end
 	stage(f, id)
 	for _, instance in ipairs(f.inventory.instances) do instance.member = nil end
+	for _, member in ipairs(f.cluster.members) do member.instance = nil end
 	conclude.facts(f)
 	if not f.cluster then return nil end
-	for _, probe in pairs(f.cluster.leader == id and f.probes or {}) do
-		if probe.verdict == "quorum" then f.cluster.leader = probe.member_id end
-	end
 	journal.note_dead(f.journal, f.cluster, f.inventory, f.now)
 	return f
 end
 
-local function first_error(policy, real)
+local function first_error(policy, real, node)
+	if node.supervised then real.supervised, real.keeps, real.promoter = true, true, true end
 	local _, message = policies.decide(policy, real)
 	if message then return "the policy fails on this node: " .. message end
 	local is_member = real.cluster and real.inventory and real.me.running and real.me.running.member_id
-	for _, stage in ipairs(is_member and { unlisted, added, wiped, waiting, evicting } or {}) do
+	for _, stage in ipairs(is_member and STAGES or {}) do
 		local f = as_joiner(real, stage)
 		message = f and select(2, policies.decide(policy, f))
 		if message then return "the policy would fail on an empty node that joins: " .. message end
@@ -87,9 +109,10 @@ end
 ---It runs in a child process, so it neither changes the policy's variables nor logs what the policy logs.
 ---@param policy Policy
 ---@param f Facts  beside a running etcd
+---@param node {supervised: boolean}?  a supervised node joins as a learner, and may become the coordinator
 ---@return string|false|nil, string?
-function policy_trial.error(policy, f)
-	local exited, found, message, code = pcall(fork.call, policy.path, first_error, policy, f)
+function policy_trial.error(policy, f, node)
+	local exited, found, message, code = pcall(fork.call, policy.path, first_error, policy, f, node or {})
 	if not exited then return nil, found end
 	if code == "timeout" then return "the policy's `decide` does not return; it loops, or reads a file that hangs" end
 	return found, message

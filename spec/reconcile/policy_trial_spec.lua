@@ -1,5 +1,6 @@
 -- The trial of `decide` beside a running etcd.
 -- SPDX-License-Identifier: MIT
+local facts = require "sdk.facts"
 local policies = require "config.load"
 local policy_trial = require "reconcile.policy_trial"
 local steady = require "policies.steady"
@@ -27,6 +28,17 @@ describe("policy_trial.error", function()
 			end))
 		end)
 	end
+
+	it("names a running member as the leader in every probe", function()
+		assert.is_false(trial(3, function(f)
+			for _, probe in pairs(f.probes) do
+				if probe.verdict == "quorum" then
+					assert(facts.responds(f, assert(facts.find(probe.members, probe.leader))))
+				end
+			end
+			return steady.decide(f)
+		end))
+	end)
 
 	it("returns no verdict if the child process dies", function()
 		local found, message = trial(3, function() os.exit(9) end)

@@ -25,6 +25,7 @@ local origin = lazy "standing.origin"
 local policy_trial = lazy "reconcile.policy_trial"
 local registration = lazy "reconcile.registration"
 local operation_lock = lazy "operations.operation_lock"
+local takeover = lazy "operations.takeover"
 
 local STORE_TIMEOUT, GATEWAY_TIMEOUT = 10, 30 -- seconds
 
@@ -73,7 +74,7 @@ local function wait_for_others(own)
 		if replacement.decide(f).action == "start" then links.measure(own, f) end
 		local plan = replacement.decide(f)
 		if plan.action ~= "start" then return plan end
-		local broken, unknown = policy_trial.error(own.policy, f)
+		local broken, unknown = policy_trial.error(own.policy, f, { supervised = takeover.offered(own.policy.state_dir) })
 		local why = broken or unknown or operation_lock.in_progress(own, f.cluster) or select(2, registration.once(own, f))
 		return why and { action = "wait", reason = "not safe to replace the next node: " .. why } or plan
 	end

@@ -136,10 +136,10 @@ end
 function membership:try_policy(f)
 	local policy, suspect = self.services.policy, self.policy_error or self.services.history.turn.plan.warn
 	if not f.cluster or not suspect and task.now() < (self.next_trial or 0) then return end
-	local message = policy_trial.error(policy, f)
+	local message = policy_trial.error(policy, f, { supervised = true })
 	if message == nil then return end
+	if message and not self.policy_error then log.error(("%s; %s"):format(message, FIX_POLICY)) end
 	self.policy_error, self.next_trial = message or nil, task.now() + TRIAL_PASSES * policy.keep.interval
-	if self.once("policy", self.policy_error) then log.error(("%s; %s"):format(message, FIX_POLICY)) end
 end
 
 function membership:step(f)

@@ -17,7 +17,8 @@ describe("a decide that raises an error", function()
 		w:founded "a b c"
 		for _, condition in ipairs {
 			"true", "f.me.running", 'plan.action == "add"', "plan.own", 'plan.action == "remove" and not plan.own',
-			'plan.action == "start" and f.data_dir.state == "empty"',
+			'plan.action == "start" and f.data_dir.state == "empty"', "f.history[1]", 'plan.action == "wait"',
+			'plan.action == "remove" and plan.reason:find "no longer listed"',
 		} do
 			for _, name in ipairs { "a", "b" } do
 				local gate = w:beside(name, "finish", { "--gate", policy = failing_if(condition) })
@@ -28,7 +29,10 @@ describe("a decide that raises an error", function()
 			end
 		end
 		assert.equal(3, w:beside("a", "finish", { "--gate", "--timeout=1", policy = failing_if "true" }):exit())
-		assert.equal(0, w:beside("a", "finish", { "--gate", policy = failing_if "not f.cluster.leader" }):exit())
+		local never = [[f.supervised or plan.learner or not require "sdk.facts".find(f.cluster.members, f.cluster.leader)]]
+		for _, name in ipairs { "a", "b", "c" } do
+			assert.equal(0, w:beside(name, "finish", { "--gate", policy = failing_if(never) }):exit())
+		end
 	end)
 
 	world.it("is a problem on each supervisor, and does not block the update that corrects it", function(w)
@@ -49,6 +53,12 @@ describe("a decide that raises an error", function()
 		kept.keep(w, "d")
 		w:converge "a b d"
 		assert.equal(0, w:beside("d", "finish", { "--gate" }):exit())
+		for _, condition in ipairs { "plan.learner", "f.keeps" } do
+			local gate = w:beside("d", "finish", { "--gate", policy = failing_if(condition) })
+			gate:says 'unknown name "print"'
+			gate:kill "TERM"
+			gate:exit()
+		end
 		edit("b", "if true", "if false")
 		world.wait(function() return not is_reported "b" end, 20, "the problem has ended")
 		assert.equal(1, select(2, w.machines.b.run:log():gsub("error: the policy fails", "")))

@@ -66,10 +66,11 @@ describe("the membership job", function()
 		assert.same({}, apply(turn))
 		now = 6 * services.policy.keep.interval
 		assert.matches("^error: no such tag; correct the policy", apply(turn)[1])
+		trial.result = "no such file"
 		assert.same({}, apply(turn))
 		trial.result = nil -- the child process could not be run
 		apply(turn)
-		assert.equal("no such tag", job:report(turn.facts).error)
+		assert.equal("no such file", job:report(turn.facts).error)
 		trial.result = false
 		apply(turn)
 		assert.equal("ok", job:report(turn.facts).condition)
