@@ -179,9 +179,20 @@ local function check_approve(script, scripts, policy, warn)
 	if other then warn(other.line, "`approve` never returns true, so no member is evicted; no other value approves") end
 end
 
--- Finds I/O in `decide` and in the local functions that it calls, also in a branch that no sample takes.
+-- Returns the function that `callee` names, unless other code uses it too, for which its I/O may be meant.
+local function private_helper(script, callee)
+	local helper = inference.definition(callee)
+	if helper.tag ~= "function" then return nil end
+	for _, node in ipairs(script.nodes) do
+		local is_use = node.tag == "name" and not node.assigned and inference.definition(node) == helper
+		if is_use and node.owner ~= callee.owner and node.owner ~= helper then return nil end
+	end
+	return helper
+end
+
+-- Finds I/O in `decide` and in the local functions that only it calls, also in a branch that no sample takes.
 local function check_purity(script, caller, warn, seen)
-	if not caller or caller.tag ~= "function" or seen[caller] then return end
+	if not caller or seen[caller] then return end
 	seen[caller] = true
 	for _, node in ipairs(script.nodes) do
 		local callee = node.tag == "call" and node.owner == caller and (node[1].builtin == "pcall" and node[2] or node[1])
@@ -189,7 +200,7 @@ local function check_purity(script, caller, warn, seen)
 			warn(node.line, ("%s is not allowed in decide; to ask before an eviction, use the policy key `approve`")
 				:format(callee.builtin))
 		end
-		check_purity(script, callee and inference.definition(callee), warn, seen)
+		check_purity(script, callee and private_helper(script, callee), warn, seen)
 	end
 end
 

@@ -29,7 +29,8 @@ describe("check --strict", function()
 		{ 'p.lua:4: cannot assign global "plan"', decide "plan = p" },
 		{ 'p.lua:4: unknown name "print"', decide 'if fs.read "/no/file" then print(p) end' },
 		{ "write steady.decide with a dot", decide "p = steady:decide(f)" },
-		{ "http.request is not allowed in decide", decide 'http.request { url = "http://127.0.0.1:1/" .. f.me.name }' },
+		{ "Lua error in decide: p.lua:4: http.request is not allowed in decide",
+			decide 'http.request { url = "http://127.0.0.1:1/" .. f.me.name }' },
 		{ "for a node that replaces a terminated one", decide 'assert(p.action ~= "remove" or p.own)' },
 		{ "p.lua:1: http.request is not allowed",
 			decide('if fs.read "/no/file" then ask() end', 'local function ask() return pcall(http.request, {}) end') },
@@ -81,6 +82,9 @@ describe("check --strict", function()
 	for name, text in pairs {
 		["a decide that waits for an operator"] =
 			decide 'if not fs.stat "/no/go" then p = { action = "wait", reason = "r" } end',
+		["a helper that makes a request only for another caller"] = policy(
+			"on = function() report(true) end,\ndecide = function(f) report(false) return steady.decide(f) end",
+			'local function report(remote) if remote then http.request { url = "" } end end'),
 		["a decide that logs a warning"] = decide "log.warn(p.reason)",
 		["a field that the script adds"] = decide "f.mine = 1 assert(f.mine == 1)",
 		["fields with computed names"] = decide "for k in pairs { mine = 1 } do f[k] = 1 end assert(f.mine)",

@@ -118,7 +118,7 @@ describe("a JSON request", function()
 		{ "auth", "UnrecognizedClientException: no", { status = 403, body = '{"Message":"no"}',
 			headers = { ["x-amzn-ErrorType"] = "UnrecognizedClientException:http://internal.example/#x" } } },
 		{ "auth", "SignatureDoesNotMatch", { status = 403, body = "<Error><Code>SignatureDoesNotMatch</Code></Error>" } },
-		{ "http", "Odd", { status = 400, body = '{"code":"Odd","message":null}' } },
+		{ "http", "status 400: Odd$", { status = 400, body = '{"code":"Odd","message":null}' } },
 		{ "http", "not from the AWS API", { status = 404, body = '{"__type":5,"code":404}' } },
 	} do
 		it(("reports %q as %s"):format(case[2], case[1]), function()
