@@ -32,6 +32,7 @@ local PRESENT = {
 	["discovery-failed"] = function(_, me) return me.faults.mistake or me.faults.partial end,
 	["disk-full"] = function(_, me) return me.disk_full end,
 	["etcd-down"] = function(_, me) return not me.serves end,
+	["internal-error"] = function() return false end, -- a detector raised, which no fault excuses
 	["learner-stuck"] = on_some_node(function(node) return node.learners[1] end),
 	["not-ready"] = function(truth, me) return evidence.impaired(me, me) or evidence.clusters(truth) > 1 end,
 	["not-started"] = function(_, me) return not me.own_etcd end,
@@ -99,6 +100,9 @@ PRESENT["port-filtered"] = function(truth, me, problem)
 		return next(blocked)
 	end)
 end
+
+---The rows by cause code. `make check` requires one for each cause that the product declares.
+causes.PRESENT = PRESENT
 
 local function first_position(text, patterns)
 	local first = math.huge
