@@ -17,7 +17,7 @@ describe("diagnose", function()
 	-- Everything that is found, where the survivors are these, the furthest first.
 	local function examined(survivors, backup, action)
 		local disk = { extent = function(at) return at == place and { index = 7 } end, asides = function() return 2 end, doubt = function() return "doubt" end }
-		local module = fresh("cli.diagnose.findings", { ["etcd.storage.installer"] = disk, ["etcd.storage.datadir"] = disk, ["restore.recovery.survivors"] = {
+		local stubs = { ["etcd.storage.installer"] = disk, ["etcd.storage.datadir"] = disk, ["restore.recovery.survivors"] = {
 			lost = function() return survivors and { id = "255", members = build.members "ab", name = "" } or nil end,
 			rank = function() return survivors end,
 			backup = function() return backup end, history = function() return {} end,
@@ -25,7 +25,9 @@ describe("diagnose", function()
 		}, ["restore.order.exchange"] = {
 			may_serve = function(probe) return probe.code == "http" end,
 			fetch = function() return { order = { command = "restore", node = "a" } } end,
-		} })
+		} }
+		stubs["cli.diagnose.recommendation"] = fresh("cli.diagnose.recommendation", stubs)
+		local module = fresh("cli.diagnose.findings", stubs)
 		return module.examine(run, { facts = f, action = action, plan = { action = action or "wait", reason = "it waits" } }, {})
 	end
 
