@@ -15,7 +15,8 @@ local private = require "util.private"
 ---@field state CertificateState  after the attempt, if there was one
 ---@field renewed string?  describes the new certificate
 ---@field failed string?  why this attempt failed
----@field waiting string?  why a renewal that is due was not attempted
+---@field waiting string?  why a renewal that is due was not attempted or completed
+---@field untrusted boolean?  the issuer works, and the renewal waits until every member trusts its CA
 
 local renewal = {}
 
@@ -63,16 +64,27 @@ function renewal.attempt(run, f, when)
 	local state, covered = keypair.inspect(etcd, required, task.time(), memory)
 	local reason, waiting = decide(run, f, state, starting)
 	if not reason then return { state = state, waiting = waiting } end
-	if task.now() < (memory.retry_at or 0) then return { state = state, waiting = memory.error } end
+	if task.now() < (memory.retry_at or 0) then
+		if not memory.untrusted_chain then return { state = state, waiting = memory.error } end
+		-- The backoff spares only the issuer. A member that has restarted must not be named any longer.
+		local obstacle, untrusted = trust.obstacle(run, f, memory.untrusted_chain)
+		if untrusted then return { state = state, waiting = obstacle, untrusted = true } end
+	end
 	local began = task.now()
+	memory.untrusted_chain, memory.retry_at = nil, nil
+	local function veto(chain)
+		local obstacle, untrusted = trust.obstacle(run, f, chain)
+		memory.untrusted_chain = untrusted and chain
+		return obstacle
+	end
 	local certificate, message = issuer.renew(etcd, {
 		required = required, requested = hosts.requested(etcd, f, required, covered),
 		timeout = starting and timeout_at_start(run, f) or TIMEOUT,
-		veto = not starting and keypair.loadable(etcd.tls) and function(chain) return trust.obstacle(run, f, chain) end
-			or nil,
+		veto = not starting and keypair.loadable(etcd.tls) and veto or nil,
 	})
 	if not certificate then
 		back_off(memory, state, message, task.now() - began)
+		if memory.untrusted_chain then return { state = state, waiting = message, untrusted = true } end
 		return { state = state, failed = message }
 	end
 	memory.failures, memory.error = nil, nil

@@ -70,6 +70,7 @@ end
 ---@param f Facts
 ---@param chain string
 ---@return string?
+---@return boolean? waiting  the reason is a member, and not a failure of this test
 function trust.obstacle(run, f, chain)
 	local tls = run.policy.etcd.tls
 	local path, targets, peer_ports = tls.cert .. ".candidate", {}, {}
@@ -90,16 +91,18 @@ function trust.obstacle(run, f, chain)
 		if result == "rejects" or peer_ports[url] then at[result] = at[result] and at[result] < url and at[result] or url end
 		return true
 	end)
-	local keep = ("Keep both CAs in %s until every member has been restarted"):format(tls.issue.ca_cert)
+	local keep = ("Keep both CAs in %s on every node"):format(tls.issue.ca_cert)
 	if at.rejects then
-		return ("the running etcd at %s does not trust the CA of the new certificate, so the old one stays. %s")
-			:format(at.rejects, keep)
+		local restart = run.policy.keep.rollout and "; keep.rollout then restarts the members"
+			or ", and run `etcd-bootstrap restart` on that member's node"
+		return ("the running etcd at %s does not trust the CA of the new certificate yet, so the old one stays. %s%s")
+			:format(at.rejects, keep, restart), true
 	end
 	local current = fs.read(tls.cert) or ""
 	if not at.silent or not can_wait(current) or is_placeholder(current) then return nil end
 	if same_ca(current, chain, fs.read(tls.issue.ca_cert) or "") then return nil end
 	return ("the member at %s does not respond, so it has not confirmed that it trusts the CA of the new certificate, and "
-		.. "the old one stays. %s"):format(at.silent, keep)
+		.. "the old one stays. %s until that member is back"):format(at.silent, keep), true
 end
 
 return trust

@@ -36,7 +36,10 @@ describe("a new certificate", function()
 			if fails then return nil, "failed", third end
 			return { status = 200 }
 		end } })
-		return trust.obstacle({ policy = { etcd = { tls = tls } }, state = { recall = function() end } }, f, candidate)
+		local run = { policy = { etcd = { tls = tls }, keep = {} }, state = { recall = function() end } }
+		local reason, waiting = trust.obstacle(run, f, candidate)
+		assert.equal(reason and true, waiting)
+		return reason
 	end
 
 	it("of another CA is installed once every member accepts it", function()

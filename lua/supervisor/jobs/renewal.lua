@@ -14,6 +14,7 @@ local CHECKS_PER_LIFETIME = 60
 ---@class RenewalJob : Job
 ---@field private tracker Tracker
 ---@field private certificate CertificateState?
+---@field private untrusted boolean?  see RenewalReport
 local renewal = job.class(function(services)
 	return { tracker = services.operations:track("certificate", "renew the certificate") }
 end)
@@ -22,9 +23,10 @@ function renewal.needs_policy(policy) return policy.etcd.tls.issue end
 ---Records the result of an attempt, including one made before etcd's start.
 ---@param result RenewalReport
 function renewal:renewed(result)
-	self.certificate = result.state
+	self.certificate, self.untrusted = result.state, result.untrusted
+	if result.untrusted then self.tracker:forget() end
 	local message = result.renewed or result.failed
-	if not message then return self.tracker:wait(result.waiting, "warn") end
+	if not message then return self.tracker:wait(result.waiting, result.untrusted and "info" or "warn") end
 	self.tracker:record(result.renewed, message)
 	self.tracker.waiting = result.failed
 end
@@ -56,7 +58,7 @@ function renewal:idle(f)
 end
 
 function renewal:report(f)
-	local advice = "check the policy key etcd.tls.issue; the renewal is retried"
+	local advice = self.untrusted and self.tracker.waiting or "check the policy key etcd.tls.issue; the renewal is retried"
 	local report, certificate = self.tracker:report(advice), self.certificate or {}
 	if certificate.problem then
 		report.condition, report.error, report.advice = "failed", report.error or certificate.problem, advice

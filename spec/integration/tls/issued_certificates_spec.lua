@@ -8,6 +8,7 @@ local kept = require "spec.integration.kept"
 local maintained = require "spec.integration.maintained"
 local pki = require "spec.integration.pki"
 local proc = require "core.proc"
+local tables = require "util.tables"
 local world = require "spec.integration.world"
 
 local function state_file(w, name, file)
@@ -65,6 +66,26 @@ describe("etcd.tls.issue", function()
 		assert(fs.remove(sealed))
 		w:must_get("a", "k", "v")
 		assert.equal(0, kept.status(w, "a").supervise.restarts)
+		kept.stop_all(w, "a")
+	end)
+
+	world.it("waits without a failure until etcd has been restarted with a new CA", function(w)
+		local dir, new = pki.self_issuing(w), pki.authority(w.root .. "/new")
+		kept.founded(w, "a")
+		world.write(w.tls.ca, world.read(w.tls.ca) .. world.read(new .. "/ca.crt"))
+		world.write(dir .. "/ca.key", world.read(new .. "/ca.key"))
+		local problem = world.wait(function()
+			return tables.find(kept.status(w, "a").problems, "subject", "renewal")
+		end, 30, "the renewal is listed")
+		local diagnose = w:beside("a", "diagnose")
+		diagnose:exit()
+		assert.not_matches("failed", diagnose:stdout())
+		assert.not_matches("check the policy", diagnose:stdout())
+		assert.matches("run `etcd-bootstrap restart`", diagnose:stdout(), 1, true)
+		assert.equal("job-waiting", problem.cause)
+		assert.matches('operation="certificate",result="failed"} 0', page(w, "a", "/metrics"))
+		assert.equal(0, w:beside("a", "restart"):exit())
+		w.machines.a.run:says "the CA key has changed; obtained a certificate"
 		kept.stop_all(w, "a")
 	end)
 

@@ -1,7 +1,8 @@
--- The renewal job while the supervisor waits for an operator.
+-- When the renewal job runs, and what it reports.
 -- SPDX-License-Identifier: MIT
 local build = require "spec.support.build"
 local renewal = require "supervisor.jobs.renewal"
+local scratch = require "spec.support.scratch"
 local supervisor = require "spec.support.supervisor"
 local tls_renewal = require "tls.renewal"
 
@@ -20,5 +21,18 @@ describe("the renewal job", function()
 		services.policy.last_good = {}
 		job:idle(f)
 		assert.stub(attempt).was.called(1)
+	end)
+
+	it("drops an earlier failure when the renewal only waits for the members", function()
+		local job, f = renewal.new((supervisor.services())), build.facts("a", "abc")
+		local function after(result)
+			scratch.logged(job.renewed, job, result)
+			local report = job:report(f)
+			return { report.condition, error = report.error, detail = report.detail }, report.advice
+		end
+		assert.same({ "failed", error = "sealed", detail = "sealed" }, (after { state = {}, failed = "sealed" }))
+		assert.same({ { "waiting", detail = "restart b" } }, { after { state = {}, waiting = "restart b", untrusted = true } })
+		local _, advice = after { state = { problem = "expired" }, waiting = "restart b", untrusted = true }
+		assert.equal("restart b", advice)
 	end)
 end)
