@@ -93,7 +93,8 @@ local function update(store, change)
 		local new, refusal, kind = change(old)
 		if type(new) ~= "table" then return new, refusal, kind end
 		local written, why, code = marker.write(store, new, tag)
-		if code ~= "conflict" or try == TRIES then return written and true, why end
+		if written then return true end
+		if code ~= "conflict" or try == TRIES then return nil, old and why or "the bootstrap marker is missing: " .. why end
 	end
 end
 
@@ -166,7 +167,7 @@ function marker.confirm(store, cluster_id, options)
 		if not m or tables.contains(options.replaces, m.cluster_id) then m = options.create and of_cluster(f) end
 		if not m then
 			return nil, "the marker does not exist yet and cannot be created until all members have started. Then run "
-				.. "`etcd-bootstrap finish`, unless you use `etcd-bootstrap supervise`"
+				.. "`etcd-bootstrap finish`, unless you use `etcd-bootstrap supervise`", "missing"
 		end
 		if f and m.cluster_id ~= cluster_id then correct_reservation(m, f, options.state) end
 		if m.cluster_id ~= cluster_id then

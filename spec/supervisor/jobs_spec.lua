@@ -82,7 +82,7 @@ describe("an operation's report", function()
 end)
 
 describe("the marker job", function()
-	it("reports a failure until the marker is confirmed, and confirms it again only after a reload", function()
+	it("reports a failure until the marker is confirmed, and confirms it again after a reload", function()
 		local writes, allowed = 0, false
 		local name_takeover = fresh("standing.name_takeover", { ["standing.marker"] = { confirm = function()
 			writes = writes + (allowed and 1 or 0)

@@ -108,6 +108,19 @@ describe("a marker", function()
 		nobody_founds(w, "d e f", { etcd.hex(id), "restore a backup. To discard that cluster instead, remove the marker" })
 	end)
 
+	world.it("is rewritten by a running supervisor after it was deleted", function(w)
+		marked(w)
+		local id = supervised.founded(w, "a")
+		world.wait(function() return kept(w).confirmed end, 10, "the marker is confirmed")
+		world.succeed("rm", "-r", w.root .. "/shared")
+		world.wait(function()
+			return (supervised.status(w, "a").problems[1] or {}).subject == "marker"
+		end, 5, "the marker is listed as a problem")
+		assert(fs.mkdir(w.root .. "/shared"))
+		world.await_same({}, function() return supervised.status(w, "a").problems end)
+		assert.same({ id, true }, { kept(w).cluster_id, kept(w).confirmed })
+	end)
+
 	-- The list of the provider as it is written by hand: `gone` says what absence means.
 	local function unproven(w, names)
 		local instances = {}
