@@ -183,7 +183,7 @@ return {
 		about = "the static binaries for x86-64 and arm64, and their packages",
 		needs = { deps = { "release", "dns" }, go = ETCD, python = { "moto" }, make = { "dist" } },
 		sources = { "src/", "Makefile", "tools/static/", "tools/packaging/", "tools/embed.lua", "tools/go/build",
-			"tools/go/etcdutl/", "lua/restore/etcdutl.lua" },
+			"tools/go/etcdutl/", "lua/restore/etcdutl.lua", "spec/core/" },
 		specs = { "release/" },
 	},
 	{

@@ -61,6 +61,17 @@ describe("http.request", function()
 	end)
 
 	for scheme, port in pairs { https = 8446, http = 8447 } do
+		for _, option in ipairs { "keep", "once" } do
+			it(("explains a timeout on a reused connection, with `%s` over %s"):format(option, scheme), function()
+				local url, tls = ("%s://127.44.6.20:%d/"):format(scheme, port), { verify = false }
+				local _ <close> = http.hold()
+				assert(http.request { url = url, tls = tls, keep = true })
+				local _, message, code, detail = http.request { url = url .. "hang", tls = tls, timeout = 0.3, [option] = true }
+				assert.matches("connected, but no response within", message)
+				assert.same({ "timeout", "connected" }, { code, detail })
+			end)
+		end
+
 		it("never repeats a request with `once`, nor reports its loss as a refusal, over " .. scheme, function()
 			local function post(path, option)
 				return http.request { url = ("%s://127.44.6.20:%d%s"):format(scheme, port, path), body = "x",

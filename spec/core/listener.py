@@ -9,7 +9,7 @@ CONFIG is a list of {"address", "port", "kind", ...}.  Kinds:
   noise   answers what is not HTTP                 hole     a full queue: connections time out
   echo    answers the request itself                caller  answers the caller's port: that of a connection
   forgetful  answers the caller's port; /lose is counted, and closes the connection unanswered, /die also
-          stops listening, and /count answers the count
+          stops listening, /count answers the count, and /hang is never answered
   grpc    answers HTTP/2 with headers, then 20,000 bytes and trailers in one write, and stays connected
 "token" is wanted as Authorization by what begins with /v3/.  "plain": true answers before it reads, as a server does that is spoken TLS to.  "tls": {"cert", "key", "ca"} puts TLS in front; with "ca" a client certificate is demanded.
 Prints "ready" when all ports are open, ends when its standard input does.
@@ -110,6 +110,8 @@ def answer(conn, spec, path):
         conn.sendall(page(spec, path))
         return True
     if kind == "forgetful":
+        if path == "/hang":
+            return True
         if path.startswith("/die"):
             spec["socket"].shutdown(socket.SHUT_RDWR)
         if path.startswith(("/lose", "/die")):

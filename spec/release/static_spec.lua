@@ -13,8 +13,8 @@ local OWN_NETWORK = [[
 	resolver=$(mktemp)
 	printf 'nameserver 127.0.0.1\noptions timeout:0\n' >"$resolver"
 	mount --bind "$resolver" /etc/resolv.conf
-	rm "$resolver"
-	exec env -u TALLY "$@"
+	trap 'rm "$resolver"' EXIT
+	env -u TALLY "$@"
 ]]
 
 ---Runs a spec file under `interpreter`, testing `binary`. Requires a pass and no skips.
@@ -42,6 +42,10 @@ describe("the static binary", function()
 	it("links the release of mimalloc that sources.txt lists", function()
 		local version = assert(fs.read((STATIC:gsub("[^/]+$", "sources.txt")))):match "\nmimalloc ([%d.]+)"
 		assert.matches(('"mimalloc":"%s"'):format(version), release.run { STATIC, "version", "--json" }, 1, true)
+	end)
+
+	it("reports a DNS timeout if the resolver hangs", function()
+		assert_passes(listener.binary(), STATIC, "spec/integration/reconcile/names_spec.lua", "--filter=a resolver that hangs")
 	end)
 
 	it("bootstraps a cluster and replaces two dead members", function()

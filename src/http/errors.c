@@ -84,7 +84,7 @@ static const char *explain_timeout(const struct transfer *t, char *why, size_t n
 	curl_easy_getinfo(t->easy, CURLINFO_TOTAL_TIME_T, &total);
 	double s = (double)total / 1e6;
 	snprintf(limit, sizeof limit, s < 1 ? "%.1g s" : "%.0f s", s); /* not to change each time */
-	if (!t->connected && !t->sockets)
+	if (strstr(t->error, "Resolving timed out"))
 		fit(why, n, "DNS lookup timed out after %s", limit);
 	else if (!t->connected)
 		fit(why, n, "connection timed out after %s", limit);

@@ -47,7 +47,7 @@ struct transfer {
 	bool connecting;      /* the kernel still waited for a reply to its SYN when last asked */
 	bool connected;       /* TCP is; libcurl tells only when TLS is too */
 	bool headed;          /* the empty line after the head has come */
-	bool sent;            /* with REUSE_ONCE: the server may have received the request */
+	bool sent;            /* a request may have reached the server on this connection */
 	bool added, overflow;
 	bool peer;        /* the server is etcd's peer port */
 	bool paused;      /* a stream that waits for its reader */

@@ -57,17 +57,11 @@ static void drain(struct pool *p)
 
 	while ((m = curl_multi_info_read(p->multi, &left))) {
 		struct transfer *t;
-		long opened = 0;
-		curl_off_t resolved = 0;
 
 		curl_easy_getinfo(m->easy_handle, CURLINFO_PRIVATE, (char **)&t);
 		t->result = m->data.result;
-		curl_easy_getinfo(t->easy, CURLINFO_NUM_CONNECTS, &opened);
-		curl_easy_getinfo(t->easy, CURLINFO_NAMELOOKUP_TIME_T, &resolved);
-		t->connected = /* on a reused connection */
-		    t->connected || (!opened && !t->sockets && resolved);
 		/* Report the lost response, not the repetition that transfer.c has prevented. */
-		if (t->sent &&
+		if (t->sent && t->reuse == REUSE_ONCE &&
 		    (t->result == CURLE_COULDNT_CONNECT || t->result == CURLE_ABORTED_BY_CALLBACK))
 			t->result = CURLE_GOT_NOTHING;
 		/* libcurl accepts truncated headers */

@@ -82,8 +82,9 @@ static curl_socket_t open_socket(void *user, curlsocktype purpose, struct curl_s
 	struct transfer *t = user;
 
 	(void)purpose;
-	if (t->sent)
+	if (t->sent && t->reuse == REUSE_ONCE)
 		return CURL_SOCKET_BAD;
+	t->connected = t->sent = false; /* a reused connection may have died */
 	int fd = socket(a->family, a->socktype | SOCK_CLOEXEC, a->protocol);
 	t->os_errno = fd < 0 ? errno : 0;
 	t->socket = fd;
@@ -91,16 +92,17 @@ static curl_socket_t open_socket(void *user, curlsocktype purpose, struct curl_s
 	return fd < 0 ? CURL_SOCKET_BAD : fd;
 }
 
-/* libcurl calls this whenever it has a connection and is about to send the request. */
+/* libcurl calls this whenever it has a connection and is about to send the request. Its timers
+ * cannot replace this: for a reused connection, they differ between releases. */
 /* NOLINTNEXTLINE(readability-non-const-parameter): libcurl defines the signature */
-static int send_once(void *user, char *remote, char *local, int remote_port, int local_port)
+static int before_send(void *user, char *remote, char *local, int remote_port, int local_port)
 {
 	struct transfer *t = user;
 
 	(void)remote, (void)local, (void)remote_port, (void)local_port;
-	if (t->sent)
+	if (t->sent && t->reuse == REUSE_ONCE)
 		return CURL_PREREQFUNC_ABORT;
-	t->sent = true;
+	t->connected = t->sent = true;
 	return CURL_PREREQFUNC_OK;
 }
 
@@ -134,10 +136,9 @@ static void set_reuse(struct transfer *t)
 	curl_easy_setopt(t->easy, CURLOPT_FRESH_CONNECT, (long)fresh);
 	curl_easy_setopt(t->easy, CURLOPT_FORBID_REUSE, (long)(t->reuse == REUSE_NONE));
 	curl_easy_setopt(t->easy, CURLOPT_SSL_SESSIONID_CACHE, (long)(t->reuse != REUSE_NONE));
-	if (t->reuse != REUSE_ONCE)
-		return;
-	curl_easy_setopt(t->easy, CURLOPT_MAXAGE_CONN, RECENT);
-	curl_easy_setopt(t->easy, CURLOPT_PREREQFUNCTION, send_once);
+	if (t->reuse == REUSE_ONCE)
+		curl_easy_setopt(t->easy, CURLOPT_MAXAGE_CONN, RECENT);
+	curl_easy_setopt(t->easy, CURLOPT_PREREQFUNCTION, before_send);
 	curl_easy_setopt(t->easy, CURLOPT_PREREQDATA, t);
 }
 
