@@ -7,14 +7,11 @@ local observe = require "reconcile.observe.observe"
 local operation_lock = require "operations.operation_lock"
 local origin = require "standing.origin"
 local pending = require "launch.pending"
+local permissions = require "report.permissions"
 local registration = require "reconcile.registration"
 local runs = require "reconcile.runs"
-local standby = require "util.standby"
 local supervisor = require "cli.diagnose.supervisor"
 local task = require "core.task"
-local tables = require "util.tables"
-local tls = require "report.tls"
-local tls_files = require "report.tls_files"
 local lazy = require "util.lazy"
 local auto_restore = lazy "restore.auto.extension"
 
@@ -35,22 +32,10 @@ local function blame_credentials(f, unreadable)
 end
 
 local function inspect_host(run, f, unreadable)
-	local policy = run.policy
-	f.supervisor = supervisor.read(run)
-	f.host = { pause = policy.state_dir .. "/pause", unreadable = blame_credentials(f, unreadable) }
-	if f.host.unreadable then return end
-	operation_lock.observe(run, f)
-	f.host.full = host.full_disk(policy)
-	f.host.foreign = not standby.is(policy) and host.foreign_address(policy, f) or nil
-	f.host.tls = tls_files.inspect(policy, run.state, f, task.time())
-	if f.supervisor and f.supervisor.running then
-		f.host.denied = f.supervisor.denied
-	elseif not f.me.running then
-		f.host.denied, f.host.root_only = host.predict(policy)
-	end
-	if not (f.supervisor or {}).running and tables.any(f.probes, tls.failure) then
-		f.host.denied = host.with_tls(f.host.denied, policy, f.host.tls, "command")
-	end
+	f.supervisor, unreadable = supervisor.read(run), blame_credentials(f, unreadable)
+	if not unreadable then operation_lock.observe(run, f) end
+	f.host = host.inspect { policy = run.policy, facts = f, state = run.state, supervisor = f.supervisor,
+		unreadable = unreadable }
 end
 
 ---@param policy Policy
@@ -58,7 +43,7 @@ end
 ---@param mode {await_election: boolean?, policy_error: string?}  the first probes again during a possible election
 ---@return Run, SurveyFacts, table[] registrations, integer status
 return function(policy, options, mode)
-	local unreadable = not options.replayed and host.unreadable_credentials(policy.etcd) or nil
+	local unreadable = not options.replayed and permissions.unreadable_credentials(policy.etcd) or nil
 	local run = runs.command(policy, options,
 		{ extension = auto_restore, reports_tls = unreadable ~= nil, reports_expiry = true })
 	local f = mode.await_election and observe.after_election(run) or observe.look(run)

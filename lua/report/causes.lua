@@ -1,160 +1,250 @@
--- causes.lua - the problems outside etcd that no plan explains: permissions, disks, addresses and ports. Pure.
+-- Declares every cause of a problem. The list of problems, the log, the metric etcd_bootstrap_problem and
+-- docs/reference/problems.md all derive from this table. docs/architecture.md has the steps for adding a cause.
 -- SPDX-License-Identifier: MIT
-local net = require "core.net"
-local check = require "util.check"
-local clusters = require "facts.clusters"
-local shell = require "util.shell"
-local tables = require "util.tables"
+
+---@alias Severity "critical"|"warning"|"notice"  critical: clients are affected, or only an operator can help
+
+---@class Cause
+---@field meaning string  one sentence for the reference page
+---@field runbook string  a page below docs/
+---@field severity Severity  unless the detector sets another
+---@field subject "cluster"|"node"  likewise; the default is "node"
+---@field explains string[]  the codes that are left out while it is listed. A cause's code includes its variants
+---@field expected boolean?  it also occurs while all is going well, so it counts only if it lasts; see grace.lua
+---@field logged boolean  whether the supervisor logs it. The default is true; false if its source logs it already
+---@field external boolean?  it lies outside etcd, where no plan sees it. So `run` logs it too, and /readyz names it
+---@field escalates boolean?  it may be behind any other problem, so it is critical beside a critical one
+---@field in_tables boolean?  the tables of `status` already show its detail
+---@field variants table<string, table>?  cases that replace some of these fields, with the private code CAUSE/VARIANT
+---@field cause string  the public code; set by causes.get
 
 local causes = {}
 
----The codes of these problems.
-causes.CODES = tables.set("permission-denied disk-full address-not-local port-filtered port-closed "
-	.. "certificate-expiring certificate-invalid")
-
-local MAX_NAMES = 5
-local BOOT_TIME = 120 -- seconds after its launch in which an instance may have no network yet
-
----Sorts a list of names, and joins the first few.
----@param list string[]
----@return string
-function causes.names(list)
-	table.sort(list)
-	return table.concat(list, ", ", 1, math.min(#list, MAX_NAMES)) .. (#list > MAX_NAMES and ", and others" or "")
+local function all(...)
+	local codes = {}
+	for _, list in ipairs { ... } do table.move(list, 1, #list, #codes + 1, codes) end
+	return codes
 end
 
----@param denial Denial
-local function describe_denial(denial)
-	if denial.read_only then
-		return denial.path .. " is on a read-only file system", "mount that volume for writing"
-	elseif denial.not_file then
-		return ("the lock %s, which belongs to %s, is not a regular file"):format(denial.path, denial.owner), "move it away"
-	end
-	local remedy = not denial.directory and ("give user %s access to %s"):format(denial.user, denial.wanted)
-		or denial.owner == denial.user and ("run `chmod -R u+rwX %s`"):format(shell.path(denial.directory))
-		or ("run `chown -R %s %s`"):format(denial.user, shell.path(denial.directory))
-	return ("permission denied for user %s at %s, which belongs to %s and has mode %s"):format(denial.user, denial.path,
-		denial.owner, denial.mode), denial.assumed == "caller"
-			and ("if the service runs as %s, %s; otherwise run this command as root"):format(denial.user, remedy)
-			or denial.assumed and "unless the service runs as root, " .. remedy or remedy
-end
+-- Effects that several causes share.
+local LOCAL_MEMBER_DOWN = { "member-down/local", "no-quorum/local", "not-ready/hung" }
+local ANY_WAIT = { "not-ready/waiting", "not-ready/peers" }
+local MAINTENANCE_WAITS = { "job-waiting/routine" }
+local PEERS_MISSING = all(MAINTENANCE_WAITS, { "not-ready/peers" })
+local CLUSTER_UNUSABLE = all(MAINTENANCE_WAITS, { "job-failed/cluster", "job-failed/backup" })
+local WRONG_CLUSTER = all(ANY_WAIT, MAINTENANCE_WAITS, { "not-ready/starting", "job-failed/fork" })
 
----Adds what is wrong with this node's files and address.
----@param host Host
----@param f Facts?
----@param add AddProblem
-function causes.of_host(host, f, add)
-	if host.unreadable then
-		add("critical", "node", "permission-denied", "cluster state unknown: " .. host.unreadable,
-			"run etcd-bootstrap as root or as etcd's user")
-	end
-	for _, denial in ipairs(host.denied or {}) do
-		local detail, advice = describe_denial(denial)
-		add(f and f.me.running and "warning" or "critical", denial.path, "permission-denied",
-			(denial.backups and "backups fail: " or "") .. detail, advice).backups = denial.backups
-	end
-	if host.full then
-		add(f and f.me.running and "warning" or "critical", host.full, "disk-full",
-			("the disk of %s is full: there is no space left for etcd's next WAL file, which takes 64 MB"):format(host.full),
-			"enlarge that volume, or free space on it. Do not delete anything in `member`")
-	end
-	if host.foreign then
-		add("critical", "node", "address-not-local",
-			("this node cannot listen on %s, which no active network interface has"):format(host.foreign),
-			'behind NAT, set the policy key `etcd.listen` to "any" or to a local address. Otherwise correct the provider '
-				.. "option `self` or the policy key `etcd.address`, or bring the interface up if it is down")
-	end
-end
+local NODE = "runbooks/node-will-not-join.md"
 
-local FAILURES = { refused = "refused", timeout = "dropped", unreachable = "dropped" }
-
--- Returns how connecting to the "peer" or the "client" port failed.
-local function failure(probe, kind)
-	return probe.verdict == "refused" and "refused" or FAILURES[probe[kind .. "_connect_error"]]
-end
-
----Returns whether most voters run, but respond only on their peer ports. Quorum shows only on the client port.
----@param f Facts
----@return boolean
-function causes.hide_quorum(f)
-	local blocked, own = 0, clusters.own(f)
-	for _, probe in pairs(f.probes) do
-		if probe.cluster_id and probe.verdict ~= "founding" and failure(probe, "client") then
-			blocked = blocked + 1
-		elseif clusters.is_etcd(probe) then
-			return false
-		end
-	end
-	return own ~= nil and blocked >= clusters.majority(#clusters.voters(own))
-end
-
-local function port(url)
-	return (url and net.url(url) or {}).port
-end
-
--- A node at which both ports fail alike may simply be down. Only a node that has yet to find a cluster reports that.
--- One refused port counts only if etcd responds on the other, since a waiting supervisor opens only the peer port.
-local function blocked_ports(f, probe)
-	local peer, client = failure(probe, "peer"), failure(probe, "client")
-	local peer_port, client_port = port(probe.peer_url), port(probe.client_url)
-	if not peer_port or not client_port or probe.responder then return nil end
-	if peer == client then
-		local searching = not f.clusters[1] and f.data_dir.state ~= "member" and f.found ~= "refused"
-		return peer and searching and { client_port, peer_port, how = peer } or nil
-	end
-	local how = (peer == "dropped" or client == "dropped") and "dropped" or "refused"
-	if how == "refused" and (not probe.cluster_id or f.maintenance) then return nil end
-	return { peer == how and peer_port or client_port, how = how }
-end
-
-local FIREWALL = "open TCP ports %d and %d between the nodes in the firewall or the security group"
-
--- By how the connections fail, and then by the number of ports. The likelier cause comes first.
-local PORT_ADVICE = {
-	refused = {
-		"etcd responds on its other port. Unless it is just stopping, or listens on another address, " .. FIREWALL,
-		"start the service, with the same instance list, on NODES and wherever else it is stopped. If it is running, check "
-			.. "that it uses TCP ports %d and %d (the policy keys etcd.client_port and etcd.peer_port), and that no firewall "
-			.. "rejects them",
+---The declarations, by code.
+---@type table<string, table>
+causes.TABLE = {
+	["address-not-local"] = {
+		meaning = "etcd is to listen on an address that this node does not have.",
+		runbook = NODE, severity = "critical", external = true,
+		explains = all(LOCAL_MEMBER_DOWN, ANY_WAIT, { "port-closed", "port-filtered" }),
 	},
-	dropped = { FIREWALL, "unless the node is down, " .. FIREWALL },
+	["alarm"] = {
+		meaning = "etcd has raised the alarm NOSPACE or CORRUPT, and rejects writes.",
+		runbook = "runbooks/nospace.md", severity = "critical", subject = "cluster", logged = false,
+		explains = MAINTENANCE_WAITS,
+	},
+	["certificate-expiring"] = {
+		meaning = "A certificate of this node expires soon.",
+		runbook = "runbooks/expired-certificates.md", severity = "warning", external = true,
+	},
+	["certificate-invalid"] = {
+		meaning = "A certificate or key of this node is unusable, or the other nodes refuse it.",
+		runbook = "runbooks/expired-certificates.md", severity = "critical", external = true,
+		explains = all(LOCAL_MEMBER_DOWN, ANY_WAIT, CLUSTER_UNUSABLE),
+	},
+	["crash-loop"] = {
+		meaning = "The local etcd exited within a minute of each of its last three starts, and has not yet run 10 seconds "
+			.. "longer than the last time.",
+		runbook = NODE, severity = "warning", logged = false,
+		explains = LOCAL_MEMBER_DOWN,
+	},
+	["data-diverged"] = {
+		meaning = "The members hold different data at the same revision.",
+		runbook = "runbooks/damaged-data.md", severity = "warning", subject = "cluster",
+		explains = MAINTENANCE_WAITS,
+	},
+	["discovery-failed"] = {
+		meaning = "The provider cannot list the instances; a supervisor reports this as `job-failed`.",
+		runbook = "guides/providers.md", severity = "warning", logged = false, in_tables = true,
+	},
+	["disk-full"] = {
+		meaning = "The volume of the data or WAL directory has less than 64 MB available.",
+		runbook = NODE, severity = "critical", external = true,
+		explains = LOCAL_MEMBER_DOWN,
+	},
+	["etcd-down"] = {
+		meaning = "The local etcd has exited or cannot start; a supervisor reports this as `not-ready`.",
+		runbook = NODE, severity = "critical", logged = false,
+		explains = all(LOCAL_MEMBER_DOWN, CLUSTER_UNUSABLE),
+	},
+	["foreign-cluster"] = {
+		meaning = "The cluster that responds at the listed nodes is a neighbour's.",
+		runbook = NODE, severity = "critical", logged = false,
+		explains = WRONG_CLUSTER,
+	},
+	["internal-error"] = {
+		meaning = "One of etcd-bootstrap's own checks has raised an error, so the list of problems may be incomplete.",
+		runbook = "guides/editing-scripts.md", severity = "warning",
+	},
+	["job-failed"] = {
+		meaning = "A job of the supervisor, such as `backup`, has failed.",
+		runbook = "guides/supervisor.md#jobs", severity = "warning", logged = false,
+		variants = { backup = {}, cluster = {}, fork = {} }, -- by the job's `part_of`
+	},
+	["job-waiting"] = {
+		meaning = "A job of the supervisor has work to do, but cannot start it.",
+		runbook = "guides/supervisor.md#jobs", severity = "warning", logged = false,
+		variants = {
+			routine = { severity = "notice", expected = true }, -- the job has no advice
+			membership = { expected = true }, -- it waits in every replacement
+		},
+	},
+	["learner-stuck"] = {
+		meaning = "A learner is not healthy, so it cannot be promoted.",
+		runbook = NODE, severity = "warning", subject = "cluster", expected = true, logged = false,
+		explains = all(MAINTENANCE_WAITS, { "too-few-voters" }),
+	},
+	["member-down"] = {
+		meaning = "A voter is not healthy, but the cluster has quorum.",
+		runbook = "runbooks/replacing-nodes.md", severity = "warning", subject = "cluster",
+		explains = all(MAINTENANCE_WAITS, { "job-waiting/membership" }),
+		variants = { ["local"] = { explains = all(MAINTENANCE_WAITS, { "not-started" }) } },
+	},
+	["member-unlisted"] = {
+		meaning = "A running voter is missing from this node's instance list.",
+		runbook = NODE, severity = "warning",
+	},
+	["no-quorum"] = {
+		meaning = "This node sees no quorum in its cluster.",
+		runbook = "runbooks/quorum-lost.md", severity = "critical", subject = "cluster", logged = false,
+		explains = all(CLUSTER_UNUSABLE, PEERS_MISSING),
+		variants = { ["local"] = { explains = all(CLUSTER_UNUSABLE, PEERS_MISSING, { "not-started" }) } }, -- a single node
+	},
+	["not-ready"] = {
+		meaning = "The local etcd is not a voter with quorum.",
+		runbook = NODE, severity = "warning", logged = false,
+		explains = all(LOCAL_MEMBER_DOWN, CLUSTER_UNUSABLE, { "job-waiting/membership" }),
+		variants = { hung = {}, starting = {}, waiting = {}, peers = {} }, -- peers: it waits only for other nodes
+	},
+	["not-started"] = {
+		meaning = "Nothing prevents etcd from starting on this node, but it is not running.",
+		runbook = NODE, severity = "notice", logged = false,
+	},
+	["paused"] = {
+		meaning = "An operator has paused this node, which is a warning once a job waits for that.",
+		runbook = "reference/commands.md#resume", severity = "notice", logged = false,
+	},
+	["peer-stopped"] = {
+		meaning = "Another node has stopped etcd on an order to restore or recover the cluster.",
+		runbook = "guides/restore.md", severity = "critical", logged = false,
+	},
+	["peer-url-stale"] = {
+		meaning = "A member is registered at another peer URL than the one at which its instance responds.",
+		runbook = NODE, severity = "warning", subject = "cluster", logged = false,
+		explains = MAINTENANCE_WAITS,
+	},
+	["permission-denied"] = {
+		meaning = "The service's user may not use a file or directory, or its file system is read-only.",
+		runbook = NODE, severity = "critical", external = true,
+		explains = LOCAL_MEMBER_DOWN,
+		variants = {
+			backups = { explains = {} },
+			credentials = { explains = all(LOCAL_MEMBER_DOWN, ANY_WAIT, CLUSTER_UNUSABLE) },
+		},
+	},
+	["policy-invalid"] = {
+		meaning = "The policy file has an error, and is not in force.",
+		runbook = "guides/checking.md", severity = "warning", logged = false, escalates = true,
+	},
+	["policy-warning"] = {
+		meaning = "The policy has a doubtful setting.",
+		runbook = "guides/checking.md", severity = "notice", logged = false,
+	},
+	["port-closed"] = {
+		meaning = "No cluster was found, and a node refuses connections on both ports, as it does if its service is stopped.",
+		runbook = NODE, severity = "warning", subject = "cluster", expected = true, external = true,
+		explains = PEERS_MISSING,
+	},
+	["port-filtered"] = {
+		meaning = "Connections to a node time out, or it refuses one port while etcd responds on the other.",
+		runbook = NODE, severity = "warning", subject = "cluster", expected = true, external = true,
+		explains = PEERS_MISSING,
+	},
+	["probe-failed"] = {
+		meaning = "A TLS handshake, a login or a request fails, so this node cannot tell whether etcd is healthy.",
+		runbook = NODE, severity = "critical", subject = "cluster", in_tables = true,
+		explains = all(CLUSTER_UNUSABLE, PEERS_MISSING, { "not-ready/hung" }),
+		variants = {
+			request = { logged = false },
+			-- Handshakes fail, but the other members have quorum, so backups go on.
+			minority = { severity = "warning", explains = all(PEERS_MISSING, { "not-ready/hung", "job-failed/cluster" }) },
+		},
+	},
+	["refused"] = {
+		meaning = "The safety gate refuses this node's next step.",
+		runbook = "reference/decision-rules.md#safety-rules", severity = "warning", logged = false,
+		explains = { "job-waiting/membership" },
+	},
+	["split-brain"] = {
+		meaning = "A second cluster serves beside this node's.",
+		runbook = "reference/formats.md#forks", severity = "critical", subject = "cluster", logged = false,
+		explains = all(WRONG_CLUSTER, { "member-down", "learner-stuck", "too-few-voters", "member-unlisted" }),
+	},
+	["state-dir-unusable"] = {
+		meaning = "The supervisor cannot lock or write its state directory, so it cannot remove members.",
+		runbook = NODE, severity = "warning", logged = false,
+	},
+	["state-unknown"] = {
+		meaning = "The state directory cannot be read, so this node counts as paused.",
+		runbook = NODE, severity = "warning", logged = false,
+	},
+	["supervisor-unresponsive"] = {
+		meaning = "The supervisor is running, but a request for its `/status` times out.",
+		runbook = "guides/supervisor.md", severity = "warning", logged = false,
+	},
+	["too-few-voters"] = {
+		meaning = "The cluster has fewer voters than desired.",
+		runbook = NODE, severity = "warning", subject = "cluster", logged = false,
+		explains = MAINTENANCE_WAITS,
+	},
+	["wal-doubtful"] = {
+		meaning = "The local WAL may be damaged, so a later start of etcd may fail.",
+		runbook = "runbooks/damaged-data.md", severity = "notice", logged = false,
+	},
+	["writes-discarded"] = {
+		meaning = "The local etcd reports that it is healthy, but ignores new writes.",
+		runbook = "runbooks/quorum-lost.md#writes-hang-but-etcd-reports-healthy", severity = "critical", logged = false,
+	},
 }
 
-local function add_ports(f, group, add)
-	local ports = group.ports
-	local refused, hidden = ports.how == "refused", causes.hide_quorum(f)
-	local detail = ("connections to port%s %s of %s %s%s"):format(ports[2] and "s" or "", table.concat(ports, " and "),
-		causes.names(group), refused and "are refused" or "do not get through",
-		hidden and ", so this node cannot tell whether the cluster has quorum" or "")
-	local advice = PORT_ADVICE[ports.how][#ports]:format(table.unpack(group.both))
-		:gsub("NODES", { NODES = causes.names(group) })
-	local problem = add(hidden and "critical" or "warning", "cluster", refused and ports[2] and "port-closed"
-		or "port-filtered", detail, advice)
-	-- One port also fails for a moment when its listener closes, or when this process is starved.
-	problem.transient = not ports[2]
-	problem.expected = refused or problem.transient or not group.booted
+local DEFAULTS = { subject = "node", explains = {}, logged = true }
+
+---Returns the declaration of a cause or a variant, with the defaults filled in, or nil if there is none.
+---@param code string?
+---@return Cause?
+function causes.get(code)
+	local cause, name = tostring(code):match "^([^/]*)/?(.*)$"
+	local row = causes.TABLE[cause]
+	local variant = row and (name == "" and {} or (row.variants or {})[name])
+	if not variant then return nil end
+	local declared = { cause = cause }
+	for _, fields in ipairs { DEFAULTS, row, variant } do
+		for key, value in pairs(fields) do declared[key] = value end
+	end
+	return declared
 end
 
----Adds the ports to which this node cannot connect, as one problem for the nodes that fail alike.
----@param f Facts
----@param add AddProblem
----@return table<string, true>  the peer URLs of those nodes
-function causes.of_ports(f, add)
-	local groups, blocked = {}, {}
-	for _, key in ipairs(check.sorted(f.probes)) do
-		local probe, instance = f.probes[key], clusters.instance(f.inventory, key)
-		local other = instance and instance.state ~= "dead" and key ~= f.inventory.self
-		local rejects = probe.cluster_id and (probe.verdict == "unknown" or causes.hide_quorum(f))
-		local ports = (other or rejects) and blocked_ports(f, probe)
-		if ports then
-			local id = ("%s %s"):format(ports.how, table.concat(ports, " "))
-			local group = groups[id] or { ports = ports, both = { port(probe.client_url), port(probe.peer_url) } }
-			group.booted = group.booted or not instance or instance.state ~= "booting" and f.now > instance.launched + BOOT_TIME
-			group[#group + 1], groups[id], blocked[probe.peer_url] = key, group, true
-		end
-	end
-	for _, id in ipairs(check.sorted(groups)) do add_ports(f, groups[id], add) end
-	return blocked
+---Returns the declaration of a problem's cause.
+---@param problem Problem
+---@return Cause
+function causes.of(problem)
+	return assert(causes.get(problem.code or problem.cause))
 end
 
 return causes

@@ -49,4 +49,27 @@ function health.expected(f)
 	return f.clusters[1] ~= nil or f.data_dir.state ~= "empty" or f.previous_cluster ~= nil
 end
 
+---Returns whether this node knows of no other, so that a failure of its etcd is an outage.
+---@param f Facts
+---@return boolean
+function health.is_single_node(f)
+	return (f.desired or 1) == 1
+		and not tables.any(f.probes, function(probe) return not tables.contains(f.me.peer_urls, probe.peer_url) end)
+end
+
+---Returns whether the local etcd ignores new writes, although it reports that it is healthy.
+---@param f Facts
+---@return boolean
+function health.discards_writes(f)
+	return (clusters.probe_at(f, f.me.peer_urls and f.me.peer_urls[1]) or {}).passed_over ~= nil
+end
+
+---Returns whether a cluster has quorum that is neither a successor of this node's nor possibly a neighbour's.
+---@param f Facts
+---@return boolean
+function health.is_own_quorum(f)
+	local partial = f.partial_list or {}
+	return not (f.successor or partial.foreign or partial.doubt) and health.of(f).quorum
+end
+
 return health

@@ -11,8 +11,6 @@ local task = require "core.task"
 
 local log = {}
 
-local OF_MEMBERS = tables.set "member-down member-unlisted data-diverged"
-
 local seen = {} ---@type table<string, number>  when each problem was last listed
 local last_call = -math.huge
 local hold_back = grace.new()
@@ -25,7 +23,7 @@ function log.problems(list)
 		if at ~= last_call and now > at + once.RELAPSE then seen[key] = nil end
 	end
 	for _, problem in ipairs(list) do
-		if causes.CODES[problem.cause] or OF_MEMBERS[problem.cause] or problem.handshake then
+		if causes.of(problem).logged then
 			local key = problem.key or problem.detail
 			if seen[key] ~= last_call then core_log[seen[key] and "info" or "warn"](problems.line(problem)) end
 			seen[key] = now
@@ -41,9 +39,8 @@ end
 ---@param options {retrying: boolean}?  if it is, an expected problem is logged only once it has lasted
 function log.causes(policy, f, errors, options)
 	local list = tables.filter(problems.of {
-		facts = f,
-		host = { foreign = host.foreign_address(policy, f, errors[1]), denied = host.explain(policy, errors) },
-	}, function(problem) return causes.CODES[problem.cause] end)
+		facts = f, host = host.inspect { policy = policy, facts = f, errors = errors, failure = errors[1] },
+	}, function(problem) return causes.of(problem).external end)
 	log.problems(options and options.retrying and hold_back(list, f, task.now()) or list)
 end
 

@@ -4,6 +4,7 @@ local etcd = require "core.etcd"
 local json = require "core.json"
 local at_least = require "etcd.version".at_least
 local causes = require "report.causes"
+local ports = require "report.detectors.ports"
 local check = require "util.check"
 local alive = require "facts.liveness"
 local facts = require "facts.clusters"
@@ -183,7 +184,7 @@ end
 
 local function cluster_line(f, cluster, paint)
 	local quorum = cluster.quorum and paint("quorum", "green")
-		or (facts.unseen(f, cluster.id) or causes.hide_quorum(f)) and paint("quorum unknown", "yellow")
+		or (facts.unseen(f, cluster.id) or ports.hide_quorum(f)) and paint("quorum unknown", "yellow")
 		or paint("no quorum", "red")
 	return ("cluster %s: %s, %s, leader %s, version %s"):format(etcd.hex(cluster.id), quorum,
 		plans.count(#cluster.members, "member"), cluster.leader and etcd.hex(cluster.leader) or "unknown",
@@ -224,7 +225,6 @@ local function registration_line(one)
 end
 
 local SEVERITY_COLOURS = { critical = "red", warning = "yellow", notice = "yellow" }
-local IN_TABLES = { ["probe-failed"] = true, ["discovery-failed"] = true }
 
 ---@param f SurveyFacts
 ---@param registered Registered[]?
@@ -257,7 +257,7 @@ function overview.text(f, registered, paint, found)
 			:format(table.concat(f.pending_restart, ", "), rollout)), "yellow")
 	end
 	for _, problem in ipairs(found or {}) do
-		if not IN_TABLES[problem.cause] then add(one_line(problem.detail), SEVERITY_COLOURS[problem.severity]) end
+		if not causes.of(problem).in_tables then add(one_line(problem.detail), SEVERITY_COLOURS[problem.severity]) end
 		if problem.advice then add("  next step: " .. one_line(problem.advice)) end
 	end
 	return table.concat(lines, "\n") .. "\n"

@@ -156,8 +156,9 @@ local function maintenance(r)
 	local rows = {}
 	for _, job in ipairs(r.jobs) do
 		local details = job.condition == "failed" and job.error or job.detail
-		local is_headline = details
-			and tables.any(r.problems, function(one) return one.detail:find(details, 1, true) == 1 end)
+		local is_headline = details and tables.any(r.problems, function(one)
+			return one.detail == details or job.cause and one.cause == job.cause
+		end)
 		rows[#rows + 1] = job.condition ~= "ok" and {
 			job.name, ("<span class=%s>%s</span>%s"):format(CONDITION[job.condition] or "good", job.condition,
 				job.since and " since " .. time(job.since) or ""),

@@ -1,6 +1,6 @@
 -- tls.lua - the problems of certificates, from this node's files and from the handshakes of its probes. Pure.
 -- SPDX-License-Identifier: MIT
-local causes = require "report.causes"
+local advice = require "report.advice"
 local check = require "util.check"
 local clusters = require "facts.clusters"
 local tables = require "util.tables"
@@ -88,14 +88,6 @@ function tls.hides_quorum(f)
 	end)
 end
 
----Returns whether the service may not read a TLS file, which the problem permission-denied reports.
----@param host Host
----@return boolean
-function tls.denied(host)
-	local paths = host.tls and host.tls.paths or {}
-	return tables.any(host.denied or {}, function(denial) return tables.contains(paths, denial.wanted) end)
-end
-
 -- These problems take the place of no-quorum, so they say if quorum is unknown.
 local function with_effect(f, detail)
 	local hidden = f and not tables.find(f.clusters, "quorum", true) and tls.hides_quorum(f)
@@ -119,35 +111,36 @@ local function of_handshakes(files, f, add)
 		end
 	end
 	if not reason then return end
-	local who = causes.names(nodes)
+	local who = advice.names(nodes)
 	local detail = ("TLS connections to %s fail: %s"):format(who, reason)
 	if distrust > 1 and not accepted then
-		return add(serves and "warning" or "critical", "node", "certificate-invalid", detail,
+		local problem = add("certificate-invalid", detail,
 			"Give this node the cluster's CA file, and a certificate from that CA that covers all its addresses; or else "
 				.. "correct the other nodes' files. Restart each etcd whose CA file has changed")
+		if serves then problem.severity = "warning" end
+		return
 	end
 	local quorum = tables.find(f.clusters, "quorum", true)
-	local problem = add(quorum and "warning" or "critical", "cluster", "probe-failed", with_effect(f, detail),
+	add(quorum and "probe-failed/minority" or "probe-failed", with_effect(f, detail),
 		("Check the certificates with `etcd-bootstrap diagnose` on %s, and restart etcd there if its CA file has changed")
 			:format(who))
-	problem.handshake = true
 end
 
----Adds at most one problem for what fails now, and one for what expires soon.
----@param host Host
----@param f Facts?
----@param add AddProblem
----@param renewal JobReport?  its failure belongs to the problem of the issued certificate
-function tls.problems(host, f, add, renewal)
-	local files = host.tls or { findings = {} }
+---Adds at most one problem for what fails now, and one for what expires soon. A failed renewal belongs to the problem
+---of the issued certificate.
+---@type Detector
+function tls.detect(s, add)
+	local f, files = not (s.stale or s.host.unreadable) and s.facts or nil, s.host.tls or { findings = {} }
+	local renewal, denied = tables.find(s.jobs, "name", "renewal"),
+		tables.find(s.found, "code", "permission-denied/credentials")
 	local invalid, expiring = tls.faults(files, f)
 	if invalid[1] then
-		local detail, advice = describe(invalid, renewal)
-		add("critical", "node", "certificate-invalid", with_effect(f, detail), advice).key = detail
-	elseif f and not tls.denied(host) and not (files.changed and f.now <= files.changed) then
+		local detail, step = describe(invalid, renewal)
+		add("certificate-invalid", with_effect(f, detail), step).key = detail
+	elseif f and not denied and not (files.changed and f.now <= files.changed) then
 		of_handshakes(files, f, add)
 	end
-	if expiring[1] then add("warning", "node", "certificate-expiring", describe(expiring, renewal)) end
+	if expiring[1] then add("certificate-expiring", describe(expiring, renewal)) end
 end
 
 return tls

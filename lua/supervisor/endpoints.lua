@@ -52,7 +52,7 @@ local function unready(r)
 	if not r.unready then return nil end
 	local parts = { r.unready, r.obstacle }
 	for _, problem in ipairs(r.found) do
-		if causes.CODES[problem.cause] then table.insert(parts, problems.line(problem)) end
+		if causes.of(problem).external then table.insert(parts, problems.line(problem)) end
 	end
 	return (clean(table.concat(parts, "; ")):gsub("%c+", " "))
 end

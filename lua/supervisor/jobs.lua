@@ -27,10 +27,12 @@ local NAMES = {
 ---@field critical boolean?  the failure leads the status page
 ---@field part_of "backup"|"fork"|"cluster"|nil  the fault behind it: the store, a second cluster, or an outage
 ---@field detail string?  what is running, or why it is waiting
+---@field waits_for string?  the cause of the wait, as a code of report/causes.lua
 ---@field queued boolean?  it only waits for its turn
 ---@field suspended boolean?  added by Jobs:reports
 ---@field since number?  Unix time when it began running
 ---@field error string?  the last failure, unless there has been a success since
+---@field cause string?  of that failure, likewise. While that cause is listed, the job is no problem of its own
 ---@field advice string?  the operator's next step
 ---@field summary string?  a line that the status page always shows
 ---@field metrics Metric[]?
@@ -118,9 +120,10 @@ end
 function jobs:reports(f)
 	local reports = {}
 	for i, entry in ipairs(self.list) do
-		local report = entry.job:report(f)
-		if entry.worker.error then
-			report.condition, report.error = "failed", entry.worker.error
+		local ok, result = pcall(entry.job.report, entry.job, f)
+		local report, raised = ok and result or {}, not ok and tostring(result) or entry.worker.error
+		if raised then
+			report.condition, report.error, report.cause = "failed", raised, nil
 			report.advice = "unless your own Lua code raised this error, report it as a bug"
 		elseif self:suspended(entry.name) then
 			report.condition, report.error = "failed", "it is suspended while the policy is invalid"

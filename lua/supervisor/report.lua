@@ -20,6 +20,8 @@ local task = require "core.task"
 ---@field state string
 ---@field since number  Unix time
 ---@field unready string?  why the local etcd is not a voter with quorum
+---@field unready_cause string?
+---@field planned boolean?  `unready` is the reason of the last plan
 ---@field obstacle string?  the safety rule or the error that keeps it from becoming one
 ---@field person string?  what an operator must do
 ---@field exits table<string, integer>  unexpected exits of etcd, by class
@@ -32,36 +34,43 @@ local task = require "core.task"
 ---@field operations table<string, Tracker>
 ---@field jobs JobReport[]
 ---@field stale boolean  in this state no further pass updates the facts
----@field denied Denial[]
----@field tls TlsFiles
----@field full_disk string?
+---@field host Host
 ---@field found Problem[]  including those that are still in their grace period
 ---@field problems Problem[]
 
 local report = {}
 
+---@return Unready?
 local function unready(node)
 	local history = node.services.history
 	local turn, last = history.turn, history.events[#history.events]
-	if node.person then return node.person end
-	if not turn then return "etcd-bootstrap has just started, and the first cluster check has not finished" end
-	if turn.final and turn.plan.action == "standby" and node.state == "boot" then return node.standby:problem() end
-	if not supervised.healthy(turn.facts) then return turn.plan.reason end
-	if clusters.two_with_quorum(turn.facts) and not turn.facts.cluster then return turn.plan.reason end
-	if clusters.divergence({ id = turn.facts.me.running.member_id }, turn.facts.probes) == "outvoted" then
-		return "the local data differs from the majority's; run `etcd-bootstrap repair` on this node"
+	if node.person then return { reason = node.person } end
+	if not turn then
+		return { reason = "etcd-bootstrap has just started, and the first cluster check has not finished" }
 	end
-	local unsupervised = node.state == "boot" and turn.facts.now > node.since -- an etcd that is left alone
+	local f, planned = turn.facts, { reason = turn.plan.reason, planned = true }
+	if turn.final and turn.plan.action == "standby" and node.state == "boot" then
+		local problem = node.standby:problem()
+		return problem and { reason = problem }
+	end
+	if not supervised.healthy(f) or clusters.two_with_quorum(f) and not f.cluster then return planned end
+	if clusters.divergence({ id = f.me.running.member_id }, f.probes) == "outvoted" then
+		return { cause = "data-diverged",
+			reason = "the local data differs from the majority's; run `etcd-bootstrap repair` on this node" }
+	end
+	local unsupervised = node.state == "boot" and f.now > node.since -- an etcd that is left alone
 	if node.state == "run" or node.state == "start" or unsupervised then return nil end
-	return last and last.text or turn.plan.reason -- the event came after that pass
+	return last and { reason = last.text } or planned -- the event came after that pass
 end
 
-local function denials(r)
-	local f = r.history.facts
+local function inspect_host(r)
+	local f, turn = r.history.facts, r.history.turn
 	local errors = { unready = r.unready, obstacle = r.obstacle, state_dir = r.state_dir_error,
 		backups = f and f.backups and f.backups.unknown }
 	for i, job in ipairs(r.jobs) do errors[i] = job.condition == "failed" and job.error or nil end
-	return host.with_tls(host.explain(r.policy, errors), r.policy, r.tls, "service")
+	return host.inspect { policy = r.policy, facts = f, errors = errors, failure = r.person,
+		ready = not r.unready or turn and turn.plan.action == "standby",
+		tls = assert(tables.find(r.jobs, "name", "renewal")).status }
 end
 
 local function clean(text)
@@ -78,13 +87,10 @@ end
 ---@param r SupervisorReport
 ---@return Problem[]
 function report.problems(r)
-	local f, turn = r.history.facts, r.history.turn
-	local joins = r.unready and not (turn and turn.plan.action == "standby")
+	local why = r.unready and { reason = r.unready, cause = r.unready_cause, planned = r.planned }
 	return problems.of {
-		facts = f, stale = r.stale, turn = turn,
-		host = { pause = r.policy.state_dir .. "/pause", denied = r.denied, full = r.full_disk, tls = r.tls,
-			foreign = joins and host.foreign_address(r.policy, f, r.person) or nil },
-		supervisor = { running = true, own = true, state = r.state, unready = r.unready, person = r.person, jobs = r.jobs,
+		facts = r.history.facts, stale = r.stale, turn = r.history.turn, host = r.host,
+		supervisor = { running = true, own = true, state = r.state, unready = why, person = r.person, jobs = r.jobs,
 			policy_error = r.policy_error, last_good = r.policy.last_good ~= nil, state_dir_error = r.state_dir_error,
 			last_exit = exit_object(r) },
 	}
@@ -94,11 +100,12 @@ end
 ---@param hold_back Grace?
 ---@return SupervisorReport
 function report.of(node, hold_back)
-	local services, reason = node.services, unready(node)
+	local services, why = node.services, unready(node) or {}
 	local turn, coordinator = services.history.turn, services.coordinator
 	local r = {
 		version = proc.version(), policy = services.policy, state = node.state, since = node.since, person = node.person,
-		unready = reason, obstacle = reason and not node.person and turn
+		unready = why.reason, unready_cause = why.cause, planned = why.planned,
+		obstacle = why.reason and not node.person and turn
 			and (turn.refusal and plan_report.refusal(turn.refusal) or steps.obstacle(services.run)) or nil,
 		policy_error = node.policy_error, exit_classes = exit_reasons.CLASSES,
 		crash_loop = services.etcd:is_crash_looping(),
@@ -107,8 +114,7 @@ function report.of(node, hold_back)
 		coordinator = { held = coordinator:held(), holder = coordinator.seat.holder }, history = services.history,
 		operations = services.operations.trackers, jobs = node.jobs:reports(services.history.facts),
 	}
-	r.tls = assert(tables.find(r.jobs, "name", "renewal")).status
-	r.denied, r.full_disk = denials(r), host.full_disk(r.policy)
+	r.host = inspect_host(r)
 	r.found = report.problems(r)
 	r.problems = hold_back and hold_back(r.found, r.history.facts, task.now()) or r.found
 	return r
@@ -124,14 +130,14 @@ function report.object(r)
 	for i, job in ipairs(r.jobs) do
 		jobs[i] = { name = job.name, condition = job.condition, detail = clean(job.detail), error = clean(job.error),
 			advice = clean(job.advice), critical = job.critical or nil, suspended = job.suspended, part_of = job.part_of,
-			queued = job.queued }
+			queued = job.queued, cause = job.cause, waits_for = job.waits_for }
 	end
 	return {
 		state = r.state, since = math.floor(r.since), restarts = restarts, keeper = r.coordinator.held,
 		last_backup = backup and backup.taken or json.null, person = clean(r.person) or json.null,
 		state_dir = clean(r.policy.state_dir), state_dir_error = clean(r.state_dir_error), jobs = jobs,
 		policy_error = clean(r.policy_error), last_good = r.policy.last_good and true,
-		denied = r.denied[1] and json.list { table.unpack(r.denied) },
+		denied = (r.host.denied or {})[1] and json.list { table.unpack(r.host.denied) },
 		last_exit = exit_object(r),
 	}
 end

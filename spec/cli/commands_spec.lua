@@ -89,8 +89,8 @@ describe("commands", function()
 		["reconcile.policy_trial"] = { error = function() return says.raises, says.untried end },
 		["operations.operation_lock"] = { in_progress = function() return says.under_way end, observe = function() end },
 		["cli.diagnose.supervisor"] = { read = function() end }, ["report.log"] = { causes = function() end },
-		["report.host"] = { full_disk = function() end, unreadable_credentials = function() return says.unreadable end, foreign_address = function() end,
-			predict = function() return {} end },
+		["report.host"] = { inspect = function(by) return { unreadable = by.unreadable } end, detect = require "report.host".detect },
+		["report.permissions"] = { unreadable_credentials = function() return says.unreadable end },
 		["cli.diagnose.findings"] = { examine = function(_, turn)
 			note("examine " .. turn.plan.action)
 			return {}

@@ -1,129 +1,45 @@
--- What keeps the service's user from its files, and etcd from its address.
+-- The inspection of the host, which the service and the commands share.
 -- SPDX-License-Identifier: MIT
 local build = require "spec.support.build"
 local fresh = require "spec.support.fresh"
+local problems = require "report.problems"
 
 describe("the inspection of the host", function()
-	local files, texts, uid, policy, host
-
-	local function entry(owner, mode, type)
-		return { uid = owner, mode = tonumber(mode, 8), type = type or "directory" }
-	end
+	local policy, available, f
 
 	before_each(function()
-		uid, texts = 0, { ["/etc/passwd"] = "root:x:0:0::/:\netcd:x:7:7::/:\n", ["/proc/self/mountinfo"] = "1 0 8:1 / / rw - ext4 a rw\n" }
-		files = { ["/v"] = entry(0, "755"), ["/v/data"] = entry(7, "700"), ["/v/state"] = entry(7, "700"), ["/v/backups"] = entry(7, "700") }
-		policy = { state_dir = "/v/state", backup = { to = { what = "/v/backups" } },
+		policy = { state_dir = "/v/state",
 			etcd = { data_dir = "/v/data", extra = {}, scheme = "http", peer_scheme = "http", client_port = 2379, peer_port = 2380 } }
-		host = fresh("report.host", {
-			["core.fs"] = {
-				stat = function(path) return files[path], nil, not files[path] and "missing" or nil end, realpath = function() end,
-				read = function(path) return texts[path], nil, not texts[path] and "denied" or nil end,
-			},
-			["core.proc"] = { uid = function() return uid end },
-			["util.fork"] = { call = function(_, f) return f() end },
-		})
+		available, f = function() return 1e9 end, build.facts("a", "abc")
+		f.me.address, f.me.peer_urls = "240.0.0.1", { "http://240.0.0.1:2380" }
 	end)
 
-	local function describe_all(denials)
-		local list = {}
-		for i, one in ipairs(denials) do list[i] = ("%s %s %s"):format(one.path, one.user, one.owner) end
-		return list
+	local function inspect(more)
+		local host = fresh("report.host", { ["core.fs"] = { available = available } })
+		return host.inspect(build.with({ policy = policy, facts = f, errors = {} }, more))
 	end
-
-	it("finds nothing if the service's user owns its directories", function()
-		assert.same({}, (host.predict(policy)))
-	end)
-
-	for path, stat in pairs {
-		["/v/data"] = { 0, "755" }, ["/v/data/member"] = { 0, "700" }, ["/v/state"] = { 0, "755" },
-		["/v/state/lock"] = { 0, "644", "file" }, ["/v/backups"] = { 0, "700" },
-	} do
-		it("names " .. path .. " and its owner, to root and to the service's user", function()
-			files[path] = entry(table.unpack(stat))
-			assert.same({ path .. " etcd root" }, describe_all(host.predict(policy)))
-			uid = 7
-			assert.same({ path .. " etcd root" }, describe_all(host.predict(policy)))
-			assert.same({}, host.explain(policy, { "timed out" }))
-			assert.same({ path .. " etcd root" }, describe_all(host.explain(policy, { path .. ": Permission denied" })))
-		end)
-	end
-
-	it("names the working directory if a relative directory cannot be created there", function()
-		uid, files["."], policy.state_dir = 7, entry(0, "755"), "s"
-		local denials = host.predict(policy)
-		assert.same({ ". etcd root" }, describe_all(denials))
-		assert.is_nil(denials[1].directory)
-	end)
-
-	it("inspects the backup directory only after a new error there, because its mount may have hung since", function()
-		uid, files["/v/backups"] = 7, entry(0, "700")
-		local errors = { "/v/backups/a.db: Permission denied", "/v/backups/a.wal: Permission denied" }
-		assert.same({ "/v/backups etcd root" }, describe_all(host.explain(policy, errors)))
-		files["/v/backups"] = setmetatable({}, { __index = function() error "the mount hangs" end })
-		errors[2] = "timed out"
-		assert.same({ "/v/backups etcd root" }, describe_all(host.explain(policy, errors)))
-		assert.same({}, host.explain(policy, { "timed out", "/elsewhere: Permission denied" }))
-	end)
-
-	it("names once the parent in which the directories cannot be created, and never offers to take it over", function()
-		uid, files["/v/data"], files["/v/state"] = 7, nil, nil
-		local denials = host.predict(policy)
-		assert.same({ "/v etcd root" }, describe_all(denials))
-		assert.is_nil(denials[1].directory)
-	end)
-
-	it("allows what the group's bits or an ACL may allow", function()
-		files["/v/data"] = entry(0, "770")
-		assert.same({}, (host.predict(policy)))
-	end)
-
-	it("finds a lock that nobody can take", function()
-		files["/v/state/lock"] = entry(7, "700")
-		assert.is_true(host.predict(policy)[1].not_file)
-	end)
-
-	it("finds a volume that is mounted read-only", function()
-		texts["/proc/self/mountinfo"] = "1 0 8:1 / / rw - ext4 a rw\n2 1 8:2 / /v/data ro,relatime - ext4 b ro\n"
-		assert.same({ { path = "/v/data", wanted = "/v/data", read_only = true, assumed = "owner" } }, (host.predict(policy)))
-	end)
-
-	it("reads a mount point with a space, and ignores a mount that another one hides", function()
-		policy.etcd.data_dir = "/v/my data"
-		texts["/proc/self/mountinfo"] = "1 0 8:1 / / rw - ext4 a rw\n2 1 8:2 / /v/my\\040data ro - ext4 b ro\n"
-		assert.is_true(host.predict(policy)[1].read_only)
-		texts["/proc/self/mountinfo"] = texts["/proc/self/mountinfo"] .. "3 1 8:3 / /v rw - ext4 c rw\n"
-		assert.is_nil(host.predict(policy)[1].read_only)
-	end)
-
-	it("explains an error from a read-only volume", function()
-		texts["/proc/self/mountinfo"] = "1 0 8:1 / / rw - ext4 a rw\n2 1 8:2 / /v/data ro,relatime - ext4 b ro\n"
-		assert.same({ { path = "/v/data", wanted = "/v/data", read_only = true } },
-			host.explain(policy, { "cannot create directory /v/data/member/wal: Read-only file system" }))
-	end)
-
-	it("names the directories that only root can use, if nothing reveals the service's user", function()
-		assert.is_nil(select(2, host.predict(policy)))
-		files["/v/data"], files["/v/state"] = entry(0, "755"), entry(0, "700")
-		assert.same({ {}, { "/v/data", "/v/state" } }, { host.predict(policy) })
-		files["/v/data/member"] = entry(7, "700")
-		assert.same({ "/v/data etcd root", "/v/state etcd root" }, describe_all(host.predict(policy)))
-	end)
-
-	it("names each unreadable credential once", function()
-		texts["/ca"] = ""
-		assert.equal("cannot read /key: Permission denied",
-			host.unreadable_credentials { tls = { ca = "/ca", key = "/key", peer_key = "/key" } })
-	end)
 
 	it("finds an address that no interface has, unless etcd.listen names another", function()
-		local f = build.facts("a", "abc")
-		f.me.address = build.address "a"
-		assert.is_nil(host.foreign_address(policy, f))
-		f.me.address, f.me.peer_urls = "240.0.0.1", { "http://240.0.0.1:2380" }
-		assert.equal("240.0.0.1", host.foreign_address(policy, f))
+		assert.equal("240.0.0.1", inspect().foreign)
+		assert.is_nil(inspect { ready = true }.foreign)
 		policy.etcd.listen = "any"
-		assert.is_nil(host.foreign_address(policy, f))
-		assert.equal("240.0.0.1", host.foreign_address(policy, nil, "listen tcp 240.0.0.1:0: bind: cannot assign requested address"))
+		assert.is_nil(inspect().foreign)
+		policy.etcd.listen, f.me.address, f.me.peer_urls = nil, build.address "a", { build.url "a" }
+		assert.is_nil(inspect().foreign)
+		assert.equal("240.0.0.2", inspect { facts = false, failure = "listen tcp 240.0.0.2:0: bind: cannot assign requested address" }.foreign)
+	end)
+
+	it("finds a full disk for the service and for a command", function()
+		assert.is_nil(inspect().full)
+		available = function() return 1e6 end
+		assert.equal("/v/data", inspect().full)
+		assert.equal("/v/data", inspect { errors = false, supervisor = { running = true } }.full)
+	end)
+
+	it("reports an inspection that raises, beside the results of the others", function()
+		available = function() error "statvfs is broken" end
+		local found = problems.of { host = inspect() }
+		assert.same({ "address-not-local", "internal-error" }, { found[1].cause, found[2].cause })
+		assert.matches("statvfs is broken", found[2].detail)
 	end)
 end)

@@ -290,7 +290,7 @@ describe("the list of problems", function()
 	it("lists lost quorum without its effects on this node and its jobs", function()
 		local jobs = { store_job "backup", { name = "defrag", condition = "waiting", detail = "no leader" } }
 		assert.same({ "critical no-quorum" }, causes_of(seen("abc", { a = "no-quorum", b = "refused", c = "refused" }),
-			{ plan = { action = "wait", reason = "lost it" }, supervisor = own { unready = "lost it", jobs = jobs } }))
+			{ plan = { action = "wait", reason = "lost it" }, supervisor = own { unready = { reason = "lost it", planned = true }, jobs = jobs } }))
 	end)
 
 	it("lists a failing store once, beside an unrelated failure", function()
@@ -340,7 +340,7 @@ describe("the list of problems", function()
 
 	it("reports an exit of etcd during each restart, but not once etcd has recovered from it", function()
 		local f, exit = seen("abc", { a = "refused" }), { reason = "etcd panicked" }
-		local situation = { plan = WAIT, supervisor = own { state = "start", unready = "not responding yet", last_exit = exit } }
+		local situation = { plan = WAIT, supervisor = own { state = "start", unready = { reason = "not responding yet" }, last_exit = exit } }
 		assert.equal("the supervisor is restarting etcd: etcd panicked", text_of(f, situation))
 		assert.falsy(list_of(f, situation)[1].expected)
 		exit.recovered = true
@@ -358,7 +358,7 @@ describe("the list of problems", function()
 		for names, severity in pairs { a = "critical", abc = "warning" } do
 			local f = seen(names, { a = build.probe("a", "unknown", { code = "timeout" }) }, { desired = #names })
 			f.data_dir.locked = true
-			for _, supervisor in ipairs { own { unready = "no response" }, { running = true, state = "run", jobs = {} } } do
+			for _, supervisor in ipairs { own { unready = { reason = "no response" } }, { running = true, state = "run", jobs = {} } } do
 				assert.same({ severity .. " not-ready" }, causes_of(f, { plan = WAIT, supervisor = supervisor }))
 			end
 		end
@@ -372,8 +372,9 @@ describe("the list of problems", function()
 	end)
 
 	it("lists diverged local data once", function()
-		local notes = { { severity = "warning", subject = "cluster", cause = "data-diverged", detail = "a differs" } }
-		assert.equal("a differs", text_of(seen("abc", {}), { notes = notes, plan = START, supervisor = own { unready = "mine differs" } }))
+		local detectors = { function(_, add) add("data-diverged", "a differs") end }
+		assert.equal("a differs", text_of(seen("abc", {}), { detectors = detectors, plan = START,
+			supervisor = own { unready = { reason = "mine differs", cause = "data-diverged" } } }))
 	end)
 
 	it("lists an unreadable key instead of the jobs that need it, on its node and on the others", function()

@@ -179,10 +179,10 @@ etcd
 	end)
 
 	it("repeats neither a headline nor the reason for a wait", function()
-		local made = kept { jobs = { { name = "fork", condition = "failed", critical = true, error = "2 sides", advice = "1 stays" },
+		local made = kept { jobs = { { name = "fork", condition = "failed", critical = true, error = "2 sides", cause = "split-brain", advice = "1 stays" },
 			{ name = "membership", condition = "waiting", detail = "3 reasons", advice = "wait" } } }
 		made.history.turn.plan = { action = "wait", reason = "3 reasons" }
-		made.problems = { { severity = "critical", detail = "2 sides (split brain)", advice = "1 stays" } }
+		made.problems = { { severity = "critical", cause = "split-brain", detail = "2 sides (split brain)", advice = "1 stays" } }
 		for _, part in ipairs { "2 sides", "1 stays", "3 reasons" } do
 			assert.equal(1, select(2, page.html(made):gsub(part, "")), part)
 		end

@@ -2,7 +2,8 @@
 -- SPDX-License-Identifier: MIT
 local certificates = require "etcd.certificates"
 local clusters = require "facts.clusters"
-local host = require "report.host"
+local permissions = require "report.permissions"
+local problems = require "report.problems"
 local scratch = require "spec.support.scratch"
 local tls = require "report.tls"
 local tls_files = require "report.tls_files"
@@ -32,8 +33,8 @@ describe("certificate problems", function()
 		local state, lines = { recall = function(_, name) return memory[name] end }, {}
 		local files = tls_files.inspect(policy, state, f, NOW + (days or 0) * DAY)
 		memory.certificates = files.leaves
-		tls.problems({ tls = files }, f, function(_, _, cause, detail)
-			table.insert(lines, cause .. " " .. detail)
+		tls.detect({ host = { tls = files }, facts = f }, function(code, detail)
+			table.insert(lines, code:match "[^/]*" .. " " .. detail)
 			return {}
 		end)
 		return table.concat(lines, "\n")
@@ -155,10 +156,11 @@ describe("certificate problems", function()
 	it("leaves an unreadable key to the problem permission-denied", function()
 		local paths = { policy.etcd.tls.key }
 		local files = { findings = {}, paths = paths, denied = paths }
-		local denied = host.with_tls(nil, policy, files, "service")
+		local denied = permissions.with_tls(nil, policy, files, "service")
 		assert.equal(paths[1], denied[1].path)
 		fail("b", "failed")
-		assert.has_no_error(function() tls.problems({ tls = files, denied = denied }, f, error) end)
+		local host = { tls = files, denied = denied }
+		assert.has_no_error(function() tls.detect({ host = host, facts = f, found = problems.of { host = host } }, error) end)
 	end)
 
 	it("blames a certificate's CA, name or key usage only if a handshake fails", function()

@@ -1,6 +1,6 @@
 -- The paths in printed commands, as a shell reads them.
 -- SPDX-License-Identifier: MIT
-local causes = require "report.causes"
+local permissions = require "report.permissions"
 local fs = require "core.fs"
 local proc = require "core.proc"
 local store = require "sdk.store"
@@ -12,11 +12,7 @@ end
 describe("a printed command", function()
 	it("has a relative directory as one absolute argument", function()
 		for _, name in ipairs { "data", "my data", "it's $HOME", "-x", "a\tb" } do
-			local advice
-			causes.of_host({ denied = { { path = name, directory = name, user = "etcd", owner = "root" } } }, nil, function(...)
-				advice = select(5, ...)
-				return {}
-			end)
+			local _, advice = permissions.describe { path = name, directory = name, user = "etcd", owner = "root" }
 			assert.equal(("[chown][-R][etcd][%s/%s]"):format(fs.cwd(), name), arguments(advice))
 		end
 	end)

@@ -17,7 +17,7 @@ return function(policy, options, policy_error)
 	local found = problems.of { facts = f, host = f.host, supervisor = f.supervisor }
 	if f.supervisor and f.supervisor.quiet then -- only the supervisor knows how long a problem has lasted
 		found = tables.filter(found, function(problem)
-			return not problem.expected or not options.json and causes.CODES[problem.cause]
+			return not problem.expected or not options.json and causes.of(problem).external
 		end)
 	end
 	io.stdout:write(options.json and json.encode(overview.object(f, registered, found)) .. "\n"

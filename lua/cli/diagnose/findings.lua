@@ -2,11 +2,12 @@
 -- after a loss of quorum who is left, how far each has come, and how the cluster is made anew.
 -- SPDX-License-Identifier: MIT
 local installer = require "etcd.storage.installer"
-local causes = require "report.causes"
 local datadir = require "etcd.storage.datadir"
 local facts = require "facts.clusters"
 local finish = require "reconcile.finish"
 local marker = require "standing.marker"
+local node = require "report.detectors.node"
+local ports = require "report.detectors.ports"
 local problems = require "report.problems"
 local recommendation = require "cli.diagnose.recommendation"
 local sample_output = require "launch.sample_output"
@@ -28,15 +29,14 @@ local function look_at_marker(run, f)
 	f.marker, f.marker_unknown = seen.marker, seen.marker_unknown
 end
 
-local function notes(run, f)
-	local list = {}
-	local function note(severity, cause, detail)
-		list[#list + 1] = detail and { severity = severity, subject = "node", cause = cause, detail = detail } or nil
+-- Returns the detector of what only `diagnose` takes the time to examine.
+local function own_detector(run)
+	return function(s, add)
+		local stopped, doubt = not run.replay and recommendation.stopped_peer(run, s.facts), datadir.doubt(run.place)
+		if stopped then add("peer-stopped", stopped) end
+		if doubt then add("wal-doubtful", doubt) end
+		for _, warning in ipairs(sample_output.warnings(run.policy)) do add("policy-warning", warning) end
 	end
-	note("critical", "peer-stopped", not run.replay and recommendation.stopped_peer(run, f))
-	note("notice", "wal-doubtful", datadir.doubt(run.place))
-	for _, warning in ipairs(sample_output.warnings(run.policy)) do note("notice", "policy-warning", warning) end
-	return list
 end
 
 -- Returns whether this node's data would start, and no node shows any sign of a running service.
@@ -71,24 +71,24 @@ function diagnose.examine(run, turn, registered)
 	local f = turn.facts --[[@as SurveyFacts]]
 	look_at_marker(run, f)
 	local d = { turn = turn, facts = f, registered = registered }
-	local hidden = next(f.probes) and facts.obstacle(f) or causes.hide_quorum(f) or tls.hides_quorum(f)
-	local hung = problems.is_hung(f, f.supervisor)
+	local hidden = next(f.probes) and facts.obstacle(f) or ports.hide_quorum(f) or tls.hides_quorum(f)
+	local hung = node.is_hung(f, f.supervisor)
 	local own = hung and facts.probe_at(f, f.me.peer_urls[1]) or {}
 	local tls_fails = own.code == "tls" or own.peer_tls or own.client_tls -- the plan already says so
 	if hung and not tls_fails and turn.plan.action == "wait" then -- the policy cannot know whose process has the lock
-		turn.plan = { action = "wait", reason = problems.HUNG, row = turn.plan.row }
+		turn.plan = { action = "wait", reason = node.HUNG, row = turn.plan.row }
 	end
 	hidden = hidden or hung and not f.clusters[1]
 	d.lost = not f.electing and not f.successor and not f.order and not hidden and survivors.lost(f) or nil
 	d.after = f.me.running and not f.policy_error and finish.decide(f, { established = f.data_dir.used }) or nil
 	d.supervisor = f.supervisor
-	d.damaged = not f.me.running and problems.blocker(d.supervisor) and (d.supervisor.last_exit or {}).class == "data"
+	d.damaged = not f.me.running and node.blocker(d.supervisor) and (d.supervisor.last_exit or {}).class == "data"
 	recommendation.add(run, f, d)
 	if f.data_dir.state == "member" then d.log, d.log_why = datadir.extent(run.place) end
 	d.asides = installer.asides(run.place)
 	d.pause = run.policy.state_dir .. "/pause"
 	d.problems = problems.of { facts = f, turn = turn, after = d.after, lost = d.lost, damaged = d.damaged, host = f.host,
-		supervisor = d.supervisor, notes = notes(run, f) }
+		supervisor = d.supervisor, detectors = { own_detector(run) } }
 	d.advice = advice(f, d)
 	return d
 end

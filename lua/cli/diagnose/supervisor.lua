@@ -29,7 +29,7 @@ local function validate(object, running)
 	local jobs = json.list {}
 	for _, entry in ipairs(status.jobs or {}) do
 		local job = pick(entry, { name = S, condition = S, detail = S, error = S, advice = S, critical = B, suspended = B,
-			part_of = S, queued = B })
+			part_of = S, queued = B, cause = S, waits_for = S })
 		jobs[#jobs + 1] = running and job.name and job.condition and (job.error or job.condition ~= "failed") and job or nil
 	end
 	local denied = json.list {} --[[@as table]]

@@ -1,7 +1,7 @@
 -- The names that instances give themselves in the roll call.
 -- SPDX-License-Identifier: MIT
 local build = require "spec.support.build"
-local causes = require "report.causes"
+local ports = require "report.detectors.ports"
 local peer_names = require "reconcile.observe.peer_names"
 
 describe("an instance that responds with its own name", function()
@@ -48,6 +48,6 @@ describe("an instance that responds with its own name", function()
 	it("is not taken for a node behind a firewall", function()
 		local f = build.facts("a", "abc")
 		f.probes["i-c"] = build.probe("c", "unknown", { responder = "infra3", client_connect_error = "refused" })
-		assert.has_no_error(function() causes.of_ports(f, error) end)
+		assert.has_no_error(function() ports.detect({ probed = f }, error) end)
 	end)
 end)

@@ -1,0 +1,30 @@
+-- Detects what is wrong with the cluster's data: discarded writes, alarms, divergence and stale member entries. Pure.
+-- SPDX-License-Identifier: MIT
+local alarms = require "report.alarms"
+local divergence = require "report.divergence"
+local health = require "report.health"
+local stale_urls = require "facts.stale_urls"
+
+local data = {}
+
+---@type Detector
+function data.detect(s, add)
+	local f = s.probed
+	if not f then return end
+	if health.discards_writes(f) then
+		add("writes-discarded", "stop client writes: etcd reports healthy but discards them",
+			not f.cluster and "stop etcd on every node and run etcd-bootstrap recover"
+				or ("run etcd-bootstrap diagnose on the other nodes too. If only this node discards writes, stop its etcd and "
+					.. "move %s/member away so that it rejoins. If several do, stop etcd on every node and run etcd-bootstrap "
+					.. "recover on this one"):format(f.data_dir.path or "DATA_DIR"))
+	end
+	for _, cluster in ipairs(f.clusters) do
+		for _, alarm in ipairs(alarms.kinds(cluster)) do
+			add("alarm", alarms.line(cluster, alarm), alarms.remedy(cluster, alarm))
+		end
+	end
+	for _, line in ipairs(divergence.lines(f)) do add("data-diverged", line) end
+	for _, stale in ipairs(stale_urls.of(f)) do add("peer-url-stale", stale.detail, stale.advice) end
+end
+
+return data

@@ -1,0 +1,43 @@
+-- Detects an instance list that is missing, lacks members, or leads to a neighbour's cluster. Pure.
+-- SPDX-License-Identifier: MIT
+local advice = require "report.advice"
+local clusters = require "facts.clusters"
+local health = require "report.health"
+local plan = require "sdk.plan"
+local tables = require "util.tables"
+
+local discovery = {}
+
+-- A provider's list may trail a new member. A copy of a member's disk does not belong in the cluster at all.
+local function of_list(f, add)
+	if f.twin then return end
+	local unlisted = tables.filter(f.cluster and f.inventory and clusters.unlisted_voters(f) or {}, function(name)
+		return not assert(tables.find(f.cluster.members, "name", name)).instance
+	end)
+	if not unlisted[1] then return end
+	local problem = add("member-unlisted",
+		("this node's instance list lacks %s of cluster %s: %s"):format(plan.count(#unlisted, "running voter"),
+			plan.hex(f.cluster.id), advice.names(unlisted)),
+		"make the policy key `discover` list every member, or run `etcd-bootstrap leave` on a node that is to go")
+	problem.expected = f.inventory.lag > 0
+end
+
+---@type Detector
+function discovery.detect(s, add)
+	local f = s.probed
+	if not f then return end
+	local partial = f.partial_list or {}
+	if partial.foreign then
+		add("foreign-cluster", advice.split(partial.foreign))
+	elseif partial.doubt then
+		add("member-unlisted", partial.doubt.detail, partial.doubt.advice).expected = f.inventory.lag > 0
+	elseif health.is_own_quorum(f) then
+		of_list(f, add)
+	end
+	if not f.inventory and not (s.supervisor or {}).own then -- a supervisor's job reports it once it persists
+		add("discovery-failed", "discovery failed: " .. (f.inventory_why or "no instance list"),
+			"check the provider in the policy key `discover`")
+	end
+end
+
+return discovery

@@ -1,0 +1,179 @@
+-- Detects why the local etcd is not a voter with quorum, from the plans and from the supervisor's state. Pure.
+-- SPDX-License-Identifier: MIT
+local advice = require "report.advice"
+local attribution = require "report.attribution"
+local clusters = require "facts.clusters"
+local health = require "report.health"
+local plan = require "sdk.plan"
+local tables = require "util.tables"
+
+local node = {}
+
+node.HUNG = "the supervisor's etcd is running, but does not respond"
+
+---Returns why the supervisor does not keep etcd running, if it knows.
+---@param status SupervisorStatus?
+---@return string?
+function node.blocker(status)
+	if not status then return nil end
+	if status.person then
+		return (status.running and "the supervisor is waiting for an operator: %s"
+			or "fix this, then start the service: %s"):format(status.person)
+	end
+	local exit = status.running and status.state ~= "run" and status.state ~= "stop" and status.last_exit
+	return exit and not exit.recovered and "the supervisor is restarting etcd: " .. exit.reason or nil
+end
+
+---Returns whether the supervisor's etcd has the database open, but does not respond.
+---@param f Facts
+---@param status SupervisorStatus?
+---@return boolean?
+function node.is_hung(f, status)
+	local has_child = status and status.running and (status.state == "run" or status.state == "start")
+	return has_child and f.data_dir.locked and not f.me.running
+end
+
+local function describe_refusal(refusal)
+	return ("%s [%s]"):format(refusal.message, refusal.rule)
+end
+
+-- A wait that warns or has advice has a cause of its own, unless it lists the nodes that it waits for.
+local function code_of_wait(f, step)
+	local own_cause = step.warn or step.advice and (not step.waiting_for or f.previous_cluster)
+	return own_cause and "not-ready/waiting" or "not-ready/peers"
+end
+
+local function add_plan(s, step, add, code)
+	local because = attribution.of(s, step.cause, step.reason, step.advice)
+	local problem = add(step.action == "wait" and code_of_wait(s.facts, step) or code or "not-ready", step.reason,
+		step.advice)
+	problem.because = because ~= "paused" and because or nil -- the pause names only the jobs that wait for it
+	return problem
+end
+
+local function add_not_started(s, add)
+	add("not-started", "etcd is not running on this node", advice.start_here(s.host))
+end
+
+-- The supervisor's own view ----------------------------------------------------------------------
+
+local function add_blocked(s, detail, add, code)
+	local problem = add(code, detail)
+	problem.because = attribution.of_file_error(s.host, detail)
+	return problem
+end
+
+-- Every start passes through such a state. It is a fault at once if the plan warns, or if a healthy member has failed.
+local function add_in_progress(s, status, add)
+	local unready, turn = status.unready, s.turn
+	local problem
+	if unready.planned then
+		problem = add_plan(s, turn.plan, add, "not-ready/starting")
+		if turn.refusal then problem.detail = describe_refusal(turn.refusal) end
+	else
+		problem = add("not-ready/starting", unready.reason)
+		problem.because = unready.cause or attribution.of_file_error(s.host, unready.reason)
+	end
+	local down = tables.find(s.found, "code", "member-down/local") or tables.find(s.found, "code", "no-quorum/local")
+	local failed = status.state == "pause" or status.state == "run" and down and not down.expected
+	problem.expected = not (failed or turn and turn.plan.warn and turn.plan.action == "wait")
+	problem.advice = problem.advice or "if this persists, run `etcd-bootstrap diagnose` on this node"
+	return problem
+end
+
+local function of_own_state(s, status, add)
+	if status.person then
+		add_blocked(s, status.person, add, "not-ready").severity = "critical"
+		return
+	end
+	local f = s.facts
+	local booting = status.state == "boot" and not (s.turn and s.turn.final or f and f.supervised)
+	local exit = not booting and (s.stale or not (f and f.me.running)) and node.blocker(status)
+	local problem = exit and add_blocked(s, exit, add, "not-ready/starting") or add_in_progress(s, status, add)
+	if not booting and f and health.is_single_node(f) then problem.severity = "critical" end
+end
+
+-- The view of a command --------------------------------------------------------------------------
+
+local function is_supervised(s)
+	return s.supervisor and (s.supervisor.running or node.blocker(s.supervisor))
+end
+
+local function of_finish(s, step, add)
+	if step.action == "fail" or step.action == "wait" and step.advice and not s.facts.fork then
+		add_plan(s, step, add)
+	elseif step.action == "promote" and not is_supervised(s) then
+		add("not-ready", "this node is still a learner", "run etcd-bootstrap finish")
+	end
+end
+
+-- Returns whether another detector has the whole story, whatever `run` would do.
+local function is_reported_elsewhere(s, step)
+	local f, partial = s.facts, s.facts.partial_list or {}
+	local lost = s.lost and not (f.data_dir.state == "damaged" or f.data_dir.locked or f.me.running)
+	local split = step.action == "fail" and f.me.running and clusters.two_with_quorum(f)
+	local deleted = f.data_dir.state == "empty" and (tables.find(s.jobs, "name", "membership") or {}).critical
+	return lost or split or deleted or partial.foreign or partial.doubt and step.action == "remove"
+end
+
+local function of_refusal(f, turn, add)
+	add("refused", describe_refusal(turn.refusal))
+	local previous = not f.rebootstrap and turn.refusal.rule ~= "previous-cluster" and f.previous_cluster
+	if previous and (turn.plan.action == "claim" or turn.plan.action == "new") then
+		add("refused", "a cluster may have existed before: " .. previous.evidence, previous.advice)
+	end
+end
+
+local function of_run(s, turn, add)
+	local f, step = s.facts, turn.plan
+	if is_reported_elsewhere(s, step) then return end
+	if turn.refusal then
+		of_refusal(f, turn, add)
+	elseif step.action == "wait" or step.action == "fail" or step.advice and not f.fork then
+		add_plan(s, step, add)
+	elseif not (f.me.running or step.action == "standby" or is_supervised(s)) then
+		add_not_started(s, add)
+	end
+end
+
+-- `status` does not call the policy.
+local function without_plan(s, f, add)
+	local replaced = plan.replaced(f)
+	if replaced then add("not-ready", replaced.reason, replaced.advice).severity = "critical" end
+	if s.found[1] or f.clusters[1] or (s.supervisor or {}).running then return end
+	local own = clusters.probe_at(f, (f.me.peer_urls or {})[1])
+	if own and own.verdict == "refused" then add_not_started(s, add) end
+end
+
+local function add_hung(f, status, add)
+	local problem = add("not-ready/hung", node.HUNG,
+		"read the service's log. Unless etcd is still starting, restart the service")
+	problem.expected = status.state == "start"
+	if health.is_single_node(f) then problem.severity = "critical" end
+end
+
+local function of_command(s, f, add)
+	local blocker = not f.me.running and node.blocker(s.supervisor)
+	if blocker then add_blocked(s, blocker, add, "etcd-down") end
+	if s.host.unreadable then return end
+	if node.is_hung(f, s.supervisor) then
+		add_hung(f, s.supervisor, add)
+	elseif s.turn then
+		of_finish(s, s.after or {}, add)
+		of_run(s, s.turn, add)
+	elseif not blocker then
+		without_plan(s, f, add)
+	end
+end
+
+---@type Detector
+function node.detect(s, add)
+	local status = s.supervisor or {}
+	if status.unready then
+		of_own_state(s, status, add)
+	elseif s.facts and not status.own then
+		of_command(s, s.facts, add)
+	end
+end
+
+return node

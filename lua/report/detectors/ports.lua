@@ -1,0 +1,99 @@
+-- Detects the ports of other nodes to which this node cannot connect. Pure.
+-- SPDX-License-Identifier: MIT
+local net = require "core.net"
+local advice = require "report.advice"
+local check = require "util.check"
+local clusters = require "facts.clusters"
+
+local ports = {}
+
+local BOOT_TIME = 120 -- seconds after its launch in which an instance may have no network yet
+local FAILURES = { refused = "refused", timeout = "dropped", unreachable = "dropped" }
+
+-- Returns how connecting to the "peer" or the "client" port failed.
+local function failure(probe, kind)
+	return probe.verdict == "refused" and "refused" or FAILURES[probe[kind .. "_connect_error"]]
+end
+
+---Returns whether most voters run, but respond only on their peer ports. Quorum shows only on the client port.
+---@param f Facts
+---@return boolean
+function ports.hide_quorum(f)
+	local blocked, own = 0, clusters.own(f)
+	for _, probe in pairs(f.probes) do
+		if probe.cluster_id and probe.verdict ~= "founding" and failure(probe, "client") then
+			blocked = blocked + 1
+		elseif clusters.is_etcd(probe) then
+			return false
+		end
+	end
+	return own ~= nil and blocked >= clusters.majority(#clusters.voters(own))
+end
+
+local function port(url)
+	return (url and net.url(url) or {}).port
+end
+
+-- A node at which both ports fail alike may simply be down. Only a node that has yet to find a cluster reports that.
+-- One refused port counts only if etcd responds on the other, since a waiting supervisor opens only the peer port.
+local function blocked_ports(f, probe)
+	local peer, client = failure(probe, "peer"), failure(probe, "client")
+	local peer_port, client_port = port(probe.peer_url), port(probe.client_url)
+	if not peer_port or not client_port or probe.responder then return nil end
+	if peer == client then
+		local searching = not f.clusters[1] and f.data_dir.state ~= "member" and f.found ~= "refused"
+		return peer and searching and { client_port, peer_port, how = peer } or nil
+	end
+	local how = (peer == "dropped" or client == "dropped") and "dropped" or "refused"
+	if how == "refused" and (not probe.cluster_id or f.maintenance) then return nil end
+	return { peer == how and peer_port or client_port, how = how }
+end
+
+local FIREWALL = "open TCP ports %d and %d between the nodes in the firewall or the security group"
+
+-- By how the connections fail, and then by the number of ports. The likelier cause comes first.
+local PORT_ADVICE = {
+	refused = {
+		"etcd responds on its other port. Unless it is just stopping, or listens on another address, " .. FIREWALL,
+		"start the service, with the same instance list, on NODES and wherever else it is stopped. If it is running, check "
+			.. "that it uses TCP ports %d and %d (the policy keys etcd.client_port and etcd.peer_port), and that no firewall "
+			.. "rejects them",
+	},
+	dropped = { FIREWALL, "unless the node is down, " .. FIREWALL },
+}
+
+local function add_group(f, group, add)
+	local failed, names = group.failed, advice.names(group)
+	local refused, hidden = failed.how == "refused", ports.hide_quorum(f)
+	local detail = ("connections to port%s %s of %s %s%s"):format(failed[2] and "s" or "", table.concat(failed, " and "),
+		names, refused and "are refused" or "do not get through",
+		hidden and ", so this node cannot tell whether the cluster has quorum" or "")
+	local step = PORT_ADVICE[failed.how][#failed]:format(table.unpack(group.both)):gsub("NODES", { NODES = names })
+	local problem = add(refused and failed[2] and "port-closed" or "port-filtered", detail, step)
+	if hidden then problem.severity = "critical" end
+	-- One port also fails for a moment when its listener closes, or when this process is starved.
+	problem.transient, problem.peers = not failed[2], group.peers
+	problem.expected = refused or problem.transient or not group.booted
+end
+
+---Adds one problem for the nodes that fail alike.
+---@type Detector
+function ports.detect(s, add)
+	local f, groups = s.probed, {}
+	if not f then return end
+	for _, key in ipairs(check.sorted(f.probes)) do
+		local probe, instance = f.probes[key], clusters.instance(f.inventory, key)
+		local other = instance and instance.state ~= "dead" and key ~= f.inventory.self
+		local rejects = probe.cluster_id and (probe.verdict == "unknown" or ports.hide_quorum(f))
+		local failed = (other or rejects) and blocked_ports(f, probe)
+		if failed then
+			local id = ("%s %s"):format(failed.how, table.concat(failed, " "))
+			local group = groups[id] or { failed = failed, both = { port(probe.client_url), port(probe.peer_url) }, peers = {} }
+			group.booted = group.booted or not instance or instance.state ~= "booting" and f.now > instance.launched + BOOT_TIME
+			group[#group + 1], groups[id], group.peers[probe.peer_url] = key, group, true
+		end
+	end
+	for _, id in ipairs(check.sorted(groups)) do add_group(f, groups[id], add) end
+end
+
+return ports

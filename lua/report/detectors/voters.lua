@@ -1,0 +1,124 @@
+-- Detects unhealthy and missing members of a cluster that has quorum. Pure.
+-- SPDX-License-Identifier: MIT
+local advice = require "report.advice"
+local clusters = require "facts.clusters"
+local health = require "report.health"
+local liveness = require "facts.liveness"
+local members = require "report.members"
+local pause = require "report.detectors.pause"
+local plan = require "sdk.plan"
+local tables = require "util.tables"
+local tls = require "report.tls"
+
+local voters = {}
+
+local function advise_repair(s, down)
+	local all, stopped = {}, {}
+	for i, status in ipairs(down) do
+		local instance = status.probe.verdict == "refused" and clusters.instance(s.facts.inventory, status.member.instance)
+		all[i], stopped[#stopped + 1] = plan.who(status.member), instance and instance.state == "live" and instance.id or nil
+	end
+	local start = stopped[1]
+		and ("start the service on %s if it is stopped. Otherwise "):format(advice.names(stopped)) or ""
+	local text = all[2] and "%sfind out why %s are unhealthy: run `etcd-bootstrap diagnose` on their nodes. %s"
+		or "%sfind out why %s is unhealthy: run `etcd-bootstrap diagnose` on its node. %s"
+	return text:format(start, advice.names(all), members.REPLACE)
+end
+
+-- Advises on the voters that are down for no known reason. What the coordinator waits for belongs to the same fault.
+local function voter_advice(s, down)
+	local f, dead, others = s.facts, {}, {}
+	for _, status in ipairs(down) do
+		local member = status.member
+		local gone = members.is_gone(f, member)
+		table.insert(gone and dead or others, gone and member or status)
+	end
+	local parts = { others[1] and advise_repair(s, others) }
+	parts[#parts + 1] = dead[1] and members.advise_eviction(dead)
+	local job = tables.find(s.jobs, "name", "membership") or {}
+	local waits = job.condition == "waiting" and job.detail and not pause.holds_back(s, job)
+	return table.concat(parts, ". Also, ")
+		.. (waits and ". This node is waiting: " .. table.concat({ job.detail, job.advice }, "; ") or "")
+end
+
+local function margin(state)
+	return state.healthy ~= clusters.majority(state.voters) and "" or ". One more failure loses quorum"
+end
+
+local function name_of(member)
+	return member.name ~= "" and member.name or plan.hex(member.id)
+end
+
+local function describe_voters(state)
+	local down = {}
+	for i, status in ipairs(state.down) do
+		local name, why = name_of(status.member), status.health == "unknown" and status.probe.why or ""
+		down[i] = why ~= "" and ("%s cannot be probed (%s)"):format(name, why) or ("%s is %s"):format(name, status.health)
+	end
+	return ("only %d of %d voters %s healthy: %s%s"):format(state.healthy, state.voters,
+		state.healthy == 1 and "is" or "are", advice.names(down), margin(state))
+end
+
+-- Returns false for a voter that may still be starting, or whose instance is being replaced.
+local function has_failed(f, status)
+	local member = status.member
+	local state = (clusters.instance(f.inventory, member.instance) or {}).state
+	local replaced = state == "leaving" or f.cluster and liveness.dead(member, f.inventory, f.cluster)
+	return member.started and not clusters.is_etcd(status.probe) and not replaced
+end
+
+-- A voter with quorum is unhealthy because of an alarm or its data.
+local function has_listed_cause(s, probe)
+	return probe.verdict == "quorum" or tls.failure(probe)
+		or tables.any(s.found, function(problem) return problem.peers and problem.peers[probe.peer_url] end)
+end
+
+local function local_advice(s)
+	local started = s.facts.me.running or s.facts.data_dir.locked or (s.supervisor or {}).running
+	return started and "read the service's log on this node for etcd's errors" or advice.start_here(s.host)
+end
+
+local function of_voters(s, state, add)
+	local f = s.facts
+	local unexplained = tables.filter(state.down, function(status) return not has_listed_cause(s, status.probe) end)
+	if not unexplained[1] then return end
+	local others = tables.filter(unexplained, function(status)
+		return status.member.id ~= f.data_dir.member_id and not clusters.at_my_address(status.member, f.me)
+	end)
+	local problem = others[1] and add("member-down", describe_voters(state), voter_advice(s, others))
+		or add("member-down/local", describe_voters(state), local_advice(s))
+	problem.key = ""
+	for _, status in ipairs(state.down) do problem.key = ("%s %s"):format(problem.key, status.member.id) end
+	-- During a bootstrap, a voter may start between its own probe and the reading of the member list.
+	local bootstrapping = tables.any(state.down, function(status) return not status.member.started end)
+	problem.expected = bootstrapping or f.maintenance and not state.down[2]
+		or not tables.any(state.down, function(status) return has_failed(f, status) end)
+end
+
+local function of_size(f, state, add)
+	local learner, step = members.stuck_learner(f)
+	if learner then add("learner-stuck", learner, step) end
+	if state.down[1] or state.voters >= (f.desired or 0) then return end
+	local idle = {}
+	for _, instance in ipairs(f.inventory and f.inventory.instances or {}) do
+		if clusters.counts_in(instance) and not instance.member then table.insert(idle, instance.id) end
+	end
+	local joining = #state.cluster.members > state.voters
+	local problem = add("too-few-voters",
+		("the cluster has only %d of %d desired voters%s"):format(state.voters, f.desired, margin(state)),
+		joining and "a learner has yet to be promoted. If that lasts, run `etcd-bootstrap diagnose` on its node"
+			or (idle[1] and ("start the service on %s"):format(advice.names(idle)) or "start a new node")
+			.. ". If a node is running but does not join, run `etcd-bootstrap diagnose` on it")
+	problem.expected = joining or idle[1] ~= nil
+end
+
+---@type Detector
+function voters.detect(s, add)
+	local f = s.probed
+	if not f or not health.is_own_quorum(f) then return end
+	local state = health.of(f)
+	of_voters(s, state, add)
+	of_size(f, state, add)
+end
+
+return voters

@@ -1,0 +1,205 @@
+-- Finds the files and directories that the service's user may not use.
+-- SPDX-License-Identifier: MIT
+local fs = require "core.fs"
+local json = require "core.json"
+local proc = require "core.proc"
+local attribution = require "report.attribution"
+local certificates = require "etcd.certificates"
+local datadir = require "etcd.storage.datadir"
+local fork = require "util.fork"
+local mounts = require "etcd.storage.mounts"
+local shell = require "util.shell"
+local tables = require "util.tables"
+local task = require "util.task"
+
+---@class Denial
+---@field path string  what is in the way
+---@field wanted string  what the user needs: `path`, or something below it
+---@field directory string?  the data, state or backup directory that `path` is part of
+---@field backups boolean?  it concerns the backup directory
+---@field read_only boolean?  its file system is; the remaining fields are absent then
+---@field not_file boolean?  the lock is not a regular file; only `owner` is set besides
+---@field user string
+---@field owner string
+---@field mode string  octal
+---@field assumed "caller"|"owner"|nil  how the service's user was guessed
+
+local permissions = {}
+
+local READ, WRITE, SEARCH = 4, 2, 1
+local DATA_PATHS = { "/member", "/member/wal", "/member/snap", "/member/snap/db" }
+local ANY_USER = -1 -- owns nothing
+local MOUNT_TIMEOUT = 2 -- seconds
+
+local function user_name(uid)
+	return ("\n" .. (fs.read "/etc/passwd" or "")):match(("\n([^:\n]+):[^:\n]*:%d:"):format(uid)) or tostring(uid)
+end
+
+-- The group's bits also stand for ACLs, so they count for anyone but the owner: a denial is certain.
+local function permits(stat, uid, bits)
+	return (stat.uid == uid and stat.mode >> 6 or stat.mode >> 3 | stat.mode) & bits == bits
+end
+
+-- Returns the first part of a path that keeps a user from using it or, with `create`, from creating it.
+local function obstacle(wanted, uid, create)
+	local path, stat = ".", not wanted:find "^/" and fs.stat "." or nil
+	for stop in (wanted .. "/"):gmatch "[^/]()/" do
+		if stat and not permits(stat, uid, SEARCH) then return path, stat end
+		local found, _, code = fs.stat(wanted:sub(1, stop - 1), { follow = true })
+		if not found and not (create and code == "missing" and stat) then return nil end
+		if not found then return not permits(stat, uid, WRITE) and path or nil, stat end
+		path, stat = wanted:sub(1, stop - 1), found
+	end
+	local bits = stat and READ | WRITE | (stat.type == "directory" and SEARCH or 0)
+	return bits and not permits(stat, uid, bits) and path or nil, stat
+end
+
+-- Returns the first denial in a directory, or at these paths below it.
+local function denial(directory, uid, paths)
+	local read_only = mounts.read_only(fs.read "/proc/self/mountinfo" or "", fs.realpath(directory) or directory)
+	if read_only then return { path = directory, wanted = directory, read_only = true } end
+	for i, suffix in ipairs(uid ~= 0 and { "", table.unpack(paths) } or {}) do
+		local path, stat = obstacle(directory .. suffix, uid, i == 1)
+		if path and stat then
+			local inside = path:sub(1, #directory) == directory
+			return {
+				path = path, wanted = directory .. suffix, directory = inside and directory or nil,
+				user = user_name(uid), owner = user_name(stat.uid), mode = ("%04o"):format(stat.mode),
+			}
+		end
+	end
+end
+
+---@return Denial[]
+local function local_denials(policy, uid)
+	local place, list = datadir.of(policy), {}
+	list[1] = place.path and denial(place.path, uid, DATA_PATHS) or nil
+	list[#list + 1] = place.wal_dir and denial(place.wal_dir, uid, {}) or nil
+	list[#list + 1] = denial(policy.state_dir, uid, { "/lock", "/supervisor.lock" })
+	if list[2] and list[2].path == list[1].path then table.remove(list, 2) end -- a common parent
+	return list
+end
+
+local function backup_directory(policy)
+	local store = policy.backup and policy.backup.to
+	return store and tostring(store.what):match "^/.*"
+end
+
+local last = { errors = "", denied = {} }
+
+---Returns what is behind the access errors among this process's own. It inspects the files only when those errors
+---change, and the backup directory only after a new error there, because a network mount may have hung since.
+---@param policy Policy
+---@param errors table<any, string>
+---@return Denial[]
+function permissions.explain(policy, errors)
+	local denials = {}
+	for _, text in pairs(errors) do
+		local errno = attribution.errno(text)
+		if errno == "EACCES" or errno == "EROFS" then table.insert(denials, text) end
+	end
+	table.sort(denials)
+	local joined, backups = table.concat(denials, "\n"), backup_directory(policy)
+	if joined == last.errors then return last.denied end
+	local stored = backups and joined:find(backups, 1, true) and last.stored
+	for _, text in ipairs(backups and denials or {}) do
+		local new = not last.errors:find(text, 1, true)
+		if new and text:find(backups, 1, true) then stored = denial(backups, proc.uid(), {}) end
+	end
+	if stored then stored.backups = true end
+	last = { errors = joined, denied = denials[1] and local_denials(policy, proc.uid()) or {}, stored = stored }
+	last.denied[#last.denied + 1] = stored
+	return last.denied
+end
+
+-- The service is taken to run as the caller or, for root, as whoever else owns its files.
+local function service_user(policy)
+	if proc.uid() ~= 0 then return proc.uid(), "caller" end
+	local data = policy.etcd.data_dir or nil
+	for _, path in ipairs { policy.state_dir, policy.state_dir .. "/lock", data, data and data .. "/member" } do
+		local stat = fs.stat(path, { follow = true })
+		if stat and stat.uid ~= 0 then return stat.uid, "owner" end
+	end
+	return 0
+end
+
+---(waits) Returns what would be denied to a service that is not running.
+---@param policy Policy
+---@return Denial[], string[]? root_only
+function permissions.predict(policy)
+	local uid, assumed = service_user(policy)
+	local list, backups = local_denials(policy, uid), uid ~= 0 and backup_directory(policy)
+	local found = backups and task.within(MOUNT_TIMEOUT, fork.call, backups, function()
+		local one = denial(backups, uid, {})
+		return one and json.encode(one)
+	end)
+	list[#list + 1] = found and json.decode(found) or nil
+	local path = policy.state_dir .. "/lock"
+	local lock = fs.stat(path)
+	if lock and lock.type ~= "file" then
+		table.insert(list, { path = path, wanted = path, not_file = true, owner = user_name(lock.uid) })
+	end
+	for _, one in ipairs(list) do one.assumed = assumed end
+	local root_only = {}
+	for i, one in ipairs(uid == 0 and local_denials(policy, ANY_USER) or {}) do root_only[i] = one.wanted end
+	return list, root_only[1] and root_only
+end
+
+---Returns `denied` and the TLS files that the service may not read. Root can tell that only from their modes.
+---@param denied Denial[]?
+---@param policy Policy
+---@param files TlsFiles
+---@param process "service"|"command"  the one that has inspected the files
+---@return Denial[]
+function permissions.with_tls(denied, policy, files, process)
+	local list, uid, assumed = { table.unpack(denied or {}) }, proc.uid(), nil
+	if process == "command" then uid, assumed = service_user(policy) end
+	for _, wanted in ipairs(assumed == "owner" and files.paths or files.denied) do
+		local path, stat = wanted, fs.stat(wanted, { follow = true })
+		while not stat and assumed ~= "owner" and path:find "./" do -- a directory above it is closed
+			path = path:match "^(.+)/"
+			stat = fs.stat(path, { follow = true })
+		end
+		if stat and not (assumed == "owner" and permits(stat, uid, READ)) and not tables.find(list, "path", path) then
+			table.insert(list, { path = path, wanted = wanted, user = user_name(uid), owner = user_name(stat.uid),
+				mode = ("%04o"):format(stat.mode), assumed = assumed })
+		end
+	end
+	return list
+end
+
+---Returns an error that names each file with etcd's credentials that this user may not read.
+---@param set PolicyEtcd
+---@return string?
+function permissions.unreadable_credentials(set)
+	local paths = {}
+	local function test(path)
+		if not path or tables.contains(paths, path) then return end
+		if select(3, fs.read(path)) == "denied" then table.insert(paths, path) end
+	end
+	for _, tls in ipairs { certificates.for_clients(set.tls), certificates.for_peers(set.tls) } do
+		for _, key in ipairs { "ca", "cert", "key" } do test(tls[key]) end
+	end
+	test(set.password_file)
+	return paths[1] and ("cannot read %s: Permission denied"):format(table.concat(paths, ", "))
+end
+
+---Describes a denial, and how to remove it.
+---@param one Denial
+---@return string detail, string advice
+function permissions.describe(one)
+	if one.read_only then
+		return one.path .. " is on a read-only file system", "mount that volume for writing"
+	elseif one.not_file then
+		return ("the lock %s, which belongs to %s, is not a regular file"):format(one.path, one.owner), "move it away"
+	end
+	local remedy = not one.directory and ("give user %s access to %s"):format(one.user, one.wanted)
+		or one.owner == one.user and ("run `chmod -R u+rwX %s`"):format(shell.path(one.directory))
+		or ("run `chown -R %s %s`"):format(one.user, shell.path(one.directory))
+	return ("permission denied for user %s at %s, which belongs to %s and has mode %s"):format(one.user, one.path,
+		one.owner, one.mode), one.assumed == "caller"
+			and ("if the service runs as %s, %s; otherwise run this command as root"):format(one.user, remedy)
+			or one.assumed and "unless the service runs as root, " .. remedy or remedy
+end
+
+return permissions
