@@ -98,7 +98,7 @@ dist-%: FORCE
 release: ## update the pinned libraries, and stamp RELEASE=1.2.3 into version, manual page and CHANGELOG.md
 	@tools/release "$(RELEASE)"
 
-docs: $(BIN) ## regenerate the command reference, man page and completions
+docs: $(BIN) ## regenerate the references of commands and problems, the man page and the completions
 	$(BIN) lua tools/cli-docs/generate.lua
 
 screenshot: $(BIN) ## regenerate docs/status-page.png from a real cluster

@@ -1,7 +1,21 @@
-# alerts.yaml - Prometheus alerting rules for `etcd-bootstrap supervise`; see docs/reference/metrics.md
+# alerts.yaml - Prometheus alerting rules for `etcd-bootstrap supervise`; see docs/reference/problems.md
 groups:
   - name: etcd-bootstrap
     rules:
+      - alert: EtcdProblemCritical
+        expr: etcd_bootstrap_problem{severity="critical"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} reports the problem {{ $labels.cause }}; its status page has the next step"
+          runbook: "docs/reference/problems.md#{{ $labels.cause }}"
+      - alert: EtcdProblemWarning
+        expr: etcd_bootstrap_problem{severity="warning"} == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} reports the problem {{ $labels.cause }}; its status page has the next step"
+          runbook: "docs/reference/problems.md#{{ $labels.cause }}"
       - alert: EtcdQuorumLost
         expr: max by (job) (etcd_bootstrap_quorum) == 0
         for: 1m
@@ -9,6 +23,7 @@ groups:
         annotations:
           summary: "no node sees an etcd cluster with quorum; run etcd-bootstrap diagnose"
           description: "Start any stopped members. If they run, check the network and the certificates. If their data is lost, see docs/runbooks/quorum-lost.md."
+          runbook: "docs/reference/problems.md#no-quorum"
       - alert: EtcdMemberDown
         expr: |
           (
@@ -20,6 +35,7 @@ groups:
         annotations:
           summary: "an etcd member is down or missing (healthy voters: {{ $value }}); run etcd-bootstrap status"
           description: "Find the cause before another one fails. If its node is lost, see docs/runbooks/replacing-nodes.md."
+          runbook: "docs/reference/problems.md#member-down"
       - alert: EtcdQuotaNearlyFull
         expr: etcd_bootstrap_quota_used_ratio >= 0.8
         for: 5m
@@ -27,12 +43,14 @@ groups:
         annotations:
           summary: "the etcd database on {{ $labels.instance }} takes {{ $value | humanizePercentage }} of its quota"
           description: "Compact the history and defragment, or raise the quota. See docs/runbooks/nospace.md."
+          runbook: "docs/reference/problems.md#alarm"
       - alert: EtcdNeedsAPerson
         expr: etcd_bootstrap_state{state="person"} == 1
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "etcd on {{ $labels.instance }} needs manual intervention; see /readyz on that node"
+          runbook: "docs/reference/problems.md#not-ready"
       - alert: EtcdAlarmActive
         expr: max by (job, type) (etcd_bootstrap_alarm) == 1
         for: 1m
@@ -40,6 +58,7 @@ groups:
         annotations:
           summary: "etcd has a {{ $labels.type }} alarm and rejects writes; run etcd-bootstrap diagnose"
           description: "For NOSPACE, compact the history and run etcd-bootstrap defrag. See docs/runbooks/nospace.md."
+          runbook: "docs/reference/problems.md#alarm"
       - alert: EtcdDataDiverged
         expr: max by (job) (etcd_bootstrap_diverged_members) > 0
         for: 5m
@@ -47,12 +66,14 @@ groups:
         annotations:
           summary: "the members of {{ $labels.job }} have different data; run etcd-bootstrap diagnose"
           description: "See docs/guides/supervisor.md."
+          runbook: "docs/reference/problems.md#data-diverged"
       - alert: EtcdJobFails
         expr: etcd_bootstrap_job_failed == 1
         for: 15m
         labels: { severity: warning }
         annotations:
           summary: "the supervisor's job {{ $labels.name }} fails on {{ $labels.instance }}; its status page has the error"
+          runbook: "docs/reference/problems.md#job-failed"
       - alert: EtcdPolicyInvalid
         expr: etcd_bootstrap_policy_valid == 0
         for: 1m
@@ -60,53 +81,62 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has rejected its policy file; its status page has the error"
           description: "Correct the policy and reload the service. After a restart, backups and maintenance are suspended until then."
+          runbook: "docs/reference/problems.md#policy-invalid"
       - alert: EtcdStateDirUnusable
         expr: etcd_bootstrap_state_dir_usable == 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} cannot use its state directory, so it cannot remove dead members; see /status"
+          runbook: "docs/reference/problems.md#state-dir-unusable"
       - alert: EtcdKeepsEnding
         expr: sum by (job, instance) (increase(etcd_bootstrap_child_restarts_total[30m])) > 3
         labels: { severity: warning }
         annotations:
           summary: "etcd on {{ $labels.instance }} exited {{ $value | humanize }} times in 30 minutes"
+          runbook: "docs/reference/problems.md#crash-loop"
       - alert: EtcdNotServing
         expr: etcd_bootstrap_state{state="run"} == 0 unless on (job, instance) etcd_bootstrap_standby_ready == 1
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "etcd on {{ $labels.instance }} has not become a healthy voter for 10 minutes"
+          runbook: "docs/reference/problems.md#not-ready"
       - alert: EtcdHouseNotKept
         expr: sum by (job) (etcd_bootstrap_keeper unless etcd_bootstrap_standby_ready == 1) == 0
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "no scraped supervisor of {{ $labels.job }} is running cluster maintenance: dead members are not removed and registrations are not updated"
+          runbook: "docs/reference/problems.md#job-failed"
       - alert: EtcdChangeRefused
         expr: increase(etcd_bootstrap_refusals_total[30m]) > 0
         for: 1h
         labels: { severity: info }
         annotations:
           summary: "safety rule {{ $labels.rule }} is blocking a change on {{ $labels.instance }}"
+          runbook: "docs/reference/problems.md#refused"
       - alert: EtcdNotRegistered
         expr: etcd_bootstrap_registration_current == 0
         for: 15m
         labels: { severity: warning }
         annotations:
           summary: "cannot register the healthy members in {{ $labels.what }}"
+          runbook: "docs/reference/problems.md#job-failed"
       - alert: EtcdCertificateNotRenewed
         expr: etcd_bootstrap_operation_waiting{operation="certificate"} == 1
         for: 15m
         labels: { severity: warning }
         annotations:
           summary: "the certificate of {{ $labels.instance }} is due for renewal, but has not been renewed; run etcd-bootstrap diagnose there"
+          runbook: "docs/reference/problems.md#job-waiting"
       - alert: EtcdCertificateExpiring
         expr: etcd_bootstrap_certificate_problem == 1 and etcd_bootstrap_certificate_expiry_timestamp_seconds - time() >= 3 * 86400
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "a certificate of {{ $labels.instance }} expires within 30 days; etcd-bootstrap status there names the file"
+          runbook: "docs/reference/problems.md#certificate-expiring"
       - alert: EtcdCertificateCritical
         expr: etcd_bootstrap_certificate_expiry_timestamp_seconds - time() < 3 * 86400 unless etcd_bootstrap_certificate_problem == 0
         for: 1m
@@ -114,17 +144,20 @@ groups:
         annotations:
           summary: "a certificate of {{ $labels.instance }} is unusable or expires within 3 days"
           description: "Run etcd-bootstrap status on that node. See docs/runbooks/expired-certificates.md."
+          runbook: "docs/reference/problems.md#certificate-invalid"
       - alert: EtcdBackupOld
         expr: time() - max by (job) (etcd_bootstrap_last_backup_timestamp_seconds) > 3 * 3600
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "no etcd backup of {{ $labels.job }} is known from the last three hours"
+          runbook: "docs/reference/problems.md#job-failed"
       - alert: EtcdBackupFails
         expr: sum by (job) (increase(etcd_bootstrap_backup_failures_total[1h])) > 1
         labels: { severity: warning }
         annotations:
           summary: "etcd backups of {{ $labels.job }} are failing; run etcd-bootstrap diagnose on the nodes"
+          runbook: "docs/reference/problems.md#job-failed"
       - alert: EtcdArchiveBehind
         expr: |
           max by (job) (etcd_bootstrap_archive_lag_seconds) > max by (job) (etcd_bootstrap_archive_interval_seconds) + 60
@@ -133,6 +166,7 @@ groups:
         annotations:
           summary: "a restore would lose the etcd writes of the last {{ $value | humanizeDuration }}: the WAL archive is behind"
           description: "Run etcd-bootstrap diagnose on the coordinator. See docs/guides/backups.md."
+          runbook: "docs/reference/problems.md#job-failed"
       - alert: EtcdArchiveStopped
         expr: max by (job) (etcd_bootstrap_archive_interval_seconds) unless max by (job) (etcd_bootstrap_archive_lag_seconds)
         for: 10m
@@ -140,12 +174,14 @@ groups:
         annotations:
           summary: "backup.continuous is set, but no node archives etcd's WAL"
           description: "Check that there is a coordinator, that its policy has the key, and that Prometheus scrapes it."
+          runbook: "docs/reference/problems.md#job-failed"
       - alert: EtcdArchiveShortened
         expr: max by (job) (etcd_bootstrap_archive_shortened) == 1
         labels: { severity: warning }
         annotations:
           summary: "the etcd backup store was full, so the WAL archive covers less than backup.window"
           description: "Enlarge the store, or lower backup.window or backup.keep. See docs/guides/backups.md#retention."
+          runbook: "docs/reference/problems.md#job-failed"
       - alert: EtcdRestoreTestFailed
         expr: min by (job) (etcd_bootstrap_restore_test_success) == 0
         for: 5m
@@ -153,6 +189,7 @@ groups:
         annotations:
           summary: "the newest etcd backup failed its restore test; run etcd-bootstrap diagnose"
           description: "See docs/guides/backups.md#testing-a-restore."
+          runbook: "docs/reference/problems.md#job-failed"
       - alert: EtcdRestoreTestOverdue
         expr: |
           time() - max by (job) (etcd_bootstrap_restore_test_timestamp_seconds)
@@ -162,6 +199,7 @@ groups:
         annotations:
           summary: "no restore test of the etcd backups has finished within backup.test_restore"
           description: "Check that there is a coordinator and a backup, and run etcd-bootstrap diagnose on the coordinator."
+          runbook: "docs/reference/problems.md#job-waiting"
       - alert: EtcdNameTaken
         expr: max by (job) (etcd_bootstrap_registration_conflict) == 1
         for: 1m
@@ -169,6 +207,7 @@ groups:
         annotations:
           summary: "the DNS name of this etcd cluster belongs to another cluster or tool, so clients may use the wrong one"
           description: "Run etcd-bootstrap status on the coordinator. See docs/reference/policy.md."
+          runbook: "docs/reference/problems.md#job-failed"
       - alert: EtcdTimelineForked
         expr: max by (job) (etcd_bootstrap_timeline_forked) == 1
         for: 1m
@@ -176,3 +215,4 @@ groups:
         annotations:
           summary: "a second etcd cluster serves beside this one, or writes to its backup store"
           description: "Run etcd-bootstrap diagnose, which compares the two. See docs/reference/formats.md."
+          runbook: "docs/reference/problems.md#split-brain"

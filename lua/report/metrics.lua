@@ -1,5 +1,6 @@
 -- metrics.lua - the supervisor's report in Prometheus's text format 0.0.4. Pure.
 -- SPDX-License-Identifier: MIT
+local causes = require "report.causes"
 local clusters = require "facts.clusters"
 local gate = require "core.gate"
 local health = require "report.health"
@@ -62,6 +63,17 @@ local function alarms(cluster)
 	return by("type", { "NOSPACE", "CORRUPT" }, active)
 end
 
+-- Every cause has a sample at its default severity, so that a query can tell "absent" from "not scraped".
+local function problems(listed)
+	local values, samples = {}, {}
+	for code, cause in pairs(causes.TABLE) do values[code] = { [cause.severity] = 0 } end
+	for _, problem in ipairs(listed) do values[problem.cause][problem.severity] = 1 end
+	for code, severities in pairs(values) do
+		for severity, value in pairs(severities) do table.insert(samples, { value, cause = code, severity = severity }) end
+	end
+	return samples
+end
+
 ---Returns the supervisor's own metrics, followed by those of its jobs.
 ---@param r SupervisorReport
 ---@return Metric[]
@@ -72,6 +84,7 @@ function metrics.of(r)
 		{ "info", "gauge", "The etcd-bootstrap version.", { { 1, version = r.version } } },
 		{ "state", "gauge", "1 for the current state of etcd-bootstrap supervise, 0 for the others.",
 			by("state", STATES, { [r.state] = 1 }) },
+		{ "problem", "gauge", "1 while /status lists a problem with this cause and severity.", problems(r.problems) },
 		{ "standby_ready", "gauge", "1 on a standby that is ready. It stays in the state boot.",
 			r.state == "boot" and not r.unready and r.history.turn.plan.action == "standby" and 1 or 0 },
 		{ "quorum", "gauge", "1 if this node sees its etcd cluster with quorum.",

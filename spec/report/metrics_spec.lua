@@ -31,10 +31,23 @@ local function samples(text, zero)
 end
 
 describe("metrics", function()
+	it("have one sample for each cause and severity, however many problems share them", function()
+		local full = { cause = "disk-full", severity = "warning" }
+		local text = metrics.text(build.with(busy(), { problems = { full, full } }))
+		assert.matches('\nproblem{cause="disk-full",severity="warning"} 1\nquorum', samples(text), 1, true)
+		assert.equal(1, select(2, samples(text):gsub("\nproblem{", "")))
+		assert.matches('problem{cause="disk-full",severity="critical"} 0', samples(text, "0"), 1, true)
+	end)
+
 	it("tell how the machine, its cluster and its work are", function()
 		assert.equal([[
 info{version="0.1.0"} 1
 state{state="run"} 1
+problem{cause="alarm",severity="critical"} 1
+problem{cause="learner-stuck",severity="warning"} 1
+problem{cause="member-down",severity="warning"} 1
+problem{cause="not-ready",severity="warning"} 1
+problem{cause="paused",severity="notice"} 1
 quorum 1
 healthy_voters 1
 desired_voters 3

@@ -64,6 +64,26 @@ describe("public", function()
 		assert.equal("STATUS=run, coordinator: cluster x has no quorum yet", told[3])
 	end)
 
+	it("stays ready if a detector raises an error, which it lists, exports and logs once", function()
+		local node = machine()
+		node.services.history.facts.partial_list = { doubt = {} }
+		local lines = scratch.logged(function() for _ = 1, 2 do public:publish(node) end end)
+		assert.equal("ok\n", pages["/readyz"].body)
+		assert.equal("internal-error", json.decode(pages["/status"].body).problems[1].cause)
+		assert.matches('problem{cause="internal-error",severity="warning"} 1', pages["/metrics"].body, 1, true)
+		assert.matches("^warn: internal error, so other problems may be missing[^\n]*$", table.concat(lines, "\n"))
+	end)
+
+	it("stays ready whichever job raises an error in its report", function()
+		for _, job in ipairs(machine().jobs:reports()) do
+			local node = machine()
+			node.jobs[job.name].report, pages["/readyz"] = function() error("it broke", 0) end, nil
+			scratch.logged(public.publish, public, node)
+			assert.equal("ok\n", pages["/readyz"].body)
+			assert.matches(("job %s: failed: it broke"):format(job.name), pages["/status"].body, 1, true)
+		end
+	end)
+
 	for _, state in ipairs { "run", "pause", "person" } do
 		it("saves the report for `diagnose` before the pages show it, in the state " .. state, function()
 			local node, saved = machine { state = state }, {}

@@ -99,7 +99,7 @@ describe("monitoring", function()
 		w:kill "b"
 		await(w, "a", "quorum", 0)
 		world.wait(function() return headline(w, "a"):find "^No quorum: this node reaches 1 of 3" end, 30, "the headline")
-		assert_alerts(w, "a", { EtcdQuorumLost = "critical" })
+		assert_alerts(w, "a", { EtcdQuorumLost = "critical", EtcdProblemCritical = "critical" })
 
 		kept.keep(w, "b")
 		w:list { "a", "b", { "c", state = "dead" }, desired = 3 }
@@ -124,7 +124,7 @@ describe("monitoring", function()
 		maintained.fill(w)
 		await(w, "a b", 'alarm{type="NOSPACE"}', 1)
 		await(w, "a b", "healthy_voters", 2)
-		assert_alerts(w, "a b", { EtcdQuotaNearlyFull = "warning", EtcdAlarmActive = "critical" })
+		assert_alerts(w, "a b", { EtcdQuotaNearlyFull = "warning", EtcdAlarmActive = "critical", EtcdProblemCritical = "critical" })
 		assert.matches("^Alarm NOSPACE", headline(w, "a"))
 		kept.stop_all(w, "a b")
 	end)
