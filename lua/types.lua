@@ -327,6 +327,7 @@
 ---@field exec string[]?       standby: what run becomes once the outputs are written; without it run ends with 0
 ---@field exit integer?        fail: 5 for two clusters, default 4; wait: the status at the deadline, default 3
 ---@field advice string?       wait, fail, start: what a person can do about it; diagnose tells it
+---@field cause string?        wait, fail: the cause code of the problem behind it
 ---@field warn boolean?        it is logged as a warning
 ---@field row integer?         of steady's plans: the row of the decision table, for diagnose to name it
 ---@field waiting_for {instance: string, why: string}[]?  wait

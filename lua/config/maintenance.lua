@@ -9,6 +9,7 @@ local schema = require "config.schema"
 ---@field action "defrag"|"disarm"|"restart"|"renew"|"repair"|"wait"|"refuse"
 ---@field reason string
 ---@field member Id?  the member to defragment
+---@field cause string?  of a wait or a refusal: its code in report/causes.lua
 ---@field warning string?  logged once before the operation
 
 local maintenance = {}
@@ -46,7 +47,7 @@ function maintenance.decide(policy, name, f, state)
 	end
 	local plan, faults = check.fields(result, {
 		action = { check.one_of(table.unpack(ACTIONS[name])), needed = true }, reason = { check.text, needed = true },
-		member = check.text, warning = check.text,
+		member = check.text, warning = check.text, cause = check.text,
 	})
 	if faults then return nil, ("%s.decide returned an invalid result: %s"):format(module, check.told(faults[1])) end
 	return plan

@@ -92,6 +92,7 @@ function proposal.read(value)
 	if faults then return nil, "invalid plan: " .. check.told(faults[1]), "usage", faults[1].key end
 	local key, why = misfit(plan)
 	if key then return nil, ("invalid plan: %s: %s"):format(key, why), "usage", key end
+	plan.cause = text(value.cause) -- not in FIELDS: a script's own `pause` or `case` must not count as misspelt
 	return plan
 end
 

@@ -40,7 +40,8 @@ end
 local function vetted(run, f, plan, state)
 	local obstacle, lasting = disruption.obstacle(run, f, "defragmentation", plan.member)
 	if not obstacle and plan.action == "defrag" then obstacle, lasting = wrong_member(f, plan, state), true end
-	return obstacle and { action = lasting and "refuse" or "wait", reason = obstacle } or plan
+	if not obstacle then return plan end
+	return { action = lasting and "refuse" or "wait", reason = obstacle, cause = f.paused and "paused" or nil }
 end
 
 ---Returns the next step, or nil if nothing is due. Sets `state.disk_free`.

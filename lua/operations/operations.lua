@@ -21,6 +21,7 @@ operations.__index = operations
 ---@field done integer
 ---@field failed integer
 ---@field waiting string?  why an operation that is due cannot start
+---@field package waits_for string?  the cause code of that reason
 ---@field package queued string?  the last reason that was no fault
 ---@field package level_of fun(reason: string, now: number): "warn"|"info"
 ---@field package verb string?
@@ -58,19 +59,28 @@ end
 ---Reports why an operation that is due cannot start; nil clears it. Each new reason is logged once.
 ---@param reason string?
 ---@param level "info"|"warn"|nil
-function Tracker:wait(reason, level)
+---@param cause string?  its code in report/causes.lua
+function Tracker:wait(reason, level, cause)
 	if reason and reason ~= self.waiting then
 		level = level == "warn" and self.level_of(reason, task.now()) or "info"
 		log[level](("waiting to %s: %s"):format(self.verb, reason))
 	end
-	self.waiting = reason
+	self.waiting, self.waits_for = reason, cause
+end
+
+---Like `wait`, for an obstacle that the engine has found. Its checks begin with the pause.
+---@param f Facts
+---@param reason string?
+function Tracker:block(f, reason)
+	self:wait(reason, nil, f.paused and "paused" or nil)
 end
 
 ---Like `wait`, for an operation that only waits for its turn, which is not a problem.
 ---@param reason string?
-function Tracker:queue(reason)
+---@param cause string?
+function Tracker:queue(reason, cause)
 	self.queued = reason
-	self:wait(reason)
+	self:wait(reason, nil, cause)
 end
 
 ---Logs and counts a result. Operations that need no lock call this directly. A repeated failure is only counted.
@@ -130,7 +140,7 @@ end
 ---@return Operation?
 function Tracker:begin(f, detail, request)
 	local lock, reason, code = acquire(self.owner, f, self.kind, request or {})
-	if code == "conflict" then self:queue(reason) else self:wait(reason) end
+	if code == "conflict" then self:queue(reason) else self:block(f, reason) end
 	if not lock then return nil end
 	self.owner.current = start(self, lock, detail)
 	return self.owner.current
@@ -143,7 +153,7 @@ end
 ---@param request LockRequest?
 ---@return Operation?
 function Tracker:begin_remedy(f, detail, request)
-	self:wait(f.paused and plans.paused(f) or nil)
+	self:block(f, f.paused and plans.paused(f) or nil)
 	if f.paused then return nil end
 	self:reset()
 	self.remedy = start(self, operation_lock.none(request or {}), detail)
@@ -159,6 +169,7 @@ function Tracker:report(advice, lasting)
 	return {
 		condition = current and "running" or failed and "failed" or self.waiting and "waiting" or "ok",
 		detail = current and current.detail or self.waiting, since = current and current.since,
+		waits_for = self.waiting and not current and self.waits_for or nil,
 		queued = self.waiting and self.waiting == self.queued or nil,
 		error = failure and failure.message or lasting, advice = failed and not current and advice or nil,
 	}

@@ -173,7 +173,7 @@ function repair.review(run, f, request)
 	local decision = request.manual and plan.of("repair", request.reason) or consult_rule(run, f, request)
 	if decision.action ~= "repair" then return decision end
 	local _, refusal = authorize(run, f, request, true)
-	return refusal and plan.wait(refusal) or decision
+	return refusal and plan.wait(refusal, { cause = f.paused and "paused" or nil }) or decision
 end
 
 -- Acting ------------------------------------------------------------------------------------------

@@ -216,7 +216,7 @@ function rolling:restart(f, request, cost)
 		obstacle = "the maintenance lock expired before the restart; retrying"
 	end
 	if obstacle and announced then self:write_status(before, previous or false) end
-	if obstacle then return tracker:wait(obstacle) end
+	if obstacle then return tracker:block(f, obstacle) end
 	local probe = precondition.healthy_probe(f, id)
 	if probe then services.fallback:healthy(probe.version, true) end
 	services.fallback:retry()

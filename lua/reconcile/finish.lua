@@ -28,7 +28,8 @@ local function out_of_place(f, probe)
 	if not cluster then return end
 	if cluster.id ~= probe.cluster_id and f.fork then
 		return plan.wait(("split brain: local etcd belongs to cluster %s, which has no quorum, while its fork %s has quorum")
-			:format(plan.hex(probe.cluster_id), plan.hex(cluster.id)), { warn = true, advice = f.fork.advice })
+			:format(plan.hex(probe.cluster_id), plan.hex(cluster.id)),
+			{ warn = true, advice = f.fork.advice, cause = "split-brain" })
 	elseif cluster.id ~= probe.cluster_id and not founding(f, probe) then
 		return plan.wait(("possible split brain: local etcd belongs to cluster %s, which has no quorum, while cluster %s "
 			.. "has quorum. Stop etcd in the cluster that the clients do not use, and "
@@ -163,7 +164,8 @@ function finish.decide(f, known)
 	end
 	if probe.passed_over then
 		return plan.wait(("local etcd reports healthy, but silently ignores new writes because its WAL was truncated before "
-			.. "entry %d; stop client writes and run etcd-bootstrap diagnose"):format(probe.passed_over))
+			.. "entry %d; stop client writes and run etcd-bootstrap diagnose"):format(probe.passed_over),
+			{ cause = "writes-discarded" })
 	end
 	if f.cluster then return apart(f, probe) end
 	local more, advice = sought_elsewhere(f, probe)

@@ -91,10 +91,10 @@ local WAITS_FOR_ROOM <const> = { [12] = true, [14] = true, [15] = true } -- rows
 -- No room is made or advised in a cluster that this node may not join: a member there can have this node's name.
 local function with_partial_list(plan, partial)
 	if partial.foreign and (plan.action == "wait" or plan.action == "remove") then
-		return { action = "wait", reason = partial.foreign, warn = true, row = plan.row }
+		return { action = "wait", reason = partial.foreign, cause = "foreign-cluster", warn = true, row = plan.row }
 	end
 	if partial.doubt and plan.action == "wait" and WAITS_FOR_ROOM[plan.row] then
-		return { action = "wait", advice = partial.doubt.advice, row = plan.row, exit = plan.exit,
+		return { action = "wait", advice = partial.doubt.advice, cause = "member-unlisted", row = plan.row, exit = plan.exit,
 			reason = ("this node cannot join yet, and %s; %s"):format(partial.doubt.detail, partial.doubt.advice) }
 	end
 	if partial.recorded and partial.own or partial.unknown or plan.action ~= "add" then return plan end
@@ -218,7 +218,8 @@ function turns.tell(run, turn)
 	log_alarms(run, turn.facts)
 	local plan, refusal = turn.plan, turn.refusal
 	local text = report.telling(turn)
-	if not run.once("plan", without_durations(table.concat(text, "\n"))) then return end
+	local varies = plan.cause == "policy-invalid" -- a script's error may have another text in every pass
+	if not run.once("plan", varies and plan.cause or without_durations(table.concat(text, "\n"))) then return end
 	log_plan(run, turn, text)
 	steps.event(run, refusal and "refusal" or "plan", plan, refusal and { rule = refusal.rule, message = refusal.message })
 end

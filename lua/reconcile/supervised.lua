@@ -48,7 +48,7 @@ function supervised.propose(policy, f, role)
 	if own.action ~= "start" then return own end
 	f.keeps = role.coordinator or nil
 	local split = plan.split_brain(f)
-	if split then return plan.wait(split.reason, { warn = true }) end
+	if split then return plan.wait(split.reason, { warn = true, cause = "split-brain" }) end
 	local update = stale_urls.own_update(f)
 	if update and not role.unverified then return update end
 	local allowed = f.keeps and BY_COORDINATOR or supervised.resize_state(f) == "leaving" and BY_LEAVING_NODE
@@ -56,7 +56,7 @@ function supervised.propose(policy, f, role)
 	local wanted, message = policies.decide(policy, f)
 	if not wanted then
 		return plan.of("start", ("%s. Fix the policy to resume membership changes. The %s"):format(message, own.reason),
-			{ warn = true })
+			{ warn = true, cause = "policy-invalid" })
 	end
 	return allowed[wanted.action] and (wanted.action == "retire" or not wanted.own) and wanted or own
 end

@@ -90,7 +90,7 @@ causes.TABLE = {
 	},
 	["internal-error"] = {
 		meaning = "One of etcd-bootstrap's own checks has raised an error, so the list of problems may be incomplete.",
-		runbook = "guides/editing-scripts.md", severity = "warning",
+		runbook = "reference/formats.md#recordings", severity = "warning",
 	},
 	["job-failed"] = {
 		meaning = "A job of the supervisor, such as `backup`, has failed.",
@@ -193,7 +193,7 @@ causes.TABLE = {
 	},
 	["split-brain"] = {
 		meaning = "A second cluster serves beside this node's.",
-		runbook = "reference/formats.md#forks", severity = "critical", subject = "cluster", logged = false,
+		runbook = "reference/formats.md#successors-and-forks", severity = "critical", subject = "cluster", logged = false,
 		explains = all(WRONG_CLUSTER, { "member-down", "learner-stuck", "too-few-voters", "member-unlisted" }),
 	},
 	["state-dir-unusable"] = {
@@ -220,6 +220,7 @@ causes.TABLE = {
 	["writes-discarded"] = {
 		meaning = "The local etcd reports that it is healthy, but ignores new writes.",
 		runbook = "runbooks/quorum-lost.md#writes-hang-but-etcd-reports-healthy", severity = "critical", logged = false,
+		explains = LOCAL_MEMBER_DOWN,
 	},
 }
 

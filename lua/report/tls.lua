@@ -53,14 +53,18 @@ function tls.faults(files, f)
 	return invalid, expiring
 end
 
+-- What the job knows replaces the general remedy.
+local function renewal_advice(job)
+	if job.detail and job.detail ~= job.error then return "The renewal is waiting: " .. job.detail end
+	return job.error and table.concat({ "The last renewal failed: " .. job.error, job.advice }, "; ")
+end
+
 local function describe(findings, renewal)
 	local texts, remedies = {}, {}
 	for i, one in ipairs(findings) do
 		texts[i] = one.text
-		if not tables.contains(remedies, REMEDIES[one.remedy]) then table.insert(remedies, REMEDIES[one.remedy]) end
-	end
-	if renewal and renewal.error and tables.find(findings, "remedy", "issue") then
-		table.insert(remedies, "The last renewal failed: " .. renewal.error)
+		local remedy = one.remedy == "issue" and renewal and renewal_advice(renewal) or REMEDIES[one.remedy]
+		if not tables.contains(remedies, remedy) then table.insert(remedies, remedy) end
 	end
 	return (findings[1].kind == "suspect" and "this node's certificate is refused: " or "") .. table.concat(texts, "; "),
 		table.concat(remedies, ". ")

@@ -16,6 +16,7 @@ local private = require "util.private"
 ---@field renewed string?  describes the new certificate
 ---@field failed string?  why this attempt failed
 ---@field waiting string?  why a renewal that is due was not attempted or completed
+---@field cause string?  the cause code of `waiting`
 ---@field untrusted boolean?  the issuer works, and the renewal waits until every member trusts its CA
 
 local renewal = {}
@@ -31,10 +32,10 @@ local function decide(run, f, state, starting)
 	if starting and state.problem then return state.problem end
 	if starting and run.supervisor and f.data_dir.state == "member" then return nil end -- the supervisor renews later
 	local plan, broken = maintenance.decide(run.policy, "certificate", f, state)
-	if plan and plan.action == "wait" then return nil, plan.reason end
+	if plan and plan.action == "wait" then return nil, plan.reason, plan.cause end
 	local reason = plan and plan.reason or broken and state.problem
 	if reason and f.paused then
-		return nil, f.pause_unknown or "this node is paused; run etcd-bootstrap resume to allow the renewal"
+		return nil, f.pause_unknown or "this node is paused; run etcd-bootstrap resume to allow the renewal", "paused"
 	end
 	return reason, broken
 end
@@ -62,8 +63,8 @@ function renewal.attempt(run, f, when)
 	local etcd, memory, starting = run.policy.etcd, state_of(run), when == "starting"
 	local required = hosts.required(etcd, f, not starting and run.state:recall "me" or nil)
 	local state, covered = keypair.inspect(etcd, required, task.time(), memory)
-	local reason, waiting = decide(run, f, state, starting)
-	if not reason then return { state = state, waiting = waiting } end
+	local reason, waiting, cause = decide(run, f, state, starting)
+	if not reason then return { state = state, waiting = waiting, cause = cause } end
 	if task.now() < (memory.retry_at or 0) then
 		if not memory.untrusted_chain then return { state = state, waiting = memory.error } end
 		-- The backoff spares only the issuer. A member that has restarted must not be named any longer.

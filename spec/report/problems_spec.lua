@@ -259,6 +259,37 @@ describe("the list of problems", function()
 		assert.matches("has expired; run `etcd%-bootstrap resume`$", text_of(f, situation))
 	end)
 
+	it("recognizes a wait for the pause by its code, whatever its wording", function()
+		local f, job = seen("abc", {}, { paused = true }), { name = "defrag", condition = "waiting", detail = "resume it" }
+		local situation = { supervisor = { running = true, jobs = { job } } }
+		for _, code in ipairs { false, "a script's own code" } do
+			job.waits_for = code or nil
+			assert.same({ "notice paused", "notice job-waiting" }, causes_of(f, situation))
+		end
+		job.waits_for = "paused"
+		assert.same({ "warning paused" }, causes_of(f, situation))
+	end)
+
+	it("leaves out a plan or a job only while the cause that it names is listed", function()
+		local job = { name = "membership", condition = "failed", error = "no list", cause = "discovery-failed" }
+		local situation = { plan = { action = "wait", reason = "later", cause = "discovery-failed" },
+			supervisor = { running = true, state = "boot", jobs = { job } } }
+		assert.same({ "warning discovery-failed" }, causes_of(facts { inventory = false }, situation))
+		assert.same({ "warning not-ready", "warning job-failed" }, causes_of(facts(), situation))
+	end)
+
+	it("reports a detector that raises or adds nonsense, and still runs the others", function()
+		for message, detector in pairs {
+			["it broke"] = function() error "it broke" end,
+			["does not declare typo"] = function(_, add) add("typo", "text") end,
+			["has no detail"] = function(_, add) add "alarm" end,
+		} do
+			local f, situation = seen("abc", { c = "refused" }), { detectors = { detector } }
+			assert.same({ "warning member-down", "warning internal-error" }, causes_of(f, situation))
+			assert.matches(message, text_of(f, situation))
+		end
+	end)
+
 	local function own(more) return build.with({ running = true, own = true, state = "run", jobs = {} }, more) end
 
 	local function store_job(name) return { name = name, condition = "failed", error = name .. " timed out", part_of = "backup" } end

@@ -13,7 +13,8 @@ local function capitalized(text)
 end
 
 local function discovery_failed(f)
-	return plan.wait("discovery failed: " .. (f.inventory_why or "the provider gave no reason"))
+	return plan.wait("discovery failed: " .. (f.inventory_why or "the provider gave no reason"),
+		{ cause = "discovery-failed" })
 end
 
 -- Returns whether a probed etcd is still waiting for the claim's member to start for the first time.

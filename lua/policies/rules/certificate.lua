@@ -23,7 +23,7 @@ function certificate.decide(f, settings, state)
 		local lifetime = math.min(state.expires - state.issued, settings.lifetime or math.huge)
 		if f.now < state.issued + RENEW_AT * lifetime then return nil end
 	end
-	if f.paused then return plan.wait(plan.paused(f)) end
+	if f.paused then return plan.wait(plan.paused(f), { cause = "paused" }) end
 	local reason = state.problem or state.old_issuer and "the CA key has changed" or "scheduled renewal"
 	return { action = "renew", reason = reason }
 end

@@ -78,7 +78,7 @@ local function first(f, matches)
 end
 
 local function check_cluster(f)
-	if f.paused then return refuse(plan.paused(f)) end
+	if f.paused then return plan.of("refuse", plan.paused(f), { cause = "paused" }) end
 	if has_alarm(f, "CORRUPT") then
 		return refuse "alarm CORRUPT is active, so no member is defragmented; run etcd-bootstrap diagnose"
 	end

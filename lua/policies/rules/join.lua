@@ -250,10 +250,10 @@ local function wait_to_add(f, id, voters, extra)
 		local advice = "set the policy key etcd.address to an address type that the provider reports for this instance"
 		local cause = f.inventory and advice or "discovery failed: " .. (f.inventory_why or "the provider gave no reason")
 		return plan.wait(("cannot join cluster %s: this node's address is unknown; %s"):format(id, cause),
-			{ advice = f.inventory and advice })
+			{ advice = f.inventory and advice, cause = not f.inventory and "discovery-failed" or nil })
 	elseif not f.desired and not f.inventory then
 		return plan.wait(("the desired cluster size is unknown because discovery failed: %s"):format(
-			f.inventory_why or "the provider gave no reason"))
+			f.inventory_why or "the provider gave no reason"), { cause = "discovery-failed" })
 	elseif not f.desired then
 		return plan.wait(("cannot join cluster %s: the desired cluster size is unknown; set the policy key size"):format(id),
 			{ advice = "set the policy key size, or the desired capacity at the provider" })
@@ -276,7 +276,8 @@ local function wait_to_add(f, id, voters, extra)
 	end
 	local stale = facts.stale_urls(f)
 	if stale[voters] then -- a new etcd exits unless it reaches a member at its registered URL
-		return plan.wait(("cannot join cluster %s: %s"):format(id, stale[1].detail), { advice = stale[1].advice })
+		return plan.wait(("cannot join cluster %s: %s"):format(id, stale[1].detail),
+			{ advice = stale[1].advice, cause = "peer-url-stale" })
 	end
 end
 

@@ -27,7 +27,7 @@ function restart_hung.decide(f, timeout, state)
 			.. "etcd-bootstrap diagnose")
 	end
 	if state.unresponsive_for < timeout then return nil end
-	if f.paused then return plan.wait(plan.paused(f)) end
+	if f.paused then return plan.wait(plan.paused(f), { cause = "paused" }) end
 	return { action = "restart", reason = ("local etcd is hung: no response for %.0f s"):format(state.unresponsive_for) }
 end
 

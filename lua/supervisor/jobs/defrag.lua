@@ -43,7 +43,7 @@ function defrag:step(f)
 	end
 	local refused = plan.action == "refuse"
 	if refused and plan.reason ~= self.tracker.waiting then services.history:event("defrag refused: " .. plan.reason) end
-	self.tracker:wait(plan.reason, refused and "warn" or "info")
+	self.tracker:wait(plan.reason, refused and "warn" or "info", plan.cause)
 end
 
 function defrag:report()

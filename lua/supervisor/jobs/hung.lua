@@ -79,7 +79,7 @@ function hung:restart_reason(f)
 	local plan, message = maintenance.decide(services.policy, "restart_hung", f,
 		{ unresponsive_for = f.clock - (self.since or f.clock), activity = busy, needed = not busy and not cost })
 	if plan and plan.action == "restart" then return cost and plan.reason, cost end
-	self.tracker:wait(message or plan and plan.reason, "warn")
+	self.tracker:wait(message or plan and plan.reason, "warn", plan and plan.cause)
 end
 
 ---(waits) Probes again. Also returns the longest time that WAKEUPS consecutive wake-ups of this process took meanwhile.

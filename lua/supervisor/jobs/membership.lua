@@ -175,7 +175,7 @@ function membership:report(f)
 	if turn.action == "start" and turn.refusal and turn.refusal.rule == "amnesia" then -- etcd runs, but its data is gone
 		return { condition = "failed", critical = true, error = turn.refusal.message }
 	elseif self.discovery_failures > 1 and f.inventory_why then
-		return { condition = "failed", error = "discovery failed: " .. f.inventory_why,
+		return { condition = "failed", error = "discovery failed: " .. f.inventory_why, cause = "discovery-failed",
 			advice = "failed members cannot be removed until the provider (policy key `discover`) works again" }
 	elseif self.policy_error then
 		return { condition = "failed", error = self.policy_error, advice = FIX_POLICY }
@@ -189,7 +189,9 @@ function membership:report(f)
 	local wanted = turn.plan
 	local held_up = f.cluster and (wanted.warn or f.keeps and wanted.action == "wait") and wanted.reason
 	local detail = learner or self.postponed or change or held_up or nil
+	local paused = turn.refusal and turn.refusal.rule == "paused"
 	return { condition = detail and "waiting" or "ok", detail = detail, advice = advice or detail and wanted.advice,
+		waits_for = detail and (learner and "learner-stuck" or paused and "paused" or wanted.cause),
 		queued = learner and true } -- the list of problems has the learner itself
 end
 

@@ -26,8 +26,9 @@ function renewal:renewed(result)
 	self.certificate, self.untrusted = result.state, result.untrusted
 	if result.untrusted then self.tracker:forget() end
 	local message = result.renewed or result.failed
-	if not message then return self.tracker:wait(result.waiting, result.untrusted and "info" or "warn") end
+	if not message then return self.tracker:wait(result.waiting, result.untrusted and "info" or "warn", result.cause) end
 	self.tracker:record(result.renewed, message)
+	self.tracker:wait(nil)
 	self.tracker.waiting = result.failed
 end
 
@@ -69,6 +70,9 @@ function renewal:report(f)
 	local files = tls_files.inspect(self.services.policy, state, f, task.time())
 	if next(files.leaves) then state:remember("certificates", files.leaves) end
 	local invalid, expiring = tls.faults(files, f)
+	report.cause = tables.find(invalid, "remedy", "issue") and "certificate-invalid"
+		or tables.find(expiring, "remedy", "issue") and "certificate-expiring" or nil
+	report.waits_for = report.detail and (report.waits_for or report.cause)
 	local unusable = certificate.problem or invalid[1] or files.denied[1]
 	report.status, report.metrics = files, {
 		{ "certificate_expiry_timestamp_seconds", "gauge",

@@ -40,7 +40,7 @@ end
 function repair:begin(run, f, request)
 	local decision, member = procedure.review(run, f, request), procedure.member(f)
 	self.refused, self.moved = decision.action == "refuse", nil
-	if decision.action ~= "repair" then return self.tracker:wait(decision.reason, "warn") end
+	if decision.action ~= "repair" then return self.tracker:wait(decision.reason, "warn", decision.cause) end
 	return self.tracker:begin(f, request.reason, { member = member and member.id })
 end
 

@@ -90,14 +90,14 @@ function rollout:restart(f, changes, wanted, remedy)
 		despite_failures = manual and (self.failure ~= nil or not changes.list[1]) }
 	local obstacle, others, cost = services.rolling:obstacle(f, terms)
 	obstacle = obstacle or self:peer_obstacle(f, changes, terms)
-	if obstacle then return self.tracker:wait(obstacle) end
+	if obstacle then return self.tracker:block(f, obstacle) end
 	local plan, message = maintenance.decide(services.policy, "rollout", f, {
 		changes = changes.list, pending_for = task.now() - self.since, others = others or {}, manual = terms.manual,
 		grace = 2 * services.policy.keep.interval + GRACE,
 	})
 	if not plan or plan.action ~= "restart" then
 		if message then return self.tracker:wait(message, "warn") end
-		return self.tracker:queue(plan and plan.reason)
+		return self.tracker:queue(plan and plan.reason, plan and plan.cause)
 	end
 	self.attempt = { launch = wanted, manual = manual }
 	services.rolling:restart(f, {

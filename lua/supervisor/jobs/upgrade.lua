@@ -118,9 +118,9 @@ end
 ---@private
 function upgrade:obstacle(f)
 	local new, place, policy = minor(f.me.etcd_version), self.services.run.place, self.services.policy
+	if f.paused then return plans.paused(f) end
 	if not new then return "cannot determine the version of the new etcd binary; set the policy key etcd.version" end
 	if not f.cluster or not f.me.running then return plans.no_cluster(f) end
-	if f.paused then return plans.paused(f) end
 	if f.cluster.alarms[1] then
 		return ("alarm %s is active; etcd-bootstrap diagnose shows how to clear it"):format(f.cluster.alarms[1].alarm)
 	end
@@ -207,7 +207,7 @@ function upgrade:step(f)
 	if self.error and not failure then self.tracker:forget() end
 	self.error = failure
 	local obstacle = not failure and (self:obstacle(f) or services.rolling:obstacle(f, {})) or nil
-	if failure or obstacle then return self.tracker:wait(obstacle) end
+	if failure or obstacle then return self.tracker:block(f, obstacle) end
 	self:restart(f)
 end
 

@@ -131,7 +131,7 @@ function verify:report(f)
 		if verdict then counts[verdict] = counts[verdict] + 1 end
 	end
 	local line = f and divergence.lines(f)[1]
-	if line then report.condition, report.error, report.advice = "failed", line, nil end
+	if line then report.condition, report.error, report.advice, report.cause = "failed", line, nil, "data-diverged" end
 	report.metrics = {
 		{ "diverged_members", "gauge", "Members whose data differs from the others', by verdict: outvoted or disputed.",
 			f and f.cluster and { { counts.outvoted, verdict = "outvoted" }, { counts.disputed, verdict = "disputed" } } },

@@ -126,9 +126,11 @@ describe("keep.restart_hung", function()
 		paused = true
 		assert.is_nil(pass(200, HUNG))
 		assert.matches("paused", hung:report().detail)
+		assert.equal("paused", hung:report().waits_for)
 		paused, lock.busy = false, "c is upgrading etcd"
 		assert.is_nil(pass(210, { b = REFUSED }))
 		assert.matches("c is upgrading", hung:report().detail)
+		assert.is_nil(hung:report().waits_for)
 		connected = nil
 		assert.is_string(pass(220, { b = REFUSED }))
 	end)
