@@ -24,7 +24,10 @@ end
 -- be started on the same data again, so it is not to be stopped for another cluster: its own may be electing a leader.
 local function out_of_place(f, probe)
 	if f.successor then return plan.replaced(f) end
-	local cluster = f.cluster
+	local cluster, restore = f.cluster, f.unfinished_restore
+	if restore and restore.here then
+		return plan.wait(restore.detail, { warn = true, advice = restore.advice, cause = "restore-unfinished" })
+	end
 	if not cluster then return end
 	if cluster.id ~= probe.cluster_id and f.fork then
 		return plan.wait(("split brain: local etcd belongs to cluster %s, which has no quorum, while its fork %s has quorum")
@@ -164,7 +167,7 @@ function finish.decide(f, known)
 	end
 	if probe.passed_over then
 		return plan.wait(("local etcd reports healthy, but silently ignores new writes because its WAL was truncated before "
-			.. "entry %d; stop client writes and run etcd-bootstrap diagnose"):format(probe.passed_over),
+			.. "entry %d; stop client writes. `etcd-bootstrap status` shows the next step"):format(probe.passed_over),
 			{ cause = "writes-discarded" })
 	end
 	if f.cluster then return apart(f, probe) end

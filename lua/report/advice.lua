@@ -1,5 +1,19 @@
--- The advice that several problems share. Pure.
+-- The advice that several problems share. A step on a node must fit what is known of that node. Pure.
 -- SPDX-License-Identifier: MIT
+
+local clusters = require "facts.clusters"
+local liveness = require "facts.liveness"
+
+---What a node's probe and its provider show.
+---@alias NodeState
+---| "terminated"  nothing can be done there
+---| "unresolved"  its host name does not resolve
+---| "stopped"  it refuses connections
+---| "empty"  its service runs, without data
+---| "running"  its etcd or its service responds
+---| "unreachable"
+---| "starting"  something runs there, but does not serve as its member
+---| "damaged"  known only of this node
 
 local advice = {}
 
@@ -32,6 +46,38 @@ function advice.start_here(host)
 	if not host.root_only then return text end
 	return ("%s. Only root can write to %s: if the service runs as another user, as the packaged unit does, make that "
 		.. "user the owner"):format(text, table.concat(host.root_only, ", "))
+end
+
+---@param probe Probe?
+---@return NodeState
+function advice.state_of_probe(probe)
+	if not probe then return "unreachable" end
+	if probe.verdict == "refused" then return "stopped" end
+	if probe.verdict == "waiting" then return "empty" end
+	if probe.code == "dns" then return "unresolved" end
+	return (clusters.is_etcd(probe) or probe.cluster_id or probe.responder) and "running" or "unreachable"
+end
+
+---A report reads the instance list only once, so it takes the list as settled.
+---@param f Facts
+---@param cluster Cluster
+---@param member Member
+---@return NodeState
+function advice.state_of_member(f, cluster, member)
+	if not clusters.silent(member, f.probes) then return "running" end
+	local state = advice.state_of_probe(clusters.probe_at(f, member.peer_urls[1]))
+	local dead = f.inventory and liveness.dead(member, clusters.once_settled(f).inventory, cluster)
+	local absent = dead and (state == "unreachable" or state == "unresolved") and not liveness.strangers(f, member)[1]
+	return (dead == "word" or absent) and "terminated" or state
+end
+
+---Returns the advice for nodes whose host names do not resolve.
+---@param names string[]
+---@return string
+function advice.resolve(names)
+	local text = names[2] and "correct the host names of %s, which do not resolve"
+		or "correct the host name of %s, which does not resolve"
+	return text:format(advice.names(names)) .. ": check the policy key `discover`, the DNS zone and this node's resolver"
 end
 
 return advice

@@ -27,7 +27,8 @@ local function all(...)
 end
 
 -- Effects that several causes share.
-local LOCAL_MEMBER_DOWN = { "member-down/local", "no-quorum/local", "not-ready/hung" }
+local LOCAL_MEMBER_DOWN = { "member-down/local", "no-quorum/local", "learner-stuck/local", "too-few-voters/local",
+	"not-ready/hung" }
 local ANY_WAIT = { "not-ready/waiting", "not-ready/peers" }
 local MAINTENANCE_WAITS = { "job-waiting/routine" }
 local PEERS_MISSING = all(MAINTENANCE_WAITS, { "not-ready/peers" })
@@ -88,6 +89,11 @@ causes.TABLE = {
 		runbook = NODE, severity = "critical", logged = false,
 		explains = WRONG_CLUSTER,
 	},
+	["host-unresolved"] = {
+		meaning = "No cluster was found, and the host name of a listed node does not resolve.",
+		runbook = NODE, severity = "warning", subject = "cluster", expected = true, external = true,
+		explains = PEERS_MISSING,
+	},
 	["internal-error"] = {
 		meaning = "One of etcd-bootstrap's own checks has raised an error, so the list of problems may be incomplete.",
 		runbook = "reference/formats.md#recordings", severity = "warning",
@@ -109,6 +115,11 @@ causes.TABLE = {
 		meaning = "A learner is not healthy, so it cannot be promoted.",
 		runbook = NODE, severity = "warning", subject = "cluster", expected = true, logged = false,
 		explains = all(MAINTENANCE_WAITS, { "too-few-voters" }),
+		variants = { ["local"] = {} },
+	},
+	["marker-missing"] = {
+		meaning = "The cluster has quorum, but its bootstrap marker does not exist, and no local supervisor will write it.",
+		runbook = "guides/safety.md", severity = "warning", subject = "cluster",
 	},
 	["member-down"] = {
 		meaning = "A voter is not healthy, but the cluster has quorum.",
@@ -189,7 +200,12 @@ causes.TABLE = {
 	["refused"] = {
 		meaning = "The safety gate refuses this node's next step.",
 		runbook = "reference/decision-rules.md#safety-rules", severity = "warning", logged = false,
-		explains = { "job-waiting/membership" },
+		explains = { "job-waiting/membership", "too-few-voters/local" },
+	},
+	["restore-unfinished"] = {
+		meaning = "A backup has been restored on too few nodes, and the others still have the old cluster's data.",
+		runbook = "guides/restore.md", severity = "critical", subject = "cluster",
+		explains = { "no-quorum", "member-down", "too-few-voters", "not-ready", "not-started" },
 	},
 	["split-brain"] = {
 		meaning = "A second cluster serves beside this node's.",
@@ -212,6 +228,7 @@ causes.TABLE = {
 		meaning = "The cluster has fewer voters than desired.",
 		runbook = NODE, severity = "warning", subject = "cluster", logged = false,
 		explains = MAINTENANCE_WAITS,
+		variants = { ["local"] = {} }, -- this node is one of those that are missing
 	},
 	["wal-doubtful"] = {
 		meaning = "The local WAL may be damaged, so a later start of etcd may fail.",

@@ -1,5 +1,6 @@
 -- members.lua - each member's role, health, version, database size, Raft lag and alarms, derived from the probes.
 -- SPDX-License-Identifier: MIT
+local advice = require "report.advice"
 local clusters = require "facts.clusters"
 local etcd = require "core.etcd"
 local gate = require "core.gate"
@@ -30,16 +31,39 @@ members.REPLACE = "If a node is lost for good, replace it: terminate its instanc
 ---@return boolean
 function members.is_gone(f, member)
 	if not f.cluster or not f.inventory or not clusters.silent(member, f.probes) then return false end
-	if not gate.liveness(clusters.once_settled(f), member).gone then return false end
-	return liveness.own_instances(member, f.inventory)[1] ~= nil or not liveness.strangers(f, member)[1]
+	return gate.liveness(clusters.once_settled(f), member).gone
+end
+
+-- Returns the instances on which a member that is merely unlisted may run, as a voter sees them. With hidden data, this
+-- node cannot show a voter that it is empty.
+local function unmatched_instances(f, member)
+	local ids = {}
+	if liveness.own_instances(member, f.inventory)[1] then return ids end
+	for i, instance in ipairs(liveness.strangers(f, member)) do ids[i] = instance.id end
+	local own = clusters.myself(f.inventory)
+	if f.data_dir.state == "hidden" and own and not own.member then table.insert(ids, own.id) end
+	return ids
+end
+
+local function advise_unmatched(f, member, ids)
+	local text = ("the provider no longer lists %s, which is removed only once it is known not to run on %s: start the "
+		.. "service on %s if it is stopped"):format(plan.who(member), advice.names(ids), advice.names(ids))
+	if f.data_dir.state ~= "hidden" then return text end
+	return ("%s. If etcd-bootstrap is already waiting there, run `etcd-bootstrap evict --member %s --override "
+		.. "not-proven-dead` on a healthy voter"):format(text, plan.hex(member.id))
 end
 
 ---Returns the advice for members that are gone.
+---@param f Facts
 ---@param gone Member[]
 ---@return string
-function members.advise_eviction(gone)
+function members.advise_eviction(f, gone)
 	local names = {}
-	for i, member in ipairs(gone) do names[i] = plan.who(member) end
+	for i, member in ipairs(gone) do
+		local ids = unmatched_instances(f, member)
+		if ids[1] then return advise_unmatched(f, member, ids) end
+		names[i] = plan.who(member)
+	end
 	return ("the provider shows that %s %s gone. Unless a supervisor or a new node evicts %s, run `etcd-bootstrap evict` "
 		.. "on a healthy voter. To bypass the policy and its grace period, add `--member %s`"):format(
 		table.concat(names, ", "), gone[2] and "are" or "is", gone[2] and "them" or "it",
@@ -116,17 +140,23 @@ function members.of(f, cluster)
 	return list
 end
 
+local function advise_learner(status)
+	local name = status.member.instance or plan.who(status.member)
+	local step = advice.state_of_probe(status.probe) == "unresolved" and advice.resolve { name }
+		or "if that lasts, run `etcd-bootstrap diagnose` on " .. name
+	return ("%s. %s"):format(step, members.REPLACE)
+end
+
 ---Describes a learner that cannot be promoted because it is not healthy, and what to do about it.
 ---@param f Facts
----@return string? problem, string? advice
+---@return string? problem, string? advice, Member? learner
 function members.stuck_learner(f)
 	for i, member in ipairs(f.cluster and f.cluster.members or {}) do
 		local status = member.learner and members.of(f, f.cluster)[i]
 		if status and status.health ~= "healthy" then
 			return ("learner %s at %s is %s, so it cannot be promoted"):format(etcd.hex(member.id),
 				table.concat(member.peer_urls, ","), status.health),
-				members.is_gone(f, member) and members.advise_eviction { member }
-					or "if that lasts, run `etcd-bootstrap diagnose` on its node. " .. members.REPLACE
+				members.is_gone(f, member) and members.advise_eviction(f, { member }) or advise_learner(status), member
 		end
 	end
 end

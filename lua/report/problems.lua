@@ -28,6 +28,7 @@ local tables = require "util.tables"
 ---@field damaged boolean?  etcd has found the local data damaged
 ---@field host Host?
 ---@field supervisor SupervisorStatus?
+---@field diagnosing boolean?  the view is `diagnose`, to which no advice on this node may refer
 ---@field detectors Detector[]?  the caller's own, which run first
 
 ---@class Evidence : Situation  A situation as the detectors get it.

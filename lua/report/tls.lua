@@ -100,7 +100,7 @@ end
 
 -- The local files are in order here. They are still the likelier fault if several nodes disagree and none agrees.
 local function of_handshakes(files, f, add)
-	local nodes, reason, distrust, accepted = {}, nil, 0, false
+	local nodes, others, reason, distrust, accepted = {}, {}, nil, 0, false
 	local serves = tables.any(f.probes, function(probe) return is_own(f, probe) and probe.verdict == "quorum" end)
 	for _, key in ipairs(check.sorted(f.probes)) do
 		local probe = f.probes[key]
@@ -109,14 +109,14 @@ local function of_handshakes(files, f, add)
 		failure = failure or files.same_source and probe.verdict == "quorum" and probe.peer_tls or nil
 		if failure then
 			nodes[#nodes + 1], reason = probe.name or key, reason or failure.why
+			if other then table.insert(others, nodes[#nodes]) end
 			if other and DISTRUST[failure.kind] then distrust = distrust + 1 end
 		elseif other and clusters.is_etcd(probe) and not probe.peer_tls then
 			accepted = true
 		end
 	end
 	if not reason then return end
-	local who = advice.names(nodes)
-	local detail = ("TLS connections to %s fail: %s"):format(who, reason)
+	local detail = ("TLS connections to %s fail: %s"):format(advice.names(nodes), reason)
 	if distrust > 1 and not accepted then
 		local problem = add("certificate-invalid", detail,
 			"Give this node the cluster's CA file, and a certificate from that CA that covers all its addresses; or else "
@@ -125,9 +125,12 @@ local function of_handshakes(files, f, add)
 		return
 	end
 	local quorum = tables.find(f.clusters, "quorum", true)
-	add(quorum and "probe-failed/minority" or "probe-failed", with_effect(f, detail),
-		("Check the certificates with `etcd-bootstrap diagnose` on %s, and restart etcd there if its CA file has changed")
-			:format(who))
+	local step = "Check that the local etcd uses the files in etcd.tls, and restart it if its CA file has changed"
+	if others[1] then
+		step = ("Check the certificates with `etcd-bootstrap diagnose` on %s, and restart etcd there if its CA file has "
+			.. "changed"):format(advice.names(others))
+	end
+	add(quorum and "probe-failed/minority" or "probe-failed", with_effect(f, detail), step)
 end
 
 ---Adds at most one problem for what fails now, and one for what expires soon. A failed renewal belongs to the problem

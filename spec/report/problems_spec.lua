@@ -37,6 +37,7 @@ local function seen(names, verdicts, more)
 end
 
 local START <const> = { action = "start", reason = "" }
+local STOPPED <const> = { verdict = "refused", peer_url = "http://127.9.0.9:2380" }
 
 local cases = {
 	{ "etcd could be started", facts(), { plan = START }, "start the service (etcd-bootstrap run or supervise). If it has been started, read its log" },
@@ -57,7 +58,7 @@ local cases = {
 	{ "my etcd was removed", facts { me = { running = {} } }, { plan = START, after = { action = "fail", reason = "stop it" } }, "stop it" },
 	{ "my etcd waits for what a person can do", facts { me = { running = {} } },
 		{ plan = START, after = { action = "wait", reason = "", advice = "put it back" } }, "put it back" },
-	{ "no quorum", facts(), { plan = WAIT, lost = { id = "255", members = { member "3", member "1", member "2" } } },
+	{ "no quorum", facts { probes = { STOPPED } }, { plan = WAIT, lost = { id = "255", members = { member "3", member "1", member "2" } } },
 		"cluster ff needs 2 of its 3 voters for quorum; unreachable: m1 (1), m2 (2), m3 (3). Start etcd on the stopped members" },
 	{ "no quorum, one member up and one on this machine", facts { me = { name = "a", peer_urls = { build.url "a" } },
 		probes = { b = build.etcd("b", "no-quorum", {}) } }, { plan = WAIT, lost = { id = "255", members = build.members "abc" } },
@@ -66,7 +67,7 @@ local cases = {
 		{ plan = { action = "fail", reason = "", advice = "move it away" }, lost = { id = "255", members = {} } }, "move it away" },
 	{ "no quorum, nobody saying who the members are", facts(), { plan = WAIT, lost = { id = "255", members = {} } },
 		"cluster ff needs a majority of its voters for quorum. Start etcd on the stopped members; no restore is needed" },
-	{ "no quorum of one", facts(), { plan = WAIT, lost = { id = "255", members = { member "3" } } },
+	{ "no quorum of one", facts { probes = { STOPPED } }, { plan = WAIT, lost = { id = "255", members = { member "3" } } },
 		"needs its only voter for quorum; unreachable: m3 (3). Start etcd on that node" },
 	{ "a corrupt member", raised { alarm = "CORRUPT", member_id = "7" }, { plan = WAIT },
 		"alarm CORRUPT on m7 (7): the member's data differs from the other members', so etcd rejects writes; compare the members with `etcdctl endpoint "
@@ -207,6 +208,12 @@ describe("the list of problems", function()
 		assert.matches("; unreachable: c (67); without data: b (66). Start etcd on the stopped members", text, 1, true)
 	end)
 
+	it("does not call an unlisted member terminated while its address refuses connections", function()
+		local f = seen("abc", { a = "no-quorum", b = "refused", c = "refused" })
+		f.inventory.instances = { f.inventory.instances[1] }
+		assert.matches("Start etcd on the stopped members", text_of(f, {}))
+	end)
+
 	it("suggests an election only if a majority runs, and starting etcd only if a node refuses connections", function()
 		local function advice(b, c) return list_of(seen("abc", { a = "no-quorum", b = b, c = c }, { electing = true }), {})[1].advice end
 		assert.matches("^retry in a few seconds.*If this persists", advice("no-quorum", "refused"))
@@ -217,7 +224,7 @@ describe("the list of problems", function()
 	it("names the listed nodes on which to start the service, as after a recovery", function()
 		local f = build.facts("a", "abcd", { d = "dead" })
 		f.probes = { ["i-a"] = build.etcd("a", "quorum", build.members "a"), ["i-b"] = build.probe("b", "refused") }
-		assert.matches("only 1 of 3 desired voters[^;]*; start the service on i%-b, i%-c%. ",
+		assert.matches("only 1 of 3 desired voters[^;]*; start the service on i%-b, i%-c if",
 			text_of(build.with(conclude.facts(f), { desired = 3 }), {}))
 	end)
 

@@ -2,6 +2,7 @@
 -- after a loss of quorum who is left, how far each has come, and how the cluster is made anew.
 -- SPDX-License-Identifier: MIT
 local installer = require "etcd.storage.installer"
+local command_line = require "config.command_line"
 local datadir = require "etcd.storage.datadir"
 local facts = require "facts.clusters"
 local finish = require "reconcile.finish"
@@ -11,6 +12,8 @@ local ports = require "report.detectors.ports"
 local problems = require "report.problems"
 local recommendation = require "cli.diagnose.recommendation"
 local sample_output = require "launch.sample_output"
+local standing = require "standing.standing"
+local supervised = require "reconcile.supervised"
 local survivors = require "restore.recovery.survivors"
 local tables = require "util.tables"
 local tls = require "report.tls"
@@ -29,21 +32,39 @@ local function look_at_marker(run, f)
 	f.marker, f.marker_unknown = seen.marker, seen.marker_unknown
 end
 
+-- A job's message is written for the log, where it may end by referring to this command.
+local function without_referral(text)
+	local rest, clause = (text or ""):match "^(.+)[;.] ([^;.]*etcd%-bootstrap diagnose[^;.]*)$"
+	return rest and not clause:find "diagnose`? on " and rest or text
+end
+
+-- A supervised cluster writes the marker again by itself.
+local function is_marker_missing(f)
+	local may_write = supervised.healthy(f) and not standing.current().read_only
+	return f.marker_configured and not (f.marker or f.marker_unknown) and may_write and not (f.supervisor or {}).running
+end
+
 -- Returns the detector of what only `diagnose` takes the time to examine.
 local function own_detector(run)
 	return function(s, add)
 		local stopped, doubt = not run.replay and recommendation.stopped_peer(run, s.facts), datadir.doubt(run.place)
 		if stopped then add("peer-stopped", stopped) end
 		if doubt then add("wal-doubtful", doubt) end
+		if is_marker_missing(s.facts) then
+			add("marker-missing", "the cluster has quorum, but the bootstrap marker does not exist",
+				("run `%s` to write it, and exempt it from any rule that expires objects"):format(
+					command_line(run.policy, "finish")))
+		end
 		for _, warning in ipairs(sample_output.warnings(run.policy)) do add("policy-warning", warning) end
 	end
 end
 
--- Returns whether this node's data would start, and no node shows any sign of a running service.
+-- Returns whether this node's data would start, and every node exists but shows no sign of a running service.
 local function is_stopped_everywhere(f, d)
 	return d.lost and d.turn.action == "start" and not d.damaged and not f.data_dir.locked
 		and not (d.supervisor or {}).running
 		and not tables.any(f.probes, function(probe) return probe.verdict ~= "refused" end)
+		and not tables.find(f.inventory and f.inventory.instances, "state", "dead")
 end
 
 -- The lines under "what to do", of which there is at least one.
@@ -82,13 +103,16 @@ function diagnose.examine(run, turn, registered)
 	d.lost = not f.electing and not f.successor and not f.order and not hidden and survivors.lost(f) or nil
 	d.after = f.me.running and not f.policy_error and finish.decide(f, { established = f.data_dir.used }) or nil
 	d.supervisor = f.supervisor
+	for _, job in ipairs(d.supervisor and d.supervisor.jobs or {}) do
+		job.detail, job.error = without_referral(job.detail), without_referral(job.error)
+	end
 	d.damaged = not f.me.running and node.blocker(d.supervisor) and (d.supervisor.last_exit or {}).class == "data"
 	recommendation.add(run, f, d)
 	if f.data_dir.state == "member" then d.log, d.log_why = datadir.extent(run.place) end
 	d.asides = installer.asides(run.place)
 	d.pause = run.policy.state_dir .. "/pause"
 	d.problems = problems.of { facts = f, turn = turn, after = d.after, lost = d.lost, damaged = d.damaged, host = f.host,
-		supervisor = d.supervisor, detectors = { own_detector(run) } }
+		supervisor = d.supervisor, diagnosing = true, detectors = { own_detector(run) } }
 	d.advice = advice(f, d)
 	return d
 end

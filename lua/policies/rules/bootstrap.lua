@@ -129,6 +129,15 @@ local function describe_outage(f, cluster)
 		return ("cluster %s shows no quorum at the moment (%s must run) and may be electing a leader; checking again")
 			:format(id, needed), "retry in a few seconds: the cluster may be electing a leader"
 	end
+	local left = 0
+	for _, member in ipairs(facts.voters(cluster)) do
+		if facts.responds(f, member) or facts.dead(f, member) ~= "terminated" then left = left + 1 end
+	end
+	if left < facts.majority(count) then
+		local advice = "run `etcd-bootstrap recover` on a survivor, or restore a backup"
+		return ("cluster %s has no quorum: %s must run, but too many instances are terminated. %s"):format(id, needed,
+			capitalized(advice)), advice
+	end
 	local remedy = count == 1 and "Start etcd on that node. If its data is lost, restore a backup"
 		or "Start the stopped members. If their data is lost, run `etcd-bootstrap recover` on a survivor"
 	return ("cluster %s has no quorum: %s must run. %s"):format(id, needed, remedy),
@@ -260,7 +269,8 @@ local function wait_for_inventory(f)
 	end
 	if not facts.settled(f) then
 		return plan.wait(("waiting to bootstrap: the instance list must stay unchanged for %g s"):format(inventory.lag),
-			{ advice = "start etcd-bootstrap on every node; it retries until the provider's instance list stops changing" })
+			{ advice = "start etcd-bootstrap on every node, if it is not running; it retries until the provider's instance "
+				.. "list stops changing" })
 	end
 end
 
@@ -354,6 +364,8 @@ local function default_advice(f, waiting)
 		refused = refused or probe.verdict == "refused"
 		if probe.verdict == "waiting" then
 			table.insert(responding, node)
+		elseif probe.code == "dns" then
+			return ("the host name of %s does not resolve; correct it, or its DNS record"):format(node.instance)
 		elseif probe.code ~= "timeout" and probe.code ~= "unreachable" then -- that is the network, or a node that is down
 			table.insert(stopped, node)
 		end
@@ -382,8 +394,8 @@ function bootstrap.new_cluster(f)
 	local previous = not f.rebootstrap and not f.restore and f.previous_cluster
 	if previous then
 		step.advice = "start any member that still has its data. " .. capitalized(previous.advice)
-		step.reason = ("%s. Signs of an earlier cluster also block the bootstrap: %s. For the next steps, run "
-			.. "`etcd-bootstrap diagnose`"):format(step.reason, previous.evidence)
+		step.reason = ("%s. Signs of an earlier cluster also block the bootstrap: %s. %s"):format(step.reason,
+			previous.evidence, capitalized(step.advice))
 	end
 	step.advice = step.advice or default_advice(f, step.waiting_for)
 	return step

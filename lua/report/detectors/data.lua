@@ -14,7 +14,7 @@ function data.detect(s, add)
 	if health.discards_writes(f) then
 		add("writes-discarded", "stop client writes: etcd reports healthy but discards them",
 			not f.cluster and "stop etcd on every node and run etcd-bootstrap recover"
-				or ("run etcd-bootstrap diagnose on the other nodes too. If only this node discards writes, stop its etcd and "
+				or ("run etcd-bootstrap status on the other nodes too. If only this node discards writes, stop its etcd and "
 					.. "move %s/member away so that it rejoins. If several do, stop etcd on every node and run etcd-bootstrap "
 					.. "recover on this one"):format(f.data_dir.path or "DATA_DIR"))
 	end

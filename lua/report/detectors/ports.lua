@@ -1,4 +1,4 @@
--- Detects the ports of other nodes to which this node cannot connect. Pure.
+-- Detects the host names and ports to which this node cannot connect. Pure.
 -- SPDX-License-Identifier: MIT
 local net = require "core.net"
 local advice = require "report.advice"
@@ -34,6 +34,10 @@ local function port(url)
 	return (url and net.url(url) or {}).port
 end
 
+local function is_searching(f)
+	return not f.clusters[1] and f.data_dir.state ~= "member"
+end
+
 -- A node at which both ports fail alike may simply be down. Only a node that has yet to find a cluster reports that.
 -- One refused port counts only if etcd responds on the other, since a waiting supervisor opens only the peer port.
 local function blocked_ports(f, probe)
@@ -41,8 +45,7 @@ local function blocked_ports(f, probe)
 	local peer_port, client_port = port(probe.peer_url), port(probe.client_url)
 	if not peer_port or not client_port or probe.responder then return nil end
 	if peer == client then
-		local searching = not f.clusters[1] and f.data_dir.state ~= "member" and f.found ~= "refused"
-		return peer and searching and { client_port, peer_port, how = peer } or nil
+		return peer and is_searching(f) and f.found ~= "refused" and { client_port, peer_port, how = peer } or nil
 	end
 	local how = (peer == "dropped" or client == "dropped") and "dropped" or "refused"
 	if how == "refused" and (not probe.cluster_id or f.maintenance) then return nil end
@@ -76,11 +79,21 @@ local function add_group(f, group, add)
 	problem.expected = refused or problem.transient or not group.booted
 end
 
+local function of_names(f, add)
+	local names = {}
+	for _, instance in ipairs(is_searching(f) and f.inventory and f.inventory.instances or {}) do
+		local unresolved = instance.state ~= "dead" and advice.state_of_probe(f.probes[instance.id]) == "unresolved"
+		if unresolved then table.insert(names, instance.id) end
+	end
+	if names[1] then add("host-unresolved", "the DNS lookup fails for " .. advice.names(names), advice.resolve(names)) end
+end
+
 ---Adds one problem for the nodes that fail alike.
 ---@type Detector
 function ports.detect(s, add)
 	local f, groups = s.probed, {}
 	if not f then return end
+	of_names(f, add)
 	for _, key in ipairs(check.sorted(f.probes)) do
 		local probe, instance = f.probes[key], clusters.instance(f.inventory, key)
 		local other = instance and instance.state ~= "dead" and key ~= f.inventory.self

@@ -1,4 +1,4 @@
--- Detects a split brain, lost quorum, and probes that cannot show whether there is quorum. Pure.
+-- Detects an unfinished restore, a split brain, lost quorum, and probes that cannot show whether there is quorum. Pure.
 -- SPDX-License-Identifier: MIT
 local advice = require "report.advice"
 local clusters = require "facts.clusters"
@@ -11,23 +11,72 @@ local tls = require "report.tls"
 
 local quorum = {}
 
--- Returns the other voters that do not respond, those whose node is up without data, how many do respond, and whether
--- a node refuses connections, as it does if its service is stopped.
-local function missing_voters(f, voters)
-	local found = { silent = {}, empty = {}, reached = 0, stopped = not f.me.running }
+local NO_RESTORE = "no restore is needed while a majority still has its data"
+
+local function own_state(s)
+	local f = s.facts
+	if f.data_dir.state == "empty" then return "empty" end
+	if s.damaged or f.data_dir.state == "damaged" then return "damaged" end
+	return (f.me.running or f.data_dir.locked or (s.supervisor or {}).running) and "starting" or "stopped"
+end
+
+-- Returns the names of the voters by their state, and in `silent` those other than this node that do not respond.
+local function count_voters(s, cluster, voters)
+	local f = s.facts
+	local found = { running = {}, starting = {}, stopped = {}, unreachable = {}, unresolved = {}, empty = {}, damaged = {},
+		terminated = {}, silent = {} }
 	for _, member in ipairs(voters) do
-		local mine = clusters.at_my_address(member, f.me)
-		local verdict = (clusters.probe_at(f, member.peer_urls[1]) or {}).verdict
-		if not clusters.silent(member, f.probes) then
-			found.reached = found.reached + 1
-		elseif verdict == "waiting" or mine and f.data_dir.state == "empty" then
-			table.insert(found.empty, plan.who(member))
-		elseif not mine then
+		local silent, state = clusters.silent(member, f.probes), advice.state_of_member(f, cluster, member)
+		if silent and clusters.at_my_address(member, f.me) then
+			state = own_state(s)
+		elseif silent and state ~= "empty" and state ~= "terminated" then
 			table.insert(found.silent, plan.who(member))
-			found.stopped = found.stopped or verdict == "refused"
+			if state == "running" then state = "starting" end
 		end
+		table.insert(found[state], plan.who(member))
 	end
 	return found
+end
+
+-- Without a responding etcd, the voters are unknown, and the listed instances stand in for them.
+local function count_instances(s, found)
+	local f = s.facts
+	table.insert(found[own_state(s)], f.me.id or "this node")
+	for _, instance in ipairs(f.inventory and f.inventory.instances or {}) do
+		local state = instance.state == "dead" and "terminated" or advice.state_of_probe(f.probes[instance.id])
+		if state == "running" then state = "starting" end
+		if instance.id ~= f.inventory.self then table.insert(found[state], instance.id) end
+	end
+end
+
+local function advise_recovery(s, found)
+	local text = "Too few members have their data to regain quorum"
+	if found.empty[1] then text = text .. ". If their volumes are only unmounted, mount them" end
+	if not s.diagnosing then
+		return text .. ". If the data is lost, run `etcd-bootstrap diagnose`, which shows how to recover"
+	end
+	return text .. (s.lost and ". The steps to rebuild the cluster are below" or "")
+end
+
+-- The members are named if some others cannot be started.
+local function advise_return(found, count)
+	local others = found.terminated[1] or found.damaged[1]
+	if found.unresolved[1] then
+		return advice.resolve(found.unresolved)
+	elseif found.stopped[1] and count == 1 then
+		return "Start etcd on that node; no restore is needed while the node still has its data"
+	elseif found.stopped[1] and count == 0 and found.terminated[1] then
+		return ("Start the service on %s if it is stopped, which loses nothing. If the terminated instances were most of the "
+			.. "voters, the cluster still needs a recovery"):format(advice.names(found.stopped))
+	elseif found.stopped[1] then
+		return ("Start etcd on %s; %s. If the service is already running there, read its log, and check the network and "
+			.. "the firewall between the nodes"):format(others and advice.names(found.stopped) or "the stopped members",
+			NO_RESTORE)
+	elseif found.starting[1] and not found.unreachable[1] then
+		return ("Read the service's log on %s to see why etcd does not serve"):format(advice.names(found.starting))
+	end
+	return ("Check that the unreachable nodes%s and their etcd are running, then the network and the firewall between the "
+		.. "nodes; %s"):format(others and (", %s,"):format(advice.names(found.unreachable)) or "", NO_RESTORE)
 end
 
 local function quorum_advice(s, cluster, count, found)
@@ -35,37 +84,35 @@ local function quorum_advice(s, cluster, count, found)
 	local alone = s.damaged and not cluster.members[2] and (f.desired or 1) == 1
 	local after = s.after or f.supervised and s.turn and s.turn.plan
 	if alone or after and after.action == "wait" and after.advice or health.discards_writes(f) then return nil end
-	local more = s.lost and "" or ". If the data is lost, run `etcd-bootstrap diagnose`, which shows how to recover"
-	local no_restore = "no restore is needed while a majority still has its data"
-	if found.empty[1] and count - #found.empty < majority then
-		return "Too few members have their data to regain quorum. If their volumes are only unmounted, mount them" .. more
-	elseif found.reached >= majority then
+	local may_return = #found.starting + #found.stopped + #found.unreachable + #found.unresolved
+	local lost = found.empty[1] or found.damaged[1] or found.terminated[1]
+	if lost and #found.running + may_return < majority then
+		return advise_recovery(s, found)
+	elseif #found.running >= majority then
 		return (f.electing and "retry in a few seconds: the cluster may be electing a leader. If this persists, read"
 			or "Enough voters are running. Read") .. " etcd's log on each of them for disk and peer connection errors"
-	elseif f.electing and s.turn and not (s.supervisor or {}).own then -- `diagnose` had no time to outlast an election
-		return "Start etcd on the stopped members. If they are already starting, retry in a few seconds"
-	elseif count == 1 then
-		return "Start etcd on that node; no restore is needed while the node still has its data" .. more
-	elseif not found.stopped then
-		return ("Check that the unreachable nodes and their etcd are running, then the network and the firewall between the "
-			.. "nodes; %s%s"):format(no_restore, more)
 	end
-	return ("Start etcd on the stopped members; %s. If the service is already running there, read its log, and check the "
-		.. "network and the firewall between the nodes%s"):format(no_restore, more)
+	local more = not s.diagnosing and ". If the data is lost, run `etcd-bootstrap diagnose`, which shows how to recover"
+		or f.electing and ". If they are already starting, retry in a few seconds" -- it had no time to outlast an election
+	return advise_return(found, count) .. (more or "")
 end
 
 local function of_lost_quorum(s, cluster, add)
 	local voters = clusters.voters(cluster)
-	local count, found = #voters, missing_voters(s.facts, voters)
+	local count, found = #voters, count_voters(s, cluster, voters)
 	local needed = count == 0 and "a majority of its voters" or count == 1 and "its only voter"
 		or ("%d of its %d voters"):format(clusters.majority(count), count)
-	local detail = ("no quorum: %scluster %s needs %s for quorum%s%s"):format(
-		count > 0 and ("this node reaches %d of %s, and "):format(found.reached, plan.count(count, "voter")) or "",
-		plan.hex(cluster.id), needed, found.silent[1] and "; unreachable: " .. advice.names(found.silent) or "",
-		found.empty[1] and "; without data: " .. advice.names(found.empty) or "")
+	local parts = { ("no quorum: %scluster %s needs %s for quorum"):format(
+		count > 0 and ("this node reaches %d of %s, and "):format(#found.running, plan.count(count, "voter")) or "",
+		plan.hex(cluster.id), needed) }
+	if count == 0 then count_instances(s, found) end
+	for _, group in ipairs { { "unreachable", found.silent }, { "terminated", found.terminated },
+		{ "without data", found.empty }, { "damaged", found.damaged } } do
+		if group[2][1] then table.insert(parts, ("%s: %s"):format(group[1], advice.names(group[2]))) end
+	end
 	local code = count <= 1 and health.is_single_node(s.facts) and "no-quorum/local" or "no-quorum"
-	local problem = add(code, detail, quorum_advice(s, cluster, count, found))
-	problem.expected = found.reached >= clusters.majority(count) or not tables.find(voters, "started", true)
+	local problem = add(code, table.concat(parts, "; "), quorum_advice(s, cluster, count, found))
+	problem.expected = #found.running >= clusters.majority(count) or not tables.find(voters, "started", true)
 end
 
 -- Returns whether there is a split brain.
@@ -115,6 +162,8 @@ end
 ---@type Detector
 function quorum.detect(s, add)
 	local f = s.probed
+	local restore = s.facts and s.facts.unfinished_restore
+	if restore then add("restore-unfinished", restore.detail, restore.advice) end
 	if f and not of_split(f, add) and not tls.hides_quorum(f) then of_quorum(s, health.of(f), add) end
 end
 

@@ -40,7 +40,8 @@ end
 ---@type Detector
 function supervisor.detect(s, add)
 	local status = s.supervisor and s.supervisor.running and s.supervisor or {}
-	of_policy((s.facts or {}).policy_error, status, add)
+	local f = s.facts --[[@as SurveyFacts?]]
+	of_policy(f and f.policy_error, status, add)
 	local exit = status.last_exit
 	if exit and exit.crash_loop then
 		add("crash-loop", "etcd keeps exiting soon after it starts. The last time, " .. exit.reason,

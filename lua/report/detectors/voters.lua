@@ -12,17 +12,25 @@ local tls = require "report.tls"
 
 local voters = {}
 
+local function is_local(f, member)
+	return member.id == f.data_dir.member_id or clusters.at_my_address(member, f.me)
+end
+
 local function advise_repair(s, down)
-	local all, stopped = {}, {}
-	for i, status in ipairs(down) do
-		local instance = status.probe.verdict == "refused" and clusters.instance(s.facts.inventory, status.member.instance)
-		all[i], stopped[#stopped + 1] = plan.who(status.member), instance and instance.state == "live" and instance.id or nil
+	local f, unresolved, stopped, others = s.facts, {}, {}, {}
+	for _, status in ipairs(down) do
+		local state, instance = advice.state_of_probe(status.probe), clusters.instance(f.inventory, status.member.instance)
+		table.insert(state == "unresolved" and unresolved or others, plan.who(status.member))
+		if state == "stopped" and instance and instance.state == "live" then table.insert(stopped, instance.id) end
 	end
-	local start = stopped[1]
-		and ("start the service on %s if it is stopped. Otherwise "):format(advice.names(stopped)) or ""
-	local text = all[2] and "%sfind out why %s are unhealthy: run `etcd-bootstrap diagnose` on their nodes. %s"
-		or "%sfind out why %s is unhealthy: run `etcd-bootstrap diagnose` on its node. %s"
-	return text:format(start, advice.names(all), members.REPLACE)
+	local steps = { unresolved[1] and advice.resolve(unresolved) }
+	if others[1] then
+		local start = stopped[1] and ("start the service on %s if it is stopped. Otherwise "):format(advice.names(stopped))
+		local text = others[2] and "%sfind out why %s are unhealthy: run `etcd-bootstrap diagnose` on their nodes"
+			or "%sfind out why %s is unhealthy: run `etcd-bootstrap diagnose` on its node"
+		table.insert(steps, text:format(start or "", advice.names(others)))
+	end
+	return ("%s. %s"):format(table.concat(steps, ". Also, "), members.REPLACE)
 end
 
 -- Advises on the voters that are down for no known reason. What the coordinator waits for belongs to the same fault.
@@ -34,7 +42,7 @@ local function voter_advice(s, down)
 		table.insert(gone and dead or others, gone and member or status)
 	end
 	local parts = { others[1] and advise_repair(s, others) }
-	parts[#parts + 1] = dead[1] and members.advise_eviction(dead)
+	parts[#parts + 1] = dead[1] and members.advise_eviction(f, dead)
 	local job = tables.find(s.jobs, "name", "membership") or {}
 	local waits = job.condition == "waiting" and job.detail and not pause.holds_back(s, job)
 	return table.concat(parts, ". Also, ")
@@ -82,9 +90,7 @@ local function of_voters(s, state, add)
 	local f = s.facts
 	local unexplained = tables.filter(state.down, function(status) return not has_listed_cause(s, status.probe) end)
 	if not unexplained[1] then return end
-	local others = tables.filter(unexplained, function(status)
-		return status.member.id ~= f.data_dir.member_id and not clusters.at_my_address(status.member, f.me)
-	end)
+	local others = tables.filter(unexplained, function(status) return not is_local(f, status.member) end)
 	local problem = others[1] and add("member-down", describe_voters(state), voter_advice(s, others))
 		or add("member-down/local", describe_voters(state), local_advice(s))
 	problem.key = ""
@@ -95,21 +101,64 @@ local function of_voters(s, state, add)
 		or not tables.any(state.down, function(status) return has_failed(f, status) end)
 end
 
-local function of_size(f, state, add)
-	local learner, step = members.stuck_learner(f)
-	if learner then add("learner-stuck", learner, step) end
-	if state.down[1] or state.voters >= (f.desired or 0) then return end
-	local idle = {}
-	for _, instance in ipairs(f.inventory and f.inventory.instances or {}) do
-		if clusters.counts_in(instance) and not instance.member then table.insert(idle, instance.id) end
+local function of_learner(s, add)
+	local detail, step, member = members.stuck_learner(s.facts)
+	if not detail then return end
+	if is_local(s.facts, member) then
+		add("learner-stuck/local", detail, local_advice(s))
+	else
+		add("learner-stuck", detail, step)
 	end
-	local joining = #state.cluster.members > state.voters
-	local problem = add("too-few-voters",
+end
+
+local IDLE = { stopped = "down", unreachable = "down", unresolved = "unresolved",
+	empty = "running", running = "running" }
+
+-- Returns the listed nodes that have no member, in those groups. This node is in the group `here`.
+local function idle_nodes(s)
+	local f, idle = s.facts, {}
+	for _, instance in ipairs(f.inventory and f.inventory.instances or {}) do
+		local state = instance.id == f.inventory.self and "here" or IDLE[advice.state_of_probe(f.probes[instance.id])]
+		if clusters.counts_in(instance) and not instance.member then
+			idle[state] = idle[state] or {}
+			table.insert(idle[state], instance.id)
+		end
+	end
+	return idle
+end
+
+local function advise_growth(s, idle)
+	if idle.here then
+		local own = clusters.probe_at(s.facts, s.facts.me.peer_urls[1])
+		local started = (s.supervisor or {}).running or advice.state_of_probe(own) == "empty"
+		return started and "wait for this node to join. If that lasts, read the service's log" or advice.start_here(s.host)
+	elseif idle.unresolved then
+		return advice.resolve(idle.unresolved)
+	elseif idle.down then
+		return ("start the service on %s if it is stopped. Otherwise run `etcd-bootstrap diagnose` on %s"):format(
+			advice.names(idle.down), idle.down[1])
+	elseif idle.running then
+		return ("wait for %s to join. If that lasts, run `etcd-bootstrap diagnose` on %s"):format(advice.names(idle.running),
+			idle.running[1])
+	end
+	return "start a new node"
+end
+
+local function advise_promotion(f, learner)
+	if is_local(f, learner) then return "this node has yet to be promoted. If that lasts, read the service's log" end
+	return ("a learner has yet to be promoted. If that lasts, run `etcd-bootstrap diagnose` on %s"):format(
+		learner.instance or name_of(learner))
+end
+
+local function of_size(s, state, add)
+	local f = s.facts
+	if state.down[1] or state.voters >= (f.desired or 0) then return end
+	local idle, learner = idle_nodes(s), tables.find(state.cluster.members, "learner", true)
+	local here = idle.here or learner and is_local(f, learner)
+	local problem = add(here and "too-few-voters/local" or "too-few-voters",
 		("the cluster has only %d of %d desired voters%s"):format(state.voters, f.desired, margin(state)),
-		joining and "a learner has yet to be promoted. If that lasts, run `etcd-bootstrap diagnose` on its node"
-			or (idle[1] and ("start the service on %s"):format(advice.names(idle)) or "start a new node")
-			.. ". If a node is running but does not join, run `etcd-bootstrap diagnose` on it")
-	problem.expected = joining or idle[1] ~= nil
+		learner and advise_promotion(f, learner) or advise_growth(s, idle))
+	problem.expected = learner ~= nil or next(idle) ~= nil
 end
 
 ---@type Detector
@@ -118,7 +167,8 @@ function voters.detect(s, add)
 	if not f or not health.is_own_quorum(f) then return end
 	local state = health.of(f)
 	of_voters(s, state, add)
-	of_size(f, state, add)
+	of_learner(s, add)
+	of_size(s, state, add)
 end
 
 return voters
