@@ -152,7 +152,7 @@ function bootstrap.no_quorum(f)
 	for _, cluster in ipairs(f.clusters) do
 		if not cluster.quorum and not failed_probes(f, cluster.id)[1] and not may_follow(f, cluster) then
 			local reason, advice = describe_outage(f, cluster)
-			return plan.wait(reason, { waiting_for = plan.waiting_for(f), advice = advice })
+			return plan.wait(reason, { waiting_for = plan.waiting_for(f), advice = advice, cause = "no-quorum" })
 		end
 	end
 end

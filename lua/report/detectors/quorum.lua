@@ -12,6 +12,7 @@ local tls = require "report.tls"
 local quorum = {}
 
 local NO_RESTORE = "no restore is needed while a majority still has its data"
+local ASK_DIAGNOSE = ". If the data is lost, run `etcd-bootstrap diagnose`, which shows how to recover"
 
 local function own_state(s)
 	local f = s.facts
@@ -52,15 +53,16 @@ end
 local function advise_recovery(s, found)
 	local text = "Too few members have their data to regain quorum"
 	if found.empty[1] then text = text .. ". If their volumes are only unmounted, mount them" end
-	if not s.diagnosing then
-		return text .. ". If the data is lost, run `etcd-bootstrap diagnose`, which shows how to recover"
-	end
+	if not s.diagnosing then return text .. ASK_DIAGNOSE end
 	return text .. (s.lost and ". The steps to rebuild the cluster are below" or "")
 end
 
 -- The members are named if some others cannot be started.
+local function stopped_members(found)
+	return (found.terminated[1] or found.damaged[1]) and advice.names(found.stopped) or "the stopped members"
+end
+
 local function advise_return(found, count)
-	local others = found.terminated[1] or found.damaged[1]
 	if found.unresolved[1] then
 		return advice.resolve(found.unresolved)
 	elseif found.stopped[1] and count == 1 then
@@ -70,13 +72,12 @@ local function advise_return(found, count)
 			.. "voters, the cluster still needs a recovery"):format(advice.names(found.stopped))
 	elseif found.stopped[1] then
 		return ("Start etcd on %s; %s. If the service is already running there, read its log, and check the network and "
-			.. "the firewall between the nodes"):format(others and advice.names(found.stopped) or "the stopped members",
-			NO_RESTORE)
+			.. "the firewall between the nodes"):format(stopped_members(found), NO_RESTORE)
 	elseif found.starting[1] and not found.unreachable[1] then
 		return ("Read the service's log on %s to see why etcd does not serve"):format(advice.names(found.starting))
 	end
-	return ("Check that the unreachable nodes%s and their etcd are running, then the network and the firewall between the "
-		.. "nodes; %s"):format(others and (", %s,"):format(advice.names(found.unreachable)) or "", NO_RESTORE)
+	return ("Check that the unreachable nodes and their etcd are running, then the network and the firewall between the "
+		.. "nodes; %s"):format(NO_RESTORE)
 end
 
 local function quorum_advice(s, cluster, count, found)
@@ -91,10 +92,10 @@ local function quorum_advice(s, cluster, count, found)
 	elseif #found.running >= majority then
 		return (f.electing and "retry in a few seconds: the cluster may be electing a leader. If this persists, read"
 			or "Enough voters are running. Read") .. " etcd's log on each of them for disk and peer connection errors"
+	elseif s.diagnosing and f.electing and found.stopped[1] then -- it had no time to outlast an election
+		return ("Start etcd on %s. If it is already starting there, retry in a few seconds"):format(stopped_members(found))
 	end
-	local more = not s.diagnosing and ". If the data is lost, run `etcd-bootstrap diagnose`, which shows how to recover"
-		or f.electing and ". If they are already starting, retry in a few seconds" -- it had no time to outlast an election
-	return advise_return(found, count) .. (more or "")
+	return advise_return(found, count) .. (s.diagnosing and "" or ASK_DIAGNOSE)
 end
 
 local function of_lost_quorum(s, cluster, add)
