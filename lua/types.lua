@@ -253,7 +253,8 @@
 ---@field turn integer         of this run, from 1
 ---@field quick boolean?       no more was asked than a start needs; all is asked before another plan counts
 ---@field electing boolean?     a cluster shows no quorum, and so briefly that it may be electing a leader
----@field unfinished_restore {here: boolean, detail: string, advice: string}?
+---@field unfinished_restore UnfinishedRestore?
+---@field damaged DamagedData?
 ---@field paused boolean       a file `pause` in state_dir, or it is not known
 ---@field pause_unknown string?  why it is not known
 ---@field pending_restart string[]?  for `status`: what a restart of the local etcd would change

@@ -14,7 +14,8 @@ local function nodes(f)
 	for key, probe in pairs(f.probes) do
 		if probe.peer_url ~= f.me.peer_urls[1] then
 			table.insert(rows, row(probe.name or key, probe.progress or {}, plan.describe(probe)))
-			if not probe.cluster_id and probe.verdict ~= "waiting" then table.insert(unreachable, probe.name or key) end
+			local no_data = probe.verdict == "waiting" or (probe.progress or {}).blank
+			if not probe.cluster_id and not no_data then table.insert(unreachable, probe.name or key) end
 		end
 	end
 	table.sort(rows, function(a, b) return a[1] < b[1] end)
@@ -65,6 +66,9 @@ end
 ---@return string  empty if there is no lost cluster to describe
 function report.text(f)
 	local own, data = f.recovery.progress, f.data_dir
+	if f.damaged and f.damaged.rejoin and f.cluster then
+		return REJOIN:format(plan.hex(f.damaged.cluster_id), plan.hex(f.cluster.id))
+	end
 	if f.successor then return REJOIN:format(plan.hex(data.cluster_id), plan.hex(f.successor.id)) end
 	if not own.committed or data.blank then return "" end
 	local backup, rows, unreachable = f.recovery.backup, nodes(f)

@@ -16,7 +16,6 @@ local backend = require "etcd.backend"
 local backoff = require "util.backoff"
 local clusters = require "facts.clusters"
 local comparison = require "reconcile.observe.comparison"
-local datadir = require "etcd.storage.datadir"
 local disruption = require "operations.disruption"
 local gateway = require "etcd.gateway"
 local installer = require "etcd.storage.installer"
@@ -25,7 +24,6 @@ local observe = require "reconcile.observe.observe"
 local plan = require "sdk.plan"
 local reprobe = require "reconcile.observe.reprobe"
 local succession = require "standing.succession"
-local wal = require "etcd.storage.wal"
 
 local repair = {}
 
@@ -97,13 +95,6 @@ end
 
 -- Deciding ----------------------------------------------------------------------------------------
 
-local function cluster_of_data(run, f)
-	if f.data_dir.state ~= "damaged" then return f.data_dir.cluster_id end
-	local names = datadir.segments(run.place)
-	local known = names and names[1] and wal.read(run.place.wal, names) or run.state:last()
-	return known and known.cluster_id
-end
-
 local function spare_bytes(run, f)
 	local database = 0
 	for _, probe in pairs(f.probes) do
@@ -130,7 +121,7 @@ end
 
 -- Hashing reads the whole keyspace, so it waits until no other rule refuses.
 local function authorize(run, f, request, preliminary)
-	local cluster_id = cluster_of_data(run, f)
+	local cluster_id = succession.cluster_of(run, f.data_dir)
 	f.repair = { cluster_id = cluster_id, cause = request.cause, stopped = request.stopped, preliminary = preliminary,
 		spare = spare_bytes(run, f) }
 	f.superseded_by = succession.recorded(run.state, cluster_id)

@@ -37,7 +37,7 @@ local function out_of_place(f, probe)
 		return plan.wait(("possible split brain: local etcd belongs to cluster %s, which has no quorum, while cluster %s "
 			.. "has quorum. Stop etcd in the cluster that the clients do not use, and "
 			.. "keep its data"):format(plan.hex(probe.cluster_id),
-			plan.hex(cluster.id)), { warn = true, advice = plan.rejoin_advice(f.data_dir, cluster.id) })
+			plan.hex(cluster.id)), { warn = true, advice = plan.rejoin_advice(f.data_dir, cluster.id, f) })
 	elseif cluster.id ~= probe.cluster_id then
 		return plan.of("fail", ("local etcd belongs to cluster %s, but cluster %s has quorum; to join that cluster, restart "
 			.. "the service that runs etcd on this node"):format(plan.hex(probe.cluster_id), plan.hex(cluster.id)))

@@ -203,8 +203,8 @@ causes.TABLE = {
 		explains = { "job-waiting/membership", "too-few-voters/local" },
 	},
 	["restore-unfinished"] = {
-		meaning = "A backup has been restored on too few nodes, and the others still have the old cluster's data.",
-		runbook = "guides/restore.md", severity = "critical", subject = "cluster",
+		meaning = "A backup has been restored on too few nodes, and the others still need it.",
+		runbook = "guides/restore.md#an-unfinished-restore", severity = "critical", subject = "cluster",
 		explains = { "no-quorum", "member-down", "too-few-voters", "not-ready", "not-started" },
 	},
 	["split-brain"] = {

@@ -54,21 +54,25 @@ function advice.complete(policy, options, message)
 	end))
 end
 
+---Returns the arguments of `restore` that name the backup or point from which a cluster was restored.
+---@param record TimelineRecord
+---@return string[]
+function advice.source(record)
+	local target, source = record.target or {}, record.source
+	if not source or not backups.parse(source .. ".db") then return { "/path/to/" .. (source or "snapshot.db") } end
+	if not target.revision then return { "latest" } end
+	return target.index and { source, "--to-index", tostring(target.index) } or { source }
+end
+
 ---Returns the command that creates a lost cluster again.
 ---@param policy Policy
 ---@param record TimelineRecord  of a cluster that has no backup
 ---@return string
 function advice.again(policy, record)
 	if record.kind == "recovery" then return command_line(policy, "recover", "--cluster", "--yes") end
-	local target, source = record.target or {}, record.source
-	if not source or not backups.parse(source .. ".db") then
-		source = "/path/to/" .. (source or "snapshot.db")
-	elseif not target.revision then
-		source = "latest"
-	elseif target.index then
-		return command_line(policy, "restore", source, "--to-index", tostring(target.index), "--cluster", "--yes")
-	end
-	return command_line(policy, "restore", source, "--cluster", "--yes")
+	local words = advice.source(record)
+	table.move({ "--cluster", "--yes" }, 1, 2, #words + 1, words)
+	return command_line(policy, "restore", table.unpack(words))
 end
 
 return advice

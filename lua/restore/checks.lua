@@ -33,6 +33,7 @@ local UPLOAD_TIME = 5 -- seconds
 ---@field choice RestoreChoice?
 ---@field staged StagedSnapshot?
 ---@field cluster_id Id?  of the new cluster
+---@field advisory boolean?  it is only to be recommended, so no check may write, or count on a silent node
 ---@field warned table<string, true>?
 
 local function warn(job, message)
@@ -136,16 +137,18 @@ local function order_possible(job, f)
 	local policy, found = job.run.policy, job.scope
 	if not takeover.offered(policy.state_dir) then
 		return "this node cannot take part, because no supervisor (etcd-bootstrap supervise) is running on it. Start its "
-			.. "service, or " .. instead_of_order(job)
+			.. "service" .. (job.advisory and "" or ", or " .. instead_of_order(job))
 	end
-	local message = scope.minority(f, found)
+	local message = scope.minority(f, found, { certain = job.advisory })
+	if job.advisory then return message end
 	if message and found.pending and found.pending.id == found.issued then
 		return scope.unfinished(policy, message), job.options.yes and exit.TIMEOUT or nil
 	end
-	return message and ("%s. If they are lost, %s"):format(message, instead_of_order(job))
+	return message and ("%s. If they are lost or damaged, %s"):format(message, instead_of_order(job))
 end
 
 local function supervisors_respond(job)
+	if job.advisory then return nil end
 	local names = job.scope.cluster and scope.ask(job.run, job.scope)
 	if names == nil and job.scope.cluster then
 		warn(job, "because of etcd's alarm, the other nodes can report whether they could join only once they have stopped")

@@ -152,8 +152,10 @@ end
 ---@param run Run
 ---@param f Facts
 ---@param options cli.Options
+---@param known History?  if the caller has read it
 ---@return RestoreChoice?, string?, integer? status
-function request.resolve(run, f, options)
+function request.resolve(run, f, options, known)
+	if known then return choose(run, f, known, options) end
 	local history, message = read_history(run, request.is_path(run.policy, options.backup))
 	if not history then return nil, message, exit.FAILED end
 	return choose(run, f, history, options)

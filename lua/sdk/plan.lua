@@ -5,6 +5,7 @@ local clusters = require "facts.clusters"
 local data_sets = require "facts.data_sets"
 local duration = require "util.duration"
 local etcd = require "core.etcd"
+local liveness = require "facts.liveness"
 local rule = require "util.rule"
 local standby = require "util.standby"
 local tables = require "util.tables"
@@ -93,15 +94,22 @@ function plan.split_brain(f)
 	end
 end
 
+local function order_advice(f, order)
+	if liveness.dead({ name = order.node, peer_urls = {} }, f.inventory) then
+		return ("node %s is gone, so repeat its `%s --cluster` on this node. Only if the new cluster has never started, "
+			.. "`%s` returns to the old one"):format(order.node, order.command, order.cancel)
+	end
+	return ("if `%s --cluster` on node %s was interrupted, run that again there. To return to the old cluster, run `%s` "
+		.. "there"):format(order.command, order.node, order.cancel)
+end
+
 ---Returns a `fail` plan if a restore or a recovery has replaced the cluster of this node's data, or a `wait` plan while
 ---its running etcd may still be electing a leader.
 ---@param f Facts
 ---@return Plan?
 function plan.replaced(f)
 	if f.order and not clusters.works(f, f.order.successor) then
-		local advice = ("run `etcd-bootstrap diagnose` on node %s. If its `%s --cluster` was interrupted, run that again "
-			.. "there. To return to the old cluster, run `%s` there, or on any node if %s is terminated")
-			:format(f.order.node, f.order.command, f.order.cancel, f.order.node)
+		local advice = order_advice(f, f.order)
 		if f.successor and f.cluster and replaces(f, f.cluster.id, f.data_dir.cluster_id) then
 			advice = ("cluster %s has quorum instead. To move this node's old data aside and join it, run `%s`")
 				:format(etcd.hex(f.cluster.id), f.successor.command)
@@ -123,6 +131,8 @@ function plan.replaced(f)
 	elseif not responds then
 		advice = ("start cluster %s. Then, %s. If that cluster is permanently lost, restore its backup, or start the service "
 			.. "once with `--override superseded` to use this node's older data"):format(id, advice)
+	elseif not clusters.works(f, f.successor.id) then
+		advice = ("first bring back the quorum of cluster %s, on its own nodes. Then, %s"):format(id, advice)
 	end
 	return plan.of("fail", ("cluster %s was replaced by cluster %s in a restore or recovery; %s"):format(
 		etcd.hex(f.data_dir.cluster_id), id, advice), { advice = advice })
@@ -244,10 +254,17 @@ end
 ---Returns the advice for a node whose data belongs to another cluster than the one with quorum.
 ---@param data DataDir
 ---@param cluster_id Id  of the cluster with quorum
+---@param f Facts?  tell whether this node's cluster was meant to replace that one
 ---@return string
-function plan.rejoin_advice(data, cluster_id)
-	return ("if cluster %s is the right one, for example after a restore, stop etcd on this node, move %s/member away "
-		.. "and restart the service"):format(etcd.hex(cluster_id), data.path or "DATA_DIR")
+function plan.rejoin_advice(data, cluster_id, f)
+	if f and replaces(f, data.cluster_id, cluster_id) then
+		return ("this node's data is from a restore or recovery of cluster %s, which has regained quorum and may have writes "
+			.. "that this node lacks. Decide which to keep. To keep the restore or recovery, stop the service on that "
+			.. "cluster's nodes, and restart it on the others. Then run `etcd-bootstrap recover --rejoin --yes` on each node "
+			.. "of the cluster that you give up"):format(etcd.hex(cluster_id))
+	end
+	return ("if cluster %s is the right one, and this node was not just restored, stop etcd on this node, move %s/member "
+		.. "away and restart the service"):format(etcd.hex(cluster_id), data.path or "DATA_DIR")
 end
 
 return plan

@@ -3,6 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
 local clusters = require "facts.clusters"
+local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
 local gate = require "core.gate"
 local lazy = require "util.lazy"
@@ -23,8 +24,14 @@ local order_file = require "standing.order_file"
 local origin = lazy "standing.origin"
 local quorum_log = lazy "standing.quorum_log"
 local timeline_records = lazy "history.timelines.timeline_records"
+local unfinished_restore = lazy "standing.unfinished_restore"
+local wal = lazy "etcd.storage.wal"
 
 local succession = {}
+
+---@class DamagedData
+---@field cluster_id Id?  that it is from
+---@field rejoin string?  the command that joins that cluster's successor, if one has quorum
 
 local state_of = private(function() return { catalog = {} } end) -- caches
 
@@ -40,7 +47,9 @@ end
 
 local function visible_clusters(f)
 	local ids = {}
-	for _, id in pairs { f.data_dir.cluster_id, f.superseded_by } do ids[etcd.hex(id)] = true end
+	for _, id in pairs { f.data_dir.cluster_id, f.superseded_by, (f.damaged or {}).cluster_id } do
+		ids[etcd.hex(id)] = true
+	end
 	if f.marker and f.marker.confirmed then ids[etcd.hex(f.marker.cluster_id)] = true end
 	for _, probe in pairs(f.probes) do
 		if probe.cluster_id then ids[etcd.hex(probe.cluster_id)] = true end
@@ -131,10 +140,22 @@ function succession.recall(run, data)
 	end
 end
 
+---Returns the cluster of this node's data. If damage hides that, it is the cluster of the last launch.
+---@param run Run
+---@param data DataDir
+---@return Id?
+function succession.cluster_of(run, data)
+	if data.state ~= "damaged" then return data.cluster_id end
+	local names = datadir.segments(run.place)
+	local known = names and names[1] and wal.read(run.place.wal, names) or run.state:last()
+	return known and known.cluster_id
+end
+
 ---(waits) Sets `f.ancestry`, and the evidence of a fork, if more than one cluster is visible or recorded.
 ---@param run Run
 ---@param f Facts
 function succession.observe(run, f)
+	f.damaged = f.data_dir.state == "damaged" and { cluster_id = succession.cluster_of(run, f.data_dir) } or nil
 	local ids, own = visible_clusters(f), f.data_dir.cluster_id
 	if not ids[2] then return end
 	local history = find_history(run, f, ids)
@@ -185,6 +206,15 @@ local function conclude_fork(run, f, history)
 		command_line(run.policy, "recover", "--rejoin", "--yes"))
 end
 
+-- Beside empty nodes only one cluster is visible. Restored data has applied one entry for each member, and no more.
+local function find_unfinished(run, f)
+	local unserved = not f.cluster and f.data_dir.used and f.founding and (f.data_dir.applied or 0) <= #f.founding.list
+	local history = f.ancestry and state_of(run).lookup.history
+		or unserved and catalog.of_records(origin.records(run.state))
+	local found = history and unfinished_restore.find(run, f, history)
+	return found and found.certain and found or nil
+end
+
 ---Records what follows from complete facts: that this node's cluster has quorum, has forked or was replaced. The last
 ---keeps it down while its successor is unreachable. Returns the fork, if there is one.
 ---@param run Run
@@ -192,6 +222,10 @@ end
 ---@return Fork?
 function succession.record(run, f)
 	local own, successor = f.data_dir.cluster_id, f.successor
+	if f.damaged and select(2, gate.forks(f)) then
+		f.damaged.rejoin = command_line(run.policy, "recover", "--rejoin", "--yes")
+	end
+	f.unfinished_restore = find_unfinished(run, f)
 	if f.data_dir.state ~= "member" or not own then return end
 	quorum_log.note(run, f)
 	local fork = f.forks and conclude_fork(run, f, state_of(run).lookup.history)

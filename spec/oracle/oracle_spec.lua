@@ -132,6 +132,12 @@ describe("oracle", function()
 			["data is moved before the order is complete"] = true }, succession.search_orders())
 	end)
 
+	it("moves damaged data aside only to join a serving successor of its cluster", function()
+		assert.same({}, succession.search_damaged())
+		gate.off "recovery"
+		assert.same({ ["data is moved that nothing has replaced"] = true }, succession.search_damaged())
+	end)
+
 	it("repairs only wrong data, and only from an agreeing majority", function()
 		local harms, permitted = repair.search()
 		assert.same({}, harms)

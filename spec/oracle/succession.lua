@@ -153,6 +153,31 @@ function succession.search_orders()
 	return harms
 end
 
+-- Disks that etcd cannot start on, each with the cluster that it is known to be from.
+local UNUSABLE = {
+	{ state = "damaged", from = build.CLUSTER, replaced = true },
+	{ state = "damaged", from = build.CLUSTER, misconfigured = true },
+	{ state = "unknown", from = build.CLUSTER },
+	{ state = "damaged", from = RESTORED }, { state = "damaged", from = UNRELATED }, { state = "damaged" },
+}
+
+---Returns the harms of `recover --rejoin` on damaged data. That may be moved only for a serving successor.
+---@return table<string, true>
+function succession.search_damaged()
+	local harms = {}
+	for _, disk in ipairs(UNUSABLE) do
+		for _, look in ipairs(LOOKS) do
+			local f = facts(look, {}, {})
+			f.data_dir = { state = disk.state, why = "bad", path = "/d", misconfigured = disk.misconfigured }
+			f.damaged = disk.from and { cluster_id = disk.from }
+			local moves, safe = gate.check(f, { action = "rejoin" }), disk.replaced and serves(look)
+			if moves and not safe then harms["data is moved that nothing has replaced"] = true end
+			if safe and not moves then harms["cannot join the successor"] = true end
+		end
+	end
+	return harms
+end
+
 ---The rule without which `search` finds harm.
 succession.rule = "superseded"
 

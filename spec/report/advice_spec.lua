@@ -40,7 +40,7 @@ local cases = {
 		cluster_id = build.CLUSTER, member_id = "1" }) }), "find the process that has /data/member/snap/db open" },
 	{ "an etcd elsewhere on this machine", with(build.facts("d", "abcd"), { probes = { d = build.etcd("d", "quorum", {}) },
 		data_dir = data "empty" }), "if the data was deleted, take a backup now" },
-	{ "damaged data", with(build.facts("d", "abcd"), { data_dir = data "damaged" }), "move /data/member away" },
+	{ "damaged data", with(build.facts("d", "abcd"), { data_dir = data "damaged" }), "leave the data in place" },
 	{ "damaged data, and no quorum", with(build.facts("d", "abcd"), { data_dir = data "damaged" }),
 		"run `etcd-bootstrap recover` on another member or restore a backup" },
 	{ "a cluster without quorum, which may be being restored", without_quorum(), "if it is being restored from a backup, restore this node too" },

@@ -1,4 +1,4 @@
--- Runs the command `diagnose` on a described situation. Only the survey and the HTTP responses are models.
+-- Runs the command `diagnose` on a described situation. The survey, the tools and the HTTP responses are models.
 --
 -- A situation has the options of testing.facts, which default to node a of the healthy cluster a, b, c, and these:
 --   host        fields of the Host that the survey finds
@@ -13,10 +13,12 @@ local fs = require "core.fs"
 local http = require "core.http"
 local json = require "core.json"
 local policies = require "config.load"
+local rebuild = require "restore.recovery.rebuild"
 local runs = require "reconcile.runs"
 local scratch = require "spec.support.scratch"
 local states = require "etcd.storage.state"
 local tables = require "util.tables"
+local takeover = require "operations.takeover"
 local testing = require "testing.facts"
 local wal_log = require "spec.support.wal_log"
 
@@ -63,8 +65,14 @@ local function responder(f, responses)
 			raftTerm = "1",
 		}
 	end
+	for _, probe in pairs(f.probes) do
+		bodies[probe.peer_url .. "/bootstrap"] = probe.verdict == "waiting" and { data = "empty" } or nil
+	end
 	overlay(bodies, responses)
 	return function(request)
+		if not bodies[request.url] and bodies[request.url:gsub("/%l+$", "/bootstrap")] then
+			return { status = 404, headers = {}, body = "{}" }
+		end
 		if not bodies[request.url] then return nil, request.url .. ": connection refused", "refused" end
 		return { status = 200, headers = {}, body = json.encode(bodies[request.url]) }
 	end
@@ -89,6 +97,8 @@ function diagnosis.run(situation)
 	function run.clock() return f.clock end
 	local command = fresh("cli.commands.diagnose", { ["cli.survey"] = function() return run, f, {}, 0 end })
 	local _ <close> = replace(http, "request", responder(f, situation.http))
+	local _ <close> = replace(takeover, "offered", function() return (f.supervisor or {}).running end)
+	local _ <close> = replace(rebuild, "tools", function() return "etcd" end)
 	local _ <close> = replace(io, "stdout", { write = function(_, more) text = text .. more end })
 	command(policy, { overrides = {}, observers = { { diagnosed = function(found) problems = found.problems end } } })
 	return text:gsub(root.dir:gsub("%p", "%%%0"), ""), problems

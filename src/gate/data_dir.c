@@ -176,6 +176,11 @@ static bool start_with_data(const struct view *v, struct why *why)
 	}
 	if (seen_among(v->own_clusters, v->nown, v->data.cluster))
 		return true;
+	if (seen_replaces(v, v->data.cluster, v->u))
+		return rule_no(why,
+		    "the data in %s is from a restore or recovery of cluster %" PRIx64
+		    ", which still has quorum; stop that cluster first",
+		    v->data.path, v->u);
 	return rule_no(why,
 	    "the data in %s belongs to cluster %" PRIx64 ", but the running cluster is %" PRIx64
 	    "; mount the right volume, or move %s/member away (do not delete it) to join the "
@@ -251,11 +256,8 @@ static bool disk_starts(const struct view *v, struct why *why)
 	case DATA_HIDDEN:
 		return start_without_data(v, why);
 	default:
-		return rule_no(why, "the data directory %s is damaged or unreadable: %s%s",
-		    v->data.path, v->data.why,
-		    v->data.state == DATA_DAMAGED
-			? "; `etcd-bootstrap diagnose` shows how to recover"
-			: "");
+		return rule_no(why, "the data directory %s is damaged or unreadable: %s",
+		    v->data.path, v->data.why);
 	}
 }
 

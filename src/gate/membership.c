@@ -161,7 +161,7 @@ bool rule_quorum_after(const struct view *v, const struct plan *p, struct why *w
 	if (!v->u || !v->roster->n)
 		return rule_no(why,
 		    "no cluster with quorum responds, and a membership change needs quorum; "
-		    "run `etcd-bootstrap diagnose` to see which members are down");
+		    "run `etcd-bootstrap status` to see which members are down");
 	for (const struct probe *q = v->witnesses; q; q = q->next) {
 		const struct members *list = &q->list;
 		const struct member *m = seen_member(list, p->member);

@@ -67,19 +67,36 @@ static bool follows_order(const struct view *v, struct why *why)
 	    v->order.successor);
 }
 
+static bool may_rejoin(const struct view *v, struct why *why)
+{
+	uint64_t own = v->data.state == DATA_DAMAGED ? v->damaged_cluster : v->data.cluster;
+
+	if (seen_relative(v))
+		return true;
+	if (v->data.misconfigured || v->data.state == DATA_UNKNOWN)
+		return has_data(v, why);
+	rule_no(why, "--rejoin found no cluster with quorum that replaced this node's cluster; ");
+	if (v->data.state == DATA_EMPTY)
+		rule_append(why, "this node has no data, so it joins by itself");
+	else if (!v->u)
+		rule_append(why, "start the restored or recovered cluster first");
+	else if (v->u == own)
+		rule_append(why, "its own cluster has quorum");
+	else
+		rule_append(why,
+		    "cluster %" PRIx64 " has quorum, but no record relates the two. Check that "
+		    "this node can read the backup store. To join that cluster anyway, stop the "
+		    "service and move %s/member away (do not delete it)",
+		    v->u, v->data.path);
+	return false;
+}
+
 bool rule_recovery(const struct view *v, const struct plan *p, struct why *why)
 {
 	if (p->action == REJOIN && p->ordered)
 		return follows_order(v, why);
-	if (p->action == REJOIN) {
-		if (seen_relative(v))
-			return true;
-		return rule_no(why, "--rejoin found no cluster with quorum that replaced this "
-				    "node's cluster; start "
-				    "the restored or recovered cluster first, and check that this "
-				    "node can read the "
-				    "backup store");
-	}
+	if (p->action == REJOIN)
+		return may_rejoin(v, why);
 	if (!no_quorum(v, why) || !has_data(v, why) || !no_competitor(v, why))
 		return false;
 	if (v->recovery.electing)
@@ -114,10 +131,10 @@ static bool not_ahead(const struct view *v, const struct probe *p, struct why *w
 		return true;
 	if (other->revision < 0)
 		return rule_no(why,
-		    "node %s may have newer data; run `etcd-bootstrap diagnose` on both nodes, "
-		    "stop etcd on the one with the lower WAL term and index, and recover on the "
-		    "other",
-		    p->key);
+		    "node %s may have newer data; compare this node's WAL with the one that "
+		    "`etcd-bootstrap diagnose` on %s shows, stop etcd on the one with the lower "
+		    "WAL term and index, and recover on the other",
+		    p->key, p->key);
 	/* A stopped member's revision is known only after its WAL has been replayed. */
 	if (other->revision <= own->revision || (own->revision < 0 && v->recovery.preliminary))
 		return true;
@@ -165,7 +182,7 @@ static void append_not_compared(const struct view *v, struct why *why)
 		const struct probe *p = &v->probes[i];
 
 		if ((p->verdict == UNKNOWN || p->verdict == REFUSED) && !p->cluster &&
-		    !seen_holds(&v->me.urls, p->url))
+		    !p->progress.blank && !seen_holds(&v->me.urls, p->url))
 			rule_append(why, "%s%s", count++ ? ", " : "Not compared: ", p->key);
 	}
 	if (count)
@@ -257,9 +274,11 @@ bool rule_recovery_marker(const struct view *v, struct why *why)
 	if (!v->marker.given || named == v->data.cluster || seen_has_id(&v->forks, named) ||
 	    named == seen_next_recovery(v).cluster || seen_replaces(v, v->data.cluster, named))
 		return true;
+	const struct founder *first = v->marker.list.n ? &v->marker.list.at[0] : NULL;
+	bool gone = first && !seen_alive(v, first->name, &first->urls);
 	return rule_no(why,
 	    "the bootstrap marker shows that another cluster, %" PRIx64
-	    ", was created on %s. Finish the recovery on that node. If that cluster is permanently "
-	    "lost, pass `--override marker`",
-	    named, v->marker.list.n ? v->marker.list.at[0].name : "another node");
+	    ", was created on %s%s. If that cluster is permanently lost, pass `--override marker`",
+	    named, first ? first->name : "another node",
+	    gone ? ", which is gone" : ". Finish the recovery on that node");
 }

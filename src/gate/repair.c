@@ -77,7 +77,7 @@ static bool has_source(const struct view *v, struct why *why)
 	if (!v->u)
 		return rule_no(why,
 		    "no cluster with quorum responds, so there is nothing to copy the "
-		    "data from; run `etcd-bootstrap diagnose`");
+		    "data from; bring quorum back first");
 	if (cluster != v->u)
 		return rule_no(why,
 		    "nothing shows that the data in %s belongs to the running cluster %" PRIx64

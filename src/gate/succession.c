@@ -95,8 +95,10 @@ static bool is_listed(const struct view *v, const struct probe *p)
 /* The address matters, because a restore that was practised elsewhere is a descendant too. */
 static bool shows_successor(const struct view *v, const struct probe *p)
 {
-	return seen_works(p) && (is_listed(v, p) ? seen_replaces(v, p->cluster, v->data.cluster)
-						 : recovered_from(v, p->cluster, v->data.cluster));
+	uint64_t own = v->data.state == DATA_DAMAGED ? v->damaged_cluster : v->data.cluster;
+
+	return seen_works(p) && (is_listed(v, p) ? seen_replaces(v, p->cluster, own)
+						 : recovered_from(v, p->cluster, own));
 }
 
 bool seen_forked(const struct view *v, uint64_t successor)
@@ -166,16 +168,19 @@ bool seen_shares_origin(const struct view *v, uint64_t cluster, uint64_t own)
 	return seen_replaces(v, own, cluster);
 }
 
+/* Invariant: damaged data is given up only for a serving successor of its cluster.  It cannot be
+ * compared with the other side of a fork. */
 uint64_t seen_relative(const struct view *v)
 {
+	bool damaged = v->data.state == DATA_DAMAGED && !v->data.misconfigured;
 	uint64_t found = 0;
 
-	for (size_t i = 0; v->data.state == DATA_MEMBER && i < v->nprobes; i++) {
+	for (size_t i = 0; (damaged || v->data.state == DATA_MEMBER) && i < v->nprobes; i++) {
 		const struct probe *p = &v->probes[i];
 
 		if (shows_successor(v, p))
 			return p->cluster;
-		if (seen_works(p) && p->cluster &&
+		if (!damaged && seen_works(p) && p->cluster &&
 		    (p->cluster == v->superseded_by ||
 			seen_shares_origin(v, p->cluster, v->data.cluster)))
 			found = found ? found : p->cluster;
@@ -209,8 +214,7 @@ bool rule_superseded(const struct view *v, const struct plan *p, struct why *why
 	if (v->order.successor && !seen_working(v, successor))
 		return rule_no(why,
 		    "this node has stopped so that cluster %" PRIx64
-		    " can replace its own; run `etcd-bootstrap diagnose` to see how to finish or "
-		    "cancel that",
+		    " can replace its own; finish or cancel that `--cluster` command first",
 		    successor);
 	return rule_no(why,
 	    "this node's cluster %" PRIx64 " was replaced by cluster %" PRIx64

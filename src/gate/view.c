@@ -469,6 +469,10 @@ static void read_succession(struct reader *r, struct view *v)
 {
 	read_order(r, v);
 	v->superseded_by = field_id(r, "superseded_by");
+	if (field_enter(r, "damaged")) {
+		v->damaged_cluster = field_id(r, "cluster_id");
+		lua_pop(r->L, 1);
+	}
 	v->forks = field_texts(r, "forks");
 	v->began = sinces(r, "began", &v->nbegan);
 	field_number(r, "quorum_at", &v->quorum_at);

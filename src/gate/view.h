@@ -297,6 +297,7 @@ struct view {
 	struct ancestry *ancestry; /* of the clusters that were seen, from timeline records */
 	size_t nancestry;          /* how many */
 	uint64_t superseded_by;    /* the successor that the state directory records, or 0 */
+	uint64_t damaged_cluster;  /* the cluster that damaged data is from, or 0 */
 	struct texts forks;        /* the successors that are recorded as forks */
 	struct since *began;       /* when each successor began; `member` is its cluster ID */
 	size_t nbegan;             /* how many */

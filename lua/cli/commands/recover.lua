@@ -57,7 +57,7 @@ local function review(run, f, options)
 	end
 	if f.fork and options.rejoin then
 		io.stdout:write(report.fork(f)):flush()
-	elseif f.successor or not options.rejoin then
+	elseif f.successor or f.damaged or not options.rejoin then
 		io.stdout:write(report.text(f)):flush()
 	end
 	f.recovery.preliminary = true
@@ -126,8 +126,8 @@ local function rejoin(run, first)
 	if not permit then return exit.REFUSED end
 	local id, message = rebuild.rejoin(run, f, permit)
 	if not id then return abort(exit.FAILED, message) end
-	local own = assert(f.data_dir.cluster_id)
-	if not first.successor and not clusters.works(f, own) then succession.give_up(run, own, id) end
+	local own = f.data_dir.cluster_id -- a damaged member was already down, so its leaving ends no fork
+	if own and not first.successor and not clusters.works(f, own) then succession.give_up(run, own, id) end
 	return exit.OK
 end
 

@@ -47,7 +47,7 @@ end
 -- Returns the detector of what only `diagnose` takes the time to examine.
 local function own_detector(run)
 	return function(s, add)
-		local stopped, doubt = not run.replay and recommendation.stopped_peer(run, s.facts), datadir.doubt(run.place)
+		local stopped, doubt = recommendation.stopped_peer(run), datadir.doubt(run.place)
 		if stopped then add("peer-stopped", stopped) end
 		if doubt then add("wal-doubtful", doubt) end
 		if is_marker_missing(s.facts) then

@@ -2,16 +2,29 @@
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
 local command_line = require "config.command_line"
+local database = require "etcd.storage.database"
 local etcd = require "core.etcd"
 local etcdutl = require "restore.etcdutl"
 local exchange = require "restore.order.exchange"
 local facts = require "facts.clusters"
+local gate = require "core.gate"
+local order_advice = require "cli.diagnose.order_advice"
 local overview = require "report.status"
+local plan = require "sdk.plan"
+local precheck = require "restore.precheck"
+local private = require "util.private"
 local restore = require "restore.restore_commands"
 local survivors = require "restore.recovery.survivors"
 local tables = require "util.tables"
+local task = require "util.task"
+local unfinished_restore = require "standing.unfinished_restore"
 
 local recommendation = {}
+
+local state_of = private() -- `stopped_peer`
+
+local CHECK_TIMEOUT = 20 -- seconds
+local UNCHECKED = { kind = "recovery" } -- the dry run of `recover` then makes the checks
 
 -- Who is to make up the cluster that is restored: the listed machines, else the members that were.
 local function founders(f, lost)
@@ -37,78 +50,181 @@ local function remedy(run, f, lost, ranking)
 	}
 end
 
--- Returns whether a recovery would be refused because there is nothing to recover from, or a backup is better.
-local function needs_restore(run, f, d, backup)
-	for _, one in ipairs(d.survivors) do
-		local most = one.mine and f.data_dir.state ~= "unknown" and survivors.ceiling(run.place)
-			or one.revision or math.huge
-		local usable = not (one.mine and (d.damaged or survivors.is_corrupt(run, f)))
-		if usable and (not backup or most >= backup.needed) then return false end
-	end
-	return true
-end
-
--- Returns the other nodes that may have data, but have not reported its revision.
+-- Returns the other nodes that may have data, but have not reported how much.
 local function not_compared(f, d)
 	local names = {}
 	for _, key in ipairs(check.sorted(f.probes)) do
 		local probe = f.probes[key]
-		local survivor = tables.find(d.survivors, "name", probe.name or key)
-		local unknown = survivor and not survivor.revision or not survivor and not facts.is_etcd(probe)
-			and probe.verdict ~= "waiting"
-		if unknown and probe.peer_url ~= f.me.peer_urls[1] then names[#names + 1] = probe.name or key end
+		local name = probe.name or key
+		local survivor = tables.find(d.survivors, "name", name)
+		local unknown = survivor and not survivor.revision and not d.recover
+			or not survivor and not facts.is_etcd(probe) and survivors.may_have_data(f, probe)
+		if unknown and probe.peer_url ~= f.me.peer_urls[1] then names[#names + 1] = name end
 	end
 	if not f.inventory then names[#names + 1] = "any node that the failed discovery would have listed" end
 	return names
 end
 
 -- Returns what the recommended command may lose.
-local function risk(f, d)
+local function risk(run, f, d)
 	local text = d.recover and "A recovery loses every write that the chosen node has not received."
-		or ("A restore loses every write after %s, and with --aside it has no dry run.")
+		or ("A restore loses every write after %s, and without --cluster it has no dry run.")
 			:format(d.backup and "backup " .. tostring(d.backup.name) or "the snapshot")
+	local kept = d.recover and (d.survivors[1] or {}).revision or not d.recover and (d.backup or {}).revision
+	local own = kept and (d.damaged or f.data_dir.state == "damaged") and database.revision(run.place.database)
+	if own and own > kept then
+		text = ("%s This node's damaged data has newer writes (revision %d, against %d)."):format(text, own, kept)
+	end
 	local names = not_compared(f, d)
-	return not names[1] and text or ("%s Not compared: %s. They may have newer data, so first run `etcd-bootstrap "
-		.. "diagnose` on each that still exists."):format(text, table.concat(names, ", "))
+	return not names[1] and text or ("%s Not compared: %s. They may have newer data, so go on only if that is lost or "
+		.. "damaged."):format(text, table.concat(names, ", "))
 end
 
--- (waits) Adds the survivors and the recommended commands to the findings `d`, if quorum is lost.
+-- Returns a responding cluster that has replaced this one, and so has the newer data.
+local function running_successor(f, id)
+	return tables.filter(f.clusters, function(cluster)
+		return tables.contains((f.ancestry or {})[cluster.id], id) and not tables.contains(f.forks, cluster.id)
+	end)[1]
+end
+
+-- Returns the result of the checks for the source that loses least: a survivor, or else a backup.
+local function best_form(run, f, d)
+	local data, id = f.data_dir, d.lost.id
+	if f.policy_error then return { kind = "recovery", refusal = "correct the policy first" } end
+	if data.state == "hidden" then return { kind = "recovery", refusal = "set the policy key etcd.data_dir first" } end
+	if data.state == "unknown" then
+		return { kind = "recovery", refusal = "this node may have the newest data, so make it readable first: " .. data.why }
+	end
+	local usable = data.state == "member" and data.cluster_id == id and not (data.blank or d.damaged)
+		and not survivors.is_corrupt(run, f)
+	local successor = running_successor(f, id)
+	local result = successor and precheck.recovery(run, f, successor.id) or precheck.recovery(run, f, id, usable)
+	if result then return result end
+	if d.store_problem and not d.backup then
+		return { kind = "restore", refusal = "repair access to the backup store first, or fetch a snapshot file" }
+	end
+	return precheck.restore(run, f, d.backup and d.backup.arguments or { "/path/to/snapshot.db" })
+end
+
+---@class NextStep
+---@field kind "recovery"|"restore"
+---@field command string?  that has passed its checks
+---@field node string?  on which to run it; nil if it is to run on every node
+---@field first string?  what must be done before it
+---@field refusal string?  why there is no command
+
+---@return NextStep
+local function next_step(run, f, result)
+	local step = { kind = result.kind, command = result.cluster_command or result.command, refusal = result.refusal }
+	if result.kind == "recovery" or result.cluster_command then step.node = result.node or f.me.name end
+	if result.cluster_command or not result.command then return step end
+	if result.stop then
+		step.first = ("stop the service on %s, and start it again afterwards"):format(step.node)
+	elseif result.occupied then
+		step.first = ("with the service stopped, move %s/member%s away on this node, and keep it"):format(f.data_dir.path,
+			run.place.wal_dir and " and " .. run.place.wal_dir or "")
+	end
+	return step
+end
+
+local function after_lost_quorum(run, f, d)
+	local ranking = task.spawn(survivors.rank, run, f, d.lost)
+	d.backup, d.store_problem = survivors.backup(run, d.lost.id), select(2, survivors.history(run))
+	run.once("recovery history", d.store_problem) -- it is printed, so the survey need not log it
+	if f.policy_error then d.store_problem = "the backup store cannot be read until the policy is corrected" end
+	local result = run.replay and UNCHECKED or task.within(CHECK_TIMEOUT, best_form, run, f, d) or UNCHECKED
+	d.survivors = ranking:join()
+	d.restore = d.survivors[1] and remedy(run, f, d.lost, d.survivors)
+	d.step, d.cluster_command = result ~= UNCHECKED and next_step(run, f, result) or nil, result.cluster_command
+	if result.kind == "recovery" then
+		d.recover = command_line(run.policy, "recover")
+	else
+		d.restore_command = result.command
+	end
+	d.risk = risk(run, f, d)
+end
+
+-- To a probe, a node that has stopped for an order looks like a foreign server.
+local function find_stopped_peer(run, f)
+	for _, key in ipairs(not f.order and not f.cluster and check.sorted(f.probes) or {}) do
+		local probe = f.probes[key]
+		local order = exchange.may_serve(probe) and (exchange.fetch(run, probe.peer_url) or {}).order
+		local joined = order and f.data_dir.cluster_id == etcd.decimal(order.successor)
+		if order and not joined then return probe.name or key, order end
+	end
+end
+
+-- Advises on an order for which this node or a peer has stopped.
+local function during_order(run, f, d)
+	local peer, order = find_stopped_peer(run, f)
+	if not peer and (not f.order or f.cluster or facts.works(f, f.order.successor)) then return end
+	local step, command = task.within(CHECK_TIMEOUT, order_advice.of, run, f)
+	if step then d.lost, d.cluster_command = nil, command end
+	if peer and order then
+		state_of(run).stopped_peer = ("node %s has stopped for `%s --cluster` on node %s. %s"):format(peer, order.command,
+			order.node, step or ("Continue with `etcd-bootstrap diagnose` on %s"):format(peer))
+	elseif step and d.turn.plan.action == "wait" then
+		d.turn.plan.advice = step
+	else
+		d.first_step = step
+	end
+end
+
+-- Returns the step that makes this node join its cluster's successor, unless its plan says all there is to say.
+local function rejoin_step(f, d)
+	local command = f.cluster and not f.order and ((f.damaged or {}).rejoin or (f.successor or {}).command)
+	if not command then return nil end
+	local permit, _, rule = gate.check(f, plan.of("rejoin", "recommended"))
+	local first = rule == "paused" and plan.paused(f)
+		or permit and f.data_dir.locked and not (d.supervisor or {}).running and "stop the service on this node"
+	if first then return ("%s. Then, to move its old data aside and join, run `%s`"):format(first, command) end
+	return permit and (f.damaged or d.damaged)
+		and ("to move this node's damaged data aside and join cluster %s, run `%s`"):format(etcd.hex(f.cluster.id), command)
+		or nil
+end
+
+-- Returns whether every node is known to have no data, and waits for an operator to restore a backup.
+local function awaits_restore(f)
+	return f.data_dir.state == "empty" and f.inventory and (f.backups or {}).newest and not (f.restore or f.rebootstrap)
+		and not f.clusters[1] and not tables.any(f.probes, function(probe)
+			return probe.peer_url ~= f.me.peer_urls[1] and survivors.may_have_data(f, probe)
+		end)
+end
+
+local function after_total_loss(run, f, d)
+	local result = task.within(CHECK_TIMEOUT, precheck.restore, run, f, { "latest" })
+	if not result then return end
+	d.restore_command, d.cluster_command = result.command, result.cluster_command
+	d.risk = "A restore loses every write after the backup"
+	local step = result.cluster_command and ("run `%s` on this node, and again with --yes"):format(result.cluster_command)
+		or result.command and ("stop the service on all nodes, run `%s` on each, and start the service again")
+			:format(result.command)
+	d.first_step = "no node has data. If the volumes are only unmounted, mount them. "
+		.. (step and ("Otherwise %s. %s"):format(step, d.risk) or "No restore can run yet: " .. result.refusal)
+end
+
+---(waits) Adds the recommendation to the findings `d`. Clears `d.lost` if an unfinished restore or order explains it.
 ---@param run Run
 ---@param f SurveyFacts
 ---@param d table
 function recommendation.add(run, f, d)
-	if not d.lost then return end
-	d.survivors = survivors.rank(run, f, d.lost)
-	d.restore = d.survivors[1] and remedy(run, f, d.lost, d.survivors)
-	local backup = survivors.backup(run, d.lost.id)
-	d.backup, d.store_problem = backup, select(2, survivors.history(run))
-	if f.policy_error then d.store_problem = "the backup store cannot be read until the policy is corrected" end
-	if not needs_restore(run, f, d, backup) then
-		d.recover = command_line(run.policy, "recover")
-	else
-		d.restore_command = backup and backup.command
-			or command_line(run.policy, "restore", "/path/to/snapshot.db", "--aside")
+	if not run.replay then
+		if d.lost or f.clusters[1] and not f.cluster then -- a pass reads the store only if it sees two clusters
+			f.unfinished_restore = f.unfinished_restore or unfinished_restore.find(run, f, (survivors.history(run)))
+		end
+		d.first_step = rejoin_step(f, d)
+		during_order(run, f, d)
+		if awaits_restore(f) then after_total_loss(run, f, d) end
 	end
-	d.risk = risk(f, d)
-	if not (d.supervisor or {}).running then return end
-	d.cluster_command = d.recover and command_line(run.policy, "recover", "--cluster")
-		or backup and backup.cluster_command or command_line(run.policy, "restore", "/path/to/snapshot.db", "--cluster")
+	if f.unfinished_restore then d.lost = nil end
+	if d.lost then after_lost_quorum(run, f, d) end
 end
 
--- To a probe, a node that has stopped for an order looks like a foreign server.
+---Returns what `add` has found about a peer that has stopped for an order, with the next step.
 ---@param run Run
----@param f SurveyFacts
----@return string? advice
-function recommendation.stopped_peer(run, f)
-	for _, key in ipairs(not f.order and not f.cluster and check.sorted(f.probes) or {}) do
-		local probe = f.probes[key]
-		local order = exchange.may_serve(probe) and (exchange.fetch(run, probe.peer_url) or {}).order
-		if order then
-			return ("node %s has stopped for `%s --cluster` on node %s. If that was interrupted, repeat it there, or run "
-				.. "`%s` on %s (or, if %s is gone, on %s)"):format(probe.name or key, order.command, order.node,
-				command_line(run.policy, "restore", "--cancel"), order.node, order.node, probe.name or key)
-		end
-	end
+---@return string?
+function recommendation.stopped_peer(run)
+	return state_of(run).stopped_peer
 end
 
 return recommendation

@@ -78,21 +78,25 @@ local function told_journal(journal)
 	return list
 end
 
-local function told_survivor(one)
+local function told_survivor(one, checked)
 	local text = one.name or "this node"
 	if one.revision then
 		text = ("%s: revision %d, applied index %s, term %s"):format(text, one.revision, one.applied or "unknown",
 			one.term or "unknown")
 	else
 		text = ("%s: status unavailable: %s%s"):format(text, one.why,
-			one.mine and "" or ". Run `etcd-bootstrap diagnose` on that node")
+			(one.mine or checked) and "" or ". Run `etcd-bootstrap diagnose` on that node")
 	end
 	if one.log then text = text .. "; WAL: " .. told_log(one.log) end
 	return text
 end
 
+-- The findings of a recording may lack `step`, and then their commands are unchecked.
 local function list_commands(lines, d, otherwise, command)
-	if d.cluster_command then
+	if d.step then
+		lines[#lines + 1] = d.step.first and printable("First, " .. d.step.first)
+		command = d.step.command
+	elseif d.cluster_command then
 		table.insert(lines, "    " .. printable(d.cluster_command))
 		table.insert(lines, "If that is refused because too few nodes respond, " .. otherwise)
 	end
@@ -104,9 +108,10 @@ local function recommend_recovery(lines, d)
 	for _, probe in pairs(d.facts.probes) do condition = probe.passed_over and "" or condition end
 	-- A survivor that reports no revision is listed last, but may be the furthest ahead.
 	local ranked = best and (not d.survivors[2] or d.survivors[#d.survivors].revision)
+	local node = d.step and d.step.node or ranked and best.name
 	table.insert(lines, ("\n%srun the command below on %s. It rebuilds the cluster from that node's data. Without --yes, "
 		.. "it only shows what may be lost"):format(condition,
-		ranked and best.name and printable(best.name) or "the node with the highest WAL term and index"))
+		node and printable(node) or "the node with the highest WAL term and index"))
 	local command = d.recover or "etcd-bootstrap recover POLICY" -- older recordings lack it
 	list_commands(lines, d, "make sure that they stay down, and run", command)
 end
@@ -118,9 +123,26 @@ local function recommend_restore(lines, d)
 		or "A CORRUPT alarm names the only reachable survivor"
 	local each_node = "stop the service on all nodes, run the command below on each, and start the service again"
 	table.insert(lines, ("\n%s. If the other members have lost their data for good, %s"):format(reason,
-		d.cluster_command and "run the command below on one node. Without --yes, it only shows what would be lost"
+		d.cluster_command and "run the command below on this node. Without --yes, it only shows what would be lost"
 			or each_node))
 	list_commands(lines, d, each_node, d.restore_command)
+end
+
+local function recommend(lines, d)
+	local step = d.step or { kind = d.restore_command and "restore" }
+	if d.risk then table.insert(lines, "\n" .. printable(d.risk)) end
+	if step.refusal then
+		table.insert(lines, "\n" .. printable(("No %s can run yet%s: %s"):format(step.kind,
+			step.node and step.node ~= d.facts.me.name and " on " .. step.node or "", step.refusal)))
+	elseif step.kind == "restore" then
+		recommend_restore(lines, d)
+	else
+		recommend_recovery(lines, d)
+	end
+end
+
+local function advice_of(d)
+	return d.first_step and { d.first_step, table.unpack(d.advice) } or d.advice
 end
 
 local function describe_supervisor(say, status)
@@ -167,15 +189,14 @@ function diagnosis.text(d)
 	table.insert(lines, "\n" .. overview.text(d.facts, d.registered))
 	tell_plan(lines, d)
 	table.insert(lines, "\nwhat to do:")
-	for _, text in ipairs(d.advice) do table.insert(lines, "  " .. printable(text)) end
+	for _, text in ipairs(advice_of(d)) do table.insert(lines, "  " .. printable(text)) end
 	if d.lost then
 		table.insert(lines, ("\nsurviving members of cluster %s, highest reported revision first:")
 			:format(hex(d.lost.id)))
-		for _, one in ipairs(d.survivors) do table.insert(lines, "  " .. printable(told_survivor(one))) end
+		for _, one in ipairs(d.survivors) do table.insert(lines, "  " .. printable(told_survivor(one, d.step))) end
 		if not d.survivors[1] then table.insert(lines, "  none") end
 		if d.store_problem then table.insert(lines, "a backup may be newer: " .. printable(d.store_problem)) end
-		if d.risk then table.insert(lines, "\n" .. printable(d.risk)) end
-		if d.restore_command then recommend_restore(lines, d) else recommend_recovery(lines, d) end
+		recommend(lines, d)
 	end
 	return table.concat(lines, "\n") .. "\n"
 end
@@ -242,13 +263,15 @@ end
 ---@return string one line
 function diagnosis.json(d)
 	local o = overview.object(d.facts, d.registered, d.problems or {})
-	o.advice, o.data_dir, o.journal = cleaned(d.advice), data_object(d), cleaned(told_journal(d.facts.journal))
+	o.advice, o.data_dir, o.journal = cleaned(advice_of(d)), data_object(d), cleaned(told_journal(d.facts.journal))
 	o.marker = marker_object(d.facts)
 	o.plan, o.row = report.plan_object(d.turn), or_null(d.turn.plan.row)
 	o.lost, o.survivors, o.restore = hex_or_null(d.lost and d.lost.id), survivor_objects(d), restore_object(d.restore)
 	o.recover, o.restore_command = or_null(d.recover), d.restore_command
 	o.cluster_command, o.supervise = d.cluster_command, d.supervisor
 	o.command_risk = d.risk and report.clean(d.risk)
+	o.next_step = d.step and { command = d.step.command, first = d.step.first, node = d.step.node,
+		refusal = d.step.refusal and report.clean(d.step.refusal) }
 	return json.encode(o) .. "\n"
 end
 

@@ -268,7 +268,7 @@ function forks.compare(own, other, command)
 	end
 	if fork.keep == own.id then
 		fork.advice = ("keep this node's cluster, which has more writes. Copy any keys that you need from cluster %s, then "
-			.. "stop it, or follow `etcd-bootstrap diagnose` on its nodes"):format(other.id)
+			.. "stop it"):format(other.id)
 	elseif fork.keep then
 		fork.command = command
 		fork.advice = ("keep cluster %s, which has more writes. Copy any keys that you need from this node's cluster, then "

@@ -60,19 +60,29 @@ function data.locked(f)
 			:format(database, likely) })
 end
 
+local function damage_advice(f)
+	local dir, damaged = f.data_dir, f.damaged or {}
+	if damaged.rejoin then
+		return ("this node's cluster was replaced. To move the damaged data aside and join, run `%s`"):format(damaged.rejoin)
+	end
+	local first = "first rule out a wrong etcd.data_dir or an unmounted volume. Then "
+	if not f.cluster then
+		return first .. "leave the data in place until the other members have quorum again. If they cannot regain it, "
+			.. "run `etcd-bootstrap recover` on another member or restore a backup"
+	end
+	local repairable = not dir.misconfigured and (damaged.cluster_id or f.cluster.id) == f.cluster.id
+	return ("%s%smove %s/member away (do not delete it), along with any separate WAL directory, so that this node rejoins")
+		:format(first, repairable and "run `etcd-bootstrap repair`, or " or "", dir.path)
+end
+
 ---Leaves damaged data to an operator.
 ---@param f Facts
 ---@return Plan?
 function data.damaged(f)
 	local dir = f.data_dir
 	if dir.state ~= "damaged" then return nil end
-	return plan.of("fail", ("the data in %s is damaged or unusable: %s. For the recovery steps, run "
-		.. "`etcd-bootstrap diagnose`"):format(dir.path, dir.why), {
-			advice = ("first rule out a wrong etcd.data_dir or an unmounted volume. Then run `etcd-bootstrap repair`, or "
-				.. "move %s/member away (do not delete it), along with any separate WAL directory, so that this node rejoins. "
-				.. "If the other members have no quorum, "
-				.. "run `etcd-bootstrap recover` on another member or restore a backup"):format(dir.path),
-		})
+	return plan.of("fail", ("the data in %s is damaged or unusable: %s (see the runbook damaged-data.md)")
+		:format(dir.path, dir.why), { advice = damage_advice(f) })
 end
 
 -- Each change is tried once, because a failure must not keep intact data from starting.
@@ -114,6 +124,13 @@ function data.removed(f)
 		plan.hex(dir.member_id), plan.hex(cluster.id)))
 end
 
+local function contains(ids, wanted)
+	for _, id in ipairs(ids or {}) do
+		if id == wanted then return true end
+	end
+	return false
+end
+
 ---Handles data of another cluster than the one with quorum.
 ---@param f Facts
 ---@return Plan?
@@ -127,15 +144,20 @@ function data.other_cluster(f)
 			or "this node's data is from a bootstrap of cluster %s that never had quorum"
 		return plan.of("aside", ("%s; moving it aside to join cluster %s"):format(what:format(own), live))
 	end
-	for _, id in ipairs(f.journal.clusters) do
-		-- A stray cluster must not keep the real one down while that reboots.
-		if id == dir.cluster_id then
-			return plan.of("start", ("possible split brain: this node is a member of cluster %s, but cluster %s has quorum; "
-				.. "starting etcd anyway. Find out which cluster the clients use, and stop the other one"):format(own, live),
-				{ warn = true, advice = plan.rejoin_advice(dir, cluster.id) })
-		end
+	local has_run, restore = contains(f.journal.clusters, dir.cluster_id), f.unfinished_restore
+	if restore and restore.here then
+		return plan.of(has_run and "start" or "fail", ("%s; %s"):format(restore.detail, restore.advice),
+			{ warn = true, advice = restore.advice })
 	end
-	local advice = ("mount the right volume, or move %s/member away and restart the service"):format(dir.path)
+	local advice = plan.rejoin_advice(dir, cluster.id, f)
+	if has_run then -- a stray cluster must not keep the real one down while that reboots
+		return plan.of("start", ("possible split brain: this node is a member of cluster %s, but cluster %s has quorum; "
+			.. "starting etcd anyway. Find out which cluster the clients use, and stop the other one"):format(own, live),
+			{ warn = true, advice = advice })
+	end
+	if not contains((f.ancestry or {})[dir.cluster_id], cluster.id) then
+		advice = ("mount the right volume, or move %s/member away and restart the service"):format(dir.path)
+	end
 	return plan.of("fail", ("the data in %s belongs to cluster %s, but the running cluster is %s; %s"):format(dir.path,
 		own, live, advice), { advice = advice })
 end

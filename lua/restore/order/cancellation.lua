@@ -62,21 +62,26 @@ local function may_have_served(history, order, unstarted)
 	end
 end
 
--- Returns why the old cluster must not start again.
-local function refusal(run, order, unstarted)
-	local history, problem = recorded(run)
+---(waits) Returns why the old cluster must not start again, and the successor that may have served. Writes nothing.
+---@param run Run
+---@param f Facts
+---@param found OrderScope
+---@param order Order  that need not stand
+---@return string?, ClusterHistory?
+function cancellation.refusal(run, f, found, order)
+	local unstarted, history, problem = never_started(run, f, found, order), recorded(run)
 	local cluster = history.clusters[may_have_served(history, order, unstarted)]
 	if not cluster then
 		return problem and not unstarted[order.successor]
-			and ("cluster %s may have served: %s"):format(order.successor, problem)
+			and ("cluster %s may have served: %s"):format(order.successor, problem) or nil
 	elseif cluster.backups[1] then
 		return ("cluster %s has served, and the store has its backups. To continue from those, run `%s`")
-			:format(cluster.id, command_line(run.policy, "restore", "latest", "--cluster", "--yes"))
+			:format(cluster.id, command_line(run.policy, "restore", "latest", "--cluster", "--yes")), cluster
 	end
 	local again = advice.again(run.policy, cluster.record)
 	return ("cluster %s is recorded and may have served, so the old cluster would repeat revisions. It has no backup, and "
 		.. "any write to it is lost. To create it again, run `%s`%s"):format(cluster.id, again,
-		again:find "/path/to/" and ", with the path of a copy of that file on this node" or "")
+		again:find "/path/to/" and ", with the path of a copy of that file on this node" or ""), cluster
 end
 
 local function how_to_undo(policy, order)
@@ -119,12 +124,10 @@ local function cancel(policy, options)
 	if f.data_dir.cluster_id == successor or tables.find(f.clusters, "id", successor) then
 		return abort(exit.REFUSED, ("%s. %s"):format(stands, how_to_undo(policy, order)))
 	elseif stands then
-		return abort(exit.REFUSED, ("%s. Only node %s can cancel its `%s --cluster`, and only until the new cluster starts. "
-			.. "If that node is lost, have the provider report it as terminated, and run this again")
-			:format(stands, order.node, order.command))
+		return abort(exit.REFUSED, ("%s. %s"):format(stands, scope.way_on(policy, found, f, order)))
 	end
 	local unstarted = never_started(run, f, found, order)
-	local obstacle = refusal(run, order, unstarted)
+	local obstacle = cancellation.refusal(run, f, found, order)
 	if obstacle then return abort(exit.REFUSED, obstacle) end
 	ok, message = order_file.write(run.state, orders.cancel(found.known, { order.id }))
 	if not ok then return abort(exit.FAILED, message) end

@@ -225,6 +225,28 @@ local function cancel_command(policy)
 	return command_line(policy, "restore", "--cancel")
 end
 
+---Returns the next step for an order that must stand, by what is known of the node that it waits for.
+---@param policy Policy
+---@param found OrderScope
+---@param f Facts
+---@param order Order
+---@return string
+function scope.way_on(policy, found, f, order)
+	local started = tables.filter(found.nodes, function(node)
+		return not node.mine and (clusters.probe_at(f, node.peer_url) or {}).cluster_id == etcd.decimal(order.successor)
+	end)[1]
+	if started then return ("Continue with `etcd-bootstrap diagnose` on %s, which runs it"):format(started.name) end
+	local issuer = tables.find(found.nodes, "name", order.node) or { state = "dead" }
+	local silent = issuer.state == "unreachable" and issuer
+	if issuer.state == "dead" or issuer.state == "empty" then
+		silent = tables.filter(found.nodes, function(node) return node.listed and node.state == "unreachable" end)[1]
+			or { name = order.node }
+	end
+	return silent and ("Bring node %s back. If it is lost, have the provider report it as terminated"):format(silent.name)
+		or ("If it was interrupted, run that command again on node %s, or `%s` there"):format(order.node,
+			cancel_command(policy))
+end
+
 -- No probe shows a cluster that has stopped for an order, and it may have newer data than one that responds.
 local function stopped_cluster(run, f, found)
 	for _, node in ipairs(found.nodes) do
@@ -246,8 +268,8 @@ function scope.conflict(run, f, found)
 	local pending = found.pending
 	local stands = pending and scope.stands(found, f, pending)
 	if pending and stands then
-		return ("`%s --cluster` on node %s has not finished, and %s. Run that command again there, or `%s`")
-			:format(pending.command, pending.node, stands, cancel_command(run.policy))
+		return ("`%s --cluster` on node %s has not finished, and %s. %s")
+			:format(pending.command, pending.node, stands, scope.way_on(run.policy, found, f, pending))
 	end
 	return other_cluster(run, f, found) or stopped_cluster(run, f, found)
 end
@@ -256,11 +278,13 @@ end
 ---stopped for an order. It is counted on only if the local etcd is down too, so that an attempt disturbs nothing.
 ---@param f Facts
 ---@param found OrderScope
+---@param options {certain: boolean?}?  certain: never count on such a node
 ---@return string?
-function scope.minority(f, found)
+function scope.minority(f, found, options)
+	local may_try = not (f.me.running or f.cluster or options and options.certain)
 	local enough, missing = orders.majority(found.nodes, function(node)
 		local probe = clusters.probe_at(f, node.peer_url)
-		return node.state ~= "unreachable" or not f.me.running and not f.cluster and probe and probe.verdict == "refused"
+		return node.state ~= "unreachable" or may_try and probe and probe.verdict == "refused"
 	end)
 	return not enough and scope.too_few(missing) or nil
 end
@@ -278,8 +302,9 @@ end
 ---@param names string[]
 ---@return string
 function scope.too_few(names)
-	return ("too few nodes respond to be sure that the old cluster stays stopped (no response from %s). Start their "
-		.. "supervisors, or have the provider report them as terminated"):format(table.concat(names, ", "))
+	return ("too few nodes respond to be sure that the old cluster stays stopped (no response from %s). They are "
+		.. "down or cut off, or their etcd cannot start. Bring them back, or have the provider report them as terminated")
+		:format(table.concat(names, ", "))
 end
 
 return scope

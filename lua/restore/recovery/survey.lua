@@ -32,7 +32,7 @@ local ROUTE = "/recovery"
 ---@field revision integer?  at the commit index
 ---@field term integer?  another member's current term; for this node, the term of its last entry
 ---@field last integer?  the index of this node's last entry
----@field blank boolean?  a joiner that has received nothing
+---@field blank boolean?  it has no data, like a joiner that has received nothing
 
 ---@class RecoveryFacts
 ---@field progress RaftProgress  of this node
@@ -53,6 +53,7 @@ local function query(run, f, probe)
 	elseif not is_local then
 		local announced = survivors.peer_get(run, probe.peer_url .. ROUTE, run.policy.etcd.connect_timeout)
 		f.recovery.competitor = announced.recovering and (probe.name or probe.key) or f.recovery.competitor
+		probe.progress = not probe.cluster_id and not survivors.may_have_data(f, probe) and { blank = true } or nil
 	end
 	return true
 end
@@ -101,7 +102,10 @@ local function taken_ids(run, f, history)
 	return check.sorted(ids)
 end
 
-local function add_history(run, f)
+---(waits) Adds what the store and this node's records show to facts that have `recovery` and the marker.
+---@param run Run
+---@param f Facts
+function survey.history(run, f)
 	local own, history, problem = assert(f.data_dir.cluster_id), survivors.history(run)
 	if run.once("recovery history", problem) then
 		log.warn(("%s. A backup may have newer data than this node, but that cannot be checked"):format(problem))
@@ -124,6 +128,19 @@ local function read_marker(run)
 	return stored
 end
 
+---(waits) Adds the progress of this node and of the other members of its cluster to facts that have `recovery`.
+---@param run Run
+---@param f Facts
+function survey.progress(run, f)
+	local probes = {}
+	for _, probe in pairs(f.probes) do table.insert(probes, probe) end
+	task.map(probes, function(probe) return query(run, f, probe) end)
+	drop_former_members(run, f)
+	local own, wal = f.recovery.progress, datadir.extent(run.place) or {}
+	f.recovery.progress = { term = wal.term, last = wal.index, revision = own.revision,
+		committed = math.max(own.committed or 0, wal.committed or 0, f.data_dir.applied or 0) }
+end
+
 ---(waits) Probes the cluster, after any leader election has had time to end.
 ---@param run Run
 ---@param earlier RaftProgress?  of this node, from before its etcd was stopped
@@ -133,16 +150,10 @@ function survey.take(run, earlier)
 	local f = observe.after_election(run)
 	f.recovery = { progress = earlier or {} }
 	if f.cluster or f.data_dir.state ~= "member" then return f end
-	local probes = {}
-	for _, probe in pairs(f.probes) do table.insert(probes, probe) end
-	task.map(probes, function(probe) return query(run, f, probe) end)
-	drop_former_members(run, f)
-	local own, wal = f.recovery.progress, datadir.extent(run.place) or {}
-	f.recovery.progress = { term = wal.term, last = wal.index, revision = own.revision,
-		committed = math.max(own.committed or 0, wal.committed or 0, f.data_dir.applied or 0) }
+	survey.progress(run, f)
 	local stored = read_marker(run)
 	f.marker, f.marker_tag, f.marker_unknown = stored.marker, stored.marker_tag, stored.marker_unknown
-	add_history(run, f)
+	survey.history(run, f)
 	return f
 end
 

@@ -13,6 +13,7 @@ local database = require "etcd.storage.database"
 local datadir = require "etcd.storage.datadir"
 local etcd = require "core.etcd"
 local facts = require "facts.clusters"
+local liveness = require "facts.liveness"
 local origin = require "standing.origin"
 local points = require "history.points.points"
 local private = require "util.private"
@@ -20,6 +21,7 @@ local protobuf = require "etcd.protobuf"
 local raft_requests = require "etcd.raft_requests"
 local replay = require "restore.recovery.replay"
 local stored_alarms = require "restore.stored_alarms"
+local tables = require "util.tables"
 local tasks = require "util.task"
 
 local survivors = {}
@@ -88,6 +90,22 @@ local function never_started(probe)
 		if own and member.started then return false end
 	end
 	return probe.members ~= nil
+end
+
+---Returns whether a node at which no etcd responds may have data. It has none if it says so, if its instance is gone,
+---or if every survivor lists its member as never started.
+---@param f Facts
+---@param probe Probe
+---@return boolean
+function survivors.may_have_data(f, probe)
+	local node, listed, started = { name = probe.name or "", peer_urls = { probe.peer_url } }, false, false
+	if probe.verdict == "waiting" or liveness.dead(node, f.inventory) then return false end
+	for _, other in pairs(f.probes) do
+		for _, member in ipairs(not never_started(other) and other.members or {}) do
+			if tables.contains(member.peer_urls, probe.peer_url) then listed, started = true, started or member.started end
+		end
+	end
+	return started or not listed
 end
 
 ---(waits) Returns how far another member has come. Without quorum, nobody can log in, and an etcd that has restarted
@@ -175,7 +193,7 @@ end
 ---@field revision integer
 ---@field needed integer  the revision at which a survivor is as good
 ---@field command string  that restores it on one node
----@field cluster_command string  that restores it on all
+---@field arguments string[]  of `restore`, which name it
 
 ---(waits) Returns the backup that the survivors of a cluster compete with.
 ---@param run Run
@@ -197,7 +215,7 @@ function survivors.backup(run, cluster_id)
 		if operand ~= "latest" then arguments = { operand, "--to-index", tostring(series.tip.last) } end
 	end
 	rival.command = command_line(run.policy, "restore", operand, "--aside", table.unpack(arguments, 2))
-	rival.cluster_command = command_line(run.policy, "restore", operand, "--cluster", table.unpack(arguments, 2))
+	rival.arguments = arguments
 	return rival, fork
 end
 

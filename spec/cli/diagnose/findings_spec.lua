@@ -11,7 +11,7 @@ describe("diagnose", function()
 		place = { path = "/d", wal_dir = "/wal" }
 		run = { policy = { path = "/p.lua", state_dir = "/state", etcd = { data_dir = "/d", extra = {}, tls = {}, scheme = "http" } }, place = place }
 		run.policy.keep, run.state, run.mode = {}, { recall = function() end }, {}
-		run.policy.output = {}
+		run.policy.output, run.once = {}, function() end
 	end)
 
 	-- Everything that is found, where the survivors are these, the furthest first.
@@ -20,21 +20,13 @@ describe("diagnose", function()
 		local stubs = { ["etcd.storage.installer"] = disk, ["etcd.storage.datadir"] = disk, ["restore.recovery.survivors"] = {
 			lost = function() return survivors and { id = "255", members = build.members "ab", name = "" } or nil end,
 			rank = function() return survivors end,
-			backup = function() return backup end, history = function() return {} end,
-			ceiling = function() return 9 end, is_corrupt = function() return false end,
-		}, ["restore.order.exchange"] = {
-			may_serve = function(probe) return probe.code == "http" end,
-			fetch = function() return { order = { command = "restore", node = "a" } } end,
-		} }
+			backup = function() return backup end, history = function() return { clusters = {} } end,
+			is_corrupt = function() return false end, may_have_data = function() return true end,
+		}, ["restore.precheck"] = { recovery = function() return { kind = "recovery" } end } }
 		stubs["cli.diagnose.recommendation"] = fresh("cli.diagnose.recommendation", stubs)
 		local module = fresh("cli.diagnose.findings", stubs)
 		return module.examine(run, { facts = f, action = action, plan = { action = action or "wait", reason = "it waits" } }, {})
 	end
-
-	it("begins its advice with the order for which a peer has stopped", function()
-		f.probes["i-b"] = build.probe("b", "unknown", { code = "http", why = "HTTP status 404" })
-		assert.matches("b has stopped for `restore %-%-cluster` on node a.*%-%-cancel` on a ", examined().advice[1])
-	end)
 
 	it("says that nothing is wrong if the problems are only notices", function()
 		f.supervisor = { state = "boot", running = true, jobs = {} }
@@ -68,13 +60,6 @@ describe("diagnose", function()
 		assert.equal("etcd-cluster-after-ff", examined({ { name = "a" } }).restore.token)
 	end)
 
-	it("recommends a restore, not a recovery, if etcd has found the only survivor's data damaged", function()
-		f.supervisor = { state = "person", person = "it is damaged", last_exit = { class = "data", reason = "it is damaged", at = 1 } }
-		local d = examined({ { name = "c", mine = true } }, { needed = 1, command = "restore it" })
-		assert.same({ nil, "restore it" }, { d.recover, d.restore_command })
-		assert.no_matches("no restore is needed while the node", table.concat(d.advice, "\n"))
-	end)
-
 	it("begins with starting the service if it is stopped everywhere, even if a backup is newer", function()
 		f.probes = { ["i-a"] = build.probe("a", "refused"), ["i-b"] = build.probe("b", "refused") }
 		local function first(action) return examined({ { name = "c", mine = true } }, { needed = 99 }, action).advice[1] end
@@ -82,36 +67,6 @@ describe("diagnose", function()
 		assert.no_matches("starting loses nothing", first "fail")
 		f.probes["i-b"] = build.probe("b", "no-quorum")
 		assert.no_matches("starting loses nothing", first "start")
-	end)
-
-	it("states what its command loses, and which nodes were not compared", function()
-		f.probes = { ["i-a"] = build.probe("a", "no-quorum", { name = "a" }), ["i-b"] = build.probe("b", "refused", { name = "b" }) }
-		local survivors = { { name = "a", revision = 7, client_url = build.client "a" } }
-		assert.matches("loses every write after backup B.*Not compared: b%.",
-			examined(survivors, { name = "B", needed = 8, command = "restore it" }).risk)
-		assert.matches("recovery loses .*Not compared: a, b%.", examined({ { name = "a" } }).risk)
-		survivors[2] = { name = "b", revision = 6 }
-		assert.no_matches("Not compared", examined(survivors).risk)
-	end)
-
-	it("adds the command for the whole cluster only beside a supervisor", function()
-		local survivors = { { name = "a", revision = 7, client_url = build.client "a" } }
-		local backup = { needed = 8, cluster_command = "restore all" }
-		assert.is_nil(examined(survivors, backup).cluster_command)
-		f.supervisor = { state = "start", running = true, jobs = {} }
-		assert.equal("restore all", examined(survivors, backup).cluster_command)
-		assert.equal("etcd-bootstrap recover /p.lua --cluster", examined(survivors).cluster_command)
-	end)
-
-	it("recommends a restore if no member survived, or a backup has newer data than any survivor", function()
-		local survivors = { { name = "a", revision = 7, client_url = build.client "a" }, { name = "b", revision = 6 } }
-		local d = examined(survivors, { needed = 8, command = "restore it" })
-		assert.same({ nil, "restore it" }, { d.recover, d.restore_command })
-		d = examined(survivors, { needed = 7, command = "restore it" })
-		assert.same({ "etcd-bootstrap recover /p.lua" }, { d.recover, d.restore_command })
-		d = examined {}
-		assert.same({ nil, nil }, { d.recover, d.restore })
-		assert.matches("^etcd%-bootstrap restore .*/path/to/snapshot%.db", d.restore_command)
 	end)
 
 	it("has those for the members that were, where the machines are not known, and copies a database where nobody answers", function()

@@ -202,7 +202,7 @@ describe("damaged", function()
 			local code, run = w:ends "c"
 			assert.equal(4, code)
 			has(run:log(), log_of(w, "c") .. ": the record at byte ")
-			has(run:log(), "does not match its checksum. For the recovery steps, run `etcd-bootstrap diagnose`")
+			has(run:log(), "does not match its checksum (see the runbook damaged-data.md)")
 			assert.equal(kept, content(w, "c"))
 			flip(log_of(w, "c"), text)
 		end

@@ -98,7 +98,8 @@ local function restored(binary)
 		assert.is_true(seen.survivors[1].revision >= 2)
 		local _, text = diagnose(w, "a")
 		assert.is_truthy(text:find("needs 2 of its 3 voters for quorum; unreachable: b %(%x+%), c %(%x+%)%. Start etcd on the stopped members; "), text)
-		has(text, "run the command below on a. It rebuilds the cluster from that node's data. Without --yes, it only shows what may be lost\n    " .. seen.recover .. "\n")
+		has(text, "run the command below on a. It rebuilds the cluster from that node's data. Without --yes, it only shows what may be lost\n"
+			.. "First, stop the service on a, and start it again afterwards\n    " .. seen.recover .. "\n")
 		local snapshot = seen.restore.snapshot
 		has(seen.restore.machines[2].commands[3], "etcdutl snapshot restore ")
 		local _, from_empty = found(w, "b")
@@ -156,7 +157,7 @@ describe("diagnosing", function()
 		assert.is_true(seen.survivors[1].log.index >= 4)
 		assert.same(seen.survivors[1].log, seen.data_dir.log)
 		local _, text = diagnose(w, "b")
-		assert.matches("a: status unavailable: [^\n]*%. Run `etcd%-bootstrap diagnose` on that node", text)
+		assert.matches("a: status unavailable: .*run the command below on a%.", text)
 		w:stop "a"
 		follow(w, "a", seen.restore.snapshot, tools)
 		restore_all(w, seen, tools)

@@ -25,22 +25,26 @@ describe("recover", function()
 		for i = 1, 20 do w:must_put("a", "k", tostring(i)) end
 		local name = back_up(w, "a", "saved")
 		history.kill(w, "a b")
+		assert.matches("Not compared: [^.]*a[^.]*%. They may have newer data than the backup", command(w, "c", 4, "recover"))
 		w:list { { "a", state = "dead" }, { "b", state = "dead" }, "c", desired = 1 }
 		for _, flags in ipairs { {}, { "--yes" } } do
 			local refusal = command(w, "c", 4, "recover", table.unpack(flags))
 			assert.matches("backup " .. name .. " has newer data", refusal, 1, true)
 			assert.matches("[survivors]", refusal, 1, true)
-			assert.matches("Not compared: [^.]*a[^.]*%. They may .*loses every write after the backup", refusal)
+			assert.matches("loses every write after the backup", refusal)
+			assert.not_matches("Not compared", refusal)
 		end
 		local found = diagnosis(w, "c")
 		assert.equal(json.null, found.recover)
-		assert.matches("loses every write after backup.*Not compared: a, b%.", found.command_risk)
+		assert.matches("loses every write after backup", found.command_risk)
+		assert.not_matches("Not compared", found.command_risk)
 
 		assert(fs.rename(store, store .. ".away"))
 		assert(fs.write(store, ""))
 		assert.matches("cannot be checked.*dry run", command(w, "c", 4, "recover"))
 		assert(fs.remove(store) and fs.rename(store .. ".away", store))
 
+		assert(fs.rename(found.next_step.first:match "move (%S+) away", w.root .. "/moved"))
 		assert.equal(0, w:process("c", { "sh", "-c", world.binary .. found.restore_command:match " .*" }):exit())
 		history.start(w, "c")
 		w:must_get("c", "k", "saved")

@@ -1,0 +1,182 @@
+-- Finds the form of a recovery or a restore that its own checks accept, for `diagnose`. It writes nothing, and so
+-- leaves out the checks that need a download, a replay of the WAL or a query through the store.
+-- SPDX-License-Identifier: MIT
+local advice = require "restore.advice"
+local check = require "util.check"
+local checks = require "restore.checks"
+local clusters = require "facts.clusters"
+local gate = require "core.gate"
+local plan = require "sdk.plan"
+local rebuild = require "restore.recovery.rebuild"
+local request = require "restore.request"
+local scope = require "restore.order.scope"
+local succession = require "standing.succession"
+local survey = require "restore.recovery.survey"
+local survivors = require "restore.recovery.survivors"
+local tables = require "util.tables"
+
+local precheck = {}
+
+---@class Precheck
+---@field kind "recovery"|"restore"
+---@field node string?  on which the command must run; nil if that is this one
+---@field command string?  without --cluster, if that passes once the service is stopped
+---@field cluster_command string?  with --cluster, if that passes
+---@field refusal string?  if neither passes
+---@field stop boolean?  an etcd without a supervisor must be stopped first
+---@field occupied boolean?  `command` passes only once this node's data is out of the way
+
+local function with(base, fields)
+	local copy = tables.copy(base)
+	for key, value in pairs(fields) do copy[key] = value or nil end
+	return copy
+end
+
+local function new_job(run, f, form, arguments)
+	local options = { backup = arguments[1], to_index = math.tointeger(tonumber(arguments[3] or "")), given = {},
+		cluster = form ~= "node" }
+	if options.to_index then table.insert(options.given, { name = "to-index", text = arguments[3] }) end
+	if options.cluster then table.insert(options.given, { name = "cluster" }) end
+	return { form = form, run = run, facts = f, options = options, advisory = true,
+		scope = options.cluster and scope.of(run, f) or nil }
+end
+
+local function command_of(job, without)
+	return advice.command(job.run.policy, job.options, { without = without })
+end
+
+-- Recovery -------------------------------------------------------------------------------------
+
+-- Returns a copy of the facts as `recover --cluster` gathers them.
+local function surveyed(run, f, cluster_id)
+	local copy = with(f, { order = false, superseded_by = succession.recorded(run.state, cluster_id) or false,
+		data_dir = with(f.data_dir, { cluster_id = cluster_id }), ancestry = tables.copy(f.ancestry or {}),
+		recovery = { progress = {}, preliminary = true }, probes = {} })
+	for key, probe in pairs(f.probes) do copy.probes[key] = tables.copy(probe) end
+	survey.progress(run, copy)
+	survey.history(run, copy)
+	return copy
+end
+
+local function is_ahead(progress, other)
+	if progress.committed and other.committed then return progress.committed > other.committed end
+	return (progress.revision or 0) > (other.revision or 0)
+end
+
+local function furthest_peer(f)
+	local best
+	for _, key in ipairs(check.sorted(f.probes)) do
+		local probe = f.probes[key]
+		local has_data = probe.cluster_id == f.data_dir.cluster_id and probe.peer_url ~= f.me.peer_urls[1]
+			and not probe.progress.blank
+		if has_data and (not best or is_ahead(probe.progress, best.progress)) then best = probe end
+	end
+	return best
+end
+
+-- Returns the facts that a peer would gather, as far as they show from here. If this node's data is usable, it counts
+-- although its etcd may be stopped.
+local function seen_from(f, peer, usable)
+	local me = { name = peer.name or peer.key, peer_urls = { peer.peer_url }, running = {}, etcd_version = peer.version }
+	local member = tables.filter(peer.members or {}, function(one) return clusters.is_mine(one, me) end)[1] or {}
+	local id, probes, own = f.data_dir.cluster_id, tables.copy(f.probes), clusters.probe_at(f, f.me.peer_urls[1])
+	if usable and own then
+		probes[own.key] = with(own, { verdict = "no-quorum", cluster_id = id, members = peer.members,
+			progress = peer.progress })
+	end
+	return with(f, { me = me, probes = probes, paused = false,
+		data_dir = { state = "member", why = "", cluster_id = id, member_id = peer.member_id or member.id },
+		recovery = with(f.recovery, { progress = peer.progress, corrupt = false,
+			ceiling = peer.progress.revision or math.maxinteger }) })
+end
+
+-- The gate also offers to skip a check that cannot be made. The advice is to make it possible.
+local function gate_refusal(f)
+	local _, message, rule = gate.check(f, plan.of("recover", "recommended"))
+	if rule == "marker" and f.marker_unknown then
+		return "repair access to the bootstrap marker first: " .. f.marker_unknown
+	elseif rule == "survivors" and not f.inventory then
+		return "repair discovery first, so that the other nodes can be compared: " .. tostring(f.inventory_why)
+	end
+	return rule == "paused" and f.pause_unknown or message
+end
+
+-- Returns the facts of the survivor that loses least, unless a backup loses less.
+local function best_survivor(f, usable)
+	local peer, own, backup = furthest_peer(f), f.recovery, f.recovery.backup
+	local needed = backup and backup.needed or 0
+	local reach = { committed = own.progress.committed, revision = own.progress.revision or own.ceiling }
+	if peer and (not usable or is_ahead(peer.progress, reach)) then
+		local there = seen_from(f, peer, usable)
+		if there.recovery.ceiling >= needed then return there end
+	end
+	return usable and own.ceiling >= needed and f or nil
+end
+
+---(waits) Checks a recovery on the best survivor. Returns nil if there is none, or a backup has newer data.
+---@param run Run
+---@param f SurveyFacts
+---@param cluster_id Id
+---@param usable boolean?  this node has intact data of that cluster
+---@return Precheck?
+function precheck.recovery(run, f, cluster_id, usable)
+	local here = surveyed(run, f, cluster_id)
+	local best = best_survivor(here, usable)
+	if not best then return nil end
+	local result = { kind = "recovery", node = best ~= here and best.me.name or nil, refusal = gate_refusal(best) }
+	if not result.refusal and best == here then
+		local binary, message = rebuild.tools(run)
+		result.refusal = not binary and message or nil
+	end
+	if result.refusal then return result end
+	local job = new_job(run, best, "recovery", {})
+	job.facts = with(best, { recovery = with(best.recovery, { progress = with({ committed = 0, last = 0 },
+		best.recovery.progress) }) })
+	local refusal = checks.refusal(job, "observed")
+	result.cluster_command = not refusal and command_of(job) or nil
+	result.command = not job.scope.pending and command_of(job, "cluster") or nil
+	result.refusal = not result.command and refusal or nil
+	result.stop = (best.me.running or best.data_dir.locked) and not (f.supervisor or {}).running or nil
+	return result
+end
+
+-- Restore --------------------------------------------------------------------------------------
+
+local function restore_refusal(job)
+	local run, message = job.run, checks.refusal(job, "observed")
+	if message then return message end
+	local history = survivors.history(run)
+	job.choice = { history = history } -- a file, which the operator has yet to name
+	if not request.is_path(run.policy, job.options.backup) then
+		job.choice, message = request.resolve(run, job.facts, job.options, history)
+	end
+	return message or checks.refusal(job, "chosen")
+end
+
+-- Returns the facts of this node once its etcd is stopped, and its data is out of the way.
+local function emptied(f)
+	local probes = {}
+	for key, probe in pairs(f.probes) do probes[key] = probe.peer_url ~= f.me.peer_urls[1] and probe or nil end
+	return with(f, { me = with(f.me, { running = false }), probes = probes,
+		data_dir = f.data_dir.state == "unknown" and f.data_dir or { state = "empty", path = f.data_dir.path, why = "" } })
+end
+
+---(waits) Checks both forms of a restore. The caller has found this node's data, if any, unusable or older.
+---@param run Run
+---@param f Facts
+---@param arguments string[]  the operand, and possibly --to-index with its value
+---@return Precheck
+function precheck.restore(run, f, arguments)
+	local cluster = new_job(run, f, "cluster", arguments)
+	local refusal = restore_refusal(cluster)
+	local result = { kind = "restore", cluster_command = not refusal and command_of(cluster) or nil }
+	if not cluster.scope.pending then
+		local node = new_job(run, emptied(f), "node", arguments)
+		refusal = restore_refusal(node)
+		result.command, result.occupied = not refusal and command_of(node) or nil, f.data_dir.state ~= "empty" or nil
+	end
+	result.refusal = not result.cluster_command and refusal or nil
+	return result
+end
+
+return precheck
