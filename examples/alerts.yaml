@@ -42,7 +42,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "the etcd database on {{ $labels.instance }} takes {{ $value | humanizePercentage }} of its quota"
-          description: "Compact the history and defragment, or raise the quota. See docs/runbooks/nospace.md."
+          description: "Compact the history and defragment, or raise the quota. See docs/runbooks/nospace.md#before-the-quota-is-reached."
           runbook: "docs/reference/problems.md#alarm"
       - alert: EtcdNeedsAPerson
         expr: etcd_bootstrap_state{state="person"} == 1
@@ -151,6 +151,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "no etcd backup of {{ $labels.job }} is known from the last three hours"
+          description: "Run etcd-bootstrap diagnose on the coordinator. See docs/guides/backups.md."
           runbook: "docs/reference/problems.md#job-failed"
       - alert: EtcdBackupFails
         expr: sum by (job) (increase(etcd_bootstrap_backup_failures_total[1h])) > 1

@@ -19,6 +19,8 @@ its cause.
 
 A problem is `critical` if clients are affected or only an operator can help, and otherwise a `warning` or a `notice`.
 The severity given here is the usual one. For example, a full disk is only a warning while etcd still runs.
+A supervisor holds back what also occurs in a normal bootstrap, rollout or replacement, until the cluster has made no
+progress for %d seconds.
 
 ## Causes
 ]]
@@ -27,8 +29,8 @@ local ALERTS = [[
 ## Alerts
 
 These are the [alerting rules](metrics.md#alerting-rules) in [alerts.yaml](../../examples/alerts.yaml). The first two
-cover every problem that a supervisor reports, so they can fire together with a more specific alert. Each alert's
-annotation `runbook` has the path of this page in the manual.
+cover every critical problem and warning that a supervisor lists, so they can fire beside a more specific alert. Each
+alert's annotation `runbook` has the path of this page in the manual.
 
 | Alert | Severity | Fires after | Summary | See |
 |---|---|---|---|---|]]
@@ -36,9 +38,8 @@ annotation `runbook` has the path of this page in the manual.
 local function cause_section(code)
 	local cause = assert(causes.get(code))
 	local title = assert(fs.read("docs/" .. cause.runbook:match "[^#]*")):match "# ([^\n]*)"
-	local delay = not cause.expected and ""
-		or (" It also occurs in normal operation, so a supervisor may wait %d seconds to report it."):format(grace.PERIOD)
-	return ("### %s\n\n%s\nIts severity is `%s`.%s\nSee [%s](../%s).\n"):format(code, cause.meaning, cause.severity, delay,
+	local scope = cause.commands_only and " A supervisor does not list it, so it raises no alert." or ""
+	return ("### %s\n\n%s\nIts severity is `%s`.%s\nSee [%s](../%s).\n"):format(code, cause.meaning, cause.severity, scope,
 		title, cause.runbook)
 end
 
@@ -48,8 +49,8 @@ local function alert_row(rule)
 		or causes.TABLE[anchor] and ("[%s](#%s)"):format(anchor, anchor)
 		or error(("the annotation `runbook` of the alert %s must link to a cause"):format(rule.alert))
 	local summary = rule.annotations.summary:gsub("{{ %$labels%.(%w+) }}", string.upper):gsub("{{.-}}", "N")
-	for page in (rule.annotations.description or ""):gmatch "docs/(guides/[%w./#-]*%w)" do
-		link = ("%s, [guide](../%s)"):format(link, page)
+	for page in (rule.annotations.description or ""):gmatch "docs/([%w./#-]*%w)" do
+		link = ("%s, [details](../%s)"):format(link, page)
 	end
 	return ("| `%s` | %s | %s | %s | %s |"):format(rule.alert, rule.labels.severity, rule["for"] or "0m", summary, link)
 end
@@ -57,7 +58,7 @@ end
 ---@param rules string  the text of alerts.yaml
 ---@return string
 function problems_page.markdown(rules)
-	local parts = { INTRODUCTION }
+	local parts = { INTRODUCTION:format(grace.PERIOD) }
 	for _, code in ipairs(check.sorted(causes.TABLE)) do table.insert(parts, cause_section(code)) end
 	table.insert(parts, ALERTS)
 	for _, rule in ipairs(assert(yaml.decode(rules)).groups[1].rules) do table.insert(parts, alert_row(rule)) end

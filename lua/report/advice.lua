@@ -3,6 +3,7 @@
 
 local clusters = require "facts.clusters"
 local liveness = require "facts.liveness"
+local tables = require "util.tables"
 
 ---What a node's probe and its provider show.
 ---@alias NodeState
@@ -21,10 +22,11 @@ local MAX_NAMES = 5
 
 advice.RESUME = "run `etcd-bootstrap resume`"
 
----Sorts a list of names, and joins the first few.
+---Joins the first few names, in sorted order.
 ---@param list string[]
 ---@return string
 function advice.names(list)
+	list = tables.copy(list)
 	table.sort(list)
 	return table.concat(list, ", ", 1, math.min(#list, MAX_NAMES)) .. (#list > MAX_NAMES and ", and others" or "")
 end

@@ -1,5 +1,5 @@
--- Finds the cause behind a plan, a job's report or an error. This is the only place where the report reads a message,
--- and it does so only for evidence without a code: a user's script, an older supervisor, or an error of the operating
+-- Finds the cause behind a plan, a job's report or an error. No detector reads a message. This module does,
+-- but only for evidence without a code: a user's script, an older supervisor, or an error of the operating
 -- system, which reaches us as text through etcd, a store or a subprocess. Pure.
 -- SPDX-License-Identifier: MIT
 local causes = require "report.causes"

@@ -13,6 +13,7 @@
 ---@field expected boolean?  it also occurs while all is going well, so it counts only if it lasts; see grace.lua
 ---@field logged boolean  whether the supervisor logs it. The default is true; false if its source logs it already
 ---@field external boolean?  it lies outside etcd, where no plan sees it. So `run` logs it too, and /readyz names it
+---@field commands_only boolean?  a supervisor does not report it, so it has no metric and no alert
 ---@field escalates boolean?  it may be behind any other problem, so it is critical beside a critical one
 ---@field in_tables boolean?  the tables of `status` already show its detail
 ---@field variants table<string, table>?  cases that replace some of these fields, with the private code CAUSE/VARIANT
@@ -28,7 +29,7 @@ end
 
 -- Effects that several causes share.
 local LOCAL_MEMBER_DOWN = { "member-down/local", "no-quorum/local", "learner-stuck/local", "too-few-voters/local",
-	"not-ready/hung" }
+	"not-ready/hung", "not-started", "job-waiting/routine" }
 local ANY_WAIT = { "not-ready/waiting", "not-ready/peers" }
 local MAINTENANCE_WAITS = { "job-waiting/routine" }
 local PEERS_MISSING = all(MAINTENANCE_WAITS, { "not-ready/peers" })
@@ -36,14 +37,15 @@ local CLUSTER_UNUSABLE = all(MAINTENANCE_WAITS, { "job-failed/cluster", "job-fai
 local WRONG_CLUSTER = all(ANY_WAIT, MAINTENANCE_WAITS, { "not-ready/starting", "job-failed/fork" })
 
 local NODE = "runbooks/node-will-not-join.md"
+local HOST = NODE .. "#faults-outside-etcd"
 
 ---The declarations, by code.
 ---@type table<string, table>
 causes.TABLE = {
 	["address-not-local"] = {
 		meaning = "etcd is to listen on an address that this node does not have.",
-		runbook = NODE, severity = "critical", external = true,
-		explains = all(LOCAL_MEMBER_DOWN, ANY_WAIT, { "port-closed", "port-filtered" }),
+		runbook = HOST, severity = "critical", external = true,
+		explains = all(LOCAL_MEMBER_DOWN, ANY_WAIT),
 	},
 	["alarm"] = {
 		meaning = "etcd has raised the alarm NOSPACE or CORRUPT, and rejects writes.",
@@ -60,9 +62,9 @@ causes.TABLE = {
 		explains = all(LOCAL_MEMBER_DOWN, ANY_WAIT, CLUSTER_UNUSABLE),
 	},
 	["crash-loop"] = {
-		meaning = "The local etcd exited within a minute of each of its last three starts, and has not yet run 10 seconds "
-			.. "longer than the last time.",
-		runbook = NODE, severity = "warning", logged = false,
+		meaning = "The local etcd has exited within a minute of each of its last three starts; the problem ends once it "
+			.. "has run 10 seconds longer than the last time.",
+		runbook = HOST, severity = "warning", logged = false,
 		explains = LOCAL_MEMBER_DOWN,
 	},
 	["data-diverged"] = {
@@ -72,31 +74,31 @@ causes.TABLE = {
 	},
 	["discovery-failed"] = {
 		meaning = "The provider cannot list the instances; a supervisor reports this as `job-failed`.",
-		runbook = "guides/providers.md", severity = "warning", logged = false, in_tables = true,
+		runbook = "guides/providers.md", severity = "warning", commands_only = true, in_tables = true,
 	},
 	["disk-full"] = {
 		meaning = "The volume of the data or WAL directory has less than 64 MB available.",
-		runbook = NODE, severity = "critical", external = true,
+		runbook = HOST, severity = "critical", external = true,
 		explains = LOCAL_MEMBER_DOWN,
 	},
 	["etcd-down"] = {
 		meaning = "The local etcd has exited or cannot start; a supervisor reports this as `not-ready`.",
-		runbook = NODE, severity = "critical", logged = false,
+		runbook = NODE, severity = "critical", commands_only = true,
 		explains = all(LOCAL_MEMBER_DOWN, CLUSTER_UNUSABLE),
 	},
 	["foreign-cluster"] = {
-		meaning = "The cluster that responds at the listed nodes is a neighbour's.",
-		runbook = NODE, severity = "critical", logged = false,
+		meaning = "The cluster that responds at the listed nodes is that of another environment, with another `etcd.token`.",
+		runbook = "guides/safety.md#a-neighbours-cluster", severity = "critical", logged = false,
 		explains = WRONG_CLUSTER,
 	},
 	["host-unresolved"] = {
 		meaning = "No cluster was found, and the host name of a listed node does not resolve.",
-		runbook = NODE, severity = "warning", subject = "cluster", expected = true, external = true,
+		runbook = HOST, severity = "warning", subject = "cluster", expected = true, external = true,
 		explains = PEERS_MISSING,
 	},
 	["internal-error"] = {
 		meaning = "One of etcd-bootstrap's own checks has raised an error, so the list of problems may be incomplete.",
-		runbook = "reference/formats.md#recordings", severity = "warning",
+		runbook = "guides/simulation.md#record-and-replay", severity = "warning",
 	},
 	["job-failed"] = {
 		meaning = "A job of the supervisor, such as `backup`, has failed.",
@@ -104,7 +106,7 @@ causes.TABLE = {
 		variants = { backup = {}, cluster = {}, fork = {} }, -- by the job's `part_of`
 	},
 	["job-waiting"] = {
-		meaning = "A job of the supervisor has work to do, but cannot start it.",
+		meaning = "A job of the supervisor has work to do, but cannot start it; that is only a notice if it has no advice.",
 		runbook = "guides/supervisor.md#jobs", severity = "warning", logged = false,
 		variants = {
 			routine = { severity = "notice", expected = true }, -- the job has no advice
@@ -119,17 +121,17 @@ causes.TABLE = {
 	},
 	["marker-missing"] = {
 		meaning = "The cluster has quorum, but its bootstrap marker does not exist, and no local supervisor will write it.",
-		runbook = "guides/safety.md", severity = "warning", subject = "cluster",
+		runbook = "guides/safety.md#marker", severity = "warning", subject = "cluster", commands_only = true,
 	},
 	["member-down"] = {
 		meaning = "A voter is not healthy, but the cluster has quorum.",
-		runbook = "runbooks/replacing-nodes.md", severity = "warning", subject = "cluster",
+		runbook = NODE, severity = "warning", subject = "cluster",
 		explains = all(MAINTENANCE_WAITS, { "job-waiting/membership" }),
 		variants = { ["local"] = { explains = all(MAINTENANCE_WAITS, { "not-started" }) } },
 	},
 	["member-unlisted"] = {
 		meaning = "A running voter is missing from this node's instance list.",
-		runbook = NODE, severity = "warning",
+		runbook = HOST, severity = "warning",
 	},
 	["no-quorum"] = {
 		meaning = "This node sees no quorum in its cluster.",
@@ -140,20 +142,21 @@ causes.TABLE = {
 	["not-ready"] = {
 		meaning = "The local etcd is not a voter with quorum.",
 		runbook = NODE, severity = "warning", logged = false,
-		explains = all(LOCAL_MEMBER_DOWN, CLUSTER_UNUSABLE, { "job-waiting/membership" }),
+		explains = all(LOCAL_MEMBER_DOWN, CLUSTER_UNUSABLE),
 		variants = { hung = {}, starting = {}, waiting = {}, peers = {} }, -- peers: it waits only for other nodes
 	},
 	["not-started"] = {
 		meaning = "Nothing prevents etcd from starting on this node, but it is not running.",
-		runbook = NODE, severity = "notice", logged = false,
+		runbook = NODE, severity = "notice", commands_only = true,
 	},
 	["paused"] = {
-		meaning = "An operator has paused this node, which is a warning once a job waits for that.",
+		meaning = "An operator has paused this node; that becomes a warning once the pause holds a job back.",
 		runbook = "reference/commands.md#resume", severity = "notice", logged = false,
+		variants = { blocking = { severity = "warning" } },
 	},
 	["peer-stopped"] = {
 		meaning = "Another node has stopped etcd on an order to restore or recover the cluster.",
-		runbook = "guides/restore.md", severity = "critical", logged = false,
+		runbook = "guides/restore.md", severity = "critical", commands_only = true,
 	},
 	["peer-url-stale"] = {
 		meaning = "A member is registered at another peer URL than the one at which its instance responds.",
@@ -162,7 +165,7 @@ causes.TABLE = {
 	},
 	["permission-denied"] = {
 		meaning = "The service's user may not use a file or directory, or its file system is read-only.",
-		runbook = NODE, severity = "critical", external = true,
+		runbook = HOST, severity = "critical", external = true,
 		explains = LOCAL_MEMBER_DOWN,
 		variants = {
 			backups = { explains = {} },
@@ -175,7 +178,7 @@ causes.TABLE = {
 	},
 	["policy-warning"] = {
 		meaning = "The policy has a doubtful setting.",
-		runbook = "guides/checking.md", severity = "notice", logged = false,
+		runbook = "guides/checking.md", severity = "notice", commands_only = true,
 	},
 	["port-closed"] = {
 		meaning = "No cluster was found, and a node refuses connections on both ports, as it does if its service is stopped.",
@@ -184,7 +187,7 @@ causes.TABLE = {
 	},
 	["port-filtered"] = {
 		meaning = "Connections to a node time out, or it refuses one port while etcd responds on the other.",
-		runbook = NODE, severity = "warning", subject = "cluster", expected = true, external = true,
+		runbook = HOST, severity = "warning", subject = "cluster", expected = true, external = true,
 		explains = PEERS_MISSING,
 	},
 	["probe-failed"] = {
@@ -199,13 +202,14 @@ causes.TABLE = {
 	},
 	["refused"] = {
 		meaning = "The safety gate refuses this node's next step.",
-		runbook = "reference/decision-rules.md#safety-rules", severity = "warning", logged = false,
-		explains = { "job-waiting/membership", "too-few-voters/local" },
+		runbook = "reference/decision-rules.md#safety-rules", severity = "warning", commands_only = true,
+		explains = { "too-few-voters/local" },
 	},
 	["restore-unfinished"] = {
 		meaning = "A backup has been restored on too few nodes, and the others still need it.",
 		runbook = "guides/restore.md#an-unfinished-restore", severity = "critical", subject = "cluster",
-		explains = { "no-quorum", "member-down", "too-few-voters", "not-ready", "not-started" },
+		explains = all(ANY_WAIT, CLUSTER_UNUSABLE,
+			{ "no-quorum", "member-down", "too-few-voters", "not-ready/starting", "not-started" }),
 	},
 	["split-brain"] = {
 		meaning = "A second cluster serves beside this node's.",
@@ -214,15 +218,15 @@ causes.TABLE = {
 	},
 	["state-dir-unusable"] = {
 		meaning = "The supervisor cannot lock or write its state directory, so it cannot remove members.",
-		runbook = NODE, severity = "warning", logged = false,
+		runbook = HOST, severity = "warning", logged = false,
 	},
 	["state-unknown"] = {
 		meaning = "The state directory cannot be read, so this node counts as paused.",
-		runbook = NODE, severity = "warning", logged = false,
+		runbook = HOST, severity = "warning", logged = false,
 	},
 	["supervisor-unresponsive"] = {
 		meaning = "The supervisor is running, but a request for its `/status` times out.",
-		runbook = "guides/supervisor.md", severity = "warning", logged = false,
+		runbook = HOST, severity = "warning", commands_only = true,
 	},
 	["too-few-voters"] = {
 		meaning = "The cluster has fewer voters than desired.",
@@ -232,7 +236,7 @@ causes.TABLE = {
 	},
 	["wal-doubtful"] = {
 		meaning = "The local WAL may be damaged, so a later start of etcd may fail.",
-		runbook = "runbooks/damaged-data.md", severity = "notice", logged = false,
+		runbook = "runbooks/damaged-data.md", severity = "notice", commands_only = true,
 	},
 	["writes-discarded"] = {
 		meaning = "The local etcd reports that it is healthy, but ignores new writes.",

@@ -40,7 +40,7 @@ end
 function log.causes(policy, f, errors, options)
 	local list = tables.filter(problems.of {
 		facts = f, host = host.inspect { policy = policy, facts = f, errors = errors, failure = errors[1] },
-	}, function(problem) return causes.of(problem).external end)
+	}, function(problem) return causes.of(problem).external or problem.cause == "internal-error" end)
 	log.problems(options and options.retrying and hold_back(list, f, task.now()) or list)
 end
 

@@ -63,10 +63,10 @@ local function alarms(cluster)
 	return by("type", { "NOSPACE", "CORRUPT" }, active)
 end
 
--- Every cause has a sample at its default severity, so that a query can tell "absent" from "not scraped".
+-- An absent cause has a sample at its default severity, so that a query can tell "absent" from "not scraped".
 local function problems(listed)
 	local values, samples = {}, {}
-	for code, cause in pairs(causes.TABLE) do values[code] = { [cause.severity] = 0 } end
+	for code, cause in pairs(causes.TABLE) do values[code] = cause.commands_only and {} or { [cause.severity] = 0 } end
 	for _, problem in ipairs(listed) do values[problem.cause][problem.severity] = 1 end
 	for code, severities in pairs(values) do
 		for severity, value in pairs(severities) do table.insert(samples, { value, cause = code, severity = severity }) end

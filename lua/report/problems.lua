@@ -91,18 +91,25 @@ local function explains(cause, effect)
 	return effect.because == cause.cause or tables.contains(codes, effect.code) or tables.contains(codes, effect.cause)
 end
 
--- Of two problems that explain each other, the earlier one stays. A critical effect makes its cause critical.
-local function drop_effects(list)
-	for i = #list, 1, -1 do
-		local effect = list[i]
-		local listed = tables.filter(list, function(other) return other ~= effect and explains(other, effect) end)
-		if listed[1] then
-			table.remove(list, i)
-			if effect.severity == "critical" and not tables.find(listed, "severity", "critical") then
-				listed[#listed].severity = "critical"
-			end
-		end
+-- Returns whether one of the listed problems explains this one. A critical effect makes its cause critical.
+local function absorb(listed, effect)
+	local found = tables.filter(listed, function(other) return explains(other, effect) end)
+	if found[1] and effect.severity == "critical" and not tables.find(found, "severity", "critical") then
+		found[1].severity = "critical"
 	end
+	return found[1] ~= nil
+end
+
+-- An earlier problem explains a later one before the reverse, and one that has been dropped explains nothing more.
+local function drop_effects(found)
+	local forward, kept = {}, {}
+	for _, problem in ipairs(found) do
+		if not absorb(forward, problem) then table.insert(forward, problem) end
+	end
+	for i = #forward, 1, -1 do
+		if not absorb(kept, forward[i]) then table.insert(kept, 1, forward[i]) end
+	end
+	return kept
 end
 
 local function drop_repeated_advice(list)
@@ -133,8 +140,7 @@ end
 ---@param situation Situation
 ---@return Problem[]
 function problems.of(situation)
-	local list = detect(evidence_of(situation))
-	drop_effects(list)
+	local list = drop_effects(detect(evidence_of(situation)))
 	drop_repeated_advice(list)
 	return by_severity(list)
 end

@@ -331,6 +331,34 @@ describe("the list of problems", function()
 			{ plan = { action = "wait", reason = "lost it" }, supervisor = own { unready = { reason = "lost it", planned = true }, jobs = jobs } }))
 	end)
 
+	it("hides nothing behind a problem that is itself left out", function()
+		local f = seen("abc", { a = build.probe("a", "unknown", { code = "timeout" }) })
+		f.data_dir.locked = true
+		assert.same({ "critical disk-full", "warning job-failed" },
+			causes_of(f, { host = { full = "/data" }, supervisor = { running = true, state = "run", jobs = { store_job "backup" } } }))
+		assert.same({ "critical address-not-local", "warning member-down" },
+			causes_of(seen("abc", { c = failed "timeout" }), { host = { foreign = "192.0.2.1" } }))
+	end)
+
+	it("lists a denied eviction beside another wait", function()
+		local job = { name = "membership", condition = "waiting", detail = "approve denied it", advice = "approve it" }
+		assert.same({ "warning not-ready", "warning job-waiting" }, causes_of(facts(),
+			{ plan = { action = "wait", reason = "the cluster is full" }, supervisor = { running = true, state = "boot", jobs = { job } } }))
+	end)
+
+	it("gives the advice of the plan for which the supervisor awaits an operator, once", function()
+		local plan = { action = "fail", reason = "it is damaged", advice = "repair it" }
+		for _, supervisor in ipairs { own { unready = { reason = plan.reason } }, { running = true, jobs = {} } } do
+			build.with(supervisor, { state = "person", person = plan.reason })
+			assert.matches("^[^\n]*it is damaged; repair it$", text_of(facts(), { plan = plan, supervisor = supervisor }))
+		end
+	end)
+
+	it("advises starting a stopped member before correcting another's host name", function()
+		local f = seen("abc", { a = "no-quorum", b = "refused", c = build.probe("c", "unknown", { code = "dns" }) })
+		assert.matches("^Start etcd on b %(66%);", list_of(f, {})[1].advice)
+	end)
+
 	it("lists a failing store once, beside an unrelated failure", function()
 		local jobs = { store_job "backup", store_job "archive", { name = "marker", condition = "failed", error = "denied" } }
 		assert.equal("job backup: failed: backup timed out\njob marker: failed: denied", text_of(seen("abc", {}), { supervisor = own { jobs = jobs } }))

@@ -19,7 +19,7 @@ local function add_failed(s, job, add)
 	local problem = add(causes.get(variant) and variant or "job-failed",
 		job.critical and job.error or ("job %s: failed: %s"):format(job.name, job.error),
 		pause.holds_back(s, job) and advice.RESUME or job.advice)
-	problem.subject, problem.because = job.name, because
+	problem.subject, problem.because = job.name, because ~= "paused" and because or nil -- a pause is no failure
 	if job.critical then problem.severity = "critical" end
 end
 

@@ -51,17 +51,19 @@ local function add_plan(s, step, add, code)
 	return problem
 end
 
+-- If a plan has made the supervisor wait for an operator, it has the advice and the cause.
+local function add_blocked(s, detail, add, code)
+	local step = s.turn and s.turn.plan.reason == s.supervisor.person and s.turn.plan or {}
+	local problem = add(code, detail, step.advice)
+	problem.because = step.cause or attribution.of_file_error(s.host, detail)
+	return problem
+end
+
 local function add_not_started(s, add)
 	add("not-started", "etcd is not running on this node", advice.start_here(s.host))
 end
 
 -- The supervisor's own view ----------------------------------------------------------------------
-
-local function add_blocked(s, detail, add, code)
-	local problem = add(code, detail)
-	problem.because = attribution.of_file_error(s.host, detail)
-	return problem
-end
 
 -- Every start passes through such a state. It is a fault at once if the plan warns, or if a healthy member has failed.
 local function add_in_progress(s, status, add)

@@ -17,7 +17,7 @@ end
 function pause.detect(s, add)
 	local f, waiting = s.facts, {}
 	if not f or s.host.unreadable then return end
-	if f.pause_unknown then add("state-unknown", f.pause_unknown) end
+	if f.pause_unknown then add("state-unknown", f.pause_unknown, "make the state directory readable") end
 	if f.pause_unknown or not f.paused then return end
 	if s.turn and s.turn.refusal and s.turn.refusal.rule == "paused" then waiting[1] = "membership" end
 	for _, job in ipairs(s.jobs) do
@@ -25,8 +25,8 @@ function pause.detect(s, add)
 	end
 	local step = ("%s, or remove %s"):format(advice.RESUME, s.host.pause or "the file `pause` in the state directory")
 	if waiting[1] then
-		add("paused", "paused: this node makes no changes, and these jobs wait for it: " .. advice.names(waiting), step)
-			.severity = "warning"
+		add("paused/blocking", "paused: this node makes no changes, and these jobs wait for it: " .. advice.names(waiting),
+			step)
 	else
 		add("paused", "paused: this node makes no membership changes, and does not renew certificates, repair data, upgrade "
 			.. "or restart a hung etcd", step)

@@ -94,6 +94,7 @@ function ports.detect(s, add)
 	local f, groups = s.probed, {}
 	if not f then return end
 	of_names(f, add)
+	if s.host.foreign then return end -- the other nodes probably cannot listen either
 	for _, key in ipairs(check.sorted(f.probes)) do
 		local probe, instance = f.probes[key], clusters.instance(f.inventory, key)
 		local other = instance and instance.state ~= "dead" and key ~= f.inventory.self

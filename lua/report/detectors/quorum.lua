@@ -59,20 +59,21 @@ end
 
 -- The members are named if some others cannot be started.
 local function stopped_members(found)
-	return (found.terminated[1] or found.damaged[1]) and advice.names(found.stopped) or "the stopped members"
+	local others = found.terminated[1] or found.damaged[1] or found.unresolved[1]
+	return others and advice.names(found.stopped) or "the stopped members"
 end
 
 local function advise_return(found, count)
-	if found.unresolved[1] then
-		return advice.resolve(found.unresolved)
-	elseif found.stopped[1] and count == 1 then
+	if found.stopped[1] and count == 1 then
 		return "Start etcd on that node; no restore is needed while the node still has its data"
-	elseif found.stopped[1] and count == 0 and found.terminated[1] then
-		return ("Start the service on %s if it is stopped, which loses nothing. If the terminated instances were most of the "
-			.. "voters, the cluster still needs a recovery"):format(advice.names(found.stopped))
+	elseif found.stopped[1] and count == 0 and (found.terminated[1] or found.empty[1]) then
+		return ("Start the service on %s if it is stopped, which loses nothing. If most voters have lost their data, the "
+			.. "cluster still needs a recovery"):format(advice.names(found.stopped))
 	elseif found.stopped[1] then
 		return ("Start etcd on %s; %s. If the service is already running there, read its log, and check the network and "
 			.. "the firewall between the nodes"):format(stopped_members(found), NO_RESTORE)
+	elseif found.unresolved[1] then
+		return advice.resolve(found.unresolved)
 	elseif found.starting[1] and not found.unreachable[1] then
 		return ("Read the service's log on %s to see why etcd does not serve"):format(advice.names(found.starting))
 	end
@@ -116,7 +117,7 @@ local function of_lost_quorum(s, cluster, add)
 	problem.expected = #found.running >= clusters.majority(count) or not tables.find(voters, "started", true)
 end
 
--- Returns whether there is a split brain.
+-- Adds and returns the problem if there is a split brain.
 local function of_split(f, add)
 	if f.fork then return add("split-brain", f.fork.text .. " (split brain)", f.fork.advice) end
 	if clusters.two_with_quorum(f) then

@@ -189,9 +189,9 @@ function membership:report(f)
 	local wanted = turn.plan
 	local held_up = f.cluster and (wanted.warn or f.keeps and wanted.action == "wait") and wanted.reason
 	local detail = learner or self.postponed or change or held_up or nil
-	local paused = turn.refusal and turn.refusal.rule == "paused"
+	local refusal = change and turn.refusal and (turn.refusal.rule == "paused" and "paused" or "refused")
 	return { condition = detail and "waiting" or "ok", detail = detail, advice = advice or detail and wanted.advice,
-		waits_for = detail and (learner and "learner-stuck" or paused and "paused" or wanted.cause),
+		waits_for = detail and (learner and "learner-stuck" or refusal or wanted.cause),
 		queued = learner and true } -- the list of problems has the learner itself
 end
 
