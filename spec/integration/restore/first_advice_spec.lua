@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
 local damage = require "spec.integration.damage"
+local etcd = require "core.etcd"
 local history = require "spec.integration.history"
 local json = require "core.json"
 local kept = require "spec.integration.kept"
@@ -19,9 +20,77 @@ local function diagnosis(w, name)
 	return json.decode(output(w, name, "diagnose", "--json"))
 end
 
+local function await_advice(w, name, pattern)
+	world.await_match(pattern, function() return diagnosis(w, name).advice[1] end)
+end
+
 local function confirm(w, name, printed)
 	return history.follow(w, name, 0, ("`%s --yes`"):format(printed))
 end
+
+describe("a restore on one node only", function()
+	local function finish(w, ...)
+		for _, text in ipairs { output(w, "a", "diagnose"), output(w, "a", "status"), w.machines.a.run:log() } do
+			world.invariant(assert.not_matches, "member away", text)
+			assert.not_matches("no restore is needed", text)
+		end
+		assert.matches("b, c still need", output(w, "a", "status"))
+		history.kill(w, "a b c")
+		local id = history.restore(w, "b c", ...)
+		for name in ("a b c"):gmatch "%S+" do kept.keep(w, name) end
+		assert.equal(id, etcd.hex(w:converge "a b c"))
+		w:must_get("b", "k", "before")
+	end
+
+	world.it("is reported on every node, before and after the old members regain quorum", function(w)
+		history.configure(w)
+		kept.founded(w, "a b c")
+		local name = history.back_up(w, "a", "before")
+		w:must_put("a", "k", "accident")
+		kept.stop_all(w, "a b c")
+		history.restore(w, "a", name, "--aside")
+		await_advice(w, "a", "every node needs backup")
+		await_advice(w, "b", "b still needs backup")
+		kept.keep(w, "a"):says "starting etcd"
+		kept.keep(w, "b")
+		kept.keep(w, "c")
+		history.back_up(w, "b", "later")
+		for node in ("a b"):gmatch "%S+" do
+			await_advice(w, node, "b, c still need backup .*are then lost")
+			w.machines[node].run:says("b, c still need backup " .. name, 60)
+		end
+		finish(w, name, "--aside")
+	end)
+
+	world.it("keeps the restored data without a store or a supervisor, if the old members start first", function(w)
+		local store = history.configure(w)
+		w:founded "a b c"
+		local file = ("%s/%s.db"):format(store, history.back_up(w, "a", "before"))
+		w:must_put("a", "k", "accident")
+		history.kill(w, "a b c")
+		w.policy.backup = nil
+		w:wipe "a"
+		history.restore(w, "a", file)
+		w:boot_all "b c"
+		w:must_work "b"
+		w:must_work "c"
+		w:boot "a":says "b, c still need the backup file"
+		await_advice(w, "a", "b, c still need")
+		finish(w, file, "--aside")
+	end)
+
+	world.it("is reported beside empty nodes", function(w)
+		history.configure(w)
+		w:founded "a b c"
+		history.back_up(w, "a", "before")
+		history.kill(w, "a b c")
+		for name in ("a b c"):gmatch "%S+" do w:wipe(name) end
+		history.restore(w, "a", "latest")
+		w:boot_all "a b c"
+		for name in ("a b"):gmatch "%S+" do await_advice(w, name, "b, c still need backup") end
+		finish(w, "latest")
+	end)
+end)
 
 describe("the first advice", function()
 	world.it("recovers beside two damaged nodes, which then rejoin", function(w)
