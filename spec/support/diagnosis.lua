@@ -4,6 +4,7 @@
 --   host        fields of the Host that the survey finds
 --   supervisor  fields of the status of a supervisor, which by default is in the state "run"
 --   policy      keys of the policy
+--   default_policy  the path of the default policy, if that is another
 --   http        JSON responses by URL. A serving etcd also reports its status, and all else refuses the connection
 --   files       the contents of further files, by their path in the data directory
 -- SPDX-License-Identifier: MIT
@@ -13,6 +14,7 @@ local fs = require "core.fs"
 local http = require "core.http"
 local json = require "core.json"
 local policies = require "config.load"
+local policy_file = require "cli.policy_file"
 local rebuild = require "restore.recovery.rebuild"
 local runs = require "reconcile.runs"
 local scratch = require "spec.support.scratch"
@@ -24,7 +26,7 @@ local wal_log = require "spec.support.wal_log"
 
 local diagnosis = {}
 
-local OWN_OPTIONS = tables.set "host supervisor policy http files"
+local OWN_OPTIONS = tables.set "host supervisor policy default_policy http files"
 local APPLIED, REVISION = 10, 7
 
 local function overlay(defaults, given)
@@ -98,6 +100,7 @@ function diagnosis.run(situation)
 	local command = fresh("cli.commands.diagnose", { ["cli.survey"] = function() return run, f, {}, 0 end })
 	local _ <close> = replace(http, "request", responder(f, situation.http))
 	local _ <close> = replace(takeover, "offered", function() return (f.supervisor or {}).running end)
+	local _ <close> = replace(policy_file, "default", function() return situation.default_policy or policy.path end)
 	local _ <close> = replace(rebuild, "tools", function() return "etcd" end)
 	local _ <close> = replace(io, "stdout", { write = function(_, more) text = text .. more end })
 	command(policy, { overrides = {}, observers = { { diagnosed = function(found) problems = found.problems end } } })

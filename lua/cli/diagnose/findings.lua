@@ -4,14 +4,17 @@
 local installer = require "etcd.storage.installer"
 local command_line = require "config.command_line"
 local datadir = require "etcd.storage.datadir"
+local definitions = require "cli.definitions"
 local facts = require "facts.clusters"
 local finish = require "reconcile.finish"
 local marker = require "standing.marker"
 local node = require "report.detectors.node"
+local policy_file = require "cli.policy_file"
 local ports = require "report.detectors.ports"
 local problems = require "report.problems"
 local recommendation = require "cli.diagnose.recommendation"
 local sample_output = require "launch.sample_output"
+local shell = require "util.shell"
 local standing = require "standing.standing"
 local supervised = require "reconcile.supervised"
 local survivors = require "restore.recovery.survivors"
@@ -83,6 +86,18 @@ local function advice(f, d)
 	return lines
 end
 
+-- Plans and gate rules do not know the policy, so their commands would load the default one.
+local function policy_note(policy, d)
+	local arguments, path = command_line(policy, "COMMAND"), shell.word(policy.path)
+	if policy.path == policy_file.default() and arguments == "etcd-bootstrap COMMAND " .. path then return nil end
+	local text = table.concat({ d.first_step or "", (d.step or {}).refusal or "", table.unpack(d.advice) }, "\n")
+	for command, after in text:gmatch "etcd%-bootstrap (%l+)()" do
+		if definitions.command(command) and text:sub(after + 1, after + #path) ~= path then
+			return ("(if a command names no policy, add it: %s)"):format(arguments)
+		end
+	end
+end
+
 -- (waits) Everything that is told: what run would do now, what is registered, and what else can be found out.
 ---@param run Run
 ---@param turn Turn
@@ -114,6 +129,7 @@ function diagnose.examine(run, turn, registered)
 	d.problems = problems.of { facts = f, turn = turn, after = d.after, lost = d.lost, damaged = d.damaged, host = f.host,
 		supervisor = d.supervisor, diagnosing = true, detectors = { own_detector(run) } }
 	d.advice = advice(f, d)
+	d.policy_note = policy_note(run.policy, d)
 	return d
 end
 

@@ -190,6 +190,7 @@ function diagnosis.text(d)
 	tell_plan(lines, d)
 	table.insert(lines, "\nwhat to do:")
 	for _, text in ipairs(advice_of(d)) do table.insert(lines, "  " .. printable(text)) end
+	if d.policy_note then table.insert(lines, "  " .. printable(d.policy_note)) end
 	if d.lost then
 		table.insert(lines, ("\nsurviving members of cluster %s, highest reported revision first:")
 			:format(hex(d.lost.id)))

@@ -49,4 +49,11 @@ describe("the recommendation of diagnose", function()
 			for _, pattern in ipairs { "%-%-aside", "%-%-override", "diagnose", case.lacks } do assert.not_matches(pattern, text) end
 		end)
 	end
+
+	it("names the policy if that is not the default one, and an advised command lacks it", function()
+		local note = "add it: etcd%-bootstrap COMMAND /etc/etcd%-bootstrap/policy%.lua"
+		assert.matches(note, (diagnosis.run { paused = true, default_policy = "/other.lua" }))
+		assert.not_matches(note, (diagnosis.run { paused = true }))
+		assert.not_matches(note, (diagnosis.run { default_policy = "/other.lua" }))
+	end)
 end)
