@@ -1,5 +1,6 @@
 -- tls.lua - the problems of certificates, from this node's files and from the handshakes of its probes. Pure.
 -- SPDX-License-Identifier: MIT
+local auto_tls = require "etcd.auto_tls"
 local advice = require "report.advice"
 local check = require "util.check"
 local clusters = require "facts.clusters"
@@ -17,6 +18,7 @@ local REMEDIES = {
 		.. "supervisor, restart the service, one node at a time",
 	clock = "Check the clocks of this node and of the issuer",
 	restore = "Put the right file back; a running etcd needs no restart",
+	regenerate = auto_tls.ADVICE,
 	reissue = "Install a certificate from the cluster's CA that covers this node's address and allows server and client "
 		.. "authentication; etcd needs no restart. If the CA file is the wrong one, correct it and restart etcd",
 }

@@ -5,6 +5,7 @@ local fs = require "core.fs"
 local net = require "core.net"
 local x509 = require "core.x509"
 local yaml = require "core.yaml"
+local auto_tls = require "etcd.auto_tls"
 local certificate_chain = require "etcd.certificate_chain"
 local certificates = require "etcd.certificates"
 local launches = require "launch.launches"
@@ -24,7 +25,7 @@ local tables = require "util.tables"
 ---@field kind "expiring"|"invalid"|"suspect"  a suspect file is a fault only if handshakes fail on `port`
 ---@field path string
 ---@field text string
----@field remedy "renew"|"chain"|"ca"|"issue"|"clock"|"restore"|"reissue"
+---@field remedy "renew"|"chain"|"ca"|"issue"|"clock"|"restore"|"reissue"|"regenerate"
 ---@field port "client"|"peer"|nil
 
 ---@alias SeenCertificate {not_before: integer, not_after: integer, renewed: boolean?}
@@ -198,6 +199,15 @@ local function check_pair(scan, pair)
 	end
 end
 
+local function check_automatic(scan, port)
+	local etcd, prefix = scan.policy.etcd, port == "peer" and "peer_" or ""
+	local enabled = etcd.tls[prefix .. "auto"] or overrides.on(scan.policy, prefix:gsub("_", "-") .. "auto-tls")
+	local fault = enabled and not etcd.tls[prefix .. "cert"] and etcd.data_dir and auto_tls.fault(etcd.data_dir, port)
+	if not fault then return end
+	table.insert(scan.result.findings,
+		{ kind = "invalid", path = fault.path, port = port, remedy = "regenerate", text = fault.text })
+end
+
 ---Reads the files as they are now. A file that has several uses may have a finding for each.
 ---@param policy Policy
 ---@param state State
@@ -213,6 +223,8 @@ function tls_files.inspect(policy, state, f, now)
 	for _, pair in ipairs(key_pairs(policy, started and launches.read(state).running, f and f.me or {})) do
 		if pair.cert or pair.ca and not tables.contains(scan.result.paths, pair.ca.path) then check_pair(scan, pair) end
 	end
+	check_automatic(scan, "peer")
+	check_automatic(scan, "client")
 	for digest in pairs(last.analyses) do last.changed = not scan.analyses[digest] and now or last.changed end
 	last.analyses, scan.result.changed = scan.analyses, last.changed
 	scan.result.same_source = started and not overrides.binds_source(policy)

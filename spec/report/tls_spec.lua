@@ -60,6 +60,20 @@ describe("certificate problems", function()
 	end)
 	after_each(function() here:remove() end)
 
+	it("include a damaged file that etcd has generated, while etcd uses it", function()
+		policy.etcd.tls, policy.etcd.data_dir = { peer_auto = true }, here.dir
+		here:write("fixtures/peer/cert.pem", leaf(0, 365))
+		assert.equal("", reported())
+		here:write("fixtures/peer/key.pem", key)
+		assert.equal("", reported())
+		local path = here:write("fixtures/peer/key.pem", "")
+		assert.equal(("certificate-invalid etcd's automatic peer key %s is empty"):format(path), reported())
+		policy.etcd.tls = {}
+		assert.equal("", reported())
+		policy.etcd.extra.ETCD_PEER_AUTO_TLS = "true"
+		assert.matches("is empty", reported())
+	end)
+
 	it("reports a new two-day certificate in one unchanging problem, until it expires or is replaced", function()
 		assert.equal("", reported())
 		here:write("crt", leaf(0, 2))

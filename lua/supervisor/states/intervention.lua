@@ -26,7 +26,7 @@ local function fingerprint_inputs(node)
 	local command, data_dir, lines = node.services.etcd.command, node.services.policy.etcd.data_dir, {}
 	local paths = { node.services.policy.path, etcd_version.path(command.argv[1]) }
 	if data_dir then
-		for suffix in ("/ /member /member/wal /member/snap /member/snap/db"):gmatch "%S+" do
+		for suffix in ("/ /member /member/wal /member/snap /member/snap/db /fixtures/peer /fixtures/client"):gmatch "%S+" do
 			paths[#paths + 1] = data_dir .. suffix
 		end
 	end
