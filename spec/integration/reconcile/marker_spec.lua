@@ -121,6 +121,17 @@ describe("a marker", function()
 		assert.same({ id, true }, { kept(w).cluster_id, kept(w).confirmed })
 	end)
 
+	world.it("that is missing is reported without a supervisor, and the advised command writes it", function(w)
+		marked(w)
+		local id = w:founded "a"
+		assert(fs.remove(path(w)))
+		local function advice() return select(2, beside(w, "a", "diagnose")):stdout():match "what to do:.*" or "" end
+		local arguments = assert(advice():match "marker does not exist; run `etcd%-bootstrap (.-)`")
+		world.succeed("sh", "-c", '"$0" ' .. arguments, world.binary)
+		assert.same({ id, true }, { kept(w).cluster_id, kept(w).confirmed })
+		assert.not_matches("marker", advice())
+	end)
+
 	-- The list of the provider as it is written by hand: `gone` says what absence means.
 	local function unproven(w, names)
 		local instances = {}
