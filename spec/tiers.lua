@@ -135,8 +135,9 @@ return {
 		about = "what differs between etcd 3.4 to 3.7, and upgrades from one to the next",
 		needs = { go = with_etcd "etcd-3.4" },
 		sources = { "src/etcd/", "lua/etcd/", "lua/launch/", "lua/operations/", "lua/supervisor/jobs/upgrade.lua",
-			"lua/report/alarms.lua", "tools/go/etcd" },
-		specs = { "integration/etcd/versions", "integration/operations/upgrade", "integration/etcd/wal_tail",
+			"lua/report/alarms.lua", "lua/supervisor/exit_reasons.lua", "tools/go/etcd", "spec/integration/exits.lua" },
+		specs = { "integration/supervisor/exits", "integration/etcd/versions", "integration/operations/upgrade",
+			"integration/supervisor/exit_advice", "integration/etcd/wal_tail",
 			"integration/report/alarms", "integration/launch/config_keys" },
 	},
 	{

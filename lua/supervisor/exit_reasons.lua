@@ -1,56 +1,89 @@
--- exit_reasons.lua - why etcd has ended, by its exit status and its last lines, and what is to be done about it.  Pure.
+-- Classifies an exit of etcd by its status and its last output, and gives the next step.
 --
--- The words are those of etcd 3.4.23, 3.5.35, 3.6.16 and 3.7.3, seen in runs; where a version says it in another way,
--- both stand here.  Most failures of a start are called "discovery failed", with the cause in the field `error`.
+-- Invariant: intact data is never classed `data`, because keep.repair moves such data aside. So only the fatal message
+-- counts as evidence of damage, and an error of the operating system takes precedence over it.
+-- spec/integration/supervisor/exits_spec.lua provokes each class on etcd 3.4 to 3.7, with each logger.
 -- SPDX-License-Identifier: MIT
+local auto_tls = require "etcd.auto_tls"
+local database = require "etcd.storage.database"
 local textfile = require "util.textfile"
 
-local endings = {}
+local exit_reasons = {}
 
--- The first row that fits: what it is called, the exit status (nil: any), what to do, and the words.
---	again   it is started again after a pause
---	person  nothing on this machine changes it, but a person
-local ENDINGS = {
-	{ "removed", 0, "again", "the member has been permanently removed from the cluster",
-		"data-dir used by this member must be removed" },
-	{ "removed", 2, "again", "failed to find local ID in cluster members" }, -- 3.4, asked at the wrong moment
-	{ "disk-full", nil, "again", "no space left on device" },
-	{ "port", 1, "again", "address already in use" },
-	{ "port", 1, "again", "cannot assign requested address",
+---@class ExitRule
+---@field [integer] string  patterns, of which one must match the fatal message
+---@field class string
+---@field status integer?  the exit status, if only one fits
+---@field anywhere boolean?  the patterns may match any line, because etcd logs the cause as a warning or as plain text
+---@field inside string[]?  patterns, of which one must match the function that panicked
+---@field advice string?  replaces that of the class
+
+-- The first rule that matches applies. capnslog, the default logger of etcd 3.4, words many messages differently.
+---@type ExitRule[]
+local RULES = {
+	{ class = "removed", anywhere = true, "the member has been permanently removed from the cluster",
+		"data%-dir used by this member must be removed" },
+	{ class = "removed", status = 2, "failed to find local ID in cluster members", "failed to find local ID %x+ in" },
+	{ class = "disk-full", anywhere = true, "no space left on device" },
+	{ class = "port", status = 1, anywhere = true, "address already in use" },
+	{ class = "port", status = 1, anywhere = true, "bind: cannot assign requested address",
 		advice = "This node does not have that IP address, so check the policy keys `etcd.address` and `etcd.listen`" },
-	{ "flag", nil, "person", "flag provided but not defined", "invalid value [^\n]- for flag", "failed to verify flags",
-		"error verifying flags", "conflicting environment variable", "should be at least %d+ times" },
-	{ "certificate", 1, "person", "failed to find any PEM data", "TLS key/cert %(", "tls: private key does not match",
-		"listener failed[^\n]-no such file or directory", "no such file or directory[^\n]-listener failed",
-		"KeyFile and CertFile must both be present", "open [^\n]-%.pem: ", "open [^\n]-%.crt: ", "open [^\n]-%.key: " },
-	{ "permission", nil, "person", "failed to list data directory", "cannot access data directory" },
-	{ "permission", nil, "person", "/[^%s\"]*: permission denied",
+	{ class = "flag", anywhere = true, "flag provided but not defined", "flag needs an argument",
+		"invalid value [^\n]- for flag", "invalid boolean value", "failed to verify flags", "error verifying flags",
+		"conflicting environment variable", "should be at least %d+ times" },
+	{ class = "flag", "unexpected TLS cipher suite", "error parsing CompactionRetention", "panic: unknown level",
+		"panic: unrecognized level" },
+	{ class = "permission", "read%-only file system",
+		advice = "Mount the volume that holds that path for writing, and restart the service" },
+	{ class = "permission", "/fixtures[%w/.]*: permission denied",
+		advice = "Make the user that runs etcd the owner of everything in DATA_DIR, and restart the service" },
+	{ class = "certificate", status = 1, "%f[%w]tls: ", "x509: ", "TLS key/cert %(", "KeyFile and CertFile",
+		"etcdmain: open [^\n]-: no such file or directory", 'discovery failed","error":"open [^\n]-: no such file' },
+	{ class = "certificate", status = 1, anywhere = true, "listener failed[^\n]-no such file or directory",
+		"open [^\n]-%.pem: ", "open [^\n]-%.crt: ", "open [^\n]-%.key: " },
+	{ class = "permission", "failed to list data directory", "error listing data dir", "cannot access data directory" },
+	{ class = "permission", anywhere = true, "/[^%s\"]*: permission denied", "/[^%s\"]*: operation not permitted",
 		advice = "Give the user that runs etcd read and write access to that path" },
-	{ "permission", nil, "person", "bind: permission denied",
+	{ class = "permission", "bind: permission denied",
 		advice = "For a port below 1024, give the etcd service CAP_NET_BIND_SERVICE" },
-	{ "permission", nil, "person", "failed to open database[^\n]-read%-only file system",
-		advice = "Mount the volume that holds DATA_DIR for writing" },
-	{ "crash", nil, "again", "failed to open database[^\n]-cannot allocate memory",
-		"failed to open database[^\n]-too many open files", "failed to open database[^\n]-no locks available",
-		"failed to open database[^\n]-input/output error", "failed to open database[^\n]-disk quota exceeded",
+	{ class = "crash", "cannot allocate memory", "too many open files", "file descriptor limit", "no locks available",
+		"input/output error", "disk quota exceeded", "file too large",
 		advice = "Check this node's resource limits and the volume that holds DATA_DIR" },
-	{ "data", nil, "person", "illegal tag" }, -- a zeroed record, whatever was being decoded
-	{ "version", nil, "person", "panic: not implemented", "unmarshal should never fail",
-		"server version is lower than determined cluster version", "version \\?\"[%d.]+\\?\" is not supported" },
-	{ "version", nil, "person", "cluster version of remote member is not compatible", "the running cluster version%(",
-		advice = "Install the etcd version that the other members run" },
+	{ class = "data", "illegal tag" }, -- a zeroed record, whatever was being decoded
+	{ class = "version", "panic: not implemented", "unmarshal should never fail",
+		"is lower than determined cluster version", "version \\?\"[%d.]+\\?\" is not supported" },
+	{ class = "version", anywhere = true, "cluster version of remote member is not compatible",
+		"the running cluster version%(", advice = "Install the etcd version that the other members run" },
 	-- Without the warning above, no member reported a cluster version, as when the cluster has only just started.
-	{ "members", nil, "again", "incompatible with current running cluster",
+	{ class = "members", "incompatible with current running cluster",
 		advice = "The other members may still be starting. If this persists, install the etcd version that they run" },
-	{ "version", nil, "person", "disallowed v2 WAL", "disallowed custom content in v2store", "illegal v2store content",
+	{ class = "version", anywhere = true, "disallowed v2 WAL", "disallowed custom content in v2store",
+		"illegal v2store content",
 		advice = "Go back to etcd 3.5, then delete the v2 keys and remove --enable-v2 on all nodes" },
-	{ "data", nil, "person", "walpb: crc mismatch", "max entry size limit exceeded", "cannot use none as id",
-		"failed to open database", "panic: freepages", "Page expected to be", "fatal error: fault", "SIGBUS",
-		"failed to recover v3 backend from snapshot", "tocommit%(%d+%) is out of range",
-		"failed to unmarshal mvccpb%.KeyValue", "failed to unmarshal '?authpb%." },
-	{ "members", 1, "again", "member count is unequal", "PeerURLs: no match found", "couldn't find local name",
-		"has already been bootstrapped" },
+	-- The WAL and the snapshots
+	{ class = "data", "walp?b?: crc mismatch", "max entry size limit exceeded", "cannot use none as id",
+		"wal: file not found", "proto: Record: ", "tocommit%(%d+%) is out of range", "snapshot file doesn't exist",
+		"^panic: failed to recover v3 backend from snapshot" },
+	{ class = "data", status = 1, "illegal wireType", "wrong wireType", "invalid wire%-format data" },
+	-- The database
+	{ class = "data", "open database.*invalid database", "open database.*checksum error",
+		"open database.*version mismatch", "open database.*file size too small", "panic: freepages", "Page expected to be",
+		"has unexpected type/flags", "failed to unmarshal mvccpb%.KeyValue", "cannot unmarshal event",
+		"failed to unmarshal '?authpb%.", "failed to [uU]nmarshal lease", "members from backend.*invalid character",
+		"fatal error: fault" }, -- an access outside the mapped file
+	{ class = "data", "index out of range", "slice bounds out of range",
+		inside = { "/bbolt[./]", "/mvccpb%.", "/mvcc%.[bB]ytesTo" } },
+	{ class = "members", status = 1, "member count is unequal", "PeerURLs: no match found", "couldn't find local name",
+		"has already been bootstrapped", "but missing from %-%-initial" },
 }
+
+-- A restart does not help with these classes.
+local NEEDS_OPERATOR = { flag = true, certificate = true, permission = true, version = true, data = true }
+
+-- A fatal line of zap as JSON, of zap's console format, of capnslog, and of the Go runtime.
+local FATAL = { '"level":"fatal"', '"level":"panic"', "^%S+\tfatal\t", "^%S+\tpanic\t", "^%S+ %S+ C | ", "^panic: ",
+	"^fatal error: " }
+local LOG_RECORD = { '"level":"', "^%d%d%d%d%-" }
 
 local ADVICE = {
 	removed = "Checking whether this node should rejoin as a new member",
@@ -65,53 +98,97 @@ local ADVICE = {
 	members = "--initial-cluster does not match the cluster's member list, and will be regenerated",
 }
 
--- All that an ending may be called; the first three are for those that no row fits.
-endings.CLASSES = { "crash", "killed", "ended", "hung" }
-for name in pairs(ADVICE) do table.insert(endings.CLASSES, name) end
+-- The first three are for exits that no rule matches.
+exit_reasons.CLASSES = { "crash", "killed", "ended", "hung" }
+for name in pairs(ADVICE) do table.insert(exit_reasons.CLASSES, name) end
 
--- The line with the words, as far as a person reads it.
+local function find_any(text, patterns)
+	for _, pattern in ipairs(patterns) do
+		local at = text:find(pattern)
+		if at then return at end
+	end
+end
+
+-- Returns the lines with which etcd gave up. Other lines may quote a client's keys, or an error that etcd survived.
+-- Without such a line, the last one counts unless it is a log record.
+local function fatal_message(text)
+	local lines = {}
+	for line in text:gmatch "[^\n]+" do
+		if find_any(line, FATAL) then lines[#lines + 1] = line end
+	end
+	local last = textfile.last_line(text) or ""
+	return lines[1] and table.concat(lines, "\n") or find_any(last, LOG_RECORD) and "" or last
+end
+
+-- Returns the innermost function of a panic's trace that is not in Go's standard library.
+local function panicked_in(text)
+	return text:match "\ngoroutine [^\n]*running[^\n]*:.-\n(%w+%.[%w.]+/[^\n]*)" or ""
+end
+
+-- Returns the line at a position, without the logger's decoration. Most failures of a start have the message
+-- "discovery failed", and their cause in the field `error`.
 local function line_with(text, from)
 	local line = ("\n" .. text:sub(1, from)):match "^.*\n(.*)" .. text:sub(from + 1):match "^[^\n]*"
-	local cause = line:match '"error":"(.-[^\\])"' or line:match '"msg":"(.-[^\\])"' or line
+	local cause = line:match '"error": ?"(.-[^\\])"' or line:match '"msg":"(.-[^\\])"'
+		or line:match "^%S+\t%l+\t%S+\t([^\t]+)" or line:match "^%S+ %S+ %u | (.+)" or line
 	cause = cause:gsub("(error validating peerURLs) %b{}", "%1"):gsub("%s+", " ") -- the member dump hides the cause
 	return #cause > 300 and cause:sub(1, 300) .. "..." or cause
 end
 
-local function last_line(text)
+-- Returns the first rule that matches, and the line that it matches.
+local function match(status, text, fatal, worked)
+	for _, rule in ipairs(RULES) do
+		local fits = (rule.status or status) == status and not (worked and NEEDS_OPERATOR[rule.class])
+		local lines = rule.anywhere and text or fatal
+		local at = fits and find_any(lines, rule)
+		if at and (not rule.inside or find_any(panicked_in(text), rule.inside)) then return rule, line_with(lines, at) end
+	end
+end
+
+-- Returns a rule and a cause from the data directory. etcd does not name the TLS file that it cannot parse, and if it
+-- logs to a file or the journal, its panic does not say why it cannot open the database.
+local function inspect(data_dir, rule, fatal)
+	local path = data_dir .. "/member/snap/db"
+	if rule and rule.class == "certificate" then
+		local fault = auto_tls.fault(data_dir, "peer") or auto_tls.fault(data_dir, "client")
+		if fault then return { class = "certificate", advice = auto_tls.ADVICE }, fault.text end
+	elseif not rule and fatal:find "open database" and database.unopenable(path) then
+		return { class = "data" }, path .. " is not a valid database"
+	end
+end
+
+local function describe_unrecognised(text, fatal)
+	if find_any(fatal, FATAL) then return ": " .. line_with(fatal, 1) end
+	local at = find_any(text, { "panic: ", "fatal error: " })
+	if at then return ": " .. line_with(text, at) end
 	local line = textfile.last_line(text)
 	return line and (". Its last log line was \"%s\""):format(line_with(line, 1)) or " and wrote no output"
 end
 
--- What the first line of a panic says, before the trace.
-local function panic(text)
-	local at = text:find "panic: " or text:find "fatal error: "
-	return at and ": " .. line_with(text, at)
-end
-
--- What keeps an etcd from starting shows at its start.  One that has worked is started once more, whatever its last
--- lines say: among them are those of requests that failed.
+---Classifies an exit. An etcd that has worked is always restarted: a lasting fault shows again at that start.
 ---@param how {status: integer?, signal: integer?}
 ---@param text string  its last lines
 ---@param worked boolean?  it was a voter with quorum
----@param data_dir string|false|nil  replaces DATA_DIR in the advice
----@return {class: string, answer: "again"|"person", why: string, cause: string?}  cause: without the advice
-function endings.read(how, text, worked, data_dir)
-	local ended = how.signal and "signal " .. how.signal or "status " .. how.status
-	for _, row in ipairs(ENDINGS) do
-		local fits = not how.signal and (not row[2] or row[2] == how.status) and not (worked and row[3] == "person")
-		for i = 4, fits and #row or 0 do
-			local at = text:find(row[i])
-			if at then
-				local directory = data_dir and "the data directory " .. data_dir or "etcd's data directory"
-				local advice = (row.advice or ADVICE[row[1]]):gsub("DATA_DIR", { DATA_DIR = directory })
-				local cause = ("etcd exited with %s: %s"):format(ended, line_with(text, at))
-				return { class = row[1], answer = row[3], cause = cause, why = cause .. ". " .. advice }
-			end
-		end
+---@param data_dir string|false|nil
+---@return EtcdExit
+function exit_reasons.read(how, text, worked, data_dir)
+	local exited = "etcd exited with " .. (how.signal and "signal " .. how.signal or "status " .. how.status)
+	local fatal, rule, line = fatal_message(text), nil, nil
+	if not how.signal then rule, line = match(how.status, text, fatal, worked) end
+	if data_dir and not worked then
+		local found, evidence = inspect(data_dir, rule, fatal)
+		rule, line = found or rule, evidence or line
+	end
+	if rule then
+		local directory = data_dir and "the data directory " .. data_dir or "etcd's data directory"
+		local advice = (rule.advice or ADVICE[rule.class]):gsub("DATA_DIR", { DATA_DIR = directory })
+		local cause = ("%s: %s"):format(exited, line)
+		return { class = rule.class, answer = NEEDS_OPERATOR[rule.class] and "person" or "again", cause = cause,
+			why = cause .. ". " .. advice }
 	end
 	local hint = how.signal == 9 and ". If nobody sent SIGKILL, look for the OOM killer in the kernel log (dmesg)" or ""
 	return { class = how.signal == 9 and "killed" or how.status == 0 and "ended" or "crash", answer = "again",
-		why = ("etcd exited with %s%s%s"):format(ended, panic(text) or last_line(text), hint) }
+		why = exited .. describe_unrecognised(text, fatal) .. hint }
 end
 
-return endings
+return exit_reasons

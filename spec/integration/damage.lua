@@ -32,6 +32,13 @@ local function last_segment(wal)
 	return wal .. "/" .. last
 end
 
+---Overwrites a part of a file.
+function damage.write_at(path, offset, bytes)
+	local file <close> = assert(io.open(path, "r+b"))
+	assert(file:seek("set", offset))
+	assert(file:write(bytes))
+end
+
 ---Zeroes the database page that holds a key.
 function damage.zero_page(dir, key)
 	overwrite(database_of(dir), key, function(at) return at // PAGE * PAGE, ("\0"):rep(PAGE) end)

@@ -10,6 +10,8 @@ end
 local CASES = {
 	{ 0, '{"level":"warn","msg":"server error","error":"the member has been permanently removed from the cluster"}\n'
 		.. '{"level":"warn","msg":"data-dir used by this member must be removed"}\n', "removed", "again" },
+	{ 1, '{"level":"warn","msg":"data-dir used by this member must be removed"}\n' .. fatal "server is stopping", "removed", "again" },
+	{ 2, "2026-12-31 01:28:31.513965 C | mvcc/backend: cannot open database at /d/db (invalid database)\n", "data", "person" },
 	{ 2, "panic: failed to find local ID in cluster members\n\ngoroutine 9 [running]:\n", "removed", "again" },
 	{ 1, fatal "listen tcp 127.0.0.1:2380: bind: address already in use", "port", "again" },
 	{ 2, "flag provided but not defined: -x\nUsage:\n\n  etcd [flags]\n", "flag", "person" },
@@ -92,7 +94,7 @@ describe("endings", function()
 
 	it("tells the cause, and not the place in the program", function()
 		assert.matches("^etcd exited with status 1: listen tcp 127.0.0.1:2380: bind: address already in use%. Stop the process",
-			endings.read({ status = 1 }, CASES[3][2]).why)
+			endings.read({ status = 1 }, CASES[5][2]).why)
 	end)
 
 	it("gives the advice for the one cause that etcd reported", function()

@@ -128,6 +128,16 @@ function database.applied(path)
 	end)
 end
 
+---Returns whether the file can be read, and lacks the meta pages that bbolt needs to open it. An empty file is valid.
+---@param path string
+---@return boolean
+function database.unopenable(path)
+	local file <close> = open(path)
+	if not file or not file:read(2 * math.max(table.unpack(PAGES))) then return false end
+	local from = meta(file)
+	return not from or file:seek "end" < 2 * from.size
+end
+
 ---Returns the size in bytes that etcd compares with its quota. The file may be larger.
 ---@param path string
 ---@return integer?, string?
