@@ -1,6 +1,8 @@
 -- How the chaos harness judges the nodes' reports against the truth.
 -- SPDX-License-Identifier: MIT
+local dead_advice = require "tools.chaos.oracle.dead_advice"
 local evidence = require "tools.chaos.oracle.evidence"
+local instructions = require "tools.chaos.oracle.instructions"
 local judge = require "tools.chaos.oracle.judge"
 
 local STOPPED = { faults = { off = true }, service = false, own_etcd = false, listens = false, serves = false,
@@ -154,5 +156,72 @@ describe("a member with another revision", function()
 		assert.same({ false, true }, { evidence.outvoted(nodes, nodes.a), evidence.outvoted(nodes, nodes.c) })
 		nodes.c.applied = "10"
 		assert.is_false(evidence.outvoted(nodes, nodes.c))
+	end)
+end)
+
+local function diagnosis(node, advice)
+	return { node = node, output = ("wait: start etcd on c\n\nwhat to do:\n  %s\n"):format(advice) }
+end
+
+describe("the chaos operator", function()
+	for _, case in ipairs {
+		{ "start the service on a, c if it is stopped", "start? a c" },
+		{ "c (1f) is down: run `etcd-bootstrap diagnose` on its node", "diagnose c" },
+		{ "run `etcd-bootstrap evict` on a healthy voter. To hurry, add `--member 1f`", "evict healthy, evict healthy" },
+		{ "stop etcd on this node, move /d/member away and restart the service", "discard b" },
+		{ "this node is still a learner; run etcd-bootstrap finish", "finish b" },
+		{ "wait: the supervisor is about to start etcd", "" },
+		{ "no quorum\n\nIf they are lost, run the command below on a. It rebuilds\n    etcd-bootstrap recover p.lua",
+			"recover? a" },
+	} do
+		it("reads the steps of: " .. case[1]:gsub("\n", " "), function()
+			local truth, steps = truth_with {}, {}
+			for i, step in ipairs(instructions.read(truth, truth.nodes.b, diagnosis("b", case[1]).output)) do
+				steps[i] = ("%s%s %s"):format(step.kind, step.condition and "?" or "",
+					step.nodes[1] and table.concat(column(step.nodes, "name"), " ") or step.place)
+			end
+			assert.equal(case[2], table.concat(steps, ", "))
+		end)
+	end
+end)
+
+describe("dead advice", function()
+	local GONE = { a = { terminated = { c = true } }, b = { peer_responds = true }, c = STOPPED }
+	local WAITING, UNREACHABLE = { c = { cluster = false, peer_responds = true } }, { c = { cluster = false } }
+	local ASK_B, ASK_C = "run `etcd-bootstrap diagnose` on b", "run `etcd-bootstrap diagnose` on c"
+
+	-- The advice of a, and then that of b and c.
+	for _, case in ipairs {
+		{ "starting a stopped service", { c = STOPPED }, "start the service on c" },
+		{ "starting a running service", UNREACHABLE, "start the service on c", dead = "is running" },
+		{ "starting a service that may be stopped", UNREACHABLE, "start the service on c if it is stopped" },
+		{ "starting a service that responds", WAITING, "start the service on c if it is stopped", dead = "is running" },
+		{ "starting a terminated instance", GONE, "c is down; start etcd there if it is stopped", dead = "terminated" },
+		{ "starting unnamed stopped members", { c = STOPPED }, "Start etcd on the stopped members" },
+		{ "starting unnamed terminated members", GONE, "Start etcd on the stopped members", dead = "terminated" },
+		{ "starting a serving cluster", {}, "start cluster 1. Then join it", dead = "cluster that is running" },
+		{ "starting a stopped cluster", {}, "start cluster 2. Then join it" },
+		{ "a command on a terminated instance", GONE, "run `etcd-bootstrap recover` on node c", dead = "terminated" },
+		{ "diagnose without a node", {}, "If the data is lost, run `etcd-bootstrap diagnose`", dead = "the same" },
+		{ "diagnose on the same node", {}, "run `etcd-bootstrap diagnose` on node a", dead = "the same" },
+		{ "diagnose on an unnamed node", {}, "a learner lags; run etcd-bootstrap diagnose on its node", dead = "unnamed" },
+		{ "diagnose on a terminated instance", GONE, ASK_C, dead = "terminated" },
+		{ "referrals that reach a step", { c = STOPPED }, ASK_B, ASK_C, "start the service" },
+		{ "referrals in a circle", {}, ASK_B, ASK_C, ASK_B, dead = "never reach" },
+		{ "a referral to a node without advice", {}, ASK_B, "nothing: etcd on this node is healthy", dead = "never reach" },
+	} do
+		it((case.dead and "includes " or "excludes ") .. case[1], function()
+			local truth, views = truth_with(case[2]), {}
+			for i = 3, #case do views[i - 2] = diagnosis(truth.nodes[i - 2].name, case[i]) end
+			local found = dead_advice.find(truth, views)
+			if case.dead then assert.matches(case.dead, found[1].key) else assert.same({}, found) end
+		end)
+	end
+
+	it("includes a refused command only while diagnose still prints it", function()
+		local truth, view = truth_with {}, diagnosis("a", "run `etcd-bootstrap recover --cluster`")
+		local step = instructions.read(truth, truth.nodes.a, view.output)[1]
+		assert.equal(judge.DEAD, dead_advice.refused(truth, view, step, "cannot recover").kind)
+		assert.is_nil(dead_advice.refused(truth, diagnosis("a", "nothing"), step, "cannot recover"))
 	end)
 end)

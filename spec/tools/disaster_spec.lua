@@ -1,6 +1,7 @@
 -- How the operator of `make chaos SCENARIO=disaster` reads refusals and warnings.
 -- SPDX-License-Identifier: MIT
 local advice = require "tools.chaos.scenarios.disaster.advice"
+local invariants = require "tools.chaos.scenarios.disaster.invariants"
 
 describe("the disaster scenario", function()
 	for name, case in pairs {
@@ -19,6 +20,14 @@ describe("the disaster scenario", function()
 			assert.same({ case[2], case[3] }, { table.concat(command.arguments, " "), command.node })
 		end)
 	end
+
+	it("notices advice that undoes the operator's restore", function()
+		local past, node, restore = { timelines = {} }, { name = "a", holds = "2" }, { deliberate = true, created = 2 }
+		local older, newer = { id = "1", origin = { created = 1 } }, { id = "3", origin = { created = 3 } }
+		assert.matches("undoes the restore", invariants.keeps_restore(past, node, restore, older).kind)
+		assert.is_nil(invariants.keeps_restore(past, node, restore, newer))
+		assert.is_nil(invariants.keeps_restore(past, node, { created = 2 }, older))
+	end)
 
 	it("notices advice that drops the operator's point", function()
 		local refused = advice.parse "etcd-bootstrap restore latest --to-revision 43 --cluster"

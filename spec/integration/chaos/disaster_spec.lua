@@ -9,6 +9,8 @@ local SEQUENCES = {
 	"supervise manual orders 3.4; order b 1 crash stopped; start b; cancel b; order a 1 abort accepted; rerun a",
 	"supervise manual name 3.5; cut c reject store; recover c; heal",
 	"supervise manual 3.6; stop b c; follow a latest",
+	"supervise manual 3.5; stop a b c; restore-on a 1; start b c",
+	"supervise manual 3.7; damage a b",
 }
 
 describe("a sequence of faults and operator commands", function()

@@ -35,7 +35,7 @@ local PRESENT = {
 	["internal-error"] = function() return false end, -- a detector raised, which no fault excuses
 	["host-unresolved"] = function(_, me) return me.faults.mistake end,
 	["learner-stuck"] = on_some_node(function(node) return node.learners[1] end),
-	["marker-missing"] = any_fault,
+	["marker-missing"] = function(truth) return not truth.marker_exists end,
 	["not-ready"] = function(truth, me) return evidence.impaired(me, me) or evidence.clusters(truth) > 1 end,
 	["not-started"] = function(_, me) return not me.own_etcd end,
 	["paused"] = function(_, me) return me.pause_file end,
@@ -68,7 +68,9 @@ end
 
 PRESENT["no-quorum"] = function(truth, me, problem)
 	local unreachable = evidence.named(truth, problem.detail:match "unreachable: ([^;]*)")
+	local terminated = evidence.named(truth, problem.detail:match "terminated: ([^;]*)")
 	return not evidence.quorum_in_reach(truth, me)
+		and lists.all(terminated, function(node) return not node.service or not me.terminated or me.terminated[node.name] end)
 		and lists.all(unreachable, function(node) return evidence.impaired(me, node) end)
 end
 

@@ -2,8 +2,11 @@
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
 local lists = require "tools.chaos.lists"
+local tables = require "util.tables"
 
 local evidence = {}
+
+local AFTER_NAME = tables.set "is are and do does has refuses if or to too first" -- "a" is no article before these
 
 ---Returns the nodes that a text names by name or address.
 ---@param truth Truth
@@ -11,10 +14,14 @@ local evidence = {}
 ---@return NodeTruth[]
 function evidence.named(truth, text)
 	local words = {}
-	local verbs = { is = true, are = true, ["and"] = true, ["do"] = true, does = true, has = true, refuses = true }
-	local without_articles = (text or ""):gsub("%f[%w]a (%a+)", function(word) return not verbs[word] and word end)
+	local without_articles = (text or ""):gsub("([Nn]ode a) ", "%1, ")
+		:gsub("%f[%w]a (%a+)", function(word) return not AFTER_NAME[word] and word end)
 	for word in without_articles:gmatch "[%w.'-]*%w" do words[word] = true end
-	return lists.filter(truth.nodes, function(node) return words[node.name] or words[node.address] end)
+	local owners = {} -- a successor may reuse an address
+	for _, node in ipairs(truth.nodes) do owners[node.address] = node end
+	return lists.filter(truth.nodes, function(node)
+		return words[node.name] or words[node.address] and owners[node.address] == node
+	end)
 end
 
 ---Returns whether the node's TLS files cannot be used, or are not accepted by the others.

@@ -6,12 +6,13 @@ local lists = require "tools.chaos.lists"
 
 local judge = {}
 
-judge.FALSE, judge.MISSED, judge.NOISE = "false causes", "missed faults", "noise"
+judge.FALSE, judge.MISSED, judge.NOISE, judge.DEAD = "false causes", "missed faults", "noise", "dead advice"
 
 ---@class Finding
----@field kind string  one of the three above
+---@field kind string  one of the four above
 ---@field key string  the same for every node and view that makes this error
 ---@field text string
+---@field certain boolean?  no delay in a report can explain it
 
 ---@class Threat  A fault that threatens quorum, data or backups.
 ---@field what string

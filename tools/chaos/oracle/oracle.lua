@@ -1,6 +1,7 @@
--- Checks in every scenario that what the nodes report is true. It collects the findings of judge.lua over a whole seed,
--- and fails the seed at its end.
+-- Checks in every scenario that what the nodes report is true. It collects the findings of judge.lua and
+-- dead_advice.lua over a whole seed, and fails the seed at its end.
 -- SPDX-License-Identifier: MIT
+local dead_advice = require "tools.chaos.oracle.dead_advice"
 local fleet = require "tools.chaos.fleet"
 local judge = require "tools.chaos.oracle.judge"
 local lists = require "tools.chaos.lists"
@@ -35,11 +36,8 @@ function Oracle:record(finding)
 		trial.played[#trial.played] or "start", trial.fleet:describe_faults(), finding.text)
 end
 
--- Returns the new mismatches at this moment, and the truth.
-local function sample(self, read, timeout)
-	local reading = task.spawn(read, self.trial.fleet)
-	local truth, found, threatened = truths.observe(self.trial.fleet, timeout), {}, {}
-	local reported = assert(reading:join())
+local function judge_reports(self, truth, reported)
+	local found, threatened = dead_advice.find(truth, reported), {}
 	for _, view in ipairs(reported) do found = lists.concat(found, judge.view(truth, view)) end
 	for _, threat in ipairs(judge.threats(truth)) do
 		threatened[threat.what] = self.threatened[threat.what] or task.now()
@@ -48,18 +46,27 @@ local function sample(self, read, timeout)
 		end
 	end
 	self.threatened = threatened
-	return lists.filter(found, function(finding) return not self.findings[finding.key] end), truth
+	return found
 end
 
-local function compare(self, read)
+local function judge_advice(_, truth, reported)
+	return dead_advice.find(truth, reported)
+end
+
+-- Returns the last views, and the truth at that time.
+local function compare(self, read, assess)
 	local began, since, timeout = task.now(), {}, self.thorough[1] and LONG_TIMEOUT or SHORT_TIMEOUT
+	local reported, truth
 	self.trial:await(function()
-		local found, truth = sample(self, read, timeout)
+		local reading = task.spawn(read, self.trial.fleet)
+		truth = truths.observe(self.trial.fleet, timeout)
+		reported = assert(reading:join())
+		local found = lists.filter(assess(self, truth, reported), function(one) return not self.findings[one.key] end)
 		local pending, overdue = {}, task.now() - began > 3 * LAG -- one mismatch keeps replacing another
 		for _, finding in ipairs(found) do
 			if not since[finding.key] and not pending[finding.key] then self.trial:log("mismatch: %s", finding.text) end
 			pending[finding.key] = since[finding.key] or task.now()
-			if overdue or task.now() - pending[finding.key] > LAG then
+			if overdue or finding.certain or task.now() - pending[finding.key] > LAG then
 				self.trial:log("observed: %s", truths.describe(truth))
 				self:record(finding)
 			end
@@ -67,16 +74,39 @@ local function compare(self, read)
 		since, timeout = pending, LONG_TIMEOUT
 		return overdue or not found[1]
 	end, math.huge, 2 * INTERVAL)
+	return reported, truth
 end
 
 ---(waits) Returns as soon as the reports agree with the truth. Otherwise it records the mismatches that persist.
 function Oracle:check()
 	local began = task.now()
-	compare(self, views.of_services)
+	compare(self, views.of_services, judge_reports)
 	for _, command in ipairs(self.thorough[1] and { "status", "diagnose" } or {}) do
-		compare(self, function(all) return views.of_command(all, self.thorough, command) end)
+		compare(self, function(all) return views.of_command(all, self.thorough, command) end, judge_reports)
 	end
 	self.trial:log("-- reports checked in %.2f s", task.now() - began)
+end
+
+---(waits) Runs `diagnose` on the nodes until none gives dead advice, or that is recorded. Returns what they printed.
+---@param nodes ChaosNode[]
+---@return ChaosView[], Truth
+function Oracle:consult(nodes)
+	local reported, truth = compare(self, function(all) return views.of_advice(all, nodes) end, judge_advice)
+	for _, view in ipairs(reported) do
+		self.trial:log("%s$ diagnose: %s", view.node, (view.output:match "what to do:%s*(.*)\n" or ""):gsub("\n%s*", " | "))
+	end
+	return reported, truth
+end
+
+---(waits) Raises a violation for a printed command that was refused, unless its node has stopped printing it.
+---@param step ChaosTask
+---@param refusal string
+function Oracle:refused(step, refusal)
+	local reported, truth = self:consult { step.adviser }
+	local finding = dead_advice.refused(truth, reported[1], step, refusal)
+	if not finding then return end
+	self:record(finding)
+	self.trial:fail(("12 (%s)"):format(judge.DEAD), "`%s` is refused", step.line or step.clause)
 end
 
 ---(waits) Calls a function, and records every problem that a supervisor reports meanwhile.
@@ -141,7 +171,7 @@ end
 ---@return ChaosOracle
 function oracle.start(trial)
 	local self = setmetatable({ trial = trial, thorough = {}, findings = {}, threatened = {} }, Oracle)
-	for _, kind in ipairs { judge.FALSE, judge.MISSED, judge.NOISE } do trial:count(COUNTS, kind, 0) end
+	for _, kind in ipairs { judge.FALSE, judge.MISSED, judge.NOISE, judge.DEAD } do trial:count(COUNTS, kind, 0) end
 	trial:background(watch_logs, self)
 	return self
 end

@@ -26,8 +26,10 @@ local FULL = 1 << 20 -- bytes that are left
 ---@field faults table<string, any>  see Fleet:faults
 ---@field blocked table<string, table<integer, "drop"|"reject">>  its connections, by the other node's name and the port
 ---@field service boolean?  its `run` or `supervise` is running
+---@field supervised boolean?  the service is `supervise`
 ---@field own_etcd boolean?  that service has an etcd process
 ---@field listens boolean?  its client port does not refuse connections
+---@field peer_responds boolean?  etcd or a waiting service responds on its peer port
 ---@field serves boolean?  its etcd serves linearizable reads
 ---@field unhealthy boolean?  its etcd responds that it is not healthy
 ---@field cluster string?  the ID of its etcd's cluster
@@ -41,12 +43,14 @@ local FULL = 1 << 20 -- bytes that are left
 ---@field copy_of string?  the node whose disk it was given
 ---@field desired integer?  the size of the cluster by its instance list, if that is known
 ---@field listed table<string, true>?  the names in that list
+---@field terminated table<string, boolean>?  the nodes that are gone by that list
 
 ---@class Truth
 ---@field nodes NodeTruth[]  also by name
 ---@field cuts integer  how many are in force
 ---@field backups boolean?  supervisors take backups
 ---@field marker boolean?  the policy has a marker, which fails together with the store
+---@field marker_exists boolean?
 ---@field forked boolean?  two clusters run, or have run, at the same time
 
 local function endpoint(node, tls, port, timeout)
@@ -59,8 +63,7 @@ local function get(at, path)
 end
 
 -- The peer port needs no login, but it may refuse the harness's certificate.
-local function member_list(peer, at)
-	local response = get(peer, "/members")
+local function member_list(response, at)
 	if response and response.status == 200 then
 		return json.decode(response.body), response.headers["x-etcd-cluster-id"]
 	end
@@ -85,8 +88,9 @@ end
 local function probe(seen, nodes, peer, at)
 	local read = task.spawn(serves_read, at)
 	local health, _, code = get(at, "/health")
-	local members, id = member_list(peer, at)
-	seen.listens, seen.cluster = code ~= "refused", id
+	local response = get(peer, "/members")
+	local members, id = member_list(response, at)
+	seen.listens, seen.cluster, seen.peer_responds = code ~= "refused", id, response ~= nil
 	seen.unhealthy = health and health.body:find '"false"' ~= nil
 	seen.serves = read:join() == true or health and health.body:find '"true"' ~= nil
 	local status = seen.serves and client.post(at, "maintenance/status", {})
@@ -101,13 +105,15 @@ local function expires_soon(path)
 	return certificate ~= nil and certificate.not_after - os.time() < EXPIRES_SOON
 end
 
-local function read_list(seen, node)
+local function read_list(seen, node, nodes)
 	local list = node.static_list or json.decode(world.read(node.list) or "")
 	if not list then return end
 	local live = 0
-	seen.listed = {}
+	seen.listed, seen.terminated = {}, {}
+	for _, other in ipairs(nodes) do seen.terminated[other.name] = list.complete ~= false and list.gone ~= "unknown" end
 	for _, instance in ipairs(list.instances) do
 		seen.listed[instance.name], live = true, live + (instance.state == "dead" and 0 or 1)
+		seen.terminated[instance.name] = instance.state == "dead"
 	end
 	seen.desired = list.desired or live
 end
@@ -121,8 +127,8 @@ local function observe_node(all, node, timeout)
 	for _, other in ipairs(all.nodes) do
 		seen.blocked[other.name] = all.network:blocked(node.address, other.address, { 2379, 2380 })
 	end
-	seen.copy_of = node.clone and node.clone.of.name
-	read_list(seen, node)
+	seen.copy_of, seen.supervised = node.clone and node.clone.of.name, all.command == "supervise"
+	read_list(seen, node, all.nodes)
 	if not fleet.is_paused(node, "etcd") then
 		probe(seen, all.nodes, endpoint(node, tls, 2380, timeout), endpoint(node, tls, 2379, timeout))
 	end
@@ -142,7 +148,8 @@ function truth.observe(all, timeout)
 	local policy, history = all.world.policy, history_of(all)
 	history.forked = history.forked or evidence.clusters { nodes = nodes, cuts = cuts } > 1
 	return { nodes = nodes, cuts = cuts, backups = all.command == "supervise" and policy.backup ~= nil,
-		marker = policy.marker and true, forked = history.forked }
+		marker = policy.marker and true, forked = history.forked,
+		marker_exists = (fs.stat(all.share.directory .. "/marker.json") or fs.stat(all.world.root .. "/marker.json")) ~= nil }
 end
 
 ---Returns the state of each etcd, for the log.

@@ -1,4 +1,4 @@
--- Reads what the nodes report: /status of their supervisors, `status --json` and `diagnose --json`.
+-- Reads what the nodes report: /status of their supervisors, `status --json` and `diagnose`.
 -- SPDX-License-Identifier: MIT
 local fleet = require "tools.chaos.fleet"
 local json = require "core.json"
@@ -18,6 +18,7 @@ local OWN_SESSION = { "setsid", "--wait", "setpriv", "--pdeathsig=KILL" }
 ---@field source "/status"|"status"|"diagnose"
 ---@field problems Problem[]
 ---@field recover string?  the `recover` command that it recommends
+---@field output string?  the text of `diagnose`, or as much of it as its JSON has
 ---@field failure string?  what a command printed in place of a report
 
 local function parse(node, source, text)
@@ -27,6 +28,7 @@ local function parse(node, source, text)
 		if problem.advice == json.null then problem.advice = nil end
 	end
 	return { node = node.name, source = source, problems = object.problems,
+		output = source == "diagnose" and "what to do:\n  " .. table.concat(object.advice, "\n  ") or nil,
 		recover = type(object.recover) == "string" and object.recover or nil }
 end
 
@@ -38,12 +40,16 @@ function views.page(node)
 end
 
 -- Unlike Fleet:spawn, this neither rewrites the policy file nor adds to the logs that scenarios examine.
-local function run_command(all, node, command)
-	local line = node.command_line and node.command_line(command, "--json")
-		or lists.concat((node.options or {}).wrap or {}, { world.binary, command, node.dir .. "/policy.lua", "--json" })
+local function execute(all, node, command, ...)
+	local line = node.command_line and node.command_line(command, ...)
+		or lists.concat((node.options or {}).wrap or {}, { world.binary, command, node.dir .. "/policy.lua", ... })
 	local argv = lists.concat(OWN_SESSION, lists.concat(all.network:wrap(node.address), line))
 	argv.env, argv.timeout = line.env or (node.options or {}).env or node.env, TIMEOUT
-	local result, message = proc.run(argv)
+	return proc.run(argv)
+end
+
+local function run_command(all, node, command)
+	local result, message = execute(all, node, command, "--json")
 	return parse(node, command, result and result.stdout)
 		or { node = node.name, source = command, problems = {}, failure = result and result.stderr or message }
 end
@@ -65,6 +71,17 @@ end
 ---@return ChaosView[]
 function views.of_command(all, nodes, command)
 	return (assert(task.map(nodes, function(node) return run_command(all, node, command) end)))
+end
+
+---(waits) Runs `diagnose` on each of the nodes, and returns views that have only its text.
+---@param all ChaosFleet
+---@param nodes ChaosNode[]
+---@return ChaosView[]
+function views.of_advice(all, nodes)
+	return (assert(task.map(nodes, function(node)
+		local result = execute(all, node, "diagnose")
+		return { node = node.name, source = "diagnose", problems = {}, output = result and result.stdout or "" }
+	end)))
 end
 
 return views

@@ -58,10 +58,11 @@ function commands.survivors(trial, node)
 end
 
 -- Under `run` the service has to be stopped for the command; a supervisor hands over by itself.
-local function run_recover(trial, node, ...)
+local function run_recover(trial, node, options, how)
 	local stopped = (trial.setup.command == "run" or fleet.is_paused(node)) and fleet.running(node)
+		and not (how or {}).keep_running
 	if stopped then trial:stop { node } end
-	local arguments, status, output = commands.with({ "recover", ... }, "--yes"), nil, nil
+	local arguments, status, output = commands.with(lists.concat({ "recover" }, options), "--yes"), nil, nil
 	node.commanded = true
 	trial:inject({ node }, function()
 		local _
@@ -74,18 +75,19 @@ end
 ---(waits) Runs `recover --yes`, and starts the service. Returns whether it succeeded, and its output.
 ---@param trial DisasterTrial
 ---@param node DisasterNode
----@param ... string  further arguments
+---@param options string[]
+---@param how {keep_running: boolean?}?  the service is not stopped first, even under `run`
 ---@return boolean, string
-function commands.recover(trial, node, ...)
+function commands.recover(trial, node, options, how)
 	local origin, old = commands.origin(trial, node, "recover"), cluster_on_disk(node)
 	origin.parent, origin.survivors = trial.history.timelines[old], commands.survivors(trial, node)
 	origin.drill = origin.parent and origin.parent.origin.drill
-	for i = ({ ... })[2] == "survivors" and #origin.backups or 0, 1, -1 do -- this gives up the other side of a fork
+	for i = options[2] == "survivors" and #origin.backups or 0, 1, -1 do -- this gives up the other side of a fork
 		if origin.backups[i].cluster ~= node.holds then table.remove(origin.backups, i) end
 	end
 	-- Under a supervisor the cluster serves before the command has printed its ID.
 	trial.recovering = { node = node, origin = origin }
-	local status, output, stopped = run_recover(trial, node, ...)
+	local status, output, stopped = run_recover(trial, node, options, how)
 	trial.recovering = nil
 	local id = cluster_on_disk(node)
 	local created = id and id ~= old
@@ -100,18 +102,26 @@ end
 ---(waits) Runs `recover --rejoin --yes`, and starts the service. Returns whether it succeeded, and its output.
 ---@param trial DisasterTrial
 ---@param node DisasterNode
+---@param how {keep_running: boolean?}?
 ---@return boolean, string
-function commands.rejoin(trial, node)
+function commands.rejoin(trial, node, how)
 	local timeline = trial.history.timelines[node.holds]
 	local takeovers = {}
 	if timeline then timeline.rejoining = takeovers end
-	local status, output, stopped = run_recover(trial, node, "--rejoin")
+	local status, output, stopped = run_recover(trial, node, { "--rejoin" }, how)
 	if timeline then timeline.rejoining = nil end
 	if status ~= 0 then trial:report(takeovers[1]) end
-	if status == 0 then node.holds, node.diverged, node.forked = nil, nil, nil end
+	if status == 0 then node.holds, node.diverged, node.forked, node.damaged = nil, nil, nil, nil end
 	if status == 0 and timeline then timeline.abandoned = true end
 	if status == 0 or stopped then trial:start { node } end
 	return status == 0, output
+end
+
+---(waits) Moves the data of a stopped node away, for good.
+---@param node DisasterNode
+function commands.discard(node)
+	world.succeed("rm", "-rf", node.data .. "/member")
+	node.holds, node.diverged, node.damaged = nil, nil, nil
 end
 
 local function run_restore(trial, node, wanted, options)
@@ -126,7 +136,7 @@ local function data_at_stake(trial, nodes, adviser)
 	local visible, data = adviser and commands.survivors(trial, adviser) or {}, {}
 	for _, node in ipairs(nodes) do
 		local timeline, writes = trial.history.timelines[node.holds], inventory.writes_on_disk(node.data .. "/member")
-		if timeline and writes and not (timeline.corrupt or node.diverged or node.blank) then
+		if timeline and writes and not (timeline.corrupt or node.diverged or node.damaged or node.blank) then
 			data[node] = { node = node.name, timeline = timeline, writes = writes,
 				advised = node == adviser or visible[node.name] ~= nil }
 		end
@@ -144,10 +154,20 @@ local function note_aside(trial, origin, aside, output)
 	end
 end
 
-local function restore_node(trial, node, wanted, options, aside)
+---(waits) Records the data that an order must not lose if the node itself has advised it.
+---@param trial DisasterTrial
+---@param origin DisasterOrigin
+---@param adviser DisasterNode
+function commands.note_advised(trial, origin, adviser)
+	for _, aside in pairs(data_at_stake(trial, trial:listed(), adviser)) do
+		if aside.advised then note_aside(trial, origin, aside, "") end
+	end
+end
+
+local function restore_node(trial, node, wanted, options, aside, how)
 	local origin = commands.origin(trial, node, wanted == "latest" and "restore latest" or "restore NAME")
 	local status, _, output = run_restore(trial, node, wanted, options)
-	if output:find "move the state directory away" and status ~= 0 then
+	if output:find "move the state directory away" and status ~= 0 and not how.printed then
 		world.succeed("rm", "-rf", node.data .. ".state")
 		node.superseded = {}
 		status, _, output = run_restore(trial, node, wanted, options)
@@ -161,22 +181,24 @@ local function restore_node(trial, node, wanted, options, aside)
 	local result, id = output:match "([^\n]*)\n*$", assert(cluster_on_disk(node))
 	local name = assert(result:match "%x+%-%d+%-%d+T%w+", result)
 	origin.parent, origin.drill = trial.history.timelines[name:match "^%x+"], lists.contains(options, "--drill")
-	if wanted ~= "latest" or invariants.repeats_rollback(trial.origins, origin.parent) then origin.backups = {} end
+	local chosen = wanted ~= "latest" and not how.printed
+	origin.deliberate = not how.printed and not node.staging and not trial:serving()[1]
+	if chosen or invariants.repeats_rollback(trial.origins, origin.parent) then origin.backups = {} end
 	serving.note_rivals(trial, node, origin)
 	note_aside(trial, trial.origins[id] or origin, aside, output)
-	trial.origins[id], node.holds, node.diverged = trial.origins[id] or origin, id, nil
+	trial.origins[id], node.holds, node.diverged, node.damaged = trial.origins[id] or origin, id, nil, nil
 	return name .. (result:match " %-%-to%-index %d+" or ""), output
 end
 
 -- Returns how many nodes were restored. If `latest` is refused on a later node, it gets the first one's backup by name.
 -- So does every later node while a running cluster adds to the store, as the command advises.
-local function restore_all(trial, nodes, wanted, options, asides)
+local function restore_all(trial, nodes, wanted, options, asides, how)
 	local growing = (trial.setup.archive or trial.setup.schedule) and trial.fleet:select(fleet.running)[1]
 	local chosen, name, output
 	for i, node in ipairs(nodes) do
-		name, output = restore_node(trial, node, growing and chosen or wanted, options, asides[node])
-		if not name and chosen and wanted == "latest" and lists.contains(options, "--aside") then
-			name, output = restore_node(trial, node, chosen, options, asides[node])
+		name, output = restore_node(trial, node, growing and chosen or wanted, options, asides[node], how)
+		if not name and chosen and wanted == "latest" and lists.contains(options, "--aside") and not how.printed then
+			name, output = restore_node(trial, node, chosen, options, asides[node], how)
 		end
 		if not name then return i - 1, output end
 		chosen = name
@@ -184,12 +206,18 @@ local function restore_all(trial, nodes, wanted, options, asides)
 	return #nodes, output
 end
 
+---@class DisasterRestore
+---@field nodes DisasterNode[]?  by default the listed ones
+---@field options string[]?  by default --aside
+---@field adviser DisasterNode|false|nil  it has printed the command, although the operator had named no point
+---@field printed boolean?  by `diagnose`, so a refusal is final, and a backup's name excuses no rollback
+---@field emptied DisasterNode[]?  their data is moved away first
+
 ---(waits) Stops the nodes, restores a backup on each, and starts them. Returns whether all were restored, the last
 ---output, and the node that refused.
 ---@param trial DisasterTrial
 ---@param wanted string  "latest" or a backup's name, which a --to-* option and its value may follow
----@param how? {nodes: DisasterNode[]?, options: string[]?, adviser: DisasterNode|false|nil}  by default the listed
----nodes and --aside; `adviser` has printed the command, although the operator had named no point
+---@param how DisasterRestore?
 ---@return boolean, string, DisasterNode?
 function commands.restore(trial, wanted, how)
 	how = how or {}
@@ -197,10 +225,11 @@ function commands.restore(trial, wanted, how)
 	local running = trial.fleet:select(fleet.running)
 	local asides = (wanted == "latest" or how.adviser) and data_at_stake(trial, nodes, how.adviser) or {}
 	trial:stop(nodes)
-	local restored, output = restore_all(trial, nodes, wanted, options, asides)
+	for _, node in ipairs(how.emptied or {}) do commands.discard(node) end
+	local restored, output = restore_all(trial, nodes, wanted, options, asides, how)
 	if restored < #nodes and output:find("pass a new --token", 1, true) then -- only earlier releases ask for that
 		options = commands.with(options, "--token", ("again-%d"):format(trial.history.next))
-		restored, output = restore_all(trial, nodes, wanted, options, asides)
+		restored, output = restore_all(trial, nodes, wanted, options, asides, how)
 	end
 	trial:start(restored > 0 and nodes or running)
 	return restored == #nodes, output, nodes[restored + 1]

@@ -1,7 +1,9 @@
--- Runs an operator's command and, for as long as it is refused, the first command that each refusal prints.
+-- Runs a `restore` or `recover` that `diagnose` has printed. Or it runs an operator's own and, for as long as that is
+-- refused, the first command that each refusal prints.
 -- SPDX-License-Identifier: MIT
 local advice = require "tools.chaos.scenarios.disaster.advice"
 local commands = require "tools.chaos.scenarios.disaster.commands"
+local instructions = require "tools.chaos.oracle.instructions"
 local invariants = require "tools.chaos.scenarios.disaster.invariants"
 local lists = require "tools.chaos.lists"
 local orders = require "tools.chaos.scenarios.disaster.orders"
@@ -9,7 +11,7 @@ local orders = require "tools.chaos.scenarios.disaster.orders"
 local follow = {}
 
 local MAX_COMMANDS = 4
-local REFUSED = 4 -- exit status
+local TIMED_OUT, REFUSED = 3, 4 -- exit statuses
 
 -- Returns whether the command took effect, its output, and the node that printed that if it may be another one.
 local function execute(trial, node, command, adviser)
@@ -20,7 +22,7 @@ local function execute(trial, node, command, adviser)
 		local status, output = orders.issue(trial, node, wanted, { arguments = command.arguments })
 		return status == 0 or status ~= REFUSED and trial:serving()[1] ~= nil, output
 	end
-	if wanted == "recover" then return commands.recover(trial, node, table.unpack(options)) end
+	if wanted == "recover" then return commands.recover(trial, node, options) end
 	local others = lists.filter(trial:listed(), function(other) return other ~= node end)
 	return commands.restore(trial, wanted, { nodes = lists.concat({ node }, others), options = options,
 		adviser = lists.contains(options, "--aside") and adviser })
@@ -40,10 +42,9 @@ end
 ---@param trial DisasterTrial
 ---@param node DisasterNode
 ---@param line string  as for advice.parse
----@param adviser DisasterNode|false|nil  the node that has printed it
 ---@return boolean, string?
-function follow.run(trial, node, line, adviser)
-	local command, tried, first = assert(advice.parse(line), line), {}, nil
+function follow.run(trial, node, line)
+	local command, tried, first, adviser = assert(advice.parse(line), line), {}, nil, nil
 	for _ = 1, MAX_COMMANDS do
 		local key = node.name .. " " .. table.concat(command.arguments, " ")
 		if tried[key] then break end
@@ -63,6 +64,47 @@ function follow.run(trial, node, line, adviser)
 		command, node = advised, trial.fleet.nodes[advised.node] or node
 	end
 	return false, first
+end
+
+-- Returns the nodes that say to move their data away before the recommended restore.
+local function to_empty(trial, step)
+	local nodes = {}
+	for _, view in ipairs(step.views) do
+		local moves = (instructions.preparation(view.output) or ""):find "move .* away"
+		nodes[#nodes + 1] = moves and trial.fleet.nodes[view.node] or nil
+	end
+	return nodes
+end
+
+---(waits) Runs a command of `diagnose` as printed, and confirms it with --yes. Returns its output if it is refused.
+---@param trial DisasterTrial
+---@param step ChaosTask
+---@param command DisasterCommand
+---@return string?
+function follow.printed(trial, step, command)
+	local wanted, options, node = command.wanted, command.options, step.targets[1]
+	-- A dry run says when etcd has to be stopped.
+	local how = { keep_running = lists.contains(options, "--yes") and not step.stops }
+	local ok, output
+	if wanted == "cancel" then
+		ok, output = orders.cancel(trial, node)
+	elseif wanted == "rejoin" then
+		for _, one in ipairs(step.targets) do
+			ok, output = commands.rejoin(trial, one, how)
+			if not ok then break end
+		end
+	elseif lists.contains(options, "--cluster") then
+		local status
+		status, output = orders.issue(trial, node, wanted, { arguments = command.arguments, printed = true })
+		ok = status == 0 or status == TIMED_OUT
+	elseif wanted == "recover" then
+		ok, output = commands.recover(trial, node, options, how)
+	else
+		local nodes = step.place == "here" and trial:listed() or step.targets
+		ok, output = commands.restore(trial, wanted,
+			{ nodes = nodes, options = options, adviser = step.adviser, printed = true, emptied = to_empty(trial, step) })
+	end
+	return not ok and output or nil
 end
 
 return follow

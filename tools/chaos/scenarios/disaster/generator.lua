@@ -17,6 +17,12 @@ local FAULTS = { "rollback", "join", "diverge", "alarm", "auth", "clock", "store
 local FAULTS_PER_SEED = 2
 local FOLLOW_STEPS = 3 -- what `follow` counts for, since it runs several commands
 
+-- The whole sequences of the theme "emergency", which leave the rest to the advice. X, Y and Z are the nodes.
+local EMERGENCIES = {
+	"stop X Y Z; restore-on X 1; start Y Z", "terminate X Y", "damage X Y", "order X 1 crash written; terminate X",
+	"stop Y; terminate X", "join X claim; terminate X Y",
+}
+
 -- Returns up to `count` of the items, in their order.
 local function sample(list, count)
 	local chosen = table.move(list, 1, #list, 1, {})
@@ -238,6 +244,12 @@ local function opening(trial, seed)
 	return openings[seed % #openings + 1]
 end
 
+local function emergency(trial, seed)
+	local names = lists.shuffled(fleet.names(trial:listed()), trial.size)
+	local text = EMERGENCIES[seed // 5 % #EMERGENCIES + 1]:gsub("%u", { X = names[1], Y = names[2], Z = names[3] })
+	return text:gmatch " ?([^;]+)"
+end
+
 ---Returns an iterator over `length` steps. Each depends on the seed and on the state that the trial is in by then.
 ---@param trial DisasterTrial
 ---@param seed integer
@@ -246,6 +258,7 @@ end
 function generator.steps(trial, seed, length)
 	local disabled, count, previous = {}, 0, ""
 	math.randomseed(seed)
+	if sequence.theme(seed) == "emergency" then return emergency(trial, seed) end
 	for _, name in ipairs(sample(FAULTS, #FAULTS - FAULTS_PER_SEED)) do disabled[name] = true end
 	if sequence.theme(seed) == "orders" then disabled.auth = math.random(2) == 1 end
 	disabled.replace = math.random(2) == 1

@@ -2,7 +2,7 @@
 -- serving.lua most of the sixth and seventh.
 --
 -- 1. No silent rollback: no command ends with older data than a good backup, the WAL archive or a reachable survivor
---    holds, unless the operator named the backup or the point.
+--    holds, unless the operator named the backup or the point. Nor does advice undo the operator's restore.
 -- 2. Revisions only rise: a watcher that resumes after a restore or recovery is told that its revision is compacted.
 -- 3. A replaced cluster stays down: a node that has seen the successor of its cluster never starts the old one by
 --    itself, unless that has served since the successor began.
@@ -25,6 +25,7 @@ local invariants = {}
 ---@field blind boolean?  the store was down
 ---@field created number  when the command or the automatic restore began
 ---@field saved boolean?  the store has had a backup of the cluster
+---@field deliberate boolean?  the operator chose to restore, while no cluster served
 ---@field drill boolean?
 ---@field staging boolean?
 ---@field order DisasterOrder?  the command with --cluster that created it
@@ -193,6 +194,19 @@ function invariants.keeps_more_writes(past, discarded, kept)
 	local lost, saved = past:ahead(discarded, kept), past:ahead(kept, discarded)
 	return lost > 1.5 * saved + 30 and violation("5 (advice discards the side with more writes)",
 		"the advice gives up %d writes of cluster %s for %d of cluster %s", lost, discarded.id, saved, kept.id) or nil
+end
+
+---Checks advice that a node give up its data for a serving cluster. A restored cluster that has served is one side of
+---a fork instead.
+---@param past DisasterHistory
+---@param node DisasterNode
+---@param origin DisasterOrigin?  of the node's data
+---@param kept DisasterTimeline
+---@return Violation?
+function invariants.keeps_restore(past, node, origin, kept)
+	local unfinished = origin and origin.deliberate and not past.timelines[node.holds]
+	return unfinished and kept.origin.created < origin.created and violation("1 (advice undoes the restore)",
+		"node %s is advised to give up its restored data for the older cluster %s", node.name, kept.id) or nil
 end
 
 ---Checks a refusal of `restore latest`: among the good backups of one intact timeline, the newest is never in doubt.

@@ -12,7 +12,8 @@ local DATABASE_HEAD = 2 << 20 -- bytes that hold every page in use
 ---@field staging boolean?  it belongs to the second environment
 ---@field spare boolean?  a staging node in production's instance list
 ---@field firewall ChaosCut?  between a staging node and all others
----@field retired boolean?  a staging node that was terminated
+---@field retired boolean?  it never starts again
+---@field terminated boolean?  production's instance list shows it as dead
 ---@field clone {of: DisasterNode, cluster: string, registered: boolean?}?  it began with a copy of that node's disk
 ---@field restore "auto"?  replaces the setup's backup.restore
 ---@field steady DisasterTimeline?  see serving.lua
@@ -37,6 +38,9 @@ function inventory.show(trial, node, nodes)
 	local list = fleet.names(nodes)
 	node.sees = {}
 	for _, name in ipairs(list) do node.sees[name] = true end
+	for _, other in ipairs(node.listed and trial.fleet.nodes or {}) do
+		list[#list + 1] = other.terminated and { other.name, state = "dead" } or nil
+	end
 	list.desired = node.staging and 1 or trial.size
 	trial.world:list(list, node.name)
 end

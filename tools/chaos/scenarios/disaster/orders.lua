@@ -54,6 +54,10 @@ local STAGES = {
 		local id = client.cluster(order.node)
 		return id and not order.known[id]
 	end,
+	written = function(trial, order)
+		local timeline = trial.history.timelines[order.node.cluster]
+		return timeline and not order.known[timeline.id] and timeline.served_at
+	end,
 	joining = function(trial, order)
 		return any(others(trial, order.node), function(node)
 			return #trial.world:asides(node.name) > order.asides[node]
@@ -131,14 +135,15 @@ local function arguments_for(trial, node, wanted)
 	return commands.with(arguments, "--cluster")
 end
 
-local function new_order(trial, node, wanted, arguments)
+local function new_order(trial, node, wanted, how)
 	local recovers, source = wanted == "recover", wanted:match "(%x+)%-%d+%-%w+"
 	local origin = commands.origin(trial, node, recovers and "recover" or wanted == "latest" and "restore latest"
 		or "restore NAME")
-	if origin.cause == "restore NAME" then origin.backups = {} end
+	if origin.cause == "restore NAME" and not how.printed then origin.backups = {} end
 	origin.parent = trial.history.timelines[recovers and node.holds or source]
 	origin.survivors = recovers and commands.survivors(trial, node) or {}
-	return ordered.new(trial, node, arguments or arguments_for(trial, node, wanted), origin)
+	if how.printed and source then commands.note_advised(trial, origin, node) end
+	return ordered.new(trial, node, how.arguments or arguments_for(trial, node, wanted), origin)
 end
 
 local function check_outcome(trial, order, before, status, output)
@@ -156,12 +161,12 @@ end
 ---@param trial DisasterTrial
 ---@param node DisasterNode
 ---@param wanted string  "recover", "file NAME", or as for commands.restore
----@param how {fault: string?, stage: string?, arguments: string[]?}  one of FAULTS strikes at one of STAGES; the fault
----"rival" means that another operator is at work. `arguments` are those of a printed command
+---@param how {fault: string?, stage: string?, arguments: string[]?, printed: boolean?}  one of FAULTS strikes at one of
+---STAGES; the fault "rival" means that another operator is at work. `printed`: the arguments come from `diagnose`
 ---@return integer, string
 function orders.issue(trial, node, wanted, how)
 	local fault, stage = how.fault, how.stage
-	local previous, order = node.order, new_order(trial, node, wanted, how.arguments)
+	local previous, order = node.order, new_order(trial, node, wanted, how)
 	local cannot_commit = fault == "crash" and node.serving and is_calm(trial) and (client.alarms(node) or {})[1]
 	local before = { healthy = not fault and node.steady and not orders.open(trial) and is_calm(trial) and trial:healthy(),
 		steady = node.steady, at = task.now(), current = order.origin.parent ~= nil and not order.origin.parent.corrupt }
@@ -181,12 +186,12 @@ function orders.issue(trial, node, wanted, how)
 	return status, output
 end
 
----(waits) Runs a node's last command again. Returns its exit status.
+---(waits) Runs a node's last command again. Returns its exit status and its output.
 ---@param trial DisasterTrial
 ---@param node DisasterNode
----@return integer
+---@return integer, string
 function orders.rerun(trial, node)
-	return (attempt(trial, node.order))
+	return attempt(trial, node.order)
 end
 
 ---Returns a node whose command has neither finished nor been cancelled.

@@ -20,7 +20,7 @@ local THEMES = { "disks", "partitions", "staging", "orders", "orders", "partitio
 ---@field name boolean  the policy registers a DNS name
 ---@field single boolean  production has one node instead of three
 ---@field five boolean  it has five
----@field orders boolean  the operator prefers the commands with --cluster
+---@field orders boolean  has no effect; recorded sequences may have it
 ---@field version string  of etcd, unless ETCD is set
 
 ---@param setup DisasterSetup
@@ -58,9 +58,9 @@ end
 
 ---Returns what a seed's steps concentrate on.
 ---@param seed integer
----@return "disks"|"partitions"|"staging"|"orders"
+---@return "disks"|"partitions"|"staging"|"orders"|"emergency"
 function sequence.theme(seed)
-	return THEMES[seed % #THEMES + 1]
+	return seed % 5 == 1 and "emergency" or THEMES[seed % #THEMES + 1]
 end
 
 ---Returns the setup of a seed. Consecutive seeds cycle through the combinations. Most seeds about the network run
@@ -70,12 +70,11 @@ end
 function sequence.setup(seed)
 	local function bit(n) return (seed >> n) & 1 end
 	local theme = sequence.theme(seed)
-	local supervised = theme == "orders" or bit(0) ~= bit(2) or theme ~= "disks" and seed % 3 > 0
+	local supervised = theme == "orders" or theme == "emergency" or bit(0) ~= bit(2) or theme ~= "disks" and seed % 3 > 0
 	return { version = sequence.VERSIONS[seed % 4 + 1], command = supervised and "supervise" or "run",
 		restore = bit(1) == bit(3) and "auto" or "manual", marker = bit(0) ~ bit(1) ~ bit(4) == 1,
 		archive = supervised and seed % 7 < 4, schedule = supervised and theme == "staging", name = true,
-		single = theme == "staging" and seed % 11 < 3, five = theme == "orders" and seed % 5 == 0,
-		orders = theme == "orders" or supervised and seed % 5 < 2 }
+		single = theme == "staging" and seed % 11 < 3, five = theme == "orders" and seed % 5 == 0 }
 end
 
 return sequence

@@ -88,6 +88,20 @@ steps.replace = {
 	end,
 }
 
+-- `terminate NODE...`: the instance list shows them as dead. Successors start only when the advice asks for them.
+steps.terminate = { requires = listed, run = function(trial, nodes)
+	trial:stop(nodes)
+	for _, node in ipairs(nodes) do node.listed, node.retired, node.terminated, node.order = false, true, true, nil end
+	inventory.publish(trial)
+end }
+
+-- `damage NODE...`: the nodes restart with a flipped bit in their WAL.
+steps.damage = { requires = in_healthy_cluster, run = function(trial, nodes)
+	trial:stop(nodes)
+	for _, node in ipairs(nodes) do fleet.corrupt(node, "wal", "write/") end
+	trial:start(nodes)
+end }
+
 -- `rollback NODE`: the node restarts with the disk that it had at an earlier `stop`.
 steps.rollback = {
 	requires = function(node) return node.listed and node.image end,
@@ -193,15 +207,14 @@ steps.restore = { run = function(trial, _, which)
 	return wanted and commands.restore(trial, wanted)
 end }
 
--- `restore-on NODE...`: `restore latest` on only these nodes, whatever the others are doing.
-steps["restore-on"] = { requires = listed, run = function(trial, nodes)
-	commands.restore(trial, "latest", { nodes = nodes })
+-- `restore-on NODE... [N]`: `restore` on only these nodes, whatever the others are doing; by default of `latest`.
+steps["restore-on"] = { requires = listed, run = function(trial, nodes, which)
+	commands.restore(trial, point(trial, which or "latest"), { nodes = nodes })
 end }
 
 -- `recover NODE [marker]`: with `marker`, that rule is overridden.
 steps.recover = { requires = has_data, run = function(trial, nodes, rule)
-	if rule then return commands.recover(trial, nodes[1], "--override", rule) end
-	commands.recover(trial, nodes[1])
+	commands.recover(trial, nodes[1], rule and { "--override", rule } or {})
 end }
 
 -- `rejoin NODE`

@@ -220,9 +220,6 @@ function Trial:diagnose(node)
 	local report = assert(json.decode(run:stdout()), "diagnose printed no JSON: " .. run:log())
 	local advice = table.concat(report.advice, " | ")
 	self:log("%s$ diagnose: %s", node.name, advice)
-	if os.getenv "BINARY" and not report.successor and not report.fork and advice:find("--rejoin --yes", 1, true) then
-		report.successor = { responds = not advice:find("--override superseded", 1, true) } -- 0.3.0 has only the text
-	end
 	return without_nulls(report)
 end
 
@@ -288,7 +285,7 @@ function Trial:healthy()
 		if not node.serving or node.cluster ~= nodes[1].cluster then return false end
 	end
 	local list, alarms = client.call(nodes[1], "cluster/member/list", {}), client.alarms(nodes[1])
-	return list ~= nil and #list.members == #nodes and alarms ~= nil and not alarms[1]
+	return list ~= nil and #list.members == #nodes and #nodes == self.size and alarms ~= nil and not alarms[1]
 end
 
 ---(waits) Bootstraps the cluster and takes its first backup, so that there is always something to restore.

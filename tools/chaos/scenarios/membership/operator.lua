@@ -1,15 +1,18 @@
--- The acts of an operator, as in faults.lua: adopting a cluster, rebooting it, scaling it in, and running `evict`.
+-- The acts of an operator, as in faults.lua: adopting a cluster, rebooting it, scaling it in, and running `evict`. When
+-- the faults have stopped, it follows the first advice of `diagnose`.
 -- SPDX-License-Identifier: MIT
-local etcd = require "core.etcd"
 local fleet = require "tools.chaos.fleet"
 local invariants = require "tools.chaos.scenarios.membership.invariants"
 local lists = require "tools.chaos.lists"
+local shared = require "tools.chaos.operator"
 local task = require "core.task"
 local world = require "spec.integration.world"
 
 local operator = {}
 
 local TIMEOUT = 60 -- seconds for each step of an adoption
+local DIAGNOSE_INTERVAL = 3 -- seconds
+local TIMED_OUT = 3 -- exit status
 local EVICT_TIMEOUT, TIMER_INTERVAL = "8", 1 -- seconds
 
 local function start_by_hand(trial)
@@ -90,47 +93,61 @@ function operator.evict(trial, node, act)
 	return true
 end
 
--- A successor with hidden data is unmatched while it waits, so the refusal advises an override.
-local function evict_as_advised(trial, node, id)
-	local rule = evict(trial, node, "--member", id):log():match "already waiting there, run `[^`]* %-%-override ([%l-]+)`"
-	if rule then evict(trial, node, "--member", id, "--override", rule) end
+local function refusal(run)
+	return run:exit() ~= 0 and run:exit() ~= TIMED_OUT and run:exit() < 128 and run:log() or nil
 end
 
-local function is_abandoned_learner(trial, member)
-	return member.learner and not member.started
-		and not lists.any(trial.slots, function(node) return trial.world:peer(node.name) == member.peer end)
+-- The service manager starts what is stopped, and the provider launches what is missing.
+local acts = {}
+
+function acts.evict(trial, step)
+	if step.line:find " ID%f[%W]" then return false end
+	return true, refusal(evict(trial, step.targets[1], table.unpack(shared.arguments(step.line), 2)))
 end
 
----(waits) Whenever the faults have ended, evicts by ID each learner whose node was terminated before its etcd started.
----Unless the list is exhaustive, the policy would wait 900 seconds. Never returns.
----@param trial MembershipTrial
-function operator.evict_abandoned_learners(trial)
-	while true do
-		for _, node in ipairs(trial.slots) do
-			task.sleep(TIMER_INTERVAL)
-			local members = trial.healed and trial.world:members(node.name)
-			for _, member in ipairs(members and members.all or {}) do
-				if is_abandoned_learner(trial, member) then evict_as_advised(trial, node, etcd.hex(member.id)) end
-			end
-		end
+function acts.finish(trial, step)
+	return true, refusal(trial.fleet:spawn(step.targets[1], "finish", "--timeout", EVICT_TIMEOUT))
+end
+
+function acts.restart(trial, step)
+	for _, node in ipairs(step.targets) do trial:power_off(node, 0) end
+	return true
+end
+
+function acts.discard(trial, step)
+	local node = step.targets[1]
+	return trial:while_off(node, 0, function()
+		return world.succeed("rm", "-rf", node.data .. "/member", node.wal or node.data .. "/member/wal")
+	end)
+end
+
+function acts.recover(trial, step)
+	trial:fail("lost", "%s advises a rollback, although most disks are intact: %s", step.adviser.name, step.clause)
+end
+
+acts.restore = acts.recover
+
+-- Most disks are intact, and none is a copy or an earlier image. A member whose instance is terminated has no data.
+local function holds(trial, step)
+	if acts[step.kind] == acts.recover or step.condition:find "snapshot" or step.condition:find "copy" then
+		return false
 	end
+	if step.condition:find "cannot fetch cluster info" then
+		return lists.any(trial.world.runs, function(run)
+			return run.name == step.adviser.name and run:log():find "cannot fetch cluster info from"
+		end)
+	end
+	return step.condition:find "already waiting" and true
 end
 
----(waits) Runs the `evict` that a node with hidden data advises, whenever its etcd has exited as that advice describes.
----Never returns.
+---(waits) Follows the first advice of `diagnose` until it is cancelled.
 ---@param trial MembershipTrial
-function operator.evict_predecessors(trial)
-	local read = {}
+function operator.follow_advice(trial)
+	local self = { trial = trial, acts = acts, holds = holds, nodes = function() return trial.slots end,
+		acted = task.now() }
 	while true do
-		for _, node in ipairs(trial.slots) do
-			task.sleep(TIMER_INTERVAL)
-			local id, rule
-			for _, run in ipairs(lists.filter(trial.world.runs, function(one) return one.done and not read[one] end)) do
-				read[run] = true
-				if not id then id, rule = run:log():match "%-%-member (%x+) %-%-override ([%l-]+)`.*cannot fetch cluster info" end
-			end
-			if id and fleet.etcd(node) then evict(trial, node, "--member", id, "--override", rule) end
-		end
+		task.sleep(DIAGNOSE_INTERVAL)
+		shared.step(self)
 	end
 end
 

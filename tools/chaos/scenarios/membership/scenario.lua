@@ -72,8 +72,6 @@ function scenario.start(trial, extra)
 	end
 	function trial.node_options(node) return node_options(setup, node, extra) end
 	trial:create_nodes()
-	if setup.ec2 then trial:background(operator.evict_abandoned_learners, trial) end
-	if setup.hidden then trial:background(operator.evict_predecessors, trial) end
 end
 
 ---@param trial MembershipTrial
@@ -89,7 +87,9 @@ end
 ---@param inject fun()
 function scenario.play(trial, _, inject)
 	inject()
+	local following = not trial.supervised and not settings.BREAK and trial:background(operator.follow_advice, trial)
 	invariants.check_convergence(trial)
+	if following then following:cancel() end
 	invariants.check_removals(trial)
 end
 

@@ -10,7 +10,7 @@
 --   unlist NODE OTHER                          the node's instance list lacks the other
 --   policy NODE                                the node reboots with an invalid policy
 --   wait                                       the faults outlast the time for which a supervisor holds problems back
---   undo                                       every fault ends
+--   undo                                       every fault ends; the advice must start stopped services
 --   rollout, replace OLD NEW                   these go well, so no node may report anything
 -- SPDX-License-Identifier: MIT
 local certificates = require "tools.chaos.certificates"
@@ -58,7 +58,7 @@ end
 
 function steps.stop(trial, nodes)
 	trial.fleet:stop(nodes)
-	return function() trial.fleet:start(nodes) end
+	return function() end -- left to the operator
 end
 
 function steps.fill(trial, nodes)
@@ -103,7 +103,9 @@ end
 function steps.undo(trial)
 	if not trial.undo[1] then return "skipped" end
 	while trial.undo[1] do table.remove(trial.undo)() end
+	trial:follow_advice()
 	trial:await_health()
+	trial:check_canary()
 end
 
 function steps.rollout(trial)

@@ -1,8 +1,9 @@
--- The methods of a trial of the scenario `problems`: its policy, its instance lists and its bootstrap.
+-- The methods of a trial of the scenario `problems`: its policy, its instance lists, its bootstrap and its operator.
 -- SPDX-License-Identifier: MIT
 local certificates = require "tools.chaos.certificates"
 local fleet = require "tools.chaos.fleet"
 local lists = require "tools.chaos.lists"
+local operator = require "tools.chaos.operator"
 local task = require "core.task"
 local world = require "spec.integration.world"
 
@@ -10,11 +11,13 @@ local KEEP = '{ interval = 1, lease = 4, listen = "%s:%d", stop_timeout = 20, re
 local BACKUP = "{ to = directory { path = %q }, every = 4, keep = 3 }"
 local EXTRA = '{ ETCD_LOG_LEVEL = "error", ETCD_MAX_TXN_OPS = fs.read %q }'
 local ENV = { GOMAXPROCS = "1", GOGC = "400" } -- idle members then take less CPU time
+local ADVICE_TIMEOUT = 60 -- seconds
 local STAGGER = 1.5 -- seconds between the first starts of the nodes
 
 ---@class ProblemsTrial: ChaosTrial
 ---@field members ChaosNode[]
 ---@field undo function[]  one for each fault in force
+---@field canary string?  the value that was written last
 ---@field setting string  the file with the setting of etcd that a rollout changes
 local trial = {}
 
@@ -66,6 +69,48 @@ function trial:await_health()
 	await_pages(self, "/readyz", ".")
 end
 
+local acts = {}
+
+function acts.start(self, step)
+	if lists.all(step.targets, fleet.running) then return false end
+	self.fleet:start(step.targets)
+	return true
+end
+
+function acts.restart(self, step)
+	self.fleet:stop(step.targets)
+	return acts.start(self, step)
+end
+
+function acts.discard(self, step)
+	self:fail("1 (advice gives up intact data)", "diagnose on %s: %s", step.adviser.name, step.clause)
+end
+
+acts.recover, acts.restore = acts.discard, acts.discard
+
+-- No fault of this scenario loses or damages data.
+local function holds(_, step)
+	if acts[step.kind] == acts.discard then return false end
+end
+
+---(waits) Follows the first advice of `diagnose` until every service runs.
+function trial:follow_advice()
+	local hands = { trial = self, acts = acts, holds = holds, nodes = function() return self.members end }
+	if not self:await(function()
+		if not lists.all(self.members, fleet.running) then operator.step(hands) end
+		return lists.all(self.members, fleet.running)
+	end, ADVICE_TIMEOUT) then
+		self:fail("5 (no way out)", "no advice starts the stopped services%s", operator.last_advice(hands))
+	end
+end
+
+---(waits) Checks that every member has the last write, and makes another.
+function trial:check_canary()
+	for _, node in ipairs(self.canary and self.members or {}) do self.world:must_get(node.name, "canary", self.canary) end
+	self.canary = tostring(#self.played)
+	self.world:must_put(self.members[1].name, "canary", self.canary)
+end
+
 ---(waits) Checks the reports while nothing runs. Then it starts the nodes one by one, and waits for the first backup.
 function trial:bootstrap()
 	local w = self.world
@@ -86,6 +131,7 @@ function trial:bootstrap()
 		self:await_health()
 		await_pages(self, "/status", '"last_backup":%d')
 	end)
+	self:check_canary()
 end
 
 return trial
