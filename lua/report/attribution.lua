@@ -32,6 +32,17 @@ function attribution.of_file_error(host, text)
 	return denied and "permission-denied" or nil
 end
 
+-- The class `permission` also covers ports and any path, so its message must name the path that is denied.
+local EXIT_CAUSES = { ["disk-full"] = "disk-full", certificate = "certificate-invalid" }
+
+---Returns the cause behind an exit of etcd.
+---@param host Host
+---@param exit {class: string?, reason: string}
+---@return string?
+function attribution.of_exit(host, exit)
+	return attribution.of_file_error(host, exit.reason) or EXIT_CAUSES[exit.class]
+end
+
 local function quoted_cause(found, text)
 	for _, problem in ipairs(found) do
 		local quoted = problem.detail:find(text, 1, true) or (problem.advice or ""):find(text, 1, true)

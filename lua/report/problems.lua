@@ -29,6 +29,7 @@ local tables = require "util.tables"
 ---@field host Host?
 ---@field supervisor SupervisorStatus?
 ---@field diagnosing boolean?  the view is `diagnose`, to which no advice on this node may refer
+---@field error string?  what the caller's own examination has raised
 ---@field detectors Detector[]?  the caller's own, which run first
 
 ---@class Evidence : Situation  A situation as the detectors get it.
@@ -74,6 +75,7 @@ local function detect(s)
 		return s.found[#s.found]
 	end
 	local detectors, errors = tables.copy(s.detectors or {}), tables.copy(s.host.errors or {})
+	errors[#errors + 1] = s.error
 	for _, module in ipairs(MODULES) do table.insert(detectors, module.detect) end
 	for _, detector in ipairs(detectors) do
 		local ok, message = pcall(detector, s, add)

@@ -404,6 +404,15 @@ describe("the list of problems", function()
 		assert.same({ "critical disk-full" }, causes_of(seen("abc", { a = "refused" }), { host = { full = "/data" }, supervisor = supervisor }))
 	end)
 
+	it("attributes an exit of etcd by its class, whatever its wording", function()
+		local invalid = { findings = { { kind = "invalid", path = "/key", remedy = "restore", text = "/key is empty" } } }
+		for class, case in pairs { certificate = { "certificate-invalid", tls = invalid }, ["disk-full"] = { "disk-full", full = "/data" } } do
+			local supervisor = { running = true, state = "person", person = "it exited", jobs = {}, last_exit = { class = class, reason = "it exited" } }
+			assert.same({ "critical " .. case[1] }, causes_of(seen("abc", { a = "refused" }), { host = case, supervisor = supervisor }))
+			assert.same({ "critical etcd-down" }, causes_of(seen("abc", { a = "refused" }), { supervisor = supervisor }))
+		end
+	end)
+
 	it("reports an exit of etcd during each restart, but not once etcd has recovered from it", function()
 		local f, exit = seen("abc", { a = "refused" }), { reason = "etcd panicked" }
 		local situation = { plan = WAIT, supervisor = own { state = "start", unready = { reason = "not responding yet" }, last_exit = exit } }

@@ -24,6 +24,16 @@ local function summary(problems)
 	return table.concat(codes, ", ")
 end
 
+describe("diagnose", function()
+	it("still lists the problems if choosing a recovery raises an error", function()
+		local broken = stub(require "cli.diagnose.recommendation", "add", function() error "it broke" end)
+		finally(function() broken:revert() end)
+		local text, problems = diagnosis.run { answers = { a = "no-quorum", b = "refused", c = "refused" } }
+		assert.equal("critical no-quorum, warning internal-error", summary(problems))
+		assert.matches("it broke", text)
+	end)
+end)
+
 describe("the transcript of diagnose", function()
 	for _, name in ipairs(assert(fs.list(DIRECTORY))) do
 		local cause, path = name:gsub("%.txt$", ""), DIRECTORY .. name

@@ -122,12 +122,14 @@ function diagnose.examine(run, turn, registered)
 		job.detail, job.error = without_referral(job.detail), without_referral(job.error)
 	end
 	d.damaged = not f.me.running and node.blocker(d.supervisor) and (d.supervisor.last_exit or {}).class == "data"
-	recommendation.add(run, f, d)
+	local recommended, raised = pcall(recommendation.add, run, f, d)
+	if not recommended then d.lost = nil end -- the list of problems is still worth printing
 	if f.data_dir.state == "member" then d.log, d.log_why = datadir.extent(run.place) end
 	d.asides = installer.asides(run.place)
 	d.pause = run.policy.state_dir .. "/pause"
 	d.problems = problems.of { facts = f, turn = turn, after = d.after, lost = d.lost, damaged = d.damaged, host = f.host,
-		supervisor = d.supervisor, diagnosing = true, detectors = { own_detector(run) } }
+		supervisor = d.supervisor, diagnosing = true, error = not recommended and tostring(raised) or nil,
+		detectors = { own_detector(run) } }
 	d.advice = advice(f, d)
 	d.policy_note = policy_note(run.policy, d)
 	return d

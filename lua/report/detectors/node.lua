@@ -51,11 +51,14 @@ local function add_plan(s, step, add, code)
 	return problem
 end
 
--- If a plan has made the supervisor wait for an operator, it has the advice and the cause.
+-- The supervisor is held up by a plan, by etcd's last exit, or else by an error of its own.
 local function add_blocked(s, detail, add, code)
-	local step = s.turn and s.turn.plan.reason == s.supervisor.person and s.turn.plan or {}
+	local person, exit = s.supervisor.person, s.supervisor.last_exit
+	local step = s.turn and s.turn.plan.reason == person and s.turn.plan or {}
+	local exited = exit and (not person or person == exit.reason)
 	local problem = add(code, detail, step.advice)
-	problem.because = step.cause or attribution.of_file_error(s.host, detail)
+	problem.because = step.cause or exited and attribution.of_exit(s.host, exit)
+		or attribution.of_file_error(s.host, detail)
 	return problem
 end
 

@@ -45,7 +45,7 @@ function supervisor.detect(s, add)
 	local exit = status.last_exit
 	if exit and exit.crash_loop then
 		add("crash-loop", "etcd keeps exiting soon after it starts. The last time, " .. exit.reason,
-			"read the service's log for etcd's errors").because = attribution.of_file_error(s.host, exit.reason)
+			"read the service's log for etcd's errors").because = attribution.of_exit(s.host, exit)
 	end
 	if status.unresponsive then
 		add("supervisor-unresponsive", "the supervisor is running, but its /status does not respond",
