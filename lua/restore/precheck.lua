@@ -133,7 +133,9 @@ function precheck.recovery(run, f, cluster_id, usable)
 	job.facts = with(best, { recovery = with(best.recovery, { progress = with({ committed = 0, last = 0 },
 		best.recovery.progress) }) })
 	local refusal = checks.refusal(job, "observed")
-	result.cluster_command = not refusal and command_of(job) or nil
+	-- A node with an earlier cluster's data is no voter. It may ignore the order, and --cluster would wait for it in vain.
+	local may_stall = not job.scope.pending and tables.any(job.scope.nodes, function(node) return not node.voter end)
+	result.cluster_command = not (refusal or may_stall) and command_of(job) or nil
 	result.command = not job.scope.pending and command_of(job, "cluster") or nil
 	result.refusal = not result.command and refusal or nil
 	result.stop = (best.me.running or best.data_dir.locked) and not (f.supervisor or {}).running or nil

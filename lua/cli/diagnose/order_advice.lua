@@ -53,13 +53,14 @@ local function create_again(run, f, found, order, successor)
 	return "To create it again, " .. run_it(result), result.cluster_command
 end
 
----(waits) Returns the next step, and the command with --cluster in it. Returns nil if no order is pending.
+---(waits) Returns the next step, and the command with --cluster in it. Returns nil if the order is over.
 ---@param run Run
 ---@param f SurveyFacts
+---@param seen Order  for which this node or a peer has stopped
 ---@return string?, string?
-function order_advice.of(run, f)
+function order_advice.of(run, f, seen)
 	local found = scope.of(run, f)
-	local order = found.pending
+	local order = found.pending or tables.find(f.clusters, "id", etcd.decimal(seen.successor)) and seen
 	if not order then return nil end
 	if is_running(run, found) then return "That command is still running, so wait for it" end
 	local step, command = recover_successor(run, f, order)

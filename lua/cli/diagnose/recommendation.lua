@@ -1,5 +1,7 @@
 -- recommendation.lua - chooses the recovery or restore command that `diagnose` prints after a loss of quorum.
 -- SPDX-License-Identifier: MIT
+local ancestry = require "history.timelines.ancestry"
+local catalog = require "history.catalog"
 local check = require "util.check"
 local command_line = require "config.command_line"
 local database = require "etcd.storage.database"
@@ -9,6 +11,7 @@ local exchange = require "restore.order.exchange"
 local facts = require "facts.clusters"
 local gate = require "core.gate"
 local order_advice = require "cli.diagnose.order_advice"
+local order_file = require "standing.order_file"
 local overview = require "report.status"
 local plan = require "sdk.plan"
 local precheck = require "restore.precheck"
@@ -158,9 +161,11 @@ end
 local function during_order(run, f, d)
 	local peer, order = find_stopped_peer(run, f)
 	if not peer and (not f.order or f.cluster or facts.works(f, f.order.successor)) then return end
-	local step, command = task.within(CHECK_TIMEOUT, order_advice.of, run, f)
+	order = order or order_file.binding(run.state, f.data_dir)
+	if not order then return end
+	local step, command = task.within(CHECK_TIMEOUT, order_advice.of, run, f, order)
 	if step then d.lost, d.cluster_command = nil, command end
-	if peer and order then
+	if peer then
 		state_of(run).stopped_peer = ("node %s has stopped for `%s --cluster` on node %s. %s"):format(peer, order.command,
 			order.node, step or ("Continue with `etcd-bootstrap diagnose` on %s"):format(peer))
 	elseif step and d.turn.plan.action == "wait" then
@@ -203,16 +208,42 @@ local function after_total_loss(run, f, d)
 		.. (step and ("Otherwise %s. %s"):format(step, d.risk) or "No restore can run yet: " .. result.refusal)
 end
 
+-- Returns the step for a node whose cluster has no quorum, while the one that it was to replace has.
+local function revival_step(f)
+	local revived = f.cluster and tables.contains((f.ancestry or {})[f.data_dir.cluster_id], f.cluster.id)
+	return revived and not (f.unfinished_restore or f.fork or f.successor or f.data_dir.unused)
+		and plan.rejoin_advice(f.data_dir, f.cluster.id, f) or nil
+end
+
+-- Without a store, only the raised revision of a peer's cluster shows that it was restored.
+local function inferred_restore(run, f)
+	local own = facts.probe_at(f, f.me.peer_urls[1]) or {}
+	for _, probe in pairs(own.revision and own.cluster_id and f.probes or {}) do
+		local other = probe.cluster_id and probe.cluster_id ~= own.cluster_id and (probe.members or {})[2]
+		local revision = other and survivors.progress(run, probe).revision
+		if revision and revision > own.revision + ancestry.STEP // 2 then
+			return { cluster_id = etcd.hex(probe.cluster_id), kind = "restore", source = "that was restored there",
+				first_revision = revision, replaces = { [etcd.hex(own.cluster_id)] = { revision = 0 } } }
+		end
+	end
+end
+
+-- A pass reads the store only if it sees two clusters, and reports only what is certain.
+local function find_unfinished(run, f, d)
+	if not d.lost and not tables.any(f.clusters, function(cluster) return not cluster.quorum end) then return nil end
+	local inferred = not run.policy.backup and task.within(CHECK_TIMEOUT, inferred_restore, run, f) or nil
+	local history = survivors.history(run)
+	return unfinished_restore.find(run, f, inferred and catalog.extend(history, inferred) or history)
+end
+
 ---(waits) Adds the recommendation to the findings `d`. Clears `d.lost` if an unfinished restore or order explains it.
 ---@param run Run
 ---@param f SurveyFacts
 ---@param d table
 function recommendation.add(run, f, d)
 	if not run.replay then
-		if d.lost or f.clusters[1] and not f.cluster then -- a pass reads the store only if it sees two clusters
-			f.unfinished_restore = f.unfinished_restore or unfinished_restore.find(run, f, (survivors.history(run)))
-		end
-		d.first_step = rejoin_step(f, d)
+		f.unfinished_restore = f.unfinished_restore or find_unfinished(run, f, d)
+		d.first_step = rejoin_step(f, d) or revival_step(f)
 		during_order(run, f, d)
 		if awaits_restore(f) then after_total_loss(run, f, d) end
 	end

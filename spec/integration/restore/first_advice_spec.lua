@@ -28,6 +28,15 @@ local function confirm(w, name, printed)
 	return history.follow(w, name, 0, ("`%s --yes`"):format(printed))
 end
 
+-- Runs the command that a node advises, if any. Returns whether the node is ready, and its advice.
+local function follow_advice(w, name)
+	local found = diagnosis(w, name)
+	local step, line = found.next_step or {}, found.advice[1]
+	local printed = step.command or line:match "run `(etcd%-bootstrap re[^`]*)`"
+	if printed then confirm(w, step.node or line:match "` on node (%l)%. Without" or name, (printed:gsub(" %-%-yes$", ""))) end
+	return found.supervise.state == "run" and kept.ready(w, name), line
+end
+
 describe("a restore on one node only", function()
 	local function finish(w, ...)
 		for _, text in ipairs { output(w, "a", "diagnose"), output(w, "a", "status"), w.machines.a.run:log() } do
@@ -79,6 +88,18 @@ describe("a restore on one node only", function()
 		finish(w, file, "--aside")
 	end)
 
+	world.it("is recognised by an old member without a store", function(w)
+		local store = history.configure(w)
+		w:founded "a b c"
+		local file = ("%s/%s.db"):format(store, history.back_up(w, "a", "before"))
+		history.kill(w, "a b c")
+		w.policy.backup = nil
+		history.restore(w, "a", file, "--aside")
+		w:boot "a":says "starting etcd"
+		w:boot_all "b c"
+		await_advice(w, "b", "the restore on a is unfinished.*b, c still need")
+	end)
+
 	world.it("is reported beside empty nodes", function(w)
 		history.configure(w)
 		w:founded "a b c"
@@ -126,17 +147,14 @@ describe("the first advice", function()
 			w:must_put("a", "k", "accident")
 			local run = w:beside("a", "restore", { name, "--cluster", "--yes" })
 			run:says("the old data is kept", 60)
+			if moment:find "another node" then kept.kill(w.machines.c.run.pid, "STOP") end
 			w:must_put("a", "first", "write")
 			world.wait(function() return has_come(w) end, 60, moment, 0.01)
 			run:kill "KILL"
 			w:kill "a"
 			w:list { { "a", state = "dead" }, "b", "c", desired = 2 }
-			local found = world.wait(function()
-				local found = diagnosis(w, "c")
-				return (found.cluster_command or kept.ready(w, "c")) and found, found.advice[1]
-			end, 60, "c prints a command, unless it has become a voter in time")
-			local node = (found.next_step or {}).node or found.advice[1]:match "` on node (%l)%. Without" or "c"
-			if found.cluster_command then confirm(w, node, found.cluster_command) end
+			kept.kill(w.machines.c.run.pid, "CONT")
+			world.wait(function() return follow_advice(w, "c") end, 120, "c is ready")
 			w:converge "b c"
 			w:must_get("c", "k", "before")
 		end)
