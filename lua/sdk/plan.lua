@@ -260,8 +260,9 @@ function plan.rejoin_advice(data, cluster_id, f)
 	if f and replaces(f, data.cluster_id, cluster_id) then
 		return ("this node's data is from a restore or recovery of cluster %s, which has regained quorum and may have writes "
 			.. "that this node lacks. Decide which to keep. To keep the restore or recovery, stop the service on that "
-			.. "cluster's nodes, and restart it on the others. Then run `etcd-bootstrap recover --rejoin --yes` on each node "
-			.. "of the cluster that you give up"):format(etcd.hex(cluster_id))
+			.. "cluster's nodes, and restart it on the others. On each node of the cluster that you give up, stop the "
+			.. "service, run `etcd-bootstrap recover --rejoin --yes`, and start the service again")
+			:format(etcd.hex(cluster_id))
 	end
 	return ("if cluster %s is the right one, and this node was not just restored, stop etcd on this node, move %s/member "
 		.. "away and restart the service"):format(etcd.hex(cluster_id), data.path or "DATA_DIR")

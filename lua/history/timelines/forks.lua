@@ -40,6 +40,7 @@ local forks = {}
 
 local CLOCK_SKEW = 60 -- seconds
 local ABANDONED_AFTER = 86400 -- seconds for which one side of a fork goes on alone until the other is out of use
+local REJOIN = "stop the service on each of its nodes, run `%s` there, and start the service again"
 local FORK_RECORD = "^([0-9a-f]+)%-([0-9a-f]+)%.(%l+)$"
 local ENDED_RECORD = "^([0-9a-f]+)%-([0-9a-f]+)%-(%d+)%.ended$"
 
@@ -272,7 +273,7 @@ function forks.compare(own, other, command)
 	elseif fork.keep then
 		fork.command = command
 		fork.advice = ("keep cluster %s, which has more writes. Copy any keys that you need from this node's cluster, then "
-			.. "stop it%s"):format(other.id, command and (", or run `%s` on each of its nodes"):format(command) or "")
+			.. "%s"):format(other.id, command and REJOIN:format(command) or "stop it")
 	else
 		fork.advice = "find out which cluster the clients use, stop the other one and keep its data"
 	end
