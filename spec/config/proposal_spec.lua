@@ -13,7 +13,7 @@ describe("a plan", function()
 		{}, { action = "remove", member = "18446744073709551615", own = true, row = 12 }, { action = "add", learner = true, warn = true },
 		{ action = "fail", exit = 5, advice = "a" }, { exit = 3 }, { action = "standby", exec = { "sleep", "1" } },
 		{ waiting_for = { { instance = "b", why = "no route" } } }, { members = { { name = "a", peer_urls = { "http://a:2380" } } } },
-		{ members = {}, waiting_for = {} },
+		{ members = {}, waiting_for = {} }, { cause = "paused" },
 	}
 	for i, more in ipairs(fine) do
 		it(("is read as it is (%d)"):format(i), function()
@@ -21,6 +21,10 @@ describe("a plan", function()
 			assert.same(plan(more), got, why)
 		end)
 	end
+
+	it("still ignores a script's own fields that resemble `cause`", function()
+		assert.same(plan {}, (proposal.read(plan { cause = { 1 }, pause = true, causes = "x" })))
+	end)
 
 	local wrong = {
 		{ "action", { action = "new things" } }, { "action", { action = "reserve" } }, { "reason", { reason = "" } }, { "reason", { reason = 7 } },

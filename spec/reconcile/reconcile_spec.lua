@@ -218,6 +218,14 @@ describe("turns.step", function()
 		assert.equal("promote", history[#history].action)
 	end)
 
+	it("logs an error of the policy once, even if its text varies", function()
+		local run = a_run()
+		for _, reason in ipairs { "table: 0x1", "table: 0x2" } do
+			turns.tell(run, { facts = { clusters = {} }, plan = { action = "start", reason = reason, warn = true, cause = "policy-invalid" } })
+		end
+		assert.same({ "warn: start: table: 0x1" }, said)
+	end)
+
 	it("tells a refusal once until it is another, or a change went through", function()
 		local run = a_run()
 		local function try(why)
