@@ -170,6 +170,8 @@ describe("the chaos operator", function()
 		{ "run `etcd-bootstrap evict` on a healthy voter. To hurry, add `--member 1f`", "evict healthy, evict healthy" },
 		{ "stop etcd on this node, move /d/member away and restart the service", "discard b" },
 		{ "this node is still a learner; run etcd-bootstrap finish", "finish b" },
+		{ "If the other members have quorum, run `etcd-bootstrap repair`", "repair? b" },
+		{ "stop the service on each of its nodes, run `etcd-bootstrap recover --rejoin` there", "recover own cluster" },
 		{ "wait: the supervisor is about to start etcd", "" },
 		{ "no quorum\n\nIf they are lost, run the command below on a. It rebuilds\n    etcd-bootstrap recover p.lua",
 			"recover? a" },

@@ -70,7 +70,7 @@ PRESENT["no-quorum"] = function(truth, me, problem)
 	local unreachable = evidence.named(truth, problem.detail:match "unreachable: ([^;]*)")
 	local terminated = evidence.named(truth, problem.detail:match "terminated: ([^;]*)")
 	return not evidence.quorum_in_reach(truth, me)
-		and lists.all(terminated, function(node) return not node.service or not me.terminated or me.terminated[node.name] end)
+		and lists.all(terminated, function(node) return not node.service or (me.terminated or {})[node.name] ~= false end)
 		and lists.all(unreachable, function(node) return evidence.impaired(me, node) end)
 end
 

@@ -10,7 +10,7 @@ local dead_advice = {}
 
 local function finding(view, reason, quoted)
 	local advice = view.output:match "what to do:\n(.-)\n*$" or ""
-	return { kind = judge.DEAD, key = reason,
+	return { kind = judge.DEAD, key = ("%s: %s"):format(reason, quoted:match "^%S* ?%S* ?%S*"),
 		text = ("diagnose on %s: %s: %s\n%s"):format(view.node, reason, quoted, advice):gsub("\n+", "\n      ") }
 end
 
@@ -28,7 +28,7 @@ end
 local function to_start(truth, me, step)
 	if step.nodes[1] then return step.nodes end
 	return lists.filter(truth.nodes, function(node)
-		local expected = lists.contains(me.voters, node.name) or not me.voters[1] and (not me.listed or me.listed[node.name])
+		local expected = lists.contains(me.voters, node.name) or not me.voters[1]
 		return expected and not knows_gone(me, node) and not (node.cluster and sees_running(me, node))
 	end)
 end

@@ -28,13 +28,16 @@ local VERBS = {
 	{ "start", "start etcd", "start the service", "start its service", "start their s", "start the stopped",
 		"start the voters", "start the other members", "start them", "start any member", "start the supervisor" },
 	{ "restart", "restart the service", "restart etcd" },
-	{ "discard", "move %S+/member[^,]- away" },
+	{ "discard", "move %S+/member[^,]- away", "move `member/?` out" },
 	{ "rerun", "run that again", "run that command again", "repeat it", "repeat the `" },
 	{ "complete", "repeat the same `restore`" },
 	{ "unmark", "remove the [%l ]*marker", "delete the marker" },
+	{ "read log", "read its log and etcd's" },
 	{ "disarm", "etcdctl alarm disarm" },
 }
 
+local CONDITIONS = { "condition", "if ", "unless ", "otherwise", "once [^w]", "then, ", "instead", "under `",
+	"in that case" }
 local HEDGES = { "hedge", "if [^,.]*running", "if [^,.]*stopped", "if [^,.]*start[ei]", "unless [^,.]*run",
 	"where[^,.]* is stopped", "where[^,.]* not run" }
 
@@ -44,7 +47,7 @@ local PLACES = {
 	{ "own cluster", "on each of its nodes" },
 	{ "earlier", "there%f[%W]", "on its nodes?", "on their nodes", "on th[ao]%l+ nodes?", "on it%f[%W]", "on them",
 		"on each that", "on each of th", "start them", "start their" },
-	{ "stopped", "the stopped", "the voters", "the other members", "any member" },
+	{ "stopped", "the stopped", "start [%l ]*the voters", "start the other members", "start any member" },
 	{ "others", "the other nodes", "every other node", "each other node" },
 	{ "all", "every node", "all nodes", "on each" },
 	{ "healthy", "a healthy voter" },
@@ -104,18 +107,14 @@ local function find_steps(clause)
 	return lists.filter(found, function(step) return step == found[1] or not step.kind:find "start$" end)
 end
 
-local function has_condition(text)
-	return position(text, { "condition", "if ", "unless ", "otherwise", "once [^w]", "then, ", "instead", "under `" })
-end
-
 -- The place follows the step, or else precedes it.
 local function place_step(truth, me, step, following, earlier)
 	local lower = step.clause:lower()
-	local before, after = lower:sub(1, step.at - 1), lower:sub(step.at, following and following.at - 1)
+	local before, after = lower:sub(1, step.at - 1):match "[^:]*$", lower:sub(step.at, following and following.at - 1)
 	local place, nodes = locate(truth, (after:gsub("[,(] ?or%f[%W].*", ""):gsub(": .*", "")))
-	if not place then place, nodes = locate(truth, before:match "[^:]*$") end
+	if (place or "earlier") == "earlier" and locate(truth, before) then place, nodes = locate(truth, before) end
 	if place == "earlier" then
-		nodes = referents(truth, before) or earlier
+		nodes = referents(truth, lower:sub(1, step.at - 1)) or earlier
 		place = nodes[1] and "named" or "unnamed"
 	end
 	step.place = place or "here"
@@ -132,7 +131,7 @@ local function read_line(truth, me, line, first, preparation)
 			for i, step in ipairs(found) do
 				step.clause, step.first, step.hedged = clause:match "^%s*(.*)", first, hedged ~= nil
 				step.paragraph = line
-				step.condition = has_condition(clause:lower()) and clause:lower() or nil
+				step.condition = position(clause:lower(), CONDITIONS) and clause:lower() or nil
 				step.stops = position(read, { "stop", "stop etcd", "stop the service", "stop its" }) ~= nil
 				step.at = step.at - (#clause - #step.clause)
 				place_step(truth, me, step, found[i + 1], earlier)

@@ -43,7 +43,7 @@ local FULL = 1 << 20 -- bytes that are left
 ---@field copy_of string?  the node whose disk it was given
 ---@field desired integer?  the size of the cluster by its instance list, if that is known
 ---@field listed table<string, true>?  the names in that list
----@field terminated table<string, boolean>?  the nodes that are gone by that list
+---@field terminated table<string, boolean>?  the nodes that it shows as dead; one that it lacks may still exist
 
 ---@class Truth
 ---@field nodes NodeTruth[]  also by name
@@ -105,12 +105,11 @@ local function expires_soon(path)
 	return certificate ~= nil and certificate.not_after - os.time() < EXPIRES_SOON
 end
 
-local function read_list(seen, node, nodes)
+local function read_list(seen, node)
 	local list = node.static_list or json.decode(world.read(node.list) or "")
 	if not list then return end
 	local live = 0
 	seen.listed, seen.terminated = {}, {}
-	for _, other in ipairs(nodes) do seen.terminated[other.name] = list.complete ~= false and list.gone ~= "unknown" end
 	for _, instance in ipairs(list.instances) do
 		seen.listed[instance.name], live = true, live + (instance.state == "dead" and 0 or 1)
 		seen.terminated[instance.name] = instance.state == "dead"
@@ -128,7 +127,7 @@ local function observe_node(all, node, timeout)
 		seen.blocked[other.name] = all.network:blocked(node.address, other.address, { 2379, 2380 })
 	end
 	seen.copy_of, seen.supervised = node.clone and node.clone.of.name, all.command == "supervise"
-	read_list(seen, node, all.nodes)
+	read_list(seen, node)
 	if not fleet.is_paused(node, "etcd") then
 		probe(seen, all.nodes, endpoint(node, tls, 2380, timeout), endpoint(node, tls, 2379, timeout))
 	end

@@ -84,8 +84,10 @@ end
 function follow.printed(trial, step, command)
 	local wanted, options, node = command.wanted, command.options, step.targets[1]
 	-- A dry run says when etcd has to be stopped.
-	local how = { keep_running = lists.contains(options, "--yes") and not step.stops }
+	local how = { keep_running = lists.contains(options, "--yes") }
 	local ok, output
+	local stopped = step.stops and (wanted == "rejoin" or wanted == "recover") and step.targets or {}
+	trial:stop(stopped)
 	if wanted == "cancel" then
 		ok, output = orders.cancel(trial, node)
 	elseif wanted == "rejoin" then
@@ -104,6 +106,7 @@ function follow.printed(trial, step, command)
 		ok, output = commands.restore(trial, wanted,
 			{ nodes = nodes, options = options, adviser = step.adviser, printed = true, emptied = to_empty(trial, step) })
 	end
+	trial:start(stopped)
 	return not ok and output or nil
 end
 

@@ -88,6 +88,12 @@ function acts.discard(trial, step)
 	return restart(trial, step.targets)
 end
 
+-- Under `run`, only the log shows etcd's "tocommit is out of range" panic. The node must then rejoin.
+acts["read log"] = function(trial, step)
+	local service = step.adviser.service
+	return service and service:log():find "is out of range" and trial:serving()[1] and acts.discard(trial, step)
+end
+
 function acts.override(trial, step)
 	local node = step.adviser
 	for _, successor in pairs(node.superseded) do successor.abandoned = true end
@@ -175,10 +181,10 @@ local function holds(trial, step)
 	if mentions "hashes match" then return not lists.any(trial:listed(), function(node) return node.diverged end) end
 	if mentions "not just restored" and not trial.history.timelines[step.adviser.holds] then return false end
 	if mentions "was interrupted" then return true end
-	if mentions "members have quorum" then return trial:serving()[1] ~= nil end
+	if mentions "members have quorum" or mentions "^then, " then return trial:serving()[1] ~= nil end
 	if step.kind == "launch" or not (mentions "lost" or mentions "no quorum" or step.kind == "restore") then return nil end
 	if trial:serving()[1] then return false end
-	return most_data_is_lost(trial) or nil
+	return step.kind ~= "override" and most_data_is_lost(trial) or nil
 end
 
 -- The operator's first node differs between sequences, but not between replays.

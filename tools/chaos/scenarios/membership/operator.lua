@@ -127,11 +127,9 @@ end
 
 acts.restore = acts.recover
 
--- Most disks are intact, and none is a copy or an earlier image. A member whose instance is terminated has no data.
+-- Most disks are intact, and none is damaged, moved, a copy or an earlier image.
 local function holds(trial, step)
-	if acts[step.kind] == acts.recover or step.condition:find "snapshot" or step.condition:find "copy" then
-		return false
-	end
+	if acts[step.kind] == acts.recover or step.kind == "discard" then return false end
 	if step.condition:find "cannot fetch cluster info" then
 		return lists.any(trial.world.runs, function(run)
 			return run.name == step.adviser.name and run:log():find "cannot fetch cluster info from"
