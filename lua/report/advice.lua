@@ -39,10 +39,14 @@ function advice.split(message)
 	return fault or message, rest
 end
 
----Returns how to start etcd on this node. Nothing shows whether a unit has tried to, so it covers both cases.
----@param host Host
+---Returns how to get etcd started on this node. Nothing shows whether a stopped unit has tried to, so it covers that.
+---@param s Evidence
 ---@return string
-function advice.start_here(host)
+function advice.start_here(s)
+	local f, host = assert(s.facts), s.host
+	if (s.supervisor or {}).running or advice.state_of_probe(clusters.probe_at(f, f.me.peer_urls[1])) == "empty" then
+		return "wait for the service, which is running on this node. If that lasts, read its log"
+	end
 	local text = "start the service (etcd-bootstrap run or supervise). If it has been started, read its log and etcd's to "
 		.. "see why etcd is not running"
 	if not host.root_only then return text end

@@ -24,6 +24,7 @@ local precheck = {}
 ---@field cluster_command string?  with --cluster, if that passes
 ---@field refusal string?  if neither passes
 ---@field stop boolean?  an etcd without a supervisor must be stopped first
+---@field stop_all boolean?  so must every etcd, because they discard writes although a majority runs
 ---@field occupied boolean?  `command` passes only once this node's data is out of the way
 
 local function with(base, fields)
@@ -90,6 +91,12 @@ local function seen_from(f, peer, usable)
 			ceiling = peer.progress.revision or math.maxinteger }) })
 end
 
+-- Returns the facts once etcd is stopped on the other nodes.
+local function alone(f)
+	local own = clusters.probe_at(f, f.me.peer_urls[1])
+	return with(f, { probes = own and { [own.key] = own } or {} })
+end
+
 -- The gate also offers to skip a check that cannot be made. The advice is to make it possible.
 local function gate_refusal(f)
 	local _, message, rule = gate.check(f, plan.of("recover", "recommended"))
@@ -123,7 +130,9 @@ function precheck.recovery(run, f, cluster_id, usable)
 	local here = surveyed(run, f, cluster_id)
 	local best = best_survivor(here, usable)
 	if not best then return nil end
-	local result = { kind = "recovery", node = best ~= here and best.me.name or nil, refusal = gate_refusal(best) }
+	local stop_all = tables.any(f.probes, function(probe) return probe.passed_over end) or nil
+	local result = { kind = "recovery", node = best ~= here and best.me.name or nil, stop_all = stop_all,
+		refusal = gate_refusal(stop_all and alone(best) or best) }
 	if not result.refusal and best == here then
 		local binary, message = rebuild.tools(run)
 		result.refusal = not binary and message or nil
@@ -135,7 +144,7 @@ function precheck.recovery(run, f, cluster_id, usable)
 	local refusal = checks.refusal(job, "observed")
 	-- A node with an earlier cluster's data is no voter. It may ignore the order, and --cluster would wait for it in vain.
 	local may_stall = not job.scope.pending and tables.any(job.scope.nodes, function(node) return not node.voter end)
-	result.cluster_command = not (refusal or may_stall) and command_of(job) or nil
+	result.cluster_command = not (refusal or may_stall or stop_all) and command_of(job) or nil
 	result.command = not job.scope.pending and command_of(job, "cluster") or nil
 	result.refusal = not result.command and refusal or nil
 	result.stop = (best.me.running or best.data_dir.locked) and not (f.supervisor or {}).running or nil

@@ -121,7 +121,9 @@ local function next_step(run, f, result)
 	local step = { kind = result.kind, command = result.cluster_command or result.command, refusal = result.refusal }
 	if result.kind == "recovery" or result.cluster_command then step.node = result.node or f.me.name end
 	if result.cluster_command or not result.command then return step end
-	if result.stop then
+	if result.stop_all then
+		step.first = ("stop the service on every node, and start it again on %s afterwards"):format(step.node)
+	elseif result.stop then
 		step.first = ("stop the service on %s, and start it again afterwards"):format(step.node)
 	elseif result.occupied then
 		step.first = ("with the service stopped, move %s/member%s away on this node, and keep it"):format(f.data_dir.path,

@@ -63,7 +63,7 @@ local function add_blocked(s, detail, add, code)
 end
 
 local function add_not_started(s, add)
-	add("not-started", "etcd is not running on this node", advice.start_here(s.host))
+	add("not-started", "etcd is not running on this node", advice.start_here(s))
 end
 
 -- The supervisor's own view ----------------------------------------------------------------------

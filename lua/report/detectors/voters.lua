@@ -83,7 +83,7 @@ end
 
 local function local_advice(s)
 	local started = s.facts.me.running or s.facts.data_dir.locked or (s.supervisor or {}).running
-	return started and "read the service's log on this node for etcd's errors" or advice.start_here(s.host)
+	return started and "read the service's log on this node for etcd's errors" or advice.start_here(s)
 end
 
 local function of_voters(s, state, add)
@@ -129,9 +129,7 @@ end
 
 local function advise_growth(s, idle)
 	if idle.here then
-		local own = clusters.probe_at(s.facts, s.facts.me.peer_urls[1])
-		local started = (s.supervisor or {}).running or advice.state_of_probe(own) == "empty"
-		return started and "wait for this node to join. If that lasts, read the service's log" or advice.start_here(s.host)
+		return advice.start_here(s)
 	elseif idle.unresolved then
 		return advice.resolve(idle.unresolved)
 	elseif idle.down then

@@ -82,6 +82,9 @@ describe("hanging", function()
 		has(found:stdout(), "\nrun the command below on ")
 		has(found:stdout(), "etcd-bootstrap recover ")
 		assert.is_nil(found:stdout():find("no restore is needed", 1, true), found:stdout())
+		has(found:stdout(), "First, stop the service on every node")
+		for name in ("a b c"):gmatch "%S" do w:stop(name) end
+		assert.equal(0, w:beside(found:stdout():match "\nrun the command below on (%l)", "recover", { "--yes" }):exit(60))
 	end)
 
 	world.it("a member that has just been started again, and one of three under load, are not doubted", function(w)
