@@ -40,7 +40,7 @@ local forks = {}
 
 local CLOCK_SKEW = 60 -- seconds
 local ABANDONED_AFTER = 86400 -- seconds for which one side of a fork goes on alone until the other is out of use
-local REJOIN = "stop the service on each of its nodes, run `%s` there, and start the service again"
+local REJOIN = "stop the service and run `%s` on each of its nodes, and start the service again"
 local FORK_RECORD = "^([0-9a-f]+)%-([0-9a-f]+)%.(%l+)$"
 local ENDED_RECORD = "^([0-9a-f]+)%-([0-9a-f]+)%-(%d+)%.ended$"
 
