@@ -44,7 +44,7 @@ end
 ---@param run Run
 ---@param f Facts
 function quorum_log.recall(run, f)
-	local seen, periods = seen_by(run.state), read(run.state, f.data_dir.cluster_id)
+	local seen, periods = seen_by(run.state), read(run.state, (f.damaged or f.data_dir).cluster_id)
 	local last = periods[#periods]
 	f.quorum_at = last and last.to <= f.now + CLOCK_SKEW and last.to or nil
 	if seen.cluster_id == f.data_dir.cluster_id then

@@ -156,7 +156,7 @@ end
 ---@param f Facts
 function succession.observe(run, f)
 	f.damaged = f.data_dir.state == "damaged" and { cluster_id = succession.cluster_of(run, f.data_dir) } or nil
-	local ids, own = visible_clusters(f), f.data_dir.cluster_id
+	local ids, own = visible_clusters(f), (f.damaged or f.data_dir).cluster_id
 	if not ids[2] then return end
 	local history = find_history(run, f, ids)
 	f.ancestry, f.began = {}, {}

@@ -161,18 +161,22 @@ local UNUSABLE = {
 	{ state = "damaged", from = RESTORED }, { state = "damaged", from = UNRELATED }, { state = "damaged" },
 }
 
----Returns the harms of `recover --rejoin` on damaged data. That may be moved only for a serving successor.
+---Returns the harms of `recover --rejoin` on damaged data. That may be moved only for a serving successor,
+---and never across a fork.
 ---@return table<string, true>
 function succession.search_damaged()
 	local harms = {}
 	for _, disk in ipairs(UNUSABLE) do
 		for _, look in ipairs(LOOKS) do
-			local f = facts(look, {}, {})
-			f.data_dir = { state = disk.state, why = "bad", path = "/d", misconfigured = disk.misconfigured }
-			f.damaged = disk.from and { cluster_id = disk.from }
-			local moves, safe = gate.check(f, { action = "rejoin" }), disk.replaced and serves(look)
-			if moves and not safe then harms["data is moved that nothing has replaced"] = true end
-			if safe and not moves then harms["cannot join the successor"] = true end
+			for _, past in ipairs { table.unpack(PASTS, 1, 3) } do
+				local f = facts(look, past, {})
+				f.data_dir = { state = disk.state, why = "bad", path = "/d", misconfigured = disk.misconfigured }
+				f.damaged = disk.from and { cluster_id = disk.from }
+				local forked = past.served or old_serves(look)
+				local moves, safe = gate.check(f, { action = "rejoin" }), disk.replaced and serves(look) and not forked
+				if moves and not safe then harms["data is moved that nothing has replaced"] = true end
+				if safe and not moves then harms["cannot join the successor"] = true end
+			end
 		end
 	end
 	return harms

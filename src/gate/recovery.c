@@ -69,7 +69,7 @@ static bool follows_order(const struct view *v, struct why *why)
 
 static bool may_rejoin(const struct view *v, struct why *why)
 {
-	uint64_t own = v->data.state == DATA_DAMAGED ? v->damaged_cluster : v->data.cluster;
+	uint64_t own = seen_own_cluster(v);
 
 	if (seen_relative(v))
 		return true;
@@ -78,10 +78,15 @@ static bool may_rejoin(const struct view *v, struct why *why)
 	rule_no(why, "--rejoin found no cluster with quorum that replaced this node's cluster; ");
 	if (v->data.state == DATA_EMPTY)
 		rule_append(why, "this node has no data, so it joins by itself");
+	else if (own && seen_working(v, own))
+		rule_append(why, "its own cluster has quorum");
 	else if (!v->u)
 		rule_append(why, "start the restored or recovered cluster first");
-	else if (v->u == own)
-		rule_append(why, "its own cluster has quorum");
+	else if (seen_forked(v, v->u))
+		rule_append(why,
+		    "cluster %" PRIx64 " is a fork, with which damaged data cannot be compared. To "
+		    "join it anyway, stop the service and move %s/member away (do not delete it)",
+		    v->u, v->data.path);
 	else
 		rule_append(why,
 		    "cluster %" PRIx64 " has quorum, but no record relates the two. Check that "

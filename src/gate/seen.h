@@ -89,6 +89,8 @@ uint64_t seen_superseder(const struct view *v);
 uint64_t seen_fork_at(const struct view *v, size_t i);
 /* Returns another cluster with the same origin that has quorum, preferably a successor; or 0. */
 uint64_t seen_relative(const struct view *v);
+/* The cluster of the local data, even if that is damaged; 0 if it is not known. */
+uint64_t seen_own_cluster(const struct view *v);
 
 /* hosts.c */
 /* Whether two URLs, or bare addresses, are of one host, names resolved. */

@@ -92,10 +92,15 @@ static bool is_listed(const struct view *v, const struct probe *p)
 	return false;
 }
 
+uint64_t seen_own_cluster(const struct view *v)
+{
+	return v->data.state == DATA_DAMAGED ? v->damaged_cluster : v->data.cluster;
+}
+
 /* The address matters, because a restore that was practised elsewhere is a descendant too. */
 static bool shows_successor(const struct view *v, const struct probe *p)
 {
-	uint64_t own = v->data.state == DATA_DAMAGED ? v->damaged_cluster : v->data.cluster;
+	uint64_t own = seen_own_cluster(v);
 
 	return seen_works(p) && (is_listed(v, p) ? seen_replaces(v, p->cluster, own)
 						 : recovered_from(v, p->cluster, own));
@@ -105,7 +110,7 @@ bool seen_forked(const struct view *v, uint64_t successor)
 {
 	if (successor == v->order.successor)
 		return false;
-	if (seen_working(v, v->data.cluster) || seen_has_id(&v->forks, successor))
+	if (seen_working(v, seen_own_cluster(v)) || seen_has_id(&v->forks, successor))
 		return true;
 	for (size_t i = 0; i < v->nbegan; i++)
 		if (v->began[i].member == successor && v->quorum_at > v->began[i].at)
@@ -178,7 +183,7 @@ uint64_t seen_relative(const struct view *v)
 	for (size_t i = 0; (damaged || v->data.state == DATA_MEMBER) && i < v->nprobes; i++) {
 		const struct probe *p = &v->probes[i];
 
-		if (shows_successor(v, p))
+		if (shows_successor(v, p) && !(damaged && seen_forked(v, p->cluster)))
 			return p->cluster;
 		if (!damaged && seen_works(p) && p->cluster &&
 		    (p->cluster == v->superseded_by ||

@@ -70,7 +70,13 @@ local function damage_advice(f)
 		return first .. "leave the data in place until the other members have quorum again. If they cannot regain it, "
 			.. "run `etcd-bootstrap recover` on another member or restore a backup"
 	end
-	local repairable = not dir.misconfigured and (damaged.cluster_id or f.cluster.id) == f.cluster.id
+	local repairable = not dir.misconfigured
+	if (damaged.cluster_id or f.cluster.id) ~= f.cluster.id then
+		repairable = false
+		first = ("this data is from cluster %s, which may have writes that the running cluster %s lacks. Find out which of "
+			.. "the two to keep. Only if that is the running one, "):format(plan.hex(damaged.cluster_id),
+			plan.hex(f.cluster.id))
+	end
 	return ("%s%smove %s/member away (do not delete it), along with any separate WAL directory, so that this node rejoins")
 		:format(first, repairable and "run `etcd-bootstrap repair`, or " or "", dir.path)
 end
