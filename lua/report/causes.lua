@@ -157,6 +157,7 @@ causes.TABLE = {
 	["peer-stopped"] = {
 		meaning = "Another node has stopped etcd on an order to restore or recover the cluster.",
 		runbook = "guides/restore.md", severity = "critical", commands_only = true,
+		explains = ANY_WAIT,
 	},
 	["peer-url-stale"] = {
 		meaning = "A member is registered at another peer URL than the one at which its instance responds.",

@@ -82,11 +82,12 @@ local function describe(policy, record, nodes, pending)
 end
 
 local function advise(f, nodes, pending)
-	return ("to finish the restore, %srepeat the same `restore` command with that backup on %s, and start the service on "
-		.. "every node%s"):format(all_refuse(f) and "" or "stop the service on every node, ",
-		nodes.unknown[1] and "each node where it has not been run" or table.concat(pending, ", "),
-		nodes.old[1] and ". The old cluster's writes after the backup are then lost; if you need them, first read "
-			.. '"An unfinished restore" in the restore guide' or "")
+	local text = ("to finish the restore, %srepeat the same `restore` command with that backup on %s, and start the "
+		.. "service on every node"):format(all_refuse(f) and "" or "stop the service on every node, ",
+		nodes.unknown[1] and "each node where it has not been run" or table.concat(pending, ", "))
+	if not (nodes.old[1] or nodes.unknown[1]) then return text end
+	return text .. ". The old data must be set aside for that, and its writes after the backup are then lost. If you need "
+		.. 'them, keep or bring back the old cluster instead; see "An unfinished restore" in the restore guide'
 end
 
 -- The cluster ID depends on the listed nodes, so with others the same command would create another cluster.
@@ -100,9 +101,11 @@ local function examine(run, f, history, cluster)
 	if not is_by_node(record) or has_served(f, cluster, id) or not has_same_nodes(f, record.peer_urls) then return nil end
 	local nodes, majority = sort_nodes(f, history, cluster), clusters.majority(#f.founding.list)
 	local in_use = nodes.restored[1] or nodes.old[1] and awaits_this_node(run, f, record)
-	if not in_use or #nodes.restored >= majority or nodes.other[1] then return nil end
+	-- Once a majority has been restored, it may have taken writes, whatever has become of those nodes since.
+	local restored = math.max(#nodes.restored, #check.sorted(cluster.members))
+	if not in_use or restored >= majority or nodes.other[1] then return nil end
 	local pending = table.move(nodes.empty, 1, #nodes.empty, #nodes.old + 1, tables.copy(nodes.old))
-	if not pending[1] and (#check.sorted(cluster.members) >= majority or not all_refuse(f, id)) then return nil end
+	if not pending[1] and not all_refuse(f, id) then return nil end
 	table.sort(pending)
 	return { here = f.data_dir.cluster_id == id, certain = #f.founding.list - #pending < majority,
 		detail = describe(run.policy, record, nodes, pending), advice = advise(f, nodes, pending) }

@@ -3,6 +3,7 @@
 -- SPDX-License-Identifier: MIT
 local installer = require "etcd.storage.installer"
 local command_line = require "config.command_line"
+local database = require "etcd.storage.database"
 local datadir = require "etcd.storage.datadir"
 local definitions = require "cli.definitions"
 local facts = require "facts.clusters"
@@ -39,6 +40,14 @@ end
 local function without_referral(text)
 	local rest, clause = (text or ""):match "^(.+)[;.] ([^;.]*etcd%-bootstrap diagnose[^;.]*)$"
 	return rest and not clause:find "diagnose`? on " and rest or text
+end
+
+-- Returns whether etcd cannot use data that passes the checks before a start. Only a supervisor sees etcd's exit.
+local function is_damaged(run, f)
+	if f.me.running then return false end
+	if node.blocker(f.supervisor) and (f.supervisor.last_exit or {}).class == "data" then return true end
+	return f.data_dir.state == "member" and not (f.data_dir.locked or run.replay) and run.place.database ~= nil
+		and database.unopenable(run.place.database)
 end
 
 -- A supervised cluster writes the marker again by itself.
@@ -121,7 +130,7 @@ function diagnose.examine(run, turn, registered)
 	for _, job in ipairs(d.supervisor and d.supervisor.jobs or {}) do
 		job.detail, job.error = without_referral(job.detail), without_referral(job.error)
 	end
-	d.damaged = not f.me.running and node.blocker(d.supervisor) and (d.supervisor.last_exit or {}).class == "data"
+	d.damaged = is_damaged(run, f)
 	local recommended, raised = pcall(recommendation.add, run, f, d)
 	if not recommended then d.lost = nil end -- the list of problems is still worth printing
 	if f.data_dir.state == "member" then d.log, d.log_why = datadir.extent(run.place) end

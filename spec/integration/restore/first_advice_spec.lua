@@ -58,7 +58,7 @@ describe("a restore on one node only", function()
 		w:must_put("a", "k", "accident")
 		kept.stop_all(w, "a b c")
 		history.restore(w, "a", name, "--aside")
-		await_advice(w, "a", "every node needs backup")
+		await_advice(w, "a", "every node needs backup .*are then lost")
 		await_advice(w, "b", "b still needs backup")
 		kept.keep(w, "a"):says "starting etcd"
 		kept.keep(w, "b")
@@ -98,6 +98,17 @@ describe("a restore on one node only", function()
 		w:boot "a":says "starting etcd"
 		w:boot_all "b c"
 		await_advice(w, "b", "the restore on a is unfinished.*b, c still need")
+	end)
+
+	world.it("is not assumed once a majority was restored, even if one of them has since lost its disk", function(w)
+		history.configure(w)
+		w:founded "a b c"
+		local name = history.back_up(w, "a", "before")
+		history.kill(w, "a b c")
+		history.restore(w, "a b", name, "--aside")
+		w:wipe "b"
+		w:boot "b":says "wait"
+		world.invariant(assert.not_matches, "unfinished", output(w, "c", "diagnose"))
 	end)
 
 	world.it("is reported beside empty nodes", function(w)
