@@ -121,7 +121,7 @@ end
 ---@param node DisasterNode
 function commands.discard(node)
 	world.succeed("rm", "-rf", node.data .. "/member")
-	node.holds, node.diverged, node.damaged = nil, nil, nil
+	node.holds, node.diverged, node.damaged, node.rolled_back = nil, nil, nil, nil
 end
 
 local function run_restore(trial, node, wanted, options)

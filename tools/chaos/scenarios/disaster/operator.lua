@@ -150,7 +150,7 @@ function acts.repair(trial, step)
 		refusal = select(2, run_command(trial, node, commands.with(shared.arguments(step.line), "--yes")))
 	end)
 	node.commanded = nil
-	if not refusal then node.holds, node.diverged, node.damaged = nil, nil, nil end
+	if not refusal then node.holds, node.diverged, node.damaged, node.rolled_back = nil, nil, nil, nil end
 	trial:start { node }
 	return true, refusal
 end
