@@ -27,6 +27,7 @@ local recommendation = {}
 local state_of = private() -- `stopped_peer`
 
 local CHECK_TIMEOUT = 20 -- seconds
+local ANY_FILE = "/path/to/snapshot.db"
 local UNCHECKED = { kind = "recovery" } -- the dry run of `recover` then makes the checks
 
 -- Who is to make up the cluster that is restored: the listed machines, else the members that were.
@@ -106,7 +107,7 @@ local function best_form(run, f, d)
 	if d.store_problem and not d.backup then
 		return { kind = "restore", refusal = "repair access to the backup store first, or fetch a snapshot file" }
 	end
-	return precheck.restore(run, f, d.backup and d.backup.arguments or { "/path/to/snapshot.db" })
+	return precheck.restore(run, f, d.backup and d.backup.arguments or { ANY_FILE })
 end
 
 ---@class NextStep
@@ -144,7 +145,9 @@ local function after_lost_quorum(run, f, d)
 	if result.kind == "recovery" then
 		d.recover = command_line(run.policy, "recover")
 	else
+		-- Programs run this JSON field on every node without `step.first`, so it moves the old data by itself.
 		d.restore_command = result.command
+			and (d.backup and d.backup.command or command_line(run.policy, "restore", ANY_FILE, "--aside"))
 	end
 	d.risk = risk(run, f, d)
 end
