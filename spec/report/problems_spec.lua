@@ -354,6 +354,12 @@ describe("the list of problems", function()
 		end
 	end)
 
+	it("replaces the outdated message of a waiting supervisor with the current plan's", function()
+		local supervisor = { running = true, jobs = {}, state = "person", person = "rejoin it" }
+		assert.equal("the supervisor is waiting for an operator: its successor is lost",
+			text_of(facts(), { plan = { action = "fail", reason = "its successor is lost" }, supervisor = supervisor }))
+	end)
+
 	it("advises starting a stopped member before correcting another's host name", function()
 		local f = seen("abc", { a = "no-quorum", b = "refused", c = build.probe("c", "unknown", { code = "dns" }) })
 		assert.matches("^Start etcd on b %(66%);", list_of(f, {})[1].advice)

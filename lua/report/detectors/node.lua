@@ -52,8 +52,8 @@ local function add_plan(s, step, add, code)
 end
 
 -- The supervisor is held up by a plan, by etcd's last exit, or else by an error of its own.
-local function add_blocked(s, detail, add, code)
-	local person, exit = s.supervisor.person, s.supervisor.last_exit
+local function add_blocked(s, status, detail, add, code)
+	local person, exit = status.person, status.last_exit
 	local step = s.turn and s.turn.plan.reason == person and s.turn.plan or {}
 	local exited = exit and (not person or person == exit.reason)
 	local problem = add(code, detail, step.advice)
@@ -88,13 +88,13 @@ end
 
 local function of_own_state(s, status, add)
 	if status.person then
-		add_blocked(s, status.person, add, "not-ready").severity = "critical"
+		add_blocked(s, status, status.person, add, "not-ready").severity = "critical"
 		return
 	end
 	local f = s.facts
 	local booting = status.state == "boot" and not (s.turn and s.turn.final or f and f.supervised)
 	local exit = not booting and (s.stale or not (f and f.me.running)) and node.blocker(status)
-	local problem = exit and add_blocked(s, exit, add, "not-ready/starting") or add_in_progress(s, status, add)
+	local problem = exit and add_blocked(s, status, exit, add, "not-ready/starting") or add_in_progress(s, status, add)
 	if not booting and f and health.is_single_node(f) then problem.severity = "critical" end
 end
 
@@ -157,9 +157,18 @@ local function add_hung(f, status, add)
 	if health.is_single_node(f) then problem.severity = "critical" end
 end
 
+-- A waiting supervisor rechecks rarely. Unless etcd's exit holds it up, a plan that fails now is more current.
+local function current_status(s)
+	local status, step = tables.copy(s.supervisor or {}), s.turn and not s.facts.policy_error and s.turn.plan
+	local outdated = status.person and status.person ~= (status.last_exit or {}).reason and step and step.action == "fail"
+	if outdated then status.person = step.reason end
+	return status
+end
+
 local function of_command(s, f, add)
-	local blocker = not f.me.running and node.blocker(s.supervisor)
-	if blocker then add_blocked(s, blocker, add, "etcd-down") end
+	local status = current_status(s)
+	local blocker = not f.me.running and node.blocker(status)
+	if blocker then add_blocked(s, status, blocker, add, "etcd-down") end
 	if s.host.unreadable then return end
 	if node.is_hung(f, s.supervisor) then
 		add_hung(f, s.supervisor, add)

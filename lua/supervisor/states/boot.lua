@@ -170,6 +170,7 @@ function boot.on_failed(node, message)
 	intervention.request(node, message, function()
 		run.deadline = task.now() + runs.LONG_PASS_TIMEOUT
 		local turn = reconcile.next(run)
+		if turn and turn.plan.action == "fail" then node.person = turn.plan.reason end
 		return turn and turn.plan.action ~= "fail"
 	end)
 end
