@@ -40,6 +40,7 @@ local function machine(says)
 		end },
 		["reconcile.observe.observe"] = { stop = function() m.at_work = false end },
 		["reconcile.observe.rollcall"] = { port_conflict = function() return says.calling and says.calling.taken end },
+		["report.log"] = { causes = function() end, problems = require "report.log".problems },
 		["reconcile.observe.discovery"] = { absent_for = function(_, seconds)
 			return says.machines ~= nil and task.now() - says.machines.absent >= seconds
 		end },

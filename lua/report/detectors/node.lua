@@ -159,8 +159,8 @@ end
 
 -- A waiting supervisor rechecks rarely. Unless etcd's exit holds it up, a plan that fails now is more current.
 local function current_status(s)
-	local status, step = tables.copy(s.supervisor or {}), s.turn and not s.facts.policy_error and s.turn.plan
-	local outdated = status.person and status.person ~= (status.last_exit or {}).reason and step and step.action == "fail"
+	local status, step = tables.copy(s.supervisor or {}), s.turn and not s.facts.policy_error and s.turn.plan or {}
+	local outdated = status.person and status.person ~= (status.last_exit or {}).reason and step.action == "fail"
 	if outdated then status.person = step.reason end
 	return status
 end
