@@ -260,8 +260,8 @@ bool rule_survivors(const struct view *v, const struct plan *p, struct why *why)
 		if (is_survivor(v, &v->probes[i]) && count >= seen_majority(voters))
 			return rule_no(why,
 			    "%zu of %zu voters still have their data, which is enough for quorum. "
-			    "Start etcd on them and check the peer network. To recover anyway, "
-			    "first stop etcd on every other node",
+			    "Start the stopped ones, if any, and check the peer network. "
+			    "To recover anyway, first stop etcd on every other node",
 			    count, voters);
 	}
 	return better_than_backup(v, why);
