@@ -20,7 +20,9 @@ function data.detect(s, add)
 	end
 	for _, cluster in ipairs(f.clusters) do
 		for _, alarm in ipairs(alarms.kinds(cluster)) do
-			add("alarm", alarms.line(cluster, alarm), alarms.remedy(cluster, alarm))
+			local serves = cluster.quorum or health.of(f).quorum
+			add("alarm", alarms.line(cluster, alarm),
+				serves and alarms.remedy(cluster, alarm) or "the alarm can be cleared only after the cluster has regained quorum")
 		end
 	end
 	for _, line in ipairs(divergence.lines(f)) do add("data-diverged", line) end

@@ -28,14 +28,20 @@ local function execute(trial, node, command, adviser)
 		adviser = lists.contains(options, "--aside") and adviser })
 end
 
--- If a refusal of `latest` leaves the choice to the operator, that is production's newest good backup.
+---Returns the backup that the operator chooses if a message leaves that open: production's newest good one.
+---@param trial DisasterTrial
+---@return string
+function follow.own_choice(trial)
+	local good = trial.store:good()
+	local own = lists.filter(good, function(backup) return not (trial.origins[backup.cluster] or {}).staging end)
+	return (own[1] or good[1]).name
+end
+
 local function choose_backup(trial, refused, output)
 	if refused.wanted ~= "latest" or lists.contains(refused.options, "--cluster") or not output:find "%x+%-%d+%-%d+T" then
 		return nil
 	end
-	local good = trial.store:good()
-	local own = lists.filter(good, function(backup) return not (trial.origins[backup.cluster] or {}).staging end)
-	return advice.parse(("etcd-bootstrap restore %s --aside"):format((own[1] or good[1]).name))
+	return advice.parse(("etcd-bootstrap restore %s --aside"):format(follow.own_choice(trial)))
 end
 
 ---(waits) Returns whether one of the commands took effect, and otherwise the output of the first.

@@ -118,7 +118,8 @@ function acts.rerun(trial, step)
 end
 
 function acts.recover(trial, step)
-	local command = advice.parse(step.line)
+	local operand = step.clause:find "pass its name" and " " .. follow.own_choice(trial) or ""
+	local command = advice.parse(step.line .. operand)
 	if not command then return false end
 	if command.wanted == "rejoin" then check_discard(trial, step.targets[1]) end
 	return true, follow.printed(trial, step, command)
