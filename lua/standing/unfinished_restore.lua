@@ -87,7 +87,8 @@ local function advise(f, nodes, pending)
 		nodes.unknown[1] and "each node where it has not been run" or table.concat(pending, ", "))
 	if not (nodes.old[1] or nodes.unknown[1]) then return text end
 	return text .. ". The old data must be set aside for that, and its writes after the backup are then lost. If you need "
-		.. 'them, keep or bring back the old cluster instead; see "An unfinished restore" in the restore guide'
+		.. 'them, keep the old cluster instead, and start its stopped members; see "An unfinished restore" in the restore '
+		.. "guide"
 end
 
 -- The cluster ID depends on the listed nodes, so with others the same command would create another cluster.

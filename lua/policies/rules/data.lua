@@ -66,6 +66,7 @@ local function damage_advice(f)
 		return ("this node's cluster was replaced. To move the damaged data aside and join, run `%s`"):format(damaged.rejoin)
 	end
 	local first = "first rule out a wrong etcd.data_dir or an unmounted volume. Then "
+	if facts.split_brain(f) then return "leave the data in place until only one cluster has quorum" end
 	if not f.cluster then
 		return first .. "leave the data in place until the other members have quorum again. If they cannot regain it, "
 			.. "run `etcd-bootstrap recover` on another member or restore a backup"
