@@ -8,6 +8,7 @@ local advice = {}
 ---@field arguments string[]  without the program and the policy
 ---@field wanted string  "recover", "rejoin", "cancel", or a restore's operand with its --to-* option
 ---@field options string[]  the other arguments after the command's name
+---@field chosen boolean?  the message has left its operand to the operator
 ---@field node string?  the node to run it on, if the message names one
 
 local function is_backup(word)

@@ -181,7 +181,7 @@ local function restore_node(trial, node, wanted, options, aside, how)
 	local result, id = output:match "([^\n]*)\n*$", assert(cluster_on_disk(node))
 	local name = assert(result:match "%x+%-%d+%-%d+T%w+", result)
 	origin.parent, origin.drill = trial.history.timelines[name:match "^%x+"], lists.contains(options, "--drill")
-	local chosen = wanted ~= "latest" and not how.printed
+	local chosen = how.chosen or wanted ~= "latest" and not how.printed
 	origin.deliberate = not how.printed and not node.staging and not trial:serving()[1]
 	if chosen or invariants.repeats_rollback(trial.origins, origin.parent) then origin.backups = {} end
 	serving.note_rivals(trial, node, origin)
@@ -211,6 +211,7 @@ end
 ---@field options string[]?  by default --aside
 ---@field adviser DisasterNode|false|nil  it has printed the command, although the operator had named no point
 ---@field printed boolean?  by `diagnose`, so a refusal is final, and a backup's name excuses no rollback
+---@field chosen boolean?  `diagnose` has left the choice of the backup to the operator
 ---@field emptied DisasterNode[]?  their data is moved away first
 
 ---(waits) Stops the nodes, restores a backup on each, and starts them. Returns whether all were restored, the last

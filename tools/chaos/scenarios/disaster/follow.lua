@@ -110,7 +110,8 @@ function follow.printed(trial, step, command)
 	else
 		local nodes = step.place == "here" and trial:listed() or step.targets
 		ok, output = commands.restore(trial, wanted,
-			{ nodes = nodes, options = options, adviser = step.adviser, printed = true, emptied = to_empty(trial, step) })
+			{ nodes = nodes, options = options, adviser = step.adviser, printed = true, emptied = to_empty(trial, step),
+				chosen = command.chosen })
 	end
 	trial:start(stopped)
 	return not ok and output or nil

@@ -118,9 +118,10 @@ function acts.rerun(trial, step)
 end
 
 function acts.recover(trial, step)
-	local operand = step.clause:find "pass its name" and " " .. follow.own_choice(trial) or ""
-	local command = advice.parse(step.line .. operand)
+	local chosen = step.clause:find "pass its name" ~= nil
+	local command = advice.parse(chosen and step.line .. " " .. follow.own_choice(trial) or step.line)
 	if not command then return false end
+	command.chosen = chosen
 	if command.wanted == "rejoin" then check_discard(trial, step.targets[1]) end
 	return true, follow.printed(trial, step, command)
 end
