@@ -77,6 +77,15 @@ function advice.state_of_member(f, cluster, member)
 	return (dead == "word" or absent) and "terminated" or state
 end
 
+---Returns whether a member belongs on this node, even if it is registered under a host name.
+---@param f Facts
+---@param member Member
+---@return boolean
+function advice.is_here(f, member)
+	local instances = f.inventory and liveness.instances_of(member, f.inventory) or {}
+	return clusters.at_my_address(member, f.me) or tables.any(instances, function(one) return one.id == f.me.id end)
+end
+
 ---Returns the advice for nodes whose host names do not resolve.
 ---@param names string[]
 ---@return string

@@ -317,6 +317,12 @@ describe("the list of problems", function()
 		assert.matches("start the service .* read its log", text_of(f, {}))
 	end)
 
+	it("recognizes the local member under a host name, with hidden data", function()
+		local f = seen("abc", { a = "refused" }, { data_dir = { state = "hidden" } })
+		f.cluster.members[1].peer_urls = { "http://a.example.com:2380" }
+		assert.matches("^start the service %(etcd%-bootstrap run", list_of(f, {})[1].advice)
+	end)
+
 	it("reports a running voter that the instance list lacks, except on a copied disk", function()
 		local f = build.facts("a", "ab")
 		for name in ("abc"):gmatch "." do f.probes["i-" .. name] = build.etcd(name, "quorum", build.members "abc") end

@@ -28,7 +28,7 @@ local function count_voters(s, cluster, voters)
 		terminated = {}, silent = {} }
 	for _, member in ipairs(voters) do
 		local silent, state = clusters.silent(member, f.probes), advice.state_of_member(f, cluster, member)
-		if silent and clusters.at_my_address(member, f.me) then
+		if silent and advice.is_here(f, member) then
 			state = own_state(s)
 		elseif silent and state ~= "empty" and state ~= "terminated" then
 			table.insert(found.silent, plan.who(member))

@@ -13,7 +13,7 @@ local tls = require "report.tls"
 local voters = {}
 
 local function is_local(f, member)
-	return member.id == f.data_dir.member_id or clusters.at_my_address(member, f.me)
+	return member.id == f.data_dir.member_id or advice.is_here(f, member)
 end
 
 local function advise_repair(s, down)
