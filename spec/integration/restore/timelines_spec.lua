@@ -200,7 +200,7 @@ describe("a restore beside a running cluster", function()
 		end
 		local refusal = command(w, "a", 4, "recover", "--yes")
 		assert.matches("holds a fork: backup " .. theirs, refusal, 1, true)
-		assert.matches("etcd%-bootstrap recover", command(w, "a", 3, "diagnose"))
+		assert.matches("No recovery can run yet: the backup store holds a fork", command(w, "a", 3, "diagnose"))
 		for name in ("a d"):gmatch "%S" do kept.keep(w, name) end
 		for name in ("a d"):gmatch "%S" do
 			w.machines[name].run:says "clusters with a common origin"

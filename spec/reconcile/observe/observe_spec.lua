@@ -41,7 +41,7 @@ describe("reconcile.observe.observe", function()
 			uncovered = function() return "no such name" end,
 		},
 		["etcd.storage.datadir"] = {
-			of = function() return {} end,
+			of = function() return {} end, segments = function() end,
 			read = function()
 				local data = table.remove(disks, 1) or { state = "empty", why = "", unused = false, locked = false }
 				inspections, data.read = inspections + 1, clock
