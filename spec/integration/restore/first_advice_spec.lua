@@ -108,7 +108,9 @@ describe("a restore on one node only", function()
 		history.restore(w, "a b", name, "--aside")
 		w:wipe "b"
 		w:boot "b":says "wait"
-		world.invariant(assert.not_matches, "unfinished", output(w, "c", "diagnose"))
+		local text = output(w, "c", "diagnose")
+		world.invariant(assert.not_matches, "unfinished", text)
+		assert.matches("what to do:\n[^\n]*Start the service on a, c", text)
 	end)
 
 	world.it("is reported beside empty nodes", function(w)
