@@ -3,6 +3,7 @@ local as_standing = require "spec.support.as_standing"
 local fragmented = require "spec.support.fragmented"
 local fresh = require "spec.support.fresh"
 local scratch = require "spec.support.scratch"
+local stored = require "spec.support.stored"
 local supervisor = require "spec.support.supervisor"
 local task = require "util.task"
 
@@ -11,10 +12,10 @@ describe("the job that archives the WAL", function()
 	it("reports a lag while an upload hangs, exactly none when it is idle, and nothing if the member is cut off", function()
 		local now = 100
 		local job = fresh("supervisor.jobs.archive", {
-			["util.task"] = { now = function()
+			["util.task"] = setmetatable({ now = function()
 				now = now + 1
 				return now
-			end },
+			end }, { __index = task }),
 		}).new({ policy = { backup = { continuous = 1, to = {} } }, state_dir = {}, coordinator = { acts = function() return true end } }, {})
 		job.facts, job.active = fragmented "b", {}
 		assert.equal(0, job:report().metrics[1][4])
@@ -47,6 +48,27 @@ describe("the job that archives the WAL", function()
 		job:follow(active)
 		assert.equal(3, writes)
 	end)
+
+	for continuous, expected in pairs { [1] = 100, [10] = 10, [300] = 10 } do
+		it(("lists the store %d times in ten minutes if backup.continuous is %d s"):format(expected, continuous), function()
+			local now, store, f = 0, stored.place {}, fragmented "b"
+			local services = supervisor.services { backup = { to = store, continuous = continuous } }
+			local clock = setmetatable({ now = function() return now end }, { __index = task })
+			local job = fresh("supervisor.jobs.archive", { ["util.task"] = clock })
+				.new(services, { backup = { replace_series = function() end } })
+			function services.coordinator.held() return true end
+			function job.archiving.start() end
+			job.active = { settings = services.policy.backup }
+			local list = spy.on(store, "list")
+			for second = 1, 600 do
+				now = second
+				job:step(f)
+				if job.tidying.task then job.tidying.task:join() end
+			end
+			assert.is_nil(job.tidying.error)
+			assert.equal(expected, #list.calls)
+		end)
+	end
 
 	it("gives up draining into a store that hangs, and does not try on a copy", function()
 		local store = { what = "/backups", list = function() task.event():wait() end }

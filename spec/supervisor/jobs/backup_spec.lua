@@ -65,6 +65,22 @@ describe("the backup job", function()
 		assert.equal(2, taken)
 	end)
 
+	it("lists the store once a minute between backups, and only on the coordinator", function()
+		step()
+		local list = spy.on(options.to, "list")
+		local function listings_in_ten_minutes()
+			list:clear()
+			for _ = 1, 600 do
+				now = now + 1
+				step()
+			end
+			return #list.calls
+		end
+		assert.equal(10, listings_in_ten_minutes())
+		f.keeps, services.coordinator.seat.holder = false, "a"
+		assert.equal(0, listings_in_ten_minutes())
+	end)
+
 	it("reports the last backup that it remembers before it has seen quorum, and none only after reading the store", function()
 		f.data_dir = { cluster_id = "255" }
 		assert.equal("Last backup: unknown", job:report(f).summary)
