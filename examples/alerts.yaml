@@ -207,7 +207,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "the DNS name of this etcd cluster belongs to another cluster or tool, so clients may use the wrong one"
-          description: "Run etcd-bootstrap status on the coordinator. See docs/reference/policy.md."
+          description: "Run etcd-bootstrap status on the coordinator. See docs/reference/registration.md."
           runbook: "docs/reference/problems.md#job-failed"
       - alert: EtcdTimelineForked
         expr: max by (job) (etcd_bootstrap_timeline_forked) == 1
@@ -215,5 +215,5 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "a second etcd cluster serves beside this one, or writes to its backup store"
-          description: "Run etcd-bootstrap diagnose, which compares the two. See docs/reference/formats.md."
+          description: "Run etcd-bootstrap diagnose, which compares the two. See docs/runbooks/split-brain.md."
           runbook: "docs/reference/problems.md#split-brain"

@@ -1,5 +1,5 @@
 -- Discovers three nodes from SRV records, and publishes the healthy members by dynamic DNS updates.
--- docs/reference/policy.md shows the name server's configuration.
+-- docs/reference/registration.md shows the name server's configuration.
 return {
 	discover = srv { domain = "machines.example.com", desired = 3 },
 	output   = { ["/run/etcd/etcd.env"] = "env" },

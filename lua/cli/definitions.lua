@@ -293,7 +293,7 @@ definitions.options = {
 	{ name = "override", value = "RULE", choices = values.overridable_rules, parse = values.rule,
 		store = values.into "overrides", anywhere = true,
 		help = "disable a safety rule; repeatable. This can lose data, so first read about the rule in "
-			.. "docs/reference/decision-rules.md" },
+			.. "docs/reference/safety.md" },
 	{ name = "override", command = "restore", value = "RULE", choices = list "cannot-join", explains_choices = true,
 		parse = function(name) -- no rule of the safety gate; those are accepted as by every command
 			if name == "cannot-join" then return name end

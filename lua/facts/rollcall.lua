@@ -1,5 +1,5 @@
 -- rollcall.lua - the roll call before a founding: what this machine answers, what it remembers of the others'
--- answers, and which steps they allow.  See docs/reference/decision-rules.md.  Pure: reconcile/observe/ asks the
+-- answers, and which steps they allow.  See docs/reference/safety.md.  Pure: reconcile/observe/ asks the
 -- questions and serves the answers.
 --
 -- The memory lasts for one run only, on purpose: after a crash everybody is asked again.

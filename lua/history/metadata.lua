@@ -1,5 +1,5 @@
 -- Validates the documents that describe backups and timelines, and reads them from a store. NAME.json describes the
--- backup NAME.db. It is written last, so a backup without it is incomplete. See docs/reference/formats.md.
+-- backup NAME.db. It is written last, so a backup without it is incomplete. See docs/internals/stored-formats.md.
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
 local format = require "util.format"

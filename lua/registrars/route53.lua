@@ -10,7 +10,7 @@
 --	members   true, or function(member) -> label: also write MEMBER.NAME for each member
 --	adopt     take over records that this cluster did not write
 --
--- Differences are written in one atomic batch. docs/reference/policy.md explains record ownership.
+-- Differences are written in one atomic batch. docs/reference/registration.md explains record ownership.
 -- SPDX-License-Identifier: MIT
 local aws = require "sdk.aws"
 local dns = require "sdk.dns"

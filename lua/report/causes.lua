@@ -1,5 +1,5 @@
 -- Declares every cause of a problem. The list of problems, the log, the metric etcd_bootstrap_problem and
--- docs/reference/problems.md all derive from this table. docs/architecture.md has the steps for adding a cause.
+-- docs/reference/problems.md all derive from this table. docs/internals/architecture.md says how to add a cause.
 -- SPDX-License-Identifier: MIT
 
 ---@alias Severity "critical"|"warning"|"notice"  critical: clients are affected, or only an operator can help
@@ -203,7 +203,7 @@ causes.TABLE = {
 	},
 	["refused"] = {
 		meaning = "The safety gate refuses this node's next step.",
-		runbook = "reference/decision-rules.md#safety-rules", severity = "warning", commands_only = true,
+		runbook = "reference/safety.md", severity = "warning", commands_only = true,
 		explains = { "too-few-voters/local" },
 	},
 	["restore-unfinished"] = {
@@ -214,7 +214,7 @@ causes.TABLE = {
 	},
 	["split-brain"] = {
 		meaning = "A second cluster serves beside this node's.",
-		runbook = "reference/formats.md#successors-and-forks", severity = "critical", subject = "cluster", logged = false,
+		runbook = "runbooks/split-brain.md", severity = "critical", subject = "cluster", logged = false,
 		explains = all(WRONG_CLUSTER, { "member-down", "learner-stuck", "too-few-voters", "member-unlisted" }),
 	},
 	["state-dir-unusable"] = {

@@ -1,5 +1,5 @@
 -- The rules for orders, with which `restore --cluster` and `recover --cluster` stop a cluster before they start its
--- successor. Pure. See docs/reference/formats.md.
+-- successor. Pure. See docs/internals/rare-cases.md.
 --
 -- Invariant: the old cluster and an ordered successor never both serve, and neither do two successors. A node stops for
 -- one order until that is cancelled, and an order completes only when most voters that may have data have stopped.

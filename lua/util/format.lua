@@ -1,5 +1,5 @@
 -- The compatibility rule for stored JSON documents: no `format` field means format 1, readers ignore unknown keys, and
--- a newer format is refused. See docs/reference/formats.md.
+-- a newer format is refused. See docs/internals/stored-formats.md.
 -- SPDX-License-Identifier: MIT
 local lazy = require "util.lazy"
 local check = lazy "util.check"

@@ -8,6 +8,7 @@ local testing = require "testing"
 
 local safety = assert(fs.read "docs/guides/safety.md")
 local decisions = assert(fs.read "docs/reference/decision-rules.md")
+local gate_rules = assert(fs.read "docs/reference/safety.md")
 
 local function load_example(page)
 	local dir = scratch.new()
@@ -25,14 +26,14 @@ end)
 describe("the decision rules page", function()
 	it("lists the gate's rules in order", function()
 		local documented, actual = {}, {}
-		for name in decisions:match "\n| Rule .-\n\n":gmatch "\n| `(.-)`" do table.insert(documented, name) end
+		for name in gate_rules:match "\n| Rule .-\n\n":gmatch "\n| `(.-)`" do table.insert(documented, name) end
 		for i, rule in ipairs(gate.rules()) do actual[i] = rule.name end
 		assert.same(actual, documented)
 	end)
 
 	it("names the rules that cannot be overridden", function()
 		local documented, actual = {}, {}
-		for name in decisions:match "disables any rule but(.-)%.":gmatch "`(.-)`" do table.insert(documented, name) end
+		for name in gate_rules:match "disables any rule but(.-)%.":gmatch "`(.-)`" do table.insert(documented, name) end
 		for _, rule in ipairs(gate.rules()) do actual[#actual + 1] = not rule.override and rule.name or nil end
 		assert.same(actual, documented)
 	end)

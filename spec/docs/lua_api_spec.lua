@@ -1,4 +1,4 @@
--- docs/reference/lua-api.md lists exactly the public names and the fields of the facts, and its examples run.
+-- The Lua reference lists exactly the public names and the fields of the facts, and its examples run.
 -- SPDX-License-Identifier: MIT
 local fields = require "spec.support.fields"
 local fs = require "core.fs"
@@ -7,7 +7,11 @@ local sandbox = require "config.sandbox"
 local scratch = require "spec.support.scratch"
 local sorted = require "util.check".sorted
 
-local PAGE = assert(fs.read "docs/reference/lua-api.md")
+local function page(name)
+	return "\n" .. assert(fs.read(("docs/reference/%s.md"):format(name)))
+end
+
+local PAGE, FACTS = page "lua-api" .. page "sdk" .. page "script-interfaces", page "facts"
 
 -- The sections that document a global, if not the one of its name.
 local SECTIONS = { options = { "sdk.options" }, inventory = { "sdk.inventory" }, template = { "template", "sdk.template" } }
@@ -37,7 +41,7 @@ local function exported(library, module)
 	return sorted(names)
 end
 
-describe("docs/reference/lua-api.md", function()
+describe("the Lua reference", function()
 	local public = {}
 	for name, module in pairs(libraries.globals) do public[name] = module end
 	for name in pairs(libraries.modules) do public[name] = name:match "^sdk%..*" end
@@ -59,19 +63,29 @@ describe("docs/reference/lua-api.md", function()
 		end)
 	end
 
-	local modules, facts = PAGE:match "(.*)\n## Facts\n(.*)"
+	it("opens with one screen that has every library, and only functions that exist", function()
+		local screen, shown = PAGE:match "```text\n(.-)```", {}
+		assert.is_true(select(2, screen:gsub("\n", "")) <= 40)
+		for library, functions in screen:gmatch "\n([%l.]+) +([^\n]+)" do
+			shown[library] = true
+			for name in functions:gsub("%b()", ""):gsub("%b{}", ""):gmatch "[%w_]+" do
+				assert.not_nil(require(public[library])[name], library .. "." .. name)
+			end
+		end
+		for name in pairs(public) do assert.truthy(shown[name] or shown[name:match "^sdk%.(.*)"], name) end
+	end)
 
 	it("documents no module that does not exist", function()
-		for heading in modules:gmatch "\n### ([^\n]+)" do assert.truthy(public[heading], heading) end
+		for heading in PAGE:gmatch "\n### ([^\n]+)" do assert.truthy(public[heading], heading) end
 	end)
 
 	it("gives the type of every fact", function()
-		assert.same(fields.declared "Facts", fields.documented(PAGE, "## Facts"))
+		assert.same(fields.declared "Facts", fields.documented(FACTS, "# Facts"))
 	end)
 
-	for class in facts:gmatch "\n### (%w+)" do
+	for class in FACTS:gmatch "\n## (%w+)" do
 		it("gives the type of every field of " .. class, function()
-			assert.same(fields.declared(class), fields.documented(PAGE, "### " .. class))
+			assert.same(fields.declared(class), fields.documented(FACTS, "## " .. class))
 		end)
 	end
 

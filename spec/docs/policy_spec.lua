@@ -42,14 +42,15 @@ describe("the policy reference", function()
 
 		it("registrars that load", function()
 			local count = 0
-			for line in page:gmatch "\nregister = [^\n]+" do
+			for line in fs.read "docs/reference/registration.md":gmatch "\nregister = [^\n]+" do
 				count = count + #assert(policies.load(here:write("p.lua", "return { discover = aws.asg()," .. line .. "}"))).register
 			end
 			assert.equal(3, count)
 		end)
 
 		it("a text template that renders as shown", function()
-			local script, shown = page:match "\n### Text templates\n.-```sh\n(.-)```%s*```text\n(.-)```"
+			local script, shown = fs.read "docs/reference/outputs.md"
+				:match "\n## Text templates\n.-```sh\n(.-)```%s*```text\n(.-)```"
 			local binary = assert(fs.realpath(os.getenv "ETCD_BOOTSTRAP" or "build/etcd-bootstrap"))
 			script = 'cd "$1"\n' .. script:gsub("etcd%-bootstrap", '"$0"')
 			local result = assert(proc.run { "sh", "-ec", script, binary, here.dir, timeout = 60 })

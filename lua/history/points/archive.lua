@@ -2,7 +2,7 @@
 --
 -- A series is an unbroken run of one cluster's Raft entries, written by one minor version of etcd. A snapshot begins
 -- it, and later snapshots join it; these are its bases. Whatever breaks the run begins the next series, so a hole
--- inside a series always means that a file was lost. See docs/reference/formats.md.
+-- inside a series always means that a file was lost. See docs/internals/stored-formats.md.
 -- SPDX-License-Identifier: MIT
 local backup_order = require "history.timelines.backup_order"
 local check = require "util.check"

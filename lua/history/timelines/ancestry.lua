@@ -1,4 +1,4 @@
--- Which cluster replaced which, according to the timeline records. Pure. See docs/reference/formats.md.
+-- Which cluster replaced which, according to the timeline records. Pure. See docs/reference/timelines.md.
 --
 -- A bootstrap, a restore and a recovery each begin a timeline. The last two always get a new cluster ID, so ancestry is
 -- a relation between cluster IDs, which are hexadecimal here. One ID has several timelines only if it was bootstrapped

@@ -17,7 +17,7 @@ local function first_of(bytes)
 end
 
 describe("a chunk of the WAL archive", function()
-	it("can be read in format 1, as docs/reference/formats.md describes it", function()
+	it("can be read in format 1, as docs/internals/stored-formats.md describes it", function()
 		local text = '{"cluster_id":"ff","series":1,"version":"3.6","first":4,"last":9,"term":2,"digest":"ab",'
 			.. '"marks":[{"index":9,"time":1800000000123,"revision":7}],"later_field":true}'
 		local bytes = "RAFTLOG\n" .. ("<I4"):pack(#text) .. "\15\0\0\0" .. text .. "\5\0\0\0\0\0\0\0\3\0\0\0abc"

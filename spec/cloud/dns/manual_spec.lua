@@ -1,4 +1,4 @@
--- docs/reference/policy.md: what it tells the owner of a name server to type makes a zone that takes the updates of the policy there.
+-- docs/reference/registration.md: what it tells the owner of a name server to type makes a zone that takes the updates of the policy there.
 -- SPDX-License-Identifier: MIT
 local bind = require "spec.support.bind"
 local fs = require "core.fs"
@@ -6,8 +6,8 @@ local proc = require "core.proc"
 local scratch = require "spec.support.scratch"
 local task = require "core.task"
 
-describe("docs/reference/policy.md", function()
-	local text = assert(fs.read "docs/reference/policy.md")
+describe("docs/reference/registration.md", function()
+	local text = assert(fs.read "docs/reference/registration.md")
 
 	it("sets up a zone that the registrar can write", function()
 		local missing = bind.missing()
