@@ -65,7 +65,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "the members of {{ $labels.job }} have different data; run etcd-bootstrap diagnose"
-          description: "See docs/guides/supervisor.md."
+          description: "See docs/runbooks/damaged-data.md."
           runbook: "docs/reference/problems.md#data-diverged"
       - alert: EtcdJobFails
         expr: etcd_bootstrap_job_failed == 1

@@ -153,7 +153,7 @@ template = {}
 ---@type core.xml
 xml = {}
 
----@class testing              in specs alone, see docs/guides/editing-scripts.md
+---@class testing              in specs alone, see docs/guides/testing.md
 ---@field load fun(path: string, o: {set: table?, args: string[]?, path: string[]?}?): table
 ---@field facts fun(words: Words): Facts
 ---@field cluster fun(options: table): testing.Cluster

@@ -439,7 +439,7 @@ function Permit:take(action) end
 ---@field [string] any         the other keys of recording.json, and `texts`: the files by their original path
 ---@field turns {turn: integer, clock: number, now: integer, facts: Facts, plan: Plan?, rule: string?, message: string?}[]
 
----@class Words                 of testing.facts: a world in a few words; docs/guides/editing-scripts.md has all of them
+---@class Words                 of testing.facts: a world in a few words; docs/guides/testing.md has all of them
 ---@field me string             the name of this machine
 ---@field machines table<string, string|table>  by name its state, or fields of an Instance; "gone": it was there, and is no longer listed
 ---@field members (string|{name: string, learner: boolean?, started: boolean?})[]?
@@ -638,7 +638,7 @@ function Permit:take(action) end
 ---@field next Place?          where the next page's address or token is
 ---@field page string?         the parameter that takes that token
 ---@field optional boolean?    of a further question: where the answer may not be read, or is not there, it is false
----@class vsphere.Options      of vsphere {}; see docs/guides/providers.md
+---@class vsphere.Options      of vsphere {}; see docs/guides/vsphere.md
 ---@field server string?        HOST or HOST:PORT; `endpoint`, a URL, stands in its place
 ---@field endpoint string?
 ---@field user string

@@ -88,7 +88,7 @@ causes.TABLE = {
 	},
 	["foreign-cluster"] = {
 		meaning = "The cluster that responds at the listed nodes is that of another environment, with another `etcd.token`.",
-		runbook = "guides/safety.md#a-neighbours-cluster", severity = "critical", logged = false,
+		runbook = "guides/cluster-identity.md#a-neighbours-cluster", severity = "critical", logged = false,
 		explains = WRONG_CLUSTER,
 	},
 	["host-unresolved"] = {
@@ -98,16 +98,16 @@ causes.TABLE = {
 	},
 	["internal-error"] = {
 		meaning = "One of etcd-bootstrap's own checks has raised an error, so the list of problems may be incomplete.",
-		runbook = "guides/simulation.md#record-and-replay", severity = "warning",
+		runbook = "guides/recording.md", severity = "warning",
 	},
 	["job-failed"] = {
 		meaning = "A job of the supervisor, such as `backup`, has failed.",
-		runbook = "guides/supervisor.md#jobs", severity = "warning", logged = false,
+		runbook = "reference/supervisor.md#jobs", severity = "warning", logged = false,
 		variants = { backup = {}, cluster = {}, fork = {} }, -- by the job's `part_of`
 	},
 	["job-waiting"] = {
 		meaning = "A job of the supervisor has work to do, but cannot start it; that is only a notice if it has no advice.",
-		runbook = "guides/supervisor.md#jobs", severity = "warning", logged = false,
+		runbook = "reference/supervisor.md#jobs", severity = "warning", logged = false,
 		variants = {
 			routine = { severity = "notice", expected = true }, -- the job has no advice
 			membership = { expected = true }, -- it waits in every replacement
@@ -121,7 +121,7 @@ causes.TABLE = {
 	},
 	["marker-missing"] = {
 		meaning = "The cluster has quorum, but its bootstrap marker does not exist, and no local supervisor will write it.",
-		runbook = "guides/safety.md#marker", severity = "warning", subject = "cluster", commands_only = true,
+		runbook = "guides/cluster-identity.md#marker", severity = "warning", subject = "cluster", commands_only = true,
 	},
 	["member-down"] = {
 		meaning = "A voter is not healthy, but the cluster has quorum.",

@@ -345,7 +345,7 @@ local function assume_coordinator(w, words)
 	if w.supervised == nil then w.supervised = true end
 end
 
----@param words table  see docs/guides/editing-scripts.md
+---@param words table  see docs/guides/testing.md
 ---@return Facts
 function build.facts(words)
 	local w = check.read("testing.facts", words, WORDS)

@@ -111,7 +111,7 @@ local function node_list(value)
 	if type(value) ~= "table" or #value == 0 then return 'a list of node names, such as { "a", "b", "c" }' end
 end
 
----Returns a simulated cluster whose nodes have just been launched; see docs/guides/simulation.md.
+---Returns a simulated cluster whose nodes have just been launched; see docs/reference/simulation.md.
 ---@param options table
 ---@return testing.Cluster
 function testing.cluster(options)

@@ -30,7 +30,7 @@ describe("the documentation", function()
 		return loaded
 	end
 
-	for page, count in pairs { ["guides/aws"] = 6, ["guides/migration"] = 1 } do
+	for page, count in pairs { ["guides/aws"] = 6, ["guides/adoption"] = 1 } do
 		it("has policies that load: " .. page, function() assert.equal(count, #load_examples(page)) end)
 	end
 

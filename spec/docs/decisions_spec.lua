@@ -6,7 +6,7 @@ local scratch = require "spec.support.scratch"
 local steady = require "policies.steady"
 local testing = require "testing"
 
-local safety = assert(fs.read "docs/guides/safety.md")
+local safety = assert(fs.read "docs/guides/cluster-identity.md")
 local decisions = assert(fs.read "docs/reference/decision-rules.md")
 local gate_rules = assert(fs.read "docs/reference/safety.md")
 

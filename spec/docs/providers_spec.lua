@@ -24,7 +24,9 @@ local function examples(text)
 end
 
 describe("the provider documentation", function()
-	for page, least in pairs { ["guides/providers"] = 20, ["guides/containers"] = 2 } do
+	for page, least in pairs {
+		["guides/providers"] = 7, ["guides/vsphere"] = 2, ["reference/providers"] = 13, ["guides/containers"] = 2,
+	} do
 		it("has examples that load: " .. page, function()
 			local dir, sources = scratch.new(), examples(assert(fs.read("docs/" .. page .. ".md")))
 			finally(function() dir:remove() end)
@@ -100,6 +102,7 @@ describe("the provider documentation", function()
 	end
 
 	it("shows a valid inventory", function()
-		assert.equal("a", assert(inventory.decode(reference:match "```json\n(.-)```", {})).self)
+		local interfaces = assert(fs.read "docs/reference/script-interfaces.md")
+		assert.equal("a", assert(inventory.decode(interfaces:match "```json\n(.-)```", {})).self)
 	end)
 end)

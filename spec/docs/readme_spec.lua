@@ -209,7 +209,7 @@ describe("the README", function()
 		if not ok then error(why, 0) end
 	end
 
-	for _, document in ipairs { "README.md", "docs/guides/quick-start.md", "docs/guides/simulation.md" } do
+	for _, document in ipairs { "README.md", "docs/guides/quick-start.md", "docs/guides/recording.md" } do
 		it("does what it says: " .. document, function() return does_what_it_says(document) end)
 	end
 end)
@@ -231,8 +231,9 @@ describe("the manual", function()
 		for page in pages:gmatch "docs/([^\n]+)" do assert.matches("](" .. page .. ")", read "docs/README.md", 1, true) end
 	end)
 
-	for _, document in ipairs { "docs/guides/install.md", "docs/guides/providers.md", "docs/guides/supervisor.md",
-		"docs/runbooks/upgrade.md", "docs/guides/backups.md" } do
+	for _, document in ipairs { "docs/reference/providers.md", "docs/guides/providers.md", "docs/guides/supervisor.md",
+		"docs/runbooks/upgrade.md", "docs/guides/backups.md", "docs/guides/point-in-time.md", "docs/guides/vsphere.md",
+		"docs/guides/maintenance.md", "docs/guides/resizing.md" } do
 		it("has only Lua that loads, and policies that check: " .. document, function()
 			local here, checked = scratch.new(), 0
 			for _, block in ipairs(blocks(document)) do

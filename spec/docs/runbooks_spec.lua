@@ -5,7 +5,7 @@ local proc = require "core.proc"
 
 local PAGES = {
 	{ path = "docs/runbooks/node-will-not-join.md", messages = 16 },
-	{ path = "docs/runbooks/quorum-lost.md", messages = 39 },
+	{ path = "docs/runbooks/recover-refused.md", messages = 39 },
 	{ path = "docs/reference/backup-and-restore.md", messages = 8 },
 }
 

@@ -1,4 +1,4 @@
--- Runs the examples of docs/guides/tls.md.
+-- Runs the examples of docs/guides/issued-certificates.md.
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
 local fs = require "core.fs"
@@ -9,7 +9,8 @@ describe("the TLS reference", function()
 	it("has a policy that passes its spec with each issuer", function()
 		local here = scratch.new()
 		finally(function() here:remove() end)
-		local policy, vault, step, spec = assert(fs.read "docs/guides/tls.md"):match(("```lua\n(.-)```.-"):rep(4))
+		local policy, vault, step, spec = assert(fs.read "docs/guides/issued-certificates.md")
+			:match(("```lua\n(.-)```.-"):rep(4))
 		local binary = os.getenv "ETCD_BOOTSTRAP" or "build/etcd-bootstrap"
 		for _, issuer in ipairs { "%0", vault, step } do
 			here:write(policy:match "^%-%- (%S+)", (policy:gsub('ca_key = ".-"', issuer)))

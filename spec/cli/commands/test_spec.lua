@@ -26,11 +26,10 @@ describe("etcd-bootstrap test", function()
 		end
 	end)
 
-	it("runs the specs of docs/guides/editing-scripts.md as they stand", function()
-		local file <close> = assert(io.open "docs/guides/editing-scripts.md")
-		local text, n = file:read "a", 0
+	it("runs the specs of the guides to testing and simulation as they stand", function()
+		local text, n = assert(proc.run { "cat", "docs/guides/testing.md", "docs/guides/simulation.md" }).stdout, 0
 		assert(proc.run { "cp", "examples/own-rule.lua", here.dir })
-		for block in text:gmatch "```lua\n(it%(.-)```" do -- spec/docs/editing_scripts_spec.lua runs those that need an edit
+		for block in text:gmatch "```lua\n(it%(.-)```" do
 			n = n + 1
 			here:write(("%d_spec.lua"):format(n), block)
 		end

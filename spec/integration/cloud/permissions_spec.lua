@@ -1,4 +1,4 @@
--- permissions_spec.lua - the smallest policies of docs/guides/aws.md: what AWS was asked, by the proxy's log, is
+-- permissions_spec.lua - the smallest policies of docs/reference/aws.md: what AWS was asked, by the proxy's log, is
 -- exactly what each allows, and it is enough where moto checks it.
 -- SPDX-License-Identifier: MIT
 
@@ -11,7 +11,7 @@ local world = require "spec.integration.world"
 
 -- The policy below a heading of the manual, JSON.
 local function policy(heading)
-	local text = assert(world.read(world.here .. "/docs/guides/aws.md"))
+	local text = assert(world.read(world.here .. "/docs/reference/aws.md"))
 	local section = assert(text:match("\n### " .. heading:gsub("%p", "%%%0") .. "\n(.-)\n```\n"), heading)
 	return assert(section:match "```json\n(.*)$", heading)
 end

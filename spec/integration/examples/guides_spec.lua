@@ -22,9 +22,9 @@ end
 describe("the documentation", function()
 	world.it("sets up a production cluster, and gets a node to join", function(w)
 		local nodes <close> = production.boot(w, 3)
-		local guide, policy = production.read(w, "docs/guides/production.md") -- runbooks_spec.lua runs the rest of it
+		local guide, policy = production.read(w, "docs/guides/production.md")
 		local runbook = production.read(w, "docs/runbooks/node-will-not-join.md")
-		assert.same({ 20, 3 }, { #guide, #runbook })
+		assert.same({ 7, 3 }, { #guide, #runbook })
 		local certificates, configure, start, status, backup, write, read = table.unpack(guide)
 		local diagnose, move_data, rejoin = table.unpack(runbook)
 
@@ -56,8 +56,8 @@ describe("the documentation", function()
 
 	world.it("adopts a running cluster with its IDs and data, and rolls back", function(w)
 		local nodes <close>, names = production.boot(w, 3), "infra1 infra2 infra3"
-		local guide, policy = production.read(w, "docs/guides/migration.md")
-		assert.equal(16, #guide) -- migration_spec.lua runs the next seven, and spec/docs/aws_spec.lua checks the rest
+		local guide, policy = production.read(w, "docs/guides/adoption.md")
+		assert.equal(11, #guide) -- migration_spec.lua runs the last seven
 		local plan, backup, switch, roll_back = table.unpack(guide)
 		for _, node in ipairs(nodes) do
 			local unit = HAND_MADE_UNIT:gsub("%u%u+", { NAME = node.name, HOST = node.address, NET = w.net })

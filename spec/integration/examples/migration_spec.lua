@@ -4,7 +4,7 @@ local assert = require "luassert"
 local production = require "spec.integration.production"
 local world = require "spec.integration.world"
 
-local GUIDE = "docs/guides/migration.md"
+local GUIDE = "docs/guides/adoption.md"
 
 -- The nodes share one loopback interface, so port 2390 stands for a peer port that only the node itself can reach.
 local PACKAGED_UNIT = [[

@@ -205,11 +205,10 @@ end
 local function enable_authentication(w)
 	local nodes <close> = production.boot(w, 3)
 	local a, b, c = set_up(w, nodes)
-	local guide = production.read(w, GUIDE)
-	local _, keys = production.read(w, GUIDE, "Enable authentication")
-	assert.equal(20, #guide)
+	local guide, keys = production.read(w, "docs/guides/authentication.md")
+	assert.equal(13, #guide)
 	local password, install, root, application, web_files, web_user, enable, log_in, backup, write, web_read, change,
-		disable = table.unpack(guide, 8)
+		disable = table.unpack(guide)
 	local function await_new_coordinator()
 		a.sh "etcdctl del /etcd-bootstrap/keeper"
 		await_output(a, "etcdctl get /etcd-bootstrap/keeper", '"name"')
@@ -301,17 +300,13 @@ end
 
 local function restore_each_node(w, nodes, await_new_cluster)
 	local a, b, c = table.unpack(nodes)
-	local function restore_guide(heading)
-		return table.unpack((production.read(w, "docs/guides/restore.md", heading)))
-	end
-
 	-- The service has never started on the last node, so its directories do not exist.
 	for _, node in ipairs(nodes) do lose_disk(node) end
 	for _, node in ipairs { a, b } do
 		start(node)
 		await_output(node, "systemctl show -p SubState etcd-bootstrap", "=start\n")
 	end
-	local stop, restore, restart, status = restore_guide("Restoring each node")
+	local stop, restore, restart, status = table.unpack((production.read(w, "docs/guides/restore.md", "Restoring each node")))
 	for _, node in ipairs(nodes) do stop(node) end
 	restore(a)
 	restore(b)
@@ -320,7 +315,7 @@ local function restore_each_node(w, nodes, await_new_cluster)
 	await_new_cluster()
 	status(a)
 
-	local preview, recover = restore_guide("Recover from one survivor")
+	local _, preview, recover = steps(w, "quorum-lost", "Recover from one survivor")
 	power_off(b)
 	lose_disk(c)
 	start(c)
@@ -330,7 +325,7 @@ local function restore_each_node(w, nodes, await_new_cluster)
 	await_cluster(w, a, c)
 	start(b)
 	await_output(b, "systemctl status etcd-bootstrap", "%-%-rejoin")
-	restore_guide("Rejoin the other survivors")(b)
+	steps(w, "quorum-lost", "Rejoin the other survivors")(b)
 	await_new_cluster()
 end
 
@@ -354,7 +349,7 @@ local function recover_and_restore(w, issued)
 	-- One survivor, which is a minority, and two nodes that have lost their disks.
 	for _, node in ipairs { b, c } do lose_disk(node) end
 	for _, node in ipairs { b, c } do start(node) end
-	local diagnose = steps(w, "quorum-lost", "Quorum is lost")
+	local diagnose = steps(w, "quorum-lost", "Recover from one survivor")
 	follow(a, diagnose, steps(w, "quorum-lost", "If the other nodes are up"))
 	await_new_cluster()
 
@@ -373,7 +368,7 @@ end
 local function recover_alone(w)
 	local nodes <close> = production.boot(w, 3)
 	local a, b, c = set_up(w, nodes)
-	local diagnose, preview, recover = steps(w, "quorum-lost", "Quorum is lost")
+	local diagnose, preview, recover = steps(w, "quorum-lost", "Recover from one survivor")
 	lose_disk(b)
 	power_off(c)
 	await_output(a, steps(w, "quorum-lost", "If the other nodes are up").script, "too few nodes respond")
@@ -386,7 +381,7 @@ local function recover_alone(w)
 	for _, node in ipairs { b, c } do start(node) end
 	await_output(c, "systemctl status etcd-bootstrap", "%-%-rejoin")
 	await_cluster(w, a, b)
-	production.read(w, "docs/guides/restore.md", "Rejoin the other survivors")[1](c)
+	steps(w, "quorum-lost", "Rejoin the other survivors")(c)
 	steps(w, "quorum-lost", "Bring the other nodes back")(a)
 	await_cluster(w, a, b, c)
 end

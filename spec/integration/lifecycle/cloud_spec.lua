@@ -43,7 +43,7 @@ describe("a cluster boots and reboots from", function()
 	})
 
 	lifecycle.it("the image's entrypoint", {
-		image = manual.TARBALL, events = lifecycle.REBOOT, policy = manual.block("guides/install.md", "discover"), setup = container "",
+		image = manual.TARBALL, events = lifecycle.REBOOT, policy = manual.block("guides/supervisor.md", "discover"), setup = container "",
 	})
 end)
 

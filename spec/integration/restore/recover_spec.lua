@@ -1,4 +1,4 @@
--- `recover` on real etcd, including the commands and output of docs/guides/restore.md.
+-- `recover` on real etcd, including the commands and output of docs/runbooks/quorum-lost.md.
 -- SPDX-License-Identifier: MIT
 local assert = require "luassert"
 local base64 = require "core.crypto".base64
@@ -29,8 +29,8 @@ end
 
 -- Returns a function that runs the runbook's next command and compares its output.
 local function runbook(w)
-	local blocks = assert(world.read "docs/guides/restore.md")
-		:gmatch "```console\n(%a)%$ etcd%-bootstrap recover %S+([^\n]*)\n(.-)```"
+	local blocks = assert(world.read "docs/runbooks/quorum-lost.md")
+		:gmatch "```console\n(%a)%$ etcd%-bootstrap recover([^\n]*)\n(.-)```"
 	return function(status)
 		local name, flags, expected = blocks()
 		local arguments = {}

@@ -33,7 +33,7 @@ local function await_health(trial, situation)
 	if not healthy then trial:fail("stuck", "%s: %s", situation, reason) end
 end
 
----(waits) Builds a cluster by hand, and adopts it as docs/guides/migration.md describes.
+---(waits) Builds a cluster by hand, and adopts it as docs/guides/adoption.md describes.
 ---@param trial MembershipTrial
 ---@return true
 function operator.adopt(trial)
