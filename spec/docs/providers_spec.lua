@@ -45,6 +45,7 @@ describe("the provider documentation", function()
 	end)
 
 	local guide = assert(fs.read "docs/guides/writing-scripts.md")
+		.. assert(fs.read "docs/guides/writing-a-provider.md"):match "(.*)## The whole example"
 
 	local function assert_passes_on_guide(spec)
 		local dir = scratch.new()
@@ -100,6 +101,17 @@ describe("the provider documentation", function()
 				end)]=]):format(name))
 		end)
 	end
+
+	it("shows an HMAC signature that OpenSSL's command confirms", function()
+		assert_passes_on_guide [=[
+			it("signs", function()
+				local cloud = testing.http { ["GET https://cmdb.example.com/etcd"] = "[]" }
+				assert.equal(200, dofile "signed_get.lua"("/etcd", "example-key").status)
+				local headers = cloud.calls[1].headers
+				local openssl <close> = io.popen(("printf '/etcd\n%s' | openssl sha256 -r -hmac example-key"):format(headers["X-Time"]))
+				assert.equal(openssl:read(64), headers["X-Signature"])
+			end)]=]
+	end)
 
 	it("shows a valid inventory", function()
 		local interfaces = assert(fs.read "docs/reference/script-interfaces.md")

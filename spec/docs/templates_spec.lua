@@ -34,10 +34,6 @@ describe("docs/guides/templates.md", function()
 		end
 	end)
 
-	it("has a spec that passes", function()
-		workdir.run(here.dir, 0, "test", here:write("guide_spec.lua", PAGE:match "```lua\n(it%(.-)```"))
-	end)
-
 	for block in PAGE:gmatch "```console(\n.-)```" do
 		it("shows the output of " .. block:match "%$ ([^\n]*)", function()
 			local script = 'exec 2>&1; cd "$0"; PATH=$1:$PATH'

@@ -26,16 +26,16 @@ describe("etcd-bootstrap test", function()
 		end
 	end)
 
-	it("runs the specs of the guides to testing and simulation as they stand", function()
-		local text, n = assert(proc.run { "cat", "docs/guides/testing.md", "docs/guides/simulation.md" }).stdout, 0
-		assert(proc.run { "cp", "examples/own-rule.lua", here.dir })
+	it("runs the specs of docs/guides/testing.md as they stand", function()
+		local file <close> = assert(io.open "docs/guides/testing.md")
+		local text, n = file:read "a", 0
 		for block in text:gmatch "```lua\n(it%(.-)```" do
 			n = n + 1
 			here:write(("%d_spec.lua"):format(n), block)
 		end
 		local r = call {}
 		assert.equal(0, r.status, r.stdout .. r.stderr)
-		assert.truthy(r.stdout:find("2 successes", 1, true), r.stdout)
+		assert.truthy(r.stdout:find("1 success", 1, true), r.stdout)
 	end)
 
 	it("runs what lies there, with the free names of a policy file, and ends as busted does", function()

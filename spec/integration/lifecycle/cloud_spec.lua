@@ -62,7 +62,7 @@ local function on_aws(create, deployment)
 		c.moto:network(nodes.SUBNET)
 		local group, api = create(w, c), expose(c, c.url)
 		local user_data = c.moto:user_data()
-		deployment.instances, deployment.events = c.moto:members(group), lifecycle.REBOOT
+		deployment.instances, deployment.events = c.moto:members(group), deployment.events or lifecycle.REBOOT
 		function deployment.prepare(node)
 			local metadata = expose(c, c:metadata({ id = node.name, address = node.address }, { group = group }))
 			node:write("/etc/systemd/system.conf",
@@ -104,4 +104,45 @@ cloud.describe("a cluster on AWS boots and reboots from", function(it)
 	it("the image's entrypoint with ETCD_BOOTSTRAP_FLAGS", on_aws(function(_, c)
 		return c:group("etcd", { desired = 3 })[1].group
 	end, { image = manual.TARBALL, setup = container "-cloud aws" }))
+end)
+
+-- Starts etcd as root, with the variables that sky-uk's tool writes.
+local OLD_ETCD = [[
+#!/bin/sh -a
+ETCD_NAME=$(hostname) ETCD_DATA_DIR=/var/lib/etcd ETCD_INITIAL_CLUSTER_STATE=new ETCD_INITIAL_CLUSTER=%s
+url=http://$(hostname -I | cut -d ' ' -f 1)
+ETCD_INITIAL_ADVERTISE_PEER_URLS=$url:2380 ETCD_LISTEN_PEER_URLS=$url:2380
+ETCD_ADVERTISE_CLIENT_URLS=$url:2379 ETCD_LISTEN_CLIENT_URLS=$url:2379,http://127.0.0.1:2379
+exec etcd
+]]
+
+-- Returns a test that starts a cluster with the script `old`, and then switches each node to the guide's file.
+local function migration(image, old, path, restart)
+	local guide = "guides/migration.md"
+	local deployment = { image = image, events = { "reboot_all", "lost_disk" } }
+	function deployment.check(node)
+		node:await "ready to serve client requests"
+		local output = node:run("export $(systemctl show-environment | grep ^AWS_)\n" .. manual.block(guide, " plan ")
+			.. manual.file(guide, path) .. manual.block(guide, restart))
+		assert.matches("start: etcd is already running on this node", output)
+		node:await '"member%-initialized":true'
+	end
+	return on_aws(function(_, c)
+		local group, members = c:group("etcd", { desired = 3 })[1].group, {}
+		for i, one in ipairs(c.moto:members(group)) do members[i] = ("%s=http://%s:2380"):format(one.id, one.address) end
+		deployment.setup = manual.save("/opt/old-etcd", OLD_ETCD:format(table.concat(members, ",")))
+			.. "chmod +x /opt/old-etcd\n" .. old
+		return group
+	end, deployment)
+end
+
+cloud.describe("the migration guide takes over a cluster on AWS under", function(it)
+	local unit, job = "/etc/systemd/system/etcd.service", "/etc/init/etcd.conf"
+
+	it("systemd", migration(manual.DEB,
+		"systemctl unmask etcd\n" .. manual.save(unit, "[Service]\nExecStart=/opt/old-etcd\n")
+			.. "systemctl daemon-reload; systemctl start etcd", unit, "systemctl restart"))
+
+	it("upstart", migration(manual.UPSTART,
+		manual.save(job, "exec /opt/old-etcd\n") .. "initctl start etcd", job, "initctl stop"))
 end)

@@ -1,7 +1,7 @@
 -- Stands in for upstart, which Debian no longer has, by interpreting the jobs in /etc/init. It follows init(5) and
 -- init/job_process.c of upstart 1.13, and fails on a stanza or command that it does not know.
 --
---	initctl start [--no-wait] JOB | status JOB | reload-configuration | emit runlevel
+--	initctl start [--no-wait] JOB | stop JOB | status JOB | reload-configuration | emit runlevel
 -- SPDX-License-Identifier: MIT
 package.path = "/mnt/source/?.lua;" .. package.path
 local fs = require "core.fs"
@@ -87,6 +87,7 @@ local commands = { ["reload-configuration"] = ignore } -- each start reads the j
 
 -- The background half of `start`. As in upstart, a started job keeps its definition until it stops.
 function commands.supervise(name)
+	assert(fs.write("/run/upstart-unit-" .. name, assert(fs.read "/proc/self/cgroup"):match "[^/]+%.service"))
 	set_state(name, run(parse(name)) and "stop/waiting" or "stop/waiting, failed")
 end
 
@@ -98,6 +99,12 @@ function commands.start(...)
 	if ... == "--no-wait" then return end
 	while state(job.name):find "^start/" and (job.task or state(job.name) ~= "start/running") do task.sleep(0.1) end
 	assert(not state(job.name):find "failed", "Job failed to start")
+end
+
+function commands.stop(name)
+	assert(state(name):find "^start/", "Unknown instance: " .. name)
+	assert(proc.run { "systemctl", "stop", assert(fs.read("/run/upstart-unit-" .. name)), timeout = 60 }.status == 0)
+	set_state(name, "stop/waiting")
 end
 
 function commands.status(name)

@@ -1,14 +1,8 @@
 -- The built-in templates for systemd and upstart, and examples/custom-templates installed as its guide says.
--- Debian has no upstart, so initctl.lua interprets the stanzas of the jobs.
 -- SPDX-License-Identifier: MIT
 local lifecycle = require "spec.integration.lifecycle.lifecycle"
 local manual = require "spec.integration.lifecycle.manual"
 local world = require "spec.integration.world"
-
-local UPSTART = manual.DEB
-	.. manual.save("/usr/sbin/initctl", '#!/bin/sh\nexec etcd-bootstrap lua /mnt/source/spec/integration/lifecycle/initctl.lua "$@"\n')
-	.. manual.save("/etc/systemd/system/upstart.service", "[Service]\nExecStart=initctl emit runlevel\n")
-	.. "chmod +x /usr/sbin/initctl; mkdir -p /etc/init; systemctl add-wants multi-user.target upstart"
 
 local RUN, FINISH = "etcd-bootstrap run --no-exec /etc/etcd-bootstrap.lua\n", "\netcd-bootstrap finish /etc/etcd-bootstrap.lua"
 local WITH_LATE_MOUNT = { "reboot_one", "reboot_all", "lost_disk", "replacement", "late_mount" }
@@ -25,7 +19,7 @@ describe("with `run` called only once, a cluster keeps its data under", function
 	})
 
 	lifecycle.it("the upstart output", {
-		image = UPSTART, policy = whole_job("/etc/init/etcd.conf", "upstart"), events = WITH_LATE_MOUNT,
+		image = manual.UPSTART, policy = whole_job("/etc/init/etcd.conf", "upstart"), events = WITH_LATE_MOUNT,
 		setup = RUN .. "initctl start etcd" .. FINISH,
 		rejoin = RUN .. FINISH, -- the waiting job loads its new definition
 	})
@@ -47,5 +41,5 @@ describe("with `run` called at each boot, a cluster keeps its data under", funct
 
 	lifecycle.it("the built-in drop-in", { policy = POLICY:gsub('"drop%-in%.conf"', '"systemd"'), setup = guide "drop-in.conf" })
 
-	lifecycle.it("the custom upstart job", { image = UPSTART, policy = POLICY, setup = guide "upstart.conf" })
+	lifecycle.it("the custom upstart job", { image = manual.UPSTART, policy = POLICY, setup = guide "upstart.conf" })
 end)

@@ -4,11 +4,12 @@ local lifecycle = require "spec.integration.lifecycle.lifecycle"
 local manual = require "spec.integration.lifecycle.manual"
 
 local POLICY = manual.block("guides/supervisor.md", "discover")
-local WITH_FINISH = POLICY:gsub("return {", "%0 finish = true,")
+local RUN_GUIDE = "guides/systemd-and-upstart.md"
+local WITH_FINISH = manual.block(RUN_GUIDE, "discover")
 local START_PACKAGED = manual.block("guides/supervisor.md", "systemctl enable")
 
 local function example(command, page)
-	return "cd /mnt/source/examples\n" .. manual.block(page or "guides/systemd-and-upstart.md", command)
+	return "cd /mnt/source/examples\n" .. manual.block(page or RUN_GUIDE, command)
 end
 
 describe("a cluster keeps its data under", function()
@@ -24,8 +25,12 @@ describe("a cluster keeps its data under", function()
 
 	lifecycle.it("Debian's unit with examples/etcd-bootstrap-finish.conf", {
 		policy = WITH_FINISH,
-		setup = manual.save("/etc/systemd/system/etcd.service.d/run.conf",
-			manual.block("guides/systemd-and-upstart.md", "run.conf"))
+		setup = manual.file(RUN_GUIDE, "/etc/systemd/system/etcd.service.d/run.conf")
 			.. example "cp etcd-bootstrap-finish.conf",
+	})
+
+	lifecycle.it("the guide's upstart job", {
+		image = manual.UPSTART, policy = WITH_FINISH,
+		setup = manual.file(RUN_GUIDE, "/etc/init/etcd.conf") .. manual.block(RUN_GUIDE, "initctl start"),
 	})
 end)
