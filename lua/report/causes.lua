@@ -102,12 +102,12 @@ causes.TABLE = {
 	},
 	["job-failed"] = {
 		meaning = "A job of the supervisor, such as `backup`, has failed.",
-		runbook = "reference/supervisor.md#jobs", severity = "warning", logged = false,
+		runbook = "runbooks/job-fails.md", severity = "warning", logged = false,
 		variants = { backup = {}, cluster = {}, fork = {} }, -- by the job's `part_of`
 	},
 	["job-waiting"] = {
 		meaning = "A job of the supervisor has work to do, but cannot start it; that is only a notice if it has no advice.",
-		runbook = "reference/supervisor.md#jobs", severity = "warning", logged = false,
+		runbook = "runbooks/job-fails.md", severity = "warning", logged = false,
 		variants = {
 			routine = { severity = "notice", expected = true }, -- the job has no advice
 			membership = { expected = true }, -- it waits in every replacement

@@ -25,3 +25,12 @@ describe("the troubleshooting tables", function()
 		end
 	end)
 end)
+
+describe("the index of runbooks", function()
+	it("names every alert, and no other", function()
+		local shipped, named = {}, {}
+		for name in assert(fs.read "examples/alerts.yaml"):gmatch "alert: (%a+)" do shipped[name] = true end
+		for name in assert(fs.read "docs/runbooks/README.md"):gmatch "`(Etcd%a+)`" do named[name] = true end
+		assert.same(shipped, named)
+	end)
+end)

@@ -439,7 +439,56 @@ local function undo_delete(w)
 	end
 end
 
+local function repair_backups_and_grow(w)
+	local nodes <close> = production.boot(w, 5)
+	local a, b, c, d, e = set_up(w, nodes)
+	local diagnose, check = steps(w, "job-fails")
+	local function await_diagnosis(fails)
+		world.wait(function()
+			local output = a.try(diagnose.script) .. b.try(diagnose.script) .. c.try(diagnose.script)
+			return fails == (output:find "/mnt/etcd%-backups[^\n]*Permission denied" ~= nil), output
+		end, 60, "the diagnosis of the backup job", 1)
+	end
+	local grow, list = production.read(w, "docs/guides/resizing.md", "Grow from three to five")
+	local reload, gate = table.unpack(grow)
+	a.sh "chmod 0555 /mnt/etcd-backups"
+	edit(nodes, 'every = "1h"', 'every = "5s"')
+	for _, node in ipairs { a, b, c } do reload(node) end
+	await_diagnosis(true)
+	a.sh "chmod 0755 /mnt/etcd-backups"
+	check(a)
+	await_diagnosis(false)
+
+	edit(nodes, "discover = [^\n]+\n", list)
+	for _, node in ipairs { a, b, c } do reload(node) end
+	for _, node in ipairs { d, e } do add_node(w, nodes, node) end
+	gate(a)
+	await_cluster(w, a, b, c, d, e)
+end
+
+-- The last node restores a backup by itself, while the other two keep serving.
+local function end_fork(w)
+	local nodes <close> = production.boot(w, 3)
+	local a, b, c = set_up(w, nodes)
+	local id = await_cluster(w, a, b, c).cluster_id
+	local diagnose, rejoin, gate = steps(w, "split-brain")
+	c.sh "systemctl stop etcd-bootstrap"
+	production.install_policy(c, replaced(nodes.policy, "static %b{}", ("static { %q }"):format(c.address)))
+	c.sh "etcd-bootstrap restore latest --aside; systemctl start etcd-bootstrap"
+	w:must_put(a.name, "written", "in the old cluster")
+	w:must_put(c.name, "written", "in the new cluster")
+	await_output(a, diagnose.script, "are a fork")
+
+	production.install_policy(c, nodes.policy)
+	rejoin(c)
+	gate(a)
+	world.invariant(assert.equal, id, await_cluster(w, a, b, c).cluster_id)
+	w:must_get(c.name, "written", "in the old cluster")
+end
+
 describe("the runbooks", function()
+	world.it("repair failing backups, and grow from three to five", repair_backups_and_grow)
+	world.it("end a fork", end_fork)
 	world.it("upgrade and downgrade etcd", upgrade_and_downgrade)
 	world.it("replace a failed node, launch before terminating, and remove a node", replace_and_remove)
 	world.it("clear NOSPACE and CORRUPT", clear_alarms)
