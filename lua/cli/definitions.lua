@@ -60,9 +60,9 @@ end
 ---@type cli.Command[]
 definitions.commands = {
 	{
-		name = "run", summary = "bootstrap or join the cluster, then start etcd",
-		description = "Discovers the cluster, changes its membership if needed, writes etcd's configuration and runs the "
-			.. "command in the policy key `exec`. A node with intact data starts even if its peers are unreachable.",
+		name = "run", summary = "bootstrap or join the cluster, and write etcd's configuration",
+		description = "Discovers the cluster, and changes its membership if needed. It starts etcd only if the policy "
+			.. "has the key `exec`. A node with intact data proceeds even if its peers are unreachable.",
 		policy = "load", options = "timeout output no-exec override record trace",
 		example = "run --timeout 10m",
 	},

@@ -40,7 +40,7 @@ local OWN_CERTIFICATES = [[
 		scheme = "https",
 		peer_scheme = "https",
 		-- Certificates must allow both server and client authentication, and cover
-		-- the node's address and 127.0.0.1.
+		-- the node's address. Add 127.0.0.1 if a local client connects there.
 		tls = {
 			ca = pki .. "ca.crt",
 			cert = pki .. "server.crt",

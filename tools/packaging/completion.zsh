@@ -5,7 +5,7 @@
 _etcd-bootstrap() {
 	local verb=$words[2] previous=$words[CURRENT-1] current=$words[CURRENT] offers kind
 	local -a described=(
-		'run:bootstrap or join the cluster, then start etcd'
+		'run:bootstrap or join the cluster, and write etcd'\''s configuration'
 		'supervise:run etcd as a child process and maintain the cluster'
 		'finish:promote the local learner and update DNS or load balancers'
 		'status:show members, instances, and DNS or load balancer entries'
