@@ -2,8 +2,8 @@
 -- reader would, in one shell and one empty directory.
 --
 --	```lua   a file of the name in its first line, "-- NAME.lua - ..."; it is written there first
---	```sh    run; its last command must succeed.  Lines of `make` are looked up, not run.  The README's command needs a
---	         cloud, so it becomes `check`; spec/integration/examples/readme_spec.lua runs it on real etcd
+--	```sh    run; its last command must succeed.  Lines of `make` are looked up, not run.  The README's `run` and
+--	         `supervise` need other nodes, so they become `check`; spec/integration/examples/readme_spec.lua runs them
 --	```text  what the block before it printed
 --
 -- A block that begins with `etcd-bootstrap status` or `plan` only looks, so it is asked again until it says
@@ -41,7 +41,7 @@ local function blocks(path)
 end
 
 local function file_name(block)
-	return block.kind == "lua" and block.text:match "^%-%- ([%w_-]+%.lua)%f[%W]"
+	return block.kind == "lua" and block.text:match "^%-%- ([%w_/-]+%.lua)%f[%W]"
 end
 
 local function makes(block)
@@ -155,7 +155,7 @@ describe("the README", function()
 		local here = scratch.new()
 		finally(function() here:remove() end)
 		for _, block in ipairs(all) do
-			if file_name(block) then here:write(file_name(block), (block.text:gsub("decide = decide, ", ""))) end
+			if file_name(block) then here:write(file_name(block), (block.text:gsub(", decide = decide", ""))) end
 		end
 		assert.matches("0 successes / 1 failure / 0 errors", scripts.run_in(here.dir, "test").stdout, 1, true)
 	end)
@@ -168,11 +168,15 @@ describe("the README", function()
 		local function replaced(text, from, to) return (text:gsub(from:gsub("%.", "%%."), to)) end
 		local compare = comparer()
 		local sh = shell(here.dir, assert(proc.run { "realpath", BINARY }).stdout:match "^(.*)/")
-		local looks, status, said
+		local looks, status, said, replaced_by_check
 
 		local function run(block)
 			local text = replaced(block.text, ADDRESSES, prefix)
-			if document == "README.md" then text = text:gsub("^etcd%-bootstrap supervise", "etcd-bootstrap check --strict") end
+			if document == "README.md" then
+				text = text:gsub("^(etcd%-bootstrap) supervise", "%1 run")
+					:gsub("^(etcd%-bootstrap) run ([^&]*).*", "%1 check --strict %2")
+			end
+			replaced_by_check = text:find "^etcd%-bootstrap check"
 			local command = text:match "^etcd%-bootstrap (%l+)"
 			looks = (command == "status" or command == "plan") and text
 			status, said = sh:run(text)
@@ -198,7 +202,7 @@ describe("the README", function()
 			end
 			for _, block in ipairs(blocks(document)) do
 				if block.kind == "text" then
-					compare_with(block)
+					if not replaced_by_check then compare_with(block) end
 				elseif block.kind ~= "lua" and not makes(block) then
 					run(block)
 				end
@@ -238,7 +242,7 @@ describe("the manual", function()
 			local here, checked = scratch.new(), 0
 			for _, block in ipairs(blocks(document)) do
 				local lua = block.kind == "lua" and block.text or ""
-				assert.truthy(load(lua, ("@%s:%d"):format(document, block.line)))
+				assert.truthy(load("return {" .. lua .. "}") or load(lua, ("@%s:%d"):format(document, block.line)))
 				for _, text in ipairs(policies(lua)) do
 					local path = here:write(file_name(block) or "p.lua", text)
 					local result = assert(proc.run { BINARY, "check", path, timeout = 20 })
