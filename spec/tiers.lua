@@ -158,7 +158,7 @@ return {
 		name = "compatibility",
 		about = "the examples, exported scripts and specs of every release, from git, on the current binary",
 		sources = { "lua/policies/", "lua/providers/", "lua/registrars/", "lua/stores/", "lua/templates/", "lua/sdk/",
-			"lua/cloud/", "lua/config/", "lua/facts/", "lua/testing/", "lua/util/", "spec/compatibility/" },
+			"lua/cloud/", "lua/config/", "lua/facts/", "lua/testing/", "lua/util/", "docs/", "spec/compatibility/" },
 		specs = { "compatibility/" },
 	},
 	{

@@ -26,7 +26,8 @@ changes.exceptions = {
 	["inventory is none without a list of machines"] = { "0c50a0bd", "536813d2" },
 	-- Corrected: the signature is PS256, as Microsoft specifies, instead of RS256.
 	["azure_blob signs an assertion with the certificate that matches the key"] = { "536813d2" },
-	-- Corrected: without `state.needed`, only this release's rule did not wait. The supervisor always sets that field.
+	-- A conflict between releases: without quorum or `state.needed`, the rule of 0.3.0 waited, and that of 0.4.0 did
+	-- not. Both results cannot hold, and 0.3.0's is kept. The supervisor always sets that field.
 	["restart_hung with no quorum"] = { "72e3b77b" },
 	-- The mock of a private module omits AWS's parsed error, which the real module returns.
 	["aws.in_service is content where the hook has ended by itself, and not where it was refused"] = { "0c50a0bd" },

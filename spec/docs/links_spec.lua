@@ -1,7 +1,10 @@
 -- Every relative link in a Markdown file, and every page of the manual that the sources name, exists with its anchor.
 -- SPDX-License-Identifier: MIT
 local fs = require "core.fs"
+local markdown = require "spec.support.markdown"
 local proc = require "core.proc"
+
+local anchors, broken, links, mentions = markdown.anchors, markdown.broken, markdown.links, markdown.mentions
 
 local function output_lines(command)
 	local result = assert(proc.run { "sh", "-c", command .. " | LC_ALL=C sort", timeout = 120 })
@@ -9,53 +12,6 @@ local function output_lines(command)
 	for line in result.stdout:gmatch "[^\n]+" do table.insert(lines, line) end
 	assert(lines[1], command .. ": " .. result.stderr)
 	return lines
-end
-
--- A Markdown text without its fenced blocks, in which "#" starts no heading and "](" no link.
-local function prose(text)
-	return (("\n" .. text):gsub("\n%s*```.-\n%s*```", "\n"))
-end
-
--- The set of anchors that GitHub gives to the headings of a Markdown text.
-local function anchors(text)
-	local set, repeats = {}, {}
-	for heading in prose(text):gmatch "\n#+ ([^\n]+)" do
-		local slug = heading:gsub("%[(.-)%]%(.-%)", "%1"):lower():gsub("[^%w _-]", ""):gsub(" ", "-")
-		set[repeats[slug] and slug .. "-" .. repeats[slug] or slug] = true
-		repeats[slug] = (repeats[slug] or 0) + 1
-	end
-	return set
-end
-
--- The targets of a Markdown file's relative links, as paths from the repository's root.
-local function links(path, text)
-	local targets = {}
-	local function add(target)
-		if target:find "^%a+:" then return end
-		table.insert(targets, (target:find "^#" and path or path:match "^(.*/)" or "") .. target)
-	end
-	text = prose(text):gsub("`[^`\n]*`", "code")
-	for target in text:gmatch "%]%(([^)%s]*)" do add(target) end
-	for target in text:gmatch "\n%[[^%]\n]+%]: +(%S+)" do add(target) end
-	return targets
-end
-
--- The pages of the manual that a text names, also as the end of a URL.
-local function mentions(text)
-	local targets = {}
-	for page, anchor in text:gsub("\\%-", "-"):gmatch "%f[%w](docs/[%w/_-]+%.md)(#?[%w_-]*)" do
-		table.insert(targets, page .. anchor)
-	end
-	return targets
-end
-
-local function broken(targets)
-	local list = {}
-	for _, target in ipairs(targets) do
-		local path, anchor = target:match "^([^#]*)#?(.*)$"
-		if not fs.stat(path) or anchor ~= "" and not anchors(fs.read(path) or "")[anchor] then table.insert(list, target) end
-	end
-	return table.concat(list, " ")
 end
 
 local PAGES = output_lines "find *.md .ci .github docs examples lua spec src tools -name '*.md' ! -path '*/.terraform/*'"
