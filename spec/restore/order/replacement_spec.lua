@@ -1,6 +1,8 @@
--- What a repeated `restore --cluster` makes of the run that was interrupted.
+-- How `restore --cluster` stops the old cluster, and what a repeated one makes of the run that was interrupted.
 -- SPDX-License-Identifier: MIT
 local build = require "spec.support.build"
+local exit = require "reconcile.exit"
+local fresh = require "spec.support.fresh"
 local json = require "core.json"
 local replacement = require "restore.order.replacement"
 local scratch = require "spec.support.scratch"
@@ -50,5 +52,40 @@ describe("after an interrupted restore,", function()
 		record("2", "b")
 		assert.equal("b", replacement.overtaken(run, { backup = "x" }).node)
 		assert.is_nil(replacement.overtaken(run, { backup = "x" }))
+	end)
+end)
+
+describe("once the old cluster has stopped, a restore of `latest`", function()
+	-- The backup is at revision 100. Returns what became of the order, and the results of stop_cluster.
+	local function stop_at(revision)
+		local here, b, fate = scratch.new(), { name = "b" }, nil
+		finally(function() here:remove() end)
+		local order = { order = { id = "1", cluster_id = "a" }, issue = function() return true end }
+		function order.await_stop()
+			b.response = { order = order.order, stopped = { revision = revision, ceiling = revision } }
+			return { b = b.response.stopped }
+		end
+		function order.cancel(_, ...)
+			fate = "cancelled"
+			return nil, ...
+		end
+		function order.complete()
+			fate = "completed"
+			return true
+		end
+		local job = { form = "cluster", facts = build.facts("a", "ab"), options = { backup = "latest" },
+			choice = { backup = { name = "x", revision = 100 } }, scope = { cluster_id = "a", nodes = { b } },
+			run = { policy = { path = "p.lua", state_dir = here.dir } } }
+		local module = fresh("restore.order.replacement", { ["restore.order.issuer"] = { new = function() return order end } })
+		local ok, _, status = module.stop_cluster(job, { stop_etcd = function() return true end }, { replaces = {} })
+		return { fate, ok = ok, status = status }
+	end
+
+	it("completes its order if no node has come further", function()
+		assert.same({ "completed", ok = true }, stop_at(100))
+	end)
+
+	it("cancels its order if a node reports a newer write", function()
+		assert.same({ "cancelled", status = exit.REFUSED }, stop_at(101))
 	end)
 end)
