@@ -1,11 +1,12 @@
 -- mutate.lua - changes one line of a file at a time, in a copy of the checkout, runs the specs that name the
 -- file, and prints the changes that no spec noticed.
 --
---	lua5.4 tools/mutate.lua [--every N] [--from N] FILE ... [-- SPEC ...]
+--	lua5.4 tools/mutate.lua [--every N] [--from N] [--no-build] FILE ... [-- SPEC ...]
 --
 -- FILE is below lua/ or src/.  --every N takes each Nth change only, --from N begins with the Nth.  SPEC, spec files,
 -- are run instead of those that are found by the module's name.  The last line is `N changes, N survived`.  A change
--- counts as noticed when a spec fails, dies or takes longer than it may.
+-- counts as noticed when a spec fails, dies or takes longer than it may.  --no-build does not embed a changed Lua file
+-- in the binary, which is much faster, but hides the change from specs that start the binary.
 -- SPDX-License-Identifier: MIT
 
 local BUILD = os.getenv "BUILD" or "build"
@@ -107,6 +108,15 @@ local function apply(line, change)
 	return line:sub(1, from - 1) .. line:sub(from, to):gsub(change[1], change[2], 1) .. line:sub(to + 1)
 end
 
+-- Returns a line such as `steps = { a, b },` once without each of its names.
+local function omissions(line)
+	local variants, before, names, after = {}, line:match "^(.-= { )([%a_][%w_, ]*)( },?)$"
+	for from, to in (names or ""):gmatch "()[%w_]+,? ?()" do
+		variants[#variants + 1] = before .. names:sub(1, from - 1) .. names:sub(to) .. after
+	end
+	return variants
+end
+
 -- Every change that can be made to a file: {line, old, new}.
 local function changes_of(path)
 	local list, within = {}, false
@@ -117,6 +127,9 @@ local function changes_of(path)
 		for _, change in ipairs(not comment and CHANGES or {}) do
 			local new = apply(line, change)
 			if new and new ~= line then list[#list + 1] = { line = n, old = line, new = new } end
+		end
+		for _, new in ipairs(not comment and omissions(line) or {}) do
+			list[#list + 1] = { line = n, old = line, new = new }
 		end
 	end
 	return list
@@ -134,6 +147,8 @@ local function options_of(args)
 		local word = args[i]
 		if word == "--every" or word == "--from" then
 			o[word:sub(3)], i = assert(math.tointeger(tonumber(args[i + 1])), word .. ": a number expected"), i + 1
+		elseif word == "--no-build" then
+			o.no_build = true
 		elseif word == "--" then
 			o.specs = table.move(args, i + 1, #args, 1, {})
 			break
@@ -177,9 +192,10 @@ local function survives(path, text, original, specs)
 	local file, lua, unseen = copy .. "/" .. path, path:find "^lua/", nil
 	if lua and not load(text) then return nil end
 	write(file, text)
-	if lua and not passes(specs) then
+	local noticed = lua and not passes(specs)
+	if noticed or lua and o.no_build then
 		write(file, original)
-		return false
+		return not noticed
 	end
 	if builds() then unseen = passes(specs) end
 	write(file, original)
