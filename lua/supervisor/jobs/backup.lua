@@ -268,8 +268,10 @@ end
 
 function backup:reload(previous)
 	local old, new = previous.backup, self.services.policy.backup
-	self.due, self.watched_since, self.outdated, self.next_replay_check = nil, nil, nil, nil
-	if (old and old.to.what) ~= (new and new.to.what) then self:stop() end
+	local moved = (old and old.to.what) ~= (new and new.to.what)
+	self.due, self.outdated, self.next_replay_check = nil, nil, nil
+	if moved or (old and old.every) ~= (new and new.every) then self.watched_since = nil end
+	if moved then self:stop() end
 end
 
 ---Returns what is wrong with the backups, and what to do.

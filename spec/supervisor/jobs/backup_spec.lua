@@ -187,6 +187,7 @@ describe("the backup job", function()
 		step()
 		now = 2000
 		assert.equal("ok", job:report().condition)
+		job:reload(services.policy)
 		now = 2400
 		assert.matches("on the coordinator (b)", job:report().advice, 1, true)
 	end)
