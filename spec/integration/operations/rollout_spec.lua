@@ -7,6 +7,7 @@ local json = require "core.json"
 local kept = require "spec.integration.kept"
 local maintained = require "spec.integration.maintained"
 local pki = require "spec.integration.pki"
+local task = require "core.task"
 local world = require "spec.integration.world"
 
 local NAMES = maintained.NAMES
@@ -107,6 +108,23 @@ describe("a rollout", function()
 		kept.kill(before.a, "KILL") -- a crash must not apply it either
 		world.wait(function() return kept.child(w, "a") ~= before.a and w:health "a" and kept.ready(w, "a") end, 30,
 			"a runs again")
+		kept.stop_all(w, "a b c")
+	end)
+
+	world.it("restarts the leader although the unchanged policy is reloaded every second", function(w)
+		maintained.start(w, "rollout = true")
+		await_pending(w, NAMES, 0)
+		maintained.while_writing(w, function()
+			edit(w, NAMES, "8000000", "90000000")
+			local reloading = task.spawn(function()
+				repeat reload(w, NAMES) until not task.sleep(1)
+			end)
+			local _ <close> = setmetatable({}, { __close = function() reloading:cancel() end })
+			for _, name in ipairs(NAMES) do maintained.await(w, name, "rollout") end
+		end)
+		for _, name in ipairs(NAMES) do
+			assert.same({ 90000000, 1 }, { quota(w, name), maintained.done(w, name, "rollout") })
+		end
 		kept.stop_all(w, "a b c")
 	end)
 
