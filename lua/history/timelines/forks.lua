@@ -267,6 +267,7 @@ function forks.compare(own, other, command)
 	elseif fork.keep then
 		fork.text = ("%s. Cluster %s has taken about %d more writes"):format(fork.text, fork.keep, math.abs(lead))
 	end
+	if fork.keep then fork.text = fork.text .. ", including the supervisors' own writes" end
 	if fork.keep == own.id then
 		fork.advice = ("keep this node's cluster, which has more writes. Copy any keys that you need from cluster %s, then "
 			.. "stop it"):format(other.id)

@@ -81,6 +81,7 @@ describe("the advice for a fork", function()
 			assert.equal(old_writes > new_writes and "a" or old_writes < new_writes and "b" or nil, on_old.keep)
 			assert.same({ old_writes < new_writes, new_writes < old_writes }, { on_old.command ~= nil, on_new.command ~= nil })
 			assert.same(new.record and { old_writes, new_writes } or {}, { on_old.writes, on_old.other_writes })
+			assert.equal(on_old.keep ~= nil, on_old.text:find "the supervisors' own writes" ~= nil)
 		end
 	end)
 
