@@ -28,7 +28,6 @@ local observe = require "reconcile.observe.observe"
 ---@field status integer?  the exit status; setting it ends the machine
 ---@field person string?  what an operator must do
 ---@field policy_error string?  why the policy file is not in force
----@field policy_digest string  of the policy in force, when it was loaded
 ---@field after_stop fun(node: Supervisor)?  called when etcd has stopped on request
 ---@field exiting boolean?  etcd is being stopped for good
 ---@field killed boolean?  etcd needed SIGKILL
@@ -50,7 +49,7 @@ function machine.send(node, event, detail, from)
 	node.wakeup:set()
 end
 
--- A new policy passes through "start", so only the other states stop the jobs altogether.
+-- A reload passes through "start", so only the other states stop the jobs altogether.
 local function interrupt(node, state)
 	if node.worker then node.worker:cancel() end
 	node.jobs:cancel()

@@ -5,7 +5,6 @@ local standing = require "standing.standing"
 local task = require "core.task"
 local connections = require "reconcile.observe.connections"
 local drill = require "standing.drill"
-local launched = require "launch.launched"
 local reconcile = require "reconcile.reconcile"
 local runs = require "reconcile.runs"
 local supervised = require "reconcile.supervised"
@@ -27,17 +26,6 @@ function maintenance.begin(node)
 			})
 		end,
 	})
-end
-
----Has the run continue with a policy that was loaded again unchanged, whose providers may hold new credentials.
----Ends every approval, and asks for a pass.
----@param services Services
-function maintenance.refresh(services)
-	local run, policy = services.run, services.policy
-	run.policy, run.configured = run.launch and launched.policy(policy, run.launch) or policy, run.launch and policy
-	if run.approvals then run.approvals:stop() end
-	runs.ask_approval(run)
-	services.progress:set()
 end
 
 local function apply(jobs, turn)

@@ -1,17 +1,15 @@
 -- reload.lua - reloads the policy file. A running etcd keeps the configuration that it was started with.
 --
--- Invariant: beside a running etcd, a reload cancels the pass and the jobs' steps if, and only if, it changes the
--- policy. So no step goes on to stop etcd for settings that are gone, and other reloads delay no operation.
+-- A reload cancels the pass and the jobs' steps, so that none acts on a policy that is gone. Work that may take longer
+-- than the time between two reloads, such as a backup or measuring the links, therefore runs in a task of its own.
 -- SPDX-License-Identifier: MIT
 local fs = require "core.fs"
 local log = require "core.log"
 local task = require "core.task"
 local clean = require "report.plan".clean
 local machine = require "supervisor.machine"
-local maintenance = require "supervisor.maintenance"
 local output = require "launch.output"
 local paths = require "util.paths"
-local policy_digest = require "supervisor.policy_digest"
 local takeover = require "operations.takeover"
 
 local reload = {}
@@ -54,7 +52,6 @@ end
 local function adopt(node, policy)
 	local old = node.services.policy
 	node.services.policy, node.policy_error = reload.with_defaults(policy), nil
-	node.policy_digest = policy_digest.of(policy)
 	node.jobs:call("reload", old)
 	log.info "policy reloaded"
 end
@@ -108,11 +105,8 @@ end
 ---Reloads the policy and resumes work with it.
 ---@param node Supervisor
 function reload.and_resume(node)
-	local digest, beside_etcd = node.policy_digest, node.state == "start" or node.state == "run"
 	load_policy(node)
-	if not beside_etcd or node.policy_digest ~= digest then return machine.resume(node) end
-	maintenance.refresh(node.services)
-	node.endpoints:publish(node)
+	machine.resume(node)
 end
 
 ---Handles `etcd-bootstrap restart`, which must apply the policy file as it is now.

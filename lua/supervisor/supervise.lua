@@ -16,7 +16,6 @@ local machine = require "supervisor.machine"
 local once = require "util.once"
 local operations = require "operations.operations"
 local ordered = require "supervisor.states.ordered"
-local policy_digest = require "supervisor.policy_digest"
 local problem_log = require "report.log"
 local reload = require "supervisor.reload"
 local restart = require "supervisor.states.restart"
@@ -94,7 +93,7 @@ function supervise.run(policy, options, load, policy_error)
 	local node = {
 		services = services, endpoints = endpoints.new(), options = options, load = load, once = once.new(),
 		states = STATES, since = task.time(), queue = {}, wakeup = task.event(), failures = 0,
-		policy_error = policy_error, policy_digest = policy_digest.of(policy),
+		policy_error = policy_error,
 	}
 	services.etcd, services.progress = etcd_process.new(function(...) machine.send(node, ...) end), task.event()
 	services.operations, services.coordinator = operations.new(services), coordinator.new(services)

@@ -1,12 +1,11 @@
 -- reload_spec.lua - random reloads and member failures during the restart of a leader. SEED=N repeats one history.
 --
 -- Safety: etcd stops only under the lock, while the other voters are healthy, and for the settings that are in force.
--- Liveness: reloads that are rejected, or that change nothing, do not delay the restart.
+-- Liveness: once the members are healthy, the restart takes one measurement of their links, whatever the reloads.
 -- SPDX-License-Identifier: MIT
 local fragmented = require "spec.support.fragmented"
 local fresh = require "spec.support.fresh"
 local maintenance = require "supervisor.maintenance"
-local policy_file = require "cli.policy_file"
 local reload = require "supervisor.reload"
 local scratch = require "spec.support.scratch"
 local supervisor = require "spec.support.supervisor"
@@ -51,9 +50,12 @@ local function rolling_on(model, services)
 			model.leader = id
 			return true
 		end },
-		["reconcile.observe.links"] = { survey = nothing, measure = function()
-			for _ = 1, MEASUREMENT do model.tick:wait() end
-		end },
+		["reconcile.observe.links"] = fresh("reconcile.observe.links", {
+			["etcd.backend"] = { metrics = function(via) return { [via.endpoints[1]] = { heartbeats_received = 0 } } end },
+			["core.task"] = setmetatable({ sleep = function()
+				for _ = 1, MEASUREMENT do model.tick:wait() end
+			end }, { __index = task }),
+		}),
 		["reconcile.observe.reprobe"] = model.facts,
 	}
 	fakes["operations.disruption"] = fresh("operations.disruption", fakes)
@@ -61,8 +63,8 @@ local function rolling_on(model, services)
 	return fresh("operations.rolling", fakes).new(services)
 end
 
--- Returns the tick at which etcd is stopped. With `noise`, the same history also has reloads that change nothing.
-local function stop_tick(seed, noise)
+-- Returns the tick at which etcd is stopped. Most ticks have a reload, which is rejected or may change the policy.
+local function stop_tick(seed)
 	local model = { now = 0, tick = task.event(), edition = "0" }
 	function model.facts()
 		local f = fragmented("a", { b = model.down and { verdict = "no-quorum" } or nil })
@@ -81,12 +83,12 @@ local function stop_tick(seed, noise)
 	end
 	math.randomseed(seed)
 	local draws = {}
-	for tick = 1, TICKS do draws[tick] = { fault = tick < QUIET_FROM and math.random(6), reload = math.random(3) } end
+	for tick = 1, TICKS do draws[tick] = { fault = math.random(6), reload = math.random(3) } end
 	for tick, draw in ipairs(draws) do
 		local edited, elapsed = draw.fault == 1, model.tick
-		model.down, model.invalid = draw.fault == 2, not edited and draw.reload == 1
+		model.down, model.invalid = draw.fault == 2 and tick < QUIET_FROM, not edited and draw.reload == 1
 		model.edition, model.now, model.tick = edited and tostring(tick) or model.edition, model.now + 10, task.event()
-		if edited or noise and draw.reload < 3 then reload.and_resume(node) end
+		if edited or draw.reload < 3 then reload.and_resume(node) end
 		elapsed:set()
 		node.step:start(step)
 		settle()
@@ -96,45 +98,15 @@ local function stop_tick(seed, noise)
 			return tick
 		end
 	end
+	return math.huge
 end
 
-describe("a reload", function()
-	it("never makes a restart unsafe, and delays it only if the policy has changed", function()
+describe("reloads", function()
+	it("never make the restart of a leader unsafe, and cannot prevent it", function()
 		scratch.logged(function()
 			for seed = SEED or 1, SEED or SEEDS do
-				assert.equal(assert(stop_tick(seed)), stop_tick(seed, "noise"), "seed " .. seed)
+				assert(stop_tick(seed) <= QUIET_FROM + MEASUREMENT, "the restart is late with seed " .. seed)
 			end
 		end)
 	end)
-
-	local POLICY = [[
-		local flag = args.flag
-		return {
-			discover = static { "127.0.0.1" }, state_dir = "/nonexistent", etcd = { data_dir = "/nonexistent" },
-			keep = { interval = tonumber(args.interval) }, backup = { to = directory { path = args.store } },
-			exec = function() return { "etcd", flag } end, approve = function() return %s end,
-		}
-	]]
-	for what, change in pairs {
-		["nothing"] = {}, ["the body of a function"] = { body = "false" }, ["a computed key"] = { interval = "7" },
-		["a value that a function has captured"] = { flag = "--new" }, ["the backup store"] = { store = "/new" },
-	} do
-		local unchanged = not next(change)
-		it(("%s the run if %s has changed"):format(unchanged and "keeps" or "replaces", what), function()
-			local here, inputs = scratch.new(), {}
-			finally(function() here:remove() end)
-			local node <close> = running_node(function()
-				return assert(policy_file.reload { policy = here:write("policy.lua", POLICY:format(inputs.body or "true")),
-					args = { flag = inputs.flag or "--old", interval = inputs.interval or "5", store = inputs.store or "/old" } })
-			end)
-			local services = node.services
-			local run, policy, approvals = services.run, services.policy, assert(services.run.approvals)
-			inputs = change
-			scratch.logged(reload.and_resume, node)
-			settle()
-			assert.equal(unchanged, run == services.run)
-			assert.not_equal(policy.discover, services.run.policy.discover)
-			assert.not_equal(approvals, services.run.approvals)
-		end)
-	end
 end)

@@ -100,7 +100,7 @@ local function machine(says)
 			}
 		end },
 		["supervisor.maintenance"] = {
-			begin = function() return { rounds = true } end, refresh = function() end,
+			begin = function() return { rounds = true } end,
 			pass = function(kept)
 				m.at_work = assert(kept.services.run.rounds)
 				if says.error then error(says.error) end
@@ -495,10 +495,8 @@ describe("supervise", function()
 	end)
 
 	it("restarts etcd when a job asks, even if a reload comes first", function()
-		local says = {}
-		local m = machine(says)
+		local m = machine {}
 		m.comes_to "run"
-		says.policy = { path = "/edited", etcd = m.kept.services.policy.etcd, keep = m.kept.services.policy.keep }
 		m.options.signal "HUP"
 		m.kept.services.etcd:restart()
 		m.comes_to "stop"
@@ -707,25 +705,26 @@ describe("supervise", function()
 		local m = machine(says)
 		m.comes_to "run"
 		local policy = m.kept.services.policy
-		local function reload()
-			local before = m.reloads
-			m.options.signal "HUP"
-			repeat task.sleep(0.001) until m.reloads > before
-		end
-		reload()
+		m.options.signal "HUP"
+		m.comes_to "start"
+		m.comes_to "run"
 		assert.equal(policy, m.kept.services.policy)
 		assert.truthy(table.concat(said, "\n"):find("keeping the current policy: wrong.lua:1: no", 1, true))
 		says.policy = { path = "/none", etcd = policy.etcd, keep = policy.keep }
 		m.kept.jobs.marker.confirmed = "7"
-		reload()
+		m.options.signal "HUP"
+		m.comes_to "start"
+		m.comes_to "run"
 		assert.equal(says.policy, m.kept.services.policy)
 		assert.is_nil(m.kept.jobs.marker.confirmed) -- it may name others
 		says.policy = { path = "/none", etcd = { data_dir = "/other" }, keep = policy.keep }
-		reload()
+		m.options.signal "HUP"
+		m.comes_to "start"
+		m.comes_to "run"
 		assert.equal("/none", m.kept.services.policy.etcd.data_dir)
 		assert.truthy(table.concat(said, "\n"):find("etcd.data_dir requires a restart", 1, true))
 		assert.same({ 1, {}, 3 }, { m.started, m.signals, m.reloads })
 		m.options.signal "TERM"
-		ends(m, 0, "boot start run stop")
+		assert.equal(0, (m.work:join()))
 	end)
 end)

@@ -12,6 +12,17 @@ local links = {}
 
 local TIMEOUT = 3 -- seconds
 local HEARTBEAT = 5 / 3 -- seconds between two on each Raft stream, whatever etcd's settings
+local KEEP_SAMPLING = 60 -- seconds for which a cancelled caller is expected back
+
+---@class LinkSampler  outlives a caller that a reload cancels, so that the next one need not start over
+---@field subject string  the leader and the endpoints
+---@field expires number
+---@field ready Event
+---@field task Task?
+---@field before table?  the metrics at the start of the last complete period
+---@field after table?
+
+local unread ---@type LinkSampler?
 
 local function note_peers(f, metrics)
 	for _, probe in pairs(f.probes) do
@@ -45,17 +56,47 @@ local function misses_heartbeats(probe, before, after)
 	return followers > 0 and after.heartbeats_received - before.heartbeats_received < (peers - 0.5) * sent / followers
 end
 
+-- Samples one period after another, so that an unread result is never older than one period.
+local function sample(sampler, via)
+	local _ <close> = setmetatable({}, { __close = function()
+		sampler.expires = 0
+		sampler.ready:set()
+	end })
+	repeat
+		local due, before = task.now() + 2 * HEARTBEAT, backend.metrics(via)
+		local counted = (before[via.endpoints[1]] or {}).heartbeats_received
+		if counted then task.sleep(math.max(HEARTBEAT, due - task.now())) end
+		sampler.before, sampler.after = before, counted and backend.metrics(via) or before
+		sampler.ready:set()
+	until not counted or task.now() > sampler.expires
+	return true
+end
+
+-- Returns the members' metrics at the start and the end of a period.
+local function last_period(via, leader)
+	local endpoints = table.move(via.endpoints, 1, #via.endpoints, 1, {})
+	table.sort(endpoints)
+	local subject, sampler = ("%s %s"):format(leader, table.concat(endpoints, " ")), unread
+	if not sampler or sampler.subject ~= subject or task.now() > sampler.expires then
+		if sampler then sampler.expires = 0 end
+		sampler = { subject = subject, expires = 0, ready = task.event() }
+		sampler.task = task.spawn(sample, sampler, via)
+	end
+	unread, sampler.expires = sampler, task.now() + KEEP_SAMPLING
+	sampler.ready:wait()
+	if not sampler.after then assert(sampler.task:join()) end
+	unread = nil
+	sampler.task:cancel()
+	return sampler.before, sampler.after
+end
+
 ---(waits) Like `survey`, but takes a few seconds to count the heartbeats that the followers receive. Those that miss
 ---some count as disconnected from each other.
 ---@param run Run
 ---@param f Facts
 function links.measure(run, f)
 	if not f.cluster or #f.cluster.members < 3 then return end
-	local via, deaf = gateway.via(run, f.cluster), {}
-	local due, before = task.now() + 2 * HEARTBEAT, backend.metrics(via)
-	if not (before[via.endpoints[1]] or {}).heartbeats_received then return note_peers(f, before) end
-	task.sleep(math.max(HEARTBEAT, due - task.now()))
-	local after = backend.metrics(via)
+	local deaf, before, after = {}, last_period(gateway.via(run, f.cluster), f.cluster.leader)
 	note_peers(f, after)
 	for _, probe in pairs(f.probes) do
 		local follows = probe.peers and probe.member_id ~= probe.leader

@@ -4,6 +4,7 @@ local etcd = require "core.etcd"
 local fragmented = require "spec.support.fragmented"
 local fresh = require "spec.support.fresh"
 local precondition = require "facts.precondition"
+local task = require "core.task"
 
 local ACTIVE = 'etcd_network_active_peers{Local="%s",Remote="%s"} %d'
 local SENT = 'etcd_network_peer_sent_bytes_total{To="%s"} %g'
@@ -33,8 +34,12 @@ local function obstacle(followers)
 		request = function(_, endpoint) return { status = 200, body = metrics(names[endpoint]) } end }
 	fresh("reconcile.observe.links", {
 		["etcd.gateway"] = gateway, ["etcd.backend"] = fresh("etcd.backend", { ["etcd.gateway"] = gateway }),
-		["core.task"] = { now = os.time, sleep = function() samples = samples + 1 end },
+		["core.task"] = setmetatable({ sleep = function()
+			samples = samples + 1
+			task.sleep(0)
+		end }, { __index = task }),
 	}).measure({}, f)
+	task.sleep(0) -- lets the cancelled sampler end
 	assert.is_nil(precondition.obstacle(f, "a restart", ids.b))
 	return precondition.obstacle(f, "a restart", ids.a)
 end
@@ -58,4 +63,64 @@ describe("a leader", function()
 			assert.matches("cannot reach each other", obstacle(followers))
 		end)
 	end
+end)
+
+describe("a measurement whose caller was cancelled", function()
+	local links, f, ids, period, active
+
+	local function settle()
+		for _ = 1, 3 do task.spawn(os.time):join() end
+	end
+
+	local function end_period()
+		local ended = period
+		period = task.event()
+		ended:set()
+		settle()
+	end
+
+	-- Returns whether a new caller has to wait for another period.
+	local function waits()
+		local done
+		local caller = task.spawn(function() done = links.measure({}, f) or true end)
+		settle()
+		local waited = not done
+		end_period()
+		caller:join()
+		return waited
+	end
+
+	before_each(function()
+		f, ids = fragmented "a"
+		period, active = task.event(), { [etcd.hex(ids.c)] = true }
+		links = fresh("reconcile.observe.links", {
+			["etcd.gateway"] = { via = function() return { endpoints = f.cluster.endpoints } end },
+			["etcd.backend"] = { metrics = function(via)
+				return { [via.endpoints[1]] = { heartbeats_received = 0, sent = {}, active_peers = active } }
+			end },
+			["core.task"] = setmetatable({ sleep = function() period:wait() end }, { __index = task }),
+		})
+		local caller = task.spawn(links.measure, {}, f)
+		settle()
+		caller:cancel()
+		end_period()
+	end)
+
+	it("gives the next caller its latest period, and only that caller", function()
+		active = { [etcd.hex(ids.b)] = true }
+		end_period()
+		assert.is_false(waits())
+		assert.same({ [ids.b] = true }, precondition.healthy_probe(f, ids.a).peers)
+		assert.is_true(waits())
+	end)
+
+	it("is not used under another leader", function()
+		f.cluster.leader = ids.b
+		assert.is_true(waits())
+	end)
+
+	it("is not used for other members", function()
+		table.remove(f.cluster.endpoints)
+		assert.is_true(waits())
+	end)
 end)
