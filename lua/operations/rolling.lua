@@ -190,6 +190,17 @@ function rolling:final_obstacle(f, request, cost)
 	return disruption.step_down(self.services.run, f, self:member(f), "before the restart")
 end
 
+---Returns why the last trial no longer holds, and forgets it. Unlike the policy, these files change without a reload.
+---@private
+function rolling:outdated_trial()
+	local tried = self.trial and self.trial.launch
+	if not tried then return nil end
+	local changes = pending.changes(tried, pending.describe({ argv = tried.argv, env = tried.env }, tried))
+	if not changes.program and not changes.ca then return nil end
+	self.trial = nil
+	return "the etcd binary or a CA file has just been replaced; checking again"
+end
+
 ---(waits) Restarts etcd if it is this node's turn. Otherwise the request's tracker has the reason.
 ---@param f Facts
 ---@param request RestartRequest
@@ -210,7 +221,7 @@ function rolling:restart(f, request, cost)
 	local previous, before = self.published, f
 	local announced = self:announce(f)
 	f = reprobe(services.run, f)
-	local obstacle = self:final_obstacle(f, request, cost)
+	local obstacle = self:final_obstacle(f, request, cost) or self:outdated_trial()
 	if not obstacle then services.coordinator:resign() end
 	if not obstacle and not operation.lock:may_start() then
 		obstacle = "the maintenance lock expired before the restart; retrying"

@@ -3,6 +3,7 @@
 local build = require "spec.support.build"
 local fragmented = require "spec.support.fragmented"
 local fresh = require "spec.support.fresh"
+local pending = require "launch.pending"
 local scratch = require "spec.support.scratch"
 local supervisor = require "spec.support.supervisor"
 local task = require "core.task"
@@ -78,6 +79,20 @@ describe("a rolling restart", function()
 		assert.same({ false, "ok" }, { follow(f) })
 		assert.equal(1, tracker.done)
 	end)
+
+	for _, name in ipairs { "server", "ca.crt" } do
+		it("does not stop etcd for a file that was replaced after its trial: " .. name, function()
+			local here = scratch.new()
+			finally(function() here:remove() end)
+			local command = { argv = { here:write("server", "#!/bin/sh\n", "0755") },
+				env = { ETCD_TRUSTED_CA_FILE = here:write("ca.crt", "old") } }
+			rolling:try(pending.describe(command))
+			assert.is_false(restart(function() here:write(name, "#!/bin/sh\n# new\n", "0755") end))
+			assert.same({ false, {} }, { lock.held, etcd.keys })
+			rolling:try(pending.describe(command))
+			assert.is_true(restart())
+		end)
+	end
 
 	it("transfers leadership first, and does not stop a leader that cannot", function()
 		f = fragmented "a"
