@@ -466,20 +466,23 @@ local function repair_backups_and_grow(w)
 	await_cluster(w, a, b, c, d, e)
 end
 
--- The last node restores a backup by itself, while the other two keep serving.
+-- The last node recovers while the other two are off, and they return while it is off.
 local function end_fork(w)
 	local nodes <close> = production.boot(w, 3)
 	local a, b, c = set_up(w, nodes)
 	local id = await_cluster(w, a, b, c).cluster_id
 	local diagnose, rejoin, gate = steps(w, "split-brain")
-	c.sh "systemctl stop etcd-bootstrap"
-	production.install_policy(c, replaced(nodes.policy, "static %b{}", ("static { %q }"):format(c.address)))
-	c.sh "etcd-bootstrap restore latest --aside; systemctl start etcd-bootstrap"
-	w:must_put(a.name, "written", "in the old cluster")
+	for _, node in ipairs { a, b } do power_off(node) end
+	await_output(c, "etcd-bootstrap recover", "dry run")
+	c.sh "etcd-bootstrap recover --yes"
 	w:must_put(c.name, "written", "in the new cluster")
+	power_off(c)
+	for _, node in ipairs { a, b } do start(node) end
+	for _, node in ipairs { a, b } do node.sh "systemctl start etcd-bootstrap" end
+	w:must_put(a.name, "written", "in the old cluster")
+	c.sh "systemctl start etcd-bootstrap"
 	await_output(a, diagnose.script, "are a fork")
 
-	production.install_policy(c, nodes.policy)
 	rejoin(c)
 	gate(a)
 	world.invariant(assert.equal, id, await_cluster(w, a, b, c).cluster_id)
