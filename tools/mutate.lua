@@ -10,6 +10,7 @@
 -- SPDX-License-Identifier: MIT
 
 local BUILD = os.getenv "BUILD" or "build"
+local TIMED_OUT = 124 -- exit status of timeout(1)
 local LONG = 60 -- seconds for each spec while nothing is changed
 local patience = LONG -- with a change, a few times what they took before
 
@@ -50,7 +51,7 @@ end
 
 local function run(command)
 	local _, _, status = os.execute(command)
-	return status == 0
+	return status == 0, status
 end
 
 -- The files below a directory in which that text stands, and that one, if it is there.
@@ -173,7 +174,9 @@ local COMMAND = "cd %s && LUA_PATH='lua/?.lua;;' ETCD_BOOTSTRAP=$PWD/%s BUILD=$P
 -- next.
 local function passes(specs)
 	for i, spec in ipairs(specs) do
-		if not run(COMMAND:format(copy, binary, BUILD, patience, binary, spec)) then
+		local passed, status = run(COMMAND:format(copy, binary, BUILD, patience, binary, spec))
+		if status == TIMED_OUT then print(("timeout: %s took over %d s, which counts as noticed"):format(spec, patience)) end
+		if not passed then
 			table.insert(specs, 1, table.remove(specs, i))
 			return false
 		end

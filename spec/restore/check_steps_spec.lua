@@ -4,6 +4,7 @@ local build = require "spec.support.build"
 local etcd = require "core.etcd"
 local exit = require "reconcile.exit"
 local fresh = require "spec.support.fresh"
+local old_data = require "restore.old_data"
 local scratch = require "spec.support.scratch"
 
 local FORMS, STEPS = { "node", "cluster", "automatic", "recovery" }, { "observed", "chosen", "staged", "stopped" }
@@ -24,6 +25,8 @@ local checks = fresh("restore.checks", {
 	["etcd.storage.database"] = { cluster_version = reports "version", size = reports "size",
 		revision = function(path) return path == job.run.place.database and host.revision or nil end },
 	["operations.takeover"] = { offered = reports "supervised" },
+	["restore.old_data"] = { furthest = function(...) return host.furthest or old_data.furthest(...) end,
+		equivalent = function(...) return host.equivalent or old_data.equivalent(...) end },
 	["restore.order.join_check"] = replace("restore.order.join_check", {
 		disk = function(_, bytes) return bytes > host.free and "no space" end }),
 	["restore.order.scope"] = replace("restore.order.scope", { conflict = reports "conflict", ask = reports "unable" }),
@@ -170,6 +173,13 @@ local function drill_cluster() host.drill = build.CLUSTER end
 
 -- By form and step: the behaviour, its outcome, and the changes that cause it.
 local LIMITS = {
+	["node observed"] = {
+		{ "advises an empty node to join the serving cluster", "instead, start the service$", quorum },
+		{ "does not advise moving the serving cluster's data away", "instead, start the service$", quorum,
+			function() f.data_dir.cluster_id = build.CLUSTER end },
+		{ "advises the command that joins a successor", "instead, run `rejoin`$", quorum,
+			function() f.successor = { id = build.CLUSTER, command = "rejoin" } end },
+	},
 	["node chosen"] = {
 		{ "gives up newer writes with --aside", PASSES, running(build.CLUSTER, REVISION + 1), option "aside" },
 		{ "ignores the revision of another cluster", PASSES, running("8", REVISION + 1) },
@@ -178,6 +188,8 @@ local LIMITS = {
 		{ "advises --aside for a named backup", refused "with newer writes.*%-%-aside", damaged(REVISION + 1), named },
 	},
 	["node staged"] = {
+		{ "warns of the newer writes that a member sets aside", "^warn: .*revision 101", option "aside",
+			function() f.data_dir.state, host.furthest = "member", { name = "a", revision = REVISION + 1 } end },
 		{ "accepts a running member of the new cluster", PASSES, running(NEW) },
 		{ "leaves the version to a replay", PASSES, newer_backup, function() job.staged.point = {} end },
 	},
@@ -196,6 +208,7 @@ local LIMITS = {
 		{ "refuses a drill without a supervisor", "spare nodes", option "drill", drill_cluster, unsupervised },
 	},
 	["cluster chosen"] = {
+		{ "waits until the upload is due", refused "again in 1 s", quorum, drained, function() f.now = f.now + 14 end },
 		{ "waits for no upload without quorum", PASSES, drained },
 		{ "advises no --aside for `latest`", "restore [^`]*latest` on each.*compare it first", unsupervised },
 		{ "advises --aside for a named backup", "%-%-aside` on each.*every later write is lost", unsupervised, named },
@@ -211,6 +224,8 @@ local LIMITS = {
 	},
 	["cluster stopped"] = {
 		{ "accepts a node at the backup's revision", PASSES, stopped {} },
+		{ "compares nothing without an old cluster", PASSES, newer, function() job.scope.cluster_id = nil end },
+		{ "ignores revisions without a client's write", PASSES, newer, function() host.equivalent = REVISION + 1 end },
 		{ "ignores a node that stopped for another cluster", PASSES, stopped({ revision = REVISION + 1 }, "8") },
 		{ "gives up newer writes for a named backup", PASSES, newer, named },
 		{ "gives up newer writes for a file", PASSES, newer, function() job.choice.backup = nil end },
