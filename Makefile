@@ -198,4 +198,7 @@ chaos: $(BIN) $(if $(BREAK),testbin) ## inject faults into real clusters: SCENAR
 soak: $(BIN) ## run fresh seeds of every chaos scenario and of CI's integration specs; RUNS=10 JOBS=1
 	@BUILD=$(BUILD) BINARY=$(abspath $(BINARY)) tools/testing/soak
 
-.PHONY: chaos soak
+known-bugs: $(BIN) testbin ## check that the chaos harness still finds the bugs of old releases; SCENARIO=NAME selects
+	@BUILD=$(BUILD) $(BIN) lua tools/chaos/known_bugs/main.lua
+
+.PHONY: chaos soak known-bugs
