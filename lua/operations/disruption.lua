@@ -21,10 +21,11 @@ local SETTLE_TIMEOUT = 2 -- seconds for the followers to learn of a new leader
 local RETRY_MEASUREMENT = 10 -- seconds
 local RETRY_TRANSFER = { base = 15, cap = 300, jitter = 0 } -- seconds after a transfer that had to be undone
 
-local state_of = private() -- why the leader could not step down, and when it tries again
+-- Why the leader could not step down, and when it tries again. The key is the state directory, which outlasts a reload.
+local state_of = private()
 
 local function postponed(run)
-	local last = state_of(run)
+	local last = state_of(run.state)
 	return task.now() < (last.retry_at or 0) and last.reason or nil
 end
 
@@ -94,26 +95,12 @@ local function left_behind(run, before, id)
 	return lost
 end
 
----(waits) Makes sure that this member is not the leader, and that the others work under their new one. If they do not,
----it takes the leadership back. Returns why the member must stay in service, or nil. The second result is true if only
----the request for the transfer failed.
----@param run Run
----@param f Facts  just probed
----@param id Id?
----@param purpose string  for the log
----@return string?, boolean?
-function disruption.step_down(run, f, id, purpose)
-	if not f.cluster or not precondition.leads(f, id) then return nil end
-	local leader, last = leader_probe(f, id), state_of(run)
-	if not leader then return "the leader is changing" end
-	if postponed(run) then return last.reason end
-	links.measure(run, f)
-	local successor, obstacle = precondition.next_leader(f, id)
-	if obstacle then last.reason, last.retry_at = obstacle, task.now() + RETRY_MEASUREMENT end
-	if not successor or obstacle then return obstacle end
+-- Has the results of `step_down`. It must not be cancelled, or a follower could stay cut off from the new leader.
+local function try_successor(run, f, leader, successor, purpose)
+	local last = state_of(run.state)
 	local ok, message = transfer(run, f, leader, successor, purpose)
 	if not ok then return message, true end
-	local lost = left_behind(run, f, id)
+	local lost = left_behind(run, f, leader.member_id)
 	last.failures = lost and (last.failures or 0) + 1
 	if not lost then
 		log.info("transferred leadership to member " .. etcd.hex(successor.id))
@@ -125,6 +112,32 @@ function disruption.step_down(run, f, id, purpose)
 	transfer(run, f, precondition.healthy_probe(f, successor.id), clusters.find(f.cluster.members, leader.member_id),
 		"again, because " .. last.reason)
 	return last.reason
+end
+
+---(waits) Makes sure that this member is not the leader, and that the others work under their new one. If they do not,
+---it takes the leadership back. Returns why the member must stay in service, or nil. The second result is true if only
+---the request for the transfer failed.
+---@param run Run
+---@param f Facts  just probed
+---@param id Id?
+---@param purpose string  for the log
+---@return string?, boolean?
+function disruption.step_down(run, f, id, purpose)
+	if state_of(run.state).transferring then return "the leader is changing" end
+	if not f.cluster or not precondition.leads(f, id) then return nil end
+	local leader, last = leader_probe(f, id), state_of(run.state)
+	if not leader then return "the leader is changing" end
+	if postponed(run) then return last.reason end
+	links.measure(run, f)
+	local successor, obstacle = precondition.next_leader(f, id)
+	if obstacle then last.reason, last.retry_at = obstacle, task.now() + RETRY_MEASUREMENT end
+	if not successor or obstacle then return obstacle end
+	last.transferring = true
+	local result = assert(task.spawn(function()
+		local _ <close> = setmetatable({}, { __close = function() last.transferring = nil end })
+		return { try_successor(run, f, leader, successor, purpose) }
+	end):join())
+	return result[1], result[2]
 end
 
 ---(waits) Waits until the member has applied what was committed while it was out of service. Returns its probe.

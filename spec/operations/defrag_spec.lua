@@ -32,7 +32,7 @@ local function apply(me, target, o)
 	fakes["operations.disruption"] = fresh("operations.disruption", fakes)
 	local defrag = fresh("operations.defrag", fakes)
 	local lock = { may_start = function() return not o.late end, relax = function() end }
-	local attempt, message = defrag.apply({ place = {}, once = once.new() }, f, plan, {}, lock)
+	local attempt, message = defrag.apply({ place = {}, state = {}, once = once.new() }, f, plan, {}, lock)
 	return table.concat(calls, " "), attempt, message
 end
 

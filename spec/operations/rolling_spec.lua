@@ -6,6 +6,7 @@ local fresh = require "spec.support.fresh"
 local pending = require "launch.pending"
 local scratch = require "spec.support.scratch"
 local supervisor = require "spec.support.supervisor"
+local tables = require "util.tables"
 local task = require "core.task"
 
 describe("a rolling restart", function()
@@ -22,6 +23,10 @@ describe("a rolling restart", function()
 		local gateway = { via = function() return {} end }
 		local links = { survey = function() end, measure = function() end, dial = function() return etcd.unreachable or {} end }
 		local function reprobe()
+			if etcd.new_leader and etcd.probed then
+				etcd.probed:set()
+				etcd.responds:wait()
+			end
 			for _, probe in pairs(etcd.new_leader and etcd.facts.probes or {}) do probe.leader = etcd.new_leader end
 			return etcd.facts
 		end
@@ -109,6 +114,23 @@ describe("a rolling restart", function()
 		etcd.facts = f
 		assert.same({ false, false }, { restart(), lock.held, etcd.new_leader })
 		assert.matches("cannot reach each other", tracker.waiting)
+	end)
+
+	it("takes the leadership back, and backs off, although a reload cancels the restart after the transfer", function()
+		f = fragmented "a"
+		etcd.facts, etcd.after_transfer = f, fragmented("a", { b = { verdict = "no-quorum" }, c = { verdict = "no-quorum" } })
+		etcd.probed, etcd.responds = task.event(), task.event()
+		scratch.logged(function()
+			local step = task.spawn(rolling.restart, rolling, f, { tracker = tracker, detail = "a change" })
+			etcd.probed:wait()
+			step:cancel()
+			step:join()
+			services.run = tables.copy(services.run)
+			etcd.responds:set()
+			task.spawn(os.time):join()
+		end)
+		assert.same({ ids.a, {} }, { etcd.new_leader, services.etcd.restarts })
+		assert.matches("had no quorum while", (rolling:obstacle(f, {})))
 	end)
 
 	it("takes the leadership back if a follower has no quorum under the new leader", function()
