@@ -38,6 +38,7 @@ describe("approve", function()
 		local hook <close> = webhook(w, "change freeze")
 		w:founded "a b c"
 		w:must_put("a", "key", "value")
+		w:lead("a", "a b c") -- the next command does not wait for an election
 		w:kill "c"
 		w:list { "a", "b", dead "c", "d", desired = 3 }
 		assert.matches("^remove: .*approve function would be asked first", command(w, "d", "plan", 0))
@@ -82,6 +83,7 @@ describe("approve", function()
 		assert.not_matches("approve", command(w, "a", "evict", 0, { "--member", "d" }))
 		w:converge "a b c"
 
+		w:lead("a", "a b c") -- the next command does not wait for an election
 		w:kill "c"
 		w:list { "a", "b", dead "c" }
 		hook:set("/", "yes")
