@@ -141,7 +141,7 @@ cloud.describe("the migration guide takes over a cluster on AWS under", function
 
 	it("systemd", migration(manual.DEB,
 		"systemctl unmask etcd\n" .. manual.save(unit, "[Service]\nExecStart=/opt/old-etcd\n")
-			.. "systemctl daemon-reload; systemctl start etcd", unit, "systemctl restart"))
+			.. "systemctl daemon-reload; systemctl start etcd", unit, "systemctl stop"))
 
 	it("upstart", migration(manual.UPSTART,
 		manual.save(job, "exec /opt/old-etcd\n") .. "initctl start etcd", job, "initctl stop"))
