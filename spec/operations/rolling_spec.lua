@@ -133,6 +133,25 @@ describe("a rolling restart", function()
 		assert.matches("had no quorum while", (rolling:obstacle(f, {})))
 	end)
 
+	it("does not restart the former leader after a reload until the followers have been checked", function()
+		f = fragmented "a"
+		local probed, responds = task.event(), task.event()
+		etcd.facts, etcd.probed, etcd.responds = f, probed, responds
+		scratch.logged(function()
+			local step = task.spawn(rolling.restart, rolling, f, { tracker = tracker, detail = "a change" })
+			probed:wait()
+			step:cancel()
+			step:join()
+		end)
+		services.run, etcd.probed = tables.copy(services.run), nil
+		local during = restart()
+		scratch.logged(function()
+			responds:set()
+			task.spawn(os.time):join()
+		end)
+		assert.same({ false, true }, { during, restart() })
+	end)
+
 	it("takes the leadership back if a follower has no quorum under the new leader", function()
 		f = fragmented "a"
 		etcd.facts, etcd.after_transfer = f, fragmented("a", { b = { verdict = "no-quorum" } })
