@@ -99,8 +99,10 @@ end
 local function try_successor(run, f, leader, successor, purpose)
 	local last = state_of(run.state)
 	local ok, message = transfer(run, f, leader, successor, purpose)
-	if not ok then return message, true end
-	local lost = left_behind(run, f, leader.member_id)
+	-- A request that timed out may still have moved the leadership.
+	local moved = ok or precondition.leads(reprobe(run, f), successor.id)
+	local lost = moved and left_behind(run, f, leader.member_id) or nil
+	if not ok and not lost then return message, true end
 	last.failures = lost and (last.failures or 0) + 1
 	if not lost then
 		log.info("transferred leadership to member " .. etcd.hex(successor.id))
@@ -109,8 +111,9 @@ local function try_successor(run, f, leader, successor, purpose)
 	last.reason = ("member %s had no quorum while %s was the leader; check the network between their peer ports")
 		:format(plans.who(lost), plans.who(successor))
 	last.retry_at = task.now() + backoff.delay(last.failures, RETRY_TRANSFER)
-	transfer(run, f, precondition.healthy_probe(f, successor.id), clusters.find(f.cluster.members, leader.member_id),
-		"again, because " .. last.reason)
+	local _, failure = transfer(run, f, precondition.healthy_probe(f, successor.id),
+		clusters.find(f.cluster.members, leader.member_id), "again, because " .. last.reason)
+	if failure then log.warn(failure) end
 	return last.reason
 end
 

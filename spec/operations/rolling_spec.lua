@@ -40,6 +40,7 @@ describe("a rolling restart", function()
 				["core.task"] = clock, ["etcd.members"] = { transfer = function(_, _, id)
 					etcd.facts = etcd.after_transfer or etcd.facts
 					etcd.new_leader = not etcd.transfer_error and id or nil
+					if etcd.loses_responses then return nil, "timed out" end
 					return etcd.new_leader and true, etcd.transfer_error
 				end },
 			}),
@@ -156,6 +157,14 @@ describe("a rolling restart", function()
 		f = fragmented "a"
 		etcd.facts, etcd.after_transfer = f, fragmented("a", { b = { verdict = "no-quorum" } })
 		assert.same({ false, false, ids.a, {} }, { restart(), lock.held, etcd.new_leader, etcd.keys })
+	end)
+
+	it("checks the followers after a transfer whose response was lost, and logs a failed request to undo it", function()
+		f, etcd.loses_responses = fragmented "a", true
+		etcd.facts, etcd.after_transfer = f, fragmented("a", { b = { verdict = "no-quorum" } })
+		local lines = scratch.logged(rolling.restart, rolling, f, { tracker = tracker, detail = "a change" })
+		assert.same({ ids.a, {} }, { etcd.new_leader, services.etcd.restarts })
+		assert.matches("warn: cannot transfer leadership to a[^\n]*: timed out", table.concat(lines, "\n"))
 	end)
 
 	it("restarts a member that is out of service without the lock", function()
