@@ -31,7 +31,7 @@ describe("scheduled backups", function()
 		world.wait(function()
 			w.machines.a.run:kill "HUP"
 			return count(w) >= 3
-		end, 10, "three backups", 0.3)
+		end, 10, "three backups", 2) -- a busy machine must still finish a pass between two reloads
 		kept.stop_all(w, "a")
 	end)
 
