@@ -486,6 +486,14 @@ function World:members(via)
 	return cluster.members(self:client(via), self.tls)
 end
 
+---Waits until `holds` is true of the member list. A request for the list that fails is repeated.
+function World:await_members(via, holds, seconds, what)
+	world.wait(function()
+		local list, message = self:members(via)
+		return list and holds(list), message
+	end, seconds, what)
+end
+
 function World:health(name)
 	return cluster.healthy(self:client(name), self.tls)
 end

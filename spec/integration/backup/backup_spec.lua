@@ -305,7 +305,7 @@ describe("a backup", function()
 		local list = { desired = 2 }
 		for name in ("a b c"):gmatch "%S" do list[#list + 1] = { name, state = name == lost and "dead" or "live" } end
 		w:list(list)
-		world.wait(function() return #w:members(keeper).all == 2 end, 30, lost .. " is removed")
+		w:await_members(keeper, function(seen) return #seen.all == 2 end, 30, lost .. " is removed")
 		assert.equal(2, #backups())
 		local last = json.decode(world.read(w.root .. "/backups/" .. backups()[2]))
 		assert.equal(3, #last.members)

@@ -31,7 +31,7 @@ describe("the house", function()
 			w:must_work(name)
 			assert(os.remove(pause(name)))
 		end
-		world.wait(function() return #w:members(living[1]).all == 4 end, 20, lost .. " is removed")
+		w:await_members(living[1], function(list) return #list.all == 4 end, 20, lost .. " is removed")
 		world.wait(function() return not registered(lost) and registered(living[1]) end, 20, lost .. " is registered no more")
 		local remover, told = kept.says(w, living, "membership changed: removed member"), 0
 		for _, name in ipairs(living) do
@@ -44,7 +44,7 @@ describe("the house", function()
 		local left = kept.others(table.concat(living, " "), keeper)
 		w:kill(keeper)
 		lose(lost .. keeper)
-		world.wait(function() return #w:members(left[1]).all == 3 end, 30, keeper .. " is removed by the next keeper")
+		w:await_members(left[1], function(list) return #list.all == 3 end, 30, keeper .. " is removed by the next keeper")
 		w:converge(table.concat(left, " "))
 		kept.stop_all(w, table.concat(left, " "))
 	end)

@@ -43,7 +43,7 @@ describe("etcd.tls.issue", function()
 		w:list(maintained.NAMES)
 		kept.keep(w, "c")
 		w:converge "a b c"
-		world.wait(function() return w:members "a".by.c.peer == w:peer "c" end, 60, "c is registered at its new address")
+		w:await_members("a", function(list) return list.by.c.peer == w:peer "c" end, 60, "c has its new peer URL")
 		kept.stop_all(w, "a b c")
 	end)
 
