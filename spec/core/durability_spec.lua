@@ -8,6 +8,7 @@ local scripts = require "spec.support.scripts"
 
 local TRACED = "trace=/^(write|fsync|(rename|link|unlink|mkdir|rmdir)(at2?)?)$"
 local DIRECTORIES = { a = true, b = true, ["b/c"] = true, ["."] = true }
+local EIO = "I%l*/[Oo]%l* error" -- glibc says "Input/output error", and musl "I/O error"
 local SCRIPT = 'local fs, pipe = require "core.fs", require "core.pipe"; assert(%s)'
 
 -- Each call finds the file a/old, the empty directory b, and the symlink `link` to a/old.
@@ -68,7 +69,7 @@ for _, case in ipairs(CASES) do
 			local position = nth
 
 			it(("fails if the fsync of %s fails, unless it is a directory without fsync"):format(path), function()
-				assert.matches("Input/output error", trace(call, failing(position, "EIO")).stderr)
+				assert.matches(EIO, trace(call, failing(position, "EIO")).stderr)
 				assert.equal(DIRECTORIES[path] and 0 or 1, trace(call, failing(position, "EINVAL")).status)
 			end)
 		end
