@@ -111,9 +111,10 @@ function commands.status(name)
 	print(name .. " " .. state(name):match "[^,]+")
 end
 
+-- A spec can log in before this event, which must not start a job that it is installing.
 function commands.emit(event)
 	assert(event == "runlevel", "unknown event")
-	for _, file in ipairs(assert(fs.list "/etc/init")) do
+	for _, file in ipairs(assert(fs.list "/run/jobs-at-boot")) do
 		local name = file:match "^(.+)%.conf$"
 		if name and parse(name).at_boot then commands.start("--no-wait", name) end
 	end

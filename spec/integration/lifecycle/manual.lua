@@ -37,6 +37,7 @@ manual.TARBALL = "dpkg-deb -x /var/cache/apt/archives/etcd-server_*.deb /tmp/etc
 manual.UPSTART = manual.DEB
 	.. manual.save("/usr/sbin/initctl", '#!/bin/sh\nexec etcd-bootstrap lua /mnt/source/spec/integration/lifecycle/initctl.lua "$@"\n')
 	.. manual.save("/etc/systemd/system/upstart.service", "[Service]\nExecStart=initctl emit runlevel\n")
+	.. manual.save("/etc/tmpfiles.d/upstart.conf", "C /run/jobs-at-boot - - - - /etc/init\n")
 	.. "chmod +x /usr/sbin/initctl; mkdir -p /etc/init; systemctl add-wants multi-user.target upstart"
 
 return manual
