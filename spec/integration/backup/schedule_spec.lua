@@ -24,9 +24,9 @@ local function last_backup(w, name)
 end
 
 describe("scheduled backups", function()
-	world.it("continue while reloads come faster than keep.interval", function(w)
+	world.it("continue while reloads come faster than keep.interval and backup.every", function(w)
 		w:list { "a" }
-		kept.keep(w, "a", policy(w, 1, "interval = 60")) -- it would take several intervals to settle
+		kept.keep(w, "a", policy(w, 3, "interval = 60")) -- it would take several intervals to settle
 		world.wait(function() return kept.ready(w, "a") end, 20, "a is ready")
 		world.wait(function()
 			w.machines.a.run:kill "HUP"
