@@ -74,6 +74,7 @@ function report.text(f)
 	local backup, rows, unreachable = f.recovery.backup, nodes(f)
 	return RECOVER:format(plan.hex(data.cluster_id), rows, math.max(0, (own.last or 0) - own.committed))
 		.. (backup and ("Newest backup: %s, at revision %d.\n"):format(backup.name, backup.revision) or "")
+		.. (f.recovery.rolled_back and f.recovery.rolled_back.warning .. "\n" or "")
 		.. (unreachable ~= "" and UNREACHABLE:format(unreachable) or "")
 end
 

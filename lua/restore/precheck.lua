@@ -26,6 +26,8 @@ local precheck = {}
 ---@field stop boolean?  an etcd without a supervisor must be stopped first
 ---@field stop_all boolean?  so must every etcd, because they discard writes although a majority runs
 ---@field occupied boolean?  `command` passes only once this node's data is out of the way
+---@field rolled_back RolledBack?  which the recovery would undo
+---@field revision integer?  the highest that the survivor can have
 
 local function with(base, fields)
 	local copy = tables.copy(base)
@@ -132,6 +134,7 @@ function precheck.recovery(run, f, cluster_id, usable)
 	if not best then return nil end
 	local stop_all = tables.any(f.probes, function(probe) return probe.passed_over end) or nil
 	local result = { kind = "recovery", node = best ~= here and best.me.name or nil, stop_all = stop_all,
+		rolled_back = best.recovery.rolled_back, revision = best.recovery.progress.revision or best.recovery.ceiling,
 		refusal = gate_refusal(stop_all and alone(best) or best) }
 	if not result.refusal and best == here then
 		local binary, message = rebuild.tools(run)

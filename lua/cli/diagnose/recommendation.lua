@@ -1,5 +1,6 @@
 -- recommendation.lua - chooses the recovery or restore command that `diagnose` prints after a loss of quorum.
 -- SPDX-License-Identifier: MIT
+local advice = require "restore.advice"
 local ancestry = require "history.timelines.ancestry"
 local catalog = require "history.catalog"
 local check = require "util.check"
@@ -70,10 +71,13 @@ local function not_compared(f, d)
 end
 
 -- Returns what the recommended command may lose.
-local function risk(run, f, d)
+local function risk(run, f, d, result)
 	local text = d.recover and "A recovery loses every write that the chosen node has not received."
 		or ("A restore loses every write after %s, and without --cluster it has no dry run.")
-			:format(d.backup and "backup " .. tostring(d.backup.name) or "the snapshot")
+			:format(d.repeats_rollback and "the restored point" or d.backup and "backup " .. tostring(d.backup.name)
+				or "the snapshot")
+	local warning = result.warning or (result.rolled_back or {}).warning
+	if warning then text = ("%s %s"):format(warning, text) end
 	local kept = d.recover and (d.survivors[1] or {}).revision or not d.recover and (d.backup or {}).revision
 	local own = kept and (d.damaged or f.data_dir.state == "damaged") and database.revision(run.place.database)
 	if own and own > kept then
@@ -91,6 +95,18 @@ local function running_successor(f, id)
 	end)[1]
 end
 
+-- Returns the checks of the restore that takes the place of a recovery, if that would only undo a rollback.
+local function repeat_rollback(run, f, recovery)
+	local rolled_back = recovery.rolled_back
+	if not rolled_back or recovery.revision > rolled_back.known then return nil end
+	local arguments = rolled_back.backed_up and { "latest" } or advice.source(rolled_back.record)
+	local result = precheck.restore(run, f, arguments) --[[@as table]]
+	result.arguments = arguments
+	result.warning = ("%s If you want that, preview it with `%s` on %s."):format(rolled_back.warning,
+		recovery.cluster_command or command_line(run.policy, "recover"), recovery.node or f.me.name)
+	return result
+end
+
 -- Returns the result of the checks for the source that loses least: a survivor, or else a backup.
 local function best_form(run, f, d)
 	local data, id = f.data_dir, d.lost.id
@@ -103,7 +119,7 @@ local function best_form(run, f, d)
 		and not survivors.is_corrupt(run, f)
 	local successor = running_successor(f, id)
 	local result = successor and precheck.recovery(run, f, successor.id) or precheck.recovery(run, f, id, usable)
-	if result then return result end
+	if result then return repeat_rollback(run, f, result) or result end
 	if d.store_problem and not d.backup then
 		return { kind = "restore", refusal = "repair access to the backup store first, or fetch a snapshot file" }
 	end
@@ -146,10 +162,12 @@ local function after_lost_quorum(run, f, d)
 		d.recover = command_line(run.policy, "recover")
 	else
 		-- Programs run this JSON field on every node without `step.first`, so it moves the old data by itself.
+		local arguments = result.arguments or d.backup and d.backup.arguments or { ANY_FILE }
 		d.restore_command = result.command
-			and (d.backup and d.backup.command or command_line(run.policy, "restore", ANY_FILE, "--aside"))
+			and command_line(run.policy, "restore", arguments[1], "--aside", table.unpack(arguments, 2))
+		d.repeats_rollback = result.arguments and true
 	end
-	d.risk = risk(run, f, d)
+	d.risk = risk(run, f, d, result)
 end
 
 -- To a probe, a node that has stopped for an order looks like a foreign server.

@@ -1,7 +1,7 @@
 -- Finds a rollback that the store records, but whose cluster was lost before its first backup.
 --
 -- Invariant: `latest` does not bring back writes that an operator has discarded, and discards none that the operator
--- did not know of.
+-- did not know of. The same holds for the command that `diagnose` recommends beside a survivor of the old cluster.
 -- SPDX-License-Identifier: MIT
 local ancestry = require "history.timelines.ancestry"
 local archive = require "history.points.archive"
@@ -31,6 +31,12 @@ local UNDO = "To restore the writes that it discarded, run `etcd-bootstrap resto
 ---@field target RestoreTargetRecord
 ---@field summary string
 ---@field undo string  how to restore what it discarded
+
+---@class RolledBack  A cluster that a rollback has replaced.
+---@field record TimelineRecord  of the rollback
+---@field known integer  the highest revision that the cluster was then known to have
+---@field backed_up boolean  the restored cluster, or a successor of it, has a backup
+---@field warning string  for a recovery
 
 -- A restore on a minority of the nodes never had quorum, and may have been given up.
 local function is_complete(cluster)
@@ -187,6 +193,31 @@ function rollback.advice(history, base, position, unusable)
 	if not source or source == unusable or not backup_order.is_good(source) then return nil end
 	return ("To keep the rollback to revision %d, run `etcd-bootstrap restore %s`. %s"):format(target.revision,
 		points.arguments(source, target.index and { index = target.index }), UNDO:format(points.arguments(base, position)))
+end
+
+---Returns the rollback that has replaced a cluster, unless an operator has since returned to that cluster's data.
+---@param history History
+---@param cluster_id string
+---@param outlived table<string, true>  successors after whose beginning the cluster has had quorum
+---@return RolledBack?
+function rollback.of_cluster(history, cluster_id, outlived)
+	local last
+	for _, cluster in ipairs(ancestry.sorted_clusters(history)) do
+		local record = cluster.replaces[cluster_id] and cluster.record
+		local counts = record and not (record.drill or record.automatic or outlived[cluster.id])
+			and not ancestry.replaced(history, record.parent or cluster_id)[cluster_id] -- that continues another successor
+			and (is_complete(cluster) or not (record.target or {}).revision) and not forks.is_ended(history, cluster.id)
+		if counts and (not last or cluster.first_revision > last.first_revision) then last = cluster end
+	end
+	local revision = last and (last.record.target or {}).revision
+	return revision and {
+		record = last.record, known = last.replaces[cluster_id].revision,
+		backed_up = tables.any(history.clusters, function(cluster)
+			return (cluster == last or cluster.replaces[last.id]) and backup_order.newest_of(cluster)
+		end),
+		warning = ("This cluster was rolled back to revision %d, as cluster %s. A recovery undoes that rollback, and brings "
+			.. "back the writes that it discarded."):format(revision, last.id),
+	} or nil
 end
 
 ---Returns the point of a recorded rollback that has an identity; see points.identified.

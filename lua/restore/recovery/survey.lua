@@ -15,6 +15,7 @@ local observe = require "reconcile.observe.observe"
 local origin = require "standing.origin"
 local private = require "util.private"
 local quorum_log = require "standing.quorum_log"
+local rollback = require "history.points.rollback"
 local rollcall = require "reconcile.observe.rollcall"
 local standing = require "standing.standing"
 local survivors = require "restore.recovery.survivors"
@@ -42,6 +43,7 @@ local ROUTE = "/recovery"
 ---@field corrupt boolean?  a CORRUPT alarm names this node's member
 ---@field backup RivalBackup?
 ---@field forked string?  the newest backup of the other side of a fork
+---@field rolled_back RolledBack?
 ---@field alive boolean?  the cluster has answered through the store
 ---@field taken Id[]?  the cluster IDs that the store or the marker knows
 
@@ -112,6 +114,9 @@ function survey.history(run, f)
 	end
 	f.recovery.backup, f.recovery.forked = survivors.backup(run, own)
 	f.forks = outlived(run, f, history)
+	local forked = {}
+	for _, id in ipairs(f.forks) do forked[etcd.hex(id)] = true end
+	f.recovery.rolled_back = rollback.of_cluster(history, etcd.hex(own), forked)
 	f.recovery.taken = taken_ids(run, f, history)
 	f.recovery.ceiling, f.recovery.corrupt = survivors.ceiling(run.place), survivors.is_corrupt(run, f)
 	f.ancestry = f.ancestry or {}

@@ -1,6 +1,10 @@
 -- The command that `diagnose` recommends, chosen by the real checks of `recover` and `restore`.
 -- SPDX-License-Identifier: MIT
+local archive_store = require "spec.support.archive_store"
+local catalog = require "history.catalog"
 local diagnosis = require "spec.support.diagnosis"
+local etcd = require "core.etcd"
+local testing = require "testing.facts"
 
 local ALONE = { a = "no-quorum", b = "refused", c = "refused" }
 local DEAD = { b = "dead", c = "dead" }
@@ -55,5 +59,111 @@ describe("the recommendation of diagnose", function()
 		assert.matches(note, (diagnosis.run { paused = true, default_policy = "/other.lua" }))
 		assert.not_matches(note, (diagnosis.run { paused = true }))
 		assert.not_matches(note, (diagnosis.run { default_policy = "/other.lua" }))
+	end)
+end)
+
+describe("the recommendation of diagnose for a survivor whose cluster was rolled back", function()
+	local OLD = etcd.hex(testing.facts { me = "a", machines = { a = "live", b = "live", c = "live" },
+		members = { "a", "b", "c" }, disk = "member" }.data_dir.cluster_id)
+	local STEP, WARNING = 1000000000, "A recovery undoes that rollback"
+	local store, backup, count
+	before_each(function()
+		store, count = archive_store.new(), 0
+		backup = store:snapshot(3, { cluster = OLD })
+	end)
+
+	-- Records a rollback with --cluster, from the survivor's revision. In `fields`, false removes a field.
+	local function record(fields)
+		count = count + 1
+		local new = { cluster_id = "b" .. count, member = "1", kind = "restore", parent = OLD, source = backup,
+			target = { revision = 3 }, first_revision = count * STEP + 3, peer_urls = { "http://10.0.0.12:2380" },
+			replaces = { [OLD] = { revision = 7 }, b1 = count > 1 and { revision = STEP + 3 } or nil } }
+		for key, value in pairs(fields or {}) do new[key] = value or nil end
+		assert(catalog.publish(store, new))
+	end
+
+	local function advised(situation)
+		situation = situation or { answers = ALONE, machines = DEAD, supervisor = {} }
+		situation.policy = { backup = { to = store } }
+		local text = diagnosis.run(situation):match "\nsurviving members.*"
+		local verb, rest = text:match "\n    etcd%-bootstrap (%l+) %S+([^\n]*)"
+		return verb and verb .. rest, text
+	end
+
+	it("repeats the rollback, and says what a recovery would do", function()
+		record()
+		local command, text = advised()
+		assert.equal(("restore %s --cluster"):format(backup), command)
+		assert.matches(WARNING, text)
+		assert.not_matches("better data", text)
+	end)
+
+	it("is the same on an empty node", function()
+		record()
+		assert.equal(("restore %s --cluster"):format(backup),
+			(advised { disk = "empty", answers = { c = "no-quorum" }, machines = { b = "dead" }, supervisor = {} }))
+	end)
+
+	it("repeats it on each node without a supervisor, and names the nodes that may have the restored data", function()
+		record()
+		local command, text = advised { answers = ALONE }
+		assert.equal("restore " .. backup, command)
+		assert.matches("Not compared: b, c", text)
+	end)
+
+	it("repeats the last rollback, with its point or file", function()
+		store:chunk(4, 7, { cluster = OLD })
+		record { target = { revision = 5, index = 5 } }
+		assert.equal(("restore %s --to-index 5 --cluster"):format(backup), (advised()))
+		record { source = "before.db" }
+		assert.equal("restore /path/to/before.db --cluster", (advised()))
+	end)
+
+	it("restores the new cluster's backup, even if that has no write of its own", function()
+		record()
+		store:snapshot(1, { cluster = "b1", revision = STEP + 3, at = 100 })
+		assert.equal("restore latest --cluster", (advised()))
+	end)
+
+	it("restores the backup of a cluster that was recovered from the new one", function()
+		record()
+		record { kind = "recovery", parent = "b1", source = "c", target = false }
+		store:snapshot(1, { cluster = "b2", revision = 2 * STEP + 3, at = 100 })
+		assert.equal("restore latest --cluster", (advised()))
+	end)
+
+	it("offers only the recovery, with a warning, if the backup is gone", function()
+		record()
+		store.files[backup .. ".db"], store.files[backup .. ".json"] = nil, nil
+		local command, text = advised()
+		assert.is_nil(command)
+		assert.matches(WARNING .. ".*`etcd%-bootstrap recover %S+ %-%-cluster` on a", text)
+	end)
+
+	it("recovers with a warning if the survivor has writes that the rollback did not know of", function()
+		record { replaces = { [OLD] = { revision = 6 } } }
+		local command, text = advised()
+		assert.equal("recover --cluster", command)
+		assert.matches(WARNING, text)
+	end)
+
+	for name, arrange in pairs {
+		["it was cancelled"] = function() store.files[("b1-%s-0.ended"):format(OLD)] = "{}" end,
+		["the old cluster has had quorum since"] = function() store.files[OLD .. "-b1.fork"] = "{}" end,
+		["a restore of the newest data has undone it"] = function() record { target = {} } end,
+		["a recovery has undone it"] = function() record { kind = "recovery", source = "c", target = false } end,
+	} do
+		it("recovers if " .. name, function()
+			record()
+			arrange()
+			local command, text = advised()
+			assert.equal("recover --cluster", command)
+			assert.not_matches(WARNING, text)
+		end)
+	end
+
+	it("recovers if only a minority of the nodes was restored", function()
+		record { peer_urls = { "http://x:2380", "http://y:2380", "http://z:2380" } }
+		assert.equal("recover --cluster", (advised()))
 	end)
 end)

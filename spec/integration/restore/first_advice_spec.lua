@@ -172,4 +172,28 @@ describe("the first advice", function()
 			w:must_get("c", "k", "before")
 		end)
 	end
+
+	world.it("keeps a rollback whose node is terminated, although a survivor has missed the order", function(w)
+		history.configure(w)
+		kept.founded(w, "a b c")
+		local name = history.back_up(w, "a", "before")
+		w:must_put("a", "k", "accident")
+		w:must_get("b", "k", "accident")
+		kept.stop_all(w, "b")
+		local run = w:beside("a", "restore", { name, "--cluster", "--yes" })
+		world.wait(function() return w:asides "c"[1] end, 60, "c has moved its data aside", 0.01)
+		run:kill "KILL"
+		history.kill(w, "a c")
+		w:wipe "c"
+		w:list { { "a", state = "dead" }, "b", "c", desired = 2 }
+		for node in ("b c"):gmatch "%S+" do kept.keep(w, node):says "wait" end
+		for node in ("b c"):gmatch "%S+" do
+			local printed = world.wait(function() return diagnosis(w, node).cluster_command end, 60, "a command on " .. node)
+			assert.matches("^etcd%-bootstrap restore ", printed)
+		end
+		assert.matches("A recovery undoes that rollback", output(w, "b", "recover"))
+		world.wait(function() return follow_advice(w, "b") end, 120, "b is ready")
+		w:converge "b c"
+		w:must_get("c", "k", "before")
+	end)
 end)
