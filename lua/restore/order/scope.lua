@@ -242,7 +242,8 @@ function scope.way_on(policy, found, f, order)
 		silent = tables.filter(found.nodes, function(node) return node.listed and node.state == "unreachable" end)[1]
 			or { name = order.node }
 	end
-	return silent and ("Bring node %s back. If it is lost, have the provider report it as terminated"):format(silent.name)
+	return silent and ("Bring node %s back, or retry shortly if it is only stopping etcd. If it is lost, have the "
+		.. "provider report it as terminated"):format(silent.name)
 		or ("If it was interrupted, run that command again on node %s, or `%s` there"):format(order.node,
 			cancel_command(policy))
 end
