@@ -76,8 +76,7 @@ local function risk(run, f, d, result)
 		or ("A restore loses every write after %s, and without --cluster it has no dry run.")
 			:format(d.repeats_rollback and "the restored point" or d.backup and "backup " .. tostring(d.backup.name)
 				or "the snapshot")
-	local warning = result.warning or (result.rolled_back or {}).warning
-	if warning then text = ("%s %s"):format(warning, text) end
+	if result.rolled_back then text = ("%s %s"):format(result.rolled_back.warning, text) end
 	local kept = d.recover and (d.survivors[1] or {}).revision or not d.recover and (d.backup or {}).revision
 	local own = kept and (d.damaged or f.data_dir.state == "damaged") and database.revision(run.place.database)
 	if own and own > kept then
@@ -101,8 +100,8 @@ local function repeat_rollback(run, f, recovery)
 	if not rolled_back or recovery.revision > rolled_back.known then return nil end
 	local arguments = rolled_back.backed_up and { "latest" } or advice.source(rolled_back.record)
 	local result = precheck.restore(run, f, arguments) --[[@as table]]
-	result.arguments = arguments
-	result.warning = ("%s If you want that, preview it with `%s` on %s."):format(rolled_back.warning,
+	result.arguments, result.rolled_back = arguments, rolled_back
+	result.refusal = result.refusal and ("%s. To undo the rollback instead, run `%s` on %s"):format(result.refusal,
 		recovery.cluster_command or command_line(run.policy, "recover"), recovery.node or f.me.name)
 	return result
 end

@@ -96,6 +96,7 @@ describe("the recommendation of diagnose for a survivor whose cluster was rolled
 		assert.equal(("restore %s --cluster"):format(backup), command)
 		assert.matches(WARNING, text)
 		assert.not_matches("better data", text)
+		assert.not_matches("etcd%-bootstrap recover", text)
 	end)
 
 	it("is the same on an empty node", function()
