@@ -16,6 +16,7 @@ local orders = require "standing.orders"
 local points = require "history.points.points"
 local request = require "restore.request"
 local restore = require "restore.restore"
+local rollback = require "history.points.rollback"
 local scope = require "restore.order.scope"
 local stored_login = require "restore.stored_login"
 local takeover = require "operations.takeover"
@@ -174,8 +175,8 @@ local function time_settled(job, f)
 		:format(math.ceil(late + interval + UPLOAD_TIME - f.now))
 end
 
--- Returns the node that has clients' writes beyond what is restored, and the revision of what is restored.
----@return OldData?, integer?
+-- Returns the node that has clients' writes beyond what is restored, the revision of that, and the node's cluster.
+---@return OldData?, integer?, Id?
 local function newer_node(job, f)
 	local revision, backup, id = request.revision(job.choice, job.staged), job.choice.backup, f.data_dir.cluster_id
 	if job.scope then
@@ -186,7 +187,7 @@ local function newer_node(job, f)
 	if not id or not revision then return nil, revision end
 	local node = old_data.furthest(job.run, f, id, job.scope and job.scope.nodes)
 	local newer = node and node.revision > revision and node.revision > old_data.equivalent(job.run, f, id, revision)
-	return newer and node or nil, revision
+	return newer and node or nil, revision, id
 end
 
 -- Returns the arguments that name what `latest` stands for.
@@ -194,21 +195,28 @@ local function by_name(choice)
 	return points.arguments(choice.backup, choice.point and { index = choice.point.tip.last })
 end
 
-local function no_newer_writes(job, f)
-	local policy, choice = job.run.policy, job.choice
-	if not choice.backup or choice.chosen or job.form == "node" and job.options.aside then return nil end
-	local node, revision = newer_node(job, f)
-	if not node then return nil end
-	local message = ("node %s has newer data than `latest` (revision %d, against %d)"):format(node.name, node.revision,
-		revision)
-	local named = by_name(choice)
+local function keep_or_give_up(job, f, node)
+	local policy, named = job.run.policy, by_name(job.choice)
 	if job.scope and (job.scope.pending or not order_possible(job, f)) then
-		return ("%s. To keep those writes, run `%s` there. To give them up, name the backup: `%s`"):format(message,
+		return ("To keep those writes, run `%s` there. To give them up, name the backup: `%s`"):format(
 			command_line(policy, "recover", "--cluster", "--yes"), advice.point(policy, job.options, named))
 	end
-	return ("%s. If most members still have their data, start them: that loses nothing. Otherwise make sure that they "
+	return ("If most members still have their data, start them: that loses nothing. Otherwise make sure that they "
 		.. "stay down, and run `%s` on node %s. To give up the newer writes instead, pass %s in place of latest")
-		:format(message, command_line(policy, "recover", "--yes"), node.name, named)
+		:format(command_line(policy, "recover", "--yes"), node.name, named)
+end
+
+local function no_newer_writes(job, f)
+	local choice = job.choice
+	if not choice.backup or choice.chosen or job.form == "node" and job.options.aside then return nil end
+	local node, revision, id = newer_node(job, f)
+	if not node or not id then return nil end
+	local rolled_back = rollback.of_cluster(choice.history, etcd.hex(id), f.quorum_at)
+	local parts = {
+		("node %s has newer data than `latest` (revision %d, against %d)"):format(node.name, node.revision, revision) }
+	if not rolled_back or node.revision > rolled_back.discarded then parts[2] = keep_or_give_up(job, f, node) end
+	parts[#parts + 1] = rolled_back and rolled_back.warning
+	return table.concat(parts, ". ")
 end
 
 -- Only once the other survivors have stopped is it certain how far each has come.

@@ -27,7 +27,8 @@ local precheck = {}
 ---@field stop_all boolean?  so must every etcd, because they discard writes although a majority runs
 ---@field occupied boolean?  `command` passes only once this node's data is out of the way
 ---@field rolled_back RolledBack?  which the recovery would undo
----@field revision integer?  the highest that the survivor can have
+---@field revision integer?  of the survivor; an upper bound if its etcd reports none
+---@field repeats_rollback boolean?  `latest` stands for a recorded rollback
 
 local function with(base, fields)
 	local copy = tables.copy(base)
@@ -184,6 +185,7 @@ function precheck.restore(run, f, arguments)
 	local cluster = new_job(run, f, "cluster", arguments)
 	local refusal = restore_refusal(cluster)
 	local result = { kind = "restore", cluster_command = not refusal and command_of(cluster) or nil }
+	result.repeats_rollback = arguments[1] == "latest" and (cluster.choice or {}).chosen or nil
 	if not cluster.scope.pending then
 		local node = new_job(run, emptied(f), "node", arguments)
 		refusal = restore_refusal(node)

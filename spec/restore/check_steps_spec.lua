@@ -1,6 +1,7 @@
 -- Which hazard each form of restore notices at which step, and where each hazard begins.
 -- SPDX-License-Identifier: MIT
 local build = require "spec.support.build"
+local catalog = require "history.catalog"
 local etcd = require "core.etcd"
 local exit = require "reconcile.exit"
 local fresh = require "spec.support.fresh"
@@ -42,7 +43,7 @@ local function prepare(form, step)
 		{ founding = {}, recovery = { progress = { term = 2, committed = 50, last = 60 } } })
 	b = { name = "b", peer_url = build.url "b", listed = true, voter = true }
 	local backup = { name = "nightly", cluster_id = OLD, revision = REVISION }
-	job = { form = form, facts = f, cluster_id = NEW, choice = { backup = backup, from = {} },
+	job = { form = form, facts = f, cluster_id = NEW, choice = { backup = backup, from = {}, history = catalog.of_records {} },
 		run = { overrides = {}, place = {}, policy = { path = "p.lua", etcd = {}, backup = { continuous = 10 } } } }
 	if form ~= "automatic" then job.options = { backup = form ~= "recovery" and "latest" or nil } end
 	if form == "cluster" or form == "recovery" then job.scope = { cluster_id = OLD, nodes = { b } } end
@@ -80,6 +81,14 @@ end
 
 local function ordered(issued, committed)
 	return function() job.scope.pending, job.scope.issued = { id = "1", committed = committed, limits = {} }, issued end
+end
+
+local function rolled_back(from)
+	return function()
+		job.choice.history = catalog.of_records { { cluster_id = NEW, kind = "restore", source = "nightly", member = "1",
+			peer_urls = { "a" }, previous_urls = { "a", "b" }, first_revision = 1, target = { revision = REVISION },
+			replaces = { [OLD] = { revision = from } } } }
+	end
 end
 
 local function quorum() f.cluster = build.with(job.scope or {}, { cluster = { id = build.CLUSTER } }).cluster end
@@ -224,6 +233,9 @@ local LIMITS = {
 	},
 	["cluster stopped"] = {
 		{ "accepts a node at the backup's revision", PASSES, stopped {} },
+		{ "advises keeping a rollback that discarded the newer writes", refused "undoes that rollback[^`]*nightly[^`]*$", newer,
+			rolled_back(REVISION + 1) },
+		{ "warns of a rollback that did not know of them", refused "recover.*undoes that rollback", newer, rolled_back(REVISION) },
 		{ "compares nothing without an old cluster", PASSES, newer, function() job.scope.cluster_id = nil end },
 		{ "ignores revisions without a client's write", PASSES, newer, function() host.equivalent = REVISION + 1 end },
 		{ "ignores a node that stopped for another cluster", PASSES, stopped({ revision = REVISION + 1 }, "8") },

@@ -97,7 +97,7 @@ end
 -- Returns the checks of the restore that takes the place of a recovery, if that would only undo a rollback.
 local function repeat_rollback(run, f, recovery)
 	local rolled_back = recovery.rolled_back
-	if not rolled_back or recovery.revision > rolled_back.known then return nil end
+	if not rolled_back or recovery.revision > rolled_back.discarded then return nil end
 	local arguments = rolled_back.backed_up and { "latest" } or advice.source(rolled_back.record)
 	local result = precheck.restore(run, f, arguments) --[[@as table]]
 	result.arguments, result.rolled_back = arguments, rolled_back
@@ -164,7 +164,7 @@ local function after_lost_quorum(run, f, d)
 		local arguments = result.arguments or d.backup and d.backup.arguments or { ANY_FILE }
 		d.restore_command = result.command
 			and command_line(run.policy, "restore", arguments[1], "--aside", table.unpack(arguments, 2))
-		d.repeats_rollback = result.arguments and true
+		d.repeats_rollback = result.arguments and true or result.repeats_rollback
 	end
 	d.risk = risk(run, f, d, result)
 end

@@ -117,7 +117,7 @@ local function recommend_recovery(lines, d)
 end
 
 local function recommend_restore(lines, d)
-	local reason = d.repeats_rollback and "The reachable survivors have only the data that the rollback has replaced"
+	local reason = d.repeats_rollback and "This restore repeats the rollback that the backup store records"
 		or not d.survivors[1] and "No reachable node has data to recover from"
 		or d.damaged and not d.survivors[2] and "This node's data is damaged, and no other survivor is reachable"
 		or d.backup and ("Backup %s has better data than any reachable survivor"):format(d.backup.name)

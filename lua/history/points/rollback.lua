@@ -18,6 +18,8 @@ local tables = require "util.tables"
 local rollback = {}
 
 local UNDO = "To restore the writes that it discarded, run `etcd-bootstrap restore %s`"
+local RECOVERY_WARNING = "An operator has rolled this cluster back to revision %d, which created cluster %s. A "
+	.. "recovery undoes that rollback, and brings back the writes that it discarded. To keep the rollback, restore %s."
 
 ---@class RestoreTargetRecord  What an operator restored. Empty for the newest data.
 ---@field revision integer?
@@ -34,7 +36,7 @@ local UNDO = "To restore the writes that it discarded, run `etcd-bootstrap resto
 
 ---@class RolledBack  A cluster that a rollback has replaced.
 ---@field record TimelineRecord  of the rollback
----@field known integer  the highest revision that the cluster was then known to have
+---@field discarded integer  the revision up to which its data was certainly given up, or 0
 ---@field backed_up boolean  the restored cluster, or a successor of it, has a backup
 ---@field warning string  for a recovery
 
@@ -195,29 +197,60 @@ function rollback.advice(history, base, position, unusable)
 		points.arguments(source, target.index and { index = target.index }), UNDO:format(points.arguments(base, position)))
 end
 
----Returns the rollback that has replaced a cluster, unless an operator has since returned to that cluster's data.
+-- Returns the clusters that an operator has put in the place of one, oldest first, without their own successors.
+---@return ClusterHistory[]
+local function replacements(history, cluster_id)
+	local outlived = forks.records(history, cluster_id).forks
+	local list = tables.filter(ancestry.sorted_clusters(history), function(cluster)
+		local record = cluster.replaces[cluster_id] and cluster.record
+		return record and not (record.drill or record.automatic or outlived[cluster.id])
+			and not ancestry.replaced(history, record.parent or cluster_id)[cluster_id]
+			and (is_complete(cluster) or not (record.target or {}).revision) and not forks.is_ended(history, cluster.id)
+	end)
+	table.sort(list, function(a, b) return a.first_revision < b.first_revision end)
+	return list
+end
+
+-- Returns the last rollback that was not undone, and the highest revision that the cluster was known to have.
+---@return TimelineRecord?, integer
+local function standing_rollback(history, cluster_id)
+	local last, known = nil, 0
+	for _, cluster in ipairs(replacements(history, cluster_id)) do
+		local record = assert(cluster.record)
+		if (record.target or {}).revision then
+			last, known = record, math.max(known, cluster.replaces[cluster_id].revision)
+		elseif last and record.first_revision - (record.steps or 0) * ancestry.STEP > last.target.revision then
+			last, known = nil, 0
+		end
+	end
+	return last, known
+end
+
+-- Only `restore --cluster` learns where the old cluster ended, and only supervisors record that it went on after all.
+-- A cluster that was bootstrapped again has the old ID, so any later sign of life counts, whatever its revision.
+local function is_certain(record, old, quorum_at)
+	local began = (record.began or 0) + clock.TOLERANCE
+	local ordered = #(record.peer_urls or {}) == 1 and #(record.previous_urls or {}) > 1
+	return ordered and (quorum_at or 0) <= began
+		and not tables.any(old.backups, function(backup) return backup.at > began end)
+end
+
+---Returns the rollback that a recovery of a cluster would undo.
 ---@param history History
 ---@param cluster_id string
----@param outlived table<string, true>  successors after whose beginning the cluster has had quorum
+---@param quorum_at number?  Unix time at which this node last saw that cluster with quorum
 ---@return RolledBack?
-function rollback.of_cluster(history, cluster_id, outlived)
-	local last
-	for _, cluster in ipairs(ancestry.sorted_clusters(history)) do
-		local record = cluster.replaces[cluster_id] and cluster.record
-		local counts = record and not (record.drill or record.automatic or outlived[cluster.id])
-			and not ancestry.replaced(history, record.parent or cluster_id)[cluster_id] -- that continues another successor
-			and (is_complete(cluster) or not (record.target or {}).revision) and not forks.is_ended(history, cluster.id)
-		if counts and (not last or cluster.first_revision > last.first_revision) then last = cluster end
-	end
-	local revision = last and (last.record.target or {}).revision
-	return revision and {
-		record = last.record, known = last.replaces[cluster_id].revision,
-		backed_up = tables.any(history.clusters, function(cluster)
-			return (cluster == last or cluster.replaces[last.id]) and backup_order.newest_of(cluster)
-		end),
-		warning = ("This cluster was rolled back to revision %d, as cluster %s. A recovery undoes that rollback, and brings "
-			.. "back the writes that it discarded."):format(revision, last.id),
-	} or nil
+function rollback.of_cluster(history, cluster_id, quorum_at)
+	local record, known = standing_rollback(history, cluster_id)
+	if not record then return nil end
+	local id, target = record.cluster_id, target_of(record)
+	local backed_up = tables.any(history.clusters, function(cluster)
+		return (cluster.id == id or cluster.replaces[id]) and backup_order.newest_of(cluster)
+	end)
+	local source = backed_up and "latest"
+		or ("%s%s"):format(record.source, target.index and " --to-index " .. target.index or "")
+	return { record = record, backed_up = backed_up, warning = RECOVERY_WARNING:format(target.revision, id, source),
+		discarded = known > target.revision and is_certain(record, history.clusters[cluster_id], quorum_at) and known or 0 }
 end
 
 ---Returns the point of a recorded rollback that has an identity; see points.identified.

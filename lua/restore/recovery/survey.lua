@@ -114,9 +114,7 @@ function survey.history(run, f)
 	end
 	f.recovery.backup, f.recovery.forked = survivors.backup(run, own)
 	f.forks = outlived(run, f, history)
-	local forked = {}
-	for _, id in ipairs(f.forks) do forked[etcd.hex(id)] = true end
-	f.recovery.rolled_back = rollback.of_cluster(history, etcd.hex(own), forked)
+	f.recovery.rolled_back = rollback.of_cluster(history, etcd.hex(own), f.quorum_at)
 	f.recovery.taken = taken_ids(run, f, history)
 	f.recovery.ceiling, f.recovery.corrupt = survivors.ceiling(run.place), survivors.is_corrupt(run, f)
 	f.ancestry = f.ancestry or {}

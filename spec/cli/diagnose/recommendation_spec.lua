@@ -4,6 +4,7 @@ local archive_store = require "spec.support.archive_store"
 local catalog = require "history.catalog"
 local diagnosis = require "spec.support.diagnosis"
 local etcd = require "core.etcd"
+local scratch = require "spec.support.scratch"
 local testing = require "testing.facts"
 
 local ALONE = { a = "no-quorum", b = "refused", c = "refused" }
@@ -77,6 +78,7 @@ describe("the recommendation of diagnose for a survivor whose cluster was rolled
 		count = count + 1
 		local new = { cluster_id = "b" .. count, member = "1", kind = "restore", parent = OLD, source = backup,
 			target = { revision = 3 }, first_revision = count * STEP + 3, peer_urls = { "http://10.0.0.12:2380" },
+			steps = count, previous_urls = { "a", "b", "c" }, began = archive_store.START + 50,
 			replaces = { [OLD] = { revision = 7 }, b1 = count > 1 and { revision = STEP + 3 } or nil } }
 		for key, value in pairs(fields or {}) do new[key] = value or nil end
 		assert(catalog.publish(store, new))
@@ -128,7 +130,7 @@ describe("the recommendation of diagnose for a survivor whose cluster was rolled
 
 	it("restores the backup of a cluster that was recovered from the new one", function()
 		record()
-		record { kind = "recovery", parent = "b1", source = "c", target = false }
+		record { kind = "recovery", parent = "b1", source = "c", target = false, steps = false }
 		store:snapshot(1, { cluster = "b2", revision = 2 * STEP + 3, at = 100 })
 		assert.equal("restore latest --cluster", (advised()))
 	end)
@@ -141,18 +143,51 @@ describe("the recommendation of diagnose for a survivor whose cluster was rolled
 		assert.matches(WARNING .. ".*`etcd%-bootstrap recover %S+ %-%-cluster` on a", text)
 	end)
 
-	it("recovers with a warning if the survivor has writes that the rollback did not know of", function()
-		record { replaces = { [OLD] = { revision = 6 } } }
-		local command, text = advised()
-		assert.equal("recover --cluster", command)
-		assert.matches(WARNING, text)
+	it("repeats it after a later restore that has brought nothing back, and knew less", function()
+		record()
+		for _, target in ipairs { {}, { revision = 3 } } do
+			record { target = target, replaces = { [OLD] = { revision = 3 } } }
+			assert.equal(("restore %s --cluster"):format(backup), (advised()))
+		end
 	end)
+
+	it("says that `latest` repeats it, if the archive is ahead of the survivor", function()
+		store:chunk(4, 9, { cluster = OLD })
+		record { replaces = { [OLD] = { revision = 9 } } }
+		local _, command, text = scratch.logged(advised)
+		assert.equal("restore latest --cluster", command)
+		assert.matches("repeats the rollback", text)
+		assert.not_matches("WAL archive", text)
+	end)
+
+	for name, arrange in pairs {
+		["the survivor has writes that were not known"] = function() record { replaces = { [OLD] = { revision = 6 } } } end,
+		["it discarded no known write"] = function() record { target = { revision = 7 } } end,
+		["it was made without --cluster"] = function()
+			for member = 1, 2 do
+				record { cluster_id = "b1", member = tostring(member), peer_urls = { "a", "b", "c" } }
+			end
+		end,
+		["the old cluster had one member"] = function() record { previous_urls = { "a" } } end,
+		["a cluster with the old ID has since taken a backup"] = function()
+			record()
+			store:snapshot(5, { cluster = OLD, at = 60 })
+		end,
+	} do
+		it("recovers, and says how to keep the rollback, if " .. name, function()
+			arrange()
+			local command, text = advised()
+			assert.equal("recover --cluster", command)
+			assert.matches(WARNING, text)
+			assert.matches("To keep the rollback, restore " .. backup, text, 1, true)
+		end)
+	end
 
 	for name, arrange in pairs {
 		["it was cancelled"] = function() store.files[("b1-%s-0.ended"):format(OLD)] = "{}" end,
 		["the old cluster has had quorum since"] = function() store.files[OLD .. "-b1.fork"] = "{}" end,
-		["a restore of the newest data has undone it"] = function() record { target = {} } end,
-		["a recovery has undone it"] = function() record { kind = "recovery", source = "c", target = false } end,
+		["a restore of the newest data has undone it"] = function() record { target = {}, first_revision = 2 * STEP + 4 } end,
+		["a recovery has undone it"] = function() record { kind = "recovery", source = "c", target = false, steps = false } end,
 	} do
 		it("recovers if " .. name, function()
 			record()

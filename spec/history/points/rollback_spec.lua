@@ -279,6 +279,13 @@ describe("`latest` after a restore whose cluster took no backup", function()
 		end)
 	end)
 
+	it("no longer counts a survivor's data as discarded once that has had quorum again", function()
+		local began = archive_store.START + 150
+		restore(first, { revision = 55 }, 1, 55, { peer_urls = { "a" }, previous_urls = { "a", "b" }, began = began })
+		assert.equal(150, rollback.of_cluster(store:history(), "ff", began).discarded)
+		assert.equal(0, rollback.of_cluster(store:history(), "ff", began + 3).discarded)
+	end)
+
 	it("is found again by its identity", function()
 		restore(first, { revision = 55, index = 55 })
 		local history = store:history()

@@ -1,6 +1,7 @@
 -- How `restore --cluster` stops the old cluster, and what a repeated one makes of the run that was interrupted.
 -- SPDX-License-Identifier: MIT
 local build = require "spec.support.build"
+local catalog = require "history.catalog"
 local exit = require "reconcile.exit"
 local fresh = require "spec.support.fresh"
 local json = require "core.json"
@@ -74,7 +75,8 @@ describe("once the old cluster has stopped, a restore of `latest`", function()
 			return true
 		end
 		local job = { form = "cluster", facts = build.facts("a", "ab"), options = { backup = "latest" },
-			choice = { backup = { name = "x", revision = 100 } }, scope = { cluster_id = "a", nodes = { b } },
+			choice = { backup = { name = "x", revision = 100 }, history = catalog.of_records {} },
+			scope = { cluster_id = "a", nodes = { b } },
 			run = { policy = { path = "p.lua", state_dir = here.dir } } }
 		local module = fresh("restore.order.replacement", { ["restore.order.issuer"] = { new = function() return order end } })
 		local ok, _, status = module.stop_cluster(job, { stop_etcd = function() return true end }, { replaces = {} })
