@@ -57,7 +57,9 @@ local function may_have_served(history, order, unstarted)
 	if history.clusters[order.successor] and not unstarted[order.successor] then return order.successor end
 	local outlived = forks.records(history, order.cluster_id).forks
 	for _, id in ipairs(succession.successors(history, assert(etcd.decimal(order.cluster_id)))) do
-		local ordered = #((history.clusters[id].record or {}).backup_by or {}) == 1
+		local record = history.clusters[id].record or {}
+		local stored = history.files and record.kind == "restore" and not record.drill -- without `backup_by`
+		local ordered = #(record.backup_by or stored and record.peer_urls or {}) == 1
 		if ordered and not unstarted[id] and not outlived[id] and not forks.is_ended(history, id) then return id end
 	end
 end
