@@ -19,7 +19,8 @@ local rollback = {}
 
 local UNDO = "To restore the writes that it discarded, run `etcd-bootstrap restore %s`"
 local RECOVERY_WARNING = "An operator has rolled this cluster back to revision %d, which created cluster %s. A "
-	.. "recovery undoes that rollback, and brings back the writes that it discarded. To keep the rollback, restore %s."
+	.. "recovery undoes that rollback, and brings back the writes that it discarded. To keep the rollback, restore %s "
+	.. "instead."
 
 ---@class RestoreTargetRecord  What an operator restored. Empty for the newest data.
 ---@field revision integer?

@@ -64,6 +64,17 @@ local function may_have_served(history, order, unstarted)
 	end
 end
 
+-- A recovery may have writes that an earlier restore did not know of.
+local function instead_of_cancel(policy, order, record)
+	if order.command == "recover" and record.kind ~= "recovery" then
+		return ("To keep the old data, run `%s`, and again with --yes"):format(command_line(policy, "recover", "--cluster"))
+	end
+	local again = advice.again(policy, record)
+	return ("To create it again, run `%s`%s%s"):format(again,
+		again:find "/path/to/" and ", with the path of a copy of that file on this node" or "",
+		record.kind == "restore" and ". That loses every write after the restored point" or "")
+end
+
 ---(waits) Returns why the old cluster must not start again, and the successor that may have served. Writes nothing.
 ---@param run Run
 ---@param f Facts
@@ -80,10 +91,8 @@ function cancellation.refusal(run, f, found, order)
 		return ("cluster %s has served, and the store has its backups. To continue from those, run `%s`")
 			:format(cluster.id, command_line(run.policy, "restore", "latest", "--cluster", "--yes")), cluster
 	end
-	local again = advice.again(run.policy, cluster.record)
 	return ("cluster %s is recorded and may have served, so the old cluster would repeat revisions. It has no backup, and "
-		.. "any write to it is lost. To create it again, run `%s`%s"):format(cluster.id, again,
-		again:find "/path/to/" and ", with the path of a copy of that file on this node" or ""), cluster
+		.. "any write to it is lost. %s"):format(cluster.id, instead_of_cancel(run.policy, order, cluster.record)), cluster
 end
 
 local function how_to_undo(policy, order)

@@ -6,21 +6,26 @@ local catalog = require "history.catalog"
 local scratch = require "spec.support.scratch"
 local states = require "etcd.storage.state"
 
-describe("cancelling an order that repeats the restore of a lost node", function()
+describe("cancelling an order that follows the restore of a lost node", function()
 	local store, dir
 	before_each(function() store, dir = archive_store.new(), scratch.new() end)
 	after_each(function() dir:remove() end)
 
-	local function refusal(peer_urls)
+	local function refusal(peer_urls, command)
 		assert(catalog.publish(store, { cluster_id = "b1", member = "1", kind = "restore", source = store:snapshot(3),
 			first_revision = 1000000003, peer_urls = peer_urls, backup_by = { "1" }, replaces = { ff = { revision = 7 } } }))
-		local run = { policy = { backup = { to = store } }, state = states.open(dir:path "state", { readonly = true }) }
+		local run = { policy = { path = "p.lua", backup = { to = store } },
+			state = states.open(dir:path "state", { readonly = true }) }
 		return (cancellation.refusal(run, { journal = { clusters = {} } }, { issued = "2" },
-			{ id = "2", cluster_id = "ff", successor = "b2" }))
+			{ id = "2", cluster_id = "ff", successor = "b2", command = command or "restore" }))
 	end
 
 	it("is refused, because that node's cluster may have served", function()
 		assert.matches("cluster b1 is recorded and may have served", tostring(refusal { "a" }))
+	end)
+
+	it("advises no restore if the order is for a recovery, whose survivor may have newer writes", function()
+		assert.matches("^[^`]*`etcd%-bootstrap recover[^`]* %-%-cluster`[^`]*$", refusal({ "a" }, "recover"))
 	end)
 
 	it("is allowed if the old cluster has outlived it", function()
