@@ -111,6 +111,16 @@ describe("the chaos oracle", function()
 		assert.same({ judge.NOISE }, column(judge.view(truth_with {}, view), "kind"))
 	end)
 
+	it("accepts that another cluster has the name only after a fork", function()
+		local problem = { cause = "job-failed", severity = "critical", subject = "registration",
+			detail = "the records belong to cluster 7" }
+		local view = { source = "/status", node = "a", problems = { problem } }
+		assert.same({ judge.NOISE }, column(judge.view(truth_with {}, view), "kind"))
+		assert.same({}, judge.view(truth_with { forked = true }, view))
+		problem.detail = "connection refused"
+		assert.same({ judge.NOISE }, column(judge.view(truth_with { forked = true }, view), "kind"))
+	end)
+
 	it("counts a repeated warning as noise, even if its countdown differs", function()
 		local logged, log = {}, "etcd-bootstrap: info: waiting\netcd-bootstrap: warn: c is down for %d s\n"
 		assert.same({}, judge.log("a", log:format(5), logged))

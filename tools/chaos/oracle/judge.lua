@@ -52,8 +52,10 @@ end
 ---@return Finding[]
 function judge.view(truth, view)
 	local me, faults, found = truth.nodes[view.node], evidence.faults(truth), {}
-	local names_fork = lists.any(view.problems, function(problem) return problem.subject == "fork" end)
-	local stopped_side = names_fork and truth.forked and evidence.clusters(truth) < 2 -- its backups are still in the store
+	local names_fork = lists.any(view.problems, function(problem)
+		return problem.subject == "fork" or problem.subject == "registration" and problem.detail:find "belong to cluster"
+	end)
+	local stopped_side = names_fork and truth.forked and evidence.clusters(truth) < 2 -- its backups and its name remain
 	if stopped_side then table.insert(faults, "an earlier fork") end
 	if not faults[1] then return judge.quiet(view, "on a healthy cluster") end
 	for _, problem in ipairs(view.problems) do

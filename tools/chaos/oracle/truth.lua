@@ -51,7 +51,7 @@ local FULL = 1 << 20 -- bytes that are left
 ---@field backups boolean?  supervisors take backups
 ---@field marker boolean?  the policy has a marker, which fails together with the store
 ---@field marker_exists boolean?
----@field forked boolean?  two clusters run, or have run, at the same time
+---@field forked boolean?  two clusters run, or have run, at the same time, or one has served again after another
 
 local function endpoint(node, tls, port, timeout)
 	return { url = ("%s://%s:%d"):format(tls and "https" or "http", node.address, port), timeout = timeout,
@@ -146,6 +146,14 @@ function truth.observe(all, timeout)
 	for _ in pairs(all.network.cuts) do cuts = cuts + 1 end
 	local policy, history = all.world.policy, history_of(all)
 	history.forked = history.forked or evidence.clusters { nodes = nodes, cuts = cuts } > 1
+	history.replaced = history.replaced or {} -- for each cluster that has run, whether another has served since
+	for _, node in ipairs(nodes) do
+		if node.cluster then
+			history.forked = history.forked or node.serves and history.replaced[node.cluster]
+			history.replaced[node.cluster] = history.replaced[node.cluster] or false
+			for id in pairs(node.serves and history.replaced or {}) do history.replaced[id] = id ~= node.cluster end
+		end
+	end
 	return { nodes = nodes, cuts = cuts, backups = all.command == "supervise" and policy.backup ~= nil,
 		marker = policy.marker and true, forked = history.forked,
 		marker_exists = (fs.stat(all.share.directory .. "/marker.json") or fs.stat(all.world.root .. "/marker.json")) ~= nil }
