@@ -14,6 +14,7 @@ local minor = require "etcd.version".minor
 local old_data = require "restore.old_data"
 local orders = require "standing.orders"
 local points = require "history.points.points"
+local quorum_log = require "standing.quorum_log"
 local request = require "restore.request"
 local restore = require "restore.restore"
 local rollback = require "history.points.rollback"
@@ -211,6 +212,7 @@ local function no_newer_writes(job, f)
 	if not choice.backup or choice.chosen or job.form == "node" and job.options.aside then return nil end
 	local node, revision, id = newer_node(job, f)
 	if not node or not id then return nil end
+	quorum_log.recall(job.run, f)
 	local rolled_back = rollback.of_cluster(choice.history, etcd.hex(id), f.quorum_at)
 	local parts = {
 		("node %s has newer data than `latest` (revision %d, against %d)"):format(node.name, node.revision, revision) }

@@ -34,6 +34,7 @@ local checks = fresh("restore.checks", {
 	["restore.restore"] = fresh("restore.restore", { ["restore.etcdutl"] = { find = function() return "etcdutl" end } }),
 	["restore.stored_login"] = { problem = reports "login" },
 	["standing.drill"] = { may_replace = function(_, id) return id == host.drill end },
+	["standing.quorum_log"] = { recall = function(_, facts) facts.quorum_at = host.quorum_at end },
 })
 
 -- Sets up `restore latest` on the empty node a, with nothing against it.
@@ -235,7 +236,10 @@ local LIMITS = {
 		{ "accepts a node at the backup's revision", PASSES, stopped {} },
 		{ "advises keeping a rollback that discarded the newer writes", refused "undoes that rollback[^`]*nightly[^`]*$", newer,
 			rolled_back(REVISION + 1) },
-		{ "warns of a rollback that did not know of them", refused "recover.*undoes that rollback", newer, rolled_back(REVISION) },
+		{ "warns of a rollback that did not know of them", refused "To keep those writes.*undoes that rollback", newer,
+			rolled_back(REVISION) },
+		{ "offers a recovery if the cluster has had quorum since a rollback", refused "To keep those writes", newer,
+			rolled_back(REVISION + 1), function() host.quorum_at = 60 end },
 		{ "compares nothing without an old cluster", PASSES, newer, function() job.scope.cluster_id = nil end },
 		{ "ignores revisions without a client's write", PASSES, newer, function() host.equivalent = REVISION + 1 end },
 		{ "ignores a node that stopped for another cluster", PASSES, stopped({ revision = REVISION + 1 }, "8") },

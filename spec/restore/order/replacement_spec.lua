@@ -7,6 +7,7 @@ local fresh = require "spec.support.fresh"
 local json = require "core.json"
 local replacement = require "restore.order.replacement"
 local scratch = require "spec.support.scratch"
+local states = require "etcd.storage.state"
 
 describe("after an interrupted restore,", function()
 	local here, run, f
@@ -77,7 +78,7 @@ describe("once the old cluster has stopped, a restore of `latest`", function()
 		local job = { form = "cluster", facts = build.facts("a", "ab"), options = { backup = "latest" },
 			choice = { backup = { name = "x", revision = 100 }, history = catalog.of_records {} },
 			scope = { cluster_id = "a", nodes = { b } },
-			run = { policy = { path = "p.lua", state_dir = here.dir } } }
+			run = { state = states.open(here.dir, { readonly = true }), policy = { path = "p.lua", state_dir = here.dir } } }
 		local module = fresh("restore.order.replacement", { ["restore.order.issuer"] = { new = function() return order end } })
 		local ok, _, status = module.stop_cluster(job, { stop_etcd = function() return true end }, { replaces = {} })
 		return { fate, ok = ok, status = status }
