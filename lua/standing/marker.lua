@@ -104,8 +104,10 @@ function marker.replace(store, m)
 	return update(store, function(old) return old and old.cluster_id == m.cluster_id or m end)
 end
 
--- The marker of a cluster that works -> Marker | nil where not enough is known
-local function of_cluster(f)
+---Returns the marker that this node would write for its cluster, or nil if a member has yet to start.
+---@param f Facts  with a cluster
+---@return Marker?
+function marker.of_cluster(f)
 	local list = {}
 	for i, member in ipairs(f.cluster.members) do list[i] = { name = member.name, peer_urls = member.peer_urls } end
 	local m = {
@@ -164,7 +166,7 @@ function marker.confirm(store, cluster_id, options)
 	options = options or {}
 	local f = options.facts
 	return update(store, function(m)
-		if not m or tables.contains(options.replaces, m.cluster_id) then m = options.create and of_cluster(f) end
+		if not m or tables.contains(options.replaces, m.cluster_id) then m = options.create and marker.of_cluster(f) end
 		if not m then
 			return nil, "the marker does not exist yet and cannot be created until all members have started. Then run "
 				.. "`etcd-bootstrap finish`, unless you use `etcd-bootstrap supervise`", "missing"

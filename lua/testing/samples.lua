@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local build = require "testing.facts"
 local inventory = require "sdk.inventory"
+local marker = require "standing.marker"
 local tables = require "util.tables"
 
 local samples = {}
@@ -9,15 +10,34 @@ local samples = {}
 local MIN_NODES, MAX_NODES = 3, 15
 local QUARTER_HOURS = 8 * 24 * 4
 
+---Returns the number of nodes in a sample, and whether the policy's cluster is known to have as many.
+---@param policy Policy
+---@return integer, boolean
+function samples.size(policy)
+	local real = policy.size or inventory.fixed_size(policy.discover)
+	local size = math.max(MIN_NODES, math.min(real or 0, MAX_NODES))
+	return size, size == real
+end
+
+-- Adds the facts that follow from the policy's keys.
+local function configure(policy, f)
+	f.marker_configured, f.approvals = policy.marker ~= nil, policy.approve and {}
+	f.resize, f.rebootstrap = policy.keep.resize or nil, policy.rebootstrap or nil
+	if f.data_dir.state == "member" then return f end
+	f.backups = policy.backup and not f.cluster and { store = policy.backup.to.what, count = 0, ambiguous = false } or nil
+	f.marker = policy.marker and f.cluster and marker.of_cluster(f)
+	if f.marker then f.marker.confirmed, f.marker_tag = true, "1" end
+	return f
+end
+
 local function facts(policy, describe)
-	local size = math.max(MIN_NODES, math.min(policy.size or inventory.fixed_size(policy.discover) or 0, MAX_NODES))
 	local words = { me = "a", machines = {}, members = {}, answers = {}, finish = policy.finish, found = policy.found }
-	for i = 1, size do
+	for i = 1, (samples.size(policy)) do
 		local name = string.char(96 + i)
 		words.machines[name], words.members[i] = "live", name
 	end
 	describe(words)
-	return build.facts(words)
+	return configure(policy, build.facts(words))
 end
 
 local function power_failure(words)

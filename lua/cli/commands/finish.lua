@@ -74,7 +74,8 @@ local function wait_for_others(own)
 		if replacement.decide(f).action == "start" then links.measure(own, f) end
 		local plan = replacement.decide(f)
 		if plan.action ~= "start" then return plan end
-		local broken, unknown = policy_trial.error(own.policy, f, { supervised = takeover.offered(own.policy.state_dir) })
+		local broken, unknown = policy_trial.error(own.policy, f,
+			{ run = own, supervised = takeover.offered(own.policy.state_dir) })
 		local why = broken or unknown or operation_lock.in_progress(own, f.cluster) or select(2, registration.once(own, f))
 		return why and { action = "wait", reason = "not safe to replace the next node: " .. why } or plan
 	end

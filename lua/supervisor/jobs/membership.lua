@@ -136,7 +136,7 @@ end
 function membership:try_policy(f)
 	local policy, suspect = self.services.policy, self.policy_error or self.services.history.turn.plan.warn
 	if not f.cluster or not suspect and task.now() < (self.next_trial or 0) then return end
-	local message = policy_trial.error(policy, f, { supervised = true })
+	local message = policy_trial.error(policy, f, { run = self.services.run, supervised = true, periodic = true })
 	if message == nil then return end
 	if message and not self.policy_error then log.error(("%s; %s"):format(message, FIX_POLICY)) end
 	self.policy_error, self.next_trial = message or nil, task.now() + TRIAL_PASSES * policy.keep.interval

@@ -12,6 +12,37 @@ local function failing_if(condition)
 	end]]):format(condition) }
 end
 
+-- Logs the names of an empty node's facts, and needs those that a log in the file `args.log` has for the same action.
+local COMPARING = [[function(f)
+	local plan, names = steady.decide(f), {}
+	if f.data_dir.state ~= "empty" or not f.cluster then return plan end
+	assert(f.marker.cluster_id == f.cluster.id)
+	for part, fields in pairs { f = f, me = f.me, data_dir = f.data_dir, claim = f.data_dir.claim, journal = f.journal,
+		inventory = f.inventory, cluster = f.cluster, roll_call = f.roll_call, partial_list = f.partial_list } do
+		for key in pairs(fields) do names[part .. "." .. key] = true end
+	end
+	names["f.quick"] = nil -- only some joins take that shortcut
+	for name in pairs(names) do log.info(plan.action .. " has " .. name) end
+	for name in (args.log and fs.read(args.log) or ""):gmatch(plan.action .. " has (%S+)") do assert(names[name], name) end
+	return plan
+end]]
+
+describe("the trial of decide", function()
+	world.it("has every fact of a real joiner", function(w)
+		w.policy.marker = ("file { path = %q }"):format(w.root .. "/marker.json")
+		w.policy.approve = "function() return true end"
+		w:founded "a b"
+		w:list { "a", "b", "c" }
+		local joiner = w:boot("c", { policy = { decide = COMPARING } })
+		joiner:says "start has f.marker_tag"
+		w:converge "a b c"
+		world.write(w.root .. "/joiner.log", joiner:log())
+		local gate = w:beside("c", "finish",
+			{ "--gate", "--timeout=20", "--set", "log=" .. w.root .. "/joiner.log", policy = { decide = COMPARING } })
+		assert.equal(0, gate:exit(), gate:log())
+	end)
+end)
+
 describe("a decide that raises an error", function()
 	world.it("closes the gate of `finish` under plain `run`, at whichever step of a join it raises", function(w)
 		w:founded "a b c"
