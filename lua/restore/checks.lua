@@ -35,7 +35,7 @@ local UPLOAD_TIME = 5 -- seconds
 ---@field choice RestoreChoice?
 ---@field staged StagedSnapshot?
 ---@field cluster_id Id?  of the new cluster
----@field advisory boolean?  it is only to be recommended, so no check may write, or count on a silent node
+---@field advisory boolean?  it is only to be recommended, so no check may write
 ---@field warned table<string, true>?
 
 local function warn(job, message)
@@ -141,7 +141,7 @@ local function order_possible(job, f)
 		return "this node cannot take part, because no supervisor (etcd-bootstrap supervise) is running on it. Start its "
 			.. "service" .. (job.advisory and "" or ", or " .. instead_of_order(job))
 	end
-	local message = scope.minority(f, found, { certain = job.advisory })
+	local message = scope.minority(f, found)
 	if job.advisory then return message end
 	if message and found.pending and found.pending.id == found.issued then
 		return scope.unfinished(policy, message), job.options.yes and exit.TIMEOUT or nil

@@ -21,7 +21,8 @@ local precheck = {}
 ---@field kind "recovery"|"restore"
 ---@field node string?  on which the command must run; nil if that is this one
 ---@field command string?  without --cluster, if that passes once the service is stopped
----@field cluster_command string?  with --cluster, if that passes
+---@field cluster_attempt string?  with --cluster, if that passes
+---@field cluster_command string?  the same, if nothing suggests that it would then wait for a node in vain
 ---@field refusal string?  if neither passes
 ---@field stop boolean?  an etcd without a supervisor must be stopped first
 ---@field stop_all boolean?  so must every etcd, because they discard writes although a majority runs
@@ -47,6 +48,11 @@ end
 
 local function command_of(job, without)
 	return advice.command(job.run.policy, job.options, { without = without })
+end
+
+-- A node whose etcd is down shows no supervisor. The command tries it, but the first advice must not depend on it.
+local function silent_majority(job)
+	return scope.minority(job.facts, job.scope, { certain = true })
 end
 
 -- Recovery -------------------------------------------------------------------------------------
@@ -146,6 +152,8 @@ function precheck.recovery(run, f, cluster_id, usable)
 	job.facts = with(best, { recovery = with(best.recovery, { progress = with({ committed = 0, last = 0 },
 		best.recovery.progress) }) })
 	local refusal = checks.refusal(job, "observed")
+	result.cluster_attempt = not (refusal or stop_all and gate_refusal(best)) and command_of(job) or nil
+	refusal = refusal or silent_majority(job)
 	-- A node with an earlier cluster's data is no voter. It may ignore the order, and --cluster would wait for it in vain.
 	local may_stall = not job.scope.pending and tables.any(job.scope.nodes, function(node) return not node.voter end)
 	result.cluster_command = not (refusal or may_stall or stop_all) and command_of(job) or nil
@@ -184,7 +192,9 @@ end
 function precheck.restore(run, f, arguments)
 	local cluster = new_job(run, f, "cluster", arguments)
 	local refusal = restore_refusal(cluster)
-	local result = { kind = "restore", cluster_command = not refusal and command_of(cluster) or nil }
+	local result = { kind = "restore", cluster_attempt = not refusal and command_of(cluster) or nil }
+	refusal = refusal or silent_majority(cluster)
+	result.cluster_command = not refusal and command_of(cluster) or nil
 	result.repeats_rollback = arguments[1] == "latest" and (cluster.choice or {}).chosen or nil
 	if not cluster.scope.pending then
 		local node = new_job(run, emptied(f), "node", arguments)

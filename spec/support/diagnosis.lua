@@ -6,6 +6,7 @@
 --   policy      keys of the policy
 --   default_policy  the path of the default policy, if that is another
 --   http        JSON responses by URL. A serving etcd also reports its status, and all else refuses the connection
+--   json        pass --json
 --   files       the contents of further files, by their path in the data directory
 -- SPDX-License-Identifier: MIT
 local bolt = require "spec.support.bolt"
@@ -26,7 +27,7 @@ local wal_log = require "spec.support.wal_log"
 
 local diagnosis = {}
 
-local OWN_OPTIONS = tables.set "host supervisor policy default_policy http files"
+local OWN_OPTIONS = tables.set "host supervisor policy default_policy http json files"
 local APPLIED, REVISION = 10, 7
 
 local function overlay(defaults, given)
@@ -103,7 +104,8 @@ function diagnosis.run(situation)
 	local _ <close> = replace(policy_file, "default", function() return situation.default_policy or policy.path end)
 	local _ <close> = replace(rebuild, "tools", function() return "etcd" end)
 	local _ <close> = replace(io, "stdout", { write = function(_, more) text = text .. more end })
-	command(policy, { overrides = {}, observers = { { diagnosed = function(found) problems = found.problems end } } })
+	command(policy, { json = situation.json, overrides = {},
+		observers = { { diagnosed = function(found) problems = found.problems end } } })
 	return text:gsub(root.dir:gsub("%p", "%%%0"), ""), problems
 end
 

@@ -29,7 +29,6 @@ local state_of = private() -- `stopped_peer`
 
 local CHECK_TIMEOUT = 20 -- seconds
 local ANY_FILE = "/path/to/snapshot.db"
-local UNCHECKED = { kind = "recovery" } -- the dry run of `recover` then makes the checks
 
 -- Who is to make up the cluster that is restored: the listed machines, else the members that were.
 local function founders(f, lost)
@@ -106,6 +105,10 @@ local function repeat_rollback(run, f, recovery)
 	return result
 end
 
+local function restore_arguments(d)
+	return d.backup and d.backup.arguments or { ANY_FILE }
+end
+
 -- Returns the result of the checks for the source that loses least: a survivor, or else a backup.
 local function best_form(run, f, d)
 	local data, id = f.data_dir, d.lost.id
@@ -119,10 +122,20 @@ local function best_form(run, f, d)
 	local successor = running_successor(f, id)
 	local result = successor and precheck.recovery(run, f, successor.id) or precheck.recovery(run, f, id, usable)
 	if result then return repeat_rollback(run, f, result) or result end
+	result = precheck.restore(run, f, restore_arguments(d))
 	if d.store_problem and not d.backup then
-		return { kind = "restore", refusal = "repair access to the backup store first, or fetch a snapshot file" }
+		result.refusal = "repair access to the backup store first, or fetch a snapshot file"
 	end
-	return precheck.restore(run, f, d.backup and d.backup.arguments or { ANY_FILE })
+	return result
+end
+
+-- Stands in for checks that could not be made. The commands then make them.
+local function unchecked_form(run, d)
+	local recovers = tables.any(d.survivors, function(one) return not (one.mine and d.damaged) end)
+	local command = recovers and command_line(run.policy, "recover")
+		or command_line(run.policy, "restore", table.unpack(restore_arguments(d)))
+	return { kind = recovers and "recovery" or "restore", command = command,
+		cluster_command = (d.supervisor or {}).running and command .. " --cluster" or nil }
 end
 
 ---@class NextStep
@@ -134,9 +147,10 @@ end
 
 ---@return NextStep
 local function next_step(run, f, result)
-	local step = { kind = result.kind, command = result.cluster_command or result.command, refusal = result.refusal }
-	if result.kind == "recovery" or result.cluster_command then step.node = result.node or f.me.name end
-	if result.cluster_command or not result.command then return step end
+	local step = { kind = result.kind, refusal = result.refusal }
+	step.command = not step.refusal and (result.cluster_command or result.command) or nil
+	if result.kind == "recovery" or step.command and result.cluster_command then step.node = result.node or f.me.name end
+	if result.cluster_command or not step.command then return step end
 	if result.stop_all then
 		step.first = ("stop the service on every node, and start it again on %s afterwards"):format(step.node)
 	elseif result.stop then
@@ -153,15 +167,17 @@ local function after_lost_quorum(run, f, d)
 	d.backup, d.store_problem = survivors.backup(run, d.lost.id), select(2, survivors.history(run))
 	run.once("recovery history", d.store_problem) -- it is printed, so the survey need not log it
 	if f.policy_error then d.store_problem = "the backup store cannot be read until the policy is corrected" end
-	local result = run.replay and UNCHECKED or task.within(CHECK_TIMEOUT, best_form, run, f, d) or UNCHECKED
+	local checked = not run.replay and task.within(CHECK_TIMEOUT, best_form, run, f, d)
 	d.survivors = ranking:join()
 	d.restore = d.survivors[1] and remedy(run, f, d.lost, d.survivors)
-	d.step, d.cluster_command = result ~= UNCHECKED and next_step(run, f, result) or nil, result.cluster_command
+	local result = checked or unchecked_form(run, d) --[[@as table]]
+	d.step = checked and next_step(run, f, result) or nil
+	d.cluster_command, d.cluster_attempt = result.cluster_command, result.cluster_attempt
 	if result.kind == "recovery" then
 		d.recover = command_line(run.policy, "recover")
 	else
 		-- Programs run this JSON field on every node without `step.first`, so it moves the old data by itself.
-		local arguments = result.arguments or d.backup and d.backup.arguments or { ANY_FILE }
+		local arguments = result.arguments or restore_arguments(d)
 		d.restore_command = result.command
 			and command_line(run.policy, "restore", arguments[1], "--aside", table.unpack(arguments, 2))
 		d.repeats_rollback = result.arguments and true or result.repeats_rollback
@@ -221,7 +237,7 @@ end
 local function after_total_loss(run, f, d)
 	local result = task.within(CHECK_TIMEOUT, precheck.restore, run, f, { "latest" })
 	if not result then return end
-	d.restore_command, d.cluster_command = result.command, result.cluster_command
+	d.restore_command, d.cluster_command = result.command, result.cluster_attempt
 	d.risk = "A restore loses every write after the backup"
 	local step = result.cluster_command and ("run `%s` on this node, and again with --yes"):format(result.cluster_command)
 		or result.command and ("stop the service on all nodes, run `%s` on each, and start the service again")

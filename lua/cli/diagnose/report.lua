@@ -270,7 +270,7 @@ function diagnosis.json(d)
 	o.plan, o.row = report.plan_object(d.turn), or_null(d.turn.plan.row)
 	o.lost, o.survivors, o.restore = hex_or_null(d.lost and d.lost.id), survivor_objects(d), restore_object(d.restore)
 	o.recover, o.restore_command = or_null(d.recover), d.restore_command
-	o.cluster_command, o.supervise = d.cluster_command, d.supervisor
+	o.cluster_command, o.supervise = d.cluster_command or d.cluster_attempt, d.supervisor
 	o.command_risk = d.risk and report.clean(d.risk)
 	o.next_step = d.step and { command = d.step.command, first = d.step.first, node = d.step.node,
 		refusal = d.step.refusal and report.clean(d.step.refusal) }

@@ -4,6 +4,8 @@ local archive_store = require "spec.support.archive_store"
 local catalog = require "history.catalog"
 local diagnosis = require "spec.support.diagnosis"
 local etcd = require "core.etcd"
+local json = require "core.json"
+local precheck = require "restore.precheck"
 local scratch = require "spec.support.scratch"
 local testing = require "testing.facts"
 
@@ -60,6 +62,47 @@ describe("the recommendation of diagnose", function()
 		assert.matches(note, (diagnosis.run { paused = true, default_policy = "/other.lua" }))
 		assert.not_matches(note, (diagnosis.run { paused = true }))
 		assert.not_matches(note, (diagnosis.run { default_policy = "/other.lua" }))
+	end)
+end)
+
+describe("the commands in diagnose --json", function()
+	local function diagnose(situation)
+		situation.json, situation.disk = true, "member"
+		situation.answers = situation.answers or { b = "refused", c = "refused" }
+		return json.decode((diagnosis.run(situation)))
+	end
+
+	for verb, supervisor in pairs { restore = DAMAGED, recover = { state = "boot" } } do
+		it(("include `%s --cluster` if every etcd is down, although the first advice avoids it"):format(verb), function()
+			local found = diagnose { supervisor = supervisor }
+			assert.matches(verb .. " .* %-%-cluster$", found.cluster_command)
+			assert.equal(found.cluster_command, found.next_step.command .. " --cluster")
+		end)
+
+		it(("include `%s --cluster` if its checks time out"):format(verb), function()
+			local timing_out = stub(precheck, "recovery")
+			local also = stub(precheck, "restore", nil, "timed out", "timeout")
+			finally(function() return timing_out:revert(), also:revert() end)
+			local found = diagnose { supervisor = supervisor }
+			assert.matches(verb .. " .* %-%-cluster$", found.cluster_command)
+			assert.is_nil(found.next_step)
+		end)
+	end
+
+	it("include the restore of a file while the store is down", function()
+		local store = archive_store.new()
+		function store.list() return nil, "no route" end
+		local found = diagnose { supervisor = DAMAGED, policy = { backup = { to = store } } }
+		assert.matches("snapshot.db %-%-cluster$", found.cluster_command)
+		assert.matches("snapshot.db %-%-aside$", found.restore_command)
+		assert.same({ refusal = "repair access to the backup store first, or fetch a snapshot file" }, found.next_step)
+	end)
+
+	it("leave out a form that would be refused", function()
+		for _, situation in ipairs { {}, { supervisor = {}, answers = ALONE }, { supervisor = DAMAGED, paused = true },
+			{ supervisor = DAMAGED, answers = { b = "unknown", c = "unknown" } } } do
+			assert.is_nil(diagnose(situation).cluster_command)
+		end
 	end)
 end)
 

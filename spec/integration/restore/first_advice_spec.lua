@@ -126,6 +126,25 @@ describe("a restore on one node only", function()
 	end)
 end)
 
+describe("the JSON field cluster_command", function()
+	world.it("restores a cluster whose databases are all damaged, and whose supervisors wait", function(w)
+		history.configure(w)
+		kept.founded(w, "a b c")
+		history.back_up(w, "a", "before")
+		history.kill(w, "a b c")
+		for name in ("a b c"):gmatch "%S+" do
+			damage.write_at(w:machine(name).data .. "/member/snap/db", 0, ("x"):rep(8192))
+			kept.keep(w, name)
+		end
+		for name in ("a b c"):gmatch "%S+" do kept.person(w, name) end
+		local found = diagnosis(w, "a")
+		assert.is_string(found.cluster_command, json.encode(found))
+		confirm(w, "a", found.cluster_command)
+		w:converge "a b c"
+		w:must_get("c", "k", "before")
+	end)
+end)
+
 describe("the first advice", function()
 	world.it("recovers beside two damaged nodes, which then rejoin", function(w)
 		history.configure(w)
