@@ -62,8 +62,9 @@ end
 ---Returns a warning for each variable that is missing beside ETCD_INITIAL_CLUSTER.
 ---@param policy Policy
 ---@param render fun(output: table, exec: string[]?): string?  returns its text for a sample node
+---@param note Report?  gets the missing settings that only tune etcd
 ---@return string[]
-function missing_variables.warnings(policy, render)
+function missing_variables.warnings(policy, render, note)
 	local warnings, set, path = {}, {}, nil
 	if policy.default_output or standby.is(policy) then return warnings end
 	for _, output in ipairs(consumed_outputs(policy, render)) do
@@ -72,9 +73,12 @@ function missing_variables.warnings(policy, render)
 	end
 	for _, pair in ipairs(path and config.made_up(policy, "founder").pairs or {}) do
 		local effect = not has(set, pair[1]) and consequence(policy, pair[1], pair[2])
-		if effect then
-			table.insert(warnings, ("output %s sets ETCD_INITIAL_CLUSTER but not %s, so %s; add it to the template")
-				:format(path, pair[1], effect))
+		local finding = effect and ("output %s sets ETCD_INITIAL_CLUSTER but not %s, so %s; add it to the template")
+			:format(path, pair[1], effect)
+		if check.ours[pair[1]] or pair[1] == "ETCD_WAL_DIR" then
+			warnings[#warnings + 1] = finding or nil
+		elseif note then
+			note(finding, "etcd's service may set it")
 		end
 	end
 	return warnings

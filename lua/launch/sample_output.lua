@@ -30,8 +30,9 @@ end
 
 ---Returns policy.warnings and the warnings that depend on a template. Loading a policy does not render templates.
 ---@param policy Policy
+---@param note Report?  gets the findings that are only guesses
 ---@return string[]
-function sample_output.warnings(policy)
+function sample_output.warnings(policy, note)
 	local warnings, image = { table.unpack(policy.warnings or {}) }, policy.etcd.image
 	local relative = not policy.exec and policy.etcd.data_dir and not policy.etcd.data_dir:find "^/"
 	local image_unused = image and type(policy.exec) ~= "function"
@@ -55,7 +56,7 @@ function sample_output.warnings(policy)
 				.. "templates/ and name it %q"):format(output.path, output.template, script))
 		end
 	end
-	for _, warning in ipairs(missing_variables.warnings(policy, sample)) do table.insert(warnings, warning) end
+	for _, warning in ipairs(missing_variables.warnings(policy, sample, note)) do table.insert(warnings, warning) end
 	return warnings
 end
 

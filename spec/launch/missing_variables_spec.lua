@@ -42,7 +42,7 @@ describe("the check for missing variables", function()
 			'exec = { "etcd", "--config-file=a" }, output = { a = without("%S+token", "yaml"), b = "env" }', TOKEN },
 		{ "reports only generated values with inherited.etcd", "etcd = inherited.etcd {}, output = { a = only_list }",
 			"INITIAL_CLUSTER_STATE " .. TOKEN },
-		{ "reports a setting of etcd.extra", 'etcd = full, output = { a = without "%S+SNAPSHOT%S+" }', "SNAPSHOT_COUNT" },
+		{ "does not warn of a setting of etcd.extra", 'etcd = full, output = { a = without "%S+SNAPSHOT%S+" }', "" },
 		{ "accepts any output beside exec", 'etcd = full, exec = { "etcd" }, output = { a = only_list }', "" },
 		{ "accepts a variable from another output", "output = { a = no_token, b = template.founding }", "" },
 		{ "accepts an output without the member list", 'output = { a = template.lines { "ETCD_NAME" } }', "" },

@@ -16,6 +16,8 @@ local inference = {}
 ---@class LuaVariable
 ---@field type string?
 ---@field first number?  the value at which its numeric loop starts
+---@field uses integer?  how often the script names it after its declaration
+---@field varies boolean?  the script asks for its type, so it expects several
 ---@field escapes boolean?  its table may be modified
 ---@field extended boolean?  its table may get fields whose names are unknown
 
@@ -112,12 +114,12 @@ function infer.name(node)
 	local variable, value = node.variable, inference.definition(node)
 	if not variable.line then
 		evaluate(node, variable.name, function() return modules.env[variable.name] end)
-		return variable.name == "args" and "table<any,string>" or nil
+		return variable.name == "args" and not variable.extended and "table<any,string>" or nil
 	end
-	if variable.assigned then return nil end
+	if variable.assigned or variable.varies then return nil end
 	node.builtin, node.library = value.builtin, value.library
 	variable.type = variable.type or value.tag == "table" and not variable.escapes and constant_type(value) or value.type
-	return not (variable.extended and inference.classes[variable.type]) and variable.type or nil
+	return (not variable.extended or variable.type == "table") and variable.type or nil
 end
 
 function infer.index(node, assigned)
@@ -177,6 +179,9 @@ end
 ---@param assigned table<string, true>  the names of the fields that scripts assign, which may hold anything
 function inference.annotate(nodes, assigned)
 	for _, node in ipairs(nodes) do
+		if node.tag == "name" then node.variable.uses = (node.variable.uses or 0) + 1 end
+		local examined = node.tag == "call" and (node[1].variable or {}).name == "type" and (node[2] or {}).variable
+		if examined then examined.varies = true end
 		if node.tag == "name" and not only_reads(node) then node.variable.escapes = true end
 		if node.tag == "name" and extends(node) then node.variable.extended = true end
 	end

@@ -17,9 +17,14 @@ local lint = {}
 ---@field assigned table<string, true>  by a statement
 ---@field keys table<string, true>  set by a statement or a table constructor
 ---@field tested table<string, true>  read without being called, perhaps to see whether the function exists
+---@field optional table<string, true>  used as a condition, or compared with nil
+---@field read table<string, true>  read or called
 
 local MAX_SIZE = 256 << 10 -- bytes; a larger script is generated data
 local IO = tables.set "aws.credentials aws.request dns.query fs.remove fs.write http.request subprocess.run task.sleep"
+local LOGICAL = tables.set "and or not"
+local OPERATOR_METHODS = { "__add", "__call", "__concat", "__div", "__eq", "__le", "__lt", "__mod", "__mul", "__sub" }
+local PLUGIN_DIRECTORIES = tables.set "policies rules providers registrars stores templates"
 
 local function note_field(scripts, node)
 	local key = (node.tag == "index" or node.tag == "field") and inference.text(node[2])
@@ -27,14 +32,19 @@ local function note_field(scripts, node)
 	if node.assigned then scripts.assigned[key] = true end
 	if node.assigned or node.tag == "field" then
 		scripts.keys[key] = true
-	elseif not (node.parent and node.parent.tag == "call" and node.parent[1] == node) then
-		scripts.tested[key] = true
+		return
+	end
+	local use = node.parent or {}
+	scripts.read[key] = true
+	if use.tag ~= "call" or use[1] ~= node then scripts.tested[key] = true end
+	if use.tag == "condition" or LOGICAL[use.operator] or (use[2] or {}).kind == "nil" then
+		scripts.optional[key] = true
 	end
 end
 
 ---@return Scripts
 local function parse_scripts()
-	local scripts = { assigned = {}, keys = {}, tested = {} }
+	local scripts = { assigned = {}, keys = {}, tested = {}, optional = {}, read = {} }
 	for _, path in ipairs(check.sorted(source.texts)) do
 		local text = source.texts[path]
 		if #text <= MAX_SIZE and not text:find "%f[%w_]_ENV%f[^%w_]" and load(text, "=script", "t") then
@@ -89,14 +99,16 @@ local function check_locals(script, scripts, warn)
 	for _, variable in ipairs(script.locals) do
 		local value = not used[variable] and not variable.name:find "^_" and variable.value
 		local key = deciders[value] and "decide" or variable.name
+		local is_setting = value and (deciders[value] or value.tag == "table" or value.tag == "function")
+		local doubt = not is_setting and "an unused variable may be harmless"
 		if value and variable.shadows then
 			warn(variable.line, ("`local` makes a second `%s`, which is never used; remove `local` to change the one from "
-				.. "line %d"):format(variable.name, variable.shadows.line))
+				.. "line %d"):format(variable.name, variable.shadows.line), value.type ~= "Plan" and doubt)
 		elseif value and not value.owner and (schema.tables[""][key] or key == "tls" or key == "extra")
 			and (not scripts.keys[key] or redeclared[variable]) then
 			local remedy = redeclared[variable] and ("merge it with the one on line %d"):format(redeclared[variable].line)
 				or ("put it in the policy's table, as %s = %s"):format(key, variable.name)
-			warn(variable.line, ("`%s` is never used, so it has no effect; %s"):format(variable.name, remedy))
+			warn(variable.line, ("`%s` is never used, so it has no effect; %s"):format(variable.name, remedy), doubt)
 		end
 	end
 end
@@ -123,7 +135,7 @@ local function check_overwritten(script, warn)
 		if path and node.tag == "table" then
 			if earlier and earlier.scope == node.scope and parent.tag == "assign" then
 				warn(node.line, ("this table replaces the one from line %d, whose entries are lost; merge the two")
-					:format(earlier.line))
+					:format(earlier.line), "it may be meant to replace them")
 			end
 			unread[path] = node[1] and node
 		elseif node.tag == "call" and not node[1].builtin then
@@ -145,7 +157,7 @@ local function check_late_assignments(script, warn)
 		local variable = node.tag == "assign" and not node.owner and node[2] and node[2].type and node[1].variable
 		if variable and variable.line and variable.read and not read[variable] then
 			warn(node.line, ("this assignment has no effect, because `%s` is not read afterwards; move it up")
-				:format(variable.name))
+				:format(variable.name), not (node[2].tag == "table" and node[2][1]) and "it may only count or clear something")
 		end
 		if node.tag == "name" and not node.assigned then read[node.variable] = true end
 	end
@@ -157,8 +169,10 @@ local function check_inventory(script, scripts, policy, warn)
 	for _, node in ipairs(discover and script.nodes or {}) do
 		local call = node.tag == "return" and node.owner == discover and node[1]
 		if call and call.tag == "call" and call.type == "Inventory" and (call[2] or {}).tag == "table" then
-			if not scripts.keys.complete then return warn(node.line, lint.INCOMPLETE) end
-			if not scripts.keys.desired and not policy.size then return warn(node.line, lint.NO_SIZE) end
+			if not scripts.keys.complete then
+				return warn(node.line, lint.INCOMPLETE, not scripts.keys.gone and lint.JOINS_ONLY)
+			end
+			if not scripts.keys.desired and not policy.size then return warn(node.line, lint.NO_SIZE, lint.JOINS_ONLY) end
 		end
 	end
 end
@@ -204,24 +218,42 @@ local function check_purity(script, caller, warn, seen)
 	end
 end
 
+-- Returns why a faulty expression may do no harm where it stands.
+local function doubt_about_place(node, script, scripts, policy)
+	if tables.any(OPERATOR_METHODS, function(name) return scripts.keys[name] end) and node.tag ~= "name" then
+		return "a script defines operators of its own"
+	end
+	local is_library = script.path ~= policy.path and not PLUGIN_DIRECTORIES[script.path:match "([^/]*)/[^/]*$"]
+	while node.owner do
+		node = node.owner
+		local use = node.parent or {}
+		if use.tag == "call" and (use[1].builtin or ""):find "^x?pcall$" then return "the script expects an error there" end
+		local key = is_library and inference.text(use.tag == "assign" and use[1][2] or use.tag == "field" and use[2] or nil)
+		if key and not scripts.read[key] and not policy[key] then return "no script calls that function by its name" end
+	end
+end
+
+lint.JOINS_ONLY = "the nodes may only join a cluster that exists"
 lint.INCOMPLETE = "the provider's list lacks `complete = true`, so no cluster is bootstrapped and no member is evicted"
 	.. " (if that is intended, write `complete = false`)"
 lint.NO_SIZE = "the provider reports no `desired` size, so no cluster is bootstrapped; set the policy key `size`"
 
----Returns the warnings about the scripts that are loaded, each with its file and line. It may load further modules.
+---Returns the findings about the scripts that are loaded. It may load further modules.
 ---@param policy Policy
----@return string[]
-function lint.warnings(policy)
-	local scripts, warnings = parse_scripts(), {}
+---@return {place: string, text: string, doubt: string|false|nil}[]
+function lint.findings(policy)
+	local scripts, findings = parse_scripts(), {}
 	type_parameters(scripts, policy)
 	for _, script in ipairs(scripts) do
-		local function warn(line, message)
-			local warning = message and ("%s:%d: %s"):format(script.path, line, message)
-			if warning and warning ~= warnings[#warnings] then table.insert(warnings, warning) end
+		local function warn(line, text, doubt)
+			local place, last = ("%s:%d"):format(script.path, line), findings[#findings] or {}
+			if place == last.place and text == last.text and doubt == last.doubt then return end
+			table.insert(findings, { place = place, text = text, doubt = doubt })
 		end
 		inference.annotate(script.nodes, scripts.assigned)
-		for _, node in ipairs(script.nodes) do
-			warn(node.line, expressions[node.tag] and expressions[node.tag](node, scripts))
+		for _, node in ipairs(tables.filter(script.nodes, function(one) return expressions[one.tag] end)) do
+			local text, doubt = expressions[node.tag](node, scripts)
+			if text then warn(node.line, text, doubt or doubt_about_place(node, script, scripts, policy)) end
 		end
 		check_locals(script, scripts, warn)
 		check_overwritten(script, warn)
@@ -230,7 +262,7 @@ function lint.warnings(policy)
 		check_approve(script, scripts, policy, warn)
 		check_purity(script, definition(scripts, "decide", policy.decide), warn, {})
 	end
-	return warnings
+	return findings
 end
 
 return lint

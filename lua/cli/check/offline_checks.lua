@@ -128,7 +128,7 @@ local FORMATS = {
 local function check_settings(found, etcd)
 	for _, name in ipairs(check.sorted(etcd.extra)) do
 		local value, format = etcd.extra[name], FORMATS[(config_keys[name] or {}).kind]
-		if format and not (value:find "^0?$" or value:find "[$%%]" or value:lower():find(format[1])) then
+		if format and not (value:find "^0?$" or value:find "[$%%{@<`]" or value:lower():find(format[1])) then
 			add(found.warnings, "etcd.extra." .. name, ("etcd refuses %s; write %s"):format(check.shown(value), format[2]))
 		end
 	end

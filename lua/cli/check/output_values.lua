@@ -1,4 +1,5 @@
--- Compares what the user's templates write for a sample node with that node's configuration.
+-- Compares what the user's templates write for a sample node with that node's configuration. The program that reads
+-- an output is unknown, so each check returns its finding, and why that is a guess if some reader would make it untrue.
 -- SPDX-License-Identifier: MIT
 local check = require "util.check"
 local config = require "launch.config"
@@ -63,41 +64,61 @@ local function same_entries(a, b)
 	return sorted(a) == sorted(b)
 end
 
-local function is_wrong(sample, variable, value)
+-- Returns whether a value comes from the sample, but with stray characters or from the other port.
+local function is_garbled(sample, variable, value)
 	local expected = sample.env[variable]
-	if same_entries(value, expected) then return false end
-	if value == "$" .. expected or value == "nil" or value == variable or value:sub(2, -2) == expected then return true end
+	if value == "$" .. expected or value == "nil" or value:sub(2, -2) == expected then return true end
+	for other, its in pairs(variable:find "URLS" and sample.env or {}) do
+		if its == value and (other:find "PEER" == nil) ~= (variable:find "PEER" == nil) then return true end
+	end
+end
+
+local function is_wrong(sample, variable, value)
+	if same_entries(value, sample.env[variable]) then return false end
+	if value == variable or is_garbled(sample, variable, value) then return true end
 	if value:find "[$%%`\\{@>|[&*!]" then return false end -- the reader computes it, or it has a syntax of its own
 	if AGREED[variable] or variable == "ETCD_INITIAL_CLUSTER_TOKEN" and sample.state == "new" then return true end
 	for other, its in pairs(sample.env) do
-		local crossed = (other:find "PEER" == nil) ~= (variable:find "PEER" == nil)
-		if its == value and (crossed or not (other:find "URLS" and variable:find "URLS")) then return true end
+		if its == value and not (other:find "URLS" and variable:find "URLS") then return true end
 	end
 end
 
 local function wrong_syntax(output)
-	if output.code:find "table: 0x%x" or output.code:find "function: 0x%x" then
+	if output.code:find "table: 0x%x%x%x%x%x" or output.code:find "function: 0x%x%x%x%x%x" then
 		return "contains the address of a Lua table or function; join a list with table.concat, and call a function"
 	elseif output.code:find "export +ETCD_[%u_]+ +=" then
-		return "has a space before =, which a shell does not accept in an assignment"
+		return "has a space before =, which a shell does not accept in an assignment",
+			not output.text:find "^#![^\n]*sh%s" and not output.path:find "%.sh$" and not output.path:find "%.env$"
+				and "make accepts it"
 	elseif output.path:find "%.service%.d/.*%.conf$" and output.code:find "^%s*Environment=" then
 		return "lacks the line [Service], so systemd ignores its settings"
 	end
 	for key in (output.code:find "\ninitial%-cluster:" and output.code or ""):gmatch "\n(%l+_[%l_]+):" do
 		local setting = config_keys["ETCD_" .. key:upper()]
-		if setting then return ("has the key %s, which etcd ignores; write %s"):format(key, setting.key) end
+		if setting then
+			return ("has the key %s, which etcd ignores; write %s"):format(key, setting.key),
+				output.code:find(setting.key .. ":", 1, true) and "the output has that key too"
+		end
 	end
 end
 
+-- A fixed name, URL or token can be right on the nodes that get this template. No joining node starts as "new".
+local function doubt_about_value(sample, output, variable, value)
+	if not values_of(output.code, "ETCD_INITIAL_CLUSTER")[1] then return "the output may not be for etcd" end
+	local never_joins = variable == "ETCD_INITIAL_CLUSTER_STATE" and value == "new" and not output.code:find "existing"
+	return not (never_joins or is_garbled(sample, variable, value)) and "that value may be right for your nodes"
+end
+
 -- If any file has the right value, that may be the one which etcd reads.
-local function wrong_value(sample, outputs, output)
+local function check_values(sample, outputs, output, report)
 	for _, pair in ipairs(output.code:lower():find "initial[_-]cluster" and sample.pairs or {}) do
 		local values = check.ours[pair[1]] and values_of(output.code, pair[1]) or {}
 		local function is_right(value) return not is_wrong(sample, pair[1], value) end
 		local function has_right_value(one) return tables.any(values_of(one.code, pair[1]), is_right) end
 		if values[1] and not tables.any(outputs, has_right_value) then
-			return ("sets %s to %s on a sample node that needs %s; a text template gets that from {{%s}}")
-				:format(pair[1], check.shown(values[1]), check.shown(pair[2]), pair[1])
+			report(("sets %s to %s on a sample node that needs %s; a text template gets that from {{%s}}")
+				:format(pair[1], check.shown(values[1]), check.shown(pair[2]), pair[1]),
+				doubt_about_value(sample, output, pair[1], values[1]))
 		end
 	end
 end
@@ -129,18 +150,28 @@ local function is_defined(policy, outputs, output, name, value)
 	end)
 end
 
-local function foreign_placeholder(policy, sample, outputs, output)
+-- Only a line that sets one of etcd's settings to its own placeholder is of no use to any reader.
+local function doubt_about_placeholder(output, written, name)
+	local key = name:match "^ETCD_(.+)"
+	local lines = output.code:gsub("\nexport ", "\n"):gsub("[\"']", "")
+	local circular = key and not output.text:find "^#!" and (lines:find(("\n%s=%s"):format(name, written), 1, true)
+		or lines:find "\ninitial%-cluster:" and lines:find(("\n%s: %s"):format(key:lower():gsub("_", "-"), written), 1, true))
+	return not circular and "the program that reads the output may fill it in"
+end
+
+local function check_placeholders(policy, sample, outputs, output, report)
 	local values = template.values(sample)
-	local unexpanded = output.code:match "{{ *(ETCD_[%u_]+)"
+	local braced, unexpanded = output.code:match "({{ *(ETCD_[%u_]+))"
 	if unexpanded then
-		return ("contains {{%s}}, which is not filled in; in Lua, use config.env.%s"):format(unexpanded, unexpanded)
+		report(("contains {{%s}}, which is not filled in; in Lua, use config.env.%s"):format(unexpanded, unexpanded),
+			doubt_about_placeholder(output, braced, unexpanded))
 	end
 	for _, pattern in ipairs(PLACEHOLDERS) do
 		for written, name in output.code:gmatch("(" .. pattern .. ")") do
 			local meant = AGREED["ETCD_" .. name] and is_setting(output, name) and "ETCD_" .. name or name
 			if values[meant] and not is_defined(policy, outputs, output, name, values[meant]) then
-				return ("contains %s, which is not filled in, so every node gets the same text; write {{%s}} in a text template")
-					:format(written, meant)
+				report(("contains %s, which is not filled in, so every node gets the same text; write {{%s}} in a text template")
+					:format(written, meant), doubt_about_placeholder(output, written, name))
 			end
 		end
 	end
@@ -162,26 +193,33 @@ local function lost_members(policy, sample, outputs, output)
 	for i, one in ipairs(policy.output) do
 		if without_comments(template.render(one.template, moved)) ~= outputs[i].code then return nil end
 	end
-	return "does not list the cluster's members, so etcd cannot start from it; see its text with `etcd-bootstrap render`"
+	return "does not list the cluster's members, so etcd cannot start from it; see its text with `etcd-bootstrap render`",
+		(output.code:find "%S" or not output.text:find "ETCD_INITIAL_CLUSTER=") and "the output may not be for etcd"
 end
 
----Returns at most one warning for each output.
+---Reports the first warning about each output, or else its first guess.
 ---@param policy Policy
----@return string[]
-function output_values.warnings(policy)
-	local warnings, warned = {}, {}
+---@param report Report
+function output_values.check(policy, report)
+	local found = {}
 	for _, role in ipairs(standby.is(policy) and {} or { "founder", "joiner" }) do
 		local sample, outputs = render(policy, role)
-		for _, output in ipairs(outputs) do
-			local warning = output.custom and not warned[output.path] and (foreign_placeholder(policy, sample, outputs, output)
-				or wrong_syntax(output) or wrong_value(sample, outputs, output) or lost_members(policy, sample, outputs, output))
-			if warning then
-				table.insert(warnings, ("output %s %s"):format(output.path, warning))
-				warned[output.path] = true
+		for _, output in ipairs(tables.filter(outputs, function(one) return one.custom end)) do
+			local function add(text, doubt)
+				local earlier = found[output.path]
+				if text and (not earlier or earlier.doubt and not doubt) then
+					found[output.path] = { text = text, doubt = doubt }
+				end
 			end
+			check_placeholders(policy, sample, outputs, output, add)
+			add(wrong_syntax(output))
+			check_values(sample, outputs, output, add)
+			add(lost_members(policy, sample, outputs, output))
 		end
 	end
-	return warnings
+	for _, path in ipairs(check.sorted(found)) do
+		report(("output %s %s"):format(path, found[path].text), found[path].doubt)
+	end
 end
 
 return output_values

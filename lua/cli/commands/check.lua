@@ -50,28 +50,41 @@ local function check_outputs(policy)
 	return true
 end
 
+---@alias Report fun(finding: string|false|nil, doubt: string|false|nil)  doubt: why the policy may be correct anyway
+
+---@type Report
+local function report(finding, doubt)
+	if finding and doubt then
+		log.info(("%s (this note is only a guess, because %s)"):format(finding, doubt))
+	elseif finding then
+		log.warn(finding)
+	end
+end
+
 -- A dry run has its own process, so that what a script logs or keeps is discarded, and a hanging file is given up.
 local function check_scripts(policy, options)
-	local warnings = assert(guarded.pure("check", function() return lint.warnings(policy) end))
+	local places = {}
+	for _, finding in ipairs(assert(guarded.pure("check", function() return lint.findings(policy) end))) do
+		report(("%s: %s"):format(finding.place, finding.text), finding.doubt)
+		if not finding.doubt then table.insert(places, finding.place .. ":") end
+	end
 	local function reload() policies.load(options.policy, options) end
 	for _, name in ipairs { "decide", "discover" } do
-		local warning, note, code = fork.call(policy.path, dry_run[name], policy, reload)
+		local finding, doubt, code = fork.call(policy.path, dry_run[name], policy, reload)
 		if code == "timeout" then -- a provider may be repeating a request, which always fails in a dry run
-			warning, note = name == "decide" and "`decide` does not return; it loops, or reads a file that hangs", nil
+			finding, doubt = name == "decide" and "`decide` may loop, or read a file that hangs", "it may only be slow"
 		end
-		local function is_repeated(other) return warning:find(other:match ":%d+: (.*)" or other, 1, true) end
-		if warning and not tables.any(warnings, is_repeated) then table.insert(warnings, warning) end
-		if note then log.info(note) end
+		local function is_repeated(place) return finding:find(place, 1, true) end
+		if finding and not tables.any(places, is_repeated) then report(finding, doubt) end
 	end
-	for _, warning in ipairs(warnings) do log.warn(warning) end
-	for _, warning in ipairs(output_values.warnings(policy)) do log.warn(warning) end
+	output_values.check(policy, report)
 end
 
 ---@param policy Policy
 ---@param options cli.Options
 ---@return integer status
 return function(policy, options)
-	for _, warning in ipairs(sample_output.warnings(policy)) do log.warn(warning) end
+	for _, warning in ipairs(sample_output.warnings(policy, report)) do log.warn(warning) end
 	local ok, why = check_outputs(policy)
 	if not ok then return exit.usage(options.policy .. ": " .. why) end
 	for _, warning in ipairs(unsafe_settings.warnings(policy)) do log.warn(warning) end

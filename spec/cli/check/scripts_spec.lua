@@ -29,15 +29,13 @@ describe("check --strict", function()
 		{ 'p.lua:4: cannot assign global "plan"', decide "plan = p" },
 		{ 'p.lua:4: unknown name "print"', decide 'if fs.read "/no/file" then print(p) end' },
 		{ "write steady.decide with a dot", decide "p = steady:decide(f)" },
-		{ "Lua error in decide: p.lua:4: http.request is not allowed in decide",
+		{ "p.lua:4: http.request is not allowed in decide",
 			decide 'http.request { url = "http://127.0.0.1:1/" .. f.me.name }' },
 		{ "for a node that replaces a terminated one", decide 'assert(p.action ~= "remove" or p.own)' },
 		{ "p.lua:1: http.request is not allowed",
 			decide('if fs.read "/no/file" then ask() end', 'local function ask() return pcall(http.request, {}) end') },
 		{ "`approve` never returns true", policy 'approve = function() assert(http.request { url = "" }) end' },
 		{ "merge it with the one on line 2", policy("etcd = etcd", 'local etcd = { token = "t" }\nlocal etcd = {}') },
-		{ "contains ${name}, which", output("ETCD_NAME=${name}\nURLS={{endpoints}}", EXEC) },
-		{ "same text; write {{ETCD_NAME}}", output("ETCD_NAME=${NAME}\nURLS={{endpoints}}", EXEC) },
 		{ "on Saturday at", decide 'assert(os.date("!%a", f.now) ~= "Sat")' },
 		{ "`f` has no field `clustr`; did you mean cluster?", decide "if f.clustr then return p end" },
 		{ "negates only a", decide 'if not p.action == "add" then return p end' },
@@ -47,17 +45,17 @@ describe("check --strict", function()
 		{ "this value has no field `code`", policy 'approve = function() return http.request { url = "" }.code == 200 end' },
 		{ "p.lua:3: the key `etcd` is set twice in one table, so its value on line 2",
 			policy 'etcd = { peer_scheme = "https", tls = { peer_auto = true } },\n["etcd"] = { token = "t" }' },
-		{ "p.lua:2: this table replaces the one from line 1",
-			'local p = { discover = aws.asg(), etcd = { token = "t" } }\np.etcd = { peer_port = 1 }\nreturn p' },
 		{ "`tls` is never used", policy("", "local tls = { auto = true }") },
 		{ 'etcd refuses "1d"', policy 'etcd = { extra = { ETCD_CORRUPT_CHECK_TIME = "1d" } }' },
 		{ 'etcd refuses "yes"', policy 'etcd = { extra = { ETCD_PRE_VOTE = "yes" } }' },
 		{ "the result of this call is lost", provider("inventory { complete = true, " .. NODE .. " }") },
-		{ "lacks `complete = true`", provider("return { " .. NODE .. " }") },
+		{ "lacks `complete = true`", provider("return { gone = 'dead', " .. NODE .. " }") },
 		{ "lists 0 instances", provider "return inventory { complete = true, instances = {} }" },
 		{ "contains ${ETCD_NAME}, which is not filled in", output "ETCD_NAME=${ETCD_NAME}" },
 		{ "contains $ETCD_NAME, which", output("ETCD_NAME=$ETCD_NAME", EXEC) },
-		{ "contains {endpoints}, which", output("servers {endpoints}", EXEC) },
+		{ "contains $ETCD_DATA_DIR, which", output("echo ${state}\nETCD_DATA_DIR=$ETCD_DATA_DIR", EXEC) },
+		{ "field 'cluster'", decide "log.info(f.me.name .. (args.x or '')) log.info(f.cluster.id)" },
+		{ "returned nothing", decide "if f.me.name then return end" },
 	} do
 		it("warns: " .. case[1], function()
 			assert.matches("warn: [^\n]*" .. case[1]:gsub("%p", "%%%0"), check(2, case[2]))
@@ -79,7 +77,70 @@ describe("check --strict", function()
 		end)
 	end
 
+	local function hosts(list, prelude)
+		return policy(([[size = 1, discover = function()
+			local instances = {}
+			for ip in (%s):gmatch "[%%d.]+" do table.insert(instances, { address = ip }) end
+			return inventory { instances = instances, complete = true }
+		end]]):format(list), prelude)
+	end
+	local function env(from, to, keys)
+		return policy(('output = { ["/out"] = function(c) return (template.render("env", c):gsub(%q, %q)) end }, %s')
+			:format(from, to, keys or ""))
+	end
+
 	for name, text in pairs {
+		["a shell's variable"] = output("#!/bin/sh\nread -r state\necho $state", EXEC),
+		["nginx's variable"] = output("map $status $state { default up; }", EXEC),
+		["a variable of the script that sources the output"] = output("ETCD_NAME=${NAME}\nURLS={{endpoints}}", EXEC),
+		["another program's placeholder"] = output("servers {endpoints}", EXEC),
+		["a makefile"] = output("export ETCD_NAME = {{name}}", EXEC),
+		["a script that looks for a setting"] = output("grep ETCD_INITIAL_CLUSTER_STATE=new /env", EXEC),
+		["a template for one node"] = env("ETCD_NAME=%S+", "ETCD_NAME=node1"),
+		["a template for nodes that only join"] = env("STATE=%S+", "STATE=existing"),
+		["a setting that the unit has"] = env("%S+SNAPSHOT%S+", "", 'etcd = { extra = { ETCD_SNAPSHOT_COUNT = "5" } }'),
+		["an output that only has to exist"] = output "# ready",
+		["a provider that needs --set"] = hosts "args.peers",
+		["a provider that lists nothing without --set"] = hosts("peers", 'local peers = args.peers or ""'),
+		["a provider that lists its arguments"] = hosts 'table.concat(args, " ")',
+		["a provider whose file is filled in later"] = hosts 'fs.read "hosts"',
+		["a provider for nodes that only join"] = provider("return inventory { " .. NODE .. " }"),
+		["a provider without a size"] = policy("discover = function() return inventory { complete = true, " .. NODE .. " } end"),
+		["a provider's own states"] = hosts('host.state == "live" and host.ip or ""',
+			'local host = { ip = "192.0.2.1", state = args.old and "retired" or "live" }'),
+		["a decide that needs --set"] = decide("assert(limit > 0)", "local limit = tonumber(args.limit)"),
+		["a decide for five nodes"] = decide "assert(not f.inventory or f.inventory.instances[5])",
+		["a decide that needs the tag `cluster`"] = decide "log.info(f.inventory.instances[1].tags.cluster:upper())",
+		["a decide that returns an error"] = decide 'if not f.cluster then return nil, "only joins" end',
+		["a test for a newer fact"] = decide "if f.weather then log.info(f.weather.wind) end",
+		["a comparison with two spellings"] = decide 'if args.x == true or args.x == "true" then return p end',
+		["a test for an optional hook"] = decide("if hook then hook() end", "local function hook() end"),
+		["a test for a library"] = policy("", "pcall(function() return io end)"),
+		["a library's unused function"] = policy("", 'require "shared"'),
+		["a table that is an iterator"] = policy("", "local t = {} setmetatable(t, { __call = next }) for _ in t do end"),
+		["a lazy repetition"] = decide 'log.info(f.me.name:match "^0-(.)$")',
+		["a colon without arguments"] = policy("", "local _ = os:clock()"),
+		["a loop from 0"] = policy("", 'local l = { "a" } for i = 0, 1 do assert(i == 0 or #l[i] > 0) end'),
+		["a read that triggers a mount"] = policy("", 'fs.read "hosts"'),
+		["an unused result"] = decide "local p, e = pcall(next, {}) assert(not e) local p = steady.decide(f)",
+		["a counter's last step"] = policy("", "local n = 1 assert(n) n = n + 1"),
+		["a table that is overridden"] =
+			'local p = { discover = aws.asg(), etcd = { token = "t" } }\np.etcd = { token = "u" }\nreturn p',
+	} do
+		it("only guesses about " .. name, function()
+			here:write("hosts", "# none yet\n")
+			here:write("shared.lua", "return { dump = function(text) io.write(text) end }")
+			assert.matches("info: [^\n]*only a guess", check(0, text))
+		end)
+	end
+
+	for name, text in pairs {
+		["a decide that reads a joiner's marker"] = policy [[marker = file { path = "/marker" }, decide = function(f)
+			assert(f.data_dir.state ~= "empty" or not f.cluster or f.marker_configured and f.marker.confirmed and f.marker_tag)
+			return steady.decide(f)
+		end]],
+		["defaults that are copied into args"] = policy("", "for k, v in pairs { n = 1 } do args[k] = v end assert(args.n > 0)"),
+		["a value of either type"] = policy("", 'local n = args.n if type(n) == "number" then assert(n > 0) end'),
 		["a decide that waits for an operator"] =
 			decide 'if not fs.stat "/no/go" then p = { action = "wait", reason = "r" } end',
 		["a helper that makes a request only for another caller"] = policy(

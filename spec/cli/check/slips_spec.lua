@@ -6,6 +6,9 @@ local workdir = require "spec.support.workdir"
 
 -- `check` catches every other slip. docs/guides/checking.md has the totals.
 local EXCEPTIONS = {
+	["the loop index leaves a hole in a filtered list"] = "a note",
+	["the cloud's word for a dead instance"] = "a note",
+	["a variable of etcd.extra is left out"] = "a note",
 	["a duration in milliseconds"] = "simulate",
 	["or in place of and in a range of hours"] = "simulate",
 	["zero is expected to be false"] = "simulate",
@@ -40,6 +43,7 @@ for _, set in ipairs { "first", "second" } do
 			for path, text in pairs(files) do here:write(path, (text:gsub("@DIR@", here.dir))) end
 			local output = workdir.run(here.dir, command == "check" and 2 or 0, "check", "--strict", "policy.lua")
 			if command == "check" then return assert.not_matches("stack traceback", output) end
+			if command == "a note" then return assert.matches("only a guess", output) end
 			output = workdir.run(here.dir, command == "simulate" and 1 or 0, "simulate", "policy.lua", "--runs", "20",
 				"--seed", "1")
 			assert.matches(command == "simulate" and " 1 failed" or " 0 failed", output)
