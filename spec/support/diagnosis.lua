@@ -10,6 +10,7 @@
 --   files       the contents of further files, by their path in the data directory
 -- SPDX-License-Identifier: MIT
 local bolt = require "spec.support.bolt"
+local etcdutl = require "restore.etcdutl"
 local fresh = require "spec.support.fresh"
 local fs = require "core.fs"
 local http = require "core.http"
@@ -103,6 +104,7 @@ function diagnosis.run(situation)
 	local _ <close> = replace(takeover, "offered", function() return (f.supervisor or {}).running end)
 	local _ <close> = replace(policy_file, "default", function() return situation.default_policy or policy.path end)
 	local _ <close> = replace(rebuild, "tools", function() return "etcd" end)
+	local _ <close> = replace(etcdutl, "find", function() return "etcdutl" end)
 	local _ <close> = replace(io, "stdout", { write = function(_, more) text = text .. more end })
 	command(policy, { json = situation.json, overrides = {},
 		observers = { { diagnosed = function(found) problems = found.problems end } } })
