@@ -3,6 +3,7 @@
 -- `make test` runs `quick`, and .ci/run adds the tiers with `ci`. The others are the groups of `make test GROUP=NAME`.
 -- A spec belongs to the tier with the longest entry that covers it. Jobs start in the order of the entries, so list
 -- long ones first. tools/testing/tiers.lua describes the fields.
+-- Of the cache, a tier's jobs see only Debian's etcd and what its `needs` lists.
 -- SPDX-License-Identifier: MIT
 
 -- Debian 12 has etcd 3.4 itself.
@@ -189,7 +190,8 @@ return {
 	{
 		name = "debian", host_network = true,
 		about = "the other Debian release, with clang's sanitizers, and the container image",
-		needs = { deps = { "image" }, go = with_etcd("etcd-3.4", "metadata-mock", "readers") },
+		needs = { deps = { "image" }, go = with_etcd("etcd-3.4", "metadata-mock", "readers"),
+			debian = {} }, -- its jobs build the root that they need
 		sources = { "src/", "Makefile", "Dockerfile", "tools/deps", "tools/debian", "tools/image" },
 		specs = { "integration/examples/image" },
 		commands = { { "the other Debian release", "tools/testing/other-debian" } },

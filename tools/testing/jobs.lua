@@ -11,6 +11,7 @@ local jobs = {}
 ---@field name string
 ---@field argv string[]  busted with spec/support/handler.lua, or a command whose last line is a tally
 ---@field env table<string, string>?
+---@field tier TestTier?  decides what it sees of the cache
 ---@field group string?  jobs of different groups never run at the same time
 ---@field waits boolean?  it mostly waits for servers, so that several can share a core
 ---@field rerun boolean?  a failed test gets a second attempt

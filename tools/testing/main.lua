@@ -1,6 +1,7 @@
 -- The body of tools/test: turns the chosen tiers into jobs, sets them up and runs them.
 -- SPDX-License-Identifier: MIT
 local all_tiers = require "spec.tiers"
+local cache = require "tools.testing.cache"
 local jobs = require "tools.testing.jobs"
 local proc = require "core.proc"
 local runner = require "tools.testing.runner"
@@ -85,17 +86,31 @@ local function plan(chosen, pattern)
 	for _, tier in ipairs(chosen) do
 		local before = #queue
 		for _, command in ipairs(not pattern and tier.commands or {}) do
-			queue[#queue + 1] = { name = command[1], argv = { "bash", "-c", command[2] }, host_network = true }
+			queue[#queue + 1] = { name = command[1], argv = { "bash", "-c", command[2] }, env = {}, host_network = true }
 		end
 		for _, path in ipairs(files[tier]) do
 			if not (sanitized and is_core(path)) then add_spec_jobs(queue, tier, path) end
 		end
 		if tier.sanitizes then add_sanitized_jobs(queue, files) end
 		-- A group can fill every core by itself. The tiers of CI are light enough to share them.
-		for i = before + 1, #queue do queue[i].group = not tier.ci and tier.name or nil end
+		for i = before + 1, #queue do queue[i].tier, queue[i].group = tier, not tier.ci and tier.name or nil end
 		if #queue > before then needs[#needs + 1] = tier.needs end
 	end
 	return queue, needs
+end
+
+-- Lets each job see only its tier's part of the cache, and the etcd that VERSIONS or ETCD chooses for it.
+local function restrict_caches(queue, directory)
+	local caller = { HOME = setting "HOME" or "/nonexistent", PATH = assert(setting "PATH"),
+		ETCD_BOOTSTRAP_CACHE = assert(setting "ETCD_BOOTSTRAP_CACHE") }
+	local environments = {}
+	for _, job in ipairs(queue) do
+		local etcd = (job.env.ETCD or job.waits and setting "ETCD" or ""):match "^etcd%-[%d.]+$"
+		local home = ("%s/%s%s"):format(directory, job.tier.name, etcd and "-" .. etcd or "")
+		environments[home] = environments[home]
+			or cache.restrict({ { deps = { "test" }, go = { etcd } }, job.tier.needs }, home, caller)
+		for name, value in pairs(environments[home]) do job.env[name] = value end
+	end
 end
 
 io.stdout:setvbuf "line"
@@ -105,6 +120,7 @@ local queue, needs = plan(chosen or usage(message), pattern)
 if not queue[1] then usage("no spec file matches " .. tostring(pattern)) end
 local failed_builds = setting "SETUP" ~= "0" and setup.run(needs) or 0
 local directory, count = shell "mktemp -d -t etcd-bootstrap-test.XXXXXX":match "[^\n]+", 0
+restrict_caches(queue, directory)
 local cores, isolate = math.tointeger(tonumber(shell "nproc")) or 1, jobs.can_isolate()
 local options = {
 	run = function(job)
