@@ -1,4 +1,4 @@
-/* alarm.c - fuzzes what a restore reads and edits; the input is the root page of a database.
+/* alarm.c - fuzzes the database reader and the removal of alarms; the input is the root page.
  * SPDX-License-Identifier: MIT
  */
 #include "datadir.h"

@@ -250,7 +250,8 @@ function database.revision(path)
 		local compacted = main_revision(in_bucket(file, from, "meta", "scheduledCompactRev"))
 		return last and { math.max(1, compacted, main_revision(last)), main_revision(last) }
 	end)
-	if found then return found[1], found[2] end
+	if not found then return nil end
+	return found[1], found[2]
 end
 
 ---Returns whether a compaction has begun and not finished. An unreadable database counts as compacting.
@@ -323,8 +324,7 @@ end
 function database.written(path)
 	local file <close> = open(path)
 	local from = file and meta(file)
-	local keys = from and find(file, from.size, page(file, from.size, from.root), "key")
-	local first = keys and bucket(file, from.size, keys)
+	local first = from and bucket(file, from.size, (find(file, from.size, page(file, from.size, from.root), "key")))
 	return first ~= nil and #first >= HEADER and string.unpack("<I2", first, 11) > 0
 end
 

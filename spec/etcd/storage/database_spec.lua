@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local bolt = require "spec.support.bolt"
 local database = require "etcd.storage.database"
+local database_calls = require "spec.support.database_calls"
 local fs = require "core.fs"
 local proc = require "core.proc"
 
@@ -83,6 +84,36 @@ describe("database", function()
 		assert.is_false(blank(("\0"):rep(4 * PAGE)))
 		os.remove(path)
 		assert.is_false(database.blank(path))
+	end)
+
+	describe("without the bucket of keys", function()
+		for name, buckets in pairs { ["no buckets"] = {}, ["other buckets"] = { { "alarm", inline {}, true } } } do
+			it("is read as empty by every function if it has " .. name, function()
+				assert(fs.write(path, meta(0, 2, 0) .. meta(1, 2, 1) .. leaf_page(2, buckets)))
+				assert.same({ applied = 0, auth_enabled = false, blank = true, compacting = false, each = true,
+					has_member = false, keys = {}, removed = false, size = 9 * PAGE, unopenable = false, user = false,
+					written = false }, database_calls.all(path))
+				assert.equal("nil", tostring(database.revision(path)))
+			end)
+		end
+	end)
+
+	it("is written only if the bucket of keys is readable and has one", function()
+		for keys, expected in pairs { [inline { { "k", "v" } }] = true, [inline {}] = false, [""] = false,
+			[string.pack("<i8i8", 0, 0)] = false, [string.pack("<i8i8", 7, 0)] = false } do
+			assert(fs.write(path, meta(0, 2, 0) .. meta(1, 2, 1) .. leaf_page(2, { { "key", keys, true } })))
+			assert.equal(expected, database_calls.all(path).written)
+		end
+	end)
+
+	it("raises in no function while the file is being created", function()
+		local whole = meta(0, 3, 0) .. meta(1, 3, 1) .. full(header(2, 16, 0)) .. leaf_page(3, {})
+		for size = 0, #whole, PAGE // 2 do
+			assert(fs.write(path, whole:sub(1, size)))
+			assert.is_false(database_calls.all(path).written)
+		end
+		os.remove(path)
+		assert.is_false(database_calls.all(path).written)
 	end)
 
 	it("goes down branches, to a bucket of its own pages", function()
