@@ -1,0 +1,232 @@
+-- The TLS checks of http.request and serve.listen. Each rejected certificate differs from a valid one in one respect,
+-- and is accepted without verification, so no other check can stand in for the one under test.
+-- SPDX-License-Identifier: MIT
+local fs = require "core.fs"
+local http = require "core.http"
+local listener = require "spec.core.listener"
+local proc = require "core.proc"
+local scratch = require "spec.support.scratch"
+local serve = require "core.serve"
+
+local ADDRESS, PORT, DAY = "127.0.0.1", 23811, 86400
+local ENDPOINT = ADDRESS .. ":" .. PORT
+
+-- `openssl ca` is the only command of OpenSSL 3.0 that takes dates. Without key identifiers, only the signature tells
+-- two issuers of one name apart.
+local ISSUE = [[
+cd "$DIR" && : >index
+cat >ca.cnf <<END
+[issuer]
+database = index
+serial = serial
+default_md = sha256
+policy = policy
+[policy]
+commonName = supplied
+[extensions]
+authorityKeyIdentifier = none
+$EXTENSIONS
+END
+openssl req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj "/CN=$SUBJECT" -keyout "$NAME.key" -out request
+if [ "$NAME" = "$ISSUER" ]; then set -- -selfsign; else set -- -cert "$ISSUER.crt"; fi
+openssl ca -batch -notext -config ca.cnf -name issuer -extensions extensions -rand_serial -outdir . "$@" \
+	-keyfile "$ISSUER.key" -startdate "$FROM" -enddate "$TO" -in request -out "$NAME.crt"
+cat "$NAME.crt" ${CHAIN:+"$ISSUER.crt"} >"$NAME.chain"
+]]
+
+-- How each certificate differs from `valid`. `from` and `to` are days from now; with `chain`, its issuer is sent too.
+local CERTIFICATES = {
+	{ "ca", issuer = "ca", ca = true },
+	{ "other-ca", issuer = "other-ca", ca = true },
+	{ "twin-ca", issuer = "twin-ca", ca = true, subject = "ca" },
+	{ "intermediate", ca = true },
+	{ "expired-intermediate", ca = true, to = -1 },
+	{ "valid" },
+	{ "chained", issuer = "intermediate", chain = true },
+	{ "foreign", issuer = "other-ca" },
+	{ "forged", issuer = "twin-ca" },
+	{ "self-signed", issuer = "self-signed" },
+	{ "issued-by-a-leaf", issuer = "valid", chain = true },
+	{ "issued-by-an-expired-ca", issuer = "expired-intermediate", chain = true },
+	{ "expired", to = -1 },
+	{ "not-yet-valid", from = 1 },
+	{ "client-only", usage = "clientAuth" },
+	{ "server-only", usage = "serverAuth" },
+	{ "other-address", names = "IP:127.0.0.2,DNS:localhost" },
+	{ "other-name", names = "IP:127.0.0.1,DNS:other.test" },
+}
+local UNTRUSTED = { "foreign", "forged", "self-signed", "issued-by-a-leaf", "issued-by-an-expired-ca", "expired",
+	"not-yet-valid" }
+
+-- OpenSSL's own defaults refuse TLS 1.1, which would hide whether we do.
+local PERMISSIVE = "openssl_conf = a\n[a]\nssl_conf = b\n[b]\nsystem_default = c\n[c]\n"
+	.. "MinProtocol = TLSv1\nCipherString = DEFAULT@SECLEVEL=0\n"
+
+local here
+
+local function run(argv)
+	argv.timeout = 60
+	local result = assert(proc.run(argv))
+	assert(result.status == 0, result.stderr)
+	return result.stdout
+end
+
+local function issue(o)
+	local function date(days) return os.date("!%Y%m%d%H%M%SZ", os.time() + days * DAY) end
+	local leaf = ("basicConstraints = CA:FALSE\nsubjectAltName = %s\nextendedKeyUsage = %s")
+		:format(o.names or "IP:127.0.0.1,DNS:localhost", o.usage or "serverAuth,clientAuth")
+	run { "sh", "-ec", ISSUE, env = { DIR = here.dir, NAME = o[1], SUBJECT = o.subject or o[1], ISSUER = o.issuer or "ca",
+		FROM = date(o.from or -2), TO = date(o.to or 2), CHAIN = o.chain and "1" or "",
+		EXTENSIONS = o.ca and "basicConstraints = critical,CA:TRUE" or leaf } }
+end
+
+-- Returns the option `tls` of a side that presents one certificate and trusts another. Both are optional.
+local function files(own, ca)
+	return { cert = own and here:path(own .. ".chain"), key = own and here:path(own .. ".key"),
+		ca = ca and here:path(ca .. ".crt") }
+end
+
+local function listen(tls)
+	local server = assert(serve.listen { address = ADDRESS, port = PORT, bodies = { ["/"] = "accepted" }, tls = tls })
+	return setmetatable({}, { __close = function() server:close() end })
+end
+
+-- Returns "accepted", or the code and the message of the failure.
+local function get(tls, host)
+	local response, message, code = http.request { url = ("https://%s:%d/"):format(host or ADDRESS, PORT), tls = tls,
+		connect_timeout = 60, timeout = 60 }
+	return response and response.body or code, message
+end
+
+local function exchange(server, client)
+	local _ <close> = listen(server)
+	return get(client)
+end
+
+-- Returns the path of a script that prints "accepted" or the code of the failure. Its argument is the CA file.
+local function client_script()
+	return here:write("client.lua", ([[
+		local response, _, code = require "core.http".request { url = "https://%s/", tls = { ca = arg[1] },
+			connect_timeout = 60, timeout = 60 }
+		io.write(response and "accepted" or code)
+	]]):format(ENDPOINT))
+end
+
+local function permissive()
+	return { OPENSSL_CONF = here:write("permissive.cnf", PERMISSIVE) }
+end
+
+-- Starts a server whose host allows every TLS version, and waits until it prints ACCEPT.
+local function spawn_permissive(argv)
+	argv.env, argv.stdout, argv.stderr = permissive(), here:write("server.out", ""), "null"
+	local child = assert(proc.spawn(argv))
+	listener.until_true("the server listens", function() return fs.read(argv.stdout):find "ACCEPT" end)
+	return setmetatable({}, { __close = function()
+		child:kill "KILL"
+		child:wait()
+	end })
+end
+
+local function handshakes(version)
+	return assert(proc.run { "openssl", "s_client", version, "-connect", ENDPOINT, stdin = "", env = permissive(),
+		timeout = 60 }).status == 0
+end
+
+setup(function()
+	here = scratch.new { in_memory = true }
+	for _, certificate in ipairs(CERTIFICATES) do issue(certificate) end
+end)
+teardown(function() here:remove() end)
+
+describe("http.request", function()
+	it("accepts a valid certificate, also through or from an intermediate CA", function()
+		assert.equal("accepted", exchange(files "server-only", files(nil, "ca")))
+		assert.equal("accepted", exchange(files "chained", files(nil, "ca")))
+		assert.equal("accepted", exchange(files "chained", files(nil, "intermediate")))
+	end)
+
+	for _, name in ipairs { "client-only", table.unpack(UNTRUSTED) } do
+		it("rejects a server certificate that is " .. name, function()
+			local _ <close> = listen(files(name))
+			assert.equal("accepted", get { verify = false })
+			assert.equal("tls", get(files(nil, "ca")))
+		end)
+	end
+
+	for name, hosts in pairs { ["other-address"] = { ADDRESS, "localhost" }, ["other-name"] = { "localhost", ADDRESS } } do
+		it("rejects a trusted certificate that does not name " .. hosts[1], function()
+			local _ <close> = listen(files(name))
+			assert.equal("tls", get(files(nil, "ca"), hosts[1]))
+			assert.equal("accepted", get(files(nil, "ca"), hosts[2]))
+			assert.equal("accepted", get({ verify = false }, hosts[1]))
+		end)
+	end
+
+	it("trusts the system's CAs, but only without `ca`", function()
+		local flags = proc.uid() == 0 and "-m" or "-rm"
+		if not os.execute("unshare " .. flags .. " true 2>/dev/null") then pending "needs a mount namespace" end
+		here:write("system/ca.crt", fs.read(here:path "ca.crt"))
+		run { "openssl", "rehash", here:path "system" }
+		local function verdict(name, ca)
+			local _ <close> = listen(files(name))
+			return run { "unshare", flags, "sh", "-c", 'mount --bind "$0" /etc/ssl/certs && exec "$@"', here:path "system",
+				listener.binary(), "lua", client_script(), ca }
+		end
+		assert.equal("accepted", verdict "valid")
+		assert.equal("tls", verdict "foreign")
+		assert.equal("tls", verdict "other-address")
+		assert.equal("tls", verdict("valid", here:path "other-ca.crt"))
+	end)
+
+	for _, digest in ipairs { "sha1", "sha256" } do
+		it(("accepts only the certificate with the %s thumbprint, whatever it names"):format(digest), function()
+			local tls = files(nil, "ca")
+			tls.thumbprint = run { "openssl", "x509", "-noout", "-fingerprint", "-" .. digest, "-in",
+				here:path "other-address.crt" }:match "=(%S+)"
+			assert.equal("accepted", exchange(files "other-address", tls))
+			assert.equal("tls", exchange(files "valid", tls))
+		end)
+	end
+
+	it("requires TLS 1.2, even if the host allows less", function()
+		for version, expected in pairs { ["-tls1_1"] = "tls", ["-tls1_2"] = "accepted" } do
+			local tls = files("valid", "ca")
+			local _ <close> = spawn_permissive { "openssl", "s_server", version, "-www", "-accept", ENDPOINT,
+				"-cert", tls.cert, "-key", tls.key }
+			assert.is_true(handshakes(version))
+			assert.equal(expected, run { listener.binary(), "lua", client_script(), tls.ca, env = permissive() })
+		end
+	end)
+end)
+
+describe("serve.listen", function()
+	it("accepts a valid certificate, also through or from an intermediate CA", function()
+		assert.equal("accepted", exchange(files("valid", "ca"), files("client-only", "ca")))
+		assert.equal("accepted", exchange(files("valid", "ca"), files("chained", "ca")))
+		assert.equal("accepted", exchange(files("valid", "intermediate"), files("chained", "ca")))
+	end)
+
+	for _, name in ipairs { "missing", "server-only", table.unpack(UNTRUSTED) } do
+		it("rejects a client certificate that is " .. name, function()
+			local client = files(name ~= "missing" and name or nil, "ca")
+			assert.equal("accepted", exchange(files "valid", client))
+			assert.equal("tls", exchange(files("valid", "ca"), client))
+		end)
+	end
+
+	it("does not start with another certificate's key", function()
+		local tls = { cert = files "valid".cert, key = files "chained".key }
+		assert.error_matches(function() local _ <close> = listen(tls) end, "cannot use the key")
+	end)
+
+	it("requires TLS 1.2, even if the host allows less", function()
+		local script = here:write("server.lua", ([[
+			local server = assert(require "core.serve".listen { address = %q, port = %d, bodies = {}, tls = { auto = true } })
+			io.write "ACCEPT":flush()
+			require "core.task".signal()
+			server:close()
+		]]):format(ADDRESS, PORT))
+		local _ <close> = spawn_permissive { listener.binary(), "lua", script }
+		assert.same({ true, false }, { handshakes "-tls1_2", handshakes "-tls1_1" })
+	end)
+end)
