@@ -18,7 +18,9 @@ function systemd.boot(w, name, ...)
 	local run = w:process(name, { "spec/integration/systemd.sh", dir, world.binary, ... })
 	local function enter(...)
 		local pid = assert(world.read(dir .. "/pid")):match "%d+"
-		return (assert(proc.run { "nsenter", "-t", pid, "-m", "-p", "-r", timeout = 150, ... }))
+		local result = assert(proc.run { "nsenter", "-t", pid, "-m", "-p", "-r", timeout = 150, ... })
+		w:scan(name, result.stdout .. result.stderr)
+		return result
 	end
 	world.wait(function()
 		if run.done and run.done.status == 125 then busted.pending(run:log():match "[^\n]+") end

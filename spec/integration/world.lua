@@ -11,6 +11,7 @@ local proc = require "core.proc"
 local fs = require "core.fs"
 local json = require "core.json"
 local cluster = require "spec.integration.cluster"
+local lua_errors = require "spec.support.lua_errors"
 
 local world = {}
 local World = {}
@@ -681,6 +682,24 @@ function World:tails()
 	return table.concat(parts, "\n")
 end
 
+--- Has `lua_error` cover the output of a command that is not one of the world's runs.
+---@param name string  of the node
+---@param output string
+function World:scan(name, output)
+	local line = not self.raised and lua_errors.find(output)
+	if line then self.raised = ("raw Lua error on %s: %s"):format(name, line) end
+end
+
+--- Returns a message if any process has printed a raw Lua error. Call it before `close`, which deletes the logs.
+---@return string?
+function World:lua_error()
+	for _, run in ipairs(self.runs) do
+		self:scan(run.name, run:log())
+		self:scan(run.name, run:stdout())
+	end
+	return self.raised
+end
+
 --- Stops what is left; an orphan, a process that no run of ours waits for, is an error.
 function World:close()
 	power_off(self.runs, is_etcd)
@@ -709,7 +728,8 @@ function world.new(o)
 		policy = o.policy or {}, etcd = o.etcd or {}, scheme = o.scheme or "http", tls = o.tls }, World)
 end
 
---- A test with a world of its own; on failure the tails of all logs are shown.
+--- A test with a world of its own; on failure the tails of all logs are shown. A raw Lua error in one of them
+--- fails the test, which is then not rerun.
 function world.it(name, body)
 	busted.it(name, function()
 		math.randomseed(world.seed)
@@ -717,6 +737,10 @@ function world.it(name, body)
 		local ok, why = xpcall(body, function(message)
 			return type(message) == "string" and debug.traceback(message, 2) or message
 		end, w)
+		local raised = w:lua_error()
+		if raised then
+			ok, why = false, ("#invariant violated: %s\n%s"):format(raised, ok and "" or why)
+		end
 		if not ok then
 			io.write("\n", name, "\n", w:tails(), "\n")
 		end

@@ -84,6 +84,27 @@ describe("the test runner", function()
 		end)
 	end
 
+	describe("with a policy that raises in an integration test", function()
+		local function run_policy(prelude, ending)
+			return run_spec(([[require "spec.integration.world".it("a", function(w)
+				assert.not_equal(0, (w:ends("a", { verb = "check", prelude = %q })))
+				%s
+			end)]]):format(prelude, ending))
+		end
+
+		for outcome, ending in pairs { passes = "", fails = "error 'late'", ["is skipped"] = "pending 'late'" } do
+			it("fails on a raw Lua error, without a rerun, if the test otherwise " .. outcome, function()
+				local totals, output, count = run_policy("local _ = #false\n", ending)
+				assert.same({ { 0, 1, 0, 0 }, 1 }, { totals, count })
+				assert.matches("\nfailed: [^\n]*raw Lua error on a: [^\n]*attempt to get length", output)
+			end)
+		end
+
+		it("passes if the policy calls `error`", function()
+			assert.same({ 1, 0, 0, 0 }, (run_policy("error 'on purpose'\n", "")))
+		end)
+	end)
+
 	it("never reruns a unit test", function()
 		local totals, _, count = run_spec([[it("a", function() assert(not first_time "a") end)]], {})
 		assert.same({ { 0, 1, 0, 0 }, 1 }, { totals, count })

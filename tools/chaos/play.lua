@@ -44,6 +44,14 @@ local function play(scenario, trial, given)
 	trial:check()
 end
 
+-- An earlier violation stands, except under BREAK, where it would count as a success.
+local function report_lua_error(trial)
+	local message = trial.world:lua_error()
+	if not message then return end
+	if trial.violation then trial:note("%s", message) end
+	if not trial.violation or settings.BREAK then trial.violation = { kind = "lua-error", message = message } end
+end
+
 ---@param scenario ChaosScenario
 ---@param input {seed: integer?, sequence: string?, files: string?}
 ---@return ChaosResult
@@ -58,6 +66,7 @@ local function main(scenario, input)
 	trial:attempt(play, scenario, trial, not seed and given or nil)
 	trial:close()
 	trial:report(trial.oracle:violation())
+	report_lua_error(trial)
 	trial:log("-- %s", trial.violation and trial.violation.message or "passed")
 	io.stderr:write(trial.world:tails(), "\n")
 	local orphans = trial.fleet:close(trial.violation and input.files)

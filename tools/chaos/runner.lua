@@ -141,6 +141,7 @@ local function find_loss(name)
 	local losses = scenarios.load(name).losses or settings.reject("the scenario %s does not take BREAK", name)
 	for seed = FIRST_SEED, FIRST_SEED + RUNS - 1 do
 		local violation = run(name, { seed = seed }, 0).violation
+		if violation and violation.kind == "lua-error" then return false end
 		if violation and losses[violation.kind] then
 			print(("without the rule %s, seed %d finds a loss"):format(settings.BREAK, seed))
 			return true

@@ -45,7 +45,9 @@ local function execute(all, node, command, ...)
 		or lists.concat((node.options or {}).wrap or {}, { world.binary, command, node.dir .. "/policy.lua", ... })
 	local argv = lists.concat(OWN_SESSION, lists.concat(all.network:wrap(node.address), line))
 	argv.env, argv.timeout = line.env or (node.options or {}).env or node.env, TIMEOUT
-	return proc.run(argv)
+	local result, message = proc.run(argv)
+	if result then all.world:scan(node.name, result.stdout .. result.stderr) end
+	return result, message
 end
 
 local function run_command(all, node, command)
