@@ -133,7 +133,7 @@ Resources:
             ExecStart=/usr/bin/env etcd-bootstrap supervise /etc/etcd-bootstrap.lua
             ExecReload=/usr/bin/env etcd-bootstrap reload
             KillMode=mixed
-            TimeoutStartSec=infinity
+            TimeoutStartSec=0
             TimeoutStopSec=120
             WatchdogSec=60
             OOMPolicy=continue

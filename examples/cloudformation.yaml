@@ -105,7 +105,7 @@ Resources:
             ExecStartPre=/usr/bin/env etcd-bootstrap run --no-exec --output /run/etcd/etcd.env /etc/etcd-bootstrap.lua
             ExecStart=/usr/bin/env PATH=/usr/bin:/usr/local/bin etcd
             ExecStartPost=/usr/bin/env etcd-bootstrap finish /etc/etcd-bootstrap.lua
-            TimeoutStartSec=infinity
+            TimeoutStartSec=0
             OOMPolicy=continue
             Restart=on-failure
             RestartSec=5

@@ -3,7 +3,7 @@
 --
 --	[Service]                                   # in /etc/systemd/system/kubelet.service.d/etcd.conf
 --	ExecStartPre=/usr/local/bin/etcd-bootstrap run /etc/etcd-bootstrap.lua
---	TimeoutStartSec=infinity
+--	TimeoutStartSec=0
 local pki = "/etc/kubernetes/pki/etcd/"
 
 return {
