@@ -2,6 +2,7 @@
 -- SPDX-License-Identifier: MIT
 local datadir = require "etcd.storage.datadir"
 local exit = require "reconcile.exit"
+local fence = require "etcd.storage.fence"
 local fs = require "core.fs"
 local log = require "core.log"
 local observe = require "reconcile.observe.observe"
@@ -84,6 +85,9 @@ function boot.hand_over(run, turn)
 	if run.place.path and fs.stat(run.place.path .. "/member.staged") then
 		attempt(installer.discard, run.place,
 			"the temporary restore files in %s/member.staged could not be deleted: %s. This does not affect etcd")
+	end
+	if turn.action ~= "standby" and not (turn.facts.successor and turn.facts.me.running) then
+		attempt(fence.remove, run.place, "cannot delete %s/proxy, which keeps etcd from starting: %s")
 	end
 	local made, why, code = handover.write(run, turn)
 	if not made then return nil, why, code end

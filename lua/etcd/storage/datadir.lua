@@ -13,6 +13,7 @@ local json = require "core.json"
 local told = require "etcd.overrides"
 local later = require "util.lazy"
 local db = later "etcd.storage.database"
+local fence = later "etcd.storage.fence"
 local installer = later "etcd.storage.installer"
 local volumes = later "etcd.storage.volumes"
 local wal = later "etcd.storage.wal"
@@ -267,7 +268,7 @@ local function look(place, dir, last)
 		dir.misconfigured = true
 		return "damaged", ("%s is not a directory, but the policy key `etcd.data_dir` must name one"):format(place.path)
 	end
-	if fs.stat(place.path .. "/proxy") then
+	if fs.stat(place.path .. "/proxy") and not fence.find(place) then
 		dir.misconfigured = true
 		return "damaged", ("%s/proxy was left by an etcd v2 proxy and must be moved away before a member can start")
 			:format(place.path)
@@ -308,7 +309,8 @@ local function look(place, dir, last)
 	if why then return newer and "unknown" or "damaged", why end
 	dir.claimed = dir.claim and written and written.mtime or nil
 	dir.staged = dir.claim and dir.claim.backup and installer.staged(place, dir.claim.cluster_id)
-	dir.interrupted = database and not dir.claim or nil
+	-- etcd removes the claim just before it renames WAL.tmp. One that exits for lack of peers leaves only the database.
+	dir.interrupted = database and not dir.claim and fs.stat(place.wal .. ".tmp") ~= nil or nil
 	dir.elsewhere = data_elsewhere(place)
 	return "empty", ""
 end

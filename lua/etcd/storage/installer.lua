@@ -9,6 +9,7 @@
 -- SPDX-License-Identifier: MIT
 local crypto = require "core.crypto"
 local etcd = require "core.etcd"
+local fence = require "etcd.storage.fence"
 local fs = require "core.fs"
 local proc = require "core.proc"
 local state_file = require "util.state_file"
@@ -239,6 +240,7 @@ local function conclude(place, parts, keep)
 		table.insert(steps, { fs.sync, (split(part.path)) })
 	end
 	for _, part in ipairs(keep and parts or {}) do table.insert(steps, { prune, part }) end
+	if keep then table.insert(steps, { fence.remove, place }) end
 	table.insert(steps, { fs.remove, place.path .. JOURNAL })
 	local ok, message, code = perform(steps)
 	if ok then return true end
